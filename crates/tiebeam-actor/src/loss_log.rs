@@ -1,9 +1,10 @@
 //! Warns when actors lose messages, without flooding the log.
 
-use std::sync::{Mutex, PoisonError};
+use std::sync::Mutex;
 use std::time::Duration;
 
 use tiebeam_wire::Instant;
+use tiebeam_world::lock;
 
 /// The period for which warnings are counted.
 const PERIOD: Duration = Duration::from_secs(60);
@@ -24,7 +25,7 @@ struct Period {
 impl LossLog {
     /// Returns `None` if a warning must not be logged now, otherwise how many were suppressed before it.
     pub(crate) fn admit(&self, now: Instant) -> Option<u64> {
-        let mut period = self.0.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut period = lock(&self.0);
         if now.since(period.began) >= PERIOD {
             (period.began, period.logged) = (now, 0);
         }

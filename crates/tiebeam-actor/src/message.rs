@@ -7,12 +7,13 @@ use std::fmt;
 use std::hash::{BuildHasherDefault, Hasher};
 use std::marker::PhantomData;
 use std::sync::atomic::{AtomicBool, Ordering};
-use std::sync::{Arc, PoisonError, RwLock};
+use std::sync::{Arc, RwLock};
 
 use serde::Serialize;
 use serde::de::DeserializeOwned;
 use tiebeam_wire::TraceContext;
 use tiebeam_wire::codec::{self, DecodeError};
+use tiebeam_world::{read_lock, write_lock};
 
 use crate::actor::{DeferredReply, Dispatch, ImmediateReply};
 use crate::raw::body::Body;
@@ -319,12 +320,11 @@ pub(crate) fn table_of<A: Actor>() -> &'static MessageTable<A> {
 
 fn find_table<A: Actor>(id: TypeId) -> AnyTable {
     static TABLES: RwLock<Option<TypeIdMap<AnyTable>>> = RwLock::new(None);
-    let known =
-        TABLES.read().unwrap_or_else(PoisonError::into_inner).as_ref().and_then(|tables| tables.get(&id).copied());
+    let known = read_lock(&TABLES).as_ref().and_then(|tables| tables.get(&id).copied());
     known.unwrap_or_else(|| {
         // Created without the lock, because `A::table` is user code and may panic.
         let table = Box::new(A::table());
-        let mut tables = TABLES.write().unwrap_or_else(PoisonError::into_inner);
+        let mut tables = write_lock(&TABLES);
         *tables.get_or_insert_default().entry(id).or_insert_with(|| Box::leak(table))
     })
 }

@@ -40,8 +40,10 @@ mod state;
 
 use std::fmt;
 use std::ops::Deref;
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::{Arc, Mutex, MutexGuard};
 use std::time::Duration;
+
+use tiebeam_world::lock;
 
 pub use manager::PoolManager;
 pub use tiebeam_resilience::CodelConfig;
@@ -234,7 +236,7 @@ impl<W: Actor> Pool<W> {
     }
 
     fn state(&self) -> MutexGuard<'_, PoolState<W>> {
-        self.shared.state.lock().unwrap_or_else(PoisonError::into_inner)
+        lock(&self.shared.state)
     }
 }
 

@@ -32,9 +32,10 @@ mod via;
 
 use std::borrow::Borrow;
 use std::fmt;
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError, RwLock, RwLockReadGuard, RwLockWriteGuard};
+use std::sync::{Arc, Mutex, MutexGuard, RwLock, RwLockReadGuard, RwLockWriteGuard};
 
 pub use registrar::Registrar;
+use tiebeam_world::{lock, read_lock, write_lock};
 pub use via::Via;
 
 use crate::{Actor, Addr, CallError, ChildSpec, ExitReason, Pid, Starter, System};
@@ -218,7 +219,7 @@ impl<K: Key, V: Value> Registry<K, V> {
     }
 
     fn registrar_slot(&self) -> MutexGuard<'_, Option<Pid>> {
-        self.shared.registrar.lock().unwrap_or_else(PoisonError::into_inner)
+        lock(&self.shared.registrar)
     }
 
     fn is_alive(&self, pid: Pid) -> bool {
@@ -226,11 +227,11 @@ impl<K: Key, V: Value> Registry<K, V> {
     }
 
     fn table(&self) -> RwLockReadGuard<'_, Table<K, V>> {
-        self.shared.table.read().unwrap_or_else(PoisonError::into_inner)
+        read_lock(&self.shared.table)
     }
 
     fn table_mut(&self) -> RwLockWriteGuard<'_, Table<K, V>> {
-        self.shared.table.write().unwrap_or_else(PoisonError::into_inner)
+        write_lock(&self.shared.table)
     }
 }
 

@@ -1,6 +1,8 @@
 use std::fmt;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
+use tiebeam_world::lock;
+
 use crate::process::{Process, RemoteCaller};
 use crate::raw::{current, oneshot};
 use crate::signal::{FailCall, Signal};
@@ -90,7 +92,7 @@ impl<R: Send + 'static> ReplyTo<R> {
     }
 
     fn lock_path(&self) -> MutexGuard<'_, ReplyPath<R>> {
-        self.path.lock().unwrap_or_else(PoisonError::into_inner)
+        lock(&self.path)
     }
 
     pub(crate) const fn to_nobody() -> Self {

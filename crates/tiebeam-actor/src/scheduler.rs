@@ -27,6 +27,7 @@ use std::time::Duration;
 use crossbeam_deque::{Injector, Steal, Stealer, Worker as Queue};
 use futures::task::AtomicWaker;
 use tiebeam_wire::Instant;
+use tiebeam_world::lock;
 
 use crate::Polled;
 use crate::process::Process;
@@ -377,7 +378,7 @@ impl Shared {
     pub(crate) fn assist(&self, timeout: Duration) -> bool {
         let end = tiebeam_world::now() + timeout;
         let mut idle_checks = 0;
-        let mut stopped = self.stopped.0.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut stopped = lock(&self.stopped.0);
         while !*stopped {
             let left = end.since(tiebeam_world::now());
             if left.is_zero() {
@@ -424,7 +425,7 @@ impl Shared {
         handle.is_called.store(true, Ordering::SeqCst);
         if !self.is_watched.load(Ordering::SeqCst) && !self.is_watched.swap(true, Ordering::AcqRel) {
             // With the lock, so that the watchdog can't miss it.
-            drop(self.stopped.0.lock().unwrap_or_else(PoisonError::into_inner));
+            drop(lock(&self.stopped.0));
             self.stopped.1.notify_all();
         }
     }
@@ -449,7 +450,7 @@ impl Shared {
         if self.workers.fetch_sub(1, Ordering::AcqRel) == 1 {
             while retry(|| self.injector.steal()).is_some() {}
             self.hooks.abandon();
-            *self.stopped.0.lock().unwrap_or_else(PoisonError::into_inner) = true;
+            *lock(&self.stopped.0) = true;
             self.stopped.1.notify_all();
         }
     }

@@ -14,7 +14,7 @@ mod runtime_calls;
 use std::fmt;
 use std::future::Future;
 use std::sync::atomic::{AtomicU64, Ordering, fence};
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError, RwLock, Weak};
+use std::sync::{Arc, Mutex, MutexGuard, RwLock, Weak};
 use std::time::Duration;
 
 use tiebeam_wire::{Incarnation, NodeId};
@@ -23,6 +23,7 @@ use tokio::sync::Semaphore;
 pub(crate) use backpressure::RemoteRoom;
 pub use crash_log::Crash;
 pub use introspect::{ProcessInfo, ProcessTree, Rank};
+use tiebeam_world::{lock, read_lock, write_lock};
 
 use crate::loss_log::LossLog;
 use crate::process::Process;
@@ -343,7 +344,7 @@ impl System {
     }
 
     fn names(&self) -> MutexGuard<'_, Names> {
-        self.inner.names.lock().unwrap_or_else(PoisonError::into_inner)
+        lock(&self.inner.names)
     }
 }
 
@@ -368,14 +369,14 @@ impl scheduler::Hooks for Hooks {
         // Breaks the reference cycle: each process refers to the system, and the system to its processes.
         inner.processes.take_all().into_iter().for_each(Process::abandon);
         // The router may refer to the system too.
-        drop(inner.router.write().unwrap_or_else(PoisonError::into_inner).take());
+        drop(write_lock(&inner.router).take());
     }
 }
 
 impl Hooks {
     fn with_router<T>(&self, work: impl FnOnce(&dyn Router) -> T) -> Option<T> {
         // Cloned, because the signals that the router delivers may be answered at once, which locks the router again.
-        let router = self.0.upgrade()?.router.read().unwrap_or_else(PoisonError::into_inner).clone();
+        let router = read_lock(&self.0.upgrade()?.router).clone();
         router.map(|router| work(&*router))
     }
 }

@@ -17,6 +17,7 @@ use serde::{Deserialize, Serialize};
 use tiebeam_kv_client::{
     COMMAND_BYTES_MAX, Changes, Keys, KvError, LeaseId, Op, Page, Pair, Revision, Txn, TxnReply, Watch,
 };
+use tiebeam_world::error_chain;
 
 use crate::event_stream;
 use crate::problem::refused;
@@ -206,15 +207,8 @@ fn pair_view(pair: Pair) -> PairView {
 fn text_or_hex(value: &[u8]) -> (Option<String>, Option<String>) {
     match std::str::from_utf8(value) {
         Ok(text) => (Some(text.to_owned()), None),
-        Err(_) => (None, Some(hex(value))),
+        Err(_) => (None, Some(hex::encode(value))),
     }
-}
-
-fn hex(value: &[u8]) -> String {
-    let digit = |half: u8| char::from(b"0123456789abcdef"[usize::from(half)]);
-    let mut digits = String::with_capacity(2 * value.len());
-    value.iter().for_each(|byte| digits.extend([digit(byte >> 4), digit(byte & 15)]));
-    digits
 }
 
 /// Decodes `value` or `hex`; none if both are missing.
@@ -223,12 +217,10 @@ fn bytes(value: Option<String>, hex: Option<String>) -> Result<Option<Bytes>, St
         (None, None) => Ok(None),
         (Some(text), None) => Ok(Some(text.into())),
         (Some(_), Some(_)) => Err("a value is said as value or as hex, not as both".to_owned()),
-        (None, Some(hex)) => {
-            let digits = |pair: &[u8]| u8::from_str_radix(std::str::from_utf8(pair).ok()?, 16).ok();
-            let bytes: Option<Vec<u8>> = hex.as_bytes().chunks(2).map(digits).collect();
-            let bytes = bytes.filter(|_| hex.len() % 2 == 0 && hex.bytes().all(|byte| byte.is_ascii_hexdigit()));
-            Ok(Some(bytes.ok_or_else(|| format!("{hex:?} is no even number of hexadecimal digits"))?.into()))
-        }
+        (None, Some(digits)) => match hex::decode(&digits) {
+            Ok(bytes) => Ok(Some(bytes.into())),
+            Err(_) => Err(format!("{digits:?} is no even number of hexadecimal digits")),
+        },
     }
 }
 
@@ -238,11 +230,5 @@ fn failed(error: &KvError) -> Response {
         KvError::Compacted { .. } => StatusCode::GONE,
         _ => StatusCode::SERVICE_UNAVAILABLE,
     };
-    let mut text = error.to_string();
-    let mut cause = std::error::Error::source(error);
-    while let Some(next) = cause {
-        text = format!("{text}: {next}");
-        cause = next.source();
-    }
-    refused(code, &text)
+    refused(code, &error_chain(error))
 }

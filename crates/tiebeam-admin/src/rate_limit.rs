@@ -2,7 +2,7 @@
 
 use std::collections::HashMap;
 use std::net::{IpAddr, SocketAddr};
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::{Arc, Mutex, MutexGuard};
 use std::time::Duration;
 
 use axum::extract::{ConnectInfo, Request, State};
@@ -10,6 +10,7 @@ use axum::http::{HeaderName, HeaderValue, StatusCode, header};
 use axum::middleware::Next;
 use axum::response::Response;
 use tiebeam_wire::Instant;
+use tiebeam_world::lock;
 
 use crate::problem::refused;
 
@@ -72,7 +73,7 @@ impl RateLimits {
 
     /// Returns the current window; none if the last one is over.
     fn window(&self, now: Instant) -> MutexGuard<'_, Option<Window>> {
-        let mut window = self.0.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut window = lock(&self.0);
         if window.as_ref().is_some_and(|window| now.since(window.began) >= WINDOW) {
             *window = None;
         }

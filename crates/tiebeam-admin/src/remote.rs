@@ -10,7 +10,7 @@ mod client;
 mod proxy;
 
 use std::collections::BTreeMap;
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::{Arc, Mutex, MutexGuard};
 use std::time::Duration;
 
 use axum::Router;
@@ -20,6 +20,7 @@ use futures::StreamExt;
 use futures::future::BoxFuture;
 use serde::{Deserialize, Serialize};
 use tiebeam_wire::codec;
+use tiebeam_world::lock;
 use tokio::sync::{mpsc, oneshot};
 use tower::ServiceExt;
 
@@ -155,7 +156,7 @@ impl Remote {
     }
 
     fn open(&self) -> MutexGuard<'_, OpenAnswers> {
-        self.open.lock().unwrap_or_else(PoisonError::into_inner)
+        lock(&self.open)
     }
 }
 

@@ -14,6 +14,7 @@ use serde::de::DeserializeOwned;
 use tiebeam_api::{NewTopic, RetentionView, TopicChange, TopicDetails, TopicPartitionView, TopicView};
 use tiebeam_topics::catalog::{self, Retention, TopicError, TopicMeta};
 use tiebeam_topics::{PartitionStatus, TopicStatus, Topics};
+use tiebeam_world::error_chain;
 
 use crate::problem::refused;
 use crate::server_state::ServerState;
@@ -140,7 +141,7 @@ fn parsed<T: DeserializeOwned>(body: Result<Bytes, BytesRejection>, what: &str) 
 }
 
 fn failed(error: &TopicError) -> Response {
-    refused(status_of(error), &text(error))
+    refused(status_of(error), &error_chain(error))
 }
 
 fn status_of(error: &TopicError) -> StatusCode {
@@ -150,10 +151,4 @@ fn status_of(error: &TopicError) -> StatusCode {
         TopicError::NotFound(_) => StatusCode::NOT_FOUND,
         _ => StatusCode::SERVICE_UNAVAILABLE,
     }
-}
-
-/// An error with its causes.
-fn text(error: &dyn std::error::Error) -> String {
-    let causes = std::iter::successors(error.source(), |error| error.source());
-    causes.fold(error.to_string(), |text, cause| format!("{text}: {cause}"))
 }

@@ -101,7 +101,7 @@ async fn answer(State(shared): State<ServerState>, Path((id, name)): Path<(Strin
     match shared.source.workflows().query(&id, &name).await {
         Ok(Some(value)) => {
             let text = String::from_utf8(value.to_vec()).ok();
-            let hex = text.is_none().then(|| value.iter().map(|byte| format!("{byte:02x}")).collect());
+            let hex = text.is_none().then(|| hex::encode(&value));
             Json(AnswerView { value: text, hex }).into_response()
         }
         Ok(None) => refused(StatusCode::NOT_FOUND, &format!("workflow {id:?} has no answer {name:?}")),

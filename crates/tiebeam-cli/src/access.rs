@@ -32,7 +32,7 @@ pub(crate) fn run(command: &AccessCommand) -> Result<()> {
     );
     let mut secret = [0; 32];
     File::open("/dev/urandom").and_then(|mut file| file.read_exact(&mut secret)).context("no entropy")?;
-    let secret: String = secret.iter().map(|byte| format!("{byte:02x}")).collect();
+    let secret = hex::encode(secret);
     let token = format!("tiebeam-{secret}");
     let entry = token_entry(*role, &token);
     Ok(writeln!(

@@ -119,7 +119,7 @@ fn dump(dir: &Path, group: GroupId, from: Option<u64>, count: u64) -> Result<()>
     let mut out = std::io::stdout().lock();
     while next < end {
         for entry in log.read(next..end, READ_BYTES)? {
-            let payload = entry.payload.iter().map(|byte| format!("{byte:02x}")).collect();
+            let payload = hex::encode(&entry.payload);
             let line = Line { index: entry.index, bytes: entry.payload.len(), payload };
             match writeln!(out, "{}", serde_json::to_string(&line)?) {
                 // The reader closed the pipe.

@@ -7,7 +7,7 @@ use std::collections::BTreeMap;
 use std::fmt;
 use std::net::SocketAddr;
 use std::sync::atomic::{AtomicU64, AtomicUsize};
-use std::sync::{Arc, Mutex, PoisonError, RwLock};
+use std::sync::{Arc, Mutex, RwLock};
 use std::time::Duration;
 
 use bytes::Bytes;
@@ -34,6 +34,7 @@ use tiebeam_registry::tasks::RemoteTasks;
 use tiebeam_registry::watch::{MonitorHandle, WatchError};
 use tiebeam_services::Services;
 use tiebeam_wire::{Incarnation, NodeId, Role};
+use tiebeam_world::{lock, write_lock};
 use tokio::runtime::Handle;
 use tokio::sync::{Notify, mpsc, watch};
 
@@ -178,9 +179,9 @@ impl Cluster {
         let node = &self.node;
         let handle = gossip::start(node, inbound).await?;
         let watcher = handle.with_chitchat(|chitchat| chitchat.live_nodes_watcher()).await;
-        *tiebeam_world::lock(&node.chitchat) = Some(handle);
+        *lock(&node.chitchat) = Some(handle);
         let watch = tiebeam_world::spawn("cluster.gossip", gossip::watch(Arc::clone(node), watcher));
-        tiebeam_world::lock(&node.tasks).push(watch.into_guard());
+        lock(&node.tasks).push(watch.into_guard());
         Ok(())
     }
 
@@ -190,7 +191,7 @@ impl Cluster {
         tiebeam_registry::rpc::start(&context);
         crate::inspect::start(node);
         let context = Arc::<Node>::clone(node) as Arc<dyn LeasesContext>;
-        tiebeam_world::lock(&node.tasks).extend(tiebeam_placement::leases::start(&context));
+        lock(&node.tasks).extend(tiebeam_placement::leases::start(&context));
         self.run_registries();
         let tasks = [
             tiebeam_world::spawn("cluster.accept", mesh::accept(Arc::clone(node))).into_guard(),
@@ -199,14 +200,14 @@ impl Cluster {
             tiebeam_world::spawn("cluster.quorum", quorum::run(Arc::clone(node))).into_guard(),
             tiebeam_world::spawn("cluster.relay", mesh::relay::forward_outgoing(Arc::clone(node))).into_guard(),
         ];
-        tiebeam_world::lock(&node.tasks).extend(tasks);
+        lock(&node.tasks).extend(tasks);
         let fixed = lookup::addresses(&node.config).map(|(address, _)| address).collect();
         let addresses_by_seed = Arc::new(Mutex::new(SeedAddresses::new(fixed)));
         let lookups = lookup::lookups(&node.config).enumerate().map(|(index, target)| {
             let look = lookup::run(Arc::clone(node), Arc::clone(&addresses_by_seed), index, target);
             tiebeam_world::spawn("cluster.seed", look).into_guard()
         });
-        tiebeam_world::lock(&node.tasks).extend(lookups);
+        lock(&node.tasks).extend(lookups);
         tracing::info!(node = %node.me.node, incarnation = %node.me.incarnation, address = %node.me.address, "listening");
     }
 
@@ -224,7 +225,7 @@ impl Cluster {
             tiebeam_world::spawn("cluster.reach", replicated::run::<ReachSchema>(Arc::clone(node))),
             tiebeam_world::spawn("cluster.reach", reach::watch(Arc::clone(node))),
         ];
-        tiebeam_world::lock(&node.tasks).extend(tasks.map(tiebeam_world::Task::into_guard));
+        lock(&node.tasks).extend(tasks.map(tiebeam_world::Task::into_guard));
     }
 
     /// Sends a request to `service` on node `to` and waits for the response, for at most `timeout`.
@@ -290,7 +291,7 @@ impl Cluster {
 
     /// Replaces the deny list. The node immediately dials peers that are no longer on it.
     pub fn deny(&self, mut list: DenyList) {
-        for removed in tiebeam_world::lock(&self.node.forgotten).iter() {
+        for removed in lock(&self.node.forgotten).iter() {
             if let Err(error) = list.insert(DenyListEntry::Node(*removed)) {
                 tracing::error!(node = %removed, %error, "removed node can't be added to the deny list");
             }
@@ -430,7 +431,7 @@ impl Cluster {
     /// # Errors
     /// [`DenyListFull`]; the registrations are removed anyway.
     pub fn forget(&self, node: NodeId) -> Result<(), DenyListFull> {
-        tiebeam_world::lock(&self.node.forgotten).insert(node);
+        lock(&self.node.forgotten).insert(node);
         self.node.view().known.remove(&node);
         self.node.registries.forget(&self.node, node);
         self.revoke(DenyListEntry::Node(node))
@@ -541,9 +542,9 @@ impl Cluster {
             let node = &self.node;
             tiebeam_placement::virtual_actors::close_all(&(Arc::<Node>::clone(node) as _)).await;
             tiebeam_placement::leases::release_all(&(Arc::<Node>::clone(node) as _)).await;
-            tiebeam_world::lock(&node.tasks).clear();
+            lock(&node.tasks).clear();
             node.registries.local_instances.clear();
-            let gossip = tiebeam_world::lock(&node.chitchat).take();
+            let gossip = lock(&node.chitchat).take();
             if let Some(gossip) = gossip {
                 let _ = gossip.initiate_shutdown();
             }
@@ -560,7 +561,7 @@ impl Cluster {
             reach::clear(node);
             node.version.send_modify(|version| version.stopped = true);
             // Handlers may hold this cluster, which would then keep its socket for ever.
-            node.handlers.write().unwrap_or_else(PoisonError::into_inner).clear();
+            write_lock(&node.handlers).clear();
         })
     }
 }

@@ -23,6 +23,7 @@ use chitchat::{
     Serializable,
 };
 use tiebeam_wire::{Incarnation, NodeId, Role};
+use tiebeam_world::lock;
 use tokio::sync::{Mutex, mpsc};
 
 use crate::member::Member;
@@ -72,7 +73,7 @@ fn seeds(node: &Node) -> Vec<String> {
 /// Starts to gossip with a newly connected node that chitchat doesn't know, because a DNS name or a file led to it.
 pub(crate) fn gossip_with(node: &Node, address: SocketAddr) {
     if lookup::lookups(&node.config).next().is_some()
-        && let Some(handle) = tiebeam_world::lock(&node.chitchat).as_ref()
+        && let Some(handle) = lock(&node.chitchat).as_ref()
     {
         // This fails only after chitchat has ended.
         let _ = handle.gossip(address);

@@ -19,6 +19,7 @@ use std::sync::atomic::Ordering;
 
 use tiebeam_net::{Candidate, Peer, Reason, Refusal};
 use tiebeam_wire::{Incarnation, NodeId, Role};
+use tiebeam_world::lock;
 
 use self::dialler::{Dial, Outcome};
 use crate::node::Node;
@@ -147,7 +148,7 @@ fn superseded_by(node: &Node, peer: NodeId, incarnation: Incarnation) -> Option<
 
 fn pair_lock(node: &Node, peer: NodeId) -> Arc<tokio::sync::Mutex<()>> {
     // There is one entry for each node that ever proved its id, so that the number of certificates limits the entries.
-    Arc::clone(tiebeam_world::lock(&node.pair_locks).entry(peer).or_default())
+    Arc::clone(lock(&node.pair_locks).entry(peer).or_default())
 }
 
 /// Refuses outdated incarnations, and members beyond the limit.

@@ -4,7 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::net::SocketAddr;
 use std::ops::Deref;
 use std::sync::atomic::{AtomicU64, AtomicUsize};
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError, RwLock, RwLockReadGuard, RwLockWriteGuard};
+use std::sync::{Arc, Mutex, MutexGuard, RwLock, RwLockReadGuard, RwLockWriteGuard};
 
 use bytes::Bytes;
 use tiebeam_actor::System;
@@ -16,7 +16,7 @@ use tiebeam_placement::voters::VotersCell;
 use tiebeam_registry::context::MembershipVersion;
 use tiebeam_registry::request::{PeerIdentity, RequestHandler};
 use tiebeam_wire::{Incarnation, Instant, NodeId, Role};
-use tiebeam_world::TaskGuard;
+use tiebeam_world::{TaskGuard, lock, read_lock, write_lock};
 use tokio::runtime::Handle;
 use tokio::sync::{Notify, mpsc, watch};
 
@@ -125,7 +125,7 @@ impl Node {
 
     /// Updates the registries and then the subscribers with the current reachability of a node.
     pub(crate) fn publish_reachability(&self, node: NodeId) {
-        let mut visibility = tiebeam_world::lock(&self.visibility);
+        let mut visibility = lock(&self.visibility);
         // Read the state once, so that subscribers never see something that the registries don't know yet.
         let member = self.view().reachable(node);
         let now = member.as_ref().map(|member| match member.reach {
@@ -146,24 +146,24 @@ impl Node {
     }
 
     pub(crate) fn view(&self) -> MutexGuard<'_, MembershipView> {
-        tiebeam_world::lock(&self.view)
+        lock(&self.view)
     }
 
     pub(crate) fn sessions(&self) -> RwLockReadGuard<'_, BTreeMap<NodeId, Arc<Session>>> {
-        self.sessions.read().unwrap_or_else(PoisonError::into_inner)
+        read_lock(&self.sessions)
     }
 
     pub(crate) fn sessions_mut(&self) -> RwLockWriteGuard<'_, BTreeMap<NodeId, Arc<Session>>> {
-        self.sessions.write().unwrap_or_else(PoisonError::into_inner)
+        write_lock(&self.sessions)
     }
 
     pub(crate) fn handler(&self, service: Service) -> Option<RequestHandler> {
-        self.handlers.read().unwrap_or_else(PoisonError::into_inner).get(&service).cloned()
+        read_lock(&self.handlers).get(&service).cloned()
     }
 
     /// Installs the handler of a service and replaces an earlier one.
     pub(crate) fn serve(&self, service: Service, handler: RequestHandler) {
-        self.handlers.write().unwrap_or_else(PoisonError::into_inner).insert(service, handler);
+        write_lock(&self.handlers).insert(service, handler);
     }
 
     /// Tells subscribers to read the state again.
@@ -174,7 +174,7 @@ impl Node {
     /// Records what gossip or a handshake reports about a member. Returns whether it is an unknown node or a later
     /// incarnation.
     pub(crate) fn learn(&self, member: Member) -> bool {
-        if tiebeam_world::lock(&self.forgotten).contains(&member.node) {
+        if lock(&self.forgotten).contains(&member.node) {
             return false;
         }
         let mut view = self.view();

@@ -28,6 +28,7 @@ use tiebeam_actor::Pid;
 use tiebeam_crdt::ReplicaId;
 use tiebeam_registry::multicast::Multicast;
 use tiebeam_wire::{NodeId, Role};
+use tiebeam_world::lock;
 
 use self::detector::QuorumDetector;
 pub(crate) use self::state::QuorumState;
@@ -37,7 +38,7 @@ use crate::node::Node;
 /// Returns the voters that are reached at this moment.
 pub(crate) fn voters_reached(node: &Node) -> VotersReached {
     if node.me.role == Role::Edge {
-        let reports = tiebeam_world::lock(&node.quorum.reports);
+        let reports = lock(&node.quorum.reports);
         return VotersReached {
             reached: reports.values().flat_map(|report| report.reached.iter().copied()).collect(),
             is_majority: reports.values().any(|report| report.is_majority),

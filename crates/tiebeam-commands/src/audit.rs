@@ -170,13 +170,6 @@ fn result(file: &str, (position, finding): &(Option<Position>, Finding)) -> Json
 
 /// Converts a path to a reference of RFC 3986, which is relative unless the path is absolute.
 fn uri(path: &str) -> String {
-    let mut uri = if path.starts_with('/') { "file://".to_owned() } else { String::new() };
-    for byte in path.bytes() {
-        if byte.is_ascii_alphanumeric() || b"/-._~".contains(&byte) {
-            uri.push(char::from(byte));
-        } else {
-            uri.push_str(&format!("%{byte:02X}"));
-        }
-    }
-    uri
+    let scheme = if path.starts_with('/') { "file://" } else { "" };
+    format!("{scheme}{}", crate::http::percent_encode(path))
 }

@@ -246,11 +246,8 @@ impl Pair {
     fn bytes(&self) -> Result<Vec<u8>> {
         match (&self.value, &self.hex) {
             (Some(text), _) => Ok(text.clone().into_bytes()),
-            (None, Some(hex)) => {
-                let byte = |at: usize| u8::from_str_radix(hex.get(at..at + 2)?, 16).ok();
-                let bytes: Option<Vec<u8>> = (0..hex.len()).step_by(2).map(byte).collect();
-                bytes.with_context(|| format!("the node answered digits of {:?} that aren't hexadecimal", self.key))
-            }
+            (None, Some(digits)) => hex::decode(digits)
+                .with_context(|| format!("the node answered digits of {:?} that aren't hexadecimal", self.key)),
             (None, None) => bail!("the node answered no value of {:?}", self.key),
         }
     }

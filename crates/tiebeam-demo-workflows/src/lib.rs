@@ -2,7 +2,7 @@
 //!
 //! A pipeline starts them. It limits their rate, and tries again while the cluster doesn't answer.
 
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::{Arc, Mutex, MutexGuard};
 use std::time::Duration;
 
 use futures::future::BoxFuture;
@@ -12,6 +12,7 @@ use tiebeam_pipeline::{
     BoxError, Consumer, Output, Pipeline, PipelineError, Processor, RunningPipeline, Stage, Subscription, source,
 };
 use tiebeam_workflow::{DeployError, Workflows};
+use tiebeam_world::lock;
 
 /// The name of the definition, which the first run deploys.
 pub const DEFINITION: &str = "demo-order";
@@ -129,7 +130,7 @@ impl Demo {
     }
 
     fn run(&self) -> MutexGuard<'_, Option<Run>> {
-        self.0.lock().unwrap_or_else(PoisonError::into_inner)
+        lock(&self.0)
     }
 }
 

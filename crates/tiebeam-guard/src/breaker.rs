@@ -1,6 +1,7 @@
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::{Arc, Mutex, MutexGuard};
 
 use tiebeam_resilience::{BreakerConfig, BreakerOpen, BreakerState, Outcome, Permit};
+use tiebeam_world::lock;
 
 use crate::GuardError;
 
@@ -51,7 +52,7 @@ impl Breaker {
     }
 
     fn lock(&self) -> MutexGuard<'_, tiebeam_resilience::Breaker> {
-        self.0.lock().unwrap_or_else(PoisonError::into_inner)
+        lock(&self.0)
     }
 }
 

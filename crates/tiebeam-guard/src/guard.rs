@@ -1,11 +1,11 @@
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::{Arc, Mutex, MutexGuard};
 use std::time::Duration;
 
 use metrics::{counter, gauge};
 use tiebeam_resilience::{
     Backoff, BreakerConfig, BreakerOpen, BreakerState, Outcome, RetryBudget, RetryBudgetConfig, TokenBucketConfig,
 };
-use tiebeam_world::Elapsed;
+use tiebeam_world::{Elapsed, lock};
 
 use crate::{Breaker, Bulkhead, BulkheadConfig, BulkheadFull, RateLimiter};
 
@@ -204,7 +204,7 @@ impl Guard {
 
 impl Retries {
     fn budget(&self) -> MutexGuard<'_, RetryBudget> {
-        self.budget.lock().unwrap_or_else(PoisonError::into_inner)
+        lock(&self.budget)
     }
 
     /// Returns the delay before the next attempt after `attempt` (counted from 0) has failed; `None` if there is no

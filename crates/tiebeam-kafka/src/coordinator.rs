@@ -1,14 +1,14 @@
 //! Keeps the groups whose coordinator this node is, and the requests that wait for them.
 
 use std::collections::{BTreeMap, HashMap};
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::{Arc, Mutex, MutexGuard};
 
 use bytes::Bytes;
 use kafka_protocol::ResponseError;
 use tiebeam_kafka_groups::{Answer, Caller, Group, Join, JoinAnswer, Synced, Ticket};
 use tiebeam_topics::Offset;
 use tiebeam_wire::{GroupId, Instant};
-use tiebeam_world::now;
+use tiebeam_world::{lock, now};
 use tokio::sync::{Notify, oneshot};
 
 /// The most groups of Kafka's clients that one node coordinates; the members of one more are refused.
@@ -85,7 +85,7 @@ impl State {
 
 impl Coordinator {
     fn state(&self) -> MutexGuard<'_, State> {
-        self.inner.state.lock().unwrap_or_else(PoisonError::into_inner)
+        lock(&self.inner.state)
     }
 
     /// Wakes [`Coordinator::run`] if there is a deadline before its next wake-up.

@@ -1,9 +1,10 @@
 use std::collections::BTreeMap;
+use std::sync::Mutex;
 use std::sync::atomic::{AtomicU64, Ordering};
-use std::sync::{Mutex, PoisonError};
 
 use kafka_protocol::messages::ApiKey;
 use tiebeam_metrics::Scrape;
+use tiebeam_world::lock;
 
 /// The counters of the listener since its start.
 #[derive(Debug, Default)]
@@ -19,7 +20,7 @@ pub(crate) struct Counters {
 
 impl Counters {
     pub(crate) fn count_request(&self, key: ApiKey) {
-        let mut requests = self.requests.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut requests = lock(&self.requests);
         requests.entry(key as i16).or_insert_with(|| (format!("{key:?}"), 0)).1 += 1;
     }
 
@@ -33,8 +34,7 @@ impl Counters {
     }
 
     pub(crate) fn measure(&self, scrape: &mut Scrape) {
-        let requests: Vec<(String, u64)> =
-            self.requests.lock().unwrap_or_else(PoisonError::into_inner).values().cloned().collect();
+        let requests: Vec<(String, u64)> = lock(&self.requests).values().cloned().collect();
         let rows = requests.into_iter().map(|(kind, count)| ([kind], count));
         scrape.counters("tiebeam_kafka_requests_total", "Requests of Kafka's clients.", ["request"], rows);
         let mut counter = |name: &str, help: &str, counter: &AtomicU64| {

@@ -5,7 +5,7 @@
 //! same name, so the partition gives them the same epoch. Sequences are the client's own: both begin at 0.
 
 use std::collections::HashMap;
-use std::sync::{Mutex, MutexGuard, PoisonError};
+use std::sync::{Mutex, MutexGuard};
 use std::time::Duration;
 
 use kafka_protocol::ResponseError;
@@ -14,6 +14,7 @@ use tiebeam_topics::batch::ProducerStamp;
 use tiebeam_topics::catalog::PartitionMeta;
 use tiebeam_topics::partition::{OpenReply, Opened, TEMPORARY_PREFIX};
 use tiebeam_wire::GroupId;
+use tiebeam_world::lock;
 
 /// The most producers that a node remembers; beyond that, the node forgets all and looks them up again.
 const KNOWN_MAX: usize = 100_000;
@@ -41,7 +42,7 @@ pub(crate) struct Producers(Mutex<HashMap<(GroupId, ClientProducer), (i64, i16)>
 
 impl Producers {
     fn known(&self) -> MutexGuard<'_, HashMap<(GroupId, ClientProducer), (i64, i16)>> {
-        self.0.lock().unwrap_or_else(PoisonError::into_inner)
+        lock(&self.0)
     }
 
     /// Translates the stamp of a client's batch into that of the partition.

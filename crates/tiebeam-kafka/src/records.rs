@@ -12,6 +12,7 @@ use tiebeam_topics::batch::{
     RecordBatch, SEQUENCE_MODULUS, read_records,
 };
 use tiebeam_wire::checksum;
+use tiebeam_world::error_chain;
 
 use self::compression::decompress;
 use crate::transactions::staged::STAGED_BATCH_BYTES_MAX;
@@ -115,7 +116,7 @@ pub(crate) fn read_batches(mut records: Bytes, kind: Kind) -> Result<Vec<RecordB
                 Err(error @ BatchError::Checksum { .. }) => {
                     return Err(InvalidRecords::new(ResponseError::CorruptMessage, error));
                 }
-                Err(error) => return Err(InvalidRecords::new(ResponseError::InvalidRecord, describe(&error))),
+                Err(error) => return Err(InvalidRecords::new(ResponseError::InvalidRecord, error_chain(&error))),
             }
         }
         unpack(&header, &batch, kind, &mut batches)?;
@@ -146,7 +147,7 @@ fn unpack(header: &Header, batch: &Bytes, kind: Kind, batches: &mut Vec<RecordBa
         let reason = format!("batch has attributes {:#06x}, only compression is supported", header.attributes);
         return Err(InvalidRecords::new(ResponseError::InvalidRecord, reason));
     }
-    let invalid = |error: &BatchError| InvalidRecords::new(ResponseError::InvalidRecord, describe(error));
+    let invalid = |error: &BatchError| InvalidRecords::new(ResponseError::InvalidRecord, error_chain(error));
     let records = decompress(header.attributes & COMPRESSION, batch.slice(BATCH_HEADER_BYTES..))?;
     let count = u32::try_from(header.count).ok().filter(|count| *count > 0);
     let count = count.ok_or_else(|| {
@@ -183,12 +184,6 @@ fn finish(builder: BatchBuilder, stamp: &mut Option<ProducerStamp>, batches: &mu
         // Below 2^31, so it fits.
         stamp.base_sequence = i32::try_from(next).unwrap_or_default();
     }
-}
-
-/// The error and its causes in one line.
-fn describe(error: &dyn std::error::Error) -> String {
-    let causes = std::iter::successors(error.source(), |error| error.source());
-    causes.fold(error.to_string(), |line, cause| format!("{line}: {cause}"))
 }
 
 #[cfg(test)]

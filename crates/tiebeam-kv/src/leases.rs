@@ -10,12 +10,13 @@
 use std::cmp::Reverse;
 use std::collections::{BTreeSet, BinaryHeap, HashMap, HashSet};
 use std::fmt;
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::{Arc, Mutex, MutexGuard};
 use std::time::Duration;
 
 use serde::{Deserialize, Serialize};
 use tiebeam_kv_client::{LEASE_MAX, LEASE_MIN, LEASES_MAX, LeaseId};
 use tiebeam_wire::Instant;
+use tiebeam_world::lock;
 use tokio::sync::Notify;
 
 use crate::paged::PagedMap;
@@ -147,7 +148,7 @@ impl LeaseTimers {
     }
 
     fn deadlines(&self) -> MutexGuard<'_, Option<Deadlines>> {
-        self.deadlines.lock().unwrap_or_else(PoisonError::into_inner)
+        lock(&self.deadlines)
     }
 
     fn add(&self, id: LeaseId, ttl: Duration) {

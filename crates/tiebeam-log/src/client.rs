@@ -3,7 +3,7 @@
 use std::collections::HashMap;
 use std::fmt;
 use std::sync::atomic::{AtomicU64, Ordering};
-use std::sync::{Arc, Mutex, OnceLock, PoisonError};
+use std::sync::{Arc, Mutex, OnceLock};
 use std::time::Duration;
 
 use bytes::Bytes;
@@ -11,6 +11,7 @@ use futures::FutureExt;
 use futures::future::BoxFuture;
 use tiebeam_resilience::Backoff;
 use tiebeam_wire::{GroupId, NodeId, codec};
+use tiebeam_world::lock;
 
 use crate::message::{COMMAND_BYTES_MAX, GroupReply, Kind, WIRE_VERSION, envelope, open_envelope};
 use crate::transport::{Channel, Transport};
@@ -193,7 +194,7 @@ impl Client {
     /// The node that led `group` when it last answered.
     #[must_use]
     pub fn leader_hint(&self, group: GroupId) -> Option<NodeId> {
-        self.leaders.lock().unwrap_or_else(PoisonError::into_inner).get(&group).copied()
+        lock(&self.leaders).get(&group).copied()
     }
 
     /// The future is boxed, so that it is compiled here and not in each crate that awaits a request.
@@ -288,7 +289,7 @@ impl Client {
     }
 
     fn remember_leader(&self, group: GroupId, leader: Option<NodeId>) {
-        let mut leaders = self.leaders.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut leaders = lock(&self.leaders);
         match leader {
             Some(leader) => leaders.insert(group, leader),
             None => leaders.remove(&group),

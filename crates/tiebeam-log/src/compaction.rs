@@ -3,10 +3,11 @@
 //! Both decisions consider the number and the size of entries, so that the log stays in proportion to the state: a
 //! single key that is written repeatedly must not fill the disk.
 
+use std::sync::Mutex;
 use std::sync::atomic::{AtomicU64, Ordering};
-use std::sync::{Mutex, PoisonError};
 
 use bytes::Bytes;
+use tiebeam_world::lock;
 use tokio::sync::watch;
 
 use crate::NeededLog;
@@ -95,13 +96,13 @@ impl SnapshotProgress {
 
     /// Returns whether an earlier state should become the snapshot now.
     pub(crate) fn has_due_candidate(&self, needed: NeededLog) -> bool {
-        self.candidates.lock().unwrap_or_else(PoisonError::into_inner).is_due(needed)
+        lock(&self.candidates).is_due(needed)
     }
 
     /// Returns whether a checkpoint is due after `applied_bytes` of commands. Writing one takes several syncs.
     pub(crate) fn is_checkpoint_due(&self, config: &GroupConfig, applied_bytes: u64) -> bool {
         let last = self.newest.borrow().checkpoint_bytes;
-        let waiting = self.candidates.lock().unwrap_or_else(PoisonError::into_inner);
+        let waiting = lock(&self.candidates);
         let size: u64 = waiting.iter().map(|candidate| candidate.state.len() as u64).sum();
         applied_bytes.saturating_sub(last) >= size.max(CHECKPOINT_SNAPSHOTS * config.snapshot_log_bytes)
     }
@@ -112,7 +113,7 @@ impl SnapshotProgress {
             newest.checkpoint_bytes = applied_bytes;
             false
         });
-        let waiting = self.candidates.lock().unwrap_or_else(PoisonError::into_inner);
+        let waiting = lock(&self.candidates);
         let older = waiting.iter().filter(|candidate| candidate.meta.last_log_id < now.0.last_log_id);
         let older = older.map(|candidate| (candidate.meta.clone(), Bytes::copy_from_slice(&candidate.state)));
         older.chain([now.clone()]).collect()
@@ -122,14 +123,14 @@ impl SnapshotProgress {
     pub(crate) fn restore(&self, states: Vec<State>) {
         let states =
             states.into_iter().map(|(meta, state)| SnapshotCandidate { meta, applied_bytes: 0, state: state.into() });
-        self.candidates.lock().unwrap_or_else(PoisonError::into_inner).restore(states);
+        lock(&self.candidates).restore(states);
     }
 
     /// Adds the current state to the candidates. Returns the state that becomes the snapshot now, if any.
     pub(crate) fn add_and_take_due(&self, now: SnapshotCandidate, needed: NeededLog) -> Option<SnapshotCandidate> {
         let (applied, applied_bytes) = (now.meta.last_log_id.map_or(0, |id| id.index() + 1), now.applied_bytes);
         let state_bytes = now.state.len() as u64;
-        let due = self.candidates.lock().unwrap_or_else(PoisonError::into_inner).add_and_take_due(now, needed);
+        let due = lock(&self.candidates).add_and_take_due(now, needed);
         if needed != NeededLog::Nothing {
             // Subscribers aren't notified, because the attempt to write a snapshot hasn't ended yet.
             self.newest.send_if_modified(|newest| {

@@ -48,13 +48,11 @@ impl Differences {
         golden: &str,
         decode: impl Fn(&[u8]) -> Result<T, String>,
     ) {
-        let hex: String = encoded.iter().map(|byte| format!("{byte:02x}")).collect();
+        let hex = hex::encode(encoded);
         if hex != golden {
             writeln!(self.0, "{name}: encoded as {hex}").expect("a string takes all");
         }
-        let digits: Vec<char> = golden.chars().collect();
-        let bytes = digits.chunks(2).map(|pair| u8::from_str_radix(&String::from_iter(pair), 16).expect("hex digits"));
-        let decoded = decode(&bytes.collect::<Vec<_>>()).map(|decoded| format!("{decoded:?}"));
+        let decoded = decode(&hex::decode(golden).expect("hex digits")).map(|decoded| format!("{decoded:?}"));
         if decoded != Ok(format!("{value:?}")) {
             writeln!(self.0, "{name}: decoded as {decoded:?}").expect("a string takes all");
         }

@@ -4,7 +4,7 @@ mod remove;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
-use std::sync::{Arc, Mutex, PoisonError, RwLock};
+use std::sync::{Arc, Mutex, RwLock};
 
 use bytes::Bytes;
 use futures::FutureExt;
@@ -12,7 +12,7 @@ use futures::future::BoxFuture;
 use tiebeam_metrics::{Histogram, Scrape};
 use tiebeam_storage::{SnapshotStore, Wal};
 use tiebeam_wire::{GroupId, NodeId, Role, codec};
-use tiebeam_world::TaskGuard;
+use tiebeam_world::{TaskGuard, lock, read_lock, write_lock};
 
 use crate::StateMachine;
 use crate::config::{GROUPS_MAX, GroupConfig};
@@ -82,7 +82,7 @@ impl Groups {
         let weak = Arc::downgrade(&groups.inner);
         let verify = async move { starts.verify(transport, held, || weak.upgrade().map(|inner| inner.peers())).await };
         let task = tiebeam_world::spawn("log.starts", verify).into_guard();
-        *groups.inner.verification.lock().unwrap_or_else(PoisonError::into_inner) = Some(task);
+        *lock(&groups.inner.verification) = Some(task);
         groups
     }
 
@@ -115,12 +115,7 @@ impl Groups {
         let weak = Arc::downgrade(&inner);
         transport.on_loss(Arc::new(move |node| {
             if let Some(inner) = weak.upgrade() {
-                inner
-                    .open
-                    .read()
-                    .unwrap_or_else(PoisonError::into_inner)
-                    .values()
-                    .for_each(|replica| replica.on_node_lost(node));
+                read_lock(&inner.open).values().for_each(|replica| replica.on_node_lost(node));
             }
         }));
         Self { inner }
@@ -144,7 +139,7 @@ impl Groups {
     ) -> Result<Group<S>, OpenError> {
         let inner = &self.inner;
         {
-            let open = inner.open.read().unwrap_or_else(PoisonError::into_inner);
+            let open = read_lock(&inner.open);
             if open.contains_key(&group) {
                 return Err(OpenError::Open(group));
             }
@@ -171,7 +166,7 @@ impl Groups {
     /// with; if it returns none, these members are to hold it. Returns the groups that this node leads and that other nodes hold, for
     /// [`Groups::move_replicas`].
     pub fn set_holders(&self, holders: impl Fn(GroupId, &[NodeId]) -> Option<Holders>) -> Vec<Misplaced> {
-        let open = self.inner.open.read().unwrap_or_else(PoisonError::into_inner);
+        let open = read_lock(&self.inner.open);
         let set_holders = |(group, replica): (&GroupId, &Arc<Replica>)| {
             Some(Misplaced { group: *group, since: replica.set_holders(holders(*group, replica.founders()))? })
         };
@@ -187,7 +182,7 @@ impl Groups {
     ) -> bool {
         let (mut has_changed, mut behind) = (false, 0);
         for Misplaced { group, since } in misplaced {
-            let replica = self.inner.open.read().unwrap_or_else(PoisonError::into_inner).get(&group).cloned();
+            let replica = read_lock(&self.inner.open).get(&group).cloned();
             let Some(replica) = replica else { continue };
             let members = members(group, replica.founders());
             match replica.advance_membership(since, members).await {
@@ -227,8 +222,8 @@ impl Groups {
     /// Stops all replicas and closes their log, which stays on disk. Later requests are refused.
     pub fn stop(&self) -> BoxFuture<'_, ()> {
         async move {
-            drop(self.inner.verification.lock().unwrap_or_else(PoisonError::into_inner).take());
-            let open = std::mem::take(&mut *self.inner.open.write().unwrap_or_else(PoisonError::into_inner));
+            drop(lock(&self.inner.verification).take());
+            let open = std::mem::take(&mut *write_lock(&self.inner.open));
             futures::future::join_all(open.values().map(|replica| replica.stop())).await;
             // Handles that still exist must not prevent an orderly end.
             let wal = Arc::clone(&self.inner.wal);
@@ -255,7 +250,7 @@ impl Groups {
     /// Returns the status of the node's replicas, in the order of their groups.
     #[must_use]
     pub fn status(&self) -> Vec<GroupStatus> {
-        let open = self.inner.open.read().unwrap_or_else(PoisonError::into_inner);
+        let open = read_lock(&self.inner.open);
         open.values().map(|replica| replica.status()).collect()
     }
 }
@@ -264,19 +259,19 @@ impl Inner {
     fn open_replica(&self, group: GroupId, parts: Parts) -> BoxFuture<'_, Result<Arc<Replica>, OpenError>> {
         async move {
             let replica = Replica::open(group, parts).await?;
-            self.open.write().unwrap_or_else(PoisonError::into_inner).insert(group, Arc::clone(&replica));
+            write_lock(&self.open).insert(group, Arc::clone(&replica));
             Ok(replica)
         }
         .boxed()
     }
 
     fn replicas(&self) -> Vec<Arc<Replica>> {
-        self.open.read().unwrap_or_else(PoisonError::into_inner).values().cloned().collect()
+        read_lock(&self.open).values().cloned().collect()
     }
 
     /// Returns the other nodes that hold replicas of groups of this node.
     fn peers(&self) -> BTreeSet<NodeId> {
-        let open = self.open.read().unwrap_or_else(PoisonError::into_inner);
+        let open = read_lock(&self.open);
         open.values().flat_map(|replica| replica.others()).collect()
     }
 
@@ -299,7 +294,7 @@ impl Inner {
             };
             return async move { starts.answer(asker.node, &body).await }.boxed();
         }
-        let replica = self.open.read().unwrap_or_else(PoisonError::into_inner).get(&group).cloned();
+        let replica = read_lock(&self.open).get(&group).cloned();
         let Some(replica) = replica else {
             return futures::future::ready(Err(format!("group {group} is not open on node {}", self.node))).boxed();
         };
@@ -317,7 +312,7 @@ impl Inner {
         };
         let answer = |heartbeat| match open_envelope(heartbeat) {
             Some((group, Kind::Append, body)) => {
-                let replica = self.open.read().unwrap_or_else(PoisonError::into_inner).get(&group).cloned();
+                let replica = read_lock(&self.open).get(&group).cloned();
                 let Some(replica) = replica else {
                     return futures::future::ready(Err(format!("group {group} is not open"))).boxed();
                 };

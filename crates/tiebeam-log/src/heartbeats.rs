@@ -6,11 +6,12 @@
 
 use std::collections::HashMap;
 use std::sync::atomic::{AtomicUsize, Ordering};
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
 use bytes::Bytes;
 use tiebeam_wire::{GroupId, NodeId, codec};
+use tiebeam_world::lock;
 use tokio::sync::{Notify, oneshot};
 
 use crate::message::{Kind, WIRE_VERSION, envelope};
@@ -40,7 +41,7 @@ impl HeartbeatBatcher {
     pub(crate) async fn send(self: &Arc<Self>, to: NodeId, heartbeat: Bytes, timeout: Duration) -> Answer {
         let (answer, answered) = oneshot::channel();
         let is_first = {
-            let mut waiting = self.waiting.lock().unwrap_or_else(PoisonError::into_inner);
+            let mut waiting = lock(&self.waiting);
             let batch = waiting.entry(to).or_default();
             batch.push((heartbeat, answer));
             batch.len() == 1
@@ -54,7 +55,7 @@ impl HeartbeatBatcher {
     async fn send_batch(self: Arc<Self>, to: NodeId, timeout: Duration) {
         // The batch goes when the time is up, or earlier if a read waits.
         let _ = tiebeam_world::timeout(timeout / 5, self.flush_now.notified()).await;
-        let batch = self.waiting.lock().unwrap_or_else(PoisonError::into_inner).remove(&to).unwrap_or_default();
+        let batch = lock(&self.waiting).remove(&to).unwrap_or_default();
         let (heartbeats, callers): (Vec<Bytes>, Vec<_>) = batch.into_iter().unzip();
         let request = envelope(GroupId(0), Kind::Heartbeats, &codec::encode(WIRE_VERSION, &heartbeats));
         let answers = self.transport.request(to, Channel::Raft, request, timeout).await;

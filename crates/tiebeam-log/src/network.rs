@@ -21,11 +21,12 @@ use openraft::raft::{
 use serde::Serialize;
 use serde::de::DeserializeOwned;
 use tiebeam_wire::{GroupId, NodeId, codec};
+use tiebeam_world::error_chain;
 
 use crate::heartbeats::PendingReads;
 use crate::message::{Kind, SnapshotChunk, WIRE_VERSION, envelope};
 use crate::snapshot::{Meta, Snapshot, SnapshotData};
-use crate::state_machine_adapter::{ErrorChain, run_blocking};
+use crate::state_machine_adapter::run_blocking;
 use crate::store::from_disk;
 use crate::transport::{Channel, Transport, TransportError};
 use crate::type_config::{Member, RaftTypes, Vote};
@@ -184,7 +185,7 @@ fn append_timeout(bytes: usize) -> Duration {
 
 /// Makes openraft try an unreadable snapshot again after a pause, as if the follower were unreachable.
 fn unreadable(error: &io::Error) -> StreamingError<RaftTypes> {
-    tracing::error!(error = %ErrorChain(error), "snapshot for a follower can't be read");
+    tracing::error!(error = %error_chain(error), "snapshot for a follower can't be read");
     StreamingError::Unreachable(Unreachable::new(error))
 }
 

@@ -2,7 +2,6 @@
 //! snapshots.
 
 use std::any::Any;
-use std::fmt;
 use std::io;
 use std::sync::{Arc, Mutex, PoisonError, RwLock, RwLockReadGuard, RwLockWriteGuard};
 use std::time::Duration;
@@ -13,6 +12,7 @@ use openraft::entry::RaftPayload;
 use openraft::storage::{EntryResponder, RaftStateMachine};
 use openraft::{EntryPayload, OptionalSend, RaftSnapshotBuilder};
 use tiebeam_storage::{GroupLog, SnapshotStore};
+use tiebeam_world::{error_chain, read_lock, write_lock};
 use tokio::sync::watch;
 
 use crate::checkpoints::{Checkpoints, wait_until_flushed};
@@ -58,7 +58,7 @@ impl SharedState {
     // A panic under the lock stops the group (openraft reports it as fatal), so a poisoned state is never served: the
     // group is rebuilt from the log with a new `SharedState`.
     pub(crate) fn read(&self) -> RwLockReadGuard<'_, Box<dyn AnyStateMachine>> {
-        self.state.read().unwrap_or_else(PoisonError::into_inner)
+        read_lock(&self.state)
     }
 
     /// Reads the state as its own type `S`.
@@ -69,7 +69,7 @@ impl SharedState {
     }
 
     fn write(&self) -> RwLockWriteGuard<'_, Box<dyn AnyStateMachine>> {
-        self.state.write().unwrap_or_else(PoisonError::into_inner)
+        write_lock(&self.state)
     }
 
     pub(crate) fn replace(&self, state: Box<dyn AnyStateMachine>) {
@@ -249,7 +249,7 @@ impl RaftStateMachine<RaftTypes> for StateMachineAdapter {
                 Ok(true) => break,
                 Ok(false) => return Err(io::Error::other("a snapshot that is as new is on the disk already")),
                 Err(error) if error.is_shortage() && !self.log.is_closed() => {
-                    tracing::warn!(group = %self.log.id(), error = %ErrorChain(&error), "received snapshot waits for the disk");
+                    tracing::warn!(group = %self.log.id(), error = %error_chain(&error), "received snapshot waits for the disk");
                     tiebeam_world::sleep(ROOM_PAUSE).await;
                 }
                 Err(error) => return Err(io::Error::other(error)),
@@ -312,7 +312,7 @@ impl RaftSnapshotBuilder<RaftTypes> for SnapshotBuilder {
             Ok(None) => self.progress.record_unneeded(),
             Err(error) => {
                 let group = self.stored.group;
-                tracing::error!(%group, error = %ErrorChain(&error), "snapshot not written: it is tried again, and the log grows until then");
+                tracing::error!(%group, error = %error_chain(&error), "snapshot not written: it is tried again, and the log grows until then");
                 self.progress.failed();
             }
         }
@@ -328,21 +328,6 @@ pub(crate) async fn run_blocking<T: Send + 'static>(
     work: impl FnOnce() -> io::Result<T> + Send + 'static,
 ) -> io::Result<T> {
     tiebeam_world::blocking(work).await.map_err(io::Error::other)?
-}
-
-/// Prints an error and its causes.
-pub(crate) struct ErrorChain<'a>(pub(crate) &'a dyn std::error::Error);
-
-impl fmt::Display for ErrorChain<'_> {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(f, "{}", self.0)?;
-        let mut cause = self.0.source();
-        while let Some(error) = cause {
-            write!(f, ": {error}")?;
-            cause = error.source();
-        }
-        Ok(())
-    }
 }
 
 #[cfg(test)]

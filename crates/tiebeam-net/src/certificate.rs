@@ -31,7 +31,7 @@ impl Serial {
 
 impl fmt::Display for Serial {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        self.0.iter().try_for_each(|byte| write!(f, "{byte:02X}"))
+        f.write_str(&hex::encode_upper(&self.0))
     }
 }
 
@@ -50,8 +50,7 @@ impl FromStr for Serial {
             return Err(bad());
         }
         let even = format!("{}{text}", if text.len().is_multiple_of(2) { "" } else { "0" });
-        let pairs = (0..even.len()).step_by(2).map(|at| u8::from_str_radix(&even[at..at + 2], 16).map_err(|_| bad()));
-        Ok(Self::new(&pairs.collect::<Result<Vec<_>, _>>()?))
+        Ok(Self::new(&hex::decode(even).map_err(|_| bad())?))
     }
 }
 

@@ -5,7 +5,7 @@
 //! do (RFC 9261). The connection then lasts until the new certificate expires, without an effect on its other streams.
 //! A peer without [`Features::RENEWAL`] is dialled again shortly before the old certificate expires.
 
-use std::sync::{Arc, Mutex, OnceLock, PoisonError};
+use std::sync::{Arc, Mutex, OnceLock};
 use std::time::Duration;
 
 use bytes::{Buf, BytesMut};
@@ -14,6 +14,7 @@ use rustls::crypto::WebPkiSupportedAlgorithms;
 use rustls_pki_types::CertificateDer;
 use sha2::{Digest, Sha256};
 use tiebeam_wire::Instant;
+use tiebeam_world::lock;
 
 use crate::certificate::LeafCertificate;
 use crate::close::close;
@@ -149,12 +150,12 @@ impl CertificateWatcher {
         }
         tracing::info!(peer = %new.identity, serial = %new.serial, "peer has a new certificate");
         let end = new.validity.end();
-        *self.peer.lock().unwrap_or_else(PoisonError::into_inner) = new;
+        *lock(&self.peer) = new;
         Ok(end)
     }
 
     fn leaf(&self) -> LeafCertificate {
-        self.peer.lock().unwrap_or_else(PoisonError::into_inner).clone()
+        lock(&self.peer).clone()
     }
 
     fn expired(&self, whose: &str, leaf: &LeafCertificate) {

@@ -7,8 +7,8 @@ use std::sync::{Arc, Mutex};
 use std::task::{Context, Poll};
 
 use quinn_udp::{RecvMeta, Transmit};
+use tiebeam_world::lock;
 
-use crate::mutex::lock;
 use crate::quic::Socket;
 
 /// Sends and receives datagrams in place of a UDP socket, for simulation.

@@ -234,17 +234,13 @@ mod tests {
         decoded.err().map(|refusal| refusal.reason)
     }
 
-    fn hex(message: &[u8]) -> String {
-        message.iter().map(|byte| format!("{byte:02x}")).collect()
-    }
-
     const SECRET: &str = "sixteen bytes at least";
 
     /// These bytes are the wire format: a change would exclude new nodes from a cluster of old ones.
     #[test]
     fn bytes_of_version_1_are_golden() {
         let message = hello().encode(OLD, &binding(), ConnectionEnd::Dialler, [&cookie(SECRET)]);
-        expect_test::expect!["0035010201fb2c01007f000001fb301105736b696573221c5853a2002409c72a8b9bd5385927a96720656f5a8f5706423b711e92ff5201"].assert_eq(&hex(&message));
+        expect_test::expect!["0035010201fb2c01007f000001fb301105736b696573221c5853a2002409c72a8b9bd5385927a96720656f5a8f5706423b711e92ff5201"].assert_eq(&hex::encode(&message));
         let decoded =
             Hello::decode(&message[2..], OLD, &certificate(), &binding(), ConnectionEnd::Dialler, [&cookie(SECRET)]);
         assert_eq!(decoded.unwrap(), (hello(), AgreedProtocol { version: 1, features: Features::NONE }));
@@ -256,7 +252,7 @@ mod tests {
         // layout.
         let first = (HelloLayout::Range, ProtocolSupport { features: Features::RENEWAL, ..ProtocolSupport::OURS });
         let message = hello().encode(first, &binding(), ConnectionEnd::Dialler, [&cookie(SECRET)]);
-        expect_test::expect!["003f01020000000000000001010201fb2c01007f000001fb301105736b696573221c5853a2002409c72a8b9bd5385927a96720656f5a8f5706423b711e92ff5201"].assert_eq(&hex(&message));
+        expect_test::expect!["003f01020000000000000001010201fb2c01007f000001fb301105736b696573221c5853a2002409c72a8b9bd5385927a96720656f5a8f5706423b711e92ff5201"].assert_eq(&hex::encode(&message));
         let decoded =
             Hello::decode(&message[2..], OURS, &certificate(), &binding(), ConnectionEnd::Dialler, [&cookie(SECRET)]);
         assert_eq!(decoded.unwrap(), (hello(), AgreedProtocol { version: 2, features: Features::RENEWAL }));

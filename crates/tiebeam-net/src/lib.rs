@@ -41,7 +41,6 @@ pub mod input;
 pub mod join;
 mod lane;
 mod local_node;
-mod mutex;
 mod peer;
 mod pem;
 mod quic;

@@ -1,8 +1,9 @@
 //! The identity, credentials and settings with which a node performs handshakes.
 
 use std::net::SocketAddr;
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::{Arc, Mutex};
 
+use tiebeam_world::lock;
 use tokio::sync::watch;
 
 use crate::hello::Hello;
@@ -101,6 +102,6 @@ impl LocalNode {
     }
 
     pub(crate) fn refusals(&self) -> std::sync::MutexGuard<'_, RefusalLog> {
-        self.refusals.lock().unwrap_or_else(PoisonError::into_inner)
+        lock(&self.refusals)
     }
 }

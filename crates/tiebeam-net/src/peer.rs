@@ -15,6 +15,7 @@ use bytes::Bytes;
 use futures::future::BoxFuture;
 use quinn_proto::ConnectionError;
 use tiebeam_wire::{Incarnation, NodeId};
+use tiebeam_world::lock;
 use tokio::sync::Semaphore;
 
 pub use lane_sender::LaneSender;
@@ -26,7 +27,6 @@ use crate::certificate_watcher::CertificateWatcher;
 use crate::close::close;
 use crate::hello::{ConnectionEnd, Hello};
 use crate::lane::{LANES, Lane};
-use crate::mutex::lock;
 use crate::quic::Connection;
 use crate::refusal::{Reason, Refusal};
 use crate::transport::{RAFT_STREAMS_MAX, REQUEST_STREAMS_MAX};

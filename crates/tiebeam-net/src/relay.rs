@@ -15,9 +15,9 @@ use bytes::Bytes;
 use futures::future::BoxFuture;
 use quinn_udp::{RecvMeta, Transmit};
 use tiebeam_wire::NodeId;
+use tiebeam_world::lock;
 use tokio::sync::mpsc;
 
-use crate::mutex::lock;
 use crate::quic::Socket;
 
 /// The maximum number of datagrams that wait in each direction; further ones are lost, as on any network path.

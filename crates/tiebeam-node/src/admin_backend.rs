@@ -3,7 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::SocketAddr;
 use std::path::PathBuf;
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::{Arc, Mutex, MutexGuard};
 use std::time::Duration;
 
 use bytes::Bytes;
@@ -24,6 +24,7 @@ use tiebeam_topics::Topics;
 use tiebeam_topics::partition::Partition;
 use tiebeam_wire::{GroupId, Instant, NodeId, Role};
 use tiebeam_workflow::Workflows;
+use tiebeam_world::lock;
 
 use crate::app::Application;
 use crate::chaos::Faults;
@@ -153,7 +154,7 @@ impl AdminBackend {
     }
 
     fn hosted(&self) -> MutexGuard<'_, Hosted> {
-        self.hosted.lock().unwrap_or_else(PoisonError::into_inner)
+        lock(&self.hosted)
     }
 
     fn node(&self) -> NodeId {

@@ -9,7 +9,7 @@
 mod deleted_groups;
 
 use std::collections::{BTreeMap, HashMap};
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
 use futures::FutureExt;
@@ -21,6 +21,7 @@ use tiebeam_topics::catalog::TOPIC_NAME_BYTES_MAX as NAME_BYTES_MAX;
 use tiebeam_topics::catalog::{CatalogError, NewTopic, PartitionMeta, Retention, TopicAdmin, TopicError, TopicMeta};
 use tiebeam_wire::codec::{self, DecodeError};
 use tiebeam_wire::{GroupId, Instant, NodeId};
+use tiebeam_world::lock;
 
 pub(crate) use self::deleted_groups::DeletedGroups;
 
@@ -353,7 +354,7 @@ impl Catalog {
     /// Returns [`CreateTopicError::Kv`] or [`CreateTopicError::Entry`].
     pub fn find<'a>(&'a self, topic: &'a str) -> BoxFuture<'a, Result<Option<TopicMeta>, CreateTopicError>> {
         Box::pin(async move {
-            let cached = self.cache.lock().unwrap_or_else(PoisonError::into_inner).get(topic).cloned();
+            let cached = lock(&self.cache).get(topic).cloned();
             if let Some((found, since)) = &cached
                 && tiebeam_world::now().since(*since) < CACHED_FOR
             {
@@ -382,11 +383,11 @@ impl Catalog {
 
     fn cache(&self, topic: &TopicMeta) {
         let entry = (topic.clone(), tiebeam_world::now());
-        self.cache.lock().unwrap_or_else(PoisonError::into_inner).insert(topic.name.clone(), entry);
+        lock(&self.cache).insert(topic.name.clone(), entry);
     }
 
     fn forget(&self, topic: &str) {
-        self.cache.lock().unwrap_or_else(PoisonError::into_inner).remove(topic);
+        lock(&self.cache).remove(topic);
     }
 }
 

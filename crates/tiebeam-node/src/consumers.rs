@@ -1,11 +1,12 @@
 //! The consumers that run beside this node's partitions. Consumers and partitions can be added at any time.
 
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::{Arc, Mutex, MutexGuard};
 
 use tiebeam_actor::{Addr, ChildError, Supervisor};
 pub use tiebeam_topics::consumer::{BoxProcessor, ConsumerSpec};
 use tiebeam_topics::consumer::{ConsumerConfig, ConsumerHostArgs};
 use tiebeam_wire::GroupId;
+use tiebeam_world::lock;
 
 use crate::topics::HostedPartition;
 
@@ -29,7 +30,7 @@ impl Consumers {
     }
 
     fn state(&self) -> MutexGuard<'_, State> {
-        self.state.lock().unwrap_or_else(PoisonError::into_inner)
+        lock(&self.state)
     }
 
     /// Starts a consumer beside the partitions of its topic. [`add_partition`](Self::add_partition) starts it beside later ones.

@@ -2,7 +2,7 @@
 //! certificates are about to expire.
 
 use std::collections::BTreeMap;
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
 use bytes::Bytes;
@@ -12,7 +12,7 @@ use tiebeam_net::Identity;
 use tiebeam_net::ca::{Authority, valid_for};
 use tiebeam_net::join::{JoinServerConfig, Tokens};
 use tiebeam_wire::{Instant, NodeId};
-use tiebeam_world::TaskGuard;
+use tiebeam_world::{TaskGuard, lock};
 use tokio::sync::watch;
 
 use crate::config::Config;
@@ -73,7 +73,7 @@ impl Issuer {
             return Err(format!("request has {} bytes, more than {REQUEST_BYTES_MAX}", request.len()));
         }
         let now = tiebeam_world::now();
-        let mut issued = self.issued.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut issued = lock(&self.issued);
         if issued.get(&peer.node).is_some_and(|last| now.since(*last) < ISSUE_INTERVAL_MIN) {
             return Err(format!("{} got a certificate within the last minute", peer.node));
         }

@@ -5,7 +5,6 @@
 mod cluster;
 
 use std::collections::BTreeMap;
-use std::fmt::Write as _;
 use std::fs::{self, File};
 use std::io::{self, Read as _};
 use std::net::{IpAddr, Ipv4Addr, SocketAddr, TcpListener, UdpSocket};
@@ -249,10 +248,7 @@ fn cookie(dir: &Path) -> Result<String, LocalError> {
     let entropy = Path::new("/dev/urandom");
     let mut secret = [0; 32];
     File::open(entropy).and_then(|mut file| file.read_exact(&mut secret)).map_err(file_error(entropy))?;
-    let mut cookie = String::new();
-    for byte in secret {
-        write!(cookie, "{byte:02x}").expect("a text takes what is written");
-    }
+    let cookie = hex::encode(secret);
     fs::write(&path, &cookie).map_err(file_error(&path))?;
     Ok(cookie)
 }

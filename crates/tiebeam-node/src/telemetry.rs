@@ -5,11 +5,12 @@
 
 use std::io::{self, Write};
 use std::os::fd::AsFd;
+use std::sync::Mutex;
 use std::sync::atomic::{AtomicU64, Ordering};
-use std::sync::{Mutex, PoisonError};
 
 use rustix::event::{PollFd, PollFlags, Timespec, poll};
 use rustix::io::retry_on_intr;
+use tiebeam_world::lock;
 use tracing_subscriber::EnvFilter;
 
 /// The filter if `TIEBEAM_TRACE` is not set. openraft logs every step of every group at `info`, and reports requests to a stopping
@@ -83,7 +84,7 @@ impl Lines {
 
     fn write(&self, out: &mut (impl Write + AsFd), line: &[u8]) {
         // Write one line at a time, since a ready pipe may have space for only one.
-        let mut state = self.state.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut state = lock(&self.state);
         if state.unreported > 0 {
             let end = if state.is_cut { "\n" } else { "" };
             let notice = format!("{end}{} log lines that could not be written were dropped here\n", state.unreported);

@@ -2,10 +2,12 @@ use std::collections::VecDeque;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Mutex};
 
+use tiebeam_world::lock;
+
 use crate::Ack;
 use crate::batch::Batch;
 use crate::dispatcher::SubscriptionId;
-use crate::wake::{Wake, lock};
+use crate::wake::Wake;
 
 /// Events that a worker handles one after the other.
 pub(crate) struct Delivery<T> {

@@ -9,8 +9,9 @@ use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::sync::atomic::{AtomicBool, AtomicU32, Ordering};
 use std::sync::{Arc, Mutex};
 
+use tiebeam_world::lock;
+
 use crate::stats::{Counters, TurnDuration};
-use crate::wake::lock;
 use crate::worker::Draining;
 
 /// Adds up to so many items of an iterator to a vector.

@@ -13,8 +13,8 @@ use std::hash::Hash;
 use std::sync::{Arc, Mutex};
 
 use tiebeam_actor::System;
+use tiebeam_world::lock;
 
-use crate::wake::lock;
 use crate::{BoxError, Dispatcher, Pipeline, Stage, StageRef};
 use builder::FlowBuilder;
 use by_key::{FoldByKey, Unique};

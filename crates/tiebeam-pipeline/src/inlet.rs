@@ -2,12 +2,14 @@ use std::fmt;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::sync::{Arc, Mutex};
 
+use tiebeam_world::lock;
+
 use crate::batch::Batch;
 use crate::delivery_queue::{Delivery, DeliveryQueue};
 use crate::dispatcher::{Subscriber, SubscriptionId};
 use crate::outlet::Outlet;
 use crate::subscription::{Demand, Subscription, UpstreamEnd};
-use crate::wake::{Wake, lock};
+use crate::wake::Wake;
 
 /// The events that one worker is to handle, and where they come from. Outlives the worker, so that a crash loses
 /// nothing.

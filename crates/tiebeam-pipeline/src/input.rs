@@ -3,10 +3,10 @@ use std::fmt;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, Mutex};
 
+use tiebeam_world::lock;
 use tokio::sync::Notify;
 
 use crate::spill::{Spill, Spilling};
-use crate::wake::lock;
 use crate::{BoxError, Output, Producer, Stage};
 
 /// Selects what happens to an event when the buffer of an [`Input`] is full.

@@ -2,12 +2,14 @@ use std::fmt;
 use std::sync::atomic::{AtomicUsize, Ordering};
 use std::sync::{Arc, Mutex, Weak};
 
+use tiebeam_world::lock;
+
 use crate::batch::Batch;
 use crate::delivery_queue::DeliveryQueue;
 use crate::direct_source::{DirectSource, Taken};
 use crate::dispatcher::{Dispatch, Subscriber, SubscriptionId};
 use crate::inlet::Inlet;
-use crate::wake::{Wake, lock};
+use crate::wake::Wake;
 
 /// The events that one worker has emitted, and who subscribes to them. Outlives the worker, so that a crash loses
 /// nothing.

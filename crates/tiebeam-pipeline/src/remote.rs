@@ -35,9 +35,9 @@ use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
 use tiebeam_actor::{Actor, Addr, CallError, Ctx, Deferred, ExitReason, MessageTable, NamedAddr, ReplyTo, System};
 use tiebeam_wire::NodeId;
+use tiebeam_world::lock;
 use tokio::sync::mpsc;
 
-use crate::wake::lock;
 use crate::{Ack, BatchConsumer, Batching, BoxError, Output, Producer, Stage};
 
 /// How many events are sent together, and how long the first of them waits for others.

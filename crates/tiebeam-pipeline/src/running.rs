@@ -2,12 +2,12 @@ use std::sync::{Arc, Mutex};
 
 use tiebeam_actor::{Addr, ExitReason, Supervisor, System};
 use tiebeam_metrics::Scrape;
+use tiebeam_world::lock;
 
 use crate::description::{Stage, StageRef};
 use crate::error::{PipelineEnded, PipelineError};
 use crate::pipeline::Parts;
 use crate::stats::{Queues, StageInfo};
-use crate::wake::lock;
 
 /// A pipeline that was started. It runs on if this handle is dropped; clones refer to the same pipeline.
 #[derive(Clone, Debug)]

@@ -5,8 +5,8 @@ use std::pin::Pin;
 use std::sync::{Arc, Mutex};
 
 use futures::{FutureExt, Stream, StreamExt};
+use tiebeam_world::lock;
 
-use crate::wake::lock;
 use crate::{BoxError, Output, Producer, Stage};
 
 /// Creates a stage that emits the items of an iterator. If its worker is restarted, it goes on with the next item.

@@ -1,6 +1,8 @@
 use std::fmt;
+use std::sync::Mutex;
 use std::sync::atomic::{AtomicU8, Ordering};
-use std::sync::{Mutex, MutexGuard, PoisonError};
+
+use tiebeam_world::lock;
 
 type Notify = Box<dyn Fn() + Send + Sync>;
 
@@ -61,9 +63,4 @@ impl fmt::Debug for Wake {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.debug_struct("Wake").field("state", &self.state).finish_non_exhaustive()
     }
-}
-
-/// Locks a mutex whose contents are valid after a panic.
-pub(crate) fn lock<T: ?Sized>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
-    mutex.lock().unwrap_or_else(PoisonError::into_inner)
 }

@@ -23,7 +23,7 @@ use tiebeam_registry::context::{NodeContext, spawn};
 use tiebeam_registry::replicated::{ClusterRegistryError, NAME_BYTES_MAX, check_name};
 use tiebeam_registry::request::PeerIdentity;
 use tiebeam_wire::{Instant, NodeId, codec};
-use tiebeam_world::TaskGuard;
+use tiebeam_world::{TaskGuard, lock};
 use tokio::sync::{Notify, watch};
 
 use self::acceptor::Acceptor;
@@ -321,13 +321,13 @@ impl LeaseManager {
     /// Returns how many resources this node holds.
     #[must_use]
     pub fn held(&self) -> usize {
-        let local = tiebeam_world::lock(&self.local);
+        let local = lock(&self.local);
         local.entries.values().filter(|entry| matches!(*entry.state.borrow(), ClaimState::Held(_))).count()
     }
 
     /// Applies `change` and then performs the resulting outputs, in order.
     fn apply<T>(&self, node: &Arc<dyn LeasesContext>, change: impl FnOnce(&mut LocalLeases) -> T) -> T {
-        let mut local = tiebeam_world::lock(&self.local);
+        let mut local = lock(&self.local);
         let result = change(&mut local);
         while let Some(output) = local.holder.next_output() {
             match output {
@@ -425,9 +425,9 @@ fn handle_request(node: &Arc<dyn LeasesContext>, from: &PeerIdentity, request: R
     let (leases, now) = (node.leases(), tiebeam_world::now());
     let holder = (from.node, from.incarnation);
     let answer = match request {
-        Request::Acquire(ask) => tiebeam_world::lock(&leases.acceptor).handle_acquire(now, holder, &ask),
+        Request::Acquire(ask) => lock(&leases.acceptor).handle_acquire(now, holder, &ask),
         Request::Release { were_held, lease_ids } => {
-            let told = tiebeam_world::lock(&leases.acceptor).handle_release(now, holder, were_held, &lease_ids);
+            let told = lock(&leases.acceptor).handle_release(now, holder, were_held, &lease_ids);
             for (to, resource) in told {
                 let freed = Request::Available { resource };
                 drop(spawn(node.runtime(), "cluster.lease", send(Arc::clone(node), to, None, freed)));
@@ -438,7 +438,7 @@ fn handle_request(node: &Arc<dyn LeasesContext>, from: &PeerIdentity, request: R
             leases.apply_and_wake(node, |local| local.holder.resource_available(now, &resource));
             Response::Done
         }
-        Request::QueryFences => tiebeam_world::lock(&leases.acceptor).highest_fence(),
+        Request::QueryFences => lock(&leases.acceptor).highest_fence(),
     };
     leases.acceptor_due.notify_one();
     answer
@@ -486,7 +486,7 @@ async fn run_acceptor(node: Arc<dyn LeasesContext>) {
         let now_voters: Arc<Voters> = Arc::clone(&voters.borrow_and_update());
         let now = tiebeam_world::now();
         let (mut deadline, others) = {
-            let mut acceptor = tiebeam_world::lock(&node.leases().acceptor);
+            let mut acceptor = lock(&node.leases().acceptor);
             acceptor.set_voters(now, &now_voters);
             acceptor.handle_timeout(now);
             (acceptor.deadline(), acceptor.voters_to_query())
@@ -519,13 +519,7 @@ async fn known_voters_version(node: &Arc<dyn LeasesContext>, voter: NodeId) -> O
 async fn query_fences(node: Arc<dyn LeasesContext>, from: NodeId) {
     let answer = send_request(&node, from, &Request::QueryFences, FENCE_QUERY_INTERVAL * 4).await;
     if let Some(Response::Fences { voters_version, remembers, fence }) = answer {
-        tiebeam_world::lock(&node.leases().acceptor).learn_fences(
-            tiebeam_world::now(),
-            from,
-            voters_version,
-            remembers,
-            fence,
-        );
+        lock(&node.leases().acceptor).learn_fences(tiebeam_world::now(), from, voters_version, remembers, fence);
         node.leases().acceptor_due.notify_one();
     }
 }
@@ -545,7 +539,7 @@ pub fn release_all(node: &Arc<dyn LeasesContext>) -> BoxFuture<'_, ()> {
             loop {
                 // Register for the notification before the check, so that none is missed.
                 let freed = leases.release_answered.notified();
-                if tiebeam_world::lock(&leases.local).releases_pending == 0 {
+                if lock(&leases.local).releases_pending == 0 {
                     return;
                 }
                 freed.await;

@@ -5,6 +5,7 @@ use std::fmt;
 use std::sync::{Arc, Mutex};
 
 use tiebeam_actor::{Actor, Addr, ExitReason, Handler, Pid};
+use tiebeam_world::lock;
 
 use crate::context::{NodeContext, spawn};
 #[doc(hidden)]
@@ -131,7 +132,7 @@ impl Names {
             return Err(ClusterRegistryError::NoProc { pid }.into());
         }
         // Store this before the registration, because a conflict may follow immediately.
-        let former = tiebeam_world::lock(self.node.conflicts()).insert((pid, key.clone()), on_conflict);
+        let former = lock(self.node.conflicts()).insert((pid, key.clone()), on_conflict);
         let system = &self.node.system();
         let given = self.node.names().change(&self.node, pid, &key, |core| {
             let holder = core.entries.get(&key, &()).copied();
@@ -143,7 +144,7 @@ impl Names {
             }
         });
         if given.is_err() {
-            let mut on_conflict = tiebeam_world::lock(self.node.conflicts());
+            let mut on_conflict = lock(self.node.conflicts());
             match former {
                 Some(former) => on_conflict.insert((pid, key), former),
                 None => on_conflict.remove(&(pid, key)),
@@ -158,7 +159,7 @@ impl Names {
         let key = name.to_owned();
         let holder = self.node.names().read(|core| core.owner(&key));
         if let Some(holder) = holder {
-            tiebeam_world::lock(self.node.conflicts()).remove(&(holder, key.clone()));
+            lock(self.node.conflicts()).remove(&(holder, key.clone()));
         }
         self.node.names().withdraw(&*self.node, &key)
     }
@@ -269,7 +270,7 @@ impl RegistrySchema for NamesSchema {
     }
 
     fn on_loss(node: &dyn NamesContext, lost: &EntryLoss<String>) {
-        let on_conflict = tiebeam_world::lock(node.conflicts()).remove(&(lost.pid, lost.key.clone()));
+        let on_conflict = lock(node.conflicts()).remove(&(lost.pid, lost.key.clone()));
         tracing::warn!(name = lost.key, loser = %lost.pid, winner = %lost.winner, "name conflict, the later registration wins");
         match on_conflict {
             Some(OnConflict::Exit) => node.system().exit(lost.pid, ExitReason::Other(NAME_CONFLICT.to_owned())),
@@ -281,7 +282,7 @@ impl RegistrySchema for NamesSchema {
     }
 
     fn on_actor_exit(node: &dyn NamesContext, pid: Pid) {
-        let mut on_conflict = tiebeam_world::lock(node.conflicts());
+        let mut on_conflict = lock(node.conflicts());
         // Also remove entries of names that another actor took over after this one ended.
         let of_pid = on_conflict.range((pid, String::new())..).take_while(|((holder, _), _)| *holder == pid);
         let over: Vec<(Pid, String)> = of_pid.map(|(key, _)| key.clone()).collect();

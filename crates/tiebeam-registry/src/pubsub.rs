@@ -6,14 +6,14 @@ use std::fmt;
 use std::marker::PhantomData;
 use std::panic::{self, AssertUnwindSafe};
 use std::sync::atomic::{AtomicU64, Ordering};
-use std::sync::{Arc, Mutex, PoisonError, RwLock};
+use std::sync::{Arc, Mutex, RwLock};
 
 use serde::Serialize;
 use serde::de::DeserializeOwned;
 use tiebeam_actor::{Addr, Handler, Pid};
 use tiebeam_crdt::ReplicaId;
 use tiebeam_wire::codec::{self, DecodeError};
-use tiebeam_world::TaskGuard;
+use tiebeam_world::{TaskGuard, lock, read_lock, write_lock};
 use tokio::sync::Notify;
 
 use crate::context::on_actor_exit;
@@ -192,7 +192,7 @@ impl<M> Subscriber<M> {
         let mut version = self.subscription.node.subscribe();
         loop {
             let stopped = version.borrow_and_update().stopped;
-            let message = tiebeam_world::lock(&self.buffer.messages).pop_front();
+            let message = lock(&self.buffer.messages).pop_front();
             if message.is_some() || stopped {
                 return message;
             }
@@ -218,7 +218,7 @@ impl<M> Drop for Subscriber<M> {
 
 impl<M> Buffer<M> {
     fn push(&self, message: M) {
-        let mut messages = tiebeam_world::lock(&self.messages);
+        let mut messages = lock(&self.messages);
         if messages.len() >= self.messages_max {
             messages.pop_front();
             self.dropped.fetch_add(1, Ordering::Relaxed);
@@ -306,7 +306,7 @@ impl Subscriptions {
         let id = self.ids.fetch_add(1, Ordering::Relaxed);
         // Hold the lock while the registry is changed. Otherwise the first subscription of a topic and the end of its
         // last one could be announced in the wrong order.
-        let mut by_name = self.by_name.write().unwrap_or_else(PoisonError::into_inner);
+        let mut by_name = write_lock(&self.by_name);
         if self.count.load(Ordering::Relaxed) >= SUBSCRIPTIONS_MAX as u64 {
             return Err(SubscribeError::TooMany { limit: SUBSCRIPTIONS_MAX });
         }
@@ -320,15 +320,15 @@ impl Subscriptions {
             let ended = on_actor_exit(node, pid, move |node| node.subscriptions().unsubscribe(&**node, &name, id));
             sink._end = Some(ended.into_guard());
         }
-        tiebeam_world::lock(by_name.entry(topic.to_owned()).or_default()).insert(id, sink);
+        lock(by_name.entry(topic.to_owned()).or_default()).insert(id, sink);
         self.count.fetch_add(1, Ordering::Relaxed);
         Ok(id)
     }
 
     fn unsubscribe(&self, node: &dyn PubSubContext, topic: &str, id: u64) {
-        let mut by_name = self.by_name.write().unwrap_or_else(PoisonError::into_inner);
+        let mut by_name = write_lock(&self.by_name);
         let Some(sinks) = by_name.get(topic) else { return };
-        let mut sinks = tiebeam_world::lock(sinks);
+        let mut sinks = lock(sinks);
         let removed = sinks.remove(&id);
         let is_empty = sinks.is_empty();
         drop(sinks);
@@ -346,7 +346,7 @@ impl Subscriptions {
         let Some(sinks) = self.sinks(topic) else { return (0, 0) };
         // Hold the lock for the whole delivery, so that each subscription receives messages in the order in which they
         // were published.
-        let sinks = tiebeam_world::lock(&sinks);
+        let sinks = lock(&sinks);
         let taken = sinks.values().filter(|sink| (sink.offer)(message)).count();
         (taken, sinks.len() - taken)
     }
@@ -364,7 +364,7 @@ impl Subscriptions {
     /// Offers a message to the subscriptions of this node, and decodes it once for each type.
     fn offer(&self, topic: &str, body: &[u8]) {
         let Some(sinks) = self.sinks(topic) else { return };
-        let sinks = tiebeam_world::lock(&sinks);
+        let sinks = lock(&sinks);
         let mut decoded: Option<(TypeId, Decoded)> = None;
         for sink in sinks.values() {
             if decoded.as_ref().is_none_or(|(message, _)| *message != sink.message) {
@@ -379,7 +379,7 @@ impl Subscriptions {
     }
 
     fn sinks(&self, topic: &str) -> Option<Arc<Mutex<Sinks>>> {
-        self.by_name.read().unwrap_or_else(PoisonError::into_inner).get(topic).cloned()
+        read_lock(&self.by_name).get(topic).cloned()
     }
 }
 

@@ -14,6 +14,7 @@ use tiebeam_actor::Pid;
 use tiebeam_crdt::replicator::{Config, Event, EventError, Expulsion, Output, ShardId, UpdateError};
 use tiebeam_crdt::{Change, Hlc, ReplicaId, Replicator, Timestamped};
 use tiebeam_wire::{Incarnation, Instant, codec};
+use tiebeam_world::lock;
 use tokio::sync::Notify;
 
 use crate::context::{NodeContext, on_actor_exit};
@@ -339,7 +340,7 @@ impl<S: RegistrySchema> ReplicatedRegistry<S> {
         node: &S::Node,
         change: impl FnOnce(&mut RegistryState<S>) -> T,
     ) -> (T, VecDeque<EntryLoss<S::Key>>) {
-        let mut core = tiebeam_world::lock(&self.core);
+        let mut core = lock(&self.core);
         let result = change(&mut core);
         // Keep the lock, otherwise messages could be sent in the wrong order.
         while let Some((to, bytes)) = core.outbox.pop_front() {
@@ -413,7 +414,7 @@ impl<S: RegistrySchema> ReplicatedRegistry<S> {
 
     /// Gives `read` access to the state.
     pub fn read<T>(&self, read: impl FnOnce(&mut RegistryState<S>) -> T) -> T {
-        read(&mut tiebeam_world::lock(&self.core))
+        read(&mut lock(&self.core))
     }
 }
 

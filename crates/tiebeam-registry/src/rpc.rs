@@ -5,7 +5,7 @@ use std::fmt;
 use std::future::Future;
 use std::marker::PhantomData;
 use std::panic::AssertUnwindSafe;
-use std::sync::{Arc, PoisonError, RwLock, Weak};
+use std::sync::{Arc, RwLock, Weak};
 use std::time::Duration;
 
 use bytes::Bytes;
@@ -15,6 +15,7 @@ use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
 use tiebeam_net::Service;
 use tiebeam_wire::{NodeId, codec};
+use tiebeam_world::{read_lock, write_lock};
 use tokio::sync::Semaphore;
 
 use crate::context::{NodeContext, spawn};
@@ -153,13 +154,13 @@ impl Rpc {
             }
             .boxed()
         });
-        self.functions().by_name.write().unwrap_or_else(PoisonError::into_inner).insert(function.name, entry);
+        write_lock(&self.functions().by_name).insert(function.name, entry);
     }
 
     /// Stops offering a function. Running calls continue. Returns whether the function was offered.
     pub fn withdraw<Q, R>(&self, function: &Function<Q, R>) -> bool {
         let by_name = &self.functions().by_name;
-        by_name.write().unwrap_or_else(PoisonError::into_inner).remove(function.name).is_some()
+        write_lock(by_name).remove(function.name).is_some()
     }
 
     /// Calls a function on a node, possibly this one, and waits for its response, for at most `timeout`. Dropping the
@@ -345,7 +346,7 @@ pub fn start(node: &Arc<dyn RpcContext>) {
 
 async fn run(node: &Arc<dyn RpcContext>, caller: PeerIdentity, request: Request) -> Result<Bytes, Refusal> {
     let functions = node.functions();
-    let entry = functions.by_name.read().unwrap_or_else(PoisonError::into_inner).get(&*request.function).cloned();
+    let entry = read_lock(&functions.by_name).get(&*request.function).cloned();
     let entry = entry.ok_or(Refusal::NoFunction)?;
     let permit = Arc::clone(&functions.running).try_acquire_owned().map_err(|_| Refusal::Overloaded)?;
     let name = request.function;

@@ -6,7 +6,7 @@ use std::collections::BTreeMap;
 use std::fmt;
 use std::future::Future;
 use std::pin::Pin;
-use std::sync::{Arc, PoisonError};
+use std::sync::Arc;
 use std::task::{Context, Poll};
 use std::time::Duration;
 
@@ -16,6 +16,7 @@ use serde::Serialize;
 use serde::de::DeserializeOwned;
 use tiebeam_actor::{CALL_TIMEOUT, CallError, ExitReason, Pid};
 use tiebeam_wire::{NodeId, Role, codec};
+use tiebeam_world::{lock, write_lock};
 
 use self::host::{Entry, Failure, Host, Run};
 pub use self::host::{TaskHost, TasksContext};
@@ -137,7 +138,7 @@ impl RemoteTasks {
             Some(async move { codec::encode(VERSION, &work.await).into() }.boxed())
         });
         let functions = &node.tasks().functions;
-        let former = functions.write().unwrap_or_else(PoisonError::into_inner).insert(function.name(), entry);
+        let former = write_lock(functions).insert(function.name(), entry);
         if former.is_none() {
             Groups::new(Arc::<dyn TasksContext>::clone(node))
                 .scope(SCOPE)
@@ -227,7 +228,7 @@ impl RemoteTasks {
             Placement::Node(wanted) => hosts.get_key_value(&wanted),
             Placement::Any(_) => turned.next(),
             Placement::LeastLoaded(_) => {
-                let under_way = tiebeam_world::lock(&node.tasks().under_way).clone();
+                let under_way = lock(&node.tasks().under_way).clone();
                 turned.min_by_key(|(node, _)| under_way.get(node).copied().unwrap_or(0))
             }
         };

@@ -6,6 +6,7 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, Mutex, Weak};
 
 use tiebeam_metrics::{Histogram, Scrape};
+use tiebeam_world::lock;
 
 use crate::client::Inner;
 
@@ -18,9 +19,7 @@ pub struct ServiceCallMetrics(Mutex<BTreeMap<Arc<str>, Arc<CallMetrics>>>);
 
 impl fmt::Debug for ServiceCallMetrics {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.debug_struct("ServiceCallMetrics")
-            .field("services", &tiebeam_world::lock(&self.0).len())
-            .finish_non_exhaustive()
+        f.debug_struct("ServiceCallMetrics").field("services", &lock(&self.0).len()).finish_non_exhaustive()
     }
 }
 
@@ -44,7 +43,7 @@ pub(crate) struct CallMetrics {
 impl ServiceCallMetrics {
     /// Returns the metrics that all clients of a service share.
     pub(crate) fn of(&self, service: &Arc<str>) -> Arc<CallMetrics> {
-        let mut tallies = tiebeam_world::lock(&self.0);
+        let mut tallies = lock(&self.0);
         if let Some(metrics) = tallies.get(service) {
             return Arc::clone(metrics);
         }
@@ -57,7 +56,7 @@ impl ServiceCallMetrics {
 
     /// Writes all metrics.
     pub fn measure(&self, scrape: &mut Scrape) {
-        let tallies = tiebeam_world::lock(&self.0).clone();
+        let tallies = lock(&self.0).clone();
         let rows = |of: fn(&CallMetrics) -> u64| tallies.iter().map(move |(service, metrics)| ([service], of(metrics)));
         let mut count =
             |name: &str, help: &str, of: fn(&CallMetrics) -> u64| scrape.counters(name, help, ["service"], rows(of));
@@ -86,13 +85,13 @@ impl CallMetrics {
 
     /// Includes the breakers of a client while the client exists.
     pub(crate) fn add_client(&self, client: &Arc<Inner>) {
-        let mut clients = tiebeam_world::lock(&self.clients);
+        let mut clients = lock(&self.clients);
         clients.retain(|client| client.strong_count() > 0);
         clients.push(Arc::downgrade(client));
     }
 
     fn breakers_open(&self) -> u64 {
-        let clients: Vec<_> = tiebeam_world::lock(&self.clients).iter().filter_map(Weak::upgrade).collect();
+        let clients: Vec<_> = lock(&self.clients).iter().filter_map(Weak::upgrade).collect();
         clients.iter().map(|client| client.breakers_open()).sum()
     }
 }

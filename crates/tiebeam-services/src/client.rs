@@ -9,6 +9,7 @@ use std::time::Duration;
 use tiebeam_actor::{Actor, CallError, Dispatch};
 use tiebeam_resilience::{BreakerState, Outcome, Permit, RetryBudget, RetryBudgetSnapshot};
 use tiebeam_wire::NodeId;
+use tiebeam_world::lock;
 
 use crate::balancer::{
     Balancer, Candidate, InstanceName, InstanceSnapshot, NoneAvailable, PickRequest, Policy, Proximity, RetryOn,
@@ -171,7 +172,7 @@ impl<A: Actor> ServiceClient<A> {
     {
         let Inner { node, policy, .. } = &*self.inner;
         let deadline = tiebeam_world::now() + timeout;
-        tiebeam_world::lock(&self.inner.state).budget.request(tiebeam_world::now());
+        lock(&self.inner.state).budget.request(tiebeam_world::now());
         let (mut tried, mut failed, mut may_have_run) = (BTreeSet::new(), None, false);
         loop {
             let chosen = match Inner::choose(&self.inner, key, &tried, Only::Actors) {
@@ -214,7 +215,7 @@ impl<A: Actor> ServiceClient<A> {
     /// Returns the counters of this client.
     #[must_use]
     pub fn snapshot(&self) -> ServiceClientSnapshot {
-        let mut state = tiebeam_world::lock(&self.inner.state);
+        let mut state = lock(&self.inner.state);
         ServiceClientSnapshot {
             budget: state.budget.snapshot(),
             instances: state.balancer.snapshot(tiebeam_world::now()),
@@ -232,14 +233,14 @@ enum Only {
 impl Inner {
     /// Asks the retry budget whether the call may be repeated with another instance.
     fn may_retry(&self) -> bool {
-        let may = tiebeam_world::lock(&self.state).budget.try_retry(tiebeam_world::now());
+        let may = lock(&self.state).budget.try_retry(tiebeam_world::now());
         CallMetrics::add(if may { &self.metrics.retries } else { &self.metrics.retries_refused });
         may
     }
 
     /// Returns how many instances aren't called at present because they failed.
     pub(crate) fn breakers_open(&self) -> u64 {
-        let instances = tiebeam_world::lock(&self.state).balancer.snapshot(tiebeam_world::now());
+        let instances = lock(&self.state).balancer.snapshot(tiebeam_world::now());
         instances.iter().filter(|instance| instance.breaker != BreakerState::Closed).count() as u64
     }
 
@@ -252,7 +253,7 @@ impl Inner {
         let load = |node| inner.node.load_of(node);
         let request =
             PickRequest { now: tiebeam_world::now(), key, tried, load: &load, random: tiebeam_world::random() };
-        let mut state = tiebeam_world::lock(&inner.state);
+        let mut state = lock(&inner.state);
         inner.look(&mut state.seen);
         let State { balancer, seen, .. } = &mut *state;
         let actors: Option<Vec<Candidate>> = (only == Only::Actors && seen.has_others())
@@ -337,7 +338,7 @@ impl SelectedInstance {
             if outcome == Outcome::Failure {
                 CallMetrics::add(&metrics.failures);
             }
-            tiebeam_world::lock(&self.inner.state).balancer.ended(tiebeam_world::now(), &self.name, permit, outcome);
+            lock(&self.inner.state).balancer.ended(tiebeam_world::now(), &self.name, permit, outcome);
         }
     }
 }

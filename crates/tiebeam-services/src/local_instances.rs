@@ -9,7 +9,7 @@ use tiebeam_actor::{Addr, Pid, Supervisor, System};
 use tiebeam_registry::context::spawn;
 use tiebeam_registry::replicated::{ClusterRegistryError, check_name};
 use tiebeam_wire::Instant;
-use tiebeam_world::TaskGuard;
+use tiebeam_world::{TaskGuard, lock};
 use tokio::sync::Notify;
 
 use crate::check::Check;
@@ -43,9 +43,7 @@ pub struct LocalInstances {
 
 impl fmt::Debug for LocalInstances {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.debug_struct("LocalInstances")
-            .field("count", &tiebeam_world::lock(&self.state).instances.len())
-            .finish_non_exhaustive()
+        f.debug_struct("LocalInstances").field("count", &lock(&self.state).instances.len()).finish_non_exhaustive()
     }
 }
 
@@ -117,7 +115,7 @@ impl LocalInstances {
             return Err(RegisterError::Unusable { service, id, why });
         }
         let at = (service, id);
-        let mut state = tiebeam_world::lock(&self.state);
+        let mut state = lock(&self.state);
         if let Some(instance) = state.instances.get(&at) {
             if !instance.can_be_replaced_by(&**node, lifetime, former) {
                 return Err(RegisterError::Taken { service: at.0, id: at.1 });
@@ -157,7 +155,7 @@ impl LocalInstances {
 
     /// Restarts the TTL of a registration. Returns whether there was one.
     pub(crate) fn renew(&self, service: &str, id: &str) -> bool {
-        let mut state = tiebeam_world::lock(&self.state);
+        let mut state = lock(&self.state);
         let instance = state.instances.get_mut(&(service.to_owned(), id.to_owned()));
         let Some((instance, ttl)) = instance
             .and_then(|instance| if let Lifetime::Ttl(ttl) = instance.lifetime { Some((instance, ttl)) } else { None })
@@ -171,7 +169,7 @@ impl LocalInstances {
     /// Ends a registration, only the one with this number if one is given. Returns whether there was one.
     pub(crate) fn remove(&self, node: &dyn ServicesContext, service: &str, id: &str, serial: Option<u64>) -> bool {
         let at = (service.to_owned(), id.to_owned());
-        let mut state = tiebeam_world::lock(&self.state);
+        let mut state = lock(&self.state);
         if state.instances.get(&at).is_none_or(|instance| serial.is_some_and(|serial| serial != instance.serial)) {
             return false;
         }
@@ -185,7 +183,7 @@ impl LocalInstances {
     fn remove_expired(&self, node: &dyn ServicesContext, at: &(String, String), serial: u64) -> bool {
         let now = tiebeam_world::now();
         let is_over = |instance: &LocalInstance| instance.serial == serial && instance.until <= now;
-        let mut state = tiebeam_world::lock(&self.state);
+        let mut state = lock(&self.state);
         if !state.instances.get(at).is_some_and(is_over) {
             return false;
         }
@@ -197,19 +195,19 @@ impl LocalInstances {
 
     /// Forgets the registrations of an actor that has ended. The registry has already removed them.
     pub(crate) fn ended(&self, pid: Pid) {
-        tiebeam_world::lock(&self.state)
+        lock(&self.state)
             .instances
             .retain(|_, instance| instance.pid != pid || !matches!(instance.lifetime, Lifetime::Actor(_)));
     }
 
     /// Forgets all registrations and ends their checks, because the node leaves.
     pub fn clear(&self) {
-        tiebeam_world::lock(&self.state).instances.clear();
+        lock(&self.state).instances.clear();
     }
 
     /// Returns the actors that are stopped while this node is cut off, with their supervisors.
     pub(crate) fn stopped_when_cut_off(&self) -> BTreeMap<Pid, Addr<Supervisor>> {
-        let state = tiebeam_world::lock(&self.state);
+        let state = lock(&self.state);
         state.instances.values().filter_map(|instance| Some((instance.pid, instance.stopped_by.clone()?))).collect()
     }
 
@@ -228,7 +226,7 @@ impl LocalInstances {
         index: usize,
         finding: CheckResult,
     ) -> bool {
-        let mut state = tiebeam_world::lock(&self.state);
+        let mut state = lock(&self.state);
         let Some(instance) = state.instances.get_mut(at).filter(|instance| instance.serial == serial) else {
             return false;
         };
@@ -256,11 +254,7 @@ impl LocalInstances {
 
     /// Returns when a TTL registration expires, or `None` if the registration no longer exists.
     fn until(&self, at: &(String, String), serial: u64) -> Option<Instant> {
-        tiebeam_world::lock(&self.state)
-            .instances
-            .get(at)
-            .filter(|instance| instance.serial == serial)
-            .map(|instance| instance.until)
+        lock(&self.state).instances.get(at).filter(|instance| instance.serial == serial).map(|instance| instance.until)
     }
 }
 

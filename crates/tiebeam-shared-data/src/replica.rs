@@ -1,7 +1,7 @@
 //! This node's copy of the shared data, and the actor that exchanges changes with the copies of other nodes.
 
 use std::collections::BTreeMap;
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::{Arc, Mutex, MutexGuard};
 use std::time::Duration;
 
 use bytes::Bytes;
@@ -12,7 +12,7 @@ use tiebeam_cluster::groups::GroupEvent;
 use tiebeam_crdt::replicator::{Config, Event, Output, ShardId, UpdateError};
 use tiebeam_crdt::{DotStore, Hlc, ReplicaId, Replicator, Timestamp, Timestamped, WriteError};
 use tiebeam_wire::{Incarnation, NodeId};
-use tiebeam_world::TaskGuard;
+use tiebeam_world::{TaskGuard, lock};
 use tokio::sync::{Notify, watch};
 
 use super::{SHARED_ENTRIES_MAX, SHARED_ENTRY_BYTES_MAX, SharedDataError};
@@ -212,21 +212,15 @@ impl Replica {
                 self.perform(&mut state);
                 state.replicator.deadline()
             };
-            let due = async {
-                match deadline {
-                    Some(deadline) => tiebeam_world::sleep_until(deadline).await,
-                    None => std::future::pending().await,
-                }
-            };
             tokio::select! {
-                () = due => {}
+                () = tiebeam_world::sleep_until_deadline(deadline) => {}
                 () = self.wake.notified() => {}
             }
         }
     }
 
     fn lock(&self) -> MutexGuard<'_, State> {
-        self.state.lock().unwrap_or_else(PoisonError::into_inner)
+        lock(&self.state)
     }
 }
 
@@ -300,10 +294,10 @@ mod tests {
             (Key::Element { set: "s".to_owned(), element: "e".to_owned() }, Datum::Element),
             (Key::Entry { map: "m".to_owned(), key: "k".to_owned() }, Datum::Value(Bytes::from_static(b"v"))),
         ];
-        let hex: String = codec::encode(1, &entries.to_vec()).iter().map(|byte| format!("{byte:02x}")).collect();
+        let hex = hex::encode(codec::encode(1, &entries.to_vec()));
         assert_eq!(hex, "0103000163030200050101017301650102016d016b020176");
         let frame = Frame { from: replica, bytes: Bytes::from_static(b"ab") };
-        let hex: String = codec::encode(1, &frame).iter().map(|byte| format!("{byte:02x}")).collect();
+        let hex = hex::encode(codec::encode(1, &frame));
         assert_eq!(hex, "010302026162");
     }
 }

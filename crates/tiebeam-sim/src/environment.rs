@@ -1,9 +1,10 @@
 //! The state outside of all nodes: the true time, the network, the log, and violated invariants.
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::{Arc, Mutex, MutexGuard};
 
 use tiebeam_wire::NodeId;
+use tiebeam_world::lock;
 
 use crate::log::{Entry, Event, Log};
 use crate::network::{Datagram, Network};
@@ -49,7 +50,7 @@ impl Environment {
     }
 
     pub(crate) fn state(&self) -> MutexGuard<'_, State> {
-        self.state.lock().unwrap_or_else(PoisonError::into_inner)
+        lock(&self.state)
     }
 
     /// Returns the time since the start of the simulation in nanoseconds. It is the true time, which no node knows.

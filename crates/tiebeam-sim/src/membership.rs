@@ -2,11 +2,12 @@
 //! and how often healthy nodes are considered lost.
 
 use std::fmt;
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::{Arc, Mutex, MutexGuard};
 
 use futures::FutureExt;
 use tiebeam_cluster::MemberEvent;
 use tiebeam_wire::{Incarnation, NodeId};
+use tiebeam_world::lock;
 use tracing::Level;
 
 use crate::network::Link;
@@ -63,7 +64,7 @@ struct Records(Arc<Mutex<Vec<Observation>>>);
 
 impl Records {
     fn observations(&self) -> MutexGuard<'_, Vec<Observation>> {
-        self.0.lock().unwrap_or_else(PoisonError::into_inner)
+        lock(&self.0)
     }
 
     fn work(&self) -> Work {

@@ -2,11 +2,12 @@
 
 use std::collections::VecDeque;
 use std::net::{IpAddr, Ipv4Addr, SocketAddr};
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::{Arc, Mutex, MutexGuard};
 use std::task::{Context, Poll, Waker};
 
 use tiebeam_net::Datagrams;
 use tiebeam_wire::NodeId;
+use tiebeam_world::lock;
 
 use crate::environment::Environment;
 use crate::network::Datagram;
@@ -51,7 +52,7 @@ impl SimSocket {
     }
 
     fn inbox(&self) -> MutexGuard<'_, Inbox> {
-        self.inbox.lock().unwrap_or_else(PoisonError::into_inner)
+        lock(&self.inbox)
     }
 
     pub(crate) fn put(&self, datagram: Datagram) {

@@ -16,7 +16,7 @@ mod virtual_actors;
 mod workload_set;
 
 use std::collections::BTreeMap;
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::Arc;
 
 use futures::future::BoxFuture;
 use tiebeam_wire::{Incarnation, NodeId};
@@ -65,8 +65,3 @@ impl FinalState {
 
 /// The message of intended panics.
 pub const INTENDED_PANIC: &str = "its life is over";
-
-/// Locks the records. Only one thread uses them, so the lock is never contended.
-fn lock<T>(records: &Mutex<T>) -> MutexGuard<'_, T> {
-    records.lock().unwrap_or_else(PoisonError::into_inner)
-}

@@ -1,7 +1,5 @@
 //! The digests that definitions can ask for.
 
-use std::fmt::Write as _;
-
 use md5::{Digest, Md5};
 use sha1::Sha1;
 use sha2::{Sha256, Sha384, Sha512};
@@ -17,10 +15,5 @@ pub(crate) fn hex(data: &str, algorithm: &str) -> Option<String> {
         "SHA-512" => Sha512::digest(data).to_vec(),
         _ => return None,
     };
-    let mut text = String::with_capacity(2 * digest.len());
-    for byte in digest {
-        // Writing to a text can't fail.
-        let _ = write!(text, "{byte:02x}");
-    }
-    Some(text.trim_start_matches('0').to_owned())
+    Some(hex::encode(digest).trim_start_matches('0').to_owned())
 }

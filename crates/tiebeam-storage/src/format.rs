@@ -225,16 +225,15 @@ pub(crate) fn u64_at(bytes: &[u8], at: usize) -> u64 {
 mod tests {
     use super::*;
 
-    fn hex(bytes: &[u8]) -> String {
-        bytes.iter().map(|b| format!("{b:02x}")).collect()
-    }
-
     /// Golden bytes. A change makes all existing logs unreadable, and needs a new format version.
     #[test]
     fn golden_bytes_of_a_header() {
         let header = SegmentHeader { seq: 2, batch: 3, previous_bytes: 0x1122 };
         let bytes = header.encode();
-        assert_eq!(hex(&bytes), "544257414c0d0a1a01000000020000000000000003000000000000002211000000000000cf8fee27");
+        assert_eq!(
+            hex::encode(bytes),
+            "544257414c0d0a1a01000000020000000000000003000000000000002211000000000000cf8fee27"
+        );
         assert_eq!(SegmentHeader::decode(&bytes), Ok(header));
     }
 
@@ -246,8 +245,11 @@ mod tests {
         assert_eq!(batch.push(RecordKind::Entry, GroupId(5), 9, b"tie"), 40);
         assert_eq!(batch.push(RecordKind::Truncate, GroupId(5), 8, b""), 76);
         let bytes = batch.finish();
-        assert_eq!(hex(&bytes[..36]), "03000000ae74f48501070000000000000005000000000000000900000000000000746965");
-        assert_eq!(hex(&bytes[36..]), "00000000fb398d4d83070000000000000005000000000000000800000000000000");
+        assert_eq!(
+            hex::encode(&bytes[..36]),
+            "03000000ae74f48501070000000000000005000000000000000900000000000000746965"
+        );
+        assert_eq!(hex::encode(&bytes[36..]), "00000000fb398d4d83070000000000000005000000000000000800000000000000");
     }
 
     /// Golden bytes. A moved entry differs from a new one only in its kind.
@@ -256,8 +258,8 @@ mod tests {
         let mut batch = BatchBuilder::new(1, 40, 7, Vec::new());
         batch.push(RecordKind::Moved, GroupId(5), 9, b"tie");
         let bytes = batch.finish();
-        assert_eq!(hex(&bytes[..4]), "03000000");
-        assert_eq!(hex(&bytes[8..]), "8a070000000000000005000000000000000900000000000000746965");
+        assert_eq!(hex::encode(&bytes[..4]), "03000000");
+        assert_eq!(hex::encode(&bytes[8..]), "8a070000000000000005000000000000000900000000000000746965");
         assert_eq!(verify(1, 40, &bytes).map(|head| head.kind), Some(RecordKind::Moved));
     }
 

@@ -9,10 +9,11 @@ use std::fmt;
 use std::io;
 use std::path::{Path, PathBuf};
 use std::sync::atomic::AtomicU64;
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::{Arc, Mutex, MutexGuard};
 
 use bytes::Bytes;
 use tiebeam_wire::GroupId;
+use tiebeam_world::lock;
 
 pub use self::draft::SnapshotDraft;
 pub use self::reader::SnapshotReader;
@@ -101,7 +102,7 @@ struct Names {
 
 impl Names {
     fn lock(&self) -> MutexGuard<'_, ()> {
-        self.changing.lock().unwrap_or_else(PoisonError::into_inner)
+        lock(&self.changing)
     }
 }
 

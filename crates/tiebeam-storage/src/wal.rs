@@ -18,7 +18,7 @@ mod writer;
 
 use std::collections::BTreeMap;
 use std::sync::atomic::AtomicU64;
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::{Arc, Mutex};
 use std::thread::JoinHandle;
 
 use tiebeam_metrics::Scrape;
@@ -30,6 +30,7 @@ pub use error::{Blocked, Corruption, OpenError, ReadError, WriteError};
 pub use group_log::GroupLog;
 pub use recovery::{Recovered, TornTail};
 pub use state_slot::StateSlot;
+use tiebeam_world::lock;
 pub use writer::Driver;
 
 use crate::disk::Disk;
@@ -156,13 +157,13 @@ impl Wal {
     /// After a proper close, any damage to the log is reported and can't be mistaken for a torn tail.
     pub fn close(&self) {
         self.shared.queue.close();
-        let writer = self.writer.lock().unwrap_or_else(PoisonError::into_inner).take();
+        let writer = lock(&self.writer).take();
         // If a callback drops the last handle, this runs on the writer thread, which can't wait for itself.
         if let Some(writer) = writer.filter(|writer| writer.thread().id() != std::thread::current().id()) {
             // A panic of the writer was logged, and has stopped the log.
             drop(writer.join());
             // Nothing is written any more, even if handles still exist.
-            drop(self.shared.directory_lock.lock().unwrap_or_else(PoisonError::into_inner).take());
+            drop(lock(&self.shared.directory_lock).take());
         }
     }
 }

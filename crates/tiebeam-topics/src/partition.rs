@@ -37,6 +37,7 @@ mod snapshot;
 use bytes::Bytes;
 use tiebeam_log::{Founding, GroupConfig, NeededLog, RestoreError, Snapshots, StateMachine};
 use tiebeam_wire::codec::DecodeError;
+use tiebeam_world::error_chain;
 
 pub use self::command::{
     AppendReply, Command, CommitReply, Counters, Extent, OpenReply, Opened, Query, QueryReply, Status, TrimReply,
@@ -167,7 +168,7 @@ impl Partition {
         // A replica that starts or lags behind may get compacted batches.
         let batch = match RecordBatch::decode_stored(bytes) {
             Ok(batch) => batch,
-            Err(error) => return AppendReply::Invalid { reason: chain(&error) },
+            Err(error) => return AppendReply::Invalid { reason: error_chain(&error) },
         };
         if Offset::new(self.end().get() + u64::from(batch.offsets_count())).is_none() {
             return AppendReply::Invalid { reason: format!("partition is full at offset {}", self.end()) };
@@ -273,12 +274,6 @@ impl StateMachine for Partition {
         *self = snapshot::read(snapshot).map_err(|e: DecodeError| RestoreError(e))?;
         Ok(())
     }
-}
-
-/// The error and its causes in one line, for a reply.
-fn chain(error: &dyn std::error::Error) -> String {
-    let causes = std::iter::successors(error.source(), |e| e.source());
-    causes.fold(error.to_string(), |line, cause| format!("{line}: {cause}"))
 }
 
 #[cfg(test)]

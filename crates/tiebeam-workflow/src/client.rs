@@ -16,6 +16,7 @@ use futures::future::{join_all, try_join_all};
 use tiebeam_log::{Client, ClientError, Route};
 use tiebeam_wire::checksum::crc32c;
 use tiebeam_wire::codec::DecodeError;
+use tiebeam_world::error_chain;
 
 pub use self::bulk::{BulkAction, BulkOutcome};
 pub use self::deploy::{DeployError, Deployed, StartDeployedError};
@@ -249,7 +250,7 @@ impl Workflows {
                 other => {
                     let reason = match other {
                         Ok(reply) => format!("unexpected reply {reply:?}"),
-                        Err(error) => chain(&error),
+                        Err(error) => error_chain(&error),
                     };
                     let each = ids.into_iter();
                     results.extend(each.map(|(at, id)| (at, Err(StartError::Unknown { id, reason: reason.clone() }))));
@@ -301,11 +302,6 @@ fn started(id: String, reply: Reply) -> Result<Started, StartError> {
 
 fn unexpected(partition: u32, answer: &Answer) -> WorkflowsError {
     WorkflowsError::Unexpected { partition, answer: format!("{answer:?}") }
-}
-
-fn chain(error: &dyn std::error::Error) -> String {
-    let first = error.to_string();
-    std::iter::successors(error.source(), |e| e.source()).fold(first, |text, cause| format!("{text}: {cause}"))
 }
 
 /// Splits `items` into batches that each fit into one log entry.

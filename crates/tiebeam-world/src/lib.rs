@@ -1,12 +1,15 @@
-//! Time, tasks and randomness. All crates above this one sleep, read the clock, spawn tasks and draw random numbers
-//! only through these functions; clippy refuses the other ways.
+//! Gives all crates their access to the runtime: time, tasks, locks and randomness.
 //!
-//! So a test that pauses tokio's clock and calls [`seed`] runs on virtual time with repeatable random numbers.
+//! All crates above this one sleep, read the clock, spawn tasks and draw random numbers only through these functions;
+//! clippy refuses the other ways. So a test that pauses tokio's clock and calls [`seed`] runs on virtual time with
+//! repeatable random numbers.
 //!
 //! This is the only crate below `tiebeam-actor`, `tiebeam-net` and `tiebeam-storage` that depends on tokio. These
 //! crates don't depend on each other, and all of them need it (ADR 0018).
 
 mod deprecated;
+mod error_text;
+mod locks;
 mod mutation;
 pub mod spans;
 mod thread_yield;
@@ -15,7 +18,7 @@ use std::cell::{Cell, RefCell};
 use std::fmt;
 use std::future::Future;
 use std::pin::Pin;
-use std::sync::{Mutex, MutexGuard, OnceLock, PoisonError};
+use std::sync::OnceLock;
 use std::task::{Context, Poll};
 use std::time::Duration;
 
@@ -25,6 +28,8 @@ use tokio::task::{AbortHandle, JoinHandle};
 
 #[allow(deprecated, reason = "programs may still use these names")]
 pub use self::deprecated::{block_here, clock, give_way, give_way_if_busy, give_way_if_due, moved};
+pub use self::error_text::{error_chain, panic_message};
+pub use self::locks::{lock, read_lock, write_lock};
 pub use self::mutation::mutation;
 pub use self::thread_yield::{count_transferred, yield_thread, yield_thread_if_busy, yield_thread_if_due};
 
@@ -75,11 +80,6 @@ pub async fn sleep_until_deadline(deadline: Option<Instant>) {
         Some(deadline) => sleep_until(deadline).await,
         None => std::future::pending().await,
     }
-}
-
-/// Locks a mutex whose value is consistent even after a panic.
-pub fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
-    mutex.lock().unwrap_or_else(PoisonError::into_inner)
 }
 
 /// A future did not complete in time.
@@ -222,13 +222,6 @@ pub async fn blocking<T: Send + 'static>(work: impl FnOnce() -> T + Send + 'stat
         return done.map_err(|panic| TaskError::Panicked(panic_message(&*panic)));
     }
     Task { handle: tokio::task::spawn_blocking(work) }.await
-}
-
-/// Returns the message of a panic, or a placeholder if it has none.
-#[must_use]
-pub fn panic_message(panic: &(dyn std::any::Any + Send)) -> String {
-    let text = panic.downcast_ref::<&str>().map(|s| (*s).to_owned());
-    text.or_else(|| panic.downcast_ref::<String>().cloned()).unwrap_or_else(|| "no message".to_owned())
 }
 
 thread_local! {

@@ -8,13 +8,13 @@ use std::fmt;
 use std::future::Future;
 use std::pin::Pin;
 use std::sync::atomic::{AtomicU64, Ordering};
-use std::sync::{Arc, PoisonError, RwLock};
+use std::sync::{Arc, RwLock};
 use std::task::{Context, Poll};
 
 use pin_project_lite::pin_project;
 pub use tiebeam_wire::TraceContext;
 
-use crate::random;
+use crate::{random, read_lock, write_lock};
 
 /// A span that has ended.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -49,7 +49,7 @@ thread_local! {
 /// Records spans from now on, and passes them to `sink`. Of the requests that arrive without a context, one in `one_in` is
 /// recorded.
 pub fn install(sink: Sink, one_in: u64) {
-    *SINK.write().unwrap_or_else(PoisonError::into_inner) = Some(sink);
+    *write_lock(&SINK) = Some(sink);
     ONE_IN.store(one_in.max(1), Ordering::Relaxed);
 }
 
@@ -158,7 +158,7 @@ impl Drop for Span {
     fn drop(&mut self) {
         let Some(mut recorded) = self.recorded.take() else { return };
         recorded.ended_ns = wall_clock_ns();
-        let sink = SINK.read().unwrap_or_else(PoisonError::into_inner).clone();
+        let sink = read_lock(&SINK).clone();
         if let Some(sink) = sink {
             sink(*recorded);
         }

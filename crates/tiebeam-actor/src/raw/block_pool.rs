@@ -8,7 +8,9 @@
 use std::alloc::{Layout, alloc as system_allocate, dealloc, handle_alloc_error};
 use std::cell::UnsafeCell;
 use std::ptr::{self, NonNull};
-use std::sync::{Mutex, PoisonError};
+use std::sync::Mutex;
+
+use tiebeam_world::lock;
 
 /// The block sizes in bytes. Larger allocations go to the system allocator.
 const SIZES: [usize; 5] = [32, 64, 128, 256, 512];
@@ -231,5 +233,5 @@ impl Drop for ThreadCaches {
 }
 
 fn depot(class: usize) -> std::sync::MutexGuard<'static, Vec<Magazine>> {
-    DEPOT[class].lock().unwrap_or_else(PoisonError::into_inner)
+    lock(&DEPOT[class])
 }

@@ -1,7 +1,9 @@
 use std::fmt;
 use std::hash::{DefaultHasher, Hash, Hasher};
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::{Arc, Mutex};
 use std::thread::available_parallelism;
+
+use tiebeam_world::lock;
 
 use super::{CHILDREN_MAX, ChildSpec, SupervisorSpec};
 use crate::{Actor, Addr, ExitReason, Pid, Starter, System};
@@ -97,12 +99,12 @@ impl<A: Actor> PartitionSupervisor<A> {
         let partition = &self.partitions[number as usize];
         let addr = starter.spawn::<A>((partition.args)()).await?;
         let pid = addr.pid();
-        *partition.addr.lock().unwrap_or_else(PoisonError::into_inner) = Some(addr);
+        *lock(&partition.addr) = Some(addr);
         Ok(pid)
     }
 
     fn of(&self, partition: &Partition<A>) -> Addr<A> {
-        let addr = partition.addr.lock().unwrap_or_else(PoisonError::into_inner);
+        let addr = lock(&partition.addr);
         addr.clone().unwrap_or_else(|| self.system.addr(self.system.root()))
     }
 }

@@ -11,10 +11,11 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::atomic::{AtomicUsize, Ordering};
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::{Arc, Mutex, MutexGuard};
 
 use futures::future::BoxFuture;
 use tiebeam_wire::{Incarnation, NodeId};
+use tiebeam_world::lock;
 use tokio::sync::{Notify, oneshot};
 
 use super::System;
@@ -56,11 +57,11 @@ const REMOTE_MAILBOXES_MAX: usize = 65_536;
 
 impl Backpressure {
     fn remote(&self) -> MutexGuard<'_, RemoteMailboxes> {
-        self.remote.lock().unwrap_or_else(PoisonError::into_inner)
+        lock(&self.remote)
     }
 
     fn reported(&self) -> MutexGuard<'_, BTreeMap<Pid, BTreeSet<NodeId>>> {
-        self.reported.lock().unwrap_or_else(PoisonError::into_inner)
+        lock(&self.reported)
     }
 
     /// Removes full mailboxes of other nodes and wakes the senders that wait for them.

@@ -2,7 +2,9 @@
 
 use std::collections::VecDeque;
 use std::sync::atomic::Ordering;
-use std::sync::{Mutex, MutexGuard, PoisonError};
+use std::sync::{Mutex, MutexGuard};
+
+use tiebeam_world::lock;
 
 use super::System;
 use crate::{ExitReason, Pid};
@@ -61,7 +63,7 @@ impl System {
     }
 
     fn crash_log(&self) -> MutexGuard<'_, VecDeque<Crash>> {
-        self.inner.crash_log.0.lock().unwrap_or_else(PoisonError::into_inner)
+        lock(&self.inner.crash_log.0)
     }
 }
 

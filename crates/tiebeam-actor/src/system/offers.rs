@@ -2,12 +2,13 @@
 
 use std::collections::BTreeMap;
 use std::panic::AssertUnwindSafe;
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError, RwLock};
+use std::sync::{Arc, Mutex, MutexGuard, RwLock};
 
 use bytes::Bytes;
 use futures::FutureExt;
 use futures::future::BoxFuture;
 use tiebeam_wire::{Incarnation, NodeId, codec};
+use tiebeam_world::{lock, read_lock, write_lock};
 
 use super::System;
 use crate::process::{Process, RemoteCaller};
@@ -35,19 +36,19 @@ type StartOffered =
 impl System {
     /// Adds an offer, or replaces the one with the same name.
     pub(crate) fn insert_offer(&self, name: &'static str, start: StartOffered) {
-        self.inner.offers.by_name.write().unwrap_or_else(PoisonError::into_inner).insert(name, start);
+        write_lock(&self.inner.offers.by_name).insert(name, start);
     }
 
     /// Removes an offer. Returns whether it existed.
     pub(crate) fn remove_offer(&self, name: &str) -> bool {
-        self.inner.offers.by_name.write().unwrap_or_else(PoisonError::into_inner).remove(name).is_some()
+        write_lock(&self.inner.offers.by_name).remove(name).is_some()
     }
 
     /// Starts an actor at the request of `from`. Never waits.
     pub(super) fn spawn_for(&self, from: Pid, offer: &str, body: Bytes, call: Option<Ref>) {
         // Without a call there is nobody to reply to.
         let Some(call) = call else { return };
-        let start = self.inner.offers.by_name.read().unwrap_or_else(PoisonError::into_inner).get(offer).cloned();
+        let start = read_lock(&self.inner.offers.by_name).get(offer).cloned();
         let Some(start) = start else { return self.refuse_start(from, call, &SpawnRefusal::NotOffered) };
         {
             let mut starts = self.starts();
@@ -110,6 +111,6 @@ impl System {
     }
 
     fn starts(&self) -> MutexGuard<'_, BTreeMap<Ref, Pid>> {
-        self.inner.offers.starts.lock().unwrap_or_else(PoisonError::into_inner)
+        lock(&self.inner.offers.starts)
     }
 }

@@ -3,7 +3,9 @@
 use std::collections::HashMap;
 use std::hash::{BuildHasherDefault, Hasher};
 use std::sync::atomic::{AtomicU32, Ordering};
-use std::sync::{Arc, PoisonError, RwLock};
+use std::sync::{Arc, RwLock};
+
+use tiebeam_world::{read_lock, write_lock};
 
 use crate::process::{MessageCounts, Process};
 
@@ -55,12 +57,12 @@ impl Processes {
             self.count.fetch_sub(1, Ordering::Relaxed);
             return false;
         }
-        self.shard(serial).write().unwrap_or_else(PoisonError::into_inner).alive.insert(serial, process);
+        write_lock(self.shard(serial)).alive.insert(serial, process);
         true
     }
 
     pub(super) fn remove(&self, serial: u64) {
-        let mut shard = self.shard(serial).write().unwrap_or_else(PoisonError::into_inner);
+        let mut shard = write_lock(self.shard(serial));
         let removed = shard.alive.remove(&serial);
         if let Some(removed) = &removed {
             shard.ended += removed.counts();
@@ -73,14 +75,14 @@ impl Processes {
     }
 
     pub(super) fn get(&self, serial: u64) -> Option<Arc<dyn Process>> {
-        self.shard(serial).read().unwrap_or_else(PoisonError::into_inner).alive.get(&serial).cloned()
+        read_lock(self.shard(serial)).alive.get(&serial).cloned()
     }
 
     /// Lists all processes in start order. Processes that start or end meanwhile may be missing.
     pub(super) fn all(&self) -> Vec<Arc<dyn Process>> {
         let mut all: Vec<(u64, Arc<dyn Process>)> = Vec::new();
         for shard in &self.shards {
-            let shard = shard.read().unwrap_or_else(PoisonError::into_inner);
+            let shard = read_lock(shard);
             all.extend(shard.alive.iter().map(|(serial, process)| (*serial, Arc::clone(process))));
         }
         all.sort_unstable_by_key(|(serial, _)| *serial);
@@ -91,7 +93,7 @@ impl Processes {
     pub(super) fn take_all(&self) -> Vec<Arc<dyn Process>> {
         let mut all = Vec::new();
         for shard in &self.shards {
-            all.extend(shard.write().unwrap_or_else(PoisonError::into_inner).alive.drain().map(|(_, process)| process));
+            all.extend(write_lock(shard).alive.drain().map(|(_, process)| process));
         }
         self.count.fetch_sub(all.len() as u32, Ordering::Relaxed);
         all
@@ -102,7 +104,7 @@ impl Processes {
     pub(super) fn totals(&self) -> (MessageCounts, u64) {
         let (mut counts, mut waiting) = (MessageCounts::default(), 0);
         for shard in &self.shards {
-            let shard = shard.read().unwrap_or_else(PoisonError::into_inner);
+            let shard = read_lock(shard);
             counts += shard.ended;
             for process in shard.alive.values() {
                 counts += process.counts();

@@ -4,11 +4,12 @@ use std::collections::BTreeMap;
 use std::fmt;
 use std::future::Future;
 use std::sync::atomic::Ordering;
-use std::sync::{Arc, MutexGuard, PoisonError};
+use std::sync::{Arc, MutexGuard};
 use std::time::Duration;
 
 use bytes::Bytes;
 use tiebeam_wire::{Incarnation, NodeId, TraceContext};
+use tiebeam_world::{lock, read_lock, write_lock};
 use tokio::sync::oneshot;
 
 use super::System;
@@ -77,7 +78,7 @@ impl Drop for PendingCall {
 impl System {
     /// Installs the router that sends signals to other nodes. Without a router, sending fails with [`NoConnection`].
     pub fn install_router(&self, router: Arc<dyn Router>) {
-        *self.inner.router.write().unwrap_or_else(PoisonError::into_inner) = Some(router);
+        *write_lock(&self.inner.router) = Some(router);
     }
 
     /// Receives a signal that node `from` sent. Never waits. Call it in the order in which the signals arrived.
@@ -177,7 +178,7 @@ impl System {
 
     /// Sends a signal to another node.
     pub(crate) fn route(&self, to: NodeId, signal: RemoteSignal) -> Result<Option<RoomFuture>, NoConnection> {
-        let router = self.inner.router.read().unwrap_or_else(PoisonError::into_inner);
+        let router = read_lock(&self.inner.router);
         let router = router.as_ref().ok_or(NoConnection)?;
         let bytes = signal.body_bytes();
         let room = router.route(to, signal)?;
@@ -363,7 +364,7 @@ impl System {
     }
 
     fn calls(&self) -> MutexGuard<'_, PendingCalls> {
-        self.inner.calls.lock().unwrap_or_else(PoisonError::into_inner)
+        lock(&self.inner.calls)
     }
 }
 

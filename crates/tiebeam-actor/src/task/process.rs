@@ -1,9 +1,10 @@
 use std::fmt;
 use std::future::{Future, pending};
 use std::pin::pin;
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::{Arc, Mutex};
 
 use futures::future::{BoxFuture, select};
+use tiebeam_world::lock;
 use tokio::sync::oneshot;
 
 use crate::{Actor, Ctx, ExitReason, Handler, Pid};
@@ -61,7 +62,7 @@ impl Actor for TaskProcess {
     type Args = Work;
 
     async fn init(Work(run): Work, ctx: &mut Ctx<Self>) -> Result<Self, ExitReason> {
-        let run = run.lock().unwrap_or_else(PoisonError::into_inner).take();
+        let run = lock(&run).take();
         let run = run.ok_or_else(|| ExitReason::Other("the work of a task runs only once".to_owned()))?;
         // Register before the work begins. After the process has ended, the exit reason can't be queried.
         let ended: Ended = Box::pin(ctx.system().wait(ctx.pid()));

@@ -1,10 +1,11 @@
 //! The audit log: who changed what through this node.
 
 use std::collections::VecDeque;
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::{Arc, Mutex};
 
 use axum::extract::Request;
 use axum::http::StatusCode;
+use tiebeam_world::lock;
 
 use super::caller::{Caller, is_audited};
 
@@ -61,7 +62,7 @@ impl AuditLog {
             }
             _ => tracing::info!(target: TARGET, by, %method, %path, status, "change"),
         }
-        let mut changes = self.0.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut changes = lock(&self.0);
         if changes.len() == CHANGES_MAX {
             changes.pop_front();
         }
@@ -70,7 +71,7 @@ impl AuditLog {
 
     /// Returns the remembered changes, the newest first.
     pub(crate) fn newest(&self) -> Vec<Change> {
-        self.0.lock().unwrap_or_else(PoisonError::into_inner).iter().rev().cloned().collect()
+        lock(&self.0).iter().rev().cloned().collect()
     }
 }
 

@@ -4,9 +4,10 @@ use std::collections::{BTreeMap, HashMap};
 use std::fmt;
 use std::net::IpAddr;
 use std::str::FromStr;
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::{Arc, Mutex};
 
 use sha2::{Digest, Sha256};
+use tiebeam_world::lock;
 
 /// The most tokens, and the most networks.
 const RULES_MAX: usize = 1_000;
@@ -82,7 +83,7 @@ pub enum AccessRuleError {
 /// Returns what the configuration holds of a token: the role, and a hash from which nobody can compute the token.
 #[must_use]
 pub fn token_entry(role: AccessRole, token: &str) -> String {
-    let hash: String = Sha256::digest(token).iter().map(|byte| format!("{byte:02x}")).collect();
+    let hash = hex::encode(Sha256::digest(token));
     format!("{role}:{hash}")
 }
 
@@ -135,7 +136,7 @@ impl AccessRules {
 
     /// Returns the account of a token. Only hashes are compared, so the duration reveals nothing about the token.
     pub(super) fn account(&self, token: &str) -> Option<Arc<Account>> {
-        let hash: String = Sha256::digest(token).iter().map(|byte| format!("{byte:02x}")).collect();
+        let hash = hex::encode(Sha256::digest(token));
         self.accounts.get(&hash).cloned()
     }
 
@@ -157,11 +158,11 @@ impl AccessControl {
 
     /// Replaces the rules for all further requests.
     pub fn set(&self, rules: AccessRules) {
-        *self.0.lock().unwrap_or_else(PoisonError::into_inner) = Arc::new(rules);
+        *lock(&self.0) = Arc::new(rules);
     }
 
     pub(crate) fn rules(&self) -> Arc<AccessRules> {
-        Arc::clone(&self.0.lock().unwrap_or_else(PoisonError::into_inner))
+        Arc::clone(&lock(&self.0))
     }
 }
 

@@ -2,11 +2,12 @@
 //! contain slashes are parameters.
 
 use std::collections::BTreeMap;
-use std::fmt::{self, Write as _};
+use std::fmt;
 use std::str::FromStr;
 
 use axum::extract::Query;
 use axum::http::Uri;
+use percent_encoding::{AsciiSet, NON_ALPHANUMERIC, utf8_percent_encode};
 
 use super::page_error::PageError;
 
@@ -109,15 +110,9 @@ pub(super) fn link(page: &str, query: &[(&str, &str)]) -> String {
 }
 
 fn encode(text: &str, link: &mut String) {
-    for byte in text.bytes() {
-        match byte {
-            b'a'..=b'z' | b'A'..=b'Z' | b'0'..=b'9' | b'-' | b'.' | b'_' | b'~' | b'/' | b':' | b',' => {
-                link.push(char::from(byte));
-            }
-            // Writing into a string never fails.
-            _ => _ = write!(link, "%{byte:02X}"),
-        }
-    }
+    const ENCODED: &AsciiSet =
+        &NON_ALPHANUMERIC.remove(b'-').remove(b'.').remove(b'_').remove(b'~').remove(b'/').remove(b':').remove(b',');
+    link.extend(utf8_percent_encode(text, ENCODED));
 }
 
 #[cfg(test)]

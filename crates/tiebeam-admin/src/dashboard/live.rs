@@ -2,11 +2,11 @@
 //! and each browser is sent only the parts that changed.
 
 use std::collections::HashMap;
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError, Weak};
+use std::sync::{Arc, Mutex, Weak};
 use std::time::Duration;
 
 use futures::Stream;
-use tiebeam_world::TaskGuard;
+use tiebeam_world::{TaskGuard, lock};
 use tokio::sync::watch;
 
 /// The shortest pause between two renderings of a page.
@@ -98,10 +98,6 @@ impl LivePages {
         });
         true
     }
-}
-
-fn lock(pages: &Mutex<HashMap<String, Page>>) -> MutexGuard<'_, HashMap<String, Page>> {
-    pages.lock().unwrap_or_else(PoisonError::into_inner)
 }
 
 async fn run<F>(pages: LivePages, address: String, render: impl Fn() -> F)

@@ -1,4 +1,5 @@
 use axum::http::StatusCode;
+use tiebeam_world::error_chain;
 
 /// Why a page can't be shown.
 #[derive(Debug, thiserror::Error)]
@@ -20,8 +21,7 @@ pub(super) enum PageError {
 impl PageError {
     /// Reports an error of the cluster with its causes. The same request may succeed later.
     pub(super) fn unavailable(error: &dyn std::error::Error) -> Self {
-        let causes = std::iter::successors(error.source(), |error| error.source());
-        Self::Unavailable(causes.fold(error.to_string(), |text, cause| format!("{text}: {cause}")))
+        Self::Unavailable(error_chain(error))
     }
 
     pub(super) const fn status(&self) -> StatusCode {

@@ -1,10 +1,11 @@
 //! Computes how fast totals grow, from one rendering of a page to the next.
 
 use std::collections::BTreeMap;
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
 use tiebeam_wire::Instant;
+use tiebeam_world::lock;
 
 /// The shortest time over which a rate is computed. Over a shorter one, rates fluctuate.
 const PERIOD_MIN: Duration = Duration::from_secs(2);
@@ -27,7 +28,7 @@ struct Seen {
 impl Rates {
     /// Returns by how much each total grows in a second; none until totals from two moments are known.
     pub(super) fn update(&self, totals: BTreeMap<String, u64>, now: Instant) -> Option<BTreeMap<String, u64>> {
-        let mut seen = self.0.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut seen = lock(&self.0);
         let period = seen.as_ref().map(|seen| now.since(seen.at)).filter(|period| *period <= PERIOD_MAX);
         let rates = match (&*seen, period) {
             (Some(seen), Some(period)) if period < PERIOD_MIN => return seen.rates.clone(),

@@ -7,6 +7,7 @@ use axum::response::Response;
 use axum::{Router, middleware};
 use futures::future::BoxFuture;
 use tiebeam_net::{AdminConnector, Peer};
+use tiebeam_world::error_chain;
 use tokio::net::TcpListener;
 
 use super::{AdminClient, AnswerBody, ProxyError};
@@ -63,7 +64,7 @@ async fn forward(State(client): State<AdminClient>, request: Request) -> Respons
     };
     match client.request(Request::from_parts(head, body)).await {
         Ok(answer) => answer.map(streamed),
-        Err(error) => refused(StatusCode::BAD_GATEWAY, &text(&error)),
+        Err(error) => refused(StatusCode::BAD_GATEWAY, &error_chain(&error)),
     }
 }
 
@@ -72,11 +73,4 @@ fn streamed(body: AnswerBody) -> Body {
         let bytes = body.next().await?;
         Ok::<_, ProxyError>(bytes.map(|bytes| (bytes, body)))
     }))
-}
-
-fn text(error: &ProxyError) -> String {
-    match std::error::Error::source(error) {
-        Some(source) => format!("{error}: {source}"),
-        None => error.to_string(),
-    }
 }

@@ -9,8 +9,9 @@ use axum::response::{IntoResponse, Response};
 use futures::future::try_join_all;
 use tiebeam_api::{GroupPartitionView, GroupReset, GroupView};
 use tiebeam_topics::{GroupError, GroupStatus, ReadError, Start};
+use tiebeam_world::error_chain;
 
-use super::{failed, parsed, status_of, text};
+use super::{failed, parsed, status_of};
 use crate::problem::refused;
 use crate::server_state::ServerState;
 
@@ -73,7 +74,7 @@ fn answer<T: serde::Serialize>(result: Result<T, GroupError>) -> Response {
         GroupError::Active { .. } | GroupError::Partition { .. } => StatusCode::CONFLICT,
         _ => StatusCode::SERVICE_UNAVAILABLE,
     };
-    refused(status, &text(&error))
+    refused(status, &error_chain(&error))
 }
 
 fn view(group: GroupStatus) -> GroupView {

@@ -12,8 +12,9 @@ use serde::Deserialize;
 use tiebeam_api::{Data, HeaderView, NewRecord, NewRecords, RecordPosition, RecordView, RecordsPage};
 use tiebeam_topics::batch::{Header, Record};
 use tiebeam_topics::{Page, PublishError, ReadError, ReadOptions, Start};
+use tiebeam_world::error_chain;
 
-use super::{parsed, status_of, text};
+use super::{parsed, status_of};
 use crate::problem::refused;
 use crate::server_state::ServerState;
 
@@ -74,7 +75,7 @@ pub(super) async fn read(
                 ReadError::Partition { .. } => StatusCode::BAD_REQUEST,
                 _ => StatusCode::SERVICE_UNAVAILABLE,
             };
-            refused(status, &text(&error))
+            refused(status, &error_chain(&error))
         }
     }
 }
@@ -112,7 +113,7 @@ pub(super) async fn publish(
                 PublishError::Record { .. } | PublishError::Partition { .. } => StatusCode::BAD_REQUEST,
                 _ => StatusCode::SERVICE_UNAVAILABLE,
             };
-            refused(status, &text(&error))
+            refused(status, &error_chain(&error))
         }
     }
 }

@@ -125,7 +125,7 @@ fn cluster_that_has_lived_is_restored_into_a_new_one() {
         std::fs::write(&path, format!(r#"{{"then":[{}]}}"#, ops.join(","))).unwrap();
         run("kv", &["txn", path.to_str().unwrap()]);
     };
-    let hex: String = large.iter().map(|byte| format!("{byte:02x}")).collect();
+    let hex = hex::encode(&large);
     txn(&[format!(r#"{{"put":"large","hex":"{hex}"}}"#)]);
     txn(&(0..100)
         .map(|page| format!(r#"{{"put":"pages/{page}","value":"{}"}}"#, "x".repeat(30_000)))

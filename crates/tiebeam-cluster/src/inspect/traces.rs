@@ -10,6 +10,7 @@ use tiebeam_actor::{Trace, TraceEvent, TraceKind};
 use tiebeam_api::ActorEvent;
 use tiebeam_registry::context::spawn;
 use tiebeam_wire::Instant;
+use tiebeam_world::lock;
 use tokio::runtime::Handle;
 use tokio::sync::{mpsc, oneshot};
 
@@ -36,7 +37,7 @@ type Asked = oneshot::Sender<Answer>;
 impl Traces {
     /// Holds a trace and returns its id, or `None` if there are too many.
     pub(super) fn hold(&self, runtime: &Handle, trace: Trace) -> Option<u64> {
-        let mut held = tiebeam_world::lock(&self.held);
+        let mut held = lock(&self.held);
         held.retain(|_, asked| !asked.is_closed());
         if held.len() >= TRACES_MAX {
             return None;
@@ -51,7 +52,7 @@ impl Traces {
     /// Returns the next events of a trace; waits briefly for the first.
     pub(super) async fn next(&self, id: u64) -> Answer {
         let over = Answer::Events { events: Vec::new(), lost: 0, is_over: true };
-        let Some(ask) = tiebeam_world::lock(&self.held).get(&id).cloned() else { return over };
+        let Some(ask) = lock(&self.held).get(&id).cloned() else { return over };
         let (tell, told) = oneshot::channel();
         if ask.send(tell).await.is_err() {
             return over;

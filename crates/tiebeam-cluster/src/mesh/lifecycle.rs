@@ -6,6 +6,7 @@ use std::sync::atomic::Ordering;
 
 use tiebeam_crdt::ReplicaId;
 use tiebeam_net::{Features, Lane, Peer, Reason, Service};
+use tiebeam_world::lock;
 use tokio::sync::watch;
 
 use super::inbound::inbound_handler;
@@ -63,7 +64,7 @@ fn register(node: &Arc<Node>, session: &Arc<Session>) {
         // Report earlier failures first, so that nothing on this connection can be reported as lost with them.
         on_demand::report_failed(node, peer);
         let mut sessions = node.sessions_mut();
-        let Some(waiting) = tiebeam_world::lock(&node.pending).take_connected(peer) else { continue };
+        let Some(waiting) = lock(&node.pending).take_connected(peer) else { continue };
         for QueuedSignal { lane, frame } in waiting {
             // If this fails the connection is gone, and its end notifies all senders.
             let _ = session.signal_lanes[lane].send(frame);
@@ -91,7 +92,7 @@ pub(super) fn end(node: &Node, session: &Session) {
             return;
         }
         sessions.remove(&peer.node());
-        tiebeam_world::lock(&node.pending).disconnected(peer.node(), peer.incarnation());
+        lock(&node.pending).disconnected(peer.node(), peer.incarnation());
     }
     // From here on nothing is queued on the session, so that what follows covers all lost signals.
     on_demand::report_failed(node, peer.node());

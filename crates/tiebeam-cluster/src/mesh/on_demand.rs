@@ -13,6 +13,7 @@ use tiebeam_net::{FRAME_BYTES_MAX, Peer};
 use tiebeam_registry::context::spawn;
 use tiebeam_registry::request::RequestError;
 use tiebeam_wire::{Incarnation, NodeId};
+use tiebeam_world::lock;
 
 use super::dialler::Outcome;
 use super::pending::{QueueOutcome, QueuedSignal};
@@ -69,7 +70,7 @@ pub(crate) async fn connect(node: &Arc<Node>, to: NodeId) -> Result<Peer, Reques
         if let Some(peer) = find() {
             return Ok(peer);
         }
-        if !tiebeam_world::lock(&node.pending).is_dialling(to) {
+        if !lock(&node.pending).is_dialling(to) {
             return Err(RequestError::Unreachable(to));
         }
         version.changed().await.map_err(|_| RequestError::Unreachable(to))?;
@@ -83,7 +84,7 @@ fn request_connection(
     incarnation: Incarnation,
     signal: Option<QueuedSignal>,
 ) -> QueueOutcome {
-    let outcome = tiebeam_world::lock(&node.pending).enqueue(tiebeam_world::now(), to, incarnation, signal);
+    let outcome = lock(&node.pending).enqueue(tiebeam_world::now(), to, incarnation, signal);
     match outcome {
         QueueOutcome::Dial(dial_id) => {
             drop(spawn(&node.runtime, "cluster.dial", dial(Arc::clone(node), to, dial_id)));
@@ -100,7 +101,7 @@ fn request_connection(
 /// Drops everything that waits for a node that is gone.
 pub(crate) fn abandon(node: &Arc<Node>, to: NodeId) {
     let failed = {
-        let mut pending = tiebeam_world::lock(&node.pending);
+        let mut pending = lock(&node.pending);
         pending.forget(to);
         pending.fail(to, None)
     };
@@ -113,7 +114,7 @@ async fn dial(node: Arc<Node>, to: NodeId, dial_id: u64) {
     let outcome = {
         let _permit = node.on_demand_limits.dials.acquire().await;
         match dial_directly(&node, to).await {
-            Outcome::Failed if node.config.relay && tiebeam_world::lock(&node.pending).is_dialling(to) => {
+            Outcome::Failed if node.config.relay && lock(&node.pending).is_dialling(to) => {
                 tracing::debug!(peer = %to, "no answer at the node's own address, dialling through a core");
                 mesh::finish_dial(&node, node.endpoint.dial_relayed(to).await).await
             }
@@ -122,14 +123,14 @@ async fn dial(node: Arc<Node>, to: NodeId, dial_id: u64) {
     };
     if outcome == Outcome::Answered(to) {
         let mut version = node.version.subscribe();
-        let is_over = |_: &_| node.sessions().contains_key(&to) || !tiebeam_world::lock(&node.pending).is_dialling(to);
+        let is_over = |_: &_| node.sessions().contains_key(&to) || !lock(&node.pending).is_dialling(to);
         // Both nodes dialled, and the other connection was chosen: it will come up soon.
         let _ = tiebeam_world::timeout(CROSSED_DIAL_TIME_MAX, version.wait_for(is_over)).await;
     }
     let failed = {
         // Hold the lock on the sessions, so that no connection can take the queued signals during the check.
         let sessions = node.sessions();
-        !sessions.contains_key(&to) && tiebeam_world::lock(&node.pending).fail(to, Some(dial_id))
+        !sessions.contains_key(&to) && lock(&node.pending).fail(to, Some(dial_id))
     };
     if failed {
         tracing::debug!(peer = %to, "can't connect to node");
@@ -161,10 +162,10 @@ fn report_failure(node: &Arc<Node>, to: NodeId) {
 
 /// Notifies all senders of a failed connection once, if there are any. Requires the pair lock.
 pub(super) fn report_failed(node: &Node, to: NodeId) {
-    let Some(incarnations) = tiebeam_world::lock(&node.pending).failed_incarnations(to) else { return };
+    let Some(incarnations) = lock(&node.pending).failed_incarnations(to) else { return };
     for incarnation in incarnations {
         node.system.node_down(to, incarnation);
     }
-    tiebeam_world::lock(&node.pending).failure_reported(tiebeam_world::now(), to, tiebeam_world::random());
+    lock(&node.pending).failure_reported(tiebeam_world::now(), to, tiebeam_world::random());
     node.notify_subscribers();
 }

@@ -7,6 +7,7 @@ use std::time::Duration;
 
 use tiebeam_registry::context::MembershipVersion;
 use tiebeam_wire::{Instant, NodeId};
+use tiebeam_world::lock;
 use tokio::sync::{Notify, watch};
 
 use super::detector::QuorumDetector;
@@ -145,13 +146,13 @@ impl QuorumState {
     /// Records the report of a core.
     pub(crate) fn core_reported(&self, from: NodeId, is_majority: bool, reached: Vec<NodeId>) {
         let reached = reached.into_iter().take(REACHED_MAX).collect();
-        tiebeam_world::lock(&self.reports).insert(from, VotersReached { reached, is_majority });
+        lock(&self.reports).insert(from, VotersReached { reached, is_majority });
         self.report_changed.notify_one();
     }
 
     /// Removes the report of a core whose connection is lost.
     pub(crate) fn core_disconnected(&self, node: NodeId) {
-        if tiebeam_world::lock(&self.reports).remove(&node).is_some() {
+        if lock(&self.reports).remove(&node).is_some() {
             self.report_changed.notify_one();
         }
     }

@@ -13,6 +13,7 @@ use tiebeam_crdt::ReplicaId;
 use tiebeam_registry::multicast::{MULTICAST_VERSION, Multicast};
 use tiebeam_registry::request::PeerIdentity;
 use tiebeam_wire::{NodeId, Role, codec};
+use tiebeam_world::lock;
 
 use crate::lanes::{FIRST_MESSAGE_LANE, MESSAGE_LANES};
 use crate::node::{Node, Visibility};
@@ -37,7 +38,7 @@ impl Forwarding {
                 by_core.entry(core).or_default().push(edge);
             }
         }
-        let mut last = tiebeam_world::lock(&self.last_sent[usize::from(lane - FIRST_MESSAGE_LANE)]);
+        let mut last = lock(&self.last_sent[usize::from(lane - FIRST_MESSAGE_LANE)]);
         let mut sent = 0;
         for (core, to) in by_core {
             *last += 1;
@@ -54,7 +55,7 @@ impl Forwarding {
     fn core_for(&self, node: &Node, edge: ReplicaId) -> Option<ReplicaId> {
         let cores: Vec<ReplicaId> =
             node.registries.reach.read(|core| core.entries.of_topic(&edge).map(|(core, _)| *core).collect());
-        let usual = *tiebeam_world::lock(&self.core);
+        let usual = *lock(&self.core);
         usual.filter(|core| cores.contains(core)).or_else(|| preferred_core(node, cores.into_iter()))
     }
 
@@ -105,12 +106,12 @@ impl Forwarding {
         }
         let frame = codec::decode::<Multicast>(MULTICAST_VERSION, message).map_err(|error| error.to_string())?;
         sender_of(&frame).filter(|sender| *sender == from).ok_or("forwarded message names another sender")?;
-        let shown = tiebeam_world::lock(&node.visibility);
+        let shown = lock(&node.visibility);
         let is_there = |shown: &Visibility| matches!(shown, Visibility::Connected(start) | Visibility::ThroughCores(start) if *start == from.incarnation);
         if !shown.get(&from.node).is_some_and(is_there) {
             return Ok(None);
         }
-        let mut heard = tiebeam_world::lock(&self.last_received);
+        let mut heard = lock(&self.last_received);
         let last = heard.entry((from, lane)).or_default();
         if number <= *last {
             return Ok(None);
@@ -121,7 +122,7 @@ impl Forwarding {
 
     /// Forgets the numbers of a node that is gone or has restarted.
     pub(super) fn forget_sender(&self, gone: NodeId) {
-        tiebeam_world::lock(&self.last_received).retain(|(from, _), _| from.node != gone);
+        lock(&self.last_received).retain(|(from, _), _| from.node != gone);
     }
 
     /// Selects the core that forwards for this node. Returns it if it has changed.
@@ -132,7 +133,7 @@ impl Forwarding {
             cores.map(|session| ReplicaId::new(session.peer.node(), session.peer.incarnation())).collect()
         };
         let now = preferred_core(node, sessions.into_iter()).filter(|_| node.connects_on_demand(Role::Edge));
-        let mut by = tiebeam_world::lock(&self.core);
+        let mut by = lock(&self.core);
         (*by != now).then(|| {
             *by = now;
             now

@@ -14,6 +14,7 @@ use std::time::Duration;
 
 use tiebeam_net::input;
 use tiebeam_wire::NodeId;
+use tiebeam_world::lock;
 
 pub(crate) use super::addresses::SeedAddresses;
 use super::{SEED_ADDRESSES_MAX, SEED_FILE_BYTES_MAX, Seed};
@@ -86,7 +87,7 @@ fn learn(
     SeedTarget { expected, seed }: &SeedTarget,
     found: Found,
 ) {
-    let change = tiebeam_world::lock(addresses_by_seed).resolved(index, found);
+    let change = lock(addresses_by_seed).resolved(index, found);
     match &change.log {
         Some(Err(error)) => tracing::warn!(%seed, error, "seed can't be resolved"),
         Some(Ok(())) => tracing::info!(%seed, "seed can be resolved again"),

@@ -209,7 +209,7 @@ fn cookie(ca: &Path) -> Result<String> {
     }
     let mut secret = [0; 32];
     File::open("/dev/urandom").and_then(|mut file| file.read_exact(&mut secret)).context("no entropy")?;
-    let cookie: String = secret.iter().map(|byte| format!("{byte:02x}")).collect();
+    let cookie = hex::encode(secret);
     write(&path, &cookie, 0o600, None)?;
     Ok(cookie)
 }

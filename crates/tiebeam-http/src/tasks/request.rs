@@ -1,11 +1,10 @@
 //! Builds the HTTP request of a task.
 
-use std::fmt::Write as _;
-
 use http_body_util::Full;
 use hyper::body::Bytes;
 use hyper::header::{ACCEPT, CONTENT_TYPE, HeaderName, HeaderValue, USER_AGENT};
 use hyper::{Method, Request, Uri};
+use percent_encoding::{AsciiSet, CONTROLS, NON_ALPHANUMERIC, utf8_percent_encode};
 use tiebeam_states::definition::Resource;
 use tiebeam_states::failure::names;
 use tiebeam_states::value::Value;
@@ -100,23 +99,12 @@ fn plain_text(value: &Value) -> String {
 
 /// Percent-encodes a text for a URL's query (RFC 3986, 2.1).
 fn encoded(text: &str) -> String {
-    escape(text, |byte| byte.is_ascii_alphanumeric() || b"-._~".contains(&byte))
+    const ENCODED: &AsciiSet = &NON_ALPHANUMERIC.remove(b'-').remove(b'.').remove(b'_').remove(b'~');
+    utf8_percent_encode(text, ENCODED).to_string()
 }
 
 /// Percent-encodes characters that a header's value can't contain.
 fn visible(text: &str) -> String {
-    escape(text, |byte| byte.is_ascii_graphic() && byte != b'%')
-}
-
-fn escape(text: &str, is_plain: impl Fn(u8) -> bool) -> String {
-    let mut escaped = String::with_capacity(text.len());
-    for byte in text.bytes() {
-        if is_plain(byte) {
-            escaped.push(char::from(byte));
-        } else {
-            // Writing to a `String` can't fail.
-            let _ = write!(escaped, "%{byte:02X}");
-        }
-    }
-    escaped
+    const ENCODED: &AsciiSet = &CONTROLS.add(b' ').add(b'%');
+    utf8_percent_encode(text, ENCODED).to_string()
 }

@@ -11,6 +11,7 @@ use tiebeam_states::failure::names;
 use tiebeam_states::value::{Fields, Value};
 use tiebeam_workflow::TaskError;
 use tiebeam_workflow::limits::STEP_BYTES_MAX;
+use tiebeam_world::error_chain;
 
 use super::request::is_http_invoke;
 
@@ -22,21 +23,7 @@ const QUOTED_CHARS_MAX: usize = 1000;
 
 /// Returns the error of a task without a complete response. `what` says what happened, and `error` why.
 pub(super) fn missing(what: &str, error: &dyn Error) -> TaskError {
-    TaskError::new(NO_RESPONSE, format!("{what}: {}", with_causes(error)))
-}
-
-/// Returns the texts of an error and its causes. Causes whose text was already included are left out.
-fn with_causes(error: &dyn Error) -> String {
-    let mut text = error.to_string();
-    let mut next = error.source();
-    while let Some(cause) = next {
-        let cause_text = cause.to_string();
-        if !text.contains(&cause_text) {
-            text = format!("{text}: {cause_text}");
-        }
-        next = cause.source();
-    }
-    text
+    TaskError::new(NO_RESPONSE, format!("{what}: {}", error_chain(error)))
 }
 
 /// Reads a response, and returns the result of the task or its error.

@@ -2,9 +2,10 @@
 //! one.
 
 use std::collections::{BTreeMap, HashMap};
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::{Arc, Mutex, MutexGuard};
 
 use tiebeam_log::{Client, Route};
+use tiebeam_world::lock;
 use tokio::sync::mpsc;
 
 use super::TIMEOUT;
@@ -66,7 +67,7 @@ impl ChangeFeed {
     }
 
     fn state(&self) -> MutexGuard<'_, State> {
-        self.state.lock().unwrap_or_else(PoisonError::into_inner)
+        lock(&self.state)
     }
 
     /// Subscribes to the changes of `keys` after `seen`. Returns none if the feed has passed that revision.

@@ -1,8 +1,9 @@
 //! Assigns request ids to the transactions of a handle.
 
 use std::collections::BTreeSet;
-use std::sync::{Mutex, MutexGuard, PoisonError};
+use std::sync::{Mutex, MutexGuard};
 
+use tiebeam_world::lock;
 use tokio::sync::Notify;
 
 use crate::message::{RequestId, SEQUENCE_WINDOW};
@@ -71,7 +72,7 @@ impl Session {
     }
 
     fn window(&self) -> MutexGuard<'_, Window> {
-        self.window.lock().unwrap_or_else(PoisonError::into_inner)
+        lock(&self.window)
     }
 }
 

@@ -1,9 +1,9 @@
 use std::collections::BTreeMap;
 use std::fmt;
-use std::sync::{Arc, PoisonError, RwLock};
+use std::sync::{Arc, RwLock};
 use std::time::Duration;
 
-use tiebeam_world::TaskGuard;
+use tiebeam_world::{TaskGuard, read_lock, write_lock};
 
 use super::{Row, Table, TableError, decode_row, row_keys};
 use crate::client::KvError;
@@ -54,7 +54,7 @@ impl<R: Row> Table<R> {
                 tiebeam_world::sleep(RETRY_PAUSE).await;
             }
             if let Ok((now, at)) = self.load().await {
-                *rows.write().unwrap_or_else(PoisonError::into_inner) = now;
+                *write_lock(&rows) = now;
                 revision = at;
             }
         }
@@ -65,7 +65,7 @@ impl<R: Row> Table<R> {
         loop {
             let changes = changed.next().await?;
             // Readers see all rows of a transaction change at once.
-            let mut rows = rows.write().unwrap_or_else(PoisonError::into_inner);
+            let mut rows = write_lock(rows);
             for change in changes {
                 match change.row {
                     Some(row) => rows.insert(change.key, Arc::new(row)),
@@ -80,13 +80,13 @@ impl<R: Row> Mirror<R> {
     /// Returns the row of `key`.
     #[must_use]
     pub fn get(&self, key: &str) -> Option<Arc<R>> {
-        self.rows.read().unwrap_or_else(PoisonError::into_inner).get(key).cloned()
+        read_lock(&self.rows).get(key).cloned()
     }
 
     /// Returns the rows for which `matches` returns true, in order of key.
     #[must_use]
     pub fn select(&self, matches: impl Fn(&R) -> bool) -> Vec<Arc<R>> {
-        let rows = self.rows.read().unwrap_or_else(PoisonError::into_inner);
+        let rows = read_lock(&self.rows);
         rows.values().filter(|row| matches(row)).cloned().collect()
     }
 }

@@ -1,10 +1,11 @@
 //! Passes proposals of other nodes and clients to a function that batches them.
 
 use std::fmt;
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::{Arc, Mutex};
 
 use bytes::Bytes;
 use futures::future::BoxFuture;
+use tiebeam_world::lock;
 
 /// The outcome of a command that was committed together with others: the state machine's answer.
 pub type BatchedReply = BoxFuture<'static, Result<Bytes, String>>;
@@ -29,13 +30,13 @@ impl ProposalBatcher {
         batch: impl Fn(Bytes) -> Result<BatchedReply, Bytes> + Send + Sync + 'static,
     ) -> BatchingGuard {
         let batch: BatchFn = Arc::new(batch);
-        *self.0.lock().unwrap_or_else(PoisonError::into_inner) = Some(Arc::clone(&batch));
+        *lock(&self.0) = Some(Arc::clone(&batch));
         BatchingGuard { proposal_batcher: self.clone(), batch }
     }
 
     /// Passes a command on, or returns it if it can't be batched.
     pub(crate) fn try_batch(&self, command: Bytes) -> Result<BatchedReply, Bytes> {
-        let batch = self.0.lock().unwrap_or_else(PoisonError::into_inner).clone();
+        let batch = lock(&self.0).clone();
         match batch {
             Some(batch) => batch(command),
             None => Err(command),
@@ -45,7 +46,7 @@ impl ProposalBatcher {
 
 impl Drop for BatchingGuard {
     fn drop(&mut self) {
-        let mut batch = self.proposal_batcher.0.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut batch = lock(&self.proposal_batcher.0);
         // It may have been replaced.
         batch.take_if(|batch| Arc::ptr_eq(batch, &self.batch));
     }

@@ -19,8 +19,8 @@
 //! interrupted.
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
 use std::sync::atomic::Ordering;
-use std::sync::{Arc, PoisonError};
 use std::time::Duration;
 
 use bytes::Bytes;
@@ -32,6 +32,7 @@ use openraft::raft::Precondition;
 use openraft::{ChangeMembers, LogIdOptionExt, ReadPolicy};
 use tiebeam_resilience::Backoff;
 use tiebeam_wire::{NodeId, codec};
+use tiebeam_world::lock;
 
 use super::error::{ChangeError, ProposeError};
 use super::replica::Replica;
@@ -156,7 +157,7 @@ impl Replica {
 
     /// Returns the nodes that are to hold the group: the last ones that the caller named, or the founders.
     pub(super) fn members(&self) -> BTreeSet<NodeId> {
-        let holders = self.holders.lock().unwrap_or_else(PoisonError::into_inner).clone();
+        let holders = lock(&self.holders).clone();
         holders.map_or_else(|| self.parts.members.iter().copied().collect(), |holders| holders.voters)
     }
 
@@ -180,9 +181,7 @@ impl Replica {
     /// Returns the other nodes that may have a replica of the group.
     pub(crate) fn others(&self) -> Vec<NodeId> {
         let mut known = self.members();
-        known.extend(
-            self.holders.lock().unwrap_or_else(PoisonError::into_inner).iter().flat_map(|holders| &holders.before),
-        );
+        known.extend(lock(&self.holders).iter().flat_map(|holders| &holders.before));
         known.into_iter().filter(|node| *node != self.parts.node).collect()
     }
 
@@ -313,7 +312,7 @@ impl Replica {
     /// leads and other nodes hold the group.
     pub(crate) fn set_holders(&self, holders: Option<Holders>) -> Option<LogId> {
         if holders.is_some() {
-            *self.holders.lock().unwrap_or_else(PoisonError::into_inner) = holders;
+            *lock(&self.holders) = holders;
         }
         let membership = self.membership();
         let leads = self.leadership().leader == Some(self.parts.node);

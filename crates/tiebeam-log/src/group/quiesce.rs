@@ -11,12 +11,13 @@
 //! Raft's safety doesn't depend on timers, so quiescing can't break it.
 
 use std::sync::atomic::Ordering;
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::{Arc, Mutex, MutexGuard};
 use std::time::Duration;
 
 use openraft::async_runtime::watch::WatchReceiver;
 use serde::{Deserialize, Serialize};
 use tiebeam_wire::{NodeId, codec};
+use tiebeam_world::lock;
 use tokio::sync::Notify;
 
 use super::replica::Replica;
@@ -36,7 +37,7 @@ pub(super) struct Quiescence {
 
 impl Quiescence {
     fn lock(&self) -> MutexGuard<'_, bool> {
-        self.is_quiesced.lock().unwrap_or_else(PoisonError::into_inner)
+        lock(&self.is_quiesced)
     }
 }
 

@@ -2,7 +2,7 @@
 
 use std::collections::VecDeque;
 use std::sync::atomic::{AtomicBool, Ordering};
-use std::sync::{Arc, Mutex, PoisonError, RwLock};
+use std::sync::{Arc, Mutex, RwLock};
 use std::time::Duration;
 
 use bytes::Bytes;
@@ -14,7 +14,7 @@ use openraft::errors::{ClientWriteError, Fatal, ForwardReason, LinearizableReadE
 use tiebeam_metrics::Histogram;
 use tiebeam_storage::{SnapshotStore, Wal};
 use tiebeam_wire::{GroupId, Instant, NodeId};
-use tiebeam_world::TaskGuard;
+use tiebeam_world::{TaskGuard, lock, read_lock, write_lock};
 use tokio::sync::watch;
 
 use crate::config::{GroupConfig, Snapshots};
@@ -116,14 +116,14 @@ impl Replica {
         if let Some(after) = replica.parts.config.rest_after {
             tasks.push(tiebeam_world::spawn("log.quiesce", Arc::clone(&replica).quiesce_when_idle(after)).into_guard());
         }
-        *replica.tasks.lock().unwrap_or_else(PoisonError::into_inner) = tasks;
+        *lock(&replica.tasks) = tasks;
         Ok(replica)
     }
 
     /// Stops the replica; its log stays on disk. Its tasks end first, because they would take the stop for a fault.
     pub(crate) fn stop(&self) -> BoxFuture<'_, ()> {
         async move {
-            self.tasks.lock().unwrap_or_else(PoisonError::into_inner).clear();
+            lock(&self.tasks).clear();
             self.publish(Leadership {
                 leader: None,
                 stopped: Some("node is stopping".to_owned()),
@@ -137,7 +137,7 @@ impl Replica {
     }
 
     pub(crate) fn raft(&self) -> Raft {
-        self.raft.read().unwrap_or_else(PoisonError::into_inner).clone()
+        read_lock(&self.raft).clone()
     }
 
     pub(crate) fn store(&self) -> Store {
@@ -338,7 +338,7 @@ impl Replica {
         self.shared.replace((self.parts.new_state)());
         let may_campaign = self.may_campaign.load(Ordering::Acquire);
         let raft = start(self.id, &self.parts, &self.shared, may_campaign).await?;
-        *self.raft.write().unwrap_or_else(PoisonError::into_inner) = raft;
+        *write_lock(&self.raft) = raft;
         self.wake();
         Ok(())
     }

@@ -9,12 +9,13 @@ use openraft::raft::{AppendEntriesRequest, SnapshotResponse};
 use serde::Serialize;
 use serde::de::DeserializeOwned;
 use tiebeam_wire::{Role, codec};
+use tiebeam_world::error_chain;
 
 use super::error::ProposeError;
 use super::replica::{LINEARIZE_TIMEOUT, Replica};
 use crate::message::{GroupReply, Kind, SnapshotChunk, WIRE_VERSION};
 use crate::snapshot::{IncomingSnapshot, SnapshotData, openraft_snapshot};
-use crate::state_machine_adapter::{ErrorChain, run_blocking};
+use crate::state_machine_adapter::run_blocking;
 use crate::store::to_disk;
 use crate::transport::Asker;
 use crate::type_config::RaftTypes;
@@ -158,7 +159,8 @@ impl Replica {
             written.map_err(io::Error::other)
         };
         // After an error the leader starts again from the beginning, until there is space.
-        let draft = run_blocking(write).await.map_err(|error| format!("snapshot not taken: {}", ErrorChain(&error)))?;
+        let draft =
+            run_blocking(write).await.map_err(|error| format!("snapshot not taken: {}", error_chain(&error)))?;
         if draft.len() < chunk.bytes_total {
             *incoming = Some(IncomingSnapshot { vote, draft });
             return Ok(Ok(SnapshotResponse::new(chunk.vote)));

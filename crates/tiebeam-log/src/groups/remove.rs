@@ -1,10 +1,11 @@
 //! Removes the replicas of deleted groups from a node.
 
 use std::io;
-use std::sync::{Arc, PoisonError};
+use std::sync::Arc;
 
 use futures::future::BoxFuture;
 use tiebeam_wire::GroupId;
+use tiebeam_world::write_lock;
 use tokio::sync::oneshot;
 
 use super::Groups;
@@ -26,7 +27,7 @@ impl Groups {
     /// The error of the disk. The replica is stopped then; a repeated call continues where this one failed.
     pub fn remove(&self, group: GroupId) -> BoxFuture<'_, io::Result<()>> {
         Box::pin(async move {
-            let replica = self.inner.open.write().unwrap_or_else(PoisonError::into_inner).remove(&group);
+            let replica = write_lock(&self.inner.open).remove(&group);
             if let Some(replica) = replica {
                 replica.stop().await;
             }

@@ -7,8 +7,9 @@
 
 use std::collections::BTreeMap;
 use std::net::IpAddr;
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::{Arc, Mutex};
 
+use tiebeam_world::lock;
 use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 
 pub(super) struct HandshakeLimiter {
@@ -47,7 +48,7 @@ impl HandshakeLimiter {
         if 2 * taken > self.max && !is_validated {
             return Admission::ValidateAddress;
         }
-        let mut by_address = self.by_address.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut by_address = lock(&self.by_address);
         let count = by_address.get(&address).copied().unwrap_or(0);
         // With only a few slots, addresses can't have quotas.
         if 4 * count >= self.max.max(16) {
@@ -60,7 +61,7 @@ impl HandshakeLimiter {
 
 impl Drop for HandshakeSlot {
     fn drop(&mut self) {
-        let mut by_address = self.by_address.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut by_address = lock(&self.by_address);
         let count = by_address.remove(&self.address).unwrap_or(0);
         if count > 1 {
             by_address.insert(self.address, count - 1);

@@ -1,13 +1,14 @@
 use std::fmt;
 use std::path::{Path, PathBuf};
 use std::str::FromStr;
-use std::sync::{Mutex, PoisonError};
+use std::sync::Mutex;
 use std::time::Duration;
 
 use ring::rand::{SecureRandom, SystemRandom};
 use serde::{Deserialize, Serialize};
 use sha2::{Digest, Sha256};
 use tiebeam_wire::codec::{self, DecodeError};
+use tiebeam_world::lock;
 
 use crate::ca::{self, Authority, AuthorityError};
 use crate::identity::IdentityError;
@@ -40,14 +41,14 @@ pub struct Token {
 /// The only place that shows the secret.
 impl fmt::Display for Token {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(f, "{PREFIX}-{}-{}-{}", hex(&self.id), hex(&self.secret), hex(&self.authority))
+        write!(f, "{PREFIX}-{}-{}-{}", hex::encode(self.id), hex::encode(self.secret), hex::encode(self.authority))
     }
 }
 
 /// Omits the secret.
 impl fmt::Debug for Token {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(f, "Token({})", hex(&self.id))
+        write!(f, "Token({})", hex::encode(self.id))
     }
 }
 
@@ -64,7 +65,7 @@ impl FromStr for Token {
         let text: String = input::value(text).split_whitespace().collect();
         let parts: Vec<&str> = text.split('-').take(5).collect();
         let [PREFIX, id, secret, authority] = parts[..] else { return Err(ParseTokenError) };
-        let part = (unhex(id), unhex(secret), unhex(authority));
+        let part = (decode_hex(id), decode_hex(secret), decode_hex(authority));
         let (Some(id), Some(secret), Some(authority)) = part else { return Err(ParseTokenError) };
         Ok(Self { id, secret, authority })
     }
@@ -157,7 +158,7 @@ impl Tokens {
 
     /// Uses up a token and returns its identity. A second use fails as if the token were unknown.
     pub(super) fn use_up(&self, id: [u8; ID_BYTES], secret: [u8; SECRET_BYTES]) -> Result<Identity, TokenRefusal> {
-        let _one = self.lock.lock().unwrap_or_else(PoisonError::into_inner);
+        let _one = lock(&self.lock);
         let path = self.path(&id);
         let bytes = std::fs::read(&path).map_err(|_| TokenRefusal::Unknown)?;
         let record = decode_record(&bytes).map_err(|_| TokenRefusal::File)?;
@@ -184,7 +185,7 @@ impl Tokens {
     }
 
     fn path(&self, id: &[u8; ID_BYTES]) -> PathBuf {
-        self.dir.join(format!("{}.token", hex(id)))
+        self.dir.join(format!("{}.token", hex::encode(id)))
     }
 
     /// Removes expired tokens. Returns how many are left.
@@ -202,19 +203,9 @@ impl Tokens {
     }
 }
 
-fn hex(bytes: &[u8]) -> String {
-    bytes.iter().map(|byte| format!("{byte:02x}")).collect()
-}
-
-fn unhex<const N: usize>(text: &str) -> Option<[u8; N]> {
-    if text.len() != 2 * N || !text.bytes().all(|byte| byte.is_ascii_hexdigit()) {
-        return None;
-    }
+fn decode_hex<const N: usize>(text: &str) -> Option<[u8; N]> {
     let mut bytes = [0; N];
-    for (at, byte) in bytes.iter_mut().enumerate() {
-        *byte = u8::from_str_radix(&text[2 * at..2 * at + 2], 16).ok()?;
-    }
-    Some(bytes)
+    hex::decode_to_slice(text, &mut bytes).ok().map(|()| bytes)
 }
 
 #[cfg(test)]
@@ -253,7 +244,7 @@ mod tests {
         {
             assert_eq!(bad.parse::<Token>(), Err(ParseTokenError), "{bad}");
         }
-        assert!(!format!("{token:?}").contains(&hex(&token.secret)));
+        assert!(!format!("{token:?}").contains(&hex::encode(token.secret)));
     }
 
     #[test]

@@ -10,6 +10,7 @@ use std::sync::{Arc, Mutex, OnceLock};
 use bytes::Bytes;
 use futures::FutureExt;
 use futures::future::{AbortHandle, Abortable};
+use tiebeam_world::lock;
 use tokio::sync::{Semaphore, oneshot};
 
 pub(crate) use self::message::Message;
@@ -21,7 +22,6 @@ use super::{Declined, LaneSender, Peer};
 use crate::Service;
 use crate::frames::FRAME_BYTES_MAX;
 use crate::lane::Lane;
-use crate::mutex::lock;
 use crate::transport::RAFT_STREAMS_MAX;
 
 pub(super) use self::message::{ProtocolViolation, RESPONSE_HEAD_BYTES};

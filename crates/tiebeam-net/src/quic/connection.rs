@@ -8,13 +8,13 @@ use std::task::Waker;
 
 use bytes::Bytes;
 use quinn_proto::{ConnectionError, ConnectionHandle, StreamId, VarInt};
+use tiebeam_world::lock;
 use tokio::sync::Notify;
 
 use super::drive::{Notifications, State};
 use super::endpoint::{self, EndpointTasks};
 use super::lanes::{FrameReceiver, LaneQueue};
 use crate::lane::Lane;
-use crate::mutex::lock;
 
 /// A connection, from its first packet on. Cloning is cheap. It is closed when its last clone and its last stream are
 /// dropped.

@@ -12,7 +12,7 @@ use quinn_proto::{
 };
 use quinn_udp::RecvMeta;
 use tiebeam_wire::Instant;
-use tiebeam_world::TaskGuard;
+use tiebeam_world::{TaskGuard, lock};
 use tokio::sync::Notify;
 
 use super::busy_poll::{BusyPoll, Polled};
@@ -21,7 +21,6 @@ use super::drive;
 use super::lanes::{Frame, FrameReceiver};
 use super::socket::Socket;
 use super::timers::Timers;
-use crate::mutex::lock;
 
 /// A socket with its connections. Cloning is cheap.
 #[derive(Clone)]

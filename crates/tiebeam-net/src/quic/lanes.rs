@@ -6,11 +6,11 @@ use std::sync::{Arc, Mutex, MutexGuard};
 
 use bytes::{Bytes, BytesMut};
 use quinn_proto::{Dir, ReadError, ReadableError, StreamId, VarInt, WriteError};
+use tiebeam_world::lock;
 use tokio::sync::Notify;
 
 use crate::frames::FrameDecoder;
 use crate::lane::{FORBIDDEN, HEAD_BYTES, LANES, Lane, LaneBuffer, SendError};
-use crate::mutex::lock;
 use crate::{Identity, Service};
 
 /// Receives the frames of a connection's lanes.

@@ -6,9 +6,8 @@ use std::sync::Mutex;
 use std::time::Instant;
 
 use quinn_proto::ConnectionHandle;
+use tiebeam_world::lock;
 use tokio::sync::Notify;
-
-use crate::mutex::lock;
 
 /// The deadlines of all connections. A connection sets a timer only for an earlier deadline than its current one. Most
 /// packets postpone its deadline, which is noticed when the old timer expires.

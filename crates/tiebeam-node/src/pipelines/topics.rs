@@ -1,11 +1,12 @@
 use std::convert::Infallible;
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
 use tiebeam_pipeline::{Ack, BatchConsumer, Batching, BoxError, Output, Producer, Stage};
 use tiebeam_topics::Topics;
 use tiebeam_topics::batch::Record;
 use tiebeam_topics::group::{ConsumeError, ConsumeOptions, Consumption, Delivery};
+use tiebeam_world::lock;
 use tokio::sync::{mpsc, oneshot};
 
 /// How many received records may wait for the pipeline.
@@ -45,7 +46,7 @@ pub async fn from_topic(
     let member = Arc::new(Mutex::new(Some(GroupMember { consumption, receiver })));
     let name = format!("{topic}.{group}");
     Ok(Stage::producer(name, move || {
-        let former = member.lock().unwrap_or_else(PoisonError::into_inner).take();
+        let former = lock(&member).take();
         FromTopic { member: former, kept: Arc::clone(&member) }
     }))
 }
@@ -102,7 +103,7 @@ fn emit(received: Vec<Received>, output: &mut Output<Delivery>) {
 
 impl Drop for FromTopic {
     fn drop(&mut self) {
-        *self.kept.lock().unwrap_or_else(PoisonError::into_inner) = self.member.take();
+        *lock(&self.kept) = self.member.take();
     }
 }
 

@@ -2,8 +2,9 @@
 
 use std::sync::{Arc, Mutex};
 
+use tiebeam_world::lock;
+
 use super::Transform;
-use crate::wake::lock;
 use crate::{BoxError, Consumer, Output, Processor};
 
 /// Runs functions without a state.

@@ -3,6 +3,7 @@ use std::convert::Infallible;
 use std::sync::{Arc, Mutex};
 
 use tiebeam_wire::Instant;
+use tiebeam_world::lock;
 
 use super::processor::give_up;
 use super::{Ports, ROUNDS_PER_TURN, Turn, Work};
@@ -10,7 +11,6 @@ use crate::delivery_queue::Delivery;
 use crate::dispatcher::SubscriptionId;
 use crate::inlet::Next;
 use crate::stats::Counters;
-use crate::wake::lock;
 use crate::{Ack, BatchConsumer, Batching, BoxError};
 
 /// Collects events, and gives them to a consumer together.

@@ -11,6 +11,7 @@ use futures::future::BoxFuture;
 use tiebeam_actor::{Actor, CallError, Dispatch, MessageTable};
 use tiebeam_registry::replicated::NAME_BYTES_MAX;
 use tiebeam_wire::{Instant, NodeId};
+use tiebeam_world::lock;
 use tokio::sync::oneshot;
 
 use super::gateway::{Deliver, Gateway, Mode, Refusal};
@@ -120,7 +121,7 @@ impl<A: Actor> VirtualRef<A> {
         let (until, body) = (tiebeam_world::now() + timeout, Bytes::from(body));
         let at = (self.kind, shard_of(&self.key));
         let virtuals = self.node.virtual_actors();
-        let mut owner_hint = tiebeam_world::lock(&virtuals.last_owners).get(&at).copied();
+        let mut owner_hint = lock(&virtuals.last_owners).get(&at).copied();
         let mut pause = RETRY_DELAY.0;
         loop {
             let ring = virtuals.ring(&*self.node, self.kind);
@@ -146,11 +147,11 @@ impl<A: Actor> VirtualRef<A> {
             };
             match self.classify(sent, host)? {
                 Attempt::Answered(answer) => {
-                    tiebeam_world::lock(&virtuals.last_owners).insert(at, host);
+                    lock(&virtuals.last_owners).insert(at, host);
                     return Ok(answer);
                 }
                 Attempt::Elsewhere(node) => {
-                    tiebeam_world::lock(&virtuals.last_owners).remove(&at);
+                    lock(&virtuals.last_owners).remove(&at);
                     owner_hint = node;
                 }
             }

@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 use std::fmt;
 use std::panic::AssertUnwindSafe;
-use std::sync::{Arc, Mutex, PoisonError, RwLock};
+use std::sync::{Arc, Mutex, RwLock};
 use std::time::Duration;
 
 use bytes::Bytes;
@@ -13,7 +13,7 @@ use tiebeam_actor::{Addr, CallError, ExitReason, Pid, Starter};
 use tiebeam_registry::context::spawn;
 use tiebeam_registry::groups::{self, Groups, GroupsContext};
 use tiebeam_wire::{Instant, NodeId};
-use tiebeam_world::TaskGuard;
+use tiebeam_world::{TaskGuard, lock, read_lock, write_lock};
 use tokio::sync::Notify;
 
 use super::activation_manager::{ActivationId, ActivationManager, Output, PendingMessage, RejectReason, Rules};
@@ -69,13 +69,13 @@ impl fmt::Debug for VirtualActorHosts {
 
 impl VirtualActorHosts {
     pub(super) fn host(&self, kind: &str) -> Option<Arc<KindHost>> {
-        self.hosts.read().unwrap_or_else(PoisonError::into_inner).get(kind).cloned()
+        read_lock(&self.hosts).get(kind).cloned()
     }
 
     /// Returns how many actors of each kind run here.
     #[must_use]
     pub fn activations(&self) -> Vec<(&'static str, usize)> {
-        let hosts = self.hosts.read().unwrap_or_else(PoisonError::into_inner);
+        let hosts = read_lock(&self.hosts);
         hosts.iter().map(|(kind, host)| (*kind, host.activations())).collect()
     }
 
@@ -83,7 +83,7 @@ impl VirtualActorHosts {
     pub(super) fn ring(&self, node: &dyn VirtualActorsContext, kind: &str) -> Arc<HashRing> {
         let hosts = groups::members(node, &(SCOPE.to_owned(), kind.to_owned()));
         let hosts: BTreeMap<NodeId, Pid> = hosts.into_iter().map(|(pid, _)| (pid.node, pid)).collect();
-        let mut rings = tiebeam_world::lock(&self.rings);
+        let mut rings = lock(&self.rings);
         match rings.get(kind).filter(|ring| *ring.hosts() == hosts) {
             Some(ring) => Arc::clone(ring),
             None => {
@@ -136,7 +136,7 @@ pub(super) async fn open(
     let (wake, became_empty, tasks) = (Notify::new(), Notify::new(), Mutex::default());
     let host = Arc::new(KindHost { kind, start, state: Mutex::new(state), wake, became_empty, tasks });
     {
-        let mut hosts = virtuals.hosts.write().unwrap_or_else(PoisonError::into_inner);
+        let mut hosts = write_lock(&virtuals.hosts);
         if hosts.contains_key(kind) {
             return Err(HostError::Hosted(kind));
         }
@@ -148,13 +148,13 @@ pub(super) async fn open(
         Ok(events)
     });
     let events = events.inspect_err(|_| {
-        virtuals.hosts.write().unwrap_or_else(PoisonError::into_inner).remove(kind);
+        write_lock(&virtuals.hosts).remove(kind);
     })?;
     let tasks = [
         spawn(node.runtime(), "cluster.virtual", watch_hosts(Arc::clone(node), Arc::clone(&host), events)).into_guard(),
         spawn(node.runtime(), "cluster.virtual", run(Arc::clone(node), Arc::clone(&host))).into_guard(),
     ];
-    tiebeam_world::lock(&host.tasks).extend(tasks);
+    lock(&host.tasks).extend(tasks);
     Ok(())
 }
 
@@ -171,13 +171,13 @@ pub(super) async fn close(node: &Arc<dyn VirtualActorsContext>, kind: &str) -> b
     loop {
         // Register for the notification before the check, so that none is missed.
         let became_empty = host.became_empty.notified();
-        if tiebeam_world::lock(&host.state).manager.is_empty() {
+        if lock(&host.state).manager.is_empty() {
             break;
         }
         became_empty.await;
     }
-    tiebeam_world::lock(&host.tasks).clear();
-    node.virtual_actors().hosts.write().unwrap_or_else(PoisonError::into_inner).remove(kind);
+    lock(&host.tasks).clear();
+    write_lock(&node.virtual_actors().hosts).remove(kind);
     true
 }
 
@@ -186,7 +186,7 @@ pub(super) async fn close(node: &Arc<dyn VirtualActorsContext>, kind: &str) -> b
 pub fn close_all(node: &Arc<dyn VirtualActorsContext>) -> BoxFuture<'_, ()> {
     Box::pin(async move {
         let kinds: Vec<&'static str> = {
-            let hosts = node.virtual_actors().hosts.read().unwrap_or_else(PoisonError::into_inner);
+            let hosts = read_lock(&node.virtual_actors().hosts);
             hosts.keys().copied().collect()
         };
         let closed = futures::future::join_all(kinds.into_iter().map(|kind| close(node, kind)));
@@ -207,14 +207,14 @@ pub(crate) fn deliver(node: &Arc<dyn VirtualActorsContext>, kind: &str, key: &st
 impl KindHost {
     /// Returns how many actors of the kind run here.
     pub(super) fn activations(&self) -> usize {
-        tiebeam_world::lock(&self.state).manager.activations()
+        lock(&self.state).manager.activations()
     }
 
     /// Applies `change` and then performs the resulting outputs, in order.
     fn apply<T>(self: &Arc<Self>, node: &Arc<dyn VirtualActorsContext>, change: impl FnOnce(&mut HostState) -> T) -> T {
         let mut answers = Vec::new();
         let result = {
-            let mut state = tiebeam_world::lock(&self.state);
+            let mut state = lock(&self.state);
             let result = change(&mut state);
             while let Some(output) = state.manager.next_output() {
                 match output {

@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 use std::fmt;
-use std::sync::{Arc, Mutex, PoisonError, RwLock, Weak};
+use std::sync::{Arc, Mutex, RwLock, Weak};
 use std::time::Duration;
 
 use bytes::Bytes;
@@ -13,6 +13,7 @@ use tiebeam_actor::{
     Actor, Addr, ChildError, Ctx, Deferred, DynamicSpec, ExitReason, MessageTable, ReplyTo, TaskSupervisor,
 };
 use tiebeam_wire::NodeId;
+use tiebeam_world::{lock, read_lock};
 
 use super::TASKS_MAX;
 use crate::context::spawn;
@@ -55,7 +56,7 @@ impl TaskHost {
 
     /// Counts a task until the guard is dropped.
     pub(super) fn track_task(&self, node: NodeId) -> RunningTaskGuard<'_> {
-        *tiebeam_world::lock(&self.under_way).entry(node).or_default() += 1;
+        *lock(&self.under_way).entry(node).or_default() += 1;
         RunningTaskGuard { host: self, node }
     }
 }
@@ -67,7 +68,7 @@ pub(super) struct RunningTaskGuard<'a> {
 
 impl Drop for RunningTaskGuard<'_> {
     fn drop(&mut self) {
-        let mut under_way = tiebeam_world::lock(&self.host.under_way);
+        let mut under_way = lock(&self.host.under_way);
         if let Some(count) = under_way.get_mut(&self.node) {
             *count -= 1;
             if *count == 0 {
@@ -121,7 +122,7 @@ impl Deferred<Run> for Host {
     async fn handle_call(&mut self, run: Run, reply_to: ReplyTo<Self::Reply>, _: &mut Ctx<Self>) {
         let Some(node) = self.node.upgrade() else { return };
         let functions = &node.tasks().functions;
-        let entry = functions.read().unwrap_or_else(PoisonError::into_inner).get(&*run.function).cloned();
+        let entry = read_lock(functions).get(&*run.function).cloned();
         let Some(entry) = entry else { return reply_to.send(Err(Failure::NoFunction)) };
         let body = run.body;
         // Decode within the task as well: this runs the user's code, which may panic.

@@ -17,8 +17,9 @@ use serde::{Deserialize, Serialize};
 use tiebeam_actor::{Actor, Ctx, Deferred, ExitReason, MessageTable, ReplyTo};
 use tiebeam_cluster::{RequestHandler, Service};
 use tiebeam_wire::{Incarnation, NodeId};
+use tiebeam_world::lock;
 
-use super::{FinalState, Workload, lock};
+use super::{FinalState, Workload};
 use crate::environment::Environment;
 use crate::node_context::{NodeContext, random_in};
 

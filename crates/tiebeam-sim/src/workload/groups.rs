@@ -15,8 +15,9 @@ use futures::future::BoxFuture;
 use tiebeam_actor::{Actor, Ctx, ExitReason, Pid};
 use tiebeam_cluster::names::OnConflict;
 use tiebeam_wire::NodeId;
+use tiebeam_world::lock;
 
-use super::{FinalState, Workload, lock};
+use super::{FinalState, Workload};
 use crate::node_context::{NodeContext, random_in};
 
 const GROUPS: [&str; 3] = ["red", "green", "blue"];

@@ -25,9 +25,10 @@ use tiebeam_kv::testkit::Caller;
 use tiebeam_layout::LayoutManager;
 use tiebeam_log::{Client, Route};
 use tiebeam_wire::{GroupId, NodeId, Role};
+use tiebeam_world::lock;
 
 use self::records::SharedRecords;
-use super::{FinalState, Workload, lock};
+use super::{FinalState, Workload};
 use crate::node_context::{NodeContext, random_in};
 use crate::simulation::SECOND;
 

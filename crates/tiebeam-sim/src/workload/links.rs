@@ -22,8 +22,9 @@ use futures::future::BoxFuture;
 use serde::{Deserialize, Serialize};
 use tiebeam_actor::{Actor, Ctx, ExitReason, Handler, Info, MessageTable, Offer, Pid, Ref};
 use tiebeam_wire::NodeId;
+use tiebeam_world::lock;
 
-use super::{FinalState, INTENDED_PANIC, Workload, lock};
+use super::{FinalState, INTENDED_PANIC, Workload};
 use crate::environment::Environment;
 use crate::node_context::{NodeContext, random_in};
 

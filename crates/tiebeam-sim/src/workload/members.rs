@@ -13,8 +13,9 @@ use futures::FutureExt;
 use futures::future::BoxFuture;
 use tiebeam_cluster::MemberEvent;
 use tiebeam_wire::{Incarnation, NodeId};
+use tiebeam_world::lock;
 
-use super::{FinalState, Workload, lock};
+use super::{FinalState, Workload};
 use crate::node_context::NodeContext;
 
 /// Checks membership events.

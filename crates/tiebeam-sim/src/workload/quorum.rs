@@ -15,8 +15,9 @@ use futures::FutureExt;
 use futures::future::BoxFuture;
 use tiebeam_cluster::QuorumStatus;
 use tiebeam_wire::{NodeId, Role};
+use tiebeam_world::lock;
 
-use super::{FinalState, Workload, lock};
+use super::{FinalState, Workload};
 use crate::node_context::NodeContext;
 
 /// How long a node's status may contradict what it sees: the grace period of a second, the error of a slow clock, and

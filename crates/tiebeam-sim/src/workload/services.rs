@@ -17,9 +17,10 @@ use serde::{Deserialize, Serialize};
 use tiebeam_actor::{Actor, CallError, Ctx, ExitReason, Handler, MessageTable, Pid};
 use tiebeam_cluster::services::{Balance, InstanceSpec, Policy, ServiceClient, ServiceError};
 use tiebeam_wire::NodeId;
+use tiebeam_world::lock;
 
 use super::calls::{SLACK_NANOS, SLACK_PERCENT};
-use super::{FinalState, Workload, lock};
+use super::{FinalState, Workload};
 use crate::environment::Environment;
 use crate::node_context::{NodeContext, random_in};
 

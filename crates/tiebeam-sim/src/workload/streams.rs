@@ -20,8 +20,9 @@ use futures::future::BoxFuture;
 use serde::{Deserialize, Serialize};
 use tiebeam_actor::{Actor, Ctx, ExitReason, Handler, Info, MessageTable, Pid, Ref};
 use tiebeam_wire::{Incarnation, NodeId};
+use tiebeam_world::lock;
 
-use super::{FinalState, Workload, lock};
+use super::{FinalState, Workload};
 use crate::environment::Environment;
 use crate::node_context::{NodeContext, random_in};
 

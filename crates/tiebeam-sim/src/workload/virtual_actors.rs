@@ -21,8 +21,9 @@ use tiebeam_cluster::leases::Fence;
 use tiebeam_cluster::singletons::Singleton;
 use tiebeam_cluster::virtual_actors::{Activation, HostingConfig, Kind};
 use tiebeam_wire::{Incarnation, NodeId, Role};
+use tiebeam_world::lock;
 
-use super::{FinalState, Workload, lock};
+use super::{FinalState, Workload};
 use crate::node_context::{NodeContext, random_in};
 use crate::simulation::SECOND;
 

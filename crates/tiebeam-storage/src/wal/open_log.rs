@@ -1,9 +1,10 @@
 use std::collections::BTreeMap;
 use std::fmt;
 use std::sync::atomic::AtomicU64;
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::{Arc, Mutex, MutexGuard};
 
 use tiebeam_wire::GroupId;
+use tiebeam_world::lock;
 
 use super::group::Group;
 use super::metrics::WriterMetrics;
@@ -29,7 +30,7 @@ pub(crate) struct OpenLog {
 
 impl OpenLog {
     pub(super) fn blocked(&self) -> MutexGuard<'_, Option<Blocked>> {
-        self.blocked.lock().unwrap_or_else(PoisonError::into_inner)
+        lock(&self.blocked)
     }
 
     pub(super) fn groups(&self) -> MutexGuard<'_, BTreeMap<GroupId, Arc<Group>>> {

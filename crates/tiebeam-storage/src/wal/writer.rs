@@ -11,6 +11,7 @@ use std::thread::JoinHandle;
 use std::time::Duration;
 
 use tiebeam_wire::GroupId;
+use tiebeam_world::error_chain;
 
 use super::checkpoint::GroupCheckpoint;
 use super::entry::Location;
@@ -151,7 +152,7 @@ impl Writer {
     /// Stops the log if `result` is an error. The contents of the disk are then unknown, so nothing more may be written.
     fn stop_on_error(&self, result: &Result<(), WriteError>) -> bool {
         let Err(error) = result else { return false };
-        tracing::error!(error = %ErrorChain(error), "write-ahead log stopped for good");
+        tracing::error!(error = %error_chain(error), "write-ahead log stopped for good");
         complete_all(self.shared.queue.fail(error.clone()), result);
         true
     }
@@ -369,20 +370,5 @@ fn complete_all(writes: Vec<Write>, result: &Result<(), WriteError>) {
         if catch_unwind(AssertUnwindSafe(|| done(result.clone()))).is_err() {
             tracing::error!(%group, "callback of a write panicked");
         }
-    }
-}
-
-/// Formats an error with all its causes.
-struct ErrorChain<'a>(&'a dyn std::error::Error);
-
-impl fmt::Display for ErrorChain<'_> {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(f, "{}", self.0)?;
-        let mut cause = self.0.source();
-        while let Some(error) = cause {
-            write!(f, ": {error}")?;
-            cause = error.source();
-        }
-        Ok(())
     }
 }

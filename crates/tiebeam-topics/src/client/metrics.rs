@@ -1,8 +1,9 @@
 use std::collections::BTreeMap;
 use std::sync::atomic::{AtomicU64, Ordering};
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::{Arc, Mutex};
 
 use tiebeam_metrics::Scrape;
+use tiebeam_world::lock;
 
 /// The counters of a client since its creation.
 #[derive(Debug, Default)]
@@ -23,7 +24,7 @@ pub(crate) struct GroupCounters {
 
 impl Counters {
     pub(crate) fn add_published(&self, topic: &str, records: usize) {
-        let mut published = self.published.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut published = lock(&self.published);
         match published.get_mut(topic) {
             Some(count) => *count += records as u64,
             None => drop(published.insert(topic.to_owned(), records as u64)),
@@ -31,17 +32,17 @@ impl Counters {
     }
 
     pub(crate) fn group(&self, topic: &str, group: &str) -> Arc<GroupCounters> {
-        let mut groups = self.groups.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut groups = lock(&self.groups);
         Arc::clone(groups.entry([topic.to_owned(), group.to_owned()]).or_default())
     }
 
     pub(super) fn measure(&self, scrape: &mut Scrape) {
         let Self { published, groups } = self;
-        let published = published.lock().unwrap_or_else(PoisonError::into_inner).clone();
+        let published = lock(published).clone();
         let help = "Records that this node published by the name of their topic, and that were acknowledged.";
         let rows = published.into_iter().map(|(topic, records)| ([topic], records));
         scrape.counters("tiebeam_topics_published_records_total", help, ["topic"], rows);
-        let groups = groups.lock().unwrap_or_else(PoisonError::into_inner).clone();
+        let groups = lock(groups).clone();
         let mut counters = |name: &str, help: &str, count: fn(&GroupCounters) -> &AtomicU64| {
             let rows = groups.iter().map(|(labels, group)| (labels.clone(), count(group).load(Ordering::Relaxed)));
             scrape.counters(name, help, ["topic", "group"], rows);

@@ -1,8 +1,8 @@
-use std::sync::PoisonError;
 use std::time::Duration;
 
 use futures::future::BoxFuture;
 use futures::future::try_join_all;
+use tiebeam_world::lock;
 
 use super::Topics;
 use crate::Position;
@@ -132,7 +132,7 @@ impl Topics {
 
     /// Returns the producer of a topic; makes one if there is none, or if the topic was deleted and created anew.
     fn producer(&self, topic: TopicMeta, config: ProducerConfig) -> Result<Producer, TopicError> {
-        let mut producers = self.inner.producers.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut producers = lock(&self.inner.producers);
         let found = producers.get(&topic.name).filter(|found| found.topic().partitions == topic.partitions);
         if let Some(found) = found {
             return Ok(found.clone());
@@ -149,7 +149,7 @@ impl Topics {
 
     /// Drops a refused producer, so that the next record opens a new one.
     fn forget(&self, topic: &str, refused: &Producer) {
-        let mut producers = self.inner.producers.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut producers = lock(&self.inner.producers);
         if producers.get(topic).is_some_and(|found| found.is_same(refused)) {
             producers.remove(topic);
         }

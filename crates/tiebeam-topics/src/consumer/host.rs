@@ -6,6 +6,7 @@ use tiebeam_actor::{Actor, ChildSpec, Ctx, ExitReason, Handler, Info, Pid, Super
 use tiebeam_log::{Group, Term};
 use tiebeam_resilience::Backoff;
 use tiebeam_wire::Instant;
+use tiebeam_world::error_chain;
 
 use super::session::{Assignment, ConsumerSession};
 use super::{BoxProcessor, ConsumerConfig, Processor, TopicPartition};
@@ -285,10 +286,7 @@ impl<P: Processor> Handler<Turn> for Consumer<P> {
         };
         match turn {
             Ok(()) => ctx.addr().cast(Turn).await,
-            Err(error) => {
-                let causes = std::iter::successors(std::error::Error::source(&error), |e| e.source());
-                ctx.stop(ExitReason::Other(causes.fold(error.to_string(), |line, cause| format!("{line}: {cause}"))));
-            }
+            Err(error) => ctx.stop(ExitReason::Other(error_chain(&error))),
         }
     }
 }

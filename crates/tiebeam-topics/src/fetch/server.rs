@@ -1,5 +1,5 @@
 use std::collections::BTreeMap;
-use std::sync::{Arc, PoisonError, RwLock};
+use std::sync::{Arc, RwLock};
 use std::time::Duration;
 
 use bytes::Bytes;
@@ -8,6 +8,7 @@ use futures::future::BoxFuture;
 use tiebeam_cluster::{Cluster, Service};
 use tiebeam_log::Group;
 use tiebeam_wire::{GroupId, NodeId};
+use tiebeam_world::{read_lock, write_lock};
 
 use super::{FetchReply, FetchRequest, read_bytes, wait_past};
 use crate::partition::Partition;
@@ -21,24 +22,24 @@ pub struct FetchServer {
 impl FetchServer {
     /// Serves `group` from now on.
     pub fn insert(&self, group: Group<Partition>) {
-        self.groups.write().unwrap_or_else(PoisonError::into_inner).insert(group.id(), group);
+        write_lock(&self.groups).insert(group.id(), group);
     }
 
     /// Stops serving the group. Fetches in progress are still answered.
     pub fn remove(&self, group: GroupId) {
-        self.groups.write().unwrap_or_else(PoisonError::into_inner).remove(&group);
+        write_lock(&self.groups).remove(&group);
     }
 
     /// The replica of `group` on this node.
     #[must_use]
     pub fn find(&self, group: GroupId) -> Option<Group<Partition>> {
-        self.groups.read().unwrap_or_else(PoisonError::into_inner).get(&group).cloned()
+        read_lock(&self.groups).get(&group).cloned()
     }
 
     /// All partitions of which this node holds a replica, in order of group.
     #[must_use]
     pub fn groups(&self) -> Vec<Group<Partition>> {
-        self.groups.read().unwrap_or_else(PoisonError::into_inner).values().cloned().collect()
+        read_lock(&self.groups).values().cloned().collect()
     }
 
     /// Answers the topics service of `cluster`. Every member may read all topics.

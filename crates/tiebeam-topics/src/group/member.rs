@@ -7,7 +7,7 @@ use std::time::Duration;
 
 use futures::FutureExt;
 use tiebeam_resilience::Backoff;
-use tiebeam_world::TaskGuard;
+use tiebeam_world::{TaskGuard, error_chain};
 use tokio::sync::{mpsc, watch};
 
 use super::context::Context;
@@ -87,7 +87,7 @@ async fn supervise(context: &Arc<Context>, partition: u32, mut stopped: watch::R
         let worker = worker::run(context, partition, stopped.clone());
         let reason = match AssertUnwindSafe(worker).catch_unwind().await {
             Ok(Ok(())) => break,
-            Ok(Err(error)) => worker::error_chain(&error),
+            Ok(Err(error)) => error_chain(&error),
             Err(panic) => format!("panicked: {}", tiebeam_world::panic_message(&*panic)),
         };
         if tiebeam_world::now().since(begun) >= STEADY {

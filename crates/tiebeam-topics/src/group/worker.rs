@@ -12,6 +12,7 @@ use futures::{FutureExt, StreamExt};
 use tiebeam_log::{ClientError, Route};
 use tiebeam_wire::Instant;
 use tiebeam_wire::codec::DecodeError;
+use tiebeam_world::error_chain;
 use tokio::sync::watch;
 
 use super::context::Context;
@@ -136,7 +137,7 @@ pub(super) async fn run(
                 records?.into_iter().for_each(|record| window.add(record));
             }
             result = &mut committing, if !committing.is_terminated() => committed = result?,
-            () = sleep_until(wake_at) => {}
+            () = tiebeam_world::sleep_until_deadline(wake_at) => {}
             () = wait_until_stopped(&mut stopped), if !is_stopping => {}
         }
     }
@@ -260,17 +261,4 @@ async fn fetch(mut reader: FetchClient, offset: Offset) -> (FetchClient, Result<
 pub(super) async fn wait_until_stopped(stopped: &mut watch::Receiver<bool>) {
     // An error means that the sender was dropped, so this task is about to be aborted.
     let _ = stopped.wait_for(|stopped| *stopped).await;
-}
-
-async fn sleep_until(moment: Option<Instant>) {
-    match moment {
-        Some(moment) => tiebeam_world::sleep_until(moment).await,
-        None => std::future::pending().await,
-    }
-}
-
-/// Formats an error with its causes.
-pub(super) fn error_chain(error: &dyn std::error::Error) -> String {
-    let causes = std::iter::successors(error.source(), |error| error.source());
-    causes.fold(error.to_string(), |text, cause| format!("{text}: {cause}"))
 }

@@ -1,8 +1,9 @@
 //! The records for a partition that wait while the batch before them is sent.
 
 use std::collections::VecDeque;
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::{Arc, Mutex, MutexGuard};
 
+use tiebeam_world::lock;
 use tokio::sync::{Notify, Semaphore, SemaphorePermit, oneshot};
 
 use crate::Offset;
@@ -152,7 +153,7 @@ impl Buffer {
     }
 
     fn lock(&self) -> MutexGuard<'_, Waiting> {
-        self.waiting.lock().unwrap_or_else(PoisonError::into_inner)
+        lock(&self.waiting)
     }
 }
 

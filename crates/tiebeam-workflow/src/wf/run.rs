@@ -2,10 +2,11 @@
 
 use std::fmt;
 use std::future::poll_fn;
-use std::sync::{Mutex, MutexGuard, PoisonError};
+use std::sync::{Mutex, MutexGuard};
 use std::task::Poll;
 
 use bytes::Bytes;
+use tiebeam_world::lock;
 
 use super::state::{Claim, Compensate, Outcome, State, StepDeclaration};
 use crate::client::Workflows;
@@ -113,7 +114,7 @@ impl Run {
 
     pub(super) fn state(&self) -> MutexGuard<'_, State> {
         // User code is never called while this lock is held, so it can't panic under it.
-        self.state.lock().unwrap_or_else(PoisonError::into_inner)
+        lock(&self.state)
     }
 
     /// Handles the code's request for a step. Returns the step's outcome if it is recorded.

@@ -3,10 +3,10 @@
 use std::time::Duration;
 
 use tiebeam_kv::Kv;
+use tiebeam_world::lock;
 
 use super::records::SharedRecords;
 use crate::node_context::{NodeContext, random_in};
-use crate::workload::lock;
 
 /// Acquires the lock, holds it for a while, and releases it explicitly or by letting the lease expire.
 pub(super) async fn compete(node_ctx: NodeContext, kv: Kv, records: SharedRecords) {

@@ -9,11 +9,11 @@ use tiebeam_log::{Founding, GroupConfig, Groups, Snapshots, Starts};
 use tiebeam_storage::fault::MemDisk;
 use tiebeam_storage::{Config, Driver, SnapshotStore, Wal};
 use tiebeam_wire::{GroupId, NodeId};
+use tiebeam_world::lock;
 use tokio::sync::Notify;
 
 use super::records::{Quiescing, SharedRecords};
 use crate::node_context::{NodeContext, random_in};
-use crate::workload::lock;
 
 const DIR: &str = "data";
 

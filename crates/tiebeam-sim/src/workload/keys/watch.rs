@@ -3,10 +3,10 @@
 use std::time::Duration;
 
 use tiebeam_kv::{Keys, Kv, KvError};
+use tiebeam_world::lock;
 
 use super::records::SharedRecords;
 use crate::node_context::{NodeContext, random_in};
-use crate::workload::lock;
 
 /// Watches all keys repeatedly, each time for a while and from some revision on.
 pub(super) async fn watch(node_ctx: NodeContext, kv: Kv, records: SharedRecords) {

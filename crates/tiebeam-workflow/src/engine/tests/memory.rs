@@ -1,11 +1,12 @@
 //! A replicated log in memory: one list of commands, any number of replicas, faults at chosen proposals.
 
 use std::collections::BTreeMap;
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
 use bytes::Bytes;
 use tiebeam_log::StateMachine;
+use tiebeam_world::lock;
 use tokio::sync::watch;
 
 use crate::command::{Append, Command, Message, Reply};
@@ -130,7 +131,7 @@ impl Memory {
     }
 
     fn log(&self) -> std::sync::MutexGuard<'_, Log> {
-        self.log.lock().unwrap_or_else(PoisonError::into_inner)
+        lock(&self.log)
     }
 
     pub(super) fn apply(&self, command: &Bytes) -> Bytes {
