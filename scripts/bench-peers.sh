@@ -4,7 +4,7 @@
 # with the benchmark itself.
 set -euo pipefail
 
-# What tells that a package is there, a command or a pattern of files, and the package.
+# Each peer has a command or file pattern that shows whether it is installed, and a package name.
 peers=("erlc erlang-base" "/usr/lib/erlang/lib/ssl-*/ebin/ssl.app erlang-ssl" "openssl openssl" "etcd etcd-server"
   "redis-server redis-server")
 
@@ -13,7 +13,7 @@ if [ "$(id -u)" != 0 ]; then
   as_root=(sudo -n)
 fi
 
-# Of a peer the program is wanted, not a service that runs from now on: on this run level none is started.
+# Only the programs are needed. On this run level, the packages start no services.
 get() {
   "${as_root[@]}" env DEBIAN_FRONTEND=noninteractive RUNLEVEL=1 apt-get "$@" >/dev/null 2>&1
 }

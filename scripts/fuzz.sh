@@ -1,8 +1,8 @@
 #!/usr/bin/env bash
 # Hands arbitrary bytes to every decoder, each for TIME seconds, under AddressSanitizer: testbed/fuzz has a target for each,
 # and JOBS of them run at a time (one a core).
-# Needs a nightly compiler and a C++ one; without them this says so and does nothing. What was found interesting is kept
-# in the folder given for build output, and the next run goes on from there; what breaks a target lies there, too.
+# Needs a nightly Rust compiler and a C++ compiler, and is skipped without them. The corpus and failing inputs are kept
+# in the folder given for build output, and the next run continues from there.
 #
 #   scripts/fuzz.sh OUT TIME [TARGET..]
 set -euo pipefail

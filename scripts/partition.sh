@@ -125,7 +125,7 @@ remove_rules() {
     [ -n "$(rules)" ] || close_chain
 }
 
-# --- What must be undone in another way than by removing rules: a line for each, WHAT NODE DETAIL.
+# --- Faults that removing the rules doesn't undo. The list has a line for each: WHAT NODE DETAIL.
 
 note() { mkdir -p "$state" && printf '%s\t%s\t%s\n' "$1" "$2" "$3" >>"$state/undo"; }
 
@@ -169,7 +169,7 @@ heal() {
     [ -z "$had" ] || echo "all nodes reach each other again"
     if [ -f "$state/undo" ]; then
         while IFS=$'\t' read -r what node detail; do
-            # One that can't be undone must not keep the others.
+            # A fault that can't be undone must not prevent undoing the others.
             (undo "$what" "$node" "$detail") || { echo "error: $what of $node can't be undone" >&2; failed=1; }
         done <"$state/undo"
     elif [ -z "$had" ]; then
@@ -320,7 +320,7 @@ fill-disk)
     # Nearly all at once: the node may write at the same time.
     room=$(df --output=avail --block-size=1M "$data" | tail -n 1)
     [ "$room" -lt 3 ] || fallocate --length "$((room - 2))M" "$data/filled-by-partition.sh"
-    # What is left. It ends with an error: the disk is full, as it should be.
+    # Fill the remaining space. The command fails when the disk is full, as intended.
     dd if=/dev/zero of="$data/filled-by-partition.sh" bs=64K oflag=append conv=notrunc 2>/dev/null || true
     echo "the disk of $1 is full; $(undone_by)"
     ;;

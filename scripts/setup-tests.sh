@@ -1,10 +1,9 @@
 #!/usr/bin/env bash
-# Installs from the system's packages what `make test` needs, where it may, and says what it skips and why where it
-# may not.
+# Installs the programs that `make test` needs. If one can't be installed, prints which tests are skipped and why.
 set -euo pipefail
 say() { echo "setup-tests: $*"; }
 
-# Prints how to become root, which is nothing if we are; fails if we may not.
+# Prints the command prefix for running as root, which is empty for root. Fails if sudo would ask for a password.
 as_root() {
     if [ "$(id -u)" = 0 ]; then return 0; fi
     command -v sudo >/dev/null && sudo -n true 2>/dev/null && echo "sudo -n"
@@ -16,7 +15,7 @@ install_erlang() {
     root=$(as_root) || { say "neither root nor sudo without a password, so erlang-base is not installed"; return 1; }
     export DEBIAN_FRONTEND=noninteractive
     local get="$root ${root:+env DEBIAN_FRONTEND=noninteractive }apt-get -qq -o DPkg::Lock::Timeout=60"
-    # The lists of a fresh machine are empty, those of an old one may name what is no longer there.
+    # The package lists may be empty or outdated, so update them after a failure.
     $get install -y --no-install-recommends erlang-base >/dev/null 2>&1 ||
         { $get update >/dev/null 2>&1 && $get install -y --no-install-recommends erlang-base >/dev/null 2>&1; } ||
         { say "apt-get can't install erlang-base"; return 1; }

@@ -17,7 +17,7 @@ fail() { echo "error: $*" >&2; exit 1; }
 cd "$(dirname "$0")/.."
 project=tiebeam-testbed
 image=${TIEBEAM_IMAGE:-tiebeam:latest}
-# The third part of a private network that hardly anybody has.
+# The first three octets of a private network that is rarely in use.
 network=${TESTBED_NETWORK:-172.30.77}
 disk_mb=${TESTBED_DISK_MB:-1024}
 # Not below target/: `cargo clean` must not meet mounted disks.
@@ -95,7 +95,7 @@ names() { cut -d = -f 2 "$state/nodes"; }
 admin() {
     local node
     [ -f "$extension" ] || fail "the testbed doesn't run; hint: make testbed-up"
-    # The oldest one: a new node may be about to leave.
+    # Ask the oldest node, because a new one may be about to leave.
     node=$(docker ps --quiet --filter "label=com.docker.compose.project=$project" --filter label=tiebeam.role=core \
         --filter "${TESTBED_NODE:+label=com.docker.compose.service=}${TESTBED_NODE:-health=healthy}" | tail -n 1)
     [ -n "$node" ] || fail "${TESTBED_NODE:-every core node of the testbed} is down; hint: scripts/partition.sh status"
@@ -147,7 +147,7 @@ add() {
     [[ ${1:-} =~ ^([0-9]+)=(core|edge)-[0-9]+$ ]] || fail "add needs a node such as 6=edge-3"
     local id=${BASH_REMATCH[1]}
     [ -f "$extension" ] || fail "the testbed doesn't run; hint: make testbed-up"
-    # One that is in the list was added before, and didn't start then.
+    # A node that is already in the list was added before and failed to start.
     if ! grep -qxF "$1" "$state/nodes"; then
         if [ "$id" -le 5 ] || [ "$id" -gt 100 ] || grep -qE "^$id=|=${1#*=}\$" "$state/nodes"; then
             fail "$1 can't be added: its number must be a new one from 6 to 100, and its name must be new"
@@ -177,7 +177,7 @@ down() {
     [ -f "$extension" ] || { echo "the testbed doesn't run"; return; }
     scripts/partition.sh --project "$project" heal >/dev/null 2>&1 || true
     COMPOSE_PROFILES=monitoring,admin compose down --volumes --remove-orphans --timeout 30
-    # Those of nodes that were removed before.
+    # Also remove the volumes of nodes that were removed before.
     docker volume ls --quiet --filter "label=com.docker.compose.project=$project" | xargs --no-run-if-empty docker volume rm >/dev/null
     if [ -d "$state/disks" ]; then
         for disk in "$state"/disks/*; do umount "$disk"; done

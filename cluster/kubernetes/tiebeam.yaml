@@ -4,7 +4,7 @@
 #   cluster/kubernetes/secrets.sh | kubectl apply -f -
 #   kubectl apply -f cluster/kubernetes/tiebeam.yaml
 #
-# The image is the one of `make image`; push it where the cluster finds it, and name it here.
+# Build the image with `make image`, push it to your container registry, and set its name below.
 apiVersion: v1
 kind: Service
 metadata:
@@ -42,7 +42,7 @@ spec:
   ports:
     - { name: http, port: 4000, targetPort: http }
 ---
-# Work on machines takes away one core node at a time.
+# Maintenance evicts at most one core node at a time.
 apiVersion: policy/v1
 kind: PodDisruptionBudget
 metadata:
