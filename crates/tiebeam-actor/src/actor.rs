@@ -180,10 +180,10 @@ impl<A: Deferred<M>, M: Send + 'static> Dispatch<M, DeferredReply> for A {
     type Answer = A::Reply;
 
     async fn dispatch(&mut self, message: M, reply_to: ReplyTo<A::Reply>, ctx: &mut Ctx<Self>) {
-        self.handle_call(message, reply_to.answered_by(ctx.process()), ctx).await;
+        self.handle_call(message, reply_to.with_callee(ctx.process()), ctx).await;
     }
 
     fn dispatch_cast(&mut self, message: M, ctx: &mut Ctx<Self>) -> impl Future<Output = ()> + Send {
-        self.handle_call(message, ReplyTo::to_nobody(), ctx)
+        self.handle_call(message, ReplyTo::without_caller(), ctx)
     }
 }

@@ -48,7 +48,7 @@ enum Recipient<'a, A: Actor> {
     Named(&'a NamedAddr<A>),
 }
 
-/// The place to which a message is delivered.
+/// The resolved destination of a message.
 enum Target<A: Actor> {
     Local(Arc<ActorCell<A>>),
     Remote(System, NodeId, Dest),

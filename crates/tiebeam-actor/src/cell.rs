@@ -96,7 +96,7 @@ impl<A: Actor> ActorCell<A> {
     /// Warns that the actor loses messages, unless it or too many others were reported already.
     #[cold]
     pub(crate) fn warn_of_loss(&self) {
-        if self.credits.is_loss_reported() {
+        if self.credits.should_report_loss() {
             warn_of_loss(self, &self.system);
         }
     }
@@ -129,7 +129,7 @@ impl<A: Actor> ActorCell<A> {
 
 fn kill_because_full(process: &dyn Process) {
     let (pid, kind) = (process.pid(), process.kind());
-    tracing::error!(%pid, kind, "mailbox is full: killed the actor, as its overflow policy says");
+    tracing::error!(%pid, kind, "mailbox is full: killed the actor, as its overflow policy requires");
     // Fails only if the process has ended.
     let _ = process.signal(Signal::Exit { from: pid, reason: ExitReason::Kill, kind: ExitKind::Sent });
 }
@@ -220,7 +220,7 @@ impl<A: Actor> Process for ActorCell<A> {
     }
 
     fn lock_relations(&self) -> MutexGuard<'_, Option<Box<Relations>>> {
-        self.relations.lock().expect("nothing panics under this lock")
+        self.relations.lock().expect("no code panics while it holds the relations lock")
     }
 
     fn flags(&self) -> &ProcessFlags {

@@ -16,7 +16,7 @@ pub struct ChildInfo {
     pub is_supervisor: bool,
 }
 
-/// Says whether a child runs.
+/// The run state of a child.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum ChildState {
     /// It runs.

@@ -10,8 +10,8 @@ use crate::{CallError, Overflow};
 /// Set in `waiting` when the mailbox accepts no more messages.
 const CLOSED: u32 = 1 << 31;
 
-/// How many casts from other nodes may wait beyond the limit. Their senders wait as soon as they know that the mailbox is
-/// full; this many may be on their way until then.
+/// How many casts from other nodes may wait beyond the limit. Their senders wait as soon as they know that the mailbox
+/// is full; this many may be in flight until then.
 const IN_FLIGHT_MAX: u32 = 65_536;
 
 /// After how many further losses an actor is reported again.
@@ -32,7 +32,7 @@ pub(crate) struct Credits {
     full: OnceLock<Box<FullMailbox>>,
 }
 
-/// State that only a mailbox needs that was full.
+/// State that a mailbox needs only once it has been full.
 #[derive(Default)]
 struct FullMailbox {
     room: Notify,
@@ -49,7 +49,7 @@ pub(crate) enum Admission {
     Granted,
     /// The sender must wait for room.
     Wait,
-    /// There is no room, and the sender learns so.
+    /// There is no room, and the sender gets an error.
     Refused,
     /// There is no room, and the message is dropped silently.
     Dropped,
@@ -125,9 +125,9 @@ impl Credits {
         full.map_or((0, 0), |full| (full.refused.load(Ordering::Relaxed), full.dropped.load(Ordering::Relaxed)))
     }
 
-    /// Returns whether the oldest message must be dropped. `gathered` credits were not returned yet.
-    pub(crate) fn exceeds_limit(&self, gathered: u32) -> bool {
-        self.overflow == Overflow::DropOldest && self.waiting().saturating_sub(gathered) > self.limit
+    /// Returns whether the oldest message must be dropped. `unreturned` credits were not returned yet.
+    pub(crate) fn exceeds_limit(&self, unreturned: u32) -> bool {
+        self.overflow == Overflow::DropOldest && self.waiting().saturating_sub(unreturned) > self.limit
     }
 
     fn full(&self) -> &FullMailbox {
@@ -145,7 +145,7 @@ impl Credits {
     }
 
     /// Returns whether the latest loss is worth a warning: the first one, and then one of many.
-    pub(crate) fn is_loss_reported(&self) -> bool {
+    pub(crate) fn should_report_loss(&self) -> bool {
         let (refused, dropped) = self.refused_and_dropped();
         (refused + dropped) % LOSSES_PER_WARNING == 1
     }
@@ -160,7 +160,7 @@ impl Credits {
         self.full().is_reported.store(true, Ordering::SeqCst);
     }
 
-    /// Returns `true` once when other nodes must be told that the mailbox has room or is closed. Call it after each
+    /// Returns `true` once when other nodes must be notified that the mailbox has room or is closed. Call it after each
     /// change of either condition, so that the later of two concurrent changes sees both.
     #[inline]
     pub(crate) fn take_room_report(&self) -> bool {
@@ -175,8 +175,8 @@ impl Credits {
 
     /// Takes a credit, and waits until one is available. Cancel safe.
     pub(crate) async fn take(&self) -> Result<(), NoCredit> {
-        struct Waits<'a>(&'a AtomicU32);
-        impl Drop for Waits<'_> {
+        struct WaitingGuard<'a>(&'a AtomicU32);
+        impl Drop for WaitingGuard<'_> {
             fn drop(&mut self) {
                 self.0.fetch_sub(1, Ordering::Relaxed);
             }
@@ -184,7 +184,7 @@ impl Credits {
         loop {
             match self.try_take() {
                 Err(NoCredit::Full) => {}
-                taken => return taken,
+                result => return result,
             }
             let mut notified = std::pin::pin!(self.full().room.notified());
             notified.as_mut().enable();
@@ -192,16 +192,16 @@ impl Credits {
             // `waiting_senders` first and tries for a credit second. All four are sequentially consistent, so one side
             // sees the other.
             self.waiting_senders.fetch_add(1, Ordering::SeqCst);
-            let _waits = Waits(&self.waiting_senders);
+            let _guard = WaitingGuard(&self.waiting_senders);
             match self.try_take() {
                 Err(NoCredit::Full) => notified.await,
-                taken => return taken,
+                result => return result,
             }
         }
     }
 
-    /// Returns how many credits to collect before returning them. Batches spare the atomic that senders write an update
-    /// for each message; they are small enough that senders see room long before the mailbox is empty.
+    /// Returns how many credits to collect before returning them. Batching avoids an update per message of the atomic
+    /// that senders write to; batches are small enough that senders see room long before the mailbox is empty.
     #[inline]
     pub(crate) fn return_batch(&self) -> u32 {
         (self.limit / 8).clamp(1, RETURN_BATCH_MAX)

@@ -153,7 +153,7 @@ impl<A: Actor> Ctx<A> {
     pub fn send_after(&mut self, delay: Duration, tag: u64) -> TimerId {
         let (process, pid) = (self.process(), self.pid());
         let extras = self.extras.get_or_insert_default();
-        assert!(extras.timers.len() < TIMERS_MAX, "actor {pid} has {TIMERS_MAX} timers already");
+        assert!(extras.timers.len() < TIMERS_MAX, "actor {pid} has reached its limit of {TIMERS_MAX} timers");
         extras.last_timer += 1;
         let id = extras.last_timer;
         let timer = tiebeam_world::spawn("actor.timer", async move {
@@ -171,8 +171,8 @@ impl<A: Actor> Ctx<A> {
     pub fn set_timeout(&mut self, delay: Duration) {
         let TimerId(id) = self.send_after(delay, 0);
         let extras = self.extras.get_or_insert_default();
-        if let Some(former) = extras.timeout.replace(id) {
-            extras.timers.remove(&former);
+        if let Some(previous) = extras.timeout.replace(id) {
+            extras.timers.remove(&previous);
         }
     }
 
@@ -222,7 +222,7 @@ impl<A: Actor> Ctx<A> {
         if tasks.len() >= TASKS_MAX || tasks.len() == tasks.capacity() {
             tasks.retain(|task| !task.is_finished());
         }
-        assert!(tasks.len() < TASKS_MAX, "actor {pid} has {TASKS_MAX} tasks already");
+        assert!(tasks.len() < TASKS_MAX, "actor {pid} has reached its limit of {TASKS_MAX} tasks");
         let scope = Arc::clone(&process);
         let linked = async move {
             if let Err(panic) = AssertUnwindSafe(work).catch_unwind().await {

@@ -14,7 +14,7 @@
 //!
 //! struct Alarm(String);
 //!
-//! /// Counts until somebody asks for it.
+//! /// Counts the alarms.
 //! #[derive(Default)]
 //! struct Counter(u64);
 //!
@@ -27,7 +27,7 @@
 //!
 //! async fn count_one(alarms: Addr<EventManager<Alarm>>) -> Result<u64, HandlerError> {
 //!     alarms.add_handler("counter", Counter::default()).await?;
-//!     alarms.notify(Alarm("door".to_owned())).await;
+//!     alarms.notify(Alarm("smoke".to_owned())).await;
 //!     let Counter(count) = alarms.delete_handler("counter").await?;
 //!     Ok(count)
 //! }

@@ -47,33 +47,33 @@ impl System {
         Ok(trace)
     }
 
-    async fn inspect<T>(&self, pid: Pid, ask: fn(Sender<T>) -> Inspection) -> Result<T, CallError> {
+    async fn inspect<T>(&self, pid: Pid, request: fn(Sender<T>) -> Inspection) -> Result<T, CallError> {
         let process = self.process(pid).ok_or(CallError::NoProc)?;
-        let (answer, asked) = channel();
-        process.signal(Signal::Inspect(ask(answer))).map_err(|_| CallError::NoProc)?;
-        asked.await.ok_or(CallError::NoProc)
+        let (sender, receiver) = channel();
+        process.signal(Signal::Inspect(request(sender))).map_err(|_| CallError::NoProc)?;
+        receiver.await.ok_or(CallError::NoProc)
     }
 }
 
 impl<A: Actor> Addr<A> {
-    /// Runs `look` on the actor's state, between two messages. Works only on the actor's own node. It is meant for
+    /// Runs `access` on the actor's state, between two messages. Works only on the actor's own node. It is meant for
     /// debugging and tests; programs should send messages instead.
     ///
     /// # Errors
-    /// [`CallError::NoProc`], also for an actor on another node; [`CallError::Unanswered`] if `look` panicked, which
+    /// [`CallError::NoProc`], also for an actor on another node; [`CallError::Unanswered`] if `access` panicked, which
     /// ends the actor.
     pub async fn with_state<T: Send + 'static>(
         &self,
-        look: impl FnOnce(&mut A) -> T + Send + 'static,
+        access: impl FnOnce(&mut A) -> T + Send + 'static,
     ) -> Result<T, CallError> {
-        let (answer, asked) = channel();
-        let inspect = StateAccess(move |actor: &mut A| answer.send(look(actor)));
+        let (sender, receiver) = channel();
+        let inspect = StateAccess(move |actor: &mut A| sender.send(access(actor)));
         self.local_cell().ok_or(CallError::NoProc)?.push(Envelope::system(inspect)).map_err(|_| CallError::NoProc)?;
-        asked.await.ok_or(CallError::Unanswered)
+        receiver.await.ok_or(CallError::Unanswered)
     }
 
     /// Runs `then` in the actor after all messages that wait now. Doesn't run it if the actor ends first.
-    pub(crate) fn after_all(&self, then: impl FnOnce() + Send + 'static) {
+    pub(crate) fn run_after_queued(&self, then: impl FnOnce() + Send + 'static) {
         let Some(cell) = self.local_cell() else { return };
         if cell.credits.take_beyond_limit().is_ok() {
             // Fails only if the actor has ended.

@@ -237,7 +237,7 @@ impl<A: Actor> MessageTable<A> {
         let name = std::any::type_name::<M>();
         assert!(
             tag < RESERVED_TAGS_MIN,
-            "tag {tag} of {name} is the runtime's own, as all from {RESERVED_TAGS_MIN} on"
+            "tag {tag} of {name} is reserved: the runtime uses all tags from {RESERVED_TAGS_MIN} on"
         );
         let entry = Entry {
             tag,
@@ -246,10 +246,10 @@ impl<A: Actor> MessageTable<A> {
             encode: |message| message.downcast_ref::<M>().map(|message| codec::encode(CODEC_VERSION, message)),
             decode_reply: |body| Ok(Box::new(codec::decode::<A::Answer>(CODEC_VERSION, body)?)),
         };
-        let former = self.by_tag.insert(tag, entry);
-        assert!(former.is_none(), "tag {tag} of {name} is in the table of {} already", std::any::type_name::<A>());
-        let former = self.by_type.insert(TypeId::of::<M>(), tag);
-        assert!(former.is_none(), "message {name} is in the table of {} already", std::any::type_name::<A>());
+        let previous = self.by_tag.insert(tag, entry);
+        assert!(previous.is_none(), "tag {tag} of {name} is already in the table of {}", std::any::type_name::<A>());
+        let previous = self.by_type.insert(TypeId::of::<M>(), tag);
+        assert!(previous.is_none(), "message {name} is already in the table of {}", std::any::type_name::<A>());
         self
     }
 
@@ -277,7 +277,7 @@ impl<A: Actor> fmt::Debug for MessageTable<A> {
 /// A map from types to values.
 type TypeIdMap<T> = HashMap<TypeId, T, BuildHasherDefault<TypeIdHasher>>;
 
-/// Uses the hash that a `TypeId` already is. Each message to or from another node needs a lookup.
+/// Uses a `TypeId` as its own hash, since it already is one. Each message to or from another node needs a lookup.
 #[derive(Default)]
 struct TypeIdHasher(u64);
 
@@ -315,7 +315,7 @@ pub(crate) fn table_of<A: Actor>() -> &'static MessageTable<A> {
             table
         }
     };
-    table.downcast_ref().expect("kept under its own type")
+    table.downcast_ref().expect("a table is stored under the id of its actor type")
 }
 
 fn find_table<A: Actor>(id: TypeId) -> AnyTable {
@@ -338,7 +338,7 @@ where
 {
     match codec::decode::<M>(CODEC_VERSION, body) {
         Ok(message) => {
-            let reply_to = reply_to.encoded_by(|reply: &A::Answer| codec::encode(CODEC_VERSION, reply));
+            let reply_to = reply_to.with_encoder(|reply: &A::Answer| codec::encode(CODEC_VERSION, reply));
             Ok(Envelope::message(CallMessage::<A, M, Mode> { message, reply_to }))
         }
         Err(error) => {

@@ -18,7 +18,7 @@ pub struct MultiCall<K, R> {
 /// Makes several calls at the same time and waits until each has a reply or an error. `timeout` limits all of them
 /// together.
 ///
-/// Each call comes with a key that identifies its result. All calls are pending at once, and each takes a place in the
+/// Each call comes with a key that identifies its result. All calls are pending at once, and each takes a slot in the
 /// mailbox of its actor. The order in which the actors receive them is not defined. Dropping the future abandons all
 /// calls.
 ///
@@ -26,8 +26,8 @@ pub struct MultiCall<K, R> {
 /// # use std::time::Duration;
 /// # use tiebeam_actor::{Addr, Agent, MultiCall, multi_call};
 /// # async fn example(agents: &[Addr<Agent<u64>>]) {
-/// let asked = agents.iter().map(|agent| (agent.pid(), agent.get(|state| *state)));
-/// let MultiCall { replies, failures } = multi_call(asked, Duration::from_secs(1)).await;
+/// let calls = agents.iter().map(|agent| (agent.pid(), agent.get(|state| *state)));
+/// let MultiCall { replies, failures } = multi_call(calls, Duration::from_secs(1)).await;
 /// # }
 /// ```
 ///
@@ -41,13 +41,13 @@ where
     M: Send + 'static,
     Mode: 'static,
 {
-    let asked = calls.into_iter().map(|(key, call)| async { (key, call.timeout(timeout).await) });
-    let mut gathered = MultiCall { replies: Vec::new(), failures: Vec::new() };
-    for (key, result) in join_all(asked).await {
+    let pending = calls.into_iter().map(|(key, call)| async { (key, call.timeout(timeout).await) });
+    let mut results = MultiCall { replies: Vec::new(), failures: Vec::new() };
+    for (key, result) in join_all(pending).await {
         match result {
-            Ok(reply) => gathered.replies.push((key, reply)),
-            Err(error) => gathered.failures.push((key, error)),
+            Ok(reply) => results.replies.push((key, reply)),
+            Err(error) => results.failures.push((key, error)),
         }
     }
-    gathered
+    results
 }

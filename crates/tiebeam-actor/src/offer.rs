@@ -36,11 +36,11 @@ use crate::{Actor, ChildError, DynamicSupervisor, ExitReason, System};
 /// const CART: Offer<Cart, u32> = Offer::new("cart");
 ///
 /// // On the node that is to run carts.
-/// fn begin(system: &System) {
+/// fn offer_carts(system: &System) {
 ///     system.offer(&CART, |items| items);
 /// }
 ///
-/// // On any.
+/// // On any node.
 /// async fn shop(system: &System) -> Result<(), SpawnError> {
 ///     let cart = system.spawn_on(NodeId(2), &CART, 7).await?;
 ///     assert_eq!(cart.pid().node, NodeId(2));
@@ -89,7 +89,7 @@ pub enum SpawnError {
     #[error("no connection to node {0}")]
     NoConnection(NodeId),
     /// The node is starting too many actors for other nodes, or too many calls are pending on this node.
-    #[error("node {0} is already starting as many actors for other nodes as it may")]
+    #[error("node {0} has reached its limit of concurrent actor starts for other nodes")]
     Overloaded(NodeId),
     /// The node runs a version that can't start actors for other nodes.
     #[error("node {0} runs a version that can't start actors for other nodes")]

@@ -12,7 +12,7 @@
 //! let tree = SupervisorSpec::one_for_one().child(pool.child_spec());
 //! // Once the tree has started, for one message:
 //! let before = pool.call(Apply::new(std::mem::take), second).await?;
-//! // Or for several, without anybody in between:
+//! // Or for several messages, with no other caller in between:
 //! let worker = pool.check_out(second).await?;
 //! worker.update(|count| *count += 1).await?;
 //! worker.update(|count| *count *= 2).await?;
@@ -132,7 +132,10 @@ impl<W: Actor> Pool<W> {
         args: impl Fn() -> W::Args + Send + Sync + 'static,
     ) -> Self {
         let PoolConfig { min, max, .. } = config;
-        assert!(min <= max && (1..=WORKERS_MAX).contains(&max), "sizes {min} <= {max} <= {WORKERS_MAX}");
+        assert!(
+            min <= max && (1..=WORKERS_MAX).contains(&max),
+            "pool sizes must satisfy min <= max and 1 <= max <= {WORKERS_MAX}, but min is {min} and max is {max}"
+        );
         let (name, state) = (name.into(), Mutex::new(PoolState::new(config)));
         Self { shared: Arc::new(Shared { system: system.clone(), name, config, args: Box::new(args), state }) }
     }
@@ -152,7 +155,7 @@ impl<W: Actor> Pool<W> {
         let spec = (0..min).fold(spec, |spec, number| spec.child(self.worker_spec(number)));
         let pool = self.clone();
         spec.child(ChildSpec::new("manager", move |starter| {
-            let supervisor = starter.parent().expect("a supervisor starts its children as its own");
+            let supervisor = starter.parent().expect("a supervisor is the parent of its children");
             let supervisor = starter.system().addr(supervisor);
             starter.spawn::<PoolManager<W>>((pool.clone(), supervisor))
         }))
@@ -244,7 +247,7 @@ impl<W: Actor> Worker<W> {
     /// Returns the worker's address. Don't use it after the guard is dropped, when the worker serves other callers.
     #[must_use]
     pub fn addr(&self) -> &Addr<W> {
-        self.addr.as_ref().expect("there until it is given back")
+        self.addr.as_ref().expect("the address is set until the worker is returned")
     }
 }
 
@@ -262,7 +265,7 @@ impl<W: Actor> Drop for Worker<W> {
             let (pool, number, worker) = (self.pool.clone(), self.number, addr.clone());
             // Runs after all messages that the caller sent. If the worker has crashed, its replacement joins the pool
             // by itself.
-            addr.after_all(move || pool.return_worker(number, worker));
+            addr.run_after_queued(move || pool.return_worker(number, worker));
         }
     }
 }

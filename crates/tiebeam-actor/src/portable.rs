@@ -37,7 +37,7 @@ impl<'de, A: Actor> Deserialize<'de> for Addr<A> {
 /// Moves the reply path into a message to an actor on another node, which must then reply. If the node is lost, the
 /// call fails with [`CallError::NoConnection`].
 ///
-/// Anything else that encodes it, for example a message to a group, gets a path that leads to nobody.
+/// Anything else that encodes it, for example a message to a group, gets a path without a receiver.
 impl<R: Serialize + DeserializeOwned + Send + 'static> Serialize for ReplyTo<R> {
     fn serialize<S: Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
         transfer::with(|transfer| self.move_to(transfer?)).serialize(serializer)
@@ -47,13 +47,13 @@ impl<R: Serialize + DeserializeOwned + Send + 'static> Serialize for ReplyTo<R> 
 impl<'de, R: Serialize + DeserializeOwned + Send + 'static> Deserialize<'de> for ReplyTo<R> {
     fn deserialize<D: Deserializer<'de>>(deserializer: D) -> Result<Self, D::Error> {
         let Some((caller, call)) = Option::<(Pid, Ref)>::deserialize(deserializer)? else {
-            return Ok(Self::to_nobody());
+            return Ok(Self::without_caller());
         };
         let remote = |transfer: &Transfer<'_>| {
             let system = transfer.system;
             let deadline = tiebeam_world::now() + REPLY_TIME_MAX;
             let caller = RemoteCaller { callee: system.sender().serial, caller, call, deadline };
-            ReplyTo::remote(system, Some(caller)).encoded_by(|reply: &R| codec::encode(CODEC_VERSION, reply))
+            ReplyTo::remote(system, Some(caller)).with_encoder(|reply: &R| codec::encode(CODEC_VERSION, reply))
         };
         transfer::with(|transfer| transfer.map(remote))
             .ok_or_else(|| D::Error::custom("a reply path can only be decoded in a message between actors"))

@@ -77,7 +77,7 @@ pub(crate) enum Delivered {
     AboveLimit,
 }
 
-/// Facts that hold for few processes. Checking them saves the others a more expensive lookup.
+/// Flags that are set for few processes. For all others, checking a flag avoids a more expensive lookup.
 #[derive(Default)]
 pub(crate) struct ProcessFlags {
     /// The process has relations to processes on other nodes.
@@ -92,7 +92,7 @@ pub(crate) struct ProcessFlags {
     pub(crate) is_brief: AtomicBool,
 }
 
-/// Says what a process is doing.
+/// The scheduling status of a process.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub enum ProcessStatus {
     /// It waits for messages, or a handler awaits something.

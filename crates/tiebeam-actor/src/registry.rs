@@ -173,7 +173,7 @@ impl<K: Key, V: Value> Registry<K, V> {
     where
         K: Borrow<Q>,
     {
-        let entries: Vec<_> = self.table().under(key).cloned().collect();
+        let entries: Vec<_> = self.table().entries_of_key(key).cloned().collect();
         entries.into_iter().filter(|(pid, _)| self.is_alive(*pid)).collect()
     }
 
@@ -183,7 +183,7 @@ impl<K: Key, V: Value> Registry<K, V> {
     where
         K: Borrow<Q>,
     {
-        self.table().under(key).map(|(pid, _)| *pid).find(|pid| self.is_alive(*pid))
+        self.table().entries_of_key(key).map(|(pid, _)| *pid).find(|pid| self.is_alive(*pid))
     }
 
     /// Calls `act` for each process under a key, for example to cast a message to all subscribers of a topic. Runs in

@@ -68,17 +68,17 @@ impl<R: Send + 'static> ReplyTo<R> {
 
     /// Creates a path that leads to the returned future, for a message that carries its own reply path, or for a test
     /// of a [`Deferred`](crate::Deferred) handler. The future fails with [`CallError::Unanswered`] if no reply comes.
-    #[must_use = "without the future, nobody gets the reply"]
+    #[must_use = "the reply is lost if the future is dropped"]
     pub fn channel() -> (Self, impl Future<Output = Result<R, CallError>> + Send) {
         let (caller, reply) = oneshot::channel();
         (Self::local(caller), async move { reply.await.unwrap_or(Err(CallError::Unanswered)) })
     }
 
-    /// Takes the path out of a shared value, which then leads to nobody. `None` if it already did.
+    /// Takes the path out of a shared value, which then has no receiver. `None` if it already had none.
     pub(crate) fn take_shared(&self) -> Option<Self> {
         let path = std::mem::replace(&mut *self.lock_path(), ReplyPath::None);
-        let is_to_nobody = matches!(path, ReplyPath::None);
-        (!is_to_nobody).then(|| Self { path: Mutex::new(path), callee: self.callee.clone() })
+        let has_no_caller = matches!(path, ReplyPath::None);
+        (!has_no_caller).then(|| Self { path: Mutex::new(path), callee: self.callee.clone() })
     }
 
     #[inline]
@@ -95,7 +95,7 @@ impl<R: Send + 'static> ReplyTo<R> {
         lock(&self.path)
     }
 
-    pub(crate) const fn to_nobody() -> Self {
+    pub(crate) const fn without_caller() -> Self {
         Self { path: Mutex::new(ReplyPath::None), callee: None }
     }
 
@@ -104,7 +104,7 @@ impl<R: Send + 'static> ReplyTo<R> {
     }
 
     /// Records the process that must reply, so that this value can leave the process's own code.
-    pub(crate) fn answered_by(mut self, callee: Arc<dyn Process>) -> Self {
+    pub(crate) fn with_callee(mut self, callee: Arc<dyn Process>) -> Self {
         if !matches!(self.path_mut(), ReplyPath::None) {
             self.callee = Some(callee);
         }
@@ -144,7 +144,7 @@ impl ReplyTo<()> {
         }
     }
 
-    pub(crate) fn encoded_by<R: Send + 'static>(mut self, encode: Encode<R>) -> ReplyTo<R> {
+    pub(crate) fn with_encoder<R: Send + 'static>(mut self, encode: Encode<R>) -> ReplyTo<R> {
         let path = match self.take_path() {
             ReplyPath::Remote(remote) => {
                 let RemoteReply { system, caller, .. } = *remote;

@@ -11,7 +11,7 @@
 //! A tokio task that calls a sleeping process runs its turn itself, instead of a worker.
 //!
 //! The scheduler can't interrupt a handler that computes. A process in the LIFO slot of the same worker waits for it.
-//! Other workers steal the processes in its queue, and one of them is woken to do so. The exception are
+//! Other workers steal the processes in its queue, and one of them is woken to do so. The exception is
 //! [brief](crate::Ctx::set_brief) processes: while the worker has no others, it is done with them before another core
 //! has fetched their data.
 
@@ -50,7 +50,7 @@ const UNFLUSHED_BYTES_MAX: usize = 64 * 1024;
 /// How long a computing handler can keep other workers from being woken.
 const ASSIST_PAUSE: Duration = Duration::from_millis(5);
 
-/// After how many checks without a called worker the watchdog sleeps.
+/// After how many checks without a deferred wake-up the watchdog sleeps.
 const ASSIST_CHECKS: u32 = 20;
 
 /// A task that calls a process may run the turn itself. If that takes longer than this, tasks of the same thread leave
@@ -76,7 +76,7 @@ pub(crate) struct Shared {
     injector: Injector<Runnable>,
     handles: Box<[WorkerHandle]>,
     sleepers: AtomicUsize,
-    /// Set while the watchdog looks for called workers, see [`Shared::assist`].
+    /// Set while the watchdog looks for deferred wake-ups, see [`Shared::assist`].
     is_watched: AtomicBool,
     /// The number of workers that were not dropped.
     workers: AtomicUsize,
@@ -94,7 +94,7 @@ pub(crate) trait Hooks: Send + Sync {
     /// Delivers signals that have arrived from other nodes, if some are likely to have.
     fn poll(&self) -> Polled;
     /// Delivers signals that have arrived from other nodes.
-    fn look(&self);
+    fn poll_while_busy(&self);
     /// Drops the sleeping processes. Called when the last worker is dropped.
     fn abandon(&self);
 }
@@ -105,7 +105,7 @@ struct WorkerHandle {
     waker: AtomicWaker,
     asleep: AtomicBool,
     /// Another worker found work for this one and will wake it.
-    is_called: AtomicBool,
+    is_wake_deferred: AtomicBool,
     /// The process whose turn the worker runs, and the number of that turn.
     serial: AtomicU64,
     turn: AtomicU64,
@@ -330,7 +330,7 @@ fn start(hooks: Box<dyn Hooks>) -> Arc<Shared> {
         stealer: queue.stealer(),
         waker: AtomicWaker::new(),
         asleep: AtomicBool::new(false),
-        is_called: AtomicBool::new(false),
+        is_wake_deferred: AtomicBool::new(false),
         serial: AtomicU64::new(0),
         turn: AtomicU64::new(0),
     };
@@ -374,7 +374,7 @@ impl Shared {
     }
 
     /// Blocks the thread for `timeout`, or until the last worker is dropped. Returns whether workers remain. Until then
-    /// wakes workers that another worker called and can't wake, because its handler computes.
+    /// performs the wake-ups that a worker has deferred and can't perform, because its handler computes.
     pub(crate) fn assist(&self, timeout: Duration) -> bool {
         let end = tiebeam_world::now() + timeout;
         let mut idle_checks = 0;
@@ -385,9 +385,13 @@ impl Shared {
                 return true;
             }
             if !self.is_watched.load(Ordering::Acquire) {
-                let waits = |stopped: &mut bool| !*stopped && !self.is_watched.load(Ordering::Acquire);
-                stopped =
-                    self.stopped.1.wait_timeout_while(stopped, left, waits).unwrap_or_else(PoisonError::into_inner).0;
+                let keeps_waiting = |stopped: &mut bool| !*stopped && !self.is_watched.load(Ordering::Acquire);
+                stopped = self
+                    .stopped
+                    .1
+                    .wait_timeout_while(stopped, left, keeps_waiting)
+                    .unwrap_or_else(PoisonError::into_inner)
+                    .0;
                 continue;
             }
             let pause = left.min(ASSIST_PAUSE);
@@ -397,13 +401,13 @@ impl Shared {
                 .wait_timeout_while(stopped, pause, |stopped| !*stopped)
                 .unwrap_or_else(PoisonError::into_inner)
                 .0;
-            idle_checks = if self.wake_called() { 0 } else { idle_checks + 1 };
+            idle_checks = if self.wake_deferred() { 0 } else { idle_checks + 1 };
             if idle_checks == ASSIST_CHECKS {
                 idle_checks = 0;
-                // A worker may have been called just before, when this thread still counted as watching. Its caller marks
-                // the worker first and looks at `is_watched` second, so one of the two sees the other.
+                // A wake-up may have been deferred just before, when this thread still counted as watching. `wake_one`
+                // marks the worker first and looks at `is_watched` second, so one of the two sees the other.
                 self.is_watched.store(false, Ordering::SeqCst);
-                self.wake_called();
+                self.wake_deferred();
             }
         }
         false
@@ -422,7 +426,7 @@ impl Shared {
         }
         // Tokio runs a task on the thread that woke it, even if others are idle. So this worker wakes the other one
         // only when it yields. If a handler computes for long before that, the watchdog wakes it.
-        handle.is_called.store(true, Ordering::SeqCst);
+        handle.is_wake_deferred.store(true, Ordering::SeqCst);
         if !self.is_watched.load(Ordering::SeqCst) && !self.is_watched.swap(true, Ordering::AcqRel) {
             // With the lock, so that the watchdog can't miss it.
             drop(lock(&self.stopped.0));
@@ -430,12 +434,12 @@ impl Shared {
         }
     }
 
-    /// Wakes the workers that were called. Returns whether there were any.
-    fn wake_called(&self) -> bool {
-        let called = |handle: &&WorkerHandle| {
-            handle.is_called.load(Ordering::SeqCst) && handle.is_called.swap(false, Ordering::AcqRel)
+    /// Wakes the workers whose wake-up was deferred. Returns whether there were any.
+    fn wake_deferred(&self) -> bool {
+        let is_deferred = |handle: &&WorkerHandle| {
+            handle.is_wake_deferred.load(Ordering::SeqCst) && handle.is_wake_deferred.swap(false, Ordering::AcqRel)
         };
-        self.handles.iter().filter(called).inspect(|handle| handle.waker.wake()).count() > 0
+        self.handles.iter().filter(is_deferred).inspect(|handle| handle.waker.wake()).count() > 0
     }
 
     /// Counts the caller as a worker, so that no process is dropped while the caller runs one. Returns `false` if no
@@ -526,17 +530,17 @@ impl Future for Worker {
 
     fn poll(mut self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<()> {
         let (worker_queue, lifo_slot) = (self.worker_queue.take(), self.lifo_slot.take());
-        let former = (
+        let previous = (
             WORKER_QUEUE.replace(worker_queue),
             LIFO_SLOT.replace(lifo_slot),
             CURRENT_POOL.replace(Arc::as_ptr(&self.shared)),
         );
         LAST_POOL.set(Arc::as_ptr(&self.shared));
         self.work(cx);
-        self.shared.wake_called();
-        self.worker_queue = WORKER_QUEUE.replace(former.0);
-        self.lifo_slot = LIFO_SLOT.replace(former.1);
-        CURRENT_POOL.set(former.2);
+        self.shared.wake_deferred();
+        self.worker_queue = WORKER_QUEUE.replace(previous.0);
+        self.lifo_slot = LIFO_SLOT.replace(previous.1);
+        CURRENT_POOL.set(previous.2);
         Poll::Pending
     }
 }
@@ -571,14 +575,14 @@ impl Worker {
             }
             self.shared.handles[self.index].serial.store(0, Ordering::Relaxed);
             turns += 1;
-            let has_much = UNFLUSHED_BYTES.get() >= UNFLUSHED_BYTES_MAX;
-            if has_much
+            let is_buffer_full = UNFLUSHED_BYTES.get() >= UNFLUSHED_BYTES_MAX;
+            if is_buffer_full
                 || UNFLUSHED_SINCE.get().is_some_and(|since| tiebeam_world::now().since(since) > FLUSH_DELAY_MAX)
             {
                 self.flush();
                 tiebeam_world::yield_thread_if_due();
                 // Other nodes must not wait until this worker is idle.
-                self.shared.hooks.look();
+                self.shared.hooks.poll_while_busy();
                 note_unflushed();
                 self.is_injector_due = true;
             }
@@ -604,7 +608,7 @@ impl Worker {
         WORKER_QUEUE.with(|worker| worker.borrow().as_ref()?.next_runnable(self.index, lifo_turns, is_injector_due))
     }
 
-    /// Flushes, and then polls the network while signals are likely to arrive. A reply that is on its way arrives
+    /// Flushes, and then polls the network while signals are likely to arrive. A reply that is in flight arrives
     /// sooner than the thread could be woken, as BEAM's schedulers assume too (`+sbwt`). Only one worker polls at a
     /// time.
     fn poll_network(&mut self, lifo_turns: &mut u32, is_time_up: impl Fn() -> bool) -> IdleSearch {

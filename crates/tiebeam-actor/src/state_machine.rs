@@ -19,13 +19,13 @@
 //! use tiebeam_actor::state_machine::{Event, Timeout, Transition};
 //! use tiebeam_actor::{Ctx, ExitReason, Machine, StateMachine};
 //!
-//! /// Goes on when it is pressed, and off by itself.
+//! /// Turns on when it is pressed, and off after a minute.
 //! struct Light;
 //!
 //! #[derive(Clone, Debug, PartialEq)]
 //! enum State { Off, On }
 //!
-//! enum Message { Press, WaitUntilOff }
+//! enum Message { Press, AwaitOff }
 //!
 //! impl StateMachine for Light {
 //!     type Args = ();
@@ -43,8 +43,10 @@
 //!             (_, Event::Message(Message::Press, _)) => {
 //!                 Transition::next_state(State::On).timeout(Timeout::State, Duration::from_secs(60))
 //!             }
-//!             (State::On, event @ Event::Message(Message::WaitUntilOff, _)) => Transition::keep_state().postpone(event),
-//!             (State::Off, Event::Message(Message::WaitUntilOff, reply_to)) => Transition::keep_state().reply(reply_to, ()),
+//!             (State::On, event @ Event::Message(Message::AwaitOff, _)) => Transition::keep_state().postpone(event),
+//!             (State::Off, Event::Message(Message::AwaitOff, reply_to)) => {
+//!                 Transition::keep_state().reply(reply_to, ())
+//!             }
 //!             (_, Event::Timeout(_)) => Transition::next_state(State::Off),
 //!             (_, Event::Internal(_) | Event::Info(_)) => Transition::keep_state(),
 //!         }

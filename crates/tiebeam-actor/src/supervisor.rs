@@ -119,8 +119,8 @@ impl Supervisor {
             {
                 tracing::warn!(supervisor = %ctx.pid(), child = child.spec.id, %reason, "child failed to restart");
                 child.state = ChildState::Restarting;
-                let again = RetryRestart(child.spec.id.clone());
-                return ctx.addr().cast(again).await;
+                let retry = RetryRestart(child.spec.id.clone());
+                return ctx.addr().cast(retry).await;
             }
         }
     }

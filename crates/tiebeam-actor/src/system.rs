@@ -274,7 +274,7 @@ impl System {
         &self,
         work: impl FnOnce() -> T + Send + 'static,
     ) -> Result<T, ExitReason> {
-        let _turn = self.inner.blocking.acquire().await.expect("never closed");
+        let _permit = self.inner.blocking.acquire().await.expect("the semaphore is never closed");
         tiebeam_world::blocking(work).await.map_err(|error| match error {
             tiebeam_world::TaskError::Panicked(text) => ExitReason::Panic(text),
             tiebeam_world::TaskError::Aborted => ExitReason::Killed,
@@ -360,7 +360,7 @@ impl scheduler::Hooks for Hooks {
         self.with_router(|router| router.poll()).unwrap_or(Polled::Quiet)
     }
 
-    fn look(&self) {
+    fn poll_while_busy(&self) {
         self.with_router(|router| router.look());
     }
 

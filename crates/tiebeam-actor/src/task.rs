@@ -75,7 +75,7 @@ pub enum TaskError {
 }
 
 /// A task with a timeout for its result.
-#[must_use = "nobody waits until it is awaited"]
+#[must_use = "the timeout has no effect until the task is awaited"]
 #[derive(Debug)]
 pub struct TimedTask<T> {
     task: Task<T>,
@@ -136,7 +136,7 @@ impl<T: Send + 'static> Task<T> {
     /// # Panics
     /// If [`yield_for`](Self::yield_for) has already returned the result or an error.
     pub async fn shutdown(mut self) -> Result<Option<T>, TaskError> {
-        self.cancel.now();
+        self.cancel.trigger();
         match self.outcome.await {
             Ok(result) => Ok(Some(result)),
             Err(TaskError::Exit(ExitReason::Normal)) => Ok(None),
@@ -177,7 +177,7 @@ impl<T: Send + 'static> IntoFuture for TimedTask<T> {
         Box::pin(async move {
             let outcome = tiebeam_world::timeout(timeout, &mut task.outcome).await;
             outcome.unwrap_or_else(|_| {
-                task.cancel.now();
+                task.cancel.trigger();
                 Err(TaskError::Timeout)
             })
         })

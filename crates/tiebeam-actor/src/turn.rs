@@ -148,7 +148,7 @@ impl<A: Actor> Turn<'_, A> {
             (Stage::Serving, Ok(())) => {
                 self.cell.current_message.set(None);
                 self.end_span();
-                self.stop_if_asked()
+                self.stop_if_requested()
             }
             (Stage::Serving, Err(reason)) => self.exit(reason),
             (Stage::Terminating(reason), Ok(())) => {
@@ -169,14 +169,14 @@ impl<A: Actor> Turn<'_, A> {
         }
         self.state().stage = Stage::Serving;
         log_start(&**self.cell);
-        // If the starter has stopped waiting, a stop signal is on its way to the actor.
+        // If the starter has stopped waiting, a stop signal to the actor is in flight.
         if let Some(start_result) = self.state().start_result.take() {
             start_result.send(Ok(()));
         }
-        self.stop_if_asked()
+        self.stop_if_requested()
     }
 
-    fn stop_if_asked(&mut self) -> Step {
+    fn stop_if_requested(&mut self) -> Step {
         if let Some(reason) = self.ctx().take_stop_reason() {
             self.terminate(reason);
         }
@@ -249,12 +249,12 @@ impl<A: Actor> Turn<'_, A> {
     #[inline]
     fn next_envelope(&mut self) -> Option<Envelope<A>> {
         if let Some(extras) = &mut self.state().extras
-            && let Some(asked) = extras.system.next()
+            && let Some(request) = extras.system.next()
         {
-            return Some(asked);
+            return Some(request);
         }
         if self.cell.flags.is_suspended.load(Ordering::Relaxed) {
-            // A suspended process still obeys orders to stop, as with `sys` in OTP.
+            // A suspended process still handles requests to stop, as with `sys` in OTP.
             let parent = self.cell.parent();
             return self.state().pending.remove_first(|envelope| envelope.is_stop(parent));
         }
@@ -313,7 +313,8 @@ impl<A: Actor> Turn<'_, A> {
             Ok(Ok(_)) => unreachable!("tables decode to messages"),
             Ok(Err(error)) => {
                 self.count_taken();
-                tracing::warn!(pid = %self.cell.pid(), message = entry.name, %error, "could not decode a message from another node");
+                let pid = self.cell.pid();
+                tracing::warn!(%pid, message = entry.name, %error, "could not decode a message from another node");
                 Step::Continue(())
             }
             Err(panic) => {
@@ -367,15 +368,15 @@ impl<A: Actor> Turn<'_, A> {
     fn inspect(&mut self, inspection: Inspection) {
         let is_suspended = &self.cell.flags.is_suspended;
         match inspection {
-            Inspection::Suspend(asked) => {
+            Inspection::Suspend(reply_to) => {
                 is_suspended.store(true, Ordering::Relaxed);
-                asked.send(());
+                reply_to.send(());
             }
-            Inspection::Resume(asked) => {
+            Inspection::Resume(reply_to) => {
                 is_suspended.store(false, Ordering::Relaxed);
-                asked.send(());
+                reply_to.send(());
             }
-            Inspection::Describe(asked) => asked.send(self.describe()),
+            Inspection::Describe(reply_to) => reply_to.send(self.describe()),
             Inspection::Trace(tracer) => self.state().extras.get_or_insert_default().tracer = tracer,
         }
     }
@@ -412,7 +413,7 @@ impl<A: Actor> Turn<'_, A> {
         }
     }
 
-    /// Tells other nodes that the mailbox has room, if they wait for it.
+    /// Notifies other nodes that the mailbox has room, if they wait for it.
     fn report_room(&self) {
         if self.cell.credits.take_room_report() {
             self.cell.system.report_room(self.cell.pid());

@@ -36,7 +36,7 @@ impl Breaker {
     {
         let call = self.begin()?;
         let result = work().await;
-        call.ended(if result.is_ok() { Outcome::Success } else { Outcome::Failure });
+        call.finish(if result.is_ok() { Outcome::Success } else { Outcome::Failure });
         result.map_err(GuardError::Call)
     }
 
@@ -57,7 +57,7 @@ impl Breaker {
 }
 
 impl BreakerCall<'_> {
-    pub(crate) fn ended(mut self, outcome: Outcome) {
+    pub(crate) fn finish(mut self, outcome: Outcome) {
         self.end(outcome);
     }
 

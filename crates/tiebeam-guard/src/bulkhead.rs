@@ -46,7 +46,7 @@ pub struct Bulkhead {
 
 /// Permission to run. Dropping it lets the next caller run.
 #[derive(Debug)]
-#[must_use = "the place is given back when this is dropped"]
+#[must_use = "the permit is released when this is dropped"]
 pub struct BulkheadPermit {
     _running: OwnedSemaphorePermit,
     _admitted: OwnedSemaphorePermit,
@@ -54,7 +54,7 @@ pub struct BulkheadPermit {
 
 /// The caller may not run, because too many callers wait or because it has waited too long. The work was not started.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
-#[error("no place within {waited_max:?}, or too many wait for one")]
+#[error("bulkhead is full: no permit within {waited_max:?}, or too many callers are waiting")]
 pub struct BulkheadFull {
     /// The longest time that a caller may wait.
     pub waited_max: Duration,
@@ -68,7 +68,7 @@ impl Bulkhead {
     #[must_use]
     pub fn new(config: BulkheadConfig) -> Self {
         let BulkheadConfig { running_max, waiting_max, .. } = config;
-        assert!(running_max >= 1, "somebody must be able to run");
+        assert!(running_max >= 1, "`running_max` must be at least 1");
         let admitted = Semaphore::new(running_max as usize + waiting_max as usize);
         Self { admitted: Arc::new(admitted), running: Arc::new(Semaphore::new(running_max as usize)), config }
     }

@@ -151,7 +151,7 @@ impl Guard {
             }
             attempt += 1;
         };
-        self.count(&result);
+        self.record_metrics(&result);
         result
     }
 
@@ -179,7 +179,7 @@ impl Guard {
             Err(Elapsed) => Err(GuardError::Timeout(self.timeout)),
         };
         if let Some(call) = call {
-            call.ended(match &result {
+            call.finish(match &result {
                 Ok(_) => Outcome::Success,
                 Err(GuardError::Call(error)) => classify(error),
                 Err(_) => Outcome::Failure,
@@ -188,7 +188,7 @@ impl Guard {
         result
     }
 
-    fn count<T, E>(&self, result: &Result<T, GuardError<E>>) {
+    fn record_metrics<T, E>(&self, result: &Result<T, GuardError<E>>) {
         let outcome = match result {
             Ok(_) => "done",
             Err(GuardError::Call(_) | GuardError::Timeout(_)) => "failed",
@@ -210,8 +210,8 @@ impl Retries {
     /// Returns the delay before the next attempt after `attempt` (counted from 0) has failed; `None` if there is no
     /// further attempt.
     fn pause(&self, attempt: u32) -> Option<Duration> {
-        let may = attempt + 1 < self.retry.attempts_max && self.budget().try_retry(tiebeam_world::now());
-        may.then(|| self.retry.backoff.delay(attempt, tiebeam_world::random()))
+        let may_retry = attempt + 1 < self.retry.attempts_max && self.budget().try_retry(tiebeam_world::now());
+        may_retry.then(|| self.retry.backoff.delay(attempt, tiebeam_world::random()))
     }
 }
 

@@ -26,7 +26,7 @@ impl RateLimiter {
     #[must_use]
     pub fn new(config: TokenBucketConfig) -> Self {
         let TokenBucketConfig { capacity, tokens, .. } = config;
-        assert!(capacity >= 1 && tokens >= 1, "a bucket of {capacity} that gets {tokens} lets nothing pass");
+        assert!(capacity >= 1 && tokens >= 1, "capacity ({capacity}) and tokens ({tokens}) must be at least 1");
         Self(Arc::new(Mutex::new(TokenBucket::new(tiebeam_world::now(), config))))
     }
 
@@ -38,8 +38,8 @@ impl RateLimiter {
     pub async fn take(&self, tokens: u64) -> Result<(), InsufficientTokens> {
         // Locked while waiting, so that callers that need few tokens can't overtake one that needs many.
         let mut bucket = self.0.lock().await;
-        while let Err(short) = bucket.take(tiebeam_world::now(), tokens) {
-            tiebeam_world::sleep(short.ready_in.ok_or(short)?).await;
+        while let Err(insufficient) = bucket.take(tiebeam_world::now(), tokens) {
+            tiebeam_world::sleep(insufficient.ready_in.ok_or(insufficient)?).await;
         }
         Ok(())
     }

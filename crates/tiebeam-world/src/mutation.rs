@@ -1,7 +1,7 @@
-//! Deliberate mistakes, with which `make mutations` shows that the tests notice them.
+//! Injected bugs, with which `make mutations` checks that the tests detect them.
 
-/// Returns whether this process makes the mistake called `name`: if the environment variable `TIEBEAM_MUTATION` says so. Release
-/// builds make none, and this costs them nothing.
+/// Returns whether the environment variable `TIEBEAM_MUTATION` enables the injected bug `name`. In release builds this
+/// is always `false`, at no cost.
 #[must_use]
 #[inline]
 pub fn mutation(name: &str) -> bool {

@@ -1,7 +1,7 @@
 //! Spans of traced requests: which part of a request ran where and when.
 //!
 //! A [`TraceContext`] travels with requests and messages between nodes. Code that handles one runs [`within`] its span,
-//! so that what it sends belongs to the same request. Nothing is recorded until [`install`] was called.
+//! so that the messages that it sends belong to the same request. Nothing is recorded until [`install`] was called.
 
 use std::cell::Cell;
 use std::fmt;
@@ -23,13 +23,13 @@ pub struct FinishedSpan {
     pub context: TraceContext,
     /// The span that sent the request. `None` for the first span of a request.
     pub parent: Option<u64>,
-    /// What was done.
+    /// The name of the operation.
     pub name: String,
     /// When it began, in nanoseconds since 1970.
     pub began_ns: u64,
     /// When it ended, in nanoseconds since 1970.
     pub ended_ns: u64,
-    /// Further facts, by the names of OpenTelemetry's semantic conventions where there is one.
+    /// The attributes, named by OpenTelemetry's semantic conventions where one applies.
     pub attributes: Vec<(&'static str, String)>,
     /// Why it failed; `None` if it succeeded.
     pub error: Option<String>,
@@ -46,8 +46,8 @@ thread_local! {
     static CURRENT: Cell<Option<TraceContext>> = const { Cell::new(None) };
 }
 
-/// Records spans from now on, and passes them to `sink`. Of the requests that arrive without a context, one in `one_in` is
-/// recorded.
+/// Records spans from now on, and passes them to `sink`. Of the requests that arrive without a context, one in `one_in`
+/// is recorded.
 pub fn install(sink: Sink, one_in: u64) {
     *write_lock(&SINK) = Some(sink);
     ONE_IN.store(one_in.max(1), Ordering::Relaxed);
@@ -133,13 +133,13 @@ impl Span {
         Self { context, recorded: Some(Box::new(recorded)) }
     }
 
-    /// Returns the context for what this span sends.
+    /// Returns the context for the requests and messages that this span sends.
     #[must_use]
     pub const fn context(&self) -> TraceContext {
         self.context
     }
 
-    /// Adds a fact.
+    /// Adds an attribute.
     pub fn set(&mut self, name: &'static str, value: impl fmt::Display) {
         if let Some(recorded) = &mut self.recorded {
             recorded.attributes.push((name, value.to_string()));

@@ -66,7 +66,7 @@ pub fn yield_thread() {
 
 #[cfg(target_os = "linux")]
 mod slice {
-    #![expect(unsafe_code, reason = "no library has these calls of the system")]
+    #![expect(unsafe_code, reason = "no library wraps these system calls")]
 
     use std::io;
     use std::mem::size_of;
@@ -84,7 +84,7 @@ mod slice {
         // SAFETY: the kernel reads `size` bytes from a structure of that size, and changes only this thread.
         let set = unsafe { syscall(SYS_sched_setattr, 0, &raw const attributes, 0 as c_uint) };
         if set != 0 {
-            tracing::debug!(error = %io::Error::last_os_error(), "slices of this thread stay as they are");
+            tracing::debug!(error = %io::Error::last_os_error(), "could not shorten the time slices of this thread");
         }
         // Older kernels accept the call but don't change the slice.
         set == 0 && read().is_some_and(|attributes| attributes.sched_runtime == nanos)
@@ -135,14 +135,14 @@ mod tests {
     /// Compares with what the kernel reports. Yielding would be expensive without short slices.
     #[test]
     fn thread_yields_only_with_short_slices() {
-        let told = std::thread::spawn(|| {
+        let observed = std::thread::spawn(|| {
             yield_thread();
             let sched = std::fs::read_to_string("/proc/thread-self/sched").unwrap_or_default();
             let slice =
                 sched.lines().find(|line| line.starts_with("se.slice")).and_then(|line| line.rsplit(' ').next());
             (HAS_SHORT_SLICES.get(), slice.map(str::to_owned))
         });
-        match told.join().expect("the thread doesn't panic") {
+        match observed.join().expect("the thread doesn't panic") {
             (Some(true), Some(slice)) => assert_eq!(slice, SLICE_NANOS.to_string()),
             (is_short, _) => assert!(is_short.is_some()),
         }

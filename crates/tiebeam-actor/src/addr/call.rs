@@ -60,7 +60,7 @@ enum State<'a, A: Dispatch<M, Mode>, M: Send + 'static, Mode: 'static> {
 /// A message that is in the mailbox and has no reply yet.
 struct Waiting<R> {
     answer: Receiver<Result<R, CallError>>,
-    /// When the call was made. Saves the first poll, which follows at once, a look at the clock.
+    /// When the call was made. The first poll follows at once, and uses this instead of reading the clock.
     now: Option<Instant>,
     deadline: Instant,
     /// Wakes the caller at the deadline, if the caller is not an actor with a timer for all of its calls.
@@ -95,7 +95,7 @@ impl<A: Dispatch<M, Mode>, M: Send + 'static, Mode: 'static> Future for CallFutu
                 }
                 State::Waiting(waiting) => waiting.poll(cx),
                 State::Remote(answer) => answer.as_mut().poll(cx),
-                State::Done => panic!("a call was polled after its answer"),
+                State::Done => panic!("a call was polled after it completed"),
             };
             if polled.is_ready() {
                 self.state = State::Done;

@@ -20,7 +20,7 @@ use crate::system::RemoteRoom;
 /// Sends a message when awaited. Waits while the mailbox is full, and for another node until there is room for the next
 /// message.
 ///
-/// Dropping it before it completes sends nothing, except while it waits for room on the way to another node: then the
+/// Dropping it before it completes sends nothing, except while it waits for room in the queue to another node: then the
 /// message was already sent.
 pub struct Cast<'a, A: Dispatch<M, Mode>, M: Send + 'static, Mode: 'static> {
     to: Recipient<'a, A>,

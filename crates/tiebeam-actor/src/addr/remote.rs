@@ -38,7 +38,7 @@ fn cast_any(
     Ok(room)
 }
 
-/// An encoded message. If it is dropped before it was sent, the calls fail whose reply paths it contains.
+/// An encoded message. If it is dropped before it was sent, the calls whose reply paths it contains fail.
 struct Encoded<'a> {
     system: &'a System,
     body: Bytes,

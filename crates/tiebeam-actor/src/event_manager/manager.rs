@@ -50,7 +50,7 @@ impl<E: Send + Sync + 'static> EventManager<E> {
             return Err(HandlerError::Incompatible { id: id.to_owned() });
         }
         let InstalledHandler { handler, owner, .. } = self.handlers.remove(index);
-        Ok((handler.into_any().downcast().expect("it is one"), owner))
+        Ok((handler.into_any().downcast().expect("the type was checked above"), owner))
     }
 
     fn add(&mut self, handler: InstalledHandler<E>, ctx: &mut Ctx<Self>) -> Result<(), HandlerError> {
@@ -70,7 +70,8 @@ impl<E: Send + Sync + 'static> EventManager<E> {
     fn remove(&mut self, index: usize, reason: Removal, ctx: &mut Ctx<Self>) {
         let handler = self.handlers.remove(index);
         if let Removal::Crashed(reason) = &reason {
-            tracing::error!(manager = %ctx.pid(), handler = handler.id, %reason, "removed an event handler that crashed");
+            let manager = ctx.pid();
+            tracing::error!(%manager, handler = handler.id, %reason, "removed an event handler that crashed");
         }
         let owner = handler.owner.as_ref().map(|owner| owner.pid);
         handler.remove(reason, ctx);
@@ -169,12 +170,12 @@ where
             Err(HandlerError::Missing { .. }) => (None, None),
             Err(error) => return Err(error),
         };
-        let made = catch_panic(async { make(state) }).await;
+        let created = catch_panic(async { make(state) }).await;
         if let Some(owner) = &owner {
             let removal = |reason: &ExitReason| Removal::Crashed(reason.clone());
-            owner.notify(old, made.as_ref().map_or_else(removal, |_| Removal::Swapped { by: new.clone() }), ctx);
+            owner.notify(old, created.as_ref().map_or_else(removal, |_| Removal::Swapped { by: new.clone() }), ctx);
         }
-        match made {
+        match created {
             Ok(handler) => self.add(InstalledHandler { id: new, handler: Box::new(handler), owner }, ctx),
             Err(reason) => {
                 self.unlink_unless_needed(owner.map(|owner| owner.pid), ctx);

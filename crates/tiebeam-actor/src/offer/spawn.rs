@@ -64,7 +64,7 @@ async fn spawn_on<A: Actor, Q: Serialize>(
     let remote_child = RemoteChild { system: system.clone(), process, spawner };
     let (result, started) = oneshot::channel();
     let mut pending = PendingSpawn { remote_child: remote_child.clone(), started };
-    let answered = move |from, answer| {
+    let on_reply = move |from, answer| {
         let started = decode_start(node, offer, from, answer);
         if let Ok(child) = started {
             remote_child.attach(child);
@@ -73,7 +73,7 @@ async fn spawn_on<A: Actor, Q: Serialize>(
             remote_child.stop_child(child);
         }
     };
-    system.call_runtime(call, pid, (node, Dest::Name(offer.to_owned())), (SPAWN_TAG, body), Box::new(answered));
+    system.call_runtime(call, pid, (node, Dest::Name(offer.to_owned())), (SPAWN_TAG, body), Box::new(on_reply));
     let child = (&mut pending.started).await.unwrap_or(Err(SpawnError::NoConnection(node)))?;
     pending.remote_child.detach(child);
     Ok((system.addr(child), call))

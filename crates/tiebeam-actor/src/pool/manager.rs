@@ -19,12 +19,12 @@ pub(super) struct Rescale;
 impl<W: Actor> PoolManager<W> {
     async fn rescale(&self, ctx: &mut Ctx<Self>) {
         let Self { pool, supervisor } = self;
-        let mut again = None;
+        let mut retry_delay = None;
         loop {
             let Some(number) = pool.state().next_missing() else { break };
             if let Err(error) = supervisor.start_child(pool.worker_spec(number)).await {
                 tracing::warn!(pool = pool.shared.name, %error, "pool worker failed to start");
-                again = Some(RETRY_DELAY);
+                retry_delay = Some(RETRY_DELAY);
                 break;
             }
         }
@@ -36,7 +36,7 @@ impl<W: Actor> PoolManager<W> {
             let _ = supervisor.delete_child(&id).await;
             pool.state().stopped(number);
         }
-        if let Some(pause) = again.or_else(|| pool.state().next_surplus_in(tiebeam_world::now())) {
+        if let Some(pause) = retry_delay.or_else(|| pool.state().next_surplus_in(tiebeam_world::now())) {
             ctx.set_timeout(pause);
         }
     }

@@ -43,8 +43,8 @@ impl<W: Actor> PoolState<W> {
         self.idle.retain(|idle| is_alive(idle.addr.pid()));
         self.manager = Some(manager);
         self.is_notified = false;
-        let of = |figure: &'static str| gauge!(figure, "pool" => name.to_owned());
-        self.gauges = Some(["tiebeam_pool_workers", "tiebeam_pool_free", "tiebeam_pool_waiting"].map(of));
+        let pool_gauge = |metric: &'static str| gauge!(metric, "pool" => name.to_owned());
+        self.gauges = Some(["tiebeam_pool_workers", "tiebeam_pool_free", "tiebeam_pool_waiting"].map(pool_gauge));
         self.update_gauges();
     }
 
@@ -58,9 +58,9 @@ impl<W: Actor> PoolState<W> {
 
     /// Adds a caller to the queue, unless the queue is full.
     pub(super) fn enqueue_waiter(&mut self, now: Instant) -> Option<oneshot::Receiver<Worker<W>>> {
-        let (waiter, lent) = oneshot::channel();
+        let (waiter, receiver) = oneshot::channel();
         if let Err(waiter) = self.waiting.push(now, waiter) {
-            // Callers that gave up still occupy places in the queue.
+            // Callers that gave up still occupy slots in the queue.
             self.waiting.retain(|waiter| !waiter.is_closed());
             self.waiting.push(now, waiter).ok()?;
         }
@@ -69,7 +69,7 @@ impl<W: Actor> PoolState<W> {
             self.is_notified = self.manager.as_ref().is_some_and(|manager| manager.try_cast(Rescale).is_ok());
         }
         self.update_gauges();
-        Some(lent)
+        Some(receiver)
     }
 
     /// Records the pid of a started worker.
@@ -120,8 +120,8 @@ impl<W: Actor> PoolState<W> {
 
     /// Returns how long until a worker may have been idle for too long; `None` if the pool has its smallest size.
     pub(super) fn next_surplus_in(&self, now: Instant) -> Option<Duration> {
-        let rested = self.idle.first().map_or(Duration::ZERO, |idle| now.since(idle.since));
-        (self.workers() > self.config.min).then(|| self.config.idle_max.saturating_sub(rested))
+        let idle_for = self.idle.first().map_or(Duration::ZERO, |idle| now.since(idle.since));
+        (self.workers() > self.config.min).then(|| self.config.idle_max.saturating_sub(idle_for))
     }
 
     pub(super) fn workers(&self) -> u32 {

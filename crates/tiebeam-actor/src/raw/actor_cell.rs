@@ -106,7 +106,7 @@ impl<A: Actor> ActorCell<A> {
             parent: parent.map_or(0, |parent| parent.serial),
             relations: Mutex::default(),
             exit_reason: OnceLock::new(),
-            current_message: CurrentMessage::nothing(),
+            current_message: CurrentMessage::none(),
             turn_cell: TurnCell(UnsafeCell::new(None)),
         });
         let data = TurnData {
@@ -117,14 +117,14 @@ impl<A: Actor> ActorCell<A> {
             state,
             timer: current::TimerSlot::default(),
         };
-        let place = cell.turn_cell.0.get();
+        let slot = cell.turn_cell.0.get();
         // SAFETY: no other thread knows of the process yet.
-        let data: *mut TurnData<A> = unsafe { (*place).insert(data) };
+        let data: *mut TurnData<A> = unsafe { (*slot).insert(data) };
         // SAFETY: the future that borrows these fields is dropped before them, and has exclusive access until then.
         let (ctx, actor, init_error) = unsafe { (&mut (*data).ctx, &mut (*data).actor, &mut (*data).init_error) };
         let init = async move {
             match initializer.initialize(ctx).await {
-                Ok(made) => *actor = Some(made),
+                Ok(created) => *actor = Some(created),
                 Err(reason) => *init_error = Some(Box::new(reason)),
             }
         };
@@ -140,9 +140,9 @@ impl<A: Actor> ActorCell<A> {
         }
         // SAFETY: the waker borrows the caller's reference count. `ManuallyDrop` keeps it from being released.
         let waker = ManuallyDrop::new(Waker::from(unsafe { Arc::from_raw(Arc::as_ptr(self)) }));
-        let place = self.turn_cell.0.get();
+        let slot = self.turn_cell.0.get();
         // SAFETY: this is the only turn of the process, and turns run only between `new` and the end of the process.
-        let data: *mut TurnData<A> = unsafe { (*place).as_mut() }.expect("a process has its data until it ends");
+        let data: *mut TurnData<A> = unsafe { (*slot).as_mut() }.expect("a process has its data until it ends");
         // SAFETY: as above; there is no other reference to the timer.
         let timer = unsafe { &mut (*data).timer };
         let outcome = current::enter(&**self, timer, || {
@@ -160,7 +160,7 @@ impl<A: Actor> ActorCell<A> {
             }
             TurnOutcome::Ended => {
                 // SAFETY: the last turn has ended.
-                let data = unsafe { (*place).take() };
+                let data = unsafe { (*slot).take() };
                 self.run_state.finish();
                 // This drops the process's reference to itself, which may be the last one.
                 contain_panic(|| drop(data));

@@ -43,7 +43,8 @@ struct ThreadCache {
 struct ThreadCaches([ThreadCache; SIZES.len()]);
 
 thread_local! {
-    static THREAD_CACHES: UnsafeCell<ThreadCaches> = const { UnsafeCell::new(ThreadCaches([const { ThreadCache::new() }; SIZES.len()])) };
+    static THREAD_CACHES: UnsafeCell<ThreadCaches> =
+        const { UnsafeCell::new(ThreadCaches([const { ThreadCache::new() }; SIZES.len()])) };
 }
 
 static DEPOT: [Mutex<Vec<Magazine>>; SIZES.len()] = [const { Mutex::new(Vec::new()) }; SIZES.len()];
@@ -136,7 +137,7 @@ fn class_of(layout: Layout) -> Option<usize> {
 const fn block_layout(class: usize) -> Layout {
     match Layout::from_size_align(SIZES[class], ALIGN) {
         Ok(layout) => layout,
-        Err(_) => panic!("sizes and alignment are constants that fit"),
+        Err(_) => panic!("the constant sizes and alignment form a valid layout"),
     }
 }
 

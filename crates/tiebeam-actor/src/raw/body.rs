@@ -82,7 +82,7 @@ impl Drop for Short {
 }
 
 fn layout(len: u16) -> Layout {
-    Layout::array::<u8>(usize::from(len)).expect("64 KiB fit into memory")
+    Layout::array::<u8>(usize::from(len)).expect("64 KiB is a valid layout size")
 }
 
 /// The largest block of the pool.

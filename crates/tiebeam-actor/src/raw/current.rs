@@ -54,12 +54,12 @@ pub(crate) fn enter<T>(process: &dyn Process, timer: &mut TimerSlot, code: impl 
     code()
 }
 
-/// Passes the process whose code runs to `look`; `None` outside of actors.
+/// Passes the process whose code runs to `access`; `None` outside of actors.
 #[inline]
-pub(crate) fn with<T>(look: impl FnOnce(Option<&dyn Process>) -> T) -> T {
+pub(crate) fn with<T>(access: impl FnOnce(Option<&dyn Process>) -> T) -> T {
     let running = CURRENT.get();
     // SAFETY: `enter` is below this on the stack. It borrows the process until it removes the pointer.
-    look(running.map(|running| unsafe { running.process.as_ref() }))
+    access(running.map(|running| unsafe { running.process.as_ref() }))
 }
 
 pin_project! {
@@ -87,7 +87,7 @@ impl<F: Future> Future for Scope<F> {
 
     fn poll(self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<F::Output> {
         let this = self.project();
-        let future = this.future.as_pin_mut().expect("set to nothing by drop alone");
+        let future = this.future.as_pin_mut().expect("only `drop` clears the future");
         enter(&**this.process, &mut TimerSlot::default(), || future.poll(cx))
     }
 }
@@ -109,8 +109,8 @@ pub(crate) fn wake_before(now: Instant, deadline: Instant, cx: &mut Context<'_>)
     if !is_set {
         let new = start_timer(deadline, cx);
         // SAFETY: as above.
-        let former = unsafe { ptr::replace(timer.as_ptr(), TimerSlot(Some(new))) };
-        drop(former);
+        let previous = unsafe { ptr::replace(timer.as_ptr(), TimerSlot(Some(new))) };
+        drop(previous);
     }
     true
 }

@@ -308,7 +308,7 @@ impl<A: Actor> Vtables<A, Signal> {
 pub(crate) struct CurrentMessage<A: Actor>(AtomicPtr<PayloadVtable<A>>);
 
 impl<A: Actor> CurrentMessage<A> {
-    pub(crate) const fn nothing() -> Self {
+    pub(crate) const fn none() -> Self {
         Self(AtomicPtr::new(ptr::null_mut()))
     }
 

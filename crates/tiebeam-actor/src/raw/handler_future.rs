@@ -33,19 +33,19 @@ impl HandlerFuture {
     /// # Safety
     /// Until this value is dropped, nobody may move, drop or use what the future borrows.
     pub(crate) unsafe fn new<'a, F: Future<Output = ()> + Send + 'a>(future: F) -> Self {
-        let place = block_pool::allocate(Layout::new::<F>()).cast::<F>();
+        let memory = block_pool::allocate(Layout::new::<F>()).cast::<F>();
         // SAFETY: the memory has the future's layout and belongs to nobody else.
-        unsafe { place.write(future) };
+        unsafe { memory.write(future) };
         // SAFETY: guaranteed by the caller.
-        unsafe { Self::of(place) }
+        unsafe { Self::erase(memory) }
     }
 
     /// Erases the type of a future.
     ///
     /// # Safety
     /// As [`HandlerFuture::new`]. The future is in memory of the block pool and has no other owner.
-    unsafe fn of<'a, F: Future<Output = ()> + Send + 'a>(place: NonNull<F>) -> Self {
-        let erased: NonNull<dyn Future<Output = ()> + Send + 'a> = place;
+    unsafe fn erase<'a, F: Future<Output = ()> + Send + 'a>(memory: NonNull<F>) -> Self {
+        let erased: NonNull<dyn Future<Output = ()> + Send + 'a> = memory;
         // SAFETY: only the lifetime changes, and the caller guarantees that it suffices.
         Self(unsafe { std::mem::transmute::<NonNull<dyn Future<Output = ()> + Send + 'a>, NonNull<Erased>>(erased) })
     }
@@ -64,26 +64,26 @@ impl HandlerFuture {
         F: Future<Output = ()> + Send + 'a,
     {
         let layout = Layout::new::<F>();
-        let mut place = spare_block.allocate(layout).cast::<F>();
-        let mut is_made = false;
+        let mut memory = spare_block.allocate(layout).cast::<F>();
+        let mut is_initialized = false;
         let polled = catch_unwind(AssertUnwindSafe(|| {
             // The future is created directly in its memory, so that it need not be moved there. SAFETY: the memory has
             // the future's layout and belongs to nobody else.
-            unsafe { place.write(make()) };
-            is_made = true;
+            unsafe { memory.write(make()) };
+            is_initialized = true;
             // SAFETY: the future is not moved until it is dropped.
-            unsafe { Pin::new_unchecked(place.as_mut()) }.poll(cx)
+            unsafe { Pin::new_unchecked(memory.as_mut()) }.poll(cx)
         }));
         if let Ok(Poll::Pending) = polled {
             // SAFETY: guaranteed by the caller; the memory came from the block pool.
-            return HandlerPoll::Pending(unsafe { Self::of(place) });
+            return HandlerPoll::Pending(unsafe { Self::erase(memory) });
         }
-        if is_made {
+        if is_initialized {
             // SAFETY: the future is dropped once.
-            contain_panic(|| unsafe { place.drop_in_place() });
+            contain_panic(|| unsafe { memory.drop_in_place() });
         }
         // SAFETY: allocated with this layout, and its contents were dropped.
-        unsafe { spare_block.release(place.cast(), layout) };
+        unsafe { spare_block.release(memory.cast(), layout) };
         match polled {
             Ok(_) => HandlerPoll::Done,
             Err(panic) => HandlerPoll::Panicked(panic),

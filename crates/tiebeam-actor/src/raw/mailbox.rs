@@ -62,7 +62,7 @@ unsafe impl<T: ListNode> Sync for Queue<T> {}
 /// Empty, and the next push must wake the consumer. No node has this address, because nodes are aligned.
 const PARKED: *mut NodeLink = ptr::without_provenance_mut(1);
 
-/// Closed for good.
+/// Closed permanently.
 const CLOSED: *mut NodeLink = ptr::without_provenance_mut(2);
 
 fn is_node(head: *mut NodeLink) -> bool {

@@ -95,7 +95,7 @@ impl<T> Sender<T> {
     pub(crate) fn send(mut self, value: T) {
         let Some(end) = self.0.take() else { return };
         // SAFETY: the value belongs to the sender until it is sent.
-        end.shared().value.with_mut(|place| unsafe { *place = Some(value) });
+        end.shared().value.with_mut(|slot| unsafe { *slot = Some(value) });
         finish(end, SENT);
     }
 
@@ -146,7 +146,7 @@ impl<T> Receiver<T> {
         let end = self.0.as_ref()?;
         let value = match end.shared().state.load(Ordering::Acquire) {
             // SAFETY: the value belongs to the receiver once it is sent.
-            SENT => end.shared().value.with_mut(|place| unsafe { (*place).take() }),
+            SENT => end.shared().value.with_mut(|slot| unsafe { (*slot).take() }),
             UNSENT => None,
             _ => return None,
         };

@@ -9,7 +9,7 @@ use super::sync::{AtomicU8, Ordering};
 /// The process needs a turn. It is in a queue unless it is running.
 const NOTIFIED: u8 = 1;
 const RUNNING: u8 = 2;
-const OVER: u8 = 4;
+const FINISHED: u8 = 4;
 
 pub(crate) struct RunState(AtomicU8);
 
@@ -45,7 +45,7 @@ impl RunState {
 
     /// Ends the last turn.
     pub(crate) fn finish(&self) {
-        self.0.store(OVER, Ordering::Release);
+        self.0.store(FINISHED, Ordering::Release);
     }
 
     /// Returns `true` while the process runs, `false` while it waits for its turn, and `None` otherwise. Only for
@@ -57,7 +57,7 @@ impl RunState {
 
     /// Finishes a process that is not running. Returns `false` if it is running or has finished.
     pub(crate) fn abandon(&self) -> bool {
-        let former = self.0.fetch_or(OVER, Ordering::AcqRel);
-        former & (RUNNING | OVER) == 0
+        let previous = self.0.fetch_or(FINISHED, Ordering::AcqRel);
+        previous & (RUNNING | FINISHED) == 0
     }
 }

@@ -49,9 +49,9 @@ pub(crate) fn enter<T>(transfer: &Transfer<'_>, code: impl FnOnce() -> T) -> T {
     code()
 }
 
-/// Passes the current transfer to `look`; `None` if no message is being encoded or decoded.
-pub(crate) fn with<T>(look: impl FnOnce(Option<&Transfer<'_>>) -> T) -> T {
+/// Passes the current transfer to `access`; `None` if no message is being encoded or decoded.
+pub(crate) fn with<T>(access: impl FnOnce(Option<&Transfer<'_>>) -> T) -> T {
     let transfer = CURRENT.get();
     // SAFETY: `enter` is below this on the stack. It borrows the transfer until it removes the pointer.
-    look(transfer.map(|transfer| unsafe { transfer.as_ref() }))
+    access(transfer.map(|transfer| unsafe { transfer.as_ref() }))
 }

@@ -31,7 +31,7 @@ pub(super) struct UpdateValue<K, V> {
 
 impl<K: Key, V: Value> Registrar<K, V> {
     /// Removes the entries of a process that has ended.
-    fn ended(&mut self, pid: Pid) {
+    fn remove_ended(&mut self, pid: Pid) {
         self.registry.table_mut().forget(pid);
         self.monitors.remove(&pid);
     }
@@ -39,7 +39,7 @@ impl<K: Key, V: Value> Registrar<K, V> {
     /// Returns the running process that has a unique key. Removes entries of processes that have ended but whose `Down`
     /// was not handled yet.
     fn holder(&mut self, key: &K) -> Option<Pid> {
-        let holders: Vec<_> = self.registry.table().under(key).map(|(pid, _)| *pid).collect();
+        let holders: Vec<_> = self.registry.table().entries_of_key(key).map(|(pid, _)| *pid).collect();
         let (alive, dead): (Vec<_>, Vec<_>) = holders.into_iter().partition(|pid| self.registry.is_alive(*pid));
         for pid in dead {
             self.registry.table_mut().forget(pid);
@@ -66,7 +66,7 @@ impl<K: Key, V: Value> Actor for Registrar<K, V> {
 
     async fn info(&mut self, info: Info, _: &mut Ctx<Self>) {
         if let Info::Down { pid, .. } = info {
-            self.ended(pid);
+            self.remove_ended(pid);
         }
     }
 }
@@ -108,14 +108,14 @@ impl<K: Key, V: Value> Handler<Unregister<K>> for Registrar<K, V> {
     type Reply = Result<(), RegistryError>;
 
     async fn handle(&mut self, Unregister { pid, key }: Unregister<K>, ctx: &mut Ctx<Self>) -> Self::Reply {
-        let (was_there, is_there) = {
+        let (existed, has_entries) = {
             let mut table = self.registry.table_mut();
-            (table.remove(pid, &key), table.holds(pid))
+            (table.remove(pid, &key), table.has_entries(pid))
         };
-        if !is_there && let Some(monitor) = self.monitors.remove(&pid) {
+        if !has_entries && let Some(monitor) = self.monitors.remove(&pid) {
             ctx.demonitor(monitor);
         }
-        if was_there { Ok(()) } else { Err(RegistryError::Missing { pid }) }
+        if existed { Ok(()) } else { Err(RegistryError::Missing { pid }) }
     }
 }
 
@@ -124,8 +124,8 @@ impl<K: Key, V: Value> Handler<UpdateValue<K, V>> for Registrar<K, V> {
 
     async fn handle(&mut self, message: UpdateValue<K, V>, _: &mut Ctx<Self>) -> Self::Reply {
         let UpdateValue { pid, key, value } = message;
-        let was_there = self.registry.table_mut().update(pid, &key, &value);
-        if was_there { Ok(()) } else { Err(RegistryError::Missing { pid }) }
+        let existed = self.registry.table_mut().update(pid, &key, &value);
+        if existed { Ok(()) } else { Err(RegistryError::Missing { pid }) }
     }
 }
 

@@ -9,24 +9,24 @@ use crate::Pid;
 pub(super) struct Table<K, V> {
     /// By key, then by the number of the entry.
     entries: BTreeMap<K, BTreeMap<u64, (Pid, V)>>,
-    held: BTreeMap<Pid, BTreeSet<(K, u64)>>,
+    by_pid: BTreeMap<Pid, BTreeSet<(K, u64)>>,
     /// The number of the latest entry. Entries are numbered in the order of their registration.
-    made: u64,
+    last_number: u64,
     len: u64,
 }
 
 impl<K, V> Default for Table<K, V> {
     fn default() -> Self {
-        Self { entries: BTreeMap::new(), held: BTreeMap::new(), made: 0, len: 0 }
+        Self { entries: BTreeMap::new(), by_pid: BTreeMap::new(), last_number: 0, len: 0 }
     }
 }
 
 impl<K: Key, V: Value> Table<K, V> {
     pub(super) fn insert(&mut self, pid: Pid, key: K, value: V) {
-        self.made += 1;
+        self.last_number += 1;
         self.len += 1;
-        self.held.entry(pid).or_default().insert((key.clone(), self.made));
-        self.entries.entry(key).or_default().insert(self.made, (pid, value));
+        self.by_pid.entry(pid).or_default().insert((key.clone(), self.last_number));
+        self.entries.entry(key).or_default().insert(self.last_number, (pid, value));
     }
 
     /// Removes the entries of `pid` under `key`. Returns whether there were any.
@@ -35,10 +35,10 @@ impl<K: Key, V: Value> Table<K, V> {
         for number in &numbers {
             self.drop_entry(key, *number);
         }
-        if let Some(held) = self.held.get_mut(&pid) {
-            held.retain(|(other, _)| other != key);
-            if held.is_empty() {
-                self.held.remove(&pid);
+        if let Some(by_pid) = self.by_pid.get_mut(&pid) {
+            by_pid.retain(|(other, _)| other != key);
+            if by_pid.is_empty() {
+                self.by_pid.remove(&pid);
             }
         }
         !numbers.is_empty()
@@ -46,7 +46,7 @@ impl<K: Key, V: Value> Table<K, V> {
 
     /// Removes all entries of `pid`.
     pub(super) fn forget(&mut self, pid: Pid) {
-        for (key, number) in self.held.remove(&pid).unwrap_or_default() {
+        for (key, number) in self.by_pid.remove(&pid).unwrap_or_default() {
             self.drop_entry(&key, number);
         }
     }
@@ -57,13 +57,13 @@ impl<K: Key, V: Value> Table<K, V> {
         let mut entries = self.entries.get_mut(key);
         for number in &numbers {
             let entry = entries.as_mut().and_then(|entries| entries.get_mut(number));
-            entry.expect("what is held is entered").1 = value.clone();
+            entry.expect("each key in `by_pid` has an entry").1 = value.clone();
         }
         !numbers.is_empty()
     }
 
     /// Lists the entries under a key, the oldest first.
-    pub(super) fn under<Q: Ord + ?Sized>(&self, key: &Q) -> impl Iterator<Item = &(Pid, V)>
+    pub(super) fn entries_of_key<Q: Ord + ?Sized>(&self, key: &Q) -> impl Iterator<Item = &(Pid, V)>
     where
         K: Borrow<Q>,
     {
@@ -72,13 +72,13 @@ impl<K: Key, V: Value> Table<K, V> {
 
     /// Lists the keys of a process without duplicates.
     pub(super) fn keys(&self, pid: Pid) -> Vec<K> {
-        let mut keys: Vec<_> = self.held.get(&pid).into_iter().flatten().map(|(key, _)| key.clone()).collect();
+        let mut keys: Vec<_> = self.by_pid.get(&pid).into_iter().flatten().map(|(key, _)| key.clone()).collect();
         keys.dedup();
         keys
     }
 
-    pub(super) fn holds(&self, pid: Pid) -> bool {
-        self.held.contains_key(&pid)
+    pub(super) fn has_entries(&self, pid: Pid) -> bool {
+        self.by_pid.contains_key(&pid)
     }
 
     pub(super) const fn len(&self) -> u64 {
@@ -86,13 +86,13 @@ impl<K: Key, V: Value> Table<K, V> {
     }
 
     fn numbers(&self, pid: Pid, key: &K) -> Vec<u64> {
-        let Some(held) = self.held.get(&pid) else { return Vec::new() };
-        held.range((key.clone(), 0)..=(key.clone(), u64::MAX)).map(|(_, number)| *number).collect()
+        let Some(by_pid) = self.by_pid.get(&pid) else { return Vec::new() };
+        by_pid.range((key.clone(), 0)..=(key.clone(), u64::MAX)).map(|(_, number)| *number).collect()
     }
 
     fn drop_entry(&mut self, key: &K, number: u64) {
-        let entries = self.entries.get_mut(key).expect("what is held is entered");
-        entries.remove(&number).expect("what is held is entered");
+        let entries = self.entries.get_mut(key).expect("each key in `by_pid` has an entry");
+        entries.remove(&number).expect("each key in `by_pid` has an entry");
         self.len -= 1;
         if entries.is_empty() {
             self.entries.remove(key);
@@ -137,34 +137,37 @@ mod tests {
             let (mut table, mut model) = (Table::default(), Vec::<(u64, u8, usize)>::new());
             for (number, step) in steps.into_iter().enumerate() {
                 match step {
-                    Step::Insert(who, key) => {
-                        table.insert(pid(who), key, number);
-                        model.push((who, key, number));
+                    Step::Insert(serial, key) => {
+                        table.insert(pid(serial), key, number);
+                        model.push((serial, key, number));
                     }
-                    Step::Remove(who, key) => {
+                    Step::Remove(serial, key) => {
                         let before = model.len();
-                        model.retain(|entry| (entry.0, entry.1) != (who, key));
-                        prop_assert_eq!(table.remove(pid(who), &key), model.len() < before);
+                        model.retain(|entry| (entry.0, entry.1) != (serial, key));
+                        prop_assert_eq!(table.remove(pid(serial), &key), model.len() < before);
                     }
-                    Step::Update(who, key) => {
-                        let mut entries: Vec<_> = model.iter_mut().filter(|e| (e.0, e.1) == (who, key)).collect();
+                    Step::Update(serial, key) => {
+                        let mut entries: Vec<_> = model.iter_mut().filter(|e| (e.0, e.1) == (serial, key)).collect();
                         entries.iter_mut().for_each(|entry| entry.2 = number);
-                        prop_assert_eq!(table.update(pid(who), &key, &number), !entries.is_empty());
+                        prop_assert_eq!(table.update(pid(serial), &key, &number), !entries.is_empty());
                     }
-                    Step::Forget(who) => {
-                        table.forget(pid(who));
-                        model.retain(|entry| entry.0 != who);
+                    Step::Forget(serial) => {
+                        table.forget(pid(serial));
+                        model.retain(|entry| entry.0 != serial);
                     }
                 }
                 prop_assert_eq!(table.len(), model.len() as u64);
                 for key in 0..4 {
                     let expected = model.iter().filter(|e| e.1 == key).map(|e| (pid(e.0), e.2));
-                    prop_assert_eq!(table.under(&key).copied().collect::<Vec<_>>(), expected.collect::<Vec<_>>());
+                    prop_assert_eq!(
+                        table.entries_of_key(&key).copied().collect::<Vec<_>>(),
+                        expected.collect::<Vec<_>>()
+                    );
                 }
-                for who in 1..5 {
-                    let keys: BTreeSet<_> = model.iter().filter(|e| e.0 == who).map(|e| e.1).collect();
-                    prop_assert_eq!(table.holds(pid(who)), !keys.is_empty());
-                    prop_assert_eq!(table.keys(pid(who)), keys.into_iter().collect::<Vec<_>>());
+                for serial in 1..5 {
+                    let keys: BTreeSet<_> = model.iter().filter(|e| e.0 == serial).map(|e| e.1).collect();
+                    prop_assert_eq!(table.has_entries(pid(serial)), !keys.is_empty());
+                    prop_assert_eq!(table.keys(pid(serial)), keys.into_iter().collect::<Vec<_>>());
                 }
             }
         }

@@ -2,8 +2,9 @@
 //! takes effect.
 //!
 //! The two ends of a link learn of changes by signals, so both can change at the same time. Each unlink therefore
-//! carries an id and is acknowledged. Until then, signals of the other end refer to the old link and are ignored. Without the acknowledgement, an unlink that crosses a link would leave one end linked and the other not.
-//! OTP had this defect until release 23.
+//! carries an id and is acknowledged. Until then, signals of the other end refer to the old link and are ignored.
+//! Without the acknowledgement, an unlink that crosses a link would leave one end linked and the other not. OTP had
+//! this defect until release 23.
 
 use std::collections::BTreeMap;
 
@@ -79,11 +80,11 @@ impl Links {
         if kind == ExitKind::Link && link.unlinking.is_some() {
             return false;
         }
-        let acts = std::mem::replace(&mut link.active, false);
+        let takes_effect = std::mem::replace(&mut link.active, false);
         if link.unlinking.is_none() {
             self.ends.remove(&pid);
         }
-        acts
+        takes_effect
     }
 
     /// Removes all links to this start of `node`. Returns the processes that were linked.

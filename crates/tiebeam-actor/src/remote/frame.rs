@@ -183,7 +183,10 @@ mod tests {
         /// refuses, or decodes it differently.
         #[test]
         fn frames_are_decoded_as_by_the_codec(
-            signal in signals(), at: prop::sample::Index, byte in prop_oneof![any::<u8>(), 250..=255_u8], change in 0..3,
+            signal in signals(),
+            at: prop::sample::Index,
+            byte in prop_oneof![any::<u8>(), 250..=255_u8],
+            change in 0..3,
         ) {
             let mut bytes = codec::encode(CODEC_VERSION, &signal);
             let at = at.index(bytes.len());

@@ -90,7 +90,7 @@ impl<M: StateMachine> Machine<M> {
         let mut handled = 0;
         while let Some(event) = next {
             let transition = self.data.handle(self.engine.state(), event, ctx).await;
-            if let Err(reason) = self.transit(transition, ctx).await {
+            if let Err(reason) = self.apply_transition(transition, ctx).await {
                 return ctx.stop(reason);
             }
             next = self.engine.next();
@@ -105,7 +105,7 @@ impl<M: StateMachine> Machine<M> {
 
     /// # Errors
     /// The reason to stop.
-    async fn transit(&mut self, transition: Transition<M>, ctx: &mut Ctx<Self>) -> Result<(), ExitReason> {
+    async fn apply_transition(&mut self, transition: Transition<M>, ctx: &mut Ctx<Self>) -> Result<(), ExitReason> {
         let Transition { next, postponed, inserted, mut timeouts } = transition;
         let (next, is_entered) = match next {
             Next::Keep => (None, false),
@@ -119,7 +119,7 @@ impl<M: StateMachine> Machine<M> {
         if is_entered {
             let old = self.engine.state();
             let entry = self.data.enter(old, next.as_ref().unwrap_or(old), ctx).await;
-            timeouts.extend(entered(entry)?);
+            timeouts.extend(entry_timeouts(entry)?);
         }
         self.step(Step { next, postponed, inserted, timeouts }, ctx);
         Ok(())
@@ -134,7 +134,7 @@ impl<M: StateMachine> Machine<M> {
 
 /// # Errors
 /// The reason to stop.
-fn entered<M: StateMachine>(entry: Entry<M>) -> Result<super::transition::Timeouts<M::Timer>, ExitReason> {
+fn entry_timeouts<M: StateMachine>(entry: Entry<M>) -> Result<super::transition::Timeouts<M::Timer>, ExitReason> {
     match entry.stop {
         Some(reason) => Err(reason),
         None => Ok(entry.timeouts),
@@ -148,7 +148,7 @@ impl<M: StateMachine> Actor for Machine<M> {
         let (data, state) = M::init(args, ctx).await?;
         let mut machine = Self { data, engine: Engine::new(state, M::EVENTS_MAX as usize), timers: Timers::new() };
         let state = machine.engine.state();
-        let timeouts = entered(machine.data.enter(state, state, ctx).await)?;
+        let timeouts = entry_timeouts(machine.data.enter(state, state, ctx).await)?;
         machine.step(Step { next: None, postponed: None, inserted: Vec::new(), timeouts }, ctx);
         if let Some(event) = machine.engine.next() {
             machine.run(event, ctx).await;

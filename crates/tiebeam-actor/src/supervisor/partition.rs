@@ -80,13 +80,13 @@ impl<A: Actor> PartitionSupervisor<A> {
         // `DefaultHasher::new` always uses the same seed, unlike the hasher of a hash map.
         let mut hasher = DefaultHasher::new();
         key.hash(&mut hasher);
-        self.of(&self.partitions[(hasher.finish() % self.partitions.len() as u64) as usize])
+        self.addr_of(&self.partitions[(hasher.finish() % self.partitions.len() as u64) as usize])
     }
 
     /// Returns the child of a partition, as [`addr`](Self::addr) does; `None` if the partition doesn't exist.
     #[must_use]
     pub fn partition(&self, number: u32) -> Option<Addr<A>> {
-        self.partitions.get(number as usize).map(|partition| self.of(partition))
+        self.partitions.get(number as usize).map(|partition| self.addr_of(partition))
     }
 
     /// Returns the number of partitions.
@@ -103,7 +103,7 @@ impl<A: Actor> PartitionSupervisor<A> {
         Ok(pid)
     }
 
-    fn of(&self, partition: &Partition<A>) -> Addr<A> {
+    fn addr_of(&self, partition: &Partition<A>) -> Addr<A> {
         let addr = lock(&partition.addr);
         addr.clone().unwrap_or_else(|| self.system.addr(self.system.root()))
     }

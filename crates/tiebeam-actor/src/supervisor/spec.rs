@@ -97,8 +97,8 @@ impl ChildSpec {
     /// # Errors
     /// [`ChildError::Significant`] if the child is significant and must not be.
     pub(super) fn check(&self, auto_shutdown: AutoShutdown) -> Result<(), ChildError> {
-        let can_be = self.restart != Restart::Permanent && auto_shutdown != AutoShutdown::Never;
-        if self.is_significant && !can_be {
+        let may_be_significant = self.restart != Restart::Permanent && auto_shutdown != AutoShutdown::Never;
+        if self.is_significant && !may_be_significant {
             return Err(ChildError::Significant { id: self.id.clone() });
         }
         Ok(())
@@ -167,8 +167,8 @@ impl SupervisorSpec {
         self
     }
 
-    /// Starts the supervisor and its children with `starter`, as [`Starter::spawn`] would. This compiles faster, because the
-    /// supervisor's code is not compiled again.
+    /// Starts the supervisor and its children with `starter`, as [`Starter::spawn`] would. This compiles faster,
+    /// because the supervisor's code is not compiled again.
     ///
     /// # Errors
     /// Returns the reason why a child did not start. The others were stopped.

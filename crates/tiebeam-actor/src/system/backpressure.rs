@@ -2,9 +2,9 @@
 //!
 //! A slow actor must not block the lane that it shares with others. So a mailbox with the policy
 //! [`Overflow::Block`](crate::Overflow::Block) accepts casts from other nodes beyond its limit, and reports once to
-//! each sending node that it is full. Calls and casts from that node to the actor then wait until the actor reports that
-//! half of its mailbox is free, or that it has ended. Up to 65,536 casts that are on their way until then are accepted;
-//! further ones are dropped and counted.
+//! each sending node that it is full. Calls and casts from that node to the actor then wait until the actor reports
+//! that half of its mailbox is free, or that it has ended. Up to 65,536 casts that are in flight until then are
+//! accepted; further ones are dropped and counted.
 //!
 //! Messages that are sent by name wait too. While any mailbox of a node is full, the sending node asks once which
 //! process has the name.
@@ -119,8 +119,8 @@ impl System {
     pub(super) fn forget_node_mailboxes(&self, node: NodeId, incarnation: Incarnation) {
         let backpressure = &self.inner.backpressure;
         backpressure.release(|full| (full.node, full.incarnation) == (node, incarnation));
-        for told in backpressure.reported().values_mut() {
-            told.remove(&node);
+        for nodes in backpressure.reported().values_mut() {
+            nodes.remove(&node);
         }
     }
 

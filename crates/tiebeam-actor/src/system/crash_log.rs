@@ -1,4 +1,4 @@
-//! Keeps the newest crashes of a node, since people look for the reason when the actor runs again.
+//! Keeps the newest crashes of a node, because operators look for the reason after the actor has restarted.
 
 use std::collections::VecDeque;
 use std::sync::atomic::Ordering;
@@ -33,7 +33,7 @@ pub struct Crash {
     pub handling: Option<&'static str>,
     /// How many messages waited.
     pub queue_len: u64,
-    /// What [`Actor::format_status`](crate::Actor::format_status) said of its state, up to 4 KiB.
+    /// Its state, as [`Actor::format_status`](crate::Actor::format_status) described it, up to 4 KiB.
     pub state: Option<String>,
 }
 
@@ -52,10 +52,10 @@ impl System {
         self.inner.crashes.fetch_add(1, Ordering::Relaxed);
         crash.names = self.names().of(crash.pid);
         if let Some(state) = &mut crash.state {
-            cut(state);
+            truncate_text(state);
         }
         if let ExitReason::Panic(text) | ExitReason::Other(text) = &mut crash.reason {
-            cut(text);
+            truncate_text(text);
         }
         let mut crashes = self.crash_log();
         crashes.truncate(CRASHES_MAX - 1);
@@ -67,7 +67,7 @@ impl System {
     }
 }
 
-fn cut(text: &mut String) {
+fn truncate_text(text: &mut String) {
     text.truncate(text.floor_char_boundary(TEXT_BYTES_MAX));
 }
 
@@ -82,7 +82,7 @@ mod tests {
         let system = System::new(NodeId(1), Incarnation(1));
         for serial in 0..150 {
             let pid = Pid { node: NodeId(1), incarnation: Incarnation(1), serial };
-            let (kind, reason, state) = ("Till", ExitReason::Kill, Some("ü".repeat(TEXT_BYTES_MAX)));
+            let (kind, reason, state) = ("Counter", ExitReason::Kill, Some("ü".repeat(TEXT_BYTES_MAX)));
             let (at_ms, names, handling, queue_len) = (0, Vec::new(), None, 0);
             system.record_crash(Crash { at_ms, pid, names, kind, reason, handling, queue_len, state });
         }

@@ -105,11 +105,11 @@ impl System {
         let before: BTreeMap<u64, u64> = all.iter().map(|process| (process.serial(), handled(process))).collect();
         drop(all);
         tiebeam_world::sleep(watched).await;
-        let in_time = |process: &Arc<dyn Process>| {
+        let handled_since_start = |process: &Arc<dyn Process>| {
             handled(process).saturating_sub(before.get(&process.serial()).copied().unwrap_or(0))
         };
         let mut all: Vec<_> =
-            self.inner.processes.all().into_iter().map(|process| (in_time(&process), process)).collect();
+            self.inner.processes.all().into_iter().map(|process| (handled_since_start(&process), process)).collect();
         all.sort_by_cached_key(|(handled, process)| {
             let queue_len = process.queue_len() as u64;
             Reverse(match rank {

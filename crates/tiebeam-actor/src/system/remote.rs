@@ -330,7 +330,8 @@ impl System {
         let Some((pid, process)) = pid.and_then(|pid| Some((pid, self.process(pid)?))) else {
             return caller.into_iter().for_each(|caller| self.answer(caller, Err(CallError::NoProc)));
         };
-        // A caller can be told that the mailbox is full. The sender of a cast can't, so casts may exceed the limit.
+        // A caller gets an error if the mailbox is full. The sender of a cast can't get one, so casts may exceed the
+        // limit.
         let limit = if caller.is_some() { MailboxLimit::Normal } else { MailboxLimit::Extended };
         match process.try_deliver(InboundMessage { tag, body, caller, trace }, limit) {
             Ok(Delivered::WithinLimit) => {}

@@ -16,13 +16,13 @@ impl System {
         if node == self.node() {
             return then(self.whereis(name).ok_or(CallError::NoProc));
         }
-        let whom = (node, Dest::Name(name.to_owned()));
-        let answered = |from, answer| match answer {
+        let dest = (node, Dest::Name(name.to_owned()));
+        let on_reply = |from, answer| match answer {
             // No actor handles this call, so the process that refuses it is the one that has the name.
             Ok(_) | Err(CallError::Incompatible) => then(Ok(from)),
             Err(error) => then(Err(error)),
         };
-        self.call_runtime(self.next_ref(), self.sender(), whom, (FIND_NAME_TAG, Bytes::new()), Box::new(answered));
+        self.call_runtime(self.next_ref(), self.sender(), dest, (FIND_NAME_TAG, Bytes::new()), Box::new(on_reply));
     }
 
     /// Starts the monitor of a process that was found by name, unless the watcher has removed the monitor meanwhile.
@@ -75,7 +75,10 @@ impl System {
             FIND_NAME_TAG => {}
             _ => {
                 let (pid, kind) = (process.pid(), process.kind());
-                tracing::warn!(%pid, kind, tag, "refused a message from another node: its tag is not in the actor's message table");
+                tracing::warn!(
+                    %pid, kind, tag,
+                    "refused a message from another node: its tag is not in the actor's message table"
+                );
             }
         }
         Err(Box::new((caller, CallError::Incompatible)))

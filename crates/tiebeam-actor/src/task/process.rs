@@ -37,7 +37,7 @@ pub(super) struct TaskHandle<T> {
 pub(super) struct CancelHandle(Option<oneshot::Sender<()>>);
 
 impl CancelHandle {
-    pub(super) fn now(&mut self) {
+    pub(super) fn trigger(&mut self) {
         if let Some(cancel) = self.0.take() {
             let _ = cancel.send(());
         }

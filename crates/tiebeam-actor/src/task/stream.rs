@@ -110,7 +110,7 @@ struct CancelOnDrop<T>(Task<T>);
 
 impl<T> Drop for CancelOnDrop<T> {
     fn drop(&mut self) {
-        self.0.cancel.now();
+        self.0.cancel.trigger();
     }
 }
 

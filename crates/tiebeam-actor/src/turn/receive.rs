@@ -26,7 +26,7 @@ impl<A: Actor> Turn<'_, A> {
                     EnvelopeKind::Priority => self.state().extras.get_or_insert_default().priority.push(envelope),
                     EnvelopeKind::System => self.state().extras.get_or_insert_default().system.push(envelope),
                     EnvelopeKind::Signal => {
-                        let Contents::Signal(signal) = envelope.open() else { unreachable!("its kind says so") };
+                        let Contents::Signal(signal) = envelope.open() else { unreachable!("the kind is `Signal`") };
                         self.trace(|| TraceKind::Signal(format!("{signal:?}")));
                         self.receive(signal)?;
                     }
@@ -66,8 +66,8 @@ impl<A: Actor> Turn<'_, A> {
             }
             Signal::Unanswered(fail_call) => fail_call(CallError::Unanswered),
             Signal::Inspect(inspection) => {
-                let asked = Envelope::signal(Signal::Inspect(inspection));
-                self.state().extras.get_or_insert_default().system.push(asked);
+                let request = Envelope::signal(Signal::Inspect(inspection));
+                self.state().extras.get_or_insert_default().system.push(request);
             }
             Signal::Timer { .. } | Signal::Stop { .. } => self.queue(signal),
             signal => {

@@ -1,5 +1,5 @@
-//! Applies signals between related processes, and notifies them of an exit. None of this depends on the type of the actor, so it is
-//! compiled once.
+//! Applies signals between related processes, and notifies them of an exit. None of this depends on the type of the
+//! actor, so it is compiled once.
 
 use tiebeam_wire::{Incarnation, NodeId};
 
@@ -69,12 +69,14 @@ fn exit_signal(
     reason: ExitReason,
     kind: ExitKind,
 ) -> Result<(), ExitReason> {
-    let judged = process.with_existing_relations(|relations| {
-        let counts = kind == ExitKind::Sent || relations.links.broken(from, kind);
-        counts.then_some(relations.traps_exit)
+    let traps_if_effective = process.with_existing_relations(|relations| {
+        let takes_effect = kind == ExitKind::Sent || relations.links.broken(from, kind);
+        takes_effect.then_some(relations.traps_exit)
     });
     // Without relations there are no links, and the actor doesn't trap exits.
-    let Some(traps) = judged.unwrap_or_else(|| (kind == ExitKind::Sent).then_some(false)) else { return Ok(()) };
+    let Some(traps) = traps_if_effective.unwrap_or_else(|| (kind == ExitKind::Sent).then_some(false)) else {
+        return Ok(());
+    };
     match exit_action(traps, from == process.pid(), &reason, kind) {
         ExitAction::Ignore => {}
         ExitAction::Deliver => queue(Signal::Exit { from, reason, kind }),
@@ -160,7 +162,7 @@ mod tests {
     /// The table of the Erlang reference manual, "Receiving exit signals". Fails if a kill can be trapped, if a link
     /// turns a reason into a kill, or if a normal exit ends a linked process.
     #[test]
-    fn exit_signals_are_judged_as_in_otp() {
+    fn exit_signals_have_the_same_effect_as_in_otp() {
         use ExitKind::{Link, Sent};
         use ExitReason::{Kill, Killed, Normal, Shutdown};
         let cases = [

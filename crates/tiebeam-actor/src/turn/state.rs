@@ -45,7 +45,7 @@ impl<E: ListNode> Default for ProcessExtras<E> {
     }
 }
 
-/// The stage of an actor's life, which determines what its current future does.
+/// The stage of an actor's lifecycle, which determines what its current future does.
 pub(super) enum Stage {
     Init,
     Serving,

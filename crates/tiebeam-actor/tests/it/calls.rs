@@ -70,7 +70,7 @@ async fn reply_can_be_deferred() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn call_waits_five_seconds_unless_told_otherwise() {
+async fn call_timeout_is_five_seconds_by_default() {
     let system = system(1);
     let batch = system.spawn::<Batch>(()).await.unwrap();
     let began = now();

@@ -56,19 +56,19 @@ impl Handler<Slow> for Counter {
     }
 }
 
-fn in_a_second(starter: Starter) -> (Starter, Deadline) {
+fn with_one_second_deadline(starter: Starter) -> (Starter, Deadline) {
     let deadline = Deadline::new(tiebeam_world::now() + Duration::from_secs(1));
     (starter.until(deadline.clone()), deadline)
 }
 
-fn over() -> ExitReason {
+fn deadline_exceeded() -> ExitReason {
     ExitReason::Other(DEADLINE_EXCEEDED.to_owned())
 }
 
 #[tokio::test(start_paused = true)]
 async fn actor_handles_nothing_after_its_deadline() {
     let (system, counted) = (system(1), Arc::default());
-    let (starter, deadline) = in_a_second(system.starter());
+    let (starter, deadline) = with_one_second_deadline(system.starter());
     let counter = starter.spawn::<Counter>(Arc::clone(&counted)).await.unwrap();
     assert_eq!(counter.call(Count).await, Ok(2));
     // Extended in time, a deadline has no effect. Extending it to an earlier time changes nothing.
@@ -78,7 +78,7 @@ async fn actor_handles_nothing_after_its_deadline() {
     assert_eq!(counter.call(Count).await, Ok(3));
     tiebeam_world::sleep(Duration::from_secs(5)).await;
     assert!(deadline.has_passed());
-    assert_eq!(counter.call(Count).await, Err(CallError::Exit(over())));
+    assert_eq!(counter.call(Count).await, Err(CallError::Exit(deadline_exceeded())));
     assert_eq!(counted.load(Ordering::SeqCst), 3);
     assert!(!system.is_alive(counter.pid()));
 }
@@ -87,19 +87,19 @@ async fn actor_handles_nothing_after_its_deadline() {
 #[tokio::test(start_paused = true)]
 async fn waiting_handler_does_not_continue_after_the_deadline() {
     let (system, counted) = (system(1), Arc::default());
-    let (starter, _) = in_a_second(system.starter());
+    let (starter, _) = with_one_second_deadline(system.starter());
     let counter = starter.spawn::<Counter>(Arc::clone(&counted)).await.unwrap();
     assert_eq!(counter.call(Slow(900)).await, Ok(3));
-    assert_eq!(counter.call(Slow(900)).await, Err(CallError::Exit(over())));
-    assert_eq!(counted.load(Ordering::SeqCst), 4, "it began and did not end");
+    assert_eq!(counter.call(Slow(900)).await, Err(CallError::Exit(deadline_exceeded())));
+    assert_eq!(counted.load(Ordering::SeqCst), 4, "the second handler started but did not finish");
 }
 
 #[tokio::test(start_paused = true)]
 async fn timer_is_not_delivered_after_the_deadline() {
     let (system, counted) = (system(1), Arc::default());
-    let (starter, _) = in_a_second(system.starter());
+    let (starter, _) = with_one_second_deadline(system.starter());
     let counter = starter.spawn::<Counter>(Arc::clone(&counted)).await.unwrap();
-    assert_eq!(system.wait(counter.pid()).await, over(), "woken by its timer");
+    assert_eq!(system.wait(counter.pid()).await, deadline_exceeded(), "woken by its timer");
     assert_eq!(counted.load(Ordering::SeqCst), 1);
 }
 
@@ -108,7 +108,7 @@ async fn actor_does_not_start_after_its_deadline() {
     let (system, counted) = (system(1), Arc::<AtomicU32>::default());
     let deadline = Deadline::new(tiebeam_world::now());
     let started = system.starter().until(deadline).spawn::<Counter>(Arc::clone(&counted)).await;
-    assert_eq!(started.unwrap_err(), over());
+    assert_eq!(started.unwrap_err(), deadline_exceeded());
     assert_eq!((counted.load(Ordering::SeqCst), system.process_count()), (0, 0));
 }
 

@@ -113,8 +113,8 @@ async fn all_handlers_run_newest_first() {
     setup.manager.sync_notify("two").await.unwrap();
     assert_eq!(setup.events(), ["a one", "b two", "a two"]);
     assert_eq!(setup.manager.which_handlers().await.unwrap(), ["b", "a"]);
-    let twin = setup.manager.add_handler("a", CrashingHandler).await;
-    assert_eq!(twin, Err(HandlerError::Exists { id: "a".into() }));
+    let duplicate = setup.manager.add_handler("a", CrashingHandler).await;
+    assert_eq!(duplicate, Err(HandlerError::Exists { id: "a".into() }));
 }
 
 /// Fails if a crash affects the manager or another handler, or if the other handlers miss the event.
@@ -132,8 +132,8 @@ async fn handler_that_crashes_or_finishes_is_removed() {
     setup.manager.sync_notify("enough").await.unwrap();
     assert_eq!(setup.manager.which_handlers().await.unwrap(), ["crashing"]);
     let reason = ExitReason::Panic("crashing".into());
-    let asked = setup.manager.call_handler::<CrashingHandler, _>("crashing", Count).await;
-    assert_eq!(asked, Err(HandlerError::Crashed { id: "crashing".into(), reason }));
+    let result = setup.manager.call_handler::<CrashingHandler, _>("crashing", Count).await;
+    assert_eq!(result, Err(HandlerError::Crashed { id: "crashing".into(), reason }));
     assert!(setup.manager.which_handlers().await.unwrap().is_empty());
 }
 
@@ -160,7 +160,9 @@ async fn handlers_are_called_deleted_and_swapped_with_their_state() {
     assert_eq!(manager.which_handlers().await.unwrap(), ["b"]);
     assert_eq!(manager.delete_handler::<RecordingHandler>("b").await.unwrap().count, 2);
     manager
-        .swap_handler("b", "b", |old: Option<RecordingHandler>| old.map_or(CrashingHandler, |_| panic!("it is gone")))
+        .swap_handler("b", "b", |old: Option<RecordingHandler>| {
+            old.map_or(CrashingHandler, |_| panic!("the old handler was deleted"))
+        })
         .await
         .unwrap();
     assert_eq!(manager.which_handlers().await.unwrap(), ["b"]);

@@ -26,7 +26,7 @@ async fn normal_end_does_not_affect_links() {
     settle().await;
     assert!(system.is_alive(to));
     let info = system.process_info(to).unwrap();
-    assert_eq!(info.links, [], "the end of a link must not stay");
+    assert_eq!(info.links, [], "the link must be removed");
 }
 
 #[tokio::test(start_paused = true)]
@@ -92,7 +92,7 @@ async fn exit_takes_effect_behind_a_long_queue() {
     assert_eq!(
         a.recorded().await,
         [Recorded::Dropped],
-        "no message may be handled first, and terminate is not for this"
+        "no message may be handled first, and `terminate` must not run"
     );
 }
 
@@ -135,8 +135,8 @@ async fn kill_can_not_be_trapped_and_becomes_killed() {
     })
     .await;
     system.exit(to, ExitReason::Kill);
-    let told = Info::Exit { from: to, reason: ExitReason::Killed };
-    assert_eq!(a.recorded().await, [Recorded::Info(told)], "through the link it is a reason that can be trapped");
+    let exit = Info::Exit { from: to, reason: ExitReason::Killed };
+    assert_eq!(a.recorded().await, [Recorded::Info(exit)], "through the link it is a reason that can be trapped");
 }
 
 #[tokio::test(start_paused = true)]

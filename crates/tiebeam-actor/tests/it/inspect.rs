@@ -293,13 +293,13 @@ async fn continued_message_precedes_waiting_ones() {
 }
 
 /// Postpones slow work until after its `init`.
-struct Late(bool);
+struct DeferredInit(bool);
 
 struct Load;
 
 struct IsLoaded;
 
-impl Actor for Late {
+impl Actor for DeferredInit {
     type Args = ();
 
     async fn init((): (), ctx: &mut Ctx<Self>) -> Result<Self, ExitReason> {
@@ -308,7 +308,7 @@ impl Actor for Late {
     }
 }
 
-impl Handler<Load> for Late {
+impl Handler<Load> for DeferredInit {
     type Reply = ();
 
     async fn handle(&mut self, _: Load, _: &mut Ctx<Self>) {
@@ -316,7 +316,7 @@ impl Handler<Load> for Late {
     }
 }
 
-impl Handler<IsLoaded> for Late {
+impl Handler<IsLoaded> for DeferredInit {
     type Reply = bool;
 
     async fn handle(&mut self, _: IsLoaded, _: &mut Ctx<Self>) -> bool {
@@ -328,7 +328,7 @@ impl Handler<IsLoaded> for Late {
 #[tokio::test(start_paused = true)]
 async fn init_can_continue_with_a_message() {
     let system = system(1);
-    let late = system.spawn::<Late>(()).await.unwrap();
+    let late = system.spawn::<DeferredInit>(()).await.unwrap();
     settle().await;
     assert_eq!(system.process_info(late.pid()).unwrap().handled, 1);
     assert_eq!(late.call(IsLoaded).await, Ok(true));

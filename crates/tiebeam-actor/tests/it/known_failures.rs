@@ -76,13 +76,13 @@ async fn down_reaches_an_actor_with_a_full_mailbox() {
     drop(gate);
     settle().await;
     let recorded: Vec<_> = std::iter::from_fn(|| records.try_recv().ok()).collect();
-    let told = [
+    let notifications = [
         Recorded::Info(Info::Exit { from: pid, reason: ExitReason::Shutdown }),
         Recorded::Info(Info::Down { monitor, pid, reason: ExitReason::Shutdown }),
     ];
     assert_eq!(recorded.len(), 3, "{recorded:?}");
     assert_eq!(recorded[0], Recorded::Note(1));
-    assert!(told.iter().all(|told| recorded.contains(told)), "{recorded:?}");
+    assert!(notifications.iter().all(|expected| recorded.contains(expected)), "{recorded:?}");
 }
 
 /// ractor has one supervisor per actor instead of links.
@@ -107,7 +107,7 @@ async fn actor_may_be_linked_to_many() {
 
 /// kameo#392: a restart keeps id and mailbox. So an old address kills the new actor, or has no effect on the old one.
 #[tokio::test(start_paused = true)]
-async fn old_pid_and_address_reach_nobody_after_a_restart() {
+async fn old_pid_and_address_reach_no_process_after_a_restart() {
     let system = system(1);
     let (recorder, mut records) = mpsc::unbounded_channel();
     let supervisor = system.spawn::<Supervisor>(supervised(&recorder)).await.unwrap();
@@ -121,7 +121,7 @@ async fn old_pid_and_address_reach_nobody_after_a_restart() {
     addr.cast(Note(1)).await;
     assert!(addr.call(Note(2)).await.is_err());
     settle().await;
-    assert_eq!(child_of(&supervisor).await, new, "the new life is not the old one's");
+    assert_eq!(child_of(&supervisor).await, new, "signals to the old pid must not affect the restarted child");
     assert_eq!(std::iter::from_fn(|| records.try_recv().ok()).collect::<Vec<_>>(), [Recorded::Dropped]);
 }
 
@@ -152,8 +152,8 @@ async fn links_and_monitors_fire_also_when_the_child_is_restarted() {
     let (recorder, _records) = mpsc::unbounded_channel();
     let supervisor = system.spawn::<Supervisor>(supervised(&recorder)).await.unwrap();
     let pid = child_of(&supervisor).await;
-    let mut friend = probe(&system).await;
-    let monitor = friend
+    let mut peer = probe(&system).await;
+    let monitor = peer
         .run(move |ctx| {
             ctx.trap_exit();
             ctx.link(pid);
@@ -161,7 +161,7 @@ async fn links_and_monitors_fire_also_when_the_child_is_restarted() {
         })
         .await;
     system.exit(pid, ExitReason::Kill);
-    let recorded = friend.recorded().await;
+    let recorded = peer.recorded().await;
     assert_ne!(child_of(&supervisor).await, pid);
     let exit = Recorded::Info(Info::Exit { from: pid, reason: ExitReason::Killed });
     let down = Recorded::Info(Info::Down { monitor, pid, reason: ExitReason::Killed });
@@ -197,22 +197,21 @@ async fn panic_fires_links_and_causes_a_restart() {
     impl Handler<()> for Fragile {
         type Reply = ();
         async fn handle(&mut self, (): (), _: &mut Ctx<Self>) {
-            panic!("glass");
+            panic!("boom");
         }
     }
     let system = system(1);
     let spec = SupervisorSpec::one_for_one().child(ChildSpec::actor::<Fragile>("child", ()).transient());
     let supervisor = system.spawn::<Supervisor>(spec).await.unwrap();
     let pid = child_of(&supervisor).await;
-    let mut friend = probe(&system).await;
-    friend
-        .run(move |ctx| {
-            ctx.trap_exit();
-            ctx.link(pid);
-        })
-        .await;
+    let mut peer = probe(&system).await;
+    peer.run(move |ctx| {
+        ctx.trap_exit();
+        ctx.link(pid);
+    })
+    .await;
     system.addr::<Fragile>(pid).cast(()).await;
-    let exit = Info::Exit { from: pid, reason: ExitReason::Panic("glass".into()) };
-    assert_eq!(friend.recorded().await, [Recorded::Info(exit)]);
+    let exit = Info::Exit { from: pid, reason: ExitReason::Panic("boom".into()) };
+    assert_eq!(peer.recorded().await, [Recorded::Info(exit)]);
     assert_ne!(child_of(&supervisor).await, pid);
 }

@@ -69,7 +69,7 @@ async fn actor_never_waits_for_room_in_its_own_mailbox() {
     settle().await;
     assert_eq!(std::iter::from_fn(|| records.try_recv().ok()).count(), 10);
     addr.try_cast(Note(11)).unwrap();
-    assert_eq!(addr.try_cast(Note(12)), Err(CallError::Overloaded), "uncredited messages must not make credits");
+    assert_eq!(addr.try_cast(Note(12)), Err(CallError::Overloaded), "messages above the limit must not add credits");
 }
 
 #[tokio::test(start_paused = true)]

@@ -8,7 +8,7 @@ mod event_managers;
 mod exits;
 mod inspect;
 mod known_failures;
-mod life;
+mod lifecycle;
 mod mailbox;
 mod monitors;
 mod multi_calls;

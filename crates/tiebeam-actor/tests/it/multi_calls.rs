@@ -11,11 +11,11 @@ async fn replies_and_failures_are_separate() {
     let system = system(1);
     let (quick, slow, slower, dead) =
         (probe(&system).await, probe(&system).await, probe(&system).await, probe(&system).await);
-    let (_never, _ever) = (slow.block().await, slower.block().await);
+    let (_slow_gate, _slower_gate) = (slow.block().await, slower.block().await);
     dead.addr.stop(ExitReason::Normal).await.unwrap();
     let began = now();
-    let asked = [&slow, &quick, &dead, &slower].map(|actor| (actor.addr.pid(), actor.addr.call(Note(1))));
-    let MultiCall { replies, failures } = multi_call(asked, Duration::from_secs(2)).await;
+    let calls = [&slow, &quick, &dead, &slower].map(|actor| (actor.addr.pid(), actor.addr.call(Note(1))));
+    let MultiCall { replies, failures } = multi_call(calls, Duration::from_secs(2)).await;
     assert_eq!(replies, [(quick.addr.pid(), ())]);
     let late = CallError::Timeout;
     let (slow, slower) = ((slow.addr.pid(), late.clone()), (slower.addr.pid(), late));
@@ -30,8 +30,8 @@ async fn replies_have_the_order_of_the_calls() {
     for number in 0..300_u32 {
         agents.push(system.spawn::<Agent<u32>>(number).await.unwrap());
     }
-    let asked = agents.iter().enumerate().map(|(index, agent)| (index, agent.get(|number| *number)));
-    let answers = multi_call(asked, Duration::from_secs(1)).await;
+    let calls = agents.iter().enumerate().map(|(index, agent)| (index, agent.get(|number| *number)));
+    let answers = multi_call(calls, Duration::from_secs(1)).await;
     let expected: Vec<_> = (0..300_u32).map(|number| (number as usize, number)).collect();
     assert_eq!(answers, MultiCall { replies: expected, failures: Vec::new() });
 }

@@ -32,10 +32,10 @@ async fn name_is_free_before_down() {
     let (recorder, _records) = mpsc::unbounded_channel();
     for _ in 0..200 {
         let named = system.starter().named("store").spawn::<Probe>(recorder.clone()).await.unwrap();
-        let (seen, mut see) = mpsc::unbounded_channel();
+        let (seen, mut seen_rx) = mpsc::unbounded_channel();
         let watcher = system.spawn::<Watcher>((system.clone(), named.pid(), seen)).await.unwrap();
         system.exit(named.pid(), ExitReason::Kill);
-        assert_eq!(see.recv().await, Some(None));
+        assert_eq!(seen_rx.recv().await, Some(None));
         watcher.stop(ExitReason::Normal).await.unwrap();
     }
 }
@@ -46,8 +46,8 @@ async fn name_has_one_holder_until_it_ends() {
     let (a, b) = (probe(&system).await, probe(&system).await);
     system.register("store", a.addr.pid()).unwrap();
     system.register("store", a.addr.pid()).unwrap();
-    let taken = system.register("store", b.addr.pid());
-    assert_eq!(taken, Err(RegisterError::Taken { name: "store".into(), holder: a.addr.pid() }));
+    let refused = system.register("store", b.addr.pid());
+    assert_eq!(refused, Err(RegisterError::Taken { name: "store".into(), holder: a.addr.pid() }));
     a.addr.stop(ExitReason::Normal).await.unwrap();
     system.register("store", b.addr.pid()).unwrap();
     assert_eq!(system.whereis("store"), Some(b.addr.pid()));
@@ -86,33 +86,33 @@ async fn named_address_finds_the_current_process() {
 #[tokio::test(start_paused = true)]
 async fn named_process_is_found_monitored_and_stopped_on_any_node() {
     let pair = pair();
-    for at in [&pair.local, &pair.remote] {
+    for system in [&pair.local, &pair.remote] {
         let mut watcher = probe(&pair.local).await;
-        let named = pair.local.named::<Probe>(at.node(), "store");
+        let named = pair.local.named::<Probe>(system.node(), "store");
         assert_eq!(named.whereis().await, Err(CallError::NoProc));
         assert_eq!(named.stop(ExitReason::Normal).await, Err(CallError::NoProc));
-        let sought = named.clone();
-        let monitor = watcher.run(move |ctx| ctx.monitor_named(&sought)).await;
-        let nobody = Pid { node: at.node(), incarnation: Incarnation(0), serial: 0 };
-        let down = Info::Down { monitor, pid: nobody, reason: ExitReason::NoProc };
+        let target = named.clone();
+        let monitor = watcher.run(move |ctx| ctx.monitor_named(&target)).await;
+        let unresolved = Pid { node: system.node(), incarnation: Incarnation(0), serial: 0 };
+        let down = Info::Down { monitor, pid: unresolved, reason: ExitReason::NoProc };
         assert_eq!(watcher.recorded().await, [Recorded::Info(down)]);
 
-        let mut holder = probe(at).await;
+        let mut holder = probe(system).await;
         let pid = holder.addr.pid();
-        at.register("store", pid).unwrap();
+        system.register("store", pid).unwrap();
         assert_eq!(named.whereis().await.map(Pid::from), Ok(pid));
-        let sought = named.clone();
-        let [monitor, given_up] = watcher.run(move |ctx| [(); 2].map(|()| ctx.monitor_named(&sought))).await;
-        watcher.run(move |ctx| ctx.demonitor(given_up)).await;
+        let target = named.clone();
+        let [monitor, removed] = watcher.run(move |ctx| [(); 2].map(|()| ctx.monitor_named(&target))).await;
+        watcher.run(move |ctx| ctx.demonitor(removed)).await;
         settle().await;
-        assert_eq!(at.process_info(pid).unwrap().monitored_by, [watcher.addr.pid()]);
+        assert_eq!(system.process_info(pid).unwrap().monitored_by, [watcher.addr.pid()]);
         // The monitor stays with the process, not with the name.
-        at.unregister("store");
-        at.register("shop", pid).unwrap();
+        system.unregister("store");
+        system.register("shop", pid).unwrap();
         assert_eq!(watcher.recorded().await, []);
 
         let reason = ExitReason::Other("closed".into());
-        assert_eq!(pair.local.named::<Probe>(at.node(), "shop").stop(reason.clone()).await, Ok(reason.clone()));
+        assert_eq!(pair.local.named::<Probe>(system.node(), "shop").stop(reason.clone()).await, Ok(reason.clone()));
         assert_eq!(holder.recorded().await, [Recorded::Terminate(reason.clone()), Recorded::Dropped]);
         assert_eq!(watcher.recorded().await, [Recorded::Info(Info::Down { monitor, pid, reason })]);
         assert_eq!(pair.local.addr::<Probe>(pid).stop(ExitReason::Normal).await, Err(CallError::NoProc));
@@ -127,20 +127,20 @@ async fn lookups_fail_when_the_node_is_lost() {
     let named = pair.local.named::<Probe>(pair.remote.node(), "store");
     let holder = probe(&pair.remote).await;
     pair.remote.register("store", holder.addr.pid()).unwrap();
-    let sought = named.clone();
-    let found = watcher.run(move |ctx| ctx.monitor_named(&sought)).await;
+    let target = named.clone();
+    let found = watcher.run(move |ctx| ctx.monitor_named(&target)).await;
     pair.to_local.hold();
-    let sought = named.clone();
-    let asked = watcher.run(move |ctx| ctx.monitor_named(&sought)).await;
+    let target = named.clone();
+    let pending = watcher.run(move |ctx| ctx.monitor_named(&target)).await;
     let stop = async { tokio::join!(named.stop(ExitReason::Normal), named.whereis()) };
     let (ends, ()) = tokio::join!(stop, async {
         settle().await;
         pair.cut();
     });
     assert_eq!(ends, (Err(CallError::NoConnection), Err(CallError::NoConnection)));
-    let nobody = Pid { node: pair.remote.node(), incarnation: Incarnation(0), serial: 0 };
+    let unresolved = Pid { node: pair.remote.node(), incarnation: Incarnation(0), serial: 0 };
     let down = |monitor, pid| Recorded::Info(Info::Down { monitor, pid, reason: ExitReason::NoConnection });
-    assert_eq!(watcher.recorded().await, [down(asked, nobody), down(found, holder.addr.pid())]);
+    assert_eq!(watcher.recorded().await, [down(pending, unresolved), down(found, holder.addr.pid())]);
 }
 
 /// Fails if the stop request overtakes earlier messages of its sender, or takes effect before waiting messages are

@@ -13,7 +13,7 @@ struct Flooded {
     addr: Addr<Probe>,
     records: mpsc::UnboundedReceiver<Recorded>,
     /// The number of sends that succeeded.
-    taken: u64,
+    accepted: u64,
     overloaded: u64,
     gate: Option<tokio::sync::oneshot::Sender<()>>,
 }
@@ -27,10 +27,10 @@ async fn flood(overflow: Overflow) -> Flooded {
     let (gate, wait) = tokio::sync::oneshot::channel();
     addr.cast(Block(wait)).await;
     settle().await;
-    let mut flooded = Flooded { system, addr, records, taken: 0, overloaded: 0, gate: Some(gate) };
+    let mut flooded = Flooded { system, addr, records, accepted: 0, overloaded: 0, gate: Some(gate) };
     for number in 0..FLOOD {
         match flooded.addr.try_cast(Note(number)) {
-            Ok(()) => flooded.taken += 1,
+            Ok(()) => flooded.accepted += 1,
             Err(CallError::Overloaded) => flooded.overloaded += 1,
             Err(error) => assert_eq!((overflow, error), (Overflow::Stop, CallError::NoProc)),
         }
@@ -61,7 +61,7 @@ impl Flooded {
         assert_eq!(delivered, expected.collect::<Vec<_>>());
         let info = self.info();
         assert_eq!(delivered.len() as u64 + info.refused + info.dropped, u64::from(FLOOD));
-        assert_eq!((self.taken, self.overloaded), (u64::from(FLOOD) - info.refused, info.refused));
+        assert_eq!((self.accepted, self.overloaded), (u64::from(FLOOD) - info.refused, info.refused));
         assert_eq!((info.handled, info.queue_len), (delivered.len() as u64 + 1, 0));
         for number in 0..LIMIT {
             self.addr.try_cast(Note(number)).unwrap();
@@ -70,7 +70,7 @@ impl Flooded {
 }
 
 #[tokio::test(start_paused = true)]
-async fn block_and_fail_refuse_what_does_not_fit() {
+async fn block_and_fail_refuse_messages_above_the_limit() {
     for overflow in [Overflow::Block, Overflow::Fail] {
         let mut flooded = flood(overflow).await;
         assert_eq!(flooded.info().refused, u64::from(FLOOD - LIMIT));
@@ -80,7 +80,7 @@ async fn block_and_fail_refuse_what_does_not_fit() {
 
 /// Fails if a call or a cast waits for room although the policy is `Fail`.
 #[tokio::test(start_paused = true)]
-async fn fail_makes_nobody_wait() {
+async fn fail_policy_never_makes_senders_wait() {
     let flooded = flood(Overflow::Fail).await;
     let before = tiebeam_world::now();
     flooded.addr.cast(Note(0)).await;
@@ -130,7 +130,7 @@ async fn oldest_can_not_be_dropped_by_an_actor_that_does_not_run() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn actor_with_a_full_mailbox_is_stopped_if_its_policy_says_so() {
+async fn stop_policy_kills_an_actor_with_a_full_mailbox() {
     let flooded = flood(Overflow::Stop).await;
     assert!(flooded.overloaded >= 1);
     assert_eq!(flooded.system.process_info(flooded.addr.pid()), None);

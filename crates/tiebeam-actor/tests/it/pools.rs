@@ -43,21 +43,21 @@ async fn pool_size_follows_the_load() {
     let config = PoolConfig { min: 1, max: 3, idle_max: 10 * SECOND, ..PoolConfig::default() };
     let pool = pool(&system(1), config).await;
     assert_eq!(pool.workers(), 1);
-    let mut lent = Vec::new();
+    let mut checked_out = Vec::new();
     for _ in 0..3 {
-        lent.push(pool.check_out(SECOND).await.unwrap());
+        checked_out.push(pool.check_out(SECOND).await.unwrap());
     }
     assert_eq!(pool.check_out(SECOND).await.unwrap_err(), PoolError::Timeout(SECOND));
-    let waits = {
+    let waiter = {
         let pool = pool.clone();
         spawn("test.wait", async move { pool.check_out(SECOND).await.map(|worker| worker.pid()) })
     };
     settle().await;
-    let first = lent.remove(0);
+    let first = checked_out.remove(0);
     let pid = first.pid();
     drop(first);
-    assert_eq!(waits.await.unwrap(), Ok(pid));
-    drop(lent);
+    assert_eq!(waiter.await.unwrap(), Ok(pid));
+    drop(checked_out);
     sleep(9 * SECOND).await;
     assert_eq!(pool.workers(), 3);
     sleep(2 * SECOND).await;
@@ -80,15 +80,15 @@ async fn crashed_worker_is_replaced_for_waiting_callers() {
     let system = system(1);
     let pool = pool(&system, PoolConfig { max: 1, ..PoolConfig::default() }).await;
     let worker = pool.check_out(SECOND).await.unwrap();
-    let former = worker.pid();
+    let old_pid = worker.pid();
     let next = {
         let pool = pool.clone();
         spawn("test.wait", async move { pool.check_out(SECOND).await.map(|worker| worker.pid()) })
     };
     settle().await;
-    system.exit(former, ExitReason::Kill);
+    system.exit(old_pid, ExitReason::Kill);
     let pid = next.await.unwrap().unwrap();
-    assert_ne!(pid, former);
+    assert_ne!(pid, old_pid);
     // The end of the old worker's checkout must not affect the new worker.
     drop(worker);
     settle().await;
@@ -117,8 +117,8 @@ async fn queue_is_bounded_and_abandoned_calls_make_room() {
 }
 
 /// There are twice as many callers as the pool can serve, each with a timeout of 100 ms. In a plain queue all of them
-/// would wait almost until their timeout, and the worker would work for nobody. With a target, the pool learns within
-/// seconds how many callers it must refuse.
+/// would wait almost until their timeout, and the worker would only serve callers that have given up. With a target,
+/// the pool learns within seconds how many callers it must refuse.
 #[tokio::test(start_paused = true)]
 async fn target_keeps_an_overloaded_pool_useful() {
     let plain = served(PoolConfig::default().waiting).await;

@@ -5,7 +5,7 @@ use tiebeam_actor::{Actor, Addr, CallError, Ctx, ExitReason, Handler, MessageTab
 
 use crate::remote::{Pair, pair};
 
-/// Adds what it gets, and passes messages on to others.
+/// Adds the numbers that it receives, and passes messages on to others.
 #[derive(Default)]
 struct Sum {
     total: u32,
@@ -21,7 +21,7 @@ struct AddTo(Addr<Sum>, u32);
 
 /// Asks for the address of the actor itself.
 #[derive(Serialize, Deserialize)]
-struct WhoAreYou;
+struct GetAddr;
 
 /// Asks for the total, by a reply path that is part of the message.
 #[derive(Serialize, Deserialize)]
@@ -43,7 +43,7 @@ impl Actor for Sum {
     }
 
     fn table() -> MessageTable<Self> {
-        let table = MessageTable::new().call::<Add>(1).call::<AddTo>(2).call::<WhoAreYou>(3);
+        let table = MessageTable::new().call::<Add>(1).call::<AddTo>(2).call::<GetAddr>(3);
         table.cast::<Report>(4).cast::<ReportOf>(5).cast::<Keep>(6)
     }
 }
@@ -65,10 +65,10 @@ impl Handler<AddTo> for Sum {
     }
 }
 
-impl Handler<WhoAreYou> for Sum {
+impl Handler<GetAddr> for Sum {
     type Reply = Addr<Self>;
 
-    async fn handle(&mut self, _: WhoAreYou, ctx: &mut Ctx<Self>) -> Addr<Self> {
+    async fn handle(&mut self, _: GetAddr, ctx: &mut Ctx<Self>) -> Addr<Self> {
         ctx.addr()
     }
 }
@@ -110,7 +110,7 @@ async fn sums() -> (Pair, Addr<Sum>, Addr<Sum>) {
 async fn address_in_a_message_or_reply_leads_to_the_same_actor() {
     let (_pair, local, remote) = sums().await;
     assert_eq!(remote.call(AddTo(local.clone(), 5)).await, Ok(Ok(6)));
-    let itself = remote.call(WhoAreYou).await.unwrap();
+    let itself = remote.call(GetAddr).await.unwrap();
     assert_eq!((itself.pid(), itself.call(Add(1)).await), (remote.pid(), Ok(101)));
 }
 

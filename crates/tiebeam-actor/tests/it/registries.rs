@@ -31,16 +31,16 @@ async fn unique_key_has_one_holder() {
     assert_eq!((names.whereis("x"), names.count()), (Some(b), 1));
 }
 
-/// Stops in the middle of the end of its process: the process has ended, but nobody was notified.
-struct Dying {
-    begins: mpsc::UnboundedSender<()>,
-    goes_on: std::sync::mpsc::Receiver<()>,
+/// Blocks its process in the middle of its exit: the process has ended, but no other process was notified yet.
+struct BlocksInDrop {
+    drop_started_tx: mpsc::UnboundedSender<()>,
+    release: std::sync::mpsc::Receiver<()>,
 }
 
-impl Drop for Dying {
+impl Drop for BlocksInDrop {
     fn drop(&mut self) {
-        let _ = self.begins.send(());
-        let _ = self.goes_on.recv();
+        let _ = self.drop_started_tx.send(());
+        let _ = self.release.recv();
     }
 }
 
@@ -49,19 +49,20 @@ impl Drop for Dying {
 async fn ended_process_is_not_found_and_has_no_key() {
     let system = system(1);
     let names = registry(&system, Keys::Unique).await;
-    let ((begins, mut begun), (go_on, goes_on)) = (mpsc::unbounded_channel(), std::sync::mpsc::channel());
-    let dying = system.spawn::<Agent<Dying>>(Dying { begins, goes_on }).await.unwrap();
-    let (pid, heir) = (dying.pid(), probe(&system).await.addr.pid());
+    let ((drop_started_tx, mut drop_started), (release_tx, release)) =
+        (mpsc::unbounded_channel(), std::sync::mpsc::channel());
+    let blocked = system.spawn::<Agent<BlocksInDrop>>(BlocksInDrop { drop_started_tx, release }).await.unwrap();
+    let (pid, successor) = (blocked.pid(), probe(&system).await.addr.pid());
     names.register(pid, "x".into(), 1).await.unwrap();
     assert_eq!((names.whereis("x"), names.keys(pid)), (Some(pid), vec!["x".to_owned()]));
     system.exit(pid, ExitReason::Kill);
-    begun.recv().await.unwrap();
+    drop_started.recv().await.unwrap();
     assert_eq!((names.lookup("x"), names.whereis("x"), names.keys(pid)), (vec![], None, vec![]));
     assert_eq!(names.register(pid, "y".into(), 1).await, Err(RegistryError::NoProc { pid }));
-    assert_eq!(names.register(heir, "x".into(), 2).await, Ok(()));
-    go_on.send(()).unwrap();
+    assert_eq!(names.register(successor, "x".into(), 2).await, Ok(()));
+    release_tx.send(()).unwrap();
     system.wait(pid).await;
-    assert_eq!(names.lookup("x"), [(heir, 2)]);
+    assert_eq!(names.lookup("x"), [(successor, 2)]);
 }
 
 /// Fails if the late notification of an end removes the key from its next process.
@@ -130,7 +131,7 @@ async fn restarted_registry_is_empty_and_works() {
     assert_eq!(names.register(a.addr.pid(), 1, ()).await, Err(RegistryError::Call(CallError::NoProc)));
     let spec = SupervisorSpec::one_for_one().child(names.child_spec("names"));
     let supervisor = system.spawn::<Supervisor>(spec).await.unwrap();
-    assert!(names.start(system.starter()).await.is_err(), "it runs already");
+    assert!(names.start(system.starter()).await.is_err(), "the registry is already running");
     names.register(a.addr.pid(), 1, ()).await.unwrap();
     let child = system.process_info(supervisor.pid()).unwrap().links[0];
     system.exit(child, ExitReason::Kill);

@@ -28,9 +28,9 @@ struct State {
 
 impl Channel {
     fn new(from: &System, to: &System) -> Arc<Self> {
-        let way = Arc::new(Self { from: from.node(), to: to.clone(), state: Mutex::default() });
-        from.install_router(Arc::clone(&way) as Arc<dyn Router>);
-        way
+        let channel = Arc::new(Self { from: from.node(), to: to.clone(), state: Mutex::default() });
+        from.install_router(Arc::clone(&channel) as Arc<dyn Router>);
+        channel
     }
 
     pub(crate) fn hold(&self) {
@@ -111,14 +111,14 @@ struct Add(u32);
 #[derive(Serialize, Deserialize)]
 struct AwaitSum;
 #[derive(Serialize, Deserialize)]
-struct Tell;
+struct SendSum;
 #[derive(Serialize, Deserialize)]
 struct Sleep;
 /// A message that is not in the table.
-struct Secret;
+struct Unlisted;
 /// A message of another version, which uses the tag of `Add` for another type.
 #[derive(Serialize, Deserialize)]
-struct Stranger(String, String);
+struct OtherAdd(String, String);
 
 impl Actor for Counter {
     type Args = ();
@@ -128,7 +128,7 @@ impl Actor for Counter {
     }
 
     fn table() -> MessageTable<Self> {
-        MessageTable::new().call::<Add>(1).call_deferred::<AwaitSum>(2).cast::<Tell>(3).cast::<Sleep>(4)
+        MessageTable::new().call::<Add>(1).call_deferred::<AwaitSum>(2).cast::<SendSum>(3).cast::<Sleep>(4)
     }
 }
 
@@ -150,10 +150,10 @@ impl Deferred<AwaitSum> for Counter {
     }
 }
 
-impl Handler<Tell> for Counter {
+impl Handler<SendSum> for Counter {
     type Reply = ();
 
-    async fn handle(&mut self, _: Tell, _: &mut Ctx<Self>) {
+    async fn handle(&mut self, _: SendSum, _: &mut Ctx<Self>) {
         let sum = self.sum;
         self.waiting.drain(..).for_each(|reply_to| reply_to.send(sum));
     }
@@ -167,10 +167,10 @@ impl Handler<Sleep> for Counter {
     }
 }
 
-impl Handler<Secret> for Counter {
+impl Handler<Unlisted> for Counter {
     type Reply = ();
 
-    async fn handle(&mut self, _: Secret, _: &mut Ctx<Self>) {}
+    async fn handle(&mut self, _: Unlisted, _: &mut Ctx<Self>) {}
 }
 
 /// The same actor in another version.
@@ -184,14 +184,14 @@ impl Actor for OtherCounter {
     }
 
     fn table() -> MessageTable<Self> {
-        MessageTable::new().call::<Stranger>(1).call::<Add>(77)
+        MessageTable::new().call::<OtherAdd>(1).call::<Add>(77)
     }
 }
 
-impl Handler<Stranger> for OtherCounter {
+impl Handler<OtherAdd> for OtherCounter {
     type Reply = u32;
 
-    async fn handle(&mut self, _: Stranger, _: &mut Ctx<Self>) -> u32 {
+    async fn handle(&mut self, _: OtherAdd, _: &mut Ctx<Self>) -> u32 {
         0
     }
 }
@@ -220,7 +220,7 @@ async fn call_and_cast_reach_another_node_by_pid_and_by_name() {
     assert_eq!(named.call(Add(3)).await, Ok(5));
     let (sum, ()) = futures::join!(addr.call(AwaitSum).into_future(), async {
         settle().await;
-        addr.cast(Tell).await;
+        addr.cast(SendSum).await;
     });
     assert_eq!(sum, Ok(5), "answered later");
     assert_eq!(pair.local.named::<Counter>(NodeId(2), "nobody").call(Add(1)).await, Err(CallError::NoProc));
@@ -241,29 +241,29 @@ async fn remote_callers_get_the_exit_reason() {
 }
 
 /// A message whose `Deserialize` panics.
-struct Trap;
+struct PanicsInDecode;
 
-impl Serialize for Trap {
+impl Serialize for PanicsInDecode {
     fn serialize<S: serde::Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
         serializer.serialize_u8(0)
     }
 }
 
-impl<'de> Deserialize<'de> for Trap {
+impl<'de> Deserialize<'de> for PanicsInDecode {
     fn deserialize<D: serde::Deserializer<'de>>(_: D) -> Result<Self, D::Error> {
-        panic!("a trap")
+        panic!("decoding panicked")
     }
 }
 
-impl Handler<Trap> for Trapped {
+impl Handler<PanicsInDecode> for Decoder {
     type Reply = ();
 
-    async fn handle(&mut self, _: Trap, _: &mut Ctx<Self>) {}
+    async fn handle(&mut self, _: PanicsInDecode, _: &mut Ctx<Self>) {}
 }
 
-struct Trapped;
+struct Decoder;
 
-impl Actor for Trapped {
+impl Actor for Decoder {
     type Args = ();
 
     async fn init((): (), _: &mut Ctx<Self>) -> Result<Self, ExitReason> {
@@ -271,7 +271,7 @@ impl Actor for Trapped {
     }
 
     fn table() -> MessageTable<Self> {
-        MessageTable::new().call::<Trap>(1)
+        MessageTable::new().call::<PanicsInDecode>(1)
     }
 }
 
@@ -280,23 +280,23 @@ impl Actor for Trapped {
 #[tokio::test(start_paused = true)]
 async fn panic_during_decoding_ends_the_actor() {
     let pair = pair();
-    let pid = pair.remote.spawn::<Trapped>(()).await.unwrap().pid();
+    let pid = pair.remote.spawn::<Decoder>(()).await.unwrap().pid();
     let ended = pair.remote.wait(pid);
-    let answer = pair.local.addr::<Trapped>(pid).call(Trap).await;
-    assert_eq!(ended.await, ExitReason::Panic("a trap".into()));
-    assert_eq!(answer, Err(CallError::Exit(ExitReason::Panic("a trap".into()))));
+    let answer = pair.local.addr::<Decoder>(pid).call(PanicsInDecode).await;
+    assert_eq!(ended.await, ExitReason::Panic("decoding panicked".into()));
+    assert_eq!(answer, Err(CallError::Exit(ExitReason::Panic("decoding panicked".into()))));
 }
 
 #[tokio::test(start_paused = true)]
 async fn message_outside_the_table_is_incompatible() {
     let pair = pair();
     let (addr, pid) = counter(&pair).await;
-    assert_eq!(addr.call(Secret).await, Err(CallError::Incompatible), "refused before it leaves");
+    assert_eq!(addr.call(Unlisted).await, Err(CallError::Incompatible), "refused before it is sent");
     let other = pair.local.addr::<OtherCounter>(pid);
     assert_eq!(other.call(Add(1)).await, Err(CallError::Incompatible), "unknown tag");
-    let stranger = Stranger("a".into(), "b".into());
-    assert_eq!(other.call(stranger).await, Err(CallError::Incompatible), "other bytes under a known tag");
-    assert_eq!(addr.call(Add(1)).await, Ok(1), "the callee lives on");
+    let other_add = OtherAdd("a".into(), "b".into());
+    assert_eq!(other.call(other_add).await, Err(CallError::Incompatible), "other bytes under a known tag");
+    assert_eq!(addr.call(Add(1)).await, Ok(1), "the callee still runs");
 }
 
 #[tokio::test(start_paused = true)]
@@ -306,7 +306,7 @@ async fn full_mailbox_refuses_a_remote_call() {
     let addr = pair.local.addr::<Counter>(remote.pid());
     addr.cast(Sleep).await;
     settle().await;
-    addr.cast(Tell).await;
+    addr.cast(SendSum).await;
     assert_eq!(addr.call(Add(1)).await, Err(CallError::Overloaded));
 }
 
@@ -516,8 +516,8 @@ async fn signals_for_another_incarnation_are_answered_noproc() {
     let local = system(1);
     let remote = System::new(NodeId(2), Incarnation(2));
     let (_to_remote, _to_local) = (Channel::new(&local, &remote), Channel::new(&remote, &local));
-    let now_there = remote.spawn::<Counter>(()).await.unwrap();
-    let stale = Pid { incarnation: Incarnation(1), ..now_there.pid() };
+    let current = remote.spawn::<Counter>(()).await.unwrap();
+    let stale = Pid { incarnation: Incarnation(1), ..current.pid() };
     let mut a = probe(&local).await;
     assert_eq!(local.addr::<Counter>(stale).call(Add(1)).await, Err(CallError::NoProc));
     let monitor = a
@@ -531,7 +531,11 @@ async fn signals_for_another_incarnation_are_answered_noproc() {
     let reason = ExitReason::NoProc;
     let exit = Recorded::Info(Info::Exit { from: stale, reason: reason.clone() });
     assert_eq!(a.recorded().await, [exit, Recorded::Info(Info::Down { monitor, pid: stale, reason })]);
-    assert_eq!(local.addr::<Counter>(now_there.pid()).call(Add(1)).await, Ok(1), "the new one was not hit");
+    assert_eq!(
+        local.addr::<Counter>(current.pid()).call(Add(1)).await,
+        Ok(1),
+        "the process of the new incarnation is not affected"
+    );
 }
 
 #[tokio::test(start_paused = true)]

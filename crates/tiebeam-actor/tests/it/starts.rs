@@ -34,7 +34,7 @@ enum Behaviour {
 }
 
 #[derive(Serialize, Deserialize)]
-struct Ask;
+struct GetBehaviour;
 
 const CHILD: Offer<Child, Behaviour> = Offer::new("child");
 const REMOTE: NodeId = NodeId(2);
@@ -57,19 +57,19 @@ impl Actor for Child {
     }
 
     fn table() -> MessageTable<Self> {
-        MessageTable::new().call::<Ask>(1)
+        MessageTable::new().call::<GetBehaviour>(1)
     }
 }
 
-impl Handler<Ask> for Child {
+impl Handler<GetBehaviour> for Child {
     type Reply = Behaviour;
 
-    async fn handle(&mut self, _: Ask, _: &mut Ctx<Self>) -> Behaviour {
+    async fn handle(&mut self, _: GetBehaviour, _: &mut Ctx<Self>) -> Behaviour {
         self.behaviour
     }
 }
 
-fn offering() -> Pair {
+fn pair_with_offer() -> Pair {
     let pair = pair();
     pair.remote.offer(&CHILD, |behaviour| behaviour);
     pair
@@ -77,9 +77,9 @@ fn offering() -> Pair {
 
 #[tokio::test(start_paused = true)]
 async fn actor_starts_on_the_node_that_offers_it() {
-    let pair = offering();
+    let pair = pair_with_offer();
     let child = pair.local.spawn_on(REMOTE, &CHILD, Behaviour::Runs).await.unwrap();
-    assert_eq!((child.pid().node, child.call(Ask).await), (REMOTE, Ok(Behaviour::Runs)));
+    assert_eq!((child.pid().node, child.call(GetBehaviour).await), (REMOTE, Ok(Behaviour::Runs)));
     settle().await;
     let info = pair.remote.process_info(child.pid()).unwrap();
     assert_eq!((info.parent, info.links.len()), (None, 0), "it has no parent");
@@ -104,9 +104,9 @@ async fn own_node_needs_an_offer_too() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn errors_say_what_is_missing_where() {
+async fn spawn_errors_name_the_cause_and_the_node() {
     const OTHER: Offer<Child, String> = Offer::new("child");
-    let pair = offering();
+    let pair = pair_with_offer();
     let start = async |behaviour| pair.local.spawn_on(REMOTE, &CHILD, behaviour).await.unwrap_err().to_string();
     assert_eq!(start(Behaviour::FailsInit).await, "actor did not start on node n2: init failed");
     assert_eq!(start(Behaviour::IgnoresStart).await, "actor did not start on node n2: ignore");
@@ -124,7 +124,7 @@ async fn errors_say_what_is_missing_where() {
 /// Then the reason would be lost, and the spawner would end with `NoProc`.
 #[tokio::test(start_paused = true)]
 async fn immediate_end_is_reported_with_its_reason() {
-    let pair = offering();
+    let pair = pair_with_offer();
     let mut parent = probe(&pair.local).await;
     parent.run(|ctx| ctx.trap_exit()).await;
     let linked = parent.run(|ctx| ctx.spawn_link_on(REMOTE, &CHILD, Behaviour::EndsAtOnce)).await.await.unwrap();
@@ -139,7 +139,7 @@ async fn immediate_end_is_reported_with_its_reason() {
 /// As with the exit of the parent of a `gen_server`.
 #[tokio::test(start_paused = true)]
 async fn linked_child_ends_with_its_parent_also_if_it_traps_exits() {
-    let pair = offering();
+    let pair = pair_with_offer();
     let parent = probe(&pair.local).await;
     let child = parent.run(|ctx| ctx.spawn_link_on(REMOTE, &CHILD, Behaviour::TrapsExits)).await.await.unwrap();
     assert_eq!(pair.remote.process_info(child.pid()).unwrap().parent, Some(parent.addr.pid()));
@@ -150,7 +150,7 @@ async fn linked_child_ends_with_its_parent_also_if_it_traps_exits() {
 
 #[tokio::test(start_paused = true)]
 async fn failed_start_is_reported_once() {
-    let pair = offering();
+    let pair = pair_with_offer();
     let mut parent = probe(&pair.local).await;
     parent.run(|ctx| ctx.trap_exit()).await;
     let reason = ExitReason::Other("init failed".into());
@@ -168,22 +168,22 @@ async fn failed_start_is_reported_once() {
 #[tokio::test(start_paused = true)]
 async fn connection_lost_during_a_start_is_reported_once_and_leaves_no_actor() {
     for behaviour in [Behaviour::SlowInit, Behaviour::SlowInitTrapsExits, Behaviour::Runs, Behaviour::TrapsExits] {
-        let pair = offering();
+        let pair = pair_with_offer();
         let mut parent = probe(&pair.local).await;
         parent.run(|ctx| ctx.trap_exit()).await;
         // The reply, if there is one, is in flight when the connection is lost.
         pair.to_local.hold();
         let linked = parent.run(move |ctx| ctx.spawn_link_on(REMOTE, &CHILD, behaviour)).await;
         let watched = parent.run(move |ctx| ctx.spawn_monitor_on(REMOTE, &CHILD, behaviour)).await;
-        let alone = pair.local.spawn_on(REMOTE, &CHILD, behaviour);
+        let unlinked = pair.local.spawn_on(REMOTE, &CHILD, behaviour);
         let cut = async {
             settle().await;
             assert_eq!(pair.remote.process_count(), 3);
             pair.cut();
         };
-        let (linked, watched, alone, ()) = tokio::join!(linked, watched, alone, cut);
+        let (linked, watched, unlinked, ()) = tokio::join!(linked, watched, unlinked, cut);
         let lost = SpawnError::NoConnection(REMOTE);
-        assert_eq!((linked, watched, alone), (Err(lost.clone()), Err(lost.clone()), Err(lost)));
+        assert_eq!((linked, watched, unlinked), (Err(lost.clone()), Err(lost.clone()), Err(lost)));
         assert_eq!(parent.recorded().await, []);
         tiebeam_world::sleep(Duration::from_secs(10)).await;
         assert_eq!(pair.remote.process_count(), 0, "{behaviour:?}");
@@ -194,12 +194,12 @@ async fn connection_lost_during_a_start_is_reported_once_and_leaves_no_actor() {
 #[tokio::test(start_paused = true)]
 async fn abandoned_remote_start_leaves_no_actor() {
     for behaviour in [Behaviour::SlowInit, Behaviour::SlowInitTrapsExits, Behaviour::Runs, Behaviour::TrapsExits] {
-        let pair = offering();
+        let pair = pair_with_offer();
         let mut parent = probe(&pair.local).await;
         pair.to_local.hold();
         let linked = parent.run(move |ctx| ctx.spawn_link_on(REMOTE, &CHILD, behaviour)).await;
-        let alone = pair.local.spawn_on(REMOTE, &CHILD, behaviour);
-        let both = async { tokio::join!(linked, alone) };
+        let unlinked = pair.local.spawn_on(REMOTE, &CHILD, behaviour);
+        let both = async { tokio::join!(linked, unlinked) };
         assert!(tiebeam_world::timeout(Duration::from_secs(1), both).await.is_err());
         pair.to_local.release();
         tiebeam_world::sleep(Duration::from_secs(10)).await;
@@ -209,13 +209,13 @@ async fn abandoned_remote_start_leaves_no_actor() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn actor_becomes_a_child_of_the_supervisor_there() {
+async fn actor_becomes_a_child_of_the_remote_supervisor() {
     let pair = pair();
-    pair.remote.offer_under(&CHILD, "nursery", |behaviour| behaviour);
+    pair.remote.offer_under(&CHILD, "workers", |behaviour| behaviour);
     let missing = pair.local.spawn_on(REMOTE, &CHILD, Behaviour::Runs).await.unwrap_err();
-    assert_eq!(missing.to_string(), "actor did not start on node n2: no supervisor has the name \"nursery\"");
+    assert_eq!(missing.to_string(), "actor did not start on node n2: no supervisor has the name \"workers\"");
     let spec = DynamicSpec { restart: Restart::Permanent, children_max: 1, ..DynamicSpec::default() };
-    let nursery = pair.remote.starter().named("nursery").spawn::<DynamicSupervisor<Child>>(spec).await.unwrap();
+    let supervisor = pair.remote.starter().named("workers").spawn::<DynamicSupervisor<Child>>(spec).await.unwrap();
     let mut watcher = probe(&pair.local).await;
     let child = watcher.run(|ctx| ctx.spawn_monitor_on(REMOTE, &CHILD, Behaviour::Runs)).await.await;
     let (child, monitor) = child.unwrap();
@@ -225,14 +225,18 @@ async fn actor_becomes_a_child_of_the_supervisor_there() {
     pair.local.exit(child.pid(), ExitReason::Kill);
     let reason = ExitReason::Killed;
     assert_eq!(watcher.recorded().await, [Recorded::Info(Info::Down { monitor, pid: child.pid(), reason })]);
-    let children = nursery.count_children().await.unwrap();
-    assert_eq!((children.active, pair.remote.is_alive(child.pid())), (1, false), "it is restarted as another one");
+    let children = supervisor.count_children().await.unwrap();
+    assert_eq!(
+        (children.active, pair.remote.is_alive(child.pid())),
+        (1, false),
+        "the child is restarted with a new pid"
+    );
 }
 
 /// Replies as a node of the previous version does, which takes each unknown request for a message to an actor.
-struct Former(System, Mutex<Vec<u32>>);
+struct PreviousVersion(System, Mutex<Vec<u32>>);
 
-impl Router for Former {
+impl Router for PreviousVersion {
     fn route(&self, node: NodeId, signal: RemoteSignal) -> Result<Option<RoomFuture>, NoConnection> {
         let RemoteSignal::Message { from: to, tag, reply: Some(call), .. } = signal else { return Ok(None) };
         self.1.lock().unwrap().push(tag);
@@ -245,18 +249,18 @@ impl Router for Former {
 #[tokio::test(start_paused = true)]
 async fn node_of_the_previous_version_is_unsupported() {
     let system = system(1);
-    let former = Arc::new(Former(system.clone(), Mutex::default()));
-    system.install_router(Arc::clone(&former) as Arc<dyn Router>);
+    let router = Arc::new(PreviousVersion(system.clone(), Mutex::default()));
+    system.install_router(Arc::clone(&router) as Arc<dyn Router>);
     // The system and its router refer to each other until the workers end. There are no workers before the first actor.
     let _first = probe(&system).await;
     assert_eq!(system.spawn_on(REMOTE, &CHILD, Behaviour::Runs).await, Err(SpawnError::Unsupported(REMOTE)));
-    assert_eq!(former.1.lock().unwrap().len(), 1);
+    assert_eq!(router.1.lock().unwrap().len(), 1);
 }
 
 /// More starts than may be pending at once. None of them completes.
 #[tokio::test(start_paused = true)]
 async fn starts_for_other_nodes_are_limited() {
-    let pair = offering();
+    let pair = pair_with_offer();
     let start = || pair.local.spawn_on(REMOTE, &CHILD, Behaviour::SlowInit).boxed();
     let mut starts = futures::future::join_all((0..1024).map(|_| start()));
     assert!((&mut starts).now_or_never().is_none());

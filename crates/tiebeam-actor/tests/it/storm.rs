@@ -9,7 +9,7 @@ use crate::probe::{Note, Probe, system};
 
 /// Monitors and links to the given processes, and counts the notifications.
 struct Watcher {
-    told: mpsc::UnboundedSender<Info>,
+    infos: mpsc::UnboundedSender<Info>,
 }
 
 struct Watch(Pid);
@@ -17,13 +17,13 @@ struct Watch(Pid);
 impl Actor for Watcher {
     type Args = mpsc::UnboundedSender<Info>;
 
-    async fn init(told: Self::Args, ctx: &mut Ctx<Self>) -> Result<Self, ExitReason> {
+    async fn init(infos: Self::Args, ctx: &mut Ctx<Self>) -> Result<Self, ExitReason> {
         ctx.trap_exit();
-        Ok(Self { told })
+        Ok(Self { infos })
     }
 
     async fn info(&mut self, info: Info, _: &mut Ctx<Self>) {
-        let _ = self.told.send(info);
+        let _ = self.infos.send(info);
     }
 }
 
@@ -43,8 +43,8 @@ impl Handler<Watch> for Watcher {
 async fn every_monitor_link_and_call_ends_exactly_once() {
     const ROUNDS: usize = 2000;
     let system = system(1);
-    let (told, mut tell) = mpsc::unbounded_channel();
-    let watcher = system.spawn::<Watcher>(told).await.unwrap();
+    let (infos_tx, mut infos_rx) = mpsc::unbounded_channel();
+    let watcher = system.spawn::<Watcher>(infos_tx).await.unwrap();
     let (recorder, mut records) = mpsc::unbounded_channel();
     for round in 0..ROUNDS {
         let victim = system.spawn::<Probe>(recorder.clone()).await.unwrap();
@@ -61,23 +61,23 @@ async fn every_monitor_link_and_call_ends_exactly_once() {
         watcher.call(Watch(pid)).await.unwrap();
         for call in calls {
             let result = call.await.unwrap();
-            let fair = [Ok(()), Err(CallError::NoProc), Err(CallError::Exit(ExitReason::Killed))];
-            assert!(fair.contains(&result), "round {round}: {result:?}");
+            let allowed = [Ok(()), Err(CallError::NoProc), Err(CallError::Exit(ExitReason::Killed))];
+            assert!(allowed.contains(&result), "round {round}: {result:?}");
         }
         killer.await.unwrap();
-        let mut told = Vec::new();
+        let mut infos = Vec::new();
         for _ in 0..3 {
-            let info = tiebeam_world::timeout(Duration::from_secs(5), tell.recv()).await;
-            told.push(info.unwrap_or_else(|_| panic!("round {round}: only {told:?}")).unwrap());
+            let info = tiebeam_world::timeout(Duration::from_secs(5), infos_rx.recv()).await;
+            infos.push(info.unwrap_or_else(|_| panic!("round {round}: only {infos:?}")).unwrap());
         }
-        let downs = told.iter().filter(|info| matches!(info, Info::Down { pid: of, .. } if *of == pid)).count();
-        let exits = told.iter().filter(|info| matches!(info, Info::Exit { from, .. } if *from == pid)).count();
-        assert_eq!((downs, exits), (2, 1), "round {round}: {told:?}");
+        let downs = infos.iter().filter(|info| matches!(info, Info::Down { pid: of, .. } if *of == pid)).count();
+        let exits = infos.iter().filter(|info| matches!(info, Info::Exit { from, .. } if *from == pid)).count();
+        assert_eq!((downs, exits), (2, 1), "round {round}: {infos:?}");
         while records.try_recv().is_ok() {}
     }
     watcher.call(Watch(watcher.pid())).await.unwrap();
-    assert!(tell.try_recv().is_err(), "something was told twice");
+    assert!(infos_rx.try_recv().is_err(), "a notification was delivered twice");
     let seen = system.process_info(watcher.pid()).unwrap();
-    assert_eq!(seen.links, [], "ends of dead links pile up");
+    assert_eq!(seen.links, [], "links to ended processes must be removed");
     assert_eq!(system.process_count(), 1);
 }

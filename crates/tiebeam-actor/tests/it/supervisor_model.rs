@@ -14,16 +14,16 @@ use crate::probe::{settle, system};
 const LIMIT: usize = 3;
 const PERIOD: u64 = 5;
 
-type Diary = Arc<Mutex<Vec<String>>>;
+type EventLog = Arc<Mutex<Vec<String>>>;
 
-struct Worker(usize, Diary);
+struct Worker(usize, EventLog);
 
 impl Actor for Worker {
-    type Args = (usize, Diary);
+    type Args = (usize, EventLog);
 
-    async fn init((number, diary): Self::Args, _: &mut Ctx<Self>) -> Result<Self, ExitReason> {
-        diary.lock().unwrap().push(format!("+{number}"));
-        Ok(Self(number, diary))
+    async fn init((number, log): Self::Args, _: &mut Ctx<Self>) -> Result<Self, ExitReason> {
+        log.lock().unwrap().push(format!("+{number}"));
+        Ok(Self(number, log))
     }
 }
 
@@ -46,19 +46,19 @@ struct Model {
     now: u64,
     restarts: Vec<u64>,
     is_alive: bool,
-    diary: Vec<String>,
+    log: Vec<String>,
 }
 
 impl Model {
     fn stop(&mut self, index: usize) {
         if std::mem::take(&mut self.children[index].2) {
-            self.diary.push(format!("-{}", self.children[index].0));
+            self.log.push(format!("-{}", self.children[index].0));
         }
     }
 
     fn start(&mut self, index: usize) {
         if !std::mem::replace(&mut self.children[index].2, true) {
-            self.diary.push(format!("+{}", self.children[index].0));
+            self.log.push(format!("+{}", self.children[index].0));
         }
     }
 
@@ -79,19 +79,19 @@ impl Model {
             return;
         }
         self.restarts.push(self.now);
-        let concerned: Vec<_> = match self.strategy {
+        let affected: Vec<_> = match self.strategy {
             Restarts::OneForOne => vec![self.children[index].0],
             Restarts::OneForAll => self.children.iter().map(|child| child.0).collect(),
             Restarts::RestForOne => self.children[index..].iter().map(|child| child.0).collect(),
         };
         for index in (0..self.children.len()).rev() {
-            if concerned.contains(&self.children[index].0) {
+            if affected.contains(&self.children[index].0) {
                 self.stop(index);
             }
         }
-        self.children.retain(|child| child.1 != Restart::Temporary || !concerned.contains(&child.0));
+        self.children.retain(|child| child.1 != Restart::Temporary || !affected.contains(&child.0));
         for index in 0..self.children.len() {
-            if concerned.contains(&self.children[index].0) {
+            if affected.contains(&self.children[index].0) {
                 self.start(index);
             }
         }
@@ -117,10 +117,10 @@ async fn end(system: &tiebeam_actor::System, supervisor: &Addr<Supervisor>, numb
 }
 
 async fn check(strategy: Restarts, kinds: Vec<Restart>, steps: Vec<Step>) {
-    let (system, diary) = (system(1), Diary::default());
+    let (system, log) = (system(1), EventLog::default());
     let mut spec = SupervisorSpec::new(strategy).intensity(LIMIT as u32, Duration::from_secs(PERIOD));
     for (number, kind) in kinds.iter().enumerate() {
-        let child = ChildSpec::actor::<Worker>(number.to_string(), (number, Arc::clone(&diary)));
+        let child = ChildSpec::actor::<Worker>(number.to_string(), (number, Arc::clone(&log)));
         spec = spec.child(match kind {
             Restart::Permanent => child.permanent(),
             Restart::Transient => child.transient(),
@@ -129,7 +129,7 @@ async fn check(strategy: Restarts, kinds: Vec<Restart>, steps: Vec<Step>) {
     }
     let supervisor = system.spawn::<Supervisor>(spec).await.unwrap();
     let children = kinds.into_iter().enumerate().map(|(number, kind)| (number, kind, false)).collect();
-    let mut model = Model { strategy, children, now: 0, restarts: vec![], is_alive: true, diary: vec![] };
+    let mut model = Model { strategy, children, now: 0, restarts: vec![], is_alive: true, log: vec![] };
     (0..model.children.len()).for_each(|index| model.start(index));
     for step in steps {
         match step {
@@ -144,7 +144,7 @@ async fn check(strategy: Restarts, kinds: Vec<Restart>, steps: Vec<Step>) {
                 model.end(index, is_abnormal);
             }
         }
-        assert_eq!(*diary.lock().unwrap(), model.diary);
+        assert_eq!(*log.lock().unwrap(), model.log);
         assert_eq!(system.is_alive(supervisor.pid()), model.is_alive);
         if !model.is_alive {
             return;

@@ -13,13 +13,13 @@ use crate::probe::{settle, system};
 
 /// Records starts and ends.
 #[derive(Clone, Default)]
-struct Diary {
+struct EventLog {
     lines: Arc<Mutex<Vec<String>>>,
     /// How many starts of a name fail.
     failures: Arc<Mutex<BTreeMap<String, u32>>>,
 }
 
-impl Diary {
+impl EventLog {
     fn write(&self, line: impl Into<String>) {
         self.lines.lock().unwrap().push(line.into());
     }
@@ -41,28 +41,28 @@ impl Diary {
 
 struct Worker {
     name: &'static str,
-    diary: Diary,
+    log: EventLog,
 }
 
 impl Actor for Worker {
-    type Args = (&'static str, Diary, bool);
+    type Args = (&'static str, EventLog, bool);
 
-    async fn init((name, diary, traps): Self::Args, ctx: &mut Ctx<Self>) -> Result<Self, ExitReason> {
+    async fn init((name, log, traps): Self::Args, ctx: &mut Ctx<Self>) -> Result<Self, ExitReason> {
         if traps {
             ctx.trap_exit();
         }
-        if let Some(left) = diary.failures.lock().unwrap().get_mut(name).filter(|left| **left > 0) {
+        if let Some(left) = log.failures.lock().unwrap().get_mut(name).filter(|left| **left > 0) {
             *left -= 1;
             return Err(ExitReason::Other("not yet".into()));
         }
-        diary.write(format!("+{name}"));
-        Ok(Self { name, diary })
+        log.write(format!("+{name}"));
+        Ok(Self { name, log })
     }
 }
 
 impl Drop for Worker {
     fn drop(&mut self) {
-        self.diary.write(format!("-{}", self.name));
+        self.log.write(format!("-{}", self.name));
     }
 }
 
@@ -70,8 +70,8 @@ async fn start(system: &System, spec: SupervisorSpec) -> Addr<Supervisor> {
     system.spawn::<Supervisor>(spec).await.unwrap()
 }
 
-fn abc(spec: SupervisorSpec, diary: &Diary) -> SupervisorSpec {
-    spec.child(diary.child("a")).child(diary.child("b")).child(diary.child("c"))
+fn with_three_children(spec: SupervisorSpec, log: &EventLog) -> SupervisorSpec {
+    spec.child(log.child("a")).child(log.child("b")).child(log.child("c"))
 }
 
 async fn pid_of(supervisor: &Addr<Supervisor>, id: &str) -> Pid {
@@ -89,21 +89,21 @@ async fn kill(system: &System, supervisor: &Addr<Supervisor>, id: &str) {
 
 #[tokio::test(start_paused = true)]
 async fn children_start_in_order_and_stop_in_reverse() {
-    let (system, diary) = (system(1), Diary::default());
-    let supervisor = start(&system, abc(SupervisorSpec::one_for_one(), &diary)).await;
-    assert_eq!(diary.read().await, ["+a", "+b", "+c"]);
+    let (system, log) = (system(1), EventLog::default());
+    let supervisor = start(&system, with_three_children(SupervisorSpec::one_for_one(), &log)).await;
+    assert_eq!(log.read().await, ["+a", "+b", "+c"]);
     supervisor.stop(ExitReason::Shutdown).await.unwrap();
-    assert_eq!(diary.read().await, ["-c", "-b", "-a"]);
+    assert_eq!(log.read().await, ["-c", "-b", "-a"]);
     assert_eq!(system.process_count(), 0);
 }
 
 #[tokio::test(start_paused = true)]
-async fn failed_start_stops_those_that_started() {
-    let (system, diary) = (system(1), Diary::default());
-    diary.fail("c", 1);
-    let started = system.spawn::<Supervisor>(abc(SupervisorSpec::one_for_one(), &diary)).await;
+async fn failed_start_stops_the_children_that_started() {
+    let (system, log) = (system(1), EventLog::default());
+    log.fail("c", 1);
+    let started = system.spawn::<Supervisor>(with_three_children(SupervisorSpec::one_for_one(), &log)).await;
     assert!(matches!(started, Err(ExitReason::Other(text)) if text.contains("\"c\"") && text.contains("not yet")));
-    assert_eq!(diary.read().await, ["+a", "+b", "-b", "-a"]);
+    assert_eq!(log.read().await, ["+a", "+b", "-b", "-a"]);
     assert_eq!(system.process_count(), 0);
 }
 
@@ -115,12 +115,12 @@ async fn strategies_restart_the_right_children() {
         (SupervisorSpec::one_for_all(), vec!["-b", "-c", "-a", "+a", "+b", "+c"]),
     ];
     for (spec, expected) in cases {
-        let (system, diary) = (system(1), Diary::default());
-        let supervisor = start(&system, abc(spec, &diary)).await;
-        diary.read().await;
+        let (system, log) = (system(1), EventLog::default());
+        let supervisor = start(&system, with_three_children(spec, &log)).await;
+        log.read().await;
         let before = pid_of(&supervisor, "b").await;
         kill(&system, &supervisor, "b").await;
-        assert_eq!(diary.read().await, expected);
+        assert_eq!(log.read().await, expected);
         assert_ne!(pid_of(&supervisor, "b").await, before, "a restarted actor has a new pid");
         assert_eq!(supervisor.count_children().await.unwrap().active, 3);
     }
@@ -138,8 +138,8 @@ async fn restart_types_depend_on_the_reason() {
         (Restart::Temporary, ExitReason::Normal, false, false),
     ];
     for (restart, reason, runs, stays) in cases {
-        let (system, diary) = (system(1), Diary::default());
-        let child = diary.child("a");
+        let (system, log) = (system(1), EventLog::default());
+        let child = log.child("a");
         let child = match restart {
             Restart::Permanent => child.permanent(),
             Restart::Transient => child.transient(),
@@ -156,20 +156,20 @@ async fn restart_types_depend_on_the_reason() {
 
 #[tokio::test(start_paused = true)]
 async fn temporary_child_is_not_restarted_with_the_others() {
-    let (system, diary) = (system(1), Diary::default());
-    let spec = SupervisorSpec::one_for_all().child(diary.child("a")).child(diary.child("t").temporary());
-    let supervisor = start(&system, spec.child(diary.child("c"))).await;
-    diary.read().await;
+    let (system, log) = (system(1), EventLog::default());
+    let spec = SupervisorSpec::one_for_all().child(log.child("a")).child(log.child("t").temporary());
+    let supervisor = start(&system, spec.child(log.child("c"))).await;
+    log.read().await;
     kill(&system, &supervisor, "a").await;
-    assert_eq!(diary.read().await, ["-a", "-c", "-t", "+a", "+c"]);
+    assert_eq!(log.read().await, ["-a", "-c", "-t", "+a", "+c"]);
     assert_eq!(supervisor.count_children().await.unwrap().specs, 2);
 }
 
 /// Fails if restarts are counted per child: no child restarts more than twice here.
 #[tokio::test(start_paused = true)]
 async fn intensity_is_per_supervisor() {
-    let (system, diary) = (system(1), Diary::default());
-    let supervisor = start(&system, abc(SupervisorSpec::one_for_one(), &diary)).await;
+    let (system, log) = (system(1), EventLog::default());
+    let supervisor = start(&system, with_three_children(SupervisorSpec::one_for_one(), &log)).await;
     let ended = system.wait(supervisor.pid());
     for id in ["a", "b", "c"] {
         kill(&system, &supervisor, id).await;
@@ -177,13 +177,13 @@ async fn intensity_is_per_supervisor() {
     assert_eq!(supervisor.count_children().await.unwrap().active, 3, "three restarts in five seconds are allowed");
     kill(&system, &supervisor, "a").await;
     assert_eq!(ended.await, ExitReason::Shutdown);
-    assert_eq!(system.process_count(), 0, "those that still ran were stopped");
+    assert_eq!(system.process_count(), 0, "the remaining children were stopped");
 }
 
 #[tokio::test(start_paused = true)]
 async fn restarts_are_forgotten_after_the_period() {
-    let (system, diary) = (system(1), Diary::default());
-    let spec = SupervisorSpec::one_for_one().intensity(1, Duration::from_secs(5)).child(diary.child("a"));
+    let (system, log) = (system(1), EventLog::default());
+    let spec = SupervisorSpec::one_for_one().intensity(1, Duration::from_secs(5)).child(log.child("a"));
     let supervisor = start(&system, spec).await;
     for _ in 0..10 {
         kill(&system, &supervisor, "a").await;
@@ -194,8 +194,8 @@ async fn restarts_are_forgotten_after_the_period() {
 
 #[tokio::test(start_paused = true)]
 async fn exceeded_intensity_escalates_to_the_next_supervisor() {
-    let (system, diary) = (system(1), Diary::default());
-    let inner = SupervisorSpec::one_for_one().intensity(0, Duration::from_secs(5)).child(diary.child("a"));
+    let (system, log) = (system(1), EventLog::default());
+    let inner = SupervisorSpec::one_for_one().intensity(0, Duration::from_secs(5)).child(log.child("a"));
     let outer = SupervisorSpec::one_for_one().child(ChildSpec::supervisor("inner", inner));
     let supervisor = start(&system, outer).await;
     let first = pid_of(&supervisor, "inner").await;
@@ -204,19 +204,19 @@ async fn exceeded_intensity_escalates_to_the_next_supervisor() {
     kill(&system, &system.addr(first), "a").await;
     let second = pid_of(&supervisor, "inner").await;
     assert_ne!(first, second);
-    assert_eq!(diary.read().await, ["+a", "-a", "+a"]);
+    assert_eq!(log.read().await, ["+a", "-a", "+a"]);
     let seen = system.process_info(supervisor.pid()).unwrap().children;
     assert_eq!((seen[0].id.as_str(), seen[0].state), ("inner", ChildState::Running(second)));
 }
 
 #[tokio::test(start_paused = true)]
 async fn failed_restart_counts_and_is_retried() {
-    let (system, diary) = (system(1), Diary::default());
-    let supervisor = start(&system, abc(SupervisorSpec::rest_for_one(), &diary)).await;
-    diary.read().await;
-    diary.fail("b", 2);
+    let (system, log) = (system(1), EventLog::default());
+    let supervisor = start(&system, with_three_children(SupervisorSpec::rest_for_one(), &log)).await;
+    log.read().await;
+    log.fail("b", 2);
     kill(&system, &supervisor, "a").await;
-    assert_eq!(diary.read().await, ["-a", "-c", "-b", "+a", "+b", "+c"]);
+    assert_eq!(log.read().await, ["-a", "-c", "-b", "+a", "+b", "+c"]);
     // The two failed restarts count too, and three restarts are allowed.
     kill(&system, &supervisor, "c").await;
     assert!(!system.is_alive(supervisor.pid()));
@@ -224,19 +224,19 @@ async fn failed_restart_counts_and_is_retried() {
 
 #[tokio::test(start_paused = true)]
 async fn child_that_fails_to_restart_ends_the_supervisor() {
-    let (system, diary) = (system(1), Diary::default());
-    let supervisor = start(&system, abc(SupervisorSpec::one_for_one(), &diary)).await;
+    let (system, log) = (system(1), EventLog::default());
+    let supervisor = start(&system, with_three_children(SupervisorSpec::one_for_one(), &log)).await;
     let ended = system.wait(supervisor.pid());
-    diary.fail("b", u32::MAX);
+    log.fail("b", u32::MAX);
     system.exit(pid_of(&supervisor, "b").await, ExitReason::Kill);
     assert_eq!(ended.await, ExitReason::Shutdown);
-    assert_eq!(diary.read().await, ["+a", "+b", "+c", "-b", "-c", "-a"]);
+    assert_eq!(log.read().await, ["+a", "+b", "+c", "-b", "-c", "-a"]);
 }
 
 /// Doesn't end when it is asked to stop.
-struct Stubborn;
+struct NeverStops;
 
-impl Actor for Stubborn {
+impl Actor for NeverStops {
     type Args = ();
 
     async fn init((): (), ctx: &mut Ctx<Self>) -> Result<Self, ExitReason> {
@@ -253,9 +253,9 @@ impl Actor for Stubborn {
 async fn shutdown_kills_after_the_timeout() {
     for (shutdown, secs) in [(Shutdown::Timeout(Duration::from_secs(7)), 7), (Shutdown::BrutalKill, 0)] {
         let system = system(1);
-        let child = ChildSpec::actor::<Stubborn>("stubborn", ()).shutdown(shutdown);
+        let child = ChildSpec::actor::<NeverStops>("stuck", ()).shutdown(shutdown);
         let supervisor = start(&system, SupervisorSpec::one_for_one().child(child)).await;
-        let ended = system.wait(pid_of(&supervisor, "stubborn").await);
+        let ended = system.wait(pid_of(&supervisor, "stuck").await);
         let began = now();
         supervisor.stop(ExitReason::Shutdown).await.unwrap();
         assert_eq!(now().since(began).as_secs(), secs);
@@ -265,8 +265,8 @@ async fn shutdown_kills_after_the_timeout() {
 
 #[tokio::test(start_paused = true)]
 async fn children_end_with_a_killed_supervisor() {
-    let (system, diary) = (system(1), Diary::default());
-    let inner = abc(SupervisorSpec::one_for_one(), &diary);
+    let (system, log) = (system(1), EventLog::default());
+    let inner = with_three_children(SupervisorSpec::one_for_one(), &log);
     let outer = SupervisorSpec::one_for_one().child(ChildSpec::supervisor("inner", inner));
     let supervisor = start(&system, outer).await;
     system.exit(supervisor.pid(), ExitReason::Kill);
@@ -276,10 +276,10 @@ async fn children_end_with_a_killed_supervisor() {
 
 #[tokio::test(start_paused = true)]
 async fn children_can_be_added_and_removed() {
-    let (system, diary) = (system(1), Diary::default());
+    let (system, log) = (system(1), EventLog::default());
     let supervisor = start(&system, SupervisorSpec::one_for_one()).await;
-    let pid = supervisor.start_child(diary.child("a")).await.unwrap();
-    assert_eq!(supervisor.start_child(diary.child("a")).await, Err(ChildError::Exists { id: "a".into() }));
+    let pid = supervisor.start_child(log.child("a")).await.unwrap();
+    assert_eq!(supervisor.start_child(log.child("a")).await, Err(ChildError::Exists { id: "a".into() }));
     assert_eq!(supervisor.restart_child("a").await, Err(ChildError::Running { id: "a".into() }));
     assert_eq!(supervisor.delete_child("a").await, Err(ChildError::Running { id: "a".into() }));
     supervisor.stop_child("a").await.unwrap();
@@ -290,18 +290,18 @@ async fn children_can_be_added_and_removed() {
     supervisor.stop_child("a").await.unwrap();
     supervisor.delete_child("a").await.unwrap();
     assert_eq!(supervisor.stop_child("a").await, Err(ChildError::Missing { id: "a".into() }));
-    diary.fail("b", 1);
-    let failed = supervisor.start_child(diary.child("b")).await;
+    log.fail("b", 1);
+    let failed = supervisor.start_child(log.child("b")).await;
     assert_eq!(failed, Err(ChildError::Start { reason: ExitReason::Other("not yet".into()) }));
     assert_eq!(supervisor.count_children().await, Ok(ChildCounts::default()));
 }
 
 #[tokio::test(start_paused = true)]
 async fn two_children_may_not_share_an_id() {
-    let (system, diary) = (system(1), Diary::default());
-    let spec = SupervisorSpec::one_for_one().child(diary.child("a")).child(diary.child("a"));
+    let (system, log) = (system(1), EventLog::default());
+    let spec = SupervisorSpec::one_for_one().child(log.child("a")).child(log.child("a"));
     assert!(system.spawn::<Supervisor>(spec).await.is_err());
-    assert_eq!(diary.read().await, [] as [&str; 0]);
+    assert_eq!(log.read().await, [] as [&str; 0]);
 }
 
 /// Returns `Ignore` from `init` while the flag is set.
@@ -350,10 +350,10 @@ async fn outlives(system: &System, supervisor: &Addr<Supervisor>, id: &str) -> b
 async fn significant_children_end_their_supervisor() {
     let cases = [(AutoShutdown::AnySignificant, vec!["a"]), (AutoShutdown::AllSignificant, vec!["a", "b"])];
     for (auto_shutdown, ends) in cases {
-        let (system, diary) = (system(1), Diary::default());
-        let significant = |name| diary.child(name).transient().significant();
+        let (system, log) = (system(1), EventLog::default());
+        let significant = |name| log.child(name).transient().significant();
         let spec = SupervisorSpec::one_for_one().auto_shutdown(auto_shutdown).child(significant("a"));
-        let spec = spec.child(significant("b")).child(diary.child("c")).child(diary.child("d").transient());
+        let spec = spec.child(significant("b")).child(log.child("c")).child(log.child("d").transient());
         let supervisor = start(&system, spec).await;
         let ended = system.wait(supervisor.pid());
         assert!(outlives(&system, &supervisor, "d").await, "{auto_shutdown:?}");
@@ -369,8 +369,8 @@ async fn significant_children_end_their_supervisor() {
 
 #[tokio::test(start_paused = true)]
 async fn explicitly_stopped_significant_child_does_not_count() {
-    let (system, diary) = (system(1), Diary::default());
-    let child = diary.child("a").temporary().significant();
+    let (system, log) = (system(1), EventLog::default());
+    let child = log.child("a").temporary().significant();
     let spec = SupervisorSpec::one_for_one().auto_shutdown(AutoShutdown::AnySignificant).child(child);
     let supervisor = start(&system, spec).await;
     supervisor.stop_child("a").await.unwrap();
@@ -380,8 +380,8 @@ async fn explicitly_stopped_significant_child_does_not_count() {
 
 #[tokio::test(start_paused = true)]
 async fn child_that_cannot_be_significant_is_refused() {
-    let (system, diary) = (system(1), Diary::default());
-    let permanent = diary.child("a").significant();
+    let (system, log) = (system(1), EventLog::default());
+    let permanent = log.child("a").significant();
     let any = SupervisorSpec::one_for_one().auto_shutdown(AutoShutdown::AnySignificant);
     let refused = system.spawn::<Supervisor>(any.clone().child(permanent.clone())).await;
     assert!(matches!(refused, Err(ExitReason::Other(text)) if text.contains("\"a\"")));
@@ -389,21 +389,21 @@ async fn child_that_cannot_be_significant_is_refused() {
     assert!(system.spawn::<Supervisor>(without).await.is_err());
     let supervisor = start(&system, any).await;
     assert_eq!(supervisor.start_child(permanent).await, Err(ChildError::Significant { id: "a".into() }));
-    assert_eq!(diary.read().await, [] as [&str; 0]);
+    assert_eq!(log.read().await, [] as [&str; 0]);
 }
 
 #[tokio::test(start_paused = true)]
 async fn dynamic_supervisor_keeps_its_limit() {
-    let (system, diary) = (system(1), Diary::default());
+    let (system, log) = (system(1), EventLog::default());
     let spec = DynamicSpec { children_max: 2, ..DynamicSpec::default() };
     let supervisor = system.spawn::<DynamicSupervisor<Worker>>(spec).await.unwrap();
-    let a = supervisor.start_child(("a", diary.clone(), false)).await.unwrap();
-    supervisor.start_child(("b", diary.clone(), false)).await.unwrap();
-    let refused = supervisor.start_child(("c", diary.clone(), false)).await;
+    let a = supervisor.start_child(("a", log.clone(), false)).await.unwrap();
+    supervisor.start_child(("b", log.clone(), false)).await.unwrap();
+    let refused = supervisor.start_child(("c", log.clone(), false)).await;
     assert_eq!(refused, Err(ChildError::TooMany { limit: 2 }));
     a.stop(ExitReason::Normal).await.unwrap();
     settle().await;
-    let c = supervisor.start_child(("c", diary.clone(), false)).await.unwrap();
+    let c = supervisor.start_child(("c", log.clone(), false)).await.unwrap();
     supervisor.stop_child(c.pid()).await.unwrap();
     assert_eq!(supervisor.count_children().await.unwrap().active, 1);
     supervisor.stop(ExitReason::Shutdown).await.unwrap();
@@ -412,13 +412,13 @@ async fn dynamic_supervisor_keeps_its_limit() {
 
 #[tokio::test(start_paused = true)]
 async fn dynamic_supervisor_restarts_and_escalates() {
-    let (system, diary) = (system(1), Diary::default());
+    let (system, log) = (system(1), EventLog::default());
     let intensity = Intensity { restarts: 2, period: Duration::from_secs(5) };
     let spec = DynamicSpec { restart: Restart::Permanent, intensity, ..DynamicSpec::default() };
     let supervisor = system.spawn::<DynamicSupervisor<Worker>>(spec).await.unwrap();
     let ended = system.wait(supervisor.pid());
-    let a = supervisor.start_child(("a", diary.clone(), false)).await.unwrap();
-    diary.fail("a", 1);
+    let a = supervisor.start_child(("a", log.clone(), false)).await.unwrap();
+    log.fail("a", 1);
     system.exit(a.pid(), ExitReason::Kill);
     settle().await;
     let children = supervisor.which_children().await.unwrap();
@@ -432,7 +432,7 @@ async fn dynamic_supervisor_restarts_and_escalates() {
 #[tokio::test(start_paused = true)]
 async fn dynamic_supervisor_stops_all_at_the_same_time() {
     let system = system(1);
-    let supervisor = system.spawn::<DynamicSupervisor<Stubborn>>(DynamicSpec::default()).await.unwrap();
+    let supervisor = system.spawn::<DynamicSupervisor<NeverStops>>(DynamicSpec::default()).await.unwrap();
     for _ in 0..10 {
         supervisor.start_child(()).await.unwrap();
     }

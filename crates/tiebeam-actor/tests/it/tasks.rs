@@ -109,7 +109,7 @@ async fn shutdown_returns_a_finished_result() {
 
 /// Fails if a crash affects other processes, or if its reason is lost.
 #[tokio::test(start_paused = true)]
-async fn crash_of_a_supervised_task_affects_nobody() {
+async fn crash_of_a_supervised_task_affects_no_other_process() {
     let system = system(1);
     let tasks = supervisor(&system, 8).await;
     let (crashed, fine) =
@@ -173,13 +173,13 @@ async fn stream_returns_results_in_the_configured_order() {
 #[tokio::test(start_paused = true)]
 async fn stream_limits_concurrency() {
     let system = system(1);
-    let (running, most) = (Arc::new(AtomicU32::new(0)), Arc::new(AtomicU32::new(0)));
-    let seen = Arc::clone(&most);
+    let (running, peak) = (Arc::new(AtomicU32::new(0)), Arc::new(AtomicU32::new(0)));
+    let seen = Arc::clone(&peak);
     let config = StreamConfig { concurrency_max: 3, is_ordered: false, ..StreamConfig::default() };
     let mut stream = Task::stream(system.starter(), 0..20_u64, config, move |item| {
-        let (running, most) = (Arc::clone(&running), Arc::clone(&most));
+        let (running, peak) = (Arc::clone(&running), Arc::clone(&peak));
         async move {
-            most.fetch_max(running.fetch_add(1, Ordering::SeqCst) + 1, Ordering::SeqCst);
+            peak.fetch_max(running.fetch_add(1, Ordering::SeqCst) + 1, Ordering::SeqCst);
             sleep(Duration::from_millis(1 + item % 7)).await;
             running.fetch_sub(1, Ordering::SeqCst);
         }

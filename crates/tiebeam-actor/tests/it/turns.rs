@@ -15,23 +15,23 @@ use tiebeam_wire::{Incarnation, NodeId};
 
 use crate::probe::{Note as Number, Probe, ProbeHandle, Recorded, probe, system};
 
-/// What happened, in order.
+/// The recorded events, in order.
 type Log = Arc<Mutex<Vec<&'static str>>>;
 
 /// Records what it does.
-struct Noter(Log);
+struct Recorder(Log);
 
 /// Is recorded when it is handled.
 struct Note;
 /// Sends a number of large messages to another node, and records each.
-struct Flood(usize, Addr<Noter>);
+struct Flood(usize, Addr<Recorder>);
 /// Yields repeatedly, and records each turn.
 struct Spin;
 
 #[derive(Serialize, Deserialize)]
 struct Load(Bytes);
 
-impl Actor for Noter {
+impl Actor for Recorder {
     type Args = Log;
 
     async fn init(log: Log, _: &mut Ctx<Self>) -> Result<Self, ExitReason> {
@@ -43,7 +43,7 @@ impl Actor for Noter {
     }
 }
 
-impl Handler<Note> for Noter {
+impl Handler<Note> for Recorder {
     type Reply = ();
 
     async fn handle(&mut self, _: Note, _: &mut Ctx<Self>) {
@@ -51,13 +51,13 @@ impl Handler<Note> for Noter {
     }
 }
 
-impl Handler<Load> for Noter {
+impl Handler<Load> for Recorder {
     type Reply = ();
 
     async fn handle(&mut self, _: Load, _: &mut Ctx<Self>) {}
 }
 
-impl Handler<Flood> for Noter {
+impl Handler<Flood> for Recorder {
     type Reply = ();
 
     async fn handle(&mut self, Flood(count, other): Flood, ctx: &mut Ctx<Self>) {
@@ -71,7 +71,7 @@ impl Handler<Flood> for Noter {
     }
 }
 
-impl Handler<Spin> for Noter {
+impl Handler<Spin> for Recorder {
     type Reply = ();
 
     async fn handle(&mut self, _: Spin, _: &mut Ctx<Self>) {
@@ -93,10 +93,10 @@ impl Router for Sink {
     }
 }
 
-async fn two(system: &System) -> (Log, Addr<Noter>, Addr<Noter>) {
+async fn two_recorders(system: &System) -> (Log, Addr<Recorder>, Addr<Recorder>) {
     let log = Log::default();
-    let one = system.spawn::<Noter>(Arc::clone(&log)).await.unwrap();
-    let other = system.spawn::<Noter>(Arc::clone(&log)).await.unwrap();
+    let one = system.spawn::<Recorder>(Arc::clone(&log)).await.unwrap();
+    let other = system.spawn::<Recorder>(Arc::clone(&log)).await.unwrap();
     (log, one, other)
 }
 
@@ -106,18 +106,18 @@ async fn two(system: &System) -> (Log, Addr<Noter>, Addr<Noter>) {
 async fn sender_of_much_remote_data_yields() {
     let system = system(1);
     system.install_router(Arc::new(Sink));
-    let (log, one, other) = two(&system).await;
+    let (log, one, other) = two_recorders(&system).await;
     one.call(Flood(8, other)).await.unwrap();
     let log = log.lock().unwrap();
-    let noted = log.iter().position(|what| *what == "note");
-    assert!(noted.is_some_and(|noted| noted <= 1), "{log:?}");
+    let note_index = log.iter().position(|entry| *entry == "note");
+    assert!(note_index.is_some_and(|note_index| note_index <= 1), "{log:?}");
     assert_eq!(log.len(), 9);
 }
 
 /// Without this, processes that are woken from outside wait for 61 turns of processes that are always ready.
 #[tokio::test(start_paused = true)]
 async fn externally_woken_processes_run_first_after_a_yield() {
-    let (log, one, other) = two(&system(1)).await;
+    let (log, one, other) = two_recorders(&system(1)).await;
     one.cast(Spin).await;
     tokio::task::yield_now().await;
     for _ in 0..10 {
@@ -126,8 +126,8 @@ async fn externally_woken_processes_run_first_after_a_yield() {
         other.cast(Note).await;
         tokio::task::yield_now().await;
         let log = log.lock().unwrap();
-        let noted = log.iter().position(|what| *what == "note");
-        assert!(noted.is_some_and(|noted| noted <= 1), "{noted:?} of {}", log.len());
+        let note_index = log.iter().position(|entry| *entry == "note");
+        assert!(note_index.is_some_and(|note_index| note_index <= 1), "{note_index:?} of {}", log.len());
     }
 }
 
@@ -158,7 +158,8 @@ async fn message_is_handled_on_an_idle_core_while_its_sender_computes() {
     assert_eq!(handled.await, 1);
 }
 
-/// A task runs the handlers of its calls itself. Without a limit it never yields, and all other tasks of its thread stop.
+/// A task runs the handlers of its calls itself. Without a limit it never yields, and all other tasks of its thread
+/// stop.
 #[tokio::test]
 async fn task_that_only_makes_calls_leaves_time_to_others() {
     let probe = probe(&system(1)).await;
@@ -180,21 +181,21 @@ async fn task_that_only_makes_calls_leaves_time_to_others() {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn slow_handlers_of_a_tasks_calls_run_on_all_cores() {
     let system = system(1);
-    let (running, most) = (Arc::new(AtomicUsize::new(0)), Arc::new(AtomicUsize::new(0)));
+    let (running, peak) = (Arc::new(AtomicUsize::new(0)), Arc::new(AtomicUsize::new(0)));
     // On a worker thread, unlike the test's own.
-    let (system, most_seen) = (system.clone(), Arc::clone(&most));
+    let (system, peak_seen) = (system.clone(), Arc::clone(&peak));
     let calls = async move {
         let mut probes = Vec::new();
         for _ in 0..8 {
             probes.push(probe(&system).await);
         }
         let compute = |probe: ProbeHandle| {
-            let (running, most) = (Arc::clone(&running), Arc::clone(&most));
+            let (running, peak) = (Arc::clone(&running), Arc::clone(&peak));
             async move {
                 let compute = move |_: &mut Ctx<Probe>| {
                     let began = tiebeam_world::now();
-                    most.fetch_max(running.fetch_add(1, Ordering::SeqCst) + 1, Ordering::SeqCst);
-                    while most.load(Ordering::SeqCst) < 2
+                    peak.fetch_max(running.fetch_add(1, Ordering::SeqCst) + 1, Ordering::SeqCst);
+                    while peak.load(Ordering::SeqCst) < 2
                         && tiebeam_world::now().since(began) < Duration::from_millis(100)
                     {}
                     running.fetch_sub(1, Ordering::SeqCst);
@@ -205,5 +206,5 @@ async fn slow_handlers_of_a_tasks_calls_run_on_all_cores() {
         futures::future::join_all(probes.into_iter().map(compute)).await;
     };
     tiebeam_world::spawn("test.calls", calls).await.unwrap();
-    assert_eq!(most_seen.load(Ordering::SeqCst), 2);
+    assert_eq!(peak_seen.load(Ordering::SeqCst), 2);
 }

@@ -1,5 +1,5 @@
 //! Compiles the lock-free types with loom's atomics and cells in place of those from the standard library.
-#![expect(unsafe_code, reason = "that of the tested types")]
+#![expect(unsafe_code, reason = "the tested types contain unsafe code")]
 #![allow(dead_code, reason = "the tests don't use all of these types")]
 
 #[path = "../../src/raw/block_pool.rs"]

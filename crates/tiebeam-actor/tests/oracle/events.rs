@@ -38,7 +38,7 @@ fn crash() -> ! {
 
 impl EventHandler<String> for Scripted {
     async fn handle_event(&mut self, event: &String) -> Next {
-        self.log.lock().unwrap().push(format!("hears {} {event}", self.id));
+        self.log.lock().unwrap().push(format!("handles {} {event}", self.id));
         self.count += 1;
         match event.split_once(':') {
             Some(("crash", id)) if id == self.id => crash(),
@@ -61,8 +61,8 @@ struct Owner(Log);
 impl Actor for Owner {
     type Args = Log;
 
-    async fn init(told: Log, _: &mut Ctx<Self>) -> Result<Self, ExitReason> {
-        Ok(Self(told))
+    async fn init(removals: Log, _: &mut Ctx<Self>) -> Result<Self, ExitReason> {
+        Ok(Self(removals))
     }
 }
 
@@ -77,7 +77,7 @@ impl Handler<HandlerExit> for Owner {
             Removal::Shutdown => "shutdown".to_owned(),
             other => format!("{other:?}"),
         };
-        self.0.lock().unwrap().push(format!("told {id} {reason}"));
+        self.0.lock().unwrap().push(format!("removed {id} {reason}"));
     }
 }
 
@@ -86,14 +86,14 @@ struct Driver {
     manager: Option<Manager>,
     owner: Option<Addr<Owner>>,
     log: Log,
-    told: Log,
+    removals: Log,
 }
 
 pub(crate) fn run(steps: &[String]) -> Vec<String> {
     let runtime = tokio::runtime::Builder::new_current_thread().enable_time().start_paused(true).build().unwrap();
     runtime.block_on(async {
         let system = System::new(NodeId(1), Incarnation(1));
-        let mut driver = Driver { system, manager: None, owner: None, log: Log::default(), told: Log::default() };
+        let mut driver = Driver { system, manager: None, owner: None, log: Log::default(), removals: Log::default() };
         let mut trace = Vec::new();
         for step in steps {
             trace.push(format!("step {step}"));
@@ -155,7 +155,7 @@ impl Driver {
 
     async fn add(&mut self, manager: &Manager, verb: &str, id: &str) -> String {
         if verb == "sup" && self.owner.is_none() {
-            self.owner = Some(self.system.spawn::<Owner>(Arc::clone(&self.told)).await.unwrap());
+            self.owner = Some(self.system.spawn::<Owner>(Arc::clone(&self.removals)).await.unwrap());
         }
         if manager.which_handlers().await.unwrap().iter().any(|other| other == id) {
             return "exists".to_owned();
@@ -169,9 +169,9 @@ impl Driver {
 
     async fn observe(&self, trace: &mut Vec<String>) {
         trace.append(&mut self.log.lock().unwrap());
-        let mut told = std::mem::take(&mut *self.told.lock().unwrap());
-        told.sort();
-        trace.extend(told);
+        let mut removals = std::mem::take(&mut *self.removals.lock().unwrap());
+        removals.sort();
+        trace.extend(removals);
         if let Some(manager) = &self.manager {
             let handlers = manager.which_handlers().await.unwrap();
             let handlers = if handlers.is_empty() { "-".to_owned() } else { handlers.join(",") };

@@ -12,12 +12,12 @@ use crate::processes::text;
 
 const HOUR: Duration = Duration::from_secs(3600);
 /// Longer than any wait in the scenarios.
-const EVER: Duration = Duration::from_secs(1 << 32);
+const FOREVER: Duration = Duration::from_secs(1 << 32);
 
 /// The behaviour of a machine, as the scenario describes it.
 #[derive(Clone, Default)]
 struct Table {
-    tired: u32,
+    events_max: u32,
     rules: BTreeMap<(String, String), Vec<String>>,
     entries: BTreeMap<String, Vec<String>>,
 }
@@ -29,7 +29,7 @@ struct Scripted {
     log: Log,
     handled: u32,
     /// Calls without a reply. In OTP too their callers wait until the machine ends.
-    forgotten: Vec<ReplyTo<String>>,
+    unanswered: Vec<ReplyTo<String>>,
 }
 
 impl StateMachine for Scripted {
@@ -40,7 +40,7 @@ impl StateMachine for Scripted {
     type Timer = String;
 
     async fn init((table, log): Self::Args, _: &mut Ctx<Machine<Self>>) -> Result<(Self, String), ExitReason> {
-        Ok((Self { table, log, handled: 0, forgotten: Vec::new() }, "s0".to_owned()))
+        Ok((Self { table, log, handled: 0, unanswered: Vec::new() }, "s0".to_owned()))
     }
 
     async fn terminate(&mut self, reason: &ExitReason, _: &String, _: &mut Ctx<Machine<Self>>) {
@@ -61,12 +61,12 @@ impl StateMachine for Scripted {
             Event::Message(name, _) => ("", name.clone()),
             Event::Internal(name) => ("inner ", name.clone()),
             Event::Timeout(timeout) => ("", format!("time:{}", timeout_name(timeout))),
-            Event::Info(info) => panic!("nobody sends {info:?}"),
+            Event::Info(info) => panic!("unexpected {info:?}"),
         };
         self.write(format!("handle {state} {kind}{name}"));
         self.handled += 1;
-        if self.handled > self.table.tired {
-            return Transition::stop(ExitReason::Other("tired".to_owned()));
+        if self.handled > self.table.events_max {
+            return Transition::stop(ExitReason::Other("events_max".to_owned()));
         }
         let rule = self.table.rules.get(&(state.clone(), name)).cloned().unwrap_or_default();
         let (next, actions) = rule.split_first().map_or(("keep", &[][..]), |(next, actions)| (next.as_str(), actions));
@@ -109,7 +109,7 @@ impl Scripted {
             };
         }
         if let Some(Event::Message(_, reply_to)) = event {
-            self.forgotten.push(reply_to);
+            self.unanswered.push(reply_to);
         }
         transition
     }
@@ -147,7 +147,7 @@ pub(crate) fn run(steps: &[String]) -> Vec<String> {
             let words: Vec<_> = step.split(' ').collect();
             let owned = |words: &[&str]| words.iter().map(|&word| word.to_owned()).collect::<Vec<_>>();
             match words[..] {
-                ["tired", handled] => driver.table.tired = handled.parse().unwrap(),
+                ["events_max", handled] => driver.table.events_max = handled.parse().unwrap(),
                 ["rule", state, event, ref rule @ ..] => {
                     driver.table.rules.insert((state.to_owned(), event.to_owned()), owned(rule));
                 }
@@ -172,7 +172,7 @@ struct Driver {
     table: Table,
     log: Log,
     answers: Log,
-    asked: u32,
+    calls: u32,
     machine: Option<(System, Addr<Machine<Scripted>>)>,
 }
 
@@ -191,17 +191,17 @@ impl Driver {
                 }
             }
             (["ask", event], Some((_, machine))) => {
-                let (number, answers) = (self.asked, Arc::clone(&self.answers));
+                let (number, answers) = (self.calls, Arc::clone(&self.answers));
                 let (machine, event) = (machine.clone(), (*event).to_owned());
                 tiebeam_world::spawn("test.ask", async move {
-                    let answer = match machine.call(event).timeout(EVER).await {
+                    let answer = match machine.call(event).timeout(FOREVER).await {
                         Ok(state) => state,
                         Err(CallError::NoProc | CallError::Exit(_)) => "dead".to_owned(),
                         Err(error) => error.to_string(),
                     };
                     answers.lock().unwrap().push(format!("answer {number} {answer}"));
                 });
-                self.asked += 1;
+                self.calls += 1;
             }
             _ => {}
         }

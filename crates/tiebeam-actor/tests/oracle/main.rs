@@ -1,32 +1,43 @@
 //! Compares Tiebeam with OTP: random scenarios run on real OTP and on Tiebeam, and the observable results must be the
 //! same.
 //!
-//! A scenario is a list of steps in a small language (see `scenario.rs`). After each step both sides wait until nothing
-//! moves. Then they record what every process received, which processes ended and why, and what can be inspected of the
-//! others. Events that OTP leaves unordered are sorted before the traces are compared (see `trace.rs`).
+//! A scenario is a list of steps in a small language (see `scenario.rs`). After each step both sides wait until all
+//! processes are idle. Then they record what every process received, which processes ended and why, and what can be
+//! inspected of the others. Events that OTP leaves unordered are sorted before the traces are compared (see
+//! `trace.rs`).
 //!
-//! These differences are intended. Each is mapped in one place only:
+//! These differences are intended. Each is mapped in one place only, which is given in parentheses:
 //!
-//! | OTP | Tiebeam | mapped in |
-//! |---|---|---|
-//! | a crash is `{Reason, Stack}` | [`ExitReason::Panic`](tiebeam_actor::ExitReason::Panic) | `crash` on both sides |
-//! | `terminate` is called after a crash | it is not, because the state can't be trusted | `oracle_processes.erl`, `oracle_trees.erl`: `terminate` |
-//! | `link/1` raises `noproc` for a local pid, unless exits are trapped | always an exit signal | `oracle_processes.erl`: `link_later` |
-//! | a process has one name | several | second names are not requested |
-//! | `register/2` of a taken name or an ended pid is `badarg` | two errors | `refused` |
-//! | a call monitors its callee, and the monitor is visible | callers are not listed as monitors | `oracle_processes.erl`: `look` |
-//! | a process that calls itself gets an error | the call times out | not generated |
-//! | a call whose caller gave up is handled | skipped | busy processes get only calls without side effects |
-//! | `exit(self(), R)` ends the process at once | when the handler waits or returns | is the last act of a step |
-//! | a process without a link at its start is its own parent | it has no parent | `oracle_processes.erl`: `act` |
-//! | until OTP 26 the parent gets an exit signal of a failed start | only the result of the start | failing starts have no parent |
-//! | `already_present`, `already_started` and `running`, `restarting` | `Exists` and `Running` | `oracle_trees.erl`: `reply` |
-//! | a `simple_one_for_one` supervisor reports success for stopping any ended pid | `Missing` | `oracle_trees.erl`: `act` |
-//! | its children share one spec, which is counted once | each child counts | `oracle_trees.erl`: `children` |
-//! | it continues to list a child whose restart returned `ignore` | the child is removed, as in Elixir | not generated |
-//! | a state machine distinguishes calls from casts | both are one event | `oracle_machines.erl`: `name` |
-//! | two handlers may have the same id | the second is refused | `oracle_events.erl`: `act` |
-//! | children are listed in reverse order | in start order | `oracle_trees.erl`: `children` |
+//! - OTP: a crash is `{Reason, Stack}`. Tiebeam: [`ExitReason::Panic`](tiebeam_actor::ExitReason::Panic). (`crash` on
+//!   both sides)
+//! - OTP: `terminate` is called after a crash. Tiebeam: it is not, because the state can't be trusted.
+//!   (`oracle_processes.erl`, `oracle_trees.erl`: `terminate`)
+//! - OTP: `link/1` raises `noproc` for a local pid, unless exits are trapped. Tiebeam: always an exit signal.
+//!   (`oracle_processes.erl`: `link_later`)
+//! - OTP: a process has one name. Tiebeam: several. (second names are not requested)
+//! - OTP: `register/2` of a taken name or an ended pid is `badarg`. Tiebeam: two errors. (`refused`)
+//! - OTP: a call monitors its callee, and the monitor is visible. Tiebeam: callers are not listed as monitors.
+//!   (`oracle_processes.erl`: `snapshot`)
+//! - OTP: a process that calls itself gets an error. Tiebeam: the call times out. (not generated)
+//! - OTP: a call whose caller gave up is handled. Tiebeam: skipped. (busy processes get only calls without side
+//!   effects)
+//! - OTP: `exit(self(), R)` ends the process at once. Tiebeam: when the handler waits or returns. (is the last act of a
+//!   step)
+//! - OTP: a process without a link at its start is its own parent. Tiebeam: it has no parent. (`oracle_processes.erl`:
+//!   `act`)
+//! - OTP: until OTP 26 the parent gets an exit signal of a failed start. Tiebeam: only the result of the start.
+//!   (failing starts have no parent)
+//! - OTP: `already_present`, `already_started` and `running`, `restarting`. Tiebeam: `Exists` and `Running`.
+//!   (`oracle_trees.erl`: `reply`)
+//! - OTP: a `simple_one_for_one` supervisor reports success for stopping any ended pid. Tiebeam: `Missing`.
+//!   (`oracle_trees.erl`: `act`)
+//! - OTP: those children share one spec, which is counted once. Tiebeam: each child counts. (`oracle_trees.erl`:
+//!   `children`)
+//! - OTP: that supervisor continues to list a child whose restart returned `ignore`. Tiebeam: the child is removed, as
+//!   in Elixir. (not generated)
+//! - OTP: a state machine distinguishes calls from casts. Tiebeam: both are one event. (`oracle_machines.erl`: `name`)
+//! - OTP: two handlers may have the same id. Tiebeam: the second is refused. (`oracle_events.erl`: `act`)
+//! - OTP: children are listed in reverse order. Tiebeam: in start order. (`oracle_trees.erl`: `children`)
 //!
 //! Differences that are not intended are listed in `known.rs`.
 //!
@@ -65,8 +76,8 @@ fn random_trees_of_supervisors_behave_as_on_otp() {
 }
 
 #[test]
-fn random_crowds_of_children_behave_as_on_otp() {
-    compare(Kind::Crowds);
+fn random_dynamic_supervisors_behave_as_on_otp() {
+    compare(Kind::DynamicSupervisors);
 }
 
 #[test]
@@ -85,10 +96,10 @@ const REPETITIONS: u32 = 5;
 /// Fails if a known difference no longer exists but is still listed.
 #[test]
 fn known_differences_from_otp_are_still_there() {
-    let Some(mut otp) = Otp::start() else { return say(SKIPPED) };
-    for (is_there, scenario) in known::differences() {
-        match (is_there, differs(&mut otp, &scenario)) {
-            (true, false) => panic!("mended, so known.rs must say so:\n{scenario}"),
+    let Some(mut otp) = Otp::start() else { return print(SKIPPED) };
+    for (still_exists, scenario) in known::differences() {
+        match (still_exists, differs(&mut otp, &scenario)) {
+            (true, false) => panic!("this difference is fixed, so update known.rs:\n{scenario}"),
             (false, true) => panic!("{}", report(&mut otp, &scenario, &scenario)),
             (true, true) | (false, false) => {}
         }
@@ -98,14 +109,14 @@ fn known_differences_from_otp_are_still_there() {
 /// Runs the scenarios that random generation rarely produces.
 #[test]
 fn scenarios_written_by_hand_behave_as_on_otp() {
-    let Some(mut otp) = Otp::start() else { return say(SKIPPED) };
+    let Some(mut otp) = Otp::start() else { return print(SKIPPED) };
     for scenario in by_hand::scenarios() {
         assert!(!differs(&mut otp, &scenario), "{}", report(&mut otp, &scenario, &scenario));
     }
 }
 
 fn compare(kind: Kind) {
-    let Some(mut otp) = Otp::start() else { return say(SKIPPED) };
+    let Some(mut otp) = Otp::start() else { return print(SKIPPED) };
     let number = |name| std::env::var(name).ok().map(|text: String| text.parse::<u64>().expect(name));
     let seeds = match number("ORACLE_SEED") {
         Some(seed) => seed..seed + 1,
@@ -119,18 +130,18 @@ fn compare(kind: Kind) {
             panic!("{}", report(&mut otp, &scenario, &small));
         }
     }
-    say(&format!("{count} scenarios of {kind} without a difference from OTP {}", otp.release()));
+    print(&format!("{count} scenarios of {kind} without a difference from OTP {}", otp.release()));
 }
 
 /// Prints to the terminal. The test harness would capture `println!`.
-fn say(text: &str) {
+fn print(text: &str) {
     let _ = writeln!(std::io::stderr(), "oracle: {text}");
 }
 
 fn traces(otp: &mut Otp, scenario: &Scenario) -> (String, String) {
     let ours = match scenario.kind {
         Kind::Processes => processes::run(scenario),
-        Kind::Trees | Kind::Crowds => trees::run(&scenario.steps),
+        Kind::Trees | Kind::DynamicSupervisors => trees::run(&scenario.steps),
         Kind::Machines => machines::run(&scenario.steps),
         Kind::Events => events::run(&scenario.steps),
     };
@@ -167,7 +178,7 @@ fn report(otp: &mut Otp, scenario: &Scenario, small: &Scenario) -> String {
     let repeat = seed.map(|seed| format!("ORACLE_SEED={seed} cargo test -p tiebeam-actor --test oracle random_{kind}"));
     let repeat = repeat.unwrap_or_else(|| "cargo test -p tiebeam-actor --test oracle".to_owned());
     format!(
-        "{kind} behave otherwise than on OTP\n\nscenario, without the steps that don't matter:\n{small}\n\
+        "{kind} behave differently than on OTP\n\nscenario, without the steps that don't matter:\n{small}\n\
          OTP:\n{theirs}\nTiebeam:\n{ours}\n\
          repeat: {repeat}\n"
     )

@@ -46,7 +46,7 @@ impl Otp {
         let output = BufReader::new(node.stdout.take().unwrap());
         let mut otp = Self { node, input, output, release: String::new() };
         otp.release = otp.line();
-        assert!(otp.release.parse::<u32>().is_ok(), "the OTP node says: {}", otp.release);
+        assert!(otp.release.parse::<u32>().is_ok(), "the OTP node printed no release number: {}", otp.release);
         Some(otp)
     }
 
@@ -70,7 +70,7 @@ impl Otp {
     fn line(&mut self) -> String {
         let mut line = String::new();
         let read = self.output.read_line(&mut line).unwrap();
-        assert!(read > 0, "the OTP node ended: a bug of oracle.erl, its words are above");
+        assert!(read > 0, "the OTP node ended: a bug of oracle.erl, see its output above");
         line.trim_end().to_owned()
     }
 }

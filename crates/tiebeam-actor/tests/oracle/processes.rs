@@ -14,14 +14,14 @@ use tokio::sync::Notify;
 
 use crate::known;
 use crate::scenario::Scenario;
-use probe::{Act, Acts, Events, Faulty, NAMES, Probe, SpawnChild, Target, What};
+use probe::{Act, Acts, EventKind, Events, Faulty, NAMES, Probe, SpawnChild, Target};
 
-/// Runs one step, waits until nothing moves, and records the state of all processes.
+/// Runs one step, waits until all processes are idle, and records the state of all processes.
 struct Driver {
     system: System,
     events: Events,
     latest: BTreeMap<String, Pid>,
-    lives: BTreeMap<String, u32>,
+    start_counts: BTreeMap<String, u32>,
     names: BTreeMap<Pid, String>,
     /// Processes that wait for a reply or for a start.
     busy: BTreeSet<Pid>,
@@ -29,7 +29,7 @@ struct Driver {
     paused: BTreeMap<Pid, Arc<Notify>>,
     alive: BTreeMap<Pid, BoxFuture<'static, ExitReason>>,
     /// Whether known differences are avoided.
-    excuses_known: bool,
+    tolerates_known: bool,
 }
 
 pub(crate) fn run(scenario: &Scenario) -> Vec<String> {
@@ -39,12 +39,12 @@ pub(crate) fn run(scenario: &Scenario) -> Vec<String> {
             system: System::new(NodeId(1), Incarnation(1)),
             events: Arc::new(Mutex::default()),
             latest: BTreeMap::new(),
-            lives: BTreeMap::new(),
+            start_counts: BTreeMap::new(),
             names: BTreeMap::new(),
             busy: BTreeSet::new(),
             paused: BTreeMap::new(),
             alive: BTreeMap::new(),
-            excuses_known: scenario.seed.is_some(),
+            tolerates_known: scenario.seed.is_some(),
         };
         let mut trace = Vec::new();
         for step in &scenario.steps {
@@ -133,7 +133,12 @@ impl Driver {
         match (self.is_free(label), parent, self.idle(parent)) {
             (true, "-", _) => {
                 let child = self.system.spawn::<Probe>((events, traps, None)).await.unwrap();
-                probe::tell(&self.events, child.pid(), child.pid(), What::Spawned(label.to_owned(), child.pid()));
+                probe::record(
+                    &self.events,
+                    child.pid(),
+                    child.pid(),
+                    EventKind::Spawned(label.to_owned(), child.pid()),
+                );
             }
             (true, _, Some(parent)) => {
                 let child = SpawnChild { label: label.to_owned(), traps, is_slow: false };
@@ -209,36 +214,36 @@ impl Driver {
     }
 
     fn call(&self, to: Target, callee: Option<Pid>, kind: &[&str], from: Pid) -> Option<Act> {
-        let leaves_no_mark = matches!(kind[0], "reply" | "defer" | "never");
+        let has_no_side_effect = matches!(kind[0], "reply" | "defer" | "never");
         let is_busy = callee.is_some_and(|callee| self.is_busy(callee));
-        let is_comparable = callee != Some(from) && !self.is_busy(from) && (!is_busy || leaves_no_mark);
+        let is_comparable = callee != Some(from) && !self.is_busy(from) && (!is_busy || has_no_side_effect);
         let kind = kind.iter().map(|&word| word.to_owned()).collect();
-        is_comparable.then_some(Act::Call { to, is_there: callee.is_some(), kind })
+        is_comparable.then_some(Act::Call { to, callee_exists: callee.is_some(), kind })
     }
 
     fn observe(&mut self, trace: &mut Vec<String>) {
         let events = std::mem::take(&mut *self.events.lock().unwrap());
         for event in events {
-            let what = match event.what {
-                What::Spawned(label, pid) => {
-                    self.born(label, pid);
+            let description = match event.kind {
+                EventKind::Spawned(label, pid) => {
+                    self.register_start(label, pid);
                     continue;
                 }
-                What::Calling => {
-                    self.busy.insert(event.who);
+                EventKind::Calling => {
+                    self.busy.insert(event.pid);
                     continue;
                 }
-                What::Paused(pause) => {
-                    self.paused.insert(event.who, pause);
+                EventKind::Paused(pause) => {
+                    self.paused.insert(event.pid, pause);
                     continue;
                 }
-                What::Called(result) => {
-                    self.busy.remove(&event.who);
+                EventKind::Called(result) => {
+                    self.busy.remove(&event.pid);
                     format!("called {result}")
                 }
-                What::Text(text) => text,
+                EventKind::Text(text) => text,
             };
-            trace.push(format!("event {} {} {what}", self.name(event.who), self.name(event.source)));
+            trace.push(format!("event {} {} {description}", self.name(event.pid), self.name(event.source)));
         }
         let dead = self.alive.iter_mut().filter_map(|(pid, ended)| Some((*pid, ended.now_or_never()?)));
         for (pid, reason) in dead.collect::<Vec<_>>() {
@@ -249,19 +254,19 @@ impl Driver {
         }
         let holders = NAMES.iter().filter_map(|name| Some((name, self.system.whereis(name)?)));
         trace.extend(holders.map(|(name, pid)| format!("name {name} {}", self.name(pid))));
-        trace.extend(self.alive.keys().map(|pid| self.look(*pid)));
+        trace.extend(self.alive.keys().map(|pid| self.snapshot(*pid)));
     }
 
-    fn born(&mut self, label: String, pid: Pid) {
-        let life = self.lives.entry(label.clone()).or_default();
-        *life += 1;
-        self.names.insert(pid, format!("{label}.{life}"));
+    fn register_start(&mut self, label: String, pid: Pid) {
+        let start_count = self.start_counts.entry(label.clone()).or_default();
+        *start_count += 1;
+        self.names.insert(pid, format!("{label}.{start_count}"));
         self.latest.insert(label, pid);
         self.alive.insert(pid, self.system.wait(pid).boxed());
     }
 
-    fn look(&self, pid: Pid) -> String {
-        let info = self.system.process_info(pid).expect("a process that did not end is there");
+    fn snapshot(&self, pid: Pid) -> String {
+        let info = self.system.process_info(pid).expect("the process has not ended");
         let trap = if info.traps_exit { "traps" } else { "plain" };
         let names = |pids: &[Pid]| {
             let mut names: Vec<_> = pids.iter().map(|pid| self.name(*pid)).collect();
@@ -269,8 +274,8 @@ impl Driver {
             if names.is_empty() { "-".to_owned() } else { names.join(",") }
         };
         let (links, watches) = (names(&info.links), names(&info.monitors));
-        let excuses = self.excuses_known && known::WATCHERS_STAY_WHEN_THEY_DIE;
-        let counts = |watcher: &&Pid| !excuses || self.alive.contains_key(watcher);
+        let tolerates = self.tolerates_known && known::MONITORS_OUTLIVE_THEIR_OWNER;
+        let counts = |watcher: &&Pid| !tolerates || self.alive.contains_key(watcher);
         let watched = names(&info.monitored_by.iter().filter(counts).copied().collect::<Vec<_>>());
         format!("alive {} {trap} links {links} watches {watches} watched {watched}", self.name(pid))
     }

@@ -1,6 +1,6 @@
 //! Random scenarios, one per kind and seed, and the language in which they are written.
 
-mod crowds;
+mod dynamic_supervisors;
 mod events;
 mod machines;
 mod processes;
@@ -14,7 +14,7 @@ use fastrand::Rng;
 pub(crate) enum Kind {
     Processes,
     Trees,
-    Crowds,
+    DynamicSupervisors,
     Machines,
     Events,
 }
@@ -34,7 +34,7 @@ impl Scenario {
         let steps = match kind {
             Kind::Processes => processes::steps(&mut rng),
             Kind::Trees => trees::steps(&mut rng),
-            Kind::Crowds => crowds::steps(&mut rng),
+            Kind::DynamicSupervisors => dynamic_supervisors::steps(&mut rng),
             Kind::Machines => machines::steps(&mut rng),
             Kind::Events => events::steps(&mut rng),
         };
@@ -57,7 +57,7 @@ impl fmt::Display for Kind {
         f.write_str(match self {
             Self::Processes => "processes",
             Self::Trees => "trees",
-            Self::Crowds => "crowds",
+            Self::DynamicSupervisors => "dynamic_supervisors",
             Self::Machines => "state_machines",
             Self::Events => "event_managers",
         })

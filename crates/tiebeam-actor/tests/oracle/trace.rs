@@ -20,7 +20,7 @@ use std::fmt::Write;
 use crate::scenario::Kind;
 
 struct Event<'a> {
-    who: &'a str,
+    process: &'a str,
     source: &'a str,
     text: &'a str,
 }
@@ -36,18 +36,18 @@ pub(crate) fn comparable(kind: Kind, lines: &[String]) -> String {
         // The first lines: the step, and the reply that the driver received.
         let (head, seen) = step.split_at(2.min(step.len()));
         head.iter().for_each(|line| writeln!(text, "{line}").unwrap());
-        let seen = blurred(seen);
+        let seen = mask_reasons(seen);
         let (events, rest): (Vec<&str>, Vec<&str>) =
             seen.iter().map(String::as_str).partition(|line| line.starts_with("event "));
         let (mut log, rest): (Vec<&str>, Vec<&str>) = rest.into_iter().partition(|line| line.starts_with("log "));
-        if kind == Kind::Crowds || head[0].starts_with("step kill s") {
+        if kind == Kind::DynamicSupervisors || head[0].starts_with("step kill s") {
             log.sort_by_key(|line| line.split(' ').nth(2));
         }
         log.iter().for_each(|line| writeln!(text, "  {line}").unwrap());
         let rest: BTreeSet<_> = rest.into_iter().collect();
         let events: Vec<_> = events.into_iter().map(parse).collect();
-        for (who, lines) in heard(&events, &rest) {
-            lines.iter().for_each(|line| writeln!(text, "  {who} {line}").unwrap());
+        for (process, lines) in events_by_process(&events, &rest) {
+            lines.iter().for_each(|line| writeln!(text, "  {process} {line}").unwrap());
         }
         rest.iter().for_each(|line| writeln!(text, "  {line}").unwrap());
     }
@@ -55,34 +55,34 @@ pub(crate) fn comparable(kind: Kind, lines: &[String]) -> String {
 }
 
 /// Removes reasons if there are several different ones.
-fn blurred(seen: &[String]) -> Vec<String> {
+fn mask_reasons(seen: &[String]) -> Vec<String> {
     let deaths = seen.iter().filter(|line| line.starts_with("died "));
     let reasons: BTreeSet<_> = deaths.filter_map(|line| line.split(' ').nth(2)).collect();
     let reasons: Vec<_> = reasons.into_iter().filter(|reason| *reason != "normal").collect();
     if reasons.len() < 2 {
         return seen.to_vec();
     }
-    let blur = |word: &'_ str| if reasons.contains(&word) { "?".to_owned() } else { word.to_owned() };
-    seen.iter().map(|line| line.split(' ').map(blur).collect::<Vec<_>>().join(" ")).collect()
+    let mask = |word: &'_ str| if reasons.contains(&word) { "?".to_owned() } else { word.to_owned() };
+    seen.iter().map(|line| line.split(' ').map(mask).collect::<Vec<_>>().join(" ")).collect()
 }
 
 fn parse(line: &str) -> Event<'_> {
     let mut words = line.splitn(4, ' ').skip(1);
-    let mut word = || words.next().expect("event, who, source, text");
-    Event { who: word(), source: word(), text: word() }
+    let mut word = || words.next().expect("an event has a process, a source and a text");
+    Event { process: word(), source: word(), text: word() }
 }
 
-fn heard<'a>(events: &[Event<'a>], rest: &BTreeSet<&str>) -> BTreeMap<&'a str, Vec<String>> {
-    let mut heard: BTreeMap<&str, BTreeMap<&str, Vec<&str>>> = BTreeMap::new();
-    for Event { who, source, text } in events {
-        heard.entry(who).or_default().entry(source).or_default().push(text);
+fn events_by_process<'a>(events: &[Event<'a>], rest: &BTreeSet<&str>) -> BTreeMap<&'a str, Vec<String>> {
+    let mut grouped: BTreeMap<&str, BTreeMap<&str, Vec<&str>>> = BTreeMap::new();
+    for Event { process, source, text } in events {
+        grouped.entry(process).or_default().entry(source).or_default().push(text);
     }
-    heard.into_iter().map(|(who, by_source)| (who, lines(who, by_source, rest))).collect()
+    grouped.into_iter().map(|(process, by_source)| (process, lines(process, by_source, rest))).collect()
 }
 
-fn lines(who: &str, mut by_source: BTreeMap<&str, Vec<&str>>, rest: &BTreeSet<&str>) -> Vec<String> {
-    if rest.iter().any(|line| line.starts_with(&format!("died {who} "))) {
-        by_source.retain(|source, _| *source == who);
+fn lines(process: &str, mut by_source: BTreeMap<&str, Vec<&str>>, rest: &BTreeSet<&str>) -> Vec<String> {
+    if rest.iter().any(|line| line.starts_with(&format!("died {process} "))) {
+        by_source.retain(|source, _| *source == process);
         let ended_itself = |text: &&str| *text == "crashing" || text.starts_with("terminate ");
         if !by_source.values().flatten().any(ended_itself) {
             by_source.clear();

@@ -13,7 +13,7 @@ use tiebeam_actor::{
 use tiebeam_wire::{Incarnation, NodeId};
 
 use crate::processes::{reason, text};
-use actors::{Book, Crash, End, Keeper, Leave, Recorder, Root, Start, Worker, start_supervisor};
+use actors::{Crash, End, Leave, Recorder, RecorderState, Root, RootParent, Start, Worker, start_supervisor};
 
 const HOUR: Duration = Duration::from_secs(3600);
 const STUCK: Duration = Duration::from_millis(5);
@@ -34,22 +34,21 @@ struct Tree {
 
 struct Driver {
     system: System,
-    book: Arc<Mutex<Book>>,
+    recorded: Arc<Mutex<RecorderState>>,
     recorder: Addr<Recorder>,
-    /// The root's parent.
-    keeper: Addr<Keeper>,
+    root_parent: Addr<RootParent>,
     trees: BTreeMap<String, Tree>,
     /// Set if the root is a dynamic supervisor.
-    crowd: Option<DynamicSpec>,
+    dynamic: Option<DynamicSpec>,
 }
 
 pub(crate) fn run(steps: &[String]) -> Vec<String> {
     let runtime = tokio::runtime::Builder::new_current_thread().enable_time().start_paused(true).build().unwrap();
     runtime.block_on(async {
-        let (system, book) = (System::new(NodeId(1), Incarnation(1)), Arc::<Mutex<Book>>::default());
-        let recorder = system.spawn::<Recorder>(Arc::clone(&book)).await.unwrap();
-        let keeper = system.spawn::<Keeper>((Arc::clone(&book), recorder.clone())).await.unwrap();
-        let mut driver = Driver { system, book, recorder, keeper, trees: BTreeMap::new(), crowd: None };
+        let (system, recorded) = (System::new(NodeId(1), Incarnation(1)), Arc::<Mutex<RecorderState>>::default());
+        let recorder = system.spawn::<Recorder>(Arc::clone(&recorded)).await.unwrap();
+        let root_parent = system.spawn::<RootParent>((Arc::clone(&recorded), recorder.clone())).await.unwrap();
+        let mut driver = Driver { system, recorded, recorder, root_parent, trees: BTreeMap::new(), dynamic: None };
         let mut trace = Vec::new();
         for step in steps {
             let words: Vec<_> = step.split(' ').collect();
@@ -61,7 +60,9 @@ pub(crate) fn run(steps: &[String]) -> Vec<String> {
                 ["worker", id, restart, trap, shutdown, parent] => {
                     driver.add(parent, worker(id, restart, trap, shutdown));
                 }
-                ["crowd", intensity, restart, shutdown] => driver.crowd = Some(crowd(intensity, restart, shutdown)),
+                ["dynamic", intensity, restart, shutdown] => {
+                    driver.dynamic = Some(dynamic_spec(intensity, restart, shutdown))
+                }
                 ref words => {
                     trace.push(format!("step {step}"));
                     trace.push(driver.act(words).await);
@@ -95,7 +96,7 @@ fn worker(id: &str, restart: &str, trap: &str, shutdown: &str) -> Child {
     Child::Worker { id, restart, traps: trap == "trap", shutdown }
 }
 
-fn crowd(intensity: &str, restart: &str, shutdown: &str) -> DynamicSpec {
+fn dynamic_spec(intensity: &str, restart: &str, shutdown: &str) -> DynamicSpec {
     let restart = match restart {
         "permanent" => Restart::Permanent,
         "transient" => Restart::Transient,
@@ -122,7 +123,7 @@ impl Driver {
 
     async fn act(&self, words: &[&str]) -> String {
         match words {
-            ["start"] if self.crowd.is_some() || self.trees.contains_key("s0") => self.start().await,
+            ["start"] if self.dynamic.is_some() || self.trees.contains_key("s0") => self.start().await,
             ["join", id, trap] if self.root().is_some() && self.whereis(id).is_none() => {
                 let args = ((*id).to_owned(), *trap == "trap", false, self.recorder.clone());
                 reply(self.members().start_child(args).await.map(drop))
@@ -133,16 +134,16 @@ impl Driver {
             },
             ["fail", id, times, how] => {
                 let failing = (times.parse().unwrap(), (*how).to_owned());
-                self.book.lock().unwrap().failing.insert((*id).to_owned(), failing);
+                self.recorded.lock().unwrap().failing.insert((*id).to_owned(), failing);
                 "done".to_owned()
             }
             ["leave", why] if self.root().is_some() => {
-                self.keeper.call(Leave(reason(why))).await.unwrap();
+                self.root_parent.call(Leave(reason(why))).await.unwrap();
                 "done".to_owned()
             }
             [verb @ ("kill" | "end" | "crash" | "signal"), id, more @ ..] => match self.whereis(id) {
                 Some(pid) => {
-                    self.hurt(verb, pid, more).await;
+                    self.inject_fault(verb, pid, more).await;
                     "done".to_owned()
                 }
                 None => "skip".to_owned(),
@@ -161,15 +162,15 @@ impl Driver {
         if self.root().is_some() {
             return "skip".to_owned();
         }
-        let root = match self.crowd {
-            Some(ref spec) => Root::Crowd(spec.clone()),
+        let root = match self.dynamic {
+            Some(ref spec) => Root::Dynamic(spec.clone()),
             None => Root::Tree(self.spec("s0")),
         };
-        let started = self.keeper.call(Start(root)).await.unwrap();
+        let started = self.root_parent.call(Start(root)).await.unwrap();
         started.map_or("failed", |()| "done").to_owned()
     }
 
-    async fn hurt(&self, verb: &str, pid: Pid, more: &[&str]) {
+    async fn inject_fault(&self, verb: &str, pid: Pid, more: &[&str]) {
         match (verb, more) {
             ("kill", []) => self.system.exit(pid, ExitReason::Kill),
             ("signal", [why]) => self.system.exit(pid, reason(why)),
@@ -194,7 +195,7 @@ impl Driver {
     }
 
     fn whereis(&self, id: &str) -> Option<Pid> {
-        self.book.lock().unwrap().current.get(id).copied()
+        self.recorded.lock().unwrap().current.get(id).copied()
     }
 
     fn root(&self) -> Option<Pid> {
@@ -202,7 +203,7 @@ impl Driver {
     }
 
     fn last(&self, id: &str) -> Option<Pid> {
-        self.book.lock().unwrap().last.get(id).copied()
+        self.recorded.lock().unwrap().last.get(id).copied()
     }
 
     fn members(&self) -> Addr<DynamicSupervisor<Worker>> {
@@ -242,13 +243,13 @@ impl Driver {
     }
 
     async fn observe(&self, trace: &mut Vec<String>) {
-        let (log, heard) = {
-            let mut book = self.book.lock().unwrap();
-            (std::mem::take(&mut book.log), std::mem::take(&mut book.heard))
+        let (log, root_exits) = {
+            let mut recorded = self.recorded.lock().unwrap();
+            (std::mem::take(&mut recorded.log), std::mem::take(&mut recorded.root_exits))
         };
         trace.extend(log.iter().map(|line| format!("log {line}")));
-        trace.extend(heard.iter().map(|why| format!("parent hears {}", text(why))));
-        if self.crowd.is_some() && self.root().is_some() {
+        trace.extend(root_exits.iter().map(|why| format!("parent receives {}", text(why))));
+        if self.dynamic.is_some() && self.root().is_some() {
             let children = self.members().which_children().await.unwrap();
             let counts = self.members().count_children().await.unwrap();
             let mut children: Vec<_> = children.iter().map(|child| self.state(child)).collect();
@@ -269,7 +270,7 @@ impl Driver {
 
     fn state(&self, child: &ChildInfo) -> String {
         match child.state {
-            ChildState::Running(pid) => self.book.lock().unwrap().name(pid),
+            ChildState::Running(pid) => self.recorded.lock().unwrap().name(pid),
             ChildState::Restarting => "restarting".to_owned(),
             ChildState::Stopped => "stopped".to_owned(),
         }

@@ -30,7 +30,7 @@ async fn calls_without_a_reply_open_the_breaker() {
     }
     let before = now();
     assert!(matches!(guard.call(|| ready(Ok::<_, ()>(()))).await, Err(GuardError::Open(_))));
-    assert_eq!(now(), before, "who is left alone costs no time");
+    assert_eq!(now(), before, "an open breaker refuses the call at once");
 }
 
 /// Fails if a probe whose caller gives up is lost. Then a half-open breaker would refuse all calls for a long time.
@@ -47,7 +47,7 @@ async fn abandoned_call_does_not_count() {
     assert_eq!(breaker.state(), BreakerState::Closed);
 }
 
-/// Fails if a call starts although its caller was told that it didn't, or if a permit is not returned.
+/// Fails if a call starts although its caller got an error that says it didn't, or if a permit is not returned.
 #[tokio::test(start_paused = true)]
 async fn call_without_a_permit_does_not_start() {
     let config = BulkheadConfig { running_max: 1, waiting_max: 1, wait_max: 10 * SECOND };
@@ -73,7 +73,7 @@ async fn bulkhead_admits_calls_in_order() {
     let enter = |number| {
         let (bulkhead, order) = (bulkhead.clone(), &order);
         async move {
-            let _place = bulkhead.enter().await.unwrap();
+            let _permit = bulkhead.enter().await.unwrap();
             order.borrow_mut().push((number, now()));
             sleep(SECOND).await;
         }
@@ -103,18 +103,18 @@ async fn rate_limiter_admits_calls_in_order() {
 
 #[tokio::test(start_paused = true)]
 async fn only_failures_are_retried_and_within_the_timeout() {
-    let tried = Cell::new(0);
+    let attempts = Cell::new(0);
     let fail = |error: &'static str| {
-        tried.set(tried.get() + 1);
+        attempts.set(attempts.get() + 1);
         ready(Err::<(), _>(error))
     };
     let guard = Guard::new("weak").timeout(SECOND).retry(Retry { attempts_max: 4, ..Retry::default() });
     assert_eq!(guard.call(|| fail("down")).await, Err(GuardError::Call("down")));
-    assert_eq!(tried.replace(0), 4);
+    assert_eq!(attempts.replace(0), 4);
 
-    let judge = |error: &&str| if *error == "not found" { Outcome::Success } else { Outcome::Failure };
-    assert_eq!(guard.call_classified(judge, || fail("not found")).await, Err(GuardError::Call("not found")));
-    assert_eq!(tried.replace(0), 1);
+    let classify = |error: &&str| if *error == "not found" { Outcome::Success } else { Outcome::Failure };
+    assert_eq!(guard.call_classified(classify, || fail("not found")).await, Err(GuardError::Call("not found")));
+    assert_eq!(attempts.replace(0), 1);
 
     // The timeout leaves time for two attempts and the pause between them, but not for a third attempt.
     let guard = guard.timeout(Duration::from_millis(190));
@@ -123,5 +123,5 @@ async fn only_failures_are_retried_and_within_the_timeout() {
         fail("late").await
     };
     assert_eq!(guard.call(slow).await, Err(GuardError::Call("late")));
-    assert_eq!(tried.get(), 2);
+    assert_eq!(attempts.get(), 2);
 }

@@ -8,13 +8,13 @@ use crate::raw::block_pool::{allocate, release};
 fn released_blocks_are_reused_and_have_one_owner() {
     for size in [0, 1, 32, 33, 64, 65, 512, 513, 4096] {
         let layout = Layout::from_size_align(size, 8).unwrap();
-        let taken: Vec<_> = (0..2000).map(|_| allocate(layout)).collect();
-        let mut sorted = taken.clone();
+        let blocks: Vec<_> = (0..2000).map(|_| allocate(layout)).collect();
+        let mut sorted = blocks.clone();
         sorted.sort();
         sorted.dedup();
-        assert_eq!(sorted.len(), taken.len(), "{size}");
+        assert_eq!(sorted.len(), blocks.len(), "{size}");
         // SAFETY: each was allocated with this layout and is released once.
-        taken.into_iter().for_each(|memory| unsafe { release(memory, layout) });
+        blocks.into_iter().for_each(|memory| unsafe { release(memory, layout) });
     }
 }
 
@@ -24,7 +24,7 @@ fn released_blocks_are_reused_and_have_one_owner() {
 fn blocks_are_released_by_other_threads() {
     let layout = Layout::new::<[u64; 8]>();
     let (to, from) = std::sync::mpsc::sync_channel::<usize>(1024);
-    let giver = std::thread::spawn(move || {
+    let releaser = std::thread::spawn(move || {
         for address in from {
             let memory = NonNull::new(ptr::with_exposed_provenance_mut::<u64>(address)).unwrap();
             // SAFETY: the allocating thread wrote the address there and handed the block over.
@@ -41,5 +41,5 @@ fn blocks_are_released_by_other_threads() {
         to.send(address).unwrap();
     }
     drop(to);
-    giver.join().unwrap();
+    releaser.join().unwrap();
 }

@@ -22,7 +22,7 @@ fn values_keep_their_order() {
 fn only_a_push_to_a_parked_consumer_reports_it() {
     let mailbox = Mailbox::new();
     let _ = mailbox.push(node(1));
-    assert!(!mailbox.park(), "there is something to take");
+    assert!(!mailbox.park(), "the mailbox is not empty");
     drop(mailbox.take());
     assert!(mailbox.park() && mailbox.park());
     assert!(mailbox.take().is_empty());
@@ -51,15 +51,15 @@ fn emptied_queue_can_be_filled_again() {
 
 #[test]
 fn take_prefix_stops_at_the_first_other_value() {
-    for fit in 0..=3 {
+    for prefix_len in 0..=3 {
         let (mut to, mut from) = (Queue::default(), Queue::default());
         to.push(node(9));
         (0..3).for_each(|n| from.push(node(n)));
-        to.take_prefix(&mut from, |node| node.0.value < fit);
+        to.take_prefix(&mut from, |node| node.0.value < prefix_len);
         from.push(node(3));
         to.push(node(8));
-        assert_eq!(values(to), [vec![9], (0..fit).collect(), vec![8]].concat());
-        assert_eq!(values(from), (fit..4).collect::<Vec<_>>());
+        assert_eq!(values(to), [vec![9], (0..prefix_len).collect(), vec![8]].concat());
+        assert_eq!(values(from), (prefix_len..4).collect::<Vec<_>>());
     }
 }
 
@@ -96,8 +96,8 @@ fn many_threads_push_while_one_takes_and_closes() {
         let pushed: usize = pushers.into_iter().map(|p| p.join().unwrap()).sum();
         assert_eq!(seen.len(), pushed, "round {round}");
         for pusher in 0..4 {
-            let of: Vec<_> = seen.iter().filter(|(p, _)| *p == pusher).map(|(_, n)| **n).collect();
-            assert_eq!(of, (0..of.len()).collect::<Vec<_>>(), "round {round}");
+            let of_pusher: Vec<_> = seen.iter().filter(|(p, _)| *p == pusher).map(|(_, n)| **n).collect();
+            assert_eq!(of_pusher, (0..of_pusher.len()).collect::<Vec<_>>(), "round {round}");
         }
     }
 }

@@ -4,7 +4,7 @@ use crate::raw::run_state::RunState;
 fn only_the_first_notification_schedules() {
     let run_state = RunState::new();
     assert!(!run_state.notify() && run_state.begin_turn());
-    assert!(!run_state.notify(), "it runs, so its turn's end queues it");
+    assert!(!run_state.notify(), "a running process is queued at the end of its turn");
     assert!(run_state.end_turn() && run_state.begin_turn() && !run_state.end_turn());
     assert!(run_state.notify() && !run_state.notify() && run_state.begin_turn());
     run_state.end_turn_and_notify();

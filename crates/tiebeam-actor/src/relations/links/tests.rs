@@ -18,7 +18,7 @@ enum Step {
     Arrive(usize),
 }
 
-/// Two ends and the two ordered ways between them.
+/// Two ends and the two ordered channels between them.
 struct Pair {
     ends: [Links; 2],
     inboxes: [VecDeque<Wire>; 2],
@@ -95,7 +95,7 @@ fn exit_of_an_old_link_does_not_affect_the_new_one() {
     assert!(links.link(pid(1)));
     let id = links.unlink(pid(1)).unwrap();
     assert!(links.link(pid(1)));
-    assert!(!links.broken(pid(1), ExitKind::Link), "it died before it saw the unlink");
+    assert!(!links.broken(pid(1), ExitKind::Link), "the other process ended before it saw the unlink");
     links.acknowledged(pid(1), id);
     assert!(links.broken(pid(1), ExitKind::Broken), "the new link was refused");
     assert_eq!(links.ends.len(), 0);

@@ -3,12 +3,12 @@ use proptest::prelude::*;
 use super::*;
 
 #[derive(Clone, Debug, PartialEq, Eq)]
-enum Thing {
+enum TestEvent {
     Event(u32),
     Timeout(Timeout<u8>),
 }
 
-impl From<Timeout<u8>> for Thing {
+impl From<Timeout<u8>> for TestEvent {
     fn from(timeout: Timeout<u8>) -> Self {
         Self::Timeout(timeout)
     }
@@ -16,13 +16,13 @@ impl From<Timeout<u8>> for Thing {
 
 /// The result of one handler: the next state, whether it postpones the event, how many events it inserts, and timeouts
 /// in milliseconds.
-type Move = (Option<u8>, bool, u8, Vec<(Timeout<u8>, Option<u64>)>);
+type HandlerResult = (Option<u8>, bool, u8, Vec<(Timeout<u8>, Option<u64>)>);
 
 /// All events that are not finished, in one list. Postponed events are marked and stay in their place.
 #[derive(Default)]
 struct Model {
     state: u8,
-    events: Vec<(Thing, bool)>,
+    events: Vec<(TestEvent, bool)>,
     running: BTreeSet<Timeout<u8>>,
     zero: Vec<Timeout<u8>>,
 }
@@ -32,7 +32,7 @@ impl Model {
         self.events.iter().position(|(_, is_postponed)| !is_postponed).unwrap_or(self.events.len())
     }
 
-    fn handle(&mut self, event: &Thing, (next, postpones, _, timeouts): &Move, inserted: &[Thing]) {
+    fn handle(&mut self, event: &TestEvent, (next, postpones, _, timeouts): &HandlerResult, inserted: &[TestEvent]) {
         // A timeout of zero becomes an event as soon as it is handled.
         let mut handled = self.first_due();
         if handled == self.events.len() {
@@ -70,9 +70,9 @@ impl Model {
         self.zero.retain(|other| other != timeout);
     }
 
-    fn due(&self) -> Vec<Thing> {
+    fn due(&self) -> Vec<TestEvent> {
         let events = self.events.iter().filter(|(_, is_postponed)| !is_postponed).map(|(event, _)| event.clone());
-        events.chain(self.zero.iter().cloned().map(Thing::Timeout)).collect()
+        events.chain(self.zero.iter().cloned().map(TestEvent::Timeout)).collect()
     }
 
     fn postponed(&self) -> usize {
@@ -80,8 +80,8 @@ impl Model {
     }
 }
 
-fn step(chosen: &Move, event: Thing, inserted: &[Thing]) -> Step<u8, Thing, u8> {
-    let (next, postpones, _, timeouts) = chosen;
+fn step(result: &HandlerResult, event: TestEvent, inserted: &[TestEvent]) -> Step<u8, TestEvent, u8> {
+    let (next, postpones, _, timeouts) = result;
     let duration = |after: &Option<u64>| after.map(Duration::from_millis);
     Step {
         next: *next,
@@ -92,36 +92,36 @@ fn step(chosen: &Move, event: Thing, inserted: &[Thing]) -> Step<u8, Thing, u8> 
 }
 
 /// Runs both with the same results. Each handles the event that is due, or one that arrives.
-fn check(moves: &[Move]) {
-    let (mut engine, mut model) = (Engine::<u8, Thing, u8>::new(0, 10_000), Model::default());
+fn check(handler_results: &[HandlerResult]) {
+    let (mut engine, mut model) = (Engine::<u8, TestEvent, u8>::new(0, 10_000), Model::default());
     let (mut names, mut timers) = (0, BTreeSet::new());
     let mut fresh = || {
         names += 1;
-        Thing::Event(names)
+        TestEvent::Event(names)
     };
-    for chosen in moves {
+    for result in handler_results {
         let event = engine.next().unwrap_or_else(|| {
             let arrived = fresh();
             model.events.push((arrived.clone(), false));
             arrived
         });
-        let inserted: Vec<_> = (0..chosen.2).map(|_| fresh()).collect();
+        let inserted: Vec<_> = (0..result.2).map(|_| fresh()).collect();
         assert_eq!(model.due().first(), Some(&event));
-        model.handle(&event, chosen, &inserted);
-        for change in engine.step(step(chosen, event, &inserted)) {
+        model.handle(&event, result, &inserted);
+        for change in engine.step(step(result, event, &inserted)) {
             match change {
                 Change::Start(timeout, _) => drop(timers.insert(timeout)),
                 Change::Cancel(timeout) => assert!(timers.remove(&timeout), "{timeout:?} does not run"),
             }
         }
-        let zero = engine.zero.iter().cloned().map(Thing::Timeout);
+        let zero = engine.zero.iter().cloned().map(TestEvent::Timeout);
         assert_eq!(engine.queue.iter().cloned().chain(zero).collect::<Vec<_>>(), model.due());
         assert_eq!((engine.state, engine.postponed()), (model.state, model.postponed()));
         assert_eq!((engine.running(), &timers), (&model.running, &model.running));
     }
 }
 
-fn moves() -> impl Strategy<Value = Vec<Move>> {
+fn handler_results() -> impl Strategy<Value = Vec<HandlerResult>> {
     let timeout = prop::sample::select(vec![Timeout::State, Timeout::Event, Timeout::Named(0), Timeout::Named(1)]);
     let after = prop::sample::select(vec![None, Some(0), Some(0), Some(1), Some(2)]);
     let timeouts = prop::collection::vec((timeout, after), 0..4);
@@ -131,12 +131,12 @@ fn moves() -> impl Strategy<Value = Vec<Move>> {
 proptest! {
     /// Fails if an event is lost, handled twice or handled out of order, or if a timer outlives what it belongs to.
     #[test]
-    fn engine_behaves_like_the_simple_model(moves in moves()) {
-        check(&moves);
+    fn engine_behaves_like_the_simple_model(handler_results in handler_results()) {
+        check(&handler_results);
     }
 }
 
-fn engine(events_max: usize) -> Engine<u8, Thing, u8> {
+fn engine(events_max: usize) -> Engine<u8, TestEvent, u8> {
     Engine::new(0, events_max)
 }
 
@@ -144,14 +144,14 @@ fn engine(events_max: usize) -> Engine<u8, Thing, u8> {
 #[test]
 fn postponed_events_follow_inserted_ones_and_precede_the_rest() {
     let mut engine = engine(10);
-    let insert = |inserted: &[u32]| inserted.iter().copied().map(Thing::Event).collect::<Vec<_>>();
-    engine.step(step(&(None, true, 0, vec![]), Thing::Event(1), &insert(&[2, 3, 4, 5])));
+    let insert = |inserted: &[u32]| inserted.iter().copied().map(TestEvent::Event).collect::<Vec<_>>();
+    engine.step(step(&(None, true, 0, vec![]), TestEvent::Event(1), &insert(&[2, 3, 4, 5])));
     for number in [2, 3] {
-        assert_eq!(engine.next(), Some(Thing::Event(number)));
-        engine.step(step(&(None, true, 0, vec![]), Thing::Event(number), &[]));
+        assert_eq!(engine.next(), Some(TestEvent::Event(number)));
+        engine.step(step(&(None, true, 0, vec![]), TestEvent::Event(number), &[]));
     }
-    assert_eq!(engine.next(), Some(Thing::Event(4)));
-    engine.step(step(&(Some(1), false, 0, vec![]), Thing::Event(4), &insert(&[8, 9])));
+    assert_eq!(engine.next(), Some(TestEvent::Event(4)));
+    engine.step(step(&(Some(1), false, 0, vec![]), TestEvent::Event(4), &insert(&[8, 9])));
     let order: Vec<_> = std::iter::from_fn(|| engine.next()).collect();
     assert_eq!(order, insert(&[8, 9, 1, 2, 3, 5]));
 }
@@ -161,7 +161,7 @@ fn postponed_events_follow_inserted_ones_and_precede_the_rest() {
 fn too_many_events_crash_the_machine() {
     let mut engine = engine(2);
     let postpone = |engine: &mut Engine<_, _, _>| {
-        let postponing = || drop(engine.step(step(&(None, true, 0, vec![]), Thing::Event(1), &[])));
+        let postponing = || drop(engine.step(step(&(None, true, 0, vec![]), TestEvent::Event(1), &[])));
         std::panic::catch_unwind(std::panic::AssertUnwindSafe(postponing)).is_ok()
     };
     assert_eq!([(); 3].map(|()| postpone(&mut engine)), [true, true, false]);

@@ -10,7 +10,7 @@ main() ->
         eof -> halt(0, [{flush, true}]);
         "processes" -> answer(oracle_processes:run(lines()));
         "trees" -> answer(oracle_trees:run(lines()));
-        "crowds" -> answer(oracle_trees:run(lines()));
+        "dynamic_supervisors" -> answer(oracle_trees:run(lines()));
         "state_machines" -> answer(oracle_machines:run(lines()));
         "event_managers" -> answer(oracle_events:run(lines()))
     end,
@@ -31,25 +31,25 @@ lines() ->
         Line -> [string:lexemes(Line, " ") | lines()]
     end.
 
-%% Waits until nothing moves. Nothing moves if two looks, one after the other, find every process waiting and none of
-%% them has run in between: whatever is sent makes its receiver runnable at once, so nothing is on its way either. The
+%% Waits until all processes are idle. They are if two successive snapshots find every process waiting and none of
+%% them has run in between: a message makes its receiver runnable at once, so no message is in flight either. The
 %% node's own processes count too: a crash may wait for the code server.
 settle() ->
     settle(none).
 
 settle(Before) ->
-    Seen = [look(Pid) || Pid <- processes(), Pid =/= self()],
+    Seen = [snapshot(Pid) || Pid <- processes(), Pid =/= self()],
     Waits = lists:all(fun({_, [{status, waiting} | _]}) -> true; (_) -> false end, Seen),
     if
         Waits, Seen =:= Before -> ok;
         true -> erlang:yield(), settle(Seen)
     end.
 
-%% A process that is exiting is listed still, and has no status.
-look(Pid) ->
+%% A process that is exiting is still listed, and has no status.
+snapshot(Pid) ->
     {Pid, process_info(Pid, [status, reductions, message_queue_len])}.
 
-%% A crash is told by its reason and stack in OTP and by its text in Tiebeam; both are "crash" here.
+%% OTP reports a crash with its reason and stack, and Tiebeam with its text; both are "crash" here.
 reason({boom, Stack}) when is_list(Stack) -> "crash";
 reason(Reason) when is_atom(Reason) -> atom_to_list(Reason);
 reason(Reason) -> io_lib:format("~0p", [Reason]).

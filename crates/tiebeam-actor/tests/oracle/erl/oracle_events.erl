@@ -17,8 +17,8 @@ step(Words, {S, Trace}) ->
         _ -> act(Words, S)
     end,
     oracle:settle(),
-    {Logged, S2} = heard(S1, []),
-    Lines = Logged ++ lists:sort(told()) ++ look(S2),
+    {Logged, S2} = drain_log(S1, []),
+    Lines = Logged ++ lists:sort(removals()) ++ snapshot(S2),
     {S2, lists:reverse([["step ", lists:join($\s, Words)], Done | Lines]) ++ Trace}.
 
 act(["start"], S = #{manager := none}) ->
@@ -28,8 +28,11 @@ act(["stop"], S = #{manager := Manager}) ->
     ok = gen_event:stop(Manager),
     {"ok", S#{manager := none}};
 act(["add", Id], S = #{manager := Manager}) ->
-    %% gen_event lets several have the same id.
-    {case has(Id, S) of true -> "exists"; false -> reply(gen_event:add_handler(Manager, {?MODULE, Id}, {Id, self()})) end, S};
+    %% gen_event lets several handlers have the same id.
+    {case has(Id, S) of
+         true -> "exists";
+         false -> reply(gen_event:add_handler(Manager, {?MODULE, Id}, {Id, self()}))
+     end, S};
 act(["sup", Id], S) ->
     S1 = #{manager := Manager, owner := {Owner, _}} = owner(S),
     case has(Id, S) of
@@ -72,7 +75,7 @@ owner(S) -> S.
 own(Driver) ->
     receive
         {sup, Manager, Id} -> Driver ! {done, gen_event:add_sup_handler(Manager, {?MODULE, Id}, {Id, Driver})};
-        {gen_event_EXIT, {_, Id}, Reason} -> Driver ! {told, ["told ", Id, $\s, removal(Reason)]}
+        {gen_event_EXIT, {_, Id}, Reason} -> Driver ! {removed, ["removed ", Id, $\s, removal(Reason)]}
     end,
     own(Driver).
 
@@ -80,20 +83,20 @@ removal({swapped, {_, New}, _}) -> ["swapped ", New];
 removal({'EXIT', _}) -> "crash";
 removal(Reason) -> oracle:reason(Reason).
 
-heard(S = #{owner := Owner}, Lines) ->
+drain_log(S = #{owner := Owner}, Lines) ->
     receive
-        {log, Line} -> heard(S, [Line | Lines]);
-        {'DOWN', Monitor, process, Pid, _} when {Pid, Monitor} =:= Owner -> heard(S#{owner := none}, Lines)
+        {log, Line} -> drain_log(S, [Line | Lines]);
+        {'DOWN', Monitor, process, Pid, _} when {Pid, Monitor} =:= Owner -> drain_log(S#{owner := none}, Lines)
     after 0 -> {lists:reverse(Lines), S}
     end.
 
-told() ->
-    receive {told, Line} -> [lists:flatten(Line) | told()]
+removals() ->
+    receive {removed, Line} -> [lists:flatten(Line) | removals()]
     after 0 -> []
     end.
 
-look(#{manager := none}) -> [];
-look(#{manager := Manager}) -> [["handlers ", oracle:join([Id || {_, Id} <- gen_event:which_handlers(Manager)])]].
+snapshot(#{manager := none}) -> [];
+snapshot(#{manager := Manager}) -> [["handlers ", oracle:join([Id || {_, Id} <- gen_event:which_handlers(Manager)])]].
 
 clean_up(#{manager := Manager, owner := Owner}) ->
     [exit(Pid, kill) || Pid <- [Manager | case Owner of none -> []; {Pid, _} -> [Pid] end], is_pid(Pid)],
@@ -105,14 +108,14 @@ flush() ->
 
 %% ---- The handler.
 
-%% In the place of another.
+%% Replaces another handler.
 init({{Id, Driver}, _}) when is_list(Id) -> init({Id, Driver});
 init({Id, Driver}) ->
     Driver ! {log, ["up ", Id]},
     {ok, #{id => Id, driver => Driver, count => 0}}.
 
 handle_event(Event, S = #{id := Id, driver := Driver, count := Count}) ->
-    Driver ! {log, ["hears ", Id, $\s, Event]},
+    Driver ! {log, ["handles ", Id, $\s, Event]},
     case string:lexemes(Event, ":") of
         ["crash", Id] -> error(boom);
         ["enough", Id] -> remove_handler;

@@ -9,13 +9,14 @@
 %% ---- The driver.
 
 run(Steps) ->
-    {S, Trace} = lists:foldl(fun step/2, {#{rules => #{}, entries => #{}, tired => 0, machine => none, asked => 0}, []},
+    {S, Trace} = lists:foldl(fun step/2, {#{rules => #{}, entries => #{}, events_max => 0,
+                                            machine => none, asked => 0}, []},
                              Steps),
     clean_up(S),
     lists:reverse(Trace).
 
-step(["tired", Handled], {S, Trace}) ->
-    {S#{tired := list_to_integer(Handled)}, Trace};
+step(["events_max", Handled], {S, Trace}) ->
+    {S#{events_max := list_to_integer(Handled)}, Trace};
 step(["rule", State, Event, Where | Actions], {S = #{rules := Rules}, Trace}) ->
     {S#{rules := Rules#{{list_to_atom(State), Event} => {Where, Actions}}}, Trace};
 step(["entry", State | Actions], {S = #{entries := Entries}, Trace}) ->
@@ -23,11 +24,11 @@ step(["entry", State | Actions], {S = #{entries := Entries}, Trace}) ->
 step(Words, {S, Trace}) ->
     S1 = act(Words, S),
     oracle:settle(),
-    Lines = heard() ++ lists:sort(answers()) ++ look(S1),
+    Lines = drain_log() ++ lists:sort(answers()) ++ snapshot(S1),
     {S1, lists:reverse([["step ", lists:join($\s, Words)] | Lines]) ++ Trace}.
 
 act(["start"], S = #{machine := none}) ->
-    {ok, {Pid, _}} = gen_statem:start_monitor(?MODULE, {self(), maps:with([rules, entries, tired], S)}, []),
+    {ok, {Pid, _}} = gen_statem:start_monitor(?MODULE, {self(), maps:with([rules, entries, events_max], S)}, []),
     S#{machine := Pid};
 act(["send" | Events], S = #{machine := Pid}) when is_pid(Pid) ->
     [gen_statem:cast(Pid, Event) || Event <- Events],
@@ -38,9 +39,9 @@ act(["ask", Event], S = #{machine := Pid, asked := Asked}) when is_pid(Pid) ->
     S#{asked := Asked + 1};
 act(_, S) -> S.
 
-heard() ->
+drain_log() ->
     receive
-        {log, Line} -> [Line | heard()];
+        {log, Line} -> [Line | drain_log()];
         {'DOWN', _, process, _, Reason} -> [["down ", oracle:reason(Reason)]]
     after 0 -> []
     end.
@@ -50,7 +51,7 @@ answers() ->
     after 0 -> []
     end.
 
-look(#{machine := Pid}) ->
+snapshot(#{machine := Pid}) ->
     case is_pid(Pid) andalso is_process_alive(Pid) of
         false -> [];
         true ->
@@ -59,7 +60,8 @@ look(#{machine := Pid}) ->
             {State, _} = proplists:get_value("State", Data),
             {_, Timeouts} = proplists:get_value("Time-outs", Data),
             Postponed = length(proplists:get_value("Postponed", Data)),
-            Names = [Name || Wanted <- [state, event, t0, t1], {Type, _} <- Timeouts, Wanted =:= (Name = timeout(Type))],
+            Names = [Name || Wanted <- [state, event, t0, t1], {Type, _} <- Timeouts,
+                              Wanted =:= (Name = timeout(Type))],
             [io_lib:format("state ~s postponed ~w timeouts ~s",
                            [State, Postponed, oracle:join([atom_to_list(Name) || Name <- Names])])]
     end.
@@ -82,14 +84,15 @@ init({Driver, Table}) ->
 handle_event(enter, Old, State, D = #{driver := Driver, entries := Entries}) ->
     Driver ! {log, io_lib:format("enter ~s ~s", [Old, State])},
     {keep_state, D, [action(Action, none, State) || Action <- maps:get(State, Entries, [])]};
-handle_event(Type, Content, State, D = #{driver := Driver, rules := Rules, handled := Handled, tired := Tired}) ->
+handle_event(Type, Content, State, D = #{driver := Driver, rules := Rules, handled := Handled,
+                                         events_max := EventsMax}) ->
     {Kind, Event} = name(Type, Content),
     Driver ! {log, io_lib:format("handle ~s ~s~s", [State, Kind, Event])},
     D1 = D#{handled := Handled + 1},
     {Where, Words} = maps:get({State, Event}, Rules, {"keep", []}),
     Actions = lists:append([listed(action(Word, Type, State)) || Word <- Words]),
     case Where of
-        _ when Handled >= Tired -> {stop, tired, D1};
+        _ when Handled >= EventsMax -> {stop, events_max, D1};
         "keep" -> {keep_state, D1, Actions};
         "repeat" -> {repeat_state, D1, Actions};
         "stop:" ++ Reason -> {stop_and_reply, list_to_atom(Reason), [R || R = {reply, _, _} <- Actions], D1};

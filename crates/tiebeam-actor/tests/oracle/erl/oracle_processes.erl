@@ -1,4 +1,4 @@
-%% Scenarios of processes that link, watch, call and end each other. The steps are explained in scenario.rs.
+%% Scenarios of processes that link, monitor, call and end each other. The steps are explained in scenario.rs.
 -module(oracle_processes).
 -behaviour(gen_server).
 -export([run/1]).
@@ -6,12 +6,12 @@
 
 -define(NAMES, [n0, n1, n2]).
 
-%% ---- The driver: takes one step, waits until nothing moves, writes down what it sees.
-%% latest: label => its last pid; names: pid => label and number of its life; busy: caller => {callee, limit} while it
-%% waits for an answer; paused: those that wait in init, terminate or a handler until they are released.
+%% ---- The driver: takes one step, waits until all processes are idle, and records their state.
+%% latest: label => its last pid; names: pid => label and number of its start; busy: caller => {callee, limit} while it
+%% waits for an answer; paused: processes that wait in init, terminate or a handler until they are released.
 
 run(Steps) ->
-    S0 = #{latest => #{}, names => #{}, lives => #{}, busy => #{}, paused => #{}, alive => #{}},
+    S0 = #{latest => #{}, names => #{}, starts => #{}, busy => #{}, paused => #{}, alive => #{}},
     {S, Trace} = lists:foldl(fun step/2, {S0, []}, Steps),
     clean_up(S),
     lists:reverse(Trace).
@@ -20,7 +20,7 @@ step(Words, {S, Trace}) ->
     Done = act(Words, S),
     {S1, Lines} = observe(S, []),
     Head = ["step ", lists:join($\s, Words)],
-    {S1, lists:reverse([Head, Done] ++ Lines ++ look(S1)) ++ Trace}.
+    {S1, lists:reverse([Head, Done] ++ Lines ++ snapshot(S1)) ++ Trace}.
 
 act(["spawn", Label, Trap, "-"], S) ->
     case is_free(Label, S) of
@@ -37,7 +37,7 @@ act(["spawn", Label, Trap, Parent], S) ->
         {true, {ok, Pid}} -> gen_server:cast(Pid, {spawn, Label, Trap =:= "trap"}), "done";
         _ -> "skip"
     end;
-%% A parent that doesn't trap exits is ended by a child that is ended in init, not so in Tiebeam.
+%% A parent that doesn't trap exits ends when its child is ended in init. In Tiebeam it continues.
 act(["spawnslow", Label, Trap, Parent], S) ->
     case {is_free(Label, S), idle(Parent, S)} of
         {true, {ok, Pid}} ->
@@ -58,7 +58,7 @@ act(["fail", Reason], _) ->
 act(["outside", Label, Reason], S) ->
     case S of
         #{latest := #{Label := Pid}} ->
-            %% Not by the driver, who is the parent of some.
+            %% Another process does this, because the driver is the parent of some processes.
             spawn(fun() -> exit(Pid, list_to_atom(Reason)) end),
             "done";
         _ -> "skip"
@@ -85,7 +85,7 @@ act(["do", Label | Acts], S) ->
         _ -> "skip"
     end.
 
-%% In OTP a process has one name, in Tiebeam several: a second one is not asked for.
+%% In OTP a process has one name, in Tiebeam several, so no second name is requested.
 register_only(Name, Pid) ->
     case process_info(Pid, registered_name) of
         {registered_name, _} -> "skip";
@@ -104,7 +104,7 @@ idle(Label, S = #{latest := Latest, alive := Alive}) ->
 
 is_busy(Pid, #{busy := Busy, paused := Paused}) -> is_map_key(Pid, Busy) orelse is_map_key(Pid, Paused).
 
-%% Turns labels into pids and drops acts that are not comparable; tiebeam.rs drops the same.
+%% Turns labels into pids and drops acts that are not comparable; processes.rs drops the same ones.
 prepare(Act, From, Ends, S = #{latest := Latest, alive := Alive}) ->
     case string:lexemes(Act, ":") of
         [Verb, To | More] when Verb =:= "sendname"; Verb =:= "callname" ->
@@ -135,7 +135,7 @@ call_act(To, Pid, Kind, From, S) ->
         false -> []
     end.
 
-%% Collects until nothing moves and no call waits for its time to be up.
+%% Collects until all processes are idle and no call waits for its timeout.
 observe(S, Lines) ->
     oracle:settle(),
     {S1, More} = drain(S, []),
@@ -149,7 +149,7 @@ drain(S = #{names := Names, busy := Busy, paused := Paused, alive := Alive}, Lin
     receive
         {event, _, _, {spawned, Label, Pid}} ->
             monitor(process, Pid),
-            drain(born(Label, Pid, S), Lines);
+            drain(register_start(Label, Pid, S), Lines);
         {event, Caller, _, {calling, Callee, Kind}} ->
             drain(S#{busy := Busy#{Caller => {Callee, Kind}}}, Lines);
         {event, Who, _, paused} ->
@@ -167,10 +167,10 @@ drain(S = #{names := Names, busy := Busy, paused := Paused, alive := Alive}, Lin
         {S, lists:reverse(Lines)}
     end.
 
-born(Label, Pid, S = #{latest := Latest, names := Names, lives := Lives, alive := Alive}) ->
-    Life = maps:get(Label, Lives, 0) + 1,
-    Name = [Label, $., integer_to_list(Life)],
-    S#{latest := Latest#{Label => Pid}, names := Names#{Pid => Name}, lives := Lives#{Label => Life},
+register_start(Label, Pid, S = #{latest := Latest, names := Names, starts := Starts, alive := Alive}) ->
+    Start = maps:get(Label, Starts, 0) + 1,
+    Name = [Label, $., integer_to_list(Start)],
+    S#{latest := Latest#{Label => Pid}, names := Names#{Pid => Name}, starts := Starts#{Label => Start},
        alive := Alive#{Pid => true}}.
 
 answered(Who, {called, _}, Busy) -> maps:remove(Who, Busy);
@@ -187,21 +187,22 @@ text({junk, What}, _) -> io_lib:format("junk ~0p", [What]).
 name(Pid, #{names := Names}) when is_map_key(Pid, Names) -> map_get(Pid, Names);
 name(_, _) -> "outside".
 
-%% What can be seen of the processes that live, and who has which name.
-look(S = #{alive := Alive}) ->
+%% Describes the running processes and the registered names.
+snapshot(S = #{alive := Alive}) ->
     Held = [["name ", atom_to_list(Name), $\s, name(whereis(Name), S)] || Name <- ?NAMES, whereis(Name) =/= undefined],
-    Held ++ [look(Pid, S) || Pid <- maps:keys(Alive)].
+    Held ++ [snapshot(Pid, S) || Pid <- maps:keys(Alive)].
 
-look(Pid, S = #{busy := Busy}) ->
+snapshot(Pid, S = #{busy := Busy}) ->
     [{links, Links}, {monitors, Monitors}, {monitored_by, Watchers}, {trap_exit, Trap}] =
         process_info(Pid, [links, monitors, monitored_by, trap_exit]),
-    %% A call watches its callee in OTP; Tiebeam keeps callers in a list of their own.
+    %% A call monitors its callee in OTP; Tiebeam keeps callers in a list of their own.
     Callees = [Callee || {Caller, {Callee, _}} <- maps:to_list(Busy), Caller =:= Pid],
     Callers = [Caller || {Caller, {Callee, _}} <- maps:to_list(Busy), Callee =:= Pid],
     Names = fun(Pids) -> oracle:join(lists:sort([lists:flatten(name(Other, S)) || Other <- Pids])) end,
     io_lib:format("alive ~s ~s links ~s watches ~s watched ~s",
                   [name(Pid, S), if Trap -> "traps"; true -> "plain" end, Names(Links),
-                   Names([Other || {process, Other} <- Monitors] -- Callees), Names((Watchers -- [self()]) -- Callers)]).
+                   Names([Other || {process, Other} <- Monitors] -- Callees),
+                   Names((Watchers -- [self()]) -- Callers)]).
 
 clean_up(#{alive := Alive}) ->
     [exit(Pid, kill) || Pid <- maps:keys(Alive)],
@@ -220,26 +221,26 @@ init({Driver, Trap}) ->
     {ok, #{driver => Driver, monitors => #{}, callers => []}};
 init({Driver, Trap, Label}) ->
     {ok, S} = init({Driver, Trap}),
-    tell(self(), {spawned, Label, self()}, S),
+    record_event(self(), {spawned, Label, self()}, S),
     pause(S),
     {ok, S}.
 
 pause(S) ->
-    tell(self(), paused, S),
-    receive release -> tell(self(), released, S) end.
+    record_event(self(), paused, S),
+    receive release -> record_event(self(), released, S) end.
 
-handle_cast({msg, Number, From}, S) -> tell(From, {msg, Number}, S), {noreply, S};
+handle_cast({msg, Number, From}, S) -> record_event(From, {msg, Number}, S), {noreply, S};
 handle_cast({spawn, Label, Trap}, S = #{driver := Driver}) ->
     {ok, Pid} = gen_server:start_link(?MODULE, {Driver, Trap}, []),
-    tell(self(), {spawned, Label, Pid}, S),
+    record_event(self(), {spawned, Label, Pid}, S),
     {noreply, S};
 handle_cast({spawnslow, Label, Trap}, S = #{driver := Driver}) ->
-    tell(self(), {calling, none, "start"}, S),
+    record_event(self(), {calling, none, "start"}, S),
     Result = case gen_server:start_link(?MODULE, {Driver, Trap, Label}, []) of
         {ok, _} -> "started";
         {error, Reason} -> ["failed ", oracle:reason(Reason)]
     end,
-    tell(self(), {called, Result}, S),
+    record_event(self(), {called, Result}, S),
     {noreply, S};
 handle_cast({acts, Acts}, S) -> perform(Acts, S).
 
@@ -268,8 +269,8 @@ perform_one(answer, S = #{callers := Callers}) ->
     S#{callers := []};
 perform_one(wait, S) -> pause(S), S;
 perform_one({call, To, Pid, Kind}, S) ->
-    is_pid(Pid) andalso tell(self(), {calling, Pid, hd(Kind)}, S),
-    tell(self(), {called, call(To, Kind)}, S),
+    is_pid(Pid) andalso record_event(self(), {calling, Pid, hd(Kind)}, S),
+    record_event(self(), {called, call(To, Kind)}, S),
     S.
 
 %% link/1 raises noproc instead of sending it if the caller doesn't trap exits and the other is of this node and gone
@@ -289,7 +290,7 @@ call(To, Kind) ->
 
 crash(S) ->
     put(crashed, true),
-    tell(self(), crashing, S),
+    record_event(self(), crashing, S),
     error(boom).
 
 handle_call(["reply"], _, S) -> {reply, ok, S};
@@ -302,14 +303,14 @@ handle_call(["last", Reason], _, S) -> {stop, list_to_atom(Reason), ok, S}.
 
 handle_info({'DOWN', Ref, process, Pid, Reason}, S = #{monitors := Monitors}) ->
     Label = hd([Label || {Label, Known} <- maps:to_list(Monitors), Known =:= Ref] ++ ["unknown"]),
-    tell(Pid, {down, Label, Reason, [Name || Name <- ?NAMES, whereis(Name) =:= Pid]}, S),
+    record_event(Pid, {down, Label, Reason, [Name || Name <- ?NAMES, whereis(Name) =:= Pid]}, S),
     {noreply, S};
-handle_info({'EXIT', Pid, Reason}, S) -> tell(Pid, {exit, Reason}, S), {noreply, S};
-handle_info(Other, S) -> tell(self(), {junk, Other}, S), {noreply, S}.
+handle_info({'EXIT', Pid, Reason}, S) -> record_event(Pid, {exit, Reason}, S), {noreply, S};
+handle_info(Other, S) -> record_event(self(), {junk, Other}, S), {noreply, S}.
 
 %% Tiebeam doesn't trust the state after a crash and doesn't call terminate.
 terminate(Reason, S) ->
-    get(crashed) =:= true orelse tell(self(), {terminate, Reason}, S),
+    get(crashed) =:= true orelse record_event(self(), {terminate, Reason}, S),
     get(lingers) =:= true andalso pause(S).
 
-tell(Source, Event, #{driver := Driver}) -> Driver ! {event, self(), Source, Event}.
+record_event(Source, Event, #{driver := Driver}) -> Driver ! {event, self(), Source, Event}.

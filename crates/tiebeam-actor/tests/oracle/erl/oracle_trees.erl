@@ -6,11 +6,11 @@
 -define(HOUR, 3600).
 -define(STUCK_MS, 5).
 
-%% ---- The driver, who is the root's parent.
+%% ---- The driver, which is the root's parent.
 
 run(Steps) ->
     process_flag(trap_exit, true),
-    Recorder = spawn(fun() -> record(#{log => [], failing => #{}, lives => #{}, names => #{}, current => #{}}) end),
+    Recorder = spawn(fun() -> record(#{log => [], failing => #{}, starts => #{}, names => #{}, current => #{}}) end),
     {S, Trace} = lists:foldl(fun step/2, {#{recorder => Recorder, trees => #{}, root => none}, []}, Steps),
     clean_up(S),
     lists:reverse(Trace).
@@ -22,7 +22,7 @@ step(["supervisor", Id, Strategy, Intensity, Auto, Restart, Parent], {S, Trace})
     {add(Parent, {supervisor, Id, Restart}, S#{trees := Trees#{Id => {Flags, []}}}), Trace};
 step(["worker", Id, Restart, Trap, Shutdown, Parent], {S, Trace}) ->
     {add(Parent, {worker, Id, Restart, Trap, Shutdown}, S), Trace};
-step(["crowd", Intensity, Restart, Shutdown], {S = #{trees := Trees}, Trace}) ->
+step(["dynamic", Intensity, Restart, Shutdown], {S = #{trees := Trees}, Trace}) ->
     Flags = #{strategy => simple_one_for_one, intensity => list_to_integer(Intensity), period => ?HOUR},
     {S#{trees := Trees#{"s0" => {Flags, [{member, Restart, Shutdown}]}}}, Trace};
 step(Words, {S, Trace}) ->
@@ -50,7 +50,7 @@ act(["leave", Reason], S = #{root := Root}) when is_pid(Root) ->
 act([Verb, Id | More], S) when Verb =:= "kill"; Verb =:= "end"; Verb =:= "crash"; Verb =:= "signal" ->
     case ask(S, {whereis, Id}) of
         none -> {"skip", S};
-        Pid -> {hurt(Verb, Pid, More), S}
+        Pid -> {inject_fault(Verb, Pid, More), S}
     end;
 act([Verb, Supervisor, Id | More], S)
   when Verb =:= "terminate"; Verb =:= "restart"; Verb =:= "delete"; Verb =:= "add" ->
@@ -67,21 +67,21 @@ act(["dismiss", Id], S = #{root := Root}) when is_pid(Root) ->
     case ask(S, {last, Id}) of
         none -> {"skip", S};
         Pid ->
-            %% supervisor.erl says ok to any pid that is gone; Elixir's DynamicSupervisor and Tiebeam say that it is no
-            %% child.
-            Lives = is_process_alive(Pid),
+            %% supervisor.erl returns ok for any pid that has ended; Elixir's DynamicSupervisor and Tiebeam report that
+            %% it is not a child.
+            IsAlive = is_process_alive(Pid),
             case supervisor:terminate_child(Root, Pid) of
-                ok when not Lives -> {"missing", S};
+                ok when not IsAlive -> {"missing", S};
                 Reply -> {reply(Reply), S}
             end
     end;
 act(_, S) -> {"skip", S}.
 
-hurt("kill", Pid, []) -> exit(Pid, kill), "done";
-hurt("end", Pid, [Reason]) -> gen_server:cast(Pid, {'end', list_to_atom(Reason)}), "done";
-hurt("crash", Pid, []) -> gen_server:cast(Pid, crash), "done";
-%% Not by the driver, who is the root's parent.
-hurt("signal", Pid, [Reason]) -> spawn(fun() -> exit(Pid, list_to_atom(Reason)) end), "done".
+inject_fault("kill", Pid, []) -> exit(Pid, kill), "done";
+inject_fault("end", Pid, [Reason]) -> gen_server:cast(Pid, {'end', list_to_atom(Reason)}), "done";
+inject_fault("crash", Pid, []) -> gen_server:cast(Pid, crash), "done";
+%% Another process sends the signal, because the driver is the root's parent.
+inject_fault("signal", Pid, [Reason]) -> spawn(fun() -> exit(Pid, list_to_atom(Reason)) end), "done".
 
 manage("terminate", Pid, Id, [], _) -> supervisor:terminate_child(Pid, Id);
 manage("restart", Pid, Id, [], _) -> supervisor:restart_child(Pid, Id);
@@ -99,20 +99,20 @@ reply({error, already_present}) -> "exists";
 reply({error, {already_started, _}}) -> "exists";
 reply({error, _}) -> "failed".
 
-%% Collects until nothing moves and no child is left to be killed for not stopping in time.
+%% Collects until all processes are idle and no child is left to be killed for not stopping in time.
 observe(S, Lines) ->
     oracle:settle(),
     {Log, Stuck} = ask(S, take),
     Lines1 = Lines ++ [["log ", Line] || Line <- Log],
     case Stuck of
         true -> timer:sleep(1), observe(S, Lines1);
-        false -> look(S, Lines1)
+        false -> snapshot(S, Lines1)
     end.
 
-look(S = #{root := Root, trees := Trees}, Lines) ->
-    Heard = receive {'EXIT', Root, Reason} -> [["parent hears ", oracle:reason(Reason)]] after 0 -> [] end,
-    S1 = case Heard of [] -> S; _ -> S#{root := none} end,
-    {S1, Lines ++ Heard ++ lists:append([children(Id, ask(S, {whereis, Id}), S) || Id <- maps:keys(Trees)])}.
+snapshot(S = #{root := Root, trees := Trees}, Lines) ->
+    Exits = receive {'EXIT', Root, Reason} -> [["parent receives ", oracle:reason(Reason)]] after 0 -> [] end,
+    S1 = case Exits of [] -> S; _ -> S#{root := none} end,
+    {S1, Lines ++ Exits ++ lists:append([children(Id, ask(S, {whereis, Id}), S) || Id <- maps:keys(Trees)])}.
 
 children(_, none, _) -> [];
 children(Id, Pid, S = #{trees := Trees}) ->
@@ -150,9 +150,9 @@ clean_up(S = #{root := Root, recorder := Recorder}) ->
 flush() ->
     receive _ -> flush() after 0 -> ok end.
 
-%% ---- The recorder: one process that hears of every start and end, so that their order is known.
+%% ---- The recorder: one process that records every start and end, so that their order is known.
 
-record(S = #{log := Log, failing := Failing, lives := Lives, names := Names, current := Current}) ->
+record(S = #{log := Log, failing := Failing, starts := Starts, names := Names, current := Current}) ->
     receive
         {'$gen_call', From, {up, Id, Pid}} ->
             case Failing of
@@ -160,11 +160,11 @@ record(S = #{log := Log, failing := Failing, lives := Lives, names := Names, cur
                     gen_server:reply(From, How),
                     record(S#{log := [["fails ", Id] | Log], failing := Failing#{Id := {Times - 1, How}}});
                 _ ->
-                    Life = maps:get(Id, Lives, 0) + 1,
-                    Name = lists:flatten([Id, $., integer_to_list(Life)]),
+                    Start = maps:get(Id, Starts, 0) + 1,
+                    Name = lists:flatten([Id, $., integer_to_list(Start)]),
                     monitor(process, Pid),
                     gen_server:reply(From, "ok"),
-                    record(S#{log := [["up ", Name] | Log], lives := Lives#{Id => Life},
+                    record(S#{log := [["up ", Name] | Log], starts := Starts#{Id => Start},
                               names := Names#{Pid => Name}, current := Current#{Id => Pid}})
             end;
         {'$gen_call', From, {starting, Id}} ->
@@ -181,7 +181,7 @@ record(S = #{log := Log, failing := Failing, lives := Lives, names := Names, cur
             gen_server:reply(From, maps:get(Id, Current, none)),
             record(S);
         {'$gen_call', From, {last, Id}} ->
-            Name = lists:flatten([Id, $., integer_to_list(maps:get(Id, Lives, 0))]),
+            Name = lists:flatten([Id, $., integer_to_list(maps:get(Id, Starts, 0))]),
             gen_server:reply(From, hd([Pid || {Pid, Known} <- maps:to_list(Names), Known =:= Name] ++ [none])),
             record(S);
         {'$gen_call', From, {name, Pid}} ->
@@ -251,8 +251,8 @@ handle_cast(crash, _) -> put(crashed, true), error(boom).
 
 handle_info(_, S) -> {noreply, S}.
 
-%% Tiebeam doesn't trust the state after a crash and doesn't call terminate. A child that is stuck is so only when its
-%% supervisor stops it: else nobody would end it.
+%% Tiebeam doesn't trust the state after a crash and doesn't call terminate. A child is stuck only when its
+%% supervisor stops it: otherwise nothing would end it.
 terminate(Reason, {Shutdown, Recorder}) ->
     case {get(crashed), get(ends), Shutdown} of
         {true, _, _} -> ok;

@@ -18,12 +18,12 @@ const FOREVER: Duration = Duration::from_secs(1_000_000);
 pub(super) type Events = Arc<Mutex<Vec<Event>>>;
 
 pub(super) struct Event {
-    pub(super) who: Pid,
+    pub(super) pid: Pid,
     pub(super) source: Pid,
-    pub(super) what: What,
+    pub(super) kind: EventKind,
 }
 
-pub(super) enum What {
+pub(super) enum EventKind {
     Spawned(String, Pid),
     Calling,
     /// Waits until it is notified.
@@ -51,7 +51,7 @@ pub(super) enum Act {
     Trap(bool),
     Answer,
     Wait,
-    Call { to: Target, is_there: bool, kind: Vec<String> },
+    Call { to: Target, callee_exists: bool, kind: Vec<String> },
 }
 
 pub(super) struct Acts(pub(super) Vec<Act>);
@@ -79,8 +79,8 @@ pub(super) struct Probe {
 /// Fails to start.
 pub(super) struct Faulty;
 
-pub(super) fn tell(events: &Events, who: Pid, source: Pid, what: What) {
-    events.lock().unwrap().push(Event { who, source, what });
+pub(super) fn record(events: &Events, pid: Pid, source: Pid, kind: EventKind) {
+    events.lock().unwrap().push(Event { pid, source, kind });
 }
 
 /// Panics without printing to stderr.
@@ -97,12 +97,12 @@ impl Actor for Faulty {
 }
 
 impl Probe {
-    fn tell(&self, source: Pid, text: impl Into<String>, ctx: &Ctx<Self>) {
-        tell(&self.events, ctx.pid(), source, What::Text(text.into()));
+    fn record(&self, source: Pid, text: impl Into<String>, ctx: &Ctx<Self>) {
+        record(&self.events, ctx.pid(), source, EventKind::Text(text.into()));
     }
 
     fn crash(&self, ctx: &Ctx<Self>) -> ! {
-        self.tell(ctx.pid(), "crashing", ctx);
+        self.record(ctx.pid(), "crashing", ctx);
         crash()
     }
 
@@ -132,12 +132,12 @@ impl Probe {
             Act::Wait => {
                 pause(&self.events, ctx).await;
             }
-            Act::Call { to, is_there, kind } => {
-                if is_there {
-                    tell(&self.events, ctx.pid(), ctx.pid(), What::Calling);
+            Act::Call { to, callee_exists, kind } => {
+                if callee_exists {
+                    record(&self.events, ctx.pid(), ctx.pid(), EventKind::Calling);
                 }
                 let result = call(&to, kind, ctx).await;
-                tell(&self.events, ctx.pid(), ctx.pid(), What::Called(result));
+                record(&self.events, ctx.pid(), ctx.pid(), EventKind::Called(result));
             }
         }
     }
@@ -145,7 +145,7 @@ impl Probe {
 
 async fn pause(events: &Events, ctx: &Ctx<Probe>) {
     let pause = Arc::new(Notify::new());
-    tell(events, ctx.pid(), ctx.pid(), What::Paused(Arc::clone(&pause)));
+    record(events, ctx.pid(), ctx.pid(), EventKind::Paused(Arc::clone(&pause)));
     pause.notified().await;
 }
 
@@ -183,7 +183,7 @@ impl Actor for Probe {
             ctx.trap_exit();
         }
         if let Some(label) = slow {
-            tell(&events, ctx.pid(), ctx.pid(), What::Spawned(label, ctx.pid()));
+            record(&events, ctx.pid(), ctx.pid(), EventKind::Spawned(label, ctx.pid()));
             pause(&events, ctx).await;
         }
         Ok(Self { events, monitors: BTreeMap::new(), callers: Vec::new(), lingers: false })
@@ -196,15 +196,15 @@ impl Actor for Probe {
                 let label = label.map_or("unknown", |(label, _)| label);
                 let held: Vec<_> = NAMES.iter().filter(|name| ctx.system().whereis(name) == Some(pid)).collect();
                 let reason = text(&reason);
-                self.tell(pid, format!("down {label} {reason} held {held:?}"), ctx);
+                self.record(pid, format!("down {label} {reason} held {held:?}"), ctx);
             }
-            Info::Exit { from, reason } => self.tell(from, format!("exit {}", text(&reason)), ctx),
-            other => self.tell(ctx.pid(), format!("junk {other:?}"), ctx),
+            Info::Exit { from, reason } => self.record(from, format!("exit {}", text(&reason)), ctx),
+            other => self.record(ctx.pid(), format!("junk {other:?}"), ctx),
         }
     }
 
     async fn terminate(&mut self, why: &ExitReason, ctx: &mut Ctx<Self>) {
-        self.tell(ctx.pid(), format!("terminate {}", text(why)), ctx);
+        self.record(ctx.pid(), format!("terminate {}", text(why)), ctx);
         // `terminate` may wait. Processes that wait for the end of the actor must then wait too.
         tokio::task::yield_now().await;
         if self.lingers {
@@ -230,12 +230,12 @@ impl Handler<SpawnChild> for Probe {
         let events = Arc::clone(&self.events);
         if !is_slow {
             let child = ctx.spawn_link::<Self>((events, traps, None)).await.unwrap();
-            return tell(&self.events, ctx.pid(), ctx.pid(), What::Spawned(label, child.pid()));
+            return record(&self.events, ctx.pid(), ctx.pid(), EventKind::Spawned(label, child.pid()));
         }
-        tell(&events, ctx.pid(), ctx.pid(), What::Calling);
+        record(&events, ctx.pid(), ctx.pid(), EventKind::Calling);
         let started = ctx.spawn_link::<Self>((events, traps, Some(label))).await;
         let result = started.map_or_else(|why| format!("failed {}", text(&why)), |_| "started".to_owned());
-        tell(&self.events, ctx.pid(), ctx.pid(), What::Called(result));
+        record(&self.events, ctx.pid(), ctx.pid(), EventKind::Called(result));
     }
 }
 
@@ -243,7 +243,7 @@ impl Handler<Note> for Probe {
     type Reply = ();
 
     async fn handle(&mut self, Note { number, from }: Note, ctx: &mut Ctx<Self>) {
-        self.tell(from, format!("message {number}"), ctx);
+        self.record(from, format!("message {number}"), ctx);
     }
 }
 

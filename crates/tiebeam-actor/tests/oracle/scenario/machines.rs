@@ -1,9 +1,9 @@
 //! Scenarios of state machines: the transitions of a machine, and the events that it receives.
 //!
-//! States are `s0`.., and `s0` is the first. Events are `e0`.., and `time:state`, `time:event`, `time:t0`, `time:t1` for
-//! timeouts that have fired. First lines:
+//! States are `s0`.., and `s0` is the first. Events are `e0`.., and `time:state`, `time:event`, `time:t0`, `time:t1`
+//! for timeouts that have fired. First lines:
 //!
-//! - `tired count`: after this many events the machine stops, so that no scenario runs forever
+//! - `events_max count`: after this many events the machine stops, so that no scenario runs forever
 //! - `rule state event keep|repeat|stop:reason|state actions..`: a transition. Events without a rule are ignored
 //! - `entry state actions..`: actions when the machine enters the state
 //!
@@ -27,7 +27,7 @@ const EVENTS: [&str; 4] = ["e0", "e1", "e2", "e3"];
 const TIMEOUTS: [&str; 4] = ["state", "event", "t0", "t1"];
 
 pub(super) fn steps(rng: &mut Rng) -> Vec<String> {
-    let mut steps = vec!["tired 30".to_owned()];
+    let mut steps = vec!["events_max 30".to_owned()];
     for state in STATES {
         let timeouts = TIMEOUTS.map(|timeout| format!("time:{timeout}"));
         for event in EVENTS.iter().copied().chain(timeouts.iter().map(String::as_str)) {

@@ -1,4 +1,4 @@
-//! Scenarios of processes that link, watch, call and end each other.
+//! Scenarios of processes that link, monitor, call and end each other.
 //!
 //! Labels `p0`.. name processes, `n0`.. registered names, `m0`.. monitors, `x1`.. reasons. Steps:
 //!
@@ -6,7 +6,7 @@
 //! - `spawnslow p trap|plain q`: the same, but `p` waits in `init` until it is released, if `q` traps exits
 //! - `release p`: ends the waiting of `p` in `init`, in `terminate` or by `wait`
 //! - `fail reason`: a start whose `init` fails
-//! - `outside p reason`: an exit signal from code that is no process
+//! - `outside p reason`: an exit signal from code that is not a process
 //! - `stop p reason`: asks `p` to stop and waits for it
 //! - `register n p`, `unregister n`
 //! - `do p act..`: `p` does this in one handler
@@ -33,13 +33,13 @@ const REASONS: [&str; 6] = ["normal", "shutdown", "kill", "x1", "x2", "noproc"];
 
 /// What the previous steps have created.
 #[derive(Default)]
-struct Given {
+struct Generated {
     numbers: u32,
     /// The owner and the label of each monitor.
     monitors: Vec<(String, String)>,
 }
 
-impl Given {
+impl Generated {
     fn number(&mut self) -> u32 {
         self.numbers += 1;
         self.numbers
@@ -60,7 +60,7 @@ impl Given {
 
 pub(super) fn steps(rng: &mut Rng) -> Vec<String> {
     let mut steps: Vec<_> = LABELS[..rng.usize(2..5)].iter().map(|label| spawn(rng, label)).collect();
-    let mut given = Given::default();
+    let mut generated = Generated::default();
     for _ in 0..rng.usize(3..16) {
         let label = pick(rng, &LABELS);
         let step = match rng.u32(0..100) {
@@ -72,7 +72,7 @@ pub(super) fn steps(rng: &mut Rng) -> Vec<String> {
             27..33 => format!("register {} {label}", pick(rng, &NAMES)),
             33..35 => format!("unregister {}", pick(rng, &NAMES)),
             35..42 => format!("release {label}"),
-            _ => acts(rng, label, &mut given),
+            _ => acts(rng, label, &mut generated),
         };
         steps.push(step);
     }
@@ -94,7 +94,7 @@ fn spawn(rng: &mut Rng, label: &str) -> String {
     format!("spawn {label} {} {parent}", pick(rng, &["trap", "plain"]))
 }
 
-fn acts(rng: &mut Rng, label: &str, given: &mut Given) -> String {
+fn acts(rng: &mut Rng, label: &str, generated: &mut Generated) -> String {
     if rng.u32(0..20) == 0 {
         return format!("do {label} trap:{}", pick(rng, &["on", "off"]));
     }
@@ -121,8 +121,8 @@ fn acts(rng: &mut Rng, label: &str, given: &mut Given) -> String {
             to = pick(rng, &LABELS);
         }
         let act = match rng.u32(0..100) {
-            0..16 => format!("send:{to}:{}", given.number()),
-            16..20 => format!("sendname:{}:{}", pick(rng, &NAMES), given.number()),
+            0..16 => format!("send:{to}:{}", generated.number()),
+            16..20 => format!("sendname:{}:{}", pick(rng, &NAMES), generated.number()),
             20..38 if !waits && !unlinked_late.contains(to) && (last.is_none() || !exited.contains(to)) => {
                 linked_late.extend(exited.get(to));
                 format!("link:{to}")
@@ -131,8 +131,10 @@ fn acts(rng: &mut Rng, label: &str, given: &mut Given) -> String {
                 unlinked_late.extend(exited.get(to));
                 format!("unlink:{to}")
             }
-            50..66 if to != label => format!("monitor:{to}:{}", given.monitor(label)),
-            66..76 => given.known_monitor(label, rng).map_or_else(String::new, |known| format!("demonitor:{known}")),
+            50..66 if to != label => format!("monitor:{to}:{}", generated.monitor(label)),
+            66..76 => {
+                generated.known_monitor(label, rng).map_or_else(String::new, |known| format!("demonitor:{known}"))
+            }
             76..85 if to != label => {
                 exited.insert(to);
                 format!("exit:{to}:{}", pick(rng, &REASONS))
@@ -148,7 +150,7 @@ fn acts(rng: &mut Rng, label: &str, given: &mut Given) -> String {
     let calls = |to: &&str| {
         last.as_ref().is_some_and(|last| last.starts_with(&format!("call:{to}:")) || last.starts_with("callname"))
     };
-    if known::CALL_BEHIND_OWN_EXIT_HEARS_REASON && exited.iter().any(calls) {
+    if known::CALL_BEHIND_OWN_EXIT_GETS_REASON && exited.iter().any(calls) {
         return step;
     }
     if let Some(act) = last {

@@ -12,27 +12,27 @@ use crate::processes::text;
 
 /// The state of the recorder.
 #[derive(Default)]
-pub(super) struct Book {
+pub(super) struct RecorderState {
     pub(super) log: Vec<String>,
     /// The exit reasons of the root that its parent received.
-    pub(super) heard: Vec<ExitReason>,
+    pub(super) root_exits: Vec<ExitReason>,
     /// How many starts of a label will fail, and how.
     pub(super) failing: BTreeMap<String, (u32, String)>,
     pub(super) current: BTreeMap<String, Pid>,
     /// The last process of each label, whether it still runs or not.
     pub(super) last: BTreeMap<String, Pid>,
-    lives: BTreeMap<String, u32>,
+    start_counts: BTreeMap<String, u32>,
     names: BTreeMap<Pid, String>,
 }
 
-impl Book {
+impl RecorderState {
     pub(super) fn name(&self, pid: Pid) -> String {
         self.names.get(&pid).map_or("unknown", String::as_str).to_owned()
     }
 }
 
 /// One process records all starts and ends, so that their order is known.
-pub(super) struct Recorder(Arc<Mutex<Book>>);
+pub(super) struct Recorder(Arc<Mutex<RecorderState>>);
 
 struct Starting(String);
 
@@ -41,18 +41,18 @@ struct Up(String, Pid);
 struct Terminating(Pid, ExitReason);
 
 impl Actor for Recorder {
-    type Args = Arc<Mutex<Book>>;
+    type Args = Arc<Mutex<RecorderState>>;
 
-    async fn init(book: Self::Args, _: &mut Ctx<Self>) -> Result<Self, ExitReason> {
-        Ok(Self(book))
+    async fn init(recorded: Self::Args, _: &mut Ctx<Self>) -> Result<Self, ExitReason> {
+        Ok(Self(recorded))
     }
 
     async fn info(&mut self, info: Info, _: &mut Ctx<Self>) {
         let Info::Down { pid, reason, .. } = info else { return };
-        let mut book = self.0.lock().unwrap();
-        let line = format!("down {} {}", book.name(pid), text(&reason));
-        book.log.push(line);
-        book.current.retain(|_, other| *other != pid);
+        let mut recorded = self.0.lock().unwrap();
+        let line = format!("down {} {}", recorded.name(pid), text(&reason));
+        recorded.log.push(line);
+        recorded.current.retain(|_, other| *other != pid);
     }
 }
 
@@ -69,20 +69,20 @@ impl Handler<Up> for Recorder {
     type Reply = Option<String>;
 
     async fn handle(&mut self, Up(id, pid): Up, ctx: &mut Ctx<Self>) -> Option<String> {
-        let mut book = self.0.lock().unwrap();
-        if let Some((times, how)) = book.failing.get_mut(&id).filter(|(times, _)| *times > 0) {
+        let mut recorded = self.0.lock().unwrap();
+        if let Some((times, how)) = recorded.failing.get_mut(&id).filter(|(times, _)| *times > 0) {
             *times -= 1;
             let how = how.clone();
-            book.log.push(format!("fails {id}"));
+            recorded.log.push(format!("fails {id}"));
             return Some(how);
         }
-        let life = book.lives.entry(id.clone()).or_default();
-        *life += 1;
-        let name = format!("{id}.{life}");
-        book.log.push(format!("up {name}"));
-        book.names.insert(pid, name);
-        book.last.insert(id.clone(), pid);
-        book.current.insert(id, pid);
+        let start_count = recorded.start_counts.entry(id.clone()).or_default();
+        *start_count += 1;
+        let name = format!("{id}.{start_count}");
+        recorded.log.push(format!("up {name}"));
+        recorded.names.insert(pid, name);
+        recorded.last.insert(id.clone(), pid);
+        recorded.current.insert(id, pid);
         ctx.monitor(pid);
         None
     }
@@ -92,9 +92,9 @@ impl Handler<Terminating> for Recorder {
     type Reply = ();
 
     async fn handle(&mut self, Terminating(pid, why): Terminating, _: &mut Ctx<Self>) {
-        let mut book = self.0.lock().unwrap();
-        let line = format!("terminate {} {}", book.name(pid), text(&why));
-        book.log.push(line);
+        let mut recorded = self.0.lock().unwrap();
+        let line = format!("terminate {} {}", recorded.name(pid), text(&why));
+        recorded.log.push(line);
     }
 }
 
@@ -114,12 +114,12 @@ pub(super) async fn start_supervisor<S: Actor>(
 #[derive(Clone)]
 pub(super) enum Root {
     Tree(SupervisorSpec),
-    Crowd(DynamicSpec),
+    Dynamic(DynamicSpec),
 }
 
 /// The root's parent.
-pub(super) struct Keeper {
-    book: Arc<Mutex<Book>>,
+pub(super) struct RootParent {
+    recorded: Arc<Mutex<RecorderState>>,
     recorder: Addr<Recorder>,
     root: Option<Pid>,
 }
@@ -128,29 +128,29 @@ pub(super) struct Start(pub(super) Root);
 
 pub(super) struct Leave(pub(super) ExitReason);
 
-impl Actor for Keeper {
-    type Args = (Arc<Mutex<Book>>, Addr<Recorder>);
+impl Actor for RootParent {
+    type Args = (Arc<Mutex<RecorderState>>, Addr<Recorder>);
 
-    async fn init((book, recorder): Self::Args, ctx: &mut Ctx<Self>) -> Result<Self, ExitReason> {
+    async fn init((recorded, recorder): Self::Args, ctx: &mut Ctx<Self>) -> Result<Self, ExitReason> {
         ctx.trap_exit();
-        Ok(Self { book, recorder, root: None })
+        Ok(Self { recorded, recorder, root: None })
     }
 
     async fn info(&mut self, info: Info, _: &mut Ctx<Self>) {
         if let Info::Exit { reason, .. } = info {
-            self.book.lock().unwrap().heard.push(reason);
+            self.recorded.lock().unwrap().root_exits.push(reason);
         }
     }
 }
 
-impl Handler<Start> for Keeper {
+impl Handler<Start> for RootParent {
     type Reply = Result<(), ExitReason>;
 
     async fn handle(&mut self, Start(root): Start, ctx: &mut Ctx<Self>) -> Self::Reply {
         let (id, recorder) = ("s0".to_owned(), self.recorder.clone());
         let root = match root {
             Root::Tree(spec) => start_supervisor::<Supervisor>(ctx.starter(), id, spec, recorder).await?,
-            Root::Crowd(spec) => {
+            Root::Dynamic(spec) => {
                 start_supervisor::<DynamicSupervisor<Worker>>(ctx.starter(), id, spec, recorder).await?
             }
         };
@@ -159,7 +159,7 @@ impl Handler<Start> for Keeper {
     }
 }
 
-impl Handler<Leave> for Keeper {
+impl Handler<Leave> for RootParent {
     type Reply = ();
 
     async fn handle(&mut self, Leave(why): Leave, ctx: &mut Ctx<Self>) {
@@ -197,8 +197,8 @@ impl Actor for Worker {
     }
 
     async fn terminate(&mut self, why: &ExitReason, ctx: &mut Ctx<Self>) {
-        let told: Result<(), CallError> = self.recorder.call(Terminating(ctx.pid(), why.clone())).await;
-        told.unwrap();
+        let result: Result<(), CallError> = self.recorder.call(Terminating(ctx.pid(), why.clone())).await;
+        result.unwrap();
         if self.is_stuck {
             std::future::pending::<()>().await;
         }

@@ -27,13 +27,13 @@ impl Actor for Faulty {
     async fn init(fault: Fault, _: &mut Ctx<Self>) -> Result<Self, ExitReason> {
         match fault {
             Fault::Init => Err(ExitReason::Other("no disk".into())),
-            Fault::InitPanics => panic!("no luck"),
+            Fault::InitPanics => panic!("init panicked"),
             fault => Ok(Self(fault)),
         }
     }
 
     async fn terminate(&mut self, _: &ExitReason, _: &mut Ctx<Self>) {
-        assert!(self.0 != Fault::Terminate, "bad end");
+        assert!(self.0 != Fault::Terminate, "terminate panicked");
     }
 }
 
@@ -54,9 +54,10 @@ async fn failed_init_is_reported_only_to_the_starter() {
     let system = system(1);
     let mut parent = probe(&system).await;
     parent.run(|ctx| ctx.trap_exit()).await;
-    for (fault, reason) in
-        [(Fault::Init, ExitReason::Other("no disk".into())), (Fault::InitPanics, ExitReason::Panic("no luck".into()))]
-    {
+    for (fault, reason) in [
+        (Fault::Init, ExitReason::Other("no disk".into())),
+        (Fault::InitPanics, ExitReason::Panic("init panicked".into())),
+    ] {
         let starter = parent.run(|ctx| ctx.starter()).await;
         let started = starter.named("faulty").spawn::<Faulty>(fault).await;
         assert_eq!(started.unwrap_err(), reason);
@@ -72,7 +73,7 @@ async fn panic_in_terminate_or_drop_ends_only_the_actor() {
     let system = system(1);
     let terminate = system.spawn::<Faulty>(Fault::Terminate).await.unwrap();
     let reason = terminate.stop(ExitReason::Normal).await;
-    assert_eq!(reason, Ok(ExitReason::Panic("bad end".into())));
+    assert_eq!(reason, Ok(ExitReason::Panic("terminate panicked".into())));
     let dropped = system.spawn::<Faulty>(Fault::Drop).await.unwrap();
     assert_eq!(dropped.stop(ExitReason::Normal).await, Ok(ExitReason::Normal));
     assert_eq!(system.process_count(), 0);
@@ -85,10 +86,10 @@ async fn panic_in_a_handler_is_the_exit_reason() {
     let (mut watcher, mut a) = (probe(&system).await, probe(&system).await);
     let pid = a.addr.pid();
     let monitor = watcher.run(move |ctx| ctx.monitor(pid)).await;
-    a.go(|_| panic!("bad luck")).await;
-    let reason = ExitReason::Panic("bad luck".into());
+    a.go(|_| panic!("handler panicked")).await;
+    let reason = ExitReason::Panic("handler panicked".into());
     assert_eq!(watcher.recorded().await, [Recorded::Info(Info::Down { monitor, pid, reason })]);
-    assert_eq!(a.recorded().await, [Recorded::Dropped], "a state that crashed is not asked to terminate");
+    assert_eq!(a.recorded().await, [Recorded::Dropped], "`terminate` must not run after a panic");
 }
 
 #[tokio::test(start_paused = true)]
@@ -134,7 +135,7 @@ async fn abandoned_start_leaves_no_actor() {
     assert!(started.is_err());
     tiebeam_world::sleep(Duration::from_secs(100)).await;
     assert_eq!(system.process_count(), 1);
-    assert_eq!(parent.recorded().await, [], "the parent gave up by itself");
+    assert_eq!(parent.recorded().await, [], "a parent that abandons a start gets no exit signal");
     parent.addr.call(Note(1)).await.unwrap();
 }
 

@@ -1,8 +1,8 @@
 //! Scenarios of a supervisor whose children are of one kind and come and go: `simple_one_for_one` in OTP,
 //! [`DynamicSupervisor`](tiebeam_actor::DynamicSupervisor) in Tiebeam.
 //!
-//! The first line is `crowd intensity restart brutal|wait`; the supervisor is called `s0`. Steps are those of `trees.rs`
-//! and two more:
+//! The first line is `dynamic intensity restart brutal|wait`; the supervisor is called `s0`. Steps are those of
+//! `trees.rs` and two more:
 //!
 //! - `join c trap|plain`: starts `c`, unless it runs
 //! - `dismiss c`: stops the last `c` that was started, if it runs
@@ -18,7 +18,7 @@ pub(super) fn steps(rng: &mut Rng) -> Vec<String> {
     let (restart, shutdown) = (pick(rng, &["permanent", "transient", "temporary"]), pick(rng, &["brutal", "wait"]));
     // A child whose restart returns `ignore` is removed, as in Elixir. OTP continues to list it.
     let failures: &[_] = if restart == "temporary" { &["stop", "crash", "ignore"] } else { &["stop", "crash"] };
-    let mut steps = vec![format!("crowd {} {restart} {shutdown}", rng.u32(0..5)), "start".to_owned()];
+    let mut steps = vec![format!("dynamic {} {restart} {shutdown}", rng.u32(0..5)), "start".to_owned()];
     for _ in 0..rng.usize(3..20) {
         let label = pick(rng, &LABELS);
         steps.push(match rng.u32(0..100) {
