@@ -6,7 +6,7 @@ use tokio::sync::Mutex;
 
 use crate::{BindError, Config, Cookie, Credentials, Endpoint, Identity, Peer, Reason, Refusal};
 
-/// Connects a program that is no node to a cluster, with an administrator's certificate.
+/// Connects a program that is not a node to a cluster, with an administrator's certificate.
 ///
 /// It connects on demand to the first node that accepts it, and reconnects after a loss, possibly to another node.
 #[derive(Debug)]
@@ -48,12 +48,15 @@ impl AdminConnector {
         if credentials.identity().role != Role::Admin {
             return Err(AdminConnectorError::Role(credentials.identity().clone()));
         }
-        // Nobody dials this program, so that any port will do.
+        // Nobody dials this program, so any port will do.
         let v4: (SocketAddr, SocketAddr) = ((Ipv4Addr::UNSPECIFIED, 0).into(), (Ipv4Addr::LOCALHOST, 0).into());
         let v6: (SocketAddr, SocketAddr) = ((Ipv6Addr::UNSPECIFIED, 0).into(), (Ipv6Addr::LOCALHOST, 0).into());
-        let bind = |(any, here): (SocketAddr, SocketAddr)| {
+        let bind = |(any, loopback): (SocketAddr, SocketAddr)| {
             let (credentials, cookie) = (credentials.clone(), cookie.clone());
-            Endpoint::bind(Config { advertise: Some(here), ..Config::new(any, Incarnation(1), credentials, cookie) })
+            Endpoint::bind(Config {
+                advertise: Some(loopback),
+                ..Config::new(any, Incarnation(1), credentials, cookie)
+            })
         };
         let endpoint = if addresses.iter().any(SocketAddr::is_ipv6) {
             // A name such as localhost has an IPv6 address even on machines without IPv6.
@@ -75,7 +78,7 @@ impl AdminConnector {
             if let Some(peer) = state.peer.as_ref().filter(|peer| peer.close_reason().is_none()) {
                 return Ok(peer.clone());
             }
-            let mut refused = Refusal::local(Reason::Lost, "there is no address to dial");
+            let mut last_refusal = Refusal::local(Reason::Lost, "there is no address to dial");
             for _ in &self.addresses {
                 let address = self.addresses[state.next % self.addresses.len()];
                 // Count before dialling: if the caller gives up while a node doesn't answer, the next call must try
@@ -83,10 +86,10 @@ impl AdminConnector {
                 state.next += 1;
                 match self.dial(address).await {
                     Ok(peer) => return Ok(state.peer.insert(peer).clone()),
-                    Err(refusal) => refused = refusal,
+                    Err(refusal) => last_refusal = refusal,
                 }
             }
-            Err(refused)
+            Err(last_refusal)
         })
     }
 
@@ -94,7 +97,7 @@ impl AdminConnector {
         self.endpoint.dial(address, None).await?.settle().await
     }
 
-    /// Uses the next address from now on, because `peer` is of no use. Responses of `peer` still arrive.
+    /// Uses the next address from now on, because `peer` is unusable. Pending responses of `peer` still arrive.
     pub async fn leave(&self, peer: &Peer) {
         let mut state = self.state.lock().await;
         // A late call must not abandon the next connection.

@@ -16,7 +16,7 @@ const SERIAL_BYTES_MAX: usize = 20;
 #[derive(Clone, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct Serial(Vec<u8>);
 
-/// Reports that a text is no serial number.
+/// Reports that a text is not a serial number.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 #[error("serial number {0:?} is not 1 to 40 hexadecimal digits")]
 pub struct ParseSerialError(pub String);
@@ -114,7 +114,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn serial_is_read_as_it_is_shown() {
+    fn serial_round_trips_through_text() {
         for text in ["7A0B", "01", "FF"] {
             assert_eq!(text.parse::<Serial>().unwrap().to_string(), text);
         }
@@ -126,7 +126,7 @@ mod tests {
     }
 
     #[test]
-    fn what_is_left_never_goes_below_nothing() {
+    fn remaining_validity_is_never_negative() {
         let validity = Validity { from_ms: 1000, until_ms: 5000 };
         assert_eq!(validity.left(2000), Duration::from_secs(3));
         assert_eq!(validity.left(9000), Duration::ZERO);

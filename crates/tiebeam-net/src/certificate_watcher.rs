@@ -33,7 +33,7 @@ const RENEW_CHAIN: u8 = 2;
 /// The maximum size of a message after its length, in bytes.
 const MESSAGE_BYTES_MAX: usize = 32 * 1024;
 /// The same limit for peers without [`Features::CHAINS`].
-const MESSAGE_BYTES_MAX_BEFORE: usize = 8 * 1024;
+const MESSAGE_BYTES_MAX_WITHOUT_CHAINS: usize = 8 * 1024;
 /// Prefix of the signed data, so that the signature can't be used for anything else.
 const LABEL: &[u8] = b"tiebeam-renewal-v1";
 /// Connections without renewal end at random moments within this time before their certificate expires, but at most in
@@ -85,7 +85,7 @@ impl CertificateWatcher {
                     let latest = Arc::clone(&current.borrow_and_update());
                     match self.send_renewal(latest, ours).await {
                         Some(end) => ours = end,
-                        None => return self.close(Reason::TooSlow, "peer doesn't take a new certificate"),
+                        None => return self.close(Reason::TooSlow, "peer doesn't read the new certificate"),
                     }
                 }
                 message = next_message(&mut self.recv, &mut inbox) => match message {
@@ -203,15 +203,17 @@ fn encode_renewal(
     credentials: &Credentials,
     binding: &Binding,
     end: ConnectionEnd,
-    known: Features,
+    features: Features,
 ) -> Result<Vec<u8>, rustls::Error> {
     let key = tls::signing_key(&credentials.key)?;
     let schemes = tls::crypto_provider().signature_verification_algorithms.supported_schemes();
-    let signer = key.choose_scheme(&schemes).ok_or_else(|| rustls::Error::General("key signs nothing".to_owned()))?;
+    let signer = key
+        .choose_scheme(&schemes)
+        .ok_or_else(|| rustls::Error::General("key supports no signature scheme".to_owned()))?;
     let signature = signer.sign(&signed_data(&credentials.certificate, binding, end))?;
-    let too_large = || rustls::Error::General("certificate is too large to be shown again".to_owned());
+    let too_large = || rustls::Error::General("certificate is too large for a renewal message".to_owned());
     let length = |bytes: &[u8]| u16::try_from(bytes.len()).map(u16::to_be_bytes).map_err(|_| too_large());
-    let has_chain = !credentials.intermediates.is_empty() && known.contains(Features::CHAINS);
+    let has_chain = !credentials.intermediates.is_empty() && features.contains(Features::CHAINS);
     let mut body = vec![if has_chain { RENEW_CHAIN } else { RENEW }];
     body.extend(u16::from(signer.scheme()).to_be_bytes());
     body.extend(length(&signature)?);
@@ -224,7 +226,7 @@ fn encode_renewal(
     } else {
         body.extend(credentials.certificate.as_ref());
     }
-    let max = if known.contains(Features::CHAINS) { MESSAGE_BYTES_MAX } else { MESSAGE_BYTES_MAX_BEFORE };
+    let max = if features.contains(Features::CHAINS) { MESSAGE_BYTES_MAX } else { MESSAGE_BYTES_MAX_WITHOUT_CHAINS };
     if body.len() > max {
         return Err(too_large());
     }
@@ -239,13 +241,13 @@ pub(crate) fn decode_renewal(
     binding: &Binding,
     end: ConnectionEnd,
 ) -> Result<LeafCertificate, String> {
-    let cut = || "renewal is truncated".to_owned();
-    let (head, rest) = message.split_first_chunk::<5>().ok_or_else(cut)?;
+    let truncated = || "renewal is truncated".to_owned();
+    let (head, rest) = message.split_first_chunk::<5>().ok_or_else(truncated)?;
     let [kind, scheme @ .., l0, l1] = *head;
     let size = usize::from(u16::from_be_bytes([l0, l1]));
     let mut chain = match kind {
-        RENEW => vec![CertificateDer::from(rest.get(size..).ok_or_else(cut)?)],
-        RENEW_CHAIN => read_chain(rest.get(size..).ok_or_else(cut)?).ok_or_else(cut)?,
+        RENEW => vec![CertificateDer::from(rest.get(size..).ok_or_else(truncated)?)],
+        RENEW_CHAIN => read_chain(rest.get(size..).ok_or_else(truncated)?).ok_or_else(truncated)?,
         _ => return Err(format!("message has unknown kind {kind}")),
     };
     let (signature, certificate) = (&rest[..size], chain.remove(0));
@@ -316,7 +318,7 @@ mod tests {
     }
 
     #[test]
-    fn renewal_counts_on_its_connection_and_from_its_side_alone() {
+    fn renewal_is_valid_only_for_its_connection_and_side() {
         let authority = Authority::ephemeral("skies").unwrap();
         let credentials = credentials(&authority);
         let message = encode_renewal(&credentials, &binding(), ConnectionEnd::Dialler, Features::OURS).unwrap();
@@ -329,7 +331,7 @@ mod tests {
     }
 
     #[test]
-    fn certificate_of_another_authority_or_another_key_renews_nothing() {
+    fn renewal_with_another_authority_or_another_key_is_refused() {
         let (ours, theirs) = (Authority::ephemeral("skies").unwrap(), Authority::ephemeral("skies").unwrap());
         let (good, foreign) = (credentials(&ours), credentials(&theirs));
         let message = encode_renewal(&foreign, &binding(), ConnectionEnd::Dialler, Features::OURS).unwrap();
@@ -341,7 +343,7 @@ mod tests {
     }
 
     #[test]
-    fn messages_are_cut_where_they_end_and_bounded() {
+    fn messages_are_split_by_length_and_limited_in_size() {
         let mut bytes = BytesMut::from(&[0, 2, 7, 8, 0, 1][..]);
         assert_eq!(take_message(&mut bytes), Ok(Some(vec![7, 8])));
         assert_eq!(take_message(&mut bytes), Ok(None));
@@ -353,10 +355,11 @@ mod tests {
 
     proptest::proptest! {
         #[test]
-        fn any_bytes_are_refused_not_feared(bytes: Vec<u8>) {
+        fn arbitrary_bytes_are_refused_without_a_panic(bytes: Vec<u8>) {
             let authority = Authority::ephemeral("skies").unwrap();
             let credentials = credentials(&authority);
-            proptest::prop_assert!(decode_renewal(&bytes, &credentials.authorities, &binding(), ConnectionEnd::Dialler).is_err());
+            let decoded = decode_renewal(&bytes, &credentials.authorities, &binding(), ConnectionEnd::Dialler);
+            proptest::prop_assert!(decoded.is_err());
         }
     }
 }

@@ -142,7 +142,7 @@ impl Credentials {
     /// Creates a request (PKCS#10, DER) to sign the key again. It contains no identity.
     ///
     /// # Errors
-    /// [`AuthorityError::Certificate`] if the key signs no request.
+    /// [`AuthorityError::Certificate`] if the key can't sign a request.
     pub fn request(&self) -> Result<Vec<u8>, AuthorityError> {
         ca::request_of(&self.key)
     }
@@ -235,17 +235,18 @@ pub enum CredentialsError {
     #[error("authority file has {0} certificates, expected 1 to {AUTHORITIES_MAX}")]
     Authorities(usize),
     /// There are too many intermediate authorities.
-    #[error("certificate file has {0} certificates behind the node's own, expected at most {INTERMEDIATES_MAX}")]
+    #[error("certificate file has {0} certificates after the node's own, expected at most {INTERMEDIATES_MAX}")]
     Intermediates(usize),
     /// The type of the private key isn't supported.
     #[error(
-        "private key is of a kind that isn't supported; expected Ed25519, ECDSA on P-256 or P-384, or RSA of 2,048 to 8,192 bits"
+        "private key is of a kind that isn't supported; expected Ed25519, ECDSA on P-256 or P-384, \
+         or RSA of 2,048 to 8,192 bits"
     )]
     Key,
     /// The certificate doesn't name a node.
     #[error("certificate names no node")]
     Identity(#[from] IdentityError),
-    /// The parts are valid, but the key belongs to another certificate, or an authority is no certificate authority.
+    /// The parts are valid, but the key belongs to another certificate, or an authority is not a certificate authority.
     #[error("certificate, key and authority can't be used together")]
     Unusable(#[source] rustls::Error),
 }

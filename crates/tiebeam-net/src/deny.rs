@@ -86,7 +86,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn full_list_takes_no_more_and_keeps_what_it_has() {
+    fn full_list_refuses_new_entries_and_keeps_existing_ones() {
         let mut list = DenyList::default();
         assert!(list.is_empty());
         for node in 1..=DENIED_MAX as u64 {

@@ -34,7 +34,7 @@ pub enum BindError {
         source: io::Error,
     },
     /// Peers can't dial the address, because it names no interface.
-    #[error("address {0} can't be dialled by peers; say which address to advertise")]
+    #[error("address {0} can't be dialled by peers; set the address to advertise")]
     Advertise(SocketAddr),
     /// The certificate, the key and the authority don't belong together.
     #[error("credentials can't be used")]
@@ -53,7 +53,7 @@ pub enum RotateError {
         /// The identity of this node.
         node: Box<Identity>,
     },
-    /// The new certificate isn't valid now, so that peers would refuse it.
+    /// The new certificate isn't valid now, so peers would refuse it.
     #[error("new certificate {serial} has expired or isn't valid yet")]
     Expired {
         /// Its serial number.
@@ -97,7 +97,7 @@ impl Endpoint {
     pub(crate) fn bind_as(
         config: Config,
         support: ProtocolSupport,
-        disguise: impl FnOnce(&mut Hello),
+        modify_hello: impl FnOnce(&mut Hello),
     ) -> Result<Self, BindError> {
         let transport = transport::config(&config);
         let cookies = (config.cookie.clone(), config.cookie_previous.clone());
@@ -121,7 +121,7 @@ impl Endpoint {
         let quic = quic::Endpoint::new(settings, Arc::clone(&handshake_config.server), socket, silence_max);
         let handshake_limiter = Arc::new(HandshakeLimiter::new(config.handshakes_max));
         let mut local = LocalNode::new(config, address, handshake_config, support);
-        disguise(&mut local.hello);
+        modify_hello(&mut local.hello);
         Ok(Self { quic, transport, relayed, local: Arc::new(local), handshake_limiter })
     }
 
@@ -216,7 +216,7 @@ impl Endpoint {
             )
             .await
         };
-        let result = within(&self.local, attempt).await;
+        let result = with_handshake_timeout(&self.local, attempt).await;
         result.inspect_err(|refusal| self.local.log(refusal, address, true))
     }
 
@@ -271,7 +271,7 @@ impl Endpoint {
     /// Returns the address to which the socket is bound.
     ///
     /// # Errors
-    /// What the system says.
+    /// The error of the operating system.
     pub fn local_addr(&self) -> io::Result<SocketAddr> {
         self.quic.local_addr()
     }
@@ -311,7 +311,7 @@ impl Endpoint {
         self.quic.close(Reason::Shutdown.code(), b"");
     }
 
-    /// Waits until the peers of closed connections know, or can't be reached.
+    /// Waits until the peers of closed connections have been notified, or can't be reached.
     pub async fn idle(&self) {
         self.quic.wait_idle().await;
     }
@@ -351,14 +351,14 @@ impl Incoming {
             )
             .await
         };
-        let result = within(&local, attempt).await;
+        let result = with_handshake_timeout(&local, attempt).await;
         drop(slot);
         result.inspect_err(|refusal| local.log(refusal, address, false))
     }
 }
 
 /// Limits the time of a handshake.
-async fn within(
+async fn with_handshake_timeout(
     local: &LocalNode,
     attempt: impl Future<Output = Result<Candidate, Refusal>>,
 ) -> Result<Candidate, Refusal> {

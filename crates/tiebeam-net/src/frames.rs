@@ -29,14 +29,14 @@ impl FrameDecoder {
     /// Returns the next complete frame, if there is one. A frame within a single chunk isn't copied.
     pub(crate) fn next_frame(&mut self) -> Result<Option<Bytes>, FrameTooLarge> {
         if self.partial.is_empty()
-            && let Some(size) = size_of(&self.chunk)?
+            && let Some(size) = frame_size(&self.chunk)?
             && self.chunk.len() >= LENGTH_BYTES + size
         {
             self.chunk.advance(LENGTH_BYTES);
             return Ok(Some(self.chunk.split_to(size)));
         }
         self.fill(LENGTH_BYTES);
-        let Some(size) = size_of(&self.partial)? else { return Ok(None) };
+        let Some(size) = frame_size(&self.partial)? else { return Ok(None) };
         self.fill(LENGTH_BYTES + size);
         if self.partial.len() < LENGTH_BYTES + size {
             return Ok(None);
@@ -63,7 +63,7 @@ impl FrameDecoder {
 }
 
 /// Returns the size in the head of a frame, if the head is complete.
-fn size_of(bytes: &[u8]) -> Result<Option<usize>, FrameTooLarge> {
+fn frame_size(bytes: &[u8]) -> Result<Option<usize>, FrameTooLarge> {
     let Some(length) = bytes.first_chunk::<LENGTH_BYTES>() else { return Ok(None) };
     let size = u32::from_be_bytes(*length) as usize;
     if size > FRAME_BYTES_MAX { Err(FrameTooLarge { size }) } else { Ok(Some(size)) }
@@ -88,7 +88,10 @@ mod tests {
     proptest! {
         /// Frames are the same and in the same order, however the network splits the bytes.
         #[test]
-        fn frames_survive_any_cut(sizes in prop::collection::vec(0_usize..9000, 0..12), cut in 1_usize..5000) {
+        fn frames_are_decoded_however_the_stream_is_split(
+            sizes in prop::collection::vec(0_usize..9000, 0..12),
+            cut in 1_usize..5000,
+        ) {
             let sent: Vec<Bytes> =
                 sizes.iter().enumerate().map(|(n, size)| Bytes::from(vec![n as u8; *size])).collect();
             let mut stream = Vec::new();

@@ -61,8 +61,8 @@ impl fmt::Debug for Candidate {
 }
 
 impl Candidate {
-    /// Checks the certificate, exchanges hellos and checks the peer's. `shown` contains the credentials that TLS has
-    /// sent to the peer.
+    /// Checks the certificate, exchanges hellos and checks the peer's. `handshake_config` contains the credentials that
+    /// TLS has sent to the peer.
     pub(crate) fn authenticate(
         local: Arc<LocalNode>,
         handshake_config: Arc<HandshakeConfig>,
@@ -71,15 +71,15 @@ impl Candidate {
         expected: Option<NodeId>,
     ) -> BoxFuture<'static, Result<Self, Refusal>> {
         Box::pin(async move {
-            // Keep the streams until the refusal was sent: otherwise the peer could see the end of the stream before the
-            // reason.
+            // Keep the streams until the refusal was sent: otherwise the peer could see the end of the stream before
+            // the reason.
             let mut streams = None;
             let leaf = leaf_of(&connection).map_err(|refusal| refuse(&connection, refusal))?;
             let result =
                 Self::exchange(&local, &handshake_config, &connection, end, (&leaf, expected), &mut streams).await;
-            let known = |refusal| refuse(&connection, refusal).with_peer(Some(&leaf.identity));
-            let (binding, hello, agreed) = result.map_err(known)?;
-            let (send, recv) = streams.expect("hellos were exchanged over them");
+            let refuse_peer = |refusal| refuse(&connection, refusal).with_peer(Some(&leaf.identity));
+            let (binding, hello, agreed) = result.map_err(refuse_peer)?;
+            let (send, recv) = streams.expect("the hello exchange opened the streams");
             Ok(Self {
                 local,
                 handshake_config,
@@ -154,12 +154,12 @@ impl Candidate {
     /// # Errors
     /// [`Refusal`] if the peer keeps another connection, or this one was lost.
     pub async fn offer(mut self) -> Result<Peer, Refusal> {
-        assert!(!self.decides(), "the offer is the other's to make");
+        assert!(!self.decides(), "only the node that doesn't decide makes an offer");
         let choice = async {
             write(&mut self.send, &[OFFER]).await?;
             read_byte(&mut self.recv, KEEP).await
         };
-        let result = within(&self.local, choice).await.map_err(|refusal| self.refuse(refusal));
+        let result = with_handshake_timeout(&self.local, choice).await.map_err(|refusal| self.refuse(refusal));
         result.map(|()| self.into_peer())
     }
 
@@ -168,17 +168,17 @@ impl Candidate {
     /// # Errors
     /// [`Refusal`] if the peer withdrew the connection, or it was lost.
     pub async fn wait_for_offer(&mut self) -> Result<(), Refusal> {
-        assert!(self.decides(), "the offer is this node's to make");
-        let result = within(&self.local, read_byte(&mut self.recv, OFFER)).await;
+        assert!(self.decides(), "only the deciding node waits for an offer");
+        let result = with_handshake_timeout(&self.local, read_byte(&mut self.recv, OFFER)).await;
         result.map_err(|refusal| self.refuse(refusal))
     }
 
-    /// Keeps this connection to the peer. Requires [`Candidate::offered`].
+    /// Keeps this connection to the peer. Requires [`Candidate::wait_for_offer`].
     ///
     /// # Errors
     /// [`Refusal`] if the connection was lost.
     pub async fn keep(mut self) -> Result<Peer, Refusal> {
-        let result = within(&self.local, write(&mut self.send, &[KEEP])).await;
+        let result = with_handshake_timeout(&self.local, write(&mut self.send, &[KEEP])).await;
         result.map_err(|refusal| self.refuse(refusal)).map(|()| self.into_peer())
     }
 
@@ -245,7 +245,10 @@ fn refuse(connection: &Connection, refusal: Refusal) -> Refusal {
     }
 }
 
-async fn within<T>(local: &LocalNode, step: impl Future<Output = Result<T, Refusal>>) -> Result<T, Refusal> {
+async fn with_handshake_timeout<T>(
+    local: &LocalNode,
+    step: impl Future<Output = Result<T, Refusal>>,
+) -> Result<T, Refusal> {
     tiebeam_world::timeout(local.config.handshake_timeout, step)
         .await
         .unwrap_or_else(|_| Err(Refusal::local(Reason::TooSlow, "peer didn't choose a connection in time")))
@@ -255,7 +258,7 @@ fn leaf_of(connection: &Connection) -> Result<LeafCertificate, Refusal> {
     let nameless = |detail: String| Refusal::local(Reason::NamelessCertificate, detail);
     let chain = connection.peer_identity().and_then(|any| any.downcast::<Vec<CertificateDer<'static>>>().ok());
     let leaf = chain.and_then(|chain| chain.into_iter().next());
-    let leaf = leaf.ok_or_else(|| nameless("peer showed no certificate".to_owned()))?;
+    let leaf = leaf.ok_or_else(|| nameless("peer presented no certificate".to_owned()))?;
     LeafCertificate::parse(&leaf).map_err(|error| nameless(error.to_string()))
 }
 
@@ -268,7 +271,7 @@ fn layout_of(connection: &Connection) -> Result<HelloLayout, Refusal> {
 fn check_certificate(local: &LocalNode, leaf: &LeafCertificate, expected: Option<NodeId>) -> Result<(), Refusal> {
     let peer = &leaf.identity;
     if peer.cluster != local.identity.cluster {
-        let detail = format!("{peer} is not of cluster {:?}", local.identity.cluster);
+        let detail = format!("{peer} does not belong to cluster {:?}", local.identity.cluster);
         return Err(Refusal::local(Reason::WrongCluster, detail));
     }
     if let Some(detail) = local.denied.borrow().denies(leaf) {
@@ -306,24 +309,24 @@ fn binding(
 
 async fn read_hello(recv: &mut RecvStream) -> Result<Vec<u8>, Refusal> {
     let mut length = [0; 2];
-    recv.read_exact(&mut length).await.map_err(|error| unread(&error))?;
+    recv.read_exact(&mut length).await.map_err(|error| read_refusal(&error))?;
     let length = usize::from(u16::from_be_bytes(length));
     if length > HELLO_BYTES_MAX {
         let detail = format!("hello has {length} bytes, more than {HELLO_BYTES_MAX}");
         return Err(Refusal::local(Reason::Protocol, detail));
     }
     let mut message = vec![0; length];
-    recv.read_exact(&mut message).await.map_err(|error| unread(&error))?;
+    recv.read_exact(&mut message).await.map_err(|error| read_refusal(&error))?;
     Ok(message)
 }
 
 async fn read_byte(recv: &mut RecvStream, expected: u8) -> Result<(), Refusal> {
     let mut byte = [0];
-    recv.read_exact(&mut byte).await.map_err(|error| unread(&error))?;
+    recv.read_exact(&mut byte).await.map_err(|error| read_refusal(&error))?;
     if byte[0] == expected {
         Ok(())
     } else {
-        Err(Refusal::local(Reason::Protocol, format!("handshake has byte {} in place of {expected}", byte[0])))
+        Err(Refusal::local(Reason::Protocol, format!("handshake has byte {} instead of {expected}", byte[0])))
     }
 }
 
@@ -334,7 +337,7 @@ async fn write(send: &mut SendStream, bytes: &[u8]) -> Result<(), Refusal> {
     })
 }
 
-fn unread(error: &ReadExactError) -> Refusal {
+fn read_refusal(error: &ReadExactError) -> Refusal {
     match error {
         ReadExactError::ReadError(ReadError::ConnectionLost(error)) => Refusal::from_quic(error),
         error => Refusal::local(Reason::Protocol, format!("handshake stream: {error}")),

@@ -180,7 +180,7 @@ fn read_support(message: &[u8], layout: HelloLayout) -> Result<(ProtocolSupport,
         HelloLayout::One => {
             // This byte is the hello's own first one, which its codec still needs.
             let found = *message.first().ok_or_else(|| protocol("hello is truncated"))?;
-            let versions = Versions::new(found, found).ok_or_else(|| protocol("version 0 is none"))?;
+            let versions = Versions::new(found, found).ok_or_else(|| protocol("version 0 is invalid"))?;
             Ok((ProtocolSupport { versions, features: Features::NONE }, message))
         }
         HelloLayout::Range => {
@@ -261,7 +261,7 @@ mod tests {
     #[test]
     fn hello_is_accepted_with_the_current_or_the_previous_cookie_of_either_side() {
         let (old, new) = (cookie("the former cookie"), cookie("the later cookie"));
-        let know = |sends: &[&Cookie], accepts: &[&Cookie]| {
+        let is_accepted = |sends: &[&Cookie], accepts: &[&Cookie]| {
             let message = hello().encode(OURS, &binding(), ConnectionEnd::Dialler, sends.iter().copied());
             Hello::decode(
                 &message[2..],
@@ -273,15 +273,15 @@ mod tests {
             )
             .is_ok()
         };
-        assert!(know(&[&new], &[&new]));
-        assert!(know(&[&new, &old], &[&old]), "a changed node reaches one that isn't yet");
-        assert!(know(&[&old], &[&new, &old]), "and the other way round");
-        assert!(!know(&[&old], &[&new]));
-        assert!(!know(&[], &[&new]), "no proof is no proof");
+        assert!(is_accepted(&[&new], &[&new]));
+        assert!(is_accepted(&[&new, &old], &[&old]), "a node with the new cookie reaches one with the old cookie");
+        assert!(is_accepted(&[&old], &[&new, &old]), "and the other way round");
+        assert!(!is_accepted(&[&old], &[&new]));
+        assert!(!is_accepted(&[], &[&new]), "a hello without a proof is refused");
     }
 
     #[test]
-    fn what_does_not_match_is_refused_with_its_reason() {
+    fn mismatching_hello_is_refused_with_the_reason() {
         let message = hello().encode(OURS, &binding(), ConnectionEnd::Dialler, [&cookie(SECRET)]);
         let refused =
             |certificate: &Identity, binding: &Binding, end| check(&message, certificate, binding, end, SECRET);
@@ -309,7 +309,7 @@ mod tests {
 
     /// The text of the refusal is all that the refused side learns.
     #[test]
-    fn refusal_without_a_common_version_says_both_ranges() {
+    fn refusal_without_a_common_version_names_both_ranges() {
         let refused = |versions: [u8; 2]| {
             let mut message = hello().encode(OURS, &binding(), ConnectionEnd::Dialler, [&cookie(SECRET)]);
             message[2..4].copy_from_slice(&versions);
@@ -331,9 +331,10 @@ mod tests {
 
     proptest::proptest! {
         #[test]
-        fn any_bytes_are_refused_not_feared(bytes: Vec<u8>) {
+        fn arbitrary_bytes_are_refused_without_a_panic(bytes: Vec<u8>) {
             for support in [OURS, OLD] {
-                let decoded = Hello::decode(&bytes, support, &certificate(), &binding(), ConnectionEnd::Dialler, [&cookie(SECRET)]);
+                let end = ConnectionEnd::Dialler;
+                let decoded = Hello::decode(&bytes, support, &certificate(), &binding(), end, [&cookie(SECRET)]);
                 proptest::prop_assert!(decoded.is_err());
             }
         }

@@ -13,7 +13,7 @@ pub const NAME_BYTES_MAX: usize = 16;
 /// The certificate contains it as one DNS name, `<name>.<id>.<role>.<cluster>.tiebeam`.
 #[derive(Clone, PartialEq, Eq, Hash, Serialize, Deserialize)]
 pub struct Identity {
-    /// The node's id, from 1. An administrator is no node and may have 0.
+    /// The node's id, from 1. An administrator is not a node and may have 0.
     pub node: NodeId,
     /// The node's name, for people: 1 to 16 characters of `a-z`, `0-9` and `-`, without `-` at either end.
     pub name: String,
@@ -44,7 +44,7 @@ pub enum IdentityError {
     /// The certificate has more or fewer than one subject alternative name.
     #[error("certificate has {0} alternative names, expected 1")]
     Names(usize),
-    /// The bytes are no certificate.
+    /// The bytes are not a certificate.
     #[error("certificate can't be parsed")]
     Certificate,
 }
@@ -131,14 +131,14 @@ mod tests {
     use super::*;
 
     #[test]
-    fn identity_survives_its_dns_name() {
+    fn identity_round_trips_through_its_dns_name() {
         let identity = Identity { node: NodeId(12), name: "ada-1".into(), role: Role::Edge, cluster: "skies".into() };
         assert_eq!(identity.dns_name(), "ada-1.12.edge.skies.tiebeam");
         assert_eq!(Identity::parse(&identity.dns_name()), Ok(identity));
     }
 
     #[test]
-    fn administrators_need_no_number() {
+    fn administrators_may_have_node_id_zero() {
         let ada = Identity { node: NodeId(0), name: "ada".into(), role: Role::Admin, cluster: "skies".into() };
         assert_eq!(Identity::parse(&ada.dns_name()), Ok(ada));
     }

@@ -18,7 +18,7 @@ pub use self::host_port::{HostPort, HostPortError};
 pub const FILE_BYTES_MAX: u64 = 8 * 1024 * 1024;
 
 /// The byte-order mark, also known as zero-width no-break space.
-const MARK: char = '\u{feff}';
+const BYTE_ORDER_MARK: char = '\u{feff}';
 
 /// Describes why a file could not be read as text.
 #[derive(Debug, thiserror::Error)]
@@ -62,7 +62,7 @@ pub enum TextError {
         column: usize,
     },
     /// The file starts like UTF-16 but contains something else.
-    #[error("line {line} is not in UTF-16, as which the file is marked; save it as UTF-8")]
+    #[error("line {line} is not in UTF-16, although the file is marked as UTF-16; save it as UTF-8")]
     NotUtf16 {
         /// The line, from 1.
         line: usize,
@@ -115,7 +115,7 @@ pub fn text(bytes: &[u8]) -> Result<String, TextError> {
     if let Some(at) = text.find('\0') {
         return Err(TextError::Zero { line: position(&text[..at]).0 });
     }
-    let text = text.strip_prefix(MARK).unwrap_or(&text);
+    let text = text.strip_prefix(BYTE_ORDER_MARK).unwrap_or(&text);
     Ok(text.replace("\r\n", "\n").replace('\r', "\n"))
 }
 
@@ -150,7 +150,9 @@ pub fn position(before: &str) -> (usize, usize) {
 /// Removes invisible characters around a value: white space, line endings, byte-order marks and zero-width characters.
 #[must_use]
 pub fn value(text: &str) -> &str {
-    text.trim_matches(|c: char| c.is_whitespace() || matches!(c, MARK | '\u{200b}'..='\u{200d}' | '\u{2060}' | '\0'))
+    text.trim_matches(|c: char| {
+        c.is_whitespace() || matches!(c, BYTE_ORDER_MARK | '\u{200b}'..='\u{200d}' | '\u{2060}' | '\0')
+    })
 }
 
 /// Returns the values of a file with one value on each line, with their line numbers. Comments after a `#` and empty
@@ -192,7 +194,7 @@ mod tests {
     }
 
     #[test]
-    fn what_is_no_text_is_refused_with_its_place_and_not_repeated() {
+    fn invalid_text_is_refused_with_its_position_but_without_its_content() {
         let latin = text(b"a = 1\nb = \"secret Z\xfcrich\"").unwrap_err();
         assert_eq!(latin.to_string(), "line 2, column 14 is not in UTF-8; save the file as UTF-8");
         let unmarked: Vec<u8> = "a\nb".encode_utf16().flat_map(u16::to_le_bytes).collect();
@@ -203,7 +205,7 @@ mod tests {
     }
 
     #[test]
-    fn values_have_nothing_unseen_around_them() {
+    fn invisible_characters_around_values_are_removed() {
         for typed in ["a b", " a b\n", "\u{feff}a b\r\n", "\ta b\u{a0}", "\u{200b}a b\u{2060}"] {
             assert_eq!(value(typed), "a b", "{typed:?}");
         }
@@ -216,7 +218,7 @@ mod tests {
     }
 
     #[test]
-    fn file_that_is_absent_or_too_large_is_named() {
+    fn missing_or_too_large_file_is_reported() {
         let dir = tempfile::tempdir().unwrap();
         let path = dir.path().join("seeds");
         let error = read_file(&path).unwrap_err().to_string();

@@ -1,4 +1,4 @@
-//! Adds new nodes to a cluster that have only a token and an address.
+//! Lets a new node that has only a token and an address join a cluster.
 //!
 //! A token consists of an id, a secret and the hash of the authority's certificate. It is created beside the
 //! authority's key. A core with this key runs a [`JoinServer`] on a separate socket. The new node checks by the hash
@@ -72,9 +72,9 @@ mod tests {
 
     /// These bytes are the wire format: the new node may be one version behind.
     #[test]
-    fn bytes_of_an_answer_are_golden() {
-        let answer = JoinResponse { certificate: "c".into(), authority: "a".into(), settings: "s=1".into() };
-        let bytes = tiebeam_wire::codec::encode(RESPONSE_VERSION, &answer);
+    fn bytes_of_a_response_are_golden() {
+        let response = JoinResponse { certificate: "c".into(), authority: "a".into(), settings: "s=1".into() };
+        let bytes = tiebeam_wire::codec::encode(RESPONSE_VERSION, &response);
         assert_eq!(bytes, [1, 1, b'c', 1, b'a', 3, b's', b'=', b'1']);
     }
 }

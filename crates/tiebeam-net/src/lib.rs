@@ -10,7 +10,7 @@
 //!   [`Endpoint::revoke`] excludes a node.
 //! - [`Endpoint::dial_relayed`] reaches a node to which there is no direct network path. A relay carries the encrypted
 //!   datagrams that [`Endpoint::next_relayed`] returns to [`Endpoint::receive_relayed`] of the other node.
-//! - [`AdminConnector`] connects programs that are no nodes.
+//! - [`AdminConnector`] connects programs that are not nodes.
 //! - [`join`] issues a certificate to a new node that has only a token.
 //! - [`input`] reads text files, values and addresses that people save and type.
 //!
@@ -18,7 +18,7 @@
 //! connection ends. Nothing is sent again on another connection. Of an unauthenticated client, only the hello is
 //! decoded.
 //!
-//! This crate knows no membership and no actors. Except for [`AdminConnector`], nothing dials again automatically.
+//! This crate has no notion of membership or actors. Except for [`AdminConnector`], nothing redials automatically.
 //!
 //! Further reading: RFC 9000 and 9001 (QUIC), RFC 9266 (channel binding).
 #![doc = include_str!("protocol.md")]

@@ -81,7 +81,7 @@ impl LocalNode {
 
     /// Logs a refusal, unless it only repeats one that was logged before.
     pub(crate) fn log(&self, refusal: &Refusal, address: SocketAddr, dialled: bool) {
-        let who = match &refusal.peer {
+        let peer = match &refusal.peer {
             Some(peer) => RefusalPeer::Node(peer.node),
             None if dialled => RefusalPeer::Dialled(address),
             None => RefusalPeer::Unauthenticated(SocketAddr::new(address.ip(), 0)),
@@ -89,7 +89,7 @@ impl LocalNode {
         // Refusals that are normal are logged at debug level without a limit.
         let line = match refusal.is_normal_end() {
             true => Some(LogLine { repeated: 0, unlogged: 0 }),
-            false => self.refusals().record(tiebeam_world::now(), who, refusal.reason),
+            false => self.refusals().record(tiebeam_world::now(), peer, refusal.reason),
         };
         if let Some(line) = line {
             refusal.log(self.identity.node, address, line);

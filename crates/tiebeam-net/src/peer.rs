@@ -131,7 +131,7 @@ impl Peer {
         }
         let certificate_watcher = lock(&self.inner.certificate_watcher).take();
         if let Some(certificate_watcher) = certificate_watcher {
-            drop(tiebeam_world::spawn("net.guard", certificate_watcher.run()));
+            drop(tiebeam_world::spawn("net.certificate_watcher", certificate_watcher.run()));
         }
     }
 
@@ -166,7 +166,7 @@ impl Peer {
     /// Waits until the connection has ended, and returns the reason. Cancel safe.
     pub async fn closed(&self) -> Refusal {
         let error = self.inner.connection.closed().await;
-        self.inner.end_of(&error)
+        self.inner.refusal_for(&error)
     }
 
     /// Waits until the connection has ended and its handler gets no more frames.
@@ -183,7 +183,7 @@ impl Peer {
     /// Returns why the connection has ended, or `None` while it is open.
     #[must_use]
     pub fn close_reason(&self) -> Option<Refusal> {
-        self.inner.connection.close_reason().map(|error| self.inner.end_of(&error))
+        self.inner.connection.close_reason().map(|error| self.inner.refusal_for(&error))
     }
 
     /// Returns the peer's identity.
@@ -237,7 +237,7 @@ impl Peer {
 }
 
 impl Inner {
-    fn end_of(&self, error: &ConnectionError) -> Refusal {
+    fn refusal_for(&self, error: &ConnectionError) -> Refusal {
         let ended = self.ended.get().filter(|_| *error == ConnectionError::LocallyClosed).cloned();
         ended.unwrap_or_else(|| Refusal::from_quic(error)).with_peer(Some(&self.identity))
     }

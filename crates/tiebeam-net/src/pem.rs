@@ -197,7 +197,7 @@ mod tests {
     }
 
     #[test]
-    fn what_is_no_certificate_is_refused_with_the_cause() {
+    fn invalid_certificate_is_refused_with_the_cause() {
         let one = pem();
         let error = |text: &str| certificates(text.as_bytes()).unwrap_err().to_string();
         assert_eq!(error("hello"), "not in PEM: no line is -----BEGIN ...-----");
@@ -209,7 +209,7 @@ mod tests {
     }
 
     #[test]
-    fn encrypted_key_is_called_that() {
+    fn encrypted_key_is_reported_as_encrypted() {
         let new = "-----BEGIN ENCRYPTED PRIVATE KEY-----\nMII=\n-----END ENCRYPTED PRIVATE KEY-----\n";
         let old = "-----BEGIN RSA PRIVATE KEY-----\nProc-Type: 4,ENCRYPTED\nDEK-Info: AES-256-CBC,00\n\nMII=\n\
                    -----END RSA PRIVATE KEY-----\n";

@@ -276,7 +276,7 @@ mod tests {
 
     /// The codes are part of the wire format: a changed one would mean another reason to an older node.
     #[test]
-    fn codes_come_back_as_their_reasons() {
+    fn codes_round_trip_to_their_reasons() {
         for (reason, code) in Reason::CODES {
             assert_eq!(Reason::from_code(VarInt::from_u32(code)), reason);
             assert_eq!(reason.code(), VarInt::from_u32(code));

@@ -1,7 +1,7 @@
 //! Decides which refusals are logged, so that nobody can fill the log by being refused. Time is an argument.
 //!
 //! The first refusal of a peer for a reason is logged at once. Repetitions are counted, and logged together at most
-//! every ten minutes. A peer is identified by the node id in a trusted certificate, so that the number of certificates
+//! every ten minutes. A peer is identified by the node id in a trusted certificate, so the number of certificates
 //! limits the entries. Unauthenticated clients are identified by their address, which they can change freely: at most
 //! twenty lines about them are logged per minute.
 
@@ -61,16 +61,16 @@ impl RefusalLog {
     }
 
     /// Records a refusal. Returns the counters to log, or `None` if it isn't logged.
-    pub(crate) fn record(&mut self, now: Instant, who: RefusalPeer, reason: Reason) -> Option<LogLine> {
+    pub(crate) fn record(&mut self, now: Instant, peer: RefusalPeer, reason: Reason) -> Option<LogLine> {
         *self.counts.entry(reason).or_default() += 1;
-        let key = (who, reason);
+        let key = (peer, reason);
         let due = self.known.get(&key).is_none_or(|logged| now.since(logged.at) >= REPEAT_AFTER);
         if !due {
             let logged = self.known.get_mut(&key)?;
             logged.repeated += 1;
             return None;
         }
-        if matches!(who, RefusalPeer::Unauthenticated(_)) && !self.has_room(now) {
+        if matches!(peer, RefusalPeer::Unauthenticated(_)) && !self.has_room(now) {
             self.unlogged += 1;
             return None;
         }
@@ -84,7 +84,7 @@ impl RefusalLog {
 
     /// Forgets the refusals of `node`, which was accepted, so that its next refusal is logged at once.
     pub(crate) fn accepted(&mut self, node: NodeId) {
-        self.known.retain(|(who, _), _| *who != RefusalPeer::Node(node));
+        self.known.retain(|(peer, _), _| *peer != RefusalPeer::Node(node));
     }
 
     /// Returns the number of refusals by reason.
@@ -110,36 +110,39 @@ mod tests {
         Instant { nanos: seconds * 1_000_000_000 }
     }
 
-    fn stranger(n: u32) -> RefusalPeer {
+    fn unauthenticated(n: u32) -> RefusalPeer {
         RefusalPeer::Unauthenticated(SocketAddr::from((n.to_be_bytes(), 0)))
     }
 
     #[test]
-    fn node_is_told_once_and_again_with_its_count() {
+    fn refusal_of_a_node_is_logged_once_and_later_with_its_count() {
         let mut log = RefusalLog::new();
         let node = RefusalPeer::Node(NodeId(7));
         assert_eq!(log.record(at(0), node, Reason::Revoked), Some(LogLine { repeated: 0, unlogged: 0 }));
         for second in 1..600 {
             assert_eq!(log.record(at(second), node, Reason::Revoked), None);
         }
-        assert!(log.record(at(10), node, Reason::WrongCookie).is_some(), "another reason is news");
+        assert!(log.record(at(10), node, Reason::WrongCookie).is_some(), "another reason is logged at once");
         assert_eq!(log.record(at(600), node, Reason::Revoked), Some(LogLine { repeated: 599, unlogged: 0 }));
         log.accepted(NodeId(7));
         assert_eq!(log.record(at(601), node, Reason::Revoked), Some(LogLine { repeated: 0, unlogged: 0 }));
     }
 
-    /// A client can change its address freely, so that one line for each address would let it fill the log.
+    /// A client can change its address freely, so one line for each address would let it fill the log.
     #[test]
-    fn strangers_share_a_few_lines_and_are_counted() {
+    fn unauthenticated_clients_share_a_log_budget_and_are_counted() {
         let mut log = RefusalLog::new();
-        let logged = (0..5000).filter(|n| log.record(at(1), stranger(*n), Reason::TooSlow).is_some()).count();
+        let logged = (0..5000).filter(|n| log.record(at(1), unauthenticated(*n), Reason::TooSlow).is_some()).count();
         assert_eq!(logged, 20);
-        assert_eq!(log.record(at(62), stranger(9999), Reason::TooSlow), Some(LogLine { repeated: 0, unlogged: 4980 }));
+        assert_eq!(
+            log.record(at(62), unauthenticated(9999), Reason::TooSlow),
+            Some(LogLine { repeated: 0, unlogged: 4980 })
+        );
         assert!(log.known.len() < 30);
     }
 
     #[test]
-    fn memory_of_whom_was_told_is_bounded() {
+    fn number_of_remembered_refusals_is_bounded() {
         let mut log = RefusalLog::new();
         for node in 0..5000 {
             assert!(log.record(at(node), RefusalPeer::Node(NodeId(node)), Reason::Lost).is_some());

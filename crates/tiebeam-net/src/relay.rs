@@ -22,7 +22,7 @@ use crate::quic::Socket;
 
 /// The maximum number of datagrams that wait in each direction; further ones are lost, as on any network path.
 pub(crate) const DATAGRAMS_MAX: usize = 1024;
-/// `fd` marks a private network (RFC 4193); the letters follow.
+/// `fd` marks a private network (RFC 4193); the project's name follows.
 const PREFIX: [u8; 8] = *b"\xfdtiebeam";
 const PORT: u16 = 1;
 
@@ -177,7 +177,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn address_names_its_node_and_no_other_address_does() {
+    fn only_relay_addresses_map_to_nodes() {
         for node in [1, 7, u64::MAX].map(NodeId) {
             assert_eq!(node_at(address(node)), Some(node));
         }
@@ -189,7 +189,7 @@ mod tests {
 
     /// A sender that is faster than the relay must lose datagrams, and not fill this node's memory.
     #[tokio::test]
-    async fn what_finds_no_room_is_lost() {
+    async fn datagrams_beyond_the_queue_limit_are_dropped() {
         let relayed = RelayedDatagrams::new();
         for _ in 0..2 * DATAGRAMS_MAX {
             relayed.put(NodeId(7), Bytes::from_static(b"x"));

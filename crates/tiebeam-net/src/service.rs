@@ -40,7 +40,7 @@ impl Service {
     pub const ANSWER: Self = Self(15);
     /// Inspection and control of a node's actors.
     pub const INSPECT: Self = Self(16);
-    /// Proposals and queries of a program that is no node. The receiving node forwards them to the group.
+    /// Proposals and queries of a program that is not a node. The receiving node forwards them to the group.
     pub const PASS: Self = Self(17);
     /// Requests of all services that belong to a traced request. Each is also checked against its own service.
     pub const TRACED: Self = Self(18);
@@ -119,7 +119,7 @@ mod tests {
     /// This tests the table in the documentation row by row. For example, an edge that could open Raft streams could
     /// vote.
     #[test]
-    fn roles_open_what_the_table_says() {
+    fn services_admit_the_documented_roles() {
         let row = |service: Service| [Role::Core, Role::Edge, Role::Admin].map(|role| service.admits(role));
         assert_eq!(row(Service::RAFT), [true, false, false]);
         assert_eq!(row(Service::GOSSIP), [true, true, false]);

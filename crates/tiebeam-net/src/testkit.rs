@@ -36,7 +36,7 @@ pub fn server(credentials: &Credentials) -> quinn::ServerConfig {
 pub fn hello(connection: &quinn::Connection, credentials: &Credentials, cookie: &Cookie, acceptor: NodeId) -> Vec<u8> {
     let mut exporter = [0; 32];
     let exported = connection.export_keying_material(&mut exporter, b"EXPORTER-Channel-Binding", b"");
-    exported.expect("the handshake of TLS is over");
+    exported.expect("the TLS handshake is complete");
     let identity = credentials.identity();
     let hello = Hello {
         node: identity.node,
@@ -56,14 +56,14 @@ pub fn hello(connection: &quinn::Connection, credentials: &Credentials, cookie: 
 #[must_use]
 pub fn deny(nodes: impl IntoIterator<Item = NodeId>) -> DenyList {
     let mut list = DenyList::default();
-    nodes.into_iter().for_each(|node| list.insert(DenyListEntry::Node(node)).expect("a test denies few"));
+    nodes.into_iter().for_each(|node| list.insert(DenyListEntry::Node(node)).expect("the deny list has room"));
     list
 }
 
 /// Decodes `bytes` as a hello message after its length, in both layouts.
 pub fn decode_hello(bytes: &[u8]) {
     let certificate = Identity { node: NodeId(2), name: "bob".into(), role: Role::Edge, cluster: "skies".into() };
-    let cookie = Cookie::new(*b"sixteen bytes at least").expect("it has as many");
+    let cookie = Cookie::new(*b"sixteen bytes at least").expect("the cookie is long enough");
     for layout in [HelloLayout::One, HelloLayout::Range] {
         let _ = Hello::decode(
             bytes,

@@ -147,7 +147,7 @@ impl ServerCertVerifier for SignedByAuthority {
         _certificate: &CertificateDer<'_>,
         _signature: &DigitallySignedStruct,
     ) -> Result<HandshakeSignatureValid, Error> {
-        Err(Error::General("tls 1.2 is not spoken".to_owned()))
+        Err(Error::General("tls 1.2 is not supported".to_owned()))
     }
 
     fn verify_tls13_signature(

@@ -81,7 +81,7 @@ pub(crate) fn bind(address: SocketAddr, buffer_bytes: usize) -> io::Result<UdpSo
         let _ = socket.set_only_v6(false);
     }
     socket.bind(&address.into())?;
-    // Some kernels return an error when they grant less, so that only the resulting size matters.
+    // Some kernels return an error when they grant less, so only the resulting size matters.
     let _ = socket.set_recv_buffer_size(buffer_bytes);
     let _ = socket.set_send_buffer_size(buffer_bytes);
     let (receive, send) = (socket.recv_buffer_size()?, socket.send_buffer_size()?);
@@ -103,9 +103,9 @@ pub(crate) fn endpoint(config: &Config) -> EndpointConfig {
     let seed = ring::hmac::sign(&node_key, b"tiebeam-stateless-reset-v1");
     let reset_key = ring::hmac::Key::new(ring::hmac::HMAC_SHA256, seed.as_ref());
     let mut endpoint = EndpointConfig::new(Arc::new(reset_key));
-    endpoint.max_udp_payload_size(DATAGRAM_BYTES_MAX).expect("it is 1,200 at least");
-    // quinn's default generator marks ids with a key that changes at each start, so that packets for ids of the
-    // previous start would be ignored.
+    endpoint.max_udp_payload_size(DATAGRAM_BYTES_MAX).expect("the size is at least 1,200 bytes");
+    // quinn's default generator marks ids with a key that changes at each start, so packets for ids of the previous
+    // start would be ignored.
     endpoint.cid_generator(|| Box::new(RandomConnectionIdGenerator::new(8)));
     endpoint
 }

@@ -148,7 +148,7 @@ mod tests {
     }
 
     #[test]
-    fn highest_common_version_is_taken_whoever_asks() {
+    fn highest_common_version_is_chosen_in_both_directions() {
         let check = |a: (u8, u8), b: (u8, u8), common| {
             let (a, b) = (versions(a.0, a.1), versions(b.0, b.1));
             assert_eq!((a.common(b), b.common(a)), (common, common), "{a} and {b}");
@@ -163,7 +163,7 @@ mod tests {
     }
 
     #[test]
-    fn features_of_one_side_alone_are_not_used() {
+    fn features_that_only_one_side_supports_are_not_used() {
         let support = |features| ProtocolSupport { versions: Versions::OURS, features: Features(features) };
         let agreed = support(0b1011).agree(support(0b0110)).unwrap();
         assert_eq!(agreed, AgreedProtocol { version: 2, features: Features(0b0010) });
@@ -171,7 +171,7 @@ mod tests {
     }
 
     #[test]
-    fn layouts_are_those_of_the_versions() {
+    fn layouts_follow_from_the_versions() {
         let of = |min, max| HelloLayout::of(versions(min, max)).collect::<Vec<_>>();
         assert_eq!(of(1, 2), [HelloLayout::Range, HelloLayout::One]);
         assert_eq!(of(1, 1), [HelloLayout::One]);

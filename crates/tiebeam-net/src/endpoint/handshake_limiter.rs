@@ -44,8 +44,8 @@ impl HandshakeLimiter {
 
     /// Decides about a connection from `address`. `is_validated` tells whether the client has proven that address.
     pub(super) fn admit(&self, permit: OwnedSemaphorePermit, address: IpAddr, is_validated: bool) -> Admission {
-        let taken = self.max - self.slots.available_permits();
-        if 2 * taken > self.max && !is_validated {
+        let in_use = self.max - self.slots.available_permits();
+        if 2 * in_use > self.max && !is_validated {
             return Admission::ValidateAddress;
         }
         let mut by_address = lock(&self.by_address);
@@ -81,14 +81,14 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn one_address_gets_a_quarter_and_gives_it_back() {
+    async fn one_address_gets_at_most_a_quarter_of_the_slots() {
         let limiter = HandshakeLimiter::new(64);
         let mut slots = Vec::new();
         while let Admission::Accept(slot) = admit(&limiter, 1, true).await {
             slots.push(slot);
         }
         assert_eq!(slots.len(), 16);
-        assert!(matches!(admit(&limiter, 2, false).await, Admission::Accept(_)), "others aren't kept out");
+        assert!(matches!(admit(&limiter, 2, false).await, Admission::Accept(_)), "other addresses are still admitted");
         slots.pop();
         assert!(matches!(admit(&limiter, 1, true).await, Admission::Accept(_)));
         slots.clear();
@@ -96,15 +96,17 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn addresses_must_be_shown_while_many_knock() {
+    async fn addresses_must_be_validated_when_half_of_the_slots_are_in_use() {
         let limiter = HandshakeLimiter::new(64);
         let mut slots = Vec::new();
         for host in 1..=32 {
-            let Admission::Accept(slot) = admit(&limiter, host, false).await else { panic!("place {host}") };
+            let Admission::Accept(slot) = admit(&limiter, host, false).await else { panic!("no slot for host {host}") };
             slots.push(slot);
         }
         assert!(matches!(admit(&limiter, 33, false).await, Admission::ValidateAddress));
-        let Admission::Accept(_slot) = admit(&limiter, 33, true).await else { panic!("whoever shows it may enter") };
+        let Admission::Accept(_slot) = admit(&limiter, 33, true).await else {
+            panic!("a validated address is admitted")
+        };
         slots.truncate(20);
         assert!(matches!(admit(&limiter, 34, false).await, Admission::Accept(_)));
     }

@@ -12,7 +12,7 @@ fn endpoint_as(
     authority: &Authority,
     node: u64,
     support: ProtocolSupport,
-    disguise: impl FnOnce(&mut Hello),
+    modify_hello: impl FnOnce(&mut Hello),
 ) -> Endpoint {
     let identity = Identity {
         node: NodeId(node),
@@ -25,20 +25,20 @@ fn endpoint_as(
         Credentials::from_pem(authority.pem().as_bytes(), issued.certificate.as_bytes(), issued.key.as_bytes());
     let cookie = Cookie::new("a secret of the tests").unwrap();
     let listen = "127.0.0.1:0".parse().unwrap();
-    Endpoint::bind_as(Config::new(listen, Incarnation(1), credentials.unwrap(), cookie), support, disguise).unwrap()
+    Endpoint::bind_as(Config::new(listen, Incarnation(1), credentials.unwrap(), cookie), support, modify_hello).unwrap()
 }
 
-fn endpoint(authority: &Authority, node: u64, disguise: impl FnOnce(&mut Hello)) -> Endpoint {
-    endpoint_as(authority, node, ProtocolSupport::OURS, disguise)
+fn endpoint(authority: &Authority, node: u64, modify_hello: impl FnOnce(&mut Hello)) -> Endpoint {
+    endpoint_as(authority, node, ProtocolSupport::OURS, modify_hello)
 }
 
-fn speaking(authority: &Authority, node: u64, min: u8, max: u8, features: u64) -> Endpoint {
+fn endpoint_supporting(authority: &Authority, node: u64, min: u8, max: u8, features: u64) -> Endpoint {
     let versions = Versions::new(min, max).unwrap();
     endpoint_as(authority, node, ProtocolSupport { versions, features: Features(features) }, |_| {})
 }
 
 /// Connects two endpoints and returns the result of each side.
-async fn meet(dialler: &Endpoint, acceptor: &Endpoint) -> (Result<Peer, Refusal>, Result<Peer, Refusal>) {
+async fn connect(dialler: &Endpoint, acceptor: &Endpoint) -> (Result<Peer, Refusal>, Result<Peer, Refusal>) {
     let settle = async |candidate: Result<Candidate, Refusal>| candidate?.settle().await;
     let dial = async { settle(dialler.dial(acceptor.address(), None).await).await };
     let accept = async { settle(acceptor.accept().await.unwrap().authenticate().await).await };
@@ -48,22 +48,22 @@ async fn meet(dialler: &Endpoint, acceptor: &Endpoint) -> (Result<Peer, Refusal>
 /// Returns both ends of a connection between two nodes.
 async fn connected() -> (Peer, Peer) {
     let authority = Authority::ephemeral("skies").unwrap();
-    let (dialled, accepted) = meet(&endpoint(&authority, 1, |_| {}), &endpoint(&authority, 2, |_| {})).await;
+    let (dialled, accepted) = connect(&endpoint(&authority, 1, |_| {}), &endpoint(&authority, 2, |_| {})).await;
     (dialled.unwrap(), accepted.unwrap())
 }
 
 /// Checks that two nodes agree on the best protocol that both support, whichever dials.
-async fn agree(ours: &Endpoint, theirs: &Endpoint, version: u8, features: u64) {
+async fn assert_agreed(ours: &Endpoint, theirs: &Endpoint, version: u8, features: u64) {
     for (dialler, acceptor) in [(ours, theirs), (theirs, ours)] {
-        let (dialled, accepted) = meet(dialler, acceptor).await;
+        let (dialled, accepted) = connect(dialler, acceptor).await;
         let agreed = AgreedProtocol { version, features: Features(features) };
         assert_eq!((dialled.unwrap().agreed(), accepted.unwrap().agreed()), (agreed, agreed));
     }
 }
 
-struct Nothing;
+struct NoopHandler;
 
-impl Handler for Nothing {
+impl Handler for NoopHandler {
     fn request(&self, _: Service, _: Bytes) -> BoxFuture<'static, Result<Bytes, Declined>> {
         std::future::ready(Err(Declined::NoService)).boxed()
     }
@@ -71,9 +71,9 @@ impl Handler for Nothing {
     fn frame(&self, _: Lane, _: Bytes) {}
 }
 
-struct Collected(tokio::sync::mpsc::UnboundedSender<Bytes>);
+struct FrameCollector(tokio::sync::mpsc::UnboundedSender<Bytes>);
 
-impl Handler for Collected {
+impl Handler for FrameCollector {
     fn request(&self, _: Service, _: Bytes) -> BoxFuture<'static, Result<Bytes, Declined>> {
         std::future::ready(Err(Declined::NoService)).boxed()
     }
@@ -86,10 +86,10 @@ impl Handler for Collected {
 /// If sending waited for the connection's lock, this test would never end. If the frame weren't noticed afterwards, it
 /// would never arrive.
 #[tokio::test]
-async fn frame_that_is_sent_while_the_connection_is_taken_waits_for_nobody_and_is_not_forgotten() {
+async fn frame_sent_while_the_connection_is_locked_does_not_block_and_is_delivered() {
     let (dialled, accepted) = connected().await;
     let (sender, mut frames) = tokio::sync::mpsc::unbounded_channel();
-    accepted.serve(Arc::new(Collected(sender)));
+    accepted.serve(Arc::new(FrameCollector(sender)));
     let lane = dialled.lane(Lane { service: Service::ACTOR, index: 0 });
     for n in 0..100_u8 {
         dialled.connection().with_lock(|| lane.send(Bytes::copy_from_slice(&[n]))).unwrap();
@@ -99,10 +99,10 @@ async fn frame_that_is_sent_while_the_connection_is_taken_waits_for_nobody_and_i
 
 /// With the datagram size of standard Ethernet frames, large bodies would need six times as many datagrams.
 #[tokio::test]
-async fn datagrams_become_as_long_as_jumbo_frames_hold() {
+async fn datagram_size_grows_to_that_of_jumbo_frames() {
     let (dialled, accepted) = connected().await;
     let (sender, mut frames) = tokio::sync::mpsc::unbounded_channel();
-    accepted.serve(Arc::new(Collected(sender)));
+    accepted.serve(Arc::new(FrameCollector(sender)));
     let lane = dialled.lane(Lane { service: Service::ACTOR, index: 0 });
     let body = Bytes::from(vec![7; 64 * 1024]);
     for _ in 0..1000 {
@@ -117,9 +117,9 @@ async fn datagrams_become_as_long_as_jumbo_frames_hold() {
 
 /// quinn alone would delay the close frame until the congestion window opens (quinn-proto 0.11.19).
 #[tokio::test]
-async fn word_why_a_connection_was_closed_arrives_when_its_window_is_full() {
+async fn close_reason_arrives_when_the_congestion_window_is_full() {
     let (dialled, accepted) = connected().await;
-    accepted.serve(Arc::new(Nothing));
+    accepted.serve(Arc::new(NoopHandler));
     let lane = dialled.lane(Lane { service: Service::ACTOR, index: 0 });
     // On a single thread, nothing is acknowledged before the test awaits.
     lane.send(Bytes::from(vec![7; 8 * 1024 * 1024])).unwrap();
@@ -128,49 +128,49 @@ async fn word_why_a_connection_was_closed_arrives_when_its_window_is_full() {
     assert_eq!(end.reason, Reason::Replaced, "{end}");
 }
 
-/// An older peer can't receive a new certificate, so that its connection must end with the old one.
+/// An older peer can't receive a new certificate, so its connection must end with the old one.
 #[tokio::test]
 async fn connection_to_an_older_node_ends_with_the_certificate_that_it_saw() {
     let authority = Authority::ephemeral("skies").unwrap();
-    let (ours, old) = (endpoint(&authority, 1, |_| {}), speaking(&authority, 2, 1, 1, 0));
+    let (ours, old) = (endpoint(&authority, 1, |_| {}), endpoint_supporting(&authority, 2, 1, 1, 0));
     let later = ours.local.handshake_config().credentials.clone();
     let brief = crate::ca::valid_for(std::time::Duration::from_secs(2));
     let issued = authority.issue_valid(ours.identity().clone(), brief).unwrap();
     let (certificate, key) = (issued.certificate.as_bytes(), issued.key.as_bytes());
     ours.rotate(Credentials::from_pem(authority.pem().as_bytes(), certificate, key).unwrap()).unwrap();
-    let (dialled, accepted) = meet(&ours, &old).await;
+    let (dialled, accepted) = connect(&ours, &old).await;
     let (dialled, accepted) = (dialled.unwrap(), accepted.unwrap());
-    dialled.serve(Arc::new(Nothing));
-    accepted.serve(Arc::new(Nothing));
+    dialled.serve(Arc::new(NoopHandler));
+    accepted.serve(Arc::new(NoopHandler));
     ours.rotate(later).unwrap();
     let ends = (dialled.closed().await.reason, accepted.closed().await.reason);
     assert_eq!(ends, (Reason::Expired, Reason::Expired));
     // The next connection uses the new certificate.
-    assert!(meet(&ours, &old).await.0.is_ok());
+    assert!(connect(&ours, &old).await.0.is_ok());
 }
 
 /// An older node knows only the hello of version 1 and its application protocol.
 #[tokio::test]
-async fn node_of_the_version_before_is_spoken_to_in_its_own() {
+async fn node_of_the_previous_version_is_served_with_that_version() {
     let authority = Authority::ephemeral("skies").unwrap();
-    let old = speaking(&authority, 2, 1, 1, u64::MAX);
-    agree(&endpoint(&authority, 1, |_| {}), &old, 1, 0).await;
-    agree(&speaking(&authority, 3, 1, 1, 0), &old, 1, 0).await;
+    let old = endpoint_supporting(&authority, 2, 1, 1, u64::MAX);
+    assert_agreed(&endpoint(&authority, 1, |_| {}), &old, 1, 0).await;
+    assert_agreed(&endpoint_supporting(&authority, 3, 1, 1, 0), &old, 1, 0).await;
 }
 
 #[tokio::test]
-async fn node_of_a_later_version_is_met_halfway() {
+async fn node_of_a_later_version_agrees_on_the_highest_common_version() {
     let authority = Authority::ephemeral("skies").unwrap();
-    let later = speaking(&authority, 2, 2, 3, u64::MAX);
-    agree(&endpoint(&authority, 1, |_| {}), &later, 2, Features::OURS.0).await;
+    let later = endpoint_supporting(&authority, 2, 2, 3, u64::MAX);
+    assert_agreed(&endpoint(&authority, 1, |_| {}), &later, 2, Features::OURS.0).await;
 }
 
 #[tokio::test]
 async fn nodes_without_a_common_version_both_know_both_ranges() {
     let authority = Authority::ephemeral("skies").unwrap();
-    let (ours, later) = (endpoint(&authority, 1, |_| {}), speaking(&authority, 2, 3, 4, 0));
+    let (ours, later) = (endpoint(&authority, 1, |_| {}), endpoint_supporting(&authority, 2, 3, 4, 0));
     for (dialler, acceptor) in [(&ours, &later), (&later, &ours)] {
-        let (dialled, accepted) = meet(dialler, acceptor).await;
+        let (dialled, accepted) = connect(dialler, acceptor).await;
         for refusal in [dialled.unwrap_err(), accepted.unwrap_err()] {
             assert_eq!(refusal.reason, Reason::VersionMismatch, "{refusal}");
             let text = refusal.to_string();
@@ -183,18 +183,18 @@ async fn nodes_without_a_common_version_both_know_both_ranges() {
 #[tokio::test]
 async fn nodes_without_a_common_layout_are_refused_by_tls() {
     let authority = Authority::ephemeral("skies").unwrap();
-    let (old, later) = (speaking(&authority, 1, 1, 1, 0), speaking(&authority, 2, 3, 4, 0));
-    let (dialled, accepted) = meet(&old, &later).await;
+    let (old, later) = (endpoint_supporting(&authority, 1, 1, 1, 0), endpoint_supporting(&authority, 2, 3, 4, 0));
+    let (dialled, accepted) = connect(&old, &later).await;
     let reasons = (dialled.unwrap_err().reason, accepted.unwrap_err().reason);
     assert_eq!(reasons, (Reason::VersionMismatch, Reason::VersionMismatch));
 }
 
 /// A node whose hello contradicts its certificate is refused and gets the reason, whichever side dials.
-async fn liar_is_refused(disguise: impl Fn(&mut Hello), reason: Reason) {
+async fn assert_false_hello_is_refused(modify_hello: impl Fn(&mut Hello), reason: Reason) {
     let authority = Authority::ephemeral("skies").unwrap();
-    let (honest, liar) = (endpoint(&authority, 1, |_| {}), endpoint(&authority, 2, disguise));
+    let (honest, liar) = (endpoint(&authority, 1, |_| {}), endpoint(&authority, 2, modify_hello));
     for (dialler, acceptor) in [(&liar, &honest), (&honest, &liar)] {
-        let (dialled, accepted) = meet(dialler, acceptor).await;
+        let (dialled, accepted) = connect(dialler, acceptor).await;
         let (dialled, accepted) = (dialled.unwrap_err(), accepted.unwrap_err());
         assert_eq!((dialled.reason, accepted.reason), (reason, reason), "{dialled} / {accepted}");
     }
@@ -202,13 +202,13 @@ async fn liar_is_refused(disguise: impl Fn(&mut Hello), reason: Reason) {
 
 #[tokio::test]
 async fn claim_that_the_certificate_does_not_cover_is_refused_on_both_sides() {
-    liar_is_refused(|hello| hello.node = NodeId(3), Reason::NodeIdMismatch).await;
-    liar_is_refused(|hello| hello.role = Role::Core, Reason::RoleForbids).await;
-    liar_is_refused(|hello| hello.cluster = "seas".into(), Reason::WrongCluster).await;
+    assert_false_hello_is_refused(|hello| hello.node = NodeId(3), Reason::NodeIdMismatch).await;
+    assert_false_hello_is_refused(|hello| hello.role = Role::Core, Reason::RoleForbids).await;
+    assert_false_hello_is_refused(|hello| hello.cluster = "seas".into(), Reason::WrongCluster).await;
 }
 
 #[tokio::test]
-async fn address_that_nobody_can_dial_is_not_advertised() {
+async fn unspecified_address_is_not_advertised() {
     let authority = Authority::ephemeral("skies").unwrap();
     let mut config = endpoint(&authority, 1, |_| {}).local.config.clone();
     config.listen = "0.0.0.0:0".parse().unwrap();

@@ -15,7 +15,7 @@ pub struct HostPort {
     port: u16,
 }
 
-/// Describes why a text is no host and port.
+/// Describes why a text is not a host and port.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 #[error("address {text:?}: {why}")]
 pub struct HostPortError {
@@ -76,7 +76,7 @@ impl HostPort {
     pub async fn resolve(&self) -> io::Result<Vec<SocketAddr>> {
         match self.address() {
             Some(address) => Ok(vec![address]),
-            None => self.found(tokio::net::lookup_host((&*self.host, self.port)).await),
+            None => self.unique_addresses(tokio::net::lookup_host((&*self.host, self.port)).await),
         }
     }
 
@@ -85,10 +85,10 @@ impl HostPort {
     /// # Errors
     /// As [`HostPort::resolve`].
     pub fn resolve_blocking(&self) -> io::Result<Vec<SocketAddr>> {
-        self.found((&*self.host, self.port).to_socket_addrs())
+        self.unique_addresses((&*self.host, self.port).to_socket_addrs())
     }
 
-    fn found(&self, addresses: io::Result<impl Iterator<Item = SocketAddr>>) -> io::Result<Vec<SocketAddr>> {
+    fn unique_addresses(&self, addresses: io::Result<impl Iterator<Item = SocketAddr>>) -> io::Result<Vec<SocketAddr>> {
         let named = |error: io::Error| io::Error::new(error.kind(), format!("{}: {error}", self.host));
         let mut found = Vec::new();
         for address in addresses.map_err(named)? {
@@ -104,7 +104,7 @@ impl HostPort {
 fn split(text: &str) -> Result<(&str, Option<&str>), &'static str> {
     if let Some(bracketed) = text.strip_prefix('[') {
         let (host, rest) = bracketed.split_once(']').ok_or("the bracket of the IPv6 address isn't closed")?;
-        host.parse::<Ipv6Addr>().map_err(|_| "what is in brackets is no IPv6 address")?;
+        host.parse::<Ipv6Addr>().map_err(|_| "the text in brackets is not an IPv6 address")?;
         return match rest.strip_prefix(':') {
             Some(port) => Ok((host, Some(port))),
             None if rest.is_empty() => Ok((host, None)),
@@ -113,7 +113,7 @@ fn split(text: &str) -> Result<(&str, Option<&str>), &'static str> {
     }
     let (host, port) = text.split_once(':').map_or((text, None), |(host, port)| (host, Some(port)));
     if port.is_some_and(|port| port.contains(':')) {
-        // `::1:4400` is also a complete address, so that the author may have meant either.
+        // `::1:4400` is also a complete address, so the author may have meant either.
         return Err("an IPv6 address is written in brackets, as in [::1]:4400");
     }
     check_host(host).map(|()| (host, port))
@@ -127,7 +127,7 @@ fn check_host(host: &str) -> Result<(), &'static str> {
     if host.len() > HOST_BYTES_MAX || !host.bytes().all(is_plain) {
         return Err("a host has 1 to 253 letters, digits, hyphens, underscores or dots");
     }
-    // Host names never end with a number, so that resolving `10.0.0.300` would be useless.
+    // Host names never end with a number, so resolving `10.0.0.300` would be useless.
     let is_number = host.rsplit('.').next().is_some_and(|last| last.bytes().all(|byte| byte.is_ascii_digit()));
     if is_number && !host.ends_with('.') && host.parse::<Ipv4Addr>().is_err() {
         return Err("expected a name, or an IPv4 address such as 10.0.0.1");
@@ -149,7 +149,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn host_and_port_are_found_in_what_people_type() {
+    fn host_and_port_are_parsed_in_all_common_forms() {
         for (typed, expected) in [
             ("core-1:4400", "core-1:4400"),
             (" core-1.example. \n", "core-1.example.:4400"),
@@ -165,7 +165,7 @@ mod tests {
     }
 
     #[test]
-    fn what_is_no_host_and_port_is_refused_with_the_cause() {
+    fn invalid_host_and_port_is_refused_with_the_cause() {
         for (typed, cause) in [
             ("core-1", "port is missing"),
             ("", "host is missing"),
@@ -176,7 +176,7 @@ mod tests {
             ("::1", "in brackets"),
             ("::1:4400", "in brackets"),
             ("[::1:4400", "isn't closed"),
-            ("[core-1]:4400", "is no IPv6 address"),
+            ("[core-1]:4400", "is not an IPv6 address"),
             ("core 1:4400", "a host has"),
             ("10.0.0.300:4400", "an IPv4 address such as"),
             ("http://core-1:4000/dashboard", "without a path"),

@@ -33,7 +33,7 @@ pub enum JoinError {
         #[source]
         source: Refusal,
     },
-    /// The server is no core of the authority that the token names. The secret was not sent.
+    /// The server is not a core of the authority that the token names. The secret was not sent.
     #[error("server at {address} has no certificate of the authority that the token names")]
     Impostor {
         /// The address.
@@ -91,25 +91,25 @@ pub fn join(address: SocketAddr, token: &Token) -> BoxFuture<'_, Result<Joined, 
         let (key, request) = ca::request()?;
         let unspecified = if address.is_ipv4() { Ipv4Addr::UNSPECIFIED.into() } else { Ipv6Addr::UNSPECIFIED.into() };
         let endpoint = quinn::Endpoint::client(SocketAddr::new(unspecified, 0)).map_err(JoinError::Socket)?;
-        let talk = talk(&endpoint, address, token, &request);
-        let late = || {
+        let exchange = request_certificate(&endpoint, address, token, &request);
+        let timed_out = || {
             let source = Refusal::local(crate::Reason::TooSlow, format!("no answer within {TIME_MAX:?}"));
             Err(JoinError::Unreachable { address, source })
         };
-        let answer = tiebeam_world::timeout(TIME_MAX, talk).await.unwrap_or_else(|_| late())?;
+        let response = tiebeam_world::timeout(TIME_MAX, exchange).await.unwrap_or_else(|_| timed_out())?;
         let bad = |error: CredentialsError| JoinError::Answer(error.to_string());
         let credentials =
-            Credentials::from_pem(answer.authority.as_bytes(), answer.certificate.as_bytes(), key.as_bytes());
+            Credentials::from_pem(response.authority.as_bytes(), response.certificate.as_bytes(), key.as_bytes());
         let credentials = credentials.map_err(bad)?;
         if credentials.authorities.iter().any(|authority| hash(authority) != token.authority) {
             return Err(JoinError::Answer("it names another authority".to_owned()));
         }
-        let JoinResponse { certificate, authority, settings } = answer;
+        let JoinResponse { certificate, authority, settings } = response;
         Ok(Joined { identity: credentials.identity().clone(), certificate, key, authority, settings })
     })
 }
 
-async fn talk(
+async fn request_certificate(
     endpoint: &quinn::Endpoint,
     address: SocketAddr,
     token: &Token,
@@ -120,7 +120,7 @@ async fn talk(
         quinn::ConnectionError::TransportError(_) => JoinError::Impostor { address },
         error => JoinError::Unreachable { address, source: Refusal::from_quic(error) },
     };
-    let connecting = endpoint.connect_with(client(token), address, "node.tiebeam");
+    let connecting = endpoint.connect_with(client_config(token), address, "node.tiebeam");
     let connecting = connecting.map_err(|error| JoinError::Unreachable {
         address,
         source: Refusal::local(crate::Reason::Lost, error.to_string()),
@@ -128,38 +128,39 @@ async fn talk(
     let connection = connecting.await.map_err(|error| unreachable(&error))?;
     let refused = || match connection.close_reason() {
         Some(error) => JoinError::Refused { address, source: Refusal::from_quic(&error) },
-        None => JoinError::Answer("it is cut short".to_owned()),
+        None => JoinError::Answer("it is truncated".to_owned()),
     };
     let (mut send, mut recv) = connection.open_bi().await.map_err(|error| unreachable(&error))?;
-    let question = [&token.id[..], &token.secret, request].concat();
-    let length = u16::try_from(question.len()).map_err(|_| JoinError::Answer("request is too large".to_owned()))?;
-    let asked = async {
+    let request_bytes = [&token.id[..], &token.secret, request].concat();
+    let length =
+        u16::try_from(request_bytes.len()).map_err(|_| JoinError::Answer("request is too large".to_owned()))?;
+    let sent = async {
         send.write_all(&length.to_be_bytes()).await?;
-        send.write_all(&question).await
+        send.write_all(&request_bytes).await
     };
-    asked.await.map_err(|_| refused())?;
+    sent.await.map_err(|_| refused())?;
     let mut length = [0; 4];
     recv.read_exact(&mut length).await.map_err(|_| refused())?;
     let size = u32::from_be_bytes(length) as usize;
     if size > RESPONSE_BYTES_MAX {
         return Err(JoinError::Answer(format!("it has {size} bytes, more than {RESPONSE_BYTES_MAX}")));
     }
-    let mut answer = vec![0; size];
-    recv.read_exact(&mut answer).await.map_err(|_| refused())?;
+    let mut response = vec![0; size];
+    recv.read_exact(&mut response).await.map_err(|_| refused())?;
     connection.close(crate::Reason::Shutdown.code(), b"");
     endpoint.wait_idle().await;
-    codec::decode(RESPONSE_VERSION, &answer).map_err(|error| JoinError::Answer(error.to_string()))
+    codec::decode(RESPONSE_VERSION, &response).map_err(|error| JoinError::Answer(error.to_string()))
 }
 
 fn hash(certificate: &CertificateDer<'_>) -> [u8; 32] {
     Sha256::digest(certificate).into()
 }
 
-fn client(token: &Token) -> quinn::ClientConfig {
-    let verifier = Arc::new(Pinned { authority: token.authority });
+fn client_config(token: &Token) -> quinn::ClientConfig {
+    let verifier = Arc::new(PinnedAuthority { authority: token.authority });
     let mut config = rustls::ClientConfig::builder_with_provider(tls::crypto_provider())
         .with_protocol_versions(&[&rustls::version::TLS13])
-        .expect("the provider knows TLS 1.3")
+        .expect("the provider supports TLS 1.3")
         .dangerous()
         .with_custom_certificate_verifier(verifier)
         .with_no_client_auth();
@@ -172,11 +173,11 @@ fn client(token: &Token) -> quinn::ClientConfig {
 /// Accepts a core whose certificate was signed by the authority with this hash, if the authority's certificate follows
 /// it.
 #[derive(Debug)]
-struct Pinned {
+struct PinnedAuthority {
     authority: [u8; 32],
 }
 
-impl ServerCertVerifier for Pinned {
+impl ServerCertVerifier for PinnedAuthority {
     fn verify_server_cert(
         &self,
         end_entity: &CertificateDer<'_>,
@@ -186,10 +187,8 @@ impl ServerCertVerifier for Pinned {
         now: UnixTime,
     ) -> Result<ServerCertVerified, rustls::Error> {
         let refused = || rustls::Error::InvalidCertificate(rustls::CertificateError::UnknownIssuer);
-        let authority = intermediates
-            .iter()
-            .find(|handshake_config| hash(handshake_config) == self.authority)
-            .ok_or_else(refused)?;
+        let authority =
+            intermediates.iter().find(|certificate| hash(certificate) == self.authority).ok_or_else(refused)?;
         let roots = tls::roots(&[authority.clone().into_owned()])?;
         tls::verify(end_entity, intermediates, &roots, now, tls::crypto_provider().signature_verification_algorithms)?;
         let leaf = LeafCertificate::parse(end_entity).map_err(|_| refused())?;
@@ -202,7 +201,7 @@ impl ServerCertVerifier for Pinned {
         _certificate: &CertificateDer<'_>,
         _signature: &DigitallySignedStruct,
     ) -> Result<HandshakeSignatureValid, rustls::Error> {
-        Err(rustls::Error::General("tls 1.2 is not spoken".to_owned()))
+        Err(rustls::Error::General("tls 1.2 is not supported".to_owned()))
     }
 
     fn verify_tls13_signature(

@@ -83,15 +83,15 @@ impl JoinServer {
         Box::pin(async move {
             while let Ok(slot) = Arc::clone(&self.slots).acquire_owned().await {
                 let Some(incoming) = self.quinn.accept().await else { return };
-                // Few nodes join, so that an additional round trip doesn't matter, and forged source addresses cost
-                // nothing.
+                // Few nodes join, so an additional round trip doesn't matter. In return, forged source addresses cost
+                // the server nothing.
                 if !incoming.remote_address_validated() {
                     // This fails only if the address was validated already.
                     drop(incoming.retry());
                     continue;
                 }
                 let (local, config) = (Arc::clone(&self.local), Arc::clone(&self.config));
-                drop(tiebeam_world::spawn("net.desk", async move {
+                drop(tiebeam_world::spawn("net.join", async move {
                     let address = incoming.remote_address();
                     let served = tiebeam_world::timeout(TIME_MAX, serve(&local, &config, incoming)).await;
                     let slow =
@@ -112,7 +112,7 @@ async fn serve(local: &LocalNode, config: &JoinServerConfig, incoming: Incoming)
         tls_config(local, &config.authority).map_err(|error| Refusal::local(Reason::Protocol, error.to_string()))?;
     let connecting = incoming.accept_with(Arc::new(server)).map_err(|error| Refusal::from_quic(&error))?;
     let connection = connecting.await.map_err(|error| Refusal::from_quic(&error))?;
-    let result = talk(config, &connection, address).await;
+    let result = handle_request(config, &connection, address).await;
     if let Err(refusal) = &result {
         // Don't tell the client whether the token is unknown, used, expired or wrong.
         connection.close(refusal.reason.code(), refusal.reason.to_string().as_bytes());
@@ -120,14 +120,18 @@ async fn serve(local: &LocalNode, config: &JoinServerConfig, incoming: Incoming)
     result
 }
 
-async fn talk(config: &JoinServerConfig, connection: &Connection, address: SocketAddr) -> Result<(), Refusal> {
+async fn handle_request(
+    config: &JoinServerConfig,
+    connection: &Connection,
+    address: SocketAddr,
+) -> Result<(), Refusal> {
     let protocol = |detail: &str| Refusal::local(Reason::Protocol, detail);
     let (mut send, mut recv) = connection.accept_bi().await.map_err(|error| Refusal::from_quic(&error))?;
     let mut length = [0; 2];
     recv.read_exact(&mut length).await.map_err(|_| protocol("request is truncated"))?;
     let size = usize::from(u16::from_be_bytes(length));
     if size > REQUEST_BYTES_MAX {
-        return Err(protocol("question is too large"));
+        return Err(protocol("request is too large"));
     }
     let mut request_bytes = vec![0; size];
     recv.read_exact(&mut request_bytes).await.map_err(|_| protocol("request is truncated"))?;
@@ -137,12 +141,12 @@ async fn talk(config: &JoinServerConfig, connection: &Connection, address: Socke
     let certificate = config.authority.sign(identity.clone(), request, valid_for(config.lifetime));
     let certificate = certificate.map_err(|error| Refusal::local(Reason::BadToken, format!("{identity}: {error}")))?;
     let authority = config.authority.pem().to_owned();
-    let answer = JoinResponse { certificate, authority, settings: (config.settings)() };
-    let answer = codec::encode(RESPONSE_VERSION, &answer);
-    let length = u32::try_from(answer.len()).map_err(|_| protocol("answer is too large"))?;
+    let response = JoinResponse { certificate, authority, settings: (config.settings)() };
+    let response = codec::encode(RESPONSE_VERSION, &response);
+    let length = u32::try_from(response.len()).map_err(|_| protocol("response is too large"))?;
     let sent = async {
         send.write_all(&length.to_be_bytes()).await?;
-        send.write_all(&answer).await
+        send.write_all(&response).await
     };
     sent.await
         .map_err(|_| Refusal::local(Reason::Lost, format!("{identity} disconnected after its token was used")))?;

@@ -52,7 +52,7 @@ impl fmt::Debug for Token {
     }
 }
 
-/// Reports that a text is no token. The error doesn't contain the text, which may be a token with a typing error.
+/// Reports that a text is not a token. The error doesn't contain the text, which may be a token with a typing error.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 #[error("token is not of the form {PREFIX}-<16 digits>-<32 digits>-<64 digits>, hexadecimal")]
 pub struct ParseTokenError;
@@ -158,7 +158,7 @@ impl Tokens {
 
     /// Uses up a token and returns its identity. A second use fails as if the token were unknown.
     pub(super) fn use_up(&self, id: [u8; ID_BYTES], secret: [u8; SECRET_BYTES]) -> Result<Identity, TokenRefusal> {
-        let _one = lock(&self.lock);
+        let _guard = lock(&self.lock);
         let path = self.path(&id);
         let bytes = std::fs::read(&path).map_err(|_| TokenRefusal::Unknown)?;
         let record = decode_record(&bytes).map_err(|_| TokenRefusal::File)?;
@@ -218,23 +218,23 @@ mod tests {
         Identity { node: NodeId(7), name: "bob".into(), role: Role::Edge, cluster: "skies".into() }
     }
 
-    struct Scene {
+    struct Fixture {
         dir: tempfile::TempDir,
         tokens: Tokens,
         token: Token,
     }
 
-    fn scene() -> Scene {
+    fn fixture() -> Fixture {
         let dir = tempfile::tempdir().unwrap();
         let authority = Authority::create(dir.path(), "skies").unwrap();
         let tokens = Tokens::of(dir.path());
         let token = tokens.create(&authority, bob(), Duration::from_secs(900)).unwrap();
-        Scene { dir, tokens, token }
+        Fixture { dir, tokens, token }
     }
 
     #[test]
-    fn token_is_read_as_it_is_shown() {
-        let token = scene().token;
+    fn token_round_trips_through_text() {
+        let token = fixture().token;
         assert_eq!(token.to_string().parse(), Ok(token.clone()));
         assert_eq!(format!("\u{feff} {token}\r\n").parse(), Ok(token.clone()));
         assert_eq!(token.to_string().replacen('-', "-\n", 2).parse(), Ok(token.clone()));
@@ -248,8 +248,8 @@ mod tests {
     }
 
     #[test]
-    fn token_is_spent_once() {
-        let Scene { dir, tokens, token } = scene();
+    fn token_can_be_used_only_once() {
+        let Fixture { dir, tokens, token } = fixture();
         let file = std::fs::read_dir(dir.path().join("tokens")).unwrap().next().unwrap().unwrap().path();
         let bytes = std::fs::read(file).unwrap();
         assert!(!bytes.windows(SECRET_BYTES).any(|window| window == token.secret), "the file holds the secret");
@@ -258,8 +258,8 @@ mod tests {
     }
 
     #[test]
-    fn fifth_wrong_secret_spends_the_token() {
-        let Scene { dir: _dir, tokens, token } = scene();
+    fn fifth_wrong_secret_invalidates_the_token() {
+        let Fixture { dir: _dir, tokens, token } = fixture();
         for _ in 0..4 {
             assert!(matches!(tokens.use_up(token.id, [0; 16]), Err(TokenRefusal::WrongSecret(_))));
         }
@@ -268,8 +268,8 @@ mod tests {
     }
 
     #[test]
-    fn expired_token_is_gone() {
-        let Scene { dir, tokens, token } = scene();
+    fn expired_token_is_refused_and_removed() {
+        let Fixture { dir, tokens, token } = fixture();
         let path = tokens.path(&token.id);
         let record = decode_record(&std::fs::read(&path).unwrap()).unwrap();
         std::fs::write(&path, codec::encode(RECORD_VERSION, &Record { until_ms: 0, ..record })).unwrap();

@@ -8,7 +8,7 @@ use bytes::Bytes;
 use quinn_proto::VarInt;
 use tokio::sync::Semaphore;
 
-use super::request::{is_given_up, read_body};
+use super::request::{is_cancelled, read_body};
 use super::response::{ResponseStatus, truncated_text};
 use super::short_requests::{ProtocolViolation, RESPONSE_HEAD_BYTES};
 use super::{Declined, Handler, INBOUND_BYTES_MAX, Inner, Peer};
@@ -26,7 +26,7 @@ pub(super) struct InboundHandler {
     /// In KiB.
     memory: Semaphore,
     /// The size of the responses that the peer hasn't read yet, in bytes.
-    answers: AtomicUsize,
+    unread_bytes: AtomicUsize,
     /// Whether it was logged that the peer uses a service that its role forbids. Logged once for each connection, so
     /// that the peer can't fill the log.
     forbidden_logged: AtomicBool,
@@ -41,7 +41,7 @@ pub(super) fn start(peer: &Peer, handler: Arc<dyn Handler>) {
         peer: Arc::clone(&peer.inner),
         handler,
         memory: Semaphore::new(INBOUND_BYTES_MAX / 1024),
-        answers: AtomicUsize::new(0),
+        unread_bytes: AtomicUsize::new(0),
         forbidden_logged: AtomicBool::new(false),
         too_large_logged: AtomicBool::new(false),
         unread_logged: AtomicBool::new(false),
@@ -95,7 +95,7 @@ impl InboundHandler {
     async fn serve_request(self: Arc<Self>, mut send: SendStream, mut recv: RecvStream) {
         let mut header = [0; 6];
         if let Err(error) = recv.read_exact(&mut header).await {
-            if !is_given_up(&error) {
+            if !is_cancelled(&error) {
                 self.close_for_violation("request has no header");
             }
             return;
@@ -105,26 +105,32 @@ impl InboundHandler {
         let size = u32::from_be_bytes(length) as usize;
         if !self.admits(service) {
             recv.stop(FORBIDDEN);
-            return answer(&mut send, ResponseStatus::Forbidden, Bytes::new()).await;
+            return send_response(&mut send, ResponseStatus::Forbidden, Bytes::new()).await;
         }
-        let is_answer = service == Service::ANSWER;
-        if size > FRAME_BYTES_MAX + if is_answer { RESPONSE_HEAD_BYTES } else { 0 } {
+        let is_response = service == Service::ANSWER;
+        if size > FRAME_BYTES_MAX + if is_response { RESPONSE_HEAD_BYTES } else { 0 } {
             if !self.too_large_logged.swap(true, Ordering::Relaxed) {
-                tracing::warn!(peer = %self.peer.identity, %service, size, limit = FRAME_BYTES_MAX, "request is too large");
+                tracing::warn!(
+                    peer = %self.peer.identity,
+                    %service,
+                    size,
+                    limit = FRAME_BYTES_MAX,
+                    "request is too large"
+                );
             }
             recv.stop(TOO_LARGE);
-            return answer_too_large(&mut send, size).await;
+            return send_too_large(&mut send, size).await;
         }
         let kib = u32::try_from(size.div_ceil(1024)).unwrap_or(u32::MAX);
         let Ok(memory) = self.memory.acquire_many(kib).await else { return };
         // The request is incomplete, because the peer cancelled it or is gone.
         let Ok(body) = read_body(&mut recv, size).await else { return };
         drop(memory);
-        if is_answer {
+        if is_response {
             if let Err(ProtocolViolation(detail)) = self.peer.short_requests.response_on_stream(body) {
                 self.close_for_violation(detail);
             }
-            return answer(&mut send, ResponseStatus::Ok, Bytes::new()).await;
+            return send_response(&mut send, ResponseStatus::Ok, Bytes::new()).await;
         }
         let stopped = send.stopped();
         tokio::select! {
@@ -136,16 +142,21 @@ impl InboundHandler {
 
     async fn respond(&self, send: &mut SendStream, result: Result<Bytes, Declined>) {
         let size = result.as_ref().map_or(0, Bytes::len);
-        let waiting = self.answers.fetch_add(size, Ordering::Relaxed) + size;
-        let counted = CountedBytes { bytes: &self.answers, size };
+        let waiting = self.unread_bytes.fetch_add(size, Ordering::Relaxed) + size;
+        let counted = CountedBytes { bytes: &self.unread_bytes, size };
         // A peer that sends requests and never reads could otherwise fill this node's memory with responses.
-        if waiting > ANSWER_BYTES_MAX {
+        if waiting > UNREAD_BYTES_MAX {
             if !self.unread_logged.swap(true, Ordering::Relaxed) {
-                tracing::warn!(peer = %self.peer.identity, waiting, limit = ANSWER_BYTES_MAX, "peer doesn't read its answers");
+                tracing::warn!(
+                    peer = %self.peer.identity,
+                    waiting,
+                    limit = UNREAD_BYTES_MAX,
+                    "peer doesn't read its responses"
+                );
             }
             // Free the memory before sending the error, which the peer may not read either.
             drop((result, counted));
-            let text = format!("answers of {waiting} bytes wait to be read, the limit is {ANSWER_BYTES_MAX}");
+            let text = format!("responses of {waiting} bytes are waiting to be read, the limit is {UNREAD_BYTES_MAX}");
             return respond(send, Err(Declined::Failed(text))).await;
         }
         respond(send, result).await;
@@ -171,24 +182,24 @@ impl Drop for CountedBytes<'_> {
 
 async fn respond(send: &mut SendStream, result: Result<Bytes, Declined>) {
     match result {
-        Ok(body) if body.len() > FRAME_BYTES_MAX => answer_too_large(send, body.len()).await,
-        Ok(body) => answer(send, ResponseStatus::Ok, body).await,
-        Err(Declined::NoService) => answer(send, ResponseStatus::NoService, Bytes::new()).await,
-        Err(Declined::Failed(text)) => answer(send, ResponseStatus::Failed, truncated_text(text)).await,
+        Ok(body) if body.len() > FRAME_BYTES_MAX => send_too_large(send, body.len()).await,
+        Ok(body) => send_response(send, ResponseStatus::Ok, body).await,
+        Err(Declined::NoService) => send_response(send, ResponseStatus::NoService, Bytes::new()).await,
+        Err(Declined::Failed(text)) => send_response(send, ResponseStatus::Failed, truncated_text(text)).await,
     }
 }
 
-async fn answer(send: &mut SendStream, status: ResponseStatus, body: Bytes) {
+async fn send_response(send: &mut SendStream, status: ResponseStatus, body: Bytes) {
     let size = u32::try_from(body.len()).expect("checked against the limit");
-    write_answer(send, status, size, body).await;
+    write_response(send, status, size, body).await;
 }
 
 /// The response contains only the size.
-async fn answer_too_large(send: &mut SendStream, size: usize) {
-    write_answer(send, ResponseStatus::TooLarge, u32::try_from(size).unwrap_or(u32::MAX), Bytes::new()).await;
+async fn send_too_large(send: &mut SendStream, size: usize) {
+    write_response(send, ResponseStatus::TooLarge, u32::try_from(size).unwrap_or(u32::MAX), Bytes::new()).await;
 }
 
-async fn write_answer(send: &mut SendStream, status: ResponseStatus, size: u32, body: Bytes) {
+async fn write_response(send: &mut SendStream, status: ResponseStatus, size: u32, body: Bytes) {
     let [l0, l1, l2, l3] = size.to_be_bytes();
     let header = Bytes::copy_from_slice(&[status as u8, l0, l1, l2, l3]);
     // The peer may be gone.
@@ -198,6 +209,6 @@ async fn write_answer(send: &mut SendStream, status: ResponseStatus, size: u32, 
 
 /// The maximum size in bytes of the responses that one peer hasn't read; further ones are replaced by errors. It is
 /// eight times the largest response, so that a peer that reads never reaches it.
-const ANSWER_BYTES_MAX: usize = 8 * FRAME_BYTES_MAX;
+const UNREAD_BYTES_MAX: usize = 8 * FRAME_BYTES_MAX;
 /// The stream code that reports that a request is too large.
 const TOO_LARGE: VarInt = VarInt::from_u32(2);

@@ -17,14 +17,14 @@ pub(super) async fn request(peer: &Inner, service: Service, body: Bytes) -> Resu
         return Err(RequestError::TooLarge { size: body.len() });
     }
     let _slot = RequestSlot::take(&peer.requests, peer.requests_max)?;
-    let answer = match peer.short_requests.accepts(&body) {
+    let response = match peer.short_requests.accepts(&body) {
         true => peer.short_requests.send(service, body).await,
         false => on_stream(peer, service, &[body]).await,
     };
-    if answer == Err(RequestError::Forbidden) {
+    if response == Err(RequestError::Forbidden) {
         tracing::warn!(peer = %peer.identity, %service, "refused by a peer: role forbids the service");
     }
-    answer
+    response
 }
 
 /// Sends a request on a stream of its own; `body` consists of several parts.
@@ -32,30 +32,30 @@ pub(super) async fn on_stream(peer: &Inner, service: Service, body: &[Bytes]) ->
     let streams = if service == Service::RAFT { &peer.raft_streams } else { &peer.request_streams };
     let _stream = streams.acquire().await.map_err(|_| RequestError::Lost)?;
     let (send, mut recv) = peer.connection.open_bi().await.map_err(|_| RequestError::Lost)?;
-    let mut unanswered = Unanswered(Some(send));
+    let mut reset_on_drop = ResetOnDrop(Some(send));
     let size = u32::try_from(body.iter().map(Bytes::len).sum::<usize>()).expect("checked against the limit");
     let [s0, s1] = service.0.to_be_bytes();
     let [l0, l1, l2, l3] = size.to_be_bytes();
     let header = Bytes::copy_from_slice(&[s0, s1, l0, l1, l2, l3]);
     let mut chunks: Vec<_> = std::iter::once(header).chain(body.iter().cloned()).collect();
     // A peer that refuses the request stops the stream. Its response contains the reason.
-    if let Some(send) = &mut unanswered.0 {
+    if let Some(send) = &mut reset_on_drop.0 {
         match send.write_all_chunks(&mut chunks).await {
             Ok(()) | Err(WriteError::Stopped(_)) => {}
             Err(_) => return Err(RequestError::Lost),
         }
         send.finish();
     }
-    let answer = answer(&mut recv).await;
-    drop(unanswered.0.take());
-    answer
+    let response = read_response(&mut recv).await;
+    drop(reset_on_drop.0.take());
+    response
 }
 
-/// The sending half of a request. If the caller gives up before the response, the rest of the request isn't sent: on a slow
-/// link it would delay those that follow.
-struct Unanswered(Option<SendStream>);
+/// The sending half of a request. If the caller cancels before the response, the rest of the request isn't sent: on a
+/// slow link it would delay later requests.
+struct ResetOnDrop(Option<SendStream>);
 
-impl Drop for Unanswered {
+impl Drop for ResetOnDrop {
     fn drop(&mut self) {
         if let Some(send) = &mut self.0 {
             send.reset();
@@ -63,7 +63,7 @@ impl Drop for Unanswered {
     }
 }
 
-async fn answer(recv: &mut RecvStream) -> Result<Bytes, RequestError> {
+async fn read_response(recv: &mut RecvStream) -> Result<Bytes, RequestError> {
     let mut header = [0; 5];
     recv.read_exact(&mut header).await.map_err(|_| RequestError::Lost)?;
     let [status, length @ ..] = header;
@@ -90,8 +90,8 @@ pub(super) async fn read_body(recv: &mut RecvStream, size: usize) -> Result<Byte
     Ok(body.freeze())
 }
 
-/// Returns whether the stream ended because the peer cancelled the request, which is no error.
-pub(super) const fn is_given_up(error: &ReadExactError) -> bool {
+/// Returns whether the stream ended because the peer cancelled the request, which is not an error.
+pub(super) const fn is_cancelled(error: &ReadExactError) -> bool {
     matches!(
         error,
         ReadExactError::FinishedEarly(_)

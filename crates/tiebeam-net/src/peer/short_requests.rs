@@ -77,7 +77,8 @@ impl Default for ShortRequests {
 impl ShortRequests {
     /// Starts to accept the peer's messages.
     pub(super) fn open(&self, peer: &Peer) {
-        let lane = |index| Lane { service: Service::REQUEST, index: u8::try_from(index).expect("there are few") };
+        let lane =
+            |index| Lane { service: Service::REQUEST, index: u8::try_from(index).expect("there are only a few lanes") };
         self.lanes.get_or_init(|| std::array::from_fn(|index| peer.lane(lane(index))));
     }
 
@@ -93,12 +94,12 @@ impl ShortRequests {
         let lane = self.lane(service);
         lane.wait_until_below(WAITING_BYTES_MAX).await;
         let id = self.id.fetch_add(1, Ordering::Relaxed);
-        let (waiter, answer) = oneshot::channel();
+        let (waiter, response) = oneshot::channel();
         lock(&self.waiting).as_mut().ok_or(RequestError::Lost)?.insert(id, waiter);
         let _request = PendingRequest { short_requests: self, lane, id };
         Message::Request { id, service, body }.queue(lane).map_err(|_| RequestError::Lost)?;
         flush_with_others(lane).await;
-        answer.await.unwrap_or(Err(RequestError::Lost))
+        response.await.unwrap_or(Err(RequestError::Lost))
     }
 
     /// Handles a frame of the peer.
@@ -115,8 +116,8 @@ impl ShortRequests {
                 Ok(())
             }
             Message::Cancel { id } => {
-                let work = lock(&self.serving).remove(&id);
-                work.iter().for_each(AbortHandle::abort);
+                let abort_handle = lock(&self.serving).remove(&id);
+                abort_handle.iter().for_each(AbortHandle::abort);
                 Ok(())
             }
         }
@@ -130,32 +131,32 @@ impl ShortRequests {
         service: Service,
         body: Bytes,
     ) -> Result<(), ProtocolViolation> {
-        let (work, registration) = AbortHandle::new_pair();
+        let (abort_handle, registration) = AbortHandle::new_pair();
         {
             let mut serving = lock(&self.serving);
             // The peer no longer counts requests that it has cancelled, and the cancellation may arrive after its next
             // request.
-            if serving.len() >= 2 * REQUESTS_MAX || serving.insert(id, work).is_some() {
+            if serving.len() >= 2 * REQUESTS_MAX || serving.insert(id, abort_handle).is_some() {
                 return Err(ProtocolViolation("too many short requests, or a duplicate id"));
             }
         }
         let (short_requests, inbound) = (Arc::clone(self), Arc::clone(inbound));
-        drop(tiebeam_world::spawn("net.question", async move {
-            let answer = async {
+        drop(tiebeam_world::spawn("net.short_request", async move {
+            let response = async {
                 match inbound.admits(service) {
                     true => inbound.handler.request(service, body).await.map_err(Some),
                     false => Err(None),
                 }
             };
             // Catch the panic, because the peer would otherwise wait for ever.
-            let answer = AssertUnwindSafe(answer)
-                .catch_unwind()
-                .map(|answer| answer.unwrap_or_else(|_| Err(Some(Declined::Failed("handler panicked".to_owned())))));
-            let answer = Abortable::new(answer, registration).await;
+            let response = AssertUnwindSafe(response).catch_unwind().map(|response| {
+                response.unwrap_or_else(|_| Err(Some(Declined::Failed("handler panicked".to_owned()))))
+            });
+            let response = Abortable::new(response, registration).await;
             // The request is finished or cancelled. In both cases the peer may send another one.
             lock(&short_requests.serving).remove(&id);
-            if let Ok(answer) = answer {
-                short_requests.respond(&inbound, service, id, answer).await;
+            if let Ok(response) = response {
+                short_requests.respond(&inbound, service, id, response).await;
             }
         }));
         Ok(())
@@ -167,9 +168,9 @@ impl ShortRequests {
         inbound: &InboundHandler,
         service: Service,
         id: u64,
-        answer: Result<Bytes, Option<Declined>>,
+        response: Result<Bytes, Option<Declined>>,
     ) {
-        let (status, body) = match answer {
+        let (status, body) = match response {
             Ok(body) if body.len() > FRAME_BYTES_MAX => {
                 let size = u32::try_from(body.len()).unwrap_or(u32::MAX);
                 (ResponseStatus::TooLarge, Bytes::copy_from_slice(&size.to_be_bytes()))
@@ -216,7 +217,7 @@ impl ShortRequests {
 
     /// Returns the lane of a service. A lost packet delays only the requests on its lane, about a quarter of them.
     fn lane(&self, service: Service) -> &LaneSender {
-        let lanes = self.lanes.get().expect("nothing comes or goes before it is open");
+        let lanes = self.lanes.get().expect("lanes are opened before any message is sent or received");
         &lanes[usize::from(service.0) % LANES]
     }
 }

@@ -3,7 +3,7 @@
 //! A window that grows until packets are lost fills every buffer on the path, and delays all later packets. So there
 //! is a second limit besides CUBIC, which reacts to loss. It reacts to delay, like FAST TCP (Jin, Wei and Low, "FAST
 //! TCP: Motivation, Architecture, Algorithms, Performance", 2004). Once per round trip, `w = w * base / rtt +
-//! QUEUE_BYTES`, where `base` is the round trip time of an empty path. It converges to a window of which `QUEUE_BYTES`
+//! QUEUE_BYTES`, where `base` is the round rtt time of an empty path. It converges to a window of which `QUEUE_BYTES`
 //! wait in buffers, whatever the capacity of the path.
 //!
 //! While less than half of that waits, the window grows by `QUEUE_BYTES` per round trip, or by a sixteenth if that is
@@ -30,7 +30,7 @@ pub(crate) struct Congestion {
 
 impl ControllerFactory for Congestion {
     fn build(self: Arc<Self>, now: Instant, mtu: u16) -> Box<dyn Controller> {
-        let (loss, delay) = (Arc::clone(&self.cubic).build(now, mtu), Delay::new(now));
+        let (loss, delay) = (Arc::clone(&self.cubic).build(now, mtu), DelayWindow::new(now));
         Box::new(Window { loss, delay, signals: Arc::default() })
     }
 }
@@ -38,7 +38,7 @@ impl ControllerFactory for Congestion {
 /// Limits a connection to the smaller of two windows.
 struct Window {
     loss: Box<dyn Controller>,
-    delay: Delay,
+    delay: DelayWindow,
     signals: Arc<WindowSignals>,
 }
 
@@ -57,8 +57,8 @@ impl WindowSignals {
         controller.clone_box().into_any().downcast::<Window>().map(|window| window.signals).unwrap_or_default()
     }
 
-    /// Removes the limit, for a connection that is being closed. Nothing is acknowledged from then on, so that a full
-    /// window would delay the close frame until quinn has forgotten the connection.
+    /// Removes the limit, for a connection that is being closed. Nothing is acknowledged from then on, so a full window
+    /// would delay the close frame until quinn has forgotten the connection.
     pub(super) fn lift(&self) {
         self.is_lifted.store(true, Ordering::Relaxed);
     }
@@ -126,7 +126,7 @@ impl Controller for Window {
 
 /// Computes the window from the delay. Does no IO.
 #[derive(Clone, Debug)]
-struct Delay {
+struct DelayWindow {
     bytes: u64,
     /// The shortest known round trip time, and when it was measured.
     base: Duration,
@@ -134,7 +134,7 @@ struct Delay {
     /// When this round began. It ends when a packet that was sent since then is acknowledged.
     round_at: Instant,
     /// The shortest round trip time of this round.
-    trip: Duration,
+    rtt: Duration,
     /// Whether the window is reduced in this round to let the buffers run empty, so that the round trip time shows the
     /// length of the path.
     is_probe: bool,
@@ -142,14 +142,14 @@ struct Delay {
     shared_at: Option<Instant>,
 }
 
-impl Delay {
+impl DelayWindow {
     const fn new(now: Instant) -> Self {
         Self {
             bytes: QUEUE_BYTES,
             base: Duration::MAX,
             base_at: now,
             round_at: now,
-            trip: Duration::MAX,
+            rtt: Duration::MAX,
             is_probe: false,
             shared_at: None,
         }
@@ -167,10 +167,10 @@ impl Delay {
 
     /// Handles an acknowledgement. `is_unused` means that less than this window was in flight.
     fn on_ack(&mut self, now: Instant, sent: Instant, is_unused: bool) {
-        let trip = now.saturating_duration_since(sent);
-        self.trip = self.trip.min(trip);
-        if trip <= self.base {
-            (self.base, self.base_at) = (trip, now);
+        let rtt = now.saturating_duration_since(sent);
+        self.rtt = self.rtt.min(rtt);
+        if rtt <= self.base {
+            (self.base, self.base_at) = (rtt, now);
         }
         if self.ends_round(sent) {
             self.end_round(now, is_unused);
@@ -184,12 +184,12 @@ impl Delay {
 
     fn end_round(&mut self, now: Instant, is_unused: bool) {
         if self.is_probe {
-            (self.base, self.base_at) = (self.trip, now);
+            (self.base, self.base_at) = (self.rtt, now);
             self.is_probe = false;
         } else if now.saturating_duration_since(self.base_at) > BASE_AGE_MAX {
             self.is_probe = true;
         } else if !is_unused {
-            let ratio = self.base.as_secs_f64() / self.trip.as_secs_f64().max(f64::MIN_POSITIVE);
+            let ratio = self.base.as_secs_f64() / self.rtt.as_secs_f64().max(f64::MIN_POSITIVE);
             let carried = (self.bytes as f64 * ratio) as u64;
             let queue_bytes = self.queue_bytes(now);
             self.bytes = if self.bytes.saturating_sub(carried) < queue_bytes / 2 {
@@ -200,7 +200,7 @@ impl Delay {
             }
             .min(BYTES_MAX);
         }
-        (self.round_at, self.trip) = (now, Duration::MAX);
+        (self.round_at, self.rtt) = (now, Duration::MAX);
     }
 }
 
@@ -230,17 +230,17 @@ mod tests {
     }
 
     impl Path {
-        const fn carries(&self) -> u64 {
+        const fn bandwidth_delay_product(&self) -> u64 {
             self.bytes_per_s * self.length.as_millis() as u64 / 1000
         }
 
         /// Sends a full window, and returns how much of it waited in the buffer.
-        fn round(&mut self, delay: &mut Delay) -> u64 {
+        fn round(&mut self, delay: &mut DelayWindow) -> u64 {
             let window = delay.window();
             let sent = self.now;
             self.now += self.length.max(Duration::from_secs_f64(window as f64 / self.bytes_per_s as f64));
             delay.on_ack(self.now, sent, false);
-            window.saturating_sub(self.carries())
+            window.saturating_sub(self.bandwidth_delay_product())
         }
     }
 
@@ -248,31 +248,34 @@ mod tests {
         Path { length: Duration::from_millis(length_ms), bytes_per_s, now: tiebeam_world::std_now() }
     }
 
-    fn near(bytes: u64, wanted: u64) -> bool {
+    fn is_near(bytes: u64, wanted: u64) -> bool {
         (wanted * 3 / 4..=wanted * 5 / 4).contains(&bytes)
     }
 
     /// A window that only grew would fill any buffer, and a constant one would leave a long path idle.
     #[test]
-    fn every_path_is_filled_and_its_buffer_is_not() {
+    fn window_fills_the_path_but_not_its_buffer() {
         for (length_ms, bytes_per_s) in [(1, 10_000_000), (1, 1_000_000_000), (20, 125_000_000), (100, 125_000_000)] {
             let mut path = path(length_ms, bytes_per_s);
-            let mut delay = Delay::new(path.now);
+            let mut delay = DelayWindow::new(path.now);
             // Handshakes start like this.
             delay.on_ack(path.now + path.length, path.now, true);
             let rounds: Vec<_> = (0..400).map(|_| path.round(&mut delay)).collect();
             let last = *rounds.iter().rfind(|waited| **waited > 0).unwrap();
-            assert!(near(last, QUEUE_BYTES), "{length_ms} ms, {bytes_per_s} B/s: {last} wait");
+            assert!(is_near(last, QUEUE_BYTES), "{length_ms} ms, {bytes_per_s} B/s: {last} wait");
             let most = rounds.into_iter().max().unwrap();
-            assert!(most < 2 * QUEUE_BYTES + path.carries() / 16, "{length_ms} ms, {bytes_per_s} B/s: {most} waited");
+            assert!(
+                most < 2 * QUEUE_BYTES + path.bandwidth_delay_product() / 16,
+                "{length_ms} ms, {bytes_per_s} B/s: {most} waited"
+            );
         }
     }
 
     /// A ping beside a bulk transfer waits for everything in the buffer.
     #[test]
-    fn less_waits_while_others_use_the_path() {
+    fn less_data_is_queued_while_several_senders_use_the_path() {
         let mut path = path(1, 125_000_000);
-        let mut delay = Delay::new(path.now);
+        let mut delay = DelayWindow::new(path.now);
         delay.on_ack(path.now + path.length, path.now, true);
         let mut waits = |is_shared: bool| {
             let waited = (0..400).map(|_| {
@@ -284,16 +287,16 @@ mod tests {
             waited.last().unwrap_or_default()
         };
         let [alone, shared, alone_again] = [false, true, false].map(&mut waits);
-        assert!(near(alone, QUEUE_BYTES), "{alone} wait");
-        assert!(near(shared, QUEUE_BYTES / 2), "{shared} wait beside others");
-        assert!(near(alone_again, QUEUE_BYTES), "{alone_again} wait once the others are gone");
+        assert!(is_near(alone, QUEUE_BYTES), "{alone} wait");
+        assert!(is_near(shared, QUEUE_BYTES / 2), "{shared} wait beside others");
+        assert!(is_near(alone_again, QUEUE_BYTES), "{alone_again} wait once the others are gone");
     }
 
     /// A minimum from a shorter path would otherwise limit the window for ever.
     #[test]
-    fn a_path_that_became_longer_is_learned() {
+    fn window_adapts_to_a_path_that_became_longer() {
         let mut path = path(10, 125_000_000);
-        let mut delay = Delay::new(path.now);
+        let mut delay = DelayWindow::new(path.now);
         for _ in 0..200 {
             path.round(&mut delay);
         }
@@ -303,14 +306,14 @@ mod tests {
             path.round(&mut delay);
         }
         let waits = path.round(&mut delay);
-        assert!(near(waits, QUEUE_BYTES), "{waits} wait");
+        assert!(is_near(waits, QUEUE_BYTES), "{waits} wait");
     }
 
     /// A node that only answers pings must not gain permission for a burst that was never tested.
     #[test]
-    fn a_window_that_is_not_used_stays() {
+    fn unused_window_does_not_grow() {
         let mut now = tiebeam_world::std_now();
-        let mut delay = Delay::new(now);
+        let mut delay = DelayWindow::new(now);
         for _ in 0..1000 {
             let sent = now;
             now += Duration::from_millis(1);

@@ -76,8 +76,8 @@ impl Drop for LockedConnection<'_> {
 impl Drop for FlushOnDrop<'_> {
     fn drop(&mut self) {
         // A thread that wants to flush doesn't wait for the lock. It leaves the request to the current holder.
-        while self.0.notifications.is_wanted.load(Ordering::SeqCst) {
-            if !self.0.drive_unless_taken() {
+        while self.0.notifications.is_flush_requested.load(Ordering::SeqCst) {
+            if !self.0.drive_unless_locked() {
                 return;
             }
         }
@@ -144,9 +144,9 @@ impl Inner {
     /// Closes the connection, unless the peer was heard from since the ping.
     pub(super) fn end_probe(&self) {
         let mut locked = self.lock_state();
-        let heard = locked.state.proto.stats().udp_rx.datagrams;
-        if locked.state.probe.take() == Some(heard) {
-            locked.state.lose(&self.notifications);
+        let received = locked.state.proto.stats().udp_rx.datagrams;
+        if locked.state.probe.take() == Some(received) {
+            locked.state.time_out(&self.notifications);
         }
     }
 
@@ -190,12 +190,12 @@ impl Inner {
     pub(super) fn flush(&self) {
         // Clear the flag first, so that frames that are queued from here on mark the connection again.
         self.is_marked.store(false, Ordering::SeqCst);
-        self.notifications.is_wanted.store(true, Ordering::SeqCst);
+        self.notifications.is_flush_requested.store(true, Ordering::SeqCst);
         drop(FlushOnDrop(self));
     }
 
     /// Processes the connection unless another thread holds it. Returns whether it did.
-    fn drive_unless_taken(&self) -> bool {
+    fn drive_unless_locked(&self) -> bool {
         let mut state = match self.state.try_lock() {
             Ok(state) => state,
             Err(TryLockError::Poisoned(poisoned)) => poisoned.into_inner(),
@@ -238,7 +238,7 @@ impl Connection {
         self.handle.link.clone()
     }
 
-    /// Waits until `look` returns a value, and calls it after each notification.
+    /// Waits until `access` returns a value, and calls it after each notification.
     pub(super) async fn wait<T>(
         &self,
         notify: &Notify,
@@ -288,7 +288,7 @@ impl Connection {
 
     /// Passes the frames of the peer's lanes to `frame_receiver`, from their beginning.
     ///
-    /// The caller must keep `frame_receiver` alive: it refers to the connection, so that the connection can't own it.
+    /// The caller must keep `frame_receiver` alive: it refers to the connection, so the connection can't own it.
     pub(crate) fn serve(&self, frame_receiver: &Arc<FrameReceiver>) {
         let inner = self.inner();
         inner.endpoint.serve(inner, frame_receiver);

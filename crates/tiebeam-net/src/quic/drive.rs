@@ -26,7 +26,7 @@ pub(super) struct Notifications {
     pub(super) incoming: Notify,
     pub(super) budget: Notify,
     /// Whether a thread that didn't wait for the lock wants the lanes to be flushed.
-    pub(super) is_wanted: AtomicBool,
+    pub(super) is_flush_requested: AtomicBool,
 }
 
 pub(super) struct State {
@@ -43,11 +43,11 @@ pub(super) struct State {
     /// The deadline for which the timer is set.
     pub(super) armed: Option<Instant>,
     /// When the last datagram of the peer arrived.
-    heard: Option<Instant>,
+    last_received: Option<Instant>,
     /// The number of datagrams that had arrived when the peer was pinged.
     pub(super) probe: Option<u64>,
     buffer: Vec<u8>,
-    /// The content is in `buffer`. The socket was full.
+    /// A transmission that is pending because the socket was full. Its content is in `buffer`.
     unsent: Option<Transmit>,
 }
 
@@ -64,7 +64,7 @@ impl State {
             stopped: HashMap::new(),
             lanes: Lanes::default(),
             armed: None,
-            heard: None,
+            last_received: None,
             probe: None,
             buffer: Vec::new(),
             unsent: None,
@@ -76,7 +76,7 @@ impl State {
         let now = tiebeam_world::std_now();
         loop {
             let sent = self.transmit(endpoint, notifications, now);
-            let again = self.take_events(endpoint, notifications);
+            let again = self.forward_events(endpoint, notifications);
             if !again || !sent {
                 break;
             }
@@ -86,7 +86,7 @@ impl State {
 
     /// Sets the timer for the next deadline.
     pub(super) fn arm(&mut self, endpoint: &endpoint::Shared) {
-        let silent = self.silent_at(endpoint);
+        let silent = self.silence_deadline(endpoint);
         match self.proto.poll_timeout().into_iter().chain(silent).min() {
             Some(deadline) if self.armed.is_none_or(|armed| deadline < armed) => {
                 self.armed = Some(deadline);
@@ -103,15 +103,15 @@ impl State {
         if self.proto.poll_timeout().is_some_and(|timeout| timeout <= now) {
             self.proto.handle_timeout(now);
         }
-        if self.silent_at(endpoint).is_some_and(|silent| silent <= now) {
-            self.lose(notifications);
+        if self.silence_deadline(endpoint).is_some_and(|silent| silent <= now) {
+            self.time_out(notifications);
         }
     }
 
     /// Handles a datagram.
     pub(super) fn handle_event(&mut self, event: ConnectionEvent, now: Instant) {
         self.proto.handle_event(event);
-        self.heard = Some(now);
+        self.last_received = Some(now);
     }
 
     /// Returns when the connection is closed if the peer remains silent.
@@ -119,9 +119,9 @@ impl State {
     /// QUIC alone would wait for three of its probe timeouts (RFC 9000, 10.1). These depend on the round trip time,
     /// and can take many seconds after a slow network with high loss. Forged datagrams count here, but not for QUIC's
     /// own timeout, which limits their effect.
-    fn silent_at(&self, endpoint: &endpoint::Shared) -> Option<Instant> {
-        let heard = self.heard.filter(|_| self.is_established && self.error.is_none())?;
-        heard.checked_add(endpoint.silence_max)
+    fn silence_deadline(&self, endpoint: &endpoint::Shared) -> Option<Instant> {
+        let last_received = self.last_received.filter(|_| self.is_established && self.error.is_none())?;
+        last_received.checked_add(endpoint.silence_max)
     }
 
     /// Reads the lanes. The caller must pass the frames on in this order after releasing the connection's lock.
@@ -132,7 +132,7 @@ impl State {
         frame_receiver: &Arc<FrameReceiver>,
         frames: &mut Vec<Frame>,
     ) {
-        self.take_events(endpoint, notifications);
+        self.forward_events(endpoint, notifications);
         if self.error.is_some() {
             return;
         }
@@ -151,7 +151,7 @@ impl State {
     }
 
     /// Ends the connection like an idle timeout.
-    pub(super) fn lose(&mut self, notifications: &Notifications) {
+    pub(super) fn time_out(&mut self, notifications: &Notifications) {
         self.proto.close(tiebeam_world::std_now(), VarInt::from_u32(0), Bytes::new());
         self.end(ConnectionError::TimedOut, notifications);
     }
@@ -159,12 +159,12 @@ impl State {
     /// Sends pending packets. Returns whether the socket accepted all of them.
     fn transmit(&mut self, endpoint: &endpoint::Shared, notifications: &Notifications, now: Instant) -> bool {
         let socket = &*endpoint.socket;
-        let fitting = TRAIN_BYTES_MAX / usize::from(self.proto.current_mtu());
+        let fitting = BATCH_BYTES_MAX / usize::from(self.proto.current_mtu());
         let segments_max = fitting.clamp(1, socket.segments_max());
         loop {
             // Read the lanes before each system call, so that a frame on another lane doesn't wait until a full window
             // was sent.
-            notifications.is_wanted.store(false, Ordering::SeqCst);
+            notifications.is_flush_requested.store(false, Ordering::SeqCst);
             if self.error.is_none() {
                 self.window.sent(self.lanes.write(&mut self.proto));
             }
@@ -188,21 +188,21 @@ impl State {
 
     /// Forwards the events of the protocol state machine to the endpoint and to waiting tasks. Returns whether there
     /// may be more to send.
-    fn take_events(&mut self, endpoint: &endpoint::Shared, notifications: &Notifications) -> bool {
+    fn forward_events(&mut self, endpoint: &endpoint::Shared, notifications: &Notifications) -> bool {
         let mut again = false;
         while let Some(event) = self.proto.poll_endpoint_events() {
-            if let Some(answer) = endpoint.handle_event(self.handle, event) {
-                self.proto.handle_event(answer);
+            if let Some(reply) = endpoint.handle_event(self.handle, event) {
+                self.proto.handle_event(reply);
                 again = true;
             }
         }
         while let Some(event) = self.proto.poll() {
-            again |= self.take_event(event, notifications);
+            again |= self.forward_event(event, notifications);
         }
         again
     }
 
-    fn take_event(&mut self, event: Event, notifications: &Notifications) -> bool {
+    fn forward_event(&mut self, event: Event, notifications: &Notifications) -> bool {
         match event {
             Event::Connected => {
                 self.is_established = true;
@@ -291,4 +291,4 @@ fn wake(wakers: &mut HashMap<StreamId, Waker>, stream: StreamId) {
 
 /// The maximum number of bytes in one system call, unless a single datagram is larger. The system's limit is 64 KiB,
 /// but other senders wait during the call.
-const TRAIN_BYTES_MAX: usize = 30_000;
+const BATCH_BYTES_MAX: usize = 30_000;

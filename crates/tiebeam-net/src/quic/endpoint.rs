@@ -42,8 +42,8 @@ pub(super) struct Shared {
     routes: Mutex<Routes>,
     receiver: Mutex<Receiver>,
     /// Whether the receiving task waits for the receiver, which another thread holds.
-    is_wanted: AtomicBool,
-    freed: Notify,
+    is_receiver_requested: AtomicBool,
+    receiver_released: Notify,
     /// When a worker thread last polled the socket, as [`tiebeam_world::now`] counts; 0 if it has stopped polling.
     last_polled: AtomicU64,
     /// Whether the socket will report received datagrams.
@@ -51,8 +51,8 @@ pub(super) struct Shared {
     marked: Mutex<Vec<Arc<Inner>>>,
     has_marked: AtomicBool,
     /// Connections that a task must process as soon as the socket has room.
-    later: Mutex<Vec<ConnectionHandle>>,
-    has_later: Notify,
+    deferred: Mutex<Vec<ConnectionHandle>>,
+    has_deferred: Notify,
     incoming: Notify,
     idle: Notify,
 }
@@ -110,21 +110,21 @@ impl Endpoint {
             timers: Timers::default(),
             routes: Mutex::new(routes),
             receiver: Mutex::new(receiver),
-            is_wanted: AtomicBool::new(false),
-            freed: Notify::new(),
+            is_receiver_requested: AtomicBool::new(false),
+            receiver_released: Notify::new(),
             last_polled: AtomicU64::new(0),
             is_armed: AtomicBool::new(false),
             marked: Mutex::default(),
             has_marked: AtomicBool::new(false),
-            later: Mutex::default(),
-            has_later: Notify::new(),
+            deferred: Mutex::default(),
+            has_deferred: Notify::new(),
             incoming: Notify::new(),
             idle: Notify::new(),
         });
         let tasks = [
-            tiebeam_world::spawn("net.receive", Arc::clone(&shared).receive_always()).into_guard(),
+            tiebeam_world::spawn("net.receive", Arc::clone(&shared).receive_loop()).into_guard(),
             tiebeam_world::spawn("net.timers", Arc::clone(&shared).watch_timers()).into_guard(),
-            tiebeam_world::spawn("net.later", Arc::clone(&shared).drive_later()).into_guard(),
+            tiebeam_world::spawn("net.later", Arc::clone(&shared).drive_deferred()).into_guard(),
             tiebeam_world::spawn("net.refused", Arc::clone(&shared).watch_refusals()).into_guard(),
         ];
         let tasks = Arc::new(EndpointTasks { shared: Arc::clone(&shared), _tasks: tasks });
@@ -236,18 +236,18 @@ impl Endpoint {
 
 impl Incoming {
     pub(crate) fn remote_address(&self) -> SocketAddr {
-        self.incoming.as_ref().expect("taken only when it is consumed").remote_address()
+        self.incoming.as_ref().expect("present until `self` is consumed").remote_address()
     }
 
     /// Returns whether the client has proven that it receives packets at its address.
     pub(crate) fn remote_address_validated(&self) -> bool {
-        self.incoming.as_ref().expect("taken only when it is consumed").remote_address_validated()
+        self.incoming.as_ref().expect("present until `self` is consumed").remote_address_validated()
     }
 
     /// Requests a proof that the client receives packets at its address. If it has given that already, refuses the
     /// connection.
     pub(crate) fn retry(mut self) {
-        let incoming = self.incoming.take().expect("taken only when it is consumed");
+        let incoming = self.incoming.take().expect("present until `self` is consumed");
         let shared = &self.endpoint.shared;
         let mut routes = lock(&shared.routes);
         let Routes { proto, response, .. } = &mut *routes;
@@ -263,13 +263,13 @@ impl Incoming {
 
     /// Drops the connection without a response.
     pub(crate) fn ignore(mut self) {
-        let incoming = self.incoming.take().expect("taken only when it is consumed");
+        let incoming = self.incoming.take().expect("present until `self` is consumed");
         lock(&self.endpoint.shared.routes).proto.ignore(incoming);
     }
 
     /// Starts the TLS handshake with the configuration `server`.
     pub(crate) fn accept(mut self, server: &Arc<ServerConfig>) -> Result<Connection, ConnectionError> {
-        let incoming = self.incoming.take().expect("taken only when it is consumed");
+        let incoming = self.incoming.take().expect("present until `self` is consumed");
         let shared = &self.endpoint.shared;
         let inner = {
             let mut routes = lock(&shared.routes);
@@ -340,8 +340,8 @@ impl Shared {
 
     /// Lets a task process a connection as soon as the socket has room.
     pub(super) fn drive_soon(&self, connection: ConnectionHandle) {
-        lock(&self.later).push(connection);
-        self.has_later.notify_one();
+        lock(&self.deferred).push(connection);
+        self.has_deferred.notify_one();
     }
 
     /// Handles an event from a connection, which the caller has locked.
@@ -358,7 +358,7 @@ impl Shared {
 
     /// Waits until no frame is being handled.
     pub(super) fn drain(&self) {
-        self.free(lock(&self.receiver));
+        self.release_receiver(lock(&self.receiver));
     }
 
     /// Registers the receiver of a connection's frames, and passes it those that have already arrived.
@@ -367,13 +367,13 @@ impl Shared {
         connection.set_frame_receiver(frame_receiver);
         connection.lock_state().state.read_lanes(self, &connection.notifications, frame_receiver, &mut receiver.frames);
         deliver_frames(&mut receiver.frames);
-        self.free(receiver);
+        self.release_receiver(receiver);
     }
 
-    fn free(&self, receiver: MutexGuard<'_, Receiver>) {
+    fn release_receiver(&self, receiver: MutexGuard<'_, Receiver>) {
         drop(receiver);
-        if self.is_wanted.swap(false, Ordering::SeqCst) {
-            self.freed.notify_one();
+        if self.is_receiver_requested.swap(false, Ordering::SeqCst) {
+            self.receiver_released.notify_one();
         }
     }
 
@@ -393,7 +393,7 @@ impl Shared {
         if receiver.busy_poll.is_hot(tiebeam_world::std_now()) {
             return self.receive_now(receiver);
         }
-        self.free(receiver);
+        self.release_receiver(receiver);
         // The order matters: if the socket was armed before and fires just now, the receiving task will arm it again.
         self.last_polled.store(0, Ordering::SeqCst);
         self.arm();
@@ -403,7 +403,7 @@ impl Shared {
     /// Returns whether a worker thread has polled the socket recently, and so will poll it again.
     fn is_polled(&self) -> bool {
         let last_polled = Instant { nanos: self.last_polled.load(Ordering::SeqCst) };
-        last_polled.nanos > 0 && tiebeam_world::now().since(last_polled) < LOOKS_EVERY
+        last_polled.nanos > 0 && tiebeam_world::now().since(last_polled) < POLL_INTERVAL_MAX
     }
 
     /// Lets received datagrams wake the receiving task.
@@ -418,7 +418,7 @@ impl Shared {
         while self.is_polled() {
             let readable = std::future::poll_fn(|cx| self.socket.poll_readable(cx));
             // A worker thread that polls arms the socket when it stops. One that is blocked by an actor doesn't.
-            if let Ok(fired) = tiebeam_world::timeout(LOOK_CHECK, readable).await {
+            if let Ok(fired) = tiebeam_world::timeout(POLL_CHECK_INTERVAL, readable).await {
                 self.is_armed.store(false, Ordering::SeqCst);
                 return fired;
             }
@@ -434,7 +434,7 @@ impl Shared {
         if received.is_ok() {
             receiver.busy_poll.hit(tiebeam_world::std_now());
         }
-        self.free(receiver);
+        self.release_receiver(receiver);
         match received {
             Ok(()) => {
                 self.last_polled.store(tiebeam_world::now().nanos, Ordering::SeqCst);
@@ -458,12 +458,12 @@ impl Shared {
         }
     }
 
-    /// Receives datagrams, unless another thread is doing that; then [`Shared::freed`] signals its end.
+    /// Receives datagrams, unless another thread is doing that; then [`Shared::receiver_released`] signals its end.
     fn receive_unless_busy(&self) -> Option<io::Result<()>> {
         // Set the flag before trying the lock, so that the current holder sees it when it is done.
-        self.is_wanted.store(true, Ordering::SeqCst);
+        self.is_receiver_requested.store(true, Ordering::SeqCst);
         let mut receiver = self.try_receiver()?;
-        self.is_wanted.store(false, Ordering::SeqCst);
+        self.is_receiver_requested.store(false, Ordering::SeqCst);
         let received = self.receive(&mut receiver, |socket, buffers, metas| socket.receive(buffers, metas));
         if received.is_ok() {
             receiver.busy_poll.woken(tiebeam_world::std_now());
@@ -509,7 +509,7 @@ impl Shared {
             if let Some(frame_receiver) = &frame_receiver {
                 state.read_lanes(self, &connection.notifications, frame_receiver, frames);
             }
-            if (1..=FRAMES_FEW).contains(&frames.len()) {
+            if (1..=FRAMES_BEFORE_SEND_MAX).contains(&frames.len()) {
                 // The handlers may respond before a full window is sent, so that their responses share packets with
                 // the other data.
                 state.arm(self);
@@ -564,7 +564,7 @@ impl Shared {
         drive::send(&*self.socket, transmit, response);
     }
 
-    async fn receive_always(self: Arc<Self>) {
+    async fn receive_loop(self: Arc<Self>) {
         let mut is_drained = true;
         loop {
             if is_drained && let Err(error) = self.wait_readable().await {
@@ -585,7 +585,7 @@ impl Shared {
                 // The error may belong to an earlier datagram that didn't reach its destination, which anybody can
                 // cause.
                 Some(Err(error)) => tracing::debug!(%error, "nothing received"),
-                None => self.freed.notified().await,
+                None => self.receiver_released.notified().await,
             }
             self.flush();
         }
@@ -616,7 +616,7 @@ impl Shared {
             for connection in connections {
                 if connection.begin_probe(address) {
                     drop(tiebeam_world::spawn("net.probe", async move {
-                        tiebeam_world::sleep(PROBE).await;
+                        tiebeam_world::sleep(PROBE_TIMEOUT).await;
                         connection.end_probe();
                     }));
                 }
@@ -624,14 +624,14 @@ impl Shared {
         }
     }
 
-    async fn drive_later(self: Arc<Self>) {
+    async fn drive_deferred(self: Arc<Self>) {
         loop {
-            self.has_later.notified().await;
+            self.has_deferred.notified().await;
             if std::future::poll_fn(|cx| self.socket.poll_writable(cx)).await.is_err() {
                 return;
             }
-            let later = std::mem::take(&mut *lock(&self.later));
-            for handle in later {
+            let deferred = std::mem::take(&mut *lock(&self.deferred));
+            for handle in deferred {
                 let connection = lock(&self.routes).connections.get(&handle).cloned();
                 if let Some(connection) = connection {
                     drop(connection.lock_state());
@@ -649,13 +649,13 @@ fn deliver_frames(frames: &mut Vec<Frame>) {
 }
 
 /// How long a peer whose port is reported as closed has to respond.
-const PROBE: Duration = Duration::from_millis(300);
+const PROBE_TIMEOUT: Duration = Duration::from_millis(300);
 /// How long after polling a worker thread is assumed to poll again.
-const LOOKS_EVERY: Duration = Duration::from_micros(200);
+const POLL_INTERVAL_MAX: Duration = Duration::from_micros(200);
 /// How often that is checked.
-const LOOK_CHECK: Duration = Duration::from_millis(1);
+const POLL_CHECK_INTERVAL: Duration = Duration::from_millis(1);
 /// The maximum number of frames that are handled before their connection sends. More would take longer than sending.
-const FRAMES_FEW: usize = 16;
+const FRAMES_BEFORE_SEND_MAX: usize = 16;
 /// The number of buffers that are filled by one system call.
 const BATCH: usize = 16;
 /// The size of each buffer: the system merges datagrams up to the maximum size of one.

@@ -46,11 +46,11 @@ impl LaneQueue {
     /// Records that a frame is waiting. Returns whether the connection may not know that yet.
     #[inline]
     pub(crate) fn touch(&self) -> bool {
-        let is_news = self.dirty.load(Ordering::Relaxed) & self.bit == 0;
-        if is_news {
+        let was_clean = self.dirty.load(Ordering::Relaxed) & self.bit == 0;
+        if was_clean {
             self.dirty.fetch_or(self.bit, Ordering::Release);
         }
-        is_news
+        was_clean
     }
 
     #[inline]
@@ -235,7 +235,7 @@ impl Lanes {
                 }
                 Err(ReadError::Blocked) => break,
             };
-            match inbound.cut(chunk, frame_receiver, &mut self.open, frames) {
+            match inbound.decode_chunk(chunk, frame_receiver, &mut self.open, frames) {
                 Ok(()) => {}
                 Err(LaneReadError::Forbidden(service)) => {
                     refused = Some(service);
@@ -308,7 +308,7 @@ enum LaneReadError {
 }
 
 impl InboundLane {
-    fn cut(
+    fn decode_chunk(
         &mut self,
         mut chunk: Bytes,
         frame_receiver: &Arc<FrameReceiver>,

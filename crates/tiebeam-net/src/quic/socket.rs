@@ -1,5 +1,5 @@
+mod notifier;
 mod refusals;
-mod sentry;
 
 use std::fmt;
 use std::io::{self, IoSliceMut};
@@ -11,7 +11,7 @@ use futures::FutureExt;
 use futures::future::BoxFuture;
 use quinn_udp::{RecvMeta, Transmit, UdpSocketState};
 
-use sentry::{Sentry, What};
+use notifier::{Readiness, ReadinessNotifier};
 
 /// Sends and receives datagrams: the system's UDP socket, or a simulated one.
 pub(crate) trait Socket: Send + Sync + fmt::Debug + 'static {
@@ -73,9 +73,9 @@ const REPORTS_MAX: usize = 4;
 pub(crate) struct UdpSocket {
     socket: Arc<std::net::UdpSocket>,
     state: UdpSocketState,
-    readable: Sentry,
-    writable: Sentry,
-    failed: Sentry,
+    readable: ReadinessNotifier,
+    writable: ReadinessNotifier,
+    failed: ReadinessNotifier,
 }
 
 impl UdpSocket {
@@ -84,8 +84,9 @@ impl UdpSocket {
         let state = UdpSocketState::new((&socket).into())?;
         refusals::enable(&socket)?;
         let socket = Arc::new(socket);
-        let sentry = |what| Sentry::new(&socket, what);
-        let (readable, writable, failed) = (sentry(What::Readable)?, sentry(What::Writable)?, sentry(What::Failed)?);
+        let notifier = |readiness| ReadinessNotifier::new(&socket, readiness);
+        let (readable, writable, failed) =
+            (notifier(Readiness::Readable)?, notifier(Readiness::Writable)?, notifier(Readiness::Failed)?);
         Ok(Self { socket, state, readable, writable, failed })
     }
 }
@@ -173,7 +174,7 @@ mod tests {
             inner.output()
         };
         if !in_network(&["true".as_ref()]).is_ok_and(|output| output.status.success()) {
-            println!("not tested: no network can be made here");
+            println!("not tested: a network namespace can't be created here");
             return;
         }
         let test = std::env::current_exe().unwrap();

@@ -36,7 +36,7 @@ pub(crate) enum ReadExactError {
 impl std::fmt::Display for WriteError {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
         match self {
-            Self::Stopped(code) => write!(f, "peer wants no more, code {code}"),
+            Self::Stopped(code) => write!(f, "peer stopped the stream, code {code}"),
             Self::ConnectionLost(error) => error.fmt(f),
             Self::ClosedStream => f.write_str("stream is closed"),
         }
@@ -47,7 +47,7 @@ impl std::fmt::Display for ReadExactError {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
         match self {
             Self::FinishedEarly(bytes) => write!(f, "stream ended after {bytes} bytes"),
-            Self::ReadError(ReadError::Reset(code)) => write!(f, "peer gave the stream up, code {code}"),
+            Self::ReadError(ReadError::Reset(code)) => write!(f, "peer reset the stream, code {code}"),
             Self::ReadError(ReadError::ConnectionLost(error)) => error.fmt(f),
             Self::ReadError(ReadError::ClosedStream) => f.write_str("stream is closed"),
         }
@@ -128,7 +128,7 @@ impl SendStream {
         let _ = self.connection.lock_state().proto().send_stream(self.id).finish();
     }
 
-    /// Gives the stream up: what was not sent yet isn't sent.
+    /// Resets the stream and discards unsent data.
     pub(crate) fn reset(&mut self) {
         // An error means that the stream is closed already.
         let _ = self.connection.lock_state().proto().send_stream(self.id).reset(VarInt::from_u32(0));
@@ -173,12 +173,12 @@ impl Drop for SendStream {
 pub(crate) struct RecvStream {
     connection: Connection,
     id: StreamId,
-    is_over: bool,
+    is_finished: bool,
 }
 
 impl RecvStream {
     const fn new(connection: Connection, id: StreamId) -> Self {
-        Self { connection, id, is_over: false }
+        Self { connection, id, is_finished: false }
     }
 
     /// Returns the next bytes, at most `max`, or `None` at the end of the stream. Cancel safe.
@@ -203,14 +203,14 @@ impl RecvStream {
 
     /// Tells the peer to stop sending.
     pub(crate) fn stop(&mut self, code: VarInt) {
-        self.is_over = true;
+        self.is_finished = true;
         // An error means that the stream is closed already.
         let _ = self.connection.lock_state().proto().recv_stream(self.id).stop(code);
     }
 
     fn poll_chunk(&mut self, cx: &mut Context<'_>, max: usize) -> Poll<Result<Option<Bytes>, ReadError>> {
         use quinn_proto::ReadError as Proto;
-        if self.is_over {
+        if self.is_finished {
             return Poll::Ready(Ok(None));
         }
         let mut locked = self.connection.lock_state();
@@ -227,11 +227,11 @@ impl RecvStream {
         Poll::Ready(match next {
             Ok(Some(chunk)) => Ok(Some(chunk.bytes)),
             Ok(None) => {
-                self.is_over = true;
+                self.is_finished = true;
                 Ok(None)
             }
             Err(Proto::Reset(code)) => {
-                self.is_over = true;
+                self.is_finished = true;
                 Err(ReadError::Reset(code))
             }
             Err(Proto::Blocked) => match error {
@@ -247,7 +247,7 @@ impl RecvStream {
 
 impl Drop for RecvStream {
     fn drop(&mut self) {
-        if self.is_over {
+        if self.is_finished {
             return;
         }
         self.connection.inner().update(|state, _| {

@@ -16,43 +16,43 @@ use tiebeam_wire::{NodeId, Role};
 use tokio::net::UdpSocket;
 
 use crate::pair::{authority, config, config_valid, credentials, endpoint};
-use crate::victim::{Honest, Victim, patient, soon, until};
+use crate::victim::{HonestNode, Victim, expect_soon, wait_until, with_long_timeouts};
 
 /// The victim, its authority, an honest node that calls it, and the victim's memory use.
-struct Scene {
+struct Fixture {
     authority: Authority,
     victim: Victim,
-    honest: Honest,
+    honest: HonestNode,
     memory_mib: u64,
     answered: u64,
 }
 
 /// A compromised node. It completes the handshake and then sends arbitrary data over QUIC.
-struct Insider {
+struct CompromisedNode {
     connection: Connection,
     _endpoint: quinn::Endpoint,
     _stream: (quinn::SendStream, quinn::RecvStream),
 }
 
-impl Scene {
-    async fn set() -> Self {
+impl Fixture {
+    async fn start() -> Self {
         let authority = authority();
         let victim = Victim::start(&authority).await;
-        let honest = Honest::start(&authority, &victim).await;
-        until("the first answers", || honest.answered() > 10).await;
+        let honest = HonestNode::start(&authority, &victim).await;
+        wait_until("the first answers", || honest.answered() > 10).await;
         let (memory_mib, answered) = (victim.memory_max_mib(), honest.answered());
         Self { authority, victim, honest, memory_mib, answered }
     }
 
     /// Connects another honest node of the cluster.
     async fn member(&self, node: u64) -> (Endpoint, Peer) {
-        let endpoint = Endpoint::bind(patient(config(&self.authority, node, Role::Core))).unwrap();
+        let endpoint = Endpoint::bind(with_long_timeouts(config(&self.authority, node, Role::Core))).unwrap();
         let peer = endpoint.dial(self.victim.address, Some(NodeId(1))).await.unwrap().settle().await.unwrap();
         (endpoint, peer)
     }
 
     /// Connects a compromised node, which the victim has accepted.
-    async fn insider(&self, node: u64) -> Insider {
+    async fn compromised(&self, node: u64) -> CompromisedNode {
         let own = credentials(&self.authority, node, Role::Core);
         let endpoint = quinn::Endpoint::client("127.0.0.1:0".parse().unwrap()).unwrap();
         let dialled = endpoint.connect_with(testkit::client(&own), self.victim.address, "x").unwrap();
@@ -64,29 +64,29 @@ impl Scene {
         // The victim has the lower node id, so it offers the connection and the attacker keeps it.
         recv.read_exact(&mut [0]).await.unwrap();
         send.write_all(&[2]).await.unwrap();
-        Insider { connection, _endpoint: endpoint, _stream: (send, recv) }
+        CompromisedNode { connection, _endpoint: endpoint, _stream: (send, recv) }
     }
 
     /// Asserts that the honest node was served, and that the attack used at most `limit_mib` of memory.
-    async fn is_unharmed(&self, limit_mib: u64) {
-        self.honest.is_served(self.answered).await;
+    async fn assert_unharmed(&self, limit_mib: u64) {
+        self.honest.assert_served(self.answered).await;
         assert_eq!(self.honest.peer.close_reason(), None);
         let grown = self.victim.memory_max_mib().saturating_sub(self.memory_mib);
         assert!(grown <= limit_mib, "memory grew by {grown} MiB, the bound is {limit_mib}");
     }
 
     /// Asserts that the victim logged exactly one warning that contains all `texts`.
-    async fn is_said_once(&self, texts: &[&str]) {
+    async fn assert_logged_once(&self, texts: &[&str]) {
         let texts = [&["WARN"], texts].concat();
-        self.victim.says(&texts).await;
-        let said = self.victim.said(&texts);
-        assert_eq!(said.len(), 1, "{said:#?}");
+        self.victim.wait_for_log(&texts).await;
+        let lines = self.victim.log_lines(&texts);
+        assert_eq!(lines.len(), 1, "{lines:#?}");
     }
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn garbage_is_neither_answered_nor_said() {
-    let scene = Scene::set().await;
+async fn garbage_is_neither_answered_nor_logged() {
+    let fixture = Fixture::start().await;
     let socket = UdpSocket::bind("127.0.0.1:0").await.unwrap();
     for n in 0..20_000_u32 {
         let mut garbage: Vec<u8> =
@@ -95,54 +95,54 @@ async fn garbage_is_neither_answered_nor_said() {
         if let (0, Some(head)) = (n % 2, garbage.first_chunk_mut::<6>()) {
             *head = [0xc0 | head[0], 0, 0, 0, 1, 8];
         }
-        socket.send_to(&garbage, scene.victim.address).await.unwrap();
+        socket.send_to(&garbage, fixture.victim.address).await.unwrap();
     }
-    scene.is_unharmed(32).await;
-    let said = scene.victim.said(&["WARN"]);
-    assert!(said.len() <= 1, "{said:#?}");
+    fixture.assert_unharmed(32).await;
+    let lines = fixture.victim.log_lines(&["WARN"]);
+    assert!(lines.len() <= 1, "{lines:#?}");
 }
 
 /// Ten thousand clients start a handshake and never continue. The responses of the victim aren't delivered, as if the
 /// source addresses were forged.
 #[tokio::test(flavor = "multi_thread")]
-async fn half_handshakes_leave_room_for_whole_ones() {
-    const HALVES: usize = 10_000;
-    let scene = Scene::set().await;
-    let pit = Pit::dig(scene.victim.address).await;
+async fn incomplete_handshakes_do_not_block_new_nodes() {
+    const HANDSHAKES: usize = 10_000;
+    let fixture = Fixture::start().await;
+    let proxy = OneWayProxy::start(fixture.victim.address).await;
     let dialler = quinn::Endpoint::client("127.0.0.1:0".parse().unwrap()).unwrap();
-    let client = testkit::client(&credentials(&scene.authority, 3, Role::Core));
+    let client = testkit::client(&credentials(&fixture.authority, 3, Role::Core));
     let mut newcomers = 0;
-    while pit.count() < HALVES {
-        let goal = HALVES.min(pit.count() + 250);
-        let dials = (pit.count()..goal).map(|_| dialler.connect_with(client.clone(), pit.address, "x").unwrap());
+    while proxy.count() < HANDSHAKES {
+        let goal = HANDSHAKES.min(proxy.count() + 250);
+        let dials = (proxy.count()..goal).map(|_| dialler.connect_with(client.clone(), proxy.address, "x").unwrap());
         let dials: Vec<_> = dials.collect();
-        until("their packets to pass", || pit.count() >= goal).await;
+        wait_until("their packets to pass", || proxy.count() >= goal).await;
         drop(dials);
         // During the attack, a new node joins.
         if goal.is_multiple_of(2500) {
             newcomers += 1;
-            soon("a newcomer to be let in", scene.member(10 + newcomers)).await;
+            expect_soon("a new node to be accepted", fixture.member(10 + newcomers)).await;
         }
     }
     assert_eq!(newcomers, 4);
-    scene.is_unharmed(64).await;
-    let said = scene.victim.said(&["WARN", "refused a peer"]);
-    assert!(said.len() <= 20, "{} lines: {:#?}", said.len(), said.first());
+    fixture.assert_unharmed(64).await;
+    let lines = fixture.victim.log_lines(&["WARN", "refused a peer"]);
+    assert!(lines.len() <= 20, "{} lines: {:#?}", lines.len(), lines.first());
 }
 
 /// Forwards the first packet of each connection from a different address, and drops the responses.
-struct Pit {
+struct OneWayProxy {
     address: SocketAddr,
     seen: Arc<Mutex<BTreeSet<Vec<u8>>>>,
 }
 
-impl Pit {
-    async fn dig(to: SocketAddr) -> Self {
+impl OneWayProxy {
+    async fn start(to: SocketAddr) -> Self {
         let inner = UdpSocket::bind("127.0.0.1:0").await.unwrap();
         let outer = UdpSocket::bind((Ipv4Addr::new(127, 0, 0, 2), 0)).await.unwrap();
         let (address, seen) = (inner.local_addr().unwrap(), Arc::<Mutex<BTreeSet<Vec<u8>>>>::default());
         let passed = Arc::clone(&seen);
-        drop(tiebeam_world::spawn("test.pit", async move {
+        drop(tiebeam_world::spawn("test.proxy", async move {
             let mut packet = [0; 2000];
             while let Ok(size) = inner.recv(&mut packet).await {
                 // The packet has a long header: form, version, length of the connection id, connection id.
@@ -163,8 +163,8 @@ impl Pit {
 
 /// Each violation closes only its own connection, and the log names the node.
 #[tokio::test(flavor = "multi_thread")]
-async fn frames_that_break_the_rules_end_their_connection() {
-    let scene = Scene::set().await;
+async fn invalid_frames_close_their_connection() {
+    let fixture = Fixture::start().await;
     let too_long = u32::try_from(FRAME_BYTES_MAX + 1).unwrap().to_be_bytes();
     let lanes: [(&str, Vec<u8>); 7] = [
         ("more than the limit", [&[0, 7, 0], &too_long[..]].concat()),
@@ -173,56 +173,56 @@ async fn frames_that_break_the_rules_end_their_connection() {
         ("lane is out of range", vec![0, 7, 16]),
         ("short message has no header", vec![0, 14, 0, 0, 0, 0, 1, 42]),
         ("response has an unknown status", [&[0, 14, 0, 0, 0, 0, 10, 1], &[9; 9][..]].concat()),
-        ("too many short requests", [&[0, 14, 0], &question(7)[..], &question(7)].concat()),
+        ("too many short requests", [&[0, 14, 0], &request_frame(7)[..], &request_frame(7)].concat()),
     ];
     for (n, (text, bytes)) in (20..).zip(lanes) {
-        let insider = scene.insider(n).await;
-        let mut lane = insider.connection.open_uni().await.unwrap();
+        let compromised = fixture.compromised(n).await;
+        let mut lane = compromised.connection.open_uni().await.unwrap();
         lane.write_all(&bytes).await.unwrap();
         lane.finish().unwrap();
-        let end = soon("the end of the connection", insider.connection.closed()).await;
+        let end = expect_soon("the end of the connection", compromised.connection.closed()).await;
         assert!(code(&end).is_some() && end.to_string().contains(text), "{end}");
-        scene.is_said_once(&[&format!("peer=n{n} "), text]).await;
+        fixture.assert_logged_once(&[&format!("peer=n{n} "), text]).await;
     }
-    scene.is_unharmed(32).await;
+    fixture.assert_unharmed(32).await;
 }
 
 /// Returns a frame with a request that isn't answered before its id is reused.
-fn question(number: u8) -> Vec<u8> {
+fn request_frame(number: u8) -> Vec<u8> {
     [&[0, 0, 0, 18, 0, 0, 0, 0, 0, 0, 0, 0, number, 0, 3], &b"forever"[..]].concat()
 }
 
 /// A truncated request counts as cancelled. A request above the size limit is rejected by its declared length.
 #[tokio::test(flavor = "multi_thread")]
-async fn requests_that_break_the_rules_are_refused_alone() {
-    let scene = Scene::set().await;
-    let insider = scene.insider(20).await;
-    let connection = &insider.connection;
+async fn invalid_requests_are_refused_without_closing_the_connection() {
+    let fixture = Fixture::start().await;
+    let compromised = fixture.compromised(20).await;
+    let connection = &compromised.connection;
     for bytes in [&[][..], &[0], &[0, 3, 0, 0], &[0, 3, 0, 0, 0, 9, 1, 2, 3]] {
         let (mut send, mut recv) = connection.open_bi().await.unwrap();
         send.write_all(bytes).await.unwrap();
         send.finish().unwrap();
-        assert_eq!(soon("no answer", recv.read_to_end(100)).await.unwrap(), []);
+        assert_eq!(expect_soon("no answer", recv.read_to_end(100)).await.unwrap(), []);
     }
     for _ in 0..100 {
         let (mut send, mut recv) = connection.open_bi().await.unwrap();
         send.write_all(&[0, 3, 0xff, 0xff, 0xff, 0xff]).await.unwrap();
-        assert_eq!(soon("a refusal", recv.read_to_end(100)).await.unwrap(), [4, 0xff, 0xff, 0xff, 0xff]);
+        assert_eq!(expect_soon("a refusal", recv.read_to_end(100)).await.unwrap(), [4, 0xff, 0xff, 0xff, 0xff]);
     }
-    scene.is_said_once(&["peer=n20 ", "request is too large"]).await;
+    fixture.assert_logged_once(&["peer=n20 ", "request is too large"]).await;
     let (mut send, mut recv) = connection.open_bi().await.unwrap();
     send.write_all(b"\0\x03\0\0\0\x04fine").await.unwrap();
-    assert_eq!(soon("an answer", recv.read_to_end(100)).await.unwrap(), b"\0\0\0\0\x04fine");
-    scene.is_unharmed(32).await;
+    assert_eq!(expect_soon("an answer", recv.read_to_end(100)).await.unwrap(), b"\0\0\0\0\x04fine");
+    fixture.assert_unharmed(32).await;
 }
 
 /// All lanes are full of empty frames, all streams are open, and each request declares the largest body and stops
 /// halfway.
 #[tokio::test(flavor = "multi_thread")]
-async fn frame_bomb_bursts_within_its_own_connection() {
-    let scene = Scene::set().await;
-    let insider = scene.insider(20).await;
-    let connection = &insider.connection;
+async fn flood_of_frames_affects_only_its_own_connection() {
+    let fixture = Fixture::start().await;
+    let compromised = fixture.compromised(20).await;
+    let connection = &compromised.connection;
     let lanes = join_all((0..16).map(|index| {
         let connection = connection.clone();
         async move {
@@ -235,7 +235,7 @@ async fn frame_bomb_bursts_within_its_own_connection() {
             lane
         }
     }));
-    let lanes = soon("the frames to be taken", lanes).await;
+    let lanes = expect_soon("the frames to be read", lanes).await;
     // The maximum number of streams that a node can open besides that of the handshake.
     let mut requests = Vec::new();
     for _ in 0..256 {
@@ -250,19 +250,19 @@ async fn frame_bomb_bursts_within_its_own_connection() {
         };
         requests.push(tiebeam_world::spawn("test.bomb", write).into_guard());
     }
-    let now = scene.honest.answered();
-    until("many answers in the midst of it", || scene.honest.answered() > now + 300).await;
-    scene.is_unharmed(192).await;
+    let now = fixture.honest.answered();
+    wait_until("many answers during the attack", || fixture.honest.answered() > now + 300).await;
+    fixture.assert_unharmed(192).await;
     assert_eq!(connection.close_reason(), None);
     drop((lanes, requests));
 }
 
 /// Requests the largest responses and doesn't read them. Responses beyond the limit are refused, which is logged once.
 #[tokio::test(flavor = "multi_thread")]
-async fn peer_that_never_reads_fills_no_memory() {
-    let scene = Scene::set().await;
-    let insider = scene.insider(20).await;
-    let connection = &insider.connection;
+async fn peer_that_never_reads_uses_bounded_memory() {
+    let fixture = Fixture::start().await;
+    let compromised = fixture.compromised(20).await;
+    let connection = &compromised.connection;
     let mut streams = Vec::new();
     for _ in 0..200 {
         let (mut send, recv) = connection.open_bi().await.unwrap();
@@ -270,18 +270,18 @@ async fn peer_that_never_reads_fills_no_memory() {
         send.finish().unwrap();
         streams.push((send, recv));
     }
-    scene.is_said_once(&["peer=n20 ", "peer doesn't read its answers"]).await;
+    fixture.assert_logged_once(&["peer=n20 ", "peer doesn't read its responses"]).await;
     // Handlers create their responses before the limit applies, so several exist at the same time.
-    scene.is_unharmed(320).await;
+    fixture.assert_unharmed(320).await;
 }
 
 /// A node without the cookie accepts a connection, and replays the received proof to other nodes.
 #[tokio::test(flavor = "multi_thread")]
-async fn proof_that_was_overheard_is_worth_nothing() {
-    let scene = Scene::set().await;
-    let thief = credentials(&scene.authority, 20, Role::Core);
+async fn replayed_cookie_proof_is_refused() {
+    let fixture = Fixture::start().await;
+    let thief = credentials(&fixture.authority, 20, Role::Core);
     let trap = quinn::Endpoint::server(testkit::server(&thief), "127.0.0.1:0".parse().unwrap()).unwrap();
-    let trapped = scene.honest.endpoint.clone();
+    let trapped = fixture.honest.endpoint.clone();
     let (address, dial) = (trap.local_addr().unwrap(), Duration::from_secs(20));
     let dial = tiebeam_world::spawn("test.trapped", async move {
         drop(tiebeam_world::timeout(dial, trapped.dial(address, None)).await);
@@ -292,30 +292,30 @@ async fn proof_that_was_overheard_is_worth_nothing() {
 
     let client = testkit::client(&thief);
     for _ in 0..5 {
-        let connection = trap.connect_with(client.clone(), scene.victim.address, "x").unwrap().await.unwrap();
+        let connection = trap.connect_with(client.clone(), fixture.victim.address, "x").unwrap().await.unwrap();
         let (mut send, _recv) = connection.open_bi().await.unwrap();
         send.write_all(&hello).await.unwrap();
-        let end = soon("a refusal", connection.closed()).await;
+        let end = expect_soon("a refusal", connection.closed()).await;
         // The hello names the honest node, but the certificate belongs to the attacker.
         assert_eq!(code(&end), Some(VarInt::from_u32(3)), "{end}");
     }
-    scene.is_said_once(&["peer=n20 ", "node id mismatch"]).await;
+    fixture.assert_logged_once(&["peer=n20 ", "node id mismatch"]).await;
 
     // Repeat with the attacker's own hello and the stolen proof.
     for _ in 0..5 {
-        let connection = trap.connect_with(client.clone(), scene.victim.address, "x").unwrap().await.unwrap();
+        let connection = trap.connect_with(client.clone(), fixture.victim.address, "x").unwrap().await.unwrap();
         let (mut send, _recv) = connection.open_bi().await.unwrap();
         let mut own = hello.clone();
         // The node id follows the length, the versions, the features and the codec version.
-        assert_eq!(own[13], 2, "the honest node's number");
+        assert_eq!(own[13], 2, "the honest node's id");
         own[13] = 20;
         send.write_all(&own).await.unwrap();
-        let end = soon("a refusal", connection.closed()).await;
+        let end = expect_soon("a refusal", connection.closed()).await;
         assert_eq!(code(&end), Some(VarInt::from_u32(2)), "{end}");
     }
-    scene.is_said_once(&["peer=n20 ", "wrong cookie"]).await;
+    fixture.assert_logged_once(&["peer=n20 ", "wrong cookie"]).await;
     dial.abort();
-    scene.is_unharmed(32).await;
+    fixture.assert_unharmed(32).await;
 }
 
 async fn read_hello(recv: &mut quinn::RecvStream) -> Vec<u8> {
@@ -335,70 +335,71 @@ fn code(end: &quinn::ConnectionError) -> Option<VarInt> {
 
 /// Dials `times` and returns the reason why each connection ended. A connection may be accepted and refused a moment
 /// later.
-async fn dials(endpoint: &Endpoint, to: SocketAddr, times: usize) -> Vec<Refusal> {
+async fn dial_refusals(endpoint: &Endpoint, to: SocketAddr, times: usize) -> Vec<Refusal> {
     let mut refusals = Vec::new();
     for _ in 0..times {
         let settled = async { endpoint.dial(to, None).await?.settle().await };
-        refusals.push(soon("a refusal", settled).await.map(drop).unwrap_err());
+        refusals.push(expect_soon("a refusal", settled).await.map(drop).unwrap_err());
     }
     refusals
 }
 
 /// Expired and not yet valid certificates don't identify a node, so they are logged once by address.
 #[tokio::test(flavor = "multi_thread")]
-async fn certificates_out_of_their_time_are_refused() {
-    let scene = Scene::set().await;
+async fn expired_and_not_yet_valid_certificates_are_refused() {
+    let fixture = Fixture::start().await;
     let Validity { from_ms, .. } = valid_for(Duration::ZERO);
     let past = Validity { from_ms, until_ms: from_ms + 60_000 };
     let hour = 3_600_000;
     let future = Validity { from_ms: from_ms + 2 * hour, until_ms: from_ms + 3 * hour };
     for validity in [past, future] {
-        let incoming = Endpoint::bind(patient(config_valid(&scene.authority, 20, Role::Core, validity))).unwrap();
-        for refusal in dials(&incoming, scene.victim.address, 10).await {
+        let incoming =
+            Endpoint::bind(with_long_timeouts(config_valid(&fixture.authority, 20, Role::Core, validity))).unwrap();
+        for refusal in dial_refusals(&incoming, fixture.victim.address, 10).await {
             assert_eq!((refusal.reason, refusal.by), (Reason::Expired, Side::Peer), "{refusal}");
         }
-        // The victim doesn't dial the denied node either.
-        let refused = scene.honest.endpoint.clone();
+        // The honest node refuses the certificate when it dials, too.
+        let honest = fixture.honest.endpoint.clone();
         let accept = async { incoming.accept().await.unwrap().authenticate().await.map(drop) };
-        let (dialled, _) = tokio::join!(refused.dial(incoming.address(), None), accept);
+        let (dialled, _) = tokio::join!(honest.dial(incoming.address(), None), accept);
         assert_eq!(dialled.map(drop).unwrap_err().reason, Reason::Expired);
     }
-    scene.is_said_once(&["refused a peer", "certificate expired", "127.0.0.1"]).await;
-    scene.is_unharmed(32).await;
+    fixture.assert_logged_once(&["refused a peer", "certificate expired", "127.0.0.1"]).await;
+    fixture.assert_unharmed(32).await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn revoked_node_is_sent_away_and_stays_out() {
-    let mut scene = Scene::set().await;
-    let (endpoint, peer) = scene.member(20).await;
-    let (_other_endpoint, other) = scene.member(21).await;
-    scene.victim.revoke(20);
-    let end = soon("the end of the connection", peer.closed()).await;
+async fn revoked_node_is_disconnected_and_refused_afterwards() {
+    let mut fixture = Fixture::start().await;
+    let (endpoint, peer) = fixture.member(20).await;
+    let (_other_endpoint, other) = fixture.member(21).await;
+    fixture.victim.revoke(20);
+    let end = expect_soon("the end of the connection", peer.closed()).await;
     assert_eq!((end.reason, end.by), (Reason::Revoked, Side::Peer), "{end}");
-    for refusal in dials(&endpoint, scene.victim.address, 20).await {
+    for refusal in dial_refusals(&endpoint, fixture.victim.address, 20).await {
         assert_eq!((refusal.reason, refusal.by), (Reason::Revoked, Side::Peer), "{refusal}");
     }
-    scene.is_said_once(&["peer=n20 ", "closed the connection to a peer", "revoked"]).await;
-    scene.is_said_once(&["peer=n20 ", "refused a peer", "revoked"]).await;
+    fixture.assert_logged_once(&["peer=n20 ", "closed the connection to a peer", "revoked"]).await;
+    fixture.assert_logged_once(&["peer=n20 ", "refused a peer", "revoked"]).await;
     assert_eq!(other.close_reason(), None);
-    scene.is_unharmed(32).await;
+    fixture.assert_unharmed(32).await;
 }
 
 /// A node also doesn't dial nodes that it denies.
 #[tokio::test(flavor = "multi_thread")]
-async fn revoked_node_is_not_dialled_with_success() {
+async fn dialling_a_revoked_node_fails() {
     let authority = authority();
     let (ours, theirs) = (endpoint(&authority, 1, Role::Core), endpoint(&authority, 2, Role::Core));
     let list = testkit::deny([NodeId(2)]);
     ours.deny(list);
-    let met = AtomicUsize::new(0);
+    let accepted = AtomicUsize::new(0);
     let accept = async {
         if theirs.accept().await.unwrap().authenticate().await.is_ok() {
-            met.fetch_add(1, Ordering::Relaxed);
+            accepted.fetch_add(1, Ordering::Relaxed);
         }
     };
     let (dialled, ()) = tokio::join!(ours.dial(theirs.address(), Some(NodeId(2))), accept);
     let refusal = dialled.map(drop).unwrap_err();
     assert_eq!((refusal.reason, refusal.by), (Reason::Revoked, Side::Local), "{refusal}");
-    assert_eq!(met.load(Ordering::Relaxed), 0);
+    assert_eq!(accepted.load(Ordering::Relaxed), 0);
 }

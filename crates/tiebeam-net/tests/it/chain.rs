@@ -10,8 +10,8 @@ use tiebeam_net::ca::{self, valid_for};
 use tiebeam_net::{Config, Cookie, Credentials, DenyListEntry, Endpoint, Identity, Reason, Service};
 use tiebeam_wire::{Incarnation, NodeId, Role};
 
-use crate::pair::{COOKIE, Echo, authority, meet};
-use crate::victim::{soon, until};
+use crate::pair::{COOKIE, Echo, authority, connect};
+use crate::victim::{expect_soon, wait_until};
 
 struct Signer {
     pem: String,
@@ -61,16 +61,16 @@ fn endpoint(credentials: Credentials) -> Endpoint {
     Endpoint::bind(Config::new(listen, Incarnation(1), credentials, Cookie::new(COOKIE).unwrap())).unwrap()
 }
 
-async fn assert_met(one: &Endpoint, two: &Endpoint) {
+async fn assert_connect_both_ways(one: &Endpoint, two: &Endpoint) {
     for (dialler, acceptor) in [(one, two), (two, one)] {
-        let (dialled, accepted) = meet(dialler, acceptor, None).await;
+        let (dialled, accepted) = connect(dialler, acceptor, None).await;
         assert!(dialled.is_ok() && accepted.is_ok(), "{dialled:?} {accepted:?}");
     }
 }
 
 /// Nodes accept the same chains as openssl, with the root as `-CAfile` and the others as `-untrusted`.
 #[tokio::test(flavor = "multi_thread")]
-async fn nodes_meet_whose_certificates_are_of_issuing_authorities() {
+async fn nodes_with_intermediate_authorities_connect() {
     let root = Signer::root("root");
     let (first, other) = (root.issuing("first"), root.issuing("other"));
     let second = first.issuing("second");
@@ -79,35 +79,35 @@ async fn nodes_meet_whose_certificates_are_of_issuing_authorities() {
     let two = endpoint(credentials(&[&root], &two, &[&second, &first]));
     // This node has the issuer in `tls.ca`, besides the root. The other nodes don't.
     let three = endpoint(credentials(&[&root, &other], &three, &[]));
-    assert_met(&one, &two).await;
-    assert_met(&two, &three).await;
-    assert_met(&three, &one).await;
+    assert_connect_both_ways(&one, &two).await;
+    assert_connect_both_ways(&two, &three).await;
+    assert_connect_both_ways(&three, &one).await;
     let foreign = Signer::root("root").issuing("first");
     let four = endpoint(credentials(&[&root], &foreign.node(4, Role::Core), &[&foreign]));
-    assert_eq!(meet(&four, &one, None).await.1.unwrap_err().reason, Reason::WrongAuthority);
+    assert_eq!(connect(&four, &one, None).await.1.unwrap_err().reason, Reason::WrongAuthority);
 }
 
 /// A node's certificate can't sign other certificates.
 #[tokio::test(flavor = "multi_thread")]
-async fn node_is_no_authority() {
+async fn node_certificate_cannot_act_as_an_authority() {
     let root = Signer::root("root");
     let one = endpoint(credentials(&[&root], &root.node(1, Role::Core), &[]));
     let (pem, key) = root.node(2, Role::Edge);
     let params = Signer::params("node-2").0;
     let edge = Signer { pem, issuer: Issuer::new(params, KeyPair::from_pem(&key).unwrap()) };
     let liar = endpoint(credentials(&[&root], &edge.node(3, Role::Core), &[&edge]));
-    assert_eq!(meet(&liar, &one, None).await.1.unwrap_err().reason, Reason::WrongAuthority);
+    assert_eq!(connect(&liar, &one, None).await.1.unwrap_err().reason, Reason::WrongAuthority);
 }
 
 /// The root and the intermediate authority are replaced while a connection is in use. Revocations remain effective.
 #[tokio::test(flavor = "multi_thread")]
-async fn connection_lives_on_while_authorities_are_replaced() {
+async fn connection_survives_replacing_the_authorities() {
     let (old_root, new_root) = (Signer::root("old"), Signer::root("new"));
     let (old, new) = (old_root.issuing("issuing"), new_root.issuing("issuing"));
     let (one, two) = (old.node(1, Role::Core), old.node(2, Role::Core));
     let (one, two) =
         (endpoint(credentials(&[&old_root], &one, &[&old])), endpoint(credentials(&[&old_root], &two, &[&old])));
-    let (dialled, accepted) = meet(&one, &two, None).await;
+    let (dialled, accepted) = connect(&one, &two, None).await;
     let (dialled, accepted) = (dialled.unwrap(), accepted.unwrap());
     accepted.serve(Arc::new(Echo::default()));
     dialled.serve(Arc::new(Echo::default()));
@@ -115,12 +115,12 @@ async fn connection_lives_on_while_authorities_are_replaced() {
     two.rotate(credentials(&both, &old.node(2, Role::Core), &[&old])).unwrap();
     let former = accepted.certificate();
     one.rotate(credentials(&both, &new.node(1, Role::Core), &[&new])).unwrap();
-    until("the renewal", || accepted.certificate() != former).await;
+    wait_until("the renewal", || accepted.certificate() != former).await;
     assert_eq!(dialled.request(Service::GROUP, "still".into()).await.unwrap(), "still");
     two.revoke(DenyListEntry::Serial(former)).unwrap();
     assert_eq!(dialled.request(Service::GROUP, "here".into()).await.unwrap(), "here");
     two.revoke(DenyListEntry::Serial(accepted.certificate())).unwrap();
-    assert_eq!(soon("the end", dialled.closed()).await.reason, Reason::Revoked);
+    assert_eq!(expect_soon("the end", dialled.closed()).await.reason, Reason::Revoked);
 }
 
 /// Keys in the formats that openssl writes. They were created for this test.

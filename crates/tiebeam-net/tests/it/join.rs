@@ -8,23 +8,23 @@ use tiebeam_net::join::{JoinError, JoinServerConfig, Token, Tokens, join};
 use tiebeam_net::{Config, Cookie, Credentials, Endpoint, Identity, Reason};
 use tiebeam_wire::{Incarnation, NodeId, Role};
 
-use crate::pair::{COOKIE, config, endpoint, identity, meet};
-use crate::victim::soon;
+use crate::pair::{COOKIE, config, connect, endpoint, identity};
+use crate::victim::expect_soon;
 
 /// An authority in a directory, and a core node with a join server.
-struct Scene {
+struct Fixture {
     authority: Authority,
     dir: tempfile::TempDir,
     core: Endpoint,
     server: SocketAddr,
 }
 
-fn scene() -> Scene {
+fn fixture() -> Fixture {
     let dir = tempfile::tempdir().unwrap();
     let authority = Authority::create(dir.path(), "skies").unwrap();
     let core = endpoint(&authority, 1, Role::Core);
     let server = open(&core, &dir);
-    Scene { authority, dir, core, server }
+    Fixture { authority, dir, core, server }
 }
 
 fn open(core: &Endpoint, dir: &tempfile::TempDir) -> SocketAddr {
@@ -33,11 +33,11 @@ fn open(core: &Endpoint, dir: &tempfile::TempDir) -> SocketAddr {
     let config = JoinServerConfig { authority, tokens, lifetime, settings: Box::new(|| "cookie and so on".to_owned()) };
     let server = core.open_join_server("127.0.0.1:0".parse().unwrap(), config).unwrap();
     let address = server.local_addr().unwrap();
-    drop(tiebeam_world::spawn("test.desk", server.run()));
+    drop(tiebeam_world::spawn("test.join_server", server.run()));
     address
 }
 
-impl Scene {
+impl Fixture {
     fn token(&self, node: u64) -> Token {
         let identity: Identity = identity(&self.authority, node, Role::Edge);
         Tokens::of(self.dir.path()).create(&self.authority, identity, Duration::from_secs(900)).unwrap()
@@ -46,27 +46,27 @@ impl Scene {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn token_becomes_a_certificate_once() {
-    let scene = scene();
-    let token = scene.token(7);
-    let joined = join(scene.server, &token).await.unwrap();
-    assert_eq!(joined.identity, identity(&scene.authority, 7, Role::Edge));
-    assert_eq!((&joined.authority[..], &joined.settings[..]), (scene.authority.pem(), "cookie and so on"));
+    let fixture = fixture();
+    let token = fixture.token(7);
+    let joined = join(fixture.server, &token).await.unwrap();
+    assert_eq!(joined.identity, identity(&fixture.authority, 7, Role::Edge));
+    assert_eq!((&joined.authority[..], &joined.settings[..]), (fixture.authority.pem(), "cookie and so on"));
     let (certificate, key) = (joined.certificate.as_bytes(), joined.key.as_bytes());
     let credentials = Credentials::from_pem(joined.authority.as_bytes(), certificate, key).unwrap();
     assert_eq!(credentials.validity().span().as_secs(), 25 * 3600, "a day, from an hour ago");
     let listen = "127.0.0.1:0".parse().unwrap();
     let newcomer = Config::new(listen, Incarnation(1), credentials, Cookie::new(COOKIE).unwrap());
-    let (dialler, acceptor) = meet(&Endpoint::bind(newcomer).unwrap(), &scene.core, Some(NodeId(1))).await;
+    let (dialler, acceptor) = connect(&Endpoint::bind(newcomer).unwrap(), &fixture.core, Some(NodeId(1))).await;
     assert_eq!((dialler.unwrap().node(), acceptor.unwrap().node()), (NodeId(1), NodeId(7)));
-    let again = join(scene.server, &token).await.unwrap_err();
+    let again = join(fixture.server, &token).await.unwrap_err();
     assert!(matches!(&again, JoinError::Refused { source, .. } if source.reason == Reason::BadToken), "{again:?}");
 }
 
 /// The secret is only sent to a core node with a certificate of the authority that the token names: neither to a core
 /// node of another authority, nor to an edge.
 #[tokio::test(flavor = "multi_thread")]
-async fn secret_is_not_said_to_an_impostor() {
-    let (ours, theirs) = (scene(), scene());
+async fn secret_is_not_sent_to_an_impostor() {
+    let (ours, theirs) = (fixture(), fixture());
     let token = ours.token(7);
     let error = join(theirs.server, &token).await.unwrap_err();
     assert!(matches!(error, JoinError::Impostor { .. }), "{error:?}");
@@ -78,15 +78,15 @@ async fn secret_is_not_said_to_an_impostor() {
 
 /// After five wrong secrets, the token is invalid.
 #[tokio::test(flavor = "multi_thread")]
-async fn guessing_spends_the_token() {
-    let scene = scene();
-    let token = scene.token(7);
+async fn repeated_wrong_secrets_invalidate_the_token() {
+    let fixture = fixture();
+    let token = fixture.token(7);
     let text = token.to_string();
     let mut parts: Vec<&str> = text.split('-').collect();
     parts[2] = "00000000000000000000000000000000";
     let guess: Token = parts.join("-").parse().unwrap();
     for token in [&guess, &guess, &guess, &guess, &guess, &token] {
-        let error = join(scene.server, token).await.unwrap_err();
+        let error = join(fixture.server, token).await.unwrap_err();
         // All attempts fail with the same error.
         let JoinError::Refused { source, .. } = error else { panic!("{error:?}") };
         assert_eq!((source.reason, &source.detail[..]), (Reason::BadToken, "token refused"));
@@ -95,26 +95,26 @@ async fn guessing_spends_the_token() {
 
 /// The join server only accepts joining nodes, and the node's regular socket only accepts nodes with a certificate.
 #[tokio::test(flavor = "multi_thread")]
-async fn desk_and_door_are_apart() {
-    let scene = scene();
-    let node = Endpoint::bind(config(&scene.authority, 2, Role::Core)).unwrap();
-    let refusal = soon("a refusal", node.dial(scene.server, None)).await.unwrap_err();
+async fn join_server_and_node_endpoint_refuse_each_others_clients() {
+    let fixture = fixture();
+    let node = Endpoint::bind(config(&fixture.authority, 2, Role::Core)).unwrap();
+    let refusal = expect_soon("a refusal", node.dial(fixture.server, None)).await.unwrap_err();
     assert_eq!(refusal.reason, Reason::VersionMismatch, "{refusal}");
-    let token = scene.token(7);
+    let token = fixture.token(7);
     let accept = async {
         // Accept with and without a retry packet. The joining node has no certificate and uses another protocol.
-        scene.core.accept().await.unwrap().authenticate().await.map(drop)
+        fixture.core.accept().await.unwrap().authenticate().await.map(drop)
     };
-    let (joined, accepted) = tokio::join!(join(scene.core.address(), &token), accept);
+    let (joined, accepted) = tokio::join!(join(fixture.core.address(), &token), accept);
     assert!(matches!(joined, Err(JoinError::Unreachable { .. })), "{joined:?}");
     assert_eq!(accepted.unwrap_err().reason, Reason::VersionMismatch);
-    join(scene.server, &token).await.unwrap();
+    join(fixture.server, &token).await.unwrap();
 }
 
 /// The join server uses the node's current certificate.
 #[tokio::test(flavor = "multi_thread")]
-async fn desk_goes_with_the_node_s_rotation() {
-    let scene = scene();
-    scene.core.rotate(crate::pair::credentials(&scene.authority, 1, Role::Core)).unwrap();
-    join(scene.server, &scene.token(7)).await.unwrap();
+async fn join_server_works_after_certificate_rotation() {
+    let fixture = fixture();
+    fixture.core.rotate(crate::pair::credentials(&fixture.authority, 1, Role::Core)).unwrap();
+    join(fixture.server, &fixture.token(7)).await.unwrap();
 }

@@ -1,5 +1,5 @@
 //! Tests endpoints that communicate over QUIC on loopback.
-#![allow(clippy::unwrap_used, reason = "a test that can't go on should stop there")]
+#![allow(clippy::unwrap_used, reason = "a failed unwrap is a failed test")]
 
 mod attack;
 mod chain;

@@ -45,7 +45,7 @@ pub(crate) fn endpoint(authority: &Authority, node: u64, role: Role) -> Endpoint
 }
 
 /// Connects two endpoints, and returns the result of each side.
-pub(crate) async fn meet(
+pub(crate) async fn connect(
     dialler: &Endpoint,
     acceptor: &Endpoint,
     expected: Option<NodeId>,
@@ -58,8 +58,8 @@ pub(crate) async fn meet(
     tokio::join!(dial, accept)
 }
 
-/// Echoes requests and records frames. The requests `fail`, `nobody`, `long`, `huge` and `forever` do what their names
-/// say.
+/// Echoes requests and records frames. Some bodies are special: `fail` fails, `nobody` finds no service, `long` gets
+/// the largest response, `huge` gets one that is too large, and `forever` never completes.
 #[derive(Default)]
 pub(crate) struct Echo {
     pub(crate) frames: Mutex<Vec<(Lane, Bytes)>>,
@@ -87,31 +87,31 @@ impl Handler for Echo {
 
 /// Two connected nodes: a client with `role`, and a core node that echoes.
 pub(crate) struct Pair {
-    pub(crate) asker: Peer,
-    pub(crate) echoer: Peer,
+    pub(crate) client: Peer,
+    pub(crate) server: Peer,
     pub(crate) echo: Arc<Echo>,
     pub(crate) ends: (Endpoint, Endpoint),
 }
 
 /// Connects a pair whose client has no handler, so that each request has its own stream.
 pub(crate) async fn pair(role: Role) -> Pair {
-    pair_of(|_| {}, role).await
+    pair_with(|_| {}, role).await
 }
 
 /// Connects a pair in which both sides have a handler, so that short requests use lanes.
-pub(crate) async fn partners(role: Role) -> Pair {
+pub(crate) async fn pair_with_lanes(role: Role) -> Pair {
     let pair = pair(role).await;
-    pair.asker.serve(Arc::new(Echo::default()));
+    pair.client.serve(Arc::new(Echo::default()));
     pair
 }
 
-pub(crate) async fn pair_of(change: impl FnOnce(&mut Config), role: Role) -> Pair {
+pub(crate) async fn pair_with(change: impl FnOnce(&mut Config), role: Role) -> Pair {
     let authority = authority();
-    let mut asking = config(&authority, 2, role);
-    change(&mut asking);
-    let ends = (Endpoint::bind(asking).unwrap(), endpoint(&authority, 1, Role::Core));
-    let (asker, echoer) = meet(&ends.0, &ends.1, Some(NodeId(1))).await;
-    let (asker, echoer, echo) = (asker.unwrap(), echoer.unwrap(), Arc::new(Echo::default()));
-    echoer.serve(Arc::<Echo>::clone(&echo));
-    Pair { asker, echoer, echo, ends }
+    let mut client_config = config(&authority, 2, role);
+    change(&mut client_config);
+    let ends = (Endpoint::bind(client_config).unwrap(), endpoint(&authority, 1, Role::Core));
+    let (client, server) = connect(&ends.0, &ends.1, Some(NodeId(1))).await;
+    let (client, server, echo) = (client.unwrap(), server.unwrap(), Arc::new(Echo::default()));
+    server.serve(Arc::<Echo>::clone(&echo));
+    Pair { client, server, echo, ends }
 }

@@ -10,19 +10,19 @@ use tiebeam_net::{Declined, FRAME_BYTES_MAX, Handler, Lane, Reason, RequestError
 use tiebeam_wire::Role;
 use tokio::sync::{mpsc, oneshot};
 
-use crate::pair::{Echo, Pair, authority, endpoint, meet, pair, pair_of, partners};
+use crate::pair::{Echo, Pair, authority, connect, endpoint, pair, pair_with, pair_with_lanes};
 
 const LANE: Lane = Lane { service: Service::ACTOR, index: 3 };
 
 /// Connects one pair whose short requests use streams, and one whose short requests use lanes.
-async fn both(role: Role) -> [Pair; 2] {
-    [pair(role).await, partners(role).await]
+async fn both_pairs(role: Role) -> [Pair; 2] {
+    [pair(role).await, pair_with_lanes(role).await]
 }
 
 #[tokio::test(flavor = "multi_thread")]
 async fn request_is_answered() {
-    for pair in both(Role::Core).await {
-        let ask = |body: &'static str| pair.asker.request(Service::RAFT, Bytes::from_static(body.as_bytes()));
+    for pair in both_pairs(Role::Core).await {
+        let ask = |body: &'static str| pair.client.request(Service::RAFT, Bytes::from_static(body.as_bytes()));
         assert_eq!(ask("hello").await.unwrap(), "hello");
         assert_eq!(ask("").await.unwrap(), "");
         assert_eq!(ask("fail").await, Err(RequestError::Failed("it broke".to_owned())));
@@ -33,8 +33,8 @@ async fn request_is_answered() {
 /// A thousand concurrent requests share the available streams, and each gets its own response.
 #[tokio::test(flavor = "multi_thread")]
 async fn thousand_requests_at_once_get_their_own_answers() {
-    for pair in both(Role::Core).await {
-        let requests = (0..1000_u32).map(|n| pair.asker.request(Service::GROUP, n.to_be_bytes().to_vec().into()));
+    for pair in both_pairs(Role::Core).await {
+        let requests = (0..1000_u32).map(|n| pair.client.request(Service::GROUP, n.to_be_bytes().to_vec().into()));
         for (n, answer) in join_all(requests).await.into_iter().enumerate() {
             assert_eq!(answer.unwrap(), u32::try_from(n).unwrap().to_be_bytes().to_vec());
         }
@@ -42,28 +42,28 @@ async fn thousand_requests_at_once_get_their_own_answers() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn request_beyond_the_limit_of_waiting_ones_is_refused() {
-    let pair = pair_of(|config| config.requests_max = 2, Role::Core).await;
-    let requests = (0..3).map(|_| Box::pin(pair.asker.request(Service::GROUP, "forever".into())));
+async fn request_beyond_the_concurrency_limit_is_refused() {
+    let pair = pair_with(|config| config.requests_max = 2, Role::Core).await;
+    let requests = (0..3).map(|_| Box::pin(pair.client.request(Service::GROUP, "forever".into())));
     let (answer, ..) = futures::future::select_all(requests).await;
     assert_eq!(answer, Err(RequestError::Overloaded { limit: 2 }));
     // Cancelled requests have released their slots.
-    assert_eq!(pair.asker.request(Service::GROUP, "one more".into()).await.unwrap(), "one more");
+    assert_eq!(pair.client.request(Service::GROUP, "one more".into()).await.unwrap(), "one more");
 }
 
 /// Requests that hang must not block Raft messages.
 #[tokio::test(flavor = "multi_thread")]
-async fn raft_has_places_of_its_own() {
-    for pair in both(Role::Core).await {
+async fn raft_requests_have_their_own_slots() {
+    for pair in both_pairs(Role::Core).await {
         let _waiting: Vec<_> = (0..1500)
             .map(|_| {
-                let asker = pair.asker.clone();
-                tiebeam_world::spawn("test.wait", async move { asker.request(Service::GROUP, "forever".into()).await })
+                let client = pair.client.clone();
+                tiebeam_world::spawn("test.wait", async move { client.request(Service::GROUP, "forever".into()).await })
                     .into_guard()
             })
             .collect();
         for _ in 0..100 {
-            assert_eq!(pair.asker.request(Service::RAFT, "vote".into()).await.unwrap(), "vote");
+            assert_eq!(pair.client.request(Service::RAFT, "vote".into()).await.unwrap(), "vote");
         }
     }
 }
@@ -72,37 +72,37 @@ async fn raft_has_places_of_its_own() {
 async fn body_of_ten_mebibytes_arrives_whole() {
     let pair = pair(Role::Core).await;
     let body: Bytes = (0..10 * 1024 * 1024_u32).map(|n| n.to_le_bytes()[0]).collect();
-    assert_eq!(pair.asker.request(Service::GROUP, body.clone()).await.unwrap(), body);
+    assert_eq!(pair.client.request(Service::GROUP, body.clone()).await.unwrap(), body);
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn body_beyond_a_frame_is_refused_both_ways() {
-    for pair in both(Role::Core).await {
+async fn oversized_body_is_refused_in_both_directions() {
+    for pair in both_pairs(Role::Core).await {
         let size = FRAME_BYTES_MAX + 1;
-        let request = pair.asker.request(Service::GROUP, vec![0; size].into()).await;
+        let request = pair.client.request(Service::GROUP, vec![0; size].into()).await;
         assert_eq!(request, Err(RequestError::TooLarge { size }));
-        assert_eq!(pair.asker.request(Service::GROUP, "huge".into()).await, Err(RequestError::TooLarge { size }));
-        assert_eq!(pair.asker.request(Service::GROUP, "fine".into()).await.unwrap(), "fine");
+        assert_eq!(pair.client.request(Service::GROUP, "huge".into()).await, Err(RequestError::TooLarge { size }));
+        assert_eq!(pair.client.request(Service::GROUP, "fine".into()).await.unwrap(), "fine");
     }
 }
 
 /// A short request can have a long response, which uses a stream.
 #[tokio::test(flavor = "multi_thread")]
-async fn short_question_may_have_the_longest_answer() {
-    let pair = partners(Role::Core).await;
-    let asker = &pair.asker;
+async fn short_request_may_have_the_largest_response() {
+    let pair = pair_with_lanes(Role::Core).await;
+    let client = &pair.client;
     let (long, short) =
-        tokio::join!(asker.request(Service::GROUP, "long".into()), asker.request(Service::GROUP, "short".into()));
+        tokio::join!(client.request(Service::GROUP, "long".into()), client.request(Service::GROUP, "short".into()));
     assert_eq!(long.unwrap().len(), FRAME_BYTES_MAX);
     assert_eq!(short.unwrap(), "short");
 }
 
 /// Fails if the handler of a cancelled request continues. With retries, work would accumulate on a slow node.
 #[tokio::test(flavor = "multi_thread")]
-async fn work_that_nobody_waits_for_is_dropped() {
+async fn handler_of_a_cancelled_request_is_dropped() {
     /// Sends a channel when a request starts. The channel closes when the handler is dropped.
-    struct Works(mpsc::UnboundedSender<oneshot::Receiver<()>>);
-    impl Handler for Works {
+    struct PendingHandler(mpsc::UnboundedSender<oneshot::Receiver<()>>);
+    impl Handler for PendingHandler {
         fn request(&self, _: Service, _: Bytes) -> BoxFuture<'static, Result<Bytes, Declined>> {
             let (held, dropped) = oneshot::channel::<()>();
             self.0.send(dropped).unwrap();
@@ -117,35 +117,36 @@ async fn work_that_nobody_waits_for_is_dropped() {
     }
     let authority = authority();
     let ends = (endpoint(&authority, 2, Role::Core), endpoint(&authority, 1, Role::Core));
-    let (asker, worker) = meet(&ends.0, &ends.1, None).await;
-    let (asker, worker) = (asker.unwrap(), worker.unwrap());
-    let (begun, mut begins) = mpsc::unbounded_channel();
-    worker.serve(Arc::new(Works(begun)));
+    let (client, worker) = connect(&ends.0, &ends.1, None).await;
+    let (client, worker) = (client.unwrap(), worker.unwrap());
+    let (started, mut starts) = mpsc::unbounded_channel();
+    worker.serve(Arc::new(PendingHandler(started)));
     for served in [false, true] {
         if served {
-            asker.serve(Arc::new(Echo::default()));
+            client.serve(Arc::new(Echo::default()));
         }
-        let asks = asker.clone();
-        let caller = tiebeam_world::spawn("test.ask", async move { asks.request(Service::GROUP, "x".into()).await });
-        let dropped = begins.recv().await.unwrap();
+        let task_client = client.clone();
+        let caller =
+            tiebeam_world::spawn("test.ask", async move { task_client.request(Service::GROUP, "x".into()).await });
+        let dropped = starts.recv().await.unwrap();
         drop(caller.into_guard());
         assert!(dropped.await.is_err(), "on lanes: {served}");
     }
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn edge_may_not_ask_for_raft() {
-    for pair in both(Role::Edge).await {
-        assert_eq!(pair.asker.request(Service::RAFT, "vote".into()).await, Err(RequestError::Forbidden));
-        assert_eq!(pair.asker.request(Service::RAFT, vec![0; 8 << 20].into()).await, Err(RequestError::Forbidden));
-        assert_eq!(pair.asker.request(Service::GROUP, "put".into()).await.unwrap(), "put");
+async fn edge_may_not_send_raft_requests() {
+    for pair in both_pairs(Role::Edge).await {
+        assert_eq!(pair.client.request(Service::RAFT, "vote".into()).await, Err(RequestError::Forbidden));
+        assert_eq!(pair.client.request(Service::RAFT, vec![0; 8 << 20].into()).await, Err(RequestError::Forbidden));
+        assert_eq!(pair.client.request(Service::GROUP, "put".into()).await.unwrap(), "put");
     }
 }
 
 #[tokio::test(flavor = "multi_thread")]
 async fn admin_may_not_open_a_lane() {
     let pair = pair(Role::Admin).await;
-    let lane = pair.asker.lane(LANE);
+    let lane = pair.client.lane(LANE);
     let refused = loop {
         match lane.send("x".into()) {
             Err(error) => break error,
@@ -160,7 +161,7 @@ async fn admin_may_not_open_a_lane() {
 #[tokio::test(flavor = "multi_thread")]
 async fn frames_of_a_lane_keep_their_order() {
     let pair = pair(Role::Core).await;
-    let lane = pair.asker.lane(LANE);
+    let lane = pair.client.lane(LANE);
     for n in 0..20_000_u32 {
         lane.send(n.to_be_bytes().to_vec().into()).unwrap();
     }
@@ -178,7 +179,7 @@ async fn frames_of_a_lane_keep_their_order() {
 
 /// A panic in a frame handler must not end the thread that receives frames for all connections.
 #[tokio::test(flavor = "multi_thread")]
-async fn panic_over_a_frame_ends_its_connection_alone() {
+async fn panic_in_a_frame_handler_closes_only_its_connection() {
     struct Panics;
     impl Handler for Panics {
         fn request(&self, _: Service, body: Bytes) -> BoxFuture<'static, Result<Bytes, Declined>> {
@@ -194,9 +195,9 @@ async fn panic_over_a_frame_ends_its_connection_alone() {
     let mut peers = Vec::new();
     for node in [2, 3] {
         let dialler = endpoint(&authority, node, Role::Core);
-        let (asker, served) = meet(&dialler, &acceptor, None).await;
+        let (client, served) = connect(&dialler, &acceptor, None).await;
         served.as_ref().unwrap().serve(Arc::new(Panics));
-        peers.push((dialler, asker.unwrap(), served));
+        peers.push((dialler, client.unwrap(), served));
     }
     peers[0].1.lane(LANE).send("boom".into()).unwrap();
     assert_eq!(peers[0].1.closed().await.reason, Reason::Protocol);
@@ -207,9 +208,9 @@ async fn panic_over_a_frame_ends_its_connection_alone() {
 /// violate the order.
 #[tokio::test(flavor = "multi_thread")]
 async fn full_lane_closes_the_connection() {
-    let pair = pair_of(|config| config.lane_bytes_max = 100_000, Role::Core).await;
+    let pair = pair_with(|config| config.lane_bytes_max = 100_000, Role::Core).await;
     // The client has no handler, so flow control stops the lane when its window is full.
-    let lane = pair.asker.lane(LANE);
+    let lane = pair.client.lane(LANE);
     let mut sent = 0_u32;
     let error = loop {
         match lane.send(vec![0; 50_000].into()) {
@@ -220,36 +221,36 @@ async fn full_lane_closes_the_connection() {
     assert!(sent > 0, "a frame fits into an empty lane");
     assert!(matches!(error, SendError::Overflow { .. }), "{error}");
     // The close packet follows a megabyte of other packets and can be lost like them. The connection ends anyway.
-    assert!(matches!(pair.echoer.closed().await.reason, Reason::Overflow | Reason::Lost));
+    assert!(matches!(pair.server.closed().await.reason, Reason::Overflow | Reason::Lost));
     assert_eq!(lane.send("more".into()), Err(error));
-    assert_eq!(pair.asker.close_reason().unwrap().reason, Reason::Overflow, "this side knows why it closed");
+    assert_eq!(pair.client.close_reason().unwrap().reason, Reason::Overflow, "this side knows why it closed");
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn lost_connection_fails_what_waits_and_what_comes() {
-    for pair in both(Role::Core).await {
-        let asker = pair.asker.clone();
+async fn lost_connection_fails_pending_and_later_requests() {
+    for pair in both_pairs(Role::Core).await {
+        let client = pair.client.clone();
         let waiting =
-            tiebeam_world::spawn("test.wait", async move { asker.request(Service::GROUP, "forever".into()).await });
-        assert!(pair.asker.request(Service::GROUP, "up".into()).await.is_ok());
-        pair.echoer.close(Reason::Shutdown, "bye");
+            tiebeam_world::spawn("test.wait", async move { client.request(Service::GROUP, "forever".into()).await });
+        assert!(pair.client.request(Service::GROUP, "up".into()).await.is_ok());
+        pair.server.close(Reason::Shutdown, "bye");
         assert_eq!(waiting.await.unwrap(), Err(RequestError::Lost));
-        assert_eq!(pair.asker.request(Service::GROUP, "up".into()).await, Err(RequestError::Lost));
-        let refusal = pair.asker.closed().await;
+        assert_eq!(pair.client.request(Service::GROUP, "up".into()).await, Err(RequestError::Lost));
+        let refusal = pair.client.closed().await;
         assert_eq!((refusal.reason, &refusal.detail[..]), (Reason::Shutdown, "bye"));
     }
 }
 
 /// After `drained`, no frame of the old connection may arrive, because it would mix with those of the next connection.
 #[tokio::test(flavor = "multi_thread")]
-async fn drained_peer_delivers_no_more() {
+async fn drained_peer_delivers_no_more_frames() {
     let pair = pair(Role::Core).await;
-    let lane = pair.asker.lane(LANE);
+    let lane = pair.client.lane(LANE);
     for _ in 0..1000 {
         lane.send(vec![0; 1000].into()).unwrap();
     }
-    pair.asker.close(Reason::Shutdown, "");
-    pair.echoer.drained().await;
+    pair.client.close(Reason::Shutdown, "");
+    pair.server.drained().await;
     let count = |echo: &Echo| echo.frames.lock().unwrap().len();
     let drained = count(&pair.echo);
     tokio::task::yield_now().await;

@@ -7,12 +7,12 @@ use tiebeam_net::ca::{Authority, valid_for};
 use tiebeam_net::{Cookie, Credentials, Endpoint, Peer, Reason, RotateError, Service, testkit};
 use tiebeam_wire::{NodeId, Role};
 
-use crate::pair::{Echo, authority, config, config_valid, credentials, endpoint, meet};
-use crate::victim::{soon, until};
+use crate::pair::{Echo, authority, config, config_valid, connect, credentials, endpoint};
+use crate::victim::{expect_soon, wait_until};
 
 /// Connects two nodes that both have a handler, each with its own certificate.
-async fn served(one: &Endpoint, two: &Endpoint) -> (Peer, Peer) {
-    let (dialler, acceptor) = meet(one, two, None).await;
+async fn connect_with_handlers(one: &Endpoint, two: &Endpoint) -> (Peer, Peer) {
+    let (dialler, acceptor) = connect(one, two, None).await;
     let (dialler, acceptor) = (dialler.unwrap(), acceptor.unwrap());
     for peer in [&dialler, &acceptor] {
         peer.serve(Arc::new(Echo::default()));
@@ -21,10 +21,10 @@ async fn served(one: &Endpoint, two: &Endpoint) -> (Peer, Peer) {
 }
 
 /// The remaining validity of a certificate. It is long enough for a handshake.
-const MOMENT: Duration = Duration::from_secs(3);
+const SHORT_VALIDITY: Duration = Duration::from_secs(3);
 
-fn brief(authority: &Authority, node: u64) -> Endpoint {
-    Endpoint::bind(config_valid(authority, node, Role::Core, valid_for(MOMENT))).unwrap()
+fn expiring_endpoint(authority: &Authority, node: u64) -> Endpoint {
+    Endpoint::bind(config_valid(authority, node, Role::Core, valid_for(SHORT_VALIDITY))).unwrap()
 }
 
 /// All certificates are about to expire. One pair renews them and stays connected, the other doesn't and is
@@ -33,14 +33,14 @@ fn brief(authority: &Authority, node: u64) -> Endpoint {
 #[tokio::test(flavor = "multi_thread")]
 async fn connection_outlives_a_certificate_only_by_renewal() {
     let authority = authority();
-    let [one, two, three] = [1, 2, 3].map(|node| brief(&authority, node));
-    let (renewed, renewed_too) = served(&one, &two).await;
-    let (left, left_too) = served(&three, &two).await;
+    let [one, two, three] = [1, 2, 3].map(|node| expiring_endpoint(&authority, node));
+    let (renewed, renewed_too) = connect_with_handlers(&one, &two).await;
+    let (left, left_too) = connect_with_handlers(&three, &two).await;
     let before = (renewed.certificate(), renewed_too.certificate());
     one.rotate(credentials(&authority, 1, Role::Core)).unwrap();
     two.rotate(credentials(&authority, 2, Role::Core)).unwrap();
-    until("both to know", || renewed.certificate() != before.0 && renewed_too.certificate() != before.1).await;
-    let ends = (soon("the end", left.closed()).await, soon("the end", left_too.closed()).await);
+    wait_until("both renewals", || renewed.certificate() != before.0 && renewed_too.certificate() != before.1).await;
+    let ends = (expect_soon("the end", left.closed()).await, expect_soon("the end", left_too.closed()).await);
     assert_eq!((ends.0.reason, ends.1.reason), (Reason::Expired, Reason::Expired), "{ends:?}");
     assert_eq!(renewed.request(Service::GROUP, "still".into()).await.unwrap(), "still");
     assert_eq!(renewed_too.request(Service::GROUP, "here".into()).await.unwrap(), "here");
@@ -53,27 +53,27 @@ async fn connection_outlives_a_certificate_only_by_renewal() {
 async fn authority_is_replaced_in_three_rounds() {
     let (old, new) = (authority(), authority());
     let (one, two) = (endpoint(&old, 1, Role::Core), endpoint(&old, 2, Role::Core));
-    let (peer, _peer) = served(&one, &two).await;
+    let (peer, _peer) = connect_with_handlers(&one, &two).await;
     let both = old.pem().to_owned() + new.pem();
-    let of = |trusted: &str, issuer: &Authority, node| {
+    let issue = |trusted: &str, issuer: &Authority, node| {
         let issued = issuer.issue(crate::pair::identity(issuer, node, Role::Core)).unwrap();
         Credentials::from_pem(trusted.as_bytes(), issued.certificate.as_bytes(), issued.key.as_bytes()).unwrap()
     };
     for (trusted, issuer) in [(&both[..], &old), (&both, &new), (new.pem(), &new)] {
         for (node, endpoint) in [(1, &one), (2, &two)] {
-            endpoint.rotate(of(trusted, issuer, node)).unwrap();
+            endpoint.rotate(issue(trusted, issuer, node)).unwrap();
         }
         let serial = peer.certificate();
-        let (dialler, acceptor) = meet(&one, &two, Some(NodeId(2))).await;
+        let (dialler, acceptor) = connect(&one, &two, Some(NodeId(2))).await;
         assert!(dialler.is_ok() && acceptor.is_ok(), "{dialler:?} {acceptor:?}");
-        until("the renewal of the connection in use", || {
+        wait_until("the renewal of the connection in use", || {
             peer.certificate() != serial || peer.certificate() == acceptor_serial(&dialler)
         })
         .await;
     }
     assert_eq!(peer.close_reason(), None);
     let late = endpoint(&old, 3, Role::Core);
-    assert_eq!(meet(&late, &one, None).await.1.unwrap_err().reason, Reason::WrongAuthority);
+    assert_eq!(connect(&late, &one, None).await.1.unwrap_err().reason, Reason::WrongAuthority);
 }
 
 fn acceptor_serial(dialled: &Result<Peer, tiebeam_net::Refusal>) -> tiebeam_net::Serial {
@@ -84,20 +84,23 @@ fn acceptor_serial(dialled: &Result<Peer, tiebeam_net::Refusal>) -> tiebeam_net:
 async fn new_cookie_is_used_by_the_next_handshake_and_breaks_no_connection() {
     let authority = authority();
     let [one, two, three] = [1, 2, 3].map(|node| endpoint(&authority, node, Role::Core));
-    let (peer, _peer) = served(&one, &two).await;
+    let (peer, _peer) = connect_with_handlers(&one, &two).await;
     let cookie = |text: &str| Cookie::new(text).unwrap();
     let (old, new) = (cookie(crate::pair::COOKIE), cookie("a later secret of the tests"));
     one.set_cookies(new.clone(), Some(old)).unwrap();
-    assert!(meet(&one, &three, None).await.0.is_ok(), "who has changed meets who has not");
+    assert!(
+        connect(&one, &three, None).await.0.is_ok(),
+        "a node with the new cookie connects to one with the old cookie"
+    );
     two.set_cookies(new.clone(), None).unwrap();
     one.set_cookies(new, None).unwrap();
-    assert!(meet(&one, &two, None).await.0.is_ok());
-    assert_eq!(meet(&one, &three, None).await.1.unwrap_err().reason, Reason::WrongCookie);
+    assert!(connect(&one, &two, None).await.0.is_ok());
+    assert_eq!(connect(&one, &three, None).await.1.unwrap_err().reason, Reason::WrongCookie);
     assert_eq!(peer.request(Service::GROUP, "still".into()).await.unwrap(), "still");
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn credentials_that_do_not_fit_change_nothing() {
+async fn invalid_credentials_are_refused_and_change_nothing() {
     let authority = authority();
     let (one, two) = (endpoint(&authority, 1, Role::Core), endpoint(&authority, 2, Role::Core));
     let other = one.rotate(credentials(&authority, 3, Role::Core));
@@ -105,7 +108,7 @@ async fn credentials_that_do_not_fit_change_nothing() {
     let past = config_valid(&authority, 1, Role::Core, valid_for(Duration::ZERO));
     let expired = one.rotate(past.credentials);
     assert!(matches!(expired, Err(RotateError::Expired { .. })), "{expired:?}");
-    let (dialler, acceptor) = meet(&one, &two, None).await;
+    let (dialler, acceptor) = connect(&one, &two, None).await;
     assert!(dialler.is_ok() && acceptor.is_ok());
 }
 
@@ -116,29 +119,28 @@ async fn certificate_that_was_replaced_can_be_revoked_without_harm() {
     let one = endpoint(&authority, 1, Role::Core);
     let copied = config(&authority, 2, Role::Core);
     let (serial, two) = (copied.credentials.serial().clone(), Endpoint::bind(copied.clone()).unwrap());
-    let (_peer, peer) = served(&one, &two).await;
-    let at_one = _peer;
+    let (at_one, peer) = connect_with_handlers(&one, &two).await;
     two.rotate(credentials(&authority, 2, Role::Core)).unwrap();
-    until("the renewal", || at_one.certificate() != serial).await;
+    wait_until("the renewal", || at_one.certificate() != serial).await;
     one.revoke(tiebeam_net::DenyListEntry::Serial(serial)).unwrap();
     assert_eq!(peer.request(Service::GROUP, "still".into()).await.unwrap(), "still");
     let thief = Endpoint::bind(copied).unwrap();
-    assert_eq!(meet(&thief, &one, None).await.0.unwrap_err().reason, Reason::Revoked);
+    assert_eq!(connect(&thief, &one, None).await.0.unwrap_err().reason, Reason::Revoked);
     // Then revoke the current certificate.
     one.revoke(tiebeam_net::DenyListEntry::Serial(at_one.certificate())).unwrap();
-    assert_eq!(soon("the end", peer.closed()).await.reason, Reason::Revoked);
+    assert_eq!(expect_soon("the end", peer.closed()).await.reason, Reason::Revoked);
 }
 
 /// A peer that doesn't read the handshake stream must not block the certificate watcher, or it couldn't be revoked.
 #[tokio::test(flavor = "multi_thread")]
-async fn peer_that_does_not_take_a_new_certificate_is_closed() {
+async fn peer_that_does_not_read_a_new_certificate_is_disconnected() {
     let authority = authority();
     let mut host = config(&authority, 1, Role::Core);
     host.handshake_timeout = Duration::from_secs(2);
     let one = Endpoint::bind(host).unwrap();
-    let door = one.clone();
+    let acceptor = one.clone();
     drop(tiebeam_world::spawn("test.accept", async move {
-        let candidate = door.accept().await.unwrap().authenticate().await.unwrap();
+        let candidate = acceptor.accept().await.unwrap().authenticate().await.unwrap();
         let peer = candidate.settle().await.unwrap();
         peer.serve(Arc::new(Echo::default()));
         peer.closed().await;
@@ -162,6 +164,6 @@ async fn peer_that_does_not_take_a_new_certificate_is_closed() {
     send.write_all(&[2]).await.unwrap();
 
     one.rotate(credentials(&authority, 1, Role::Core)).unwrap();
-    let end = soon("the end", connection.closed()).await;
-    assert!(end.to_string().contains("doesn't take a new certificate"), "{end}");
+    let end = expect_soon("the end", connection.closed()).await;
+    assert!(end.to_string().contains("doesn't read the new certificate"), "{end}");
 }

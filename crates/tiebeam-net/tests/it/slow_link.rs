@@ -12,25 +12,25 @@ use tokio::net::UdpSocket;
 
 use crate::pair::{Echo, authority, endpoint};
 
-/// Passes datagrams on between a client and `to`, one each millisecond. Returns its address, and the number of bytes that
-/// the client has sent.
+/// Forwards datagrams between a client and `to`, one each millisecond. Returns its address, and the number of bytes
+/// that the client has sent.
 async fn slow_link(to: SocketAddr) -> (SocketAddr, Arc<AtomicUsize>) {
     let (front, back) = (UdpSocket::bind("127.0.0.1:0").await.unwrap(), UdpSocket::bind("127.0.0.1:0").await.unwrap());
     let (address, sent) = (front.local_addr().unwrap(), Arc::<AtomicUsize>::default());
     let counted = Arc::clone(&sent);
     tiebeam_world::spawn("test.link", async move {
-        let (mut client, mut there, mut back_here) = (None, vec![0; 65_536], vec![0; 65_536]);
+        let (mut client, mut outbound, mut inbound) = (None, vec![0; 65_536], vec![0; 65_536]);
         loop {
             tokio::select! {
-                Ok((bytes, from)) = front.recv_from(&mut there) => {
+                Ok((bytes, from)) = front.recv_from(&mut outbound) => {
                     client = Some(from);
                     counted.fetch_add(bytes, Ordering::Relaxed);
-                    let _ = back.send_to(&there[..bytes], to).await;
+                    let _ = back.send_to(&outbound[..bytes], to).await;
                     tiebeam_world::sleep(Duration::from_millis(1)).await;
                 }
-                Ok((bytes, _)) = back.recv_from(&mut back_here) => {
+                Ok((bytes, _)) = back.recv_from(&mut inbound) => {
                     if let Some(client) = client {
-                        let _ = front.send_to(&back_here[..bytes], client).await;
+                        let _ = front.send_to(&inbound[..bytes], client).await;
                     }
                 }
             }
@@ -42,27 +42,27 @@ async fn slow_link(to: SocketAddr) -> (SocketAddr, Arc<AtomicUsize>) {
 async fn connect(dialler: &Endpoint, acceptor: &Endpoint, address: SocketAddr) -> tiebeam_net::Peer {
     let dial = async { dialler.dial(address, None).await.unwrap().settle().await.unwrap() };
     let accept = async { acceptor.accept().await.unwrap().authenticate().await.unwrap().settle().await.unwrap() };
-    let (asker, echoer) = tokio::join!(dial, accept);
-    echoer.serve(Arc::new(Echo::default()));
-    asker
+    let (client, server) = tokio::join!(dial, accept);
+    server.serve(Arc::new(Echo::default()));
+    client
 }
 
 /// Fails if a request is sent to its end although nobody waits for it any more.
 #[tokio::test(flavor = "multi_thread")]
-async fn request_that_was_given_up_is_not_sent_on() {
+async fn rest_of_a_cancelled_request_is_not_sent() {
     const SIZE: usize = 8 * 1024 * 1024;
     let authority = authority();
     let ends = (endpoint(&authority, 2, Role::Core), endpoint(&authority, 1, Role::Core));
     let (address, sent) = slow_link(ends.1.address()).await;
-    let asker = connect(&ends.0, &ends.1, address).await;
-    let given_up = asker.request(Service::RAFT, Bytes::from(vec![7; SIZE]));
-    assert!(tiebeam_world::timeout(Duration::from_millis(100), given_up).await.is_err(), "the link isn't slow");
-    assert_eq!(asker.request(Service::RAFT, "next".into()).await.unwrap(), "next");
+    let client = connect(&ends.0, &ends.1, address).await;
+    let cancelled = client.request(Service::RAFT, Bytes::from(vec![7; SIZE]));
+    assert!(tiebeam_world::timeout(Duration::from_millis(100), cancelled).await.is_err(), "the link isn't slow");
+    assert_eq!(client.request(Service::RAFT, "next".into()).await.unwrap(), "next");
     let mut before = 0;
     while sent.load(Ordering::Relaxed) > before + 10_000 {
         before = sent.load(Ordering::Relaxed);
         tiebeam_world::sleep(Duration::from_millis(200)).await;
     }
     let sent = sent.load(Ordering::Relaxed);
-    assert!(sent < SIZE / 8, "{sent} of {SIZE} bytes were sent for nobody");
+    assert!(sent < SIZE / 8, "{sent} of {SIZE} bytes of a cancelled request were sent");
 }

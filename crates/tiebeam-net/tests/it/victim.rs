@@ -25,15 +25,15 @@ use crate::pair::{COOKIE, config, identity};
 /// The directory with the files of the process. If the variable isn't set, the test below does nothing.
 const DIR: &str = "TIEBEAM_TEST_VICTIM";
 /// How long tests wait for an expected event. It is much longer than necessary.
-const PATIENCE: Duration = Duration::from_secs(60);
+const WAIT_TIMEOUT: Duration = Duration::from_secs(60);
 
-pub(crate) async fn soon<T>(what: &str, future: impl Future<Output = T>) -> T {
-    tiebeam_world::timeout(PATIENCE, future).await.unwrap_or_else(|_| panic!("waited in vain for {what}"))
+pub(crate) async fn expect_soon<T>(what: &str, future: impl Future<Output = T>) -> T {
+    tiebeam_world::timeout(WAIT_TIMEOUT, future).await.unwrap_or_else(|_| panic!("timed out waiting for {what}"))
 }
 
 /// Waits until `condition` holds.
-pub(crate) async fn until(what: &str, condition: impl Fn() -> bool) {
-    soon(what, async {
+pub(crate) async fn wait_until(what: &str, condition: impl Fn() -> bool) {
+    expect_soon(what, async {
         while !condition() {
             tiebeam_world::sleep(Duration::from_millis(5)).await;
         }
@@ -64,13 +64,13 @@ impl Victim {
             .unwrap();
         let (stdin, stdout) = (child.stdin.take().unwrap(), child.stdout.take().unwrap());
         let lines = Arc::<Mutex<Vec<String>>>::default();
-        let said = Arc::clone(&lines);
+        let collected = Arc::clone(&lines);
         std::thread::spawn(move || {
             for line in BufReader::new(stdout).lines().map_while(Result::ok) {
-                said.lock().unwrap().push(line);
+                collected.lock().unwrap().push(line);
             }
         });
-        let address = soon("the victim's address", async {
+        let address = expect_soon("the victim's address", async {
             loop {
                 let found = lines.lock().unwrap().iter().find_map(|line| line.strip_prefix("address ")?.parse().ok());
                 match found {
@@ -89,14 +89,14 @@ impl Victim {
     }
 
     /// Returns all log lines that contain all of `texts`.
-    pub(crate) fn said(&self, texts: &[&str]) -> Vec<String> {
+    pub(crate) fn log_lines(&self, texts: &[&str]) -> Vec<String> {
         let lines = self.lines.lock().unwrap();
         lines.iter().filter(|line| texts.iter().all(|text| line.contains(text))).cloned().collect()
     }
 
     /// Waits until the victim has logged a line that contains all of `texts`.
-    pub(crate) async fn says(&self, texts: &[&str]) {
-        until(&format!("{texts:?}"), || !self.said(texts).is_empty()).await;
+    pub(crate) async fn wait_for_log(&self, texts: &[&str]) {
+        wait_until(&format!("{texts:?}"), || !self.log_lines(texts).is_empty()).await;
     }
 
     /// Returns the peak memory use of the process in MiB.
@@ -115,22 +115,22 @@ impl Drop for Victim {
 }
 
 /// Another node of the cluster, which calls the victim continuously.
-pub(crate) struct Honest {
+pub(crate) struct HonestNode {
     pub(crate) endpoint: Endpoint,
     pub(crate) peer: Peer,
     answered: Arc<AtomicU64>,
     failed: Arc<Mutex<Option<RequestError>>>,
 }
 
-impl Honest {
+impl HonestNode {
     pub(crate) async fn start(authority: &Authority, victim: &Victim) -> Self {
-        let endpoint = Endpoint::bind(patient(config(authority, 2, Role::Core))).unwrap();
+        let endpoint = Endpoint::bind(with_long_timeouts(config(authority, 2, Role::Core))).unwrap();
         let peer = endpoint.dial(victim.address, Some(NodeId(1))).await.unwrap().settle().await.unwrap();
         let (answered, failed) = (Arc::<AtomicU64>::default(), Arc::<Mutex<Option<RequestError>>>::default());
-        let (asker, count, error) = (peer.clone(), Arc::clone(&answered), Arc::clone(&failed));
+        let (client, count, error) = (peer.clone(), Arc::clone(&answered), Arc::clone(&failed));
         drop(tiebeam_world::spawn("test.honest", async move {
             loop {
-                match asker.request(Service::GROUP, "still there?".into()).await {
+                match client.request(Service::GROUP, "still there?".into()).await {
                     Ok(answer) => assert_eq!(answer, "still there?"),
                     Err(failure) => return *error.lock().unwrap() = Some(failure),
                 }
@@ -147,25 +147,25 @@ impl Honest {
     }
 
     /// Asserts that calls succeeded during the attack, that none failed, and that further calls succeed.
-    pub(crate) async fn is_served(&self, before: u64) {
+    pub(crate) async fn assert_served(&self, before: u64) {
         let now = self.answered();
         assert!(now > before, "no call was answered meanwhile");
-        until("ten more answers", || self.answered() >= now + 10 || self.failed.lock().unwrap().is_some()).await;
+        wait_until("ten more answers", || self.answered() >= now + 10 || self.failed.lock().unwrap().is_some()).await;
         assert_eq!(*self.failed.lock().unwrap(), None);
     }
 }
 
 /// Increases timeouts, so that connections survive the load of the attack.
-pub(crate) fn patient(mut config: Config) -> Config {
+pub(crate) fn with_long_timeouts(mut config: Config) -> Config {
     config.idle_timeout = Duration::from_secs(30);
     config.handshake_timeout = Duration::from_secs(20);
     config
 }
 
 /// Echoes requests, answers `big` with a response of the maximum size, and ignores frames.
-struct Serve;
+struct VictimHandler;
 
-impl Handler for Serve {
+impl Handler for VictimHandler {
     fn request(&self, _service: Service, body: Bytes) -> BoxFuture<'static, Result<Bytes, Declined>> {
         async move { if body == "big" { Ok(Bytes::from(vec![1; FRAME_BYTES_MAX])) } else { Ok(body) } }.boxed()
     }
@@ -183,25 +183,25 @@ async fn process() {
     let listen = "127.0.0.1:0".parse().unwrap();
     let config = Config::new(listen, Incarnation(1), credentials, Cookie::new(COOKIE).unwrap());
     // Longer than a test, so that incomplete handshakes keep their slots.
-    let mut config = patient(config);
+    let mut config = with_long_timeouts(config);
     config.handshake_timeout = Duration::from_secs(600);
     let endpoint = Endpoint::bind(config).unwrap();
     println!("\naddress {}", endpoint.address());
-    let door = endpoint.clone();
+    let acceptor = endpoint.clone();
     drop(tiebeam_world::spawn("test.accept", async move {
-        while let Some(incoming) = door.accept().await {
-            drop(tiebeam_world::spawn("test.stranger", async move {
+        while let Some(incoming) = acceptor.accept().await {
+            drop(tiebeam_world::spawn("test.incoming", async move {
                 let Ok(candidate) = incoming.authenticate().await else { return };
                 let Ok(peer) = candidate.settle().await else { return };
-                peer.serve(Arc::new(Serve));
+                peer.serve(Arc::new(VictimHandler));
                 peer.closed().await;
             }));
         }
     }));
-    let orders = tiebeam_world::blocking(move || {
+    let commands = tiebeam_world::blocking(move || {
         for line in std::io::stdin().lines().map_while(Result::ok) {
             endpoint.revoke(DenyListEntry::Node(NodeId(line.parse().unwrap()))).unwrap();
         }
     });
-    orders.await.unwrap();
+    commands.await.unwrap();
 }

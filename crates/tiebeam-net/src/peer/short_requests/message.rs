@@ -139,13 +139,13 @@ mod tests {
     }
 
     #[test]
-    fn what_is_no_message_is_refused() {
+    fn invalid_messages_are_refused() {
         for bytes in
             [&b""[..], b"\0\0\0", b"\0\0\0\0\0\0\0\0\x01\0", b"\x01\0\0\0\0\0\0\0\x01", b"\x01\0\0\0\0\0\0\0\x01\x09"]
         {
             assert!(read(bytes).is_err(), "{bytes:?}");
         }
-        assert!(read(b"\x03\0\0\0\0\0\0\0\x01").is_err(), "a kind to come");
+        assert!(read(b"\x03\0\0\0\0\0\0\0\x01").is_err(), "an unknown kind");
         let mut long = b"\0\0\0\0\0\0\0\x01\x02\0\x03".to_vec();
         long.resize(long.len() + SHORT_BYTES_MAX, 0);
         assert!(read(&long).is_ok());

@@ -4,7 +4,7 @@
 use std::io;
 use std::net::{SocketAddr, UdpSocket};
 
-use super::sentry::Sentry;
+use super::notifier::ReadinessNotifier;
 
 #[cfg(target_os = "linux")]
 pub(super) fn enable(socket: &UdpSocket) -> io::Result<()> {
@@ -18,7 +18,7 @@ pub(super) fn enable(socket: &UdpSocket) -> io::Result<()> {
 
 /// Returns the next destination whose port is closed. Cancel safe.
 #[cfg(target_os = "linux")]
-pub(super) async fn next(socket: &UdpSocket, failed: &Sentry) -> SocketAddr {
+pub(super) async fn next(socket: &UdpSocket, failed: &ReadinessNotifier) -> SocketAddr {
     loop {
         match take(socket) {
             Ok(Some(address)) => return address,
@@ -61,6 +61,6 @@ pub(super) fn enable(_: &UdpSocket) -> io::Result<()> {
 }
 
 #[cfg(not(target_os = "linux"))]
-pub(super) async fn next(_: &UdpSocket, _: &Sentry) -> SocketAddr {
+pub(super) async fn next(_: &UdpSocket, _: &ReadinessNotifier) -> SocketAddr {
     std::future::pending().await
 }

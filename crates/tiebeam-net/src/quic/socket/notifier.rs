@@ -12,7 +12,7 @@ use std::task::{Context, Poll, ready};
 
 /// The event to report.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum What {
+pub(super) enum Readiness {
     Readable,
     Writable,
     /// The socket's error queue has an entry.
@@ -20,61 +20,61 @@ pub(super) enum What {
 }
 
 #[cfg(target_os = "linux")]
-pub(super) use linux::Sentry;
+pub(super) use linux::ReadinessNotifier;
 
 #[cfg(target_os = "linux")]
 mod linux {
-    #![expect(unsafe_code, reason = "tokio has it promised that the descriptor stays open")]
+    #![expect(unsafe_code, reason = "registering with tokio requires that the descriptor stays open")]
 
     use std::os::fd::{AsFd, AsRawFd, BorrowedFd, RawFd};
 
     use nix::sys::epoll::{Epoll, EpollCreateFlags, EpollEvent, EpollFlags, EpollTimeout};
     use tokio::io::unix::AsyncFd;
 
-    use super::{Arc, Context, Poll, UdpSocket, What, io, ready};
+    use super::{Arc, Context, Poll, Readiness, UdpSocket, io, ready};
 
     #[derive(Debug)]
-    pub(in super::super) struct Sentry {
-        epoll: AsyncFd<Own>,
+    pub(in super::super) struct ReadinessNotifier {
+        epoll: AsyncFd<EpollFd>,
         socket: Arc<UdpSocket>,
-        what: EpollFlags,
+        flags: EpollFlags,
     }
 
     #[derive(Debug)]
-    struct Own(Epoll);
+    struct EpollFd(Epoll);
 
-    impl AsRawFd for Own {
+    impl AsRawFd for EpollFd {
         fn as_raw_fd(&self) -> RawFd {
             self.0.0.as_raw_fd()
         }
     }
 
-    impl AsFd for Own {
+    impl AsFd for EpollFd {
         fn as_fd(&self) -> BorrowedFd<'_> {
             self.0.0.as_fd()
         }
     }
 
-    impl Sentry {
+    impl ReadinessNotifier {
         /// Creates a notifier that isn't armed, except one for errors, which always is. Must be called within a tokio
         /// runtime.
-        pub(in super::super) fn new(socket: &Arc<UdpSocket>, what: What) -> io::Result<Self> {
+        pub(in super::super) fn new(socket: &Arc<UdpSocket>, readiness: Readiness) -> io::Result<Self> {
             let epoll = Epoll::new(EpollCreateFlags::EPOLL_CLOEXEC)?;
-            let (what, at_first) = match what {
-                What::Readable => (EpollFlags::EPOLLIN, EpollFlags::EPOLLONESHOT),
-                What::Writable => (EpollFlags::EPOLLOUT, EpollFlags::EPOLLONESHOT),
+            let (flags, initial_flags) = match readiness {
+                Readiness::Readable => (EpollFlags::EPOLLIN, EpollFlags::EPOLLONESHOT),
+                Readiness::Writable => (EpollFlags::EPOLLOUT, EpollFlags::EPOLLONESHOT),
                 // An error remains until the next send or receive, and would be reported repeatedly.
-                What::Failed => (EpollFlags::EPOLLERR, EpollFlags::EPOLLET),
+                Readiness::Failed => (EpollFlags::EPOLLERR, EpollFlags::EPOLLET),
             };
-            epoll.add(socket, EpollEvent::new(at_first, 0))?;
-            // SAFETY: `Own` has one file descriptor, which stays open and the same until it is dropped.
-            let epoll = unsafe { AsyncFd::register(Own(epoll)) }?;
-            Ok(Self { epoll, socket: Arc::clone(socket), what })
+            epoll.add(socket, EpollEvent::new(initial_flags, 0))?;
+            // SAFETY: `EpollFd` has one file descriptor, which stays open and the same until it is dropped.
+            let epoll = unsafe { AsyncFd::register(EpollFd(epoll)) }?;
+            Ok(Self { epoll, socket: Arc::clone(socket), flags })
         }
 
         /// Arms the notifier for one report. If the socket is ready already, it reports at once.
         pub(in super::super) fn arm(&self) {
-            let mut event = EpollEvent::new(self.what | EpollFlags::EPOLLONESHOT, 0);
+            let mut event = EpollEvent::new(self.flags | EpollFlags::EPOLLONESHOT, 0);
             if let Err(error) = self.epoll.get_ref().0.modify(&self.socket, &mut event) {
                 tracing::error!(%error, "socket can't be watched");
             }
@@ -95,38 +95,38 @@ mod linux {
 }
 
 #[cfg(not(target_os = "linux"))]
-pub(super) use elsewhere::Sentry;
+pub(super) use fallback::ReadinessNotifier;
 
 #[cfg(not(target_os = "linux"))]
-mod elsewhere {
-    use super::{Arc, Context, Poll, UdpSocket, What, io, ready};
+mod fallback {
+    use super::{Arc, Context, Poll, Readiness, UdpSocket, io, ready};
 
     #[derive(Debug)]
-    pub(in super::super) struct Sentry {
+    pub(in super::super) struct ReadinessNotifier {
         socket: tokio::net::UdpSocket,
-        what: What,
+        readiness: Readiness,
     }
 
-    impl Sentry {
-        pub(in super::super) fn new(socket: &Arc<UdpSocket>, what: What) -> io::Result<Self> {
-            Ok(Self { socket: tokio::net::UdpSocket::from_std(socket.try_clone()?)?, what })
+    impl ReadinessNotifier {
+        pub(in super::super) fn new(socket: &Arc<UdpSocket>, readiness: Readiness) -> io::Result<Self> {
+            Ok(Self { socket: tokio::net::UdpSocket::from_std(socket.try_clone()?)?, readiness })
         }
 
-        #[expect(clippy::unused_self, reason = "elsewhere it does something")]
+        #[expect(clippy::unused_self, reason = "the Linux version uses `self`")]
         pub(in super::super) fn arm(&self) {}
 
         pub(in super::super) fn poll_fired(&self, cx: &mut Context<'_>) -> Poll<io::Result<()>> {
-            let nothing = || Err::<(), _>(io::ErrorKind::WouldBlock.into());
-            match self.what {
-                What::Readable => {
+            let would_block = || Err::<(), _>(io::ErrorKind::WouldBlock.into());
+            match self.readiness {
+                Readiness::Readable => {
                     ready!(self.socket.poll_recv_ready(cx))?;
-                    let _ = self.socket.try_io(tokio::io::Interest::READABLE, nothing);
+                    let _ = self.socket.try_io(tokio::io::Interest::READABLE, would_block);
                 }
-                What::Writable => {
+                Readiness::Writable => {
                     ready!(self.socket.poll_send_ready(cx))?;
-                    let _ = self.socket.try_io(tokio::io::Interest::WRITABLE, nothing);
+                    let _ = self.socket.try_io(tokio::io::Interest::WRITABLE, would_block);
                 }
-                What::Failed => return Poll::Pending,
+                Readiness::Failed => return Poll::Pending,
             }
             Poll::Ready(Ok(()))
         }
@@ -139,33 +139,33 @@ mod tests {
 
     use super::*;
 
-    async fn fired(sentry: &Sentry) {
-        std::future::poll_fn(|cx| sentry.poll_fired(cx)).await.expect("epoll works");
+    async fn fired(notifier: &ReadinessNotifier) {
+        std::future::poll_fn(|cx| notifier.poll_fired(cx)).await.expect("epoll works");
     }
 
     /// It must neither report each datagram, which it exists to prevent, nor miss those that arrived before.
     #[tokio::test]
-    async fn it_tells_once_each_time_it_is_armed() {
+    async fn notifier_fires_once_each_time_it_is_armed() {
         let (sender, receiver) = (UdpSocket::bind("127.0.0.1:0").unwrap(), UdpSocket::bind("127.0.0.1:0").unwrap());
         receiver.set_nonblocking(true).unwrap();
         let (to, receiver) = (receiver.local_addr().unwrap(), Arc::new(receiver));
-        let sentry = Sentry::new(&receiver, What::Readable).unwrap();
+        let notifier = ReadinessNotifier::new(&receiver, Readiness::Readable).unwrap();
         // On loopback, `send_to` returns after delivery, so that any report would have arrived by now.
         sender.send_to(b"1", to).unwrap();
         tokio::task::yield_now().await;
-        assert!(poll!(std::pin::pin!(fired(&sentry))).is_pending(), "it isn't armed");
-        sentry.arm();
-        fired(&sentry).await;
+        assert!(poll!(std::pin::pin!(fired(&notifier))).is_pending(), "it isn't armed");
+        notifier.arm();
+        fired(&notifier).await;
         sender.send_to(b"2", to).unwrap();
         tokio::task::yield_now().await;
-        assert!(poll!(std::pin::pin!(fired(&sentry))).is_pending(), "it has told");
+        assert!(poll!(std::pin::pin!(fired(&notifier))).is_pending(), "it has fired already");
         for _ in 0..2 {
             receiver.recv(&mut [0; 1]).unwrap();
         }
-        sentry.arm();
+        notifier.arm();
         tokio::task::yield_now().await;
-        assert!(poll!(std::pin::pin!(fired(&sentry))).is_pending(), "nothing is there");
+        assert!(poll!(std::pin::pin!(fired(&notifier))).is_pending(), "no datagram is waiting");
         sender.send_to(b"3", to).unwrap();
-        fired(&sentry).await;
+        fired(&notifier).await;
     }
 }
