@@ -177,7 +177,7 @@ impl CausalContext {
         is_forgotten(&self.forgotten, replica)
     }
 
-    /// Returns whether nothing was seen and nobody was forgotten.
+    /// Returns whether nothing was seen and no replica was forgotten.
     #[must_use]
     pub fn is_empty(&self) -> bool {
         self.dots.is_empty() && self.forgotten.is_empty()
@@ -250,7 +250,7 @@ mod tests {
     }
 
     #[test]
-    fn cloud_becomes_vector_when_the_gap_closes() {
+    fn ranges_merge_into_one_when_the_gap_closes() {
         let mut seen = context(&[dot(1, 1, 1), dot(1, 1, 3)]);
         assert_eq!(seen.vector().collect::<Vec<_>>(), [(dot(1, 1, 0).replica, 1)]);
         seen.insert(dot(1, 1, 2));
@@ -266,7 +266,7 @@ mod tests {
     }
 
     #[test]
-    fn forgetting_takes_earlier_incarnations_along_and_spares_later_ones() {
+    fn forgetting_includes_earlier_incarnations_but_not_later_ones() {
         let mut seen = context(&[dot(1, 1, 1), dot(1, 2, 1), dot(1, 3, 1), dot(2, 1, 1)]);
         seen.forget(dot(1, 2, 0).replica);
         let left: Vec<ReplicaId> = seen.vector().map(|(replica, _)| replica).collect();
@@ -276,7 +276,7 @@ mod tests {
     }
 
     #[test]
-    fn numbers_can_end_and_say_so() {
+    fn exhausted_counter_is_reported() {
         let seen = context(&[dot(1, 1, u64::MAX)]);
         assert!(matches!(seen.next_dot(dot(1, 1, 0).replica), Err(WriteError::Exhausted { .. })));
     }

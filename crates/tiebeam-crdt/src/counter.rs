@@ -34,7 +34,7 @@ impl Value for PnCount {
 /// A counter that only grows: the sum of the counts of all replicas.
 ///
 /// The count of a hidden or forgotten replica isn't included. That fits values that exist only as long as their node,
-/// such as sessions or connections. A sum that must survive its nodes belongs into a replicated log.
+/// such as sessions or connections. A sum that must survive its nodes belongs in a replicated log.
 ///
 /// ```
 /// use tiebeam_crdt::{GCounter, ReplicaId};

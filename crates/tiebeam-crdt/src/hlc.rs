@@ -24,7 +24,7 @@ pub struct DriftError {
 
 /// Generates the timestamps of this replica's writes. The wall clock time is an argument of each call.
 ///
-/// Timestamps only decide between concurrent writes, so that a wrong clock can lose a conflict but no more. It must
+/// Timestamps only decide between concurrent writes, so a wrong clock can lose a conflict but no more. It must
 /// not affect other clocks, though: a timestamp too far in the future isn't adopted, or the year 2100 of one node
 /// would become everybody's. The entry with this timestamp remains unchanged, because replicas that each adjusted it
 /// by their own clock would never agree.
@@ -107,7 +107,7 @@ mod tests {
     const DRIFT_MAX: Duration = Duration::from_millis(500);
 
     #[test]
-    fn wall_clock_that_jumps_back_is_waited_for() {
+    fn logical_part_grows_while_the_wall_clock_is_behind() {
         let mut clock = Hlc::new(DRIFT_MAX);
         let timestamps: Vec<Timestamp> = [100, 40, 40, 101].into_iter().map(|wall| clock.timestamp(wall)).collect();
         let expected = [(100, 0), (100, 1), (100, 2), (101, 0)];
@@ -115,7 +115,7 @@ mod tests {
     }
 
     #[test]
-    fn stamp_at_the_limit_is_followed_and_one_beyond_is_counted() {
+    fn timestamp_at_the_drift_limit_is_adopted_and_one_beyond_is_refused() {
         let mut clock = Hlc::new(DRIFT_MAX);
         assert_eq!(clock.observe(1_000, Timestamp { wall_ms: 1_500, logical: 0 }), Ok(()));
         let beyond = clock.observe(1_000, Timestamp { wall_ms: 1_501, logical: 0 });
@@ -133,7 +133,9 @@ mod tests {
     proptest! {
         /// If two writes of a replica had equal or reversed timestamps, the earlier one could win.
         #[test]
-        fn stamps_only_grow_and_stay_near_the_wall(steps in prop::collection::vec((0..2_000_u64, 0..4_000_u64), 1..60)) {
+        fn timestamps_increase_and_stay_near_the_wall_clock(
+            steps in prop::collection::vec((0..2_000_u64, 0..4_000_u64), 1..60),
+        ) {
             let mut clock = Hlc::new(DRIFT_MAX);
             let (mut last, mut wall_max) = (Timestamp::default(), 0);
             for (wall, remote) in steps {

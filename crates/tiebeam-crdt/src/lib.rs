@@ -8,14 +8,14 @@
 //!
 //! | Type | What wins |
 //! |---|---|
-//! | [`AwSet`] | an add over a removal that didn't know of it |
-//! | [`LwwMap`] | a put over a removal that didn't know of it; of puts that didn't know of each other, the later stamp |
-//! | [`GCounter`], [`PnCounter`] | nothing has to: each replica counts for itself |
-//! | [`EwFlag`] | enabling over a disabling that didn't know of it |
+//! | [`AwSet`] | an add over a concurrent removal |
+//! | [`LwwMap`] | a put over a concurrent removal; of concurrent puts, the later timestamp |
+//! | [`GCounter`], [`PnCounter`] | no conflicts: each replica has its own count |
+//! | [`EwFlag`] | enabling over a concurrent disabling |
 //!
 //! A mutator reads the state and returns a delta, which is a small state of the same type. The delta takes effect by
 //! [`DotStore::merge`], on this replica as on all others. [`DotStore::update`] does both. Merging is commutative,
-//! associative and idempotent, so that deltas may be lost, duplicated and reordered. [`Replicator`] repairs losses.
+//! associative and idempotent, so deltas may be lost, duplicated and reordered. [`Replicator`] repairs losses.
 //!
 //! **Invariants.**
 //! - A [`Dot`] identifies one write for ever. So a replica that has lost its state must return with another
@@ -30,7 +30,7 @@
 //! [`DotStore::forget`] after consensus has established that a replica is gone.
 //!
 //! **Limitations.** Nothing is unique, and no count is exact at a given moment. Unique names, leases and settings
-//! belong into a replicated log. Nothing is stored on disk.
+//! belong in a replicated log. Nothing is stored on disk.
 //!
 //! Further reading: Almeida, Shoker, Baquero, "Delta State Replicated Data Types" (2018); Bieniusa and others, "An
 //! Optimized Conflict-free Replicated Set" (2012); Kulkarni and others, "Logical Physical Clocks" (2014).

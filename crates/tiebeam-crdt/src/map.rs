@@ -86,7 +86,7 @@ mod tests {
 
     /// If the write had replaced the other value, nothing would be left after the loss of its own replica.
     #[test]
-    fn value_put_beside_another_leaves_it_and_is_withdrawn_alone() {
+    fn put_beside_keeps_other_values_and_withdraw_removes_only_its_own() {
         let [one, two] = [1, 2].map(|node| ReplicaId::new(NodeId(node), Incarnation(1)));
         let at = |wall_ms| Timestamp { wall_ms, logical: 0 };
         let mut map = LwwMap::new();

@@ -6,7 +6,7 @@
 pub(crate) struct Ranges(Vec<(u64, u64)>);
 
 impl Ranges {
-    /// Creates a set from ranges. Returns `None` if they aren't in normal form, or contain 0, which is no valid
+    /// Creates a set from ranges. Returns `None` if they aren't in normal form, or contain 0, which is not a valid
     /// number.
     pub(crate) fn from_sorted(ranges: Vec<(u64, u64)>) -> Option<Self> {
         let ordered = ranges.iter().all(|(first, last)| *first >= 1 && first <= last);
@@ -96,7 +96,7 @@ mod tests {
     }
 
     #[test]
-    fn gap_is_closed_by_what_fills_it() {
+    fn filling_a_gap_merges_its_neighbours() {
         let (mut ranges, _) = ranges(&[(1, 2), (5, 0)]);
         assert_eq!((ranges.as_slice(), ranges.contiguous(), ranges.last()), (&[(1, 3), (5, 5)][..], 3, 5));
         ranges.insert(4, 4);
@@ -104,7 +104,7 @@ mod tests {
     }
 
     #[test]
-    fn the_last_number_is_a_counter_like_others() {
+    fn largest_number_is_handled_without_overflow() {
         let mut ranges = Ranges::default();
         ranges.insert(u64::MAX, u64::MAX);
         ranges.insert(u64::MAX - 1, u64::MAX - 1);
@@ -112,7 +112,7 @@ mod tests {
     }
 
     #[test]
-    fn ranges_of_strangers_are_checked() {
+    fn ranges_that_are_not_in_normal_form_are_refused() {
         for wrong in
             [vec![(0, 1)], vec![(3, 2)], vec![(1, 2), (3, 4)], vec![(5, 6), (1, 2)], vec![(1, u64::MAX), (1, 1)]]
         {

@@ -317,7 +317,7 @@ where
         );
         assert!(self.requests.values().all(|request| self.peers.contains_key(&request.peer)), "requests go to peers");
         assert!(self.pending_bytes <= self.config.message_bytes_max, "{} bytes pending", self.pending_bytes);
-        assert_eq!(self.pending.is_empty(), self.flush_due.is_none(), "what is pending is due");
+        assert_eq!(self.pending.is_empty(), self.flush_due.is_none(), "pending changes have a flush deadline");
     }
 
     fn checked_delta(

@@ -29,8 +29,7 @@ impl Value for () {
 
 /// Values under keys, each with the dot of its write. States, deltas and repairs all have this type.
 ///
-/// A dot that was seen but has no value was removed. Nothing else is stored for a removal, so that removals leave
-/// nothing behind.
+/// A dot that was seen but has no value was removed. Nothing else is stored for a removal, so there are no tombstones.
 ///
 /// [`AwSet`](crate::AwSet) and the other types are aliases for certain values, with their own mutators.
 #[derive(Clone, Debug)]
@@ -164,5 +163,5 @@ impl<K: Ord + Clone, V: Value> DotStore<K, V> {
     }
 }
 
-/// The set for merges without values that are only referenced.
+/// The empty `kept` set, for merges that reference no values of the receiver.
 const NONE_KEPT: DotSet = DotSet::EMPTY;

@@ -16,7 +16,7 @@ use crate::{CausalContext, Dot, DotSet, DotStore, ReplicaId, StateChunk, Value};
 /// The version byte of a separately encoded state or delta.
 pub const STORE_VERSION: u8 = 1;
 
-/// Describes why decoded data is no valid state.
+/// Describes why decoded data is not a valid state.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 #[non_exhaustive]
 pub enum WireError {

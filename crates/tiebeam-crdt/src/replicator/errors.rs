@@ -45,7 +45,7 @@ pub enum EventError {
         /// The sender.
         from: ReplicaId,
     },
-    /// The bytes are no valid message.
+    /// The bytes are not a valid message.
     #[error("can't decode the message from {from}")]
     Decode {
         /// The sender.

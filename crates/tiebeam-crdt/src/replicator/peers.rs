@@ -86,9 +86,9 @@ where
     }
 
     pub(super) fn forget(&mut self, replica: ReplicaId) {
-        let over: BTreeSet<ReplicaId> =
+        let ended: BTreeSet<ReplicaId> =
             self.incarnations(replica.node).filter(|peer| peer.incarnation <= replica.incarnation).collect();
-        for peer in over {
+        for peer in ended {
             if self.peers.contains_key(&peer) {
                 self.send_forgotten(peer);
             }

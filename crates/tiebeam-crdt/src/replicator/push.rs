@@ -20,7 +20,7 @@ where
         if self.peers.is_empty() {
             return;
         }
-        // Merged deltas are no longer than the separate ones, so that the sum limits the size of the message.
+        // Merged deltas are no longer than the separate ones, so the sum limits the size of the message.
         if self.pending_bytes + bytes > self.config.message_bytes_max {
             self.flush();
         }
@@ -43,14 +43,14 @@ where
             return;
         }
         let deltas: Vec<_> = pending.into_iter().collect();
-        let (passes, hears): (Vec<ReplicaId>, Vec<ReplicaId>) =
+        let (forwarders, receivers): (Vec<ReplicaId>, Vec<ReplicaId>) =
             self.peers.keys().copied().partition(|peer| self.forwarded_by == Some(*peer));
-        if !passes.is_empty() {
+        if !forwarders.is_empty() {
             let bytes = codec::encode(MESSAGE_VERSION, &Message::Forward(deltas.clone()));
-            self.send(&passes, &Bytes::from(bytes));
+            self.send(&forwarders, &Bytes::from(bytes));
         }
         let bytes = codec::encode(MESSAGE_VERSION, &Message::Deltas(deltas));
-        self.send(&hears, &Bytes::from(bytes));
+        self.send(&receivers, &Bytes::from(bytes));
     }
 
     /// Handles changes of a peer and forwards them to the others. They are forwarded only once. A peer that misses
@@ -73,8 +73,8 @@ where
             // waiting for a digest.
             let context = self.shards[usize::from(shard.0)].context();
             let mut writers = delta.context().dots().ranges().map(|(replica, ..)| replica);
-            let has_hole = |replica: ReplicaId| context.contiguous(replica) < context.last(replica);
-            if has_hole(from) || writers.any(has_hole) {
+            let has_gap = |replica: ReplicaId| context.contiguous(replica) < context.last(replica);
+            if has_gap(from) || writers.any(has_gap) {
                 self.queue_request(*shard, from);
             }
         }
@@ -92,14 +92,14 @@ where
         let context = self.shards[usize::from(shard.0)].context();
         let refused = delta.entries().filter(|(dot, _, _)| context.is_forgotten(dot.replica)).count();
         self.stats.forgotten_refused += refused as u64;
-        let doubled = delta.context().last(self.me) > context.last(self.me);
+        let is_duplicate = delta.context().last(self.me) > context.last(self.me);
         let known = |replica: &ReplicaId| context.is_forgotten(*replica);
-        let told = delta.context().forgotten().map(|(node, incarnation)| ReplicaId::new(node, incarnation));
-        let forgotten: Vec<ReplicaId> = told.filter(|replica| !known(replica)).collect();
+        let reported = delta.context().forgotten().map(|(node, incarnation)| ReplicaId::new(node, incarnation));
+        let forgotten: Vec<ReplicaId> = reported.filter(|replica| !known(replica)).collect();
         self.apply(shard, merge);
         // A replica that is forgotten in one shard is forgotten in all, and no longer a peer.
         forgotten.into_iter().for_each(|replica| self.forget(replica));
-        if doubled {
+        if is_duplicate {
             self.expel(Expulsion::Duplicate);
         }
     }

@@ -37,9 +37,11 @@ where
     pub(super) fn begin_digest_round(&mut self, now: Instant) {
         // Send the waiting changes first, or every digest would differ because of them.
         self.flush();
-        let late = |request: &ShardRequest| matches!(request.state, State::Sent { at, .. } if now.since(at) >= self.config.response_timeout);
+        let timeout = self.config.response_timeout;
+        let is_timed_out =
+            |request: &ShardRequest| matches!(request.state, State::Sent { at, .. } if now.since(at) >= timeout);
         let before = self.requests.len();
-        self.requests.retain(|_, request| !late(request));
+        self.requests.retain(|_, request| !is_timed_out(request));
         self.stats.requests_timed_out += (before - self.requests.len()) as u64;
         let all: Vec<ReplicaId> = self.peers.keys().copied().collect();
         let begin = all.partition_point(|peer| self.last_digest_peer.is_some_and(|turn| *peer <= turn));
@@ -63,19 +65,19 @@ where
 
     /// Handles the digests of a peer.
     pub(super) fn on_digest(&mut self, now: Instant, from: ReplicaId, digests: &[u64]) {
-        let told = (0..self.config.shards).map(ShardId).zip(digests.iter().copied());
-        let differing = told.zip(&self.digests).filter(|((_, digest), held)| digest != *held);
-        let ahead: BTreeMap<ShardId, u64> = differing.map(|(told, _)| told).collect();
-        if ahead.is_empty() {
+        let received = (0..self.config.shards).map(ShardId).zip(digests.iter().copied());
+        let mismatches = received.zip(&self.digests).filter(|((_, digest), held)| digest != *held);
+        let differing: BTreeMap<ShardId, u64> = mismatches.map(|(entry, _)| entry).collect();
+        if differing.is_empty() {
             self.stats.digests_equal += 1;
         } else {
             self.stats.digests_different += 1;
         }
-        for shard in ahead.keys() {
+        for shard in differing.keys() {
             self.queue_request(*shard, from);
         }
         if let Some(peer) = self.peers.get_mut(&from) {
-            peer.differing_digests = Some(ahead);
+            peer.differing_digests = Some(differing);
         }
         self.report_if_synced(from);
         self.send_requests(now);
@@ -175,12 +177,12 @@ where
         for id in peers {
             // Peers usually have the same data, so a response of one peer often completes others, which needn't be
             // asked.
-            let given = |ahead: &u64| id == from && merged || *ahead == digest;
-            let Some(ahead) = self.peers.get_mut(&id).and_then(|peer| peer.differing_digests.as_mut()) else {
+            let is_resolved = |differing: &u64| id == from && merged || *differing == digest;
+            let Some(differing) = self.peers.get_mut(&id).and_then(|peer| peer.differing_digests.as_mut()) else {
                 continue;
             };
-            if ahead.get(&shard).is_some_and(given) {
-                ahead.remove(&shard);
+            if differing.get(&shard).is_some_and(is_resolved) {
+                differing.remove(&shard);
                 self.report_if_synced(id);
             }
         }

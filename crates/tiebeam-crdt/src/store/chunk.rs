@@ -57,6 +57,6 @@ impl<K: Ord + Clone, V: Value> DotStore<K, V> {
         if !self.context.covers_dots(&chunk.kept) {
             return Err(StaleChunkError);
         }
-        Ok(self.absorb(&chunk.delta, &chunk.kept, visible))
+        Ok(self.merge_keeping(&chunk.delta, &chunk.kept, visible))
     }
 }

@@ -27,7 +27,7 @@ impl<K: Ord + Clone, V: Value> DotStore<K, V> {
 
     /// Merges like [`DotStore::merge`], but returns the changes that are visible with the replicas in `visible`.
     pub fn merge_reporting_visible(&mut self, other: &Self, visible: &VisibleReplicas) -> Vec<Change<K, V>> {
-        self.absorb(other, &NONE_KEPT, visible)
+        self.merge_keeping(other, &NONE_KEPT, visible)
     }
 
     /// Returns the changes that are visible when `replica` is added to `visible`. The state isn't modified.
@@ -43,7 +43,12 @@ impl<K: Ord + Clone, V: Value> DotStore<K, V> {
     }
 
     /// Merges `other`. The dots in `kept` also have values, although `other` doesn't contain them.
-    pub(super) fn absorb(&mut self, other: &Self, kept: &DotSet, visible: &VisibleReplicas) -> Vec<Change<K, V>> {
+    pub(super) fn merge_keeping(
+        &mut self,
+        other: &Self,
+        kept: &DotSet,
+        visible: &VisibleReplicas,
+    ) -> Vec<Change<K, V>> {
         let gone = self.removed_by(other, kept);
         let unseen = |dot: &Dot| !self.context.contains(dot);
         let new: Vec<Dot> = other.dots.keys().copied().filter(unseen).collect();

@@ -61,19 +61,19 @@ fn messages_are_golden() {
     one.handle_timeout(at(2_000));
     let digest = sent(&mut one);
     assert_eq!(digest, bytes(&[b"\x01\x01\x02\xfdo~\x19M/\xdd\x06\xa7\xfd\x97ZH\xc6\xaa\xc6\x1d\xe8"]));
-    let answer = |to: &mut Replicator<_, _>, from, message: &[Bytes]| {
+    let deliver = |to: &mut Replicator<_, _>, from, message: &[Bytes]| {
         to.handle(at(2_000), Event::Received { from: replica(from), bytes: message[0].clone() }).unwrap();
         sent(to)
     };
-    let ask = answer(&mut two, 1, &digest);
-    assert_eq!(ask, bytes(&[&[1, 2, 1, 0, 0, 0]]));
-    let fill = answer(&mut one, 2, &ask);
-    assert_eq!(fill, bytes(&[&[1, 3, 1, 0, 1, 1, 1, 1, 1, 1, 0, 1, 1, 1, 1, 7, 0, 1, 1, 1, 1]]));
-    let ask = answer(&mut two, 1, &fill);
-    assert_eq!(ask, bytes(&[&[1, 2, 1, 1, 1, 1, 1, 1, 1, 0, 1, 1, 1, 1]]));
-    let fill = answer(&mut one, 2, &ask);
-    assert_eq!(fill, bytes(&[&[1, 3, 1, 1, 1, 1, 1, 1, 1, 1, 1, 2, 2, 0, 1, 1, 1, 2, 8, 0, 0]]));
-    assert_eq!(answer(&mut two, 1, &fill), bytes(&[]));
+    let request = deliver(&mut two, 1, &digest);
+    assert_eq!(request, bytes(&[&[1, 2, 1, 0, 0, 0]]));
+    let response = deliver(&mut one, 2, &request);
+    assert_eq!(response, bytes(&[&[1, 3, 1, 0, 1, 1, 1, 1, 1, 1, 0, 1, 1, 1, 1, 7, 0, 1, 1, 1, 1]]));
+    let request = deliver(&mut two, 1, &response);
+    assert_eq!(request, bytes(&[&[1, 2, 1, 1, 1, 1, 1, 1, 1, 0, 1, 1, 1, 1]]));
+    let response = deliver(&mut one, 2, &request);
+    assert_eq!(response, bytes(&[&[1, 3, 1, 1, 1, 1, 1, 1, 1, 1, 1, 2, 2, 0, 1, 1, 1, 2, 8, 0, 0]]));
+    assert_eq!(deliver(&mut two, 1, &response), bytes(&[]));
     assert_eq!(two.shard(ShardId(1)), one.shard(ShardId(1)));
     one.handle(at(2_000), Event::ForwardedBy(Some(replica(2)))).unwrap();
     one.update(at(2_000), ShardId(0), |set, me| set.add(me, 9)).unwrap();
@@ -86,7 +86,7 @@ fn bytes(messages: &[&'static [u8]]) -> Vec<Bytes> {
 }
 
 #[test]
-fn bytes_that_are_no_state_are_refused() {
+fn invalid_states_are_refused() {
     let wrong: [(&str, &[u8]); 6] = [
         ("ranges that touch", &[1, 1, 1, 1, 2, 1, 1, 2, 2, 0, 0]),
         ("the dot 0", &[1, 1, 1, 1, 1, 0, 2, 0, 0]),
@@ -115,15 +115,15 @@ proptest! {
     }
 
     #[test]
-    fn any_message_is_taken_in_or_refused(kind in 0..5_u8, bytes in prop::collection::vec(0..4_u8, 0..24)) {
-        take_in(kind, &bytes);
+    fn any_message_is_accepted_or_refused(kind in 0..5_u8, bytes in prop::collection::vec(0..4_u8, 0..24)) {
+        handle_message(kind, &bytes);
     }
 }
 
-fn take_in(kind: u8, bytes: &[u8]) {
+fn handle_message(kind: u8, bytes: &[u8]) {
     let config = Config { shards: 2, ..Config::default() };
     let mut one = Replicator::<u8, ()>::new(at(0), replica(1), config, 0);
-    one.handle(at(0), Event::Up(replica(2))).expect("a peer is let in");
+    one.handle(at(0), Event::Up(replica(2))).expect("a peer is accepted");
     one.update(at(0), ShardId(1), |set, me| set.add(me, 7)).expect("there is room");
     let bytes: Vec<u8> = [1, kind].into_iter().chain(bytes.iter().copied()).collect();
     let _ = one.handle(at(0), Event::Received { from: replica(2), bytes: bytes.into() });
@@ -132,6 +132,6 @@ fn take_in(kind: u8, bytes: &[u8]) {
 
 /// After a peer has reported that it was forgotten, nothing is requested from it.
 #[test]
-fn who_says_that_it_was_forgotten_is_asked_for_nothing() {
-    take_in(4, &[1, 0, 1, 0, 1, 1, 2, 2, 2, 2, 1, 0, 0, 0]);
+fn nothing_is_requested_from_a_peer_that_reports_it_was_forgotten() {
+    handle_message(4, &[1, 0, 1, 0, 1, 1, 2, 2, 2, 2, 1, 0, 0, 0]);
 }

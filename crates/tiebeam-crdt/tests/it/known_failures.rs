@@ -22,7 +22,7 @@ fn set(parts: &[&AwSet<&'static str>]) -> AwSet<&'static str> {
 /// delta_crdt issue 90: a delta that was garbage collected before its delivery was lost forever. Here, deltas aren't
 /// stored at all, and comparing states finds missing additions and removals.
 #[test]
-fn delta_crdt_90_delta_that_never_arrived_comes_again() {
+fn delta_crdt_90_lost_delta_is_repaired() {
     let mut network = Network::new(3, 1, config());
     network.add(NodeId(0), "stays");
     network.add(NodeId(0), "goes");
@@ -44,39 +44,39 @@ fn delta_crdt_90_delta_that_never_arrived_comes_again() {
 /// a chunk only covers the dots that it names.
 #[test]
 fn delta_crdt_65_partial_answer_removes_nothing_that_it_does_not_name() {
-    let mut giver = AwSet::new();
+    let mut sender = AwSet::new();
     for element in ["a", "b", "c", "d"] {
-        giver.update(|set| set.add(replica(1), element)).unwrap();
+        sender.update(|set| set.add(replica(1), element)).unwrap();
     }
-    let taker = giver.clone();
-    giver.merge(&giver.remove(&"c"));
+    let receiver = sender.clone();
+    sender.merge(&sender.remove(&"c"));
     for dots_max in 1..4 {
-        let mut taker = taker.clone();
-        let first = giver.chunk(taker.context(), None, dots_max);
-        taker.merge_chunk(&first, &VisibleReplicas::All).unwrap();
-        assert!(taker.contains(&"d") && taker.contains(&"a"), "{dots_max} dots a piece");
+        let mut receiver = receiver.clone();
+        let first = sender.chunk(receiver.context(), None, dots_max);
+        receiver.merge_chunk(&first, &VisibleReplicas::All).unwrap();
+        assert!(receiver.contains(&"d") && receiver.contains(&"a"), "{dots_max} dots per chunk");
     }
 }
 
 /// The same with a response for a replica that has seen more. Marking its dots as seen would lose the values forever.
 #[test]
-fn answer_for_who_has_seen_more_is_refused() {
-    let mut giver = AwSet::new();
-    let (seen, _) = giver.update(|set| set.add(replica(1), "a")).unwrap();
-    giver.update(|set| set.add(replica(1), "b")).unwrap();
-    let chunk = giver.chunk(seen.context(), None, 10);
-    let mut forgetful = AwSet::new();
-    assert_eq!(forgetful.merge_chunk(&chunk, &VisibleReplicas::All), Err(StaleChunkError));
-    assert!(forgetful.is_bottom());
-    forgetful.merge_chunk(&giver.chunk(forgetful.context(), None, 10), &VisibleReplicas::All).unwrap();
-    assert_eq!(forgetful, giver);
+fn chunk_for_a_replica_that_has_seen_more_is_refused() {
+    let mut sender = AwSet::new();
+    let (seen, _) = sender.update(|set| set.add(replica(1), "a")).unwrap();
+    sender.update(|set| set.add(replica(1), "b")).unwrap();
+    let chunk = sender.chunk(seen.context(), None, 10);
+    let mut empty = AwSet::new();
+    assert_eq!(empty.merge_chunk(&chunk, &VisibleReplicas::All), Err(StaleChunkError));
+    assert!(empty.is_bottom());
+    empty.merge_chunk(&sender.chunk(empty.context(), None, 10), &VisibleReplicas::All).unwrap();
+    assert_eq!(empty, sender);
 }
 
 /// horde issue 207: after a node was removed, its processes were duplicated, because the remaining nodes saw its
 /// entries disappear and return at different times. Here, each node sees them disappear once, when the node goes down,
 /// whenever it learns that the node was removed.
 #[test]
-fn horde_207_removal_of_a_node_is_told_once_and_alike_to_all() {
+fn horde_207_removal_of_a_node_is_reported_once_on_every_node() {
     let mut network = Network::new(4, 1, config());
     let (gone, keys) = (NodeId(3), ["foo1", "foo2", "foo3"]);
     keys.iter().for_each(|key| network.add(gone, key));
@@ -100,15 +100,15 @@ fn horde_207_removal_of_a_node_is_told_once_and_alike_to_all() {
     for (node, before) in network.nodes.iter().zip(changes_before).map(|((_, node), before)| (node, before)).take(3) {
         let changes: Vec<_> = node.changes[before..].iter().filter(|(key, _)| keys.contains(&key.as_str())).collect();
         let expected: Vec<_> = changes.iter().map(|(key, _)| (key.clone(), false)).collect();
-        assert_eq!(changes, expected.iter().collect::<Vec<_>>(), "nothing comes again");
-        assert_eq!(changes.len(), keys.len(), "each goes once");
+        assert_eq!(changes, expected.iter().collect::<Vec<_>>(), "no entry reappears");
+        assert_eq!(changes.len(), keys.len(), "each entry is removed once");
         assert_eq!(node.watched.len(), 1, "{:?}", node.watched);
     }
 }
 
 /// A node that was disconnected when another one was removed still has its entries, and sends them.
 #[test]
-fn dead_replica_is_not_resurrected_by_who_was_away() {
+fn dead_replica_is_not_resurrected_by_a_node_that_was_disconnected() {
     let mut network = Network::new(3, 1, config());
     network.add(NodeId(2), "dead");
     network.run(SETTLE);
@@ -144,7 +144,7 @@ fn late_delta_of_a_forgotten_replica_is_refused() {
 /// Some replicas received the removals of a forgotten replica in time and others didn't, which its dots no longer
 /// show. Digests of the contexts alone would be equal although the states differ.
 #[test]
-fn removal_by_a_forgotten_replica_that_only_one_heard_of_is_found() {
+fn removal_by_a_forgotten_replica_that_only_one_node_received_is_repaired() {
     let mut first = AwSet::new();
     first.update(|set| set.add(replica(1), "tie")).unwrap();
     let mut second = first.clone();
@@ -161,7 +161,7 @@ fn removal_by_a_forgotten_replica_that_only_one_heard_of_is_found() {
 /// A replica that lost its state and continued with the same id would reuse dots. Replicas that have seen the old
 /// writes would never accept the new ones.
 #[test]
-fn replica_that_lost_its_memory_is_expelled() {
+fn replica_that_lost_its_state_is_expelled() {
     let mut network = Network::new(2, 1, config());
     network.add(NodeId(1), "before");
     network.run(SETTLE);
@@ -202,7 +202,7 @@ fn replica_that_was_forgotten_while_it_ran_is_expelled() {
 
 /// A clock that is ahead must not win against a replica that has seen its value and then writes.
 #[test]
-fn stamp_from_the_future_loses_to_a_put_that_saw_it() {
+fn timestamp_from_the_future_loses_to_a_put_that_saw_it() {
     let mut map = LwwMap::new();
     map.update(|map| map.put(replica(1), timestamp(4_102_444_800_000), "key", "year 2100")).unwrap();
     map.update(|map| map.put(replica(2), timestamp(1), "key", "now")).unwrap();
@@ -210,7 +210,7 @@ fn stamp_from_the_future_loses_to_a_put_that_saw_it() {
 }
 
 #[test]
-fn equal_stamps_are_decided_by_the_replica_everywhere() {
+fn equal_timestamps_are_ordered_by_replica_on_every_node() {
     let (mut one, mut two) = (LwwMap::new(), LwwMap::new());
     let (first, _) = one.update(|map| map.put(replica(1), timestamp(5), "key", "first")).unwrap();
     let (second, _) = two.update(|map| map.put(replica(2), timestamp(5), "key", "second")).unwrap();

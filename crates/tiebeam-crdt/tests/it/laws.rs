@@ -3,7 +3,7 @@
 use proptest::prelude::*;
 use tiebeam_crdt::{Change, DotStore, VisibleReplicas};
 
-use crate::subjects::{Counts, Flags, Grows, Maps, Sets, Subject, replica};
+use crate::subjects::{Flags, GCounters, Maps, PnCounters, Sets, Subject, replica};
 
 const REPLICAS: u64 = 4;
 
@@ -27,7 +27,7 @@ enum Step {
     },
     Forget {
         at: u64,
-        who: u64,
+        target: u64,
     },
 }
 
@@ -38,7 +38,7 @@ fn steps() -> impl Strategy<Value = Vec<Step>> {
         3 => (at(), at()).prop_map(|(from, to)| Step::Merge { from, to }),
         6 => (any::<usize>(), at()).prop_map(|(delta, to)| Step::Deliver { delta, to }),
         // Node 0 is never forgotten, so that at least one replica can write.
-        1 => (at(), 1..REPLICAS).prop_map(|(at, who)| Step::Forget { at, who }),
+        1 => (at(), 1..REPLICAS).prop_map(|(at, target)| Step::Forget { at, target }),
     ];
     prop::collection::vec(step, 1..40)
 }
@@ -59,8 +59,8 @@ fn play<S: Subject>(steps: &[Step]) -> (Vec<Store<S>>, Vec<Store<S>>) {
             Step::Merge { from, to } => (*to, states[*from as usize].clone()),
             Step::Deliver { .. } if deltas.is_empty() => continue,
             Step::Deliver { delta, to } => (*to, deltas[delta % deltas.len()].clone()),
-            Step::Forget { at, who } => {
-                let delta = states[*at as usize].forget(replica(*who));
+            Step::Forget { at, target } => {
+                let delta = states[*at as usize].forget(replica(*target));
                 deltas.push(delta.clone());
                 (*at, delta)
             }
@@ -131,20 +131,20 @@ fn changes_are_the_difference<S: Subject>(steps: &[Step], seen: &[u64]) -> Resul
     for (a, b) in states.iter().zip(&states[1..]) {
         let mut state = a.clone();
         let changes = state.merge_reporting_visible(b, &visible);
-        prop_assert_eq!(changed(read(a, &visible), &changes), read(&state, &visible));
+        prop_assert_eq!(apply_changes(read(a, &visible), &changes), read(&state, &visible));
         for node in 0..REPLICAS {
             let (up, down) = (visible.with(replica(node)), visible.without(replica(node)));
             let changes = a.changes_when_up(replica(node), &visible);
-            prop_assert_eq!(changed(read(a, &visible), &changes), read(a, &up));
+            prop_assert_eq!(apply_changes(read(a, &visible), &changes), read(a, &up));
             let changes = a.changes_when_down(replica(node), &visible);
-            prop_assert_eq!(changed(read(a, &visible), &changes), read(a, &down));
+            prop_assert_eq!(apply_changes(read(a, &visible), &changes), read(a, &down));
         }
     }
     Ok(())
 }
 
 /// Applies changes to the entries, and asserts that each change reports the correct previous value.
-fn changed<K: Ord + Clone + std::fmt::Debug, V: Clone + PartialEq + std::fmt::Debug>(
+fn apply_changes<K: Ord + Clone + std::fmt::Debug, V: Clone + PartialEq + std::fmt::Debug>(
     read: Vec<(K, V)>,
     changes: &[Change<K, V>],
 ) -> Vec<(K, V)> {
@@ -162,7 +162,7 @@ fn changed<K: Ord + Clone + std::fmt::Debug, V: Clone + PartialEq + std::fmt::De
 }
 
 /// Merging all chunks has the same effect as merging the state, even if chunks are lost, duplicated or reordered.
-fn pieces_equal_the_merge<S: Subject>(steps: &[Step], dots_max: usize, order: &[usize]) -> Result<(), TestCaseError> {
+fn chunks_equal_the_merge<S: Subject>(steps: &[Step], dots_max: usize, order: &[usize]) -> Result<(), TestCaseError> {
     let (states, _) = play::<S>(steps);
     for (a, b) in states.iter().zip(&states[1..]) {
         let (mut chunks, mut after) = (Vec::new(), None);
@@ -173,7 +173,7 @@ fn pieces_equal_the_merge<S: Subject>(steps: &[Step], dots_max: usize, order: &[
             if after.is_none() {
                 break;
             }
-            prop_assert!(chunks.len() <= a.value_count() + 1, "each piece speaks of at least one dot");
+            prop_assert!(chunks.len() <= a.value_count() + 1, "each chunk covers at least one dot");
         }
         let whole = merged(b, a);
         let mut state = b.clone();
@@ -219,16 +219,16 @@ macro_rules! for_each_type {
                 }
 
                 #[test]
-                fn pieces_in_any_order_equal_the_merge(
+                fn chunks_in_any_order_equal_the_merge(
                     steps in steps(),
                     dots_max in 1..4_usize,
                     order in prop::collection::vec(any::<usize>(), 0..8),
                 ) {
-                    pieces_equal_the_merge::<$subject>(&steps, dots_max, &order)?;
+                    chunks_equal_the_merge::<$subject>(&steps, dots_max, &order)?;
                 }
             }
         }
     )*};
 }
 
-for_each_type! { aw_set: Sets, lww_map: Maps, g_counter: Grows, pn_counter: Counts, ew_flag: Flags }
+for_each_type! { aw_set: Sets, lww_map: Maps, g_counter: GCounters, pn_counter: PnCounters, ew_flag: Flags }

@@ -15,7 +15,7 @@ enum Op {
     Write { key: u8, timestamp: u64 },
     Remove { key: u8 },
     Withdraw { key: u8 },
-    Forget { who: u64 },
+    Forget { target: u64 },
 }
 
 #[derive(Clone, Debug)]
@@ -50,7 +50,7 @@ fn steps() -> impl Strategy<Value = Vec<Step>> {
         8 => (0..KEYS, 0..4_u64).prop_map(|(key, timestamp)| Op::Write { key, timestamp }),
         4 => (0..KEYS).prop_map(|key| Op::Remove { key }),
         2 => (0..KEYS).prop_map(|key| Op::Withdraw { key }),
-        1 => (1..REPLICAS).prop_map(|who| Op::Forget { who }),
+        1 => (1..REPLICAS).prop_map(|target| Op::Forget { target }),
     ];
     let step = prop_oneof![
         6 => (at(), op).prop_map(|(at, op)| Step::Local { at, op }),
@@ -68,12 +68,13 @@ struct History {
 
 impl History {
     fn forgotten(&self, known: &BTreeSet<usize>) -> BTreeSet<u64> {
-        let forget = |event: &usize| if let Op::Forget { who } = self.events[*event].op { Some(who) } else { None };
+        let forget =
+            |event: &usize| if let Op::Forget { target } = self.events[*event].op { Some(target) } else { None };
         known.iter().filter_map(forget).collect()
     }
 
     /// Returns the writes to `key` that no known event has removed.
-    fn left(&self, known: &BTreeSet<usize>, key: u8) -> Vec<usize> {
+    fn live_writes(&self, known: &BTreeSet<usize>, key: u8) -> Vec<usize> {
         let forgotten = self.forgotten(known);
         let written = |event: &&usize| matches!(self.events[**event].op, Op::Write { key: of, .. } if of == key);
         let alive = |event: &&usize| {
@@ -106,8 +107,8 @@ fn play<K: Ord + Clone, V: Value>(
                     continue;
                 }
                 deltas.push(mutate(store, replica(*at), *op));
-                let there = (0..KEYS).flat_map(|key| history.left(&history.known[*at as usize], key));
-                let removed = there.filter(|event| removes(*at, *op, &history.events[*event])).collect();
+                let present = (0..KEYS).flat_map(|key| history.live_writes(&history.known[*at as usize], key));
+                let removed = present.filter(|event| removes(*at, *op, &history.events[*event])).collect();
                 history.events.push(Event { by: *at, op: *op, removed });
                 history.known[*at as usize].insert(history.events.len() - 1);
                 stores[*at as usize].merge(&deltas[deltas.len() - 1]);
@@ -138,12 +139,12 @@ proptest! {
 
     /// An addition wins over a concurrent removal, and loses to a later one.
     #[test]
-    fn set_holds_the_adds_that_no_removal_knew(steps in steps()) {
+    fn set_contains_the_adds_that_no_removal_has_seen(steps in steps()) {
         let mutate = |set: &AwSet<u8>, me, op| match op {
             Op::Write { key, .. } => set.add(me, key).unwrap(),
             Op::Remove { key } => set.remove(&key),
             Op::Withdraw { key } => set.withdraw(me, &key),
-            Op::Forget { who } => set.forget(replica(who)),
+            Op::Forget { target } => set.forget(replica(target)),
         };
         let removes = |by: u64, op: Op, write: &Event| match (op, write.op) {
             (Op::Remove { key }, Op::Write { key: of, .. }) => key == of,
@@ -152,12 +153,12 @@ proptest! {
         };
         play(&steps, mutate, removes, |history, known, set| {
             for key in 0..KEYS {
-                let left = history.left(known, key);
-                prop_assert_eq!(set.contains(&key), !left.is_empty());
+                let live_writes = history.live_writes(known, key);
+                prop_assert_eq!(set.contains(&key), !live_writes.is_empty());
                 // Each replica's contribution can be read separately.
                 for node in 0..REPLICAS {
                     let seen = set.get_visible(&key, &VisibleReplicas::only([replica(node)])).is_some();
-                    prop_assert_eq!(seen, left.iter().any(|event| history.events[*event].by == node));
+                    prop_assert_eq!(seen, live_writes.iter().any(|event| history.events[*event].by == node));
                 }
             }
             Ok(())
@@ -166,12 +167,12 @@ proptest! {
 
     /// All replicas read the same value, and never one that was replaced.
     #[test]
-    fn map_reads_the_latest_of_the_puts_that_none_knew(steps in steps()) {
+    fn map_returns_the_latest_of_concurrent_puts(steps in steps()) {
         let mutate = |map: &LwwMap<u8, u64>, me, op| match op {
             Op::Write { key, timestamp: at } => map.put(me, timestamp(at), key, at).unwrap(),
             Op::Remove { key } => map.remove(&key),
             Op::Withdraw { key } => map.withdraw(me, &key),
-            Op::Forget { who } => map.forget(replica(who)),
+            Op::Forget { target } => map.forget(replica(target)),
         };
         let removes = |by: u64, op: Op, write: &Event| match (op, write.op) {
             (Op::Remove { key } | Op::Write { key, .. }, Op::Write { key: of, .. }) => key == of,
@@ -180,12 +181,14 @@ proptest! {
         };
         play(&steps, mutate, removes, |history, known, map| {
             for key in 0..KEYS {
-                let left = history.left(known, key);
+                let live_writes = history.live_writes(known, key);
                 let rank = |event: &usize| {
-                    let Event { by, op: Op::Write { timestamp, .. }, .. } = &history.events[*event] else { unreachable!() };
+                    let Event { by, op: Op::Write { timestamp, .. }, .. } = &history.events[*event] else {
+                        unreachable!()
+                    };
                     (*timestamp, replica(*by))
                 };
-                let expected = left.iter().map(rank).max();
+                let expected = live_writes.iter().map(rank).max();
                 let read = map.get(&key).map(|read| read.value);
                 prop_assert_eq!(read, expected.map(|(timestamp, _)| timestamp));
             }
@@ -195,11 +198,11 @@ proptest! {
 
     /// No count is lost or counted twice.
     #[test]
-    fn counter_sums_what_each_replica_last_told(steps in steps()) {
+    fn counter_sums_the_latest_known_count_of_each_replica(steps in steps()) {
         let by = |key: u8, timestamp: u64| i64::from(key) * 10 - i64::try_from(timestamp).unwrap() * 7;
         let mutate = |counter: &PnCounter, me, op| match op {
             Op::Write { key, timestamp } => counter.add(me, by(key, timestamp)).unwrap(),
-            Op::Forget { who } => counter.forget(replica(who)),
+            Op::Forget { target } => counter.forget(replica(target)),
             _ => PnCounter::new(),
         };
         play(&steps, mutate, |_, _, _| false, |history, known, counter| {
@@ -235,7 +238,7 @@ proptest! {
                 delta
             }
             Op::Remove { key } | Op::Withdraw { key } => set.remove(&key),
-            Op::Forget { who } => set.forget(replica(who)),
+            Op::Forget { target } => set.forget(replica(target)),
         };
         play(&steps, mutate, |_, _, _| false, |_, _, set| { set.check(); Ok(()) })?;
     }

@@ -206,9 +206,9 @@ impl Network {
         for other in self.alive().into_iter().filter(|other| *other != node) {
             if !self.split.contains(&other) {
                 let apart = self.leaves.contains(&node) && self.leaves.contains(&other);
-                let there = if apart { Event::Visible } else { Event::Up };
-                self.event(other, there(self.replica(node)));
-                self.event(node, there(self.replica(other)));
+                let event = if apart { Event::Visible } else { Event::Up };
+                self.event(other, event(self.replica(node)));
+                self.event(node, event(self.replica(other)));
             }
         }
     }
@@ -232,7 +232,7 @@ impl Network {
                 self.running[&replica.node] == replica.incarnation && !self.split.contains(&replica.node)
             };
             let apart = self.leaves.contains(&from.node) && self.leaves.contains(&to.node);
-            assert!(!apart, "{from} sends to {to}, which is no peer");
+            assert!(!apart, "{from} sends to {to}, which is not a peer");
             if reachable(from) && reachable(to) {
                 self.event(to.node, Event::Received { from, bytes });
             }
@@ -249,10 +249,10 @@ impl Network {
                 Output::Send { to, bytes } => sends.push((to, bytes)),
                 Output::Changed { shard, change } => {
                     let entry = (shard, change.key.clone());
-                    let came = change.after.is_some();
-                    let news = if came { running.watched.insert(entry) } else { running.watched.remove(&entry) };
-                    assert!(news, "{node} was told twice that {:?} came or went", change.key);
-                    running.changes.push((change.key, came));
+                    let is_added = change.after.is_some();
+                    let is_new = if is_added { running.watched.insert(entry) } else { running.watched.remove(&entry) };
+                    assert!(is_new, "{node} reported the same change of {:?} twice", change.key);
+                    running.changes.push((change.key, is_added));
                 }
                 Output::Synced(peer) => running.synced.push(peer),
                 Output::Expelled(why) => running.expelled = Some(why),

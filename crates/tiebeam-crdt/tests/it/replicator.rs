@@ -22,8 +22,8 @@ fn assert_converged(network: &Network) {
         for shard in (0..SHARDS).map(ShardId) {
             assert_eq!(running.replicator.shard(shard), first.shard(shard), "{node} and {} in {shard}", alive[0]);
         }
-        assert_eq!(running.watched, network.seen(*node), "what {node} was told is what {node} sees");
-        assert_eq!(network.seen(*node), network.seen(alive[0]), "what {node} sees");
+        assert_eq!(running.watched, network.seen(*node), "the changes that {node} reported match its visible entries");
+        assert_eq!(network.seen(*node), network.seen(alive[0]), "visible entries of {node}");
     }
 }
 
@@ -43,7 +43,7 @@ fn change_reaches_all_peers_in_one_batch_interval() {
 /// With two hubs and four leaves, a change of a leaf causes one message to each hub, and one from the first hub to
 /// each other node. Without forwarding, leaves would only find the change by comparing digests, seconds later.
 #[test]
-fn change_of_a_leaf_is_passed_on_at_once_and_by_one_hub_alone() {
+fn change_of_a_leaf_is_forwarded_at_once_by_exactly_one_hub() {
     let hour = Duration::from_secs(3600);
     let quiet = Config { digest_interval_min: hour, digest_interval_max: hour, ..config() };
     let mut network = Network::star(2, 4, 1, quiet);
@@ -58,7 +58,7 @@ fn change_of_a_leaf_is_passed_on_at_once_and_by_one_hub_alone() {
 
 /// Leaves aren't connected to each other, so only comparing states with hubs can restore lost changes.
 #[test]
-fn leaves_agree_by_way_of_hubs_whatever_is_lost() {
+fn leaves_converge_through_hubs_despite_message_loss() {
     for seed in 0..10 {
         let mut network = Network::star(2, 3, seed, config());
         network.faults = Faults { lost: 40, duplicated: 10, delay_ms_max: 50 };
@@ -77,7 +77,7 @@ fn leaves_agree_by_way_of_hubs_whatever_is_lost() {
 /// Closing a connection hides nothing: the entries of the peer remain visible until it is down. When a replica becomes
 /// visible, entries of it that arrived through other replicas appear at once.
 #[test]
-fn who_is_seen_without_being_a_peer_is_hidden_only_when_it_is_down() {
+fn visible_replica_that_is_not_a_peer_is_hidden_only_when_it_is_down() {
     let mut network = Network::star(1, 2, 1, config());
     network.add(NodeId(2), "there");
     network.run(SETTLE);
@@ -94,7 +94,7 @@ fn who_is_seen_without_being_a_peer_is_hidden_only_when_it_is_down() {
     assert_eq!(network.seen(leaf).len(), 1);
     let later = ReplicaId::new(other.node, Incarnation(other.incarnation.0 + 1));
     network.event(leaf, Event::Visible(later));
-    assert_eq!(network.seen(leaf).len(), 0, "the earlier start is over");
+    assert_eq!(network.seen(leaf).len(), 0, "the earlier incarnation is hidden");
     let stale = network.nodes.get_mut(&leaf).unwrap().replicator.handle(at(60_000), Event::Visible(other));
     assert!(matches!(stale, Err(EventError::Stale { .. })), "{stale:?}");
 }
@@ -102,7 +102,7 @@ fn who_is_seen_without_being_a_peer_is_hidden_only_when_it_is_down() {
 /// A registry that responds before it has received the entries of others misses them (horde issue 247). Here, it can
 /// wait for `Synced`.
 #[test]
-fn new_peer_is_told_everything_at_once_and_says_when() {
+fn new_peer_receives_all_entries_at_once_and_reports_synced() {
     let mut network = Network::new(2, 1, config());
     for key in 0..20 {
         network.add(NodeId(0), &format!("key {key}"));
@@ -133,7 +133,7 @@ fn nodes_that_agree_send_nothing_but_digests() {
 }
 
 #[test]
-fn split_off_replica_is_hidden_at_once_and_comes_back_unharmed() {
+fn partitioned_replica_is_hidden_at_once_and_returns_with_its_entries() {
     let mut network = Network::new(3, 1, config());
     network.add(NodeId(2), "there");
     network.add(NodeId(0), "here");
@@ -144,14 +144,14 @@ fn split_off_replica_is_hidden_at_once_and_comes_back_unharmed() {
     network.add(NodeId(2), "meanwhile");
     network.run(SETTLE);
     network.heal();
-    assert_eq!(network.seen(NodeId(0)).len(), 2, "what was known of it is seen at once");
+    assert_eq!(network.seen(NodeId(0)).len(), 2, "its known entries are visible at once");
     network.run(Duration::from_millis(100));
     assert_eq!(network.seen(NodeId(0)).len(), 3);
     assert_converged(&network);
 }
 
 #[test]
-fn next_incarnation_takes_the_place_of_the_last() {
+fn next_incarnation_replaces_the_previous_one() {
     let mut network = Network::new(2, 1, config());
     network.add(NodeId(1), "old");
     network.run(SETTLE);
@@ -167,7 +167,7 @@ fn next_incarnation_takes_the_place_of_the_last() {
 }
 
 #[test]
-fn lost_delta_is_asked_for_when_the_next_one_shows_the_gap() {
+fn lost_delta_is_requested_when_the_next_one_reveals_the_gap() {
     let mut network = Network::new(2, 1, config());
     network.run(SETTLE);
     network.faults.lost = 100;
@@ -183,7 +183,7 @@ fn lost_delta_is_asked_for_when_the_next_one_shows_the_gap() {
 }
 
 #[test]
-fn outputs_that_nobody_takes_are_bounded() {
+fn number_of_waiting_outputs_is_bounded() {
     let config = Config { outputs_max: 8, ..config() };
     let mut replicator: Replicator<String, ()> = Replicator::new(at(0), replica(0), config, 1);
     for node in 1..5 {
@@ -212,7 +212,7 @@ fn outputs_that_nobody_takes_are_bounded() {
 }
 
 #[test]
-fn limits_of_a_shard_and_of_a_delta_refuse_and_change_nothing() {
+fn updates_beyond_the_shard_or_delta_limit_are_refused_and_change_nothing() {
     let config = Config { shard_entries_max: 2, delta_bytes_max: 64, ..config() };
     let mut replicator: Replicator<String, ()> = Replicator::new(at(0), replica(0), config, 1);
     let shard = ShardId(0);
@@ -231,7 +231,7 @@ fn limits_of_a_shard_and_of_a_delta_refuse_and_change_nothing() {
 }
 
 #[test]
-fn answer_is_cut_so_that_each_message_fits() {
+fn response_is_split_so_that_each_message_fits() {
     let config = Config { chunk_dots_max: 1_000, message_bytes_max: 400, delta_bytes_max: 200, ..config() };
     let mut network = Network::new(1, 1, config);
     for n in 0..50 {
@@ -241,12 +241,12 @@ fn answer_is_cut_so_that_each_message_fits() {
     network.run(Duration::from_millis(500));
     assert_eq!(network.seen(NodeId(1)).len(), 50);
     let stats = network.nodes[&NodeId(0)].replicator.stats();
-    assert!(stats.responses >= 50 * 50 / 400, "{} pieces", stats.responses);
+    assert!(stats.responses >= 50 * 50 / 400, "{} chunks", stats.responses);
     assert!(stats.sent_bytes / stats.sent <= 400);
 }
 
 #[test]
-fn strangers_and_nonsense_are_refused_and_counted() {
+fn unknown_senders_and_invalid_messages_are_refused_and_counted() {
     let mut replicator: Replicator<String, ()> = Replicator::new(at(0), replica(0), config(), 1);
     let bytes = Bytes::from_static(&[1, 1, 1, 7]);
     let receive = |replicator: &mut Replicator<_, _>, bytes: &Bytes| {
@@ -256,9 +256,9 @@ fn strangers_and_nonsense_are_refused_and_counted() {
     replicator.handle(at(0), Event::Up(replica(1))).unwrap();
     let shards = receive(&mut replicator, &bytes);
     assert!(matches!(shards, Err(EventError::ShardCount { found: 1, shards: 3, .. })), "{shards:?}");
-    for nonsense in [&[][..], &[9], &[1, 9], &[1, 0, 1, 0, 1, 1, 1]] {
-        let refused = receive(&mut replicator, &Bytes::copy_from_slice(nonsense));
-        assert!(matches!(refused, Err(EventError::Decode { .. })), "{nonsense:?}: {refused:?}");
+    for invalid in [&[][..], &[9], &[1, 9], &[1, 0, 1, 0, 1, 1, 1]] {
+        let refused = receive(&mut replicator, &Bytes::copy_from_slice(invalid));
+        assert!(matches!(refused, Err(EventError::Decode { .. })), "{invalid:?}: {refused:?}");
     }
     assert_eq!(replicator.stats().refused, 6);
     let own = replicator.handle(at(0), Event::Up(replica(0)));
@@ -327,7 +327,12 @@ proptest! {
     /// No delta is lost forever, no removal is undone by a node that was disconnected, every change is reported, no
     /// entry of a forgotten replica returns, and all limits hold (`check` after each event).
     #[test]
-    fn replicas_converge_after_any_weather(seed: u64, lost in 0..60_u64, duplicated in 0..40_u64, delay_ms_max in 1..400_u64) {
+    fn replicas_converge_after_any_faults(
+        seed: u64,
+        lost in 0..60_u64,
+        duplicated in 0..40_u64,
+        delay_ms_max in 1..400_u64,
+    ) {
         let mut network = Network::new(5, seed, config());
         network.faults = Faults { lost, duplicated, delay_ms_max };
         let mut gone = Vec::new();
@@ -361,7 +366,7 @@ proptest! {
 }
 
 #[test]
-fn refused_message_changes_nothing_to_say() {
+fn refused_message_causes_no_output() {
     let mut replicator: Replicator<String, ()> = Replicator::new(at(0), replica(0), config(), 1);
     replicator.handle(at(0), Event::Up(replica(1))).unwrap();
     assert!(matches!(replicator.take(), Some(Output::Send { .. })), "the first digest");
@@ -370,19 +375,23 @@ fn refused_message_changes_nothing_to_say() {
 }
 
 /// Delivers all messages of one replicator to the other.
-fn pass(from: &mut Replicator<String, ()>, to: &mut Replicator<String, ()>, sender: ReplicaId) -> usize {
+fn deliver(from: &mut Replicator<String, ()>, to: &mut Replicator<String, ()>, sender: ReplicaId) -> usize {
     let outputs: Vec<_> = std::iter::from_fn(|| from.take()).collect();
     let sends = outputs.into_iter().filter_map(|output| match output {
         Output::Send { bytes, .. } => Some(bytes),
         _ => None,
     });
-    sends.map(|bytes| to.handle(at(0), Event::Received { from: sender, bytes }).expect("a peer is heard")).count()
+    sends
+        .map(|bytes| {
+            to.handle(at(0), Event::Received { from: sender, bytes }).expect("messages of a peer are accepted")
+        })
+        .count()
 }
 
 /// One digest synchronizes both directions: the replica that receives a request detects what it is missing, and sends
 /// a request itself.
 #[test]
-fn who_is_asked_asks_back_for_what_is_missing() {
+fn receiver_of_a_request_also_requests_its_missing_data() {
     let [mut one, mut two] = [1, 2].map(|node| Replicator::new(at(0), replica(node), config(), 0));
     for (replicator, key) in [(&mut one, "one"), (&mut two, "two")] {
         replicator.update(at(0), ShardId(0), |set: &AwSet<String>, me| set.add(me, key.to_owned())).unwrap();
@@ -391,9 +400,9 @@ fn who_is_asked_asks_back_for_what_is_missing() {
     two.handle(at(0), Event::Up(replica(1))).unwrap();
     // The digest of the second replica is lost.
     while two.take().is_some() {}
-    let mut passed = 1;
-    while passed > 0 {
-        passed = pass(&mut one, &mut two, replica(1)) + pass(&mut two, &mut one, replica(2));
+    let mut delivered = 1;
+    while delivered > 0 {
+        delivered = deliver(&mut one, &mut two, replica(1)) + deliver(&mut two, &mut one, replica(2));
     }
     assert_eq!(one.shard(ShardId(0)), two.shard(ShardId(0)));
     assert_eq!(one.shard(ShardId(0)).unwrap().len(), 2);
@@ -401,7 +410,7 @@ fn who_is_asked_asks_back_for_what_is_missing() {
 
 /// A node learns from another one that a third was forgotten, while it is still connected to the third.
 #[test]
-fn who_was_forgotten_elsewhere_is_no_peer_any_more() {
+fn replica_forgotten_by_another_node_is_no_longer_a_peer() {
     let mut network = Network::new(3, 1, config());
     network.add(NodeId(2), "forgotten");
     network.run(SETTLE);
@@ -413,14 +422,14 @@ fn who_was_forgotten_elsewhere_is_no_peer_any_more() {
     let all = (0..SHARDS)
         .map(ShardId)
         .all(|shard| second.replicator.shard(shard).is_some_and(|shard| shard.context().is_forgotten(replica(2))));
-    assert!(all, "what one shard learned holds for all");
-    assert_eq!(network.nodes[&NodeId(2)].expelled, Some(Expulsion::Forgotten), "and it is told itself");
+    assert!(all, "the replica is forgotten in all shards");
+    assert_eq!(network.nodes[&NodeId(2)].expelled, Some(Expulsion::Forgotten), "the forgotten replica is notified");
 }
 
 /// A node that joins a large cluster receives the digests of all peers and the shards from one. It is then synced with
 /// all peers that have equal digests.
 #[test]
-fn new_peer_is_synced_with_all_who_hold_the_same() {
+fn new_peer_is_synced_with_all_peers_that_have_equal_digests() {
     let mut network = Network::new(5, 1, config());
     for key in 0..20 {
         network.add(NodeId(key % 5), &format!("key {key}"));
@@ -435,7 +444,7 @@ fn new_peer_is_synced_with_all_who_hold_the_same() {
 
 /// Two nodes can't reach each other, and a third reaches both.
 #[test]
-fn what_a_node_wrote_comes_by_way_of_others_and_is_seen_when_it_is_up() {
+fn writes_arrive_through_other_nodes_and_are_visible_once_their_node_is_up() {
     let mut network = Network::new(3, 1, config());
     network.run(SETTLE);
     network.event(NodeId(0), Event::Down(replica(2)));

@@ -28,8 +28,8 @@ pub(crate) trait Subject {
 
 pub(crate) enum Sets {}
 pub(crate) enum Maps {}
-pub(crate) enum Grows {}
-pub(crate) enum Counts {}
+pub(crate) enum GCounters {}
+pub(crate) enum PnCounters {}
 pub(crate) enum Flags {}
 
 impl Subject for Sets {
@@ -61,7 +61,7 @@ impl Subject for Maps {
     }
 }
 
-impl Subject for Grows {
+impl Subject for GCounters {
     type K = ReplicaId;
     type V = tiebeam_crdt::Count;
 
@@ -70,7 +70,7 @@ impl Subject for Grows {
     }
 }
 
-impl Subject for Counts {
+impl Subject for PnCounters {
     type K = ReplicaId;
     type V = tiebeam_crdt::PnCount;
 
