@@ -82,7 +82,7 @@ mod tests {
     }
 
     #[test]
-    fn jump_is_seen_by_both_clocks_and_setting_the_wall_by_one() {
+    fn jump_moves_both_clocks_and_set_wall_only_the_wall_clock() {
         let mut clock = Clock::new();
         let (monotonic, wall) = (clock.monotonic(5), clock.wall(5));
         clock.jump(5, 1000);

@@ -67,14 +67,14 @@ impl Fault {
 /// Generates the faults between two points in time, in order.
 #[must_use]
 pub fn generate(seed: u64, nodes: &[NodeId], from: u64, until: u64) -> Vec<(u64, Fault)> {
-    let mut chance = FaultGenerator { rng: fastrand::Rng::with_seed(seed ^ 0xfa_0175), nodes };
+    let mut generator = FaultGenerator { rng: fastrand::Rng::with_seed(seed ^ 0xfa_0175), nodes };
     let mut faults = Vec::new();
     let mut at = from;
     // Some runs have many faults, others have long times without any, in which all nodes reconnect.
-    let gap_ms = [500, 2_000, 8_000][chance.rng.usize(..3)];
+    let gap_ms = [500, 2_000, 8_000][generator.rng.usize(..3)];
     while at < until {
-        faults.extend(chance.fault(at).into_iter().filter(|(at, _)| *at < until));
-        at += chance.rng.u64(1..2 * gap_ms) * MS;
+        faults.extend(generator.fault(at).into_iter().filter(|(at, _)| *at < until));
+        at += generator.rng.u64(1..2 * gap_ms) * MS;
     }
     faults.sort_by_key(|(at, _)| *at);
     faults
@@ -91,10 +91,10 @@ impl FaultGenerator<'_> {
     }
 
     /// Short and long durations are equally likely, because timeouts of all lengths have edge cases.
-    fn after(&mut self, at: u64, least_ms: u64, most_ms: u64) -> u64 {
-        let ratio = u32::try_from(most_ms / least_ms).unwrap_or(u32::MAX).ilog2();
-        let least = least_ms << self.rng.u32(..=ratio);
-        at + self.rng.u64(least * MS..=2 * least * MS)
+    fn after(&mut self, at: u64, min_ms: u64, max_ms: u64) -> u64 {
+        let ratio = u32::try_from(max_ms / min_ms).unwrap_or(u32::MAX).ilog2();
+        let lower_ms = min_ms << self.rng.u32(..=ratio);
+        at + self.rng.u64(lower_ms * MS..=2 * lower_ms * MS)
     }
 
     fn fault(&mut self, at: u64) -> Vec<(u64, Fault)> {
@@ -139,14 +139,14 @@ impl FaultGenerator<'_> {
 
     fn link(&mut self) -> Link {
         let permille = [0, 10, 100, 400];
-        let some = |rng: &mut fastrand::Rng| permille[rng.usize(..permille.len())];
+        let pick_permille = |rng: &mut fastrand::Rng| permille[rng.usize(..permille.len())];
         let rng = &mut self.rng;
         Link {
             delay_us: [200, 2_000, 40_000, 300_000][rng.usize(..4)],
             jitter_us: [200, 5_000, 100_000][rng.usize(..3)],
-            loss_permille: some(rng),
-            duplicate_permille: some(rng),
-            reorder_permille: some(rng),
+            loss_permille: pick_permille(rng),
+            duplicate_permille: pick_permille(rng),
+            reorder_permille: pick_permille(rng),
             mtu_bytes: [1500, 1500, 1280, 1200][rng.usize(..4)],
         }
     }

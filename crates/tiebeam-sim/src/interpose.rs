@@ -13,7 +13,7 @@
 //! neither allocate nor lock, and simulated calls never fail.
 //!
 //! Further reading: ADR 0027; the crate `mad-turmoil`, which replaces clocks and entropy in the same way.
-#![expect(unsafe_code, reason = "symbols of libc can be defined in no other way; ADR 0027")]
+#![expect(unsafe_code, reason = "there is no other way to define symbols of libc; ADR 0027")]
 
 use std::cell::Cell;
 use std::ffi::{c_int, c_long, c_uint, c_void};
@@ -35,7 +35,7 @@ thread_local! {
     /// `None` on threads that aren't simulated.
     static WORLD: Cell<Option<World>> = const { Cell::new(None) };
     /// Set while a runtime is about to park.
-    static PARKS: Cell<bool> = const { Cell::new(false) };
+    static IS_PARKING: Cell<bool> = const { Cell::new(false) };
     /// When the parked runtime would have woken.
     static IDLE: Cell<Option<u64>> = const { Cell::new(None) };
 }
@@ -57,12 +57,12 @@ pub fn set_clocks(monotonic: u64, wall: u64) {
 
 /// Records that the runtime of this thread is about to park.
 pub fn parks() {
-    PARKS.set(true);
+    IS_PARKING.set(true);
 }
 
 /// Records that the runtime is no longer parked.
 pub fn unparked() {
-    PARKS.set(false);
+    IS_PARKING.set(false);
 }
 
 /// Returns when the parked runtime would have woken, in nanoseconds of its monotonic clock. `None` if no runtime has
@@ -116,7 +116,9 @@ pub unsafe extern "C" fn getrandom(buffer: *mut c_void, len: usize, flags: c_uin
         return isize::try_from(len).unwrap_or(isize::MAX);
     }
     // SAFETY: the kernel checks the arguments, which come from the caller.
-    unsafe { pass_on(libc::SYS_getrandom, [buffer as c_long, len as c_long, c_long::from(flags), 0, 0, 0]) as isize }
+    unsafe {
+        real_syscall(libc::SYS_getrandom, [buffer as c_long, len as c_long, c_long::from(flags), 0, 0, 0]) as isize
+    }
 }
 
 /// Replaces the libc function.
@@ -138,7 +140,7 @@ pub unsafe extern "C" fn getentropy(buffer: *mut c_void, len: usize) -> c_int {
 #[unsafe(no_mangle)]
 pub unsafe extern "C" fn clock_gettime(clock: libc::clockid_t, time: *mut libc::timespec) -> c_int {
     let Some(world) = WORLD.get() else {
-        let next = next(c"clock_gettime".as_ptr(), &REAL_CLOCK);
+        let next = next_symbol(c"clock_gettime".as_ptr(), &REAL_CLOCK);
         // SAFETY: the next symbol is libc's function of the same name, which has this signature.
         let real: unsafe extern "C" fn(libc::clockid_t, *mut libc::timespec) -> c_int =
             unsafe { std::mem::transmute(next) };
@@ -174,14 +176,14 @@ pub unsafe extern "C" fn syscall(
     match number {
         // SAFETY: the arguments of this system call are a buffer and its length.
         libc::SYS_getrandom if unsafe { fill_raw(a as *mut c_void, b as usize) } => b,
-        // SAFETY: the fourth argument of a wait is null or a time; see `answers_wait`.
-        libc::SYS_futex if PARKS.get() && unsafe { answers_wait(b, d as *const libc::timespec) } => {
+        // SAFETY: the fourth argument of a wait is null or a time; see `intercept_wait`.
+        libc::SYS_futex if IS_PARKING.get() && unsafe { intercept_wait(b, d as *const libc::timespec) } => {
             // SAFETY: the pointer refers to the error number of this thread.
             unsafe { *libc::__errno_location() = libc::ETIMEDOUT };
             -1
         }
         // SAFETY: the arguments come from the caller.
-        _ => unsafe { pass_on(number, [a, b, c, d, e, f]) },
+        _ => unsafe { real_syscall(number, [a, b, c, d, e, f]) },
     }
 }
 
@@ -189,7 +191,7 @@ pub unsafe extern "C" fn syscall(
 ///
 /// # Safety
 /// `until` must come from the caller of `futex`: it is null or readable.
-unsafe fn answers_wait(operation: c_long, until: *const libc::timespec) -> bool {
+unsafe fn intercept_wait(operation: c_long, until: *const libc::timespec) -> bool {
     let operation = c_int::try_from(operation).unwrap_or(0) & libc::FUTEX_CMD_MASK;
     if operation != libc::FUTEX_WAIT_BITSET || until.is_null() || WORLD.get().is_none() {
         return false;
@@ -205,8 +207,8 @@ unsafe fn answers_wait(operation: c_long, until: *const libc::timespec) -> bool 
 ///
 /// # Safety
 /// As for libc's `syscall`.
-unsafe fn pass_on(number: c_long, [a, b, c, d, e, f]: [c_long; 6]) -> c_long {
-    let next = next(c"syscall".as_ptr(), &REAL_SYSCALL);
+unsafe fn real_syscall(number: c_long, [a, b, c, d, e, f]: [c_long; 6]) -> c_long {
+    let next = next_symbol(c"syscall".as_ptr(), &REAL_SYSCALL);
     // SAFETY: the next symbol is libc's function of the same name, which has this signature.
     let real: unsafe extern "C" fn(c_long, ...) -> c_long = unsafe { std::mem::transmute(next) };
     // SAFETY: the arguments come from the caller.
@@ -217,7 +219,7 @@ static REAL_CLOCK: AtomicUsize = AtomicUsize::new(0);
 static REAL_SYSCALL: AtomicUsize = AtomicUsize::new(0);
 
 /// Returns libc's own function of this name, which the one in this module hides.
-fn next(name: *const std::ffi::c_char, found: &AtomicUsize) -> *mut c_void {
+fn next_symbol(name: *const std::ffi::c_char, found: &AtomicUsize) -> *mut c_void {
     let known = found.load(Ordering::Relaxed);
     if known != 0 {
         return known as *mut c_void;
@@ -225,8 +227,8 @@ fn next(name: *const std::ffi::c_char, found: &AtomicUsize) -> *mut c_void {
     // SAFETY: the name is a C string.
     let address = unsafe { libc::dlsym(libc::RTLD_NEXT, name) };
     if address.is_null() {
-        // Don't panic: that would read the clock or wait, and so call this function again. SAFETY: this ends the
-        // process.
+        // Don't panic: that would read the clock or wait, and so call this function again.
+        // SAFETY: this ends the process.
         unsafe { libc::abort() }
     }
     found.store(address as usize, Ordering::Relaxed);

@@ -87,9 +87,9 @@ fn main() -> anyhow::Result<ExitCode> {
         return members(membership::Plan { seed, nodes, cores, rounds, bad_s: bad });
     }
     match (cli.seed, cli.seeds) {
-        (Some(seed), _) => one(&cli, seed),
-        (None, Some(count)) => many(&cli, count),
-        (None, None) => anyhow::bail!("say --seed N, or --seeds COUNT"),
+        (Some(seed), _) => run_seed(&cli, seed),
+        (None, Some(count)) => run_seeds(&cli, count),
+        (None, None) => anyhow::bail!("pass --seed N or --seeds COUNT"),
     }
 }
 
@@ -102,18 +102,23 @@ fn members(plan: membership::Plan) -> anyhow::Result<ExitCode> {
 }
 
 /// Runs one seed in this process.
-fn one(cli: &Cli, seed: u64) -> anyhow::Result<ExitCode> {
+fn run_seed(cli: &Cli, seed: u64) -> anyhow::Result<ExitCode> {
     silence_intended_panics();
-    watch(repro_command(cli, seed));
-    let usual = plan(cli, seed);
-    let nodes = cli.nodes.unwrap_or(usual.nodes);
-    let cores = cli.cores.or(cli.nodes).unwrap_or(usual.cores);
-    let plan =
-        Plan { nodes, cores, faults_until_s: cli.faults.unwrap_or(usual.faults_until_s), level: cli.level, ..usual };
+    start_watchdog(repro_command(cli, seed));
+    let default = plan(cli, seed);
+    let nodes = cli.nodes.unwrap_or(default.nodes);
+    let cores = cli.cores.or(cli.nodes).unwrap_or(default.cores);
+    let plan = Plan {
+        nodes,
+        cores,
+        faults_until_s: cli.faults.unwrap_or(default.faults_until_s),
+        level: cli.level,
+        ..default
+    };
     let Outcome { failure, log, joined_after } = run(plan);
     let mut out = std::io::stdout().lock();
     if let Some(path) = &cli.log {
-        write(&log, path)?;
+        write_log(&log, path)?;
     }
     let Some(failure) = failure else {
         let joined_ms = joined_after.unwrap_or(0) / 1_000_000;
@@ -121,7 +126,7 @@ fn one(cli: &Cli, seed: u64) -> anyhow::Result<ExitCode> {
         return Ok(ExitCode::SUCCESS);
     };
     let path = cli.log.clone().unwrap_or_else(|| std::env::temp_dir().join(format!("sim-{seed}.log")));
-    write(&log, &path)?;
+    write_log(&log, &path)?;
     writeln!(out, "{}   # {failure} (log: {})", repro_command(cli, seed), path.display())?;
     Ok(ExitCode::FAILURE)
 }
@@ -151,18 +156,18 @@ fn arguments(cli: &Cli) -> String {
 
 /// Ends the process if the seed doesn't finish. Nodes may keep each other busy without any progress of virtual time.
 #[expect(clippy::disallowed_methods, reason = "a thread beside the simulation, on the real clock")]
-fn watch(repro_command: String) {
-    let watch = move || {
+fn start_watchdog(repro_command: String) {
+    let watchdog = move || {
         std::thread::sleep(SEED_TIME_MAX);
         let _ = writeln!(std::io::stdout(), "{repro_command}   # not done after {} s", SEED_TIME_MAX.as_secs());
         std::process::exit(1);
     };
-    drop(std::thread::spawn(watch));
+    drop(std::thread::spawn(watchdog));
 }
 
 /// Runs seeds in processes of their own, as many at the same time as there are jobs.
-fn many(cli: &Cli, count: u64) -> anyhow::Result<ExitCode> {
-    let myself = std::env::current_exe().context("this program has no path")?;
+fn run_seeds(cli: &Cli, count: u64) -> anyhow::Result<ExitCode> {
+    let executable = std::env::current_exe().context("can't determine the path of this program")?;
     let (next, failed) = (AtomicU64::new(0), AtomicU64::new(0));
     let work = || loop {
         let at = next.fetch_add(1, Ordering::Relaxed);
@@ -170,7 +175,7 @@ fn many(cli: &Cli, count: u64) -> anyhow::Result<ExitCode> {
             return anyhow::Ok(());
         }
         let seed = cli.from + at;
-        let mut command = Command::new(&myself);
+        let mut command = Command::new(&executable);
         command.args(["--seed", &seed.to_string(), "--level", &cli.level.to_string()]);
         command.args(arguments(cli).split_whitespace());
         let fails = u64::from(!succeeds(cli, seed, command)?);
@@ -181,7 +186,7 @@ fn many(cli: &Cli, count: u64) -> anyhow::Result<ExitCode> {
     };
     std::thread::scope(|scope| {
         let workers: Vec<_> = (0..cli.jobs.max(1)).map(|_| scope.spawn(work)).collect();
-        workers.into_iter().try_for_each(|worker| worker.join().expect("nothing there panics"))
+        workers.into_iter().try_for_each(|worker| worker.join().expect("workers don't panic"))
     })?;
     let failed = failed.into_inner();
     writeln!(std::io::stdout(), "{} of {count} seeds hold, from {}", count - failed, cli.from)?;
@@ -197,12 +202,12 @@ fn succeeds(cli: &Cli, seed: u64, mut command: Command) -> anyhow::Result<bool> 
     let mut out = std::io::stdout().lock();
     out.write_all(&output.stdout)?;
     if output.stdout.is_empty() {
-        writeln!(out, "{}   # ended as {}", repro_command(cli, seed), output.status)?;
+        writeln!(out, "{}   # exited with {}", repro_command(cli, seed), output.status)?;
     }
     Ok(false)
 }
 
-fn write(log: &Log, path: &std::path::Path) -> anyhow::Result<()> {
+fn write_log(log: &Log, path: &std::path::Path) -> anyhow::Result<()> {
     let file = std::fs::File::create(path).with_context(|| format!("log {} can't be written", path.display()))?;
     let mut file = std::io::BufWriter::new(file);
     for entry in log.entries() {
@@ -213,10 +218,10 @@ fn write(log: &Log, path: &std::path::Path) -> anyhow::Result<()> {
 
 /// Suppresses the messages of intended panics. The log contains everything relevant about them.
 fn silence_intended_panics() {
-    let usual = std::panic::take_hook();
+    let default = std::panic::take_hook();
     std::panic::set_hook(Box::new(move |panic| {
         if panic.payload_as_str() != Some(tiebeam_sim::workload::INTENDED_PANIC) {
-            usual(panic);
+            default(panic);
         }
     }));
 }

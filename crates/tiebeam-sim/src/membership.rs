@@ -91,7 +91,7 @@ impl Records {
         for (at, by, ..) in self
             .observations()
             .iter()
-            .filter(|observations| (observations.2, observations.3, observations.4) == (of, incarnation, is_up))
+            .filter(|observation| (observation.2, observation.3, observation.4) == (of, incarnation, is_up))
         {
             if *at >= since {
                 seen.entry(*by).or_insert(at - since);
@@ -149,7 +149,7 @@ fn scenario(plan: Plan, mut simulation: Simulation, records: &Records) -> Result
     let from = simulation.now();
     simulation.run_until(from + plan.bad_s * SECOND);
     let lost =
-        records.observations().iter().filter(|observations| observations.0 >= from && !observations.4).count() as u64;
+        records.observations().iter().filter(|observation| observation.0 >= from && !observation.4).count() as u64;
     joins.sort_unstable();
     deaths.sort_unstable();
     let expected = usize::try_from(plan.rounds * (count - 1)).unwrap_or(0);

@@ -72,7 +72,7 @@ pub enum Delivery {
 /// All links, and the datagrams in flight.
 #[derive(Debug)]
 pub struct Network {
-    chance: fastrand::Rng,
+    rng: fastrand::Rng,
     default_link: Link,
     links: BTreeMap<(NodeId, NodeId), Link>,
     cut: BTreeSet<(NodeId, NodeId)>,
@@ -88,7 +88,7 @@ impl Network {
     #[must_use]
     pub fn new(seed: u64) -> Self {
         Self {
-            chance: fastrand::Rng::with_seed(seed),
+            rng: fastrand::Rng::with_seed(seed),
             default_link: Link::GOOD,
             links: BTreeMap::new(),
             cut: BTreeSet::new(),
@@ -140,10 +140,10 @@ impl Network {
         if datagram.bytes.len() > link.mtu_bytes {
             return Delivery::TooLong;
         }
-        if self.hits(link.loss_permille) {
+        if self.happens(link.loss_permille) {
             return Delivery::Lost;
         }
-        let twice = self.hits(link.duplicate_permille).then(|| datagram.clone());
+        let twice = self.happens(link.duplicate_permille).then(|| datagram.clone());
         let first = self.put(now, link, datagram);
         twice.map_or(Delivery::Arrives(first), |again| Delivery::ArrivesTwice(first, self.put(now, link, again)))
     }
@@ -160,19 +160,19 @@ impl Network {
         self.in_flight.first_key_value().map(|((at, _), _)| *at)
     }
 
-    fn hits(&mut self, permille: u16) -> bool {
-        permille > 0 && self.chance.u16(..1000) < permille
+    fn happens(&mut self, permille: u16) -> bool {
+        permille > 0 && self.rng.u16(..1000) < permille
     }
 
     fn put(&mut self, now: u64, link: Link, datagram: Datagram) -> u64 {
         let pair = (datagram.from, datagram.to);
-        let falls_back = self.hits(link.reorder_permille);
-        let mut delay_us = link.delay_us + self.chance.u64(..=link.jitter_us);
-        if falls_back {
-            delay_us += self.chance.u64(..=FALL_BACK_US_MAX);
+        let is_reordered = self.happens(link.reorder_permille);
+        let mut delay_us = link.delay_us + self.rng.u64(..=link.jitter_us);
+        if is_reordered {
+            delay_us += self.rng.u64(..=FALL_BACK_US_MAX);
         }
         let mut at = (now + delay_us * 1000).next_multiple_of(GRAIN_NANOS);
-        if !falls_back {
+        if !is_reordered {
             let latest = self.latest.entry(pair).or_default();
             at = at.max(*latest);
             *latest = at;
@@ -211,7 +211,7 @@ mod tests {
     }
 
     #[test]
-    fn steady_link_delays_all_alike() {
+    fn link_without_jitter_delays_all_datagrams_equally() {
         assert_eq!(arrivals(STEADY, 1, 3), [(1000, 0), (2000, 1), (3000, 2)]);
     }
 
@@ -236,7 +236,7 @@ mod tests {
     }
 
     #[test]
-    fn chance_loses_doubles_and_reorders_as_told() {
+    fn datagrams_are_lost_duplicated_and_reordered_as_configured() {
         let link = Link { loss_permille: 200, ..STEADY };
         let arrived = [(1000, 0), (2000, 1), (3000, 2), (5000, 4), (6000, 5), (8000, 7), (9000, 8), (10_000, 9)];
         assert_eq!(arrivals(link, 7, 10), arrived);
@@ -269,7 +269,7 @@ mod tests {
     }
 
     #[test]
-    fn same_seed_has_the_same_fates() {
+    fn same_seed_gives_the_same_arrivals() {
         let link = Link { jitter_us: 500, loss_permille: 100, duplicate_permille: 50, reorder_permille: 50, ..STEADY };
         assert_eq!(arrivals(link, 9, 200), arrivals(link, 9, 200));
         assert_ne!(arrivals(link, 9, 200), arrivals(link, 10, 200));

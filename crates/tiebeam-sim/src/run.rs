@@ -109,8 +109,8 @@ fn begin(workloads: &[Arc<dyn Workload>]) -> Work {
     })
 }
 
-/// Runs the faults, heals the network, and checks all workloads at the end. Returns how long after healing all nodes saw
-/// each other.
+/// Runs the faults, heals the network, and checks all workloads at the end. Returns how long after healing all nodes
+/// saw each other.
 fn run_phases(plan: Plan, simulation: &mut Simulation, workloads: &[Arc<dyn Workload>]) -> Option<u64> {
     let nodes = simulation.nodes().to_vec();
     let until = plan.faults_until_s * SECOND;
@@ -127,9 +127,9 @@ fn run_phases(plan: Plan, simulation: &mut Simulation, workloads: &[Arc<dyn Work
     simulation.env().log(NodeId(0), "all faults are over".to_owned());
     faults::heal(simulation);
     simulation.env().state().is_healed = true;
-    let joined_at = join(simulation, until + JOINED_NANOS_MAX)?;
+    let joined_at = wait_until_joined(simulation, until + JOINED_NANOS_MAX)?;
     simulation.run_until(until + plan.quiet_s * SECOND);
-    let latest = staying(simulation).into_iter().map(|node| (node, simulation.incarnation(node))).collect();
+    let latest = remaining_nodes(simulation).into_iter().map(|node| (node, simulation.incarnation(node))).collect();
     let quiet_from = until + JOINED_NANOS_MAX;
     let end = FinalState { latest, quiet_from, env: Arc::clone(simulation.env()) };
     workloads.iter().for_each(|workload| workload.check(&end));
@@ -137,23 +137,23 @@ fn run_phases(plan: Plan, simulation: &mut Simulation, workloads: &[Arc<dyn Work
 }
 
 /// Returns the nodes that were not removed from the cluster.
-fn staying(simulation: &Simulation) -> Vec<NodeId> {
+fn remaining_nodes(simulation: &Simulation) -> Vec<NodeId> {
     let removed = simulation.env().state().removed.clone();
     simulation.nodes().iter().copied().filter(|node| !removed.contains(node)).collect()
 }
 
 /// Runs until `end`, when all nodes must see each other. Returns since when they do without interruption. Connections
 /// that were almost lost when the network was healed may still fail.
-fn join(simulation: &mut Simulation, end: u64) -> Option<u64> {
+fn wait_until_joined(simulation: &mut Simulation, end: u64) -> Option<u64> {
     let mut joined_at = None;
     while simulation.env().failure().is_none() {
-        let nodes = staying(simulation);
-        let blind: Vec<_> = nodes.iter().filter(|node| !simulation.sees(**node, &nodes)).collect();
-        joined_at = if blind.is_empty() { joined_at.or_else(|| Some(simulation.now())) } else { None };
+        let nodes = remaining_nodes(simulation);
+        let lagging: Vec<_> = nodes.iter().filter(|node| !simulation.sees(**node, &nodes)).collect();
+        joined_at = if lagging.is_empty() { joined_at.or_else(|| Some(simulation.now())) } else { None };
         if simulation.now() >= end {
             if joined_at.is_none() {
                 let seconds = JOINED_NANOS_MAX / SECOND;
-                simulation.env().fail(format!("{seconds} s after healing {blind:?} don't see all nodes"));
+                simulation.env().fail(format!("{seconds} s after healing {lagging:?} don't see all nodes"));
             }
             return joined_at;
         }

@@ -37,10 +37,10 @@ pub(crate) struct SimNode {
     pub(crate) paused_at: Option<u64>,
     /// When the node needs to run next, unless a datagram arrives earlier.
     pub(crate) due: u64,
-    start: Option<Start>,
+    running: Option<Running>,
 }
 
-struct Start {
+struct Running {
     runtime: Runtime,
     socket: Arc<SimSocket>,
     cluster: Arc<OnceLock<Cluster>>,
@@ -57,7 +57,7 @@ impl fmt::Debug for SimNode {
 
 impl SimNode {
     pub(crate) const fn new(node: NodeId) -> Self {
-        Self { node, incarnation: Incarnation(0), clock: Clock::new(), paused_at: None, due: u64::MAX, start: None }
+        Self { node, incarnation: Incarnation(0), clock: Clock::new(), paused_at: None, due: u64::MAX, running: None }
     }
 
     /// Starts the node. `work` starts when the node has opened its socket.
@@ -69,7 +69,7 @@ impl SimNode {
         env: &Arc<Environment>,
         work: impl FnOnce(NodeContext) -> futures::future::BoxFuture<'static, ()> + Send + 'static,
     ) {
-        assert!(self.start.is_none(), "{} runs already", self.node);
+        assert!(self.running.is_none(), "{} is already running", self.node);
         self.incarnation = config.net.incarnation;
         interpose::set_clocks(self.clock.monotonic(now), self.clock.wall(now));
         let socket = SimSocket::new(self.node, Arc::clone(env));
@@ -92,17 +92,17 @@ impl SimNode {
                         let _ = started.set(cluster.clone());
                         work(NodeContext { system, cluster, nodes, env }).await;
                     }
-                    Err(error) => env.fail(format!("node does not start: {error:?}")),
+                    Err(error) => env.fail(format!("node failed to start: {error:?}")),
                 }
             }));
         }
-        self.start = Some(Start { runtime, socket, cluster });
+        self.running = Some(Running { runtime, socket, cluster });
         self.due = now;
     }
 
     /// Crashes the node. Nothing that it still sends reaches the network.
     pub(crate) fn crash(&mut self, now: u64) {
-        let Some(Start { runtime, socket, cluster }) = self.start.take() else { return };
+        let Some(Running { runtime, socket, cluster }) = self.running.take() else { return };
         interpose::set_clocks(self.clock.monotonic(now), self.clock.wall(now));
         socket.close();
         drop(runtime);
@@ -113,10 +113,10 @@ impl SimNode {
 
     /// Runs the node until it has nothing left to do at `now`.
     pub(crate) fn run(&mut self, now: u64) {
-        let Some(start) = &self.start else { return };
+        let Some(running) = &self.running else { return };
         interpose::set_clocks(self.clock.monotonic(now), self.clock.wall(now));
         interpose::take_idle();
-        let idle_until = start.runtime.block_on(poll_fn(|cx| {
+        let idle_until = running.runtime.block_on(poll_fn(|cx| {
             if let Some(until) = interpose::take_idle() {
                 return Poll::Ready(until);
             }
@@ -137,16 +137,16 @@ impl SimNode {
     }
 
     pub(crate) fn is_up(&self) -> bool {
-        self.start.is_some()
+        self.running.is_some()
     }
 
     pub(crate) fn socket(&self) -> Option<&Arc<SimSocket>> {
-        self.start.as_ref().map(|start| &start.socket)
+        self.running.as_ref().map(|running| &running.socket)
     }
 
     /// Returns the node's cluster handle, once it has opened its socket.
     pub(crate) fn cluster(&self) -> Option<&Cluster> {
-        self.start.as_ref()?.cluster.get()
+        self.running.as_ref()?.cluster.get()
     }
 }
 
@@ -163,5 +163,5 @@ fn runtime() -> Runtime {
         .on_thread_park(interpose::parks)
         .on_thread_unpark(unparked)
         .build()
-        .expect("a runtime without sockets needs nothing of the system")
+        .expect("a runtime without sockets needs no system resources")
 }

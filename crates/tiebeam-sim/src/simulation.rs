@@ -114,14 +114,14 @@ impl Simulation {
         let (now, founders) = (self.now(), self.cores().take(founders).collect());
         let Some(host) = self.hosts.get_mut(&node).filter(|host| !host.is_up()) else { return };
         let incarnation = Incarnation(host.incarnation.0 + 1);
-        let cookie = Cookie::new("a secret of the simulation").expect("longer than a cookie's least");
+        let cookie = Cookie::new("a secret of the simulation").expect("the cookie is long enough");
         let mut net = tiebeam_net::Config::new(address(node), incarnation, self.credentials[&node].clone(), cookie);
         net.advertise = Some(address(node));
         let mut config = Config::new(net);
         // Like a real node, it remembers which other nodes were not removed.
         let removed = self.env.state().removed.clone();
-        let there = self.nodes.iter().filter(|node| !removed.contains(node));
-        config.seeds = there.take(SEED_NODES).map(|node| address(*node).into()).collect();
+        let remaining = self.nodes.iter().filter(|node| !removed.contains(node));
+        config.seeds = remaining.take(SEED_NODES).map(|node| address(*node).into()).collect();
         config.voters = Voters { version: 0, nodes: founders };
         self.env.log(node, format!("starts as {incarnation}"));
         self.env.state().current_node = node;
@@ -155,7 +155,7 @@ impl Simulation {
         let now = self.now();
         let Some(paused_at) = self.hosts.get_mut(&node).and_then(|host| host.paused_at.take()) else { return };
         *self.env.state().paused_nanos.entry(node).or_default() += now - paused_at;
-        self.env.log(node, "goes on".to_owned());
+        self.env.log(node, "resumes".to_owned());
     }
 
     /// Makes a node's clock run fast by `fast_ppm` millionths, or slow if negative.

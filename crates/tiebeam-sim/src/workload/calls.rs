@@ -1,7 +1,7 @@
 //! Each node calls an actor on other nodes, or sends requests to them, with timeouts that are sometimes too short.
 //!
-//! Invariants: each call ends once, within its timeout, and with the reply to its own question. An actor receives each
-//! question at most once, and a reply means that it did. At the end no call is pending beyond its timeout.
+//! Invariants: each call ends once, within its timeout, and with the reply to its own request. An actor receives each
+//! request at most once, and a reply means that it did. At the end no call is pending beyond its timeout.
 //!
 //! This fails, for example, if a request is repeated on the next connection, if a reply completes another call, or if a
 //! call outlives both its session and its timeout.
@@ -40,9 +40,9 @@ pub struct Calls {
 struct Records {
     next: u64,
     /// Pending calls: the caller, and when the call must have ended unless its node is paused.
-    under_way: BTreeMap<u64, (NodeId, Incarnation, u64)>,
-    /// The questions that an actor has received.
-    asked: BTreeSet<u64>,
+    in_flight: BTreeMap<u64, (NodeId, Incarnation, u64)>,
+    /// The ids of the calls that an actor has received.
+    received: BTreeSet<u64>,
     answered: u64,
 }
 
@@ -51,8 +51,8 @@ impl Workload for Calls {
         let records = Arc::clone(&self.records);
         async move {
             let args = (Arc::clone(&node_ctx.env), Arc::clone(&records));
-            if let Err(error) = node_ctx.system.starter().named(NAME).spawn::<Oracle>(args).await {
-                node_ctx.env.fail(format!("oracle does not start: {error}"));
+            if let Err(error) = node_ctx.system.starter().named(NAME).spawn::<Callee>(args).await {
+                node_ctx.env.fail(format!("callee failed to start: {error}"));
             }
             node_ctx.cluster.serve(SERVICE, handler(Arc::clone(&node_ctx.env), Arc::clone(&records)));
             drop(tiebeam_world::spawn("sim.calls", async move {
@@ -67,11 +67,13 @@ impl Workload for Calls {
 
     fn check(&self, final_state: &FinalState) {
         let (records, now) = (lock(&self.records), final_state.env.now());
-        let (calls, asked) = (records.next, records.asked.len());
-        final_state.env.log(NodeId(0), format!("calls: {calls} made, {asked} reached, {} answered", records.answered));
-        for (question, (node, incarnation, until)) in &records.under_way {
+        let (calls, received) = (records.next, records.received.len());
+        final_state
+            .env
+            .log(NodeId(0), format!("calls: {calls} made, {received} reached, {} answered", records.answered));
+        for (call_id, (node, incarnation, until)) in &records.in_flight {
             if final_state.is_latest(*node, *incarnation) && *until < now {
-                final_state.env.fail(format!("call {question} of {node} never ended"));
+                final_state.env.fail(format!("call {call_id} of {node} never ended"));
             }
         }
     }
@@ -84,34 +86,34 @@ async fn call(node_ctx: NodeContext, records: Arc<Mutex<Records>>) {
     let (began, paused) = (node_ctx.env.now(), node_ctx.env.paused_nanos(node_ctx.node()));
     let nanos = u64::try_from(timeout.as_nanos()).unwrap_or(u64::MAX);
     let limit = nanos + nanos * SLACK_PERCENT / 100 + SLACK_NANOS;
-    let question = {
+    let call_id = {
         let mut records = lock(&records);
         records.next += 1;
-        let question = records.next;
-        records.under_way.insert(question, (node_ctx.node(), node_ctx.incarnation(), began + limit));
-        question
+        let call_id = records.next;
+        records.in_flight.insert(call_id, (node_ctx.node(), node_ctx.incarnation(), began + limit));
+        call_id
     };
     let answer = if random_in(0..3) == 0 {
-        let body = [question.to_be_bytes(), work_ms.to_be_bytes()].concat().into();
+        let body = [call_id.to_be_bytes(), work_ms.to_be_bytes()].concat().into();
         let answer = node_ctx.cluster.request(target, SERVICE, body, timeout).await;
         answer.map(|body| word(&body, 0)).map_err(|error| error.to_string())
     } else {
-        let oracle = node_ctx.system.named::<Oracle>(target, NAME);
-        oracle.call(Ask { question, work_ms }).timeout(timeout).await.map_err(|error| error.to_string())
+        let callee = node_ctx.system.named::<Callee>(target, NAME);
+        callee.call(Request { call_id, work_ms }).timeout(timeout).await.map_err(|error| error.to_string())
     };
     let took = node_ctx.env.now()
         - began
         - (node_ctx.env.paused_nanos(node_ctx.node()) - paused).min(node_ctx.env.now() - began);
     let mut records = lock(&records);
-    records.under_way.remove(&question);
+    records.in_flight.remove(&call_id);
     records.answered += u64::from(answer.is_ok());
     if took > limit {
-        node_ctx.env.fail(format!("call {question} of {} took {took} ns of {nanos}: {answer:?}", node_ctx.node()));
+        node_ctx.env.fail(format!("call {call_id} of {} took {took} ns of {nanos}: {answer:?}", node_ctx.node()));
     }
     if let Ok(answer) = answer
-        && (answer != !question || !records.asked.contains(&question))
+        && (answer != !call_id || !records.received.contains(&call_id))
     {
-        node_ctx.env.fail(format!("call {question} of {} is answered {answer}", node_ctx.node()));
+        node_ctx.env.fail(format!("call {call_id} of {} got the wrong reply {answer}", node_ctx.node()));
     }
 }
 
@@ -123,34 +125,34 @@ fn word(body: &[u8], index: usize) -> u64 {
 
 /// Handles requests in the way in which the actor handles calls.
 fn handler(env: Arc<Environment>, records: Arc<Mutex<Records>>) -> RequestHandler {
-    Arc::new(move |asker, body| {
-        let (question, work_ms) = (word(&body, 0), word(&body, 1));
-        if !lock(&records).asked.insert(question) {
-            env.fail(format!("request {question} of {} is served twice", asker.node));
+    Arc::new(move |caller, body| {
+        let (call_id, work_ms) = (word(&body, 0), word(&body, 1));
+        if !lock(&records).received.insert(call_id) {
+            env.fail(format!("request {call_id} of {} is served twice", caller.node));
         }
         async move {
             if work_ms > 0 {
                 tiebeam_world::sleep(Duration::from_millis(work_ms)).await;
             }
-            Ok(Bytes::copy_from_slice(&(!question).to_be_bytes()))
+            Ok(Bytes::copy_from_slice(&(!call_id).to_be_bytes()))
         }
         .boxed()
     })
 }
 
 #[derive(Debug, Serialize, Deserialize)]
-struct Ask {
-    question: u64,
+struct Request {
+    call_id: u64,
     work_ms: u64,
 }
 
 /// Replies when its work is done.
-struct Oracle {
+struct Callee {
     env: Arc<Environment>,
     records: Arc<Mutex<Records>>,
 }
 
-impl Actor for Oracle {
+impl Actor for Callee {
     type Args = (Arc<Environment>, Arc<Mutex<Records>>);
 
     async fn init((env, records): Self::Args, _: &mut Ctx<Self>) -> Result<Self, ExitReason> {
@@ -158,23 +160,23 @@ impl Actor for Oracle {
     }
 
     fn table() -> MessageTable<Self> {
-        MessageTable::new().call_deferred::<Ask>(1)
+        MessageTable::new().call_deferred::<Request>(1)
     }
 }
 
-impl Deferred<Ask> for Oracle {
+impl Deferred<Request> for Callee {
     type Reply = u64;
 
-    async fn handle_call(&mut self, ask: Ask, reply_to: ReplyTo<u64>, ctx: &mut Ctx<Self>) {
-        if !lock(&self.records).asked.insert(ask.question) {
-            self.env.fail(format!("oracle {} is asked {} twice", ctx.pid(), ask.question));
+    async fn handle_call(&mut self, request: Request, reply_to: ReplyTo<u64>, ctx: &mut Ctx<Self>) {
+        if !lock(&self.records).received.insert(request.call_id) {
+            self.env.fail(format!("callee {} received call {} twice", ctx.pid(), request.call_id));
         }
-        if ask.work_ms == 0 {
-            return reply_to.send(!ask.question);
+        if request.work_ms == 0 {
+            return reply_to.send(!request.call_id);
         }
         ctx.spawn_task(async move {
-            tiebeam_world::sleep(Duration::from_millis(ask.work_ms)).await;
-            reply_to.send(!ask.question);
+            tiebeam_world::sleep(Duration::from_millis(request.work_ms)).await;
+            reply_to.send(!request.call_id);
         });
     }
 }

@@ -4,7 +4,7 @@
 //! Invariants: the reads and writes of each key are linearizable. Watchers see each change once, in order and without
 //! gaps. The fencing tokens of a lock increase with each holder. At the end all nodes get replies again.
 //!
-//! This fails, for example, if an entry is acknowledged before a majority has synced it, if a deposed leader serves
+//! This fails, for example, if an entry is acknowledged before a majority has synced it, if a former leader serves
 //! reads, if a replica that has lost its disk votes, if a repeated command is applied twice, or if a snapshot is
 //! incomplete.
 
@@ -60,7 +60,7 @@ impl Workload for Keys {
                 drop(tiebeam_world::spawn("sim.replica", replica));
             }
             for _ in 0..CALLERS {
-                drop(tiebeam_world::spawn("sim.keys", call_on(node_ctx.clone(), kv.clone(), Arc::clone(&records))));
+                drop(tiebeam_world::spawn("sim.keys", run_caller(node_ctx.clone(), kv.clone(), Arc::clone(&records))));
             }
             drop(tiebeam_world::spawn("sim.watch", watch::watch(node_ctx.clone(), kv.clone(), Arc::clone(&records))));
             drop(tiebeam_world::spawn("sim.lock", lock::compete(node_ctx, kv, records)));
@@ -98,7 +98,7 @@ impl Workload for Keys {
 }
 
 /// Runs one operation after the other. An operation that is pending when the node crashes may have been applied.
-async fn call_on(node_ctx: NodeContext, kv: Kv, records: SharedRecords) {
+async fn run_caller(node_ctx: NodeContext, kv: Kv, records: SharedRecords) {
     let mut caller = Caller::new(kv.clone());
     loop {
         tiebeam_world::sleep(Duration::from_millis(random_in(0..200))).await;
@@ -118,7 +118,7 @@ async fn call_on(node_ctx: NodeContext, kv: Kv, records: SharedRecords) {
             (records.next, node_ctx.env.now())
         };
         let intent = caller.intend(&key, number, tiebeam_world::random());
-        let note = |operation: Option<RegisterOperation>, returned| {
+        let record = |operation: Option<RegisterOperation>, returned| {
             let mut records = lock(&records);
             let history = records.histories.entry(key.clone()).or_default();
             match operation {
@@ -126,10 +126,10 @@ async fn call_on(node_ctx: NodeContext, kv: Kv, records: SharedRecords) {
                 None => _ = history.remove(&number),
             }
         };
-        note(intent.unanswered(), None);
+        record(intent.unanswered(), None);
         let done = caller.act(&key, intent).await;
         let now = node_ctx.env.now();
-        note(done.map(|(operation, _)| operation), done.is_some_and(|(_, answered)| answered).then_some(now));
+        record(done.map(|(operation, _)| operation), done.is_some_and(|(_, answered)| answered).then_some(now));
         if done.is_some_and(|(_, is_answered)| is_answered) {
             let mut records = lock(&records);
             records.answered += 1;

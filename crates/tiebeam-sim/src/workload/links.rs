@@ -28,17 +28,17 @@ use super::{FinalState, INTENDED_PANIC, Workload};
 use crate::environment::Environment;
 use crate::node_context::{NodeContext, random_in};
 
-/// The longest life of a child in milliseconds.
-const LIFE_MS_MAX: u64 = 8_000;
-/// How long a notification may be missing at the end, in nanoseconds: the life of a child, and the time to detect a
+/// The longest lifetime of a child in milliseconds.
+const LIFETIME_MS_MAX: u64 = 8_000;
+/// How long a notification may be missing at the end, in nanoseconds: the lifetime of a child, and the time to detect a
 /// lost connection.
 const PENDING_NANOS_MAX: u64 = 15_000_000_000;
 /// The largest number of children that a watcher has at once.
 const CHILDREN_MAX: usize = 16;
 const NAME: &str = "starter";
 const CHILD: Offer<Child, StartChild> = Offer::new("child");
-/// The life of a child that is to be stopped early, in milliseconds.
-const LONG_LIFE_MS: u64 = 30_000;
+/// The lifetime of a child that is to be stopped early, in milliseconds.
+const LONG_LIFETIME_MS: u64 = 30_000;
 /// How long a child may run whose watcher doesn't know of it, in nanoseconds: until the connection is considered lost.
 const UNKNOWN_NANOS_MAX: u64 = 15_000_000_000;
 
@@ -76,7 +76,7 @@ impl Workload for Links {
             node_ctx.system.offer(&CHILD, move |start| (start, Arc::clone(&env), Arc::clone(&for_children)));
             let watcher = node_ctx.system.spawn::<Watcher>((node_ctx.clone(), records)).await.err();
             if let Some(error) = starter.or(watcher) {
-                node_ctx.env.fail(format!("starter or watcher does not start: {error}"));
+                node_ctx.env.fail(format!("starter or watcher failed to start: {error}"));
             }
         }
         .boxed()
@@ -114,7 +114,7 @@ enum Ending {
 }
 
 impl Ending {
-    fn random_in() -> Self {
+    fn random() -> Self {
         [Self::Normal, Self::Shutdown, Self::Other, Self::Panic][usize::try_from(random_in(0..4)).unwrap_or(0)]
     }
 }
@@ -122,7 +122,7 @@ impl Ending {
 /// Starts a child.
 #[derive(Debug, Serialize, Deserialize)]
 struct StartChild {
-    life_ms: u64,
+    lifetime_ms: u64,
     ending: Ending,
     /// Counts the children that watchers start; 0 for children that were requested.
     number: u64,
@@ -175,7 +175,7 @@ impl Actor for Child {
 
     async fn init((start, env, records): Self::Args, ctx: &mut Ctx<Self>) -> Result<Self, ExitReason> {
         ctx.trap_exit();
-        ctx.send_after(Duration::from_millis(start.life_ms), 0);
+        ctx.send_after(Duration::from_millis(start.lifetime_ms), 0);
         let (me, StartChild { ending, number, .. }) = (ctx.pid(), start);
         let started_at = (env.now(), env.paused_nanos(me.node));
         Ok(Self { ending, number, started_at, me, env, records, exits: BTreeMap::new() })
@@ -259,16 +259,17 @@ impl Actor for Watcher {
                 ctx.send_after(Duration::from_millis(random_in(100..900)), NEXT_ACTION);
             }
             Info::Down { monitor, pid, reason } => {
-                let is_due = self
+                let is_expected = self
                     .children
                     .get_mut(&pid)
                     .is_some_and(|expected| expected.down.take_if(|due| *due == monitor).is_some());
-                self.notified(me, pid, &reason, is_due, "down");
+                self.check_notification(me, pid, &reason, is_expected, "down");
             }
             Info::Exit { from, reason } => {
-                let is_due = self.children.get_mut(&from).is_some_and(|expected| std::mem::take(&mut expected.exit))
-                    || self.was_just_unlinked(from);
-                self.notified(me, from, &reason, is_due, "exit");
+                let is_expected =
+                    self.children.get_mut(&from).is_some_and(|expected| std::mem::take(&mut expected.exit))
+                        || self.was_just_unlinked(from);
+                self.check_notification(me, from, &reason, is_expected, "exit");
             }
             Info::Timeout => {}
             _ => {}
@@ -280,7 +281,7 @@ impl Watcher {
     /// Requests a child from another node, and links to it when it has started.
     fn request_child(&mut self, ctx: &mut Ctx<Self>) {
         self.disturb(ctx);
-        let start = StartChild { life_ms: random_in(1..LIFE_MS_MAX), ending: Ending::random_in(), number: 0 };
+        let start = StartChild { lifetime_ms: random_in(1..LIFETIME_MS_MAX), ending: Ending::random(), number: 0 };
         let (named, me) = (self.node_ctx.system.named::<ChildStarter>(self.node_ctx.other(), NAME), ctx.addr());
         ctx.spawn_task(async move {
             let started = named.call(start).timeout(Duration::from_secs(1)).await;
@@ -297,14 +298,14 @@ impl Watcher {
             records.started
         };
         let is_ended_early = random_in(0..2) == 0;
-        let (life_ms, patience_ms) =
-            if is_ended_early { (LONG_LIFE_MS, random_in(0..8)) } else { (random_in(1..LIFE_MS_MAX), 1000) };
+        let (lifetime_ms, timeout_ms) =
+            if is_ended_early { (LONG_LIFETIME_MS, random_in(0..8)) } else { (random_in(1..LIFETIME_MS_MAX), 1000) };
         let start = ctx.spawn_link_on(
             self.node_ctx.other(),
             &CHILD,
-            StartChild { life_ms, ending: Ending::random_in(), number },
+            StartChild { lifetime_ms, ending: Ending::random(), number },
         );
-        match tiebeam_world::timeout(Duration::from_millis(patience_ms), start).await {
+        match tiebeam_world::timeout(Duration::from_millis(timeout_ms), start).await {
             Ok(Ok(child)) => {
                 let child = child.pid();
                 lock(&self.records).pending.insert((ctx.pid(), child), self.node_ctx.env.now());
@@ -332,27 +333,27 @@ impl Watcher {
             2 => expected.down.take().into_iter().for_each(|monitor| ctx.demonitor(monitor)),
             _ => {}
         }
-        self.settle(ctx.pid(), child);
+        self.remove_if_done(ctx.pid(), child);
     }
 
     /// Checks a notification about the end of a child.
-    fn notified(&mut self, me: Pid, child: Pid, reason: &ExitReason, is_due: bool, what: &str) {
+    fn check_notification(&mut self, me: Pid, child: Pid, reason: &ExitReason, is_expected: bool, what: &str) {
         let mut records = lock(&self.records);
         records.notifications += 1;
         let expected = records.ended.get(&child).cloned().unwrap_or(ExitReason::Killed);
         let is_lost = matches!(reason, ExitReason::NoConnection | ExitReason::NoProc | ExitReason::Killed);
         drop(records);
-        if !is_due {
+        if !is_expected {
             self.node_ctx.env.fail(format!("{me} receives an unexpected {what} of {child}: {reason:?}"));
         }
         if !is_lost && *reason != expected {
             self.node_ctx.env.fail(format!("{me} receives {what} of {child} with {reason:?} instead of {expected:?}"));
         }
-        self.settle(me, child);
+        self.remove_if_done(me, child);
     }
 
     /// Removes the child if no notification is expected any more.
-    fn settle(&mut self, me: Pid, child: Pid) {
+    fn remove_if_done(&mut self, me: Pid, child: Pid) {
         if self.children.get(&child).is_some_and(|expected| expected.down.is_none() && !expected.exit) {
             self.children.remove(&child);
             lock(&self.records).pending.remove(&(me, child));

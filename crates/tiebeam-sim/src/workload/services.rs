@@ -1,8 +1,8 @@
 //! Each node runs an instance of a service, which ends now and then and is replaced, and calls the service.
 //!
-//! Invariants: no question is handled twice, although calls are retried on other instances. A reply means that the
-//! question was handled. A call ends within its timeout, however many instances it tries. At the end, when instances no
-//! longer end, all nodes see the same running instances, and all calls succeed.
+//! Invariants: no call is handled twice, although calls are retried on other instances. A reply means that the call was
+//! handled. A call ends within its timeout, however many instances it tries. At the end, when instances no longer end,
+//! all nodes see the same running instances, and all calls succeed.
 //!
 //! This fails, for example, if a call is retried although it may have been handled, if each attempt gets the timeout of
 //! the whole call, or if a breaker never closes.
@@ -64,7 +64,10 @@ impl Workload for Services {
         let (answered, unhandled) = (records.answered, records.unhandled);
         final_state.env.log(
             NodeId(0),
-            format!("services: {calls} calls, {handled} handled, {answered} answered, {unhandled} failed without being handled"),
+            format!(
+                "services: {calls} calls, {handled} handled, {answered} answered, \
+            {unhandled} failed without being handled"
+            ),
         );
         if let Some((began, error)) = records.last_failure.as_ref().filter(|(began, _)| *began > final_state.quiet_from)
         {
@@ -93,18 +96,20 @@ fn instances(node_ctx: &NodeContext) -> impl Iterator<Item = Pid> + use<> {
 async fn run_instances(node_ctx: NodeContext, records: Arc<Mutex<Records>>) {
     loop {
         let args = (Arc::clone(&node_ctx.env), Arc::clone(&records));
-        let Ok(clerk) = node_ctx.system.spawn::<Clerk>(args).await else { continue };
+        let Ok(instance) = node_ctx.system.spawn::<Instance>(args).await else { continue };
         let spec = InstanceSpec::new(SERVICE, "clerk").weight(u32::try_from(random_in(1..4)).unwrap_or(1));
         // The previous instance may still be registered, which doesn't matter.
-        if let Err(error) = node_ctx.cluster.services().register(spec, &clerk) {
-            node_ctx.env.fail(format!("clerk of {} is not registered: {error}", node_ctx.node()));
+        if let Err(error) = node_ctx.cluster.services().register(spec, &instance) {
+            node_ctx.env.fail(format!("instance of {} is not registered: {error}", node_ctx.node()));
         }
         tiebeam_world::sleep(Duration::from_millis(random_in(200..20_000))).await;
         if node_ctx.env.is_healed() {
             return;
         }
-        node_ctx.system.exit(clerk.pid(), if random_in(0..2) == 0 { ExitReason::Kill } else { ExitReason::Shutdown });
-        node_ctx.system.wait(clerk.pid()).await;
+        node_ctx
+            .system
+            .exit(instance.pid(), if random_in(0..2) == 0 { ExitReason::Kill } else { ExitReason::Shutdown });
+        node_ctx.system.wait(instance.pid()).await;
     }
 }
 
@@ -112,38 +117,38 @@ async fn call_repeatedly(node_ctx: NodeContext, records: Arc<Mutex<Records>>) {
     let balance = BALANCES[usize::try_from(random_in(0..BALANCES.len() as u64)).unwrap_or(0)];
     let near_percent_min = (random_in(0..2) == 0).then_some(50);
     let policy = Policy { balance, near_percent_min, ..Policy::default() };
-    let caller: ServiceClient<Clerk> = node_ctx.cluster.services().client(SERVICE, policy);
+    let caller: ServiceClient<Instance> = node_ctx.cluster.services().client(SERVICE, policy);
     loop {
         tiebeam_world::sleep(Duration::from_millis(random_in(50..600))).await;
         drop(tiebeam_world::spawn("sim.customer", call(node_ctx.clone(), caller.clone(), Arc::clone(&records))));
     }
 }
 
-async fn call(node_ctx: NodeContext, caller: ServiceClient<Clerk>, records: Arc<Mutex<Records>>) {
+async fn call(node_ctx: NodeContext, caller: ServiceClient<Instance>, records: Arc<Mutex<Records>>) {
     let is_healed = node_ctx.env.is_healed();
     let timeout = Duration::from_millis(if is_healed { 2_500 } else { random_in(20..2_500) });
     let work_ms = if !is_healed && random_in(0..4) == 0 { random_in(0..3_000) } else { random_in(0..20) };
     let (began, paused) = (node_ctx.env.now(), node_ctx.env.paused_nanos(node_ctx.node()));
-    let question = {
+    let call_id = {
         let mut records = lock(&records);
         records.next += 1;
         records.next
     };
-    let answer = caller.call_for(&question.to_be_bytes(), Ask { question, work_ms }, timeout).await;
+    let answer = caller.call_for(&call_id.to_be_bytes(), Request { call_id, work_ms }, timeout).await;
     let nanos = u64::try_from(timeout.as_nanos()).unwrap_or(u64::MAX);
     let limit = nanos + nanos * SLACK_PERCENT / 100 + SLACK_NANOS;
     let took = (node_ctx.env.now() - began).saturating_sub(node_ctx.env.paused_nanos(node_ctx.node()) - paused);
     let mut records = lock(&records);
-    let was_handled = records.handled.contains(&question);
+    let was_handled = records.handled.contains(&call_id);
     match answer {
-        Ok(answer) if answer == !question && was_handled => records.answered += 1,
-        Ok(answer) => node_ctx.env.fail(format!("call {question} of {} is answered {answer}", node_ctx.node())),
+        Ok(answer) if answer == !call_id && was_handled => records.answered += 1,
+        Ok(answer) => node_ctx.env.fail(format!("call {call_id} of {} got the wrong reply {answer}", node_ctx.node())),
         Err(error) => {
             let is_unhandled =
                 matches!(error, ServiceError::Call { error: CallError::NoProc | CallError::Overloaded, .. });
             records.unhandled += u64::from(is_unhandled);
             if was_handled && !error.may_have_run() {
-                node_ctx.env.fail(format!("call {question} was handled, but its error says that it wasn't: {error}"));
+                node_ctx.env.fail(format!("call {call_id} was handled, but its error says that it wasn't: {error}"));
             }
             records.last_failure = records
                 .last_failure
@@ -152,24 +157,24 @@ async fn call(node_ctx: NodeContext, caller: ServiceClient<Clerk>, records: Arc<
         }
     }
     if took > limit {
-        node_ctx.env.fail(format!("call {question} of {} took {took} ns of {nanos}", node_ctx.node()));
+        node_ctx.env.fail(format!("call {call_id} of {} took {took} ns of {nanos}", node_ctx.node()));
     }
 }
 
-/// An instance. Each call says how long it takes.
+/// An instance of the service. Each request specifies how long it takes.
 #[derive(Debug)]
-struct Clerk {
+struct Instance {
     env: Arc<Environment>,
     records: Arc<Mutex<Records>>,
 }
 
 #[derive(Clone, Serialize, Deserialize)]
-struct Ask {
-    question: u64,
+struct Request {
+    call_id: u64,
     work_ms: u64,
 }
 
-impl Actor for Clerk {
+impl Actor for Instance {
     type Args = (Arc<Environment>, Arc<Mutex<Records>>);
 
     async fn init((env, records): Self::Args, _: &mut Ctx<Self>) -> Result<Self, ExitReason> {
@@ -177,18 +182,18 @@ impl Actor for Clerk {
     }
 
     fn table() -> MessageTable<Self> {
-        MessageTable::new().call::<Ask>(1)
+        MessageTable::new().call::<Request>(1)
     }
 }
 
-impl Handler<Ask> for Clerk {
+impl Handler<Request> for Instance {
     type Reply = u64;
 
-    async fn handle(&mut self, Ask { question, work_ms }: Ask, _: &mut Ctx<Self>) -> u64 {
-        if !lock(&self.records).handled.insert(question) {
-            self.env.fail(format!("call {question} is handled twice"));
+    async fn handle(&mut self, Request { call_id, work_ms }: Request, _: &mut Ctx<Self>) -> u64 {
+        if !lock(&self.records).handled.insert(call_id) {
+            self.env.fail(format!("call {call_id} is handled twice"));
         }
         tiebeam_world::sleep(Duration::from_millis(work_ms)).await;
-        !question
+        !call_id
     }
 }

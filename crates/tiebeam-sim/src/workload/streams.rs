@@ -52,12 +52,12 @@ impl Workload for Streams {
             let env = Arc::clone(&node_ctx.env);
             let sink = node_ctx.system.starter().named(NAME).spawn::<Sink>((Arc::clone(&env), Arc::clone(&records)));
             if let Err(error) = sink.await {
-                env.fail(format!("sink does not start: {error}"));
+                env.fail(format!("sink failed to start: {error}"));
             }
             for target in node_ctx.nodes.iter().filter(|target| **target != node_ctx.node()) {
                 let source = node_ctx.system.spawn::<Source>((node_ctx.clone(), Arc::clone(&records), *target));
                 if let Err(error) = source.await {
-                    env.fail(format!("source does not start: {error}"));
+                    env.fail(format!("source failed to start: {error}"));
                 }
             }
         }

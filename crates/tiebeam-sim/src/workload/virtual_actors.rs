@@ -4,7 +4,8 @@
 //! Invariants, by the true time: the fencing tokens under which an actor with a certain key acts never decrease, and
 //! under one token the activations don't overlap. So no activation acts after a later one has begun. Fencing tokens may
 //! be forgotten only if most voters have restarted and have not yet heard from the others. A message is handled at most
-//! once, and not at all if its caller got an error that says so. At the end every key replies, and so does the singleton.
+//! once, and not at all if its caller got an error that says so. At the end every key replies, and so does the
+//! singleton.
 //!
 //! This fails, for example, if a paused node continues a handler after its lease has expired, if a restarted voter
 //! grants a lease that is held, or if a message that was accepted is sent again.
@@ -27,19 +28,19 @@ use super::{FinalState, Workload};
 use crate::node_context::{NodeContext, random_in};
 use crate::simulation::SECOND;
 
-const VAULTS: Kind<Vault> = Kind::new("vaults");
-const CLERK: Singleton<Vault> = Singleton::new("clerk");
+const KIND: Kind<FencedActor> = Kind::new("vaults");
+const SINGLETON: Singleton<FencedActor> = Singleton::new("clerk");
 
-/// The length in nanoseconds from which on a run must contain handovers.
+/// The duration in nanoseconds from which a run must contain handovers.
 const WHOLE_RUN: u64 = 120_000_000_000;
 const KEYS: u64 = 12;
 /// The longest time that a restarted voter waits for what the others remember, in nanoseconds.
-const RECALL_MAX: u64 = 10 * SECOND;
+const VOTER_RECOVERY_MAX: u64 = 10 * SECOND;
 /// Short limits, so that activations start and end often.
 const HOSTING: HostingConfig =
     HostingConfig { role: None, idle: Duration::from_secs(3), activations_max: 1000, waiting_max: 1000 };
 /// How often an actor acts by itself, in milliseconds.
-const PULSE_MS: u64 = 300;
+const TICK_MS: u64 = 300;
 
 /// Checks virtual actors and singletons.
 #[derive(Debug, Default)]
@@ -54,7 +55,7 @@ struct Records {
     next: u64,
     handled: BTreeSet<u64>,
     /// Messages whose caller got an error that says that they were not handled.
-    undone: BTreeSet<u64>,
+    rejected: BTreeSet<u64>,
     answered: u64,
     /// When each key last replied.
     answered_at: BTreeMap<String, u64>,
@@ -85,8 +86,8 @@ impl Workload for VirtualActors {
             lock(&records).started_at.insert(node_ctx.node(), node_ctx.env.now());
         }
         async move {
-            host_vaults(&node_ctx, &records).await;
-            host_clerk(&node_ctx, &records).await;
+            host_virtual_actors(&node_ctx, &records).await;
+            host_singleton(&node_ctx, &records).await;
             drop(tiebeam_world::spawn("sim.virtual", withdraw_and_host(node_ctx.clone(), Arc::clone(&records))));
             drop(tiebeam_world::spawn("sim.virtual", async move {
                 loop {
@@ -102,8 +103,8 @@ impl Workload for VirtualActors {
         let records = lock(&self.records);
         let Records { next, answered, activations, leases, moves, withdrawals, .. } = *records;
         let summary = format!(
-            "virtual actors: {next} calls, {} handled, {answered} answered, {activations} activations, {leases} leases, {moves} moves, \
-             {withdrawals} withdrawals",
+            "virtual actors: {next} calls, {} handled, {answered} answered, {activations} activations, \
+             {leases} leases, {moves} moves, {withdrawals} withdrawals",
             records.handled.len()
         );
         final_state.env.log(NodeId(0), summary);
@@ -112,9 +113,10 @@ impl Workload for VirtualActors {
         let is_inactive =
             answered * 8 < next || activations < 4 * KEYS || leases < 2 * KEYS || moves < 4 || withdrawals < 1;
         if answered == 0 || (is_whole && is_inactive) {
-            final_state
-                .env
-                .fail(format!("too little has happened: {answered} of {next} calls answered, {activations} activations, {leases} leases, {moves} moves, {withdrawals} withdrawals"));
+            final_state.env.fail(format!(
+                "too little has happened: {answered} of {next} calls answered, {activations} activations, \
+                {leases} leases, {moves} moves, {withdrawals} withdrawals"
+            ));
         }
         for key in (0..KEYS).map(name).chain(["clerk".to_owned()]) {
             if records.answered_at.get(&key).is_none_or(|at| *at < final_state.quiet_from) {
@@ -145,7 +147,7 @@ impl Records {
         }
         // So many voters have restarted that the others are no majority. Fencing tokens may then start below the last
         // one. A restarted voter knows nothing until it has heard from the others.
-        let started = self.started_at.values().filter(|at| **at + RECALL_MAX >= last.at).count();
+        let started = self.started_at.values().filter(|at| **at + VOTER_RECOVERY_MAX >= last.at).count();
         let can_forget = 2 * started >= self.started_at.len();
         if !is_same_lease && step.fence <= last.fence && !can_forget {
             return Err(format!("{step:?} follows {last:?}, and its fence is no higher"));
@@ -154,19 +156,19 @@ impl Records {
     }
 }
 
-async fn host_vaults(node_ctx: &NodeContext, records: &Arc<Mutex<Records>>) {
-    let (of, records) = (node_ctx.clone(), Arc::clone(records));
-    let vault = move |activation| (of.clone(), Arc::clone(&records), activation);
-    if let Err(error) = node_ctx.cluster.virtual_actors().host(&VAULTS, HOSTING, vault).await {
-        node_ctx.env.fail(format!("{} does not host vaults: {error}", node_ctx.node()));
+async fn host_virtual_actors(node_ctx: &NodeContext, records: &Arc<Mutex<Records>>) {
+    let (context, records) = (node_ctx.clone(), Arc::clone(records));
+    let actor = move |activation| (context.clone(), Arc::clone(&records), activation);
+    if let Err(error) = node_ctx.cluster.virtual_actors().host(&KIND, HOSTING, actor).await {
+        node_ctx.env.fail(format!("{} failed to host the virtual actors: {error}", node_ctx.node()));
     }
 }
 
-async fn host_clerk(node_ctx: &NodeContext, records: &Arc<Mutex<Records>>) {
-    let (of, records) = (node_ctx.clone(), Arc::clone(records));
-    let clerk = move |fence| (of.clone(), Arc::clone(&records), Activation { key: "clerk".to_owned(), fence });
-    if let Err(error) = node_ctx.cluster.singletons().host(&CLERK, None, clerk).await {
-        node_ctx.env.fail(format!("{} does not host the clerk: {error}", node_ctx.node()));
+async fn host_singleton(node_ctx: &NodeContext, records: &Arc<Mutex<Records>>) {
+    let (context, records) = (node_ctx.clone(), Arc::clone(records));
+    let actor = move |fence| (context.clone(), Arc::clone(&records), Activation { key: "clerk".to_owned(), fence });
+    if let Err(error) = node_ctx.cluster.singletons().host(&SINGLETON, None, actor).await {
+        node_ctx.env.fail(format!("{} failed to host the singleton: {error}", node_ctx.node()));
     }
 }
 
@@ -177,15 +179,17 @@ async fn withdraw_and_host(node_ctx: NodeContext, records: Arc<Mutex<Records>>) 
         if node_ctx.env.is_healed() {
             return;
         }
-        let hosted = node_ctx.cluster.virtual_actors().withdraw(&VAULTS).await;
-        let ran = node_ctx.cluster.singletons().withdraw(&CLERK).await;
+        let hosted = node_ctx.cluster.virtual_actors().withdraw(&KIND).await;
+        let ran = node_ctx.cluster.singletons().withdraw(&SINGLETON).await;
         if !hosted || !ran {
-            node_ctx.env.fail(format!("{} did not host, {hosted} and {ran}", node_ctx.node()));
+            node_ctx
+                .env
+                .fail(format!("{} had nothing to withdraw: virtual actors {hosted}, singleton {ran}", node_ctx.node()));
         }
         lock(&records).withdrawals += 1;
         tiebeam_world::sleep(Duration::from_millis(random_in(0..5_000))).await;
-        host_vaults(&node_ctx, &records).await;
-        host_clerk(&node_ctx, &records).await;
+        host_virtual_actors(&node_ctx, &records).await;
+        host_singleton(&node_ctx, &records).await;
     }
 }
 
@@ -201,13 +205,13 @@ async fn call(node_ctx: NodeContext, records: Arc<Mutex<Records>>) {
     // At the end each key must reply, so all keys are called in turn.
     let drawn = random_in(0..KEYS + 1);
     let (key, to) = match if is_quiet { number % (KEYS + 1) } else { drawn } {
-        KEYS => ("clerk".to_owned(), node_ctx.cluster.singletons().actor_ref(&CLERK)),
-        key => (name(key), node_ctx.cluster.virtual_actors().actor_ref(&VAULTS, name(key))),
+        KEYS => ("clerk".to_owned(), node_ctx.cluster.singletons().actor_ref(&SINGLETON)),
+        key => (name(key), node_ctx.cluster.virtual_actors().actor_ref(&KIND, name(key))),
     };
     let answer = if random_in(0..4) == 0 && !is_quiet {
-        to.cast(Open { number, wait_ms }).timeout(timeout).await.map(|()| None)
+        to.cast(Request { number, wait_ms }).timeout(timeout).await.map(|()| None)
     } else {
-        to.call(Open { number, wait_ms }).timeout(timeout).await.map(Some)
+        to.call(Request { number, wait_ms }).timeout(timeout).await.map(Some)
     };
     let mut records = lock(&records);
     match answer {
@@ -216,13 +220,16 @@ async fn call(node_ctx: NodeContext, records: Arc<Mutex<Records>>) {
             records.answered += 1;
             records.answered_at.insert(key, node_ctx.env.now());
             if answer != !number || !records.handled.contains(&number) {
-                node_ctx.env.fail(format!("call {number} of {} is answered {answer}", node_ctx.node()));
+                node_ctx.env.fail(format!("call {number} of {} got the wrong reply {answer}", node_ctx.node()));
             }
         }
         Err(error) if !error.may_have_been_done() => {
-            records.undone.insert(number);
+            records.rejected.insert(number);
             if records.handled.contains(&number) {
-                node_ctx.env.fail(format!("call {number} of {} was done, but fails: {error}", node_ctx.node()));
+                node_ctx.env.fail(format!(
+                    "call {number} of {} was handled, but its error says that it wasn't: {error}",
+                    node_ctx.node()
+                ));
             }
         }
         Err(_) => {}
@@ -230,43 +237,43 @@ async fn call(node_ctx: NodeContext, records: Arc<Mutex<Records>>) {
 }
 
 #[derive(Debug, Serialize, Deserialize)]
-struct Open {
+struct Request {
     number: u64,
     wait_ms: u64,
 }
 
 /// Records what it does, and under which fencing token.
-struct Vault {
+struct FencedActor {
     node_ctx: NodeContext,
     records: Arc<Mutex<Records>>,
-    of: Activation,
+    activation: Activation,
 }
 
-impl Vault {
+impl FencedActor {
     fn step(&self, ctx: &Ctx<Self>) {
         let (node, incarnation) = (self.node_ctx.node(), self.node_ctx.incarnation());
         let (at, serial) = (self.node_ctx.env.now(), ctx.pid().serial);
-        let step = Step { at, fence: self.of.fence, node, incarnation, serial };
-        if let Err(broken) = lock(&self.records).step(&self.of.key, step) {
-            self.node_ctx.env.fail(format!("{}: {broken}", self.of.key));
+        let step = Step { at, fence: self.activation.fence, node, incarnation, serial };
+        if let Err(broken) = lock(&self.records).step(&self.activation.key, step) {
+            self.node_ctx.env.fail(format!("{}: {broken}", self.activation.key));
         }
     }
 }
 
-impl Actor for Vault {
+impl Actor for FencedActor {
     type Args = (NodeContext, Arc<Mutex<Records>>, Activation);
 
-    async fn init((node_ctx, records, of): Self::Args, ctx: &mut Ctx<Self>) -> Result<Self, ExitReason> {
+    async fn init((node_ctx, records, activation): Self::Args, ctx: &mut Ctx<Self>) -> Result<Self, ExitReason> {
         lock(&records).activations += 1;
-        let vault = Self { node_ctx, records, of };
-        vault.step(ctx);
-        ctx.send_after(Duration::from_millis(PULSE_MS), 0);
-        Ok(vault)
+        let actor = Self { node_ctx, records, activation };
+        actor.step(ctx);
+        ctx.send_after(Duration::from_millis(TICK_MS), 0);
+        Ok(actor)
     }
 
     async fn info(&mut self, _: Info, ctx: &mut Ctx<Self>) {
         self.step(ctx);
-        ctx.send_after(Duration::from_millis(PULSE_MS), 0);
+        ctx.send_after(Duration::from_millis(TICK_MS), 0);
     }
 
     async fn terminate(&mut self, _: &ExitReason, ctx: &mut Ctx<Self>) {
@@ -274,19 +281,21 @@ impl Actor for Vault {
     }
 
     fn table() -> MessageTable<Self> {
-        MessageTable::new().call::<Open>(1)
+        MessageTable::new().call::<Request>(1)
     }
 }
 
-impl Handler<Open> for Vault {
+impl Handler<Request> for FencedActor {
     type Reply = u64;
 
-    async fn handle(&mut self, Open { number, wait_ms }: Open, ctx: &mut Ctx<Self>) -> u64 {
+    async fn handle(&mut self, Request { number, wait_ms }: Request, ctx: &mut Ctx<Self>) -> u64 {
         self.step(ctx);
         let is_first = lock(&self.records).handled.insert(number);
-        let is_undone = lock(&self.records).undone.contains(&number);
-        if !is_first || is_undone {
-            self.node_ctx.env.fail(format!("call {number} is handled, first {is_first}, given up {is_undone}"));
+        let is_rejected = lock(&self.records).rejected.contains(&number);
+        if !is_first || is_rejected {
+            self.node_ctx
+                .env
+                .fail(format!("call {number} must not be handled: first delivery {is_first}, rejected {is_rejected}"));
         }
         if wait_ms > 0 {
             tiebeam_world::sleep(Duration::from_millis(wait_ms)).await;

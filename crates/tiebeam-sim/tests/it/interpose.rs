@@ -38,7 +38,7 @@ fn entropy_follows_from_the_seed() {
 }
 
 #[test]
-#[expect(clippy::disallowed_methods, reason = "what the ways that are banned would return")]
+#[expect(clippy::disallowed_methods, reason = "tests what the banned methods return")]
 fn clocks_stand_still_until_they_are_set() {
     let (before, after, wall) = run_simulated(1, || {
         let before = Instant::now();
@@ -55,8 +55,8 @@ fn clocks_stand_still_until_they_are_set() {
 }
 
 #[test]
-#[expect(clippy::disallowed_methods, reason = "what the ways that are banned would return")]
-fn other_threads_have_the_real_ones() {
+#[expect(clippy::disallowed_methods, reason = "tests what the banned methods return")]
+fn other_threads_have_real_clocks_and_entropy() {
     let real = SystemTime::now();
     let beside =
         run_simulated(1, || std::thread::spawn(|| (SystemTime::now(), RandomState::new().hash_one(1_u8))).join());

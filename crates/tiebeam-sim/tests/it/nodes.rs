@@ -59,20 +59,24 @@ fn callers(answers: &Arc<Mutex<Vec<String>>>) -> Work {
 }
 
 fn simulated(count: u64, scenario: impl FnOnce(&mut Simulation) + Send + 'static) -> Vec<String> {
-    simulated_of(count, count, scenario)
+    simulated_with_cores(count, count, scenario)
 }
 
-fn simulated_of(count: u64, cores: u64, scenario: impl FnOnce(&mut Simulation) + Send + 'static) -> Vec<String> {
+fn simulated_with_cores(
+    count: u64,
+    cores: u64,
+    scenario: impl FnOnce(&mut Simulation) + Send + 'static,
+) -> Vec<String> {
     let answers = Arc::new(Mutex::new(Vec::new()));
-    let heard = Arc::clone(&answers);
+    let recorded = Arc::clone(&answers);
     run_simulated(11, move || {
         let mut simulation = Simulation::with_roles(11, count, cores, Level::DEBUG, callers(&answers)).unwrap();
         scenario(&mut simulation);
         assert_eq!(simulation.env().failure(), None);
     });
-    let mut heard = heard.lock().unwrap().clone();
-    heard.sort();
-    heard
+    let mut recorded = recorded.lock().unwrap().clone();
+    recorded.sort();
+    recorded
 }
 
 fn start_all(simulation: &mut Simulation) {
@@ -100,7 +104,7 @@ fn four_nodes_find_each_other_by_gossip() {
 }
 
 #[test]
-fn crashed_node_is_lost_and_comes_back_as_another() {
+fn crashed_node_is_lost_and_returns_with_a_new_incarnation() {
     simulated(3, |simulation| {
         start_all(simulation);
         simulation.run_until(3 * SECOND);
@@ -120,7 +124,7 @@ fn crashed_node_is_lost_and_comes_back_as_another() {
 /// A pause that is shorter than the idle timeout isn't noticed, but a longer one is. The node itself notices when it
 /// resumes.
 #[test]
-fn paused_node_is_lost_after_the_idle_timeout_alone() {
+fn paused_node_is_lost_only_after_the_idle_timeout() {
     simulated(2, |simulation| {
         start_all(simulation);
         simulation.run_until(3 * SECOND);
@@ -156,7 +160,7 @@ fn death_on_a_slow_network_is_noticed_as_soon_as_on_a_fast_one() {
 
 /// To a node, a jump of its clock looks like a pause: QUIC notices that it received nothing for too long.
 #[test]
-fn nodes_meet_again_after_a_jump_of_one_clock_and_with_clocks_of_different_rates() {
+fn nodes_stay_connected_with_clock_drift_and_reconnect_after_a_clock_jump() {
     simulated(2, |simulation| {
         start_all(simulation);
         simulation.set_rate(NodeId(1), 10_000);
@@ -174,8 +178,8 @@ fn nodes_meet_again_after_a_jump_of_one_clock_and_with_clocks_of_different_rates
 /// datagrams. Each can soon be called by the other, and until then calls report that there is no connection. Without
 /// the core neither sees the other.
 #[test]
-fn edges_that_are_cut_apart_call_each_other_by_way_of_a_core() {
-    let answers = simulated_of(3, 1, |simulation| {
+fn partitioned_edges_call_each_other_through_a_core() {
+    let answers = simulated_with_cores(3, 1, |simulation| {
         let (one, two, three) = (NodeId(1), NodeId(2), NodeId(3));
         simulation.network(|network| {
             network.cut(two, three);
@@ -184,14 +188,15 @@ fn edges_that_are_cut_apart_call_each_other_by_way_of_a_core() {
         start_all(simulation);
         simulation.run_until(20 * SECOND);
         let nodes = simulation.nodes().to_vec();
-        assert!(nodes.iter().all(|node| simulation.sees(*node, &nodes)), "all are there by way of the core");
+        assert!(nodes.iter().all(|node| simulation.sees(*node, &nodes)), "all nodes see each other through the core");
         simulation.crash(one);
         simulation.run_until(30 * SECOND);
         assert!(!simulation.sees(two, &[three]) && !simulation.sees(three, &[two]));
     });
-    let of = |start: &str, end: &str| answers.iter().filter(|line| line.contains(start) && line.contains(end)).count();
+    let count =
+        |start: &str, end: &str| answers.iter().filter(|line| line.contains(start) && line.contains(end)).count();
     for pair in ["n2 asks n3", "n3 asks n2"] {
-        assert!(of(pair, "Ok(") >= 10, "{answers:#?}");
-        assert!(of(pair, "Err(NoConnection)") >= 2, "{answers:#?}");
+        assert!(count(pair, "Ok(") >= 10, "{answers:#?}");
+        assert!(count(pair, "Err(NoConnection)") >= 2, "{answers:#?}");
     }
 }

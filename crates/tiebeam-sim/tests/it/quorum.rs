@@ -152,7 +152,7 @@ fn edge_learns_from_its_only_core_that_both_are_cut_off() {
 
 /// An edge without a connection to any core gets no reports, so it must notice by itself.
 #[test]
-fn edge_alone_knows_that_it_is_cut_off() {
+fn isolated_edge_detects_that_it_is_cut_off() {
     simulated(3, 2, |simulation, _| {
         partition(simulation, &[4]);
         simulation.run_until(simulation.now() + KNOWN_AFTER);

@@ -13,7 +13,7 @@ const CORES_MIN: usize = 3;
 
 /// Changes the voting cores now and then, until the network is healed, and records removed nodes in the environment.
 pub(super) async fn change(node_ctx: NodeContext, manager: LayoutManager) {
-    join(begin_changes(&node_ctx, &manager), note_removed(&node_ctx, &manager)).await;
+    join(begin_changes(&node_ctx, &manager), record_removed(&node_ctx, &manager)).await;
 }
 
 async fn begin_changes(node_ctx: &NodeContext, manager: &LayoutManager) {
@@ -37,7 +37,7 @@ async fn begin_changes(node_ctx: &NodeContext, manager: &LayoutManager) {
     }
 }
 
-async fn note_removed(node_ctx: &NodeContext, manager: &LayoutManager) {
+async fn record_removed(node_ctx: &NodeContext, manager: &LayoutManager) {
     let mut layout = manager.changed_from(None).await;
     loop {
         node_ctx.env.state().removed.extend(&layout.removed);

@@ -16,7 +16,7 @@ pub(super) async fn compete(node_ctx: NodeContext, kv: Kv, records: SharedRecord
         let before = lock(&records).locks.fence;
         let Ok(held) = kv.lock("sim", &lease).await else { continue };
         let fence = held.fence();
-        if let Err(broken) = lock(&records).locks.note(before, fence) {
+        if let Err(broken) = lock(&records).locks.record(before, fence) {
             node_ctx.env.fail(format!("{} gets the lock {broken}", node_ctx.node()));
         }
         tiebeam_world::sleep(Duration::from_millis(random_in(0..2_000))).await;

@@ -28,8 +28,8 @@ pub(super) struct Records {
     pub(super) locks: LockHistory,
 }
 
-/// Whether idle replicas quiesce. On real nodes the replicas of the key-value group never do. Here some do, to check that
-/// no data is lost.
+/// Whether idle replicas quiesce. On real nodes the replicas of the key-value group never do. Here some do, to check
+/// that no data is lost.
 #[derive(Clone, Copy, Debug)]
 pub(super) enum Quiescing {
     Always,
@@ -56,7 +56,7 @@ impl fmt::Display for WatchedChanges {
 
 impl WatchedChanges {
     /// Records what a watcher received after `last`. Returns an error if it contradicts other watchers.
-    pub(super) fn note(&mut self, last: Option<Revision>, seen: &Changes) -> Result<(), String> {
+    pub(super) fn record(&mut self, last: Option<Revision>, seen: &Changes) -> Result<(), String> {
         let now = seen.revision;
         self.reported += 1;
         let text = format!("{:?}", seen.changes);
@@ -82,21 +82,21 @@ impl WatchedChanges {
 pub(super) struct LockHistory {
     /// The largest fencing token so far.
     pub(super) fence: Revision,
-    given: u64,
+    acquisitions: u64,
 }
 
 impl fmt::Display for LockHistory {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(f, "{} locks", self.given)
+        write!(f, "{} locks", self.acquisitions)
     }
 }
 
 impl LockHistory {
     /// Records that a caller got the lock with `fence`. `before` was the largest fencing token when the caller began to
     /// wait.
-    pub(super) fn note(&mut self, before: Revision, fence: Revision) -> Result<(), String> {
+    pub(super) fn record(&mut self, before: Revision, fence: Revision) -> Result<(), String> {
         self.fence = self.fence.max(fence);
-        self.given += 1;
+        self.acquisitions += 1;
         if fence > before { Ok(()) } else { Err(format!("with {fence:?}, after {before:?}")) }
     }
 }

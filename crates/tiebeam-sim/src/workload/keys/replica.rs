@@ -21,7 +21,7 @@ const DIR: &str = "data";
 pub(super) async fn run(node_ctx: NodeContext, founders: Vec<NodeId>, manager: LayoutManager, records: SharedRecords) {
     let disk = disk(&node_ctx, &founders, &records);
     if let Err(error) = Box::pin(open(&node_ctx, &founders, manager, disk, &records)).await {
-        node_ctx.env.fail(format!("replica of {} does not open: {error:#}", node_ctx.node()));
+        node_ctx.env.fail(format!("replica of {} failed to open: {error:#}", node_ctx.node()));
     }
 }
 
@@ -33,7 +33,7 @@ fn disk(node_ctx: &NodeContext, cores: &[NodeId], records: &SharedRecords) -> Me
     let (is_last, chance) = (cores.last() == Some(&node_ctx.node()) && !node_ctx.env.is_healed(), random_in(0..8));
     let (disk, event) = match chance {
         0 if is_last => (MemDisk::new(), "finds its disk empty"),
-        0..4 => (before.crash(tiebeam_world::random()), "had no power"),
+        0..4 => (before.crash(tiebeam_world::random()), "lost power"),
         _ => (before.kill(), "was killed"),
     };
     if is_last && chance == 7 {
@@ -68,7 +68,7 @@ async fn open(
     drop(tiebeam_world::spawn("sim.disk", write(driver, due)));
     let snapshots = SnapshotStore::open(DIR, disk.clone())?;
     let starts = Starts::open(DIR, disk, node_ctx.cluster.incarnation())?;
-    let is_held = wal.groups().contains(&GroupId::META);
+    let is_stored = wal.groups().contains(&GroupId::META);
     let cluster = Arc::new(node_ctx.cluster.clone());
     let groups = Groups::start_verified(node_ctx.node(), Arc::new(wal), snapshots, cluster, starts);
     // Few entries are kept, so that replicas that were down for a while need a snapshot.
@@ -81,7 +81,7 @@ async fn open(
     let replica = async {
         let (members, founding) = match founders.contains(&node_ctx.node()) {
             true => (founders.to_vec(), Founding::Everyone),
-            false if is_held => (founders.to_vec(), Founding::Never),
+            false if is_stored => (founders.to_vec(), Founding::Never),
             false => (manager.wait_until_voter().await.into_iter().collect(), Founding::Never),
         };
         let group = groups.open(GroupId::META, &members, GroupConfig { founding, ..config }, KvState::default).await?;

@@ -20,7 +20,7 @@ pub(super) async fn watch(node_ctx: NodeContext, kv: Kv, records: SharedRecords)
             loop {
                 match watcher.next().await {
                     Ok(changes) => {
-                        if let Err(broken) = lock(&records).watched.note(last, &changes) {
+                        if let Err(broken) = lock(&records).watched.record(last, &changes) {
                             node_ctx.env.fail(format!("watcher on {}: {broken}", node_ctx.node()));
                         }
                         last = Some(changes.revision);
