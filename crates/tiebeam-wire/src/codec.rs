@@ -1,9 +1,9 @@
-//! The one seam through which values become bytes for another node or for a disk.
+//! Encodes and decodes all values that are sent to another node or written to disk.
 //!
-//! bincode 2 (variable-length integers, little-endian) behind a version byte: `[version][body]`. The format is
-//! positional, so the variants of an enum and the fields of a struct are never reordered; golden bytes in the tests of
-//! each protocol keep that. The crate behind it is unmaintained (RUSTSEC-2025-0141); `wincode` reads the same bytes and
-//! is the way out.
+//! The format is bincode 2 (variable-length integers, little-endian) after a version byte: `[version][body]`. It is
+//! positional, so the variants of an enum and the fields of a struct must never be reordered; golden bytes in the tests
+//! of each protocol check that. The `bincode` crate is unmaintained (RUSTSEC-2025-0141); `wincode` reads the same bytes
+//! and can replace it.
 
 mod reader;
 
@@ -15,10 +15,10 @@ use self::reader::Reader;
 /// The largest value that [`decode`] accepts, in bytes; the same as the largest frame.
 pub const VALUE_BYTES_MAX: usize = 16 * 1024 * 1024;
 
-/// What most values fit into, in bytes.
+/// The initial buffer size in bytes, which is enough for most values.
 const SMALL_BYTES: usize = 127;
 
-/// Why bytes were refused.
+/// Describes why bytes could not be decoded.
 #[derive(Debug, thiserror::Error)]
 #[non_exhaustive]
 pub enum DecodeError {
@@ -45,12 +45,12 @@ pub enum DecodeError {
         /// How many bytes were left over.
         left: usize,
     },
-    /// The body is not a value of the type that was asked for.
+    /// The body is not a value of the requested type.
     #[error("value can't be decoded")]
     Body(#[source] bincode::error::DecodeError),
 }
 
-/// Encodes `value` behind its `version` byte.
+/// Encodes `value` after its `version` byte.
 ///
 /// # Panics
 /// If `value`'s own `Serialize` fails; derived ones don't.
@@ -59,7 +59,7 @@ pub fn encode<T: Serialize + ?Sized>(version: u8, value: &T) -> Vec<u8> {
     encode_sized(version, value, SMALL_BYTES)
 }
 
-/// As [`encode`], for a value that is known to take about `size` bytes: its memory is taken once.
+/// Encodes like [`encode`], for a value of about `size` bytes, so that memory is allocated only once.
 ///
 /// # Panics
 /// As [`encode`].
@@ -70,37 +70,37 @@ pub fn encode_sized<T: Serialize + ?Sized>(version: u8, value: &T, size: usize) 
     bytes
 }
 
-/// As [`encode`], behind what `bytes` holds already; for memory that can't refuse.
+/// Encodes like [`encode`], but appends to `bytes`, which must be an in-memory writer that doesn't fail.
 ///
 /// # Panics
 /// As [`encode`], and if writing to `bytes` fails.
 pub fn encode_into<T: Serialize + ?Sized>(version: u8, value: &T, bytes: &mut impl std::io::Write) {
-    bytes.write_all(&[version]).expect("memory takes what is written");
+    bytes.write_all(&[version]).expect("writing to memory doesn't fail");
     bincode::serde::encode_into_std_write(value, bytes, bincode::config::standard())
         .expect("derived Serialize into memory doesn't fail");
 }
 
-/// Decodes what [`encode`] made with the same `version`, up to [`VALUE_BYTES_MAX`].
+/// Decodes the result of [`encode`] with the same `version`, up to [`VALUE_BYTES_MAX`].
 ///
 /// # Errors
-/// Each [`DecodeError`] says what was wrong; no error is worth a retry with the same bytes.
+/// [`DecodeError`] with the cause. Retrying with the same bytes never helps.
 pub fn decode<T: DeserializeOwned>(version: u8, bytes: &[u8]) -> Result<T, DecodeError> {
     let body = body(version, bytes)?;
     if bytes.len() > VALUE_BYTES_MAX {
         return Err(DecodeError::TooLarge { size: bytes.len() });
     }
-    whole(body)
+    decode_exact(body)
 }
 
-/// As [`decode`], for a value of any size: for files of this node's own, whose checksum was compared.
+/// Decodes like [`decode`], but without a size limit. For this node's own files, after verifying their checksum.
 ///
 /// # Errors
-/// As [`decode`], but for [`DecodeError::TooLarge`].
+/// As [`decode`], except for [`DecodeError::TooLarge`].
 pub fn decode_any_size<T: DeserializeOwned>(version: u8, bytes: &[u8]) -> Result<T, DecodeError> {
-    whole(body(version, bytes)?)
+    decode_exact(body(version, bytes)?)
 }
 
-/// What follows the version byte.
+/// Checks the version byte and returns the bytes after it.
 fn body(version: u8, bytes: &[u8]) -> Result<&[u8], DecodeError> {
     match bytes.split_first() {
         None => Err(DecodeError::Empty),
@@ -109,7 +109,7 @@ fn body(version: u8, bytes: &[u8]) -> Result<&[u8], DecodeError> {
     }
 }
 
-fn whole<T: DeserializeOwned>(body: &[u8]) -> Result<T, DecodeError> {
+fn decode_exact<T: DeserializeOwned>(body: &[u8]) -> Result<T, DecodeError> {
     let mut reader = Reader::new(body);
     let value = T::deserialize(&mut reader).map_err(DecodeError::Body)?;
     if reader.left() > 0 {
@@ -145,13 +145,13 @@ mod tests {
     }
 
     #[test]
-    fn length_that_lies_is_refused_without_allocation() {
+    fn false_length_is_refused_without_allocation() {
         let bytes = [1, 253, 255, 255, 255, 255, 255, 255, 255, 127];
         assert!(matches!(decode::<Vec<u8>>(1, &bytes), Err(DecodeError::Body(_))));
     }
 
     #[test]
-    fn value_is_read_up_to_the_limit_and_beyond_it_only_if_asked_for() {
+    fn value_beyond_the_limit_is_decoded_only_by_decode_any_size() {
         let most = encode(1, &"x".repeat(VALUE_BYTES_MAX - 6));
         assert_eq!(most.len(), VALUE_BYTES_MAX);
         assert_eq!(decode::<String>(1, &most).unwrap().len(), VALUE_BYTES_MAX - 6);
@@ -160,7 +160,7 @@ mod tests {
         assert_eq!(decode_any_size::<String>(1, &more).unwrap().len(), VALUE_BYTES_MAX - 5);
     }
 
-    /// Fails if the limit counts what numbers take in memory: eight bytes, where each has one here.
+    /// Fails if the limit counts the size of numbers in memory (eight bytes) instead of their encoded size (one byte).
     #[test]
     fn many_small_numbers_are_read() {
         let numbers = vec![7_u64; VALUE_BYTES_MAX / 7];
@@ -169,7 +169,7 @@ mod tests {
 
     proptest! {
         #[test]
-        fn what_was_encoded_is_decoded(value: (u64, String, Vec<Option<i32>>)) {
+        fn encoded_values_round_trip(value: (u64, String, Vec<Option<i32>>)) {
             prop_assert_eq!(decode::<(u64, String, Vec<Option<i32>>)>(9, &encode(9, &value)).unwrap(), value);
         }
 

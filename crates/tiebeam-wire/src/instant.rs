@@ -6,8 +6,8 @@ use serde::{Deserialize, Serialize};
 
 /// A moment of monotonic time: nanoseconds since the process started.
 ///
-/// Unlike the standard library's, it can be written down, sent within one process and replayed. It means nothing to
-/// another process.
+/// Unlike the standard library's `Instant`, it can be serialized, sent within one process and replayed. It is
+/// meaningless in another process.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Default, Serialize, Deserialize)]
 pub struct Instant {
     /// Nanoseconds since the process started; saturates after 584 years.

@@ -3,7 +3,8 @@ use std::str::FromStr;
 
 use serde::{Deserialize, Serialize};
 
-/// Names a node within a cluster. Never reused with an empty disk: a voter that forgot its vote could elect two leaders.
+/// Identifies a node within a cluster. An id must never be reused with an empty disk: a voter that forgot its vote
+/// could elect two leaders.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Default, Serialize, Deserialize)]
 pub struct NodeId(pub u64);
 
@@ -19,8 +20,8 @@ impl fmt::Debug for NodeId {
     }
 }
 
-/// Counts the starts of one node, so that a node that came back is never mistaken for the one that went away.
-/// Grows by one at each start; 0 is no start. Erlang calls it `creation`.
+/// Counts the starts of one node, so that a restarted node is never mistaken for its previous run. Grows by one at each
+/// start; 0 means never started. Erlang calls it `creation`.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Default, Serialize, Deserialize)]
 pub struct Incarnation(pub u64);
 
@@ -36,19 +37,19 @@ impl fmt::Debug for Incarnation {
     }
 }
 
-/// Says what a certificate allows its bearer to do.
+/// The role in a certificate, which determines what its holder may do.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 pub enum Role {
     /// Votes in Raft groups and owns metadata.
     Core,
     /// Hosts services; holds no votes and may come and go.
     Edge,
-    /// Asks and commands a cluster from outside; is no member.
+    /// Queries and controls a cluster from outside; is not a member.
     Admin,
 }
 
 impl Role {
-    /// The word that certificates, configurations and command lines use.
+    /// Returns the name that certificates, configurations and command lines use.
     #[must_use]
     pub const fn as_str(self) -> &'static str {
         match self {
@@ -65,7 +66,7 @@ impl fmt::Display for Role {
     }
 }
 
-/// A word that names no role.
+/// Reports that a text is not the name of a role.
 #[derive(Debug, thiserror::Error)]
 #[error("unknown role {0:?}; roles are core, edge and admin")]
 pub struct ParseRoleError(pub String);

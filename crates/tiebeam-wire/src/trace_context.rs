@@ -15,8 +15,8 @@ impl TraceContext {
     /// The size of [`TraceContext::to_bytes`].
     pub const BYTES: usize = 24;
 
-    /// Parses the value of the HTTP header `traceparent`. Returns `None` if it isn't valid or if the caller doesn't record the
-    /// request.
+    /// Parses the value of the HTTP header `traceparent`. Returns `None` if it isn't valid or if the caller doesn't
+    /// record the request.
     #[must_use]
     pub fn parse(traceparent: &str) -> Option<Self> {
         let mut parts = traceparent.trim().split('-');

@@ -1,9 +1,9 @@
-//! Whole numbers as [`codec`](crate::codec) writes them, by hand: for the few numbers that stand before each message.
+//! Encodes integers in the format of [`codec`](crate::codec) without serde, for the header of each message.
 //!
-//! The format is that of bincode 2's standard configuration: what is below 251 is one byte; 251, 252 and 253 announce two,
-//! four and eight bytes, little-endian.
+//! The format is that of bincode 2's standard configuration: values below 251 take one byte; the markers 251, 252 and
+//! 253 precede two, four and eight bytes, little-endian.
 
-/// Numbers and bytes in the order in which they were put; no more than [`Head::BYTES_MAX`].
+/// A buffer for the numbers and bytes of a message header, up to [`Head::BYTES_MAX`] bytes.
 #[derive(Debug)]
 pub struct Head {
     bytes: [u8; Self::BYTES_MAX],
@@ -11,16 +11,16 @@ pub struct Head {
 }
 
 impl Head {
-    /// How much fits.
+    /// The capacity in bytes.
     pub const BYTES_MAX: usize = 128;
 
-    /// Makes an empty one.
+    /// Creates an empty buffer.
     #[must_use]
     pub const fn new() -> Self {
         Self { bytes: [0; Self::BYTES_MAX], len: 0 }
     }
 
-    /// Puts a byte as it is.
+    /// Appends a raw byte.
     ///
     /// # Panics
     /// If it doesn't fit.
@@ -30,27 +30,27 @@ impl Head {
         self.len += 1;
     }
 
-    /// Puts a number; in at most nine bytes.
+    /// Appends a number, which takes at most nine bytes.
     ///
     /// # Panics
     /// If it doesn't fit.
     #[inline]
     pub fn number(&mut self, number: u64) {
         match number {
-            0..WORD => self.byte(number as u8),
-            WORD..=0xFFFF => self.marked(WORD as u8, &(number as u16).to_le_bytes()),
-            0x1_0000..=0xFFFF_FFFF => self.marked(DOUBLE, &(number as u32).to_le_bytes()),
-            _ => self.marked(QUAD, &number.to_le_bytes()),
+            0..U16_MARKER => self.byte(number as u8),
+            U16_MARKER..=0xFFFF => self.put_with_marker(U16_MARKER as u8, &(number as u16).to_le_bytes()),
+            0x1_0000..=0xFFFF_FFFF => self.put_with_marker(U32_MARKER, &(number as u32).to_le_bytes()),
+            _ => self.put_with_marker(U64_MARKER, &number.to_le_bytes()),
         }
     }
 
-    fn marked(&mut self, marker: u8, bytes: &[u8]) {
+    fn put_with_marker(&mut self, marker: u8, bytes: &[u8]) {
         self.byte(marker);
         self.bytes[self.len..self.len + bytes.len()].copy_from_slice(bytes);
         self.len += bytes.len();
     }
 
-    /// What was put.
+    /// Returns the encoded bytes.
     #[inline]
     #[must_use]
     pub fn as_bytes(&self) -> &[u8] {
@@ -64,8 +64,8 @@ impl Default for Head {
     }
 }
 
-/// Reads what [`Head`] wrote. `None` where bytes are missing, or a number is longer than it must be: whoever reads asks the
-/// codec then, whose word counts.
+/// Reads the bytes that [`Head`] wrote. Methods return `None` if bytes are missing or a number isn't in its shortest
+/// form. The caller then falls back to the codec, whose result is authoritative.
 #[derive(Clone, Copy, Debug)]
 pub struct Reader<'a>(&'a [u8]);
 
@@ -88,16 +88,16 @@ impl<'a> Reader<'a> {
     #[inline]
     pub fn number(&mut self) -> Option<u64> {
         match self.byte()? {
-            small if u64::from(small) < WORD => Some(u64::from(small)),
-            marker => self.marked(marker),
+            small if u64::from(small) < U16_MARKER => Some(u64::from(small)),
+            marker => self.read_after_marker(marker),
         }
     }
 
-    fn marked(&mut self, marker: u8) -> Option<u64> {
+    fn read_after_marker(&mut self, marker: u8) -> Option<u64> {
         let (number, shortest) = match marker {
-            _ if u64::from(marker) == WORD => (u64::from(u16::from_le_bytes(self.array()?)), WORD),
-            DOUBLE => (u64::from(u32::from_le_bytes(self.array()?)), 0x1_0000),
-            QUAD => (u64::from_le_bytes(self.array()?), 0x1_0000_0000),
+            _ if u64::from(marker) == U16_MARKER => (u64::from(u16::from_le_bytes(self.array()?)), U16_MARKER),
+            U32_MARKER => (u64::from(u32::from_le_bytes(self.array()?)), 0x1_0000),
+            U64_MARKER => (u64::from_le_bytes(self.array()?), 0x1_0000_0000),
             _ => return None,
         };
         (number >= shortest).then_some(number)
@@ -109,7 +109,7 @@ impl<'a> Reader<'a> {
         Some(*array)
     }
 
-    /// Passes over some bytes and returns them.
+    /// Returns the next `count` bytes.
     #[inline]
     pub fn bytes(&mut self, count: usize) -> Option<&'a [u8]> {
         let (bytes, rest) = self.0.split_at_checked(count)?;
@@ -117,7 +117,7 @@ impl<'a> Reader<'a> {
         Some(bytes)
     }
 
-    /// How many bytes are left.
+    /// Returns the number of unread bytes.
     #[inline]
     #[must_use]
     pub const fn left(&self) -> usize {
@@ -125,12 +125,12 @@ impl<'a> Reader<'a> {
     }
 }
 
-/// Announces two bytes; what is below it is a number by itself.
-const WORD: u64 = 251;
-/// Announces four bytes.
-const DOUBLE: u8 = 252;
-/// Announces eight bytes.
-const QUAD: u8 = 253;
+/// The marker before a number of two bytes. Smaller values encode themselves.
+const U16_MARKER: u64 = 251;
+/// The marker before a number of four bytes.
+const U32_MARKER: u8 = 252;
+/// The marker before a number of eight bytes.
+const U64_MARKER: u8 = 253;
 
 #[cfg(test)]
 mod tests {
@@ -139,14 +139,14 @@ mod tests {
     use super::*;
     use crate::codec;
 
-    /// Numbers of every length, and both sides of each border.
+    /// Numbers of every length, and both sides of each boundary.
     fn numbers() -> impl Strategy<Value = u64> {
-        let borders = [0, 250, 251, 0xFFFF, 0x1_0000, 0xFFFF_FFFF, 0x1_0000_0000, u64::MAX];
-        prop_oneof![prop::sample::select(borders.to_vec()), 0..300_u64, 0..0x2_0000_u64, any::<u64>()]
+        let boundaries = [0, 250, 251, 0xFFFF, 0x1_0000, 0xFFFF_FFFF, 0x1_0000_0000, u64::MAX];
+        prop_oneof![prop::sample::select(boundaries.to_vec()), 0..300_u64, 0..0x2_0000_u64, any::<u64>()]
     }
 
     proptest! {
-        /// Fails if a number is written in other bytes than the codec's, which every node reads.
+        /// Fails if a number is encoded differently from the codec, which every node uses for reading.
         #[test]
         fn numbers_are_written_and_read_as_the_codec_does(number in numbers()) {
             let mut head = Head::new();
@@ -157,9 +157,11 @@ mod tests {
             prop_assert_eq!((reader.byte(), reader.number(), reader.left()), (Some(1), Some(number), 0));
         }
 
-        /// Fails if something is read that the codec reads in another way, or refuses.
+        /// Fails if the reader accepts bytes that the codec refuses or decodes differently.
         #[test]
-        fn what_is_read_the_codec_reads_too(bytes in prop::collection::vec(prop_oneof![any::<u8>(), 250..=255_u8], 0..10)) {
+        fn codec_decodes_every_number_that_the_reader_accepts(
+            bytes in prop::collection::vec(prop_oneof![any::<u8>(), 250..=255_u8], 0..10),
+        ) {
             let mut reader = Reader::new(&bytes);
             if let Some(number) = reader.number() {
                 let whole = [&[1], &bytes[..bytes.len() - reader.left()]].concat();

@@ -1,15 +1,16 @@
 //! Reads bincode 2's standard configuration (variable-length integers, little-endian) out of a slice.
 //!
-//! Not bincode's own decoder: that one allocates as much as a length says before it looks whether as much is there. Its guard
-//! against this, a limit, counts eight bytes for each integer however few it takes, so it refuses values that were written well
-//! within it. This reader allocates no more than the slice holds, and so needs no limit.
+//! This replaces bincode's own decoder, which allocates memory for a declared length before it checks that the data is
+//! there. Its protection against this, a size limit, counts eight bytes for each integer regardless of its encoded
+//! size, so it refuses values that are well within the limit. This reader allocates no more than the slice holds, and
+//! so needs no limit.
 
 use bincode::error::DecodeError;
 use serde::de::{
     DeserializeSeed, Deserializer, EnumAccess, Error, IntoDeserializer, MapAccess, SeqAccess, VariantAccess, Visitor,
 };
 
-/// What is left of the slice.
+/// Deserializes values from the unread part of a slice.
 pub(super) struct Reader<'de> {
     rest: &'de [u8],
 }
@@ -19,7 +20,7 @@ impl<'de> Reader<'de> {
         Self { rest: bytes }
     }
 
-    /// How many bytes are left.
+    /// Returns the number of unread bytes.
     pub(super) const fn left(&self) -> usize {
         self.rest.len()
     }
@@ -48,7 +49,8 @@ impl<'de> Reader<'de> {
         self.array().map(|[byte]| byte)
     }
 
-    /// Reads an unsigned integer of `width` bytes. Below 251 it is one byte; 251 to 254 announce 2, 4, 8 and 16 bytes.
+    /// Reads an unsigned integer of `width` bytes. Values below 251 take one byte; the markers 251 to 254 precede 2, 4,
+    /// 8 and 16 bytes.
     #[inline]
     fn integer(&mut self, width: usize) -> Result<u128, DecodeError> {
         match self.byte()? {
@@ -57,7 +59,9 @@ impl<'de> Reader<'de> {
             252 if width >= 4 => Ok(u128::from(u32::from_le_bytes(self.array()?))),
             253 if width >= 8 => Ok(u128::from(u64::from_le_bytes(self.array()?))),
             254 if width >= 16 => Ok(u128::from_le_bytes(self.array()?)),
-            marker => Err(DecodeError::custom(format_args!("{marker} begins no integer of {width} bytes"))),
+            marker => {
+                Err(DecodeError::custom(format_args!("{marker} is not a valid marker for an integer of {width} bytes")))
+            }
         }
     }
 
@@ -78,7 +82,7 @@ impl<'de> Reader<'de> {
         std::str::from_utf8(self.bytes()?).map_err(|inner| DecodeError::Utf8 { inner })
     }
 
-    /// Reads a character, whose first byte says how many there are.
+    /// Reads a UTF-8 character, whose first byte determines its length.
     fn character(&mut self) -> Result<char, DecodeError> {
         let width = match self.rest.first() {
             Some(0xC0..=0xDF) => 2,
@@ -180,7 +184,7 @@ impl<'de> Deserializer<'de> for &mut Reader<'de> {
         match self.byte()? {
             0 => visitor.visit_none(),
             1 => visitor.visit_some(self),
-            other => Err(DecodeError::custom(format_args!("{other} begins no option"))),
+            other => Err(DecodeError::custom(format_args!("{other} is not a valid option tag"))),
         }
     }
 
@@ -245,7 +249,7 @@ impl<'de> Deserializer<'de> for &mut Reader<'de> {
     }
 
     fn deserialize_any<V: Visitor<'de>>(self, _: V) -> Result<V::Value, DecodeError> {
-        Err(DecodeError::custom("the format doesn't say of which type a value is"))
+        Err(DecodeError::custom("the format is not self-describing"))
     }
 
     fn deserialize_identifier<V: Visitor<'de>>(self, visitor: V) -> Result<V::Value, DecodeError> {
@@ -264,7 +268,7 @@ struct Items<'a, 'de> {
 }
 
 impl Items<'_, '_> {
-    /// What to reserve memory for: no more than could be there.
+    /// Returns the number of items to reserve memory for, which is limited by the remaining bytes.
     fn hint(&self) -> usize {
         self.left.min(self.reader.left())
     }
@@ -379,8 +383,8 @@ mod tests {
             .prop_map(|((a, b, c, d, e), (f, g, h, i, j), k)| (a, b, c, d, e, f, g, h, i, j, k))
     }
 
-    /// What both readers make of `bytes`: the value, and how many bytes it took.
-    fn both<T: DeserializeOwned + Debug>(bytes: &[u8]) -> [Option<(T, usize)>; 2] {
+    /// Decodes `bytes` with this reader and with bincode's. Returns the value and its encoded size for each.
+    fn decode_with_both<T: DeserializeOwned + Debug>(bytes: &[u8]) -> [Option<(T, usize)>; 2] {
         let mut reader = Reader::new(bytes);
         let ours = T::deserialize(&mut reader).ok().map(|value| (value, bytes.len() - reader.left()));
         [ours, bincode::serde::decode_from_slice(bytes, bincode::config::standard()).ok()]
@@ -397,25 +401,27 @@ mod tests {
         ) {
             let value: Mixed = (shapes, map, numbers, (), letter);
             let bytes = bincode::serde::encode_to_vec(&value, bincode::config::standard()).unwrap();
-            let [ours, _] = both::<Mixed>(&bytes);
+            let [ours, _] = decode_with_both::<Mixed>(&bytes);
             prop_assert_eq!(ours, Some((value, bytes.len())));
         }
 
-        /// Fails if this reader takes what bincode's refuses, or the reverse: nodes of both would disagree on a message.
+        /// Fails if this reader accepts bytes that bincode refuses, or the reverse. Nodes with different readers would
+        /// disagree on a message.
         #[test]
         fn damaged_bytes_are_judged_as_bincode_judges_them(
             shapes in prop::collection::vec(shape(), 0..5),
             changes in prop::collection::vec((any::<prop::sample::Index>(), 0_u8..=255), 1..4),
         ) {
             let mut bytes = bincode::serde::encode_to_vec(&shapes, bincode::config::standard()).unwrap();
-            for (place, byte) in changes {
-                let place = place.index(bytes.len());
-                // A length that lies would have bincode allocate it.
+            for (position, byte) in changes {
+                let position = position.index(bytes.len());
+                // bincode would allocate memory for a huge false length.
                 if byte < 253 {
-                    bytes[place] = byte;
+                    bytes[position] = byte;
                 }
             }
-            let [ours, theirs] = both::<Vec<Shape>>(&bytes).map(|read| read.map(|read| format!("{read:?}")));
+            let [ours, theirs] =
+                decode_with_both::<Vec<Shape>>(&bytes).map(|read| read.map(|read| format!("{read:?}")));
             prop_assert_eq!(ours, theirs);
         }
     }
