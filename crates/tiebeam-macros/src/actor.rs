@@ -36,9 +36,9 @@ pub(crate) fn expand(options: TokenStream, item: TokenStream) -> TokenStream {
             return quote!(#error #item);
         }
     };
-    let made = Actor::read(options, &mut block).map(|actor| actor.expand(&block));
-    let made = made.unwrap_or_else(|error| error.into_compile_error());
-    quote!(#block #made)
+    let generated = Actor::read(options, &mut block).map(|actor| actor.expand(&block));
+    let generated = generated.unwrap_or_else(|error| error.into_compile_error());
+    quote!(#block #generated)
 }
 
 impl Options {
@@ -185,7 +185,8 @@ pub(crate) fn table_entry(method: &Method, message: &TokenStream) -> Option<Toke
 /// Rejects blocks that can't be an actor.
 fn check_block(block: &ItemImpl) -> Result<()> {
     if let Some((_, path, _)) = &block.trait_ {
-        let message = "`#[actor]` belongs on the actor's inherent `impl` block; to implement a protocol use `#[tiebeam::protocol]`";
+        let message = "`#[actor]` belongs on the actor's inherent `impl` block; \
+                       to implement a protocol use `#[tiebeam::protocol]`";
         return Err(Error::new_spanned(path, message));
     }
     let borrowed = block.generics.params.iter().find(|parameter| matches!(parameter, GenericParam::Lifetime(_)));

@@ -43,8 +43,8 @@ pub(crate) fn check_tags(methods: &[Method]) -> Result<()> {
     let mut errors = Vec::new();
     for (at, method) in methods.iter().enumerate() {
         let Some(tag) = &method.tag else { continue };
-        let has_it = |other: &&Method| other.tag.as_ref().is_some_and(|other| other.number == tag.number);
-        if let Some(first) = methods[..at].iter().find(has_it) {
+        let has_same_tag = |other: &&Method| other.tag.as_ref().is_some_and(|other| other.number == tag.number);
+        if let Some(first) = methods[..at].iter().find(has_same_tag) {
             let message = format!(
                 "tag {} is already used by `{}`; each message needs its own permanent tag",
                 tag.number, first.name
@@ -79,7 +79,8 @@ pub(crate) fn client(owner: &Owner<'_>, methods: &[Method]) -> TokenStream {
     let (generics, (parameters, arguments, clause)) = (owner.generics, owner.generics.split_for_impl());
     let declared = methods.iter().map(|method| declaration(owner, method));
     let docs = format!(
-        " The calls and casts of `{}` as methods of its addresses.\n\nA cast has a twin that begins with `try_` and does \
+        " The calls and casts of `{}` as methods of its addresses.\n\n\
+         A cast has a variant that begins with `try_` and does \
          not wait for room in the mailbox.",
         owner.name
     );
@@ -104,7 +105,7 @@ pub(crate) fn client(owner: &Owner<'_>, methods: &[Method]) -> TokenStream {
 }
 
 /// Generates the signature of a client method.
-fn head(owner: &Owner<'_>, method: &Method) -> TokenStream {
+fn method_signature(owner: &Owner<'_>, method: &Method) -> TokenStream {
     let (span, name, actor) = (spanned_at(method.name.span()), &method.name, owner.ty);
     let ((names, types), message, mode) = (method.fields(), owner.message_type(method), mode(method.reply_mode()));
     match method.kind {
@@ -117,7 +118,7 @@ fn head(owner: &Owner<'_>, method: &Method) -> TokenStream {
     }
 }
 
-fn try_head(method: &Method) -> TokenStream {
+fn try_signature(method: &Method) -> TokenStream {
     let (span, name, (names, types)) = (spanned_at(method.name.span()), try_name(method), method.fields());
     quote_spanned! {span=>
         fn #name(&self, #(#names: #types),*) -> ::core::result::Result<(), ::tiebeam::CallError>
@@ -132,7 +133,7 @@ pub(crate) fn mode(reply_mode: ReplyMode) -> TokenStream {
 }
 
 fn declaration(owner: &Owner<'_>, method: &Method) -> TokenStream {
-    let (head, cfgs, docs) = (head(owner, method), &method.cfgs, &method.docs);
+    let (method_signature, cfgs, docs) = (method_signature(owner, method), &method.cfgs, &method.docs);
     match method.kind {
         Kind::Call { .. } => {
             let summary = format!(" Calls `{}`.\n", method.name);
@@ -141,41 +142,42 @@ fn declaration(owner: &Owner<'_>, method: &Method) -> TokenStream {
                 #[doc = #summary]
                 #(#docs)*
                 #[must_use = "a call does nothing until it is awaited"]
-                #head;
+                #method_signature;
             }
         }
         Kind::Cast => {
             let summary = format!(" Casts `{}`, and waits while the mailbox is full.\n", method.name);
-            let (try_summary, try_head) = (format!(" Casts `{}` without waiting.\n", method.name), try_head(method));
+            let (try_summary, try_signature) =
+                (format!(" Casts `{}` without waiting.\n", method.name), try_signature(method));
             quote! {
                 #(#cfgs)*
                 #[doc = #summary]
                 #(#docs)*
                 #[must_use = "a cast does nothing until it is awaited"]
-                #head;
+                #method_signature;
 
                 #(#cfgs)*
                 #[doc = #try_summary]
                 #(#docs)*
-                #try_head;
+                #try_signature;
             }
         }
     }
 }
 
 fn definition(owner: &Owner<'_>, method: &Method) -> TokenStream {
-    let (head, cfgs, (names, _)) = (head(owner, method), &method.cfgs, method.fields());
+    let (method_signature, cfgs, (names, _)) = (method_signature(owner, method), &method.cfgs, method.fields());
     let (span, message) = (spanned_at(method.name.span()), owner.message(method, &names));
     match method.kind {
-        Kind::Call { .. } => quote_spanned!(span=> #(#cfgs)* #head { self.call(#message) }),
+        Kind::Call { .. } => quote_spanned!(span=> #(#cfgs)* #method_signature { self.call(#message) }),
         Kind::Cast => {
-            let (try_head, message_type) = (try_head(method), owner.message_type(method));
+            let (try_signature, message_type) = (try_signature(method), owner.message_type(method));
             quote_spanned! {span=>
                 #(#cfgs)*
-                #head { self.cast(#message) }
+                #method_signature { self.cast(#message) }
 
                 #(#cfgs)*
-                #try_head { self.try_cast::<#message_type, ::tiebeam::ImmediateReply>(#message) }
+                #try_signature { self.try_cast::<#message_type, ::tiebeam::ImmediateReply>(#message) }
             }
         }
     }

@@ -23,13 +23,14 @@ pub(crate) struct Owner<'a> {
 pub(crate) fn lint_allowances() -> TokenStream {
     quote! {
         #[allow(
-            dead_code, missing_debug_implementations, private_bounds, private_interfaces, unnameable_types, unreachable_pub,
-            reason = "made by a macro, for whoever may need it"
+            dead_code, missing_debug_implementations, private_bounds, private_interfaces, unnameable_types,
+            unreachable_pub,
+            reason = "generated code may be unused"
         )]
     }
 }
 
-/// Converts `reserve_seat` to `ReserveSeat`.
+/// Converts `add_item` to `AddItem`.
 pub(crate) fn camel_case(name: &Ident) -> String {
     let name = name.to_string();
     let words = name.trim_start_matches("r#").split('_');

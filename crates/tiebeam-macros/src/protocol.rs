@@ -10,23 +10,23 @@ use syn::{Error, Ident, Item};
 /// Expands `#[protocol]`. After a mistake it generates only the error, because an incomplete trait would cause further
 /// errors.
 pub(crate) fn expand(options: TokenStream, item: TokenStream) -> TokenStream {
-    let made = if let Some(option) = options.into_iter().next() {
+    let generated = if let Some(option) = options.into_iter().next() {
         Err(Error::new_spanned(option, "`#[protocol]` takes no options"))
     } else {
         match syn::parse2(item.clone()) {
             Ok(Item::Trait(declared)) => declare::expand(declared),
             Ok(Item::Impl(block)) => serve::expand(block),
-            Ok(other) => Err(Error::new_spanned(other.to_token_stream(), WRONG_PLACE)),
+            Ok(other) => Err(Error::new_spanned(other.to_token_stream(), WRONG_TARGET)),
             Err(error) => Err(error),
         }
     };
-    made.unwrap_or_else(|error| {
+    generated.unwrap_or_else(|error| {
         let error = error.into_compile_error();
         quote!(#error)
     })
 }
 
-const WRONG_PLACE: &str = "`#[protocol]` belongs on a trait, or on the `impl` block of such a trait for an actor";
+const WRONG_TARGET: &str = "`#[protocol]` belongs on a trait, or on the `impl` block of such a trait for an actor";
 
 /// Identifies a method across crates by the FNV-1a hash of its name. Const parameters can't be strings yet.
 fn method_hash(name: &Ident) -> u64 {

@@ -60,13 +60,13 @@ pub(crate) async fn main() -> Result<(), Box<dyn Error>> {
     println!("by another address, 1 + 1 = {}", same.add(1).await?);
 
     counter.stop(ExitReason::Normal).await?;
-    println!("a call to who is gone: {:?}", counter.add(1).await);
+    println!("a call to a stopped actor: {:?}", counter.add(1).await);
 
     // A call times out after 5 s by default. This one uses a shorter timeout.
     let counter = system.spawn::<Counter>(0).await?;
-    let late = counter.never().timeout(Duration::from_millis(20)).await;
-    println!("a handler that never returns: {late:?}");
-    assert_eq!(late, Err(CallError::Timeout));
+    let timed_out = counter.never().timeout(Duration::from_millis(20)).await;
+    println!("a handler that never returns: {timed_out:?}");
+    assert_eq!(timed_out, Err(CallError::Timeout));
 
     // The handler still waits, so the actor would not handle a stop request. An exit signal takes effect at once.
     let ended = system.wait(counter.pid());

@@ -16,8 +16,8 @@ impl Greeter {
     }
 
     #[call]
-    fn greet(&self, whom: String) -> String {
-        format!("{} {whom}", self.greeting)
+    fn greet(&self, name: String) -> String {
+        format!("{} {name}", self.greeting)
     }
 }
 

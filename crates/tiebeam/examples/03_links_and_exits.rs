@@ -5,7 +5,7 @@ use std::error::Error;
 
 use tiebeam::{Addr, Ctx, ExitReason, Info, Pid, ReplyTo, System};
 
-/// Ends when it is told to, or when a linked actor crashes.
+/// Ends on request, or when a linked actor crashes.
 struct Worker;
 
 #[tiebeam::actor]
@@ -33,20 +33,20 @@ impl Worker {
 
 /// Starts linked workers. It traps exits, so it is notified when a worker ends instead of ending too.
 #[derive(Default)]
-struct Boss {
+struct Manager {
     exits: Vec<ExitReason>,
     waiting: Option<(usize, ReplyTo<Vec<ExitReason>>)>,
 }
 
 #[tiebeam::actor]
-impl Boss {
+impl Manager {
     fn init(ctx: &mut Ctx<Self>) -> Self {
         ctx.trap_exit();
         Self::default()
     }
 
     #[call]
-    async fn hire(&self, ctx: &mut Ctx<Self>) -> Result<Addr<Worker>, ExitReason> {
+    async fn start_worker(&self, ctx: &mut Ctx<Self>) -> Result<Addr<Worker>, ExitReason> {
         ctx.spawn_link::<Worker>(()).await
     }
 
@@ -54,19 +54,19 @@ impl Boss {
     #[call(deferred)]
     fn exits(&mut self, count: usize, reply_to: ReplyTo<Vec<ExitReason>>) {
         self.waiting = Some((count, reply_to));
-        self.answer();
+        self.reply_if_ready();
     }
 
     #[info]
-    fn hear(&mut self, info: Info) {
+    fn on_info(&mut self, info: Info) {
         if let Info::Exit { from, reason } = info {
-            println!("boss hears that {from} ended: {reason}");
+            println!("manager is notified that {from} ended: {reason}");
             self.exits.push(reason);
-            self.answer();
+            self.reply_if_ready();
         }
     }
 
-    fn answer(&mut self) {
+    fn reply_if_ready(&mut self) {
         if let Some((_, reply_to)) = self.waiting.take_if(|(count, _)| self.exits.len() >= *count) {
             reply_to.send(self.exits.clone());
         }
@@ -90,20 +90,20 @@ pub(crate) async fn main() -> Result<(), Box<dyn Error>> {
     one.link(two.pid()).await?;
     let ended = system.wait(one.pid());
     one.finish().await;
-    println!("one ended: {}; two lives: {}", ended.await, system.is_alive(two.pid()));
+    println!("one ended: {}; two is alive: {}", ended.await, system.is_alive(two.pid()));
 
-    // The boss traps exits, so it receives them as notifications, in the order in which they happened.
-    let boss = system.spawn::<Boss>(()).await?;
-    let (one, two) = (boss.hire().await??, boss.hire().await??);
+    // The manager traps exits, so it receives them as notifications, in the order in which they happened.
+    let manager = system.spawn::<Manager>(()).await?;
+    let (one, two) = (manager.start_worker().await??, manager.start_worker().await??);
     one.crash().await;
-    println!("boss knows {:?}", boss.exits(1).await?);
+    println!("manager has seen {:?}", manager.exits(1).await?);
     two.finish().await;
-    let exits = boss.exits(2).await?;
+    let exits = manager.exits(2).await?;
     assert_eq!(exits, [ExitReason::Panic("out of cheese".into()), ExitReason::Normal]);
 
     // A kill can't be trapped.
-    let ended = system.wait(boss.pid());
-    system.exit(boss.pid(), ExitReason::Kill);
-    println!("boss ended: {}", ended.await);
+    let ended = system.wait(manager.pid());
+    system.exit(manager.pid(), ExitReason::Kill);
+    println!("manager ended: {}", ended.await);
     Ok(())
 }

@@ -22,39 +22,39 @@ impl Lock {
 
     /// Replies when the caller has the lock.
     #[call(deferred)]
-    fn acquire(&mut self, who: Pid, reply_to: ReplyTo<()>, ctx: &mut Ctx<Self>) {
+    fn acquire(&mut self, client: Pid, reply_to: ReplyTo<()>, ctx: &mut Ctx<Self>) {
         self.tickets += 1;
-        self.queue.insert(self.tickets, (who, reply_to));
-        self.serve(ctx);
+        self.queue.insert(self.tickets, (client, reply_to));
+        self.grant_next(ctx);
     }
 
     #[cast]
-    fn release(&mut self, who: Pid, ctx: &mut Ctx<Self>) {
-        if let Some((_, monitor)) = self.holder.take_if(|(holder, _)| *holder == who) {
+    fn release(&mut self, client: Pid, ctx: &mut Ctx<Self>) {
+        if let Some((_, monitor)) = self.holder.take_if(|(holder, _)| *holder == client) {
             // From now on this monitor delivers no `Down`, not even one that already waits in the mailbox.
             ctx.demonitor(monitor);
-            self.serve(ctx);
+            self.grant_next(ctx);
         }
     }
 
     /// Each monitor delivers exactly one `Down`, with the exit reason.
     #[info]
-    fn hear(&mut self, info: Info, ctx: &mut Ctx<Self>) {
+    fn on_info(&mut self, info: Info, ctx: &mut Ctx<Self>) {
         if let Info::Down { monitor, pid, reason } = info
             && self.holder == Some((pid, monitor))
         {
             println!("lock: holder {pid} is gone ({reason})");
             self.holder = None;
-            self.serve(ctx);
+            self.grant_next(ctx);
         }
     }
 
-    fn serve(&mut self, ctx: &mut Ctx<Self>) {
+    fn grant_next(&mut self, ctx: &mut Ctx<Self>) {
         if self.holder.is_none()
-            && let Some((_, (who, reply_to))) = self.queue.pop_first()
+            && let Some((_, (client, reply_to))) = self.queue.pop_first()
         {
-            println!("lock: {who} has it");
-            self.holder = Some((who, ctx.monitor(who)));
+            println!("lock: {client} has it");
+            self.holder = Some((client, ctx.monitor(client)));
             reply_to.send(());
         }
     }

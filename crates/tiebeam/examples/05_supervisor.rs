@@ -7,21 +7,21 @@ use std::time::Duration;
 use tiebeam::{CallError, ChildSpec, ExitReason, NamedAddr, Shutdown, Supervisor, SupervisorSpec, System};
 
 struct Divider {
-    done: u64,
+    divisions: u64,
 }
 
 #[tiebeam::actor]
 impl Divider {
     fn init(name: &'static str) -> Self {
         println!("  {name} starts");
-        Self { done: 0 }
+        Self { divisions: 0 }
     }
 
     /// Doesn't check for division by zero. The supervisor restarts the actor after the panic.
     #[call]
     fn divide(&mut self, a: u64, b: u64) -> (u64, u64) {
-        self.done += 1;
-        (a / b, self.done)
+        self.divisions += 1;
+        (a / b, self.divisions)
     }
 }
 

@@ -15,7 +15,7 @@ struct Session {
 impl Session {
     fn init(user: String) -> Result<Self, ExitReason> {
         match user.as_str() {
-            "" => Err(ExitReason::Other("nobody has no session".into())),
+            "" => Err(ExitReason::Other("user name is empty".into())),
             _ => Ok(Self { user, clicks: 0 }),
         }
     }

@@ -6,7 +6,7 @@ use std::future::IntoFuture;
 
 use tiebeam::{Addr, CallError, Ctx, ExitReason, ReplyTo, System};
 
-/// Does the slow work, so that the desk can handle other messages.
+/// Does the slow work, so that the office can handle other messages.
 struct Clerk;
 
 #[tiebeam::actor]
@@ -15,21 +15,21 @@ impl Clerk {
         Self
     }
 
-    /// Replies to the caller of the desk. A `ReplyTo` is a value that can be sent in a message.
+    /// Replies to the caller of the office. A `ReplyTo` is a value that can be sent in a message.
     #[cast]
     async fn stamp(&self, form: String, reply_to: ReplyTo<String>) {
         reply_to.send(format!("{form}, stamped"));
     }
 }
 
-struct Desk {
+struct Office {
     clerk: Addr<Clerk>,
     meeting: Vec<(String, ReplyTo<Vec<String>>)>,
 }
 
 #[tiebeam::actor]
-impl Desk {
-    const SEATS: usize = 3;
+impl Office {
+    const MEETING_SIZE: usize = 3;
 
     async fn init(ctx: &mut Ctx<Self>) -> Result<Self, ExitReason> {
         Ok(Self { clerk: ctx.spawn_link::<Clerk>(()).await?, meeting: Vec::new() })
@@ -45,7 +45,7 @@ impl Desk {
     #[call(deferred)]
     fn meet(&mut self, name: String, reply_to: ReplyTo<Vec<String>>) {
         self.meeting.push((name, reply_to));
-        if self.meeting.len() == Self::SEATS {
+        if self.meeting.len() == Self::MEETING_SIZE {
             let names: Vec<_> = self.meeting.iter().map(|(name, _)| name.clone()).collect();
             for (_, reply_to) in self.meeting.drain(..) {
                 reply_to.send(names.clone());
@@ -55,8 +55,8 @@ impl Desk {
 
     /// Dropping the `ReplyTo` fails the call at once. The caller doesn't wait for its timeout.
     #[call(deferred)]
-    fn lose(&self, reply_to: ReplyTo<()>) {
-        println!("somebody waits: {}", reply_to.is_awaited());
+    fn drop_reply(&self, reply_to: ReplyTo<()>) {
+        println!("the caller is waiting: {}", reply_to.is_awaited());
         drop(reply_to);
     }
 }
@@ -64,21 +64,21 @@ impl Desk {
 #[tokio::main]
 pub(crate) async fn main() -> Result<(), Box<dyn Error>> {
     let system = System::local();
-    let desk = system.spawn::<Desk>(()).await?;
+    let office = system.spawn::<Office>(()).await?;
 
     // For callers it makes no difference whether the reply is deferred.
-    println!("{}", desk.stamp("form A38".into()).await?);
+    println!("{}", office.stamp("form A38".into()).await?);
 
     // A call starts when it is awaited. `into_future` turns calls into futures that can be awaited together.
     let (a, b, c) = futures::join!(
-        desk.meet("Joe".into()).into_future(),
-        desk.meet("Mike".into()).into_future(),
-        desk.meet("Robert".into()).into_future(),
+        office.meet("Joe".into()).into_future(),
+        office.meet("Mike".into()).into_future(),
+        office.meet("Robert".into()).into_future(),
     );
     println!("all met: {:?}", a?);
     assert_eq!(b?, c?);
 
-    let lost = desk.lose().await;
+    let lost = office.drop_reply().await;
     println!("lost: {lost:?}");
     assert_eq!(lost, Err(CallError::Unanswered));
     Ok(())

@@ -9,12 +9,12 @@ use tiebeam::{Ctx, ExitReason, Info, ReplyTo, System, TimerId};
 /// Removes each value after a while, and prints periodically how many are left.
 struct Cache {
     entries: Vec<(u64, String, TimerId)>,
-    entries_made: u64,
+    last_key: u64,
     ticks: u64,
     waiting: Option<ReplyTo<u64>>,
 }
 
-const LIFE: Duration = Duration::from_millis(30);
+const TTL: Duration = Duration::from_millis(30);
 const TICK: Duration = Duration::from_millis(10);
 /// The tag of the periodic timer. Other tags are the keys of entries.
 const TICK_TAG: u64 = 0;
@@ -23,15 +23,15 @@ const TICK_TAG: u64 = 0;
 impl Cache {
     fn init(ctx: &mut Ctx<Self>) -> Self {
         ctx.send_after(TICK, TICK_TAG);
-        Self { entries: Vec::new(), entries_made: 0, ticks: 0, waiting: None }
+        Self { entries: Vec::new(), last_key: 0, ticks: 0, waiting: None }
     }
 
     #[call]
     fn put(&mut self, value: String, ctx: &mut Ctx<Self>) -> u64 {
-        self.entries_made += 1;
-        let timer = ctx.send_after(LIFE, self.entries_made);
-        self.entries.push((self.entries_made, value, timer));
-        self.entries_made
+        self.last_key += 1;
+        let timer = ctx.send_after(TTL, self.last_key);
+        self.entries.push((self.last_key, value, timer));
+        self.last_key
     }
 
     #[call]
@@ -45,12 +45,12 @@ impl Cache {
 
     /// Replies when the cache is empty, with the number of ticks until then.
     #[call(deferred)]
-    fn emptied(&mut self, reply_to: ReplyTo<u64>) {
+    fn wait_until_empty(&mut self, reply_to: ReplyTo<u64>) {
         self.waiting = Some(reply_to);
     }
 
     #[info]
-    fn hear(&mut self, info: Info, ctx: &mut Ctx<Self>) {
+    fn on_info(&mut self, info: Info, ctx: &mut Ctx<Self>) {
         match info {
             Info::Timer(TICK_TAG) => {
                 self.ticks += 1;
@@ -59,7 +59,7 @@ impl Cache {
                 ctx.send_after(TICK, TICK_TAG);
             }
             Info::Timer(key) => {
-                println!("entry {key} is too old");
+                println!("entry {key} has expired");
                 self.entries.retain(|(entry, ..)| *entry != key);
             }
             _ => {}
@@ -79,7 +79,7 @@ pub(crate) async fn main() -> Result<(), Box<dyn Error>> {
     let (apple, pear) = (cache.put("apple".into()).await?, cache.put("pear".into()).await?);
     println!("entries {apple} and {pear}");
     println!("took {:?}", cache.take(apple).await?);
-    let ticks = cache.emptied().await?;
+    let ticks = cache.wait_until_empty().await?;
     println!("empty after {ticks} ticks, {pear} is gone: {:?}", cache.take(pear).await?);
     // The actor's timers end with it.
     cache.stop(ExitReason::Normal).await?;

@@ -49,7 +49,7 @@ impl Fetcher {
     }
 
     #[call]
-    fn known(&self) -> usize {
+    fn cached(&self) -> usize {
         self.pages.len()
     }
 
@@ -63,7 +63,7 @@ impl Fetcher {
     }
 }
 
-/// Stands for a slow request.
+/// Simulates a slow request.
 async fn fetch(url: &str) -> String {
     for _ in 0..100 {
         tokio::task::yield_now().await;
@@ -78,13 +78,13 @@ pub(crate) async fn main() -> Result<(), Box<dyn Error>> {
     let fetcher = system.spawn::<Fetcher>(()).await?;
 
     // Two calls wait for the same page. The actor replies to the third one meanwhile.
-    let (one, two, known) = futures::join!(
+    let (one, two, cached) = futures::join!(
         fetcher.page("erlang.org".into()).into_future(),
         fetcher.page("erlang.org".into()).into_future(),
-        fetcher.known().into_future(),
+        fetcher.cached().into_future(),
     );
-    println!("{} and {}; known meanwhile: {}", one?, two?, known?);
-    println!("known now: {}", fetcher.known().await?);
+    println!("{} and {}; cached meanwhile: {}", one?, two?, cached?);
+    println!("cached now: {}", fetcher.cached().await?);
 
     // This task will be dropped when the actor ends.
     let (held, dropped) = oneshot::channel::<()>();

@@ -31,7 +31,7 @@ impl Wardrobe {
     }
 
     #[call]
-    async fn coat(&self, city: String) -> Result<bool, CallError> {
+    async fn needs_coat(&self, city: String) -> Result<bool, CallError> {
         // Calls through a protocol have the same errors and the same timeouts as other calls.
         Ok(self.weather.temperature(city).timeout(Duration::from_secs(1)).await? < 15)
     }
@@ -69,15 +69,15 @@ impl Weather for Station {
 }
 
 /// A test double: it implements the protocol without being an actor.
-struct Always(i32);
+struct FixedWeather(i32);
 
-impl Weather for Always {
+impl Weather for FixedWeather {
     fn temperature(&self, _city: String) -> BoxCall<i32> {
         BoxCall::ready(Ok(self.0))
     }
 
     fn report(&self, city: String, temperature: i32) -> BoxCast<'_> {
-        println!("nobody will know that {city} has {temperature} degrees");
+        println!("the test double ignores {temperature} degrees in {city}");
         Box::pin(std::future::ready(()))
     }
 }
@@ -90,16 +90,16 @@ pub(crate) async fn main() -> Result<(), Box<dyn Error>> {
     let station = system.spawn::<Station>(()).await?;
     let weather = AddrOf::<dyn Weather>::from(station.clone());
     let wardrobe = system.spawn::<Wardrobe>(weather.clone()).await?;
-    println!("a coat in Stockholm: {}", wardrobe.coat("Stockholm".into()).await??);
+    println!("a coat in Stockholm: {}", wardrobe.needs_coat("Stockholm".into()).await??);
     weather.report("Stockholm".into(), -3).await;
     println!("reports: {}", station.reports().await?);
-    println!("a coat in Stockholm now: {}", wardrobe.coat("Stockholm".into()).await??);
+    println!("a coat in Stockholm now: {}", wardrobe.needs_coat("Stockholm".into()).await??);
 
     // A test double can take the place of the actor.
-    let always = AddrOf::<dyn Weather>::new(Arc::new(Always(30)));
-    always.report("Nuuk".into(), -20).await;
-    let wardrobe = system.spawn::<Wardrobe>(always).await?;
-    println!("a coat in Nuuk, says the stand-in: {}", wardrobe.coat("Nuuk".into()).await??);
+    let fixed = AddrOf::<dyn Weather>::new(Arc::new(FixedWeather(30)));
+    fixed.report("Nuuk".into(), -20).await;
+    let wardrobe = system.spawn::<Wardrobe>(fixed).await?;
+    println!("a coat in Nuuk, according to the test double: {}", wardrobe.needs_coat("Nuuk".into()).await??);
 
     // If an actor is behind the protocol, its pid is available for links and monitors.
     println!("station is {:?}, the same: {}", weather.pid(), weather.pid() == Some(station.pid()));

@@ -8,10 +8,10 @@ use std::time::Duration;
 use tiebeam::state_machine::{Entry, Event, Timeout, Transition};
 use tiebeam::{Ctx, ExitReason, Machine, StateMachine, System};
 
-/// A telephone line that dials when there is something to say. These fields are shared by all states.
+/// A telephone line that dials when it has a message to transmit. These fields are shared by all states.
 struct Line {
-    patience: Duration,
-    said: u64,
+    timeout: Duration,
+    sent: u64,
 }
 
 #[derive(Clone, Debug, PartialEq)]
@@ -20,34 +20,34 @@ enum State {
     Dialling,
     Up,
     /// Nobody answered. Until the timeout, calls fail at once.
-    Resting,
+    Backoff,
 }
 
 enum Message {
-    Say(&'static str),
+    Transmit(&'static str),
     Answered,
 }
 
-type Said = Result<String, &'static str>;
+type TransmitResult = Result<String, &'static str>;
 
 impl StateMachine for Line {
     type Args = Duration;
     type State = State;
     type Message = Message;
-    type Reply = Said;
+    type Reply = TransmitResult;
     /// Names timeouts that continue across state changes. This machine has none.
     type Timer = ();
 
-    async fn init(patience: Duration, _: &mut Ctx<Machine<Self>>) -> Result<(Self, State), ExitReason> {
-        Ok((Self { patience, said: 0 }, State::Down))
+    async fn init(timeout: Duration, _: &mut Ctx<Machine<Self>>) -> Result<(Self, State), ExitReason> {
+        Ok((Self { timeout, sent: 0 }, State::Down))
     }
 
-    /// Runs after each change of the state, so it is the place for what a state needs.
+    /// Runs after each change of the state, so it sets up the new state, for example its timeout.
     async fn enter(&mut self, old: &State, new: &State, _: &mut Ctx<Machine<Self>>) -> Entry<Self> {
         println!("  {old:?} -> {new:?}");
         match new {
             // This timeout is cancelled when the state changes.
-            State::Dialling | State::Resting => Entry::new().timeout(Timeout::State, self.patience),
+            State::Dialling | State::Backoff => Entry::new().timeout(Timeout::State, self.timeout),
             State::Down | State::Up => Entry::new(),
         }
     }
@@ -55,20 +55,22 @@ impl StateMachine for Line {
     async fn handle(&mut self, state: &State, event: Event<Self>, _: &mut Ctx<Machine<Self>>) -> Transition<Self> {
         match (state, event) {
             // Postponed events are handled again after the next change of the state, oldest first.
-            (State::Down, event @ Event::Message(Message::Say(_), _)) => {
+            (State::Down, event @ Event::Message(Message::Transmit(_), _)) => {
                 Transition::next_state(State::Dialling).postpone(event)
             }
-            (State::Dialling, event @ Event::Message(Message::Say(_), _)) => Transition::keep_state().postpone(event),
-            (State::Dialling, Event::Message(Message::Answered, _)) => Transition::next_state(State::Up),
-            (State::Dialling, Event::Timeout(Timeout::State)) => Transition::next_state(State::Resting),
-            (State::Up, Event::Message(Message::Say(words), reply_to)) => {
-                self.said += 1;
-                Transition::keep_state().reply(reply_to, Ok(format!("{words} ({})", self.said)))
+            (State::Dialling, event @ Event::Message(Message::Transmit(_), _)) => {
+                Transition::keep_state().postpone(event)
             }
-            (State::Resting, Event::Message(Message::Say(_), reply_to)) => {
+            (State::Dialling, Event::Message(Message::Answered, _)) => Transition::next_state(State::Up),
+            (State::Dialling, Event::Timeout(Timeout::State)) => Transition::next_state(State::Backoff),
+            (State::Up, Event::Message(Message::Transmit(text), reply_to)) => {
+                self.sent += 1;
+                Transition::keep_state().reply(reply_to, Ok(format!("{text} ({})", self.sent)))
+            }
+            (State::Backoff, Event::Message(Message::Transmit(_), reply_to)) => {
                 Transition::keep_state().reply(reply_to, Err("nobody answers"))
             }
-            (State::Resting, Event::Timeout(Timeout::State)) => Transition::next_state(State::Down),
+            (State::Backoff, Event::Timeout(Timeout::State)) => Transition::next_state(State::Down),
             (_, Event::Message(Message::Answered, _) | Event::Timeout(_) | Event::Internal(_) | Event::Info(_)) => {
                 Transition::keep_state()
             }
@@ -92,18 +94,18 @@ pub(crate) async fn main() -> Result<(), Box<dyn Error>> {
         Ok::<_, Box<dyn Error>>(())
     };
     let (hello, world, answered) = futures::join!(
-        line.call(Message::Say("hello")).into_future(),
-        line.call(Message::Say("world")).into_future(),
+        line.call(Message::Transmit("hello")).into_future(),
+        line.call(Message::Transmit("world")).into_future(),
         answer,
     );
     answered?;
-    let said = (hello??, world??);
-    println!("both waited for the line, and kept their order: {said:?}");
-    assert_eq!(said, ("hello (1)".to_owned(), "world (2)".to_owned()));
+    let replies = (hello??, world??);
+    println!("both waited for the line, and kept their order: {replies:?}");
+    assert_eq!(replies, ("hello (1)".to_owned(), "world (2)".to_owned()));
 
     // Nobody answers on this line. After the timeout the state changes, and the postponed call fails.
     let line = system.spawn::<Machine<Line>>(Duration::from_millis(10)).await?;
-    let refused = line.call(Message::Say("anybody?")).await?;
+    let refused = line.call(Message::Transmit("anybody?")).await?;
     println!("on a dead line: {refused:?}");
     assert_eq!(refused, Err("nobody answers"));
     line.stop(ExitReason::Normal).await?;

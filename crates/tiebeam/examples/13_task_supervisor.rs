@@ -14,38 +14,38 @@ use tiebeam::{Addr, ChildError, DynamicSpec, ExitReason, System, TaskSupervisor}
 /// Asks for prices. A failed request must not end it.
 struct Buyer {
     tasks: Addr<TaskSupervisor>,
-    asked: u64,
+    requests: u64,
 }
 
 #[tiebeam::actor]
 impl Buyer {
     fn init(tasks: Addr<TaskSupervisor>) -> Self {
-        Self { tasks, asked: 0 }
+        Self { tasks, requests: 0 }
     }
 
     #[call]
     async fn price(&mut self, article: u32) -> Result<u32, TaskError> {
-        self.asked += 1;
+        self.requests += 1;
         // This task is not linked to the buyer. With `Task::spawn(ctx.starter(), ..)` it would be, and a panic would
         // end the buyer.
         self.tasks.async_nolink(price(article)).await?.await
     }
 
     #[call]
-    fn asked(&self) -> u64 {
-        self.asked
+    fn requests(&self) -> u64 {
+        self.requests
     }
 }
 
-/// Stands for a slow network.
-async fn slow() {
+/// Simulates a slow network.
+async fn network_delay() {
     for _ in 0..10 {
         tokio::task::yield_now().await;
     }
 }
 
 async fn price(article: u32) -> u32 {
-    slow().await;
+    network_delay().await;
     assert!(article != 13, "no price for {article}");
     article * 100
 }
@@ -58,37 +58,37 @@ pub(crate) async fn main() -> Result<(), Box<dyn Error>> {
     let buyer = system.spawn::<Buyer>(tasks.clone()).await?;
     println!("article 7: {:?}", buyer.price(7).await?);
     let failed = buyer.price(13).await?;
-    println!("article 13: {failed:?}; the buyer has asked {} times", buyer.asked().await?);
+    println!("article 13: {failed:?}; the buyer has made {} requests", buyer.requests().await?);
     assert_eq!(failed, Err(TaskError::Exit(ExitReason::Panic("no price for 13".into()))));
 
-    // Whoever awaits a task sets the timeout. When it expires, the task is killed.
+    // The code that awaits a task sets the timeout. When it expires, the task is killed.
     let endless = tasks.async_nolink(pending::<u32>()).await?;
     let ended = system.wait(endless.pid());
-    let late = endless.timeout(Duration::from_millis(10)).await;
-    println!("a task that never ends: {late:?}; it ended: {}", ended.await);
-    assert_eq!(late, Err(TaskError::Timeout));
+    let timed_out = endless.timeout(Duration::from_millis(10)).await;
+    println!("a task that never ends: {timed_out:?}; it ended: {}", ended.await);
+    assert_eq!(timed_out, Err(TaskError::Timeout));
 
     // `yield_for` waits for a limited time and leaves the task running.
     let (finish, finished) = oneshot::channel();
-    let mut patient = tasks.async_nolink(async { finished.await.unwrap_or(0) }).await?;
-    println!("not yet: {:?}", patient.yield_for(Duration::from_millis(1)).await?);
+    let mut waiting = tasks.async_nolink(async { finished.await.unwrap_or(0) }).await?;
+    println!("not yet: {:?}", waiting.yield_for(Duration::from_millis(1)).await?);
     let _ = finish.send(5);
-    println!("now: {:?}", patient.await?);
+    println!("now: {:?}", waiting.await?);
 
     // `start` runs work without a result.
-    let (tell, told) = oneshot::channel();
-    tasks.start(async { tell.send("sent").expect("somebody waits") }).await?;
-    println!("in the background: {}", told.await?);
+    let (sender, receiver) = oneshot::channel();
+    tasks.start(async { sender.send("sent").expect("the receiver is waiting") }).await?;
+    println!("in the background: {}", receiver.await?);
 
     // Runs one task per item, at most two at the same time. By default the results have the order of the items.
-    let (running, most) = (Arc::new(AtomicU32::new(0)), Arc::new(AtomicU32::new(0)));
-    let peak = Arc::clone(&most);
+    let (running, running_max) = (Arc::new(AtomicU32::new(0)), Arc::new(AtomicU32::new(0)));
+    let peak = Arc::clone(&running_max);
     let config = StreamConfig { concurrency_max: 2, ..StreamConfig::default() };
     let mut prices = tasks.async_stream(10..16, config, move |article| {
-        let (running, most) = (Arc::clone(&running), Arc::clone(&most));
+        let (running, running_max) = (Arc::clone(&running), Arc::clone(&running_max));
         async move {
-            most.fetch_max(running.fetch_add(1, Ordering::SeqCst) + 1, Ordering::SeqCst);
-            slow().await;
+            running_max.fetch_max(running.fetch_add(1, Ordering::SeqCst) + 1, Ordering::SeqCst);
+            network_delay().await;
             running.fetch_sub(1, Ordering::SeqCst);
             // If one of the tasks panics, its result is an error.
             price(article).await
@@ -104,12 +104,12 @@ pub(crate) async fn main() -> Result<(), Box<dyn Error>> {
     assert!(peak <= 2, "{peak} tasks ran at the same time");
 
     // A supervisor limits the number of its tasks. Beyond the limit a start fails at once.
-    let few = system.spawn::<TaskSupervisor>(DynamicSpec { children_max: 1, ..DynamicSpec::default() }).await?;
-    few.start(pending()).await?;
-    let refused = few.start(pending()).await;
+    let limited = system.spawn::<TaskSupervisor>(DynamicSpec { children_max: 1, ..DynamicSpec::default() }).await?;
+    limited.start(pending()).await?;
+    let refused = limited.start(pending()).await;
     println!("one too many: {refused:?}");
     assert_eq!(refused, Err(ChildError::TooMany { limit: 1 }));
     // When the supervisor ends, its tasks end too.
-    few.stop(ExitReason::Shutdown).await?;
+    limited.stop(ExitReason::Shutdown).await?;
     Ok(())
 }

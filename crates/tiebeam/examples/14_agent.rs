@@ -47,7 +47,7 @@ pub(crate) async fn main() -> Result<(), Box<dyn Error>> {
     // A restarted agent starts with the value from its child spec.
     let clicks = ChildSpec::new("clicks", |starter| starter.named("clicks").spawn::<Agent<u64>>(100));
     let root = system.spawn::<Supervisor>(SupervisorSpec::one_for_one().child(clicks)).await?;
-    let first = system.whereis("clicks").ok_or("clicks runs")?;
+    let first = system.whereis("clicks").ok_or("clicks is not running")?;
     let clicks = system.addr::<Agent<u64>>(first);
     clicks.update(|clicks| *clicks += 1).await?;
     // A closure that panics ends the agent, not the caller.
@@ -62,15 +62,15 @@ pub(crate) async fn main() -> Result<(), Box<dyn Error>> {
             answer => break answer?,
         }
     };
-    println!("clicks of the next life: {again}");
+    println!("clicks after the restart: {again}");
     assert_eq!(again, 100);
     root.stop(ExitReason::Shutdown).await?;
 
     // `multi_call` makes several calls at the same time. The result says which of them failed.
     let (a, b) = (system.spawn::<Agent<u64>>(1).await?, system.spawn::<Agent<u64>>(2).await?);
     b.stop(ExitReason::Normal).await?;
-    let asked = [("a", a.get(|n| *n)), ("b", b.get(|n| *n))];
-    let answers = multi_call(asked, tiebeam::CALL_TIMEOUT).await;
+    let calls = [("a", a.get(|n| *n)), ("b", b.get(|n| *n))];
+    let answers = multi_call(calls, tiebeam::CALL_TIMEOUT).await;
     println!("{answers:?}");
     assert_eq!(answers.replies, [("a", 1)]);
     assert_eq!(answers.failures, [("b", CallError::NoProc)]);

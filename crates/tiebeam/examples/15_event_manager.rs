@@ -8,7 +8,7 @@ use tiebeam::event_manager::{EventHandler, HandlerCall, HandlerExit, Next, Remov
 use tiebeam::{Addr, Ctx, EventManager, ExitReason, Handler, System};
 
 struct Alarm {
-    place: &'static str,
+    location: &'static str,
     degrees: i32,
 }
 
@@ -42,7 +42,7 @@ struct Printer {
 
 impl EventHandler<Alarm> for Printer {
     async fn handle_event(&mut self, alarm: &Alarm) -> Next {
-        println!("  {}: {} degrees", alarm.place, alarm.degrees);
+        println!("  {}: {} degrees", alarm.location, alarm.degrees);
         self.lines_left -= 1;
         if self.lines_left == 0 { Next::Remove } else { Next::Keep }
     }
@@ -53,32 +53,32 @@ struct Naive;
 
 impl EventHandler<Alarm> for Naive {
     async fn handle_event(&mut self, alarm: &Alarm) -> Next {
-        assert!(alarm.degrees >= 0, "it never freezes in {}", alarm.place);
+        assert!(alarm.degrees >= 0, "it never freezes in {}", alarm.location);
         Next::Keep
     }
 }
 
 /// Owns a handler and is notified when the handler is removed.
-struct Guard {
-    tell: Option<oneshot::Sender<HandlerExit>>,
+struct Owner {
+    exit_sender: Option<oneshot::Sender<HandlerExit>>,
 }
 
 #[tiebeam::actor]
-impl Guard {
+impl Owner {
     async fn init(args: (Alarms, oneshot::Sender<HandlerExit>), ctx: &mut Ctx<Self>) -> Result<Self, ExitReason> {
-        let (alarms, tell) = args;
+        let (alarms, exit_sender) = args;
         let added = alarms.add_sup_handler(&ctx.addr(), "naive", Naive).await;
-        added.map(|()| Self { tell: Some(tell) }).map_err(|error| ExitReason::Other(error.to_string()))
+        added.map(|()| Self { exit_sender: Some(exit_sender) }).map_err(|error| ExitReason::Other(error.to_string()))
     }
 }
 
 /// The message type already exists, so the handler is written by hand.
-impl Handler<HandlerExit> for Guard {
+impl Handler<HandlerExit> for Owner {
     type Reply = ();
 
     async fn handle(&mut self, exit: HandlerExit, _: &mut Ctx<Self>) {
-        if let Some(tell) = self.tell.take() {
-            let _ = tell.send(exit);
+        if let Some(exit_sender) = self.exit_sender.take() {
+            let _ = exit_sender.send(exit);
         }
     }
 }
@@ -89,27 +89,27 @@ pub(crate) async fn main() -> Result<(), Box<dyn Error>> {
     let alarms: Alarms = system.spawn::<EventManager<Alarm>>(()).await?;
     alarms.add_handler("highest", Highest(i32::MIN)).await?;
     alarms.add_handler("printer", Printer { lines_left: 2 }).await?;
-    let (tell, told) = oneshot::channel();
-    system.spawn::<Guard>((alarms.clone(), tell)).await?;
+    let (exit_sender, exit_receiver) = oneshot::channel();
+    system.spawn::<Owner>((alarms.clone(), exit_sender)).await?;
     // The handler that was added last is called first.
     println!("handlers: {:?}", alarms.which_handlers().await?);
 
     // `notify` doesn't wait for the handlers. A later call to a handler is answered after the event.
-    alarms.notify(Alarm { place: "boiler", degrees: 90 }).await;
+    alarms.notify(Alarm { location: "boiler", degrees: 90 }).await;
     let highest = alarms.call_handler::<Highest, _>("highest", Read).await?;
     println!("highest: {highest}");
     assert_eq!(highest, 90);
 
     // `sync_notify` waits until all handlers have run. One of them panics and is removed. Another one removes itself.
-    alarms.sync_notify(Alarm { place: "cellar", degrees: -4 }).await?;
+    alarms.sync_notify(Alarm { location: "cellar", degrees: -4 }).await?;
     println!("handlers: {:?}", alarms.which_handlers().await?);
-    let exit = told.await?;
-    println!("guard lost {:?}: {:?}", exit.id, exit.reason);
+    let exit = exit_receiver.await?;
+    println!("owner lost {:?}: {:?}", exit.id, exit.reason);
     assert!(matches!(exit.reason, Removal::Crashed(ExitReason::Panic(_))));
 
     // `swap_handler` replaces a handler without missing an event. `delete_handler` returns the handler's state.
     alarms.swap_handler("highest", "since noon", |old: Option<Highest>| old.unwrap_or(Highest(0))).await?;
-    alarms.notify(Alarm { place: "oven", degrees: 220 }).await;
+    alarms.notify(Alarm { location: "oven", degrees: 220 }).await;
     let Highest(degrees) = alarms.delete_handler("since noon").await?;
     println!("highest since noon: {degrees}, left: {:?}", alarms.which_handlers().await?);
     assert_eq!(degrees, 220);

@@ -8,12 +8,12 @@ use tiebeam::{Addr, CallError, Ctx, ExitReason, Registry, Supervisor, Supervisor
 
 /// Which messages a subscriber wants. The registry stores this value with the process.
 #[derive(Clone, Copy, Debug, PartialEq)]
-enum Wish {
+enum Filter {
     All,
     OnlyUrgent,
 }
 
-type Topics = Registry<String, Wish>;
+type Topics = Registry<String, Filter>;
 
 struct Reader {
     read: Vec<String>,
@@ -23,9 +23,9 @@ struct Reader {
 impl Reader {
     /// Registers the new process. A restarted reader registers again, and the entry of a process that has ended
     /// disappears.
-    async fn init(args: (Topics, &'static str, Wish), ctx: &mut Ctx<Self>) -> Result<Self, ExitReason> {
-        let (topics, topic, wish) = args;
-        let registered = topics.register(ctx.pid(), topic.to_owned(), wish).await;
+    async fn init(args: (Topics, &'static str, Filter), ctx: &mut Ctx<Self>) -> Result<Self, ExitReason> {
+        let (topics, topic, filter) = args;
+        let registered = topics.register(ctx.pid(), topic.to_owned(), filter).await;
         registered.map(|()| Self { read: Vec::new() }).map_err(|error| ExitReason::Other(error.to_string()))
     }
 
@@ -41,15 +41,15 @@ impl Reader {
 }
 
 fn publish(system: &System, topics: &Topics, topic: &str, text: &str, is_urgent: bool) -> u64 {
-    let mut told = 0;
+    let mut notified = 0;
     // `dispatch` runs the closure here, for each process under the key. It sends no message to the registry's process.
-    topics.dispatch(topic, |pid, wish| {
+    topics.dispatch(topic, |pid, filter| {
         let reader: Addr<Reader> = system.addr(pid);
-        if (wish == Wish::All || is_urgent) && reader.try_news(text.to_owned()).is_ok() {
-            told += 1;
+        if (filter == Filter::All || is_urgent) && reader.try_news(text.to_owned()).is_ok() {
+            notified += 1;
         }
     });
-    told
+    notified
 }
 
 #[tokio::main]
@@ -62,31 +62,31 @@ pub(crate) async fn main() -> Result<(), Box<dyn Error>> {
     let spec = SupervisorSpec::rest_for_one().child(topics.child_spec("topics")).child(rooms.child_spec("rooms"));
     let root = system.spawn::<Supervisor>(spec).await?;
 
-    let joe = system.spawn::<Reader>((topics.clone(), "weather", Wish::All)).await?;
-    let mike = system.spawn::<Reader>((topics.clone(), "weather", Wish::OnlyUrgent)).await?;
+    let joe = system.spawn::<Reader>((topics.clone(), "weather", Filter::All)).await?;
+    let mike = system.spawn::<Reader>((topics.clone(), "weather", Filter::OnlyUrgent)).await?;
     println!("weather is followed by {:?}", topics.lookup("weather"));
-    println!("told of rain: {}", publish(&system, &topics, "weather", "rain", false));
-    println!("told of a storm: {}", publish(&system, &topics, "weather", "storm", true));
+    println!("notified of rain: {}", publish(&system, &topics, "weather", "rain", false));
+    println!("notified of a storm: {}", publish(&system, &topics, "weather", "storm", true));
     let read = (joe.read().await?, mike.read().await?);
     println!("read: {read:?}");
     assert_eq!(read, (vec!["rain".to_owned(), "storm".to_owned()], vec!["storm".to_owned()]));
 
     // The stored value can be changed, and a process can be registered under several keys.
-    topics.update_value(mike.pid(), "weather".into(), Wish::All).await?;
-    topics.register(mike.pid(), "sports".into(), Wish::All).await?;
+    topics.update_value(mike.pid(), "weather".into(), Filter::All).await?;
+    topics.register(mike.pid(), "sports".into(), Filter::All).await?;
     println!("mike follows {:?}", topics.keys(mike.pid()));
 
     // As soon as a process has ended, the registry doesn't find it any more.
     joe.stop(ExitReason::Normal).await?;
-    let told = publish(&system, &topics, "weather", "sun", false);
-    println!("told of the sun: {told}");
-    assert_eq!(told, 1);
+    let notified = publish(&system, &topics, "weather", "sun", false);
+    println!("notified of sun: {notified}");
+    assert_eq!(notified, 1);
 
     // A unique key has at most one process. `Via` looks up the key for each message, as `NamedAddr` does.
     rooms.register(mike.pid(), (7, "lobby"), ()).await?;
-    let taken = rooms.register(root.pid(), (7, "lobby"), ()).await;
-    println!("a second one in the lobby: {taken:?}");
-    assert_eq!(taken, Err(RegistryError::Taken { holder: mike.pid() }));
+    let duplicate = rooms.register(root.pid(), (7, "lobby"), ()).await;
+    println!("a second one in the lobby: {duplicate:?}");
+    assert_eq!(duplicate, Err(RegistryError::Taken { holder: mike.pid() }));
     let lobby = rooms.via::<Reader>((7, "lobby"));
     lobby.cast(ReaderNews("you have a visitor".into())).await;
     println!("in the lobby: {:?}", lobby.call(ReaderRead).await?);

@@ -5,7 +5,7 @@ use std::error::Error;
 
 use tiebeam::{Addr, CallError, ExitReason, Overflow, System};
 
-const ROOM: u32 = 3;
+const CAPACITY: u32 = 3;
 const SENT: u64 = 5;
 
 struct Gauge {
@@ -30,8 +30,8 @@ impl Gauge {
 }
 
 /// Starts a suspended gauge, so that its mailbox fills up.
-async fn held(system: &System, overflow: Overflow) -> Result<Addr<Gauge>, Box<dyn Error>> {
-    let gauge = system.starter().mailbox_messages_max(ROOM).overflow(overflow).spawn::<Gauge>(()).await?;
+async fn suspended_gauge(system: &System, overflow: Overflow) -> Result<Addr<Gauge>, Box<dyn Error>> {
+    let gauge = system.starter().mailbox_messages_max(CAPACITY).overflow(overflow).spawn::<Gauge>(()).await?;
     system.suspend(gauge.pid()).await?;
     Ok(gauge)
 }
@@ -48,16 +48,16 @@ struct Outcome {
 }
 
 async fn flood(system: &System, overflow: Overflow) -> Result<Outcome, Box<dyn Error>> {
-    let gauge = held(system, overflow).await?;
-    let told: Vec<_> = (1..=SENT).map(|value| gauge.try_sample(value)).collect();
-    let overloaded = told.iter().filter(|told| **told == Err(CallError::Overloaded)).count();
+    let gauge = suspended_gauge(system, overflow).await?;
+    let results: Vec<_> = (1..=SENT).map(|value| gauge.try_sample(value)).collect();
+    let overloaded = results.iter().filter(|results| **results == Err(CallError::Overloaded)).count();
     system.resume(gauge.pid()).await?;
     // Wait until the mailbox is empty. An earlier call would displace a sample, or be refused.
     while system.process_info(gauge.pid()).is_some_and(|info| info.queue_len > 0) {
         tokio::task::yield_now().await;
     }
     let seen = gauge.seen().await?;
-    let info = system.process_info(gauge.pid()).ok_or("the gauge runs")?;
+    let info = system.process_info(gauge.pid()).ok_or("the gauge is not running")?;
     let outcome = Outcome { overloaded, refused: info.refused, dropped: info.dropped, seen };
     println!("{overflow:?}: {outcome:?}");
     gauge.stop(ExitReason::Normal).await?;
@@ -75,7 +75,7 @@ pub(crate) async fn main() -> Result<(), Box<dyn Error>> {
 
     // `Fail`: nobody waits. Calls fail at once. A cast without room is dropped and counted as refused.
     assert_eq!(flood(&system, Overflow::Fail).await?, block);
-    let gauge = held(&system, Overflow::Fail).await?;
+    let gauge = suspended_gauge(&system, Overflow::Fail).await?;
     for value in 1..=SENT {
         gauge.sample(value).await;
     }
@@ -93,12 +93,12 @@ pub(crate) async fn main() -> Result<(), Box<dyn Error>> {
     assert_eq!(oldest, Outcome { overloaded: 0, refused: 0, dropped: 2, seen: vec![3, 4, 5] });
 
     // `Stop`: the actor is killed. A supervisor would restart it with an empty mailbox.
-    let gauge = held(&system, Overflow::Stop).await?;
+    let gauge = suspended_gauge(&system, Overflow::Stop).await?;
     let ended = system.wait(gauge.pid());
-    let told: Vec<_> = (1..=u64::from(ROOM) + 1).map(|value| gauge.try_sample(value)).collect();
+    let results: Vec<_> = (1..=u64::from(CAPACITY) + 1).map(|value| gauge.try_sample(value)).collect();
     let reason = ended.await;
-    println!("{:?}: {told:?}, ended: {reason}", Overflow::Stop);
-    assert_eq!(told.last(), Some(&Err(CallError::Overloaded)));
+    println!("{:?}: {results:?}, ended: {reason}", Overflow::Stop);
+    assert_eq!(results.last(), Some(&Err(CallError::Overloaded)));
     assert_eq!(reason, ExitReason::Killed);
     Ok(())
 }

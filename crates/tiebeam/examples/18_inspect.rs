@@ -43,7 +43,7 @@ pub(crate) async fn main() -> Result<(), Box<dyn Error>> {
     till.call(Pay(50)).await?;
 
     // `process_info` works for any actor type and sends no message.
-    let info = system.process_info(till.pid()).ok_or("the till runs")?;
+    let info = system.process_info(till.pid()).ok_or("the till is not running")?;
     println!("{:?} is a {}, has handled {}, traps exits: {}", info.names, info.kind, info.handled, info.traps_exit);
     assert_eq!(info.handled, 1);
     println!("its status: {:?}", system.status_text(till.pid()).await?);
@@ -51,14 +51,14 @@ pub(crate) async fn main() -> Result<(), Box<dyn Error>> {
     // A suspended process handles no messages. `suspend` returns after the current handler has finished.
     system.suspend(till.pid()).await?;
     till.try_cast(Pay(7))?;
-    let info = system.process_info(till.pid()).ok_or("the till runs")?;
+    let info = system.process_info(till.pid()).ok_or("the till is not running")?;
     println!("{:?}, has still handled {}", info.status, info.handled);
     assert_eq!((info.status, info.handled), (ProcessStatus::Suspended, 1));
 
     // The state of a suspended actor can be read and replaced.
     println!("its state: {:?}", till.get_state().await?);
-    let former = till.replace_state(Till { cents: 1000 }).await?;
-    assert_eq!(former, Till { cents: 150 });
+    let previous = till.replace_state(Till { cents: 1000 }).await?;
+    assert_eq!(previous, Till { cents: 150 });
     println!("a part of it: {}", till.with_state(|till| till.cents / 100).await?);
 
     // After `resume` the actor continues with the new state and the waiting messages.

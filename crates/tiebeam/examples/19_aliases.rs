@@ -31,12 +31,12 @@ impl Broker {
     }
 
     #[cast]
-    fn bid(&mut self, who: String) {
-        self.bids.push(who.clone());
+    fn bid(&mut self, bidder: String) {
+        self.bids.push(bidder.clone());
         if let Some((alias, reply_to)) = self.auction.take() {
             // From now on no bid is handled, not even one that already waits. So this handler needs no check.
             alias.deactivate();
-            reply_to.send(who);
+            reply_to.send(bidder);
         }
     }
 
@@ -63,7 +63,7 @@ pub(crate) async fn main() -> Result<(), Box<dyn Error>> {
     let (first, sent) = futures::join!(broker.first(bids.clone()).into_future(), async {
         // The broker is suspended, so that all three bids wait when it resumes.
         system.suspend(broker.pid()).await?;
-        ["Joe", "Mike", "Robert"].into_iter().try_for_each(|who| bids.try_cast(BrokerBid(who.into())))?;
+        ["Joe", "Mike", "Robert"].into_iter().try_for_each(|bidder| bids.try_cast(BrokerBid(bidder.into())))?;
         system.resume(broker.pid()).await
     });
     sent?;

@@ -11,25 +11,25 @@ use tiebeam::{
 /// Counts clicks per user. A single actor of this type would be a bottleneck.
 struct Clicks {
     partition: u32,
-    of: BTreeMap<String, u64>,
+    by_user: BTreeMap<String, u64>,
 }
 
 #[tiebeam::actor]
 impl Clicks {
     fn init(partition: u32) -> Self {
-        Self { partition, of: BTreeMap::new() }
+        Self { partition, by_user: BTreeMap::new() }
     }
 
     #[call]
     fn click(&mut self, user: String) -> u64 {
-        let clicks = self.of.entry(user).or_default();
+        let clicks = self.by_user.entry(user).or_default();
         *clicks += 1;
         *clicks
     }
 
     #[call]
     fn users(&self) -> usize {
-        self.of.len()
+        self.by_user.len()
     }
 
     #[call]
@@ -96,7 +96,7 @@ pub(crate) async fn main() -> Result<(), Box<dyn Error>> {
     assert_eq!(again, 1);
     let mut left = 0;
     for number in 0..clicks.count() {
-        left += clicks.partition(number).ok_or("there are so many")?.users().await?;
+        left += clicks.partition(number).ok_or("no such partition")?.users().await?;
     }
     println!("users known before: {}, now: {left}", users.len());
     assert_eq!(left, users.len() - lost + 1);

@@ -10,25 +10,25 @@ use tiebeam::{Addr, System};
 /// The bank of a shop. It is closed at first.
 struct Bank {
     is_open: bool,
-    asked: u32,
+    charges: u32,
 }
 
 #[tiebeam::actor]
 impl Bank {
     fn init() -> Self {
-        Self { is_open: false, asked: 0 }
+        Self { is_open: false, charges: 0 }
     }
 
     #[call]
     fn charge(&mut self, cents: u32) -> Result<u32, String> {
-        self.asked += 1;
+        self.charges += 1;
         if self.is_open { Ok(cents) } else { Err("closed".to_owned()) }
     }
 
     #[call]
     fn open(&mut self) -> u32 {
         self.is_open = true;
-        self.asked
+        self.charges
     }
 }
 
@@ -59,9 +59,9 @@ pub(crate) async fn main() -> Result<(), Box<dyn Error>> {
         }
     }
     // The guarded future can be a call to an actor.
-    let asked = Guard::new("keys").call(|| bank.open()).await?;
-    println!("the bank was asked {asked} times");
-    assert_eq!(asked, 4);
+    let charges = Guard::new("keys").call(|| bank.open()).await?;
+    println!("the bank received {charges} charges");
+    assert_eq!(charges, 4);
 
     // After the pause the breaker lets single calls through as probes. When these succeed, it closes.
     while matches!(payments.call(|| charge(&bank, 250)).await, Err(GuardError::Open(_))) {
@@ -77,7 +77,7 @@ pub(crate) async fn main() -> Result<(), Box<dyn Error>> {
     let reports = Guard::new("reports").retry(Retry::default());
     let report = reports.call(|| {
         fails -= 1;
-        std::future::ready(if fails > 0 { Err("not yet") } else { Ok("all is well") })
+        std::future::ready(if fails > 0 { Err("not yet") } else { Ok("report is ready") })
     });
     println!("second try: {}", report.await?);
     Ok(())

@@ -76,7 +76,7 @@ pub(crate) async fn main() -> Result<(), Box<dyn Error>> {
     while pool.workers() > 1 {
         tokio::task::yield_now().await;
     }
-    println!("connections at rest: {}", pool.workers());
+    println!("connections when idle: {}", pool.workers());
     root.stop(tiebeam::ExitReason::Normal).await?;
     Ok(())
 }

@@ -19,7 +19,7 @@ struct Measurement {
     value: u64,
 }
 
-/// Makes measurements up to a limit, which all workers share.
+/// Produces measurements up to a limit, which all workers share.
 struct Sensors {
     made: Arc<AtomicU64>,
     limit: u64,
@@ -43,7 +43,7 @@ impl Producer for Sensors {
 /// Adds values up, and fails for some of them at the first attempt.
 struct Total {
     total: Arc<AtomicU64>,
-    /// One in so many events fails; 0 for none.
+    /// Every nth attempt fails. With 0, no attempt fails.
     fails_every: u64,
     attempts: u64,
 }

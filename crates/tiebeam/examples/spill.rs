@@ -25,7 +25,7 @@ struct Progress {
     is_slow: AtomicBool,
 }
 
-/// Takes events in their order, slowly at first.
+/// Handles events in order, slowly at first.
 struct Worker(Arc<Progress>);
 
 impl Consumer for Worker {
@@ -90,7 +90,7 @@ async fn run(seconds: u64, dir: &Path) -> Result<(), BoxError> {
         }
         report(sent, &format!("{} s", tenth * seconds / 10))?;
     }
-    // Now the consumer gets faster, and what waits is handled.
+    // Now the consumer gets faster, and handles the backlog.
     progress.is_slow.store(false, Ordering::Relaxed);
     pipeline.drain().await?;
     assert_eq!(progress.next.load(Ordering::Relaxed), sent);

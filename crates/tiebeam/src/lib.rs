@@ -106,7 +106,8 @@ pub use tiebeam_guard as guard;
 ///         self.callers.push(reply_to);
 ///     }
 ///
-///     // Never replies: `helpline.next(name).await`, or `helpline.try_next(name)?`, which doesn't wait for room in the mailbox.
+///     // Never replies: `helpline.next(name).await`, or `helpline.try_next(name)?`, which doesn't wait for room
+///     // in the mailbox.
 ///     #[cast]
 ///     async fn next(&mut self, name: String, ctx: &mut Ctx<Self>) {
 ///         if let Some(reply_to) = self.callers.pop() {
@@ -116,11 +117,12 @@ pub use tiebeam_guard as guard;
 ///
 ///     // Handles exits, downs and timers.
 ///     #[info]
-///     fn notice(&mut self, info: Info, _ctx: &mut Ctx<Self>) {
+///     fn on_info(&mut self, info: Info, _ctx: &mut Ctx<Self>) {
 ///         println!("{info:?}");
 ///     }
 ///
-///     // Describes the state in crash reports and to inspection tools. `fn hibernate(&mut self)` is supported as well.
+///     // Describes the state in crash reports and to inspection tools.
+///     // `fn hibernate(&mut self)` is supported as well.
 ///     fn format_status(&self) -> Option<String> {
 ///         Some(format!("{} callers wait", self.callers.len()))
 ///     }

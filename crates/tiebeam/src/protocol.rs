@@ -12,9 +12,9 @@ use tiebeam_actor::{Actor, Addr, CALL_TIMEOUT, CallError, MessageTable, NamedAdd
 /// A cast through a protocol. Completes when the message was accepted.
 pub type BoxCast<'a> = Pin<Box<dyn Future<Output = ()> + Send + 'a>>;
 
-type Answering<R> = Pin<Box<dyn Future<Output = Result<R, CallError>> + Send>>;
+type ReplyFuture<R> = Pin<Box<dyn Future<Output = Result<R, CallError>> + Send>>;
 
-type Start<R> = Box<dyn FnOnce(Duration) -> Answering<R> + Send>;
+type Start<R> = Box<dyn FnOnce(Duration) -> ReplyFuture<R> + Send>;
 
 /// The address of a server of a protocol: an actor of any type, or a mock in a test.
 ///

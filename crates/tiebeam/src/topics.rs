@@ -1,6 +1,6 @@
-//! Topics: records that are published once, kept on the disks of several nodes, and handled by every group that wants them.
+//! Topics: a record is published once, stored on several nodes, and handled by each consumer group.
 //!
-//! [`Topics`] is the way to them, on a node ([`Handle::topics`](crate::node::Handle::topics)) and in a program that is none
+//! [`Topics`] is the API, on a node ([`Handle::topics`](crate::node::Handle::topics)) and in an external client
 //! ([`Client::topics`](crate::node::Client::topics)):
 //!
 //! ```no_run

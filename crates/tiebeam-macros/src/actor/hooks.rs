@@ -155,7 +155,8 @@ impl Hooks {
         }
         let name = name_of(owner)?;
         let message = format!(
-            "actor `{name}` has no `init`, which creates its state; write `async fn init(args: .., ctx: &mut Ctx<Self>) -> \
+            "actor `{name}` has no `init`, which creates its state; \
+             write `async fn init(args: .., ctx: &mut Ctx<Self>) -> \
              Result<Self, ExitReason>`, or `fn init() -> Self`"
         );
         Err(Error::new_spanned(owner, message))
@@ -166,7 +167,7 @@ impl Hooks {
         let init = self.init.as_ref().map(|Init { hook, args, outcome }| {
             let span = hook.span();
             let call = hook.call(None, &Ident::new("args", span));
-            let made = match outcome {
+            let generated = match outcome {
                 Outcome::Result => call,
                 Outcome::State => quote_spanned!(span=> ::core::result::Result::Ok(#call)),
             };
@@ -178,7 +179,7 @@ impl Hooks {
                     ctx: &mut ::tiebeam::Ctx<Self>,
                 ) -> ::core::result::Result<Self, ::tiebeam::ExitReason> {
                     let _ = (&args, &ctx);
-                    #made
+                    #generated
                 }
             }
         });

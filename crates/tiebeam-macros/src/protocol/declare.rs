@@ -82,7 +82,8 @@ fn read(function: &mut TraitItemFn, ty: &Type) -> Result<Method> {
     let marker = match marker {
         Some(Marker::Call { deferred: Some(span), .. }) => {
             let message = format!(
-                "write `deferred` in the `impl` block of the actor, because each actor decides whether it replies to `{name}` later"
+                "write `deferred` in the `impl` block of the actor, because each actor decides \
+                 whether it replies to `{name}` later"
             );
             return Err(Error::new(span, message));
         }

@@ -1,8 +1,8 @@
-//! How the compiler shows mistakes: that they point at the user's code, and that no other error follows from them.
+//! Tests that compile errors point at the user's code, and that they cause no further errors.
 //!
-//! What is said of each mistake is held by the unit tests, which need no compiler; here are only a few.
+//! The unit tests check all error messages, because they need no compiler. Only a few cases are repeated here.
 
 #[test]
-fn mistakes_are_shown_where_they_were_made() {
+fn compile_errors_point_at_the_mistake() {
     trybuild::TestCases::new().compile_fail("tests/it/mistakes/*.rs");
 }

@@ -9,20 +9,20 @@ use crate::system;
 
 /// Uses most features and records what it receives.
 struct Clerk {
-    heard: UnboundedSender<String>,
+    events: UnboundedSender<String>,
     waiting: Vec<ReplyTo<usize>>,
 }
 
 #[tiebeam::actor]
 impl Clerk {
-    async fn init(heard: UnboundedSender<String>, ctx: &mut Ctx<Self>) -> Result<Self, ExitReason> {
-        if heard.is_closed() {
-            return Err(ExitReason::Other("nobody listens".into()));
+    async fn init(events: UnboundedSender<String>, ctx: &mut Ctx<Self>) -> Result<Self, ExitReason> {
+        if events.is_closed() {
+            return Err(ExitReason::Other("receiver is closed".into()));
         }
         ctx.trap_exit();
         // Nobody else has the address yet, so this is the first message.
         ctx.addr().try_start().expect("the mailbox is empty");
-        Ok(Self { heard, waiting: Vec::new() })
+        Ok(Self { events, waiting: Vec::new() })
     }
 
     #[call]
@@ -47,18 +47,18 @@ impl Clerk {
 
     #[cast]
     fn start(&self) {
-        self.tell("start".into());
+        self.record("start".into());
     }
 
     #[cast]
     fn note(&mut self, text: String) {
-        self.tell(text);
+        self.record(text);
     }
 
     #[cast]
     async fn slow_note(&mut self, text: String, ctx: &mut Ctx<Self>) {
         tiebeam_world::sleep(Duration::from_secs(1)).await;
-        self.tell(format!("{text} of {}", ctx.pid().serial));
+        self.record(format!("{text} of {}", ctx.pid().serial));
     }
 
     #[cast]
@@ -67,31 +67,31 @@ impl Clerk {
     }
 
     #[cast]
-    fn rest(&mut self, ctx: &mut Ctx<Self>) {
+    fn request_hibernation(&mut self, ctx: &mut Ctx<Self>) {
         ctx.hibernate();
     }
 
     fn hibernate(&mut self) {
-        self.tell("hibernate".to_owned());
+        self.record("hibernate".to_owned());
     }
 
     fn format_status(&self) -> Option<String> {
-        Some("at the desk".to_owned())
+        Some("working".to_owned())
     }
 
     #[info]
-    async fn hear(&mut self, info: Info, _: &mut Ctx<Self>) {
+    async fn on_info(&mut self, info: Info, _: &mut Ctx<Self>) {
         if let Info::Down { reason, .. } = info {
-            self.tell(format!("down: {reason}"));
+            self.record(format!("down: {reason}"));
         }
     }
 
     async fn terminate(&mut self, reason: &ExitReason) {
-        self.tell(format!("terminate: {reason}"));
+        self.record(format!("terminate: {reason}"));
     }
 
-    fn tell(&self, text: String) {
-        self.heard.unbounded_send(text).unwrap();
+    fn record(&self, text: String) {
+        self.events.unbounded_send(text).unwrap();
     }
 }
 
@@ -103,7 +103,7 @@ async fn clerk(system: &System) -> (Addr<Clerk>, UnboundedReceiver<String>) {
 }
 
 /// Waits until everything has settled, and returns what was recorded.
-async fn heard(rx: &mut UnboundedReceiver<String>) -> Vec<String> {
+async fn recorded(rx: &mut UnboundedReceiver<String>) -> Vec<String> {
     tiebeam_world::sleep(Duration::from_secs(10)).await;
     std::iter::from_fn(|| rx.try_recv().ok()).collect()
 }
@@ -135,9 +135,9 @@ async fn deferred_call_is_answered_later() {
 async fn hooks_are_recognized_by_their_names() {
     let system = system(1);
     let (clerk, mut rx) = clerk(&system).await;
-    clerk.rest().await;
-    assert_eq!(heard(&mut rx).await, ["hibernate"]);
-    assert_eq!(system.status_text(clerk.pid()).await, Ok(Some("at the desk".to_owned())));
+    clerk.request_hibernation().await;
+    assert_eq!(recorded(&mut rx).await, ["hibernate"]);
+    assert_eq!(system.status_text(clerk.pid()).await, Ok(Some("working".to_owned())));
 }
 
 #[tokio::test(start_paused = true)]
@@ -147,17 +147,17 @@ async fn casts_arrive_in_order() {
     clerk.slow_note("b".into()).await;
     clerk.try_note("c".into()).unwrap();
     let serial = clerk.pid().serial;
-    assert_eq!(heard(&mut rx).await, ["a".into(), format!("b of {serial}"), "c".into()]);
+    assert_eq!(recorded(&mut rx).await, ["a".into(), format!("b of {serial}"), "c".into()]);
 }
 
 #[tokio::test(start_paused = true)]
 async fn try_cast_fails_if_the_mailbox_is_full() {
     let (tx, mut rx) = unbounded();
     let clerk = system(1).starter().mailbox_messages_max(1).spawn::<Clerk>(tx).await.unwrap();
-    assert_eq!(heard(&mut rx).await, ["start"]);
+    assert_eq!(recorded(&mut rx).await, ["start"]);
     clerk.try_note("fits".into()).unwrap();
     assert_eq!(clerk.try_note("refused".into()), Err(CallError::Overloaded));
-    assert_eq!(heard(&mut rx).await, ["fits"]);
+    assert_eq!(recorded(&mut rx).await, ["fits"]);
 }
 
 #[tokio::test(start_paused = true)]
@@ -170,7 +170,7 @@ async fn named_address_has_the_same_methods() {
     assert_eq!(named.sum(1, 2).await, Ok(3));
     named.note("by name".into()).await;
     named.try_note("again".into()).unwrap();
-    assert_eq!(heard(&mut rx).await, ["by name", "again"]);
+    assert_eq!(recorded(&mut rx).await, ["by name", "again"]);
 }
 
 #[tokio::test(start_paused = true)]
@@ -179,15 +179,15 @@ async fn info_and_terminate_are_called() {
     let ((clerk, mut rx), (other, mut other_rx)) = (clerk(&system).await, clerk(&system).await);
     clerk.watch(other.pid()).await;
     assert_eq!(other.stop(ExitReason::Other("done".into())).await, Ok(ExitReason::Other("done".into())));
-    assert_eq!(heard(&mut other_rx).await, ["terminate: done"]);
-    assert_eq!(heard(&mut rx).await, ["down: done"]);
+    assert_eq!(recorded(&mut other_rx).await, ["terminate: done"]);
+    assert_eq!(recorded(&mut rx).await, ["down: done"]);
 }
 
 #[tokio::test(start_paused = true)]
 async fn failed_init_is_returned_by_spawn() {
     let (tx, _) = unbounded();
     let failed = system(1).spawn::<Clerk>(tx).await;
-    assert_eq!(failed.unwrap_err(), ExitReason::Other("nobody listens".into()));
+    assert_eq!(failed.unwrap_err(), ExitReason::Other("receiver is closed".into()));
 }
 
 /// The generated items could be written by hand: messages are named types, and the traits are those of the runtime.
@@ -196,7 +196,7 @@ async fn generated_messages_have_names() {
     let (clerk, mut rx) = clerk(&system(1)).await;
     assert_eq!(clerk.call(ClerkSum(1, 2)).await, Ok(3));
     clerk.cast(ClerkNote("by hand".into())).await;
-    assert_eq!(heard(&mut rx).await, ["by hand"]);
+    assert_eq!(recorded(&mut rx).await, ["by hand"]);
     let args: <Clerk as Actor>::Args = unbounded().0;
     drop(args);
 }

@@ -7,12 +7,12 @@ use tiebeam::{Addr, AddrOf, CallError, NoConnection, NodeId, RemoteSignal, Reply
 use crate::system;
 
 /// One direction of a connection that never fails.
-struct Way {
+struct OneWayLink {
     from: NodeId,
     to: System,
 }
 
-impl Router for Way {
+impl Router for OneWayLink {
     fn route(&self, _: NodeId, signal: RemoteSignal) -> Result<Option<RoomFuture>, NoConnection> {
         self.to.deliver(self.from, signal);
         Ok(None)
@@ -85,11 +85,11 @@ impl Stock for Shop {
 
 /// Starts a shop on one node and returns its address on another node.
 async fn shop() -> Addr<Shop> {
-    let (near, far) = (system(1), system(2));
-    near.install_router(Arc::new(Way { from: near.node(), to: far.clone() }));
-    far.install_router(Arc::new(Way { from: far.node(), to: near.clone() }));
-    let shop = far.spawn::<Shop>(()).await.unwrap();
-    let addr = near.addr(shop.pid());
+    let (local_system, remote_system) = (system(1), system(2));
+    local_system.install_router(Arc::new(OneWayLink { from: local_system.node(), to: remote_system.clone() }));
+    remote_system.install_router(Arc::new(OneWayLink { from: remote_system.node(), to: local_system.clone() }));
+    let shop = remote_system.spawn::<Shop>(()).await.unwrap();
+    let addr = local_system.addr(shop.pid());
     assert!(!addr.is_local());
     addr
 }

@@ -1,4 +1,4 @@
-//! Each example runs to its end; what it asserts holds. They run on real time, as they do for a reader.
+//! Runs each example to its end, with its assertions. The examples run in real time, as they do for a reader.
 
 #[path = "../../examples/14_agent.rs"]
 mod agent;

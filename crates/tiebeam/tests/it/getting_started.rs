@@ -1,4 +1,4 @@
-//! The first program of `docs/getting-started.md`, run as its readers run it: a shop, and customers in other processes.
+//! Runs the program of `docs/getting-started.md` as its readers do: a shop, and customers in other processes.
 
 use std::io::{BufRead, BufReader};
 use std::path::{Path, PathBuf};
@@ -7,7 +7,7 @@ use std::process::{Child, Command, Stdio};
 const PAGE: &str = include_str!("../../../../docs/getting-started.md");
 const PROGRAM: &str = include_str!("../../examples/getting_started.rs");
 
-/// Would fail if the page showed code that isn't part of the program that is compiled and run here.
+/// Fails if the page shows code that isn't part of the program that is compiled and run here.
 #[test]
 fn page_shows_the_program() {
     let mut blocks = PAGE.split("```rust\n").skip(1).map(|rest| rest.split("```").next().unwrap_or_default());
@@ -19,7 +19,7 @@ fn page_shows_the_program() {
     assert!(blocks.next().is_some());
 }
 
-/// Would fail if a step of the page did something else than it says.
+/// Fails if a step behaves differently than the page describes.
 #[test]
 fn program_does_what_the_page_says() {
     let dir = std::env::temp_dir().join(format!("tiebeam-getting-started-{}", std::process::id()));
@@ -40,7 +40,8 @@ fn program_does_what_the_page_says() {
     std::fs::remove_dir_all(dir).unwrap();
 }
 
-/// Cargo builds examples with the tests, unless it is told to build one kind of target alone.
+/// Returns the command of the example. Cargo builds examples with the tests, unless only one kind of target is
+/// selected.
 fn program(dir: &Path) -> Command {
     let tests = std::env::current_exe().unwrap();
     let program: PathBuf = tests.ancestors().nth(2).unwrap().join("examples/getting_started");
@@ -64,7 +65,7 @@ impl Shop {
         Self(child)
     }
 
-    /// Ends it as Ctrl-C does.
+    /// Stops the shop as Ctrl-C does.
     fn close(mut self) {
         assert!(Command::new("kill").args(["-INT", &self.0.id().to_string()]).status().unwrap().success());
         assert!(self.0.wait().unwrap().success());
@@ -73,7 +74,7 @@ impl Shop {
 
 impl Drop for Shop {
     fn drop(&mut self) {
-        // Has ended, unless a test failed.
+        // The process has already ended, unless a test failed.
         let _ = self.0.kill();
     }
 }

@@ -1,5 +1,5 @@
-//! What the macros make, and that the examples run.
-#![allow(clippy::unwrap_used, reason = "a test that can't go on should stop there")]
+//! Tests the code that the macros generate, and runs the examples.
+#![allow(clippy::unwrap_used, reason = "a failed unwrap is a failed test")]
 
 mod actors;
 mod between_nodes;

@@ -1,7 +1,7 @@
 //! Programs written against release 3d7c3b7 compile and run; see `testbed/releases/README.md`.
 //!
-//! The programs are the examples of that release. Those whose code has not changed since then run as today's examples, and are
-//! not compiled a second time.
+//! The programs are the examples of that release. Those whose code has not changed since then run as today's examples,
+//! and are not compiled a second time.
 
 use std::path::Path;
 
@@ -10,7 +10,7 @@ macro_rules! changed {
     ($($name:ident $file:literal)*) => {
         $(
             #[allow(deprecated, reason = "a released name may have become an alias")]
-            #[allow(clippy::all, clippy::pedantic, reason = "other lints held when it was written")]
+            #[allow(clippy::all, clippy::pedantic, reason = "it was written under other lints")]
             #[path = $file]
             mod $name;
 

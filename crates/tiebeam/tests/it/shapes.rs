@@ -5,7 +5,7 @@
     clippy::needless_pass_by_ref_mut,
     clippy::unused_async,
     clippy::unused_self,
-    reason = "these are for the user's own methods; what is made must be free of all others"
+    reason = "these lints concern the user's own methods; generated code must pass all others"
 )]
 
 use std::fmt::Debug;
@@ -111,7 +111,7 @@ async fn actor_can_be_defined_in_a_function() {
 
         #[call(deferred)]
         async fn ask(&self, reply_to: ReplyTo<Local>, ctx: &mut Ctx<Self>) {
-            let back = ctx.spawn_link::<Back>(()).await.expect("it only waits");
+            let back = ctx.spawn_link::<Back>(()).await.expect("its init can't fail");
             back.answer(reply_to).await;
         }
     }

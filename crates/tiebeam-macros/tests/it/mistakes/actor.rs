@@ -37,6 +37,6 @@ impl Greeter {
 }
 
 fn main() {
-    // The block is there in spite of its mistakes.
+    // The block is kept despite its errors.
     Counter { n: 1 }.add(1);
 }
