@@ -53,6 +53,6 @@ impl Checkpoints {
 pub(crate) async fn wait_until_flushed(log: &GroupLog) -> bool {
     let (done, flushed) = oneshot::channel();
     // An error of `send` means that the caller has stopped waiting.
-    let is_asked = log.append(Vec::new(), move |result| _ = done.send(result.is_ok())).is_ok();
-    is_asked && flushed.await.unwrap_or(false)
+    let is_queued = log.append(Vec::new(), move |result| _ = done.send(result.is_ok())).is_ok();
+    is_queued && flushed.await.unwrap_or(false)
 }

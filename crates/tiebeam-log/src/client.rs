@@ -73,7 +73,7 @@ const FORWARD_TIMEOUT: Duration = Duration::from_secs(2);
 /// How many redirects to another leader one request follows.
 const REDIRECTS_MAX: u32 = 4;
 
-const PAUSE: Backoff = Backoff { first: Duration::from_millis(20), max: Duration::from_millis(250) };
+const RETRY_BACKOFF: Backoff = Backoff { first: Duration::from_millis(20), max: Duration::from_millis(250) };
 
 /// The outcome of one attempt at one replica.
 enum Attempt {
@@ -91,8 +91,8 @@ impl Client {
         Self { transport, locator: Arc::default(), leaders: Arc::default(), retries: Arc::default() }
     }
 
-    /// Makes this client and its clones ask `locator` for the current replicas of a group before each request, because a route may be
-    /// outdated. Only the first call has an effect.
+    /// Makes this client and its clones ask `locator` for the current replicas of a group before each request, because
+    /// a route may be outdated. Only the first call has an effect.
     pub fn set_locator(&self, locator: impl Fn(&Route) -> Vec<NodeId> + Send + Sync + 'static) {
         // An error means that a locator is set already.
         let _ = self.locator.set(Box::new(locator));
@@ -131,7 +131,7 @@ impl Client {
             let last = format!("command has {} bytes, more than the limit of {COMMAND_BYTES_MAX}", command.len());
             return Err(ClientError { group: route.group, waited: Duration::ZERO, last });
         }
-        self.ask(route, Kind::Propose, &command, timeout).await
+        self.request_leader(route, Kind::Propose, &command, timeout).await
     }
 
     /// Asks the leader's state machine, linearizably: the answer reflects every command committed before the call.
@@ -144,7 +144,7 @@ impl Client {
         request: &'a [u8],
         timeout: Duration,
     ) -> BoxFuture<'a, Result<Bytes, ClientError>> {
-        Box::pin(async move { Ok(self.ask(route, Kind::Query, request, timeout).await?.reply) })
+        Box::pin(async move { Ok(self.request_leader(route, Kind::Query, request, timeout).await?.reply) })
     }
 
     /// Asks the state machine of any replica, which may lag behind, and waits up to about `timeout` until it has an
@@ -179,7 +179,9 @@ impl Client {
                         let last = "no replica answered".to_owned();
                         return Err(ClientError { group: route.group, waited, last });
                     }
-                    Attempt::Redirected(_) | Attempt::Failed(_) => to = self.next(route, to, &mut round).await,
+                    Attempt::Redirected(_) | Attempt::Failed(_) => {
+                        to = self.back_off_to_next(route, to, &mut round).await
+                    }
                 }
             }
         })
@@ -191,14 +193,15 @@ impl Client {
         self.retries.load(Ordering::Relaxed)
     }
 
-    /// The node that led `group` when it last answered.
+    /// Returns the node that led `group` when it last answered.
     #[must_use]
     pub fn leader_hint(&self, group: GroupId) -> Option<NodeId> {
         lock(&self.leaders).get(&group).copied()
     }
 
-    /// The future is boxed, so that it is compiled here and not in each crate that awaits a request.
-    pub(crate) fn ask<'a>(
+    /// Sends a request to the leader, and retries until `timeout`. The future is boxed, so that it is compiled here and
+    /// not in each crate that awaits a request.
+    pub(crate) fn request_leader<'a>(
         &'a self,
         route: &'a Route,
         kind: Kind,
@@ -223,20 +226,22 @@ impl Client {
                         return Ok(Answer { reply: bytes, was_tried_before });
                     }
                     Attempt::Redirected(leader) if Some(leader) != to => to = Some(leader),
-                    Attempt::Redirected(_) | Attempt::Nothing => to = self.next(route, to, &mut round).await,
+                    Attempt::Redirected(_) | Attempt::Nothing => {
+                        to = self.back_off_to_next(route, to, &mut round).await
+                    }
                     Attempt::Failed(last) => {
                         let waited = tiebeam_world::now().since(start);
                         if waited >= timeout {
-                            // The last attempt was cut short, so the error before it says more.
+                            // The last attempt was cut short, so the previous error is more informative.
                             let last = reason.filter(|_| left < ATTEMPT_TIMEOUT).unwrap_or(last);
                             return Err(ClientError { group: route.group, waited, last });
                         }
-                        tracing::debug!(group = %route.group, node = ?to, last, "group gave no answer, trying on");
+                        tracing::debug!(group = %route.group, node = ?to, last, "group gave no answer, retrying");
                         reason = Some(last);
                         self.retries.fetch_add(1, Ordering::Relaxed);
                         was_tried_before = true;
                         self.remember_leader(route.group, None);
-                        to = self.next(route, to, &mut round).await;
+                        to = self.back_off_to_next(route, to, &mut round).await;
                     }
                 }
             }
@@ -244,11 +249,11 @@ impl Client {
         .boxed()
     }
 
-    /// Forwards the request of a program that isn't a node, once; `near` is the replica that it addressed. Returns the group's answer or
-    /// an error. Only the program knows whether it may send the request again.
-    pub(crate) async fn forward(&self, near: NodeId, request: &Bytes) -> Result<Bytes, String> {
+    /// Forwards the request of a program that isn't a node, once; `addressed` is the replica that it addressed. Returns
+    /// the group's answer or an error. Only the program knows whether it may send the request again.
+    pub(crate) async fn forward(&self, addressed: NodeId, request: &Bytes) -> Result<Bytes, String> {
         let (group, kind, _) = open_envelope(request.clone()).ok_or("request has no valid envelope")?;
-        let replicas = self.replicas(&Route { group, replicas: vec![near] });
+        let replicas = self.replicas(&Route { group, replicas: vec![addressed] });
         let leader = if kind == Kind::Peek { None } else { self.leader_hint(group) };
         let mut to = leader.or_else(|| random_replica(&replicas)).ok_or("group has no replicas")?;
         for _ in 0..REDIRECTS_MAX {
@@ -271,7 +276,7 @@ impl Client {
             }
             return Ok(codec::encode(WIRE_VERSION, &reply).into());
         }
-        Err("group has no leader that is known".to_owned())
+        Err("group has no known leader".to_owned())
     }
 
     async fn attempt(&self, node: NodeId, request: &Bytes, timeout: Duration) -> Attempt {
@@ -296,9 +301,9 @@ impl Client {
         };
     }
 
-    /// The replica after `last`, with a pause that grows with the number of rounds.
-    async fn next(&self, route: &Route, last: Option<NodeId>, round: &mut u32) -> Option<NodeId> {
-        tiebeam_world::sleep(PAUSE.delay(*round, tiebeam_world::random())).await;
+    /// Returns the replica after `last`, after a pause that grows with the number of rounds.
+    async fn back_off_to_next(&self, route: &Route, last: Option<NodeId>, round: &mut u32) -> Option<NodeId> {
+        tiebeam_world::sleep(RETRY_BACKOFF.delay(*round, tiebeam_world::random())).await;
         *round = round.saturating_add(1);
         next_replica(&self.replicas(route), last)
     }

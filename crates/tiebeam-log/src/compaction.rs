@@ -33,7 +33,7 @@ pub(crate) struct SnapshotProgress {
 /// The newest snapshot on the disk.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct NewestSnapshot {
-    /// None if there is none.
+    /// Its metadata, or `None` if the disk has no snapshot.
     pub(crate) meta: Option<Meta>,
     /// The size of the state in it, in bytes.
     pub(crate) state_bytes: u64,
@@ -84,7 +84,7 @@ impl SnapshotProgress {
     }
 
     /// Records that the disk has a snapshot with `meta`, which covers `applied_bytes` of commands.
-    pub(crate) fn saved(&self, meta: &Meta, applied_bytes: u64, state_bytes: u64) {
+    pub(crate) fn record_saved(&self, meta: &Meta, applied_bytes: u64, state_bytes: u64) {
         let meta = Some(meta.clone());
         self.newest.send_modify(|newest| {
             newest.meta = meta;
@@ -149,7 +149,7 @@ impl SnapshotProgress {
     }
 
     /// Records that a snapshot couldn't be written.
-    pub(crate) fn failed(&self) {
+    pub(crate) fn record_failure(&self) {
         self.newest.send_modify(|newest| newest.has_failed = true);
     }
 
@@ -192,7 +192,7 @@ mod tests {
 
     /// Fails if the log keeps more than either limit allows, or loses an entry that no snapshot covers.
     #[test]
-    fn log_keeps_little_behind_a_snapshot_and_all_before_it() {
+    fn log_keeps_a_bounded_tail_and_all_entries_after_the_snapshot() {
         let purgeable_count = |state, first| newest(state).purgeable_count(&CONFIG(), |_| first);
         assert_eq!([purgeable_count(9, 0), purgeable_count(9, 95), purgeable_count(9, 120)], [90, 95, 100]);
         for (state, kept) in [(9, 500), (3_000, 3_000)] {

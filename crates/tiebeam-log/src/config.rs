@@ -6,7 +6,7 @@ use tiebeam_wire::GroupId;
 /// The maximum number of groups that a node holds.
 pub const GROUPS_MAX: usize = 256;
 
-/// Says when a replica writes a snapshot and purges old entries.
+/// The policy for when a replica writes a snapshot and purges old entries.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Snapshots {
     /// Writes no snapshots, because the log itself is the data. Each start rebuilds the state from it.
@@ -27,8 +27,9 @@ pub enum Founding {
     Never,
     /// All members, because an unreachable one may be the only one with data.
     Everyone,
-    /// A majority, if the others stay unreachable for two seconds. For groups that are created while a node may be down. If a majority
-    /// loses its disks while the others are unreachable, the group is founded anew and its data is lost.
+    /// A majority, if the others stay unreachable for two seconds. For groups that are created while a node may be
+    /// down. If a majority loses its disks while the others are unreachable, the group is founded anew and its data is
+    /// lost.
     Majority,
 }
 
@@ -56,8 +57,9 @@ pub struct GroupConfig {
     pub append_bytes_max: usize,
     /// Default: everyone.
     pub founding: Founding,
-    /// How long a group must be idle until its replicas quiesce: they send no heartbeats until the next request. If the leader's node is
-    /// lost meanwhile, the election starts one heartbeat later than usual. None: they never quiesce. Default 5 s.
+    /// How long a group must be idle until its replicas quiesce: they send no heartbeats until the next request. If the
+    /// leader's node is lost meanwhile, the election starts one heartbeat later than usual. None: they never quiesce.
+    /// Default 5 s.
     pub rest_after: Option<Duration>,
 }
 

@@ -1,7 +1,8 @@
 //! Golden bytes of openraft's types in logs, in snapshots and on the wire.
 //!
-//! openraft doesn't promise that they stay. An upgrade that changes any of them makes every log unreadable, and nodes of two
-//! versions can't talk to each other: it needs types of our own in between, not new bytes here.
+//! openraft doesn't promise that these bytes stay the same. An upgrade that changes any of them makes every log
+//! unreadable, and nodes of two versions can't talk to each other. In that case, convert to types of our own instead of
+//! updating the bytes here.
 
 use std::collections::BTreeSet;
 use std::fmt::{Debug, Write};
@@ -50,11 +51,11 @@ impl Differences {
     ) {
         let hex = hex::encode(encoded);
         if hex != golden {
-            writeln!(self.0, "{name}: encoded as {hex}").expect("a string takes all");
+            writeln!(self.0, "{name}: encoded as {hex}").expect("writing to a string can't fail");
         }
         let decoded = decode(&hex::decode(golden).expect("hex digits")).map(|decoded| format!("{decoded:?}"));
         if decoded != Ok(format!("{value:?}")) {
-            writeln!(self.0, "{name}: decoded as {decoded:?}").expect("a string takes all");
+            writeln!(self.0, "{name}: decoded as {decoded:?}").expect("writing to a string can't fail");
         }
     }
 }
@@ -69,7 +70,7 @@ fn log_id(term: u64, node: u64, index: u64) -> LogId {
     LogId::new(Vote::new_committed(term, node).leader_id().to_committed(), index)
 }
 
-/// Of nodes 1 to 3, with 4 in place of 3 after the change, and 5 that doesn't vote.
+/// Returns a joint membership in which node 4 replaces node 3 among the voters 1 to 3. Node 5 is a learner.
 fn membership() -> openraft::Membership<u64, crate::type_config::Member> {
     openraft::Membership::new_with_defaults(vec![BTreeSet::from([1, 2, 3]), BTreeSet::from([1, 2, 4])], [5])
 }
@@ -89,7 +90,7 @@ fn meta() -> Meta {
 
 /// Fails if a log, or the meta of a snapshot, that this version wrote can't be read by the next.
 #[test]
-fn what_is_on_disk_keeps_its_bytes() {
+fn disk_formats_match_golden_bytes() {
     let mut differences = Differences::default();
     let [blank, normal, membership] = entries();
     differences.on_disk("blank entry", &blank, "0101020000");
@@ -108,7 +109,7 @@ fn what_is_on_disk_keeps_its_bytes() {
 
 /// Fails if nodes of adjacent versions can't communicate during an upgrade of the cluster.
 #[test]
-fn what_is_asked_keeps_its_bytes() {
+fn requests_match_golden_bytes() {
     let mut differences = Differences::default();
     let vote = Vote::new_committed(8, 1);
     let append = AppendEntriesRequest::<RaftTypes> {
@@ -118,8 +119,9 @@ fn what_is_asked_keeps_its_bytes() {
         leader_commit: Some(log_id(7, 300, 70_000)),
     };
     differences.on_wire("append", &append, "010801010107fb2c01fc6f110100030102000007fb2c01fc70110100010374696507fb2c01fc71110100020203010203030102040501020304050107fb2c01fc70110100");
-    let beat = AppendEntriesRequest::<RaftTypes> { vote, prev_log_id: None, entries: Vec::new(), leader_commit: None };
-    differences.on_wire("heartbeat", &beat, "01080101000000");
+    let heartbeat =
+        AppendEntriesRequest::<RaftTypes> { vote, prev_log_id: None, entries: Vec::new(), leader_commit: None };
+    differences.on_wire("heartbeat", &heartbeat, "01080101000000");
     let request = VoteRequest::<RaftTypes> {
         vote: Vote::new(9, 2),
         last_log_id: Some(log_id(8, 1, 70_002)),
@@ -138,7 +140,7 @@ fn what_is_asked_keeps_its_bytes() {
 
 /// As above, for the answers.
 #[test]
-fn what_is_answered_keeps_its_bytes() {
+fn responses_match_golden_bytes() {
     let mut differences = Differences::default();
     let vote = Vote::new_committed(8, 1);
     let last = Some(log_id(8, 1, 70_002));
@@ -153,8 +155,8 @@ fn what_is_answered_keeps_its_bytes() {
     differences.on_wire("append: higher vote", &append(AppendEntriesResponse::HigherVote(vote)), "010003080101");
     let granted: Answer<VoteResponse<RaftTypes>> = Ok(VoteResponse::new(vote, last, true));
     differences.on_wire("vote", &granted, "010008010101010801fc72110100");
-    let taken: Answer<SnapshotResponse<RaftTypes>> = Ok(SnapshotResponse::new(vote));
-    differences.on_wire("snapshot chunk", &taken, "0100080101");
+    let accepted: Answer<SnapshotResponse<RaftTypes>> = Ok(SnapshotResponse::new(vote));
+    differences.on_wire("snapshot chunk", &accepted, "0100080101");
     let transferred: Answer<TransferLeaderResponse<RaftTypes>> = Ok(Ok(()));
     differences.on_wire("transfer of leadership", &transferred, "010000");
     let changed = TransferLeaderError::VoteChanged { expected: vote, actual: Vote::new(9, 2) };

@@ -26,7 +26,7 @@ pub(crate) use self::replica::{Parts, Replica};
 pub use self::status::{GroupStatus, Holders, Term};
 use crate::StateMachine;
 
-/// Most bytes of entries that are read at once to answer [`Group::commands`].
+/// The maximum size of the entries that one call of [`Group::commands`] reads, in bytes.
 const COMMANDS_BYTES_MAX: usize = 8 * 1024 * 1024;
 
 /// A handle to this node's replica of a group. Cheap to clone; dropping it stops nothing.
@@ -52,7 +52,7 @@ impl<S: StateMachine> fmt::Debug for Group<S> {
 pub struct Commands {
     /// Raft index and command, in order; indexes may jump over entries that are Raft's own.
     pub items: Vec<(u64, Bytes)>,
-    /// Where to read on.
+    /// The index from which to continue reading.
     pub next: u64,
 }
 
@@ -61,7 +61,7 @@ pub struct Commands {
 #[non_exhaustive]
 pub enum CommandsError {
     /// Entries before `first` were purged.
-    #[error("group {group} has entries from {first} on, {asked} was asked for")]
+    #[error("group {group} has entries from {first} on, but entry {asked} was requested")]
     Purged {
         /// The group.
         group: GroupId,
@@ -95,13 +95,14 @@ impl<S: StateMachine> Group<S> {
     /// from a quorum recently first waits for one, for up to 2 s, and refuses the command if there is none.
     ///
     /// # Errors
-    /// [`ProposeError::NotLeader`], [`ProposeError::TooLarge`]: nothing was done. [`ProposeError::Stopped`]: the outcome is unknown.
+    /// [`ProposeError::NotLeader`], [`ProposeError::TooLarge`]: nothing was done. [`ProposeError::Stopped`]: the
+    /// outcome is unknown.
     pub async fn propose(&self, command: Bytes) -> Result<Bytes, ProposeError> {
         self.replica.propose(command).await
     }
 
-    /// Passes proposals of other nodes and clients to `batch`, which can commit many of them in one entry. A command that it returns as an
-    /// error is proposed alone. Ends when the guard is dropped.
+    /// Passes proposals of other nodes and clients to `batch`, which can commit many of them in one entry. A command
+    /// that it returns as an error is proposed alone. Ends when the guard is dropped.
     ///
     /// If the reply is an error, the command may be committed or not.
     pub fn batch_proposals(
@@ -111,7 +112,8 @@ impl<S: StateMachine> Group<S> {
         self.replica.proposal_batcher.set(batch)
     }
 
-    /// Reads the applied state of this replica, which may lag behind the leader's. Keep `read` short: it holds up apply.
+    /// Reads the applied state of this replica, which may lag behind the leader's. Keep `read` short: it holds up
+    /// apply.
     pub fn read<R>(&self, read: impl FnOnce(&S) -> R) -> R {
         self.replica.shared.read_as(read)
     }
@@ -181,9 +183,9 @@ impl<S: StateMachine> Group<S> {
         Ok(Commands { items: items.collect(), next })
     }
 
-    /// Replaces applied commands in this replica's log, by index, with others that would have led to the same state and replies. Frees
-    /// room on the disk; replicas that are behind, and this one after a restart, apply the new ones. Commands that were purged meanwhile
-    /// are left out.
+    /// Replaces applied commands in this replica's log, by index, with others that would have led to the same state and
+    /// replies. Frees room on the disk; replicas that are behind, and this one after a restart, apply the new ones.
+    /// Commands that were purged meanwhile are left out.
     ///
     /// # Errors
     /// [`CommandsError::Io`] if the disk failed. Some commands may be replaced then.
@@ -193,7 +195,7 @@ impl<S: StateMachine> Group<S> {
         replaced.map_err(|source| CommandsError::Io { group: self.replica.id, source })
     }
 
-    /// The group's id.
+    /// Returns the group's id.
     #[must_use]
     pub fn id(&self) -> GroupId {
         self.replica.id

@@ -23,7 +23,8 @@ use crate::starts::Starts;
 use crate::transport::{Asker, Channel, Transport};
 use crate::type_config::LogId;
 
-/// The most groups of a node that bring new replicas up to date at the same time: each takes memory and bandwidth.
+/// The maximum number of groups of a node that bring new replicas up to date at the same time: each takes memory and
+/// bandwidth.
 const BEHIND_MAX: usize = 4;
 
 /// A group that this node leads and whose members differ from the nodes that are to hold it.
@@ -60,7 +61,7 @@ impl fmt::Debug for Groups {
 }
 
 /// A pending answer, or an error message.
-type Served = BoxFuture<'static, Result<Bytes, String>>;
+type ResponseFuture = BoxFuture<'static, Result<Bytes, String>>;
 
 impl Groups {
     /// Starts to answer the requests of other nodes for groups of this node.
@@ -68,8 +69,9 @@ impl Groups {
         Self::start_with(node, wal, snapshots, transport, None)
     }
 
-    /// As [`Groups::start`], but no replica with a past votes or takes entries until another node has confirmed that the disk isn't
-    /// an older copy. If it is, its replicas leave their groups and rejoin as new members.
+    /// As [`Groups::start`], but no replica with an existing log votes or takes entries until another node has
+    /// confirmed that the disk isn't an older copy. If it is, its replicas leave their groups and rejoin as new
+    /// members.
     pub fn start_verified(
         node: NodeId,
         wal: Arc<Wal>,
@@ -162,9 +164,9 @@ impl Groups {
         inner.open_replica(group, parts).await.map(Group::new)
     }
 
-    /// Tells each replica of this node which nodes are to hold its group. `holders` gets the group and the members that it was opened
-    /// with; if it returns none, these members are to hold it. Returns the groups that this node leads and that other nodes hold, for
-    /// [`Groups::move_replicas`].
+    /// Sets, for each replica of this node, the nodes that are to hold its group. `holders` gets the group and the
+    /// members that it was opened with; if it returns none, these members are to hold it. Returns the groups that this
+    /// node leads and whose members differ from these nodes, for [`Groups::move_replicas`].
     pub fn set_holders(&self, holders: impl Fn(GroupId, &[NodeId]) -> Option<Holders>) -> Vec<Misplaced> {
         let open = read_lock(&self.inner.open);
         let set_holders = |(group, replica): (&GroupId, &Arc<Replica>)| {
@@ -173,8 +175,9 @@ impl Groups {
         open.iter().filter_map(set_holders).collect()
     }
 
-    /// Takes the next step to move each of these groups to `members`. Returns whether there was one. `members` must be as new as the call
-    /// of [`Groups::set_holders`] that returned the groups; otherwise this could undo the change of an earlier leader.
+    /// Takes the next step to move each of these groups to `members`. Returns whether there was one. `members` must be
+    /// as new as the call of [`Groups::set_holders`] that returned the groups; otherwise this could undo the change of
+    /// an earlier leader.
     pub async fn move_replicas(
         &self,
         misplaced: Vec<Misplaced>,
@@ -202,15 +205,16 @@ impl Groups {
         has_changed
     }
 
-    /// Returns whether any group still has a member on this node, according to the groups' leaders. If none has, the node can be removed.
+    /// Returns whether any group still has a member on this node, according to the groups' leaders. If none has, the
+    /// node can be removed.
     pub fn is_needed(&self) -> BoxFuture<'_, bool> {
         let open = self.inner.replicas();
         async move { futures::future::join_all(open.iter().map(|replica| replica.is_needed())).await.contains(&true) }
             .boxed()
     }
 
-    /// Transfers the leadership of all groups that this node leads to other replicas, within half a second. Call it before
-    /// [`Groups::stop`]; otherwise the others need an election timeout to notice.
+    /// Transfers the leadership of all groups that this node leads to other replicas, within half a second. Call it
+    /// before [`Groups::stop`]; otherwise the others need an election timeout to notice.
     pub fn transfer_leadership(&self) -> BoxFuture<'_, ()> {
         let open = self.inner.replicas();
         async move {
@@ -228,13 +232,14 @@ impl Groups {
             // Handles that still exist must not prevent an orderly end.
             let wal = Arc::clone(&self.inner.wal);
             if let Err(error) = tiebeam_world::blocking(move || wal.close()).await {
-                tracing::error!(%error, "write-ahead log wasn't closed in order");
+                tracing::error!(%error, "write-ahead log wasn't closed cleanly");
             }
         }
         .boxed()
     }
 
-    /// Returns why this node's replicas take no entries at the moment, for instance a full disk. They continue by themselves.
+    /// Returns why this node's replicas take no entries at the moment, for instance a full disk. They continue by
+    /// themselves.
     #[must_use]
     pub fn blocked(&self) -> Option<String> {
         self.inner.wal.blocked().map(|blocked| blocked.to_string())
@@ -275,7 +280,7 @@ impl Inner {
         open.values().flat_map(|replica| replica.others()).collect()
     }
 
-    fn serve(&self, channel: Channel, asker: Asker, body: Bytes) -> Served {
+    fn serve(&self, channel: Channel, asker: Asker, body: Bytes) -> ResponseFuture {
         // The transport checks this too, by the stream's service. Votes are worth a second check.
         if channel == Channel::Raft && asker.role != Role::Core {
             tracing::warn!(node = %asker.node, role = %asker.role, "raft request refused: only core nodes vote");
@@ -305,7 +310,7 @@ impl Inner {
     }
 
     /// Passes each heartbeat to the replica of its group.
-    fn serve_heartbeats(&self, body: &[u8]) -> Served {
+    fn serve_heartbeats(&self, body: &[u8]) -> ResponseFuture {
         let heartbeats: Vec<Bytes> = match codec::decode(WIRE_VERSION, body) {
             Ok(heartbeats) => heartbeats,
             Err(error) => return futures::future::ready(Err(format!("heartbeats can't be decoded: {error}"))).boxed(),

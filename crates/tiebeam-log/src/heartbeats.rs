@@ -1,8 +1,8 @@
 //! Sends the heartbeats of all idle groups to a node in one request.
 //!
-//! Each group has its own timer. One request for each heartbeat to each follower would make idle groups expensive, so a heartbeat
-//! waits a little for those of other groups to the same node. A linearizable read waits for the next heartbeat, which confirms the
-//! leader. While a read waits, heartbeats go at once.
+//! Each group has its own timer. One request for each heartbeat to each follower would make idle groups expensive, so a
+//! heartbeat waits a little for those of other groups to the same node. A linearizable read waits for the next
+//! heartbeat, which confirms the leader. While a read waits, heartbeats go at once.
 
 use std::collections::HashMap;
 use std::sync::atomic::{AtomicUsize, Ordering};
@@ -137,7 +137,8 @@ mod tests {
         fn on_loss(&self, _: LossHandler) {}
     }
 
-    /// Fails if each heartbeat takes a request of its own, if one gets the answer of another, or if a read waits for the batch.
+    /// Fails if each heartbeat takes a request of its own, if one gets the answer of another, or if a read waits for
+    /// the batch.
     #[tokio::test(start_paused = true)]
     async fn heartbeats_share_a_request_and_go_at_once_if_a_read_waits() {
         let echo = Arc::new(Echo::default());

@@ -1,4 +1,5 @@
-//! Runs many Raft groups on a node: openraft over the cluster's connections, with logs on disk and state machines of other crates.
+//! Runs many Raft groups on a node: openraft over the cluster's connections, with logs on disk and state machines of
+//! other crates.
 //!
 //! # Contract
 //!

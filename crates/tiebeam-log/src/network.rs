@@ -1,7 +1,8 @@
 //! Raft's own requests between the replicas of a group.
 //!
 //! An answer is the encoded `Result` of openraft's handler. If the request failed before that, the transport returns an
-//! error message instead. A snapshot is sent in chunks, because a frame has a limit and a state has not.
+//! error message instead. A snapshot is sent in chunks, because the size of a frame is limited and that of a state is
+//! not.
 
 use std::future::Future;
 use std::io;
@@ -65,16 +66,16 @@ pub(crate) struct ReplicaClient {
     target: NodeId,
     transport: Arc<dyn Transport>,
     reads: Arc<PendingReads>,
-    /// Whether the append under way is a heartbeat.
+    /// Whether the append in flight is a heartbeat.
     is_heartbeat: bool,
 }
 
-type Refused = RaftError<RaftTypes>;
-type Refusal = RPCError<RaftTypes>;
+type RemoteError = RaftError<RaftTypes>;
+type RpcError = RPCError<RaftTypes>;
 
-/// Delays appends without entries, which only announce the commit index, until the next entries carry it as well. Only one append is
-/// under way at a time, so otherwise each command would wait for the announcement of the one before.
-fn with_commits<S>(input: S) -> impl Stream<Item = AppendEntriesRequest<RaftTypes>>
+/// Delays appends without entries, which only announce the commit index, until the next entries carry it as well. Only
+/// one append is in flight at a time, so otherwise each command would wait for the announcement of the one before.
+fn delay_commit_only_appends<S>(input: S) -> impl Stream<Item = AppendEntriesRequest<RaftTypes>>
 where
     S: Stream<Item = AppendEntriesRequest<RaftTypes>> + Unpin,
 {
@@ -120,7 +121,7 @@ impl ReplicaClient {
         };
         let bytes = answer.map_err(rpc_error)?;
         // The peer's core is stopped or restarts: the caller treats it as unreachable.
-        let answer: Result<A, Refused> =
+        let answer: Result<A, RemoteError> =
             codec::decode(WIRE_VERSION, &bytes).map_err(|e| RPCError::Network(NetworkError::new(&e)))?;
         answer.map_err(|e| RPCError::Unreachable(Unreachable::new(&e)))
     }
@@ -135,14 +136,14 @@ impl ReplicaClient {
         option: &RPCOption,
     ) -> Result<SnapshotResponse<RaftTypes>, StreamingError<RaftTypes>> {
         let SnapshotData::Stored(stored) = snapshot.snapshot else {
-            return Err(unreadable(&io::Error::other("snapshot to send is not saved")));
+            return Err(unreadable_snapshot_error(&io::Error::other("snapshot to send is not saved")));
         };
         let reader = run_blocking(move || {
             stored.read().map_err(io::Error::other)?.ok_or_else(|| io::Error::other("there is no snapshot to send"))
         });
-        let mut reader = reader.await.map_err(|error| unreadable(&error))?;
+        let mut reader = reader.await.map_err(|error| unreadable_snapshot_error(&error))?;
         // The snapshot on the disk may be newer than the one that openraft knows.
-        let meta: Meta = from_disk(reader.meta()).map_err(|error| unreadable(&error))?;
+        let meta: Meta = from_disk(reader.meta()).map_err(|error| unreadable_snapshot_error(&error))?;
         let (bytes_total, mut offset) = (reader.len(), 0);
         loop {
             let read = run_blocking(move || {
@@ -155,7 +156,7 @@ impl ReplicaClient {
                 }
                 Ok((reader, Bytes::from(part)))
             });
-            let (returned, data) = read.await.map_err(|error| unreadable(&error))?;
+            let (returned, data) = read.await.map_err(|error| unreadable_snapshot_error(&error))?;
             reader = returned;
             let end = offset + data.len() as u64;
             let is_last = end == bytes_total;
@@ -176,15 +177,15 @@ impl ReplicaClient {
     }
 }
 
-/// Returns how long an append of `bytes` may take. openraft's own timeout is the heartbeat interval, after which it sends the same
-/// entries again; over a slow link they would never arrive. A long timeout doesn't delay elections, because heartbeats are separate
-/// requests and a lost connection ends the append at once.
+/// Returns how long an append of `bytes` may take. openraft's own timeout is the heartbeat interval, after which it
+/// sends the same entries again; over a slow link they would never arrive. A long timeout doesn't delay elections,
+/// because heartbeats are separate requests and a lost connection ends the append at once.
 fn append_timeout(bytes: usize) -> Duration {
     APPEND_TIMEOUT + Duration::from_secs(bytes as u64 / LINK_BYTES_PER_SECOND)
 }
 
 /// Makes openraft try an unreadable snapshot again after a pause, as if the follower were unreachable.
-fn unreadable(error: &io::Error) -> StreamingError<RaftTypes> {
+fn unreadable_snapshot_error(error: &io::Error) -> StreamingError<RaftTypes> {
     tracing::error!(error = %error_chain(error), "snapshot for a follower can't be read");
     StreamingError::Unreachable(Unreachable::new(error))
 }
@@ -213,14 +214,14 @@ impl RaftNetworkV2<RaftTypes> for ReplicaClient {
         &'s mut self,
         input: S,
         option: RPCOption,
-    ) -> BoxFuture<'s, Result<BoxStream<'s, Result<StreamAppendResult<RaftTypes>, Refusal>>, Refusal>>
+    ) -> BoxFuture<'s, Result<BoxStream<'s, Result<StreamAppendResult<RaftTypes>, RpcError>>, RpcError>>
     where
         S: Stream<Item = AppendEntriesRequest<RaftTypes>> + OptionalSend + Unpin + 'static,
     {
         // openraft sends each heartbeat as a stream with exactly one append, and all other appends in streams without
         // an end.
         self.is_heartbeat = input.size_hint() == (1, Some(1));
-        stream_append_sequential(self, Box::pin(with_commits(input)), option)
+        stream_append_sequential(self, Box::pin(delay_commit_only_appends(input)), option)
     }
 
     async fn vote(
@@ -301,7 +302,7 @@ mod tests {
             Box::pin(async move {
                 let carry = tiebeam_world::sleep(Duration::from_micros(body.len() as u64));
                 tiebeam_world::timeout(timeout, carry).await.map_err(|_| TransportError::Timeout(to))?;
-                let answer: Result<_, Refused> = Ok(AppendEntriesResponse::<RaftTypes>::Success);
+                let answer: Result<_, RemoteError> = Ok(AppendEntriesResponse::<RaftTypes>::Success);
                 Ok(codec::encode(WIRE_VERSION, &answer).into())
             })
         }
@@ -321,27 +322,27 @@ mod tests {
         let mut replica = network.new_client(2, &Member).await;
         let mut large = append(1);
         large.entries[0].payload = EntryPayload::Normal(Command(vec![0; 8 * 1024 * 1024].into()));
-        let beat = RPCOption::new(Duration::from_millis(100));
-        replica.append_entries(large, beat).await.expect("it is only slow");
+        let heartbeat_timeout = RPCOption::new(Duration::from_millis(100));
+        replica.append_entries(large, heartbeat_timeout).await.expect("a slow link is not a failure");
     }
 
     /// Fails if a commit index is sent before entries that could carry it, or is never sent.
     #[tokio::test(start_paused = true)]
-    async fn commits_go_with_entries_or_alone_a_little_later() {
+    async fn commit_index_is_sent_with_entries_or_alone_after_a_delay() {
         let (sender, receiver) = tokio::sync::mpsc::unbounded_channel();
         let input =
             futures::stream::unfold(receiver, |mut receiver| async move { Some((receiver.recv().await?, receiver)) });
-        let mut output = Box::pin(with_commits(Box::pin(input)));
+        let mut output = Box::pin(delay_commit_only_appends(Box::pin(input)));
         let mut next = async || output.next().await.map(|request| request.entries.len());
         for entries in [0, 2, 0, 0, 3, 0] {
             sender.send(append(entries)).unwrap();
         }
         let began = tiebeam_world::now();
         assert_eq!([next().await, next().await, next().await], [Some(0), Some(2), Some(3)]);
-        assert_eq!(tiebeam_world::now(), began, "nothing was waited for");
+        assert_eq!(tiebeam_world::now(), began, "no append was delayed");
         assert_eq!(next().await, Some(0));
         // The exact delay depends on the resolution of the timer.
-        assert_ne!(tiebeam_world::now(), began, "entries that could carry it were waited for");
+        assert_ne!(tiebeam_world::now(), began, "the commit index was delayed");
         sender.send(append(0)).unwrap();
         drop(sender);
         assert_eq!([next().await, next().await], [Some(0), None]);

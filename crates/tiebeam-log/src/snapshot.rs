@@ -29,7 +29,7 @@ impl GroupSnapshots {
         self.snapshots.read_latest(self.group)
     }
 
-    /// Saves a snapshot unless there is one that is as new. Returns whether it did.
+    /// Saves a snapshot unless one that is at least as new exists. Returns whether it did.
     pub(crate) fn save(&self, meta: &Meta, data: &[u8]) -> Result<bool, SnapshotError> {
         let mut draft = self.snapshots.begin(self.group, &to_disk(meta))?;
         draft.write(data)?;
@@ -37,9 +37,9 @@ impl GroupSnapshots {
     }
 }
 
-/// Returns whether the snapshot with the meta `there` is older than `meta`. One whose meta can't be read isn't.
-pub(crate) fn is_older(there: &[u8], meta: &Meta) -> bool {
-    from_disk::<Meta>(there).is_ok_and(|there| there.last_log_id < meta.last_log_id)
+/// Returns whether the snapshot with the meta `stored` is older than `meta`. One whose meta can't be read isn't.
+pub(crate) fn is_older(stored: &[u8], meta: &Meta) -> bool {
+    from_disk::<Meta>(stored).is_ok_and(|stored| stored.last_log_id < meta.last_log_id)
 }
 
 /// The data of a snapshot as openraft passes it on. Its bytes stay on the disk.

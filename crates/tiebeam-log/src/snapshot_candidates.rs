@@ -90,7 +90,7 @@ mod tests {
 
     /// Fails if a snapshot could cover an entry that is needed: a replica that gets it would lack that entry.
     #[test]
-    fn snapshot_is_the_newest_state_before_all_that_is_needed() {
+    fn snapshot_is_the_newest_state_before_all_needed_entries() {
         let mut states = SnapshotCandidates::default();
         let mut add = |applied, needed| states.add_and_take_due(state(applied), needed).map(|state| state.applied());
         assert_eq!(add(10, NeededLog::From(5)), None);
@@ -104,7 +104,7 @@ mod tests {
     }
 
     #[test]
-    fn few_states_wait_and_the_oldest_is_among_them() {
+    fn candidates_are_bounded_and_keep_the_oldest() {
         let mut states = SnapshotCandidates::default();
         for applied in 10..1_000 {
             assert!(states.add_and_take_due(state(applied), NeededLog::From(5)).is_none());

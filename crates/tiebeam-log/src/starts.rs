@@ -1,16 +1,17 @@
 //! Notices a disk that was restored from an older copy.
 //!
-//! Such a disk is intact, but lacks votes and entries that the node acknowledged after the copy was made. If its replicas voted,
-//! acknowledged entries could be lost. So each node tells the others about each of its starts, and they keep the latest one on their
-//! disks. A disk is outdated if another node knows of a later start than the disk itself:
+//! Such a disk is intact, but lacks votes and entries that the node acknowledged after the copy was made. If its
+//! replicas voted, acknowledged entries could be lost. So each node announces each of its starts to the others, and
+//! they keep the latest one on their disks. A disk is outdated if another node knows of a later start than the disk
+//! itself:
 //!
 //! ```text
-//! start ──▶ ask the others for my latest start ─┬─ on this disk ────▶ record this start ──▶ tell the others ──▶ vote
-//!                                               └─ later than that ─▶ mark all replicas as outdated ─────────▶ rejoin as new members
+//! start ──▶ ask for the latest start ─┬─ on this disk ────▶ record this start ──▶ announce it ──▶ vote
+//!                                     └─ later than that ─▶ mark replicas as outdated ──▶ rejoin as new members
 //! ```
 //!
-//! One other node has to answer, which a group needs in any case. An older copy stays unnoticed only if every node that knows of a
-//! later start is away: then it can't be told from an ordinary restart.
+//! One other node has to answer, which a group needs in any case. An older copy stays unnoticed only if every node that
+//! knows of a later start is unreachable: then it can't be distinguished from an ordinary restart.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::io;
@@ -44,7 +45,7 @@ const ASK_TIMEOUT: Duration = Duration::from_secs(1);
 /// How often a node repeats the question until another node answers, and the announcement until all nodes have received
 /// it.
 const ASK_PAUSE: Duration = Duration::from_millis(50);
-const TELL_PAUSE: Duration = Duration::from_secs(5);
+const ANNOUNCE_PAUSE: Duration = Duration::from_secs(5);
 
 /// The record of starts on a node's disk. The order of fields is part of the format.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
@@ -64,12 +65,13 @@ struct Announcement {
     start: Option<u64>,
 }
 
-/// The starts of a node and of its peers, recorded in its data directory. See [`Groups::start_verified`](crate::Groups::start_verified).
+/// The starts of a node and of its peers, recorded in its data directory. See
+/// [`Groups::start_verified`](crate::Groups::start_verified).
 #[derive(Debug)]
 pub struct Starts {
     dir: PathBuf,
     disk: Arc<dyn Disk>,
-    /// The start of this node that is under way.
+    /// The current start of this node.
     start: u64,
     record: Mutex<Record>,
     /// Whether it is known which replicas are outdated.
@@ -82,12 +84,16 @@ impl Starts {
     /// A damaged record counts as an empty one: the replicas then rejoin if any other node knows of an earlier start.
     ///
     /// # Errors
-    /// As the disk reports them.
+    /// Returns the error of the disk.
     pub fn open(dir: impl AsRef<Path>, disk: Arc<dyn Disk>, start: Incarnation) -> io::Result<Self> {
         let dir = dir.as_ref().to_owned();
         let record = match read(&dir.join(STARTS_FILE), &*disk) {
             Ok(bytes) => decode(&bytes).unwrap_or_else(|reason| {
-                tracing::error!(file = %dir.join(STARTS_FILE).display(), reason, "record of starts is damaged and ignored");
+                tracing::error!(
+                    file = %dir.join(STARTS_FILE).display(),
+                    reason,
+                    "record of starts is damaged and ignored"
+                );
                 Record::default()
             }),
             Err(error) if error.kind() == io::ErrorKind::NotFound => Record::default(),
@@ -139,17 +145,17 @@ impl Starts {
         let Some(latest) = self.latest_known_to(&*transport, &peers).await else { return };
         while let Err(error) = self.record_start(latest, &held).await {
             tracing::error!(%error, "start of this node can't be recorded, trying again");
-            tiebeam_world::sleep(TELL_PAUSE).await;
+            tiebeam_world::sleep(ANNOUNCE_PAUSE).await;
         }
-        let mut told = BTreeSet::new();
+        let mut informed = BTreeSet::new();
         while let Some(peers) = peers() {
-            let untold: Vec<NodeId> = peers.difference(&told).copied().collect();
-            let answers = announce(&*transport, &untold, Some(self.start)).await;
-            told.extend(answers.into_keys());
-            if !told.is_empty() {
+            let uninformed: Vec<NodeId> = peers.difference(&informed).copied().collect();
+            let answers = announce(&*transport, &uninformed, Some(self.start)).await;
+            informed.extend(answers.into_keys());
+            if !informed.is_empty() {
                 self.is_verified.send_replace(true);
             }
-            tiebeam_world::sleep(if told.is_empty() { ASK_PAUSE } else { TELL_PAUSE }).await;
+            tiebeam_world::sleep(if informed.is_empty() { ASK_PAUSE } else { ANNOUNCE_PAUSE }).await;
         }
     }
 
@@ -179,7 +185,8 @@ impl Starts {
         None
     }
 
-    /// Records this start. If another node knows of a later one than the disk, all replicas on it are outdated from now on.
+    /// Records this start. If another node knows of a later one than the disk, all replicas on it are outdated from now
+    /// on.
     async fn record_start(&self, latest: u64, held: &[GroupId]) -> io::Result<()> {
         let last = self.record.lock().await.start;
         let is_outdated = latest > last && !held.is_empty();

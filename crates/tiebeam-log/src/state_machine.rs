@@ -2,7 +2,7 @@ use std::any::Any;
 
 use bytes::Bytes;
 
-/// Says which applied entries a state machine still reads from the log.
+/// The applied entries that a state machine still reads from the log.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum NeededLog {
     /// None, because the state contains all data.
@@ -70,7 +70,8 @@ pub trait StateMachine: Send + Sync + 'static {
 /// Encodes a state as it was when this function was made.
 pub(crate) type Frozen = Box<dyn FnOnce() -> Vec<u8> + Send>;
 
-/// A [`StateMachine`] of any type. Replicas hold it as a trait object, so that openraft is compiled once and not for each type.
+/// A [`StateMachine`] of any type. Replicas hold it as a trait object, so that openraft is compiled once and not for
+/// each type.
 pub(crate) trait AnyStateMachine: Any + Send + Sync {
     fn apply(&mut self, index: u64, command: &Bytes) -> Bytes;
     fn query(&self, request: &[u8]) -> Bytes;

@@ -43,7 +43,7 @@ impl SharedState {
 }
 
 /// The pause before a received snapshot is installed again, after the disk was full.
-const ROOM_PAUSE: Duration = Duration::from_millis(200);
+const SHORTAGE_PAUSE: Duration = Duration::from_millis(200);
 
 impl SharedState {
     pub(crate) fn new(state: Box<dyn AnyStateMachine>) -> Self {
@@ -129,8 +129,8 @@ impl StateMachineAdapter {
             let mut machine = Self { shared, stored, checkpoints, config, log, last_applied, membership };
             if let Some(tiebeam_storage::Snapshot { meta, data, .. }) = latest {
                 machine.shared.restore(&data)?;
-                machine.is_at(from_disk(&meta)?);
-                machine.note_saved(data.len() as u64);
+                machine.set_position(from_disk(&meta)?);
+                machine.record_snapshot(data.len() as u64);
             }
             machine.restore_checkpoint()?;
             Ok(machine)
@@ -146,20 +146,20 @@ impl StateMachineAdapter {
         let entry = Store::new(self.log.clone(), 1).read(last.index(), last.index() + 1, 1)?.pop();
         if self.last_applied < Some(last) && entry.is_some_and(|entry| entry.log_id == last) {
             self.shared.restore(&state)?;
-            self.is_at(newest);
+            self.set_position(newest);
             self.shared.snapshots.restore(states);
         }
         Ok(())
     }
 
     /// Records that the disk has a snapshot of the current state.
-    fn note_saved(&self, state_bytes: u64) {
+    fn record_snapshot(&self, state_bytes: u64) {
         let progress = &self.shared.snapshots;
-        progress.saved(&self.meta(), progress.applied_bytes(), state_bytes);
+        progress.record_saved(&self.meta(), progress.applied_bytes(), state_bytes);
     }
 
     /// Records the last entry and the membership that the restored state covers.
-    fn is_at(&mut self, meta: Meta) {
+    fn set_position(&mut self, meta: Meta) {
         self.last_applied = meta.last_log_id;
         self.membership = meta.membership;
         self.shared.applied.send_replace(self.last_applied.map_or(0, |id| id.index() + 1));
@@ -247,17 +247,21 @@ impl RaftStateMachine<RaftTypes> for StateMachineAdapter {
             draft = returned;
             match committed {
                 Ok(true) => break,
-                Ok(false) => return Err(io::Error::other("a snapshot that is as new is on the disk already")),
+                Ok(false) => return Err(io::Error::other("the disk already has a snapshot that is at least as new")),
                 Err(error) if error.is_shortage() && !self.log.is_closed() => {
-                    tracing::warn!(group = %self.log.id(), error = %error_chain(&error), "received snapshot waits for the disk");
-                    tiebeam_world::sleep(ROOM_PAUSE).await;
+                    tracing::warn!(
+                        group = %self.log.id(),
+                        error = %error_chain(&error),
+                        "received snapshot waits for the disk"
+                    );
+                    tiebeam_world::sleep(SHORTAGE_PAUSE).await;
                 }
                 Err(error) => return Err(io::Error::other(error)),
             }
         }
         tracing::info!(group = %self.log.id(), bytes = state_bytes, "replica continues from a snapshot of the leader");
-        self.is_at(meta);
-        self.note_saved(state_bytes);
+        self.set_position(meta);
+        self.record_snapshot(state_bytes);
         Ok(())
     }
 
@@ -307,13 +311,17 @@ impl RaftSnapshotBuilder<RaftTypes> for SnapshotBuilder {
             Ok(stored.save(&due.meta, &due.state).map(|is_newest| is_newest.then_some(due)))
         });
         match saved.await? {
-            Ok(Some(saved)) => self.progress.saved(&saved.meta, saved.applied_bytes, saved.state.len() as u64),
+            Ok(Some(saved)) => self.progress.record_saved(&saved.meta, saved.applied_bytes, saved.state.len() as u64),
             // The log before this state is still needed, or the leader has sent a newer one meanwhile.
             Ok(None) => self.progress.record_unneeded(),
             Err(error) => {
                 let group = self.stored.group;
-                tracing::error!(%group, error = %error_chain(&error), "snapshot not written: it is tried again, and the log grows until then");
-                self.progress.failed();
+                tracing::error!(
+                    %group,
+                    error = %error_chain(&error),
+                    "snapshot not written: it is tried again, and the log grows until then"
+                );
+                self.progress.record_failure();
             }
         }
         Ok(openraft_snapshot(
@@ -399,11 +407,11 @@ mod tests {
     async fn own_snapshot_never_replaces_a_newer_one_of_the_leader() {
         let disk = MemDisk::new();
         let (wal, mut machine) = machine(&disk).await;
-        machine.is_at(meta(3));
+        machine.set_position(meta(3));
         let mut older = machine.get_snapshot_builder().await;
         install(&mut machine, &meta(9), "leader's").await.expect("it is newer");
-        let built = older.build_snapshot().await.expect("being late is no fault");
-        assert_eq!(built.meta.last_log_id, meta(9).last_log_id, "what the disk has is told");
+        let built = older.build_snapshot().await.expect("an outdated snapshot is not an error");
+        assert_eq!(built.meta.last_log_id, meta(9).last_log_id, "the snapshot on the disk is returned");
         drop((wal, machine));
         let (_wal, machine) = self::machine(&disk.crash(1)).await;
         assert_eq!((text(&machine), machine.last_applied), ("leader's", meta(9).last_log_id));
@@ -411,17 +419,18 @@ mod tests {
 
     /// Fails if a snapshot that can't be written stops the replica, or counts as written: then the log would be purged.
     #[tokio::test]
-    async fn snapshot_that_finds_no_room_leaves_the_one_before() {
+    async fn failed_snapshot_keeps_the_previous_one() {
         let disk = MemDisk::new();
         let (_wal, mut machine) = machine(&disk).await;
         disk.lack_handles(true);
         for before in [None, Some(3)] {
-            machine.is_at(meta(4));
-            let built = machine.get_snapshot_builder().await.build_snapshot().await.expect("a full disk is no fault");
+            machine.set_position(meta(4));
+            let built =
+                machine.get_snapshot_builder().await.build_snapshot().await.expect("a full disk is not an error");
             assert_eq!(built.meta.last_log_id.map(|id| id.index()), before);
             assert!(machine.shared.snapshots.newest().has_failed);
             disk.lack_handles(false);
-            machine.is_at(meta(3));
+            machine.set_position(meta(3));
             machine.get_snapshot_builder().await.build_snapshot().await.expect("there is room");
             assert!(!machine.shared.snapshots.newest().has_failed);
             disk.lack_handles(true);
@@ -437,9 +446,9 @@ mod tests {
         let mut draft = machine.stored.snapshots.begin(GroupId(7), &to_disk(&meta(9))).expect("the disk works");
         draft.write(b"leader's").expect("there is room");
         disk.lack_handles(true);
-        let Snapshot { meta: told, snapshot } = openraft_snapshot(&meta(9), SnapshotData::Received(draft));
-        let mut installed = Box::pin(machine.install_snapshot(&told, snapshot));
-        let waits = tiebeam_world::timeout(ROOM_PAUSE * 9, &mut installed).await;
+        let Snapshot { meta: received, snapshot } = openraft_snapshot(&meta(9), SnapshotData::Received(draft));
+        let mut installed = Box::pin(machine.install_snapshot(&received, snapshot));
+        let waits = tiebeam_world::timeout(SHORTAGE_PAUSE * 9, &mut installed).await;
         assert!(waits.is_err(), "{waits:?}");
         disk.lack_handles(false);
         installed.await.expect("there are file handles again");

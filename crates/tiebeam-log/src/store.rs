@@ -54,8 +54,9 @@ impl Store {
         entries.into_iter().map(|e| from_disk(&e.payload)).collect()
     }
 
-    /// As [`Store::read`], but waits while the system lacks file handles or memory. openraft takes any error for a failed disk.
-    async fn read_patiently(&self, from: u64, end: u64, bytes_max: usize) -> io::Result<Vec<Entry>> {
+    /// As [`Store::read`], but waits while the system lacks file handles or memory. openraft takes any error for a
+    /// failed disk.
+    async fn read_retrying_shortages(&self, from: u64, end: u64, bytes_max: usize) -> io::Result<Vec<Entry>> {
         loop {
             match self.read(from, end, bytes_max) {
                 Err(error) if is_shortage(&error) && !self.log.is_closed() => tiebeam_world::sleep(READ_PAUSE).await,
@@ -82,7 +83,7 @@ impl Store {
         let entries = entries.await.map_err(io::Error::other)??;
         let (tx, rx) = oneshot::channel();
         self.log.replace(entries, move |result| drop(tx.send(result))).map_err(io::Error::other)?;
-        Self::done(rx).await
+        Self::wait_for_write(rx).await
     }
 
     /// Returns the Raft index from which on the log takes at most `bytes_max` on disk.
@@ -99,8 +100,8 @@ impl Store {
         self.log.state(slot).map(|bytes| from_disk(&bytes)).transpose()
     }
 
-    /// Returns whether this store's `node` led the group in the last term that it knows of. False if the vote can't be read: openraft
-    /// reads it next and reports the error.
+    /// Returns whether this store's `node` led the group in the last term that it knows of. False if the vote can't be
+    /// read: openraft reads it next and reports the error.
     pub(crate) fn has_led(&self, node: NodeId) -> bool {
         let vote = self.slot::<Vote>(StateSlot::Vote).ok().flatten();
         vote.is_some_and(|vote| vote.is_committed() && vote.leader_id().node_id == node.0)
@@ -128,7 +129,7 @@ impl Store {
         self.clone().save_vote(&Vote::new(0, node.0)).await
     }
 
-    async fn done(rx: oneshot::Receiver<Result<(), tiebeam_storage::WriteError>>) -> io::Result<()> {
+    async fn wait_for_write(rx: oneshot::Receiver<Result<(), tiebeam_storage::WriteError>>) -> io::Result<()> {
         match rx.await {
             Ok(result) => result.map_err(io::Error::other),
             Err(_) => Err(io::Error::other("write-ahead log was closed before the write was on disk")),
@@ -151,11 +152,11 @@ impl RaftLogReader<RaftTypes> for Store {
             Bound::Excluded(i) => *i,
             Bound::Unbounded => u64::MAX - 1,
         };
-        self.read_patiently(from, end, usize::MAX).await
+        self.read_retrying_shortages(from, end, usize::MAX).await
     }
 
     async fn limited_get_log_entries(&mut self, start: u64, end: u64) -> io::Result<Vec<Entry>> {
-        self.read_patiently(start, end, self.append_bytes_max).await
+        self.read_retrying_shortages(start, end, self.append_bytes_max).await
     }
 
     async fn read_vote(&mut self) -> io::Result<Option<Vote>> {
@@ -182,7 +183,7 @@ impl RaftLogStorage<RaftTypes> for Store {
         let (tx, rx) = oneshot::channel();
         let done = move |r| drop(tx.send(r));
         self.log.put_state(StateSlot::Vote, to_disk(vote), done).map_err(io::Error::other)?;
-        Self::done(rx).await
+        Self::wait_for_write(rx).await
     }
 
     // The write isn't awaited: if it is lost, the state machine only has more entries to apply at the next start.
@@ -214,14 +215,14 @@ impl RaftLogStorage<RaftTypes> for Store {
         let keep = last_log_id.map_or(0, |id| storage_index(id.index()));
         let (tx, rx) = oneshot::channel();
         self.log.truncate_after(keep, move |r| drop(tx.send(r))).map_err(io::Error::other)?;
-        Self::done(rx).await
+        Self::wait_for_write(rx).await
     }
 
     async fn purge(&mut self, log_id: LogId) -> io::Result<()> {
         let (tx, rx) = oneshot::channel();
         let done = move |r| drop(tx.send(r));
         self.log.purge(storage_index(log_id.index()), to_disk(&log_id), done).map_err(io::Error::other)?;
-        Self::done(rx).await
+        Self::wait_for_write(rx).await
     }
 }
 
@@ -235,6 +236,7 @@ pub(crate) fn to_disk<T: Serialize>(value: &T) -> Bytes {
 }
 
 pub(crate) fn from_disk<T: DeserializeOwned>(bytes: &[u8]) -> io::Result<T> {
-    // No size limit: this program wrote the record, its checksum is right, and refusing it would stop the group for good.
+    // No size limit: this program wrote the record, its checksum is right, and refusing it would stop the group for
+    // good.
     codec::decode_any_size(DISK_VERSION, bytes).map_err(|e| io::Error::new(io::ErrorKind::InvalidData, e))
 }

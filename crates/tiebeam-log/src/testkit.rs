@@ -1,5 +1,5 @@
-//! Groups of three replicas in one process, for tests of state machines: real logs on disk, requests over a mesh in memory
-//! that can be cut.
+//! Groups of three replicas in one process, for tests of state machines: real logs on disk, requests over a mesh in
+//! memory that can be cut.
 
 #![expect(clippy::unwrap_used, reason = "a failed unwrap is a failed test")]
 
@@ -39,7 +39,7 @@ struct State {
     handlers: HashMap<(NodeId, u8), Handler>,
     losses: HashMap<NodeId, LossHandler>,
     /// The disconnected nodes.
-    away: HashSet<NodeId>,
+    disconnected: HashSet<NodeId>,
 }
 
 struct NodeTransport {
@@ -65,7 +65,7 @@ impl Mesh {
     pub fn cut_off(&self, node: NodeId) {
         let losses = {
             let mut state = self.state.lock().unwrap();
-            state.away.insert(node);
+            state.disconnected.insert(node);
             state.losses.clone()
         };
         for (other, lost) in losses.iter().filter(|(other, _)| **other != node) {
@@ -74,9 +74,9 @@ impl Mesh {
         }
     }
 
-    /// Takes back [`Mesh::cut_off`].
+    /// Reconnects `node` after [`Mesh::cut_off`].
     pub fn heal(&self, node: NodeId) {
-        self.state.lock().unwrap().away.remove(&node);
+        self.state.lock().unwrap().disconnected.remove(&node);
     }
 }
 
@@ -89,7 +89,8 @@ impl Transport for NodeTransport {
         timeout: Duration,
     ) -> BoxFuture<'static, Result<Bytes, TransportError>> {
         let state = self.mesh.state.lock().unwrap();
-        let reachable = to == self.node || !(state.away.contains(&self.node) || state.away.contains(&to));
+        let reachable =
+            to == self.node || !(state.disconnected.contains(&self.node) || state.disconnected.contains(&to));
         let handler = state.handlers.get(&(to, channel as u8)).filter(|_| reachable).cloned();
         let asker = Asker { node: self.node, role: self.role };
         async move {
@@ -117,13 +118,13 @@ pub struct Node<S: StateMachine> {
     pub groups: Groups,
     /// The replica of [`GROUP`].
     pub group: Group<S>,
-    _tended: TaskGuard,
+    _membership_task: TaskGuard,
 }
 
 /// Three nodes that hold [`GROUP`].
 #[derive(Debug)]
 pub struct Cluster<S: StateMachine> {
-    /// Links them.
+    /// The network between the nodes.
     pub mesh: Mesh,
     /// The running nodes.
     pub nodes: BTreeMap<NodeId, Node<S>>,
@@ -133,7 +134,8 @@ pub struct Cluster<S: StateMachine> {
     starts: u64,
 }
 
-/// Elects leaders within a fraction of a second, so that tests don't wait. Tests must not assert times.
+/// Returns a configuration that elects leaders within a fraction of a second, so that tests don't wait. Tests must not
+/// assert times.
 #[must_use]
 pub fn quick() -> GroupConfig {
     GroupConfig {
@@ -164,7 +166,7 @@ impl<S: StateMachine + Default> Cluster<S> {
         let dir = self.dirs[&id].path();
         let wal = loop {
             match Wal::open(Config::new(dir), disk.clone()) {
-                // Some task of the node's last start hasn't let go yet.
+                // Some task of the node's last start still holds the lock.
                 Err(OpenError::Locked { .. }) => tiebeam_world::sleep(Duration::from_millis(1)).await,
                 opened => break opened.unwrap().0,
             }
@@ -175,11 +177,11 @@ impl<S: StateMachine + Default> Cluster<S> {
         let groups = Groups::start_verified(id, Arc::new(wal), snapshots, self.mesh.of(id, Role::Core), starts);
         self.mesh.heal(id);
         let group = groups.open(GROUP, &NODES, self.config.clone(), S::default).await.unwrap();
-        let tended = tend(groups.clone());
-        self.nodes.insert(id, Node { groups, group, _tended: tended });
+        let membership_task = spawn_membership_task(groups.clone());
+        self.nodes.insert(id, Node { groups, group, _membership_task: membership_task });
     }
 
-    /// Stops a node without a word to the others.
+    /// Stops a node without notifying the others.
     pub async fn stop_node(&mut self, id: NodeId) {
         self.mesh.cut_off(id);
         let node = self.nodes.remove(&id).unwrap();
@@ -230,16 +232,16 @@ impl<S: StateMachine + Default> Cluster<S> {
 
     /// Waits until a node leads and has applied all committed entries.
     pub async fn leader(&self) -> NodeId {
-        let led = self.nodes.iter().map(|(id, node)| {
+        let leaders = self.nodes.iter().map(|(id, node)| {
             Box::pin(async {
                 node.group.wait_until_leader().await;
                 *id
             })
         });
-        futures::future::select_all(led).await.0
+        futures::future::select_all(leaders).await.0
     }
 
-    /// Waits until all nodes vote, as each of them knows.
+    /// Waits until each node knows that all nodes are voters.
     pub async fn everyone_votes(&self) {
         for node in self.nodes.values() {
             while node.groups.status()[0].members != NODES {
@@ -248,7 +250,7 @@ impl<S: StateMachine + Default> Cluster<S> {
         }
     }
 
-    /// A client on a node that holds no replica.
+    /// Returns a client on a node that holds no replica.
     #[must_use]
     pub fn client(&self) -> (Client, Route) {
         let transport = self.mesh.of(NodeId(99), Role::Edge);
@@ -265,14 +267,14 @@ impl<S: StateMachine + Default> Cluster<S> {
 }
 
 /// Makes the members with which each group was opened its holders.
-fn tend(groups: Groups) -> TaskGuard {
-    let tend = async move {
+fn spawn_membership_task(groups: Groups) -> TaskGuard {
+    let reconcile = async move {
         loop {
             groups.move_replicas(groups.set_holders(|_, _| None), |_, _| None).await;
             tiebeam_world::sleep(Duration::from_millis(50)).await;
         }
     };
-    tiebeam_world::spawn("test.tend", tend).into_guard()
+    tiebeam_world::spawn("test.membership", reconcile).into_guard()
 }
 
 /// Copies a node's directory while it may be written. If a file is renamed or removed during the copy, starts again,

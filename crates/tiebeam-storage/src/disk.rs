@@ -1,5 +1,6 @@
-//! The interface to the file system. All disk access of this crate goes through [`Disk`], so that a test can cut the power, flip a
-//! bit or fill the disk at any point. [`RealDisk`] is the real file system, and [`crate::fault::MemDisk`] the one for tests.
+//! The interface to the file system. All disk access of this crate goes through [`Disk`], so that a test can cut the
+//! power, flip a bit or fill the disk at any point. [`RealDisk`] is the real file system, and [`crate::fault::MemDisk`]
+//! the one for tests.
 
 mod read_only;
 mod real;
@@ -60,16 +61,19 @@ pub trait Disk: Debug + Send + Sync + 'static {
     /// Returns the error of the operating system. It is then unknown which names are durable.
     fn sync_dir(&self, path: &Path) -> io::Result<()>;
 
-    /// Locks the file `path` against all other processes until the lock is dropped. Creates the file if it doesn't exist.
+    /// Locks the file `path` against all other processes until the lock is dropped. Creates the file if it doesn't
+    /// exist.
     ///
     /// # Errors
-    /// Returns [`io::ErrorKind::WouldBlock`] if another process holds the lock, or another error of the operating system.
+    /// Returns [`io::ErrorKind::WouldBlock`] if another process holds the lock, or another error of the operating
+    /// system.
     fn lock(&self, path: &Path) -> io::Result<Box<dyn DiskLock>>;
 }
 
 /// An open file with positioned reads and writes.
 pub trait DiskFile: Debug + Send + Sync + 'static {
-    /// Writes all of `bytes` at `offset`, and extends the file if necessary. Durable only after [`DiskFile::sync_data`].
+    /// Writes all of `bytes` at `offset`, and extends the file if necessary. Durable only after
+    /// [`DiskFile::sync_data`].
     ///
     /// # Errors
     /// Returns the error of the operating system. Any part of `bytes` may have been written.
@@ -84,8 +88,8 @@ pub trait DiskFile: Debug + Send + Sync + 'static {
     /// Makes all earlier writes and truncations of this file durable.
     ///
     /// # Errors
-    /// Returns the error of the operating system. It is then unknown what is durable, and a retry proves nothing: Linux marks the
-    /// pages clean at the first failure, so the second call succeeds without having written them.
+    /// Returns the error of the operating system. It is then unknown what is durable, and a retry proves nothing: Linux
+    /// marks the pages clean at the first failure, so the second call succeeds without having written them.
     fn sync_data(&self) -> io::Result<()>;
 
     /// Returns the length in bytes.
@@ -100,11 +104,12 @@ pub trait DiskFile: Debug + Send + Sync + 'static {
     /// Returns the error of the operating system.
     fn truncate(&self, len: u64) -> io::Result<()>;
 
-    /// Allocates disk space up to `len` bytes and fills it with zeros. Later writes there need no allocation and don't change the
-    /// file's length, so syncing them is cheaper. Durable only after [`DiskFile::sync_data`].
+    /// Allocates disk space up to `len` bytes and fills it with zeros. Later writes there need no allocation and don't
+    /// change the file's length, so syncing them is cheaper. Durable only after [`DiskFile::sync_data`].
     ///
     /// # Errors
-    /// Returns the error of the operating system. Part of the space may have been allocated. Not every file system supports this.
+    /// Returns the error of the operating system. Part of the space may have been allocated. Not every file system
+    /// supports this.
     fn reserve(&self, len: u64) -> io::Result<()>;
 
     /// Returns whether the file is empty.
@@ -119,8 +124,8 @@ pub trait DiskFile: Debug + Send + Sync + 'static {
 /// A held lock. It is released when it is dropped or when the process ends.
 pub trait DiskLock: Debug + Send + Sync + 'static {}
 
-/// Returns whether the operating system only lacked a resource: disk space, quota, file handles or memory. The same call may
-/// succeed later.
+/// Returns whether the operating system only lacked a resource: disk space, quota, file handles or memory. The same
+/// call may succeed later.
 #[must_use]
 pub fn is_shortage(error: &io::Error) -> bool {
     let is_out_of_files = || {

@@ -1,8 +1,9 @@
 //! An in-memory disk with fault injection, for the tests of this crate and of those that use it.
 //!
-//! [`MemDisk`] tracks which bytes and names are durable. [`MemDisk::crash`] returns the disk as a power loss could leave it: a seed
-//! decides for each unsynced write or rename whether it is kept or lost, or, for a write, torn. Tests can also cut the power before
-//! or after any operation, make a write or sync fail, flip a bit, fill the disk, and exhaust the file handles.
+//! [`MemDisk`] tracks which bytes and names are durable. [`MemDisk::crash`] returns the disk as a power loss could
+//! leave it: a seed decides for each unsynced write or rename whether it is kept or lost, or, for a write, torn. Tests
+//! can also cut the power before or after any operation, make a write or sync fail, flip a bit, fill the disk, and
+//! exhaust the file handles.
 
 mod crash;
 mod file;
@@ -18,19 +19,19 @@ use file::{Content, MemFile};
 /// An operation that changes the disk or makes a change durable.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Operation {
-    /// Returns [`Disk::create`].
+    /// [`Disk::create`].
     Create,
-    /// Returns [`Disk::rename`].
+    /// [`Disk::rename`].
     Rename,
-    /// Returns [`Disk::remove`].
+    /// [`Disk::remove`].
     Remove,
     /// [`Disk::sync_dir`].
     SyncDir,
     /// [`DiskFile::write_at`].
     Write,
-    /// Returns [`DiskFile::truncate`].
+    /// [`DiskFile::truncate`].
     Truncate,
-    /// Returns [`DiskFile::reserve`].
+    /// [`DiskFile::reserve`].
     Reserve,
     /// [`DiskFile::sync_data`].
     SyncData,
@@ -105,14 +106,14 @@ impl MemDisk {
         Self::default()
     }
 
-    /// Cuts the power at operation number `operation`, counted as in [`MemDisk::operations`]. That operation and all later ones
-    /// fail.
+    /// Cuts the power at operation number `operation`, counted as in [`MemDisk::operations`]. That operation and all
+    /// later ones fail.
     pub fn cut_power_at(&self, operation: usize, moment: Moment) {
         self.lock().power_cut = Some((operation, moment));
     }
 
-    /// Makes operation number `operation` fail. A failing write still writes some bytes. After a failing sync the data can be read
-    /// but never becomes durable, as on Linux.
+    /// Makes operation number `operation` fail. A failing write still writes some bytes. After a failing sync the data
+    /// can be read but never becomes durable, as on Linux.
     pub fn fail_at(&self, operation: usize) {
         self.lock().failing.insert(operation);
     }
@@ -175,15 +176,15 @@ impl MemDisk {
         self.lock().is_off
     }
 
-    /// Returns the disk as a power loss at this moment could leave it. `seed` selects one of the possible outcomes. The new disk
-    /// has no locks and no faults, and this one is unchanged.
+    /// Returns the disk as a power loss at this moment could leave it. `seed` selects one of the possible outcomes. The
+    /// new disk has no locks and no faults, and this one is unchanged.
     #[must_use]
     pub fn crash(&self, seed: u64) -> Self {
         Self { inner: Arc::new(Mutex::new(crash::crash(&self.lock(), seed))) }
     }
 
-    /// Returns the disk as a killed process leaves it: all its writes are visible, durable or not. The new disk has no locks and no
-    /// faults.
+    /// Returns the disk as a killed process leaves it: all its writes are visible, durable or not. The new disk has no
+    /// locks and no faults.
     #[must_use]
     pub fn kill(&self) -> Self {
         let inner = self.lock();

@@ -2,7 +2,8 @@
 
 use tiebeam_wire::{GroupId, checksum};
 
-/// The first bytes of a segment. The line ends and the control character reveal a transfer that converted the file as text.
+/// The first bytes of a segment. The line ends and the control character reveal a transfer that converted the file as
+/// text.
 pub(crate) const SEGMENT_MAGIC: [u8; 8] = *b"TBWAL\r\n\x1a";
 pub(crate) const SEGMENT_VERSION: u32 = 1;
 pub(crate) const SEGMENT_HEADER_BYTES: usize = 40;
@@ -18,7 +19,8 @@ pub(crate) struct SegmentHeader {
     pub(crate) seq: u64,
     /// The number of its first batch, the checkpoint.
     pub(crate) batch: u64,
-    /// The length of the previous segment in bytes, or 0 for the first one. It reveals a sealed segment that lost its end.
+    /// The length of the previous segment in bytes, or 0 for the first one. It reveals a sealed segment that lost its
+    /// end.
     pub(crate) previous_bytes: u64,
 }
 
@@ -50,7 +52,8 @@ impl SegmentHeader {
         if checksum::crc32c(&bytes[..36]) != u32_at(bytes, 36) {
             return Err(BadHeader::Checksum);
         }
-        // The version comes after the checksum: a flipped bit must not look like a newer version, which needs a different remedy.
+        // The version comes after the checksum: a flipped bit must not look like a newer version, which needs a
+        // different remedy.
         match u32_at(bytes, 8) {
             SEGMENT_VERSION => {}
             other => return Err(BadHeader::Version(other)),
@@ -74,13 +77,15 @@ pub(crate) enum RecordKind {
     Remove = 5,
     /// Starts a checkpoint. `payload` lists the sealed segments that exist, as pairs of first and last number.
     CheckpointSegments = 6,
-    /// Describes a group in a checkpoint. `index` is its last index, and `payload` has its purged index and state slots.
+    /// Describes a group in a checkpoint. `index` is its last index, and `payload` has its purged index and state
+    /// slots.
     CheckpointGroup = 7,
     /// Records that segment `index` is no longer needed. Its file is removed once this record is durable.
     SegmentDropped = 8,
     /// Records that the log was closed properly. It proves that the batch before it was synced.
     Closed = 9,
-    /// Copies the entry at `index`, so that its old segment can be removed. From here on, the entry is read from this record.
+    /// Copies the entry at `index`, so that its old segment can be removed. From here on, the entry is read from this
+    /// record.
     Moved = 10,
 }
 
@@ -136,7 +141,8 @@ impl RecordHeader {
     }
 }
 
-/// Verifies the record `bytes` at `offset` of segment `seq`, and returns its header; `None` if it is not exactly one valid record.
+/// Verifies the record `bytes` at `offset` of segment `seq`, and returns its header; `None` if it is not exactly one
+/// valid record.
 pub(crate) fn verify(seq: u64, offset: u64, bytes: &[u8]) -> Option<RecordHeader> {
     let head = RecordHeader::decode(bytes)?;
     let whole = head.record_bytes() == bytes.len() as u64;
@@ -144,11 +150,11 @@ pub(crate) fn verify(seq: u64, offset: u64, bytes: &[u8]) -> Option<RecordHeader
     (whole && (is_intact || tiebeam_world::mutation("ignore-checksum"))).then_some(head)
 }
 
-/// Computes a checksum over the content and the location. A misdirected write, or a copy of a segment inside a payload, is
-/// therefore not a valid record.
+/// Computes a checksum over the content and the location. A misdirected write, or a copy of a segment inside a payload,
+/// is therefore not a valid record.
 fn record_checksum(seq: u64, offset: u64, record: &[u8]) -> u32 {
-    let place = checksum::extend(checksum::crc32c(&seq.to_le_bytes()), &offset.to_le_bytes());
-    checksum::extend(checksum::extend(place, &record[..4]), &record[8..])
+    let location = checksum::extend(checksum::crc32c(&seq.to_le_bytes()), &offset.to_le_bytes());
+    checksum::extend(checksum::extend(location, &record[..4]), &record[8..])
 }
 
 /// Builds the records of one batch.
@@ -158,7 +164,8 @@ pub(crate) struct BatchBuilder {
     base: u64,
     batch: u64,
     bytes: Vec<u8>,
-    /// The start of the last record in `bytes`. Its checksum is computed once it is known whether the record ends the batch.
+    /// The start of the last record in `bytes`. Its checksum is computed once it is known whether the record ends the
+    /// batch.
     open: Option<usize>,
 }
 

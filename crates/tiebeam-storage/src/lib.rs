@@ -1,9 +1,9 @@
 //! Stores the write-ahead log and the snapshots of a node, with checksums and crash recovery.
 //!
 //! # The log
-//! [`Wal`] is one write-ahead log for all groups of a node, and [`GroupLog`] is the log of one group within it. A write takes
-//! effect in memory at once, and runs a callback when it is durable. A writer thread collects the pending writes of all groups into
-//! one *batch*: one write, one `fdatasync`, then the callbacks. Meanwhile the next batch collects.
+//! [`Wal`] is one write-ahead log for all groups of a node, and [`GroupLog`] is the log of one group within it. A write
+//! takes effect in memory at once, and runs a callback when it is durable. A writer thread collects the pending writes
+//! of all groups into one *batch*: one write, one `fdatasync`, then the callbacks. Meanwhile the next batch collects.
 //!
 //! ```text
 //! append ─┐                       ┌─ write ── fdatasync ── callbacks ─┐
@@ -11,23 +11,25 @@
 //! purge  ─┘                       └───────────────────────────────────┘
 //! ```
 //!
-//! Entries may stay for ever, since the log of a topic's partition is its data. [`GroupLog::purge`] marks entries as unneeded. A
-//! sealed segment is removed when no group needs an entry in it. If only a few entries in it are still needed, they are first
-//! copied to the current segment. Each segment starts with a checkpoint of all groups' bounds and state, so only entries keep old
-//! segments alive.
+//! Entries may stay for ever, since the log of a topic's partition is its data. [`GroupLog::purge`] marks entries as
+//! unneeded. A sealed segment is removed when no group needs an entry in it. If only a few entries in it are still
+//! needed, they are first copied to the current segment. Each segment starts with a checkpoint of all groups' bounds
+//! and state, so only entries keep old segments alive.
 //!
 //! # Invariants
 //! - A write is acknowledged only after it is durable. Acknowledged data is found again, or opening fails.
-//! - A batch is on the disk completely, or recovery removes all of it. What survives a power loss is a prefix of what was written.
-//! - A batch is written only after the previous one was synced. A valid record of a later batch therefore proves that earlier
-//!   damage is corruption and not a torn tail. Corruption is reported and never repaired here.
-//! - After a failed write or sync the log stops for good, without a retry. The exception is a write that certainly wrote nothing,
-//!   because disk space, file handles or memory were exhausted: it is retried until it succeeds.
+//! - A batch is on the disk completely, or recovery removes all of it. What survives a power loss is a prefix of what
+//!   was written.
+//! - A batch is written only after the previous one was synced. A valid record of a later batch therefore proves that
+//!   earlier damage is corruption and not a torn tail. Corruption is reported and never repaired here.
+//! - After a failed write or sync the log stops for good, without a retry. The exception is a write that certainly
+//!   wrote nothing, because disk space, file handles or memory were exhausted: it is retried until it succeeds.
 //! - Data that can't be decoded is never skipped. If opening fails, the disk is left unchanged.
 //!
 //! # What it does not do
-//! This crate doesn't know Raft, only indexes and opaque bytes. After a crash it can't distinguish a flipped bit in the very last
-//! batch from a torn write; after a proper close it can. It doesn't notice when whole files are missing at the end.
+//! This crate doesn't know Raft, only indexes and opaque bytes. After a crash it can't distinguish a flipped bit in the
+//! very last batch from a torn write; after a proper close it can. It doesn't notice when whole files are missing at
+//! the end.
 //!
 //! All disk access goes through [`disk::Disk`]. [`fault::MemDisk`] injects faults for tests.
 #![doc = include_str!("wal.md")]

@@ -1,5 +1,5 @@
-//! Snapshots of groups. Each is one file, written under a temporary name and then renamed, so a reader finds a complete one or
-//! none.
+//! Snapshots of groups. Each is one file, written under a temporary name and then renamed, so a reader finds a complete
+//! one or none.
 
 mod draft;
 mod header;
@@ -22,7 +22,8 @@ use crate::disk::{Disk, is_shortage};
 /// The directory of [`SnapshotStore::checkpoints`].
 pub(crate) const CHECKPOINTS_DIR: &str = "checkpoints";
 
-/// How many bytes are written before each sync. The log shares the disk, and its next sync has to wait for these writes.
+/// How many bytes are written before each sync. The log shares the disk, and its next sync has to wait for these
+/// writes.
 const PART_BYTES: usize = 4 * 1024 * 1024;
 
 /// A saved snapshot.
@@ -50,8 +51,8 @@ pub enum SnapshotError {
     },
     /// The file is damaged. An older snapshot is not used instead.
     #[error(
-        "snapshot {} of group {group} is corrupt; hint: tiebeam storage repair sets the node's data aside and lets it come \
-         back from the other replicas",
+        "snapshot {} of group {group} is corrupt; hint: tiebeam storage repair sets the node's data aside, \
+         so that the node restores it from the other replicas",
         path.display()
     )]
     Corrupt {
@@ -73,7 +74,8 @@ pub enum SnapshotError {
 }
 
 impl SnapshotError {
-    /// Returns whether the operating system only lacked disk space, file handles or memory, so that a retry may succeed later.
+    /// Returns whether the operating system only lacked disk space, file handles or memory, so that a retry may succeed
+    /// later.
     #[must_use]
     pub fn is_shortage(&self) -> bool {
         matches!(self, Self::Io { source, .. } if is_shortage(source))
@@ -82,8 +84,8 @@ impl SnapshotError {
 
 /// Stores the snapshots of all groups of a node in the directory `snapshots`. Cheap to clone.
 ///
-/// All methods block. Clones can be used concurrently, even for the same group: each snapshot is written to its own file, and gets
-/// its name and number when it is complete.
+/// All methods block. Clones can be used concurrently, even for the same group: each snapshot is written to its own
+/// file, and gets its name and number when it is complete.
 #[derive(Clone)]
 pub struct SnapshotStore {
     dir: PathBuf,
@@ -115,8 +117,8 @@ impl SnapshotStore {
         Self::open_at(dir.as_ref().join("snapshots"), disk)
     }
 
-    /// Opens the store of the same node for states that only this node uses. They are in the directory `checkpoints`, and no state is
-    /// in both stores' files.
+    /// Opens the store of the same node for states that only this node uses. They are in the directory `checkpoints`;
+    /// the two stores share no files.
     ///
     /// # Errors
     /// Returns [`SnapshotError::Io`].
@@ -137,8 +139,8 @@ impl SnapshotStore {
     /// Saves a snapshot, and keeps the previous one. The snapshot is durable when this returns.
     ///
     /// # Errors
-    /// Returns [`SnapshotError::Io`]. The previous snapshot is then still the newest, unless only the last step failed: then either
-    /// may be.
+    /// Returns [`SnapshotError::Io`]. The previous snapshot is then still the newest, unless only the last step failed:
+    /// then either may be.
     pub fn save(&self, group: GroupId, meta: &[u8], data: &[u8]) -> Result<(), SnapshotError> {
         let mut draft = self.begin(group, meta)?;
         draft.write(data)?;
@@ -170,8 +172,8 @@ impl SnapshotStore {
         Ok(Some(Snapshot { meta: reader.meta, data: data.into() }))
     }
 
-    /// Opens the newest snapshot of `group` for reading in parts; `None` if there is none. It stays readable when newer snapshots
-    /// replace it.
+    /// Opens the newest snapshot of `group` for reading in parts; `None` if there is none. It stays readable when newer
+    /// snapshots replace it.
     ///
     /// # Errors
     /// Fails as [`SnapshotStore::latest`] does.

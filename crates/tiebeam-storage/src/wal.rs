@@ -45,9 +45,9 @@ use writer::Writer;
 pub const LOCK_FILE: &str = "lock";
 /// The write-ahead log of a node, shared by all groups.
 ///
-/// The writes of all groups enter one queue. A writer thread takes all pending writes as one batch, writes and syncs them, and runs
-/// their callbacks. Meanwhile the next batch collects, so no timer is needed. A failed write or sync stops the log for good. If the
-/// disk is full or no file handles are available, writes wait.
+/// The writes of all groups enter one queue. A writer thread takes all pending writes as one batch, writes and syncs
+/// them, and runs their callbacks. Meanwhile the next batch collects, so no timer is needed. A failed write or sync
+/// stops the log for good. If the disk is full or no file handles are available, writes wait.
 ///
 /// Dropping the log closes it; see [`Wal::close`].
 #[derive(Debug)]
@@ -62,16 +62,17 @@ impl Wal {
     /// Blocks until all segments are read.
     ///
     /// # Errors
-    /// Returns [`OpenError::Locked`] if another process uses the directory, [`OpenError::Corrupt`] or [`OpenError::MissingSegment`]
-    /// if data is damaged, which leaves the disk unchanged, and [`OpenError::Io`] or [`OpenError::Config`].
+    /// Returns [`OpenError::Locked`] if another process uses the directory, [`OpenError::Corrupt`] or
+    /// [`OpenError::MissingSegment`] if data is damaged, which leaves the disk unchanged, and [`OpenError::Io`] or
+    /// [`OpenError::Config`].
     pub fn open(config: Config, disk: Arc<dyn Disk>) -> Result<(Self, Recovered), OpenError> {
         let (shared, writer, recovered) = Self::load(config, disk, None)?;
         let writer = Mutex::new(Some(writer::start(writer)?));
         Ok((Self { shared, writer }, recovered))
     }
 
-    /// Opens a log without a writer thread, for simulations. It writes only when its [`Driver`] is called. `wake` is called when
-    /// there is something to write, and must not access the log. Callers never wait for room in the queue.
+    /// Opens a log without a writer thread, for simulations. It writes only when its [`Driver`] is called. `wake` is
+    /// called when there is something to write, and must not access the log. Callers never wait for room in the queue.
     ///
     /// # Errors
     /// Fails as [`Wal::open`] does.
@@ -132,7 +133,8 @@ impl Wal {
         self.shared.groups().values().filter(|group| group.lock().exists).map(|group| group.id).collect()
     }
 
-    /// Returns whether writes are waiting for disk space, file handles or memory. They continue when these are available again.
+    /// Returns whether writes are waiting for disk space, file handles or memory. They continue when these are
+    /// available again.
     #[must_use]
     pub fn is_blocked(&self) -> bool {
         self.shared.blocked().is_some()
@@ -151,8 +153,8 @@ impl Wal {
         scrape.gauge("tiebeam_storage_full", help, u32::from(self.is_blocked()));
     }
 
-    /// Writes all queued writes, marks the log as closed properly, and ends the writer thread. Blocks until then. Afterwards
-    /// [`GroupLog`] refuses writes, and the directory can be opened again.
+    /// Writes all queued writes, marks the log as closed properly, and ends the writer thread. Blocks until then.
+    /// Afterwards [`GroupLog`] refuses writes, and the directory can be opened again.
     ///
     /// After a proper close, any damage to the log is reported and can't be mistaken for a torn tail.
     pub fn close(&self) {

@@ -17,7 +17,7 @@ type BatchFn = Arc<dyn Fn(Bytes) -> Result<BatchedReply, Bytes> + Send + Sync>;
 pub(crate) struct ProposalBatcher(Arc<Mutex<Option<BatchFn>>>);
 
 /// Proposals are batched until this is dropped.
-#[must_use = "dropping this ends it"]
+#[must_use = "batching ends when the guard is dropped"]
 pub struct BatchingGuard {
     proposal_batcher: ProposalBatcher,
     batch: BatchFn,
@@ -66,13 +66,13 @@ mod tests {
     #[test]
     fn only_the_newest_function_gets_commands_until_its_guard_is_dropped() {
         let proposal_batcher = ProposalBatcher::default();
-        let takes =
+        let rejecting_with =
             |name: &'static str| move |_| -> Result<BatchedReply, Bytes> { Err(Bytes::from_static(name.as_bytes())) };
         let offer = || proposal_batcher.try_batch(Bytes::from_static(b"command")).err().unwrap();
         assert_eq!(offer(), "command");
-        let first = proposal_batcher.set(takes("first"));
+        let first = proposal_batcher.set(rejecting_with("first"));
         assert_eq!(offer(), "first");
-        let second = proposal_batcher.set(takes("second"));
+        let second = proposal_batcher.set(rejecting_with("second"));
         drop(first);
         assert_eq!(offer(), "second");
         drop(second);

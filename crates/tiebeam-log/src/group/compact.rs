@@ -8,8 +8,9 @@ use tiebeam_resilience::Backoff;
 
 use super::replica::Replica;
 
-/// How long a replica waits for a snapshot before it requests one again. A request while one is being written has no effect.
-const SNAPSHOT_PATIENCE: Duration = Duration::from_secs(60);
+/// How long a replica waits for a snapshot before it requests one again. A request while one is being written has no
+/// effect.
+const SNAPSHOT_TIMEOUT: Duration = Duration::from_secs(60);
 
 /// Growing pauses after failed snapshots, because writing a large state takes long.
 const RETRY_PAUSE: Backoff = Backoff { first: Duration::from_secs(1), max: Duration::from_secs(60) };
@@ -22,7 +23,7 @@ impl Replica {
         self.purge().await;
         let mut failures = 0;
         loop {
-            // Where nothing can be purged, the states are for the next start.
+            // Even if nothing can be purged, the encoded states speed up the next start.
             let is_due = |now: &u64| {
                 progress.has_due_candidate(self.shared.read().needed_log())
                     || progress.newest().is_due(&self.parts.config, every, *now, progress.applied_bytes())
@@ -32,9 +33,9 @@ impl Replica {
             }
             let mut attempts = progress.watch_attempts();
             // An error means that the core has ended, which `watch` takes care of.
-            let is_asked = self.raft().trigger().snapshot().await.is_ok();
-            let has_ended = async { is_asked && attempts.changed().await.is_ok() };
-            if matches!(tiebeam_world::timeout(SNAPSHOT_PATIENCE, has_ended).await, Ok(true))
+            let is_triggered = self.raft().trigger().snapshot().await.is_ok();
+            let has_ended = async { is_triggered && attempts.changed().await.is_ok() };
+            if matches!(tiebeam_world::timeout(SNAPSHOT_TIMEOUT, has_ended).await, Ok(true))
                 && !progress.newest().has_failed
             {
                 failures = 0;

@@ -8,7 +8,7 @@ use crate::message::COMMAND_BYTES_MAX;
 #[non_exhaustive]
 pub enum OpenError {
     /// The node holds [`GROUPS_MAX`] groups already.
-    #[error("group {0} refused: this node holds {GROUPS_MAX} groups, the most it may")]
+    #[error("group {0} refused: this node holds {GROUPS_MAX} groups, which is the limit")]
     TooMany(GroupId),
     /// The group is open already.
     #[error("group {0} is open already")]
@@ -75,7 +75,7 @@ pub enum ProposeError {
 /// Why a membership change wasn't made.
 pub(crate) enum ChangeError {
     Propose(ProposeError),
-    /// Another change or a majority is missing; try again later.
+    /// Another change is in progress, or no majority is available. Try again later.
     NotYet(String),
     /// A new replica still lacks entries.
     Behind(String),

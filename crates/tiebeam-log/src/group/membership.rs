@@ -1,9 +1,9 @@
 //! Makes a replica a member of its group: together with the others when the group is founded, later through the leader.
 //!
-//! A replica with an empty log can't tell whether it is new or has lost its disk. If it has lost it, it has forgotten its votes and the
-//! entries that it acknowledged. If it then took part like a new replica, two leaders could win one term, and acknowledged entries
-//! could be lost. The same holds for a disk that was restored from an older copy ([`Starts`](crate::Starts)). So such a replica
-//! neither votes nor takes entries until this is settled:
+//! A replica with an empty log can't tell whether it is new or has lost its disk. If it has lost it, it has forgotten
+//! its votes and the entries that it acknowledged. If it then took part like a new replica, two leaders could win one
+//! term, and acknowledged entries could be lost. The same holds for a disk that was restored from an older copy
+//! ([`Starts`](crate::Starts)). So such a replica neither votes nor takes entries until this is settled:
 //!
 //! ```text
 //! empty ─────┬─ the others are empty, too ──▶ one of them founds the group, with all ──────▶ voter
@@ -11,8 +11,8 @@
 //! outdated ────────────────────────────┘
 //! ```
 //!
-//! Once the group has committed the removal, what the replica forgot no longer matters: a candidate that lacks the removal can't win
-//! against a majority that has it (Raft thesis 4.1 and 11.2).
+//! Once the group has committed the removal, what the replica forgot no longer matters: a candidate that lacks the
+//! removal can't win against a majority that has it (Raft thesis 4.1 and 11.2).
 //!
 //! The caller repeatedly names the intended voters, and the leader changes the membership step by step. So it makes no
 //! difference whether a replica is missing because it is new, because it lost its disk, or because a change was
@@ -57,7 +57,7 @@ const ASK_TIMEOUT: Duration = Duration::from_secs(1);
 /// How long a replica tries to reach the leader before it asks the others again.
 const LEADER_TIMEOUT: Duration = Duration::from_secs(10);
 
-/// A replica that lacks at most so many entries may vote and lead.
+/// A replica that lacks at most this many entries may vote and lead.
 const LAG_MAX: u64 = 1_000;
 
 /// How long a leader waits for a new replica before it turns to other groups.
@@ -89,7 +89,7 @@ struct OtherLogs {
     /// How many replicas have an empty log.
     empty: usize,
     /// Whether any replica has entries.
-    is_any_filled: bool,
+    any_has_entries: bool,
 }
 
 impl Replica {
@@ -114,7 +114,7 @@ impl Replica {
         while is_outdated || self.store().is_blank() {
             let others = self.other_logs().await;
             let waited = tiebeam_world::now().since(began);
-            if others.is_any_filled {
+            if others.any_has_entries {
                 self.rejoin().await;
                 is_outdated &= !self.takes_part();
             } else if !is_outdated
@@ -125,7 +125,11 @@ impl Replica {
                 return;
             }
             if round == 20 {
-                tracing::warn!(group = %self.id, members = ?self.members(), "group waits for its members to be founded");
+                tracing::warn!(
+                    group = %self.id,
+                    members = ?self.members(),
+                    "group is not founded yet: waiting for its members"
+                );
             }
             tiebeam_world::sleep(ASK_BACKOFF.delay(round, tiebeam_world::random())).await;
             round += 1;
@@ -161,12 +165,13 @@ impl Replica {
         holders.map_or_else(|| self.parts.members.iter().copied().collect(), |holders| holders.voters)
     }
 
-    /// Returns how many replicas are to try before this one. The first one differs from group to group, which spreads the leaders.
+    /// Returns how many replicas are to try before this one. The first one differs from group to group, which spreads
+    /// the leaders.
     fn founder_rank(&self) -> u32 {
         let members = self.members();
         let count = members.len() as u64;
-        let place = members.iter().position(|m| *m == self.parts.node).unwrap_or(0) as u64;
-        u32::try_from((place + count - self.id.0 % count) % count).unwrap_or(0)
+        let position = members.iter().position(|m| *m == self.parts.node).unwrap_or(0) as u64;
+        u32::try_from((position + count - self.id.0 % count) % count).unwrap_or(0)
     }
 
     fn may_found(&self, others: &OtherLogs, waited: Duration) -> bool {
@@ -185,7 +190,7 @@ impl Replica {
         known.into_iter().filter(|node| *node != self.parts.node).collect()
     }
 
-    async fn ask(&self, kind: Kind) -> Vec<bool> {
+    async fn poll_others(&self, kind: Kind) -> Vec<bool> {
         let ask = |other| {
             let request = envelope(self.id, kind, &[]);
             self.parts.transport.request(other, Channel::Raft, request, ASK_TIMEOUT)
@@ -195,13 +200,16 @@ impl Replica {
     }
 
     async fn other_logs(&self) -> OtherLogs {
-        let answers = self.ask(Kind::HasLog).await;
-        OtherLogs { empty: answers.iter().filter(|has_log| !**has_log).count(), is_any_filled: answers.contains(&true) }
+        let answers = self.poll_others(Kind::HasLog).await;
+        OtherLogs {
+            empty: answers.iter().filter(|has_log| !**has_log).count(),
+            any_has_entries: answers.contains(&true),
+        }
     }
 
     /// Founds the group; returns whether it exists now.
     async fn found_group(&self) -> bool {
-        self.ask(Kind::AcceptFounding).await;
+        self.poll_others(Kind::AcceptFounding).await;
         let members = &self.parts.members;
         let nodes: BTreeMap<u64, Member> = members.iter().map(|m| (m.0, Member)).collect();
         self.takes_part.store(true, Ordering::Release);
@@ -228,7 +236,7 @@ impl Replica {
     }
 
     /// Makes this replica take part as a new member, after the group has removed it.
-    async fn take_part_anew(&self) -> std::io::Result<()> {
+    async fn take_part_as_new_member(&self) -> std::io::Result<()> {
         if let Some(starts) = &self.parts.starts {
             starts.rejoined(self.id).await?;
         }
@@ -245,14 +253,17 @@ impl Replica {
         match self.parts.config.founding {
             Founding::Never => tracing::info!(group = %self.id, "replica joins as a new member"),
             _ => {
-                tracing::warn!(group = %self.id, "replica may have forgotten acknowledged entries, and rejoins as a new member")
+                tracing::warn!(
+                    group = %self.id,
+                    "replica may have forgotten acknowledged entries, and rejoins as a new member"
+                )
             }
         }
         let client = Client::new(Arc::clone(&self.parts.transport));
         let route = Route { group: self.id, replicas: self.others() };
-        if let Err(error) = client.ask(&route, Kind::Remove, &[], LEADER_TIMEOUT).await {
+        if let Err(error) = client.request_leader(&route, Kind::Remove, &[], LEADER_TIMEOUT).await {
             tracing::warn!(group = %self.id, %error, "leader hasn't removed this replica yet");
-        } else if let Err(error) = self.take_part_anew().await {
+        } else if let Err(error) = self.take_part_as_new_member().await {
             tracing::error!(group = %self.id, %error, "replica can't record that it takes part");
         }
     }
@@ -265,7 +276,8 @@ impl Replica {
         Arc::clone(&self.raft().server_metrics().borrow_watched().membership_config)
     }
 
-    /// Returns whether this replica votes and no membership change is under way. During a change, the old majority still counts.
+    /// Returns whether this replica votes and no membership change is in progress. During a change, the old majority
+    /// still counts.
     fn is_voter(&self) -> bool {
         matches!(&self.membership().get_joint_config()[..], [voters] if voters.contains(&self.parts.node.0))
     }
@@ -277,7 +289,7 @@ impl Replica {
 
     /// Removes `node` from the group, if it is a member.
     pub(super) async fn remove_member(&self, node: NodeId) -> Result<(), ChangeError> {
-        // A deposed leader would go by an old membership.
+        // A deposed leader would act on an old membership.
         self.linearize(ReadPolicy::ReadIndex).await?;
         let membership = self.membership();
         let ids = BTreeSet::from([node.0]);
@@ -299,7 +311,7 @@ impl Replica {
     pub(crate) async fn is_needed(&self) -> bool {
         let client = Client::new(Arc::clone(&self.parts.transport));
         let route = Route { group: self.id, replicas: self.others() };
-        let answer = client.ask(&route, Kind::IsMember, &[], ASK_TIMEOUT).await;
+        let answer = client.request_leader(&route, Kind::IsMember, &[], ASK_TIMEOUT).await;
         answer.ok().and_then(|answer| codec::decode(WIRE_VERSION, &answer.reply).ok()).unwrap_or(true)
     }
 
@@ -308,28 +320,28 @@ impl Replica {
         &self.parts.members
     }
 
-    /// Remembers which nodes are to hold the group, if `holders` says so. Returns the entry of the current membership if this replica
-    /// leads and other nodes hold the group.
+    /// Records the nodes that are to hold the group, if `holders` is given. Returns the entry of the current membership
+    /// if this replica leads and other nodes hold the group.
     pub(crate) fn set_holders(&self, holders: Option<Holders>) -> Option<LogId> {
         if holders.is_some() {
             *lock(&self.holders) = holders;
         }
         let membership = self.membership();
         let leads = self.leadership().leader == Some(self.parts.node);
-        let is_held = is_held_by(&membership, &numbers(self.members()));
+        let is_held = is_held_by(&membership, &raw_ids(self.members()));
         if leads && !is_held { *membership.log_id() } else { None }
     }
 
-    /// Takes the next step towards `members`, or the last known holders, as the only voters: new replicas first receive the log, then
-    /// all votes change at once, and then the old replicas are removed. Returns whether a step was necessary. Does nothing if the
-    /// membership has changed after the entry `since`.
+    /// Takes the next step towards `members`, or the last known holders, as the only voters: new replicas first receive
+    /// the log, then all votes change at once, and then the old replicas are removed. Returns whether a step was
+    /// necessary. Does nothing if the membership has changed after the entry `since`.
     pub(crate) fn advance_membership(
         &self,
         since: LogId,
         members: Option<BTreeSet<NodeId>>,
     ) -> BoxFuture<'_, Result<bool, ChangeError>> {
         async move {
-            let wanted = numbers(members.unwrap_or_else(|| self.members()));
+            let wanted = raw_ids(members.unwrap_or_else(|| self.members()));
             let membership = self.membership();
             if is_held_by(&membership, &wanted) {
                 return Ok(false);
@@ -357,10 +369,10 @@ impl Replica {
             if held.get_node(&id).is_none() {
                 return Ok(Change::AddNodes(BTreeMap::from([(id, Member)])));
             }
-            self.until_ready(NodeId(id)).await?;
+            self.wait_until_caught_up(NodeId(id)).await?;
         }
         if *voters != wanted {
-            self.expect_majority(&wanted).await?;
+            self.require_majority(&wanted).await?;
             return Ok(Change::ReplaceAllVoters(wanted));
         }
         Ok(Change::RemoveNodes(held.membership().learner_ids().collect()))
@@ -368,17 +380,17 @@ impl Replica {
 
     /// Refuses a change if no majority of the new voters is available, because it could neither complete nor be
     /// reverted.
-    async fn expect_majority(&self, wanted: &BTreeSet<u64>) -> Result<(), ChangeError> {
+    async fn require_majority(&self, wanted: &BTreeSet<u64>) -> Result<(), ChangeError> {
         let asked = wanted.iter().map(|id| self.is_available(NodeId(*id)));
-        let there = futures::future::join_all(asked).await.into_iter().filter(|works| *works).count();
-        if there > wanted.len() / 2 {
+        let available = futures::future::join_all(asked).await.into_iter().filter(|works| *works).count();
+        if available > wanted.len() / 2 {
             return Ok(());
         }
-        Err(ChangeError::NotYet(format!("of {} new voters, only {there} are available", wanted.len())))
+        Err(ChangeError::NotYet(format!("of {} new voters, only {available} are available", wanted.len())))
     }
 
     /// Waits a moment until `node` has the entries that exist now. Under constant writes it may never have all.
-    async fn until_ready(&self, node: NodeId) -> Result<(), ChangeError> {
+    async fn wait_until_caught_up(&self, node: NodeId) -> Result<(), ChangeError> {
         let mut metrics = self.raft().metrics();
         let (_, last) = self.progress(node);
         let lacks = || self.progress(node).0.is_none_or(|has| has + LAG_MAX < last);
@@ -400,22 +412,22 @@ impl Replica {
 
     async fn change(&self, change: Change, only_if: Option<Precondition<RaftTypes>>) -> Result<(), ChangeError> {
         self.wake();
-        tracing::info!(group = %self.id, %change, "members change");
+        tracing::info!(group = %self.id, %change, "changing the membership");
         match self.raft().change_membership_if(change, false, only_if).await {
             Ok(_) => Ok(()),
-            // Another change is under way, perhaps one of an earlier leader.
+            // Another change is in progress, perhaps one of an earlier leader.
             Err(RaftError::APIError(ClientWriteError::ChangeMembershipError(error))) => {
                 Err(ChangeError::NotYet(error.to_string()))
             }
             Err(RaftError::APIError(ClientWriteError::PreconditionFailed(error))) => {
                 Err(ChangeError::NotYet(error.to_string()))
             }
-            Err(error) => Err(self.refused(error).into()),
+            Err(error) => Err(self.propose_error(error).into()),
         }
     }
 
-    /// While this replica leads, transfers leadership to the group's preferred leader when that one can take over. So leaders stay
-    /// spread over the nodes, and a node that returns leads its share again.
+    /// While this replica leads, transfers leadership to the group's preferred leader when that one can take over. So
+    /// leaders stay spread over the nodes, and a node that returns leads its share again.
     pub(super) async fn transfer_to_preferred_leader(self: Arc<Self>) {
         loop {
             let term = self.wait_until_leader().await;
@@ -446,7 +458,8 @@ impl Replica {
         answer.is_ok_and(|answer| codec::decode(WIRE_VERSION, &answer).unwrap_or(false))
     }
 
-    /// If this replica leads, transfers leadership to the most advanced follower, so that no election is needed when it stops.
+    /// If this replica leads, transfers leadership to the most advanced follower, so that no election is needed when it
+    /// stops.
     pub(crate) async fn transfer_leadership(&self) {
         let others = self.voters().into_iter().filter(|voter| *voter != self.parts.node);
         if let Some(to) = others.max_by_key(|voter| self.progress(*voter).0) {
@@ -462,12 +475,13 @@ impl Replica {
         }
         self.wake();
         tracing::info!(group = %self.id, %to, "leadership is transferred");
-        // An error means that the core has ended. If the transfer fails, the followers elect a leader after their timeout.
+        // An error means that the core has ended. If the transfer fails, the followers elect a leader after their
+        // timeout.
         let _ = self.raft().trigger().transfer_leader(to.0).await;
         let _ = tiebeam_world::timeout(TRANSFER_TIMEOUT, leadership.wait_for(|now| now.leader != me)).await;
     }
 
-    pub(super) fn refused(&self, error: RaftError<RaftTypes, ClientWriteError<RaftTypes>>) -> ProposeError {
+    pub(super) fn propose_error(&self, error: RaftError<RaftTypes, ClientWriteError<RaftTypes>>) -> ProposeError {
         match error {
             RaftError::APIError(ClientWriteError::ForwardToLeader(to)) => self.not_leader(to.leader_id),
             RaftError::APIError(other) => self.stopped(&other),
@@ -476,7 +490,7 @@ impl Replica {
     }
 }
 
-fn numbers(nodes: BTreeSet<NodeId>) -> BTreeSet<u64> {
+fn raw_ids(nodes: BTreeSet<NodeId>) -> BTreeSet<u64> {
     nodes.into_iter().map(|node| node.0).collect()
 }
 

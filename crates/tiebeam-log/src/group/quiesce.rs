@@ -1,12 +1,13 @@
 //! Stops the timers of an idle group, so that it costs nothing.
 //!
-//! A leader sends heartbeats several times a second, and its followers run election timers, whether anything happens or not. With
-//! hundreds of groups, that is most of an idle node's work. So when nothing was written for
-//! [`GroupConfig::rest_after`](crate::GroupConfig::rest_after), the leader asks its followers to quiesce. A follower that has
-//! applied all entries agrees and stops its timers. When all have agreed, the leader stops its own.
+//! A leader sends heartbeats several times a second, and its followers run election timers, whether anything happens or
+//! not. With hundreds of groups, that is most of an idle node's work. So when nothing was written for
+//! [`GroupConfig::rest_after`](crate::GroupConfig::rest_after), the leader asks its followers to quiesce. A follower
+//! that has applied all entries agrees and stops its timers. When all have agreed, the leader stops its own.
 //!
-//! A quiesced replica resumes when it gets a request, or when its leader's node is lost, and wakes the others. For one election
-//! timeout no replica becomes a candidate, because by their timers the leader was silent for long and needs time for a heartbeat.
+//! A quiesced replica resumes when it gets a request, or when its leader's node is lost, and wakes the others. For one
+//! election timeout no replica becomes a candidate, because by their timers the leader was silent for long and needs
+//! time for a heartbeat.
 //!
 //! Raft's safety doesn't depend on timers, so quiescing can't break it.
 
@@ -51,7 +52,7 @@ pub(crate) struct IdleState {
 }
 
 impl Replica {
-    /// Quiesces the group whenever it was idle for so long, and resumes when woken, for as long as the replica lives.
+    /// Quiesces the group whenever it was idle for `after`, and resumes when woken, for as long as the replica lives.
     pub(super) async fn quiesce_when_idle(self: Arc<Self>, after: Duration) {
         loop {
             tokio::select! {
@@ -80,8 +81,8 @@ impl Replica {
         }
     }
 
-    /// Quiesces if this replica is in the leader's state; returns whether it is. A replica that never quiesces refuses, because it has no
-    /// task that would resume it.
+    /// Quiesces if this replica is in the leader's state; returns whether it is. A replica that never quiesces refuses,
+    /// because it has no task that would resume it.
     pub(super) fn agree_to_quiesce(&self, leader: IdleState) -> bool {
         let agrees = self.parts.config.rest_after.is_some() && self.idle_state() == Some(leader);
         if agrees {
@@ -90,7 +91,7 @@ impl Replica {
         agrees
     }
 
-    /// Returns the state of this replica if no entry is under way.
+    /// Returns the state of this replica if no entry is in flight.
     fn idle_state(&self) -> Option<IdleState> {
         let Leadership { term, leader, stopped: None } = self.leadership() else { return None };
         let entries = self.store().count();
@@ -104,7 +105,7 @@ impl Replica {
         *is_quiesced = true;
     }
 
-    /// Returns once this replica led, the group was idle for so long, and all replicas have quiesced.
+    /// Returns once this replica led, the group was idle for `after`, and all replicas have quiesced.
     async fn quiesce_group(&self, after: Duration) {
         loop {
             let before = self.idle_state();

@@ -1,4 +1,5 @@
-//! The lifecycle of a replica: opened on its log, restarted when its Raft core panics, stopped for good when its disk fails.
+//! The lifecycle of a replica: opened on its log, restarted when its Raft core panics, stopped for good when its disk
+//! fails.
 
 use std::collections::VecDeque;
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -35,17 +36,18 @@ use crate::type_config::{Command, RaftTypes};
 
 pub(crate) type Raft = openraft::Raft<RaftTypes, StateMachineAdapter>;
 
-/// The most restarts within [`RESTART_PERIOD`]. More wouldn't help, because the core panics on the same state.
+/// The maximum number of restarts within [`RESTART_PERIOD`]. More wouldn't help, because the core panics on the same
+/// state.
 const RESTARTS_MAX: usize = 3;
 const RESTART_PERIOD: Duration = Duration::from_secs(60);
 
-/// How often a replica that led before its start becomes a candidate, and the pause in between. Afterwards its election timer decides,
-/// as for any follower. That is long enough to reach the other nodes when a whole cluster starts.
+/// How often a replica that led before its start becomes a candidate, and the pause in between. Afterwards its election
+/// timer decides, as for any follower. That is long enough to reach the other nodes when a whole cluster starts.
 const CANDIDACIES_MAX: u32 = 10;
 const CANDIDACY_PAUSE: Duration = Duration::from_millis(100);
 
-/// How long a leader waits for a majority to confirm that it leads, before it serves a linearizable read or takes a command after
-/// its lease has expired.
+/// How long a leader waits for a majority to confirm that it leads, before it serves a linearizable read or takes a
+/// command after its lease has expired.
 pub(super) const LINEARIZE_TIMEOUT: Duration = Duration::from_secs(2);
 
 /// The parts of a replica that outlive a restart of its Raft core.
@@ -63,8 +65,8 @@ pub(crate) struct Parts {
     pub(crate) new_state: Box<dyn Fn() -> Box<dyn AnyStateMachine> + Send + Sync>,
 }
 
-/// One replica. Other crates await its futures through [`Group`](crate::Group) and [`Groups`](crate::Groups): those are boxed, because
-/// otherwise each of these crates would compile openraft again.
+/// One replica. Other crates await its futures through [`Group`](crate::Group) and [`Groups`](crate::Groups): those are
+/// boxed, because otherwise each of these crates would compile openraft again.
 pub(crate) struct Replica {
     pub(crate) id: GroupId,
     pub(super) parts: Parts,
@@ -130,7 +132,7 @@ impl Replica {
                 ..self.leadership()
             });
             if let Err(error) = self.raft().shutdown().await {
-                tracing::warn!(group = %self.id, %error, "raft core didn't stop in order");
+                tracing::warn!(group = %self.id, %error, "raft core didn't stop cleanly");
             }
         }
         .boxed()
@@ -173,28 +175,29 @@ impl Replica {
                         self.parts.committed.record(tiebeam_world::now().since(begun).as_secs_f64());
                         return Ok(response.data.0);
                     }
-                    // The entry wasn't appended. After a quiet time this is no sign of trouble: a quiesced leader sends no
-                    // heartbeats, so its lease runs out although every follower still follows it.
+                    // The entry wasn't appended. After a quiet time this is no sign of trouble: a quiesced leader sends
+                    // no heartbeats, so its lease runs out although every follower still follows it.
                     Err(RaftError::APIError(ClientWriteError::ForwardToLeader(to)))
                         if to.reason == ForwardReason::LeaseExpired =>
                     {
                         self.linearize(ReadPolicy::ReadIndex).await?;
                     }
-                    Err(error) => return Err(self.refused(error)),
+                    Err(error) => return Err(self.propose_error(error)),
                 }
             }
         }
         .boxed()
     }
 
-    /// Has a majority confirm that this replica leads, which also renews its lease. Gives up after [`LINEARIZE_TIMEOUT`].
+    /// Asks a majority to confirm that this replica leads, which also renews its lease. Gives up after
+    /// [`LINEARIZE_TIMEOUT`].
     pub(crate) fn linearize(&self, policy: ReadPolicy) -> BoxFuture<'_, Result<(), ProposeError>> {
         async move {
             if tiebeam_world::mutation("read-without-majority") {
                 return Ok(());
             }
             self.wake();
-            let _waits = self.parts.reads.begin();
+            let _pending_read = self.parts.reads.begin();
             let confirmed = async {
                 loop {
                     match self.raft().ensure_linearizable(policy.clone()).await {
@@ -270,8 +273,8 @@ impl Replica {
         GroupStatus { group: self.id, members, holders, term, leader, applied, stopped, rests: self.is_quiesced() }
     }
 
-    /// Becomes a candidate right after the start, because this replica led before. If the whole cluster was down, that saves an
-    /// election timeout. Otherwise the others refuse until they miss their leader.
+    /// Becomes a candidate right after the start, because this replica led before. If the whole cluster was down, that
+    /// saves an election timeout. Otherwise the others refuse until they miss their leader.
     pub(super) async fn campaign(&self) {
         for _ in 0..CANDIDACIES_MAX {
             let Leadership { leader: None, stopped: None, .. } = self.leadership() else { return };
@@ -291,7 +294,7 @@ impl Replica {
                 // Only `stop` does that, and publishes it itself.
                 Fatal::Stopped => return,
                 Fatal::StorageError(error) => Some(format!("storage failed: {error}")),
-                Fatal::Panicked if too_often(&mut panics, tiebeam_world::now()) => {
+                Fatal::Panicked if record_panic_and_check_limit(&mut panics, tiebeam_world::now()) => {
                     Some("panicked too often".to_owned())
                 }
                 Fatal::Panicked => self.restart().await.err().map(|e| e.to_string()),
@@ -363,7 +366,7 @@ async fn start(id: GroupId, parts: &Parts, shared: &Arc<SharedState>, may_campai
 }
 
 /// Records a panic at `now`; returns whether there were too many recently.
-fn too_often(panics: &mut VecDeque<Instant>, now: Instant) -> bool {
+fn record_panic_and_check_limit(panics: &mut VecDeque<Instant>, now: Instant) -> bool {
     panics.retain(|at| now.since(*at) < RESTART_PERIOD);
     panics.push_back(now);
     panics.len() > RESTARTS_MAX

@@ -43,13 +43,13 @@ impl Replica {
                 Err(error) => Err(error.to_string()),
             },
             _ if !self.takes_part() => Err("replica is empty and not a member yet".to_owned()),
-            Kind::Quiesce => Ok(codec::encode(WIRE_VERSION, &self.agree_to_quiesce(request(body)?)).into()),
+            Kind::Quiesce => Ok(codec::encode(WIRE_VERSION, &self.agree_to_quiesce(decode_request(body)?)).into()),
             Kind::Wake => {
                 self.wake();
                 Ok(codec::encode(WIRE_VERSION, &true).into())
             }
             Kind::Append => {
-                let append: AppendEntriesRequest<RaftTypes> = request(body)?;
+                let append: AppendEntriesRequest<RaftTypes> = decode_request(body)?;
                 // Heartbeats are accepted, so that this node doesn't become a candidate. Entries would wait in memory.
                 if !append.entries.is_empty()
                     && let Some(blocked) = self.parts.wal.blocked()
@@ -59,19 +59,21 @@ impl Replica {
                 if !append.entries.is_empty() {
                     self.wake();
                 }
-                answer(raft.append_entries(append).await)
+                encode_answer(raft.append_entries(append).await)
             }
-            Kind::Vote => answer(raft.vote(request(body)?).await),
-            // A quiesced replica got no heartbeats, so it can't tell whether there is a leader. If there is one, it sends a heartbeat
-            // before the candidate asks again.
+            Kind::Vote => encode_answer(raft.vote(decode_request(body)?).await),
+            // A quiesced replica got no heartbeats, so it can't tell whether there is a leader. If there is one, it
+            // sends a heartbeat before the candidate asks again.
             Kind::PreVote if self.is_quiesced() => {
                 self.wake();
                 Err("replica was quiesced".to_owned())
             }
-            Kind::PreVote => answer(raft.pre_vote(request(body)?).await),
-            Kind::SnapshotChunk => answer(self.take_chunk(request(body)?).await?),
-            Kind::TransferLeader => answer(raft.handle_transfer_leader(request(body)?).await.map_err(RaftError::Fatal)),
-            _ => Err("not a request of Raft's".to_owned()),
+            Kind::PreVote => encode_answer(raft.pre_vote(decode_request(body)?).await),
+            Kind::SnapshotChunk => encode_answer(self.receive_chunk(decode_request(body)?).await?),
+            Kind::TransferLeader => {
+                encode_answer(raft.handle_transfer_leader(decode_request(body)?).await.map_err(RaftError::Fatal))
+            }
+            _ => Err("not a raft request".to_owned()),
         }
     }
 
@@ -100,7 +102,7 @@ impl Replica {
             }
             Kind::Remove => self.remove_member(asker.node).await.into(),
             Kind::IsMember => reply_of(self.is_member(asker.node).await),
-            _ => return Err("not a proposal and not a read".to_owned()),
+            _ => return Err("neither a proposal nor a read".to_owned()),
         };
         Ok(codec::encode(WIRE_VERSION, &reply).into())
     }
@@ -134,7 +136,7 @@ impl Replica {
         }
     }
 
-    async fn take_chunk(
+    async fn receive_chunk(
         &self,
         chunk: SnapshotChunk,
     ) -> Result<Result<SnapshotResponse<RaftTypes>, RaftError<RaftTypes>>, String> {
@@ -147,20 +149,20 @@ impl Replica {
             // Dropped first, because it takes space on the disk.
             drop(incoming.take());
         }
-        let so_far = incoming.take();
-        let (vote, received) = so_far.as_ref().map_or((chunk.vote, 0), |so_far| (so_far.vote, so_far.draft.len()));
+        let partial = incoming.take();
+        let (vote, received) = partial.as_ref().map_or((chunk.vote, 0), |partial| (partial.vote, partial.draft.len()));
         if vote != chunk.vote || received != chunk.offset {
             return Err(format!("snapshot chunk at {}, expected {received}", chunk.offset));
         }
         let (snapshots, group, meta, data) = (self.parts.snapshots.clone(), self.id, to_disk(&chunk.meta), chunk.data);
         let write = move || {
-            let begun = so_far.map_or_else(|| snapshots.begin(group, &meta), |so_far| Ok(so_far.draft));
+            let begun = partial.map_or_else(|| snapshots.begin(group, &meta), |partial| Ok(partial.draft));
             let written = begun.and_then(|mut draft| draft.write(&data).map(|()| draft));
             written.map_err(io::Error::other)
         };
         // After an error the leader starts again from the beginning, until there is space.
         let draft =
-            run_blocking(write).await.map_err(|error| format!("snapshot not taken: {}", error_chain(&error)))?;
+            run_blocking(write).await.map_err(|error| format!("snapshot not stored: {}", error_chain(&error)))?;
         if draft.len() < chunk.bytes_total {
             *incoming = Some(IncomingSnapshot { vote, draft });
             return Ok(Ok(SnapshotResponse::new(chunk.vote)));
@@ -184,12 +186,13 @@ fn reply_of(result: Result<Bytes, ProposeError>) -> GroupReply {
     result.map_or_else(GroupReply::from, GroupReply::Done)
 }
 
-fn request<T: DeserializeOwned>(body: &[u8]) -> Result<T, String> {
+fn decode_request<T: DeserializeOwned>(body: &[u8]) -> Result<T, String> {
     codec::decode(WIRE_VERSION, body).map_err(|e| format!("request can't be decoded: {e}"))
 }
 
-fn answer<T: Serialize>(result: Result<T, RaftError<RaftTypes>>) -> Result<Bytes, String> {
-    // A stopped core doesn't send its fatal error, which concerns this node alone. The peer treats an error message as unreachable.
+fn encode_answer<T: Serialize>(result: Result<T, RaftError<RaftTypes>>) -> Result<Bytes, String> {
+    // A stopped core doesn't send its fatal error, which concerns this node alone. The peer treats an error message as
+    // unreachable.
     if let Err(RaftError::Fatal(fatal @ (Fatal::Panicked | Fatal::Stopped))) = &result {
         return Err(fatal.to_string());
     }

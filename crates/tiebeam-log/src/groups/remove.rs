@@ -11,7 +11,7 @@ use tokio::sync::oneshot;
 use super::Groups;
 
 impl Groups {
-    /// Returns the groups of which this node's disk holds anything, open or not, in order.
+    /// Returns the groups that have data on this node's disk, open or not, in order.
     #[must_use]
     pub fn stored(&self) -> Vec<GroupId> {
         self.inner.wal.groups()

@@ -33,17 +33,18 @@ impl ExternalTransport {
         Self { connector }
     }
 
-    async fn ask(&self, near: NodeId, body: Bytes, timeout: Duration) -> Result<Bytes, TransportError> {
+    async fn send(&self, addressed: NodeId, body: Bytes, timeout: Duration) -> Result<Bytes, TransportError> {
         let begun = tiebeam_world::now();
-        let refused = |reason| TransportError::Refused { node: near, reason };
+        let refused = |reason| TransportError::Refused { node: addressed, reason };
         let peer = tiebeam_world::timeout(timeout, self.connector.peer()).await;
-        let peer = peer.map_err(|_| TransportError::Timeout(near))?.map_err(|refusal| refused(refusal.to_string()))?;
+        let peer =
+            peer.map_err(|_| TransportError::Timeout(addressed))?.map_err(|refusal| refused(refusal.to_string()))?;
         let node = peer.node();
-        let mut ask = BytesMut::with_capacity(8 + body.len());
-        ask.put_u64_le(near.0);
-        ask.put_slice(&body);
+        let mut request = BytesMut::with_capacity(8 + body.len());
+        request.put_u64_le(addressed.0);
+        request.put_slice(&body);
         let left = timeout.saturating_sub(tiebeam_world::now().since(begun));
-        let error = match tiebeam_world::timeout(left, peer.request(Service::PASS, ask.freeze())).await {
+        let error = match tiebeam_world::timeout(left, peer.request(Service::PASS, request.freeze())).await {
             Ok(Ok(answer)) => return Ok(answer),
             // Another node would return the same error, so the connection is kept.
             Ok(Err(error @ (RequestError::TooLarge { .. } | RequestError::Overloaded { .. }))) => {
@@ -67,10 +68,10 @@ impl Transport for ExternalTransport {
         body: Bytes,
         timeout: Duration,
     ) -> BoxFuture<'static, Result<Bytes, TransportError>> {
-        let outside = self.clone();
+        let transport = self.clone();
         async move {
             match channel {
-                Channel::Group => outside.ask(to, body, timeout).await,
+                Channel::Group => transport.send(to, body, timeout).await,
                 Channel::Raft => Err(TransportError::Unreachable(to)),
             }
         }
@@ -86,13 +87,13 @@ impl Transport for ExternalTransport {
 
 /// Makes this node forward the requests of programs that aren't nodes, through `client`.
 pub fn forward_requests(cluster: &Cluster, client: Client) {
-    let pass = move |_, mut ask: Bytes| {
+    let forward = move |_, mut request: Bytes| {
         let client = client.clone();
         async move {
-            let near = ask.try_get_u64_le().map_err(|_| "request is too short".to_owned())?;
-            client.forward(NodeId(near), &ask).await
+            let addressed = request.try_get_u64_le().map_err(|_| "request is too short".to_owned())?;
+            client.forward(NodeId(addressed), &request).await
         }
         .boxed()
     };
-    cluster.serve(Service::PASS, Arc::new(pass));
+    cluster.serve(Service::PASS, Arc::new(forward));
 }

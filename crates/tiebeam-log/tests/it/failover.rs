@@ -6,7 +6,7 @@ use tiebeam_wire::{NodeId, Role};
 
 use crate::cluster::{Cluster, GROUP, NODES, command, quick, states};
 
-const PATIENCE: Duration = Duration::from_secs(60);
+const TIMEOUT: Duration = Duration::from_secs(60);
 
 #[tokio::test]
 async fn committed_commands_are_applied_by_every_replica_in_one_order() {
@@ -37,17 +37,17 @@ async fn follower_refuses_a_proposal_and_names_the_leader() {
 
 /// Fails if a write is acknowledged before a majority has the entry. The disk of the dead leader isn't used.
 #[tokio::test]
-async fn client_goes_on_when_the_leader_dies_and_nothing_acknowledged_is_lost() {
+async fn client_survives_leader_failures_without_losing_acknowledged_writes() {
     let mut cluster = Cluster::start(quick()).await;
     let (client, route) = cluster.client();
     let mut acknowledged = Vec::new();
     for value in 0..30 {
-        client.propose(&route, command(value), PATIENCE).await.unwrap();
+        client.propose(&route, command(value), TIMEOUT).await.unwrap();
         acknowledged.push(value);
         if value % 10 == 5 {
             let leader = cluster.leader().await;
             cluster.stop_node(leader).await;
-            client.propose(&route, command(1_000 + value), PATIENCE).await.unwrap();
+            client.propose(&route, command(1_000 + value), TIMEOUT).await.unwrap();
             acknowledged.push(1_000 + value);
             cluster.start_node(leader).await;
         }
@@ -60,11 +60,11 @@ async fn client_goes_on_when_the_leader_dies_and_nothing_acknowledged_is_lost() 
 }
 
 #[tokio::test]
-async fn everything_acknowledged_is_there_after_all_nodes_were_away() {
+async fn acknowledged_writes_survive_a_restart_of_all_nodes() {
     let mut cluster = Cluster::start(quick()).await;
     let (client, route) = cluster.client();
     for value in 0..20 {
-        client.propose(&route, command(value), PATIENCE).await.unwrap();
+        client.propose(&route, command(value), TIMEOUT).await.unwrap();
     }
     for node in NODES {
         cluster.stop_node(node).await;
@@ -72,7 +72,7 @@ async fn everything_acknowledged_is_there_after_all_nodes_were_away() {
     for node in NODES {
         cluster.start_node(node).await;
     }
-    let bytes = client.query(&route, b"", PATIENCE).await.unwrap();
+    let bytes = client.query(&route, b"", TIMEOUT).await.unwrap();
     let seen: Vec<u64> = tiebeam_wire::codec::decode(1, &bytes).unwrap();
     assert_eq!(seen, (0..20).collect::<Vec<u64>>());
 }
@@ -107,8 +107,8 @@ async fn first_read_after_a_power_loss_sees_everything_acknowledged() {
         let group = &after.nodes[&leader].group;
         let read = group.read(|s| s.seen.clone());
         let missed: Vec<_> = acknowledged.into_iter().filter(|value| !read.contains(value)).collect();
-        assert!(missed.is_empty(), "round {round}: of {} read, {missed:?} is missed", read.len());
-        assert!(group.wait_until_leader().await > before, "round {round}: an old term went on");
+        assert!(missed.is_empty(), "round {round}: of {} read, {missed:?} are missing", read.len());
+        assert!(group.wait_until_leader().await > before, "round {round}: the old term continued");
     }
 }
 
@@ -138,7 +138,7 @@ async fn leader_that_is_cut_off_acknowledges_nothing_and_is_deposed() {
         async move { group.propose(command(13)).await }
     });
     let (client, route) = cluster.client();
-    client.propose(&route, command(7), PATIENCE).await.unwrap();
+    client.propose(&route, command(7), TIMEOUT).await.unwrap();
     assert!(!lost.is_finished(), "a proposal without a quorum was answered");
     cluster.mesh.heal(leader);
     group.deposed(term).await;
@@ -155,7 +155,7 @@ async fn edge_node_that_asks_to_vote_is_refused() {
     let cluster = Cluster::start(quick()).await;
     cluster.leader().await;
     let edge = cluster.mesh.of(NodeId(9), Role::Edge);
-    let answer = edge.request(NODES[0], Channel::Raft, vec![7; 32].into(), PATIENCE).await;
+    let answer = edge.request(NODES[0], Channel::Raft, vec![7; 32].into(), TIMEOUT).await;
     let Err(TransportError::Refused { reason, .. }) = answer else { panic!("{answer:?}") };
     assert_eq!(reason, "node n9 has role edge; only core nodes take part in raft");
 }
@@ -173,10 +173,10 @@ async fn garbage_is_refused_and_does_no_harm() {
         let kinds = (0..=17_u8).filter(|kind| !bodies.contains(kind));
         for kind in kinds {
             let body: Vec<u8> = group.iter().copied().chain([kind, 255, 255, 255]).collect();
-            let answer = peer.request(leader, channel, body.into(), PATIENCE).await;
+            let answer = peer.request(leader, channel, body.into(), TIMEOUT).await;
             assert!(answer.is_err(), "{channel:?} {kind}");
         }
-        assert!(peer.request(leader, channel, vec![1, 2].into(), PATIENCE).await.is_err());
+        assert!(peer.request(leader, channel, vec![1, 2].into(), TIMEOUT).await.is_err());
     }
     cluster.nodes[&leader].group.propose(command(1)).await.unwrap();
 }

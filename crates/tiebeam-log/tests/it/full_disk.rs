@@ -11,7 +11,7 @@ use tiebeam_storage::disk::{Disk, DiskFile, DiskLock, RealDisk};
 
 use crate::cluster::{Cluster, NODES, command, quick, states};
 
-const PATIENCE: Duration = Duration::from_secs(60);
+const TIMEOUT: Duration = Duration::from_secs(60);
 
 /// A real disk that refuses to create snapshots while it is full.
 #[derive(Debug)]
@@ -70,16 +70,16 @@ async fn replica_continues_after_a_snapshot_that_found_the_disk_full() {
     cluster.start_node_on(node, disk.clone()).await;
     let (client, route) = cluster.client();
     for value in 0..200 {
-        client.propose(&route, command(value), PATIENCE).await.unwrap();
+        client.propose(&route, command(value), TIMEOUT).await.unwrap();
     }
     while disk.refusals.load(Ordering::SeqCst) == 0 {
         tiebeam_world::sleep(Duration::from_millis(5)).await;
     }
     disk.is_full.store(false, Ordering::SeqCst);
     for value in 200..300 {
-        client.propose(&route, command(value), PATIENCE).await.unwrap();
+        client.propose(&route, command(value), TIMEOUT).await.unwrap();
     }
-    let settled = tiebeam_world::timeout(PATIENCE, cluster.settled()).await;
+    let settled = tiebeam_world::timeout(TIMEOUT, cluster.settled()).await;
     assert!(settled.is_ok(), "node {node} has stopped: it applied {}", cluster.nodes[&node].group.applied());
     assert!(states(&cluster).iter().all(|state| *state == (0..300).collect::<Vec<u64>>()));
     while !matches!(cluster.nodes[&node].group.commands(0, 1), Err(CommandsError::Purged { .. })) {

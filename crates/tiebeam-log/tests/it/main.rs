@@ -7,5 +7,5 @@ mod failover;
 mod full_disk;
 mod membership;
 mod outdated_disk;
-mod rest;
+mod quiesce;
 mod snapshot;

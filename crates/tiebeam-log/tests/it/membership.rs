@@ -8,7 +8,7 @@ use tiebeam_wire::NodeId;
 
 use crate::cluster::{Cluster, NODES, command, quick, states};
 
-const PATIENCE: Duration = Duration::from_secs(60);
+const TIMEOUT: Duration = Duration::from_secs(60);
 
 /// Commits a command that one follower lacks. Returns the leader, the follower that has the command, and the one that
 /// lacks it.
@@ -25,19 +25,19 @@ async fn commit_without_one(cluster: &Cluster, value: u64) -> [NodeId; 3] {
 /// Fails if a replica that lost its disk votes like a new one. Together with the replica that lacks the last command it
 /// would elect a leader, and the acknowledged command would be lost.
 #[tokio::test]
-async fn replica_that_forgot_votes_for_nobody() {
+async fn replica_that_lost_its_disk_does_not_vote() {
     let mut cluster = Cluster::start(quick()).await;
-    let [leader, forgets, lacks] = commit_without_one(&cluster, 7).await;
+    let [leader, wiped, lacks] = commit_without_one(&cluster, 7).await;
     cluster.stop_node(leader).await;
-    cluster.stop_node(forgets).await;
-    cluster.lose_disk(forgets);
-    cluster.start_node(forgets).await;
+    cluster.stop_node(wiped).await;
+    cluster.lose_disk(wiped);
+    cluster.start_node(wiped).await;
     cluster.mesh.heal(lacks);
     let (client, route) = cluster.client();
     let alone = client.propose(&route, command(8), Duration::from_secs(2)).await;
-    assert!(alone.is_err(), "two replicas of which one forgot made a leader");
+    assert!(alone.is_err(), "two replicas elected a leader although one of them had lost its disk");
     cluster.start_node(leader).await;
-    client.propose(&route, command(9), PATIENCE).await.unwrap();
+    client.propose(&route, command(9), TIMEOUT).await.unwrap();
     cluster.everyone_votes().await;
     cluster.settled().await;
     for state in states(&cluster) {
@@ -53,7 +53,7 @@ async fn each_replica_can_lose_its_disk_one_after_the_other() {
     let mut written = Vec::new();
     for (round, node) in NODES.into_iter().enumerate() {
         for value in (round as u64 * 10)..(round as u64 * 10 + 10) {
-            client.propose(&route, command(value), PATIENCE).await.unwrap();
+            client.propose(&route, command(value), TIMEOUT).await.unwrap();
             written.push(value);
         }
         cluster.stop_node(node).await;
@@ -70,10 +70,10 @@ async fn each_replica_can_lose_its_disk_one_after_the_other() {
 
 /// Fails if replicas with empty disks found a group without asking the replica that may have its data.
 #[tokio::test]
-async fn two_that_forgot_found_no_group_without_the_third() {
+async fn two_empty_replicas_do_not_found_a_group_without_the_third() {
     let mut cluster = Cluster::start(quick()).await;
     let (client, route) = cluster.client();
-    client.propose(&route, command(1), PATIENCE).await.unwrap();
+    client.propose(&route, command(1), TIMEOUT).await.unwrap();
     for node in NODES {
         cluster.stop_node(node).await;
     }
@@ -90,7 +90,7 @@ async fn two_that_forgot_found_no_group_without_the_third() {
 
 /// Fails if the remaining replicas need an election, or if the leaving one remains leader.
 #[tokio::test]
-async fn leader_hands_over_before_it_goes() {
+async fn leader_transfers_leadership_before_it_stops() {
     let cluster = Cluster::start(quick()).await;
     let leader = cluster.leader().await;
     let term = cluster.nodes[&leader].group.wait_until_leader().await;
@@ -103,7 +103,7 @@ async fn leader_hands_over_before_it_goes() {
 /// Fails if a replica counts as available because it answers, although its disk has failed. It would be half of two new
 /// voters.
 #[tokio::test]
-async fn group_is_not_left_to_replicas_that_can_not_write() {
+async fn group_does_not_move_to_replicas_that_cannot_write() {
     let mut cluster = Cluster::start(quick()).await;
     let broken = NODES[2];
     cluster.stop_node(broken).await;
@@ -117,7 +117,7 @@ async fn group_is_not_left_to_replicas_that_can_not_write() {
         // All further disk operations fail. If only one failed, it could be the record of another node's start, which
         // is repeated.
         disk.fail_at(disk.operations().len());
-        client.propose(&route, command(value), PATIENCE).await.unwrap();
+        client.propose(&route, command(value), TIMEOUT).await.unwrap();
         value += 1;
     }
     let two = BTreeSet::from([NODES[0], broken]);
@@ -127,6 +127,6 @@ async fn group_is_not_left_to_replicas_that_can_not_write() {
             let holders = |_, _: &[NodeId]| Some(Holders { voters: two.clone(), before: BTreeSet::new() });
             assert!(!groups.move_replicas(groups.set_holders(holders), |_, _| Some(two.clone())).await);
         }
-        client.propose(&route, command(value), PATIENCE).await.unwrap();
+        client.propose(&route, command(value), TIMEOUT).await.unwrap();
     }
 }

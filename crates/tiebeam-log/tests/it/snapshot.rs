@@ -6,12 +6,12 @@ use tiebeam_log::{CommandsError, GroupConfig, NeededLog, RestoreError, Snapshots
 
 use crate::cluster::{Cluster, Journal, NODES, command, quick, states};
 
-const PATIENCE: Duration = Duration::from_secs(60);
+const TIMEOUT: Duration = Duration::from_secs(60);
 
 /// Fails if a snapshot loses entries, if a restart applies them twice, or if a replica that was away for long can't
 /// catch up after the entries were purged.
 #[tokio::test]
-async fn replica_that_was_away_too_long_is_brought_back_by_a_snapshot() {
+async fn lagging_replica_catches_up_from_a_snapshot() {
     let config = GroupConfig { snapshots: Snapshots::Every(40), entries_kept: 5, ..quick() };
     let mut cluster = Cluster::start(config).await;
     let (client, route) = cluster.client();
@@ -19,7 +19,7 @@ async fn replica_that_was_away_too_long_is_brought_back_by_a_snapshot() {
     let away = NODES.into_iter().find(|n| *n != leader).unwrap();
     cluster.stop_node(away).await;
     for value in 0..200 {
-        client.propose(&route, command(value), PATIENCE).await.unwrap();
+        client.propose(&route, command(value), TIMEOUT).await.unwrap();
     }
     let leader = cluster.leader().await;
     // Purging follows the snapshot in the background.
@@ -27,7 +27,7 @@ async fn replica_that_was_away_too_long_is_brought_back_by_a_snapshot() {
         tiebeam_world::sleep(Duration::from_millis(20)).await;
     }
     cluster.start_node(away).await;
-    client.propose(&route, command(200), PATIENCE).await.unwrap();
+    client.propose(&route, command(200), TIMEOUT).await.unwrap();
     cluster.settled().await;
     for state in states(&cluster) {
         assert_eq!(state, (0..=200).collect::<Vec<u64>>());
@@ -36,7 +36,7 @@ async fn replica_that_was_away_too_long_is_brought_back_by_a_snapshot() {
         cluster.stop_node(node).await;
         cluster.start_node(node).await;
     }
-    client.propose(&route, command(201), PATIENCE).await.unwrap();
+    client.propose(&route, command(201), TIMEOUT).await.unwrap();
     cluster.leader().await;
     cluster.settled().await;
     for state in states(&cluster) {
@@ -46,12 +46,12 @@ async fn replica_that_was_away_too_long_is_brought_back_by_a_snapshot() {
 
 /// A journal that takes long to encode.
 #[derive(Debug, Default)]
-struct Heavy(Journal);
+struct SlowJournal(Journal);
 
 /// Whether slow journals may be encoded.
 static MAY_WRITE: (Mutex<bool>, Condvar) = (Mutex::new(false), Condvar::new());
 
-impl StateMachine for Heavy {
+impl StateMachine for SlowJournal {
     fn apply(&mut self, index: u64, command: &Bytes) -> Bytes {
         self.0.apply(index, command)
     }
@@ -67,9 +67,9 @@ impl StateMachine for Heavy {
     fn freeze(&self) -> impl FnOnce() -> Vec<u8> + Send + use<> {
         let frozen = self.0.clone();
         move || {
-            let (may, told) = &MAY_WRITE;
-            let waited = told.wait_timeout_while(may.lock().unwrap(), PATIENCE, |may| !*may).unwrap();
-            assert!(!waited.1.timed_out(), "nothing went on meanwhile");
+            let (may, changed) = &MAY_WRITE;
+            let waited = changed.wait_timeout_while(may.lock().unwrap(), TIMEOUT, |may| !*may).unwrap();
+            assert!(!waited.1.timed_out(), "commands were blocked while the snapshot was written");
             frozen.snapshot()
         }
     }
@@ -82,12 +82,12 @@ impl StateMachine for Heavy {
 /// Encoding a store of a million keys takes a second. If that blocked the replica, no writes would be accepted
 /// meanwhile, and the leader would miss its heartbeats.
 #[tokio::test]
-async fn commands_go_on_while_a_snapshot_is_written() {
+async fn commands_are_applied_while_a_snapshot_is_written() {
     let config = GroupConfig { snapshots: Snapshots::Every(40), entries_kept: 5, ..quick() };
-    let mut cluster = testkit::Cluster::<Heavy>::start(config).await;
+    let mut cluster = testkit::Cluster::<SlowJournal>::start(config).await;
     let (client, route) = cluster.client();
     for value in 0..200 {
-        client.propose(&route, command(value), PATIENCE).await.unwrap();
+        client.propose(&route, command(value), TIMEOUT).await.unwrap();
     }
     *MAY_WRITE.0.lock().unwrap() = true;
     MAY_WRITE.1.notify_all();
@@ -97,10 +97,10 @@ async fn commands_go_on_while_a_snapshot_is_written() {
     }
     cluster.stop_node(node).await;
     cluster.start_node(node).await;
-    client.propose(&route, command(200), PATIENCE).await.unwrap();
+    client.propose(&route, command(200), TIMEOUT).await.unwrap();
     cluster.settled().await;
     let seen = cluster.nodes[&node].group.read(|state| state.0.seen.clone());
-    assert_eq!(seen, (0..=200).collect::<Vec<u64>>(), "what was frozen stayed as it was");
+    assert_eq!(seen, (0..=200).collect::<Vec<u64>>(), "later commands did not change the frozen state");
 }
 
 /// Holds the last command only, whatever its size.
@@ -134,7 +134,7 @@ async fn log_stays_in_proportion_to_the_state_whatever_the_size_of_commands() {
     let cluster = testkit::Cluster::<Register>::start(config).await;
     let (client, route) = cluster.client();
     for value in 0..40 {
-        client.propose(&route, vec![value; 1 << 17].into(), PATIENCE).await.unwrap();
+        client.propose(&route, vec![value; 1 << 17].into(), TIMEOUT).await.unwrap();
     }
     cluster.settled().await;
     for node in cluster.nodes.values() {
@@ -189,13 +189,13 @@ async fn start_continues_from_a_checkpoint_where_the_log_is_the_data() {
     let continued = async {
         loop {
             for _ in 0..100 {
-                client.propose(&route, vec![7; 100].into(), PATIENCE).await.unwrap();
+                client.propose(&route, vec![7; 100].into(), TIMEOUT).await.unwrap();
                 sent += 1;
             }
             cluster.settled().await;
             cluster.stop_node(node).await;
             cluster.start_node(node).await;
-            client.propose(&route, vec![7; 100].into(), PATIENCE).await.unwrap();
+            client.propose(&route, vec![7; 100].into(), TIMEOUT).await.unwrap();
             sent += 1;
             cluster.settled().await;
             let (commands, applied) = cluster.nodes[&node].group.read(|state| (state.commands, state.applied));
@@ -206,5 +206,5 @@ async fn start_continues_from_a_checkpoint_where_the_log_is_the_data() {
             }
         }
     };
-    tiebeam_world::timeout(PATIENCE, continued).await.expect("checkpoints are written and used");
+    tiebeam_world::timeout(TIMEOUT, continued).await.expect("checkpoints are written and used");
 }

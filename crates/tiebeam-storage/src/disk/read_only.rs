@@ -6,8 +6,8 @@ use super::{Disk, DiskFile, DiskLock};
 
 /// A read-only view of another disk. Writes and removals report success and have no effect.
 ///
-/// A log that is opened on it can be read, in the state in which its node would find it. Locks are real, so no node can change the
-/// data meanwhile.
+/// A log that is opened on it can be read, in the state in which its node would find it. Locks are real, so no node can
+/// change the data meanwhile.
 #[derive(Clone, Debug)]
 pub struct ReadOnlyDisk(pub Arc<dyn Disk>);
 

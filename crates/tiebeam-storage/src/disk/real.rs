@@ -13,7 +13,8 @@ pub struct RealDisk;
 impl Disk for RealDisk {
     fn create_dir(&self, path: &Path) -> io::Result<()> {
         std::fs::create_dir_all(path)?;
-        // The name of the directory is stored in its parent. Without this sync, a power loss could remove the whole directory.
+        // The name of the directory is stored in its parent. Without this sync, a power loss could remove the whole
+        // directory.
         match path.parent().filter(|parent| !parent.as_os_str().is_empty()) {
             Some(parent) => self.sync_dir(parent),
             None => Ok(()),

@@ -18,16 +18,16 @@ pub(super) fn crash(before: &Inner, seed: u64) -> Inner {
         let (durable, changes) = content.durable_and_changes();
         let mut left = durable.to_vec();
         for change in changes {
-            survive(change, &mut left, &mut random);
+            apply_partially(change, &mut left, &mut random);
         }
         *content = Content::durable(left);
     }
     Inner { files, durable_names: names.clone(), names, ..Inner::default() }
 }
 
-fn survive(change: &Change, left: &mut Vec<u8>, random: &mut fastrand::Rng) {
-    let fate = random.u8(..4);
-    match (fate, change) {
+fn apply_partially(change: &Change, left: &mut Vec<u8>, random: &mut fastrand::Rng) {
+    let outcome = random.u8(..4);
+    match (outcome, change) {
         (0, _) => {}
         (1, Change::Write { offset, bytes }) => write(left, *offset, &bytes[..random.usize(..=bytes.len())]),
         (2, Change::Write { offset, bytes }) => {
@@ -67,8 +67,8 @@ mod tests {
         assert!(left.iter().any(|bytes| (8..14).contains(&bytes.len())), "a write can be torn");
     }
 
-    /// Checks that after a failed sync the bytes can be read, that a second sync succeeds, and that a power loss still removes
-    /// them.
+    /// Checks that after a failed sync the bytes can be read, that a second sync succeeds, and that a power loss still
+    /// removes them.
     #[test]
     fn failed_sync_never_makes_its_data_durable() {
         let disk = MemDisk::new();

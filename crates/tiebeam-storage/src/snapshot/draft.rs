@@ -10,12 +10,12 @@ use super::header::{HEADER_BYTES, Header};
 use super::{PART_BYTES, SnapshotError, SnapshotStore, io_error};
 use crate::disk::DiskFile;
 
-/// The number of snapshots kept per group. The previous one is for manual recovery only. It never replaces a damaged newest one,
-/// since the log between the two may have been purged.
+/// The number of snapshots kept per group. The previous one is for manual recovery only. It never replaces a damaged
+/// newest one, since the log between the two may have been purged.
 const KEPT: usize = 2;
 
-/// A snapshot that is being written to a temporary file. It becomes visible with [`SnapshotDraft::commit`]. Dropping it earlier
-/// removes the file.
+/// A snapshot that is being written to a temporary file. It becomes visible with [`SnapshotDraft::commit`]. Dropping it
+/// earlier removes the file.
 ///
 /// The data is not buffered in memory. All methods block.
 #[derive(Debug)]
@@ -104,13 +104,13 @@ impl SnapshotDraft {
         is_same.then_some(data).ok_or_else(|| SnapshotError::Corrupt { group: self.group, path: self.path.clone() })
     }
 
-    /// Makes this the newest snapshot of its group, and keeps the previous one. `replaces` gets the metadata of the current newest
-    /// snapshot and decides whether this one may replace it. If not, nothing changes and this returns false. When it returns true,
-    /// the snapshot is durable.
+    /// Makes this the newest snapshot of its group, and keeps the previous one. `replaces` gets the metadata of the
+    /// current newest snapshot and decides whether this one may replace it. If not, nothing changes and this returns
+    /// false. When it returns true, the snapshot is durable.
     ///
     /// # Errors
-    /// Returns [`SnapshotError::Io`]. If it [is a shortage](SnapshotError::is_shortage), this can be called again. Returns
-    /// [`SnapshotError::Corrupt`] or [`SnapshotError::Version`] if the current newest snapshot can't be read.
+    /// Returns [`SnapshotError::Io`]. If it [is a shortage](SnapshotError::is_shortage), this can be called again.
+    /// Returns [`SnapshotError::Corrupt`] or [`SnapshotError::Version`] if the current newest snapshot can't be read.
     pub fn commit(&mut self, replaces: impl FnOnce(&[u8]) -> bool) -> Result<bool, SnapshotError> {
         if self.unsynced_bytes > 0 {
             self.sync()?;
@@ -126,7 +126,7 @@ impl SnapshotDraft {
             {
                 return Ok(false);
             }
-            (None, newest) => self.name(newest.map_or(1, |newest| newest + 1))?,
+            (None, newest) => self.finalize(newest.map_or(1, |newest| newest + 1))?,
         };
         store.disk.sync_dir(&store.dir).map_err(io_error("sync", &store.dir))?;
         for old in saved.iter().filter(|old| **old < number).rev().skip(KEPT - 1) {
@@ -137,7 +137,7 @@ impl SnapshotDraft {
     }
 
     /// Writes the header and gives the file its final name.
-    fn name(&mut self, number: u64) -> Result<u64, SnapshotError> {
+    fn finalize(&mut self, number: u64) -> Result<u64, SnapshotError> {
         let header = Header {
             group: self.group,
             number,

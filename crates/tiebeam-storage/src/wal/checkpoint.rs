@@ -6,8 +6,8 @@ use super::state_slot::{Slots, StateSlot};
 
 /// The bounds and state of a group, as recorded at the start of each segment so that older segments can be removed.
 ///
-/// The bounds matter as much as the state. After the record of a truncation was removed with its segment, the truncation must still
-/// apply to entries in an older segment that remains.
+/// The bounds matter as much as the state. After the record of a truncation was removed with its segment, the
+/// truncation must still apply to entries in an older segment that remains.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub(crate) struct GroupCheckpoint {
     pub(crate) purged: u64,
@@ -20,8 +20,8 @@ impl GroupCheckpoint {
         self.slots[usize::from(slot.number())] = Some(value);
     }
 
-    /// Encodes the purged index, followed by the slot number, length and bytes of each value. The last index is in the record
-    /// header.
+    /// Encodes the purged index, followed by the slot number, length and bytes of each value. The last index is in the
+    /// record header.
     pub(crate) fn encode(&self) -> Vec<u8> {
         let mut bytes = self.purged.to_le_bytes().to_vec();
         for slot in StateSlot::ALL {

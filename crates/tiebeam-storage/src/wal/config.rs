@@ -7,17 +7,17 @@ use super::OpenError;
 pub struct Config {
     /// The node's data directory. The log creates a `lock` file and a `wal` directory in it.
     pub dir: PathBuf,
-    /// The size in bytes at which a segment is sealed and the next one started. A batch is never split, so a segment can exceed
-    /// this by one batch. It also keeps growing while no file handle is available for the next segment. Default 128 MiB, at most 1
-    /// GiB.
+    /// The size in bytes at which a segment is sealed and the next one started. A batch is never split, so a segment
+    /// can exceed this by one batch. It also keeps growing while no file handle is available for the next segment.
+    /// Default 128 MiB, at most 1 GiB.
     pub segment_bytes_max: u64,
     /// The size in bytes at which a batch is complete. A single write may be larger. Default 4 MiB.
     pub batch_bytes_max: usize,
-    /// The number of writes that may be queued. Further callers wait. The queue is also limited to [`QUEUE_BATCHES_MAX`] full
-    /// batches in bytes. Default 4,096.
+    /// The number of writes that may be queued. Further callers wait. The queue is also limited to
+    /// [`QUEUE_BATCHES_MAX`] full batches in bytes. Default 4,096.
     pub queue_writes_max: usize,
-    /// The size in bytes of the entries of all groups that are cached for reading. Entries that are not on disk yet are always in
-    /// memory. Default 64 MiB.
+    /// The size in bytes of the entries of all groups that are cached for reading. Entries that are not on disk yet are
+    /// always in memory. Default 64 MiB.
     pub cache_bytes_max: usize,
 }
 

@@ -35,8 +35,8 @@ pub enum OpenError {
     },
     /// Durable data has changed. Nothing was removed or repaired.
     #[error(
-        "{} is corrupt at byte {offset}: {reason}; hint: tiebeam storage repair sets the node's data aside and lets it come \
-         back from the other replicas",
+        "{} is corrupt at byte {offset}: {reason}; hint: tiebeam storage repair sets the node's data aside, \
+         so that the node restores it from the other replicas",
         path.display()
     )]
     Corrupt {
@@ -49,8 +49,8 @@ pub enum OpenError {
     },
     /// A segment that is still needed is missing.
     #[error(
-        "segment {} is missing; hint: put it back, or have tiebeam storage repair set the node's data aside and let it come \
-         back from the other replicas",
+        "segment {} is missing; hint: put it back, or run tiebeam storage repair, which sets the node's data aside \
+         so that the node restores it from the other replicas",
         path.display()
     )]
     MissingSegment {
@@ -132,8 +132,8 @@ pub enum Corruption {
     },
 }
 
-/// Why writes are waiting: a resource of the operating system is exhausted, and nothing was written. The writes continue when it is
-/// available again.
+/// Why writes are waiting: a resource of the operating system is exhausted, and nothing was written. The writes
+/// continue when it is available again.
 #[derive(Clone, Debug)]
 pub struct Blocked {
     /// The failed operation.
@@ -156,8 +156,8 @@ impl fmt::Display for Blocked {
     }
 }
 
-/// Errors of writing. After [`WriteError::Failed`], [`WriteError::DiskFull`] and [`WriteError::Shortage`] the log stays stopped,
-/// and it is unknown whether the write is on the disk until the log is opened again.
+/// Errors of writing. After [`WriteError::Failed`], [`WriteError::DiskFull`] and [`WriteError::Shortage`] the log stays
+/// stopped, and it is unknown whether the write is on the disk until the log is opened again.
 #[derive(Clone, Debug, thiserror::Error)]
 #[non_exhaustive]
 pub enum WriteError {

@@ -33,9 +33,10 @@ impl Group {
     }
 }
 
-/// Two views of one log. The *memory* view (purged, last, slots, recent) changes when a caller writes. The *disk* view (the located
-/// entries) follows in the same order when the writer has synced. An entry leaves `recent` only when the disk view has this exact
-/// version of it. A reader therefore never gets an older entry with the same index that was truncated.
+/// Two views of one log. The *memory* view (purged, last, slots, recent) changes when a caller writes. The *disk* view
+/// (the located entries) follows in the same order when the writer has synced. An entry leaves `recent` only when the
+/// disk view has this exact version of it. A reader therefore never gets an older entry with the same index that was
+/// truncated.
 #[derive(Debug, Default)]
 pub(crate) struct GroupState {
     /// Whether anything was written to the group since it was created or removed.
@@ -49,8 +50,8 @@ pub(crate) struct GroupState {
     pub(crate) located_purged: u64,
     /// The locations of the entries above `located_purged` on the disk.
     pub(crate) located: VecDeque<Location>,
-    /// The number of truncations and purges that are in the memory view but not in the disk view. While there are any, the views
-    /// may have different entries with the same index.
+    /// The number of truncations and purges that are in the memory view but not in the disk view. While there are any,
+    /// the views may have different entries with the same index.
     pub(crate) cuts_pending: u32,
 }
 
@@ -139,7 +140,7 @@ impl GroupState {
     pub(crate) fn find(&self, index: u64) -> EntrySource {
         assert!(self.purged < index, "purged {} >= wanted {index}", self.purged);
         assert!(index <= self.last, "wanted {index} > last {}", self.last);
-        let position = |base: u64| usize::try_from(index - base - 1).expect("fits, as the deque does");
+        let position = |base: u64| usize::try_from(index - base - 1).expect("a position in a deque fits in usize");
         let recent_from = self.last - self.recent.len() as u64;
         if index > recent_from {
             return EntrySource::Memory(self.recent[position(recent_from)].clone());
@@ -152,7 +153,7 @@ impl GroupState {
         let recent = self.recent.iter().map(|payload| payload.len() as u64).rev();
         // The entries that are not cached any more.
         let evicted = (self.last - self.recent.len() as u64).saturating_sub(self.located_purged);
-        let evicted = usize::try_from(evicted).expect("fits, as the deque does");
+        let evicted = usize::try_from(evicted).expect("a position in a deque fits in usize");
         let located = self.located.iter().take(evicted).map(|location| u64::from(location.length)).rev();
         let mut bytes = 0;
         let within = recent.chain(located).take_while(|length| {
@@ -169,7 +170,10 @@ impl GroupState {
     fn evict(&mut self, upto: u64) -> u64 {
         let recent_from = self.last - self.recent.len() as u64;
         let gone = upto.saturating_sub(recent_from).min(self.recent.len() as u64);
-        self.recent.drain(..usize::try_from(gone).expect("fits, as the deque does")).map(|payload| cost(&payload)).sum()
+        self.recent
+            .drain(..usize::try_from(gone).expect("a position in a deque fits in usize"))
+            .map(|payload| cost(&payload))
+            .sum()
     }
 }
 

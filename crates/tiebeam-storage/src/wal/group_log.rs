@@ -14,12 +14,13 @@ use crate::format::RECORD_HEADER_BYTES;
 
 /// The log of one group within the node's [`super::Wal`]. Cheap to clone; all clones refer to the same log.
 ///
-/// A write takes effect in memory when its method returns: it can be read at once, and writes to a group are ordered by these
-/// calls. A write is durable when `done` is called with `Ok`. `done` runs on the writer thread, in the order of the writes to a
-/// group. It must be quick and must not block; sending a message is best. If a method returns an error, its `done` is never called;
-/// otherwise it is called exactly once.
+/// A write takes effect in memory when its method returns: it can be read at once, and writes to a group are ordered by
+/// these calls. A write is durable when `done` is called with `Ok`. `done` runs on the writer thread, in the order of
+/// the writes to a group. It must be quick and must not block; sending a message is best. If a method returns an error,
+/// its `done` is never called; otherwise it is called exactly once.
 ///
-/// When [`super::Config::queue_writes_max`] writes are queued, further writes wait. That is how the disk slows its callers down.
+/// When [`super::Config::queue_writes_max`] writes are queued, further writes wait. That is how the disk slows its
+/// callers down.
 #[derive(Clone)]
 pub struct GroupLog {
     group: Arc<Group>,
@@ -31,11 +32,12 @@ impl GroupLog {
         Self { group, shared }
     }
 
-    /// Appends `entries`, whose indexes must follow the last one without a gap. All of them become durable, or none. An empty list
-    /// changes nothing, and is done when all earlier writes are.
+    /// Appends `entries`, whose indexes must follow the last one without a gap. All of them become durable, or none. An
+    /// empty list changes nothing, and is done when all earlier writes are.
     ///
     /// # Errors
-    /// Returns [`WriteError::NotConsecutive`] or [`WriteError::TooLarge`], which leave the log unchanged. Any other error is final.
+    /// Returns [`WriteError::NotConsecutive`] or [`WriteError::TooLarge`], which leave the log unchanged. Any other
+    /// error is final.
     pub fn append(
         &self,
         entries: Vec<Entry>,
@@ -72,8 +74,8 @@ impl GroupLog {
         Ok(())
     }
 
-    /// Removes all entries after `index`. With 0, removes all. Purged entries stay purged, so the log then continues after the
-    /// purged index.
+    /// Removes all entries after `index`. With 0, removes all. Purged entries stay purged, so the log then continues
+    /// after the purged index.
     ///
     /// # Errors
     /// Any error is final.
@@ -93,8 +95,9 @@ impl GroupLog {
         })
     }
 
-    /// Marks all entries up to and including `upto` as unneeded, and sets [`StateSlot::Purged`] to `value`. `upto` may be above the
-    /// last index, as after a snapshot from another replica. The log is then empty and continues at `upto + 1`.
+    /// Marks all entries up to and including `upto` as unneeded, and sets [`StateSlot::Purged`] to `value`. `upto` may
+    /// be above the last index, as after a snapshot from another replica. The log is then empty and continues at
+    /// `upto + 1`.
     ///
     /// If `upto` was already purged, nothing changes. Disk space is freed when no group needs the segment any more.
     ///
@@ -129,8 +132,8 @@ impl GroupLog {
         })
     }
 
-    /// Replaces the payloads of entries by others that mean the same, so that less of the disk is needed. Entries that were purged or
-    /// truncated by then are left out.
+    /// Replaces the payloads of entries by others that mean the same, so that less of the disk is needed. Entries that
+    /// were purged or truncated by then are left out.
     ///
     /// # Errors
     /// Returns [`WriteError::TooLarge`], which leaves the log unchanged. Any other error is final.
@@ -172,8 +175,8 @@ impl GroupLog {
         self.group.lock().last
     }
 
-    /// Returns the lowest index from which all entries together take at most `bytes_max` on the disk. Returns the index after the
-    /// last one if even the last entry is larger. Takes time proportional to the number of these entries.
+    /// Returns the lowest index from which all entries together take at most `bytes_max` on the disk. Returns the index
+    /// after the last one if even the last entry is larger. Takes time proportional to the number of these entries.
     #[must_use]
     pub fn first_within(&self, bytes_max: u64) -> u64 {
         self.group.lock().first_within(bytes_max)
@@ -185,12 +188,13 @@ impl GroupLog {
         self.shared.queue.is_closed()
     }
 
-    /// Reads entries from the start of `range` until their payloads exceed `bytes_max`, and at least one if it exists. Indexes
-    /// above the last one are ignored. Entries that are not cached are read from the disk and verified, which blocks.
+    /// Reads entries from the start of `range` until their payloads exceed `bytes_max`, and at least one if it exists.
+    /// Indexes above the last one are ignored. Entries that are not cached are read from the disk and verified, which
+    /// blocks.
     ///
     /// # Errors
-    /// Returns [`ReadError::Purged`] if the range starts too low, [`ReadError::Corrupt`] with the location, [`ReadError::Io`], or
-    /// [`ReadError::Stopped`] after a failed write, since memory may then be ahead of the disk.
+    /// Returns [`ReadError::Purged`] if the range starts too low, [`ReadError::Corrupt`] with the location,
+    /// [`ReadError::Io`], or [`ReadError::Stopped`] after a failed write, since memory may then be ahead of the disk.
     pub fn read(&self, range: Range<u64>, bytes_max: usize) -> Result<Vec<Entry>, ReadError> {
         read(&self.group, &self.shared, range, bytes_max)
     }

@@ -57,8 +57,8 @@ impl fmt::Debug for Write {
 
 /// The bounded queue between all groups and the writer.
 ///
-/// A caller reserves room before it locks its group, and pushes while it holds that lock. The queue thus has the same order as
-/// memory, and no caller waits for the writer while it holds a lock that the writer needs.
+/// A caller reserves room before it locks its group, and pushes while it holds that lock. The queue thus has the same
+/// order as memory, and no caller waits for the writer while it holds a lock that the writer needs.
 pub(crate) struct Queue {
     state: Mutex<State>,
     filled: Condvar,
@@ -110,8 +110,8 @@ impl Queue {
 
     /// Reserves room for a write of `bytes`, and waits until there is some.
     pub(crate) fn reserve(&self, bytes: u64) -> Result<(), WriteError> {
-        // The writer frees room only after its callbacks. A callback that writes would wait for itself, so it may exceed the limit
-        // by one write.
+        // The writer frees room only after its callbacks. A callback that writes would wait for itself, so it may
+        // exceed the limit by one write.
         let waits = self.writer.get() != Some(&std::thread::current().id());
         let mut state = self.lock();
         loop {
@@ -230,7 +230,8 @@ impl Queue {
         let _ = self.writer.set(std::thread::current().id());
     }
 
-    /// Returns whether a batch should be written now. Lazy writes alone are not worth a sync until they fill half of the queue.
+    /// Returns whether a batch should be written now. Lazy writes alone are not worth a sync until they fill half of
+    /// the queue.
     fn is_due(&self, state: &State) -> bool {
         state.urgent > 0 || state.writes.len() >= self.writes_max.div_ceil(2)
     }

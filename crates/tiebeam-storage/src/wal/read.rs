@@ -111,7 +111,7 @@ fn load_run(
 ) -> Result<(), ReadError> {
     let (segment, start) = (run[0].segment, u64::from(run[0].offset));
     let bytes = end_of(run[run.len() - 1]) - start;
-    let mut buffer = vec![0; usize::try_from(bytes).expect("a record and a megabyte at most")];
+    let mut buffer = vec![0; usize::try_from(bytes).expect("a run is at most one record plus a megabyte")];
     let corrupt =
         |index, offset| ReadError::Corrupt { group: group.id, index, path: shared.files.path(segment), offset };
     shared.files.get(segment).and_then(|file| file.read_at(&mut buffer, start)).map_err(|source| {

@@ -1,8 +1,9 @@
 //! Reads all segments, verifies every record, and distinguishes a torn tail from corruption.
 //!
-//! A batch is written only after the previous batch was synced. A valid record of a *later* batch therefore proves that the damaged
-//! data was once durable. That is corruption, and opening fails. Without such proof, damage at the end of the last segment is a
-//! batch that was being written when the power failed. No caller was told that it succeeded, so all of it is removed.
+//! A batch is written only after the previous batch was synced. A valid record of a *later* batch therefore proves that
+//! the damaged data was once durable. That is corruption, and opening fails. Without such proof, damage at the end of
+//! the last segment is a batch that was being written when the power failed. No caller got an acknowledgement that it
+//! succeeded, so all of it is removed.
 
 mod replay;
 mod scan;
@@ -45,8 +46,8 @@ impl Recovered {
 pub struct TornTail {
     /// The segment.
     pub path: PathBuf,
-    /// The offset at which the batch started and at which the segment ends now. 0 if the segment itself was incomplete and was
-    /// removed.
+    /// The offset at which the batch started and at which the segment ends now. 0 if the segment itself was incomplete
+    /// and was removed.
     pub offset: u64,
     /// The number of bytes removed, including allocated space that was not used.
     pub bytes: u64,
@@ -130,8 +131,8 @@ impl Recovery<'_> {
         }
     }
 
-    /// Removes the torn tail and unneeded segments. This happens after all checks, so a log that is refused stays unchanged.
-    /// `finish` makes it durable before anything new is written.
+    /// Removes the torn tail and unneeded segments. This happens after all checks, so a log that is refused stays
+    /// unchanged. `finish` makes it durable before anything new is written.
     fn clean(&self, files: &[u64]) -> Result<(), OpenError> {
         if let Some(TornTail { path, offset, bytes }) = &self.recovered.torn {
             match &self.last {
@@ -168,8 +169,8 @@ impl Recovery<'_> {
         let io = |operation, source| OpenError::Io { operation, path: dir.to_owned(), source };
         let current = match self.last {
             Some(segment) => {
-                // A killed process may leave bytes and file names that only the page cache has. They must be durable before
-                // anything relies on them.
+                // A killed process may leave bytes and file names that only the page cache has. They must be durable
+                // before anything relies on them.
                 rewrite(&*segment.file, self.last_batch, segment.len).map_err(|source| io("write", source))?;
                 segment.file.sync_data().map_err(|source| io("sync", source))?;
                 disk.sync_dir(dir).map_err(|source| io("sync", source))?;
@@ -196,9 +197,9 @@ impl Recovery<'_> {
     }
 }
 
-/// Writes the bytes of a file from `from` to `to` again. After a failed sync, the operating system may consider unwritten pages
-/// clean: they can be read until the power fails, and the next sync succeeds without writing them. Everything before the last batch
-/// was synced before that batch was written.
+/// Writes the bytes of a file from `from` to `to` again. After a failed sync, the operating system may consider
+/// unwritten pages clean: they can be read until the power fails, and the next sync succeeds without writing them.
+/// Everything before the last batch was synced before that batch was written.
 fn rewrite(file: &dyn DiskFile, from: u64, to: u64) -> io::Result<()> {
     let mut bytes = vec![0; usize::try_from(to.saturating_sub(from)).map_err(io::Error::other)?];
     file.read_at(&mut bytes, from)?;

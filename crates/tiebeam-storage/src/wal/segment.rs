@@ -25,14 +25,14 @@ pub(crate) struct Segment {
 const AHEAD_BYTES: std::ops::RangeInclusive<u64> = 4 * 1024..=4 * 1024 * 1024;
 
 impl Segment {
-    /// Returns whether the segment has only its checkpoint. Such a segment is never sealed, since a checkpoint above the size limit
-    /// would otherwise start new segments for ever.
+    /// Returns whether the segment has only its checkpoint. Such a segment is never sealed, since a checkpoint above
+    /// the size limit would otherwise start new segments for ever.
     pub(crate) const fn has_only_checkpoint(&self) -> bool {
         self.len == self.checkpoint_end
     }
 
-    /// Allocates space ahead if there is none for `bytes`, up to `bytes_max` for the segment. Errors are ignored, since the write
-    /// itself will report them.
+    /// Allocates space ahead if there is none for `bytes`, up to `bytes_max` for the segment. Errors are ignored, since
+    /// the write itself will report them.
     pub(crate) fn preallocate(&mut self, bytes: u64, bytes_max: u64) {
         let end = self.len + bytes;
         if end <= self.reserved {

@@ -3,10 +3,11 @@ use bytes::Bytes;
 /// A small value that a group stores beside its entries.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub enum StateSlot {
-    /// The Raft vote. It is durable before `done` is called, since a voter that forgets its vote could elect two leaders.
+    /// The Raft vote. It is durable before `done` is called, since a voter that forgets its vote could elect two
+    /// leaders.
     Vote,
-    /// The commit index. It is written lazily, together with a later write and never before earlier ones, and `done` is called at
-    /// once. A power loss can restore an older value.
+    /// The commit index. It is written lazily, together with a later write and never before earlier ones, and `done` is
+    /// called at once. A power loss can restore an older value.
     Committed,
     /// The value of the last call to [`GroupLog::purge`](crate::GroupLog::purge).
     Purged,

@@ -31,7 +31,7 @@ const CACHE_STEPS_MAX: usize = 1 << 16;
 const BUFFER_BATCHES_MAX: usize = 2;
 
 /// The pause between retries while disk space, file handles or memory are exhausted.
-const ROOM_PAUSE: Duration = Duration::from_millis(200);
+const SHORTAGE_PAUSE: Duration = Duration::from_millis(200);
 
 /// Starts the writer thread.
 pub(crate) fn start(mut writer: Writer) -> Result<JoinHandle<()>, OpenError> {
@@ -57,8 +57,8 @@ impl Driver {
         Self(writer)
     }
 
-    /// Writes and syncs one batch, and runs its callbacks. Returns whether there was one. Must be called on the thread that opened
-    /// the log.
+    /// Writes and syncs one batch, and runs its callbacks. Returns whether there was one. Must be called on the thread
+    /// that opened the log.
     pub fn write(&mut self) -> bool {
         self.0.shared.queue.take_batch_if_due().is_some_and(|batch| self.0.process_batch(batch))
     }
@@ -149,7 +149,8 @@ impl Writer {
         !self.stop_on_error(&dropped)
     }
 
-    /// Stops the log if `result` is an error. The contents of the disk are then unknown, so nothing more may be written.
+    /// Stops the log if `result` is an error. The contents of the disk are then unknown, so nothing more may be
+    /// written.
     fn stop_on_error(&self, result: &Result<(), WriteError>) -> bool {
         let Err(error) = result else { return false };
         tracing::error!(error = %error_chain(error), "write-ahead log stopped for good");
@@ -172,8 +173,8 @@ impl Writer {
         Ok(locations)
     }
 
-    /// Writes and syncs the records that `fill` adds. Starts a new segment first if the current one has no room for `bytes`. The
-    /// log's own short records pass 0 and never start a segment.
+    /// Writes and syncs the records that `fill` adds. Starts a new segment first if the current one has no room for
+    /// `bytes`. The log's own short records pass 0 and never start a segment.
     fn write_records(&mut self, bytes: u64, fill: impl FnOnce(&mut BatchBuilder)) -> Result<(), WriteError> {
         let is_full =
             self.current.len + bytes > self.shared.config.segment_bytes_max && !self.current.has_only_checkpoint();
@@ -189,7 +190,7 @@ impl Writer {
         }
         let path = self.shared.files.path(self.current.seq);
         self.current.preallocate(bytes.len() as u64, self.shared.config.segment_bytes_max);
-        self.with_room(|| {
+        self.retry_on_shortage(|| {
             self.current.file.write_at(&bytes, self.current.len).map_err(|e| WriteError::new("write", &path, e))
         })?;
         let before = tiebeam_world::now();
@@ -206,13 +207,14 @@ impl Writer {
         Ok(())
     }
 
-    /// Repeats `write` while disk space, file handles or memory are exhausted. Unlike after a failed sync, that is safe: the
-    /// operating system has reported that it didn't accept the bytes, and nothing relies on them before they are synced.
-    fn with_room<T>(&self, write: impl Fn() -> Result<T, WriteError>) -> Result<T, WriteError> {
+    /// Repeats `write` while disk space, file handles or memory are exhausted. Unlike after a failed sync, that is
+    /// safe: the operating system has reported that it didn't accept the bytes, and nothing relies on them before they
+    /// are synced.
+    fn retry_on_shortage<T>(&self, write: impl Fn() -> Result<T, WriteError>) -> Result<T, WriteError> {
         loop {
             let result = write();
             let blocked = result.as_ref().err().and_then(WriteError::blocked);
-            let Some(blocked) = blocked.filter(|_| self.shared.queue.sleep_unless_closed(ROOM_PAUSE)) else {
+            let Some(blocked) = blocked.filter(|_| self.shared.queue.sleep_unless_closed(SHORTAGE_PAUSE)) else {
                 if result.is_ok() && self.shared.blocked().take().is_some() {
                     tracing::info!("disk accepts writes again");
                 }
@@ -232,15 +234,20 @@ impl Writer {
         let sealed = self.usage.segments();
         let start = (seq, self.next_batch, self.current.len);
         let may_grow = self.current.len <= SEGMENT_BYTES_LIMIT;
-        let begun = self.with_room(|| match start_segment(&*self.disk, &self.dir, start, &sealed, &self.groups) {
-            Ok(segment) => Ok(Some(segment)),
-            // No new file was created, so the current segment can continue.
-            Err((StartStep::Create, source)) if may_grow && is_shortage(&source) => {
-                tracing::debug!(segment = seq, %source, "new segment can't be created yet; the current one grows on");
-                Ok(None)
-            }
-            Err((step, source)) => Err(WriteError::new(step.name(), &path, source)),
-        })?;
+        let begun =
+            self.retry_on_shortage(|| match start_segment(&*self.disk, &self.dir, start, &sealed, &self.groups) {
+                Ok(segment) => Ok(Some(segment)),
+                // No new file was created, so the current segment can continue.
+                Err((StartStep::Create, source)) if may_grow && is_shortage(&source) => {
+                    tracing::debug!(
+                        segment = seq,
+                        %source,
+                        "new segment can't be created yet; the current one keeps growing"
+                    );
+                    Ok(None)
+                }
+                Err((step, source)) => Err(WriteError::new(step.name(), &path, source)),
+            })?;
         let Some(begun) = begun else { return Ok(()) };
         self.shared.files.close(self.current.seq);
         self.current = begun;
@@ -280,15 +287,16 @@ impl Writer {
                 }
                 Change::State(slot, value) => checkpoint.put(*slot, value.clone()),
                 Change::Truncate { after } => {
-                    let keep = usize::try_from(after - state.located_purged).expect("fits, as the deque does");
+                    let keep =
+                        usize::try_from(after - state.located_purged).expect("a position in a deque fits in usize");
                     self.usage.release(state.located.drain(keep..));
                     checkpoint.last = *after;
                     state.cuts_pending -= 1;
                     self.eviction_queue.push_back((Arc::clone(&write.group), u64::MAX));
                 }
                 Change::Purge { upto, value } => {
-                    let gone =
-                        usize::try_from(*upto.min(&last) - state.located_purged).expect("fits, as the deque does");
+                    let gone = usize::try_from(*upto.min(&last) - state.located_purged)
+                        .expect("a position in a deque fits in usize");
                     self.usage.release(state.located.drain(..gone));
                     state.located_purged = *upto;
                     checkpoint.purged = *upto;
@@ -318,8 +326,8 @@ impl Writer {
         }
     }
 
-    /// Removes the sealed segments that no group needs. The removal is recorded first, since a file that is missing without such a
-    /// record counts as damage.
+    /// Removes the sealed segments that no group needs. The removal is recorded first, since a file that is missing
+    /// without such a record counts as damage.
     fn drop_segments(&mut self) -> Result<(), WriteError> {
         let segments = self.usage.unneeded(self.current.seq);
         if segments.is_empty() {
@@ -344,7 +352,7 @@ impl Writer {
 fn push(records: &mut BatchBuilder, write: &Write, locations: &mut Vec<Location>) {
     let group = write.group.id;
     match &write.change {
-        // Written after this batch: only then is it known which entries there are.
+        // Replacements are written after this batch, because only then is it known which entries exist.
         Change::Barrier | Change::Replace(_) => {}
         Change::Append(entries) => {
             for entry in entries {

@@ -5,12 +5,14 @@ use proptest::prelude::*;
 use tiebeam_storage::fault::MemDisk;
 use tiebeam_storage::{Corruption, OpenError, StateSlot};
 
-use crate::support::{FIRST_SEGMENT, GROUP, append, observe, open, open_roomy, payloads, try_open, wait, written};
+use crate::support::{
+    FIRST_SEGMENT, GROUP, append, observe, open, open_single_segment, payloads, try_open, wait, written,
+};
 
 /// Returns a properly closed log with one segment and several batches.
 fn closed_log() -> MemDisk {
     let disk = MemDisk::new();
-    let (wal, _) = open_roomy(&disk).expect("a new disk");
+    let (wal, _) = open_single_segment(&disk).expect("a new disk");
     let log = wal.group(GROUP);
     append(&log, &["one", "two"]).expect("the disk works");
     wait(|done| log.put_state(StateSlot::Vote, Bytes::from_static(b"vote"), done)).expect("the disk works");
@@ -21,27 +23,27 @@ fn closed_log() -> MemDisk {
     disk
 }
 
-/// Tests every bit. Closing writes a batch of its own, so every earlier bit is proven durable and must be found. A flipped bit in
-/// the closing record looks like a torn tail, and removing that loses nothing.
+/// Tests every bit. Closing writes a batch of its own, so every earlier bit is proven durable and must be found. A
+/// flipped bit in the closing record looks like a torn tail, and removing that loses nothing.
 #[test]
 fn flipped_bit_in_a_closed_log_is_found_and_named() {
     let disk = closed_log();
-    let whole = observe(&open_roomy(&disk.kill()).expect("sound").0);
+    let whole = observe(&open_single_segment(&disk.kill()).expect("the log is intact").0);
     let bytes = disk.contents(FIRST_SEGMENT).expect("one segment");
     let closing = bytes.len() - 33;
     for bit in 0..bytes.len() * 8 {
         let flipped = disk.kill();
         flipped.flip_bit(FIRST_SEGMENT, bit);
-        match open_roomy(&flipped) {
+        match open_single_segment(&flipped) {
             Err(error) => {
-                assert!(bit / 8 < closing, "bit {bit} is in the mark of closing: {error}");
+                assert!(bit / 8 < closing, "bit {bit} is in the closing record: {error}");
                 assert!(error.to_string().contains(FIRST_SEGMENT), "{error}");
                 let at = match error {
                     OpenError::Corrupt { offset, .. } => offset,
                     other => panic!("bit {bit}: {other}"),
                 };
-                assert!(at <= bit as u64 / 8, "bit {bit} is named at byte {at}, after the damage");
-                assert!(at + 80 > bit as u64 / 8, "bit {bit} is named at byte {at}, far before the damage");
+                assert!(at <= bit as u64 / 8, "bit {bit} is reported at byte {at}, after the damage");
+                assert!(at + 80 > bit as u64 / 8, "bit {bit} is reported at byte {at}, far before the damage");
                 let after = flipped.contents(FIRST_SEGMENT).expect("still there");
                 assert_eq!(after.len(), bytes.len(), "bit {bit}: a refused log is left as it is");
             }
@@ -58,7 +60,7 @@ fn flipped_bit_in_a_closed_log_is_found_and_named() {
 #[test]
 fn flipped_bit_after_a_crash_costs_the_last_batch_at_most() {
     let disk = MemDisk::new();
-    let (wal, _) = open_roomy(&disk).expect("a new disk");
+    let (wal, _) = open_single_segment(&disk).expect("a new disk");
     append(&wal.group(GROUP), &["one"]).expect("the disk works");
     append(&wal.group(GROUP), &["two", "three"]).expect("the disk works");
     let written = written(&disk, FIRST_SEGMENT);
@@ -67,7 +69,7 @@ fn flipped_bit_after_a_crash_costs_the_last_batch_at_most() {
     for bit in 0..written * 8 {
         let flipped = crashed.kill();
         flipped.flip_bit(FIRST_SEGMENT, bit);
-        match open_roomy(&flipped) {
+        match open_single_segment(&flipped) {
             Err(_) => assert!(bit / 8 < last_batch, "bit {bit}"),
             Ok((wal, recovered)) => {
                 assert!(bit / 8 >= last_batch, "bit {bit} was not found");
@@ -107,21 +109,21 @@ fn flipped_bit_in_a_sealed_segment_refuses_to_open() {
     }
 }
 
-/// A segment is started only after the previous one was synced. Even an incomplete segment therefore proves that the last batch
-/// before it was durable. Fails if that batch is taken for a torn tail.
+/// A segment is started only after the previous one was synced. Even an incomplete segment therefore proves that the
+/// last batch before it was durable. Fails if that batch is taken for a torn tail.
 #[test]
-fn damage_before_a_half_made_segment_refuses_to_open() {
+fn damage_before_an_incomplete_segment_refuses_to_open() {
     const SECOND_SEGMENT: &str = "/node/wal/00000000000000000002.wal";
     let disk = closed_log();
     disk.put(SECOND_SEGMENT, b"TBWAL");
     let damaged = disk.kill();
     let last_byte = disk.contents(FIRST_SEGMENT).expect("one segment").len() - 1;
     damaged.flip_bit(FIRST_SEGMENT, last_byte * 8);
-    let error = open_roomy(&damaged).expect_err("the end of a sealed segment is damaged");
+    let error = open_single_segment(&damaged).expect_err("the end of a sealed segment is damaged");
     assert!(error.to_string().contains(FIRST_SEGMENT), "{error}");
     assert!(damaged.operations().is_empty());
 
-    let (_wal, recovered) = open_roomy(&disk).expect("only half made");
+    let (_wal, recovered) = open_single_segment(&disk).expect("the second segment is only incomplete");
     assert_eq!(recovered.torn.map(|torn| (torn.offset, torn.bytes)), Some((0, 5)));
     assert_eq!(disk.contents(SECOND_SEGMENT), None);
 }
@@ -173,7 +175,7 @@ fn newer_version_is_not_mistaken_for_damage() {
     let crc = tiebeam_wire::checksum::crc32c(&bytes[..36]);
     bytes[36..40].copy_from_slice(&crc.to_le_bytes());
     disk.put(FIRST_SEGMENT, &bytes);
-    assert!(matches!(open_roomy(&disk), Err(OpenError::Version { found: 2, supported: 1, .. })));
+    assert!(matches!(open_single_segment(&disk), Err(OpenError::Version { found: 2, supported: 1, .. })));
 }
 
 /// Fails if a segment inside a payload is taken for records, because their checksums don't include the location.
@@ -181,14 +183,14 @@ fn newer_version_is_not_mistaken_for_damage() {
 fn copy_of_a_segment_in_a_torn_payload_is_not_taken_for_records() {
     let copy = closed_log().contents(FIRST_SEGMENT).expect("one segment");
     let disk = MemDisk::new();
-    let (wal, _) = open_roomy(&disk).expect("a new disk");
+    let (wal, _) = open_single_segment(&disk).expect("a new disk");
     append(&wal.group(GROUP), &["one"]).expect("the disk works");
     let torn_at = written(&disk, FIRST_SEGMENT);
     let big = crate::support::entry(2, copy);
     wait(|done| wal.group(GROUP).append(vec![big], done)).expect("the disk works");
     let torn = disk.crash(0);
     torn.flip_bit(FIRST_SEGMENT, (torn_at + 5) * 8);
-    let (wal, recovered) = open_roomy(&torn).expect("a torn tail");
+    let (wal, recovered) = open_single_segment(&torn).expect("a torn tail");
     assert_eq!(recovered.torn.map(|torn| torn.offset), Some(torn_at as u64));
     assert_eq!(payloads(&wal.group(GROUP)), ["one"]);
 }
@@ -197,7 +199,7 @@ fn copy_of_a_segment_in_a_torn_payload_is_not_taken_for_records() {
 #[test]
 fn damage_after_opening_is_found_by_a_read() {
     let disk = closed_log();
-    let (wal, _) = open_roomy(&disk).expect("sound");
+    let (wal, _) = open_single_segment(&disk).expect("the log is intact");
     let bytes = disk.contents(FIRST_SEGMENT).expect("one segment");
     let payload = bytes.windows(3).position(|window| window == b"two").expect("entry two is there");
     for bit in (payload - 33) * 8..(payload + 3) * 8 {
@@ -206,10 +208,11 @@ fn damage_after_opening_is_found_by_a_read() {
         assert!(error.to_string().contains(FIRST_SEGMENT), "{error}");
         disk.flip_bit(FIRST_SEGMENT, bit);
     }
-    assert_eq!(wal.group(GROUP).read(1..9, 99).expect("sound again").len(), 3);
+    assert_eq!(wal.group(GROUP).read(1..9, 99).expect("the log is intact again").len(), 3);
 }
 
-/// Cutting bytes out of the middle moves the later records, so their checksums must not match. None of them may be skipped.
+/// Cutting bytes out of the middle moves the later records, so their checksums must not match. None of them may be
+/// skipped.
 #[test]
 fn bytes_cut_from_the_middle_refuse_to_open() {
     let disk = closed_log();
@@ -222,7 +225,7 @@ fn bytes_cut_from_the_middle_refuse_to_open() {
             let disk = MemDisk::new();
             disk.put(FIRST_SEGMENT, &short);
             // The log is either refused, or taken for a torn one and then shorter. It never contains new entries.
-            if let Ok((wal, recovered)) = open_roomy(&disk) {
+            if let Ok((wal, recovered)) = open_single_segment(&disk) {
                 assert!(recovered.torn.is_some(), "from {from} length {len}");
                 assert!(wal.group(GROUP).last_index() <= 3);
             }
@@ -233,19 +236,20 @@ fn bytes_cut_from_the_middle_refuse_to_open() {
 proptest! {
     #![proptest_config(ProptestConfig { cases: 400, ..ProptestConfig::default() })]
 
-    /// Any bytes in place of a segment must be accepted or refused, without a panic, an endless loop or excessive memory.
+    /// Any bytes in place of a segment must be accepted or refused, without a panic, an endless loop or excessive
+    /// memory.
     #[test]
     fn any_bytes_are_opened_or_refused(bytes in proptest::collection::vec(any::<u8>(), 0..600), name in 1_u64..4) {
         let disk = MemDisk::new();
         disk.put(format!("/node/wal/{name:020}.wal"), &bytes);
-        let opened = open_roomy(&disk);
+        let opened = open_single_segment(&disk);
         // Without a previous segment, only the very first one can be incomplete.
         prop_assert!(name == 1 || opened.is_err());
     }
 
     /// As above, but the bytes follow a valid beginning, so that they get past the header.
     #[test]
-    fn any_bytes_over_a_sound_log_are_opened_or_refused(
+    fn any_bytes_over_an_intact_log_are_opened_or_refused(
         bytes in proptest::collection::vec(any::<u8>(), 1..80),
         at in any::<proptest::sample::Index>(),
     ) {
@@ -255,6 +259,6 @@ proptest! {
         let end = segment.len().min(at + bytes.len());
         segment[at..end].copy_from_slice(&bytes[..end - at]);
         disk.put(FIRST_SEGMENT, &segment);
-        drop(open_roomy(&disk));
+        drop(open_single_segment(&disk));
     }
 }

@@ -7,7 +7,7 @@ use tiebeam_storage::{OpenError, ReadError, StateSlot, WriteError};
 use crate::support::{GROUP, append, entry, open, payloads, try_open, wait};
 
 /// Appends "lost" while the operation after `skip` others fails. Returns the disk, on which the log is still open.
-fn fail(skip: usize, expected: Operation) -> MemDisk {
+fn append_with_failure(skip: usize, expected: Operation) -> MemDisk {
     let disk = MemDisk::new();
     let wal = open(&disk);
     let log = wal.group(GROUP);
@@ -29,17 +29,18 @@ fn fail(skip: usize, expected: Operation) -> MemDisk {
     disk
 }
 
-/// Fails if the log retries a failed sync, which would succeed without writing ("fsyncgate"), or acknowledges the write.
+/// Fails if the log retries a failed sync, which would succeed without writing ("fsyncgate"), or acknowledges the
+/// write.
 #[test]
 fn failed_sync_is_final_and_never_acknowledged() {
-    let disk = fail(1, Operation::SyncData);
+    let disk = append_with_failure(1, Operation::SyncData);
     assert_eq!(payloads(&open(&disk.crash(1)).group(GROUP)), ["kept"]);
 }
 
 /// Fails if recovery relies on bytes that a failed sync left only in the page cache.
 #[test]
 fn data_of_a_failed_sync_is_written_again_after_a_restart() {
-    let disk = fail(1, Operation::SyncData).kill();
+    let disk = append_with_failure(1, Operation::SyncData).kill();
     let wal = open(&disk);
     let log = wal.group(GROUP);
     append(&log, &["after"]).expect("the disk works again");
@@ -50,7 +51,7 @@ fn data_of_a_failed_sync_is_written_again_after_a_restart() {
 
 #[test]
 fn failed_write_is_final_and_never_acknowledged() {
-    let disk = fail(0, Operation::Write);
+    let disk = append_with_failure(0, Operation::Write);
     assert_eq!(payloads(&open(&disk.crash(1)).group(GROUP)), ["kept"]);
 }
 
@@ -86,7 +87,7 @@ fn writes_wait_for_disk_space_and_continue() {
     while !wal.is_blocked() {
         std::thread::yield_now();
     }
-    assert!(answers.try_recv().is_err(), "what isn't on the disk was acknowledged");
+    assert!(answers.try_recv().is_err(), "a write was acknowledged before it was on the disk");
     disk.limit_bytes(10_000);
     answers.recv().expect("answered").expect("there is room");
     assert!(!wal.is_blocked());
@@ -115,7 +116,7 @@ fn writes_continue_while_no_file_can_be_opened() {
 
 /// Fails if an operator can't distinguish a full disk from other reasons why writes wait.
 #[test]
-fn log_says_why_writes_wait() {
+fn log_reports_why_writes_wait() {
     let disk = MemDisk::new();
     let wal = open(&disk);
     assert!(wal.blocked().is_none());
@@ -137,7 +138,7 @@ fn log_says_why_writes_wait() {
 }
 
 #[test]
-fn log_that_is_closed_on_a_full_disk_says_so() {
+fn closing_on_a_full_disk_fails_waiting_writes() {
     let disk = MemDisk::new();
     let wal = open(&disk);
     append(&wal.group(GROUP), &["kept"]).expect("there is room");
@@ -174,7 +175,7 @@ fn gap_is_refused_and_changes_nothing() {
     }
     let error = log.append(vec![entry(1, "x"), entry(3, "y")], |_| panic!("a refused write is not answered"));
     assert!(matches!(error, Err(WriteError::NotConsecutive { expected: 2, found: 3, .. })));
-    append(&log, &["first"]).expect("the log goes on");
+    append(&log, &["first"]).expect("the log still accepts writes");
     assert_eq!(payloads(&log), ["first"]);
 }
 
@@ -195,7 +196,7 @@ fn panic_in_a_callback_affects_no_other_write() {
     let disk = MemDisk::new();
     let wal = open(&disk);
     wal.group(GROUP).append(vec![entry(1, "one")], |_| panic!("a careless callback")).expect("the disk works");
-    append(&wal.group(GROUP), &["two"]).expect("the log goes on");
+    append(&wal.group(GROUP), &["two"]).expect("the log still accepts writes");
 }
 
 #[test]

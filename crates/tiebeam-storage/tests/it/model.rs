@@ -9,8 +9,8 @@ use crate::support::{Model, Op, config, observe, wait};
 proptest! {
     #![proptest_config(ProptestConfig { cases: 200, ..ProptestConfig::default() })]
 
-    /// The log and a plain vector agree after every operation: with entries from memory and from disk, with and without waiting,
-    /// and after each reopening. Finds errors in indexes, caches, checkpoints and the removal of segments.
+    /// The log and a plain vector agree after every operation: with entries from memory and from disk, with and without
+    /// waiting, and after each reopening. Finds errors in indexes, caches, checkpoints and the removal of segments.
     #[test]
     fn log_agrees_with_a_plain_vector(
         draws in proptest::collection::vec(any::<u64>(), 1..60),
@@ -19,7 +19,7 @@ proptest! {
     ) {
         let disk = MemDisk::new();
         let config = Config { cache_bytes_max: cache, segment_bytes_max: segment, ..config() };
-        let open = || Wal::open(config.clone(), Arc::new(disk.clone())).expect("the disk is sound");
+        let open = || Wal::open(config.clone(), Arc::new(disk.clone())).expect("the disk is intact");
         let mut model = Model::new();
         let mut wal = open().0;
         for (version, draw) in (0..).zip(draws) {

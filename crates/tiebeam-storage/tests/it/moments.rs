@@ -15,14 +15,14 @@ fn disk_with_old() -> MemDisk {
     disk
 }
 
-/// Returns the number of the next operation of this kind during the next write of one record. The first write after opening
-/// allocates space ahead.
+/// Returns the number of the next operation of this kind during the next write of one record. The first write after
+/// opening allocates space ahead.
 fn next(disk: &MemDisk, operation: Operation) -> usize {
     disk.operations().len() + if operation == Operation::SyncData { 2 } else { 1 }
 }
 
-/// Appends "new" while the power is cut at `moment` of `operation`. Returns whether the write was acknowledged, and all logs that
-/// may remain.
+/// Appends "new" while the power is cut at `moment` of `operation`. Returns whether the write was acknowledged, and all
+/// logs that may remain.
 fn append_and_lose_power(operation: Operation, moment: Moment) -> (bool, Vec<Vec<String>>) {
     let disk = disk_with_old();
     let wal = open(&disk);
@@ -70,7 +70,7 @@ fn after_the_sync_the_new_entry_is_there() {
     assert_eq!(append_and_lose_power(Operation::SyncData, Moment::After), (false, vec![both()]));
 }
 
-/// Fails if the log runs the callback before the sync, since the callback may already tell others.
+/// Fails if the log runs the callback before the sync, since the callback may already notify other nodes.
 #[test]
 fn before_the_reply_the_new_entry_is_there() {
     let disk = disk_with_old();

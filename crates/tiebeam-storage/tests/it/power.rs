@@ -1,5 +1,5 @@
-//! Cuts the power at every disk operation. All writes pass through one queue, so the possible results are known exactly: the state
-//! after some number of operations, at least those acknowledged and at most those started.
+//! Cuts the power at every disk operation. All writes pass through one queue, so the possible results are known
+//! exactly: the state after some number of operations, at least those acknowledged and at most those started.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
@@ -28,10 +28,10 @@ fn run(disk: &MemDisk, before: Model, seed: u64, ops: usize, burst: usize) -> Ru
         let version = seed * 1000 + number as u64;
         let answered = Arc::clone(&acknowledged);
         // A lazy value may be lost.
-        let promise = if op.is_lazy() { 0 } else { number };
+        let durable_upto = if op.is_lazy() { 0 } else { number };
         let note = move |answer: &Result<(), _>| {
             if answer.is_ok() {
-                answered.fetch_max(promise, Ordering::SeqCst);
+                answered.fetch_max(durable_upto, Ordering::SeqCst);
             }
         };
         let result = if number % burst == 0 && !op.is_lazy() {
@@ -57,8 +57,8 @@ fn run(disk: &MemDisk, before: Model, seed: u64, ops: usize, burst: usize) -> Ru
 /// The number of recovered disks.
 static IMAGES: AtomicUsize = AtomicUsize::new(0);
 
-#[expect(clippy::print_stdout, reason = "for whoever runs the chore")]
-fn say_images() {
+#[expect(clippy::print_stdout, reason = "`make power` shows the count")]
+fn print_image_count() {
     println!("{} images of a disk recovered", IMAGES.load(Ordering::Relaxed));
 }
 
@@ -67,18 +67,23 @@ fn recover(disk: &MemDisk, run: &Run, what: &str) -> Model {
     IMAGES.fetch_add(1, Ordering::Relaxed);
     let wal = match try_open(disk) {
         Ok((wal, _)) => wal,
-        Err(error) => panic!("{what}: a power loss is not damage, but opening says: {error}"),
+        Err(error) => panic!("{what}: a power loss is not damage, but opening failed: {error}"),
     };
     let found = observe(&wal);
-    let may = &run.states[run.acknowledged..];
-    assert!(may.contains(&found), "{what}: acknowledged {}, found {found:#?}, not in {may:#?}", run.acknowledged);
+    let allowed = &run.states[run.acknowledged..];
+    assert!(
+        allowed.contains(&found),
+        "{what}: acknowledged {}, found {found:#?}, not in {allowed:#?}",
+        run.acknowledged
+    );
     found
 }
 
 /// Runs `count` workloads, starting with seed `first`. The variable `POWER_SEEDS` overrides the count (`make power`).
 fn lose_power_everywhere(first: u64, count: u64, ops: usize, burst: usize) {
-    let told = std::env::var("POWER_SEEDS").ok().map(|count| count.parse::<u64>().expect("POWER_SEEDS is a number"));
-    for seed in first..first + told.unwrap_or(count) {
+    let overridden =
+        std::env::var("POWER_SEEDS").ok().map(|count| count.parse::<u64>().expect("POWER_SEEDS is a number"));
+    for seed in first..first + overridden.unwrap_or(count) {
         for cut in 0.. {
             let mut reached = false;
             for moment in [Moment::Before, Moment::After] {
@@ -110,24 +115,25 @@ fn lose_power_again(disk: &MemDisk, recovered: &MemDisk, found: Model, first: &R
     let again = recovered.kill();
     again.cut_power_at(3 + cut % 11, Moment::Before);
     let second = run(&again, found, 999, 6, 2);
-    recover(&again.crash(cut as u64), &second, &format!("{what}, then at work again"));
+    recover(&again.crash(cut as u64), &second, &format!("{what}, then during later writes"));
 }
 
 #[test]
 fn power_loss_at_every_operation_keeps_what_was_acknowledged() {
     lose_power_everywhere(0, 6, 24, 1);
-    say_images();
+    print_image_count();
 }
 
-/// Batches contain writes of several groups. Threads decide which writes share a batch, but the possible results are the same.
+/// Batches contain writes of several groups. Threads decide which writes share a batch, but the possible results are
+/// the same.
 #[test]
 fn power_loss_at_every_operation_of_shared_batches_keeps_what_was_acknowledged() {
     lose_power_everywhere(1000, 4, 24, 5);
-    say_images();
+    print_image_count();
 }
 
-/// A killed process leaves unsynced bytes and file names in the page cache, and the restarted process uses them. It must sync them
-/// first, or a later power loss could undo them. Fails without the two syncs at the end of recovery.
+/// A killed process leaves unsynced bytes and file names in the page cache, and the restarted process uses them. It
+/// must sync them first, or a later power loss could undo them. Fails without the two syncs at the end of recovery.
 #[test]
 fn data_found_by_a_restart_survives_a_later_power_loss() {
     for (seed, cut) in (0..4).flat_map(|seed| (0..60).map(move |cut| (seed, cut))) {

@@ -7,7 +7,7 @@ use tiebeam_storage::{Config, OpenError, SnapshotStore, StateSlot, Wal};
 use crate::support::{GROUP, append, observe, wait};
 
 #[test]
-fn log_comes_back_from_a_real_disk() {
+fn log_is_recovered_from_a_real_disk() {
     let dir = tempfile::tempdir().unwrap();
     let config = Config { segment_bytes_max: 500, cache_bytes_max: 0, ..Config::new(dir.path().join("node")) };
     let open = || Wal::open(config.clone(), Arc::new(RealDisk));
@@ -28,7 +28,7 @@ fn log_comes_back_from_a_real_disk() {
 }
 
 #[test]
-fn snapshot_comes_back_from_a_real_disk() {
+fn snapshot_is_read_back_from_a_real_disk() {
     let dir = tempfile::tempdir().unwrap();
     let store = SnapshotStore::open(dir.path(), Arc::new(RealDisk)).unwrap();
     for data in [b"one", b"two", b"six"] {

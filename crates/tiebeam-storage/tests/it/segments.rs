@@ -21,7 +21,8 @@ fn fill(wal: &Wal, group: GroupId, entries: u64) {
     }
 }
 
-/// The middle segments have no entries of the group that needs the first one. They are removed, and recovery must expect the gap.
+/// The middle segments have no entries of the group that needs the first one. They are removed, and recovery must
+/// expect the gap.
 #[test]
 fn segment_is_removed_when_no_group_needs_it() {
     let disk = MemDisk::new();
@@ -40,8 +41,8 @@ fn segment_is_removed_when_no_group_needs_it() {
     assert_eq!(wal.group(GroupId(2)).read(12..13, 0).unwrap()[0].payload.len(), 200);
 }
 
-/// Fails if a shorter payload is lost with the power, if the room of the longer one isn't freed, or if an entry comes back that was
-/// purged.
+/// Fails if a shorter payload is lost with the power, if the room of the longer one isn't freed, or if an entry comes
+/// back that was purged.
 #[test]
 fn replaced_entries_take_less_room_and_stay_replaced() {
     let disk = MemDisk::new();
@@ -70,8 +71,8 @@ fn replaced_entries_take_less_room_and_stay_replaced() {
     assert_eq!(wal.group(GROUP).last_index(), 12);
 }
 
-/// Fails if one entry of an idle group keeps a segment of purged entries. With many segments, the log would grow far beyond its
-/// contents.
+/// Fails if one entry of an idle group keeps a segment of purged entries. With many segments, the log would grow far
+/// beyond its contents.
 #[test]
 fn needed_entries_are_moved_out_of_a_sparse_segment() {
     let disk = MemDisk::new();
@@ -112,8 +113,8 @@ fn state_survives_the_segment_it_was_written_in() {
     assert_eq!(wal.group(GroupId(1)).state(StateSlot::Vote), Some(Bytes::from_static(b"vote")));
 }
 
-/// The record of a truncation is removed with its segment, while another group keeps the older segment with the truncated entries.
-/// Fails if checkpoints don't record the bounds of each group.
+/// The record of a truncation is removed with its segment, while another group keeps the older segment with the
+/// truncated entries. Fails if checkpoints don't record the bounds of each group.
 #[test]
 fn truncation_applies_after_its_segment_was_removed() {
     let disk = MemDisk::new();
@@ -151,8 +152,8 @@ fn interrupted_removal_of_a_segment_is_completed_at_opening() {
     assert_eq!(segments(&left), ["2.wal"]);
 }
 
-/// The disk has the old entry 2 and memory has the new one, while the cache must shrink. Fails if the cache evicts the new entry
-/// before the truncation is on the disk: a reader would get the old entry.
+/// The disk has the old entry 2 and memory has the new one, while the cache must shrink. Fails if the cache evicts the
+/// new entry before the truncation is on the disk: a reader would get the old entry.
 #[test]
 fn reader_never_gets_a_truncated_entry() {
     let disk = MemDisk::new();

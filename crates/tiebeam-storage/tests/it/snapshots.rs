@@ -43,8 +43,8 @@ fn power_loss_during_a_large_save_leaves_the_old_snapshot_or_the_new() {
     lose_power_during_a_save_of(&"new".repeat(3 * 1024 * 1024), 4);
 }
 
-/// Cuts the power at every operation, with many outcomes. Either snapshot may remain, but only the new one after `save` has
-/// returned.
+/// Cuts the power at every operation, with many outcomes. Either snapshot may remain, but only the new one after `save`
+/// has returned.
 #[expect(clippy::unwrap_used, reason = "a failed unwrap is a failed test")]
 fn lose_power_during_a_save_of(new: &str, outcomes: u64) {
     for cut in 0.. {
@@ -60,9 +60,9 @@ fn lose_power_during_a_save_of(new: &str, outcomes: u64) {
             reached |= disk.is_off();
             for seed in 0..outcomes {
                 let left = latest(&disk.crash(seed));
-                let may: &[Option<&str>] = if saved { &[Some(new)] } else { &[Some("old"), Some(new)] };
-                let is_left = left.as_deref().map(|left| left.get(..3).unwrap_or(left));
-                assert!(may.contains(&left.as_deref()), "cut {cut} {moment:?} seed {seed}: {is_left:?}..");
+                let allowed: &[Option<&str>] = if saved { &[Some(new)] } else { &[Some("old"), Some(new)] };
+                let left_prefix = left.as_deref().map(|left| left.get(..3).unwrap_or(left));
+                assert!(allowed.contains(&left.as_deref()), "cut {cut} {moment:?} seed {seed}: {left_prefix:?}..");
             }
         }
         if !reached {
@@ -94,7 +94,8 @@ fn any_flipped_bit_is_found_and_no_older_snapshot_is_used() {
     }
 }
 
-/// Fails if concurrent saves share a file or a number. A replica can write its own snapshot while one from the leader arrives.
+/// Fails if concurrent saves share a file or a number. A replica can write its own snapshot while one from the leader
+/// arrives.
 #[test]
 fn snapshots_of_one_group_can_be_saved_at_the_same_time() {
     let disk = MemDisk::new();
@@ -116,7 +117,7 @@ fn snapshots_of_one_group_can_be_saved_at_the_same_time() {
 fn outdated_draft_is_not_committed() {
     let disk = MemDisk::new();
     let store = open(&disk);
-    let is_newer = |new: &'static [u8]| move |there: &[u8]| there < new;
+    let is_newer = |new: &'static [u8]| move |stored: &[u8]| stored < new;
     store.save(GROUP, b"1", b"first").unwrap();
     let mut older = store.begin(GROUP, b"2").unwrap();
     older.write(b"older").unwrap();

@@ -21,7 +21,7 @@ pub(crate) fn config() -> Config {
 }
 
 /// Limits that a test never reaches, so that there is only one segment.
-pub(crate) fn roomy() -> Config {
+pub(crate) fn single_segment_config() -> Config {
     Config::new("/node")
 }
 
@@ -32,15 +32,15 @@ pub(crate) fn written(disk: &MemDisk, segment: &str) -> usize {
 }
 
 pub(crate) fn open(disk: &MemDisk) -> Wal {
-    try_open(disk).expect("the disk is sound").0
+    try_open(disk).expect("the disk is intact").0
 }
 
 pub(crate) fn try_open(disk: &MemDisk) -> Result<(Wal, Recovered), OpenError> {
     Wal::open(config(), Arc::new(disk.clone()))
 }
 
-pub(crate) fn open_roomy(disk: &MemDisk) -> Result<(Wal, Recovered), OpenError> {
-    Wal::open(roomy(), Arc::new(disk.clone()))
+pub(crate) fn open_single_segment(disk: &MemDisk) -> Result<(Wal, Recovered), OpenError> {
+    Wal::open(single_segment_config(), Arc::new(disk.clone()))
 }
 
 type Answer = Result<(), WriteError>;

@@ -46,8 +46,8 @@ impl Replay {
         self.batches = batch - 1;
     }
 
-    /// Applies the first batch of segment `seq`, which is a checkpoint. If the previous segment was read, the checkpoint must match
-    /// the state; otherwise it replaces it.
+    /// Applies the first batch of segment `seq`, which is a checkpoint. If the previous segment was read, the
+    /// checkpoint must match the state; otherwise it replaces it.
     pub(super) fn apply_checkpoint(&mut self, seq: u64, records: Vec<Record>, follows: bool) -> Result<(), Corruption> {
         let mut segments = None;
         let mut groups = BTreeMap::new();
@@ -100,8 +100,8 @@ impl Replay {
             }
             RecordKind::Moved => {
                 let group = self.groups.get_mut(&head.group).ok_or(Corruption::Shape)?;
-                let is_there = group.bounds.purged < head.index && head.index <= group.bounds.last;
-                is_there.then_some(()).ok_or(Corruption::Shape)?;
+                let is_in_bounds = group.bounds.purged < head.index && head.index <= group.bounds.last;
+                is_in_bounds.then_some(()).ok_or(Corruption::Shape)?;
                 group.locations.insert(head.index, Location { segment: seq, offset, length: head.length });
             }
             RecordKind::State => {
@@ -144,7 +144,7 @@ impl ReplayedGroup {
         }
         self.bounds.last = index;
         match self.locations.entry(index) {
-            btree_map::Entry::Vacant(place) => _ = place.insert(location),
+            btree_map::Entry::Vacant(vacant) => _ = vacant.insert(location),
             btree_map::Entry::Occupied(_) => return Err(Corruption::Shape),
         }
         Ok(())

@@ -21,8 +21,8 @@ const STEP_BYTES: u64 = 64 * 1024;
 /// The result of scanning a segment.
 #[derive(Debug)]
 pub(super) enum Scan {
-    /// The segment is valid. From `len` up to `reserved` it has only unused space. Its last batch starts at `last_batch`, which is
-    /// 0 if there is only the checkpoint.
+    /// The segment is valid. From `len` up to `reserved` it has only unused space. Its last batch starts at
+    /// `last_batch`, which is 0 if there is only the checkpoint.
     Whole { len: u64, checkpoint_end: u64, records: u64, reserved: u64, last_batch: u64 },
     /// The last batch was not written completely. It starts at `len`.
     Torn { len: u64, checkpoint_end: u64, records: u64, bytes: u64 },
@@ -67,8 +67,8 @@ impl<'a> Scanner<'a> {
         Ok(Self { path, seq, window })
     }
 
-    /// Applies the segment's records to `replay`. `before` is the previous segment, if it was read. Only the last segment may have
-    /// a torn tail.
+    /// Applies the segment's records to `replay`. `before` is the previous segment, if it was read. Only the last
+    /// segment may have a torn tail.
     pub(super) fn scan(
         mut self,
         replay: &mut Replay,
@@ -116,8 +116,9 @@ impl<'a> Scanner<'a> {
         Err(self.corrupt(0, Corruption::Header))
     }
 
-    /// Returns whether this segment may be incomplete. That is possible for the very first segment, and for one whose predecessor
-    /// exists. Any other segment must be complete, since its predecessor was removed only after its own start had been synced.
+    /// Returns whether this segment may be incomplete. That is possible for the very first segment, and for one whose
+    /// predecessor exists. Any other segment must be complete, since its predecessor was removed only after its own
+    /// start had been synced.
     const fn may_be_incomplete(&self, follows: bool, is_last: bool) -> bool {
         is_last && (follows || self.seq == 1)
     }
@@ -182,7 +183,8 @@ impl<'a> Scanner<'a> {
         }
     }
 
-    /// Reads the record at `offset`; `None` if there is no valid one. The payload of an entry is verified but not returned.
+    /// Reads the record at `offset`; `None` if there is no valid one. The payload of an entry is verified but not
+    /// returned.
     fn record(&mut self, offset: u64) -> Result<Option<(RecordHeader, Bytes)>, OpenError> {
         let seq = self.seq;
         let Some(head) = self.bytes(offset, RECORD_HEADER_BYTES)?.and_then(RecordHeader::decode) else {
@@ -212,9 +214,9 @@ impl<'a> Scanner<'a> {
         Ok(end)
     }
 
-    /// Returns whether a valid record of a batch after `batch` starts anywhere after `offset`. Every offset is tried, since the
-    /// length of a damaged record can't be trusted. The checksum of a record includes its location, so a copy of a segment inside a
-    /// payload doesn't count.
+    /// Returns whether a valid record of a batch after `batch` starts anywhere after `offset`. Every offset is tried,
+    /// since the length of a damaged record can't be trusted. The checksum of a record includes its location, so a copy
+    /// of a segment inside a payload doesn't count.
     fn later_batch_follows(&mut self, offset: u64, batch: u64) -> Result<bool, OpenError> {
         let end = self.written_until(offset)?;
         let bytes_left = end.saturating_sub(offset);

@@ -1,5 +1,5 @@
-//! Copies the last needed entries out of old segments, so that these can be removed. Otherwise a single entry of an idle group
-//! would keep a whole segment alive.
+//! Copies the last needed entries out of old segments, so that these can be removed. Otherwise a single entry of an
+//! idle group would keep a whole segment alive.
 
 use std::sync::Arc;
 
@@ -12,8 +12,9 @@ use crate::wal::group::Group;
 use crate::wal::queue::{Change, Write};
 use crate::wal::read::read_located;
 
-/// Entries are moved out of a sealed segment when less than this fraction of a full segment is needed, and each new segment takes
-/// over at most this fraction. The log thus takes at most about eight times the size of its needed entries.
+/// Entries are moved out of a sealed segment when less than this fraction of a full segment is needed, and each new
+/// segment takes over at most this fraction. The log thus takes at most about eight times the size of its needed
+/// entries.
 const SPARSE_DIVISOR: u64 = 8;
 
 /// The entries of one group to be moved, by index and current location.
@@ -91,7 +92,7 @@ impl Writer {
             let located = |entry: &&Entry| (state.located_purged + 1..=state.located_last()).contains(&entry.index);
             let entries: Vec<Entry> = entries.iter().filter(located).cloned().collect();
             let at = |entry: &Entry| {
-                usize::try_from(entry.index - state.located_purged - 1).expect("fits, as the deque does")
+                usize::try_from(entry.index - state.located_purged - 1).expect("a position in a deque fits in usize")
             };
             let before: Vec<_> = entries.iter().map(|entry| (entry.index, state.located[at(entry)])).collect();
             drop(state);
@@ -116,7 +117,8 @@ impl Writer {
             let offset = u32::try_from(offset).expect("a segment and a write are at most 1 GiB each");
             let length = u32::try_from(entry.payload.len()).expect("a write is at most 1 GiB");
             let moved = Location { segment, offset, length };
-            state.located[usize::try_from(entry.index - purged - 1).expect("fits, as the deque does")] = moved;
+            state.located[usize::try_from(entry.index - purged - 1).expect("a position in a deque fits in usize")] =
+                moved;
             self.usage.add(segment, [&moved]);
         }
         drop(state);
