@@ -1,17 +1,19 @@
 //! Checks whether recorded operations on a shared value are linearizable: whether one order explains all their results.
 //!
-//! A history holds each operation with the time of its call and of its return. It is *linearizable* if all operations can be put
-//! in one order in which each takes effect between its two times, and in which a single copy would have answered as they were
-//! answered. [`check`] searches for such an order; the single copy is a [`Model`].
+//! A history holds each operation with the time of its call and of its return. It is *linearizable* if all operations
+//! can be put in one order in which each takes effect between its two times, and in which a single copy of the value
+//! would have returned the same results. [`check`] searches for such an order; the single copy is a [`Model`].
 //!
 //! - An operation without an answer has no return: it may have taken effect at any time after its call, or never.
-//! - Parts that don't touch each other, as keys do, are checked one by one: a history is linearizable if and only if each
-//!   part is, and the search grows quickly with the number of operations under way at once.
+//! - Independent parts, such as keys, are checked one by one: a history is linearizable if and only if each
+//!   part is, and the search grows quickly with the number of concurrent operations.
 //!
-//! For tests alone. Not here: other promises, such as one order for all keys at once in a transaction.
+//! This crate is only for tests. It doesn't check other guarantees, such as the serializability of transactions over
+//! several keys.
 //!
-//! Further reading: "Linearizability" (Herlihy and Wing, 1990); "Testing for Linearizability" (Lowe, 2017), whose search this
-//! is, and before him Wing and Gong; "Faster Linearizability Checking via P-Compositionality" (Horn and Kroening, 2015).
+//! Further reading: "Linearizability" (Herlihy and Wing, 1990); "Testing for Linearizability" (Lowe, 2017), whose
+//! algorithm this crate implements and which builds on Wing and Gong; "Faster Linearizability Checking via
+//! P-Compositionality" (Horn and Kroening, 2015).
 
 mod order;
 mod register;
@@ -23,52 +25,52 @@ use std::hash::Hash;
 use order::{Event, Order};
 pub use register::{Register, RegisterOperation};
 
-/// A single copy of what is shared.
+/// The sequential specification of a shared value.
 pub trait Model {
-    /// What it holds.
+    /// The state of the value.
     type State: Clone + Default + Eq + Hash + Debug;
-    /// What is asked of it, with the answer.
+    /// An operation together with its result.
     type Operation: Debug;
 
-    /// Does an operation: the state after it, or none if the copy would have answered otherwise. One whose answer is unknown is
-    /// always possible, if need be without an effect.
+    /// Applies an operation. Returns the new state, or `None` if the operation can't have its recorded result in
+    /// `state`. An operation with an unknown result is always possible, if necessary without an effect.
     fn step(state: &Self::State, operation: &Self::Operation) -> Option<Self::State>;
 }
 
 /// One operation of one caller.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Timed<O> {
-    /// When it was called, by a clock that all callers share.
+    /// The time of the call, by a clock that all callers share.
     pub called: u64,
-    /// When it returned; none if there was no answer.
+    /// The time of the return, or `None` if there was no answer.
     pub returned: Option<u64>,
-    /// What was asked, and answered.
+    /// The operation and its result.
     pub operation: O,
 }
 
-/// No order explains a history.
+/// A history for which no linearizable order exists.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Violation<S> {
-    /// The operations of the longest order that was found, as places in the history.
+    /// The operations of the longest order that was found, as indexes into the history.
     pub explained: Vec<usize>,
-    /// What the copy holds after them.
+    /// The state after these operations.
     pub state: S,
-    /// An operation that had returned by then, and that nothing explains.
+    /// The index of an operation that had returned by then, but doesn't fit into the order.
     pub unexplained: usize,
 }
 
 /// Searches for an order that explains `history`, which may be in any order itself.
 ///
-/// Takes time and memory that grow with the length, and quickly with how many operations are under way at once.
+/// Time and memory grow with the length of the history, and steeply with the number of concurrent operations.
 ///
 /// # Errors
-/// [`Violation`] if there is none.
+/// Returns a [`Violation`] if there is no such order.
 pub fn check<M: Model>(history: &[Timed<M::Operation>]) -> Result<(), Violation<M::State>> {
     let mut order = Order::new(history);
     let mut state = M::State::default();
-    // What is done, and the state that it led to: whoever comes here again finds nothing new.
+    // The visited combinations of linearized operations and state. A second visit would find nothing new.
     let mut seen = HashSet::new();
-    let mut done = Done::new(history.len());
+    let mut linearized = OperationSet::new(history.len());
     let mut path: Vec<(usize, M::State)> = Vec::new();
     let mut longest: Option<Violation<M::State>> = None;
     let mut next = order.first();
@@ -76,31 +78,31 @@ pub fn check<M: Model>(history: &[Timed<M::Operation>]) -> Result<(), Violation<
         match order.event(at) {
             Event::Call(operation) => {
                 let after = M::step(&state, &history[operation].operation);
-                done.set(operation);
-                match after.filter(|after| seen.insert((done.clone(), after.clone()))) {
+                linearized.set(operation);
+                match after.filter(|after| seen.insert((linearized.clone(), after.clone()))) {
                     Some(after) => {
                         path.push((at, std::mem::replace(&mut state, after)));
-                        order.take_out(at);
+                        order.unlink(at);
                         next = order.first();
                     }
                     None => {
-                        done.clear(operation);
+                        linearized.clear(operation);
                         next = order.after(at);
                     }
                 }
             }
-            // It must have taken effect by now, and can't have: what was done last was wrong.
+            // This operation must have taken effect by now, but it couldn't, so the search backtracks.
             Event::Return(unexplained) => {
                 if longest.as_ref().is_none_or(|longest| longest.explained.len() < path.len()) {
                     let explained = path.iter().map(|(at, _)| order.event(*at).operation()).collect();
                     longest = Some(Violation { explained, state: state.clone(), unexplained });
                 }
                 let Some((last, before)) = path.pop() else {
-                    return Err(longest.expect("it was set a few lines ago, or before"));
+                    return Err(longest.expect("it is set above at the latest"));
                 };
                 state = before;
-                done.clear(order.event(last).operation());
-                order.put_back(last);
+                linearized.clear(order.event(last).operation());
+                order.relink(last);
                 next = order.after(last);
             }
         }
@@ -108,11 +110,11 @@ pub fn check<M: Model>(history: &[Timed<M::Operation>]) -> Result<(), Violation<
     Ok(())
 }
 
-/// Which operations are done: a bit for each.
+/// The set of linearized operations, with one bit for each.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
-struct Done(Vec<u64>);
+struct OperationSet(Vec<u64>);
 
-impl Done {
+impl OperationSet {
     fn new(operations: usize) -> Self {
         Self(vec![0; operations.div_ceil(64)])
     }

@@ -1,6 +1,6 @@
 use crate::Timed;
 
-/// A call or a return, with the place of its operation in the history.
+/// A call or a return, with the index of its operation in the history.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Event {
     Call(usize),
@@ -14,14 +14,15 @@ impl Event {
     }
 }
 
-/// Calls and returns in order of time, as a list out of which both of an operation can be taken, and put back where they were
-/// in the reverse order.
+/// A linked list of calls and returns in order of time. The two events of an operation can be unlinked, and relinked in
+/// the reverse order.
 #[derive(Debug)]
 pub(crate) struct Order {
     events: Vec<Event>,
-    /// Where the return of the operation of each call is.
+    /// The position of each operation's return in `events`.
     returns: Vec<usize>,
-    /// The neighbours of each event, one further: 0 is before the first and after the last.
+    /// The neighbours of each event. Indexes are shifted by one: 0 is the sentinel before the first and after the last
+    /// event.
     next: Vec<usize>,
     previous: Vec<usize>,
 }
@@ -29,7 +30,7 @@ pub(crate) struct Order {
 impl Order {
     pub(crate) fn new<O>(history: &[Timed<O>]) -> Self {
         let calls = history.iter().enumerate().map(|(i, timed)| ((timed.called, 0), Event::Call(i)));
-        // What never returned is behind all that did. At one moment calls come first: who can tell otherwise?
+        // Missing returns sort last. At equal times calls come first, because such operations may have overlapped.
         let returned = |timed: &Timed<O>| timed.returned.map_or((u64::MAX, 2), |at| (at.max(timed.called), 1));
         let returns = history.iter().enumerate().map(|(i, timed)| (returned(timed), Event::Return(i)));
         let mut events: Vec<_> = calls.chain(returns).collect();
@@ -59,8 +60,8 @@ impl Order {
         self.events[at]
     }
 
-    /// Takes out a call and its return.
-    pub(crate) fn take_out(&mut self, call: usize) {
+    /// Removes a call and its return from the list.
+    pub(crate) fn unlink(&mut self, call: usize) {
         for at in [call, self.returns[self.events[call].operation()]] {
             let (previous, next) = (self.previous[at + 1], self.next[at + 1]);
             self.next[previous] = next;
@@ -68,8 +69,8 @@ impl Order {
         }
     }
 
-    /// Puts back what was taken out last.
-    pub(crate) fn put_back(&mut self, call: usize) {
+    /// Restores the call and the return that were removed last.
+    pub(crate) fn relink(&mut self, call: usize) {
         for at in [self.returns[self.events[call].operation()], call] {
             let (previous, next) = (self.previous[at + 1], self.next[at + 1]);
             self.next[previous] = at + 1;

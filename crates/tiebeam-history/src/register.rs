@@ -1,23 +1,24 @@
 use crate::Model;
 
-/// One value, as a key holds it. Whoever writes chooses a value that nobody else does, or less is found.
+/// A single value, such as that of a key. Each write should use a unique value; otherwise the check finds fewer
+/// violations.
 #[derive(Clone, Copy, Debug)]
 pub struct Register;
 
-/// What is asked of a [`Register`], and answered. A value that isn't there is none.
+/// An operation on a [`Register`] with its result. `None` stands for a missing value.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum RegisterOperation {
-    /// This was read.
+    /// A read that returned this value.
     Read(Option<u64>),
-    /// This was written, or may have been.
+    /// A write of this value, which may have no answer.
     Write(u64),
-    /// The first was to be replaced by the second.
+    /// A compare-and-set.
     Replace {
-        /// What had to be there.
+        /// The value that the register had to hold.
         expected: Option<u64>,
-        /// What was to take its place.
+        /// The new value.
         value: u64,
-        /// Whether it did; none if there was no answer.
+        /// Whether the value was replaced, or `None` if there was no answer.
         was_done: Option<bool>,
     },
 }

@@ -44,8 +44,8 @@ pub enum KvError {
     /// The store refused the operation. Nothing was changed.
     #[error("key store refused the request: {0}")]
     Refused(String),
-    /// The store dropped this client's session before the transaction was answered, so the outcome is unknown. That happens only
-    /// after 10,000 other clients have used the store in the meantime.
+    /// The store dropped this client's session before the transaction was answered, so the outcome is unknown. That
+    /// happens only after 10,000 other clients have used the store in the meantime.
     #[error("session of this client has expired; the transaction may have been applied")]
     Forgotten,
     /// The store's answer can't be decoded.
@@ -113,7 +113,8 @@ impl Kv {
                     CommandReply::Txn(TxnReply::Invalid(reason)) => return Err(KvError::Refused(reason)),
                     CommandReply::Txn(reply) => return Ok(reply),
                     CommandReply::SessionExpired if answer.was_tried_before => return Err(KvError::Forgotten),
-                    // The handle was idle until its session expired. Nothing was changed, so a new session can send the transaction.
+                    // The handle was idle until its session expired. Nothing was changed, so a new session can send the
+                    // transaction.
                     CommandReply::SessionExpired => self.session.set_expired(request.id.session),
                     other => return Err(unexpected_reply(&other)),
                 }
@@ -191,8 +192,8 @@ impl Kv {
         Ok(self.query_pairs(&Query::Get(key.to_owned())).await?.pairs.pop())
     }
 
-    /// Returns the pair of `key` from any replica. The answer may be stale, even older than that of an earlier call, but it needs
-    /// no majority.
+    /// Returns the pair of `key` from any replica. The answer may be stale, even older than that of an earlier call,
+    /// but it needs no majority.
     ///
     /// # Errors
     /// Returns [`KvError::Unreachable`] if no replica can be reached.
@@ -213,8 +214,8 @@ impl Kv {
         Ok(into_page(decode(&answer)?)?.pairs.pop())
     }
 
-    /// Returns all pairs whose keys begin with `prefix`, in order of key. The list is read in pages. A pair that changes in the
-    /// meantime appears once, in its old or new form.
+    /// Returns all pairs whose keys begin with `prefix`, in order of key. The list is read in pages. A pair that
+    /// changes in the meantime appears once, in its old or new form.
     ///
     /// # Errors
     /// Returns [`KvError`]. A read changes nothing.
@@ -231,8 +232,8 @@ impl Kv {
         }
     }
 
-    /// Returns the first `limit` pairs of `keys` after the key `after`, in order, and at most 1,000 pairs or about 4 MiB. All pairs
-    /// are from one revision, and the read is linearizable. The page is empty only if no pairs are left.
+    /// Returns the first `limit` pairs of `keys` after the key `after`, in order, and at most 1,000 pairs or about 4
+    /// MiB. All pairs are from one revision, and the read is linearizable. The page is empty only if no pairs are left.
     ///
     /// # Errors
     /// Returns [`KvError`]. A read changes nothing.
@@ -240,8 +241,8 @@ impl Kv {
         self.query_pairs(&Query::List { keys: keys.clone(), after: after.to_owned(), limit }).await
     }
 
-    /// Drops the history of changes up to `revision`; the pairs stay. Without compaction the store keeps the last 50,000 revisions,
-    /// up to 32 MiB.
+    /// Drops the history of changes up to `revision`; the pairs stay. Without compaction the store keeps the last
+    /// 50,000 revisions, up to 32 MiB.
     ///
     /// # Errors
     /// Returns [`KvError`]. The compaction may still have happened.

@@ -1,8 +1,8 @@
 //! Reads, writes and watches the cluster's keys from any node.
 //!
-//! One replicated group holds all keys: the cluster's configuration, the catalogue of topics, names and locks. Every change gets
-//! the next **revision**. Each key records the revision that created it and the revision that last changed it. A transaction
-//! compares before it writes, as in etcd: compare, then, else.
+//! One replicated group holds all keys: the cluster's configuration, the catalogue of topics, names and locks. Every
+//! change gets the next **revision**. Each key records the revision that created it and the revision that last changed
+//! it. A transaction compares before it writes, as in etcd: compare, then, else.
 //!
 //! | call | guarantee |
 //! |---|---|
@@ -17,8 +17,8 @@
 //! | [`settings::Settings`] | holds the cluster's configuration: validated, versioned and watchable |
 //! | [`Kv::lock`], [`Kv::campaign`] | admit one holder at a time, with a fencing token that grows |
 //!
-//! When an acknowledgement is lost, the client sends the transaction again, and the store still applies it only once: each handle
-//! has a session that numbers its transactions (`client/session.rs`).
+//! When an acknowledgement is lost, the client sends the transaction again, and the store still applies it only once:
+//! each handle has a session that numbers its transactions (`client/session.rs`).
 
 mod change;
 mod client;

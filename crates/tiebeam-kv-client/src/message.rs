@@ -1,5 +1,5 @@
-//! The commands in the store's log, and the queries that replicas answer. Only [`Kv`](crate::Kv) and the state machine in `tiebeam-kv`
-//! need them.
+//! The commands in the store's log, and the queries that replicas answer. Only [`Kv`](crate::Kv) and the state machine
+//! in `tiebeam-kv` need them.
 
 use std::borrow::Cow;
 use std::time::Duration;

@@ -1,11 +1,12 @@
 //! Shared configuration of a cluster: JSON values by path, validated, versioned and watchable.
 //!
-//! A setting applies to all nodes, or to one node, where it overrides the general one. Each version records who made it and when,
-//! and can be restored. A schema applies to a path and all paths below it that have no nearer schema, and no client can set a value
-//! that violates it. Schemas use a subset of JSON Schema: types, bounds, enumerations, lists and objects. A schema with any other
-//! keyword is refused.
+//! A setting applies to all nodes, or to one node, where it overrides the general one. Each version records who made it
+//! and when, and can be restored. A schema applies to a path and all paths below it that have no nearer schema, and no
+//! client can set a value that violates it. Schemas use a subset of JSON Schema: types, bounds, enumerations, lists and
+//! objects. A schema with any other keyword is refused.
 //!
-//! Settings are stored in [tables](crate::table). Reads are linearizable, or come from memory with [`Settings::mirror`].
+//! Settings are stored in [tables](crate::table). Reads are linearizable, or come from memory with
+//! [`Settings::mirror`].
 
 mod schema;
 
@@ -22,13 +23,15 @@ pub const VERSIONS_KEPT: u64 = 100;
 /// The largest number of parts in a path.
 pub const DEPTH_MAX: usize = 8;
 
-/// Errors of operations on settings. Nothing was changed, except that after an error of the store the outcome may be unknown.
+/// Errors of operations on settings. Nothing was changed, except that after an error of the store the outcome may be
+/// unknown.
 #[derive(Debug, thiserror::Error)]
 #[non_exhaustive]
 pub enum SettingsError {
     /// The path has too many parts, or a part has characters other than letters, digits, dots, hyphens and underscores.
     #[error(
-        "path {0:?} is not valid: use 1 to {DEPTH_MAX} parts of letters, digits, dots, hyphens and underscores, separated by /"
+        "path {0:?} is not valid: use 1 to {DEPTH_MAX} parts of letters, digits, dots, hyphens and underscores, \
+         separated by /"
     )]
     Path(String),
     /// The value violates the schema.
@@ -52,7 +55,7 @@ pub enum SettingsError {
         reason: String,
     },
     /// The value can't be decoded as the requested type.
-    #[error("value of {path} has another type than expected")]
+    #[error("value of {path} does not have the expected type")]
     Type {
         /// The path of the setting.
         path: String,
@@ -169,10 +172,11 @@ impl Settings {
     pub async fn get<T: DeserializeOwned>(&self, path: &str) -> Result<Option<T>, SettingsError> {
         let own = self.find(Some(&self.node), path).await?.filter(|own| own.value.is_some());
         let found = if own.is_some() { own } else { self.find(None, path).await? };
-        typed(path, found.and_then(|found| found.value))
+        decode_value(path, found.and_then(|found| found.value))
     }
 
-    /// Returns the current version of the setting for `node`, or of the one for all nodes. That version may be a removal.
+    /// Returns the current version of the setting for `node`, or of the one for all nodes. That version may be a
+    /// removal.
     ///
     /// # Errors
     /// Returns [`SettingsError::Table`].
@@ -180,7 +184,8 @@ impl Settings {
         Ok(self.kv.table::<Setting>().read(&Setting::row_key(node, path)).await?)
     }
 
-    /// Changes the setting for `node` or the one for all nodes, and returns its new version. With none as `value`, removes it.
+    /// Changes the setting for `node` or the one for all nodes, and returns its new version. With none as `value`,
+    /// removes it.
     ///
     /// # Errors
     /// Returns [`SettingsError::Path`], [`SettingsError::Refused`] and [`SettingsError::Table`].
@@ -194,8 +199,8 @@ impl Settings {
         Ok(self.set_first_valid(node, path, &[value], by).await?.0)
     }
 
-    /// Changes a setting to the first of `values` that its schema allows, and returns the new version and value. Use it for text
-    /// with several readings: `10` is a number, unless the schema requires a string.
+    /// Changes a setting to the first of `values` that its schema allows, and returns the new version and value. Use it
+    /// for text with several readings: `10` is a number, unless the schema requires a string.
     ///
     /// # Errors
     /// Fails as [`Settings::set`] does. [`SettingsError::Refused`] describes the first value.
@@ -253,11 +258,12 @@ impl Settings {
         self.set(node, path, before.value, by).await
     }
 
-    /// Sets the schema of `path` and of all paths below it that have no nearer schema. With none as `schema`, removes it.
+    /// Sets the schema of `path` and of all paths below it that have no nearer schema. With none as `schema`, removes
+    /// it.
     ///
     /// # Errors
-    /// Returns [`SettingsError::Schema`], and [`SettingsError::Refused`] if a current value violates the schema. The old schema
-    /// then stays.
+    /// Returns [`SettingsError::Schema`], and [`SettingsError::Refused`] if a current value violates the schema. The
+    /// old schema then stays.
     pub fn set_schema<'a>(&'a self, path: &'a str, schema: Option<Value>) -> BoxFuture<'a, Result<(), SettingsError>> {
         Box::pin(async move {
             check_path(path)?;
@@ -268,7 +274,8 @@ impl Settings {
                 return Ok(());
             };
             schema::check_schema(&schema).map_err(|reason| SettingsError::Schema { path: path.to_owned(), reason })?;
-            // The schema applies from here on, so a value that is set concurrently either satisfies it or is found below.
+            // The schema applies from here on, so a value that is set concurrently either satisfies it or is found
+            // below.
             schemas.write(&Schema { path: path.to_owned(), schema }).await?;
             for setting in self.kv.table::<Setting>().list("").await? {
                 let Some(value) = &setting.value else { continue };
@@ -305,8 +312,8 @@ impl Settings {
         Ok(self.kv.table::<Setting>().watch().await?)
     }
 
-    /// Reads all settings into memory, and follows their changes until the mirror is dropped. Its reads are local, so they are fast
-    /// and work without a majority.
+    /// Reads all settings into memory, and follows their changes until the mirror is dropped. Its reads are local, so
+    /// they are fast and work without a majority.
     ///
     /// # Errors
     /// Returns [`SettingsError::Table`].
@@ -324,13 +331,13 @@ impl SettingsMirror {
     /// Returns [`SettingsError::Type`].
     pub fn get<T: DeserializeOwned>(&self, path: &str) -> Result<Option<T>, SettingsError> {
         let value = |node| self.now.get(&Setting::row_key(node, path))?.value.clone();
-        typed(path, value(Some(self.node.as_str())).or_else(|| value(None)))
+        decode_value(path, value(Some(self.node.as_str())).or_else(|| value(None)))
     }
 }
 
-fn typed<T: DeserializeOwned>(path: &str, value: Option<Value>) -> Result<Option<T>, SettingsError> {
-    let typed = value.map(serde_json::from_value).transpose();
-    typed.map_err(|source| SettingsError::Type { path: path.to_owned(), source })
+fn decode_value<T: DeserializeOwned>(path: &str, value: Option<Value>) -> Result<Option<T>, SettingsError> {
+    let decoded = value.map(serde_json::from_value).transpose();
+    decoded.map_err(|source| SettingsError::Type { path: path.to_owned(), source })
 }
 
 fn check_path(path: &str) -> Result<(), SettingsError> {
@@ -378,8 +385,8 @@ async fn write_version(rows: &mut Transaction, mut next: Setting) -> Result<u64,
     Ok(next.version)
 }
 
-/// Checks `value` against the schema nearest to `path`. The transaction reads all paths that could have a nearer schema, so it
-/// fails if one is added concurrently.
+/// Checks `value` against the schema nearest to `path`. The transaction reads all paths that could have a nearer
+/// schema, so it fails if one is added concurrently.
 async fn check_against_schema(
     rows: &mut Transaction,
     path: &str,

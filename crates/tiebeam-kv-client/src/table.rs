@@ -1,8 +1,8 @@
 //! Typed tables on top of the key store, with indexes, transactions, watches and in-memory mirrors.
 //!
-//! Tables do what Mnesia does for Erlang, but a network partition can't split them: rows are as linearizable as all keys. A row is
-//! stored as JSON under `tables/NAME/rows/KEY`, so fields can be added later and `tiebeam kv` can show it. Each index entry is a
-//! key of its own that changes in the same transaction.
+//! Tables do what Mnesia does for Erlang, but a network partition can't split them: rows are as linearizable as all
+//! keys. A row is stored as JSON under `tables/NAME/rows/KEY`, so fields can be added later and `tiebeam kv` can show
+//! it. Each index entry is a key of its own that changes in the same transaction.
 //!
 //! ```no_run
 //! use futures::FutureExt;
@@ -20,7 +20,8 @@
 //!
 //! async fn move_one(kv: &Kv) -> Result<(), TableError> {
 //!     kv.transaction(|rows| async move {
-//!         if let (Some(mut from), Some(mut to)) = (rows.read::<Account>("a").await?, rows.read::<Account>("b").await?) {
+//!         let accounts = (rows.read::<Account>("a").await?, rows.read::<Account>("b").await?);
+//!         if let (Some(mut from), Some(mut to)) = accounts {
 //!             from.cents -= 1;
 //!             to.cents += 1;
 //!             rows.write(&from).await?;
@@ -58,8 +59,8 @@ pub trait Row: Serialize + DeserializeOwned + Send + Sync + 'static {
     /// Returns the row's key within the table.
     fn key(&self) -> String;
 
-    /// Returns the values by which [`Table::find`] finds this row, each with the name of its index. Several rows may have the same
-    /// value.
+    /// Returns the values by which [`Table::find`] finds this row, each with the name of its index. Several rows may
+    /// have the same value.
     fn indexes(&self) -> Vec<(&'static str, String)> {
         Vec::new()
     }
@@ -69,7 +70,8 @@ pub trait Row: Serialize + DeserializeOwned + Send + Sync + 'static {
 #[derive(Debug, thiserror::Error)]
 #[non_exhaustive]
 pub enum TableError {
-    /// The key store failed or a limit was exceeded. A transaction may have been applied unless [`KvError`] says otherwise.
+    /// The key store failed or a limit was exceeded. A transaction may have been applied unless [`KvError`] says
+    /// otherwise.
     #[error(transparent)]
     Kv(#[from] KvError),
     /// The key's value is not a row of this table.
@@ -164,16 +166,16 @@ impl<R: Row> Table<R> {
         let mut retries = RetryBackoff::default();
         loop {
             let mut rows = self.kv.begin_transaction();
-            let was_there = rows.delete::<R>(key).await?;
+            let existed = rows.delete::<R>(key).await?;
             if rows.commit().await? {
-                return Ok(was_there);
+                return Ok(existed);
             }
             retries.wait().await?;
         }
     }
 
-    /// Returns the rows whose keys begin with `prefix`, in order of key and as they were at one revision. An empty prefix returns
-    /// all rows.
+    /// Returns the rows whose keys begin with `prefix`, in order of key and as they were at one revision. An empty
+    /// prefix returns all rows.
     ///
     /// # Errors
     /// Returns [`TableError`].
@@ -181,8 +183,8 @@ impl<R: Row> Table<R> {
         self.kv.snapshot(&Keys::Prefix(row_key::<R>(prefix))).await?.pairs.iter().map(decode_row).collect()
     }
 
-    /// Returns the rows that have `value` in `index`, in order of key. A row that changes in the meantime is included if it has the
-    /// value when it is read.
+    /// Returns the rows that have `value` in `index`, in order of key. A row that changes in the meantime is included
+    /// if it has the value when it is read.
     ///
     /// # Errors
     /// Returns [`TableError`].
@@ -213,8 +215,8 @@ impl<R: Row> TableWatch<R> {
     /// Waits for the next change, and returns all rows that changed in the same transaction. Cancel safe.
     ///
     /// # Errors
-    /// Returns [`KvError::Compacted`] if changes were dropped before they could be read, as [`Watch::next`] does, and
-    /// Returns [`TableError::Row`].
+    /// Returns [`KvError::Compacted`] if changes were dropped before they could be read, as [`Watch::next`] does, or
+    /// [`TableError::Row`].
     pub async fn next(&mut self) -> Result<Vec<RowChange<R>>, TableError> {
         let changes = self.watch.next().await?.changes;
         let changed = |change: crate::Change| {

@@ -1,4 +1,5 @@
-//! Clients for linearizability tests. They read, write and replace keys, and record what they saw, for `tiebeam-history` to check.
+//! Clients for linearizability tests. They read, write and replace keys, and record what they saw, for
+//! `tiebeam-history` to check.
 
 use std::collections::BTreeMap;
 
@@ -73,11 +74,11 @@ impl Caller {
             }
             Intent::Write(value) => {
                 let written = self.kv.put(key, value.to_le_bytes().to_vec()).await;
-                Some((RegisterOperation::Write(value), answered(written)?.is_some()))
+                Some((RegisterOperation::Write(value), known_outcome(written)?.is_some()))
             }
             Intent::Replace((expected, revision), value) => {
                 let txn = Txn::put_if(key, revision, value.to_le_bytes().to_vec());
-                let reply = answered(self.kv.txn(&txn).await)?;
+                let reply = known_outcome(self.kv.txn(&txn).await)?;
                 let was_done = reply.map(|reply| matches!(reply, TxnReply::Done(_)));
                 Some((RegisterOperation::Replace { expected, value, was_done }, was_done.is_some()))
             }
@@ -90,7 +91,7 @@ fn number(pair: &Pair) -> Option<u64> {
 }
 
 /// Returns the answer, `Some(None)` if the outcome is unknown, or `None` if nothing was changed.
-fn answered<T>(result: Result<T, KvError>) -> Option<Option<T>> {
+fn known_outcome<T>(result: Result<T, KvError>) -> Option<Option<T>> {
     match result {
         Ok(answer) => Some(Some(answer)),
         Err(KvError::Invalid(_) | KvError::Refused(_)) => None,

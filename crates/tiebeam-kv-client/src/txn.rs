@@ -138,7 +138,8 @@ pub struct Txn {
 pub enum TxnReply {
     /// All comparisons held, and the operations of `then` were applied at this revision.
     Done(Revision),
-    /// A comparison failed. Contains the compared keys that exist, in the order of the comparisons, up to 8 MiB in total.
+    /// A comparison failed. Contains the compared keys that exist, in the order of the comparisons, up to 8 MiB in
+    /// total.
     Conflict(Vec<Pair>),
     /// The transaction is not valid, for this reason. Nothing was changed.
     Invalid(String),
@@ -174,7 +175,8 @@ impl Txn {
         Self { then, ..Self::default() }
     }
 
-    /// Makes a transaction that sets `key` if it was last changed at `revision`; revision 0 requires that it doesn't exist.
+    /// Makes a transaction that sets `key` if it was last changed at `revision`; revision 0 requires that it doesn't
+    /// exist.
     #[must_use]
     pub fn put_if(key: impl Into<String>, revision: Revision, value: impl Into<Bytes>) -> Self {
         let key = key.into();

@@ -38,8 +38,8 @@ impl History {
         }
     }
 
-    /// Returns about a megabyte of changes after the revision `after`, and the revision up to which they are complete. `now` is the
-    /// store's current revision.
+    /// Returns about a megabyte of changes after the revision `after`, and the revision up to which they are complete.
+    /// `now` is the store's current revision.
     ///
     /// # Errors
     /// Returns the first revision that can be read, if the next one can't.
@@ -61,8 +61,8 @@ impl History {
             if let Some(changes) = filtered(changes, keys) {
                 bytes += size_in_bytes(&changes);
                 if bytes > ANSWER_BYTES_MAX {
-                    // This revision alone exceeds the largest answer, so it counts as compacted: the caller has to read the keys
-                    // instead.
+                    // This revision alone exceeds the largest answer, so it counts as compacted: the caller has to read
+                    // the keys instead.
                     return if found.is_empty() { Err(Revision(changes.revision.0 + 1)) } else { Ok((upto, found)) };
                 }
                 found.push(changes);
@@ -96,7 +96,8 @@ const HISTORY_BYTES_MAX: usize = 32 * 1024 * 1024;
 const CHANGE_OVERHEAD_BYTES: usize = 64;
 /// The size at which an answer is complete, in bytes.
 const ANSWER_BYTES_TARGET: usize = 1024 * 1024;
-/// The largest answer, in bytes. Every transaction fits, but the deletion of a hundred thousand keys under one prefix may not.
+/// The largest answer, in bytes. Every transaction fits, but the deletion of a hundred thousand keys under one prefix
+/// may not.
 const ANSWER_BYTES_MAX: usize = codec::VALUE_BYTES_MAX - 32 * 1024;
 
 #[cfg(test)]

@@ -32,9 +32,9 @@ async fn revoke_expired(group: &Group<KvState>, timers: &LeaseTimers) {
         let now = tiebeam_world::now() + early;
         let Some((expired, next)) = timers.take_expired(now, REVOKED_PER_ENTRY_MAX) else { return };
         if expired.is_empty() {
-            let rest = next.map_or(LEASE_MAX, |next| next.since(now));
+            let until_next = next.map_or(LEASE_MAX, |next| next.since(now));
             // After either event the next expiry must be determined again.
-            let _ = tiebeam_world::timeout(rest, timers.lease_added()).await;
+            let _ = tiebeam_world::timeout(until_next, timers.lease_added()).await;
         } else if let Err(error) = group.propose(encode(&Command::RevokeLeases(expired))).await {
             tracing::debug!(%error, "expired leases were not revoked; the next leader revokes them");
             return;

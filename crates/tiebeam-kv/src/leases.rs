@@ -1,11 +1,11 @@
 //! Leases delete the keys attached to them when nobody renews them.
 //!
-//! The log records when a lease is granted and when it ends. Only the leader knows when each lease expires, by its own monotonic
-//! clock and in memory, so renewing a hundred thousand leases writes nothing. A new leader restarts every lease with its full TTL.
-//! A lease may therefore last longer than its TTL, but never shorter.
+//! The log records when a lease is granted and when it ends. Only the leader knows when each lease expires, by its own
+//! monotonic clock and in memory, so renewing a hundred thousand leases writes nothing. A new leader restarts every
+//! lease with its full TTL. A lease may therefore last longer than its TTL, but never shorter.
 //!
-//! Further reading: "Leases: An Efficient Fault-Tolerant Mechanism for Distributed File Cache Consistency" (Gray and Cheriton,
-//! 1989).
+//! Further reading: "Leases: An Efficient Fault-Tolerant Mechanism for Distributed File Cache Consistency" (Gray and
+//! Cheriton, 1989).
 
 use std::cmp::Reverse;
 use std::collections::{BTreeSet, BinaryHeap, HashMap, HashSet};

@@ -1,7 +1,8 @@
 //! Stores keys and values: the state machine that each replica of the key store runs.
 //!
-//! [`KvState`] is a pure function of the commands in its log. [`expire_leases`] runs beside it and ends the leases that nobody renews.
-//! The client is in `tiebeam-kv-client`. This crate exports it, too, so programs need only one of the two.
+//! [`KvState`] is a pure function of the commands in its log. [`expire_leases`] runs beside it and ends the leases that
+//! nobody renews. The client is in `tiebeam-kv-client`. This crate exports it, too, so programs need only one of the
+//! two.
 
 mod deprecated;
 mod history;

@@ -15,8 +15,8 @@ const PAGE_MAX: usize = 256;
 /// Neighbouring pages with fewer entries in total are merged.
 const PAGE_MIN: usize = PAGE_MAX / 2;
 
-/// A [`BTreeMap`] split into pages. Clones share all pages, and copy a page when they first change it. Cloning therefore costs one
-/// reference count per page. The serialized form equals that of the map.
+/// A [`BTreeMap`] split into pages. Clones share all pages, and copy a page when they first change it. Cloning
+/// therefore costs one reference count per page. The serialized form equals that of the map.
 ///
 /// Existing crates allocate for each entry, use unsafe code, or have a licence that this project doesn't accept.
 #[derive(Clone, Debug)]

@@ -1,8 +1,8 @@
 //! Remembers the outcome of recent transactions, so that a transaction that is sent twice is applied once.
 //!
-//! A client opens a session and numbers its transactions. If an acknowledgement is lost, the client sends the transaction again
-//! under the same number and gets the original answer. Each request also says up to which number the client has all answers, so the
-//! store keeps few outcomes.
+//! A client opens a session and numbers its transactions. If an acknowledgement is lost, the client sends the
+//! transaction again under the same number and gets the original answer. Each request also says up to which number the
+//! client has all answers, so the store keeps few outcomes.
 //!
 //! Further reading: Raft thesis, 6.3; "Implementing Linearizability at Large Scale and Low Latency" (Lee et al., 2015).
 

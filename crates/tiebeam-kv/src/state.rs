@@ -86,7 +86,7 @@ impl KvState {
 
     /// Returns why the operations can't be applied, before any of them is.
     fn check_ops(&self, ops: &[Op]) -> Result<(), String> {
-        let mut more = 0;
+        let mut added_bytes = 0;
         for op in ops {
             let Op::Put { key, value, lease } = op else { continue };
             if let Some(lease) = lease.filter(|lease| !self.leases.contains(*lease)) {
@@ -94,10 +94,10 @@ impl KvState {
                     "key {key:?} can't be attached to lease {lease}, which has ended or never existed"
                 ));
             }
-            more += (KEY_OVERHEAD_BYTES + key.len() + value.len()) as u64;
+            added_bytes += (KEY_OVERHEAD_BYTES + key.len() + value.len()) as u64;
         }
         // A value that is replaced still counts here, so a full store can't replace a value by a larger one.
-        if more > 0 && self.bytes + more > STORE_BYTES_MAX {
+        if added_bytes > 0 && self.bytes + added_bytes > STORE_BYTES_MAX {
             return Err(format!("store is full: {} of {STORE_BYTES_MAX} bytes are used; delete keys", self.bytes));
         }
         Ok(())
@@ -167,7 +167,8 @@ impl KvState {
             RequestStatus::BeyondWindow => {
                 let RequestId { sequence, lowest_pending, .. } = id;
                 TxnReply::Invalid(format!(
-                    "request {sequence} is {SEQUENCE_WINDOW} or more above request {lowest_pending}, which has no answer yet"
+                    "request {sequence} is {SEQUENCE_WINDOW} or more above request {lowest_pending}, \
+                     which has no answer yet"
                 ))
             }
         };
@@ -371,13 +372,13 @@ mod tests {
         assert_eq!(state, KvState::default());
     }
 
-    fn sent(id: (u64, u64, u64), txn: &Txn) -> Bytes {
+    fn txn_command(id: (u64, u64, u64), txn: &Txn) -> Bytes {
         let (session, sequence, lowest_pending) = id;
         encode(&Command::Txn { id: RequestId { session, sequence, lowest_pending }, txn: Cow::Borrowed(txn) })
     }
 
-    /// The client sends the first put again because its acknowledgement was lost. If the store applied it again, a reader would see
-    /// the values `1`, `2` and `1` after only two puts.
+    /// The client sends the first put again because its acknowledgement was lost. If the store applied it again, a
+    /// reader would see the values `1`, `2` and `1` after only two puts.
     #[test]
     fn repeated_put_does_not_overwrite_a_later_one() {
         let mut state = KvState::default();
@@ -385,12 +386,12 @@ mod tests {
             decode::<CommandReply>(&state.apply(5, &encode(&Command::OpenSession))).unwrap(),
             CommandReply::SessionOpened(5)
         );
-        let first = sent((5, 0, 0), &put("a", "1"));
+        let first = txn_command((5, 0, 0), &put("a", "1"));
         let reply = state.apply(6, &first);
-        state.apply(7, &sent((5, 1, 0), &put("a", "2")));
+        state.apply(7, &txn_command((5, 1, 0), &put("a", "2")));
         assert_eq!(state.apply(8, &first), reply, "the original answer");
         assert_eq!((&state.get("a").unwrap().value[..], state.revision()), (&b"2"[..], Revision(2)));
-        let unknown_session = state.apply(9, &sent((4, 0, 0), &put("a", "3")));
+        let unknown_session = state.apply(9, &txn_command((4, 0, 0), &put("a", "3")));
         assert_eq!(decode::<CommandReply>(&unknown_session).unwrap(), CommandReply::SessionExpired);
         assert_eq!(state.revision(), Revision(2));
     }
@@ -400,19 +401,19 @@ mod tests {
     fn refused_transaction_stays_refused_when_its_comparison_holds_again() {
         let mut state = KvState::default();
         state.apply(1, &encode(&Command::OpenSession));
-        state.apply(2, &sent((1, 0, 0), &put("a", "1")));
-        let create = sent((1, 1, 1), &Txn::put_if("a", Revision(0), "2"));
+        state.apply(2, &txn_command((1, 0, 0), &put("a", "1")));
+        let create = txn_command((1, 1, 1), &Txn::put_if("a", Revision(0), "2"));
         let reply = |bytes: Bytes| decode::<CommandReply>(&bytes).unwrap();
         assert!(matches!(reply(state.apply(3, &create)), CommandReply::Txn(TxnReply::Conflict(_))));
         let delete = Txn::of(vec![Op::Delete(Keys::One("a".to_owned()))]);
-        state.apply(4, &sent((1, 2, 1), &delete));
+        state.apply(4, &txn_command((1, 2, 1), &delete));
         assert_eq!(reply(state.apply(5, &create)), CommandReply::Txn(TxnReply::Conflict(Vec::new())));
         assert_eq!(state.get("a"), None);
     }
 
     #[test]
     fn bytes_of_a_transaction_are_golden() {
-        let bytes = sent((9, 4, 3), &Txn::put_if("k", Revision(7), "v"));
+        let bytes = txn_command((9, 4, 3), &Txn::put_if("k", Revision(7), "v"));
         assert_eq!(bytes[..], [4, 1, 9, 4, 3, 1, 1, b'k', 0, 7, 1, 0, 1, b'k', 1, b'v', 0, 0]);
     }
 
@@ -453,7 +454,7 @@ mod tests {
             state.apply(id, &encode(&Command::OpenSession));
             for (index, number) in (2..).zip(order) {
                 let txn = put(&format!("k{}", number % 3), &number.to_string());
-                state.apply(index, &sent((id, number, 0), &txn));
+                state.apply(index, &txn_command((id, number, 0), &txn));
                 if !seen.contains(&number) {
                     seen.push(number);
                     once.commit(&txn);

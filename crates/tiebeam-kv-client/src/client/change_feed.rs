@@ -1,5 +1,5 @@
-//! Reads the store's changes once for all watches of a handle and its clones, so ten thousand watches cost the store as much as
-//! one.
+//! Reads the store's changes once for all watches of a handle and its clones, so ten thousand watches cost the store as
+//! much as one.
 
 use std::collections::{BTreeMap, HashMap};
 use std::sync::{Arc, Mutex, MutexGuard};
@@ -42,8 +42,8 @@ struct Subscriber {
     changes: mpsc::Sender<Changes>,
 }
 
-/// Receives changes as they arrive. It ends when too many changes are queued or when the feed can't continue. The history has what
-/// was missed.
+/// Receives changes as they arrive. It ends when too many changes are queued or when the feed can't continue. The
+/// history has what was missed.
 #[derive(Debug)]
 pub(super) struct Subscription {
     feed: Arc<ChangeFeed>,
@@ -86,17 +86,18 @@ impl ChangeFeed {
         Some(Subscription { feed: Arc::clone(self), id, changes })
     }
 
-    /// Returns the store's revision if it is below `seen`, which means that the store was restored from an older backup. Returns
-    /// none if that isn't the case or the store can't be reached.
+    /// Returns the store's revision if it is below `seen`, which means that the store was restored from an older
+    /// backup. Returns none if that isn't the case or the store can't be reached.
     pub(super) async fn regressed_revision(&self, seen: Revision) -> Option<Revision> {
         let query = encode(&Query::Get(String::new()));
         let revision = |answer: &[u8]| match decode(answer) {
             Ok(QueryReply::Pairs { revision, .. }) => Some(revision),
             _ => None,
         };
-        // Any replica can show that the store has reached `seen`. If this one hasn't, only the leader knows the store's revision.
-        let near = self.client.query_stale(&self.route, &query, TIMEOUT).await.ok()??;
-        if revision(&near)? >= seen {
+        // Any replica can show that the store has reached `seen`. If this one hasn't, only the leader knows the store's
+        // revision.
+        let stale = self.client.query_stale(&self.route, &query, TIMEOUT).await.ok()??;
+        if revision(&stale)? >= seen {
             return None;
         }
         revision(&self.client.query(&self.route, &query, TIMEOUT).await.ok()?).filter(|now| *now < seen)
@@ -117,8 +118,8 @@ impl ChangeFeed {
                 }
                 // There were no changes, or no replica can be reached. Both can last long.
                 Ok(None) | Err(_) if !has_regressed => {}
-                // The feed fell too far behind, or the store was restored from an older backup. Each watch continues from the
-                // history.
+                // The feed fell too far behind, or the store was restored from an older backup. Each watch continues
+                // from the history.
                 _ => state.subscribers.clear(),
             }
             if state.subscribers.is_empty() {
@@ -169,23 +170,23 @@ impl State {
 
     /// Sends each subscriber the changes of its keys, all changes of a revision at once.
     fn deliver(&mut self, changes: &Changes) {
-        let mut concerned: BTreeMap<u64, Vec<usize>> = BTreeMap::new();
+        let mut indexes_by_subscriber: BTreeMap<u64, Vec<usize>> = BTreeMap::new();
         for (at, change) in changes.changes.iter().enumerate() {
             let prefixes =
                 self.prefix_lengths.keys().filter_map(|length| self.by_prefix.get(change.key.get(..*length)?));
             let ranges = self.by_range.iter().filter(|id| self.subscribers[id].keys.contains(&change.key));
             for id in self.by_key.get(&change.key).into_iter().chain(prefixes).flatten().chain(ranges) {
-                concerned.entry(*id).or_default().push(at);
+                indexes_by_subscriber.entry(*id).or_default().push(at);
             }
         }
-        for (id, at) in concerned {
+        for (id, at) in indexes_by_subscriber {
             let subscriber = &self.subscribers[&id];
             if changes.revision <= subscriber.seen {
                 continue;
             }
-            let concerning = at.into_iter().map(|at| changes.changes[at].clone()).collect();
+            let matching = at.into_iter().map(|at| changes.changes[at].clone()).collect();
             // A slow subscriber is dropped, and its watch continues from the history at its own pace.
-            if subscriber.changes.try_send(Changes { revision: changes.revision, changes: concerning }).is_err() {
+            if subscriber.changes.try_send(Changes { revision: changes.revision, changes: matching }).is_err() {
                 self.remove(id);
             }
         }

@@ -22,7 +22,8 @@ impl Kv {
     /// Takes a lease with a TTL of 1 second to 1 day, and renews it in the background.
     ///
     /// # Errors
-    /// Returns [`KvError::Refused`] if the TTL is out of range or the store has too many leases, and [`KvError::Unreachable`].
+    /// Returns [`KvError::Refused`] if the TTL is out of range or the store has too many leases, and
+    /// [`KvError::Unreachable`].
     pub fn lease(&self, ttl: Duration) -> BoxFuture<'_, Result<Lease, KvError>> {
         Box::pin(async move {
             let requested_at = tiebeam_world::now();
@@ -37,8 +38,8 @@ impl Kv {
         })
     }
 
-    /// Takes a lease without renewing it. Call [`Kv::keep_lease_alive`] to renew it. For callers that can't hold a [`Lease`], such
-    /// as HTTP handlers.
+    /// Takes a lease without renewing it. Call [`Kv::keep_lease_alive`] to renew it. For callers that can't hold a
+    /// [`Lease`], such as HTTP handlers.
     ///
     /// # Errors
     /// Fails as [`Kv::lease`] does.
@@ -66,8 +67,8 @@ impl Kv {
         self.propose(&Command::RevokeLeases(vec![id])).await.map(drop)
     }
 
-    /// Renews a lease until it has ended, or may have. The deadline counts from before each request, and the store's from after it,
-    /// so this side gives up first.
+    /// Renews a lease until it has ended, or may have. The deadline counts from before each request, and the store's
+    /// from after it, so this side gives up first.
     async fn keep_alive_until_ended(&self, id: LeaseId, ttl: Duration, mut expires_at: Instant) {
         loop {
             tiebeam_world::sleep(ttl / 3).await;
@@ -91,8 +92,8 @@ impl Lease {
         self.id
     }
 
-    /// Waits until the lease has ended, or may have ended because the store can't be reached. From then on, the attached keys may
-    /// belong to someone else.
+    /// Waits until the lease has ended, or may have ended because the store can't be reached. From then on, the
+    /// attached keys may belong to someone else.
     pub async fn ended(&self) {
         // The sender is gone only when the runtime shuts down.
         let _ = self.has_ended.clone().wait_for(|ended| *ended).await;

@@ -16,15 +16,16 @@ pub struct HeldLock {
 impl Kv {
     /// Waits for the lock `name` and acquires it. Callers acquire it in the order in which they asked.
     ///
-    /// A holder can be paused for longer than its lease lasts, and learn late that someone else holds the lock. Whatever the lock
-    /// protects must therefore refuse a request whose [`HeldLock::fence`] is smaller than one that it has seen.
+    /// A holder can be paused for longer than its lease lasts, and learn late that someone else holds the lock. The
+    /// protected resource must therefore refuse a request whose [`HeldLock::fence`] is smaller than one that it has
+    /// seen.
     ///
-    /// Dropping the future does not leave the queue: the lease may still acquire the lock. Call this again with the same lease, or
-    /// revoke the lease.
+    /// Dropping the future does not leave the queue: the lease may still acquire the lock. Call this again with the
+    /// same lease, or revoke the lease.
     ///
     /// # Errors
-    /// Returns [`KvError::LeaseEnded`] if `lease` ends while this waits, [`KvError::Refused`] if it had already ended, and
-    /// Returns [`KvError`].
+    /// Returns [`KvError::LeaseEnded`] if `lease` ends while this waits, [`KvError::Refused`] if it had already ended,
+    /// or another [`KvError`].
     pub async fn lock(&self, name: &str, lease: &Lease) -> Result<HeldLock, KvError> {
         self.campaign(name, Bytes::new(), lease).await
     }
@@ -68,7 +69,8 @@ impl Kv {
         }
     }
 
-    /// Returns the value and the fencing token of the holder of the lock or leadership `name`, or none if nobody holds it.
+    /// Returns the value and the fencing token of the holder of the lock or leadership `name`, or none if nobody holds
+    /// it.
     ///
     /// # Errors
     /// Returns [`KvError`].
@@ -77,7 +79,7 @@ impl Kv {
         Ok(waiting.into_iter().next().map(|pair| (pair.value, pair.created)))
     }
 
-    /// Returns the holder and all who wait, in order, and a revision from which changes to this queue can be watched.
+    /// Returns the holder and all waiters, in order, and a revision from which changes to this queue can be watched.
     async fn lock_queue(&self, name: &str) -> Result<(Revision, Vec<Pair>), KvError> {
         // The revision is read first, so a watch from there sees all changes that happen while the queue is read.
         let revision = self.range(&Keys::One(String::new()), "", 0).await?.revision;

@@ -4,8 +4,8 @@ use super::{Kv, KvError, Lease};
 use crate::txn::{Compare, Keys, Op, Revision, Test, Txn, TxnReply};
 
 impl Kv {
-    /// Adds `by` to a counter and returns the sum. Each call counts exactly once. The key holds decimal digits; a missing key
-    /// counts as 0.
+    /// Adds `by` to a counter and returns the sum. Each call counts exactly once. The key holds decimal digits; a
+    /// missing key counts as 0.
     ///
     /// # Errors
     /// Returns [`KvError::Refused`] if the key holds anything else or the sum exceeds 64 bits, and [`KvError`].
@@ -25,8 +25,8 @@ impl Kv {
         }
     }
 
-    /// Waits at the barrier `name` until `count` callers, each with its own lease, have arrived. The barrier then stays open, and
-    /// later callers pass at once. A caller whose lease ends no longer counts.
+    /// Waits at the barrier `name` until `count` callers, each with its own lease, have arrived. The barrier then stays
+    /// open, and later callers pass at once. A caller whose lease ends no longer counts.
     ///
     /// # Errors
     /// Returns [`KvError::LeaseEnded`] if `lease` ends while this waits, and [`KvError`].
@@ -34,17 +34,17 @@ impl Kv {
         let (open, waiting) = (format!("barriers/{name}/open"), format!("barriers/{name}/waits/"));
         let mine = format!("{waiting}{}", lease.id());
         let all = Keys::Prefix(format!("barriers/{name}/"));
-        let come = Op::Put { key: mine.clone(), value: "".into(), lease: Some(lease.id()) };
-        let mut seen = match self.txn(&Txn::of(vec![come])).await? {
+        let arrive = Op::Put { key: mine.clone(), value: "".into(), lease: Some(lease.id()) };
+        let mut seen = match self.txn(&Txn::of(vec![arrive])).await? {
             TxnReply::Done(revision) => revision,
             other => return Err(KvError::Refused(format!("{other:?}"))),
         };
         loop {
-            let there = self.list(&format!("barriers/{name}/")).await?;
-            if there.iter().any(|pair| pair.key == open) {
+            let arrived = self.list(&format!("barriers/{name}/")).await?;
+            if arrived.iter().any(|pair| pair.key == open) {
                 return self.delete(Keys::One(mine)).await.map(drop);
             }
-            if there.len() >= count {
+            if arrived.len() >= count {
                 let absent = Compare { key: open.clone(), test: Test::Created(Revision(0)) };
                 // A failed comparison means that another caller has opened the barrier.
                 self.txn(&Txn { compare: vec![absent], ..Txn::of(vec![Op::put(&open, "")]) }).await?;

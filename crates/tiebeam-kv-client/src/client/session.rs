@@ -8,7 +8,8 @@ use tokio::sync::Notify;
 
 use crate::message::{RequestId, SEQUENCE_WINDOW};
 
-/// The session of a handle and its clones. It is opened when it is first needed, and again after the store has dropped it.
+/// The session of a handle and its clones. It is opened when it is first needed, and again after the store has dropped
+/// it.
 #[derive(Debug, Default)]
 pub(super) struct Session {
     window: Mutex<Window>,
@@ -117,7 +118,8 @@ mod tests {
         session.begin_request().unwrap();
     }
 
-    /// Numbers start again with each session. Dropping a request of an old session must not free a number of the new one.
+    /// Numbers start again with each session. Dropping a request of an old session must not free a number of the new
+    /// one.
     #[test]
     fn requests_of_an_expired_session_have_no_effect() {
         let session = Session::default();

@@ -7,14 +7,15 @@ use crate::message::{Query, QueryReply};
 use crate::txn::{Keys, Pair, Revision};
 
 impl Kv {
-    /// Returns all of `keys` as they were at one revision, however many they are. Use it for backups. Keys that are attached to a
-    /// lease are left out, since the lease isn't part of the copy.
+    /// Returns all of `keys` as they were at one revision, however many they are. Use it for backups. Keys that are
+    /// attached to a lease are left out, since the lease isn't part of the copy.
     ///
-    /// The pairs are read in pages while others write. All changes since the first page are then applied to what was read.
+    /// The pairs are read in pages while others write. All changes since the first page are then applied to what was
+    /// read.
     ///
     /// # Errors
-    /// Returns [`KvError::Compacted`] if the store has already dropped some of these changes, in which case a retry can help, and
-    /// Returns [`KvError`].
+    /// Returns [`KvError::Compacted`] if the store has already dropped some of these changes, in which case a retry can
+    /// help, or another [`KvError`].
     pub fn snapshot<'a>(&'a self, keys: &'a Keys) -> BoxFuture<'a, Result<Page, KvError>> {
         Box::pin(async move {
             let mut pairs_by_key: BTreeMap<String, Pair> = BTreeMap::new();
@@ -50,9 +51,9 @@ impl Kv {
             QueryReply::Compacted { first } => return Err(KvError::Compacted { first }),
             other => return Err(KvError::Refused(format!("unexpected answer: {other:?}"))),
         };
-        for of_one in changes {
-            let revision = of_one.revision;
-            for change in of_one.changes {
+        for batch in changes {
+            let revision = batch.revision;
+            for change in batch.changes {
                 let before = pairs_by_key.remove(&change.key);
                 let Some(value) = change.value else { continue };
                 let created = before.map_or(revision, |before| before.created);

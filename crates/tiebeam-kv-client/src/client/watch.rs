@@ -18,15 +18,16 @@ pub struct Watch {
     ready: VecDeque<Changes>,
     /// None while this watch reads from the history.
     subscription: Option<Subscription>,
-    /// Whether the feed was ahead when this watch tried to subscribe. It then waits for the next change before it tries again.
+    /// Whether the feed was ahead when this watch tried to subscribe. It then waits for the next change before it tries
+    /// again.
     is_behind: bool,
 }
 
 impl Kv {
     /// Watches all changes of `keys` after the revision `after`, or from now on.
     ///
-    /// At most 256 revisions are queued for a watch that isn't polled. After that it continues from the history, and reports an
-    /// error if the history no longer has what it missed.
+    /// At most 256 revisions are queued for a watch that isn't polled. After that it continues from the history, and
+    /// reports an error if the history no longer has what it missed.
     ///
     /// # Errors
     /// Returns [`KvError`] if `after` is none and the current revision can't be read.
@@ -42,13 +43,13 @@ impl Kv {
 }
 
 impl Watch {
-    /// Waits for the next revision that changes watched keys, and returns all of these changes. While no replica can be reached, it
-    /// keeps waiting. Cancel safe.
+    /// Waits for the next revision that changes watched keys, and returns all of these changes. While no replica can be
+    /// reached, it keeps waiting. Cancel safe.
     ///
     /// # Errors
-    /// Returns [`KvError::Compacted`] if changes were dropped before this watch could read them; the next call continues with those
-    /// that are known. It returns the same error if the store was restored from an older backup and has not reached the revision
-    /// that this watch has seen. What was read before may then be gone.
+    /// Returns [`KvError::Compacted`] if changes were dropped before this watch could read them; the next call
+    /// continues with those that are known. It returns the same error if the store was restored from an older backup
+    /// and has not reached the revision that this watch has seen. What was read before may then be gone.
     pub async fn next(&mut self) -> Result<Changes, KvError> {
         self.next_changes().await
     }

@@ -1,9 +1,9 @@
 //! Validates settings against a subset of JSON Schema (ADR 0021).
 //!
-//! These keywords are checked: `type`, `enum`, `const`; `minimum`, `maximum`; `minLength`, `maxLength` (in characters); `items`,
-//! `minItems`, `maxItems`; `properties`, `required`, `additionalProperties` (true or false). These are ignored: `title`,
-//! `description`, `default`, `examples` and `$schema`. A schema with any other keyword is refused, since it would look as if that
-//! keyword were checked.
+//! These keywords are checked: `type`, `enum`, `const`; `minimum`, `maximum`; `minLength`, `maxLength` (in characters);
+//! `items`, `minItems`, `maxItems`; `properties`, `required`, `additionalProperties` (true or false). These are
+//! ignored: `title`, `description`, `default`, `examples` and `$schema`. A schema with any other keyword is refused,
+//! since it would look as if that keyword were checked.
 
 use std::cmp::Ordering;
 
@@ -42,13 +42,13 @@ pub(super) fn check_schema(schema: &Value) -> Result<(), String> {
 pub(super) fn check_value(schema: &Value, value: &Value) -> Result<(), String> {
     let Value::Object(keywords) = schema else { return Ok(()) };
     for (keyword, bound) in keywords {
-        if !holds(keyword, bound, value) {
+        if !satisfies(keyword, bound, value) {
             return Err(format!("{value} doesn't fit {keyword} {bound}"));
         }
     }
     if let (Some(schema), Value::Array(items)) = (keywords.get("items"), value) {
-        for (place, item) in items.iter().enumerate() {
-            with_context(&place.to_string(), check_value(schema, item))?;
+        for (index, item) in items.iter().enumerate() {
+            with_context(&index.to_string(), check_value(schema, item))?;
         }
     }
     let Value::Object(parts) = value else { return Ok(()) };
@@ -66,14 +66,18 @@ pub(super) fn check_value(schema: &Value, value: &Value) -> Result<(), String> {
 }
 
 /// Returns whether `value` satisfies one keyword. Keywords for other types are always satisfied.
-fn holds(keyword: &str, bound: &Value, value: &Value) -> bool {
+fn satisfies(keyword: &str, bound: &Value, value: &Value) -> bool {
     let length = |text: &str| text.chars().count() as u64;
     match (keyword, value) {
         ("type", _) => one_or_many(bound).iter().any(|name| name.as_str().is_some_and(|name| has_type(name, value))),
         ("enum", _) => bound.as_array().is_some_and(|all| all.iter().any(|one| are_equal(one, value))),
         ("const", _) => are_equal(bound, value),
-        ("minimum", Value::Number(number)) => bound.as_number().is_some_and(|bound| order(number, bound).is_ge()),
-        ("maximum", Value::Number(number)) => bound.as_number().is_some_and(|bound| order(number, bound).is_le()),
+        ("minimum", Value::Number(number)) => {
+            bound.as_number().is_some_and(|bound| compare_numbers(number, bound).is_ge())
+        }
+        ("maximum", Value::Number(number)) => {
+            bound.as_number().is_some_and(|bound| compare_numbers(number, bound).is_le())
+        }
         ("minLength", Value::String(text)) => bound.as_u64() <= Some(length(text)),
         ("maxLength", Value::String(text)) => bound.as_u64() >= Some(length(text)),
         ("minItems", Value::Array(items)) => bound.as_u64() <= Some(items.len() as u64),
@@ -86,7 +90,7 @@ fn holds(keyword: &str, bound: &Value, value: &Value) -> bool {
 /// Returns whether two values are equal by JSON Schema Core, 4.2.2. Numbers are compared by value, so 1 equals 1.0.
 fn are_equal(one: &Value, other: &Value) -> bool {
     match (one, other) {
-        (Value::Number(one), Value::Number(other)) => order(one, other).is_eq(),
+        (Value::Number(one), Value::Number(other)) => compare_numbers(one, other).is_eq(),
         (Value::Array(one), Value::Array(other)) => {
             one.len() == other.len() && one.iter().zip(other).all(|(one, other)| are_equal(one, other))
         }
@@ -99,12 +103,12 @@ fn are_equal(one: &Value, other: &Value) -> bool {
 }
 
 /// Compares numbers exactly. Floating-point numbers can't represent all integers above 2^53.
-fn order(one: &Number, other: &Number) -> Ordering {
+fn compare_numbers(one: &Number, other: &Number) -> Ordering {
     match (one.as_i128(), other.as_i128()) {
         (Some(one), Some(other)) => one.cmp(&other),
-        (Some(one), None) => order_mixed(one, float(other)),
-        (None, Some(other)) => order_mixed(other, float(one)).reverse(),
-        (None, None) => order_floats(float(one), float(other)),
+        (Some(one), None) => compare_integer_to_float(one, float(other)),
+        (None, Some(other)) => compare_integer_to_float(other, float(one)).reverse(),
+        (None, None) => compare_floats(float(one), float(other)),
     }
 }
 
@@ -112,14 +116,14 @@ fn float(number: &Number) -> f64 {
     number.as_f64().unwrap_or_default()
 }
 
-fn order_mixed(integer: i128, float: f64) -> Ordering {
+fn compare_integer_to_float(integer: i128, float: f64) -> Ordering {
     // The cast is exact for every integer in JSON. Larger floats saturate, and still compare correctly.
     let whole = float.trunc() as i128;
-    integer.cmp(&whole).then_with(|| order_floats(0.0, float.fract()))
+    integer.cmp(&whole).then_with(|| compare_floats(0.0, float.fract()))
 }
 
 /// JSON has no NaN, so two numbers always have an order.
-fn order_floats(one: f64, other: f64) -> Ordering {
+fn compare_floats(one: f64, other: f64) -> Ordering {
     one.partial_cmp(&other).unwrap_or(Ordering::Equal)
 }
 
@@ -195,7 +199,8 @@ mod tests {
         assert_eq!(check_value(&json!({ "type": ["string", "null"] }), &Value::Null), Ok(()));
     }
 
-    /// Cases as in the standard's own test suite ("const with 1 does not match true", "float and integers are equal up to 64-bit").
+    /// Cases as in the standard's own test suite ("const with 1 does not match true", "float and integers are equal up
+    /// to 64-bit").
     #[test]
     fn numbers_are_compared_by_value() {
         let pairs = [

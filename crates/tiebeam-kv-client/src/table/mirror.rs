@@ -12,8 +12,8 @@ use crate::txn::Revision;
 /// How long a mirror waits after an error before it reads the table again.
 const RETRY_PAUSE: Duration = Duration::from_secs(1);
 
-/// A copy of a table in this node's memory that follows the store with a short delay. Reads are local, so they are fast and work
-/// without a majority.
+/// A copy of a table in this node's memory that follows the store with a short delay. Reads are local, so they are fast
+/// and work without a majority.
 pub struct Mirror<R> {
     rows: Rows<R>,
     _follower: TaskGuard,

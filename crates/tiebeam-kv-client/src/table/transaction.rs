@@ -24,8 +24,8 @@ pub struct Transaction {
 }
 
 impl Kv {
-    /// Runs `act` as one optimistic transaction: its writes are applied only if nothing that it read has changed by then. Otherwise
-    /// `act` runs again, so it should have no other effects, and should own what it captures.
+    /// Runs `act` as one optimistic transaction: its writes are applied only if nothing that it read has changed by
+    /// then. Otherwise `act` runs again, so it should have no other effects, and should own what it captures.
     ///
     /// # Errors
     /// Returns the error of `act`, after which nothing was written, [`TableError::Overtaken`] or [`KvError`].

@@ -13,7 +13,8 @@ fn puts(keys: impl IntoIterator<Item = usize>, bytes: usize) -> Txn {
     Txn::of(keys.into_iter().map(|key| Op::put(format!("large/{key:02}"), vec![key as u8; bytes])).collect())
 }
 
-/// Fails if a replica can't read a snapshot that it wrote or received. Each snapshot is larger than the largest value in a message.
+/// Fails if a replica can't read a snapshot that it wrote or received. Each snapshot is larger than the largest value
+/// in a message.
 #[tokio::test(flavor = "multi_thread")]
 async fn store_larger_than_a_message_is_restored_and_sent() {
     let config = GroupConfig { snapshots: Snapshots::Every(8), entries_kept: 4, ..quick() };
@@ -37,8 +38,8 @@ async fn store_larger_than_a_message_is_restored_and_sent() {
     assert!(states.iter().all(|state| *state == states[0]));
 }
 
-/// Fails if the store accepts a transaction that is too large for the followers: neither it nor any later one would ever be
-/// committed.
+/// Fails if the store accepts a transaction that is too large for the followers: neither it nor any later one would
+/// ever be committed.
 #[tokio::test(flavor = "multi_thread")]
 async fn transaction_beyond_the_limit_is_refused_at_once() {
     let store = Store::start().await;

@@ -8,7 +8,8 @@ fn put_with_lease(key: &str, lease: &tiebeam_kv::Lease) -> Txn {
     Txn::of(vec![Op::Put { key: key.to_owned(), value: "x".into(), lease: Some(lease.id()) }])
 }
 
-/// Fails if a key is deleted while its lease is renewed, even across a change of leader, or stays after the renewals end.
+/// Fails if a key is deleted while its lease is renewed, even across a change of leader, or stays after the renewals
+/// end.
 #[tokio::test(flavor = "multi_thread")]
 async fn keys_stay_as_long_as_their_lease_is_kept() {
     let mut store = Store::start().await;
@@ -27,7 +28,7 @@ async fn keys_stay_as_long_as_their_lease_is_kept() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn lease_that_ended_says_so() {
+async fn lease_ends_without_a_majority_and_short_ttl_is_refused() {
     let store = Store::start().await;
     let lease = store.kv.lease(LEASE_MIN).await.unwrap();
     for node in tiebeam_log::testkit::NODES {
@@ -41,8 +42,8 @@ async fn lease_that_ended_says_so() {
     assert!(matches!(refused, Err(KvError::Refused(reason)) if reason.contains("1s to 86400s")));
 }
 
-/// Each holder increments a counter by reading and writing it. Fails if two hold the lock at once, or if a fencing token doesn't
-/// grow.
+/// Each holder increments a counter by reading and writing it. Fails if two hold the lock at once, or if a fencing
+/// token doesn't grow.
 #[tokio::test(flavor = "multi_thread")]
 async fn lock_has_one_holder_at_a_time() {
     let store = Store::start().await;
@@ -52,7 +53,7 @@ async fn lock_has_one_holder_at_a_time() {
             let lease = kv.lease(Duration::from_secs(10)).await.unwrap();
             let mut fences = Vec::new();
             for _ in 0..5 {
-                let held = kv.lock("door", &lease).await.unwrap();
+                let held = kv.lock("counter", &lease).await.unwrap();
                 let (before, fence) = kv.get("guarded").await.unwrap().map_or((0, 0), |pair| {
                     let text = String::from_utf8(pair.value.to_vec()).unwrap();
                     let (count, fence) = text.split_once(' ').unwrap();
@@ -79,8 +80,8 @@ async fn leadership_passes_on_when_its_lease_ends() {
     let (first, second) = (store.new_handle(), store.new_handle());
     let lease = first.lease(LEASE_MIN).await.unwrap();
     let held = first.campaign("chair", "a", &lease).await.unwrap();
-    let waits = second.lease(Duration::from_secs(10)).await.unwrap();
-    let next = second.campaign("chair", "b", &waits);
+    let second_lease = second.lease(Duration::from_secs(10)).await.unwrap();
+    let next = second.campaign("chair", "b", &second_lease);
     let holder = async {
         let before = store.kv.holder("chair").await.unwrap().unwrap();
         drop(lease);

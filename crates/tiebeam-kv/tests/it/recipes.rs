@@ -29,16 +29,16 @@ async fn additions_count_once_each() {
 
 /// Fails if a caller passes before all have arrived, or if one stays blocked.
 #[tokio::test]
-async fn barrier_opens_when_all_have_come() {
+async fn barrier_opens_when_all_have_arrived() {
     let store = Store::start().await;
     let wait = |kv: tiebeam_kv::Kv| async move {
         let lease = kv.lease(Duration::from_secs(60)).await.unwrap();
-        kv.add("come", 1).await.unwrap();
+        kv.add("arrived", 1).await.unwrap();
         kv.barrier("start", 3, &lease).await.unwrap();
-        kv.add("come", 0).await.unwrap()
+        kv.add("arrived", 0).await.unwrap()
     };
-    let come = futures::future::join_all((0..3).map(|_| wait(store.new_handle()))).await;
-    assert_eq!(come, [3, 3, 3]);
+    let arrived = futures::future::join_all((0..3).map(|_| wait(store.new_handle()))).await;
+    assert_eq!(arrived, [3, 3, 3]);
     assert_eq!(wait(store.new_handle()).await, 4, "it stays open");
 }
 

@@ -5,7 +5,7 @@ use tiebeam_kv::{Change, Keys, KvError, Op, Revision, Txn, Watch};
 use crate::store::Store;
 
 /// Receives changes until they cover `count` revisions.
-async fn take(watch: &mut Watch, count: usize) -> Vec<(u64, Vec<String>)> {
+async fn receive_revisions(watch: &mut Watch, count: usize) -> Vec<(u64, Vec<String>)> {
     let mut seen = Vec::new();
     while seen.len() < count {
         let changes = watch.next().await.unwrap();
@@ -21,7 +21,7 @@ async fn watch_misses_nothing_while_leaders_change() {
     let mut store = Store::start().await;
     let kv = store.new_handle();
     let mut watch = kv.watch(Keys::Prefix("w/".to_owned()), Some(Revision(0))).await.unwrap();
-    let watched = tiebeam_world::spawn("test.watch", async move { take(&mut watch, 90).await });
+    let watched = tiebeam_world::spawn("test.watch", async move { receive_revisions(&mut watch, 90).await });
     let mut put = Vec::new();
     for round in 0..3 {
         for number in 0..30 {
@@ -47,9 +47,9 @@ async fn transaction_arrives_whole_and_only_at_watches_of_its_keys() {
     for _ in 0..2 {
         let then = ["a", "b", "c", "d"].map(|key| Op::put(key, "x"));
         kv.txn(&Txn::of(then.into())).await.unwrap();
-        assert_eq!(take(&mut of_b, 1).await[0].1, ["b"]);
-        assert_eq!(take(&mut of_range, 1).await[0].1, ["b", "c"]);
-        assert_eq!(take(&mut of_all, 1).await[0].1, ["a", "b", "c", "d"]);
+        assert_eq!(receive_revisions(&mut of_b, 1).await[0].1, ["b"]);
+        assert_eq!(receive_revisions(&mut of_range, 1).await[0].1, ["b", "c"]);
+        assert_eq!(receive_revisions(&mut of_all, 1).await[0].1, ["a", "b", "c", "d"]);
     }
 }
 
@@ -59,7 +59,7 @@ async fn slow_watch_continues_from_the_history() {
     let store = Store::start().await;
     let mut watch = store.kv.watch(Keys::One("k".to_owned()), None).await.unwrap();
     store.kv.put("k", "first").await.unwrap();
-    take(&mut watch, 1).await;
+    receive_revisions(&mut watch, 1).await;
     // From here on the watch uses the feed.
     assert!(tiebeam_world::timeout(Duration::from_millis(100), watch.next()).await.is_err());
     let puts = (0..1000).map(|n| {
@@ -68,11 +68,12 @@ async fn slow_watch_continues_from_the_history() {
     });
     let mut put = futures::future::join_all(puts).await;
     put.sort_unstable();
-    let seen: Vec<u64> = take(&mut watch, 1000).await.into_iter().map(|(revision, _)| revision).collect();
+    let seen: Vec<u64> = receive_revisions(&mut watch, 1000).await.into_iter().map(|(revision, _)| revision).collect();
     assert_eq!(seen, put);
 }
 
-/// Fails if a watch that is ahead of the store waits silently until the store catches up, and misses all changes until then.
+/// Fails if a watch that is ahead of the store waits silently until the store catches up, and misses all changes until
+/// then.
 #[tokio::test(flavor = "multi_thread")]
 async fn watch_ahead_of_the_store_reports_it_and_continues() {
     let store = Store::start().await;
@@ -83,7 +84,7 @@ async fn watch_ahead_of_the_store_reports_it_and_continues() {
     let reported = tiebeam_world::timeout(Duration::from_secs(30), watch.next()).await.expect("the watch reports it");
     assert!(matches!(reported, Err(KvError::Compacted { first: Revision(6) })), "{reported:?}");
     store.kv.put("k", "y").await.unwrap();
-    assert_eq!(take(&mut watch, 1).await[0].0, 6);
+    assert_eq!(receive_revisions(&mut watch, 1).await[0].0, 6);
 }
 
 /// In Jepsen's tests, etcd's watches skipped compacted changes without an error.
@@ -97,6 +98,6 @@ async fn watch_reports_compacted_changes_and_continues() {
     store.cluster.settled().await;
     let mut watch = store.kv.watch(Keys::One("k".to_owned()), Some(Revision(1))).await.unwrap();
     assert!(matches!(watch.next().await, Err(KvError::Compacted { first: Revision(4) })));
-    let seen: Vec<u64> = take(&mut watch, 2).await.into_iter().map(|(revision, _)| revision).collect();
+    let seen: Vec<u64> = receive_revisions(&mut watch, 2).await.into_iter().map(|(revision, _)| revision).collect();
     assert_eq!(seen, [4, 5]);
 }
