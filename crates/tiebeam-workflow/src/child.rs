@@ -8,10 +8,10 @@ use crate::client::{OperateError, StartDeployedError, StartError, Started, Workf
 use crate::query::{InstanceDetails, Status};
 
 /// How long one request waits for the end of a child, before it is repeated.
-const END_WAIT: Duration = Duration::from_secs(60);
+const WAIT_TIMEOUT: Duration = Duration::from_secs(60);
 
 /// The pause after a partition didn't answer, and before the status of a stuck child is read again.
-const PAUSE: Duration = Duration::from_secs(1);
+const RETRY_DELAY: Duration = Duration::from_secs(1);
 
 /// A workflow that another workflow starts.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -28,12 +28,12 @@ enum Origin {
 }
 
 impl ChildWorkflow {
-    /// Names code that every node has registered.
+    /// Selects workflow code that every node has registered.
     pub fn registered(name: impl Into<String>, input: impl Into<Bytes>) -> Self {
         Self { name: name.into(), origin: Origin::Code, input: input.into() }
     }
 
-    /// Names a deployed definition, whose newest version runs. `input` is JSON text.
+    /// Selects a deployed definition, whose newest version runs. `input` is JSON text.
     pub fn deployed(name: impl Into<String>, input: impl Into<Bytes>) -> Self {
         Self { name: name.into(), origin: Origin::Deployed { version: None }, input: input.into() }
     }
@@ -50,7 +50,7 @@ impl ChildWorkflow {
     /// Starts the child as `id` unless it exists, and repeats that until the outcome is known.
     pub(crate) async fn start(&self, workflows: &Workflows, id: &str) -> Result<Started, ChildError> {
         loop {
-            let unknown: String = match self.origin {
+            let reason: String = match self.origin {
                 Origin::Code => match workflows.start(id, &self.name, self.input.clone()).await {
                     Ok(started) => return Ok(started),
                     Err(StartError::Refused { refusal, .. }) => return Err(ChildError::Refused(refusal.to_string())),
@@ -67,8 +67,8 @@ impl ChildWorkflow {
                     }
                 }
             };
-            tracing::debug!(child = id, error = unknown, "start of a child has no outcome, trying again");
-            tiebeam_world::sleep(PAUSE).await;
+            tracing::debug!(child = id, error = reason, "start of a child has no outcome, trying again");
+            tiebeam_world::sleep(RETRY_DELAY).await;
         }
     }
 }
@@ -82,26 +82,26 @@ pub(crate) enum ChildError {
     Refused(String),
 }
 
-/// Waits for the end of a child that `started` says how it was found. None if it was forgotten.
+/// Waits until a child has ended. `started` is the result of its start. Returns `None` if the child was removed.
 ///
-/// A child that failed earlier is retried, because its parent runs the step again. A stuck child hasn't ended: an operator has to retry or
-/// resolve it.
+/// A child that failed earlier is retried, because its parent runs the step again. A stuck child hasn't ended: an
+/// operator has to retry or resolve it.
 pub(crate) async fn wait_for_end(workflows: &Workflows, id: &str, started: Started) -> Option<InstanceDetails> {
     while started == Started::Before(Status::Failed)
         && let Err(OperateError::Workflows(error)) = workflows.retry(id).await
     {
         tracing::debug!(child = id, %error, "retry of a child has no outcome, trying again");
-        tiebeam_world::sleep(PAUSE).await;
+        tiebeam_world::sleep(RETRY_DELAY).await;
     }
     loop {
-        match workflows.wait(id, END_WAIT).await {
+        match workflows.wait(id, WAIT_TIMEOUT).await {
             Ok(Some(child)) if child.view.status.is_finished() => return Some(child),
             Ok(Some(child)) if child.view.status != Status::Stuck => {}
             Ok(None) => return None,
-            Ok(Some(_)) => tiebeam_world::sleep(PAUSE).await,
+            Ok(Some(_)) => tiebeam_world::sleep(RETRY_DELAY).await,
             Err(error) => {
-                tracing::debug!(child = id, %error, "a child can't be asked, trying again");
-                tiebeam_world::sleep(PAUSE).await;
+                tracing::debug!(child = id, %error, "status of a child can't be read, trying again");
+                tiebeam_world::sleep(RETRY_DELAY).await;
             }
         }
     }

@@ -39,7 +39,7 @@ pub fn partition_of(id: &str) -> u32 {
 pub struct NewInstance {
     /// The id of the instance, unique in the cluster. Starting an existing id changes nothing.
     pub id: String,
-    /// Names the code.
+    /// The name under which the workflow code is registered.
     pub definition: String,
     /// The input of the code.
     pub input: Bytes,
@@ -63,7 +63,7 @@ pub enum StartError {
     Refused {
         /// Which instance.
         id: String,
-        /// Which rule it breaks.
+        /// The rule that the request violates.
         #[source]
         refusal: Refusal,
     },
@@ -149,7 +149,7 @@ impl Workflows {
             for (at, new) in instances.into_iter().enumerate() {
                 by_partition.entry(partition_of(&new.id)).or_default().push((at, new));
             }
-            let all = by_partition.into_iter().map(|(partition, items)| self.start_in(partition, items));
+            let all = by_partition.into_iter().map(|(partition, items)| self.start_in_partition(partition, items));
             let mut results: Vec<(usize, Result<Started, StartError>)> =
                 join_all(all).await.into_iter().flatten().collect();
             results.sort_by_key(|(at, _)| *at);
@@ -173,7 +173,7 @@ impl Workflows {
     /// # Errors
     /// [`WorkflowsError`]
     pub async fn status(&self, id: &str) -> Result<Option<InstanceView>, WorkflowsError> {
-        match self.ask(partition_of(id), &Query::Instance { id: id.to_owned() }).await? {
+        match self.query_partition(partition_of(id), &Query::Instance { id: id.to_owned() }).await? {
             Answer::Instance(view) => Ok(view),
             other => Err(unexpected(partition_of(id), &other)),
         }
@@ -195,7 +195,7 @@ impl Workflows {
     /// # Errors
     /// [`WorkflowsError`]
     pub async fn counts_of(&self, partition: u32) -> Result<Counts, WorkflowsError> {
-        match self.ask(partition, &Query::Counts).await? {
+        match self.query_partition(partition, &Query::Counts).await? {
             Answer::Counts(counts) => Ok(counts),
             other => Err(unexpected(partition, &other)),
         }
@@ -212,7 +212,7 @@ impl Workflows {
         after: Option<String>,
         limit: u32,
     ) -> Result<Vec<InstanceView>, WorkflowsError> {
-        match self.ask(partition, &Query::Unfinished { after, limit }).await? {
+        match self.query_partition(partition, &Query::Unfinished { after, limit }).await? {
             Answer::Unfinished(page) => Ok(page),
             other => Err(unexpected(partition, &other)),
         }
@@ -223,13 +223,13 @@ impl Workflows {
     /// # Errors
     /// [`WorkflowsError`]
     pub async fn unfinished_journal(&self, id: &str, from: u32, limit: u32) -> Result<Vec<Event>, WorkflowsError> {
-        match self.ask(partition_of(id), &Query::Journal { id: id.to_owned(), from, limit }).await? {
+        match self.query_partition(partition_of(id), &Query::Journal { id: id.to_owned(), from, limit }).await? {
             Answer::Journal(events) => Ok(events),
             other => Err(unexpected(partition_of(id), &other)),
         }
     }
 
-    async fn start_in(
+    async fn start_in_partition(
         &self,
         partition: u32,
         items: Vec<(usize, NewInstance)>,
@@ -269,16 +269,25 @@ impl Workflows {
         })
     }
 
-    /// As [`Workflows::ask`], but waits up to about `timeout` until there is an answer. Returns `None` if there is none
-    /// by then.
-    async fn peek(&self, partition: u32, query: &Query, timeout: Duration) -> Result<Option<Answer>, WorkflowsError> {
+    /// As [`Workflows::query_partition`], but waits up to about `timeout` until there is an answer. Returns `None` if
+    /// there is none by then.
+    async fn query_stale(
+        &self,
+        partition: u32,
+        query: &Query,
+        timeout: Duration,
+    ) -> Result<Option<Answer>, WorkflowsError> {
         let answer = self.client.query_stale(&self.routes[partition as usize], &query.encode(), timeout).await;
         let answer = answer.map_err(|source| WorkflowsError::Client { partition, source })?;
         let decode = |answer: Bytes| Answer::decode(&answer);
         answer.map(decode).transpose().map_err(|source| WorkflowsError::Decode { partition, source })
     }
 
-    fn ask<'a>(&'a self, partition: u32, query: &'a Query) -> BoxFuture<'a, Result<Answer, WorkflowsError>> {
+    fn query_partition<'a>(
+        &'a self,
+        partition: u32,
+        query: &'a Query,
+    ) -> BoxFuture<'a, Result<Answer, WorkflowsError>> {
         Box::pin(async move {
             let Some(route) = self.routes.get(partition as usize) else {
                 let answer = format!("there are {PARTITIONS} partitions, from 0");

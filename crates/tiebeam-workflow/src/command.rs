@@ -7,19 +7,19 @@ use tiebeam_wire::codec::{self, DecodeError};
 use crate::event::{Event, RecordedEvent};
 use crate::query::Status;
 
-/// Version of commands and replies; golden bytes in the tests keep it honest.
+/// Version of commands and replies; tests with golden bytes detect changes of the format.
 pub(crate) const COMMAND_VERSION: u8 = 1;
 
-/// A command to a partition. The order of variants and fields is the format.
+/// A command to a partition. The order of variants and fields is part of the format.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum Command {
-    /// Begins an instance. Idempotent by id: a second start changes nothing, whatever it carries.
+    /// Starts an instance. Idempotent by id: a second start changes nothing, whatever it carries.
     Start {
-        /// Names the instance, within all partitions.
+        /// The id of the instance, unique across all partitions.
         id: String,
-        /// Names the code.
+        /// The name under which the workflow code is registered.
         definition: String,
-        /// What the code is given.
+        /// The input of the code.
         input: Bytes,
     },
     /// Adds events to a journal, if it has exactly `position` events: a compare-and-set.
@@ -52,7 +52,7 @@ pub enum Command {
     /// Adds a version of a definition, unless its newest version has the same source. Only the partition of the name
     /// accepts this.
     Deploy {
-        /// Names the definition.
+        /// The name of the definition.
         name: String,
         /// The text of the definition, JSON or YAML.
         source: String,
@@ -65,9 +65,9 @@ pub enum Command {
     Send {
         /// Which instance.
         id: String,
-        /// Drawn at random by the sender.
+        /// A random id that the sender chooses.
         message_id: u64,
-        /// What is sent.
+        /// The message.
         message: Message,
     },
     /// Resumes a stuck instance, or a failed one from before the event that made it fail.
@@ -77,11 +77,11 @@ pub enum Command {
         /// When the retry was requested, in milliseconds since 1970.
         at_ms: i64,
     },
-    /// Marks a stuck or failed instance as resolved, so that it is no dead letter any more.
+    /// Marks a stuck or failed instance as resolved, so that it is no longer a dead letter.
     Resolve {
         /// Which instance.
         id: String,
-        /// What was done, for people.
+        /// A human-readable note on what was done.
         note: String,
     },
     /// Starts an instance with the history of another one up to some event.
@@ -94,7 +94,7 @@ pub enum Command {
     /// Removes a definition, so that no further instance starts with it. Running instances keep their version. Only the
     /// partition of the name accepts this.
     RemoveDefinition {
-        /// Names the definition.
+        /// The name of the definition.
         name: String,
         /// When the removal was requested, in milliseconds since 1970.
         at_ms: i64,
@@ -106,7 +106,7 @@ pub enum Command {
 pub enum Message {
     /// Asks the instance to end. Code runs its compensations first.
     Cancel {
-        /// Why, for people.
+        /// The human-readable reason.
         reason: String,
     },
     /// A signal that the instance waits for, or will wait for.
@@ -120,7 +120,7 @@ pub enum Message {
     TakeTask {
         /// Number of the task in its execution.
         task: u64,
-        /// What the worker calls itself; may be empty.
+        /// The name of the worker; may be empty.
         worker: String,
     },
     /// Reports the progress or the outcome of a task. Refused unless the instance waits for it.
@@ -129,7 +129,7 @@ pub enum Message {
         token: String,
         /// When the worker reported it, in milliseconds since 1970.
         at_ms: i64,
-        /// How it stands.
+        /// Its status.
         report: TaskReport,
     },
 }
@@ -148,27 +148,27 @@ pub enum TaskReport {
     Failed {
         /// Name of the error, which definitions can retry and catch.
         error: String,
-        /// What happened, for people.
+        /// A human-readable description of the failure.
         cause: String,
     },
 }
 
-/// Begins an instance. Idempotent by id.
+/// Starts an instance. Idempotent by id.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct StartInstance {
-    /// Names the instance, within all partitions.
+    /// The id of the instance, unique across all partitions.
     pub id: String,
-    /// Names the definition or the code.
+    /// The name of the definition or the code.
     pub definition: String,
     /// The version of the deployed definition, from 1; 0 for code.
     pub version: u32,
-    /// What the instance is given.
+    /// The input of the instance.
     pub input: Bytes,
     /// When it was started, in milliseconds since 1970.
     pub at_ms: i64,
 }
 
-/// Begins an instance with a history.
+/// Starts an instance with a history.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Fork {
     /// The instance.
@@ -210,7 +210,7 @@ pub struct Sleep {
 /// One version of a definition in Amazon States Language.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Definition {
-    /// Names the definition.
+    /// The name of the definition.
     pub name: String,
     /// From 1.
     pub version: u32,
@@ -286,11 +286,11 @@ impl Message {
 /// A partition's reply to a command.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum Reply {
-    /// The instance was begun by this command.
+    /// The instance was started by this command.
     Started,
     /// An instance of that id exists; nothing changed.
     AlreadyStarted {
-        /// How it stands.
+        /// Its status.
         status: Status,
     },
     /// The events are in the journal, because of this command or an equal earlier one.
@@ -310,14 +310,14 @@ pub enum Reply {
     },
     /// The instance is finished or stuck and takes no events; nothing changed.
     Ended {
-        /// How it stands.
+        /// Its status.
         status: Status,
     },
     /// The stuck instance continues.
     Resumed,
     /// The instance isn't stuck; nothing changed.
     NotStuck {
-        /// How it stands.
+        /// Its status.
         status: Status,
     },
     /// There is no such instance, or it was removed.
@@ -344,7 +344,7 @@ pub enum Reply {
     },
     /// The message is in the inbox, because of this command or an equal earlier one.
     Sent,
-    /// The instance is no dead letter any more.
+    /// The instance is no longer a dead letter.
     Resolved,
     /// The instance doesn't wait for that task, or not for a worker; nothing changed.
     NoTask,
@@ -385,13 +385,13 @@ pub enum Refusal {
         what: String,
         /// Its size.
         size: u64,
-        /// The least.
+        /// The minimum size.
         min: u64,
-        /// The most.
+        /// The maximum size.
         max: u64,
     },
     /// Too many instances are unfinished.
-    #[error("partition has {limit} unfinished instances, the most it may")]
+    #[error("partition has reached its limit of {limit} unfinished instances")]
     Full {
         /// The limit.
         limit: u64,
@@ -419,16 +419,16 @@ pub enum Refusal {
     /// Too many messages wait for the instance.
     #[error("inbox would have more than {messages} messages or {bytes} bytes")]
     InboxFull {
-        /// Most messages.
+        /// The maximum number of messages.
         messages: u64,
-        /// Most bytes.
+        /// The maximum size in bytes.
         bytes: u64,
     },
-    /// The instance can't go on without its history, which was removed.
-    #[error("the history of the instance was removed, without which it can't go on")]
+    /// The instance can't continue without its history, which was removed.
+    #[error("the instance can't continue, because its history was removed")]
     HistoryRemoved,
     /// The partition has no room for another definition.
-    #[error("definitions would have more than {limit} bytes, though all that can be removed are")]
+    #[error("definitions would have more than {limit} bytes, even after removing all unused versions")]
     DefinitionsFull {
         /// The limit.
         limit: u64,

@@ -48,7 +48,8 @@ pub fn parse_definition(source: &str) -> Result<StateMachine, Vec<DefinitionProb
         let errors = problems.into_iter().filter(|problem| problem.severity == Severity::Error);
         errors.map(|problem| at(problem.location, problem.message)).collect::<Vec<_>>()
     })?;
-    let problems: Vec<_> = unsupported_resources(&machine).into_iter().map(|(place, why)| at(place, why)).collect();
+    let problems: Vec<_> =
+        unsupported_resources(&machine).into_iter().map(|(location, why)| at(location, why)).collect();
     if problems.is_empty() { Ok(machine) } else { Err(problems) }
 }
 
@@ -58,7 +59,8 @@ pub(crate) fn name_problem(name: &str) -> Option<String> {
     let is_valid = (1..=DEFINITION_NAME_BYTES_MAX).contains(&name.len()) && name.bytes().all(is_legal);
     (!is_valid).then(|| {
         format!(
-            "name {name:?} is not valid: use 1 to {DEFINITION_NAME_BYTES_MAX} letters, digits, dots, hyphens or underscores"
+            "name {name:?} is not valid: use 1 to {DEFINITION_NAME_BYTES_MAX} letters, digits, dots, hyphens or \
+             underscores"
         )
     })
 }

@@ -17,16 +17,16 @@ const ADDED_EVENTS_MAX: usize = 1_000;
 /// How a task ends in a dry run.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum TaskOutcome {
-    /// It has a result.
+    /// The task succeeds.
     Succeeded {
         /// The result, as JSON text; empty for an empty object.
         output: Bytes,
     },
-    /// It fails, and so do all further attempts.
+    /// The task fails, and so do all further attempts.
     Failed {
         /// Name of the error, which definitions can retry and catch.
         error: String,
-        /// What happened, for people.
+        /// A human-readable description of the failure.
         cause: String,
     },
 }
@@ -41,7 +41,7 @@ pub struct DryRun {
     pub history: Vec<HistoryEntry>,
     /// How many entries of the history really happened. The others would have followed.
     pub recorded: usize,
-    /// States whose task would run, though nobody knows with which outcome.
+    /// States whose task would run, but has no known outcome.
     pub unknown: Vec<String>,
     /// States whose recorded outcome was used although their input would have been different.
     pub assumed: Vec<String>,
@@ -54,7 +54,7 @@ pub enum DryRunError {
     /// The history can't be read.
     #[error(transparent)]
     History(#[from] HistoryError),
-    /// Only a definition says what follows without running anything.
+    /// The instance runs code. Only a definition can be simulated without running its tasks.
     #[error("workflow {0:?} runs code; a dry run needs a deployed definition")]
     Code(String),
     /// The history has no event of that number.
@@ -67,7 +67,7 @@ pub enum DryRunError {
         /// How many there are.
         count: u64,
     },
-    /// No task can end differently there.
+    /// The event belongs to no task whose outcome could be replaced.
     #[error(
         "no task ended at event {event} of workflow {id:?} or after it in the same state; choose an event of a task"
     )]
@@ -78,7 +78,7 @@ pub enum DryRunError {
         event: u64,
     },
     /// The result isn't JSON.
-    #[error("the result of the task is no JSON: {0}")]
+    #[error("the result of the task is not valid JSON: {0}")]
     Output(String),
 }
 
@@ -95,11 +95,11 @@ struct RecordedOutcome {
     event: Event,
 }
 
-/// Replays an instance up to the end of the task to which entry number `event` of its history belongs, and goes on with `outcome`. Later
-/// tasks end as they did in the journal, waits pass at once, and compensations succeed.
+/// Replays an instance up to the end of the task to which entry number `event` of its history belongs, and continues
+/// with `outcome`. Later tasks end as they did in the journal, waits pass at once, and compensations succeed.
 ///
 /// # Errors
-/// A text if the journal can't be replayed.
+/// A message if the journal can't be replayed.
 pub(crate) fn run(
     source: &str,
     details: &InstanceDetails,
@@ -108,18 +108,18 @@ pub(crate) fn run(
     outcome: &TaskOutcome,
 ) -> Result<Result<DryRun, DryRunError>, String> {
     let mut outcomes = Vec::new();
-    let placed = history::placed(source, details, journal, |position, execution| {
+    let entries = history::entries_with_positions(source, details, journal, |position, execution| {
         let event = &journal[position].event;
         if let Some(request) = ended_task(event).and_then(|task| execution.tasks().get(&task)) {
             outcomes.push(RecordedOutcome { position, request: request.clone(), event: event.clone() });
         }
     })?;
     let id = || details.view.id.clone();
-    let Some((position, entry)) = event.checked_sub(1).and_then(|at| placed.get(usize::try_from(at).ok()?)) else {
-        return Ok(Err(DryRunError::NoEvent { id: id(), event, count: placed.len() as u64 }));
+    let Some((position, entry)) = event.checked_sub(1).and_then(|at| entries.get(usize::try_from(at).ok()?)) else {
+        return Ok(Err(DryRunError::NoEvent { id: id(), event, count: entries.len() as u64 }));
     };
-    let is_meant = |ended: &&RecordedOutcome| ended.position >= *position && *ended.request.state == *entry.name;
-    let end = outcomes.iter().find(is_meant).map_or(journal.len(), |ended| ended.position);
+    let is_selected = |ended: &&RecordedOutcome| ended.position >= *position && *ended.request.state == *entry.name;
+    let end = outcomes.iter().find(is_selected).map_or(journal.len(), |ended| ended.position);
 
     let mut run = Continuation::new(history::execution(source, details)?);
     for recorded in effective(&journal[..end]) {
@@ -154,7 +154,7 @@ const fn status_of(outcome: &Outcome) -> Status {
     }
 }
 
-/// An execution that goes on without doing anything.
+/// An execution that continues without running any task.
 struct Continuation {
     execution: ExecutionState,
     states: history::States,
@@ -174,7 +174,8 @@ impl Continuation {
         Ok(())
     }
 
-    /// Ends `task` with `outcome`, and the tasks after it as `recorded` says, until the execution ends or needs an outcome that isn't there.
+    /// Ends `task` with `outcome`, and the tasks after it as `recorded` says, until the execution ends or needs an
+    /// outcome that isn't recorded.
     fn finish(
         &mut self,
         task: &TaskRequest,
@@ -230,7 +231,7 @@ fn outcome_event(TaskId(task): TaskId, outcome: &TaskOutcome) -> Event {
     }
 }
 
-/// Checks the outcome that somebody has written.
+/// Checks that the output of a user-supplied outcome is valid JSON.
 pub(crate) fn check(outcome: &TaskOutcome) -> Result<(), DryRunError> {
     match outcome {
         TaskOutcome::Succeeded { output } => parse(output).map(drop).map_err(DryRunError::Output),
@@ -335,12 +336,12 @@ States:
         assert_eq!((run.unknown.len(), run.assumed), (0, vec!["Charge".to_owned()]), "its input has the other price");
         let output = run.history.last().and_then(|last| last.details.get("output")).cloned().unwrap();
         assert_eq!(output.get("receipt"), Some(&Value::from("paid")));
-        // Any event of the task means its outcome.
+        // Any event of the task selects its outcome.
         assert_eq!(dry_run("Reserve TaskStateEntered", &succeeded(r#"{"price": 60}"#)).unwrap().history, run.history);
     }
 
     #[test]
-    fn other_branch_ends_where_the_journal_knows_nothing() {
+    fn other_branch_stops_at_a_task_without_a_recorded_outcome() {
         let run = dry_run("Reserve TaskSucceeded", &succeeded(r#"{"price": 500}"#)).unwrap();
         assert_eq!((run.status, names(&run)), (Status::Running, vec!["Cheap?", "Approve"]));
         assert_eq!(run.unknown, ["Approve"]);

@@ -1,18 +1,20 @@
 //! Runs the instances of a partition while this node leads its group.
 //!
-//! There is one [`Engine`] for each local replica. When this node becomes leader, the engine starts an `InstanceSupervisor`, which
-//! lasts as long as the term. It runs each unfinished instance as an actor, in the order in which they were
-//! started, at most [`Config::running_max`] at once. When leadership is lost, all of them are stopped at once, and only
-//! the events in their journals count. A change of leader, a lost proposal and a crashed instance actor are handled in
-//! the same way: load the journal, run the code from its beginning with the recorded results, and continue after them.
+//! There is one [`Engine`] for each local replica. When this node becomes leader, the engine starts an
+//! `InstanceSupervisor`, which lasts as long as the term. It runs each unfinished instance as an actor, in the order in
+//! which they were started, at most [`Config::running_max`] at once. When leadership is lost, all of them are stopped
+//! at once, and only the events in their journals count. A change of leader, a lost proposal and a crashed instance
+//! actor are handled in the same way: load the journal, run the code from its beginning with the recorded results, and
+//! continue after them.
 //!
 //! ```text
 //! Engine ── link ── InstanceSupervisor (one term) ── links ── InstanceActor*
 //!                     └ task: Proposer
 //! ```
 //!
-//! An instance is code ([`Registry`]) or a deployed definition in Amazon States Language (`execution`). The latter sleeps while it
-//! waits for a time: the partition remembers when to wake it, and the supervisor has a timer for the first one.
+//! An instance is code ([`Registry`]) or a deployed definition in Amazon States Language (`execution`). The latter
+//! sleeps while it waits for a time: the partition remembers when to wake it, and the supervisor has a timer for the
+//! first one.
 
 mod execution;
 mod instance;
@@ -78,7 +80,7 @@ impl EngineArgs {
 /// supervisor. A restart loses nothing, because all state is in the log.
 #[derive(Debug)]
 pub struct Engine {
-    _watch: Addr<LeadershipWatcher<Group<Partition>>>,
+    _watcher: Addr<LeadershipWatcher<Group<Partition>>>,
 }
 
 impl Actor for Engine {
@@ -86,7 +88,7 @@ impl Actor for Engine {
 
     async fn init(args: EngineArgs, ctx: &mut Ctx<Self>) -> Result<Self, ExitReason> {
         let shared = Shared { replica: args.group, registry: args.registry, config: args.config };
-        Ok(Self { _watch: ctx.spawn_link(shared).await? })
+        Ok(Self { _watcher: ctx.spawn_link(shared).await? })
     }
 }
 
@@ -110,11 +112,11 @@ impl<R: Replica> fmt::Debug for LeadershipWatcher<R> {
     }
 }
 
-struct Led {
+struct LeadershipGained {
     term: u64,
 }
 
-struct Deposed;
+struct LeadershipLost;
 
 impl<R: Replica> Actor for LeadershipWatcher<R> {
     type Args = Shared<R>;
@@ -124,10 +126,10 @@ impl<R: Replica> Actor for LeadershipWatcher<R> {
         let (replica, addr) = (shared.replica.clone(), ctx.addr());
         ctx.spawn_task(async move {
             loop {
-                let term = replica.led().await;
-                addr.cast(Led { term }).await;
-                replica.deposed(term).await;
-                addr.cast(Deposed).await;
+                let term = replica.wait_until_leader().await;
+                addr.cast(LeadershipGained { term }).await;
+                replica.wait_until_deposed(term).await;
+                addr.cast(LeadershipLost).await;
             }
         });
         Ok(Self { shared, supervisor: None })
@@ -137,16 +139,17 @@ impl<R: Replica> Actor for LeadershipWatcher<R> {
         if let Info::Exit { from, reason } = info
             && self.supervisor.as_ref().is_some_and(|supervisor| supervisor.pid() == from)
         {
-            // A crashed instance supervisor isn't restarted here: the supervisor of the engine restarts the whole engine, within its restart intensity.
+            // A crashed instance supervisor isn't restarted here: the supervisor of the engine restarts the whole
+            // engine, within its restart intensity.
             ctx.stop(reason);
         }
     }
 }
 
-impl<R: Replica> Handler<Led> for LeadershipWatcher<R> {
+impl<R: Replica> Handler<LeadershipGained> for LeadershipWatcher<R> {
     type Reply = ();
 
-    async fn handle(&mut self, Led { term }: Led, ctx: &mut Ctx<Self>) {
+    async fn handle(&mut self, LeadershipGained { term }: LeadershipGained, ctx: &mut Ctx<Self>) {
         match ctx.spawn_link(InstanceSupervisorArgs { shared: self.shared.clone(), term }).await {
             Ok(supervisor) => self.supervisor = Some(supervisor),
             Err(reason) => ctx.stop(reason),
@@ -154,10 +157,10 @@ impl<R: Replica> Handler<Led> for LeadershipWatcher<R> {
     }
 }
 
-impl<R: Replica> Handler<Deposed> for LeadershipWatcher<R> {
+impl<R: Replica> Handler<LeadershipLost> for LeadershipWatcher<R> {
     type Reply = ();
 
-    async fn handle(&mut self, _: Deposed, _: &mut Ctx<Self>) {
+    async fn handle(&mut self, _: LeadershipLost, _: &mut Ctx<Self>) {
         if let Some(supervisor) = self.supervisor.take() {
             // An error means that it has ended already.
             let _ = supervisor.stop(ExitReason::Shutdown).await;

@@ -51,7 +51,7 @@ pub enum Event {
         /// Whether no further attempt follows.
         last: bool,
     },
-    /// A step ended well.
+    /// A step succeeded.
     StepCompleted {
         /// Which step.
         step: StepId,
@@ -67,12 +67,12 @@ pub enum Event {
         /// The Raft term of the leader that runs it.
         term: u64,
     },
-    /// A compensation ended well.
+    /// A compensation succeeded.
     CompensationCompleted {
         /// The step that was compensated.
         step: StepId,
     },
-    /// The instance ended well.
+    /// The instance succeeded.
     Completed {
         /// What the code returned.
         result: Bytes,
@@ -87,7 +87,7 @@ pub enum Event {
         /// Why it failed.
         error: String,
     },
-    /// The instance is stuck: its code panicked, doesn't fit its journal, or broke a limit.
+    /// The instance is stuck: its code panicked, doesn't match its journal, or exceeded a limit.
     Stuck {
         /// What is wrong.
         reason: String,
@@ -99,7 +99,7 @@ pub enum Event {
         /// The seed of its random numbers and ids, so that a replay generates the same ones.
         seed: [u64; 2],
     },
-    /// A task of such an instance ended well.
+    /// A task of such an instance succeeded.
     TaskSucceeded {
         /// Number of the task in its execution.
         task: u64,
@@ -112,7 +112,7 @@ pub enum Event {
         task: u64,
         /// Name of the error, which definitions can retry and catch.
         error: String,
-        /// What happened, for people.
+        /// A human-readable description of the failure.
         cause: String,
     },
     /// A timer of such an instance is due.
@@ -148,7 +148,7 @@ pub enum Event {
         token: String,
         /// The activity whose workers may take the task; empty if the engine calls a service with the token.
         activity: String,
-        /// What a worker is given, as JSON text; empty if there is no activity.
+        /// The input for the worker, as JSON text; empty if there is no activity.
         input: Bytes,
     },
     /// The instance doesn't wait for the task any more, though it has no outcome.
@@ -236,7 +236,8 @@ impl Event {
 /// An event of a journal, with the node that recorded it and the time.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct RecordedEvent {
-    /// When its record was proposed, by the clock of the leader, in milliseconds since 1970; 0 if version 0.1.0 recorded it.
+    /// When its record was proposed, by the clock of the leader, in milliseconds since 1970; 0 if version 0.1.0
+    /// recorded it.
     pub at_ms: i64,
     /// The node that ran the instance then; 0 if version 0.1.0 recorded it.
     pub node: u64,
@@ -263,5 +264,5 @@ pub(crate) fn effective_positions(journal: &[RecordedEvent]) -> Vec<usize> {
     effective
 }
 
-/// Numbers and lengths of an event, rounded up.
+/// The size of the numbers and length prefixes of an encoded event, rounded up.
 const EVENT_OVERHEAD_BYTES: usize = 32;

@@ -125,11 +125,11 @@ impl ExecutionState {
         // The heartbeat timeout starts when the worker sent the heartbeat, not when it was recorded.
         let at_ms = if let Event::TaskHeartbeat { at_ms, .. } = event { *at_ms } else { at_ms };
         let outputs = execution.handle(at_ms, input);
-        Ok(outputs.into_iter().filter_map(|output| self.note(output)).collect())
+        Ok(outputs.into_iter().filter_map(|output| self.apply_output(output)).collect())
     }
 
-    /// Postpones the deadlines of tasks by the time that has passed since the last event that counts. Otherwise a task that timed out would
-    /// time out at once when it is retried.
+    /// Postpones the deadlines of tasks by the time that has passed since the last event that counts. Otherwise a task
+    /// that timed out would time out at once when it is retried.
     fn postpone_deadlines(&mut self, now_ms: i64) {
         let Some(execution) = &self.execution else { return };
         let passed = now_ms.saturating_sub(self.last_ms).max(0);
@@ -149,7 +149,7 @@ impl ExecutionState {
         self.tasks.remove(&id).map(|_| id).ok_or_else(|| Mismatch { what: format!("the end of task {task}") })
     }
 
-    fn note(&mut self, output: Output) -> Option<HistoryEvent> {
+    fn apply_output(&mut self, output: Output) -> Option<HistoryEvent> {
         match output {
             Output::History(event) => return Some(event),
             Output::StartTask(request) => drop(self.tasks.insert(request.id, *request)),
@@ -189,7 +189,7 @@ impl ExecutionState {
         Some(StepId { name: state.to_string(), occurrence: u32::try_from(entry).unwrap_or(u32::MAX) })
     }
 
-    /// The error of a compensation that failed for good, if there is one.
+    /// The error of a compensation that failed permanently, if there is one.
     pub(crate) fn compensation_error(&self) -> Option<&str> {
         self.execution.as_ref()?.compensation_error()
     }
@@ -210,7 +210,7 @@ impl ExecutionState {
     }
 }
 
-/// Reads JSON text; no text at all is an empty object.
+/// Reads JSON text; empty input counts as an empty object.
 pub(crate) fn parse(bytes: &[u8]) -> Result<Value, String> {
     if bytes.is_empty() {
         return Ok(Value::empty_object());

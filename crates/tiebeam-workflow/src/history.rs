@@ -42,19 +42,19 @@ pub enum HistoryError {
     #[error("the history of workflow {0:?} was removed; only the newest histories are kept")]
     Removed(String),
     /// The version that the instance ran was removed.
-    #[error("version {version} of definition {name:?} was removed, without which the history can't be shown")]
+    #[error("the history can't be shown, because version {version} of definition {name:?} was removed")]
     NoDefinition {
         /// Its name.
         name: String,
         /// Which version.
         version: u32,
     },
-    /// The journal doesn't fit the definition.
+    /// The journal doesn't match the definition.
     #[error("the journal of workflow {id:?} can't be read: {reason}")]
     Replay {
         /// Which instance.
         id: String,
-        /// What doesn't fit.
+        /// The mismatch.
         reason: String,
     },
     /// A partition gave no answer.
@@ -101,7 +101,7 @@ pub(crate) fn of_execution(
     details: &InstanceDetails,
     journal: &[RecordedEvent],
 ) -> Result<Vec<HistoryEntry>, String> {
-    Ok(placed(source, details, journal, |_, _| {})?.into_iter().map(|(_, entry)| entry).collect())
+    Ok(entries_with_positions(source, details, journal, |_, _| {})?.into_iter().map(|(_, entry)| entry).collect())
 }
 
 /// Returns, for each entry of that history, the position of the event in the journal that led to it.
@@ -110,12 +110,12 @@ pub(crate) fn positions(
     details: &InstanceDetails,
     journal: &[RecordedEvent],
 ) -> Result<Vec<usize>, String> {
-    Ok(placed(source, details, journal, |_, _| {})?.into_iter().map(|(position, _)| position).collect())
+    Ok(entries_with_positions(source, details, journal, |_, _| {})?.into_iter().map(|(position, _)| position).collect())
 }
 
-/// Returns the history with the position of the event in the journal that led to each entry. Calls `before` with each position and the
-/// execution before that event.
-pub(crate) fn placed(
+/// Returns the history with the position of the event in the journal that led to each entry. Calls `before` with each
+/// position and the execution before that event.
+pub(crate) fn entries_with_positions(
     source: &str,
     details: &InstanceDetails,
     journal: &[RecordedEvent],
@@ -179,11 +179,11 @@ pub(crate) struct NestedState {
 }
 
 fn of_history_event(recorded: &RecordedEvent, event: &HistoryEvent, states: &mut States) -> HistoryEntry {
-    let shown = event.to_value();
-    let fields = shown.as_object().into_iter().flatten();
+    let json = event.to_value();
+    let fields = json.as_object().into_iter().flatten();
     let details = fields.filter(|(key, _)| key.ends_with("EventDetails")).find_map(|(_, details)| details.as_object());
     let text = |name: &str| Some(Arc::from(details?.get(name)?.as_str()?));
-    let kind = shown.get("type").and_then(Value::as_str).unwrap_or_default();
+    let kind = json.get("type").and_then(Value::as_str).unwrap_or_default();
     let previous = states.get(&event.previous);
     let mut parent = previous.and_then(|state| state.parent.clone());
     let name = match kind {
@@ -207,11 +207,12 @@ fn of_history_event(recorded: &RecordedEvent, event: &HistoryEvent, states: &mut
         term: recorded.term,
         event: kind.to_owned(),
         name: name.map_or_else(String::new, |name| name.to_string()),
-        details: details.map_or_else(Value::empty_object, plain),
+        details: details.map_or_else(Value::empty_object, simplify_details),
     }
 }
 
-/// Returns the parent of the state `name`, which is `innermost` or contains it. If it is neither, its parent is `innermost`.
+/// Returns the parent of the state `name`, which is `innermost` or contains it. If it is neither, its parent is
+/// `innermost`.
 fn parent_of(name: &Arc<str>, innermost: Option<Arc<NestedState>>) -> Option<Arc<NestedState>> {
     let parents = std::iter::successors(innermost.as_ref(), |state| state.parent.as_ref());
     match parents.filter(|state| state.name == *name).last() {
@@ -220,10 +221,10 @@ fn parent_of(name: &Arc<str>, innermost: Option<Arc<NestedState>>) -> Option<Arc
     }
 }
 
-/// Returns the details with payloads as values and not as text. Leaves out fields that have their own place or no
-/// information.
-fn plain(details: &Fields) -> Value {
-    let plain = details.iter().filter(|(key, value)| {
+/// Returns the details with payloads as values and not as text. Leaves out fields that are empty or that
+/// [`HistoryEntry`] has separately.
+fn simplify_details(details: &Fields) -> Value {
+    let kept = details.iter().filter(|(key, value)| {
         !key.ends_with("Details") && !matches!(&***key, "name" | "state") && value.as_str() != Some("")
     });
     let payload = |(key, value): (&Arc<str>, &Value)| {
@@ -233,7 +234,7 @@ fn plain(details: &Fields) -> Value {
         };
         (Arc::clone(key), parsed.unwrap_or_else(|| value.clone()))
     };
-    plain.map(payload).collect::<Fields>().into()
+    kept.map(payload).collect::<Fields>().into()
 }
 
 fn of_event(recorded: &RecordedEvent) -> HistoryEntry {

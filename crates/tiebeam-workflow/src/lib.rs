@@ -6,14 +6,14 @@
 //! runs the instances of the partition. If the node dies, the next leader runs them again from the beginning: steps
 //! with a recorded result return it without running, and the code continues after them.
 //!
-//! - [`Registry`] holds the code, [`Engine`] runs it, [`Workflows`] deploys definitions, starts instances and asks after them
-//!   from any node.
-//! - Recorded exactly once: every start, outcome, compensation and end. **Done at least once**: every effect; steps and tasks are
-//!   given a stable idempotency key ([`StepCall::key`], [`TaskCall::key`]).
-//! - Compensations belong to steps of code; if a workflow fails, those of all steps that had or may have had an effect run in
-//!   reverse order.
+//! - [`Registry`] holds the code, [`Engine`] runs it, [`Workflows`] deploys definitions, starts instances and queries
+//!   them from any node.
+//! - Recorded exactly once: every start, outcome, compensation and end. **Done at least once**: every effect; steps and
+//!   tasks are given a stable idempotency key ([`StepCall::key`], [`TaskCall::key`]).
+//! - Compensations belong to steps of code; if a workflow fails, those of all steps that had or may have had an effect
+//!   run in reverse order.
 //!
-//! - An instance that only waits for a time or a signal is in no node's memory but that of the partition.
+//! - An instance that only waits for a time or a signal is kept only in the state of its partition, not by an engine.
 #![doc = include_str!("journal.md")]
 
 mod child;

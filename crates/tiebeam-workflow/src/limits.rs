@@ -1,4 +1,4 @@
-//! Every limit of a workflow partition, with what happens at its edge.
+//! The limits of a workflow partition, and what happens when they are exceeded.
 
 #[doc(hidden)]
 pub use crate::deprecated::limits::*;
@@ -7,96 +7,98 @@ pub use crate::deprecated::limits::*;
 /// be looked for in the wrong partition otherwise.
 pub const PARTITIONS: u32 = 16;
 
-/// Longest instance id, in bytes. Edge: the start is refused.
+/// Longest instance id, in bytes. If exceeded: the start is refused.
 pub const ID_BYTES_MAX: usize = 256;
 
-/// Longest name of a definition or a step, in bytes. Edge: the start is refused; the instance is stuck.
+/// Longest name of a definition or a step, in bytes. If exceeded: the start is refused; the instance is stuck.
 pub const NAME_BYTES_MAX: usize = 128;
 
-/// Largest input of an instance, in bytes. Edge: the start is refused.
+/// Largest input of an instance, in bytes. If exceeded: the start is refused.
 pub const INPUT_BYTES_MAX: usize = 256 * 1024;
 
-/// Largest result and largest arguments of a step, in bytes, encoded. Edge: the instance is stuck.
+/// Largest result and largest arguments of a step, in bytes, encoded. If exceeded: the instance is stuck.
 pub const STEP_BYTES_MAX: usize = 256 * 1024;
 
-/// Largest result of an instance, in bytes. Edge: the instance is stuck.
+/// Largest result of an instance, in bytes. If exceeded: the instance is stuck.
 pub const RESULT_BYTES_MAX: usize = 256 * 1024;
 
-/// Largest result that a partition remembers after it removed the instance's history, in bytes. Edge: the result is removed with
-/// the history.
+/// Largest result that a partition remembers after it removed the instance's history, in bytes. If exceeded: the result
+/// is removed with the history.
 pub const RESULT_KEPT_BYTES_MAX: usize = 16 * 1024;
 
-/// Longest error or reason that is recorded, in bytes. Edge: cut at a character.
+/// Longest error or reason that is recorded, in bytes. If exceeded: it is truncated at a character boundary.
 pub const ERROR_BYTES_MAX: usize = 1024;
 
-/// Largest journal of one instance, in bytes. Edge: the instance is stuck.
+/// Largest journal of one instance, in bytes. If exceeded: the instance is stuck.
 pub const JOURNAL_BYTES_MAX: usize = 8 * 1024 * 1024;
 
-/// Most instances of a partition that have not finished, stuck ones included. Edge: starts are refused.
+/// Maximum number of instances of a partition that have not finished, stuck ones included. If exceeded: starts are
+/// refused.
 pub const UNFINISHED_MAX: usize = 100_000;
 
-/// Most finished instances that a partition remembers. Edge: the one that finished first is forgotten, and a start
-/// with its id begins anew.
+/// Maximum number of finished instances that a partition remembers. If exceeded: the one that finished first is
+/// removed, and its id can be started again.
 pub const FINISHED_MAX: usize = 250_000;
 
-/// Largest size of the histories of finished instances in one partition, in bytes. Edge: the history of the instance that finished
-/// first is removed; its status, result and error stay.
+/// Largest size of the histories of finished instances in one partition, in bytes. If exceeded: the history of the
+/// instance that finished first is removed; its status, result and error stay.
 pub const HISTORIES_BYTES_MAX: usize = 8 * 1024 * 1024;
 
-/// Longest name of a deployed definition, in bytes. Edge: it is refused.
+/// Longest name of a deployed definition, in bytes. If exceeded: it is refused.
 pub const DEFINITION_NAME_BYTES_MAX: usize = 80;
 
-/// Largest deployed definition, in bytes of its source text. Edge: it is refused.
+/// Largest deployed definition, in bytes of its source text. If exceeded: it is refused.
 pub const DEFINITION_BYTES_MAX: usize = tiebeam_states::limits::DEFINITION_BYTES_MAX;
 
-/// Most versions of one definition that are kept. Edge: the oldest one is removed that no unfinished instance runs.
+/// Maximum number of versions of one definition that are kept. If exceeded: the oldest version that no unfinished
+/// instance runs is removed.
 pub const VERSIONS_MAX: usize = 100;
 
-/// Largest size of all definitions in one partition, in bytes. Edge: versions that no unfinished instance runs are removed, the
-/// oldest ones first but never the newest of a name; if that is not enough, the definition is refused.
+/// Largest size of all definitions in one partition, in bytes. If exceeded: versions that no unfinished instance runs
+/// are removed, the oldest ones first but never the newest of a name; if that is not enough, the definition is refused.
 pub const DEFINITIONS_BYTES_MAX: usize = 64 * 1024 * 1024;
 
-/// Most messages that wait for one instance. Edge: another one is refused.
+/// Maximum number of messages that wait for one instance. If exceeded: another one is refused.
 pub const INBOX_MESSAGES_MAX: usize = 1_000;
 
-/// Largest size of all messages that wait for one instance, in bytes. Edge: another one is refused.
+/// Largest size of all messages that wait for one instance, in bytes. If exceeded: another one is refused.
 pub const INBOX_BYTES_MAX: usize = 4 * 1024 * 1024;
 
-/// Longest cause of a failed task, in bytes. Edge: cut at a character.
+/// Longest cause of a failed task, in bytes. If exceeded: it is truncated at a character boundary.
 pub const CAUSE_BYTES_MAX: usize = 32 * 1024;
 
-/// Longest name of an activity, in bytes. Edge: the definition is refused.
+/// Longest name of an activity, in bytes. If exceeded: the definition is refused.
 pub const ACTIVITY_NAME_BYTES_MAX: usize = 80;
 
 /// Longest token of a task, in bytes: the id of its instance and a random part.
 pub const TASK_TOKEN_BYTES_MAX: usize = ID_BYTES_MAX + 64;
 
-/// Most tasks of an activity that a worker is shown at once; it takes one of them.
+/// Maximum number of tasks of an activity that a worker is shown at once; it takes one of them.
 pub(crate) const OPEN_TASKS_PAGE_MAX: usize = 16;
 
-/// Most instances of a partition that wait for workflows that they started, without counting towards the limit of running instances. Edge: further ones
-/// count.
+/// Maximum number of instances of a partition that wait for workflows that they started, without counting towards the
+/// limit of running instances. If exceeded: further ones count.
 pub const WAITING_PARENTS_MAX: usize = 16_384;
 
-/// Most commands in one batch. Edge: the batch is refused.
+/// Maximum number of commands in one batch. If exceeded: the batch is refused.
 pub const BATCH_COMMANDS_MAX: usize = 1_024;
 
 /// Bytes of commands after which a batch is closed. One larger command makes a batch of its own.
 pub const BATCH_BYTES_MAX: usize = 1024 * 1024;
 
-/// Most instances or events in one page of an answer. Edge: the page is shorter than asked for.
+/// Maximum number of instances or events in one page of an answer. If exceeded: the page is shorter than asked for.
 pub const PAGE_MAX: u32 = 1_000;
 
 /// Bytes of events after which a page of a journal is closed.
 pub const PAGE_BYTES_MAX: usize = 1024 * 1024;
 
-/// Cuts `text` to [`ERROR_BYTES_MAX`].
-pub(crate) fn cut(text: String) -> String {
-    cut_to(text, ERROR_BYTES_MAX)
+/// Truncates `text` to [`ERROR_BYTES_MAX`].
+pub(crate) fn truncate_error(text: String) -> String {
+    truncate_to(text, ERROR_BYTES_MAX)
 }
 
-/// Cuts `text` at the last character that fits into `bytes_max`.
-pub(crate) fn cut_to(mut text: String, bytes_max: usize) -> String {
+/// Truncates `text` at the last character that fits into `bytes_max`.
+pub(crate) fn truncate_to(mut text: String, bytes_max: usize) -> String {
     text.truncate(text.floor_char_boundary(bytes_max));
     text
 }

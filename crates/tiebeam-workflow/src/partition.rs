@@ -40,7 +40,8 @@ use crate::limits::{
 };
 use crate::query::{Answer, Counts, Query, Status};
 
-/// One workflow partition: journals of unfinished instances, outcomes and histories of finished ones, definitions, counts.
+/// One workflow partition: journals of unfinished instances, outcomes and histories of finished ones, definitions,
+/// counts.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Partition {
     /// The number in the run queue for the next instance that starts, resumes or wakes.
@@ -60,23 +61,23 @@ pub struct Partition {
     messages: u64,
     counts: Counts,
     /// Instances that have ended or become stuck.
-    ended: Changes,
+    ended: ChangeCounter,
 }
 
 /// Counts changes that queries may wait for. It isn't replicated, so it is ignored when states are compared.
 #[derive(Clone, Copy, Debug, Default)]
-struct Changes(u64);
+struct ChangeCounter(u64);
 
-impl PartialEq for Changes {
+impl PartialEq for ChangeCounter {
     fn eq(&self, _: &Self) -> bool {
         true
     }
 }
 
-impl Eq for Changes {}
+impl Eq for ChangeCounter {}
 
-impl Changes {
-    const fn note(&mut self) {
+impl ChangeCounter {
+    const fn increment(&mut self) {
         self.0 = self.0.wrapping_add(1);
     }
 }
@@ -100,7 +101,7 @@ impl StateMachine for Partition {
 
     fn peek(&self, request: &[u8]) -> Option<Bytes> {
         match Query::decode(request) {
-            Ok(query) if self.is_yet_to_come(&query) => None,
+            Ok(query) if self.must_wait(&query) => None,
             _ => Some(self.query(request)),
         }
     }
@@ -298,14 +299,14 @@ impl Partition {
 
     /// Removes an instance that has ended from the running ones.
     fn end(&mut self, id: &str) {
-        self.ended.note();
+        self.ended.increment();
         let instance = self.unfinished.get_mut(id).expect("the caller has just recorded its end");
         self.run_queue.remove(&instance.queue_number);
         self.open_tasks.remove_all(id, instance);
         if instance.status == Status::Stuck {
             return;
         }
-        let instance = self.unfinished.remove(id).expect("it was there two lines ago");
+        let instance = self.unfinished.remove(id).expect("the instance was found above");
         self.archive.add(id.to_owned(), instance.into());
     }
 
@@ -382,14 +383,14 @@ impl Partition {
         for (queue_number, id) in &self.run_queue {
             let instance = self.unfinished.get(id).expect("a queued instance is unfinished");
             assert_eq!(instance.queue_number, *queue_number, "queue number of {id}");
-            assert!(*queue_number < self.next_queue_number, "queue number {queue_number} of {id} was never given");
+            assert!(*queue_number < self.next_queue_number, "queue number {queue_number} of {id} was never assigned");
         }
         for (until_ms, id) in &self.sleeping {
-            let instance = self.unfinished.get(id).expect("whoever sleeps is unfinished");
+            let instance = self.unfinished.get(id).expect("a sleeping instance is unfinished");
             assert_eq!(instance.sleeps_until_ms, Some(*until_ms), "sleep of {id}");
         }
         for (id, entry) in self.unfinished.iter() {
-            assert!(!entry.status().is_finished(), "{id} is finished, yet among the unfinished");
+            assert!(!entry.status().is_finished(), "{id} is finished but stored as unfinished");
             assert!(self.archive.get(id).is_none(), "{id} is finished and unfinished");
         }
     }

@@ -34,20 +34,20 @@ pub(crate) struct Proposer {
 }
 
 impl Proposer {
-    /// Makes a proposer for `term` and the task that works for it, which ends when the last handle is dropped.
+    /// Makes a proposer for `term` and its background task, which ends when the last handle is dropped.
     pub(crate) fn new<R: Replica>(replica: R, term: u64) -> (Self, impl Future<Output = ()> + Send) {
         let (queue, queued) = mpsc::channel(QUEUE_MAX);
-        (Self { queue }, work(replica, term, queued))
+        (Self { queue }, run_proposer(replica, term, queued))
     }
 
-    /// Commits `command` together with whatever else is waiting, and returns the answer to it.
+    /// Commits `command` together with the other waiting commands, and returns the answer to it.
     pub(crate) fn propose(&self, command: Command) -> BoxFuture<'static, Result<Reply, OutcomeUnknown>> {
         let queue = self.queue.clone();
         Box::pin(async move {
             let (tx, rx) = oneshot::channel();
-            let gone = || OutcomeUnknown("proposer is gone".to_owned());
-            queue.send((command, tx)).await.map_err(|_| gone())?;
-            rx.await.map_err(|_| gone())?
+            let stopped = || OutcomeUnknown("proposer is gone".to_owned());
+            queue.send((command, tx)).await.map_err(|_| stopped())?;
+            rx.await.map_err(|_| stopped())?
         })
     }
 
@@ -58,7 +58,7 @@ impl Proposer {
             Ok(Command::Batch(_)) | Err(_) => Err(encoded),
             Ok(command) => {
                 let reply = self.propose(command);
-                Ok(Box::pin(async move { reply.await.map(|reply| reply.encode()).map_err(|lost| lost.to_string()) }))
+                Ok(Box::pin(async move { reply.await.map(|reply| reply.encode()).map_err(|error| error.to_string()) }))
             }
         }
     }
@@ -69,22 +69,22 @@ impl Proposer {
 ///
 /// After an entry, the instances with commands in it run first, because most of them propose their next command
 /// immediately. So concurrent instances share entries instead of alternating.
-async fn work<R: Replica>(replica: R, term: u64, mut queued: mpsc::Receiver<Queued>) {
-    let mut held: VecDeque<Queued> = VecDeque::new();
+async fn run_proposer<R: Replica>(replica: R, term: u64, mut queued: mpsc::Receiver<Queued>) {
+    let mut pending: VecDeque<Queued> = VecDeque::new();
     loop {
-        if held.is_empty() {
+        if pending.is_empty() {
             let Some(first) = queued.recv().await else { return };
-            held.push_back(first);
+            pending.push_back(first);
         }
-        while held.len() < BATCH_COMMANDS_MAX
+        while pending.len() < BATCH_COMMANDS_MAX
             && let Ok(next) = queued.try_recv()
         {
-            held.push_back(next);
+            pending.push_back(next);
         }
-        let (commands, waiting) = batch(&mut held);
+        let (commands, waiting) = batch(&mut pending);
         match commit(&replica, term, commands).await {
             Ok(replies) => waiting.into_iter().zip(replies).for_each(|(to, reply)| drop(to.send(Ok(reply)))),
-            Err(lost) => waiting.into_iter().for_each(|to| drop(to.send(Err(lost.clone())))),
+            Err(error) => waiting.into_iter().for_each(|to| drop(to.send(Err(error.clone())))),
         }
         tokio::task::yield_now().await;
     }
@@ -98,28 +98,33 @@ async fn work<R: Replica>(replica: R, term: u64, mut queued: mpsc::Receiver<Queu
 async fn propose<R: Replica>(replica: &R, term: u64, command: Bytes) -> Result<Bytes, OutcomeUnknown> {
     let mut attempt = 0;
     loop {
-        let lost = match replica.propose(command.clone()).await {
+        let error = match replica.propose(command.clone()).await {
             Ok(reply) => return Ok(reply),
-            Err(lost) => lost,
+            Err(error) => error,
         };
-        tracing::debug!(term, attempt, %lost, "command not committed, proposing it again unless the term is over");
+        tracing::debug!(
+            term,
+            attempt,
+            lost = %error,
+            "command not committed, proposing it again unless the term is over"
+        );
         let pause = tiebeam_world::sleep(RETRY.delay(attempt, tiebeam_world::random()));
-        if let Either::Left(_) = select(pin!(replica.deposed(term)), pin!(pause)).await {
-            return Err(lost);
+        if let Either::Left(_) = select(pin!(replica.wait_until_deposed(term)), pin!(pause)).await {
+            return Err(error);
         }
         attempt = attempt.saturating_add(1);
     }
 }
 
 /// Takes the commands that fit into one entry from the front, at least one.
-fn batch(held: &mut VecDeque<Queued>) -> (Vec<Command>, Vec<oneshot::Sender<Result<Reply, OutcomeUnknown>>>) {
+fn batch(pending: &mut VecDeque<Queued>) -> (Vec<Command>, Vec<oneshot::Sender<Result<Reply, OutcomeUnknown>>>) {
     let (mut commands, mut waiting, mut bytes) = (Vec::new(), Vec::new(), 0);
-    while let Some((command, _)) = held.front() {
+    while let Some((command, _)) = pending.front() {
         bytes += command.approximate_bytes();
         if !commands.is_empty() && bytes > BATCH_BYTES_MAX {
             break;
         }
-        let Some((command, to)) = held.pop_front() else { break };
+        let Some((command, to)) = pending.pop_front() else { break };
         commands.push(command);
         waiting.push(to);
     }

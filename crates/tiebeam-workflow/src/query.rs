@@ -18,7 +18,7 @@ pub enum Status {
     Compensating,
     /// It stopped because of a bug or a limit, until it is retried or resolved.
     Stuck,
-    /// It ended well.
+    /// It succeeded.
     Completed,
     /// It failed and everything is compensated.
     Compensated,
@@ -29,7 +29,7 @@ pub enum Status {
 }
 
 impl Status {
-    /// All of them.
+    /// All statuses.
     pub const ALL: [Self; 7] = [
         Self::Running,
         Self::Compensating,
@@ -65,13 +65,13 @@ impl Status {
 /// + stuck + completed + compensated + failed`.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Counts {
-    /// Instances begun.
+    /// Instances that were started.
     pub started: u64,
     /// Instances that run, compensate or are queued to run now.
     pub running: u64,
     /// Instances that are stuck now.
     pub stuck: u64,
-    /// Instances that ended well.
+    /// Instances that succeeded.
     pub completed: u64,
     /// Instances that failed and were compensated.
     pub compensated: u64,
@@ -81,14 +81,14 @@ pub struct Counts {
     pub attempts: u64,
     /// Failed attempts after which the step was tried again.
     pub retries: u64,
-    /// Compensations that ended well.
+    /// Compensations that succeeded.
     pub compensations: u64,
-    /// Steps and compensations started again because a takeover left their outcome unknown: the most effects that
-    /// happened more than once for that reason.
+    /// Steps and compensations started again because a takeover left their outcome unknown: an upper bound on the
+    /// effects that happened more than once for that reason.
     pub reexecutions: u64,
     /// Starts of an id that existed.
     pub duplicate_starts: u64,
-    /// Records that were there already, or came after the end.
+    /// Records that were duplicates, or came after the end.
     pub duplicate_records: u64,
     /// Records refused because another leader was faster.
     pub conflicts: u64,
@@ -121,9 +121,9 @@ impl Counts {
 pub struct InstanceView {
     /// Its id.
     pub id: String,
-    /// Names its code or its deployed definition; empty if it finished under version 0.1.0.
+    /// The name of its code or its deployed definition; empty if it finished under version 0.1.0.
     pub definition: String,
-    /// How it stands.
+    /// Its status.
     pub status: Status,
     /// Events in its journal, also after the journal is gone.
     pub position: u32,
@@ -138,11 +138,11 @@ pub struct InstanceView {
 /// The details of an instance, without its journal.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct InstanceDetails {
-    /// Its status and outcome. In lists without the result.
+    /// Its status and outcome. Lists omit the result.
     pub view: InstanceView,
     /// The version of its definition; 0 for code.
     pub version: u32,
-    /// What it was given. In lists empty.
+    /// Its input. Empty in lists.
     pub input: Bytes,
     /// When it was started, in milliseconds since 1970; 0 if version 0.1.0 started it.
     pub started_ms: i64,
@@ -189,25 +189,25 @@ pub struct OpenTask {
     pub task: u64,
     /// The token with which the worker reports the outcome.
     pub token: String,
-    /// What the worker is given, as JSON text.
+    /// The input for the worker, as JSON text.
     pub input: Bytes,
 }
 
-/// A question to a partition. The order of variants and fields is the format.
+/// A query to a partition. The order of variants and fields is part of the format.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum Query {
-    /// What the partition counted.
+    /// The counts of the partition.
     Counts,
     /// One instance.
     Instance {
-        /// Which.
+        /// Which instance.
         id: String,
     },
     /// Instances that have not finished, in order of id.
     Unfinished {
         /// The id after which to begin; none for the first page.
         after: Option<String>,
-        /// Most instances, capped at [`crate::limits::PAGE_MAX`].
+        /// The maximum number of instances, capped at [`crate::limits::PAGE_MAX`].
         limit: u32,
     },
     /// The journal of an unfinished instance.
@@ -216,19 +216,19 @@ pub enum Query {
         id: String,
         /// The first position.
         from: u32,
-        /// Most events, capped at [`crate::limits::PAGE_MAX`].
+        /// The maximum number of events, capped at [`crate::limits::PAGE_MAX`].
         limit: u32,
     },
     /// One instance with all but its journal.
     Details {
-        /// Which.
+        /// Which instance.
         id: String,
     },
-    /// Instances, finished or not, those first that started last.
+    /// Instances, finished or not, newest first.
     List {
-        /// Which.
+        /// Which instance.
         filter: InstanceFilter,
-        /// Most instances, capped at [`crate::limits::PAGE_MAX`].
+        /// The maximum number of instances, capped at [`crate::limits::PAGE_MAX`].
         limit: u32,
     },
     /// The journal of an instance, finished or not, with times.
@@ -237,7 +237,7 @@ pub enum Query {
         id: String,
         /// The first position.
         from: u32,
-        /// Most events, capped at [`crate::limits::PAGE_MAX`].
+        /// The maximum number of events, capped at [`crate::limits::PAGE_MAX`].
         limit: u32,
     },
     /// A deployed definition.
@@ -251,7 +251,7 @@ pub enum Query {
     Definitions {
         /// The name after which to begin; none for the first page.
         after: Option<String>,
-        /// Most definitions, capped at [`crate::limits::PAGE_MAX`].
+        /// The maximum number of definitions, capped at [`crate::limits::PAGE_MAX`].
         limit: u32,
     },
     /// As [`Query::Details`]. If the query waits, the replica answers once the instance has ended or is stuck.
@@ -274,32 +274,32 @@ pub enum Query {
     },
 }
 
-/// A partition's answer to a question.
+/// A partition's answer to a query.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum Answer {
-    /// To [`Query::Counts`].
+    /// The answer to [`Query::Counts`].
     Counts(Counts),
-    /// To [`Query::Instance`]; none if there is no such instance or it was forgotten.
+    /// The answer to [`Query::Instance`]; none if there is no such instance or it was removed.
     Instance(Option<InstanceView>),
-    /// To [`Query::Unfinished`]; empty after the last.
+    /// The answer to [`Query::Unfinished`]; empty after the last.
     Unfinished(Vec<InstanceView>),
-    /// To [`Query::Journal`]; empty after the last, and for an instance that is unknown or finished.
+    /// The answer to [`Query::Journal`]; empty after the last, and for an instance that is unknown or finished.
     Journal(Vec<Event>),
     /// The query can't be decoded.
     Refused(String),
-    /// To [`Query::Details`] and [`Query::Outcome`]; none if there is no such instance or it was forgotten.
+    /// The answer to [`Query::Details`] and [`Query::Outcome`]; none if there is no such instance or it was removed.
     Details(Option<Box<InstanceDetails>>),
-    /// To [`Query::List`].
+    /// The answer to [`Query::List`].
     List(Vec<InstanceDetails>),
-    /// To [`Query::History`]; empty after the last, and if the history was removed.
+    /// The answer to [`Query::History`]; empty after the last, and if the history was removed.
     History(Vec<RecordedEvent>),
-    /// To [`Query::Definition`]; none if there is no such version.
+    /// The answer to [`Query::Definition`]; none if there is no such version.
     Definition(Option<Definition>),
-    /// To [`Query::Definitions`]; empty after the last.
+    /// The answer to [`Query::Definitions`]; empty after the last.
     Definitions(Vec<DefinitionSummary>),
-    /// To [`Query::StepResult`], encoded; none if no such step has ended well, or if the history was removed.
+    /// The answer to [`Query::StepResult`], encoded; none if no such step has succeeded, or if the history was removed.
     StepResult(Option<Bytes>),
-    /// To [`Query::OpenTasks`]; not all of them.
+    /// The answer to [`Query::OpenTasks`]; only the oldest tasks.
     OpenTasks(Vec<OpenTask>),
 }
 

@@ -1,4 +1,4 @@
-//! What an engine needs of a replicated log, so that its tests can do without one.
+//! The interface of an engine to its replicated log, which tests replace by a log in memory.
 
 use bytes::Bytes;
 use tiebeam_log::{BatchingGuard, Group, Term};
@@ -18,10 +18,10 @@ pub(crate) trait Replica: Clone + Send + Sync + 'static {
     fn read<T>(&self, read: impl FnOnce(&Partition) -> T) -> T;
 
     /// Waits until this replica leads and has applied everything of earlier terms; returns the term.
-    fn led(&self) -> impl Future<Output = u64> + Send;
+    fn wait_until_leader(&self) -> impl Future<Output = u64> + Send;
 
     /// Waits until this replica doesn't lead in `term` any more.
-    fn deposed(&self, term: u64) -> impl Future<Output = ()> + Send;
+    fn wait_until_deposed(&self, term: u64) -> impl Future<Output = ()> + Send;
 
     /// Makes `proposer` batch the proposals of other nodes and clients, until the guard is dropped.
     fn batch_proposals(&self, proposer: Proposer) -> Self::BatchingGuard;
@@ -41,11 +41,11 @@ impl Replica for Group<Partition> {
         Self::read(self, read)
     }
 
-    async fn led(&self) -> u64 {
+    async fn wait_until_leader(&self) -> u64 {
         Self::wait_until_leader(self).await.0
     }
 
-    async fn deposed(&self, term: u64) {
+    async fn wait_until_deposed(&self, term: u64) {
         Self::deposed(self, Term(term)).await;
     }
 

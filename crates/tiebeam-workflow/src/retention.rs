@@ -7,7 +7,7 @@ use futures::future::BoxFuture;
 
 use crate::limits::PARTITIONS;
 
-/// Says how long finished instances of a definition are kept. Failed instances are kept until they are retried or
+/// Specifies how long finished instances of a definition are kept. Failed instances are kept until they are retried or
 /// resolved.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Retention {
@@ -34,8 +34,8 @@ pub trait RetentionSource: Send + Sync + 'static {
 }
 
 impl RetentionRules {
-    /// Returns whether all instances are kept for ever.
-    pub(crate) fn is_endless(&self) -> bool {
+    /// Returns whether all instances are kept forever.
+    pub(crate) fn keeps_everything(&self) -> bool {
         self.definitions.values().chain([&self.others]).all(|rule| *rule == Retention::default())
     }
 
@@ -48,7 +48,7 @@ impl RetentionRules {
 impl Retention {
     /// Returns whether to remove an instance that finished `age_ms` ago, if `newer` other instances of its definition
     /// have finished later in the same partition.
-    pub(crate) fn is_over(self, age_ms: i64, newer: u64) -> bool {
+    pub(crate) fn is_expired(self, age_ms: i64, newer: u64) -> bool {
         let is_old =
             self.max_age.is_some_and(|max_age| u128::try_from(age_ms).is_ok_and(|age| age > max_age.as_millis()));
         let is_surplus = self.max_count.is_some_and(|max_count| newer >= max_count.div_ceil(u64::from(PARTITIONS)));

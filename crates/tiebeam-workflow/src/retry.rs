@@ -61,10 +61,10 @@ impl Retry {
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 #[non_exhaustive]
 pub enum WorkflowError {
-    /// A step failed for good.
+    /// A step failed permanently.
     #[error("step {step} failed at attempt {attempts}: {error}")]
     Step {
-        /// Which, as `name#occurrence`.
+        /// The step, as `name#occurrence`.
         step: String,
         /// How many attempts there were.
         attempts: u32,
@@ -80,7 +80,7 @@ pub enum WorkflowError {
 }
 
 impl WorkflowError {
-    /// Gives up with `reason`.
+    /// Makes an error that aborts the workflow with `reason`.
     pub fn abort(reason: impl Into<String>) -> Self {
         Self::Abort(reason.into())
     }

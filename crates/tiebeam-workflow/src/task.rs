@@ -8,17 +8,17 @@ use tiebeam_states::value::Value;
 
 use crate::limits::{ACTIVITY_NAME_BYTES_MAX, NAME_BYTES_MAX};
 
-/// The resource of a task that says in its input which request it wants, as AWS Step Functions has it.
+/// The resource of a task whose input describes an HTTP request, as in AWS Step Functions.
 pub const HTTP_INVOKE: &str = "arn:aws:states:::http:invoke";
 
 /// As [`HTTP_INVOKE`]; the task ends when its outcome is reported with its token, which the input can pass on.
 pub const HTTP_INVOKE_WITH_TOKEN: &str = "arn:aws:states:::http:invoke.waitForTaskToken";
 
-/// How the resources of tasks begin that start another execution.
+/// The resource prefix of tasks that start another execution.
 pub(crate) const START_EXECUTION_PREFIX: &str = "arn:aws:states:::states:startExecution";
 
-/// What Amazon resource names of executions, state machines and activities begin with. Region and account are fixed, since there are
-/// none.
+/// The prefix of the Amazon resource names of executions, state machines and activities. Region and account are fixed,
+/// because Tiebeam has neither.
 pub const AWS_ARN_PREFIX: &str = "arn:aws:states:local:000000000000:";
 
 /// Does the work of tasks. A node has one ([`Registry::set_task_runner`](crate::Registry::set_task_runner)).
@@ -32,16 +32,16 @@ pub trait TaskRunner: Send + Sync + 'static {
 /// One attempt of a task.
 #[derive(Clone, Debug, PartialEq)]
 pub struct TaskCall {
-    /// The idempotency key, `<instance>/<number>`: the same for every attempt on every node, and another one when the execution
-    /// comes to the state again. That of a compensation ends with `/undo`.
+    /// The idempotency key, `<instance>/<number>`: the same for every attempt on every node, and another one when the
+    /// execution comes to the state again. That of a compensation ends with `/undo`.
     pub key: String,
-    /// The state that wants the work done.
+    /// The state that the task belongs to.
     pub state: Arc<str>,
     /// Which attempt this is, from 1.
     pub attempt: u64,
     /// The resource that does the work.
     pub resource: Resource,
-    /// What it is given.
+    /// The input of the task.
     pub input: Value,
     /// The definition's `TimeoutSeconds`. The engine drops the attempt then, so the runner needs no timer for it.
     pub timeout_seconds: Option<u64>,
@@ -53,7 +53,7 @@ pub struct TaskCall {
 pub struct TaskError {
     /// The name of the error, such as `States.Timeout`.
     pub error: String,
-    /// What happened, for people.
+    /// A human-readable description of the failure.
     pub cause: String,
 }
 
@@ -64,12 +64,12 @@ impl TaskError {
     }
 }
 
-/// How the resources of tasks begin that wait for a signal; its name follows.
-const SIGNAL: &str = "signal:";
+/// The resource prefix of tasks that wait for a signal. The name of the signal follows.
+const SIGNAL_PREFIX: &str = "signal:";
 
 /// The name of the signal that a task waits for; none if it calls something.
 pub(crate) fn signal_name(resource: &str) -> Option<&str> {
-    resource.strip_prefix(SIGNAL)
+    resource.strip_prefix(SIGNAL_PREFIX)
 }
 
 /// The name of the activity whose workers do a task; none if it calls something.
@@ -78,7 +78,7 @@ pub(crate) fn activity_name(resource: &Resource) -> Option<&str> {
     arn.split_once(":activity:").map(|(_, name)| name)
 }
 
-/// Says why tasks of `resource` can't run here; none if they can.
+/// Returns why tasks of `resource` can't run on a cluster, or `None` if they can.
 fn unsupported(resource: &Resource) -> Option<String> {
     if let Some(name) = activity_name(resource) {
         let is_valid = (1..=ACTIVITY_NAME_BYTES_MAX).contains(&name.len());
@@ -96,12 +96,13 @@ fn unsupported(resource: &Resource) -> Option<String> {
     let starts = pattern.is_some_and(|pattern| ["", ".sync", ".sync:2", ".waitForTaskToken"].contains(&pattern));
     (!is_url && !starts && ![HTTP_INVOKE, HTTP_INVOKE_WITH_TOKEN].contains(&resource)).then(|| {
         format!(
-            "resource {resource:?} can't be called; use the URL of an HTTP endpoint, {HTTP_INVOKE}, {START_EXECUTION_PREFIX}.sync:2, an activity, or {SIGNAL}NAME"
+            "resource {resource:?} can't be called; use the URL of an HTTP endpoint, {HTTP_INVOKE}, \
+             {START_EXECUTION_PREFIX}.sync:2, an activity, or {SIGNAL_PREFIX}NAME"
         )
     })
 }
 
-/// All resources of a definition that can't be called, each with the place where it stands.
+/// Returns the location of each resource of a definition that can't be called, with the reason.
 pub(crate) fn unsupported_resources(machine: &StateMachine) -> Vec<(tiebeam_states::definition::Location, String)> {
     let mut found = Vec::new();
     for (location, flow) in machine.flows() {

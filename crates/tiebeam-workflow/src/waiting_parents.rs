@@ -5,8 +5,8 @@ use std::sync::atomic::{AtomicUsize, Ordering};
 
 use crate::limits::WAITING_PARENTS_MAX;
 
-/// Counts instances that only wait for workflows that they started. They don't count towards the limit of running instances.
-/// Otherwise the workflows that they wait for might never start.
+/// Counts instances that only wait for workflows that they started. They don't count towards the limit of running
+/// instances. Otherwise the workflows that they wait for might never start.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct WaitingParents(Arc<AtomicUsize>);
 

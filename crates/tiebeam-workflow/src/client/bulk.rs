@@ -16,33 +16,33 @@ pub enum BulkAction {
     Retry,
     /// As [`Workflows::cancel`].
     Cancel {
-        /// Why, for people.
+        /// The human-readable reason.
         reason: String,
     },
     /// As [`Workflows::resolve`].
     Resolve {
-        /// What was done, for people.
+        /// A human-readable note on what was done.
         note: String,
     },
 }
 
-/// What became of a page of instances.
+/// The outcome of an operation on one page of instances.
 #[derive(Debug, Default)]
 pub struct BulkOutcome {
-    /// With how many it was done.
+    /// The number of instances for which the operation succeeded.
     pub done: u64,
-    /// Those with which it wasn't, and why.
+    /// The instances for which it failed, with their errors.
     pub refused: Vec<(String, OperateError)>,
     /// Where the next page begins, for [`InstanceFilter::before`]; none after the last.
     pub next: Option<(i64, String)>,
 }
 
 impl Workflows {
-    /// Does something with the instances that `filter` selects, at most `limit` (capped at [`PAGE_MAX`](crate::limits::PAGE_MAX)), those
-    /// first that started last. Call it again with [`BulkOutcome::next`] for the rest.
+    /// Applies `action` to the instances that `filter` selects, at most `limit` (capped at
+    /// [`PAGE_MAX`](crate::limits::PAGE_MAX)), newest first. Call it again with [`BulkOutcome::next`] for the rest.
     ///
     /// # Errors
-    /// [`WorkflowsError`] if the instances can't be listed; nothing is done then.
+    /// [`WorkflowsError`] if the instances can't be listed; then no instance is changed.
     pub async fn bulk(
         &self,
         filter: &InstanceFilter,

@@ -25,26 +25,26 @@ pub struct Deployed {
 #[derive(Debug, thiserror::Error)]
 #[non_exhaustive]
 pub enum DeployError {
-    /// The name has characters that it may not have, or too many.
+    /// The name has invalid characters or an invalid length.
     #[error("{0}")]
     Name(String),
     /// The definition is invalid.
-    #[error("definition {name} is refused: {}", list(problems))]
+    #[error("definition {name} is refused: {}", join_problems(problems))]
     Invalid {
         /// The name.
         name: String,
-        /// At least one.
+        /// The problems, at least one.
         problems: Vec<DefinitionProblem>,
     },
-    /// The partition refused; it will again.
+    /// The partition refused the request, and would refuse it again.
     #[error("definition {name} is refused: {refusal}")]
     Refused {
         /// The name.
         name: String,
-        /// Which rule it breaks.
+        /// The rule that the request violates.
         refusal: Refusal,
     },
-    /// No outcome: it may be deployed or not. Trying again is safe.
+    /// The outcome is unknown: the definition may have been deployed. Trying again is safe.
     #[error(transparent)]
     Workflows(#[from] WorkflowsError),
 }
@@ -54,7 +54,10 @@ pub enum DeployError {
 #[non_exhaustive]
 pub enum StartDeployedError {
     /// There is no such definition, or no such version of it.
-    #[error("no definition {name:?}{} is deployed", version.map(|version| format!(" of version {version}")).unwrap_or_default())]
+    #[error(
+        "no definition {name:?}{} is deployed",
+        version.map(|version| format!(" of version {version}")).unwrap_or_default()
+    )]
     NotDeployed {
         /// The name.
         name: String,
@@ -69,23 +72,23 @@ pub enum StartDeployedError {
         /// What is wrong with it.
         reason: String,
     },
-    /// The partition refused; it will again.
+    /// The partition refused the request, and would refuse it again.
     #[error("start of instance {id} is refused: {refusal}")]
     Refused {
         /// Which instance.
         id: String,
-        /// Which rule it breaks.
+        /// The rule that the request violates.
         refusal: Refusal,
     },
-    /// No outcome: it may be started or not. Starting it again is safe.
+    /// The outcome is unknown: the instance may have been started. Starting it again is safe.
     #[error(transparent)]
     Workflows(#[from] WorkflowsError),
 }
 
-fn list(problems: &[DefinitionProblem]) -> String {
+fn join_problems(problems: &[DefinitionProblem]) -> String {
     let mut text = String::new();
     for (at, problem) in problems.iter().enumerate() {
-        // Writing to a text can't fail.
+        // Writing to a string can't fail.
         let _ = write!(text, "{}{problem}", if at > 0 { "; " } else { "" });
     }
     text
@@ -94,7 +97,7 @@ fn list(problems: &[DefinitionProblem]) -> String {
 impl Workflows {
     /// Deploys a definition in Amazon States Language, JSON or YAML, as the next version of `name`.
     ///
-    /// Instances that run keep their version. Idempotent: the text of the newest version is not deployed again.
+    /// Running instances keep their version. Idempotent: the text of the newest version is not deployed again.
     ///
     /// # Errors
     /// [`DeployError`]; only [`DeployError::Workflows`] is worth another try.
@@ -113,9 +116,10 @@ impl Workflows {
         }
     }
 
-    /// Removes a definition, so that no further instance starts with it; false if there is none. Instances that run go on.
+    /// Removes a definition, so that no further instance starts with it; returns false if there is none. Running
+    /// instances continue.
     ///
-    /// A definition that is deployed under the name later continues its numbers of versions.
+    /// A definition that is deployed under the name later continues its version numbers.
     ///
     /// # Errors
     /// [`WorkflowsError`]; trying again is safe.
@@ -135,7 +139,7 @@ impl Workflows {
     /// # Errors
     /// [`WorkflowsError`]
     pub async fn definition(&self, name: &str, version: Option<u32>) -> Result<Option<Definition>, WorkflowsError> {
-        match self.ask(partition_of(name), &Query::Definition { name: name.to_owned(), version }).await? {
+        match self.query_partition(partition_of(name), &Query::Definition { name: name.to_owned(), version }).await? {
             Answer::Definition(definition) => Ok(definition),
             other => Err(unexpected(partition_of(name), &other)),
         }
@@ -158,7 +162,7 @@ impl Workflows {
         let mut all: Vec<DefinitionSummary> = Vec::new();
         loop {
             let after = all.last().map(|summary| summary.name.clone());
-            match self.ask(partition, &Query::Definitions { after, limit: u32::MAX }).await? {
+            match self.query_partition(partition, &Query::Definitions { after, limit: u32::MAX }).await? {
                 Answer::Definitions(page) if page.is_empty() => return Ok(all),
                 Answer::Definitions(page) => all.extend(page),
                 other => return Err(unexpected(partition, &other)),
@@ -166,10 +170,11 @@ impl Workflows {
         }
     }
 
-    /// Starts an instance of a deployed definition and waits until that is durable; without `version` it runs the newest one.
-    /// `input` is JSON text; none at all is an empty object.
+    /// Starts an instance of a deployed definition and waits until that is durable; without `version` it runs the
+    /// newest one. `input` is JSON text; an empty input counts as an empty object.
     ///
-    /// Idempotent: an instance of that id is begun at most once, however often this is called. Returns the version as well.
+    /// Idempotent: an instance of that id is started at most once, however often this is called. Returns the version as
+    /// well.
     ///
     /// # Errors
     /// [`StartDeployedError`]; only [`StartDeployedError::Workflows`] is worth another try.

@@ -39,18 +39,18 @@ pub enum ForkError {
         /// The event that was asked for.
         event: u64,
     },
-    /// The partition refused; it will again.
+    /// The partition refused the request, and would refuse it again.
     #[error("start of instance {id} is refused: {refusal}")]
     Refused {
         /// The new instance.
         id: String,
-        /// Which rule it breaks.
+        /// The rule that the request violates.
         refusal: Refusal,
     },
     /// The version of the definition that the first instance ran was removed.
     #[error("the definition of workflow {0:?} was removed")]
     NoDefinition(String),
-    /// No outcome: the instance may be started or not. Trying again is safe.
+    /// The outcome is unknown: the instance may have been started. Trying again is safe.
     #[error(transparent)]
     Workflows(#[from] WorkflowsError),
 }
@@ -78,7 +78,7 @@ impl Workflows {
                 return Err(ForkError::Input);
             }
             let (details, journal) = self.details_and_journal(id).await?;
-            let kept = if event <= 1 { Vec::new() } else { self.until(&details, &journal, event).await? };
+            let kept = if event <= 1 { Vec::new() } else { self.events_before(&details, &journal, event).await? };
             let start = StartInstance {
                 id: new_id.to_owned(),
                 definition: details.view.definition.clone(),
@@ -109,7 +109,7 @@ impl Workflows {
     }
 
     /// Returns the events of a journal that led to the history before `event`.
-    async fn until(
+    async fn events_before(
         &self,
         details: &InstanceDetails,
         journal: &[RecordedEvent],

@@ -22,7 +22,7 @@ impl Workflows {
     /// # Errors
     /// [`WorkflowsError`]
     pub async fn details(&self, id: &str) -> Result<Option<InstanceDetails>, WorkflowsError> {
-        match self.ask(partition_of(id), &Query::Details { id: id.to_owned() }).await? {
+        match self.query_partition(partition_of(id), &Query::Details { id: id.to_owned() }).await? {
             Answer::Details(details) => Ok(details.map(|details| *details)),
             other => Err(unexpected(partition_of(id), &other)),
         }
@@ -49,22 +49,24 @@ impl Workflows {
     /// [`WorkflowsError`]
     pub async fn wait_existing(&self, id: &str, timeout: Duration) -> Result<Option<InstanceDetails>, WorkflowsError> {
         let query = Query::Outcome { id: id.to_owned() };
-        match self.peek(partition_of(id), &query, timeout).await? {
-            // The answer of a replica that lags behind is enough, because a finished instance stays finished. A stuck one may run again.
+        match self.query_stale(partition_of(id), &query, timeout).await? {
+            // The answer of a replica that lags behind is enough, because a finished instance stays finished. A stuck
+            // one may run again.
             Some(Answer::Details(Some(ended))) if ended.view.status.is_finished() => Ok(Some(*ended)),
             _ => self.details(id).await,
         }
     }
 
-    /// Returns the last value that an instance of code has set with [`Wf::set_query_result`](crate::Wf::set_query_result) under
-    /// `name`. Returns `None` if there is none, or if its history was removed.
+    /// Returns the last value that an instance of code has set with
+    /// [`Wf::set_query_result`](crate::Wf::set_query_result) under `name`. Returns `None` if there is none, or if its
+    /// history was removed.
     ///
     /// # Errors
     /// [`WorkflowsError`]
     pub async fn query(&self, id: &str, name: &str) -> Result<Option<Bytes>, WorkflowsError> {
         let partition = partition_of(id);
         let step = query_result_step(name);
-        match self.ask(partition, &Query::StepResult { id: id.to_owned(), step }).await? {
+        match self.query_partition(partition, &Query::StepResult { id: id.to_owned(), step }).await? {
             Answer::StepResult(result) => {
                 let decoded = result.map(|result| codec::decode(RESULT_VERSION, &result)).transpose();
                 decoded.map_err(|source| WorkflowsError::Decode { partition, source })
@@ -73,8 +75,8 @@ impl Workflows {
         }
     }
 
-    /// Lists instances of all partitions, those first that started last, at most `limit` (capped at [`PAGE_MAX`]). For the next
-    /// page, [`InstanceFilter::before`] is the start and the id of the last one.
+    /// Lists instances of all partitions, newest first, at most `limit` (capped at [`PAGE_MAX`]). For the next page,
+    /// [`InstanceFilter::before`] is the start and the id of the last one.
     ///
     /// # Errors
     /// [`WorkflowsError`] of the first partition that failed.
@@ -86,7 +88,7 @@ impl Workflows {
         Box::pin(async move {
             let limit = limit.min(PAGE_MAX);
             let each = (0..PARTITIONS).map(|partition| async move {
-                match self.ask(partition, &Query::List { filter: filter.clone(), limit }).await? {
+                match self.query_partition(partition, &Query::List { filter: filter.clone(), limit }).await? {
                     Answer::List(page) => Ok(page),
                     other => Err(unexpected(partition, &other)),
                 }
@@ -98,8 +100,8 @@ impl Workflows {
         })
     }
 
-    /// Reads the journal of an instance with its times, finished or not. Empty if there is no such instance, or if its history was
-    /// removed.
+    /// Reads the journal of an instance with its times, finished or not. Empty if there is no such instance, or if its
+    /// history was removed.
     ///
     /// # Errors
     /// [`WorkflowsError`]
@@ -107,7 +109,10 @@ impl Workflows {
         let mut all = Vec::new();
         loop {
             let from = u32::try_from(all.len()).unwrap_or(u32::MAX);
-            match self.ask(partition_of(id), &Query::History { id: id.to_owned(), from, limit: PAGE_MAX }).await? {
+            match self
+                .query_partition(partition_of(id), &Query::History { id: id.to_owned(), from, limit: PAGE_MAX })
+                .await?
+            {
                 Answer::History(page) if page.is_empty() => return Ok(all),
                 Answer::History(page) => all.extend(page),
                 other => return Err(unexpected(partition_of(id), &other)),
@@ -129,9 +134,9 @@ impl Workflows {
         })
     }
 
-    /// Returns what an instance of a deployed definition would have done if a task had ended with `outcome`: the one to which `event` of its
-    /// history belongs, which counts from 1 as [`Workflows::history`] does. Later tasks end as they did, waits pass at once. Starts
-    /// and changes nothing.
+    /// Returns what an instance of a deployed definition would have done if a task had ended with `outcome`: the one to
+    /// which `event` of its history belongs, which counts from 1 as [`Workflows::history`] does. Later tasks end as
+    /// they did, waits pass at once. Starts and changes nothing.
     ///
     /// # Errors
     /// [`DryRunError`]

@@ -1,4 +1,4 @@
-//! Sends signals to instances, cancels them, and lets those go on that failed.
+//! Sends signals to instances, cancels them, and retries failed ones.
 
 use bytes::Bytes;
 
@@ -7,31 +7,31 @@ use super::{Workflows, WorkflowsError, partition_of};
 use crate::command::{Command, Message, Refusal, Reply};
 use crate::query::Status;
 
-/// Why something was not done with an instance.
+/// Describes why an operation on an instance failed.
 #[derive(Debug, thiserror::Error)]
 #[non_exhaustive]
 pub enum OperateError {
-    /// There is no such instance, or it was forgotten.
+    /// There is no such instance, or it was removed.
     #[error("there is no workflow {0:?}")]
     Unknown(String),
-    /// The instance is in a status in which that can't be done.
+    /// The status of the instance doesn't allow the operation.
     #[error("workflow {id:?} is {}, so it can't be {what}", status.as_str())]
     Status {
         /// Which instance.
         id: String,
         /// Its status.
         status: Status,
-        /// What was asked for, as in "cancelled".
+        /// The requested operation, as in "cancelled".
         what: &'static str,
     },
-    /// The partition refused; it will again.
+    /// The partition refused the request, and would refuse it again.
     #[error("workflow {id:?} can't be {what}: {refusal}")]
     Refused {
         /// Which instance.
         id: String,
-        /// What was asked for.
+        /// The requested operation.
         what: &'static str,
-        /// Which rule that breaks.
+        /// The rule that the request violates.
         refusal: Refusal,
     },
     /// The version of the definition that the instance ran was removed.
@@ -40,14 +40,14 @@ pub enum OperateError {
     /// The instance doesn't wait for the task any more: it timed out, was reported before, or its workflow has ended.
     #[error("no workflow waits for task {0:?}: it timed out, was reported before, or its workflow has ended")]
     NoTask(String),
-    /// No outcome: it may be done or not. Trying again is safe.
+    /// The outcome is unknown: the operation may have been applied. Trying again is safe.
     #[error(transparent)]
     Workflows(#[from] WorkflowsError),
 }
 
 impl Workflows {
-    /// Sends a signal to an instance and waits until it is durable. The instance takes it when it waits for a signal of that name,
-    /// now or later. Deployed definitions get `payload` as JSON, or as a text if it is none.
+    /// Sends a signal to an instance and waits until it is durable. The instance takes it when it waits for a signal of
+    /// that name, now or later. Deployed definitions get `payload` as JSON, or as a string if it isn't valid JSON.
     ///
     /// # Errors
     /// [`OperateError`]
@@ -55,7 +55,8 @@ impl Workflows {
         self.send(id, Message::Signal { name: name.to_owned(), payload: payload.into() }, "signalled").await
     }
 
-    /// Asks an instance to end and waits until that is durable. What runs is dropped; code runs its compensations.
+    /// Asks an instance to end and waits until that is durable. Running steps and tasks are dropped; code runs its
+    /// compensations.
     ///
     /// # Errors
     /// [`OperateError`]; a stuck instance can't be cancelled, since nothing runs that could compensate.
@@ -64,7 +65,8 @@ impl Workflows {
     }
 
     async fn send(&self, id: &str, message: Message, what: &'static str) -> Result<(), OperateError> {
-        // The same for every attempt that the client makes, so that the partition recognises a repetition.
+        // The message id is the same for every attempt that the client makes, so that the partition recognises a
+        // repetition.
         let command = Command::Send { id: id.to_owned(), message_id: tiebeam_world::random(), message };
         match self.propose(partition_of(id), &command).await? {
             Reply::Sent => Ok(()),
@@ -72,8 +74,8 @@ impl Workflows {
         }
     }
 
-    /// Lets a stuck instance go on, or a failed one from before the event that made it fail: the last task or step is done again,
-    /// with its idempotency key.
+    /// Resumes a stuck instance, or a failed one from before the event that made it fail: the last task or step runs
+    /// again, with its idempotency key.
     ///
     /// # Errors
     /// [`OperateError`]
@@ -97,8 +99,8 @@ impl Workflows {
         }
     }
 
-    /// Notes what was done about a stuck or failed instance, so that it is no dead letter any more. A stuck one ends; nothing of it
-    /// is compensated.
+    /// Records what was done about a stuck or failed instance, so that it is no longer a dead letter. A stuck one ends;
+    /// nothing of it is compensated.
     ///
     /// # Errors
     /// [`OperateError`]

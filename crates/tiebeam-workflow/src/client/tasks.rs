@@ -14,14 +14,14 @@ use crate::limits::PARTITIONS;
 use crate::query::{Answer, OpenTask, Query};
 
 /// The pause after all found tasks were taken by others, because the replica that returned them may lag behind.
-const TAKEN_PAUSE: Duration = Duration::from_millis(20);
+const CONTENTION_DELAY: Duration = Duration::from_millis(20);
 
 /// A task of an activity that a worker has taken.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct TakenTask {
-    /// Names the task in reports about it.
+    /// Identifies the task in reports about it.
     pub token: String,
-    /// What is to be done, as JSON text.
+    /// The input of the task, as JSON text.
     pub input: Bytes,
 }
 
@@ -32,7 +32,8 @@ impl Workflows {
     /// A task is taken once. If its worker dies, the definition's `TimeoutSeconds` or `HeartbeatSeconds` end it.
     ///
     /// # Errors
-    /// [`OperateError::Refused`] if the worker's name is too long; [`OperateError::Workflows`] if no partition could be asked.
+    /// [`OperateError::Refused`] if the worker's name is too long; [`OperateError::Workflows`] if no partition
+    /// answered.
     pub fn take_task<'a>(
         &'a self,
         activity: &'a str,
@@ -62,7 +63,7 @@ impl Workflows {
                         other => return Err(reply_error(&id, "worked on", other)),
                     }
                 }
-                tiebeam_world::sleep(TAKEN_PAUSE).await;
+                tiebeam_world::sleep(CONTENTION_DELAY).await;
             }
         })
     }
@@ -70,17 +71,17 @@ impl Workflows {
     /// Returns tasks of the first partition that has any, or `None` if there are none within `wait`.
     async fn open_tasks(&self, activity: &str, wait: Option<Duration>) -> Result<Vec<OpenTask>, WorkflowsError> {
         let query = Query::OpenTasks { activity: activity.to_owned() };
-        let ask = |partition| {
+        let query_one = |partition| {
             let query = &query;
             async move {
                 let answer = match wait {
-                    Some(timeout) => self.peek(partition, query, timeout).await,
-                    None => self.ask(partition, query).await.map(Some),
+                    Some(timeout) => self.query_stale(partition, query, timeout).await,
+                    None => self.query_partition(partition, query).await.map(Some),
                 };
                 (partition, answer)
             }
         };
-        let mut answers: FuturesUnordered<_> = (0..PARTITIONS).map(ask).collect();
+        let mut answers: FuturesUnordered<_> = (0..PARTITIONS).map(query_one).collect();
         let (mut failed, mut error) = (0, None);
         while let Some((partition, answer)) = answers.next().await {
             match answer {
@@ -111,7 +112,7 @@ impl Workflows {
         match self.propose(partition_of(id), &command).await? {
             Reply::Sent => Ok(()),
             Reply::NoTask | Reply::Ended { .. } | Reply::Unknown => Err(no_task()),
-            other => Err(reply_error(id, "told of a task's end", other)),
+            other => Err(reply_error(id, "sent a task report", other)),
         }
     }
 }

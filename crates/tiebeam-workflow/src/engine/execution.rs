@@ -23,7 +23,7 @@ use crate::command::{Append, Command, Message, Reply, Sleep};
 use crate::definition::parse_definition;
 use crate::event::{Event, StepId};
 use crate::execution::{ExecutionState, parse};
-use crate::limits::{CAUSE_BYTES_MAX, ERROR_BYTES_MAX, STEP_BYTES_MAX, cut, cut_to};
+use crate::limits::{CAUSE_BYTES_MAX, ERROR_BYTES_MAX, STEP_BYTES_MAX, truncate_error, truncate_to};
 use crate::partition::{AwaitedTasks, Inbox, Received};
 use crate::proposer::Proposer;
 use crate::registry::Registry;
@@ -56,13 +56,13 @@ struct Runner {
     /// The state whose task is being undone, according to the journal.
     compensating_step: Option<StepId>,
     /// The numbers of the handled messages, and of those whose events aren't written yet.
-    taken: Vec<u64>,
+    handled_messages: Vec<u64>,
     received: Vec<u64>,
     /// The running tasks.
     running: BTreeMap<TaskId, RunningTask>,
     /// Lets other instances run in place of this one while it only waits for them.
     waiting: WaitingParents,
-    waits: Option<WaitingParentGuard>,
+    waiting_guard: Option<WaitingParentGuard>,
     outcomes: (mpsc::Sender<TaskOutcome>, mpsc::Receiver<TaskOutcome>),
 }
 
@@ -74,7 +74,7 @@ pub(super) async fn run(args: InstanceArgs, source: &str) -> Exit {
         Ok(runner) => runner.run().await,
         Err(reason) => {
             tracing::warn!(instance = id, reason, "workflow is stuck");
-            let events = vec![Event::Stuck { reason: cut(reason) }];
+            let events = vec![Event::Stuck { reason: truncate_error(reason) }];
             let at_ms = tiebeam_world::wall_clock_ms();
             let append = Append { id, position, term, node, at_ms, events, received: Vec::new(), sleep: None };
             match proposer.propose(Command::Append(append)).await {
@@ -112,21 +112,21 @@ impl Runner {
             inbox,
             awaited: load.awaited,
             compensating_step: compensating_step(load.journal.events()),
-            taken: Vec::new(),
+            handled_messages: Vec::new(),
             received: Vec::new(),
             running: BTreeMap::new(),
             waiting,
-            waits: None,
+            waiting_guard: None,
             outcomes: mpsc::channel(OUTCOMES_MAX),
         };
         if !runner.execution.has_started() {
             let seed = [tiebeam_world::random(), tiebeam_world::random()];
-            runner.happened(0, Event::ExecutionStarted { seed })?;
+            runner.apply_event(0, Event::ExecutionStarted { seed })?;
         }
         let restarted = runner.calls().count();
         if restarted > 0 && runner.unwritten.is_empty() {
             let count = u32::try_from(restarted).unwrap_or(u32::MAX);
-            runner.happened(0, Event::TasksRestarted { count })?;
+            runner.apply_event(0, Event::TasksRestarted { count })?;
         }
         runner.catch_up()?;
         Ok(runner)
@@ -142,7 +142,7 @@ impl Runner {
             self.reconcile_tasks();
             if let Err(reason) = self.wait().await {
                 tracing::warn!(instance = self.id, reason, "workflow is stuck");
-                self.unwritten = vec![Event::Stuck { reason: cut(reason) }];
+                self.unwritten = vec![Event::Stuck { reason: truncate_error(reason) }];
             }
         }
     }
@@ -161,17 +161,17 @@ impl Runner {
         while self.execution.outcome().is_none() {
             let due = self.execution.next_timer().filter(|(at_ms, _)| *at_ms <= self.now_ms());
             if let Some(event) = self.next_report(due.map(|(at_ms, _)| at_ms)) {
-                self.happened(0, event)?;
+                self.apply_event(0, event)?;
             } else if let Some((at_ms, timer)) = due {
-                self.happened(at_ms, Event::TimerFired { timer: timer.0 })?;
+                self.apply_event(at_ms, Event::TimerFired { timer: timer.0 })?;
             } else {
                 break;
             }
         }
         while let Some((number, event)) = self.next_message() {
-            self.taken.push(number);
+            self.handled_messages.push(number);
             self.received.push(number);
-            self.happened(0, event)?;
+            self.apply_event(0, event)?;
         }
         Ok(())
     }
@@ -182,7 +182,7 @@ impl Runner {
             return None;
         }
         let inbox = self.inbox.borrow();
-        let new = inbox.messages().iter().filter(|received| !self.taken.contains(&received.number));
+        let new = inbox.messages().iter().filter(|received| !self.handled_messages.contains(&received.number));
         let mut wanted = new.filter_map(|Received { number, message }| match message {
             Message::Cancel { reason } if self.execution.needs_compensation() => {
                 Some((*number, Event::CancelRequested { reason: reason.clone() }))
@@ -191,7 +191,7 @@ impl Runner {
             Message::Signal { name, payload } => {
                 let mut tasks = self.execution.tasks().values();
                 let task = tasks.find(|task| signal_name(task.resource.name()) == Some(name))?;
-                Some((*number, recordable(task.id, Ok(signal_value(payload)))))
+                Some((*number, task_outcome_event(task.id, Ok(signal_value(payload)))))
             }
             Message::TakeTask { .. } | Message::ReportTask { .. } => None,
         });
@@ -199,17 +199,17 @@ impl Runner {
     }
 
     /// Passes an event to the execution. Its time is the current one, but at least `earliest_ms`.
-    fn happened(&mut self, earliest_ms: i64, event: Event) -> Result<(), String> {
+    fn apply_event(&mut self, earliest_ms: i64, event: Event) -> Result<(), String> {
         if self.unwritten.is_empty() {
             self.at_ms = self.now_ms().max(earliest_ms);
         }
         self.execution.apply(self.at_ms, &event).map_err(|mismatch| mismatch.to_string())?;
-        self.note(event);
+        self.buffer_event(event);
         Ok(())
     }
 
     /// Adds an event to the next record.
-    fn note(&mut self, event: Event) {
+    fn buffer_event(&mut self, event: Event) {
         self.awaited.apply(self.at_ms, &event);
         self.unwritten.push(event);
     }
@@ -221,7 +221,7 @@ impl Runner {
         }
         let mut events = std::mem::take(&mut self.unwritten);
         if !events.last().is_some_and(Event::is_end) {
-            events.extend(self.end());
+            events.extend(self.end_event());
         }
         let is_stuck = matches!(events.last(), Some(Event::Stuck { .. }));
         let ends = events.last().is_some_and(Event::is_end);
@@ -250,7 +250,7 @@ impl Runner {
             Ok(Reply::Refused(refusal)) if !is_stuck => {
                 // The events can't be recorded, so the execution must not continue.
                 tracing::warn!(instance = self.id, %refusal, "workflow is stuck");
-                self.unwritten = vec![Event::Stuck { reason: cut(refusal.to_string()) }];
+                self.unwritten = vec![Event::Stuck { reason: truncate_error(refusal.to_string()) }];
                 None
             }
             Ok(other) => Some(Exit::MustReload(format!("record at {} was answered with {other:?}", self.position))),
@@ -259,9 +259,12 @@ impl Runner {
     }
 
     /// Returns the event that ends the instance, if the execution has ended or can't continue.
-    fn end(&self) -> Option<Event> {
-        let stuck = self.execution.compensation_error().map(|reason| Event::Stuck { reason: cut(reason.to_owned()) });
-        self.execution.outcome().map(|outcome| end(outcome, self.execution.cancel_reason())).or(stuck)
+    fn end_event(&self) -> Option<Event> {
+        let stuck = self
+            .execution
+            .compensation_error()
+            .map(|reason| Event::Stuck { reason: truncate_error(reason.to_owned()) });
+        self.execution.outcome().map(|outcome| outcome_to_event(outcome, self.execution.cancel_reason())).or(stuck)
     }
 
     /// Waits for the next outcome, timer or message, and passes all that have arrived to the execution.
@@ -269,7 +272,7 @@ impl Runner {
         let timer = self.execution.next_timer();
         let due = async {
             match timer {
-                Some((at_ms, _)) => tiebeam_world::sleep(until(at_ms)).await,
+                Some((at_ms, _)) => tiebeam_world::sleep(time_until(at_ms)).await,
                 None => std::future::pending().await,
             }
         };
@@ -289,17 +292,17 @@ impl Runner {
 }
 
 /// Returns the time until `at_ms` of the wall clock.
-pub(super) fn until(at_ms: i64) -> Duration {
+pub(super) fn time_until(at_ms: i64) -> Duration {
     let left = at_ms.saturating_sub(tiebeam_world::wall_clock_ms());
     Duration::from_millis(u64::try_from(left).unwrap_or(0))
 }
 
 /// Makes an event that fits into the journal.
-fn recordable(TaskId(task): TaskId, outcome: Result<Value, TaskError>) -> Event {
+fn task_outcome_event(TaskId(task): TaskId, outcome: Result<Value, TaskError>) -> Event {
     let failed = |error: String, cause: String| Event::TaskFailed {
         task,
-        error: cut_to(error, ERROR_BYTES_MAX),
-        cause: cut_to(cause, CAUSE_BYTES_MAX),
+        error: truncate_to(error, ERROR_BYTES_MAX),
+        cause: truncate_to(cause, CAUSE_BYTES_MAX),
     };
     match outcome.map(|output| output.to_string()) {
         Ok(output) if output.len() <= STEP_BYTES_MAX => Event::TaskSucceeded { task, output: output.into() },
@@ -327,7 +330,7 @@ fn compensating_step(events: &[Event]) -> Option<StepId> {
 
 /// Returns the event that ends an instance after its execution has ended. `cancelled` is the reason of a request to
 /// cancel.
-fn end(outcome: &Outcome, cancelled: Option<&str>) -> Event {
+fn outcome_to_event(outcome: &Outcome, cancelled: Option<&str>) -> Event {
     let error = match outcome {
         Outcome::Succeeded(output) => return Event::Completed { result: output.to_string().into() },
         Outcome::Failed { error, cause } => {
@@ -336,14 +339,16 @@ fn end(outcome: &Outcome, cancelled: Option<&str>) -> Event {
             if known.is_empty() { "the workflow failed without an error".to_owned() } else { known.join(": ") }
         }
         Outcome::TimedOut => format!("{}: the workflow took longer than its TimeoutSeconds", names::TIMEOUT),
-        Outcome::Aborted => return Event::Cancelled { reason: cut(cancelled.unwrap_or_default().to_owned()) },
+        Outcome::Aborted => {
+            return Event::Cancelled { reason: truncate_error(cancelled.unwrap_or_default().to_owned()) };
+        }
         Outcome::Compensated(outcome) => {
-            let error = match end(outcome, cancelled) {
+            let error = match outcome_to_event(outcome, cancelled) {
                 Event::Failed { error } => error,
                 _ => format!("cancelled: {}", cancelled.unwrap_or_default()),
             };
-            return Event::Compensated { error: cut(error) };
+            return Event::Compensated { error: truncate_error(error) };
         }
     };
-    Event::Failed { error: cut(error) }
+    Event::Failed { error: truncate_error(error) }
 }

@@ -8,7 +8,7 @@ use tiebeam_actor::{Actor, Ctx, ExitReason, Handler, Info, Pid, TimerId};
 use tokio::sync::watch;
 
 use super::Shared;
-use super::execution::until;
+use super::execution::time_until;
 use super::instance::{InstanceActor, InstanceArgs};
 use crate::command::Command;
 use crate::limits::BATCH_COMMANDS_MAX;
@@ -22,8 +22,8 @@ pub(super) struct InstanceSupervisorArgs<R> {
     pub(super) term: u64,
 }
 
-/// The dynamic supervisor of the running instances. Unlike a general supervisor it has a limit with a queue, and no restart intensity: when
-/// the quorum is lost, all instances fail at once without a fault of their own.
+/// The dynamic supervisor of the running instances. Unlike a general supervisor it has a limit with a queue, and no
+/// restart intensity: when the quorum is lost, all instances fail at once without a fault of their own.
 pub(super) struct InstanceSupervisor<R: Replica> {
     shared: Shared<R>,
     term: u64,
@@ -49,7 +49,7 @@ const ALARM: u64 = u64::MAX;
 const RETENTION: u64 = u64::MAX - 1;
 
 /// How often finished instances are removed.
-const RETENTION_PAUSE: Duration = Duration::from_secs(5 * 60);
+const RETENTION_INTERVAL: Duration = Duration::from_secs(5 * 60);
 
 /// The maximum time between reads of the wall clock, which may be set in the meantime.
 const ALARM_PAUSE_MAX: Duration = Duration::from_secs(60 * 60);
@@ -69,11 +69,11 @@ struct Running {
     inbox: watch::Sender<Inbox>,
 }
 
-/// Says that more entries were applied, which may have started instances.
-struct Wake;
+/// Signals that more entries were applied, which may have started instances.
+struct EntriesApplied;
 
-/// Says that the partition has woken the instances whose sleep ended with the alarm.
-struct Woken;
+/// Signals that the partition has woken the instances whose sleep ended with the alarm.
+struct InstancesWoken;
 
 impl<R: Replica> fmt::Debug for InstanceSupervisor<R> {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
@@ -105,7 +105,7 @@ impl<R: Replica> Actor for InstanceSupervisor<R> {
                 seen = replica.applied_past(seen).await;
                 // This is a call and not a cast, so that all entries that are applied while this actor is busy lead to
                 // a single message.
-                if addr.call(Wake).await.is_err() {
+                if addr.call(EntriesApplied).await.is_err() {
                     tracing::debug!(term, "instance supervisor was too busy to be woken, trying again");
                 }
             }
@@ -124,8 +124,8 @@ impl<R: Replica> Actor for InstanceSupervisor<R> {
             alarm: None,
             messages: 0,
         };
-        supervisor.fill(ctx).await;
-        supervisor.forget_expired(ctx);
+        supervisor.start_queued(ctx).await;
+        supervisor.remove_expired(ctx);
         Ok(supervisor)
     }
 
@@ -134,17 +134,17 @@ impl<R: Replica> Actor for InstanceSupervisor<R> {
             Info::Exit { from, reason } => {
                 let Some(Running { slot, .. }) = self.running.remove(&from) else { return };
                 if reason == ExitReason::Normal {
-                    self.fill(ctx).await;
+                    self.start_queued(ctx).await;
                 } else {
                     self.reload_later(slot, &reason, ctx);
                 }
             }
             Info::Timer(ALARM) => self.wake_sleeping(ctx),
-            Info::Timer(RETENTION) => self.forget_expired(ctx),
+            Info::Timer(RETENTION) => self.remove_expired(ctx),
             Info::Timer(queue_number) => {
                 if let Some(slot) = self.reloading.remove(&queue_number) {
                     self.launch(slot, ctx).await;
-                    self.fill(ctx).await;
+                    self.start_queued(ctx).await;
                 }
             }
             _ => {}
@@ -152,32 +152,32 @@ impl<R: Replica> Actor for InstanceSupervisor<R> {
     }
 }
 
-impl<R: Replica> Handler<Wake> for InstanceSupervisor<R> {
+impl<R: Replica> Handler<EntriesApplied> for InstanceSupervisor<R> {
     type Reply = ();
 
-    async fn handle(&mut self, _: Wake, ctx: &mut Ctx<Self>) {
-        self.tell_messages();
-        self.fill(ctx).await;
+    async fn handle(&mut self, _: EntriesApplied, ctx: &mut Ctx<Self>) {
+        self.deliver_messages();
+        self.start_queued(ctx).await;
     }
 }
 
-impl<R: Replica> Handler<Woken> for InstanceSupervisor<R> {
+impl<R: Replica> Handler<InstancesWoken> for InstanceSupervisor<R> {
     type Reply = ();
 
-    async fn handle(&mut self, _: Woken, ctx: &mut Ctx<Self>) {
+    async fn handle(&mut self, _: InstancesWoken, ctx: &mut Ctx<Self>) {
         self.alarm_ms = None;
-        self.fill(ctx).await;
+        self.start_queued(ctx).await;
     }
 }
 
 impl<R: Replica> InstanceSupervisor<R> {
     /// Starts waiting instances up to the limit.
-    async fn fill(&mut self, ctx: &mut Ctx<Self>) {
+    async fn start_queued(&mut self, ctx: &mut Ctx<Self>) {
         self.set_alarm(ctx);
         loop {
-            let taken = self.running.len() + self.reloading.len();
+            let occupied = self.running.len() + self.reloading.len();
             let running_max = self.shared.config.running_max.max(1) + self.waiting.extra_instances();
-            let free = running_max.saturating_sub(taken);
+            let free = running_max.saturating_sub(occupied);
             if free == 0 {
                 return;
             }
@@ -191,7 +191,7 @@ impl<R: Replica> InstanceSupervisor<R> {
     }
 
     /// Passes new messages to the running instances.
-    fn tell_messages(&mut self) {
+    fn deliver_messages(&mut self) {
         let (known, running) = (self.messages, &self.running);
         self.messages = self.shared.replica.read(|partition| {
             let changed = running.values().filter(|_| partition.messages_received() != known);
@@ -217,7 +217,7 @@ impl<R: Replica> InstanceSupervisor<R> {
         if self.alarm_ms.is_some_and(|alarm_ms| alarm_ms <= next_ms) {
             return;
         }
-        let pause = until(next_ms).min(ALARM_PAUSE_MAX);
+        let pause = time_until(next_ms).min(ALARM_PAUSE_MAX);
         let pause_ms = i64::try_from(pause.as_millis()).unwrap_or(i64::MAX);
         self.alarm_ms = Some(next_ms.min(tiebeam_world::wall_clock_ms().saturating_add(pause_ms)));
         if let Some(timer) = self.alarm.take() {
@@ -241,22 +241,22 @@ impl<R: Replica> InstanceSupervisor<R> {
         ctx.spawn_task(async move {
             // An error means that the term is over, which also ends this actor.
             if woken.await.is_ok() {
-                addr.cast(Woken).await;
+                addr.cast(InstancesWoken).await;
             }
         });
     }
 
     /// Makes the partition remove finished instances that the rules don't keep, now and periodically.
-    fn forget_expired(&self, ctx: &mut Ctx<Self>) {
+    fn remove_expired(&self, ctx: &mut Ctx<Self>) {
         let Some(retention) = self.shared.registry.retention().cloned() else { return };
-        ctx.send_after(RETENTION_PAUSE, RETENTION);
+        ctx.send_after(RETENTION_INTERVAL, RETENTION);
         if !self.shared.replica.read(Partition::has_finished) {
             // The rules are read only if there are finished instances, because reading them would wake an idle cluster.
             return;
         }
         let (replica, proposer) = (self.shared.replica.clone(), self.proposer.clone());
         ctx.spawn_task(async move {
-            let Some(rules) = retention.rules().await.filter(|rules| !rules.is_endless()) else { return };
+            let Some(rules) = retention.rules().await.filter(|rules| !rules.keeps_everything()) else { return };
             loop {
                 let now_ms = tiebeam_world::wall_clock_ms();
                 let ids = replica.read(|partition| partition.expired(&rules, now_ms, BATCH_COMMANDS_MAX));

@@ -17,7 +17,7 @@ use expect_test::{Expect, expect};
 use tiebeam_actor::System;
 use tiebeam_wire::{Incarnation, NodeId};
 
-use self::memory::{Fate, Memory};
+use self::memory::{MemoryLog, ProposalOutcome};
 use super::*;
 use crate::event::Event;
 use crate::query::Status;
@@ -25,35 +25,36 @@ use crate::retry::{Retry, StepError, WorkflowError};
 use crate::wf::{StepCall, Wf};
 
 /// The effects of steps: how often each idempotency key was used.
-type World = Arc<Mutex<BTreeMap<String, u32>>>;
+type Effects = Arc<Mutex<BTreeMap<String, u32>>>;
 
-fn touch(world: &World, what: &str, key: &str) {
-    *world.lock().unwrap().entry(format!("{what} {key}")).or_default() += 1;
+fn record_effect(effects: &Effects, what: &str, key: &str) {
+    *effects.lock().unwrap().entry(format!("{what} {key}")).or_default() += 1;
 }
 
 /// Starts the engine of one node.
-async fn engine(log: &Memory, registry: Registry, config: Config) -> (System, Addr<LeadershipWatcher<Memory>>) {
+async fn engine(log: &MemoryLog, registry: Registry, config: Config) -> (System, Addr<LeadershipWatcher<MemoryLog>>) {
     let system = System::new(NodeId(1), Incarnation(1));
     let shared = Shared { replica: log.clone(), registry: Arc::new(registry), config };
     let watch = system.spawn(shared).await.unwrap();
     (system, watch)
 }
 
-/// Runs instance `i` of `registry`'s only workflow on one node until it runs no more; returns its journal, one line per
-/// record.
-async fn run(registry: Registry) -> (Memory, String) {
-    let log = Memory::new();
+/// Runs instance `i` of `registry`'s only workflow on one node until it has ended or is stuck; returns its journal, one
+/// line per record.
+async fn run(registry: Registry) -> (MemoryLog, String) {
+    let log = MemoryLog::new();
     let name = registry.names().next().unwrap().to_owned();
     log.start("i", &name, b"");
     log.lead(1);
     let _engine = engine(&log, registry, Config::default()).await;
     log.until(|p| p.counts().running == 0).await;
-    let lines = log.records().into_iter().map(|events| events.iter().map(short).collect::<Vec<_>>().join(", "));
+    let lines =
+        log.records().into_iter().map(|events| events.iter().map(describe_event).collect::<Vec<_>>().join(", "));
     let text = lines.collect::<Vec<_>>().join("\n");
     (log, text)
 }
 
-fn short(event: &Event) -> String {
+fn describe_event(event: &Event) -> String {
     match event {
         Event::StepStarted { step, .. } => format!("start {step}"),
         Event::StepFailed { step, attempt, error, last, .. } => {
@@ -98,10 +99,10 @@ fn check(actual: &str, expected: &Expect) {
     expected.assert_eq(actual);
 }
 
-/// Three steps are three records: a start shares a record with the completion before it, the end with the last one. Nothing has to be
-/// recorded before the first step begins.
+/// Three steps are three records: a start shares a record with the completion before it, the end with the last one.
+/// Nothing has to be recorded before the first step begins.
 #[tokio::test(start_paused = true)]
-async fn starts_ride_on_completions() {
+async fn step_start_shares_a_record_with_the_previous_completion() {
     let (log, journal) = run(registry(|wf| async move {
         let a: u32 = wf.run("a", Retry::default(), |_| ok(1)).await?;
         let b: u32 = wf.run("b", Retry::default(), |_| ok(a + 1)).await?;
@@ -141,19 +142,19 @@ async fn transient_failure_is_tried_again_and_counted() {
 /// `c` had an attempt with an unknown outcome and is undone. `d` certainly had no effect and isn't.
 #[tokio::test(start_paused = true)]
 async fn failure_undoes_in_reverse_what_had_or_may_have_had_an_effect() {
-    let world = World::default();
-    let (seen, undo) = (world.clone(), world.clone());
+    let effects = Effects::default();
+    let (seen, undo) = (effects.clone(), effects.clone());
     let (log, journal) = run(registry(move |wf| {
         let undo = undo.clone();
         async move {
             let undo = move |key: String| {
-                touch(&undo, "undo", &key);
+                record_effect(&undo, "undo", &key);
                 ok(())
             };
             wf.step("a").compensate(undo.clone()).run(|_| ok(())).await?;
             wf.step("b").run(|_| ok(())).await?;
             let c = wf.step("c").retry(Retry::attempts(2)).compensate(undo.clone());
-            assert!(c.run(|_| transient::<()>()).await.is_err(), "the code may go on after a failed step");
+            assert!(c.run(|_| transient::<()>()).await.is_err(), "the code may continue after a failed step");
             wf.step("d").compensate(undo).run(|_| permanent::<()>()).await?;
             Ok(Bytes::new())
         }
@@ -191,8 +192,8 @@ async fn compensation_is_tried_until_it_works() {
         let counter = counter.clone();
         async move {
             let undo = move |_| {
-                let first_ones = counter.fetch_add(1, Ordering::SeqCst) < 50;
-                async move { if first_ones { permanent().await } else { Ok(()) } }
+                let fails = counter.fetch_add(1, Ordering::SeqCst) < 50;
+                async move { if fails { permanent().await } else { Ok(()) } }
             };
             wf.step("a").compensate(undo).run(|_| ok(())).await?;
             Err(WorkflowError::abort("changed my mind"))
@@ -210,7 +211,7 @@ async fn compensation_is_tried_until_it_works() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn attempt_that_hangs_is_dropped_and_transient() {
+async fn hanging_attempt_times_out_as_a_transient_failure() {
     let (_, journal) = run(registry(|wf| async move {
         let retry = Retry::attempts(2).attempt_timeout(Duration::from_secs(1));
         wf.run("a", retry, |_| std::future::pending::<Result<(), StepError>>()).await?;
@@ -228,7 +229,7 @@ async fn attempt_that_hangs_is_dropped_and_transient() {
 
 /// Concurrent steps share records. Events that happen while a record is being written go into the next one.
 #[tokio::test(start_paused = true)]
-async fn steps_side_by_side_share_records() {
+async fn concurrent_steps_share_records() {
     let (_, journal) = run(registry(|wf| async move {
         let (a, b, c): (Result<(), _>, Result<(), _>, Result<(), _>) = futures::join!(
             wf.run("a", Retry::default(), |_| ok(())),
@@ -252,8 +253,8 @@ async fn steps_side_by_side_share_records() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn panic_parks_one_instance_and_the_engine_lives_on() {
-    let log = Memory::new();
+async fn panic_makes_one_instance_stuck_and_others_continue() {
+    let log = MemoryLog::new();
     log.start("bad", "w", b"");
     log.start("good", "w", b"");
     log.lead(1);
@@ -271,7 +272,7 @@ async fn panic_parks_one_instance_and_the_engine_lives_on() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn results_beyond_their_limit_park_the_instance() {
+async fn oversized_results_make_the_instance_stuck() {
     let (log, _) = run(registry(|wf| async move {
         wf.run("a", Retry::default(), |_| ok("x".repeat(300_000))).await?;
         Ok(Bytes::new())
@@ -284,8 +285,8 @@ async fn results_beyond_their_limit_park_the_instance() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn unknown_definition_parks_until_it_is_registered_and_resumed() {
-    let log = Memory::new();
+async fn unknown_definition_is_stuck_until_it_is_registered_and_resumed() {
+    let log = MemoryLog::new();
     log.start("i", "new", b"");
     log.lead(1);
     let old = engine(&log, Registry::new(), Config::default()).await;
@@ -301,19 +302,19 @@ async fn unknown_definition_parks_until_it_is_registered_and_resumed() {
 
 /// More instances than the limit could exhaust the memory. In another order, old instances could starve.
 #[tokio::test(start_paused = true)]
-async fn at_most_so_many_run_at_once_in_order_of_start() {
-    let log = Memory::new();
+async fn instances_run_in_start_order_up_to_the_concurrency_limit() {
+    let log = MemoryLog::new();
     (0..9).for_each(|n| log.start(&format!("i{n}"), "w", b""));
-    let (now, most, order) =
+    let (now, peak, order) =
         (Arc::new(AtomicUsize::new(0)), Arc::new(AtomicUsize::new(0)), Arc::new(Mutex::new(vec![])));
     let code = {
-        let (now, most, order) = (now, most.clone(), order.clone());
+        let (now, peak, order) = (now, peak.clone(), order.clone());
         registry(move |wf| {
-            let (now, most, order) = (now.clone(), most.clone(), order.clone());
+            let (now, peak, order) = (now.clone(), peak.clone(), order.clone());
             async move {
                 order.lock().unwrap().push(wf.id().to_owned());
                 let work = |_: StepCall| async {
-                    most.fetch_max(now.fetch_add(1, Ordering::SeqCst) + 1, Ordering::SeqCst);
+                    peak.fetch_max(now.fetch_add(1, Ordering::SeqCst) + 1, Ordering::SeqCst);
                     tiebeam_world::sleep(Duration::from_secs(1)).await;
                     now.fetch_sub(1, Ordering::SeqCst);
                     Ok(())
@@ -326,7 +327,7 @@ async fn at_most_so_many_run_at_once_in_order_of_start() {
     log.lead(1);
     let _engine = engine(&log, code, Config { running_max: 2, ..Config::default() }).await;
     log.until(|p| p.counts().completed == 9).await;
-    assert_eq!(most.load(Ordering::SeqCst), 2);
+    assert_eq!(peak.load(Ordering::SeqCst), 2);
     let order = order.lock().unwrap().clone();
     assert_eq!(order, (0..9).map(|n| format!("i{n}")).collect::<Vec<_>>());
 }
@@ -334,7 +335,7 @@ async fn at_most_so_many_run_at_once_in_order_of_start() {
 /// 200 instances of two steps are 400 records; without batches they would be 400 entries, each with its own fsync.
 #[tokio::test(start_paused = true)]
 async fn instances_share_entries() {
-    let log = Memory::new();
+    let log = MemoryLog::new();
     (0..200).for_each(|n| log.start(&format!("i{n}"), "w", b""));
     log.lead(1);
     let code = registry(|wf| async move {
@@ -349,7 +350,7 @@ async fn instances_share_entries() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn changed_code_parks_the_instance_and_names_both_sides() {
+async fn changed_code_makes_the_instance_stuck_and_names_the_mismatch() {
     let old = || {
         registry(|wf| async move {
             wf.run("charge", Retry::default(), |_| ok(1)).await?;
@@ -389,7 +390,7 @@ async fn changed_code_parks_the_instance_and_names_both_sides() {
         ),
     ];
     for (new, reason) in expected {
-        let log = Memory::new();
+        let log = MemoryLog::new();
         log.start("i", "w", b"");
         log.lead(1);
         let before = engine(&log, old(), Config::default()).await;
@@ -406,7 +407,7 @@ async fn changed_code_parks_the_instance_and_names_both_sides() {
 /// A new step after all recorded ones doesn't affect instances that haven't reached it.
 #[tokio::test(start_paused = true)]
 async fn code_may_gain_steps_that_were_not_reached() {
-    let log = Memory::new();
+    let log = MemoryLog::new();
     log.start("i", "w", b"");
     log.lead(1);
     let code = registry(|wf| async move {
@@ -426,10 +427,11 @@ async fn code_may_gain_steps_that_were_not_reached() {
     assert_eq!(log.read(Partition::counts).reexecutions, 1);
 }
 
-/// Live, `a`, `c`, `b` start in this order; a replay asks for `a`, `b`, `c`. Undoing follows the journal, not the replay.
+/// In the first run the steps start in the order `a`, `c`, `b`; a replay asks for `a`, `b`, `c`. Undoing follows the
+/// journal, not the replay.
 #[tokio::test(start_paused = true)]
-async fn steps_side_by_side_are_undone_in_reverse_order_of_their_journal_after_a_takeover() {
-    let log = Memory::new();
+async fn concurrent_steps_are_undone_in_reverse_journal_order_after_a_takeover() {
+    let log = MemoryLog::new();
     log.start("i", "w", b"");
     let code = || {
         registry(|wf| async move {
@@ -456,7 +458,7 @@ async fn steps_side_by_side_are_undone_in_reverse_order_of_their_journal_after_a
     before.1.stop(ExitReason::Shutdown).await.unwrap();
     let _after = engine(&log, code(), Config::default()).await;
     log.until(|p| p.counts().running == 0).await;
-    let journal: Vec<String> = log.journal("i").iter().map(short).collect();
+    let journal: Vec<String> = log.journal("i").iter().map(describe_event).collect();
     let undone: Vec<&str> = journal.iter().map(String::as_str).filter(|e| e.starts_with("undone")).collect();
     assert_eq!(undone, ["undone b#1", "undone c#1", "undone a#1"], "{journal:#?}");
     assert_eq!(journal.last().unwrap(), "compensated: step last#1 failed at attempt 1: sold out");
@@ -465,7 +467,7 @@ async fn steps_side_by_side_are_undone_in_reverse_order_of_their_journal_after_a
 /// A killed instance actor is loaded again by its supervisor: the same path as a takeover.
 #[tokio::test(start_paused = true)]
 async fn killed_instance_actor_replays() {
-    let log = Memory::new();
+    let log = MemoryLog::new();
     log.start("i", "w", b"");
     log.lead(1);
     let runs = Arc::new(AtomicUsize::new(0));
@@ -488,12 +490,13 @@ async fn killed_instance_actor_replays() {
     assert_eq!(log.read(Partition::counts).reexecutions, 1);
 }
 
-/// A step with a compensation begins only once its start is recorded: otherwise a new leader might not know that it has to be undone.
+/// A step with a compensation begins only once its start is recorded: otherwise a new leader might not know that it has
+/// to be undone.
 #[tokio::test(start_paused = true)]
 async fn step_with_a_compensation_begins_after_its_start_is_recorded() {
-    let log = Memory::new();
+    let log = MemoryLog::new();
     log.start("i", "w", b"");
-    log.fates(|_| Fate::FailedBefore);
+    log.set_outcomes(|_| ProposalOutcome::FailedBefore);
     log.lead(1);
     let begun = Arc::new(AtomicUsize::new(0));
     let counter = begun.clone();
@@ -535,7 +538,7 @@ async fn step_that_never_began_is_neither_recorded_nor_undone() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn journal_beyond_its_limit_parks_the_instance() {
+async fn oversized_journal_makes_the_instance_stuck() {
     let (log, _) = run(registry(|wf| async move {
         for _ in 0..40 {
             wf.run("a", Retry::default(), |_| ok("x".repeat(250_000))).await?;

@@ -13,7 +13,7 @@ use crate::limits::{OPEN_TASKS_PAGE_MAX, PAGE_BYTES_MAX, PAGE_MAX};
 use crate::query::{Answer, DefinitionSummary, InstanceDetails, InstanceFilter, InstanceView, OpenTask, Query, Status};
 
 impl Partition {
-    /// Answers one question.
+    /// Answers one query.
     #[must_use]
     pub fn answer(&self, query: Query) -> Answer {
         let page = |limit: u32| limit.min(PAGE_MAX) as usize;
@@ -25,7 +25,7 @@ impl Partition {
                 Answer::Unfinished(rest.map(|(id, entry)| unfinished(id, &entry.instance())).collect())
             }
             Query::Journal { id, from, limit } => {
-                // Version 0.1.0 promised nothing for finished instances.
+                // As in version 0.1.0, this query returns no events for finished instances.
                 let unfinished = self.unfinished.contains(&id);
                 let events = if unfinished { self.history(&id, from, page(limit)) } else { Vec::new() };
                 Answer::Journal(events.into_iter().map(|recorded| recorded.event).collect())
@@ -61,7 +61,7 @@ impl Partition {
     }
 
     /// Returns whether a query has to wait, because the requested event hasn't happened yet.
-    pub(super) fn is_yet_to_come(&self, query: &Query) -> bool {
+    pub(super) fn must_wait(&self, query: &Query) -> bool {
         match query {
             // An unknown instance may have been started already, if this replica lags behind.
             Query::Outcome { id } => {
@@ -190,7 +190,7 @@ fn unfinished(id: &str, instance: &Instance) -> InstanceView {
     }
 }
 
-/// Without the result.
+/// Returns the view of a finished instance, without the result.
 fn finished(id: &str, finished: &Finished) -> InstanceView {
     InstanceView {
         id: id.to_owned(),
@@ -203,7 +203,7 @@ fn finished(id: &str, finished: &Finished) -> InstanceView {
     }
 }
 
-/// Without the input.
+/// Returns the details of an unfinished instance, without the input.
 fn unfinished_details(id: &str, instance: &Instance) -> InstanceDetails {
     InstanceDetails {
         view: unfinished(id, instance),
@@ -217,7 +217,7 @@ fn unfinished_details(id: &str, instance: &Instance) -> InstanceDetails {
     }
 }
 
-/// Without the input and the result.
+/// Returns the details of a finished instance, without the input and the result.
 fn finished_details(id: &str, of: &Finished) -> InstanceDetails {
     InstanceDetails {
         view: finished(id, of),

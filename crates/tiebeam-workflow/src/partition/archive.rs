@@ -13,7 +13,8 @@ use crate::query::Status;
 
 const HISTORY_VERSION: u8 = 1;
 
-/// Finished instances in the order in which they finished. Beyond its limits it removes the oldest histories and instances.
+/// Finished instances in the order in which they finished. Beyond its limits it removes the oldest histories and
+/// instances.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub(super) struct Archive {
     instances: BTreeMap<String, Finished>,
@@ -146,7 +147,7 @@ impl Archive {
         self.instances.get(id)
     }
 
-    /// In the order in which they finished.
+    /// Returns the instances in the order in which they finished.
     pub(super) fn iter(&self) -> impl DoubleEndedIterator<Item = (&String, &Finished)> {
         self.order.iter().filter_map(|id| self.instances.get_key_value(id))
     }
@@ -169,7 +170,7 @@ impl Archive {
         }
     }
 
-    /// Removes an instance that continues.
+    /// Removes an instance that is retried.
     pub(super) fn remove(&mut self, id: &str) {
         let Some(at) = self.order.iter().position(|finished| finished == id) else { return };
         self.order.remove(at);

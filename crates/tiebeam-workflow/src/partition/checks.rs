@@ -1,4 +1,4 @@
-//! The limits that commands must keep.
+//! Checks commands against the limits.
 
 use crate::command::{Message, Refusal, TaskReport};
 use crate::event::Event;

@@ -81,8 +81,8 @@ impl Definitions {
         }
     }
 
-    /// Removes a name that belongs to this partition. Earlier versions stay for the instances that run them, and for the histories of
-    /// others until there is no room.
+    /// Removes a name that belongs to this partition. Earlier versions stay for the instances that run them, and for
+    /// the histories of others until there is no room.
     pub(super) fn undeploy(&mut self, name: &str, at_ms: i64, in_use: &InUse) -> Reply {
         let Some((version, _)) = self.newest(name).filter(|(_, source)| !source.text.is_empty()) else {
             return Reply::NotDeployed;

@@ -28,7 +28,7 @@ impl Partition {
             Reply::Started => {}
             other => return other,
         }
-        let instance = self.unfinished.remove(&id).expect("it was started a line ago");
+        let instance = self.unfinished.remove(&id).expect("the instance was started above");
         let journal = Journal::new(events);
         let from = journal.position();
         let mut instance = Instance::restore(instance.queue_number, instance.start, journal);

@@ -10,7 +10,7 @@ use crate::limits::{INBOX_BYTES_MAX, INBOX_MESSAGES_MAX};
 /// The number of ids that are stored after their messages were removed, to recognise repetitions.
 const IDS_MAX: usize = 64;
 
-/// Messages in the order in which they came.
+/// Messages in the order in which they arrived.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) struct Inbox {
     messages: Vec<Received>,
@@ -29,13 +29,14 @@ pub(crate) struct Received {
 
 impl Inbox {
     /// Returns whether a message with this id has arrived, if its id is still stored.
-    pub(super) fn knows(&self, id: u64) -> bool {
+    pub(super) fn contains_id(&self, id: u64) -> bool {
         self.ids.contains(&id)
     }
 
-    /// Adds a message, unless one with this id came before. A heartbeat replaces the previous heartbeat of the same task.
+    /// Adds a message, unless one with this id has arrived before. A heartbeat replaces the previous heartbeat of the
+    /// same task.
     pub(super) fn add(&mut self, id: u64, message: Message) -> Result<(), Refusal> {
-        if self.knows(id) {
+        if self.contains_id(id) {
             return Ok(());
         }
         if let Message::ReportTask { token, report: TaskReport::Alive, .. } = &message {
@@ -60,7 +61,7 @@ impl Inbox {
     }
 
     /// Whether a worker has taken a task, and the instance hasn't recorded that yet.
-    pub(super) fn has_taker(&self, of: u64) -> bool {
+    pub(super) fn has_take_request(&self, of: u64) -> bool {
         self.messages.iter().any(|received| matches!(received.message, Message::TakeTask { task, .. } if task == of))
     }
 
@@ -72,7 +73,7 @@ impl Inbox {
         })
     }
 
-    /// Whether there is a message that came after number `seen`.
+    /// Whether there is a message that arrived after number `seen`.
     pub(super) const fn has_after(&self, seen: u64) -> bool {
         self.last_number > seen
     }
@@ -81,7 +82,7 @@ impl Inbox {
         &self.messages
     }
 
-    /// The number of the last message that came.
+    /// The number of the last message that arrived.
     pub(crate) const fn last_number(&self) -> u64 {
         self.last_number
     }

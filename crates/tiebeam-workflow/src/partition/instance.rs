@@ -87,7 +87,7 @@ impl Journal {
         Self { events, stamps: Vec::new() }
     }
 
-    /// A journal with what was recorded elsewhere.
+    /// Makes a journal from the events of another instance.
     pub(super) fn new(recorded: Vec<RecordedEvent>) -> Self {
         let mut journal = Self::default();
         for RecordedEvent { at_ms, node, term, event } in recorded {
@@ -118,8 +118,7 @@ impl Journal {
         event::effective(&recorded).into_iter().cloned().collect()
     }
 
-    /// Returns the position from which on the events don't count any more if the failed instance is retried: that of
-    /// its last event, which made it fail.
+    /// Returns the position of the first event that a retry of the failed instance undoes: the event that made it fail.
     pub(super) fn retry_point(&self) -> u32 {
         let end = self.position().saturating_sub(1);
         let is_cause = |event: &&Event| {
@@ -229,16 +228,16 @@ impl Instance {
             | Event::TaskStarted { .. }
             | Event::TaskSubmitted { .. }
             | Event::TaskHeartbeat { .. } => {}
-            Event::Cancelled { .. } => self.leave(Status::Cancelled, counts),
+            Event::Cancelled { .. } => self.set_end_status(Status::Cancelled, counts),
             Event::Retried { .. } => {
                 counts.failed = counts.failed.saturating_sub(1);
                 counts.running += 1;
                 self.status = Status::Running;
             }
-            Event::Completed { .. } => self.leave(Status::Completed, counts),
-            Event::Compensated { .. } => self.leave(Status::Compensated, counts),
-            Event::Failed { .. } => self.leave(Status::Failed, counts),
-            Event::Stuck { .. } => self.leave(Status::Stuck, counts),
+            Event::Completed { .. } => self.set_end_status(Status::Completed, counts),
+            Event::Compensated { .. } => self.set_end_status(Status::Compensated, counts),
+            Event::Failed { .. } => self.set_end_status(Status::Failed, counts),
+            Event::Stuck { .. } => self.set_end_status(Status::Stuck, counts),
             Event::Resumed => self.resume(counts),
         }
         self.journal.events.push(event);
@@ -249,7 +248,7 @@ impl Instance {
         counts.attempts += 1;
     }
 
-    fn leave(&mut self, status: Status, counts: &mut Counts) {
+    fn set_end_status(&mut self, status: Status, counts: &mut Counts) {
         if self.status == Status::Stuck {
             counts.stuck = counts.stuck.saturating_sub(1);
         } else {
@@ -274,12 +273,12 @@ impl Instance {
 
     /// Tasks of activities that no worker has taken.
     pub(super) fn open_tasks(&self) -> impl Iterator<Item = (u64, &AwaitedTask)> {
-        self.awaited.iter().filter(|(task, of)| of.is_open() && !self.inbox.has_taker(*task))
+        self.awaited.iter().filter(|(task, awaited)| awaited.is_open() && !self.inbox.has_take_request(*task))
     }
 
     /// Whether a task waits for a worker.
     pub(super) fn is_open(&self, task: u64) -> bool {
-        self.awaited.get(task).is_some_and(AwaitedTask::is_open) && !self.inbox.has_taker(task)
+        self.awaited.get(task).is_some_and(AwaitedTask::is_open) && !self.inbox.has_take_request(task)
     }
 
     /// Whether the instance waits for the outcome of the task with this token.
@@ -290,7 +289,7 @@ impl Instance {
     /// Whether the journal holds exactly `events` at `position`.
     pub(super) fn has(&self, position: u32, events: &[Event]) -> bool {
         let from = position as usize;
-        self.journal.events.get(from..from.saturating_add(events.len())).is_some_and(|there| there == events)
+        self.journal.events.get(from..from.saturating_add(events.len())).is_some_and(|existing| existing == events)
     }
 
     pub(super) fn position(&self) -> u32 {

@@ -2,7 +2,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use super::Changes;
+use super::ChangeCounter;
 use super::awaited::AwaitedTask;
 use super::instance::Instance;
 use crate::event::Event;
@@ -14,23 +14,23 @@ use crate::query::Counts;
 pub(super) struct OpenTasks {
     activities: BTreeMap<String, BTreeSet<(i64, String, u64)>>,
     /// Tasks that were added.
-    added: Changes,
+    added: ChangeCounter,
 }
 
 impl OpenTasks {
-    fn add(&mut self, id: &str, task: u64, of: &AwaitedTask) {
-        if of.is_open() {
-            let activity = self.activities.entry(of.activity.clone()).or_default();
-            activity.insert((of.since_ms, id.to_owned(), task));
-            self.added.note();
+    fn add(&mut self, id: &str, task: u64, awaited: &AwaitedTask) {
+        if awaited.is_open() {
+            let activity = self.activities.entry(awaited.activity.clone()).or_default();
+            activity.insert((awaited.since_ms, id.to_owned(), task));
+            self.added.increment();
         }
     }
 
-    pub(super) fn remove(&mut self, id: &str, task: u64, of: &AwaitedTask) {
-        let Some(activity) = self.activities.get_mut(&of.activity) else { return };
-        activity.remove(&(of.since_ms, id.to_owned(), task));
+    pub(super) fn remove(&mut self, id: &str, task: u64, awaited: &AwaitedTask) {
+        let Some(activity) = self.activities.get_mut(&awaited.activity) else { return };
+        activity.remove(&(awaited.since_ms, id.to_owned(), task));
         if activity.is_empty() {
-            self.activities.remove(&of.activity);
+            self.activities.remove(&awaited.activity);
         }
     }
 
@@ -63,11 +63,11 @@ impl OpenTasks {
 
     /// Adds all tasks of an instance that begins to run.
     pub(super) fn add_all(&mut self, id: &str, instance: &Instance) {
-        instance.open_tasks().for_each(|(task, of)| self.add(id, task, of));
+        instance.open_tasks().for_each(|(task, awaited)| self.add(id, task, awaited));
     }
 
     /// Removes all tasks of an instance that doesn't run any more.
     pub(super) fn remove_all(&mut self, id: &str, instance: &Instance) {
-        instance.awaited.iter().for_each(|(task, of)| self.remove(id, task, of));
+        instance.awaited.iter().for_each(|(task, awaited)| self.remove(id, task, awaited));
     }
 }

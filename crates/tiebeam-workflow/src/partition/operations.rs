@@ -22,7 +22,7 @@ impl Partition {
         }
         let (taken, is_awaited) = match &message {
             Message::Cancel { .. } | Message::Signal { .. } => (None, true),
-            _ if instance.inbox.knows(message_id) => return Reply::Sent,
+            _ if instance.inbox.contains_id(message_id) => return Reply::Sent,
             Message::TakeTask { task, .. } => (Some(*task), instance.is_open(*task)),
             Message::ReportTask { token, .. } => (None, instance.awaits_report(token)),
         };
@@ -35,8 +35,8 @@ impl Partition {
             return Reply::Refused(refusal);
         }
         self.messages += 1;
-        if let Some((task, of)) = taken.and_then(|task| Some((task, instance.awaited.get(task)?))) {
-            self.open_tasks.remove(id, task, of);
+        if let Some((task, awaited)) = taken.and_then(|task| Some((task, instance.awaited.get(task)?))) {
+            self.open_tasks.remove(id, task, awaited);
         }
         if !wakes {
             if instance.sleeps_until_ms.is_some() {

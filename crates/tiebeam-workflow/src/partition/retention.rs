@@ -19,10 +19,11 @@ impl Partition {
         let mut expired = Vec::new();
         for (id, instance) in self.archive.iter().rev() {
             let newer = finished.entry(&instance.definition).or_default();
-            let is_over = rules.of(&instance.definition).is_over(now_ms.saturating_sub(instance.finished_ms), *newer);
+            let is_expired =
+                rules.of(&instance.definition).is_expired(now_ms.saturating_sub(instance.finished_ms), *newer);
             *newer += 1;
             let is_dead_letter = instance.status == Status::Failed && instance.resolution.is_none();
-            if is_over && !is_dead_letter {
+            if is_expired && !is_dead_letter {
                 expired.push(id.clone());
             }
         }

@@ -1,9 +1,9 @@
 //! Encodes a partition as a sequence of values, each after its length. A value may exceed the size limit of messages: a
 //! full journal still accepts the end of its instance, and a stuck instance can be resumed any number of times.
 //!
-//! `[length u32 LE][value]*`: the head, the definitions in order of name, the unfinished instances in order of id, the finished
-//! ones in the order in which they finished. Each value begins with the version of the format. Version 1 had no definitions, no
-//! times and no histories of finished instances.
+//! `[length u32 LE][value]*`: the head, the definitions in order of name, the unfinished instances in order of id, the
+//! finished ones in the order in which they finished. Each value begins with the version of the format. Version 1 had
+//! no definitions, no times and no histories of finished instances.
 
 use std::borrow::Cow;
 
@@ -119,7 +119,7 @@ fn read_newest(bytes: &mut &[u8]) -> Result<Partition, DecodeError> {
         let mut instance = Instance::restore(turn, start.into_owned(), journal.into_owned());
         (instance.sleeps_until_ms, instance.woken_ms) = (sleeps_until_ms, woken_ms);
         instance.inbox = inbox.into_owned();
-        partition.put_back(id.into_owned(), instance);
+        partition.restore_instance(id.into_owned(), instance);
     }
     for _ in 0..finished {
         let (id, finished): (String, Finished) = take(VERSION, bytes)?;
@@ -135,7 +135,7 @@ fn read_version_1(bytes: &mut &[u8]) -> Result<Partition, DecodeError> {
     for _ in 0..head.unfinished {
         let UnfinishedV1 { id, turn, definition, input, journal } = take(VERSION_1, bytes)?;
         let start = Start { definition, version: 0, input, at_ms: 0 };
-        partition.put_back(id, Instance::restore(turn, start, Journal::without_times(journal)));
+        partition.restore_instance(id, Instance::restore(turn, start, Journal::without_times(journal)));
     }
     for _ in 0..head.finished {
         let (id, finished): (String, FinishedV1) = take(VERSION_1, bytes)?;
@@ -145,7 +145,7 @@ fn read_version_1(bytes: &mut &[u8]) -> Result<Partition, DecodeError> {
 }
 
 impl Partition {
-    fn put_back(&mut self, id: String, instance: Instance) {
+    fn restore_instance(&mut self, id: String, instance: Instance) {
         if let Some(until_ms) = instance.sleeps_until_ms {
             self.sleeping.insert((until_ms, id.clone()));
         } else if instance.status != Status::Stuck {

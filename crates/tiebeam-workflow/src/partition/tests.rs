@@ -41,7 +41,7 @@ fn run(commands: impl IntoIterator<Item = Command>) -> (Partition, Vec<Reply>) {
     (partition, replies)
 }
 
-/// Golden bytes: the log of a running cluster holds these. A reordered variant or field fails here first.
+/// Golden bytes: the logs of running clusters contain this encoding. A reordered variant or field fails here first.
 #[test]
 fn bytes_of_commands_are_golden() {
     let all = Command::Batch(vec![
@@ -115,7 +115,7 @@ fn record_is_a_compare_and_set() {
 
 /// A re-proposal that overlaps the end of the journal is not "already there": half of it would be lost silently.
 #[test]
-fn record_that_is_there_only_in_part_conflicts() {
+fn partly_recorded_record_conflicts() {
     let (_, replies) =
         run([start("a"), record("a", 0, vec![started("s", 1)]), record("a", 0, vec![started("s", 1), completed("s")])]);
     assert_eq!(replies[2], Reply::Conflict { position: 1 });
@@ -130,7 +130,7 @@ fn leader_of_an_earlier_term_is_fenced_off() {
 }
 
 #[test]
-fn start_seen_again_without_an_outcome_is_a_reexecution() {
+fn repeated_step_start_without_an_outcome_counts_as_a_reexecution() {
     let (partition, _) = run([
         start("a"),
         record("a", 0, vec![started("s", 1), failed("s", 1, false), started("s", 2), completed("s"), started("t", 2)]),
@@ -142,7 +142,7 @@ fn start_seen_again_without_an_outcome_is_a_reexecution() {
 }
 
 #[test]
-fn finished_instance_keeps_its_outcome_and_takes_nothing() {
+fn finished_instance_keeps_its_outcome_and_accepts_no_events() {
     let (partition, replies) = run([
         start("a"),
         record("a", 0, vec![Event::Completed { result: Bytes::from_static(b"out") }]),
@@ -158,7 +158,7 @@ fn finished_instance_keeps_its_outcome_and_takes_nothing() {
 }
 
 #[test]
-fn stuck_instance_is_parked_until_resumed_behind_those_that_wait() {
+fn resumed_instance_joins_the_end_of_the_run_queue() {
     let stuck = || Event::Stuck { reason: "panic".to_owned() };
     let (mut partition, _) = run([start("a"), start("b"), record("a", 0, vec![stuck()])]);
     assert_eq!(partition.queued(0, 9), [(1, "b".to_owned())]);
@@ -173,7 +173,7 @@ fn stuck_instance_is_parked_until_resumed_behind_those_that_wait() {
 }
 
 #[test]
-fn rules_are_kept_without_changing_anything() {
+fn invalid_commands_are_refused_and_change_nothing() {
     let end = Event::Failed { error: String::new() };
     let big = |n: usize| Bytes::from(vec![0; n]);
     let cases = [
@@ -201,7 +201,7 @@ fn rules_are_kept_without_changing_anything() {
 }
 
 #[test]
-fn full_journal_takes_only_an_end() {
+fn full_journal_accepts_only_an_end_event() {
     let (mut partition, _) = run([start("a")]);
     let mut position = 0;
     let event = || Event::StepCompleted { step: step("s"), attempt: 1, result: vec![0; STEP_BYTES_MAX].into() };
@@ -237,7 +237,7 @@ fn journal_larger_than_a_value_on_the_wire_is_restored() {
 }
 
 #[test]
-fn questions_are_answered_in_pages() {
+fn queries_are_answered_in_pages() {
     let (partition, _) = run(["c", "a", "b"].map(start));
     let ask = |query: Query| Answer::decode(&partition.query(&query.encode())).unwrap();
     let page = |after: Option<&str>| match ask(Query::Unfinished { after: after.map(str::to_owned), limit: 2 }) {
@@ -263,7 +263,7 @@ fn torn_snapshots_are_refused_and_leave_the_state_alone() {
     assert_eq!(partition, before);
 }
 
-// The model: keeps every journal for ever and derives everything from them.
+// The model: keeps every journal forever and derives everything from them.
 
 #[derive(Clone, Default)]
 struct Model {
@@ -307,7 +307,7 @@ impl Model {
                 Reply::Woken { count: (before - self.asleep.len()) as u32 }
             }
             Command::Batch(all) => Reply::Batch(all.into_iter().map(|c| self.execute(c)).collect()),
-            other => panic!("no move makes {other:?}"),
+            other => panic!("no action generates {other:?}"),
         }
     }
 
@@ -428,15 +428,15 @@ fn any_end() -> impl Strategy<Value = Option<Event>> {
 /// A random action of a proposer. Most records have the right position, some have an outdated one, and some are
 /// repeated.
 #[derive(Clone, Debug)]
-enum Move {
+enum Action {
     Start(String),
     Resume(String),
     Record { id: String, back: u32, term: u64, events: Vec<Event>, sleep: Option<i64> },
     Wake(i64),
-    Again(usize),
+    Repeat(usize),
 }
 
-fn any_move() -> impl Strategy<Value = Move> {
+fn any_action() -> impl Strategy<Value = Action> {
     let id = || prop_oneof!["a", "b", "c"];
     let events = (prop::collection::vec(any_event(), 0..3), any_end()).prop_map(|(mut events, end)| {
         events.extend(end);
@@ -446,26 +446,26 @@ fn any_move() -> impl Strategy<Value = Move> {
     let back = prop_oneof![6 => Just(0_u32), 1 => 1..4_u32];
     let term = prop_oneof![1 => Just(1_u64), 8 => Just(2_u64)];
     prop_oneof![
-        2 => id().prop_map(Move::Start),
-        1 => id().prop_map(Move::Resume),
+        2 => id().prop_map(Action::Start),
+        1 => id().prop_map(Action::Resume),
         8 => (id(), back, term, events, prop::option::of(0..4_i64))
-            .prop_map(|(id, back, term, events, sleep)| Move::Record { id, back, term, events, sleep }),
-        1 => (0..4_i64).prop_map(Move::Wake),
-        3 => (0..40_usize).prop_map(Move::Again),
+            .prop_map(|(id, back, term, events, sleep)| Action::Record { id, back, term, events, sleep }),
+        1 => (0..4_i64).prop_map(Action::Wake),
+        3 => (0..40_usize).prop_map(Action::Repeat),
     ]
 }
 
 proptest! {
     /// Fails if a journal adds a record twice, if a count is wrong, or if a snapshot loses data.
     #[test]
-    fn partition_behaves_as_the_model(moves in prop::collection::vec(any_move(), 1..80), cut in 0..80_usize) {
-        let (mut partition, mut model, mut said) = (Partition::new(), Model::default(), Vec::new());
-        for (at, next) in moves.into_iter().enumerate() {
+    fn partition_behaves_as_the_model(actions in prop::collection::vec(any_action(), 1..80), cut in 0..80_usize) {
+        let (mut partition, mut model, mut issued) = (Partition::new(), Model::default(), Vec::new());
+        for (at, next) in actions.into_iter().enumerate() {
             let command = match next {
-                Move::Start(id) => start(&id),
-                Move::Resume(id) => Command::Resume { id },
-                Move::Wake(until_ms) => Command::Wake { until_ms },
-                Move::Record { id, back, term, events, sleep } => {
+                Action::Start(id) => start(&id),
+                Action::Resume(id) => Command::Resume { id },
+                Action::Wake(until_ms) => Command::Wake { until_ms },
+                Action::Record { id, back, term, events, sleep } => {
                     let length = model.journals.get(&id).map_or(0, |j| j.len() as u32);
                     let position = length.saturating_sub(back);
                     match sleep {
@@ -476,11 +476,11 @@ proptest! {
                         }
                     }
                 }
-                Move::Again(n) if said.is_empty() => start(&n.to_string()),
-                Move::Again(n) => Command::Batch(vec![Command::clone(&said[said.len() - 1 - n % said.len()])]),
+                Action::Repeat(n) if issued.is_empty() => start(&n.to_string()),
+                Action::Repeat(n) => Command::Batch(vec![Command::clone(&issued[issued.len() - 1 - n % issued.len()])]),
             };
             if !matches!(command, Command::Batch(_)) {
-                said.push(command.clone());
+                issued.push(command.clone());
             }
             let reply = Reply::decode(&partition.apply(at as u64, &command.encode())).unwrap();
             prop_assert_eq!(reply, model.execute(command));

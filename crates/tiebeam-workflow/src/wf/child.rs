@@ -21,8 +21,8 @@ impl Wf {
     /// If this workflow is cancelled, the child continues.
     ///
     /// # Errors
-    /// [`WorkflowError::Step`] if the child can't be started, failed, or was cancelled; the same on every replay. If somebody retries
-    /// this workflow, a child that failed is retried with it.
+    /// [`WorkflowError::Step`] if the child can't be started, failed, or was cancelled; the same on every replay. If
+    /// this workflow is retried, a child that failed is retried with it.
     pub async fn child(&self, name: &str, child: ChildWorkflow) -> Result<Bytes, WorkflowError> {
         let retry = Retry::attempts(1).attempt_timeout(CHILD_TIMEOUT);
         let (run, child) = (&self.run, &child);

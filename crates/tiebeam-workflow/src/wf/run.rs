@@ -12,7 +12,7 @@ use super::state::{Claim, Compensate, Outcome, State, StepDeclaration};
 use crate::client::Workflows;
 use crate::command::Sleep;
 use crate::event::{Event, StepId};
-use crate::limits::{RESULT_BYTES_MAX, cut};
+use crate::limits::{RESULT_BYTES_MAX, truncate_error};
 use crate::partition::{Inbox, LoadedInstance};
 use crate::retry::{StepError, WorkflowError};
 use crate::waiting_parents::WaitingParents;
@@ -49,7 +49,7 @@ pub(super) struct AttemptGuard<'a>(&'a Run);
 
 impl Drop for AttemptGuard<'_> {
     fn drop(&mut self) {
-        self.0.state().working -= 1;
+        self.0.state().active_attempts -= 1;
     }
 }
 
@@ -87,7 +87,7 @@ impl Run {
         state.unclaimed = state.steps.len();
         state.durable = load.journal.position();
         state.pushed = state.durable;
-        state.look_for_cancel();
+        state.handle_cancel_request();
         Self { id, term, woken_ms: load.woken_ms, workflows, waiting, state: Mutex::new(state) }
     }
 
@@ -135,7 +135,7 @@ impl Run {
 
     /// Marks a step or compensation as being attempted until the returned value is dropped.
     pub(super) fn begin_attempt(&self) -> AttemptGuard<'_> {
-        self.state().working += 1;
+        self.state().active_attempts += 1;
         AttemptGuard(self)
     }
 
@@ -146,7 +146,7 @@ impl Run {
     /// Returns when a step was first started according to the journal, or the current time if the journal doesn't have
     /// the step yet.
     pub(super) fn started_ms(&self, step: &StepId) -> i64 {
-        let recorded = self.state().steps.get(step).map_or(0, |known| known.started_ms);
+        let recorded = self.state().steps.get(step).map_or(0, |step_state| step_state.started_ms);
         if recorded == 0 { self.now_ms() } else { recorded }
     }
 
@@ -154,7 +154,7 @@ impl Run {
     pub(crate) fn receive(&self, inbox: Inbox) {
         let mut state = self.state();
         state.inbox = inbox;
-        state.look_for_cancel();
+        state.handle_cancel_request();
         state.wake();
     }
 
@@ -176,20 +176,26 @@ impl Run {
             StepError::Permanent(text) => (text, false),
         };
         let mut state = self.state();
-        if let Some(known) = state.steps.get_mut(step) {
-            known.failed = attempt;
-            known.doubtful |= transient;
+        if let Some(step_state) = state.steps.get_mut(step) {
+            step_state.failed = attempt;
+            step_state.has_unknown_attempt |= transient;
             if last {
-                known.outcome = Some(Outcome::Failed { attempts: attempt, error: error.clone() });
+                step_state.outcome = Some(Outcome::Failed { attempts: attempt, error: error.clone() });
             }
         }
-        state.push(Event::StepFailed { step: step.clone(), attempt, error: cut(text.clone()), transient, last })
+        state.push(Event::StepFailed {
+            step: step.clone(),
+            attempt,
+            error: truncate_error(text.clone()),
+            transient,
+            last,
+        })
     }
 
     pub(super) fn record_completion(&self, step: StepId, attempt: u32, result: Bytes) {
         let mut state = self.state();
-        if let Some(known) = state.steps.get_mut(&step) {
-            known.outcome = Some(Outcome::Completed(Bytes::new()));
+        if let Some(step_state) = state.steps.get_mut(&step) {
+            step_state.outcome = Some(Outcome::Completed(Bytes::new()));
         }
         state.push(Event::StepCompleted { step, attempt, result });
     }
@@ -207,8 +213,8 @@ impl Run {
         .await;
     }
 
-    /// As [`Run::wait_until_durable`], but also waits until the code has asked for all recorded steps. Otherwise the end of a wait
-    /// could seem to have happened before events that are already recorded.
+    /// As [`Run::wait_until_durable`], but also waits until the code has asked for all recorded steps. Otherwise the
+    /// end of a wait could seem to have happened before events that are already recorded.
     pub(super) async fn wait_until_caught_up(&self, ticket: u32) {
         self.wait_until_durable(ticket).await;
         poll_fn(|cx| {
@@ -241,7 +247,7 @@ impl Run {
             }
             Err(error) => {
                 tracing::debug!(instance = self.id, %error, "workflow failed");
-                let text = cut(error.to_string());
+                let text = truncate_error(error.to_string());
                 match (self.compensate().await, error) {
                     (true, _) => Event::Compensated { error: text },
                     (false, WorkflowError::Cancelled(reason)) => Event::Cancelled { reason },
@@ -349,7 +355,7 @@ impl Run {
     pub(super) fn set_stuck(&self, reason: String) {
         let mut state = self.state();
         state.drop_unstarted();
-        state.push(Event::Stuck { reason: cut(reason) });
+        state.push(Event::Stuck { reason: truncate_error(reason) });
     }
 
     /// As [`Run::set_stuck`], but drops the events that could not be written.
@@ -357,6 +363,6 @@ impl Run {
         let mut state = self.state();
         state.buffer.clear();
         state.pushed = position;
-        state.push(Event::Stuck { reason: cut(reason) });
+        state.push(Event::Stuck { reason: truncate_error(reason) });
     }
 }

@@ -43,15 +43,15 @@ pub(super) struct State {
     pub(super) has_code_ended: bool,
     pub(super) inbox: Inbox,
     /// The numbers of the messages that this run has handled.
-    pub(super) taken: Vec<u64>,
+    pub(super) handled_messages: Vec<u64>,
     /// The handled messages that are still in the inbox, each with the number of events that must be written before it
     /// is removed.
     pub(super) received: Vec<(u32, u64)>,
     /// Steps and compensations that are being attempted.
-    pub(super) working: usize,
+    pub(super) active_attempts: usize,
     pub(super) waits: Waits,
-    /// The number of child workflows that the code waits for. While there are any, `waiting_guard` lets another instance
-    /// run in place of this one.
+    /// The number of child workflows that the code waits for. While there are any, `waiting_guard` lets another
+    /// instance run in place of this one.
     pub(super) awaited_children: usize,
     pub(super) waiting_guard: Option<waiting_parents::WaitingParentGuard>,
 }
@@ -66,7 +66,7 @@ pub(super) struct StepState {
     pub(super) recorded: bool,
     pub(super) failed: u32,
     /// Whether an attempt ended with an unknown outcome.
-    pub(super) doubtful: bool,
+    pub(super) has_unknown_attempt: bool,
     pub(super) outcome: Option<Outcome>,
     pub(super) claimed: bool,
     /// If the step begins before its start is in the journal: the number of events that must be there first.
@@ -88,7 +88,7 @@ pub(super) type Undo = Pin<Box<dyn Future<Output = Result<(), StepError>> + Send
 #[derive(Clone)]
 pub(super) struct Compensate {
     pub(super) undo: Arc<dyn Fn(String) -> Undo + Send + Sync>,
-    /// None to try again for ever, whatever the error is.
+    /// None to try again forever, whatever the error is.
     pub(super) retry: Option<Retry>,
 }
 
@@ -165,30 +165,30 @@ impl State {
         let rank = self.steps.len();
         match &recorded.event {
             Event::StepStarted { step, compensable, args, .. } => {
-                let known = || StepState {
+                let step_state = || StepState {
                     recorded: true,
                     started_ms: recorded.at_ms,
                     ..StepState::new(rank, *compensable, args.clone())
                 };
-                self.steps.entry(step.clone()).or_insert_with(known);
+                self.steps.entry(step.clone()).or_insert_with(step_state);
             }
             Event::StepFailed { step, attempt, error, transient, last } => {
-                let Some(known) = self.steps.get_mut(step) else { return };
-                known.failed = *attempt;
-                known.doubtful |= transient;
+                let Some(step_state) = self.steps.get_mut(step) else { return };
+                step_state.failed = *attempt;
+                step_state.has_unknown_attempt |= transient;
                 if *last {
                     let error = error.clone();
                     let error = if *transient { StepError::Transient(error) } else { StepError::Permanent(error) };
-                    known.outcome = Some(Outcome::Failed { attempts: *attempt, error });
+                    step_state.outcome = Some(Outcome::Failed { attempts: *attempt, error });
                 }
             }
             Event::StepCompleted { step, result, .. } => {
-                let Some(known) = self.steps.get_mut(step) else { return };
-                known.outcome = Some(Outcome::Completed(result.clone()));
+                let Some(step_state) = self.steps.get_mut(step) else { return };
+                step_state.outcome = Some(Outcome::Completed(result.clone()));
             }
             Event::CompensationCompleted { step } => {
-                let Some(known) = self.steps.get_mut(step) else { return };
-                known.compensated = true;
+                let Some(step_state) = self.steps.get_mut(step) else { return };
+                step_state.compensated = true;
             }
             Event::CompensationStarted { .. } => self.compensating = true,
             Event::CancelRequested { reason } => self.cancelled = Some(reason.clone()),
@@ -221,14 +221,14 @@ impl State {
         if args > STEP_BYTES_MAX {
             return Some(format!("arguments of {step} have {args} bytes, more than the limit of {STEP_BYTES_MAX}"));
         }
-        let Some(known) = self.steps.get(step) else {
+        let Some(step_state) = self.steps.get(step) else {
             return (self.compensating && self.cancelled.is_none())
                 .then(|| format!("code changed: recorded a failure, code asks {step}"));
         };
-        if known.args != declared.args {
+        if step_state.args != declared.args {
             return Some(format!("code changed: {step} was recorded with other arguments than the code binds"));
         }
-        if known.compensable && declared.compensation.is_none() {
+        if step_state.compensable && declared.compensation.is_none() {
             return Some(format!("code changed: {step} was recorded with a compensation, code has none"));
         }
         None
@@ -247,25 +247,26 @@ impl State {
         } else {
             self.unclaimed -= 1;
         }
-        let known = self.steps.get_mut(step).expect("it was put there if it was not");
-        known.claimed = true;
-        known.compensation = declared.compensation;
-        match &mut known.outcome {
+        let step_state = self.steps.get_mut(step).expect("the step was inserted above if it was missing");
+        step_state.claimed = true;
+        step_state.compensation = declared.compensation;
+        match &mut step_state.outcome {
             // The result is moved out, because a run asks for each step only once.
             Some(Outcome::Completed(result)) => Claim::Completed(std::mem::take(result)),
             Some(Outcome::Failed { attempts, error }) => Claim::Failed { attempts: *attempts, error: error.clone() },
-            None if known.recorded && declared.kind == StepKind::Wait => {
+            None if step_state.recorded && declared.kind == StepKind::Wait => {
                 Claim::Started { failed: 0, ticket: self.durable }
             }
             None => {
-                let failed = known.failed;
-                // Without a compensation, a takeover needs no record of the start: the code asks for the step again, since all results
-                // that led to it are recorded. This saves the first step of an instance a write of its own. While the journal has steps
-                // that the code hasn't asked for, the code may have changed, and must not begin anything new.
+                let failed = step_state.failed;
+                // Without a compensation, a takeover needs no record of the start: the code asks for the step again,
+                // since all results that led to it are recorded. This saves the first step of an instance a write of
+                // its own. While the journal has steps that the code hasn't asked for, the code may have changed, and
+                // must not begin anything new.
                 let can_begin_early =
-                    declared.kind == StepKind::Work && !compensable && !known.recorded && self.unclaimed == 0;
-                known.begins_after = can_begin_early.then_some(self.settled);
-                let begins_after = known.begins_after;
+                    declared.kind == StepKind::Work && !compensable && !step_state.recorded && self.unclaimed == 0;
+                step_state.begins_after = can_begin_early.then_some(self.settled);
+                let begins_after = step_state.begins_after;
                 // The start is recorded again even if the journal has it. That counts the possible re-execution, and
                 // makes the journal refuse any late record of the previous leader.
                 let event = Event::StepStarted { step: step.clone(), term, compensable, args: declared.args };
@@ -291,7 +292,7 @@ impl State {
 
     /// Wakes `waker` when more events are durable or more messages have arrived.
     pub(super) fn register_waker(&mut self, waker: &Waker) {
-        if !self.waiting.iter().any(|known| known.will_wake(waker)) {
+        if !self.waiting.iter().any(|registered| registered.will_wake(waker)) {
             self.waiting.push(waker.clone());
         }
     }
@@ -302,13 +303,14 @@ impl State {
     }
 
     /// Handles a request to cancel the instance, if the inbox has one.
-    pub(super) fn look_for_cancel(&mut self) {
+    pub(super) fn handle_cancel_request(&mut self) {
         let request = self.inbox.messages().iter().find_map(|Received { number, message }| match message {
-            Message::Cancel { reason } if !self.taken.contains(number) => Some((*number, reason.clone())),
+            Message::Cancel { reason } if !self.handled_messages.contains(number) => Some((*number, reason.clone())),
             _ => None,
         });
         let Some((number, reason)) = request else { return };
-        // An instance that is failing or completing can't be cancelled any more. The message leaves the inbox with the next record.
+        // An instance that is failing or completing can't be cancelled any more. The message leaves the inbox with the
+        // next record.
         if !self.has_code_ended && self.cancelled.is_none() {
             self.push(Event::CancelRequested { reason: reason.clone() });
             self.cancelled = Some(reason);
@@ -319,7 +321,7 @@ impl State {
     /// Finds the first signal called `name`, if there is one.
     pub(super) fn find_signal(&self, name: &str) -> Option<(u64, Bytes)> {
         self.inbox.messages().iter().find_map(|Received { number, message }| match message {
-            Message::Signal { name: signal, payload } if signal == name && !self.taken.contains(number) => {
+            Message::Signal { name: signal, payload } if signal == name && !self.handled_messages.contains(number) => {
                 Some((*number, payload.clone()))
             }
             _ => None,
@@ -328,7 +330,7 @@ impl State {
 
     /// Removes a message from the inbox together with the last pushed event.
     pub(super) fn take_message(&mut self, number: u64) {
-        self.taken.push(number);
+        self.handled_messages.push(number);
         self.received.push((self.pushed, number));
     }
 
@@ -336,7 +338,8 @@ impl State {
     /// can continue at once.
     pub(super) fn idle_until_ms(&self) -> Option<i64> {
         let is_ready = |wait: &Wait| matches!(wait, Wait::Signal(name) if self.find_signal(name).is_some());
-        if self.working > 0 || self.halted.is_some() || self.has_code_ended || self.waits.values().any(is_ready) {
+        if self.active_attempts > 0 || self.halted.is_some() || self.has_code_ended || self.waits.values().any(is_ready)
+        {
             return None;
         }
         self.waits.values().map(Wait::until_ms).min()
@@ -345,15 +348,15 @@ impl State {
     pub(super) fn drop_unstarted(&mut self) {
         let (before, durable) = (self.buffer.len(), self.durable);
         let steps = &mut self.steps;
-        let has_begun = |known: &StepState| {
-            // Setting an answer takes no time, so such a step has an outcome already.
-            known.outcome.is_some() || known.begins_after.is_some_and(|events| events <= durable)
+        let has_begun = |step_state: &StepState| {
+            // Setting a query result takes no time, so such a step has an outcome already.
+            step_state.outcome.is_some() || step_state.begins_after.is_some_and(|events| events <= durable)
         };
         self.buffer.retain(|event| match event {
             Event::StepStarted { step, .. } if steps.get(step).is_some_and(has_begun) => true,
             Event::StepStarted { step, .. } => {
                 // A step that an earlier run started may have had an effect, so only its new start is dropped.
-                if steps.get(step).is_some_and(|known| !known.recorded) {
+                if steps.get(step).is_some_and(|step_state| !step_state.recorded) {
                     steps.remove(step);
                 }
                 false
@@ -366,8 +369,8 @@ impl State {
     }
 
     pub(super) fn first_unclaimed(&self) -> String {
-        let unclaimed = self.steps.iter().filter(|(_, known)| !known.claimed);
-        unclaimed.min_by_key(|(_, known)| known.rank).map_or_else(String::new, |(step, _)| step.to_string())
+        let unclaimed = self.steps.iter().filter(|(_, step_state)| !step_state.claimed);
+        unclaimed.min_by_key(|(_, step_state)| step_state.rank).map_or_else(String::new, |(step, _)| step.to_string())
     }
 
     /// Returns the steps to compensate, the last one first: those with a compensation that had or may have had an
@@ -376,15 +379,15 @@ impl State {
         if self.halted.is_some() {
             return Vec::new();
         }
-        let had_effect = |known: &&(&StepId, &StepState)| match known.1.outcome {
-            Some(Outcome::Failed { .. }) => known.1.doubtful,
+        let had_effect = |step_state: &&(&StepId, &StepState)| match step_state.1.outcome {
+            Some(Outcome::Failed { .. }) => step_state.1.has_unknown_attempt,
             Some(Outcome::Completed(_)) | None => true,
         };
         let all: Vec<(&StepId, &StepState)> = self.steps.iter().collect();
         let mut due: Vec<_> = all.iter().filter(had_effect).filter(|(_, k)| k.compensation.is_some()).collect();
-        due.sort_by_key(|(_, known)| std::cmp::Reverse(known.rank));
-        let undo = |known: &StepState| known.compensation.clone().filter(|_| !known.compensated);
-        due.into_iter().map(|(step, known)| ((*step).clone(), undo(known))).collect()
+        due.sort_by_key(|(_, step_state)| std::cmp::Reverse(step_state.rank));
+        let undo = |step_state: &StepState| step_state.compensation.clone().filter(|_| !step_state.compensated);
+        due.into_iter().map(|(step, step_state)| ((*step).clone(), undo(step_state))).collect()
     }
 }
 
@@ -396,7 +399,7 @@ impl StepState {
             args,
             recorded: false,
             failed: 0,
-            doubtful: false,
+            has_unknown_attempt: false,
             outcome: None,
             claimed: false,
             begins_after: None,

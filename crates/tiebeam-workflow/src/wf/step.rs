@@ -74,8 +74,8 @@ impl Step {
 
     /// As [`Step::compensate`], but limits the attempts by `retry`.
     ///
-    /// A compensation that fails permanently, or too often, makes the instance stuck: it is a dead letter. A retry of the instance continues
-    /// with this compensation.
+    /// A compensation that fails permanently, or too often, makes the instance stuck: it is a dead letter. A retry of
+    /// the instance continues with this compensation.
     pub fn compensate_with<C, F>(self, retry: Retry, undo: C) -> Self
     where
         C: Fn(String) -> F + Send + Sync + 'static,
@@ -99,7 +99,7 @@ impl Step {
     /// The result is at most [`STEP_BYTES_MAX`] bytes encoded; a larger one makes the instance stuck. So does a
     /// panic.
     ///
-    /// Dropping the future stops the attempt under way; the step then counts as one whose outcome is unknown.
+    /// Dropping the future stops the attempt in progress; the step then counts as one whose outcome is unknown.
     ///
     /// # Errors
     /// [`WorkflowError::Step`] if it failed permanently or its attempts are exhausted; the same on every replay.

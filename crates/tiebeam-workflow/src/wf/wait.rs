@@ -38,8 +38,9 @@ pub(crate) fn query_result_step(name: &str) -> String {
 }
 
 impl Wf {
-    /// Sets what [`Workflows::query`](crate::Workflows::query) returns for `name` from now on, on every node: how far the workflow is, for
-    /// instance. It is a step called `answer` and the name, and written with the next record.
+    /// Sets what [`Workflows::query`](crate::Workflows::query) returns for `name` from now on, on every node, for
+    /// instance the progress of the workflow. This is a step called `answer <name>`, which is written with the next
+    /// record.
     pub async fn set_query_result(&self, name: &str, value: impl Into<Bytes>) {
         // The step completes at once, so that it needs no record of its own.
         if let Ok((step, _)) = self.wait(query_result_step(name), Bytes::new()).await {
@@ -65,10 +66,10 @@ impl Wf {
         run.record_completion(step, 1, codec::encode(RESULT_VERSION, &Bytes::new()).into());
     }
 
-    /// Waits for a signal called `name` and returns what was sent with it; each signal is returned once, in the order in which they
-    /// came. Signals that come before the code waits for them are kept.
+    /// Waits for a signal called `name` and returns its payload; each signal is returned once, in the order of arrival.
+    /// Signals that arrive before the code waits for them are kept.
     ///
-    /// It is a step called `signal` and the name. To wait no longer than some time, race it with [`Wf::sleep`] in
+    /// This is a step called `signal <name>`. To add a timeout, race it with [`Wf::sleep`] in
     /// `futures::select_biased!`: a race that isn't biased could end in another way when the code runs again.
     pub async fn signal(&self, name: &str) -> Bytes {
         let run = &*self.run;

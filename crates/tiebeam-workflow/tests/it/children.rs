@@ -9,7 +9,8 @@ use crate::cluster::{Cluster, NODES};
 
 const WAIT: Duration = Duration::from_secs(60);
 
-/// `parent` runs two children at once, `sequence` one after the other; `child` takes a while and fails for the input `no`.
+/// `parent` runs two children at once, `sequence` one after the other; `child` takes a while and fails for the input
+/// `no`.
 fn registry() -> Registry {
     let mut registry = Registry::new();
     registry.register("child", |wf, input: Bytes| async move {
@@ -43,7 +44,7 @@ fn registry() -> Registry {
 /// Each partition may run one instance. Fails if parents prevent their children from running, if a child starts twice
 /// after the death of a node, or if the progress of a parent can't be queried.
 #[tokio::test]
-async fn children_end_though_nodes_die_and_places_are_few() {
+async fn children_complete_despite_a_node_failure_and_a_running_limit_of_one() {
     let config = Config { running_max: 1, ..Config::default() };
     let mut cluster = Cluster::start_with(registry(), config).await;
     let workflows = cluster.workflows();

@@ -38,7 +38,7 @@ impl Cluster {
         Self::start_with(registry, Config::default()).await
     }
 
-    /// Lets instances start others.
+    /// Starts a cluster with `config`, whose instances can start child workflows.
     pub(crate) async fn start_with(mut registry: Registry, config: Config) -> Self {
         let dirs = NODES.into_iter().map(|n| (n, tempfile::tempdir().unwrap())).collect();
         let mesh = Mesh::default();

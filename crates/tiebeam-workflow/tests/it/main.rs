@@ -1,4 +1,4 @@
-//! Workflows over real logs: three nodes in one process, their write-ahead logs on disk, the network a mesh in memory.
+//! Tests workflows on real logs: three nodes in one process, with write-ahead logs on disk and a network in memory.
 
 #![expect(clippy::unwrap_used, reason = "a failed unwrap is a failed test")]
 

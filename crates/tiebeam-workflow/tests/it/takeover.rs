@@ -10,12 +10,12 @@ use tiebeam_workflow::{
 
 use crate::cluster::Cluster;
 
-type World = Arc<Mutex<BTreeMap<String, u32>>>;
+type Effects = Arc<Mutex<BTreeMap<String, u32>>>;
 
 const LINES: u32 = 300;
 
 /// Every seventh line fails twice before it finds a seat; every fifth is refused at the end and gives its seat back.
-async fn rebook(wf: Wf, input: Bytes, world: World) -> Result<Bytes, WorkflowError> {
+async fn rebook(wf: Wf, input: Bytes, effects: Effects) -> Result<Bytes, WorkflowError> {
     let line: u32 = String::from_utf8_lossy(&input).parse().unwrap();
     let quick = Retry::default()
         .backoff(tiebeam_workflow::Backoff { first: Duration::from_millis(5), max: Duration::from_millis(20) });
@@ -24,13 +24,13 @@ async fn rebook(wf: Wf, input: Bytes, world: World) -> Result<Bytes, WorkflowErr
         if line.is_multiple_of(7) && attempt <= 2 { Err(StepError::Transient("busy".to_owned())) } else { Ok(line) }
     };
     let found: u32 = wf.run("find", quick, find).await?;
-    let (taken, given_back) = (world.clone(), world);
+    let (reserved, released) = (effects.clone(), effects);
     let release = move |key| {
-        *given_back.lock().unwrap().entry(format!("release {key}")).or_default() += 1;
+        *released.lock().unwrap().entry(format!("release {key}")).or_default() += 1;
         async { Ok(()) }
     };
     let reserve = |call: StepCall| {
-        *taken.lock().unwrap().entry(format!("reserve {}", call.key)).or_default() += 1;
+        *reserved.lock().unwrap().entry(format!("reserve {}", call.key)).or_default() += 1;
         async { Ok(()) }
     };
     wf.step("reserve").retry(quick).compensate(release).run(reserve).await?;
@@ -59,9 +59,9 @@ fn line(n: u32) -> NewInstance {
 /// duplicates an event, if an engine doesn't take over, or if it continues after it was deposed.
 #[tokio::test]
 async fn outcome_is_exact_although_leaders_die() {
-    let world = World::default();
+    let effects = Effects::default();
     let mut registry = Registry::new();
-    let seen = world.clone();
+    let seen = effects.clone();
     registry.register("rebook", move |wf, input| rebook(wf, input, seen.clone()));
     let mut cluster = Cluster::start(registry).await;
     let workflows = cluster.workflows();
@@ -77,10 +77,10 @@ async fn outcome_is_exact_although_leaders_die() {
     let counts = until_done(&workflows, u64::from(LINES)).await;
     assert_eq!((counts.completed, counts.compensated, counts.compensations), (240, 60, 60));
     assert_eq!((counts.retries, counts.attempts, counts.stuck, counts.failed), (86, 986, 0, 0));
-    let world = world.lock().unwrap().clone();
-    assert_eq!(world.keys().filter(|key| key.starts_with("reserve")).count(), 300);
-    assert_eq!(world.keys().filter(|key| key.starts_with("release")).count(), 60);
-    let extra: u32 = world.values().map(|n| n - 1).sum();
+    let effects = effects.lock().unwrap().clone();
+    assert_eq!(effects.keys().filter(|key| key.starts_with("reserve")).count(), 300);
+    assert_eq!(effects.keys().filter(|key| key.starts_with("release")).count(), 60);
+    let extra: u32 = effects.values().map(|n| n - 1).sum();
     assert!(u64::from(extra) <= counts.reexecutions, "{extra} effects too many, {counts:?}");
 
     let again = workflows.start("line-1", "rebook", "1").await.unwrap();

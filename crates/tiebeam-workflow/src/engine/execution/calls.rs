@@ -10,7 +10,7 @@ use tiebeam_states::value::Value;
 use tiebeam_world::TaskGuard;
 
 use super::children::Child;
-use super::{Runner, TaskOutcome, recordable};
+use super::{Runner, TaskOutcome, task_outcome_event};
 use crate::event::Event;
 use crate::task::{TaskCall, TaskError, activity_name, signal_name};
 
@@ -24,7 +24,7 @@ pub(super) struct RunningTask {
 }
 
 impl Runner {
-    /// The number of running tasks that call a service and don't only wait for a signal or a report.
+    /// Returns the tasks that call a service and don't only wait for a signal or a report.
     pub(super) fn calls(&self) -> impl Iterator<Item = (&TaskId, &TaskRequest)> {
         self.execution.tasks().iter().filter(|(id, task)| {
             let waits = signal_name(task.resource.name()).is_some() || activity_name(&task.resource).is_some();
@@ -36,7 +36,7 @@ impl Runner {
     pub(super) fn reconcile_tasks(&mut self) {
         // Update this before a child is started, because the child may have to run in place of this instance.
         let only_waits = self.calls().next().is_some() && self.calls().all(|(_, task)| Child::of(task).is_some());
-        self.waits = only_waits.then(|| self.waits.take().unwrap_or_else(|| self.waiting.begin()));
+        self.waiting_guard = only_waits.then(|| self.waiting_guard.take().unwrap_or_else(|| self.waiting.begin()));
         let tasks = self.execution.tasks();
         self.running.retain(|task, _| tasks.contains_key(task));
         let new = self.calls().filter(|(id, _)| !self.running.contains_key(*id));
@@ -48,8 +48,8 @@ impl Runner {
     /// continue.
     pub(super) fn cancel_unneeded_children(&self) {
         let Some(workflows) = self.registry.workflows() else { return };
-        let given_up = self.running.iter().filter(|(task, _)| !self.execution.tasks().contains_key(task));
-        for child in given_up.filter_map(|(_, running)| running.child.clone()) {
+        let abandoned = self.running.iter().filter(|(task, _)| !self.execution.tasks().contains_key(task));
+        for child in abandoned.filter_map(|(_, running)| running.child.clone()) {
             let (workflows, reason) = (workflows.clone(), format!("workflow {} doesn't wait for it any more", self.id));
             tiebeam_world::spawn("workflow.cancel", async move {
                 if let Err(error) = workflows.cancel(&child, &reason).await {
@@ -96,12 +96,12 @@ impl Runner {
         self.running.remove(&id);
         // The execution may have ended in the meantime, or may no longer wait for the task.
         let Some(request) = self.execution.tasks().get(&id) else { return Ok(()) };
-        let event = match recordable(id, outcome) {
+        let event = match task_outcome_event(id, outcome) {
             Event::TaskSucceeded { task, output } if request.resource.waits_for_token() => {
                 Event::TaskSubmitted { task, output }
             }
             event => event,
         };
-        self.happened(0, event)
+        self.apply_event(0, event)
     }
 }

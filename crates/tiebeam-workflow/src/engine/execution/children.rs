@@ -17,12 +17,12 @@ pub(super) struct Child {
     workflow: ChildWorkflow,
     /// Whether the definition chose the name.
     is_named: bool,
-    end: End,
+    end: Completion,
 }
 
-/// Says when the task ends, and with which output.
+/// Specifies when the task ends, and with which output.
 #[derive(Clone, Copy, PartialEq)]
-enum End {
+enum Completion {
     Start,
     /// The task ends with the child. The child's input and output are returned as JSON text.
     Text,
@@ -30,7 +30,7 @@ enum End {
     Value,
 }
 
-fn problem(name: &str, cause: impl ToString) -> TaskError {
+fn aws_error(name: &str, cause: impl ToString) -> TaskError {
     TaskError::new(format!("StepFunctions.{name}Exception"), cause.to_string())
 }
 
@@ -38,21 +38,21 @@ impl Child {
     /// Returns `None` if the task doesn't start a workflow.
     pub(super) fn of(request: &TaskRequest) -> Option<Result<Self, TaskError>> {
         let end = match request.resource.name().strip_prefix(START_EXECUTION_PREFIX)? {
-            ".sync" => End::Text,
-            ".sync:2" => End::Value,
-            _ => End::Start,
+            ".sync" => Completion::Text,
+            ".sync:2" => Completion::Value,
+            _ => Completion::Start,
         };
         Some(Self::read(request, end))
     }
 
-    fn read(request: &TaskRequest, end: End) -> Result<Self, TaskError> {
+    fn read(request: &TaskRequest, end: Completion) -> Result<Self, TaskError> {
         let field = |name: &str| request.input.get(name).filter(|value| **value != Value::Null);
         let machine = field("StateMachineArn").and_then(Value::as_str);
-        let machine = machine.ok_or_else(|| problem("Validation", "StateMachineArn is missing or no text"))?;
+        let machine = machine.ok_or_else(|| aws_error("Validation", "StateMachineArn is missing or no text"))?;
         let machine = machine.split_once(":stateMachine:").map_or(machine, |(_, machine)| machine);
         let (machine, version) = match machine.split_once(':') {
             Some((machine, version)) => {
-                let invalid = |_| problem("InvalidArn", format!("{version:?} is no version of a state machine"));
+                let invalid = |_| aws_error("InvalidArn", format!("{version:?} is no version of a state machine"));
                 (machine, Some(version.parse().map_err(invalid)?))
             }
             None => (machine, None),
@@ -64,9 +64,9 @@ impl Child {
         };
         let name = field("Name").and_then(Value::as_str);
         // The name is the same whichever node makes this attempt.
-        let drawn = || request.token.rsplit('/').next().unwrap_or_default();
+        let generated_name = || request.token.rsplit('/').next().unwrap_or_default();
         Ok(Self {
-            id: format!("{machine}:{}", name.unwrap_or_else(drawn)),
+            id: format!("{machine}:{}", name.unwrap_or_else(generated_name)),
             workflow: ChildWorkflow::deployed(machine, input).version(version),
             is_named: name.is_some(),
             end,
@@ -75,20 +75,20 @@ impl Child {
 
     /// Returns whether the task lasts until the child has ended.
     pub(super) fn is_awaited(&self) -> bool {
-        self.end != End::Start
+        self.end != Completion::Start
     }
 
-    /// Starts the child and, if the task wants that, waits for its end.
+    /// Starts the child and, if the task requires it, waits for its end.
     pub(super) async fn run(self, workflows: Workflows) -> Result<Value, TaskError> {
         let started = self.workflow.start(&workflows, &self.id).await.map_err(|error| match error {
-            ChildError::NotDeployed(why) => problem("StateMachineDoesNotExist", why),
-            ChildError::Refused(why) => problem("Validation", why),
+            ChildError::NotDeployed(why) => aws_error("StateMachineDoesNotExist", why),
+            ChildError::Refused(why) => aws_error("Validation", why),
         })?;
         let forgotten = || TaskError::new(names::TASK_FAILED, format!("execution {} was forgotten", self.id));
         if self.is_named && started != Started::Now {
-            let is_other = |there: InstanceDetails| there.has_history && there.input != *self.workflow.input();
+            let is_other = |existing: InstanceDetails| existing.has_history && existing.input != *self.workflow.input();
             if workflows.details(&self.id).await.ok().flatten().is_some_and(is_other) {
-                return Err(problem("ExecutionAlreadyExists", format!("execution {} has another input", self.id)));
+                return Err(aws_error("ExecutionAlreadyExists", format!("execution {} has another input", self.id)));
             }
         }
         if !self.is_awaited() {
@@ -99,11 +99,11 @@ impl Child {
             ]));
         }
         let ended = child::wait_for_end(&workflows, &self.id, started).await.ok_or_else(forgotten)?;
-        let shown = describe(&ended, self.end);
+        let description = describe(&ended, self.end);
         if ended.view.status == Status::Completed {
-            return Ok(shown);
+            return Ok(description);
         }
-        Err(TaskError::new(names::TASK_FAILED, shown.to_string()))
+        Err(TaskError::new(names::TASK_FAILED, description.to_string()))
     }
 }
 
@@ -112,14 +112,14 @@ fn arn(kind: &str, name: &str) -> Value {
 }
 
 /// Returns the ended execution in the form in which AWS returns it to the parent.
-fn describe(ended: &InstanceDetails, end: End) -> Value {
+fn describe(ended: &InstanceDetails, end: Completion) -> Value {
     let view = &ended.view;
     let payload = |bytes: &[u8]| match (end, parse(bytes)) {
-        (End::Value, Ok(value)) => value,
+        (Completion::Value, Ok(value)) => value,
         _ => Value::from(&*String::from_utf8_lossy(bytes)),
     };
-    let mut shown = Fields::new();
-    let mut add = |name: &str, value: Value| drop(shown.insert(name.into(), value));
+    let mut description = Fields::new();
+    let mut add = |name: &str, value: Value| drop(description.insert(name.into(), value));
     add("ExecutionArn", arn("execution", &view.id));
     add("StateMachineArn", arn("stateMachine", &view.definition));
     add("Name", view.id.rsplit(':').next().unwrap_or_default().into());
@@ -138,5 +138,5 @@ fn describe(ended: &InstanceDetails, end: End) -> Value {
             add("Status", if status == Status::Cancelled { "ABORTED" } else { "FAILED" }.into());
         }
     }
-    shown.into()
+    description.into()
 }

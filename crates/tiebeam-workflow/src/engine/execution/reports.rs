@@ -1,5 +1,5 @@
-//! Tasks that end when their outcome is reported: by a worker that took the task of an activity, or by the service that was called with
-//! the task's token.
+//! Tasks that end when their outcome is reported: by a worker that took the task of an activity, or by the service that
+//! was called with the task's token.
 
 use tiebeam_states::execution::{TaskId, TaskRequest};
 
@@ -10,18 +10,18 @@ use crate::partition::Received;
 use crate::task::activity_name;
 
 /// How the engine treats a message about a task.
-enum Reading {
+enum ReportAction {
     /// The message is recorded as this event.
-    Event(Event),
+    Record(Event),
     /// The message stays in the inbox, because it may matter later.
-    Later,
+    Defer,
     /// The execution doesn't wait for the task any more, so the message is dropped.
-    Obsolete,
+    Discard,
 }
 
 impl Runner {
-    /// Records which compensation runs, and which tasks wait for a report, so that workers and reports find them. A task is called only
-    /// after that.
+    /// Records which compensation runs, and which tasks wait for a report, so that workers and reports find them. A
+    /// task is called only after that.
     pub(super) fn record_status_events(&mut self) {
         if self.unwritten.is_empty() {
             self.at_ms = self.now_ms();
@@ -31,7 +31,7 @@ impl Runner {
             let before = std::mem::replace(&mut self.compensating_step, now.clone());
             let ended = before.map(|step| Event::CompensationCompleted { step });
             let begun = now.map(|step| Event::CompensationStarted { step, term });
-            ended.into_iter().chain(begun).for_each(|event| self.note(event));
+            ended.into_iter().chain(begun).for_each(|event| self.buffer_event(event));
         }
         if self.execution.outcome().is_none() {
             self.record_awaited_tasks();
@@ -48,39 +48,39 @@ impl Runner {
         };
         let new: Vec<Event> = tasks.values().filter(is_new).map(awaited).collect();
         let gone = gone.into_iter().map(|task| Event::TaskDropped { task });
-        gone.chain(new).for_each(|event| self.note(event));
+        gone.chain(new).for_each(|event| self.buffer_event(event));
     }
 
-    /// Returns the next report about a task as an event. `due_ms` is the time of a timer that is due: reports from before that time come
-    /// first.
+    /// Returns the next report about a task as an event. `due_ms` is the time of a timer that is due: reports from
+    /// before that time come first.
     pub(super) fn next_report(&mut self, due_ms: Option<i64>) -> Option<Event> {
         let (mut found, mut obsolete) = (None, Vec::new());
         for Received { number, message } in self.inbox.borrow().messages() {
-            if self.taken.contains(number) {
+            if self.handled_messages.contains(number) {
                 continue;
             }
-            match self.read_report(message, due_ms) {
-                Some(Reading::Event(event)) => {
+            match self.classify_report(message, due_ms) {
+                Some(ReportAction::Record(event)) => {
                     found = Some((*number, event));
                     break;
                 }
-                Some(Reading::Obsolete) => obsolete.push(*number),
-                Some(Reading::Later) | None => {}
+                Some(ReportAction::Discard) => obsolete.push(*number),
+                Some(ReportAction::Defer) | None => {}
             }
         }
         let (number, event) = found.unzip();
         for number in obsolete.into_iter().chain(number) {
-            self.taken.push(number);
+            self.handled_messages.push(number);
             self.received.push(number);
         }
         event
     }
 
-    /// None if the message isn't about a task.
-    fn read_report(&self, message: &Message, due_ms: Option<i64>) -> Option<Reading> {
+    /// Returns how to treat a message, or `None` if it isn't about a task.
+    fn classify_report(&self, message: &Message, due_ms: Option<i64>) -> Option<ReportAction> {
         let (task, event) = match message {
-            // Nothing stops compensations.
-            Message::Cancel { .. } if self.compensating_step.is_some() => return Some(Reading::Obsolete),
+            // Compensations can't be cancelled.
+            Message::Cancel { .. } if self.compensating_step.is_some() => return Some(ReportAction::Discard),
             Message::Cancel { .. } | Message::Signal { .. } => return None,
             Message::TakeTask { task, worker } => {
                 (Some(*task), Event::TaskStarted { task: *task, worker: worker.clone() })
@@ -89,14 +89,15 @@ impl Runner {
                 let task = self.awaited.find(token);
                 // The report came after the timer, which is handled first and may end the task.
                 if due_ms.is_some_and(|due_ms| *at_ms > due_ms) {
-                    return Some(Reading::Later);
+                    return Some(ReportAction::Defer);
                 }
                 let number = task.unwrap_or_default();
                 (
                     task,
                     match report {
-                        // Only recorded when it makes a difference: else a task that is alive for days would fill the journal.
-                        TaskReport::Alive if due_ms.is_none() && task.is_some() => return Some(Reading::Later),
+                        // A heartbeat is recorded only when a timer is due. Otherwise a task that runs for days would
+                        // fill the journal.
+                        TaskReport::Alive if due_ms.is_none() && task.is_some() => return Some(ReportAction::Defer),
                         TaskReport::Alive => Event::TaskHeartbeat { task: number, at_ms: *at_ms },
                         TaskReport::Succeeded { output } => {
                             Event::TaskSucceeded { task: number, output: output.clone() }
@@ -108,9 +109,9 @@ impl Runner {
                 )
             }
         };
-        // A task that the execution gave up is in the journal until the next record.
+        // A task that the execution has abandoned stays in the journal until the next record.
         let is_awaited = task.is_some_and(|task| self.execution.tasks().contains_key(&TaskId(task)));
-        Some(if is_awaited { Reading::Event(event) } else { Reading::Obsolete })
+        Some(if is_awaited { ReportAction::Record(event) } else { ReportAction::Discard })
     }
 }
 

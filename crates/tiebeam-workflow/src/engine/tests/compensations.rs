@@ -36,8 +36,10 @@ const ORDER: &str = r#"{"StartAt":"Hold","States":{
     "Wait":{"Type":"Wait","Seconds":60,"Next":"Ship"},
     "Ship":{"Type":"Task","Resource":"http://h/ship","End":true}}}"#;
 
-async fn order(failures: &[(&'static str, &'static str)]) -> (Memory, Shop, (System, Addr<LeadershipWatcher<Memory>>)) {
-    let (log, shop) = (Memory::new(), Shop::default());
+async fn order(
+    failures: &[(&'static str, &'static str)],
+) -> (MemoryLog, Shop, (System, Addr<LeadershipWatcher<MemoryLog>>)) {
+    let (log, shop) = (MemoryLog::new(), Shop::default());
     shop.failures.lock().unwrap().extend(failures);
     log.start_definition("i", ORDER, "{}");
     log.lead(1);
@@ -90,7 +92,7 @@ async fn cancelled_definition_is_undone_though_its_node_dies() {
 
 /// Fails if a failed compensation isn't reported, or if the one before it runs again.
 #[tokio::test(start_paused = true)]
-async fn compensation_of_a_definition_that_fails_for_good_waits_for_somebody() {
+async fn permanently_failed_compensation_of_a_definition_is_stuck_until_retried() {
     let (log, shop, _engine) = order(&[("i/4", "NoBox"), ("i/1/undo", "Busy"), ("i/1/undo", "Gone")]).await;
     log.until(|p| p.counts().stuck == 1).await;
     assert_eq!(log.result("i"), "Stuck compensation of Hold failed: Gone: no");
@@ -101,7 +103,7 @@ async fn compensation_of_a_definition_that_fails_for_good_waits_for_somebody() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn compensation_of_code_that_fails_for_good_waits_for_somebody() {
+async fn permanently_failed_compensation_of_code_is_stuck_until_resumed() {
     let tries = Arc::new(AtomicUsize::new(0));
     let counter = tries.clone();
     let code = registry(move |wf| {
@@ -116,7 +118,7 @@ async fn compensation_of_code_that_fails_for_good_waits_for_somebody() {
             Err(WorkflowError::abort("changed my mind"))
         }
     });
-    let log = Memory::new();
+    let log = MemoryLog::new();
     log.start("i", "w", b"");
     log.lead(1);
     let _engine = engine(&log, code, Config::default()).await;
@@ -124,7 +126,7 @@ async fn compensation_of_code_that_fails_for_good_waits_for_somebody() {
     assert_eq!(log.result("i"), "Stuck compensation of a#1 failed at attempt 3: busy");
     log.resume("i");
     log.until(|p| p.counts().compensated == 1).await;
-    let journal: Vec<String> = log.journal("i").iter().map(short).collect();
+    let journal: Vec<String> = log.journal("i").iter().map(describe_event).collect();
     let undone: Vec<&str> = journal.iter().map(String::as_str).filter(|event| event.starts_with("undone")).collect();
     assert_eq!((undone, tries.load(Ordering::SeqCst)), (vec!["undone b#1", "undone a#1"], 4));
 }

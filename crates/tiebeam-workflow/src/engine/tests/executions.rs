@@ -12,11 +12,11 @@ use crate::task::{TaskCall, TaskError, TaskRunner};
 
 /// Answers tasks by their input, and records their keys.
 #[derive(Clone, Default)]
-pub(super) struct Endpoint(pub(super) World);
+pub(super) struct Endpoint(pub(super) Effects);
 
 impl TaskRunner for Endpoint {
     fn run(&self, task: TaskCall) -> BoxFuture<'static, Result<Value, TaskError>> {
-        touch(&self.0, &task.state, &task.key);
+        record_effect(&self.0, &task.state, &task.key);
         async move {
             match task.input.as_str() {
                 Some("hang") => std::future::pending().await,
@@ -30,7 +30,7 @@ impl TaskRunner for Endpoint {
     }
 }
 
-impl Memory {
+impl MemoryLog {
     pub(super) fn start_definition(&self, id: &str, source: &str, input: &str) {
         // A version never changes, so each text has a name of its own.
         let (name, input) = (format!("flow-{}", source.len()), Bytes::from(input.to_owned()));
@@ -52,8 +52,8 @@ pub(super) fn tasks(endpoint: &Endpoint) -> Registry {
     registry
 }
 
-async fn outcome(source: &str, input: &str) -> (Memory, Endpoint, String) {
-    let (log, endpoint) = (Memory::new(), Endpoint::default());
+async fn outcome(source: &str, input: &str) -> (MemoryLog, Endpoint, String) {
+    let (log, endpoint) = (MemoryLog::new(), Endpoint::default());
     log.start_definition("i", source, input);
     log.lead(1);
     let _engine = engine(&log, tasks(&endpoint), Config::default()).await;
@@ -62,7 +62,7 @@ async fn outcome(source: &str, input: &str) -> (Memory, Endpoint, String) {
     (log, endpoint, result)
 }
 
-/// Two tasks are three records: the end of the last one rides on its outcome.
+/// Two tasks are three records: the end of the instance shares a record with the last outcome.
 #[tokio::test(start_paused = true)]
 async fn tasks_run_in_order_and_their_outcomes_are_recorded() {
     let source = r#"{"StartAt":"A","States":{
@@ -77,7 +77,7 @@ async fn tasks_run_in_order_and_their_outcomes_are_recorded() {
 
 /// All attempts have one key, so that an endpoint can recognise them.
 #[tokio::test(start_paused = true)]
-async fn failed_task_is_retried_as_the_definition_says() {
+async fn failed_task_is_retried_by_its_retry_policy() {
     let source = r#"{"StartAt":"A","States":{"A":{"Type":"Task","Resource":"http://h/a","End":true,
         "Retry":[{"ErrorEquals":["Busy"],"IntervalSeconds":10,"MaxAttempts":5}]}}}"#;
     let (log, endpoint, result) = outcome(source, r#""busy""#).await;
@@ -96,7 +96,7 @@ async fn task_that_takes_too_long_is_dropped_and_caught() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn branches_and_items_run_side_by_side() {
+async fn branches_and_items_run_concurrently() {
     let source = r#"{"StartAt":"P","States":{"P":{"Type":"Parallel","End":true,"Branches":[
         {"StartAt":"A","States":{"A":{"Type":"Task","Resource":"http://h/a","InputPath":"$.how","End":true}}},
         {"StartAt":"M","States":{"M":{"Type":"Map","ItemsPath":"$.items","End":true,"ItemProcessor":
@@ -105,15 +105,15 @@ async fn branches_and_items_run_side_by_side() {
     let (log, _, result) = outcome(source, r#"{"how":"slow","items":[1,2]}"#).await;
     assert_eq!(result, r#"Completed [{"did":"A"},[{"x":"C"},{"x":"C"}]]"#);
     let records: Vec<usize> = log.records().iter().map(Vec::len).collect();
-    assert_eq!(records, [1, 2, 2], "outcomes at one time share a record, and the end rides on the last");
+    assert_eq!(records, [1, 2, 2], "outcomes at one time share a record, and the end is in the last one");
 }
 
 /// Fails if a timer is lost with its node, or if a waiting instance counts as running.
 #[tokio::test(start_paused = true)]
-async fn waiting_instance_survives_its_node_and_takes_no_place() {
+async fn sleeping_instance_survives_its_node_and_does_not_count_as_running() {
     let wait = r#"{"StartAt":"W","States":{"W":{"Type":"Wait","Seconds":60,"Next":"A"},
         "A":{"Type":"Task","Resource":"http://h/a","End":true}}}"#;
-    let (log, endpoint) = (Memory::new(), Endpoint::default());
+    let (log, endpoint) = (MemoryLog::new(), Endpoint::default());
     (0..5).for_each(|n| log.start_definition(&format!("w{n}"), wait, ""));
     log.start_definition("last", r#"{"StartAt":"S","States":{"S":{"Type":"Succeed"}}}"#, "");
     log.lead(1);
@@ -131,11 +131,11 @@ async fn waiting_instance_survives_its_node_and_takes_no_place() {
     assert_eq!(endpoint.0.lock().unwrap().len(), 5);
 }
 
-/// The task under way when the node died is done again, with its key, and counted.
+/// The task that was in progress when the node died runs again, with its key, and counted.
 #[tokio::test(start_paused = true)]
 async fn task_without_an_outcome_is_done_again_by_the_next_leader() {
     let source = r#"{"StartAt":"A","States":{"A":{"Type":"Task","Resource":"http://h/a","End":true}}}"#;
-    let (log, endpoint) = (Memory::new(), Endpoint::default());
+    let (log, endpoint) = (MemoryLog::new(), Endpoint::default());
     log.start_definition("i", source, r#""slow""#);
     log.lead(1);
     let (system, first) = engine(&log, tasks(&endpoint), Config::default()).await;
@@ -165,7 +165,7 @@ async fn signal_ends_the_task_that_waits_for_it() {
     let source = r#"{"StartAt":"W","States":{
         "W":{"Type":"Task","Resource":"signal:approve","TimeoutSeconds":60,"Next":"A"},
         "A":{"Type":"Task","Resource":"http://h/a","ResultPath":"$.a","End":true}}}"#;
-    let (log, endpoint) = (Memory::new(), Endpoint::default());
+    let (log, endpoint) = (MemoryLog::new(), Endpoint::default());
     log.start_definition("i", source, "");
     log.start_definition("late", source, "");
     log.lead(1);
@@ -179,9 +179,9 @@ async fn signal_ends_the_task_that_waits_for_it() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn cancelled_instance_drops_what_runs() {
+async fn cancelled_instance_drops_its_running_task() {
     let source = r#"{"StartAt":"A","States":{"A":{"Type":"Task","Resource":"http://h/a","End":true}}}"#;
-    let (log, endpoint) = (Memory::new(), Endpoint::default());
+    let (log, endpoint) = (MemoryLog::new(), Endpoint::default());
     log.start_definition("i", source, r#""hang""#);
     log.lead(1);
     let _engine = engine(&log, tasks(&endpoint), Config::default()).await;
@@ -199,7 +199,7 @@ async fn failed_instance_is_retried_from_the_task_that_failed() {
     let source = r#"{"StartAt":"A","States":{
         "A":{"Type":"Task","Resource":"http://h/a","ResultPath":"$.a","Next":"B"},
         "B":{"Type":"Task","Resource":"http://h/b","InputPath":"$.how","ResultPath":"$.b","End":true}}}"#;
-    let (log, endpoint) = (Memory::new(), Endpoint::default());
+    let (log, endpoint) = (MemoryLog::new(), Endpoint::default());
     log.start_definition("i", source, r#"{"how":"busy"}"#);
     log.lead(1);
     let _engine = engine(&log, tasks(&endpoint), Config::default()).await;
@@ -222,8 +222,8 @@ impl RetentionSource for KeepNone {
 
 /// Fails if expired instances are kept, or if a failed one is removed before it was resolved.
 #[tokio::test(start_paused = true)]
-async fn finished_instances_are_forgotten_as_the_rules_say() {
-    let (log, mut registry) = (Memory::new(), tasks(&Endpoint::default()));
+async fn finished_instances_are_removed_by_the_retention_rules() {
+    let (log, mut registry) = (MemoryLog::new(), tasks(&Endpoint::default()));
     registry.set_retention(Arc::new(KeepNone));
     log.start_definition("good", r#"{"StartAt":"S","States":{"S":{"Type":"Succeed"}}}"#, "");
     log.start_definition("bad", r#"{"StartAt":"F","States":{"F":{"Type":"Fail"}}}"#, "");

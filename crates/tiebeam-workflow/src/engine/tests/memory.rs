@@ -17,7 +17,7 @@ use crate::replica::Replica;
 
 /// The outcome of a proposal.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum Fate {
+pub(super) enum ProposalOutcome {
     Committed,
     /// The proposal fails and was not committed.
     FailedBefore,
@@ -25,7 +25,7 @@ pub(super) enum Fate {
     FailedAfter,
 }
 
-type Fates = Box<dyn FnMut(u32) -> Fate + Send>;
+type OutcomeFn = Box<dyn FnMut(u32) -> ProposalOutcome + Send>;
 
 struct Log {
     partition: Partition,
@@ -34,26 +34,26 @@ struct Log {
     /// Events of each accepted record, in order of acceptance.
     records: Vec<Vec<Event>>,
     proposals: u32,
-    fates: Fates,
+    outcomes: OutcomeFn,
 }
 
 /// One replica's view of the log.
 #[derive(Clone)]
-pub(super) struct Memory {
+pub(super) struct MemoryLog {
     log: Arc<Mutex<Log>>,
     applied: Arc<watch::Sender<u64>>,
     /// The term in which this replica believes that it leads. The log accepts writes of every such replica.
     leads: Arc<watch::Sender<Option<u64>>>,
 }
 
-impl Memory {
+impl MemoryLog {
     pub(super) fn new() -> Self {
         let log = Log {
             partition: Partition::new(),
             journals: BTreeMap::new(),
             records: Vec::new(),
             proposals: 0,
-            fates: Box::new(|_| Fate::Committed),
+            outcomes: Box::new(|_| ProposalOutcome::Committed),
         };
         Self {
             log: Arc::new(Mutex::new(log)),
@@ -75,8 +75,8 @@ impl Memory {
         self.leads.send_replace(None);
     }
 
-    pub(super) fn fates(&self, fates: impl FnMut(u32) -> Fate + Send + 'static) {
-        self.log().fates = Box::new(fates);
+    pub(super) fn set_outcomes(&self, outcomes: impl FnMut(u32) -> ProposalOutcome + Send + 'static) {
+        self.log().outcomes = Box::new(outcomes);
     }
 
     pub(super) fn start(&self, id: &str, definition: &str, input: &[u8]) {
@@ -126,7 +126,11 @@ impl Memory {
         });
         if waited.await.is_err() {
             let log = self.log();
-            panic!("never happened; counts {:?}, journals {:#?}", log.partition.counts(), log.journals);
+            panic!(
+                "timed out waiting for the condition; counts {:?}, journals {:#?}",
+                log.partition.counts(),
+                log.journals
+            );
         }
     }
 
@@ -139,7 +143,7 @@ impl Memory {
         let index = *self.applied.borrow();
         let reply = log.partition.apply(index, command);
         log.partition.check();
-        log.note(Command::decode(command).unwrap(), Reply::decode(&reply).unwrap());
+        log.track_events(Command::decode(command).unwrap(), Reply::decode(&reply).unwrap());
         drop(log);
         self.applied.send_replace(index + 1);
         reply
@@ -147,10 +151,10 @@ impl Memory {
 }
 
 impl Log {
-    fn note(&mut self, command: Command, reply: Reply) {
+    fn track_events(&mut self, command: Command, reply: Reply) {
         match (command, reply) {
             (Command::Batch(commands), Reply::Batch(replies)) => {
-                commands.into_iter().zip(replies).for_each(|(command, reply)| self.note(command, reply));
+                commands.into_iter().zip(replies).for_each(|(command, reply)| self.track_events(command, reply));
             }
             (Command::Append(Append { id, events, .. }), Reply::Recorded { position }) => {
                 let journal = self.journals.entry(id).or_default();
@@ -165,7 +169,7 @@ impl Log {
     }
 }
 
-impl Replica for Memory {
+impl Replica for MemoryLog {
     type BatchingGuard = ();
 
     async fn propose(&self, command: Bytes) -> Result<Bytes, OutcomeUnknown> {
@@ -173,18 +177,18 @@ impl Replica for Memory {
         if self.leads.borrow().is_none() {
             return Err(OutcomeUnknown("not the leader".to_owned()));
         }
-        let fate = {
+        let outcome = {
             let mut log = self.log();
             let number = log.proposals;
             log.proposals += 1;
-            (log.fates)(number)
+            (log.outcomes)(number)
         };
-        if fate == Fate::FailedBefore {
+        if outcome == ProposalOutcome::FailedBefore {
             return Err(OutcomeUnknown("failed before commit".to_owned()));
         }
         let reply = self.apply(&command);
         tiebeam_world::sleep(Duration::from_millis(1)).await;
-        if fate == Fate::FailedAfter {
+        if outcome == ProposalOutcome::FailedAfter {
             return Err(OutcomeUnknown("failed after commit".to_owned()));
         }
         Ok(reply)
@@ -194,13 +198,13 @@ impl Replica for Memory {
         read(&self.log().partition)
     }
 
-    async fn led(&self) -> u64 {
+    async fn wait_until_leader(&self) -> u64 {
         let mut leads = self.leads.subscribe();
         let term = leads.wait_for(Option::is_some).await.unwrap();
         term.expect("it was waited for")
     }
 
-    async fn deposed(&self, term: u64) {
+    async fn wait_until_deposed(&self, term: u64) {
         let mut leads = self.leads.subscribe();
         leads.wait_for(|now| *now != Some(term)).await.unwrap();
     }

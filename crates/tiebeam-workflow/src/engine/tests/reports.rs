@@ -11,20 +11,20 @@ const PACK: &str = r#"{"StartAt":"Pack","States":{"Pack":{"Type":"Task","Timeout
 const CALL: &str = r#"{"StartAt":"Ask","States":{"Ask":{"Type":"Task","TimeoutSeconds":3600,"End":true,
     "Resource":"arn:aws:states:::http:invoke.waitForTaskToken","Parameters":{"token.$":"$$.Task.Token"}}}}"#;
 
-fn open(partition: &Partition) -> Vec<OpenTask> {
+fn open_tasks(partition: &Partition) -> Vec<OpenTask> {
     match partition.answer(Query::OpenTasks { activity: "pack".to_owned() }) {
         Answer::OpenTasks(tasks) => tasks,
         other => panic!("{other:?}"),
     }
 }
 
-fn tell(log: &Memory, message_id: u64, message: Message) -> Reply {
+fn send(log: &MemoryLog, message_id: u64, message: Message) -> Reply {
     Reply::decode(&log.apply(&Command::Send { id: "i".to_owned(), message_id, message }.encode())).unwrap()
 }
 
-fn report(log: &Memory, token: &str, report: TaskReport) -> Reply {
+fn report(log: &MemoryLog, token: &str, report: TaskReport) -> Reply {
     let at_ms = tiebeam_world::wall_clock_ms();
-    tell(log, tiebeam_world::random(), Message::ReportTask { token: token.to_owned(), at_ms, report })
+    send(log, tiebeam_world::random(), Message::ReportTask { token: token.to_owned(), at_ms, report })
 }
 
 fn done(output: &str) -> TaskReport {
@@ -32,42 +32,42 @@ fn done(output: &str) -> TaskReport {
 }
 
 /// Waits until there is a task for a worker, and takes it.
-async fn take(log: &Memory) -> String {
-    log.until(|p| !open(p).is_empty()).await;
-    let OpenTask { task, token, .. } = log.read(open).pop().unwrap();
-    assert_eq!(tell(log, 7, Message::TakeTask { task, worker: "Ada".to_owned() }), Reply::Sent);
-    assert_eq!(tell(log, 7, Message::TakeTask { task, worker: "Ada".to_owned() }), Reply::Sent, "a repetition");
-    assert_eq!(tell(log, 8, Message::TakeTask { task, worker: "Bob".to_owned() }), Reply::NoTask);
-    assert!(log.read(open).is_empty());
+async fn take_task(log: &MemoryLog) -> String {
+    log.until(|p| !open_tasks(p).is_empty()).await;
+    let OpenTask { task, token, .. } = log.read(open_tasks).pop().unwrap();
+    assert_eq!(send(log, 7, Message::TakeTask { task, worker: "Ada".to_owned() }), Reply::Sent);
+    assert_eq!(send(log, 7, Message::TakeTask { task, worker: "Ada".to_owned() }), Reply::Sent, "a repetition");
+    assert_eq!(send(log, 8, Message::TakeTask { task, worker: "Bob".to_owned() }), Reply::NoTask);
+    assert!(log.read(open_tasks).is_empty());
     token
 }
 
-fn recorded(log: &Memory) -> String {
+fn recorded(log: &MemoryLog) -> String {
     let name = |event: &Event| format!("{event:?}").split([' ', '{']).next().unwrap_or_default().to_owned();
     log.journal("i").iter().map(name).collect::<Vec<_>>().join(" ")
 }
 
 /// When the instance began. Its times are those of the wall clock, which tests don't advance with the virtual time.
-fn began_ms(log: &Memory) -> i64 {
+fn began_ms(log: &MemoryLog) -> i64 {
     log.read(|p| p.load("i").unwrap().journal.recorded(0).next().unwrap().at_ms)
 }
 
-fn alive(log: &Memory, token: &str, at_ms: i64) {
+fn send_heartbeat(log: &MemoryLog, token: &str, at_ms: i64) {
     let message = Message::ReportTask { token: token.to_owned(), at_ms, report: TaskReport::Alive };
-    assert_eq!(tell(log, tiebeam_world::random(), message), Reply::Sent);
+    assert_eq!(send(log, tiebeam_world::random(), message), Reply::Sent);
 }
 
 /// Fails if a heartbeat is lost with the node, or if the journal records every heartbeat.
 #[tokio::test(start_paused = true)]
-async fn worker_that_is_alive_keeps_its_task_though_the_node_dies() {
-    let (log, endpoint) = (Memory::new(), Endpoint::default());
+async fn worker_with_heartbeats_keeps_its_task_after_a_takeover() {
+    let (log, endpoint) = (MemoryLog::new(), Endpoint::default());
     log.start_definition("i", PACK, r#"{"box":7}"#);
     log.lead(1);
     let (system, first) = engine(&log, tasks(&endpoint), Config::default()).await;
-    let (token, began_ms) = (take(&log).await, began_ms(&log));
+    let (token, began_ms) = (take_task(&log).await, began_ms(&log));
     log.until(|p| p.next_wake_ms() == Some(began_ms + 60_000)).await;
     for seconds in (5..=40).step_by(5) {
-        alive(&log, &token, began_ms + seconds * 1_000);
+        send_heartbeat(&log, &token, began_ms + seconds * 1_000);
     }
     log.depose();
     system.exit(first.pid(), ExitReason::Kill);
@@ -85,19 +85,19 @@ async fn worker_that_is_alive_keeps_its_task_though_the_node_dies() {
 
 /// Fails if a task without a worker never times out, or times out at once when its workflow is retried.
 #[tokio::test(start_paused = true)]
-async fn worker_that_falls_silent_loses_its_task() {
-    let (log, endpoint) = (Memory::new(), Endpoint::default());
+async fn worker_without_heartbeats_loses_its_task() {
+    let (log, endpoint) = (MemoryLog::new(), Endpoint::default());
     log.start_definition("i", PACK, "");
     log.lead(1);
     let _engine = engine(&log, tasks(&endpoint), Config::default()).await;
-    let (token, began_ms) = (take(&log).await, began_ms(&log));
-    alive(&log, &token, began_ms + 50_000);
+    let (token, began_ms) = (take_task(&log).await, began_ms(&log));
+    send_heartbeat(&log, &token, began_ms + 50_000);
     log.until(|p| p.counts().failed == 1).await;
     assert_eq!(log.result("i"), "Failed States.Timeout");
     assert_eq!(report(&log, &token, done("7")), Reply::Ended { status: Status::Failed });
 
     log.apply(&Command::Retry { id: "i".to_owned(), at_ms: began_ms + 500_000 }.encode());
-    let token = take(&log).await;
+    let token = take_task(&log).await;
     log.until(|p| p.next_wake_ms().is_some_and(|next_ms| next_ms > began_ms + 500_000)).await;
     report(&log, &token, done("7"));
     log.until(|p| p.counts().running == 0).await;
@@ -107,7 +107,7 @@ async fn worker_that_falls_silent_loses_its_task() {
 /// Fails if the call is repeated although it returned, or if its response ends the task.
 #[tokio::test(start_paused = true)]
 async fn task_ends_with_the_report_and_not_with_the_call_that_hands_out_its_token() {
-    let (log, endpoint) = (Memory::new(), Endpoint::default());
+    let (log, endpoint) = (MemoryLog::new(), Endpoint::default());
     log.start_definition("i", CALL, "");
     log.lead(1);
     let (system, first) = engine(&log, tasks(&endpoint), Config::default()).await;
@@ -128,18 +128,18 @@ async fn task_ends_with_the_report_and_not_with_the_call_that_hands_out_its_toke
 
 /// A branch fails while a task of another branch waits for a worker. No worker may take that task afterwards.
 #[tokio::test(start_paused = true)]
-async fn task_that_the_workflow_gives_up_is_offered_no_more() {
+async fn abandoned_task_is_no_longer_offered_to_workers() {
     let source = format!(
         r#"{{"StartAt":"P","States":{{"P":{{"Type":"Parallel","Next":"W","Catch":[{{"ErrorEquals":["States.ALL"],"Next":"W"}}],
         "Branches":[{PACK},{{"StartAt":"S","States":{{"S":{{"Type":"Wait","Seconds":9,"Next":"F"}},"F":{{"Type":"Fail"}}}}}}]}},
         "W":{{"Type":"Wait","Seconds":60,"End":true}}}}}}"#
     );
-    let (log, endpoint) = (Memory::new(), Endpoint::default());
+    let (log, endpoint) = (MemoryLog::new(), Endpoint::default());
     log.start_definition("i", &source, "");
     log.lead(1);
     let _engine = engine(&log, tasks(&endpoint), Config::default()).await;
-    log.until(|p| !open(p).is_empty()).await;
-    log.until(|p| open(p).is_empty()).await;
+    log.until(|p| !open_tasks(p).is_empty()).await;
+    log.until(|p| open_tasks(p).is_empty()).await;
     assert!(recorded(&log).ends_with("TimerFired TaskDropped"), "{}", recorded(&log));
     log.until(|p| p.counts().completed == 1).await;
 }

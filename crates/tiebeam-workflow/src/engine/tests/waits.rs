@@ -5,8 +5,8 @@ use futures::{FutureExt, select_biased};
 use super::*;
 
 /// Runs `i` on one node until it sleeps, and continues on another node.
-async fn on_two_nodes(registry: impl Fn() -> Registry, meanwhile: impl Fn(&Memory)) -> (Memory, String) {
-    let log = Memory::new();
+async fn on_two_nodes(registry: impl Fn() -> Registry, meanwhile: impl Fn(&MemoryLog)) -> (MemoryLog, String) {
+    let log = MemoryLog::new();
     log.start("i", "w", b"");
     log.lead(1);
     let (system, first) = engine(&log, registry(), Config::default()).await;
@@ -18,14 +18,15 @@ async fn on_two_nodes(registry: impl Fn() -> Registry, meanwhile: impl Fn(&Memor
     other.lead(2);
     let _second = engine(&other, registry(), Config::default()).await;
     log.until(|p| p.counts().running == 0).await;
-    let lines = log.records().into_iter().map(|events| events.iter().map(short).collect::<Vec<_>>().join(", "));
+    let lines =
+        log.records().into_iter().map(|events| events.iter().map(describe_event).collect::<Vec<_>>().join(", "));
     let text = lines.collect::<Vec<_>>().join("\n");
     (log, text)
 }
 
 /// Fails if a sleep restarts on another node, or if sleeping counts as a possible repetition of effects.
 #[tokio::test(start_paused = true)]
-async fn sleep_goes_on_where_the_node_died() {
+async fn sleep_continues_after_a_takeover() {
     let code = || {
         registry(|wf| async move {
             wf.run("a", Retry::default(), |_| ok(())).await?;
@@ -55,7 +56,7 @@ async fn signals_are_kept_until_the_code_waits_for_them() {
             Ok([first, second].concat().into())
         })
     };
-    let signals = |log: &Memory| {
+    let signals = |log: &MemoryLog| {
         log.signal("i", "other", "0");
         log.signal("i", "approve", "1");
         log.signal("i", "approve", "2");
@@ -67,7 +68,7 @@ async fn signals_are_kept_until_the_code_waits_for_them() {
 /// The signal arrives after the time is up and before the code runs again. The race must have the same winner in both
 /// runs.
 #[tokio::test(start_paused = true)]
-async fn race_between_a_signal_and_a_time_ends_the_same_way_again() {
+async fn race_between_a_signal_and_a_timer_has_the_same_winner_on_replay() {
     let code = || {
         registry(|wf| async move {
             let approved = select_biased! {
@@ -78,7 +79,7 @@ async fn race_between_a_signal_and_a_time_ends_the_same_way_again() {
             Ok(Bytes::from(approved.to_string()))
         })
     };
-    let log = Memory::new();
+    let log = MemoryLog::new();
     log.start("i", "w", b"");
     log.lead(1);
     let _engine = engine(&log, code(), Config::default()).await;

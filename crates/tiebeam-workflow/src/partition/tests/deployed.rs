@@ -50,7 +50,7 @@ fn history(partition: &Partition, id: &str) -> Vec<RecordedEvent> {
     }
 }
 
-/// Golden bytes: the log of a running cluster holds these.
+/// Golden bytes: the logs of running clusters contain this encoding.
 #[test]
 fn bytes_of_later_commands_are_golden() {
     let task = Event::TaskSucceeded { task: 2, output: Bytes::from_static(b"1") };
@@ -177,7 +177,7 @@ fn version_stays_as_long_as_an_instance_runs_it() {
     }
     assert_eq!(partition.load("a").unwrap().source.as_deref(), Some("first"));
     assert_eq!(partition.definitions.names().len(), 1);
-    assert!(!partition.definitions.has("d", 2), "the oldest version that nobody runs is removed");
+    assert!(!partition.definitions.has("d", 2), "the oldest version that no instance runs is removed");
     let mut restored = Partition::new();
     restored.restore(&partition.snapshot()).unwrap();
     assert_eq!(restored, partition);
@@ -192,7 +192,7 @@ fn definitions_have_limits() {
     assert!(run(refused).1.iter().all(|reply| matches!(reply, Reply::Refused(_))));
 }
 
-/// Fails if a sleeping instance counts as running, or sleeps for ever.
+/// Fails if a sleeping instance counts as running, or sleeps forever.
 #[test]
 fn sleeping_instance_is_not_queued_until_its_time() {
     let (mut partition, _) = run([start("a"), start("b")]);
@@ -319,7 +319,7 @@ fn inbox_has_limits() {
 }
 
 #[test]
-fn failed_instance_goes_on_before_what_made_it_fail() {
+fn retry_continues_before_the_event_that_caused_the_failure() {
     let failure = Event::TaskFailed { task: 1, error: "E".to_owned(), cause: String::new() };
     let events = vec![Event::ExecutionStarted { seed: [0, 0] }];
     let (mut partition, _) = run([
@@ -373,7 +373,7 @@ fn awaited(task: u64, activity: &str) -> Event {
     Event::TaskAwaited { task, token, activity: activity.to_owned(), input: Bytes::from_static(b"1") }
 }
 
-/// Golden bytes: the log of a running cluster holds these.
+/// Golden bytes: the logs of running clusters contain this encoding.
 #[test]
 fn bytes_of_commands_about_tasks_and_forks_are_golden() {
     let output = Bytes::from_static(b"2");
@@ -451,7 +451,7 @@ fn tasks_wait_in_order_until_they_are_taken() {
 }
 
 #[test]
-fn finished_instances_are_forgotten_by_age_and_number_but_not_dead_letters() {
+fn finished_instances_expire_by_age_and_count_except_dead_letters() {
     let (mut partition, _) = run((0..60).flat_map(|n| {
         let id = format!("i{n:02}");
         let end = if n % 20 == 0 { Event::Failed { error: String::new() } } else { completed_with(1) };
