@@ -33,20 +33,20 @@ impl Strictness {
     }
 }
 
-/// Something that an audit found.
+/// A finding of an audit.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Finding {
     /// Which of the [`RULES`].
     pub rule: &'static str,
-    /// How bad it is.
+    /// The severity.
     pub severity: Severity,
-    /// Where.
+    /// The location in the definition.
     pub location: Location,
-    /// What it is and what to do.
+    /// The problem, and how to fix it.
     pub message: String,
 }
 
-/// All rules with what they find.
+/// The names of all rules, with their descriptions.
 pub const RULES: [(&str, &str); 14] = [
     ("syntax", "The file is neither JSON nor YAML."),
     ("schema", "A field is missing, unknown or has a wrong value."),
@@ -57,10 +57,10 @@ pub const RULES: [(&str, &str); 14] = [
     ("choice-without-default", "A choice fails if none of its rules holds."),
     ("too-many-options", "A choice has so many options that it is hard to follow."),
     ("loop-without-exit", "States lead only to each other, so the execution never ends."),
-    ("task-without-timeout", "A task can hang for ever."),
-    ("task-without-retry", "A task fails at the first passing error."),
+    ("task-without-timeout", "A task can hang forever."),
+    ("task-without-retry", "A task fails at the first transient error."),
     ("task-without-catch", "No error of a task is handled."),
-    ("machine-without-timeout", "An execution can go on for ever."),
+    ("machine-without-timeout", "An execution can run forever."),
     ("catch-misses-errors", "Errors that no catcher names end the execution."),
 ];
 
@@ -86,12 +86,12 @@ pub fn audit(definition: &Value, strictness: Strictness) -> Vec<Finding> {
     }
     for (location, flow) in machine.flows() {
         let states = location.field("States");
-        loops(flow, &states, &mut findings);
+        check_loops(flow, &states, &mut findings);
         for (name, state) in &flow.states {
             let location = states.field(name);
             match &state.kind {
                 StateKind::Choice { rules, default } => {
-                    choice(state, &location, rules.len(), default.is_some(), strictness, &mut findings);
+                    check_choice(state, &location, rules.len(), default.is_some(), strictness, &mut findings);
                 }
                 StateKind::Task(task) => {
                     if strictness >= Strictness::Strict
@@ -101,7 +101,7 @@ pub fn audit(definition: &Value, strictness: Strictness) -> Vec<Finding> {
                         let message = format!("The task '{name}' has neither 'TimeoutSeconds' nor 'HeartbeatSeconds'");
                         findings.add("task-without-timeout", Severity::Warning, location.clone(), message);
                     }
-                    handling(state, &location, strictness, &mut findings);
+                    check_error_handling(state, &location, strictness, &mut findings);
                 }
                 _ => {}
             }
@@ -128,7 +128,7 @@ impl Findings {
     }
 }
 
-fn choice(
+fn check_choice(
     state: &State,
     location: &Location,
     rules: usize,
@@ -142,18 +142,18 @@ fn choice(
         let message = format!("The choice '{name}' has no 'Default': the execution fails if no rule holds");
         findings.add("choice-without-default", severity, location.clone(), message);
     }
-    let (options, most) = (rules + usize::from(default), strictness.options_max());
-    if options > most {
-        let message = format!("The choice '{name}' has {options} options, more than {most}: split it in two");
+    let (options, options_limit) = (rules + usize::from(default), strictness.options_max());
+    if options > options_limit {
+        let message = format!("The choice '{name}' has {options} options, more than {options_limit}: split it in two");
         findings.add("too-many-options", Severity::Warning, location.field("Choices"), message);
     }
 }
 
-/// How errors of a task are handled.
-fn handling(state: &State, location: &Location, strictness: Strictness, findings: &mut Findings) {
+/// Checks how the errors of a task are handled.
+fn check_error_handling(state: &State, location: &Location, strictness: Strictness, findings: &mut Findings) {
     let name = &state.name;
     if strictness >= Strictness::Strict && state.retry.is_empty() {
-        let message = format!("The task '{name}' has no 'Retry': a passing error of the service fails it");
+        let message = format!("The task '{name}' has no 'Retry': a transient error of the service fails it");
         findings.add("task-without-retry", Severity::Warning, location.clone(), message);
     }
     if strictness < Strictness::Paranoid {
@@ -170,11 +170,11 @@ fn handling(state: &State, location: &Location, strictness: Strictness, findings
 }
 
 /// Reports the first of all states from which no end can be reached.
-fn loops(flow: &Flow, states: &Location, findings: &mut Findings) {
-    let mut before: BTreeMap<&str, Vec<&str>> = BTreeMap::new();
+fn check_loops(flow: &Flow, states: &Location, findings: &mut Findings) {
+    let mut predecessors: BTreeMap<&str, Vec<&str>> = BTreeMap::new();
     for (name, state) in &flow.states {
         for (_, target) in state.targets() {
-            before.entry(target).or_default().push(name);
+            predecessors.entry(target).or_default().push(name);
         }
     }
     let mut ending: BTreeSet<&str> = BTreeSet::new();
@@ -182,13 +182,13 @@ fn loops(flow: &Flow, states: &Location, findings: &mut Findings) {
     let mut open: Vec<&str> = ends.map(|(name, _)| &**name).collect();
     while let Some(name) = open.pop() {
         if ending.insert(name) {
-            open.extend(before.get(name).into_iter().flatten().copied());
+            open.extend(predecessors.get(name).into_iter().flatten().copied());
         }
     }
     let stuck: Vec<&str> = flow.states.keys().map(|name| &**name).filter(|name| !ending.contains(name)).collect();
     if let Some(first) = stuck.first() {
         let names = stuck.iter().map(|name| format!("'{name}'")).collect::<Vec<_>>().join(", ");
-        let message = format!("No end can be reached from {names}: the execution goes round for ever");
+        let message = format!("No end can be reached from {names}: the execution loops forever");
         findings.add("loop-without-exit", Severity::Error, states.field(first), message);
     }
 }
@@ -229,7 +229,7 @@ mod tests {
     }
 
     #[test]
-    fn a_loop_without_exit_is_found_beside_an_end() {
+    fn loop_without_exit_is_found_even_if_the_flow_has_an_end() {
         let definition = r#"{"StartAt":"A","States":{
             "A":{"Type":"Choice","Choices":[{"Variable":"$.a","IsNull":true,"Next":"B"}],"Default":"End"},
             "B":{"Type":"Pass","Next":"C"},"C":{"Type":"Wait","Seconds":1,"Next":"B"},"End":{"Type":"Succeed"}}}"#;

@@ -4,13 +4,13 @@
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 #[error("{message} at character {}", .at + 1)]
 pub struct SyntaxError {
-    /// What is wrong, and what would be right.
+    /// The problem, and how to fix it.
     pub message: String,
-    /// Number of characters before the place.
+    /// Number of characters before the error.
     pub at: usize,
 }
 
-/// A place in a text.
+/// A position in a string.
 #[derive(Clone, Debug)]
 pub(crate) struct Cursor<'a> {
     text: &'a str,
@@ -45,7 +45,7 @@ impl<'a> Cursor<'a> {
         Some(next)
     }
 
-    /// Goes past `expected`, if it comes next.
+    /// Consumes `expected` if it comes next, and returns whether it did.
     pub(crate) fn eat(&mut self, expected: &str) -> bool {
         let eaten = self.rest().starts_with(expected);
         if eaten {
@@ -62,7 +62,7 @@ impl<'a> Cursor<'a> {
         self.since(start)
     }
 
-    pub(crate) fn skip_blanks(&mut self) {
+    pub(crate) fn skip_whitespace(&mut self) {
         self.take_while(char::is_whitespace);
     }
 
@@ -75,7 +75,7 @@ impl<'a> Cursor<'a> {
     }
 
     /// Reads a text between two `quote`s, the first of which is already read. A backslash before a quote is left out;
-    /// any other belongs to the text, as AWS Step Functions has it.
+    /// any other belongs to the text, as in AWS Step Functions.
     pub(crate) fn quoted(&mut self, quote: char) -> Result<String, SyntaxError> {
         let mut text = String::new();
         loop {

@@ -23,7 +23,7 @@ use crate::value::Value;
 /// A state machine in Amazon States Language.
 #[derive(Clone, Debug, PartialEq)]
 pub struct StateMachine {
-    /// For people.
+    /// `Comment`
     pub comment: Option<Arc<str>>,
     /// Seconds after which an execution fails with `States.Timeout`.
     pub timeout_seconds: Option<u64>,
@@ -45,7 +45,7 @@ pub struct Flow {
 pub struct State {
     /// Its name.
     pub name: Arc<str>,
-    /// For people.
+    /// `Comment`
     pub comment: Option<Arc<str>>,
     /// Language of its expressions.
     pub language: QueryLanguage,
@@ -81,7 +81,7 @@ pub enum Selector {
     All,
     /// An empty object, because the field is null.
     Nothing,
-    /// What the path finds.
+    /// The value that the path selects.
     Source(Source),
 }
 
@@ -93,7 +93,7 @@ pub enum StateKind {
         /// `Result`
         result: Option<Value>,
     },
-    /// Has work done outside.
+    /// Calls an external resource.
     Task(Box<Task>),
     /// Continues with the state that the first matching rule names.
     Choice {
@@ -104,7 +104,7 @@ pub enum StateKind {
     },
     /// Waits.
     Wait(Wait),
-    /// Ends the flow well.
+    /// Ends the flow successfully.
     Succeed,
     /// Ends the execution with an error.
     Fail {
@@ -139,7 +139,7 @@ impl StateKind {
     }
 }
 
-/// Work outside.
+/// A call of an external resource.
 #[derive(Clone, Debug, PartialEq)]
 pub struct Task {
     /// The resource that runs the task.
@@ -181,13 +181,13 @@ pub enum Wait {
 /// One entry of `Retry`.
 #[derive(Clone, Debug, PartialEq)]
 pub struct Retrier {
-    /// Which errors.
+    /// The names of the errors that it matches.
     pub error_equals: Vec<Arc<str>>,
     /// Seconds before the first retry. Default: 1.
     pub interval_seconds: u64,
-    /// Most retries. Default: 3.
+    /// Maximum number of retries. Default: 3.
     pub max_attempts: u64,
-    /// By how much the interval grows with each. Default: 2.
+    /// The factor by which the interval grows with each retry. Default: 2.
     pub backoff_rate: f64,
     /// Longest interval in seconds.
     pub max_delay_seconds: Option<u64>,
@@ -212,9 +212,9 @@ impl Retrier {
 /// One entry of `Catch`.
 #[derive(Clone, Debug, PartialEq)]
 pub struct Catcher {
-    /// Which errors.
+    /// The names of the errors that it matches.
     pub error_equals: Vec<Arc<str>>,
-    /// Where to go on.
+    /// The next state.
     pub next: Arc<str>,
     /// `ResultPath`; none discards the error.
     pub result_path: Option<Source>,

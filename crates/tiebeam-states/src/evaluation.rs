@@ -46,7 +46,7 @@ impl ExpressionScope<'_> {
         }
     }
 
-    /// Selects what `InputPath` or `OutputPath` says.
+    /// Applies `InputPath` or `OutputPath`.
     pub(crate) fn select(&mut self, selector: &Selector, input: &Value) -> Result<Value, Failure> {
         match selector {
             Selector::All => Ok(input.clone()),
@@ -82,7 +82,7 @@ impl ExpressionScope<'_> {
 
     pub(crate) fn jsonata(&mut self, expression: &jsonata::Expression, field: &str) -> Result<Value, Failure> {
         let text = expression.text();
-        let blame = || format!("The JSONata expression '{text}' specified for the field '{field}'");
+        let error_prefix = || format!("The JSONata expression '{text}' specified for the field '{field}'");
         let mut states = Fields::new();
         states.insert("input".into(), self.input.clone());
         states.insert("context".into(), self.context.clone());
@@ -93,9 +93,11 @@ impl ExpressionScope<'_> {
         let environment = jsonata::Environment { now_ms: self.now_ms, random: self.random };
         match expression.evaluate(None, &variables, environment) {
             Ok(Some(value)) => Ok(value),
-            Ok(None) => Err(Failure::evaluation(format!("{} returned nothing (undefined).", blame()), Some(field))),
+            Ok(None) => {
+                Err(Failure::evaluation(format!("{} returned nothing (undefined).", error_prefix()), Some(field)))
+            }
             Err(error) => {
-                let cause = format!("{} threw an error during evaluation. {error}", blame());
+                let cause = format!("{} threw an error during evaluation. {error}", error_prefix());
                 Err(Failure::evaluation(cause, Some(field)))
             }
         }
@@ -110,11 +112,11 @@ impl ExpressionScope<'_> {
         }
     }
 
-    /// A whole number that a field holds; `least` is the smallest.
+    /// Evaluates a field to an integer.
     pub(crate) fn integer(&mut self, operand: &Operand, input: &Value) -> Result<i64, Failure> {
         let value = self.operand(operand, input)?;
         let number = match &value {
-            // Variables are often texts, and AWS Step Functions reads them.
+            // Variables are often strings, which AWS Step Functions parses as integers.
             Value::String(text) => text.trim().parse().ok(),
             other => other.as_i64(),
         };
@@ -225,9 +227,9 @@ fn numeric_order(left: &Value, right: &Value) -> Option<Ordering> {
     }
 }
 
-/// Whether `text` fits `pattern`, where `*` stands for any characters and `\` keeps the next one.
+/// Whether `text` matches `pattern`, where `*` matches any characters and `\` escapes the next one.
 fn matches(text: &str, pattern: &str) -> bool {
-    // Each part must follow the one before; the first and last are at the ends. Greedy matching needs no way back.
+    // Each part must follow the one before; the first and last are at the ends. Greedy matching needs no backtracking.
     let (mut parts, mut part, mut escaped) = (Vec::new(), String::new(), false);
     for next in pattern.chars() {
         match next {
@@ -296,12 +298,17 @@ pub(crate) fn wait_timestamp(operand: &Operand, value: &Value) -> Result<i64, Fa
     let text = value.as_str().map_or_else(|| value.to_string(), str::to_owned);
     timestamp::parse(&text).ok_or_else(|| match &operand.value {
         OperandValue::Source(source) => Failure::runtime(format!(
-            "The {} parameter does not reference a valid ISO-8601 extended offset date-time format string: {} == {text}",
+            "The {} parameter does not reference a valid ISO-8601 extended offset date-time format string: \
+             {} == {text}",
             operand.field,
             source.text()
         )),
         _ => Failure::evaluation(
-            format!("The {} field cannot be parsed as an ISO-8601 extended offset date-time format string: {text}", operand.field),
+            format!(
+                "The {} field cannot be parsed as an ISO-8601 extended offset date-time format \
+                 string: {text}",
+                operand.field
+            ),
             Some(operand.field),
         ),
     })

@@ -135,8 +135,8 @@ impl Execution {
         self.now_ms = self.now_ms.max(now_ms);
         match (self.phase, event) {
             (Phase::Waiting, Event::Started { input }) => self.start(input),
-            (Phase::Running, event) => self.react(event),
-            (Phase::Compensating, event) => self.go_on_undoing(event),
+            (Phase::Running, event) => self.handle_while_running(event),
+            (Phase::Compensating, event) => self.handle_while_compensating(event),
             _ => {}
         }
         while self.phase == Phase::Running
@@ -165,7 +165,7 @@ impl Execution {
         self.spawn(Branch::new(flow, input, Fields::new()));
     }
 
-    fn react(&mut self, event: Event) {
+    fn handle_while_running(&mut self, event: Event) {
         match event {
             Event::Started { .. } | Event::Resumed => {}
             Event::TaskStarted { task, worker } => self.task_started(task, worker),
@@ -212,7 +212,7 @@ impl Execution {
         self.last_event
     }
 
-    /// Returns whether the history is full. One place is left for the event that says so.
+    /// Returns whether the history is full. One slot is reserved for the event that reports this.
     const fn is_full(&self) -> bool {
         self.event_count >= EVENTS_MAX - 1
     }
@@ -236,7 +236,7 @@ impl Execution {
         self.end(previous, kind, Outcome::Failed { error, cause });
     }
 
-    /// Ends the execution, whatever still runs.
+    /// Ends the execution, and cancels its running tasks and timers.
     fn end(&mut self, previous: u64, kind: HistoryKind, outcome: Outcome) {
         self.outputs.extend(std::mem::take(&mut self.tasks).into_keys().map(Output::CancelTask));
         let timers = std::mem::take(&mut self.timers).into_keys().chain(self.timeout.take());

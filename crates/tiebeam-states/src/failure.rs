@@ -1,4 +1,4 @@
-//! Errors of executions: those that definitions can retry and catch, and those that end everything.
+//! Errors of executions: those that definitions can retry and catch, and those that end the execution.
 
 use std::sync::Arc;
 
@@ -42,7 +42,7 @@ pub mod names {
 pub struct Failure {
     /// The name of the error.
     pub error: Option<Arc<str>>,
-    /// What happened, for people.
+    /// A human-readable description of the failure.
     pub cause: Option<Arc<str>>,
     /// For errors of JSONata: the field with the failed expression, if known.
     pub(crate) jsonata_field: Option<Option<Arc<str>>>,
@@ -86,10 +86,10 @@ impl Failure {
         let lacks_state_name = std::mem::take(&mut self.lacks_state_name);
         if lacks_state_name {
             let cause = self.cause.take().unwrap_or_default();
-            let place = format!(
+            let prefix = format!(
                 "An error occurred while executing the state '{state}' (entered at the event id #{entered_event})"
             );
-            self.cause = Some(format!("{place}. {cause}").into());
+            self.cause = Some(format!("{prefix}. {cause}").into());
         }
         lacks_state_name
     }
@@ -120,8 +120,8 @@ impl Failure {
             })
     }
 
-    /// Whether a task that failed with this error may have had an effect. An error that the service named itself, or a refused request,
-    /// means that it had none.
+    /// Whether a task that failed with this error may have had an effect. An error that the service named itself, or a
+    /// refused request, means that it had none.
     pub(crate) fn may_have_had_effect(&self) -> bool {
         let error = self.error.as_deref().unwrap_or_default();
         match error.strip_prefix(names::HTTP_STATUS_PREFIX) {
@@ -131,7 +131,7 @@ impl Failure {
         }
     }
 
-    /// What a catcher is given.
+    /// Returns the error output that a catcher receives.
     pub(crate) fn to_value(&self) -> Value {
         let text = |text: &Option<Arc<str>>| text.clone().map_or(Value::Null, Value::from);
         let cause = match (self.error.as_deref(), &self.cause) {

@@ -4,8 +4,8 @@ use md5::{Digest, Md5};
 use sha1::Sha1;
 use sha2::{Sha256, Sha384, Sha512};
 
-/// The digest of `data` in hexadecimal, without the zeros at its front, as AWS Step Functions writes it. None if
-/// `algorithm` is unknown.
+/// The digest of `data` in hexadecimal, without leading zeros, as AWS Step Functions writes it. None if `algorithm` is
+/// unknown.
 pub(crate) fn hex(data: &str, algorithm: &str) -> Option<String> {
     let digest = match algorithm {
         "MD5" => Md5::digest(data).to_vec(),

@@ -10,7 +10,7 @@ use crate::value::{Fields, Value};
 pub struct HistoryEvent {
     /// Its number, from 1.
     pub id: u64,
-    /// The event it follows from; 0 for none.
+    /// The id of its predecessor; 0 for none.
     pub previous: u64,
     /// When, in milliseconds since 1970.
     pub at_ms: i64,
@@ -18,7 +18,7 @@ pub struct HistoryEvent {
     pub kind: HistoryKind,
 }
 
-/// What an event tells.
+/// The type and the details of an event.
 #[derive(Clone, Debug, PartialEq)]
 #[non_exhaustive]
 #[expect(missing_docs, reason = "the names are those of the history of AWS Step Functions")]
@@ -196,10 +196,10 @@ impl Details {
         }
     }
 
-    /// A payload is text, and said to be whole.
+    /// Adds a payload as text, and marks it as not truncated.
     fn with_payload(self, key: &str, value: &Value) -> Self {
-        let whole = Value::object([("truncated", false)].map(|(key, value)| (key, Value::from(value))));
-        self.with(key, value.to_string()).with(&format!("{key}Details"), whole)
+        let not_truncated = Value::object([("truncated", false)].map(|(key, value)| (key, Value::from(value))));
+        self.with(key, value.to_string()).with(&format!("{key}Details"), not_truncated)
     }
 
     fn with_failure(self, error: Option<&Arc<str>>, cause: Option<&Arc<str>>) -> Self {
@@ -242,9 +242,9 @@ impl HistoryKind {
                 let mut details = Details::new().with("name", Arc::clone(name)).with_payload("output", output);
                 if !assigned.is_empty() {
                     let texts = assigned.iter().map(|(name, value)| (Arc::clone(name), value.to_string().into()));
-                    let whole = Value::object([("truncated", Value::from(false))]);
+                    let not_truncated = Value::object([("truncated", Value::from(false))]);
                     details = details.with("assignedVariables", texts.collect::<Fields>());
-                    details = details.with("assignedVariablesDetails", whole);
+                    details = details.with("assignedVariablesDetails", not_truncated);
                 }
                 state("Exited", state_type, details)
             }
@@ -281,7 +281,7 @@ impl HistoryKind {
 }
 
 impl TaskTarget {
-    /// How the names of its events begin.
+    /// Returns the prefix of the names of its events.
     const fn prefix(&self) -> &'static str {
         match self {
             Self::Lambda => "LambdaFunction",

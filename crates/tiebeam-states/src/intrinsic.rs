@@ -20,14 +20,14 @@ pub struct Call {
     arguments: Vec<Argument>,
 }
 
-/// What a function is given.
+/// An argument of a function.
 #[derive(Clone, Debug, PartialEq)]
 pub enum Argument {
-    /// What a path finds.
+    /// The value that a path selects.
     Path(Path),
-    /// What another function returns.
+    /// The result of another function.
     Call(Call),
-    /// A number, a truth value or null.
+    /// A number, a boolean or null.
     Literal(Value),
     /// A text in quotes, with its escapes as they were written.
     Text(Arc<str>),
@@ -64,14 +64,14 @@ impl Call {
     /// Parses a call.
     ///
     /// # Errors
-    /// If the text is none, the function is unknown, or has another number of arguments.
+    /// If the text isn't a call, the function is unknown, or the number of arguments is wrong.
     pub fn parse(text: &str) -> Result<Self, SyntaxError> {
         let mut cursor = Cursor::new(text);
         if text.len() > EXPRESSION_BYTES_MAX {
             return Err(cursor.error(format!("call has more than {EXPRESSION_BYTES_MAX} bytes")));
         }
         let call = parse_call(&mut cursor, 1)?;
-        cursor.skip_blanks();
+        cursor.skip_whitespace();
         match cursor.peek() {
             None => Ok(call),
             Some(next) => Err(cursor.error(format!("unexpected `{next}` after the call"))),
@@ -129,31 +129,31 @@ impl Argument {
 
 fn parse_call(cursor: &mut Cursor<'_>, nesting: usize) -> Result<Call, SyntaxError> {
     if nesting > INTRINSIC_NESTING_MAX {
-        return Err(cursor.error(format!("more than {INTRINSIC_NESTING_MAX} functions within each other")));
+        return Err(cursor.error(format!("more than {INTRINSIC_NESTING_MAX} nested functions")));
     }
     let start = cursor.offset();
     let name = cursor.take_while(|next| next.is_alphanumeric() || next == '.');
     let Some(function) = Function::named(name) else {
-        return Err(cursor.error(format!("`{name}` is no intrinsic function")));
+        return Err(cursor.error(format!("`{name}` is not an intrinsic function")));
     };
-    cursor.skip_blanks();
+    cursor.skip_whitespace();
     cursor.expect("(")?;
     let mut arguments = Vec::new();
     loop {
-        cursor.skip_blanks();
+        cursor.skip_whitespace();
         if cursor.eat(")") {
             break;
         }
         if !arguments.is_empty() {
             cursor.expect(",")?;
-            cursor.skip_blanks();
+            cursor.skip_whitespace();
         }
         arguments.push(parse_argument(cursor, nesting)?);
     }
     let counts = function.argument_counts();
     if !counts.contains(&arguments.len()) {
-        let (least, most) = (counts.start(), counts.end());
-        let wanted = if least == most { least.to_string() } else { format!("{least} to {most}") };
+        let (min, max) = (counts.start(), counts.end());
+        let wanted = if min == max { min.to_string() } else { format!("{min} to {max}") };
         return Err(cursor.error(format!("{name} takes {wanted} arguments, not {}", arguments.len())));
     }
     if let Some(position) = function.misplaced_text(&arguments) {
@@ -257,6 +257,6 @@ mod tests {
             assert!(call(text, "1").unwrap_err().contains("had the following error"), "{text}");
         }
         let nested = format!("{}1{}", "States.Array(".repeat(1_000), ")".repeat(1_000));
-        assert!(call(&nested, "1").unwrap_err().contains("functions within each other"));
+        assert!(call(&nested, "1").unwrap_err().contains("nested functions"));
     }
 }

@@ -9,7 +9,8 @@ use crate::value::{Fields, Value};
 /// An item, with its key if it comes from an object.
 pub(crate) type Item = (Option<Arc<str>>, Value);
 
-/// Reads a file's text by its type; what is no text was read already. Says what is wrong otherwise.
+/// Parses the content of a file by its input type. Content that isn't a string is already parsed and is returned
+/// unchanged.
 pub(crate) fn read(content: Value, config: &ReaderConfig) -> Result<Value, String> {
     let Value::String(text) = content else { return Ok(content) };
     match config.input_type.as_deref() {
@@ -46,7 +47,7 @@ fn rows(text: &str, config: &ReaderConfig) -> Result<Value, String> {
     Ok(items.collect::<Result<Vec<Value>, String>>()?.into())
 }
 
-/// Makes one item of several, of at most `items_max` and `bytes_max` each.
+/// Groups items into batches of at most `items_max` items and `bytes_max` bytes.
 pub(crate) fn batches(items: Vec<Item>, items_max: usize, bytes_max: usize, input: Option<&Value>) -> Vec<Item> {
     let mut batches: Vec<Vec<Value>> = Vec::new();
     let mut bytes = 0;

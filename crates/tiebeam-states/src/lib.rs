@@ -1,14 +1,14 @@
 //! Runs and checks workflows in Amazon States Language, without a clock, a network or entropy of its own.
 //!
 //! - [`definition::StateMachine`] is a parsed definition. An invalid definition leads to a list of
-//!   [`definition::Problem`]s that name place, cause and fix.
-//! - [`execution::Execution`] runs it: it takes events and returns what to do. The same events give the same outputs, so
-//!   a journal of events is all that is needed to go on after a crash.
-//! - [`source`] reads JSON and YAML as people save them, [`audit`] finds what is likely to go wrong.
+//!   [`definition::Problem`]s that name the location, the cause and the fix.
+//! - [`execution::Execution`] runs it: it takes events and returns what to do. The same events give the same outputs,
+//!   so a journal of events is all that is needed to continue after a crash.
+//! - [`source`] reads JSON and YAML with source positions, [`audit`] finds what is likely to go wrong.
 //! - [`history`] has the events of an execution as AWS Step Functions records them.
 //! - [`jsonata`], [`path`] and [`intrinsic`] are the languages of expressions, [`value`] their values.
 //!
-//! Everything that input can make large has a limit with a name, in [`limits`].
+//! Every size that depends on input has a named limit in [`limits`].
 //!
 //! ```
 //! use std::sync::Arc;

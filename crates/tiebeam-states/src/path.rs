@@ -1,4 +1,4 @@
-//! JSONPath in the dialect that AWS Step Functions speaks.
+//! JSONPath in the dialect of AWS Step Functions.
 //!
 //! It is Jayway's, not RFC 9535: `$.detail-type` is a name with a hyphen, a path that can only find one value returns
 //! that value and fails without it, any other returns an array. `$$` is the context object and `$name` a variable.
@@ -76,14 +76,14 @@ pub enum PathError {
     TooManySteps,
 }
 
-/// What paths begin at.
+/// The values at which paths begin.
 #[derive(Clone, Copy, Debug)]
 pub struct Scope<'a> {
-    /// What `$` is.
+    /// The value of `$`.
     pub input: &'a Value,
-    /// What `$$` is.
+    /// The value of `$$`.
     pub context: &'a Value,
-    /// What `$name` is.
+    /// The variables, for `$name`.
     pub variables: &'a Fields,
 }
 
@@ -91,7 +91,7 @@ impl Path {
     /// Parses a path.
     ///
     /// # Errors
-    /// If the text is none.
+    /// If the text isn't a valid path.
     pub fn parse(text: &str) -> Result<Self, SyntaxError> {
         parser::parse(text)
     }
@@ -114,7 +114,7 @@ impl Path {
         self.segments.iter().all(|segment| matches!(segment, Segment::Name(_) | Segment::Index(_)))
     }
 
-    /// Finds what the path names.
+    /// Returns the value that the path selects.
     ///
     /// # Errors
     /// [`PathError`] if the path can only find one value and that is missing.
@@ -154,7 +154,7 @@ impl Path {
     /// Puts `value` where the path points to within `root`, and makes the objects on the way there.
     ///
     /// # Errors
-    /// If something on the way is neither an object nor a place of an array.
+    /// If something on the way is neither an object nor an existing index of an array.
     pub fn put(&self, root: Value, value: Value) -> Result<Value, PathError> {
         put(&self.segments, 0, root, value)
     }
@@ -166,16 +166,18 @@ fn find_one<'a>(segments: &[Segment], root: &'a Value) -> Result<&'a Value, Path
         let next = match (segment, value) {
             (Segment::Name(name), Value::Object(fields)) => fields.get(name),
             (Segment::Name(name), Value::Array(_) | Value::String(_) | Value::Number(_) | Value::Bool(_)) => {
-                let (property, path) = (name.to_string(), normal(&segments[..done]));
+                let (property, path) = (name.to_string(), normalized(&segments[..done]));
                 return Err(PathError::NotAnObject { property, path, found: value.kind() });
             }
-            (Segment::Index(index), Value::Array(items)) => place(*index, items.len()).and_then(|at| items.get(at)),
+            (Segment::Index(index), Value::Array(items)) => {
+                resolve_index(*index, items.len()).and_then(|at| items.get(at))
+            }
             _ => None,
         };
         value = match next {
             Some(next) => next,
-            None if done + 1 == segments.len() => return Err(PathError::NoResults(normal(segments))),
-            None => return Err(PathError::MissingProperty(normal(&segments[..=done]))),
+            None if done + 1 == segments.len() => return Err(PathError::NoResults(normalized(segments))),
+            None => return Err(PathError::MissingProperty(normalized(&segments[..=done]))),
         };
     }
     Ok(value)
@@ -191,32 +193,32 @@ fn put(segments: &[Segment], done: usize, root: Value, value: Value) -> Result<V
             Ok(fields.into())
         }
         (Segment::Index(index), Value::Array(items))
-            if place(*index, items.len()).is_some_and(|at| at < items.len()) =>
+            if resolve_index(*index, items.len()).is_some_and(|at| at < items.len()) =>
         {
             let mut items = items.into_items();
-            let at = place(*index, items.len()).unwrap_or_default();
+            let at = resolve_index(*index, items.len()).unwrap_or_default();
             let below = std::mem::take(&mut items[at]);
             items[at] = put(segments, done + 1, below, value)?;
             Ok(items.into())
         }
         (Segment::Name(name), other) => {
-            let (property, path) = (name.to_string(), normal(&segments[..done]));
+            let (property, path) = (name.to_string(), normalized(&segments[..done]));
             Err(PathError::NotAnObject { property, path, found: other.kind() })
         }
-        _ => Err(PathError::MissingProperty(normal(&segments[..=done]))),
+        _ => Err(PathError::MissingProperty(normalized(&segments[..=done]))),
     }
 }
 
-/// Where `index` lies in an array of `length`; negative ones count from the end.
-fn place(index: i64, length: usize) -> Option<usize> {
+/// Resolves `index` in an array of `length` items; negative ones count from the end.
+fn resolve_index(index: i64, length: usize) -> Option<usize> {
     if index < 0 { length.checked_sub(usize::try_from(index.unsigned_abs()).ok()?) } else { index.try_into().ok() }
 }
 
 /// Writes a path as Jayway does in its messages: `$['a'][0]`.
-fn normal(segments: &[Segment]) -> String {
+fn normalized(segments: &[Segment]) -> String {
     let mut text = "$".to_owned();
     for segment in segments {
-        // Writing to a text can't fail.
+        // Writing to a string can't fail.
         let _ = match segment {
             Segment::Name(name) => write!(text, "['{name}']"),
             Segment::Index(index) => write!(text, "[{index}]"),
@@ -249,10 +251,10 @@ impl Search<'_> {
                 self.visit_all(rest, names.iter().filter_map(|name| fields.get(name)))
             }
             (Segment::Index(index), Value::Array(items)) => {
-                self.visit_all(rest, place(*index, items.len()).and_then(|at| items.get(at)))
+                self.visit_all(rest, resolve_index(*index, items.len()).and_then(|at| items.get(at)))
             }
             (Segment::Indexes(indexes), Value::Array(items)) => {
-                let found = indexes.iter().filter_map(|index| items.get(place(*index, items.len())?));
+                let found = indexes.iter().filter_map(|index| items.get(resolve_index(*index, items.len())?));
                 self.visit_all(rest, found)
             }
             (Segment::Slice { start, end, step }, Value::Array(items)) => {
@@ -298,10 +300,10 @@ impl Search<'_> {
     }
 }
 
-/// The places of a slice within an array of `length`.
+/// Returns the bounds of a slice within an array of `length`.
 fn bounds(start: Option<i64>, end: Option<i64>, length: usize) -> (usize, usize) {
     let clamp = |at: i64| {
-        if at < 0 { place(at, length).unwrap_or(0) } else { usize::try_from(at).unwrap_or(length).min(length) }
+        if at < 0 { resolve_index(at, length).unwrap_or(0) } else { usize::try_from(at).unwrap_or(length).min(length) }
     };
     let (start, end) = (start.map_or(0, clamp), end.map_or(length, clamp));
     (start.min(end), end)

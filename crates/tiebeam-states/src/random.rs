@@ -20,7 +20,7 @@ impl Random {
         mix(mix(self.state) ^ self.salt)
     }
 
-    /// A number from 0 and below 1.
+    /// Returns a number in `[0, 1)`.
     pub fn fraction(&mut self) -> f64 {
         const BITS: u32 = 53;
         #[expect(clippy::cast_precision_loss, reason = "53 bits fit")]
@@ -28,7 +28,7 @@ impl Random {
         drawn / (1_u64 << BITS) as f64
     }
 
-    /// A number from `from` and below `to`; none if there is no such number.
+    /// Returns a number in `from..to`, or `None` if the range is empty.
     pub fn between(&mut self, from: i64, to: i64) -> Option<i64> {
         let count = i128::from(to) - i128::from(from);
         if count <= 0 {

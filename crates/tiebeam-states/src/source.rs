@@ -12,7 +12,7 @@ use crate::value::Value;
 /// A document and where its parts are.
 #[derive(Clone, Debug)]
 pub struct Document {
-    /// What it holds.
+    /// The parsed value.
     pub value: Value,
     positions: Positions,
 }
@@ -32,13 +32,13 @@ impl fmt::Display for Position {
     }
 }
 
-/// Why a text is no document.
+/// Describes why a text can't be parsed as a document.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 #[error("{message}")]
 pub struct DocumentError {
     /// What is wrong.
     pub message: String,
-    /// Where, if it is at one place.
+    /// The position of the error, if it has one.
     pub position: Option<Position>,
 }
 
@@ -52,7 +52,7 @@ impl DocumentError {
 #[derive(Clone, Debug)]
 struct Positions {
     position: Position,
-    within: Vec<(Step, Self)>,
+    children: Vec<(Step, Self)>,
 }
 
 impl Document {
@@ -69,13 +69,13 @@ impl Document {
         if text.trim_start().starts_with(['{', '[']) { json::read(text) } else { yaml::read(text) }
     }
 
-    /// Where a part of the document is; for one that isn't there, what it would be in.
+    /// Returns the position of a part of the document. For a missing part, returns that of its nearest ancestor.
     #[must_use]
     pub fn position(&self, location: &Location) -> Position {
         let mut positions = &self.positions;
         for step in &location.0 {
-            match positions.within.iter().find(|(within, _)| within == step) {
-                Some((_, within)) => positions = within,
+            match positions.children.iter().find(|(child_step, _)| child_step == step) {
+                Some((_, children)) => positions = children,
                 None => break,
             }
         }
@@ -91,12 +91,12 @@ mod tests {
     const YAML: &str = "a:\n  b:\n  - 1\n  - 2\n";
 
     #[test]
-    fn json_and_yaml_say_the_same() {
+    fn json_and_yaml_parse_to_the_same_value() {
         assert_eq!(Document::parse(JSON).unwrap().value, Document::parse(YAML).unwrap().value);
     }
 
     #[test]
-    fn places_have_a_line_and_a_column() {
+    fn locations_have_a_line_and_a_column() {
         let location = Location::default().field("a").field("b").index(1);
         assert_eq!(Document::parse(JSON).unwrap().position(&location).to_string(), "4:2");
         assert_eq!(Document::parse(YAML).unwrap().position(&location).to_string(), "4:5");
@@ -105,14 +105,14 @@ mod tests {
     }
 
     #[test]
-    fn errors_have_a_place() {
+    fn errors_have_a_position() {
         let error = Document::parse("{\"a\":\n1,}").unwrap_err();
         assert_eq!(error.position.map(|position| position.line), Some(2));
         assert!(Document::parse("a: [1\nb: 2").unwrap_err().position.is_some());
     }
 
     #[test]
-    fn aliases_stand_for_what_they_name_but_not_for_ever() {
+    fn aliases_are_expanded_up_to_a_limit() {
         let read = |text: &str| Document::parse(text).map(|document| document.value.to_string());
         let merged = read("x: &x {p: 1, q: 2}\ny:\n  <<: *x\n  q: 3\nz: *x").unwrap();
         assert_eq!(merged, r#"{"x":{"p":1,"q":2},"y":{"p":1,"q":3},"z":{"p":1,"q":2}}"#);

@@ -148,7 +148,7 @@ mod tests {
     }
 
     #[test]
-    fn other_texts_are_no_times() {
+    fn invalid_timestamps_are_refused() {
         for text in ["2016-13-05T21:29:29Z", "2016-12-05T21:29:29", "2023-02-29T00:00:00Z", "2016-12-05", "", "T", "é"]
         {
             assert_eq!(parse(text), None, "{text}");

@@ -24,7 +24,7 @@ pub enum Value {
     Bool(bool),
     /// A number; integers between `i64::MIN` and `u64::MAX` are exact.
     Number(Number),
-    /// A text.
+    /// A string.
     String(Arc<str>),
     /// An array.
     Array(Array),
@@ -151,7 +151,7 @@ impl Value {
         }
     }
 
-    /// The text, if this is one.
+    /// The string, if this is one.
     #[must_use]
     pub fn as_str(&self) -> Option<&str> {
         match self {
@@ -160,7 +160,7 @@ impl Value {
         }
     }
 
-    /// The truth value, if this is one.
+    /// The boolean, if this is one.
     #[must_use]
     pub const fn as_bool(&self) -> Option<bool> {
         match self {

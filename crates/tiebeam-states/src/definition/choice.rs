@@ -10,9 +10,9 @@ use crate::value::Value;
 /// A rule of a choice.
 #[derive(Clone, Debug, PartialEq)]
 pub struct Rule {
-    /// When it holds.
+    /// The condition under which the rule matches.
     pub condition: Condition,
-    /// Where the execution goes on then.
+    /// The next state if the rule matches.
     pub next: Arc<str>,
     /// `Assign`
     pub assign: Option<Template>,
@@ -20,16 +20,16 @@ pub struct Rule {
     pub output: Option<Template>,
 }
 
-/// What can be true.
+/// The condition of a rule.
 #[derive(Clone, Debug, PartialEq)]
 pub enum Condition {
-    /// All of them.
+    /// All conditions hold.
     And(Vec<Self>),
-    /// At least one.
+    /// At least one condition holds.
     Or(Vec<Self>),
-    /// Not this one.
+    /// The condition doesn't hold.
     Not(Box<Self>),
-    /// A variable compares to something.
+    /// A test of a variable.
     Test {
         /// `Variable`
         variable: Source,
@@ -40,14 +40,14 @@ pub enum Condition {
     Expression(Operand),
 }
 
-/// A comparison with its other side.
+/// A type check, or a comparison with an operand.
 #[derive(Clone, Debug, PartialEq)]
 pub enum Test {
     /// `IsNull` and the like.
     Is {
         /// Which kind the value should have, or `Present`.
         kind: &'static str,
-        /// Whether it should.
+        /// The expected result of the check.
         expected: bool,
     },
     /// `NumericEquals`, `StringLessThanPath` and the like.
@@ -56,7 +56,7 @@ pub enum Test {
         kind: &'static str,
         /// How both sides compare.
         comparison: Comparison,
-        /// The other side.
+        /// The right-hand operand.
         operand: Operand,
     },
 }
@@ -95,8 +95,8 @@ const COMPARISONS: [(&str, &str, &str, Comparison); 17] = [
     ("TimestampLessThanEquals", "TimestampLessThanEqualsPath", "Timestamp", Comparison::LessThanEquals),
 ];
 
-/// Questions of a value's kind.
-const KINDS: [(&str, &str); 6] = [
+/// The operators that check the type of a value, with that type.
+const TYPE_CHECKS: [(&str, &str); 6] = [
     ("IsBoolean", "Boolean"),
     ("IsNull", "Null"),
     ("IsNumeric", "Numeric"),
@@ -105,8 +105,8 @@ const KINDS: [(&str, &str); 6] = [
     ("IsTimestamp", "Timestamp"),
 ];
 
-/// Fields of a rule that are no part of its condition.
-const RULE: [&str; 3] = ["Next", "Assign", "Output"];
+/// Fields of a rule that are not part of its condition.
+const RULE_FIELDS: [&str; 3] = ["Next", "Assign", "Output"];
 
 impl Rule {
     pub(super) fn parse(fields: &Fields<'_>, language: QueryLanguage, problems: &mut Problems) -> Option<Self> {
@@ -130,14 +130,14 @@ impl Rule {
 }
 
 impl Condition {
-    /// `top` is whether the fields of the rule itself are here too.
+    /// Parses a condition. If `top` is true, `fields` also has the fields of the rule itself.
     fn parse(fields: &Fields<'_>, top: bool, problems: &mut Problems) -> Option<Self> {
         let with_path =
             COMPARISONS.iter().flat_map(|(plain, path, ..)| [*plain, *path]).filter(|name| !name.is_empty());
         let operators: Vec<&str> =
-            with_path.chain(KINDS.iter().map(|(name, _)| *name)).chain(["And", "Or", "Not"]).collect();
+            with_path.chain(TYPE_CHECKS.iter().map(|(name, _)| *name)).chain(["And", "Or", "Not"]).collect();
         let known: Vec<&str> =
-            operators.iter().copied().chain(["Variable"]).chain(RULE.into_iter().filter(|_| top)).collect();
+            operators.iter().copied().chain(["Variable"]).chain(RULE_FIELDS.into_iter().filter(|_| top)).collect();
         fields.refuse_others(&known, "a rule", problems);
         let found: Vec<&str> = operators.into_iter().filter(|name| fields.has(name)).collect();
         let [operator] = *found else {
@@ -176,8 +176,8 @@ impl Condition {
 
 impl Test {
     fn parse(operator: &str, fields: &Fields<'_>, problems: &mut Problems) -> Option<Self> {
-        if let Some((name, kind)) = KINDS.iter().find(|(name, _)| *name == operator) {
-            return Some(Self::Is { kind, expected: fields.truth(name, problems)? });
+        if let Some((name, kind)) = TYPE_CHECKS.iter().find(|(name, _)| *name == operator) {
+            return Some(Self::Is { kind, expected: fields.boolean(name, problems)? });
         }
         let (plain, path, kind, comparison) =
             *COMPARISONS.iter().find(|(plain, path, ..)| [*plain, *path].contains(&operator))?;

@@ -32,7 +32,7 @@ impl Problems {
         self.add(ProblemCode::SchemaValidationFailed, location, message);
     }
 
-    /// Notes that a JSONPath or an intrinsic function can't be parsed.
+    /// Reports that a JSONPath or an intrinsic function can't be parsed.
     pub(super) fn syntax(&mut self, location: &Location, text: &str, error: &SyntaxError) {
         self.add(ProblemCode::InvalidJsonPath, location, format!("'{text}' is not valid: {error}"));
     }
@@ -68,7 +68,7 @@ impl<'v> Fields<'v> {
         self.fields.get(name)
     }
 
-    /// Notes every field that isn't one of `known`.
+    /// Reports every field that isn't one of `known`.
     pub(super) fn refuse_others(&self, known: &[&str], what: &str, problems: &mut Problems) {
         for name in self.fields.keys().filter(|name| !known.contains(&&***name) && &***name != "Comment") {
             let hint = problems.hint(name, known.iter().copied());
@@ -76,7 +76,7 @@ impl<'v> Fields<'v> {
         }
     }
 
-    /// Notes which of `names` are missing.
+    /// Reports which of `names` are missing.
     pub(super) fn require(&self, names: &[&str], problems: &mut Problems) {
         let missing: Vec<&str> = names.iter().copied().filter(|name| !self.has(name)).collect();
         if !missing.is_empty() {
@@ -84,7 +84,7 @@ impl<'v> Fields<'v> {
         }
     }
 
-    /// Notes that more than one of `names` is there.
+    /// Reports a problem if more than one of `names` is present.
     pub(super) fn require_at_most_one(&self, names: &[&str], problems: &mut Problems) {
         let found: Vec<&str> = names.iter().copied().filter(|name| self.has(name)).collect();
         if found.len() > 1 {
@@ -92,7 +92,7 @@ impl<'v> Fields<'v> {
         }
     }
 
-    /// Reads a field by `read`, and notes that it must be `wanted` otherwise.
+    /// Reads a field with `read`. If that fails, reports that the field must be `wanted`.
     fn read<T>(
         &self,
         name: &str,
@@ -112,7 +112,7 @@ impl<'v> Fields<'v> {
         self.read(name, "a string", problems, |value| value.as_str().map(Arc::from))
     }
 
-    pub(super) fn truth(&self, name: &str, problems: &mut Problems) -> Option<bool> {
+    pub(super) fn boolean(&self, name: &str, problems: &mut Problems) -> Option<bool> {
         self.read(name, "a boolean", problems, Value::as_bool)
     }
 
@@ -120,20 +120,17 @@ impl<'v> Fields<'v> {
         self.read(name, "an array", problems, Value::as_array)
     }
 
-    /// An integer from `least` to `most`.
-    pub(super) fn integer(&self, name: &str, least: u64, most: u64, problems: &mut Problems) -> Option<u64> {
-        let wanted = format!("an integer from {least} to {most}");
+    /// Reads an integer from `min` to `max`.
+    pub(super) fn integer(&self, name: &str, min: u64, max: u64, problems: &mut Problems) -> Option<u64> {
+        let wanted = format!("an integer from {min} to {max}");
         self.read(name, &wanted, problems, |value| {
-            value
-                .as_i64()
-                .and_then(|number| u64::try_from(number).ok())
-                .filter(|number| (least..=most).contains(number))
+            value.as_i64().and_then(|number| u64::try_from(number).ok()).filter(|number| (min..=max).contains(number))
         })
     }
 
-    pub(super) fn number(&self, name: &str, least: f64, problems: &mut Problems) -> Option<f64> {
-        let wanted = format!("a number of at least {least}");
-        self.read(name, &wanted, problems, |value| value.as_f64().filter(|number| *number >= least))
+    pub(super) fn number(&self, name: &str, min: f64, problems: &mut Problems) -> Option<f64> {
+        let wanted = format!("a number of at least {min}");
+        self.read(name, &wanted, problems, |value| value.as_f64().filter(|number| *number >= min))
     }
 
     /// The objects of an array.
@@ -151,7 +148,7 @@ fn article(value: &Value) -> &'static str {
     }
 }
 
-/// The name among `known` that `name` is most like, if it is like one.
+/// Returns the name in `known` that is most similar to `name`, if one is similar enough.
 fn similar<'k>(name: &str, known: impl IntoIterator<Item = &'k str>) -> Option<&'k str> {
     const SIMILARITY_MIN: f64 = 0.7;
     let rated = known.into_iter().map(|known| (strsim::normalized_damerau_levenshtein(name, known), known));

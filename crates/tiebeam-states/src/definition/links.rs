@@ -65,10 +65,10 @@ pub(super) fn check(flow: &Flow, fields: &Fields<'_>, problems: &mut Problems) {
     let states = fields.at("States");
     let mut linked = true;
     for (name, state) in &flow.states {
-        for (place, target) in state.targets() {
+        for (location, target) in state.targets() {
             if !flow.states.contains_key(target) {
                 linked = false;
-                let steps = states.field(name).0.into_iter().chain(place.0).collect();
+                let steps = states.field(name).0.into_iter().chain(location.0).collect();
                 let message = missing(target, problems);
                 problems.add(ProblemCode::MissingTransitionTarget, &Location(steps), message);
             }

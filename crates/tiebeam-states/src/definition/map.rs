@@ -41,13 +41,13 @@ pub struct Map {
 pub struct Reader {
     /// The resource that reads the items.
     pub resource: Arc<str>,
-    /// What it is given.
+    /// Its input.
     pub parameters: Option<Template>,
-    /// What it returns.
+    /// The format of its result.
     pub config: ReaderConfig,
 }
 
-/// The form of what a [`Reader`] returns.
+/// The format of the result of a [`Reader`].
 #[derive(Clone, Debug, Default, PartialEq)]
 pub struct ReaderConfig {
     /// `JSON`, `JSONL`, `CSV`, `MANIFEST` or `PARQUET`.
@@ -56,18 +56,18 @@ pub struct ReaderConfig {
     pub csv_first_row: bool,
     /// Names of the columns.
     pub csv_headers: Vec<Arc<str>>,
-    /// Most items that are taken.
+    /// Maximum number of items that are taken.
     pub max_items: Option<Operand>,
 }
 
 /// Combines items into batches.
 #[derive(Clone, Debug, PartialEq)]
 pub struct Batcher {
-    /// Most items of a batch.
+    /// Maximum number of items of a batch.
     pub max_items: Option<Operand>,
-    /// Most bytes of a batch.
+    /// Maximum number of bytes of a batch.
     pub max_bytes: Option<Operand>,
-    /// What each batch is given besides.
+    /// Additional input for each batch.
     pub input: Option<Template>,
 }
 
@@ -76,7 +76,7 @@ pub struct Batcher {
 pub struct Writer {
     /// The resource that writes the results.
     pub resource: Option<Arc<str>>,
-    /// What it is given.
+    /// Its input.
     pub parameters: Option<Template>,
 }
 

@@ -22,7 +22,7 @@ impl StateMachine {
     /// Reads a definition.
     ///
     /// # Errors
-    /// All that is wrong with it.
+    /// All problems of the definition.
     pub fn new(definition: &Value) -> Result<Self, Vec<Problem>> {
         let mut problems = Problems::default();
         let machine = machine(definition, &mut problems);
@@ -156,12 +156,12 @@ impl FlowParser<'_> {
             }
             language => language.unwrap_or(self.machine),
         };
-        let (own, spelled) = match language {
+        let (own, language_name) = match language {
             QueryLanguage::JsonPath => (json_path, "JSONPath"),
             QueryLanguage::Jsonata => (jsonata, "JSONata"),
         };
         let known: Vec<&str> = both.iter().chain(*own).copied().chain(["Type", "QueryLanguage"]).collect();
-        fields.refuse_others(&known, &format!("a {kind} state with query language {spelled}"), self.problems);
+        fields.refuse_others(&known, &format!("a {kind} state with query language {language_name}"), self.problems);
         if known.contains(&"End") {
             self.transition(fields);
         }
@@ -194,7 +194,7 @@ impl FlowParser<'_> {
 
     fn transition(&mut self, fields: &Fields<'_>) {
         fields.require_at_most_one(&["Next", "End"], self.problems);
-        let ends = fields.truth("End", self.problems);
+        let ends = fields.boolean("End", self.problems);
         if !fields.has("Next") && ends != Some(true) {
             self.problems.schema(&fields.location, "A state needs 'Next' with the name of a state, or 'End': true");
         }
@@ -254,7 +254,7 @@ impl FlowParser<'_> {
             self.problems.schema(&fields.at("ErrorEquals"), "The field 'ErrorEquals' must hold names of errors only");
         }
         if named.len() > 1 && named.iter().any(|name| &**name == "States.ALL") {
-            self.problems.schema(&fields.at("ErrorEquals"), "States.ALL must stand alone");
+            self.problems.schema(&fields.at("ErrorEquals"), "States.ALL must be the only name in 'ErrorEquals'");
         }
         named
     }
@@ -294,7 +294,7 @@ impl FlowParser<'_> {
         })
     }
 
-    /// A text, or where it comes from.
+    /// Reads a string operand: a literal, a path or an expression.
     fn text(
         &mut self,
         fields: &Fields<'_>,
@@ -310,11 +310,11 @@ impl FlowParser<'_> {
         fields: &Fields<'_>,
         names: (&'static str, &'static str),
         language: QueryLanguage,
-        least: i64,
+        min: i64,
     ) -> Option<Operand> {
         Operand::parse(fields, names, language, self.problems, |value| {
-            let valid = value.as_i64().is_some_and(|number| number >= least && number.unsigned_abs() <= SECONDS_MAX);
-            if valid { Ok(()) } else { Err(format!("an integer from {least} to {SECONDS_MAX}")) }
+            let valid = value.as_i64().is_some_and(|number| number >= min && number.unsigned_abs() <= SECONDS_MAX);
+            if valid { Ok(()) } else { Err(format!("an integer from {min} to {SECONDS_MAX}")) }
         })
     }
 
@@ -360,8 +360,8 @@ impl FlowParser<'_> {
     fn task(&mut self, fields: &Fields<'_>, language: QueryLanguage) -> Option<Task> {
         fields.require(&["Resource"], self.problems);
         let resource = Resource::new(&fields.text("Resource", self.problems)?);
-        if let Some(fault) = resource.fault() {
-            self.problems.schema(&fields.at("Resource"), fault);
+        if let Some(name_problem) = resource.name_problem() {
+            self.problems.schema(&fields.at("Resource"), name_problem);
         }
         let timeout_seconds = self.seconds(fields, ("TimeoutSeconds", "TimeoutSecondsPath"), language, 1);
         let heartbeat_seconds = self.seconds(fields, ("HeartbeatSeconds", "HeartbeatSecondsPath"), language, 1);

@@ -3,16 +3,16 @@
 use std::fmt;
 use std::sync::Arc;
 
-/// Something wrong with a definition.
+/// A problem of a definition.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Problem {
     /// Which kind, as AWS Step Functions names it.
     pub code: ProblemCode,
-    /// How bad it is.
+    /// The severity.
     pub severity: Severity,
-    /// Where.
+    /// The location in the definition.
     pub location: Location,
-    /// What is wrong, and what would be right.
+    /// The problem, and how to fix it.
     pub message: String,
 }
 
@@ -58,10 +58,10 @@ impl fmt::Display for ProblemCode {
     }
 }
 
-/// How bad a problem is.
+/// The severity of a problem.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Severity {
-    /// Worth a look.
+    /// Informational.
     Note,
     /// Likely a mistake.
     Warning,
@@ -69,7 +69,7 @@ pub enum Severity {
     Error,
 }
 
-/// A place within a definition, written `/States/Decide/Choices[0]/Next`.
+/// A location within a definition, written `/States/Decide/Choices[0]/Next`.
 #[derive(Clone, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct Location(pub Vec<Step>);
 
@@ -83,13 +83,13 @@ pub enum Step {
 }
 
 impl Location {
-    /// The place of a field within this one.
+    /// Returns the location of a field within this one.
     #[must_use]
     pub fn field(&self, name: &str) -> Self {
         self.with(Step::Field(name.into()))
     }
 
-    /// The place of an item within this one.
+    /// Returns the location of an item within this one.
     #[must_use]
     pub fn index(&self, index: usize) -> Self {
         self.with(Step::Index(index))

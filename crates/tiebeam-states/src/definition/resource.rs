@@ -64,14 +64,16 @@ impl Resource {
         matches!(self, Self::Service { action, .. } if action.ends_with(".sync") || action.ends_with(".sync:2"))
     }
 
-    /// What is wrong with the name, if anything.
-    pub(super) fn fault(&self) -> Option<String> {
+    /// Returns the problem with the name, if there is one.
+    pub(super) fn name_problem(&self) -> Option<String> {
         let Self::Lambda(arn) = self else { return None };
         // arn:aws:lambda:region:account:function:name:alias
         let alias = arn.splitn(8, ':').nth(7)?;
         let valid = |next: char| next.is_ascii_alphanumeric() || next == '-' || next == '_';
         (alias != "$LATEST" && (alias.is_empty() || !alias.chars().all(valid))).then(|| {
-            format!("'{alias}' is no alias or version of a function: use letters, digits, '-' and '_', or $LATEST")
+            format!(
+                "'{alias}' is not a valid alias or version of a function: use letters, digits, '-' and '_', or $LATEST"
+            )
         })
     }
 }

@@ -59,7 +59,7 @@ impl Source {
 /// A value with parts that are evaluated when the state runs.
 #[derive(Clone, Debug, PartialEq)]
 pub enum Template {
-    /// Always the same.
+    /// A constant value.
     Literal(Value),
     /// The value of a field `name.$`.
     Source {
@@ -98,13 +98,15 @@ impl Template {
                         continue;
                     };
                     if fields.contains_key(plain) {
-                        problems
-                            .schema(&location, format!("The field '{plain}' is there twice, with and without `.$`"));
+                        problems.schema(&location, format!("The field '{plain}' appears twice, with and without `.$`"));
                     }
                     let Some(text) = item.as_str() else {
                         problems.schema(
                             &location,
-                            format!("The value for the field '{name}' must be a string with a JSONPath or an intrinsic function"),
+                            format!(
+                                "The value for the field '{name}' must be a string with a JSONPath or an \
+                                 intrinsic function"
+                            ),
                         );
                         continue;
                     };
@@ -169,7 +171,7 @@ pub struct Operand {
 /// The value of an [`Operand`], or where it comes from.
 #[derive(Clone, Debug, PartialEq)]
 pub enum OperandValue {
-    /// Always the same.
+    /// A constant value.
     Literal(Value),
     /// A field that ends with `Path`.
     Source(Source),

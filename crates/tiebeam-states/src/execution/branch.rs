@@ -29,11 +29,11 @@ pub(super) struct Branch {
     pub(super) input: Value,
     /// All variables in scope: its own, and copies of the outer ones from when it began.
     pub(super) variables: Fields,
-    /// What `$$.Map` is.
+    /// The value of `$$.Map`.
     pub(super) map: Option<Value>,
     /// Whether its events are left out of the history, as those of a distributed map are.
     pub(super) hidden: bool,
-    /// The event that the next one follows from.
+    /// The predecessor of the next event in the history.
     pub(super) previous_event: u64,
     /// The previous event when the state was entered.
     pub(super) event_before_state: u64,
@@ -84,7 +84,7 @@ pub(super) struct MapRun {
     /// The waiting items, the next one last, with their keys if they come from an object.
     pub(super) waiting: Vec<Item>,
     pub(super) tolerated: Option<Tolerance>,
-    /// Most iterations at once.
+    /// Maximum number of iterations at once.
     pub(super) concurrency_max: usize,
 }
 

@@ -14,7 +14,7 @@ use crate::items::{self, Item};
 use crate::limits::PAYLOAD_BYTES_MAX;
 use crate::value::{Fields, Value};
 
-/// Most iterations at once if the definition sets no limit.
+/// Maximum number of iterations at once if the definition sets no limit.
 const INLINE_CONCURRENCY_MAX: usize = 40;
 /// The same for a distributed map.
 const DISTRIBUTED_CONCURRENCY_MAX: usize = 1_000;
@@ -38,14 +38,15 @@ impl Execution {
         input: Value,
         map: Option<Value>,
     ) -> Option<BranchId> {
-        let around = self.branches.get(&parent)?;
-        let distributed = matches!(&around.state().kind, crate::definition::StateKind::Map(map) if map.distributed);
+        let parent_branch = self.branches.get(&parent)?;
+        let distributed =
+            matches!(&parent_branch.state().kind, crate::definition::StateKind::Map(map) if map.distributed);
         let child = Branch {
             parent: Some((parent, index)),
-            previous_event: around.previous_event,
-            hidden: around.hidden || distributed,
-            map: map.or_else(|| around.map.clone()),
-            ..Branch::new(Arc::clone(flow), input, around.variables.clone())
+            previous_event: parent_branch.previous_event,
+            hidden: parent_branch.hidden || distributed,
+            map: map.or_else(|| parent_branch.map.clone()),
+            ..Branch::new(Arc::clone(flow), input, parent_branch.variables.clone())
         };
         Some(self.spawn(child))
     }
@@ -68,14 +69,14 @@ impl Execution {
             let map_run_arn = format!("{machine}/{label}:{}", self.random.uuid());
             self.record_next_event(id, HistoryKind::MapRunStarted { map_run_arn });
         }
-        let most = if map.distributed { DISTRIBUTED_CONCURRENCY_MAX } else { INLINE_CONCURRENCY_MAX };
+        let concurrency_limit = if map.distributed { DISTRIBUTED_CONCURRENCY_MAX } else { INLINE_CONCURRENCY_MAX };
         let run = MapRun {
             name: Arc::clone(&state.name),
             map: Arc::new(map.clone()),
             input,
             waiting: Vec::new(),
             tolerated,
-            concurrency_max: concurrency.filter(|limit| *limit > 0).unwrap_or(most).min(most),
+            concurrency_max: concurrency.filter(|limit| *limit > 0).unwrap_or(concurrency_limit).min(concurrency_limit),
         };
         let children = Box::new(Children { running: BTreeMap::new(), results: Vec::new(), failed: 0, map: Some(run) });
         match &map.reader {
@@ -84,7 +85,7 @@ impl Execution {
         }
     }
 
-    /// Asks for the file that the items are in.
+    /// Starts the task that reads the file of items.
     fn start_reading(
         &mut self,
         id: BranchId,
@@ -115,7 +116,7 @@ impl Execution {
         Ok(())
     }
 
-    /// The file of a map's items was read, or couldn't be.
+    /// Handles the outcome of reading the file of a map's items.
     pub(super) fn items_read(&mut self, id: BranchId, content: Result<Value, Arc<str>>) {
         let Some(branch) = self.branches.get_mut(&id) else { return };
         let Pending::Reading(_, children) = std::mem::take(&mut branch.pending) else { return };
@@ -137,8 +138,8 @@ impl Execution {
                 return self.fail(id, failure);
             }
         };
-        let started = self.limit(id, config.max_items.as_ref(), &input).and_then(|most| {
-            items.truncate(most);
+        let started = self.limit(id, config.max_items.as_ref(), &input).and_then(|items_max| {
+            items.truncate(items_max);
             self.start_items(id, children, items)
         });
         if let Err(failure) = started {
@@ -253,14 +254,14 @@ impl Execution {
         let Some((key, item)) = run.waiting.pop() else { return Ok(()) };
         let index = total - run.waiting.len() - 1;
         let (name, map, input) = (Arc::clone(&run.name), Arc::clone(&run.map), run.input.clone());
-        let mut about = Fields::new();
-        about.insert("Index".into(), index.into());
-        about.extend(key.map(|key| ("Key".into(), key.into())));
-        about.insert("Value".into(), item.clone());
-        let about = Value::object([("Item", Value::from(about))]);
+        let mut map_context = Fields::new();
+        map_context.insert("Index".into(), index.into());
+        map_context.extend(key.map(|key| ("Key".into(), key.into())));
+        map_context.insert("Value".into(), item.clone());
+        let map_context = Value::object([("Item", Value::from(map_context))]);
         let item = match &map.item_selector {
             Some(selector) => {
-                let before = self.branches.get_mut(&id).and_then(|branch| branch.map.replace(about.clone()));
+                let before = self.branches.get_mut(&id).and_then(|branch| branch.map.replace(map_context.clone()));
                 let selected = self
                     .evaluate(id, AttemptValues::default(), |scope| scope.template(selector, &input, "ItemSelector"));
                 if let Some(branch) = self.branches.get_mut(&id) {
@@ -275,7 +276,7 @@ impl Execution {
         } else {
             self.record_branch_event(id, previous_event, HistoryKind::MapIterationStarted { name, index })
         };
-        let child = self.spawn_child(id, index, &map.processor, item, Some(about));
+        let child = self.spawn_child(id, index, &map.processor, item, Some(map_context));
         let Some(child) = child else { return Ok(()) };
         if let Some(branch) = self.branches.get_mut(&child) {
             branch.previous_event = started;
@@ -288,7 +289,7 @@ impl Execution {
         Ok(())
     }
 
-    /// The flow at `index` ended well, with `previous_event` as its last event.
+    /// Handles the success of the flow at `index`, with `previous_event` as its last event.
     pub(super) fn child_succeeded(&mut self, id: BranchId, index: usize, output: Value, previous_event: u64) {
         self.end_child(id, index, Some(output), previous_event);
     }
@@ -323,7 +324,7 @@ impl Execution {
         }
     }
 
-    /// All flows of a state ended.
+    /// Completes a state after all its flows have ended.
     fn end_children(&mut self, id: BranchId, last: u64) {
         let Some(branch) = self.branches.get_mut(&id) else { return };
         let Pending::Children(children) = std::mem::take(&mut branch.pending) else { return };
@@ -342,7 +343,7 @@ impl Execution {
         self.complete(id, Some(results.into()));
     }
 
-    /// The flow at `index` failed, with `previous_event` as its last event.
+    /// Handles the failure of the flow at `index`, with `previous_event` as its last event.
     pub(super) fn child_failed(&mut self, id: BranchId, index: usize, failure: Failure, previous_event: u64) {
         let Some(branch) = self.branches.get_mut(&id) else { return };
         let Pending::Children(children) = &mut branch.pending else { return };

@@ -27,10 +27,10 @@ pub(super) struct CompensableTask {
     /// Whether an attempt has no outcome.
     is_open: bool,
     /// Whether an attempt had or may have had an effect.
-    has_happened: bool,
+    may_have_effect: bool,
 }
 
-/// Compensations under way.
+/// The compensations in progress.
 #[derive(Debug)]
 pub(super) struct Undoing {
     /// Tasks to undo, in order of their start. The last one is being undone.
@@ -82,11 +82,11 @@ impl Execution {
     /// Whether compensations would run if the execution failed now.
     #[must_use]
     pub fn needs_compensation(&self) -> bool {
-        self.compensable_tasks.values().any(|compensable| compensable.is_open || compensable.has_happened)
+        self.compensable_tasks.values().any(|compensable| compensable.is_open || compensable.may_have_effect)
     }
 
-    /// An attempt of a task begins.
-    pub(super) fn note_attempt(&mut self, id: BranchId, task: &Task, input: &Value) {
+    /// Tracks the start of an attempt, if the task has a compensation.
+    pub(super) fn track_attempt(&mut self, id: BranchId, task: &Task, input: &Value) {
         let Some(branch) = self.branches.get(&id).filter(|_| task.compensation.is_some()) else { return };
         let compensable = CompensableTask {
             state: branch.state(),
@@ -96,7 +96,7 @@ impl Execution {
             input: input.clone(),
             output: Value::Null,
             is_open: true,
-            has_happened: self.compensable_tasks.get(&branch.entry).is_some_and(|before| before.has_happened),
+            may_have_effect: self.compensable_tasks.get(&branch.entry).is_some_and(|before| before.may_have_effect),
         };
         self.compensable_tasks.insert(compensable.entry, compensable);
     }
@@ -105,31 +105,31 @@ impl Execution {
         self.compensable_tasks.get_mut(&self.branches.get(&id)?.entry)
     }
 
-    pub(super) fn note_success(&mut self, id: BranchId, output: &Value) {
+    pub(super) fn track_success(&mut self, id: BranchId, output: &Value) {
         if let Some(compensable) = self.compensable_task(id) {
-            (compensable.is_open, compensable.has_happened, compensable.output) = (false, true, output.clone());
+            (compensable.is_open, compensable.may_have_effect, compensable.output) = (false, true, output.clone());
         }
     }
 
-    pub(super) fn note_failure(&mut self, id: BranchId, failure: &Failure) {
+    pub(super) fn track_failure(&mut self, id: BranchId, failure: &Failure) {
         if let Some(compensable) = self.compensable_task(id) {
             compensable.is_open = false;
-            compensable.has_happened |= failure.may_have_had_effect();
+            compensable.may_have_effect |= failure.may_have_had_effect();
         }
     }
 
-    /// The execution is to end with `kind`, which follows from the event `previous`, once everything is undone.
+    /// Starts the compensations. After them, the execution ends with `kind`, whose predecessor is the event `previous`.
     pub(super) fn begin_undoing(&mut self, previous: u64, kind: HistoryKind, outcome: Outcome) {
         self.phase = Phase::Compensating;
         let tasks = std::mem::take(&mut self.compensable_tasks).into_values();
-        let due = tasks.filter(|compensable| compensable.is_open || compensable.has_happened).collect();
+        let due = tasks.filter(|compensable| compensable.is_open || compensable.may_have_effect).collect();
         let step = Step::Failed(String::new());
         self.undoing =
             Some(Box::new(Undoing { due, step, retries: Vec::new(), previous_event: previous, kind, outcome }));
         self.undo_next();
     }
 
-    /// Begins with the compensation that is next, or ends the execution.
+    /// Starts the next compensation, or ends the execution.
     fn undo_next(&mut self) {
         let Some(undoing) = &mut self.undoing else { return };
         if let Some(compensable) = undoing.due.last() {
@@ -141,7 +141,7 @@ impl Execution {
         }
     }
 
-    /// Makes an attempt.
+    /// Starts an attempt of the current compensation.
     fn undo(&mut self) {
         let Some(compensable) = self.undoing.as_ref().and_then(|undoing| undoing.due.last()) else { return };
         let Some(compensation) = compensable.compensation().cloned() else { return };
@@ -161,15 +161,15 @@ impl Execution {
             random: &mut self.random,
         };
         let template = compensation.parameters.as_ref();
-        let made =
+        let evaluated =
             template.map_or_else(|| Ok(input.clone()), |template| scope.template(template, &input, "Compensate"));
-        let input = match made {
+        let input = match evaluated {
             Ok(input) => input,
-            // It fails in the same way however often it is tried.
+            // A retry would fail in the same way.
             Err(failure) => return self.undo_failed(failure, true),
         };
         let resource = compensation.resource.name().into();
-        self.tell(&state, CompensationEvent::Started { resource, input: input.clone() });
+        self.record_compensation_event(&state, CompensationEvent::Started { resource, input: input.clone() });
         let task = TaskId(self.next_id());
         let timer = compensation.timeout_seconds.map(|seconds| {
             let timer = TimerId(self.next_id());
@@ -193,8 +193,8 @@ impl Execution {
         })));
     }
 
-    /// Adds an event to the history that follows from the one before.
-    fn tell(&mut self, state: &Arc<str>, event: CompensationEvent) {
+    /// Appends a compensation event to the history.
+    fn record_compensation_event(&mut self, state: &Arc<str>, event: CompensationEvent) {
         let previous_event = self.undoing.as_ref().map_or(0, |undoing| undoing.previous_event);
         let event = self.record(previous_event, HistoryKind::Compensation { state: Arc::clone(state), event });
         if let Some(undoing) = &mut self.undoing {
@@ -203,13 +203,13 @@ impl Execution {
     }
 
     /// Handles an event while compensations run. They can't be stopped.
-    pub(super) fn go_on_undoing(&mut self, event: Event) {
+    pub(super) fn handle_while_compensating(&mut self, event: Event) {
         let Some(undoing) = &self.undoing else { return };
         match (&undoing.step, event) {
             (Step::Task(current, timer), Event::TaskSucceeded { task, output }) if *current == task => {
                 self.outputs.extend(timer.map(Output::CancelTimer));
                 let Some(compensable) = self.undoing.as_mut().and_then(|undoing| undoing.due.pop()) else { return };
-                self.tell(&compensable.state.name, CompensationEvent::Succeeded { output });
+                self.record_compensation_event(&compensable.state.name, CompensationEvent::Succeeded { output });
                 self.undo_next();
             }
             (Step::Task(current, timer), Event::TaskFailed { task, error, cause }) if *current == task => {
@@ -226,15 +226,15 @@ impl Execution {
         }
     }
 
-    /// An attempt failed: another one follows, unless there were enough or it would fail as well.
-    fn undo_failed(&mut self, failure: Failure, is_certain: bool) {
+    /// Handles a failed attempt. Schedules a retry, unless the attempts are exhausted or the failure is permanent.
+    fn undo_failed(&mut self, failure: Failure, is_permanent: bool) {
         let Some(compensable) = self.undoing.as_ref().and_then(|undoing| undoing.due.last()) else { return };
         let (state, retriers) =
             (Arc::clone(&compensable.state.name), compensable.compensation().map(|of| of.retry.clone()));
         let (error, cause) = (failure.error.clone(), failure.cause.clone());
-        self.tell(&state, CompensationEvent::Failed { error, cause });
+        self.record_compensation_event(&state, CompensationEvent::Failed { error, cause });
         let retriers = retriers.unwrap_or_default();
-        let at = retriers.iter().position(|retrier| failure.is_one_of(&retrier.error_equals)).filter(|_| !is_certain);
+        let at = retriers.iter().position(|retrier| failure.is_one_of(&retrier.error_equals)).filter(|_| !is_permanent);
         let Some(undoing) = &mut self.undoing else { return };
         let retry = at.and_then(|at| Some((&retriers[at], undoing.retries.get_mut(at)?)));
         if let Some((retrier, done)) = retry.filter(|(retrier, done)| **done < retrier.max_attempts) {
@@ -248,8 +248,8 @@ impl Execution {
             }
             return;
         }
-        let said = [failure.error, failure.cause].into_iter().flatten().filter(|text| !text.is_empty());
-        let said = said.map(|text| text.to_string()).collect::<Vec<_>>().join(": ");
-        undoing.step = Step::Failed(format!("compensation of {state} failed: {said}"));
+        let description = [failure.error, failure.cause].into_iter().flatten().filter(|text| !text.is_empty());
+        let description = description.map(|text| text.to_string()).collect::<Vec<_>>().join(": ");
+        undoing.step = Step::Failed(format!("compensation of {state} failed: {description}"));
     }
 }

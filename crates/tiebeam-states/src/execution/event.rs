@@ -8,11 +8,11 @@ use crate::definition::Resource;
 use crate::history::HistoryEvent;
 use crate::value::Value;
 
-/// Names a task of one execution.
+/// Identifies a task of one execution.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 pub struct TaskId(pub u64);
 
-/// Names a timer of one execution.
+/// Identifies a timer of one execution.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 pub struct TimerId(pub u64);
 
@@ -40,7 +40,7 @@ pub enum Event {
         /// What the call returned.
         output: Value,
     },
-    /// A task is alive.
+    /// The worker of a task sent a heartbeat.
     TaskHeartbeat {
         /// Which task.
         task: TaskId,
@@ -58,7 +58,7 @@ pub enum Event {
         task: TaskId,
         /// The name of the error, which definitions can retry and catch.
         error: Option<Arc<str>>,
-        /// What happened, for people.
+        /// A human-readable description of the failure.
         cause: Option<Arc<str>>,
     },
     /// A timer is due.
@@ -88,7 +88,7 @@ pub enum Output {
     CancelTask(TaskId),
     /// Answer with [`Event::TimerFired`] at that time.
     SetTimer {
-        /// Names the timer.
+        /// Identifies the timer.
         timer: TimerId,
         /// When it is due, in milliseconds since 1970.
         at_ms: i64,
@@ -99,10 +99,10 @@ pub enum Output {
     Ended(Outcome),
 }
 
-/// Work that a state wants done.
+/// A request to run the task of a state.
 #[derive(Clone, Debug, PartialEq)]
 pub struct TaskRequest {
-    /// Names the task. A retry is a task of its own.
+    /// Identifies the task. A retry is a task of its own.
     pub id: TaskId,
     /// The state it belongs to.
     pub state: Arc<str>,
@@ -113,13 +113,14 @@ pub struct TaskRequest {
     pub attempt: u64,
     /// The resource that does it.
     pub resource: Resource,
-    /// What it is given.
+    /// Its input.
     pub input: Value,
     /// The value of `$$.Task.Token` in the input, with which the task's outcome can be reported.
     pub token: Arc<str>,
-    /// As whom it is to be done.
+    /// The credentials with which the task runs.
     pub credentials: Option<Value>,
-    /// `TimeoutSeconds`. The execution itself sets a timer for it; a caller with a default timeout uses this value instead.
+    /// `TimeoutSeconds`. The execution itself sets a timer for it; a caller with a default timeout uses this value
+    /// instead.
     pub timeout_seconds: Option<u64>,
     /// Whether the work is to undo what the state did.
     pub is_compensation: bool,
@@ -128,19 +129,19 @@ pub struct TaskRequest {
 /// How an execution ended.
 #[derive(Clone, Debug, PartialEq)]
 pub enum Outcome {
-    /// Well, with this output.
+    /// It succeeded with this output.
     Succeeded(Value),
-    /// With an error that nothing caught.
+    /// It failed with an uncaught error.
     Failed {
         /// The name of the error.
         error: Option<Arc<str>>,
-        /// What happened, for people.
+        /// A human-readable description of the failure.
         cause: Option<Arc<str>>,
     },
     /// It took longer than the state machine's `TimeoutSeconds`.
     TimedOut,
     /// Its caller stopped it.
     Aborted,
-    /// It ended as the other outcome says, and all that its tasks did is undone.
+    /// It ended with the inner outcome, and all its compensations have run.
     Compensated(Box<Self>),
 }

@@ -1,4 +1,4 @@
-//! How states end: well, with a retry, caught, or with everything around them.
+//! Handles the end of states: success, retries, caught errors, and errors that propagate to the parent.
 
 use std::sync::Arc;
 
@@ -15,7 +15,7 @@ use crate::value::{Fields, Value};
 type Templates<'a> = (Option<&'a Template>, Option<&'a Template>);
 
 impl Execution {
-    /// The state did its work; states that only pass their input on have no result.
+    /// Completes a state. States that only pass their input on have no result.
     pub(super) fn complete(&mut self, id: BranchId, result: Option<Value>) {
         let Some(branch) = self.branches.get_mut(&id) else { return };
         branch.pending = Pending::None;
@@ -61,10 +61,10 @@ impl Execution {
                 Ok((scope.select(&state.output_path, &placed)?, assigned))
             }
         })?;
-        self.go_on(id, &state, output, assigned, next)
+        self.exit_state(id, &state, output, assigned, next)
     }
 
-    fn go_on(
+    fn exit_state(
         &mut self,
         id: BranchId,
         state: &State,
@@ -97,7 +97,7 @@ impl Execution {
         Ok(())
     }
 
-    /// A branch came to its end.
+    /// Ends a branch with its output.
     fn end_flow(&mut self, id: BranchId, output: Value) {
         let Some(branch) = self.branches.remove(&id) else { return };
         match branch.parent {
@@ -109,7 +109,7 @@ impl Execution {
         }
     }
 
-    /// The state failed: tries it again, goes on where it is caught, or fails what is around it.
+    /// Handles the failure of a state: retries it, continues at its catcher, or propagates the failure to the parent.
     pub(super) fn fail(&mut self, id: BranchId, mut failure: Failure) {
         let Some(branch) = self.branches.get_mut(&id) else { return };
         let state = branch.state();
@@ -161,7 +161,7 @@ impl Execution {
         }
     }
 
-    /// Sets a timer for the next attempt; false if there were enough.
+    /// Sets a timer for the next attempt; returns false if the attempts are exhausted.
     fn retry(&mut self, id: BranchId, at: usize, retrier: &Retrier) -> bool {
         let Some(branch) = self.branches.get_mut(&id) else { return false };
         let done = branch.retries[at];
@@ -179,7 +179,7 @@ impl Execution {
     pub(super) fn delay_ms(&mut self, retrier: &Retrier, done: u64) -> i64 {
         let exponent = i32::try_from(done).unwrap_or(i32::MAX);
         let seconds = retrier.interval_seconds as f64 * retrier.backoff_rate.powi(exponent);
-        let seconds = retrier.max_delay_seconds.map_or(seconds, |most| seconds.min(most as f64));
+        let seconds = retrier.max_delay_seconds.map_or(seconds, |max| seconds.min(max as f64));
         let millis = (seconds * 1000.0) as i64;
         if retrier.full_jitter { self.random.between(0, millis.saturating_add(1)).unwrap_or(0) } else { millis }
     }
@@ -198,7 +198,7 @@ impl Execution {
             };
             Ok((output, assigned))
         })?;
-        self.go_on(id, state, output, assigned, Some(&catcher.next))
+        self.exit_state(id, state, output, assigned, Some(&catcher.next))
     }
 }
 
@@ -214,7 +214,7 @@ fn assigned(
     }
 }
 
-/// Puts a result where `ResultPath` says within the input.
+/// Inserts a result into the input at `ResultPath`.
 pub(super) fn apply_result_path(path: Option<&Source>, input: &Value, result: Value) -> Result<Value, Failure> {
     let Some(Source::Path(path)) = path else { return Ok(input.clone()) };
     path.put(input.clone(), result).map_err(|error| {

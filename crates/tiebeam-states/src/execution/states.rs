@@ -1,4 +1,4 @@
-//! What each type of state does when it is entered.
+//! Enters and runs states of each type.
 
 use std::sync::Arc;
 
@@ -36,7 +36,7 @@ impl Execution {
         self.record(previous, kind)
     }
 
-    /// Adds an event that the next one of the branch follows from.
+    /// Adds an event to the history and makes it the predecessor of the branch's next event.
     pub(super) fn record_next_event(&mut self, id: BranchId, kind: HistoryKind) {
         let previous = self.branches.get(&id).map_or(0, |branch| branch.previous_event);
         let event = self.record_branch_event(id, previous, kind);
@@ -67,7 +67,7 @@ impl Execution {
         self.run_state(id);
     }
 
-    /// Does what the state does, for the first time or again.
+    /// Runs the current state of a branch, for the first time or as a retry.
     pub(super) fn run_state(&mut self, id: BranchId) {
         let Some(branch) = self.branches.get_mut(&id) else { return };
         branch.pending = Pending::None;
@@ -146,7 +146,7 @@ impl Execution {
             }
             _ => failure,
         })?;
-        // What follows is no error of the expression, so it counts as after the entry.
+        // Later errors are not errors of the expression, so the history records them after the entry into the state.
         if let Some(branch) = self.branches.get_mut(&id) {
             branch.event_before_state = branch.entered_event;
         }
@@ -162,7 +162,7 @@ impl Execution {
         }
     }
 
-    /// What `InputPath` and `Parameters`, or `Arguments`, make of the state's input.
+    /// Applies `InputPath` and `Parameters`, or `Arguments`, to the state's input.
     pub(super) fn effective_input(
         &mut self,
         id: BranchId,
@@ -179,7 +179,7 @@ impl Execution {
         })
     }
 
-    /// Evaluates something with all that the expressions of the branch's state can see.
+    /// Calls `evaluate` with the expression scope of the branch's current state.
     pub(super) fn evaluate<T>(
         &mut self,
         id: BranchId,
@@ -237,7 +237,7 @@ impl Execution {
         context.into()
     }
 
-    /// Forgets what a branch waits for, and says so.
+    /// Cancels the timers, tasks and children that a branch waits for.
     pub(super) fn cancel(&mut self, pending: Pending) {
         match pending {
             Pending::None => {}

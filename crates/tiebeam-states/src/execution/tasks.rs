@@ -26,10 +26,10 @@ fn target(resource: &Resource) -> TaskTarget {
 
 impl Execution {
     pub(super) fn start_task(&mut self, id: BranchId, state: &State, task: &Task) -> Result<(), Failure> {
-        // With the execution's id, so that a report with the token finds its execution.
+        // The token contains the execution's id, so that a report with the token finds its execution.
         let token: Arc<str> = format!("{}/{}", self.identity.id, self.random.uuid()).into();
-        let shown = Some(&*token).filter(|_| task.resource.waits_for_token() || task.resource.waits_for_job());
-        let input = self.effective_input(id, state, shown)?;
+        let visible_token = Some(&*token).filter(|_| task.resource.waits_for_token() || task.resource.waits_for_job());
+        let input = self.effective_input(id, state, visible_token)?;
         if input.encoded_len() > PAYLOAD_BYTES_MAX {
             return Err(Failure::too_large("input", &state.name));
         }
@@ -62,7 +62,7 @@ impl Execution {
         self.tasks.insert(task_id, id);
         let (entry, attempt) = self.entry_and_attempt(id);
         let (resource, state) = (task.resource.clone(), Arc::clone(&state.name));
-        self.note_attempt(id, task, &input);
+        self.track_attempt(id, task, &input);
         let request = TaskRequest {
             id: task_id,
             state,
@@ -150,7 +150,7 @@ impl Execution {
         }
     }
 
-    /// The map that reads its items by a task.
+    /// If `task` reads the items of a map, removes it and returns the map's branch.
     fn end_reading(&mut self, task: TaskId) -> Option<BranchId> {
         let id = *self.tasks.get(&task)?;
         let reads = matches!(self.branches.get(&id)?.pending, Pending::Reading(..));
@@ -162,7 +162,7 @@ impl Execution {
             return self.items_read(id, Ok(output));
         }
         let Some((id, target)) = self.end_task(task) else { return };
-        self.note_success(id, &output);
+        self.track_success(id, &output);
         if output.encoded_len() > PAYLOAD_BYTES_MAX {
             let name = match &target {
                 TaskTarget::Service { resource_type, .. } => Arc::clone(resource_type),
@@ -189,7 +189,7 @@ impl Execution {
             return self.items_read(id, Err(cause.or(error).unwrap_or_default()));
         }
         if let Some((id, target)) = self.end_task(task) {
-            self.note_failure(id, &Failure::reported(error.clone(), cause.clone()));
+            self.track_failure(id, &Failure::reported(error.clone(), cause.clone()));
             self.end_with_failure(id, target, error, cause);
         }
     }
@@ -206,7 +206,7 @@ impl Execution {
         let task = running.id;
         let Some((_, target)) = self.end_task(task) else { return };
         self.outputs.push(Output::CancelTask(task));
-        self.note_failure(id, &Failure::timeout(false));
+        self.track_failure(id, &Failure::timeout(false));
         let event = TaskEvent::TimedOut { error: names::TIMEOUT.into(), cause: None };
         self.record_next_event(id, HistoryKind::Task { target, event });
         self.fail(id, Failure::timeout(purpose == Purpose::TaskHeartbeat));

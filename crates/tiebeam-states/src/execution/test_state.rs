@@ -1,4 +1,4 @@
-//! Tries out a single state with replies that are made up, as the TestState call of AWS Step Functions does.
+//! Tests a single state with mocked replies, as the TestState call of AWS Step Functions does.
 
 use std::sync::Arc;
 
@@ -10,8 +10,8 @@ use crate::failure::{Failure, names};
 use crate::history::HistoryKind;
 use crate::value::{Fields, Value};
 
-/// What the state is called if the request doesn't name one.
-const NAME: &str = "StateName";
+/// The name of the state if the request doesn't name one.
+const DEFAULT_STATE_NAME: &str = "StateName";
 
 /// Why a request is refused.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
@@ -27,20 +27,20 @@ fn invalid(message: impl Into<String>) -> TestStateError {
     TestStateError { code: "ValidationException", message: message.into() }
 }
 
-/// What stands for the work of a state.
+/// The mocked outcome of a state's work.
 enum Mock {
     Result(Value),
     Error(Failure),
 }
 
-/// Tries out the state of `request` at `now_ms` and returns what became of it: `status`, `output`, `error`, `cause`,
-/// `nextState` and, unless the inspection level is `INFO`, `inspectionData`.
+/// Tests the state of `request` at `now_ms` and returns the result: `status`, `output`, `error`, `cause`, `nextState`
+/// and, unless the inspection level is `INFO`, `inspectionData`.
 ///
 /// The request has the fields of the TestState call; `definition` and `input` are values, not text. Replies of AWS
 /// services aren't checked against their schemas.
 ///
 /// # Errors
-/// [`TestStateError`] if the request makes no sense.
+/// [`TestStateError`] if the request is invalid.
 pub fn test_state(request: &Value, identity: Identity, now_ms: i64) -> Result<Value, TestStateError> {
     let definition = request.get("definition").ok_or_else(|| invalid("The definition is missing"))?;
     let (name, machine) = machine(definition, request.get("stateName"))?;
@@ -70,7 +70,7 @@ pub fn test_state(request: &Value, identity: Identity, now_ms: i64) -> Result<Va
         inspected.insert("variables".into(), variables.into());
     }
     let failures = count("mapIterationFailureCount").unwrap_or(0);
-    let failure = execution.try_out(id, &state, mock, failures, &mut inspected);
+    let failure = execution.run_with_mock(id, &state, mock, failures, &mut inspected);
     let mut answer = execution.answer(id, &state, failure, &mut inspected);
     if request.get("inspectionLevel").and_then(Value::as_str).is_some_and(|level| level != "INFO") {
         answer.insert("inspectionData".into(), inspected.into());
@@ -78,13 +78,13 @@ pub fn test_state(request: &Value, identity: Identity, now_ms: i64) -> Result<Va
     Ok(answer.into())
 }
 
-/// A machine of the one state, with a state to go to for each that it names.
+/// Builds a machine from the tested state and a `Succeed` state for each of its targets.
 fn machine(definition: &Value, name: Option<&Value>) -> Result<(Arc<str>, StateMachine), TestStateError> {
     let (name, state) = match (name.and_then(Value::as_str), definition.get("States")) {
         (Some(name), Some(_)) => {
             (name, find(definition, name).ok_or_else(|| invalid("State not found in definition"))?)
         }
-        _ => (NAME, definition),
+        _ => (DEFAULT_STATE_NAME, definition),
     };
     let mut states = Fields::new();
     states.insert(name.into(), state.clone());
@@ -95,8 +95,12 @@ fn machine(definition: &Value, name: Option<&Value>) -> Result<(Arc<str>, StateM
     }
     let mut machine = Fields::new();
     machine.insert("StartAt".into(), name.into());
-    machine
-        .extend(definition.get("QueryLanguage").filter(|_| name != NAME).map(|l| ("QueryLanguage".into(), l.clone())));
+    machine.extend(
+        definition
+            .get("QueryLanguage")
+            .filter(|_| name != DEFAULT_STATE_NAME)
+            .map(|l| ("QueryLanguage".into(), l.clone())),
+    );
     machine.insert("States".into(), states.into());
     StateMachine::new(&machine.into()).map(|machine| (name.into(), machine)).map_err(|problems| {
         let first = problems.first().map(ToString::to_string).unwrap_or_default();
@@ -116,10 +120,13 @@ fn find<'a>(flow: &'a Value, name: &str) -> Option<&'a Value> {
     })
 }
 
-/// Refuses a context object that no execution has.
+/// Refuses a context object that no execution could have.
 fn check_context(context: &Value, state: &State) -> Result<(), TestStateError> {
     let refuse = |what: String| Err(invalid(format!("Invalid Context object provided: {what}")));
-    let has_token = matches!(&state.kind, StateKind::Task(task) if task.resource.waits_for_token() || task.resource.waits_for_job());
+    let has_token = matches!(
+        &state.kind,
+        StateKind::Task(task) if task.resource.waits_for_token() || task.resource.waits_for_job()
+    );
     for (group, fields) in context.as_object().into_iter().flatten() {
         let known: &[&str] = match &**group {
             "Execution" => &["Id", "Input", "Name", "RoleArn", "StartTime", "RedriveCount", "RedriveTime"],
@@ -200,8 +207,8 @@ fn mock(request: &Value, state: &State) -> Result<Option<Mock>, TestStateError> 
 }
 
 impl Execution {
-    /// Lets the state do its work, and notes what it is given and returns. Returns the failure that was made up.
-    fn try_out(
+    /// Runs the state, and adds its input and result to `inspected`. Returns the mocked failure.
+    fn run_with_mock(
         &mut self,
         id: BranchId,
         state: &State,
@@ -246,7 +253,7 @@ impl Execution {
         Some(failure)
     }
 
-    /// Notes what the state is given. Returns how many failures a map tolerates.
+    /// Adds the input of the state to `inspected`. Returns how many failures a map tolerates.
     fn inspect_input(&mut self, id: BranchId, state: &State, inspected: &mut Fields) -> Result<u64, Failure> {
         let mut note = |name: &str, value: Value| drop(inspected.insert(name.into(), value));
         let has_result = matches!(state.kind, StateKind::Pass { result: Some(_) });
@@ -302,7 +309,8 @@ impl Execution {
         Ok(tolerated.unwrap_or(u64::MAX))
     }
 
-    /// Notes what becomes of a result. What fails here fails again when the state ends, and is told then.
+    /// Adds each processing stage of a result to `inspected`. Errors are ignored here, because they occur again and are
+    /// reported when the state ends.
     fn inspect_result(&mut self, id: BranchId, state: &State, result: &Value, inspected: &mut Fields) {
         if state.language == QueryLanguage::Jsonata || matches!(state.kind, StateKind::Map(_)) {
             return;
@@ -325,14 +333,14 @@ impl Execution {
         }
     }
 
-    /// Says what became of the state.
+    /// Builds the response from the outcome of the state.
     fn answer(&mut self, id: BranchId, state: &State, mocked: Option<Failure>, inspected: &mut Fields) -> Fields {
         let outputs = std::mem::take(&mut self.outputs);
         let failure = mocked.or_else(|| outputs.iter().find_map(failure));
         let mut answer = Fields::new();
         if let Some(Failure { error, cause, .. }) = &failure {
             answer.extend(error.clone().map(|error| ("error".into(), error.into())));
-            // The place is known here.
+            // The caller knows the state, so the prefix that names it is removed.
             let cause =
                 cause.as_deref().map(|cause| cause.split_once("event id #0). ").map_or(cause, |(_, cause)| cause));
             answer.extend(cause.map(|cause| ("cause".into(), cause.into())));
@@ -372,7 +380,7 @@ impl Execution {
     }
 }
 
-/// The failure that an output tells of.
+/// Returns the failure that an output reports.
 fn failure(output: &Output) -> Option<Failure> {
     match output {
         Output::Ended(Outcome::Failed { error, cause }) => Some(Failure::reported(error.clone(), cause.clone())),

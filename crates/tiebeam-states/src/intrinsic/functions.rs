@@ -1,4 +1,4 @@
-//! What each intrinsic function does.
+//! The implementations of the intrinsic functions.
 
 use std::ops::RangeInclusive;
 
@@ -82,7 +82,7 @@ impl Function {
         }
     }
 
-    /// The position, from 1, of a text in quotes where only a number can stand.
+    /// The position, from 1, of a quoted string where only a number is allowed.
     pub(super) fn misplaced_text(self, arguments: &[Argument]) -> Option<usize> {
         let numbers = match self {
             Self::MathAdd | Self::MathRandom | Self::ArrayRange => 0,
@@ -95,9 +95,9 @@ impl Function {
 
     pub(super) fn call(self, arguments: &[Value], random: &mut Random) -> Result<Value, String> {
         let argument = |at: usize| arguments.get(at).unwrap_or(&Value::Null);
-        let array = |at: usize| argument(at).as_array().ok_or_else(|| must(at, "an array", argument(at)));
-        let text = |at: usize| argument(at).as_str().ok_or_else(|| must(at, "a text", argument(at)));
-        let integer = |at: usize| rounded(argument(at)).ok_or_else(|| must(at, "a number", argument(at)));
+        let array = |at: usize| argument(at).as_array().ok_or_else(|| type_error(at, "an array", argument(at)));
+        let text = |at: usize| argument(at).as_str().ok_or_else(|| type_error(at, "a text", argument(at)));
+        let integer = |at: usize| rounded(argument(at)).ok_or_else(|| type_error(at, "a number", argument(at)));
         Ok(match self {
             Self::Array => arguments.to_vec().into(),
             Self::ArrayContains => array(0)?.contains(argument(1)).into(),
@@ -111,17 +111,17 @@ impl Function {
             Self::ArrayRange => range(integer(0)?, integer(1)?, integer(2)?)?.into(),
             Self::ArrayUnique => unique(array(0)?)?,
             Self::Base64Decode => {
-                let bytes = BASE64.decode(bounded(text(0)?)?).map_err(|error| format!("no Base64: {error}"))?;
+                let bytes = BASE64.decode(check_length(text(0)?)?).map_err(|error| format!("no Base64: {error}"))?;
                 String::from_utf8(bytes).map_err(|_| "the decoded bytes are no UTF-8".to_owned())?.into()
             }
-            Self::Base64Encode => BASE64.encode(bounded(text(0)?)?).into(),
+            Self::Base64Encode => BASE64.encode(check_length(text(0)?)?).into(),
             Self::Format => format(text(0)?, &arguments[1..])?,
             Self::Hash => {
                 let data = match argument(0) {
                     Value::String(text) => text.to_string(),
                     other => other.to_string(),
                 };
-                hash::hex(bounded(&data)?, text(1)?)
+                hash::hex(check_length(&data)?, text(1)?)
                     .ok_or("the algorithms are MD5, SHA-1, SHA-256, SHA-384, SHA-512")?
                     .into()
             }
@@ -156,7 +156,7 @@ impl Function {
     }
 }
 
-fn must(at: usize, wanted: &str, found: &Value) -> String {
+fn type_error(at: usize, wanted: &str, found: &Value) -> String {
     format!("argument {} must be {wanted}, not {} {}", at + 1, found.kind(), short(found))
 }
 
@@ -180,7 +180,7 @@ fn rounded(value: &Value) -> Option<i64> {
     value.as_i64().or_else(|| crate::value::whole((value.as_f64()? + 0.5).floor()))
 }
 
-fn bounded(text: &str) -> Result<&str, String> {
+fn check_length(text: &str) -> Result<&str, String> {
     if text.len() > INTRINSIC_TEXT_BYTES_MAX {
         return Err(format!("the text has more than {INTRINSIC_TEXT_BYTES_MAX} bytes"));
     }
@@ -220,7 +220,7 @@ fn unique(items: &[Value]) -> Result<Value, String> {
     Ok(kept.into())
 }
 
-/// Splits at each character of `delimiters` and leaves out what is empty.
+/// Splits at each character of `delimiters` and omits empty parts.
 fn split(text: &str, delimiters: &str) -> Result<Value, String> {
     let parts = text.split(|next| delimiters.contains(next)).filter(|part| !part.is_empty());
     let parts: Vec<Value> = parts.map(Value::from).take(INTRINSIC_ITEMS_MAX + 1).collect();
@@ -230,7 +230,7 @@ fn split(text: &str, delimiters: &str) -> Result<Value, String> {
     Ok(parts.into())
 }
 
-/// Takes the backslashes out of a text that was written in quotes.
+/// Removes the escapes from a quoted string.
 pub(super) fn unescape(text: &str) -> String {
     let mut plain = String::with_capacity(text.len());
     let mut rest = text.chars();
@@ -261,7 +261,7 @@ pub(super) fn format(template: &str, values: &[Value]) -> Result<Value, String> 
             '{' if rest.next_if_eq(&'}').is_some() => {
                 match values.get(used) {
                     Some(Value::String(value)) => text.push_str(value),
-                    Some(value) => java(value, &mut text),
+                    Some(value) => write_as_java(value, &mut text),
                     None => return Err(format!("the template has more than {} places", values.len())),
                 }
                 used += 1;
@@ -279,15 +279,15 @@ pub(super) fn format(template: &str, values: &[Value]) -> Result<Value, String> 
     Ok(text.into())
 }
 
-/// Writes a value as Java's `toString`, since AWS formats objects so: `{Arg1=1, Arg2=[]}`.
-fn java(value: &Value, text: &mut String) {
+/// Writes a value as Java's `toString`, because AWS formats objects that way: `{Arg1=1, Arg2=[]}`.
+fn write_as_java(value: &Value, text: &mut String) {
     debug_assert!(value.levels() <= 4 * NESTING_MAX, "payloads are checked when they enter a state");
     match value {
         Value::Array(items) => {
             text.push('[');
             for (at, item) in items.iter().enumerate() {
                 text.push_str(if at == 0 { "" } else { ", " });
-                java(item, text);
+                write_as_java(item, text);
             }
             text.push(']');
         }
@@ -297,7 +297,7 @@ fn java(value: &Value, text: &mut String) {
                 text.push_str(if at == 0 { "" } else { ", " });
                 text.push_str(key);
                 text.push('=');
-                java(item, text);
+                write_as_java(item, text);
             }
             text.push('}');
         }

@@ -25,7 +25,7 @@ pub(super) fn find(name: &str) -> Option<&'static Native> {
     TABLE.get(name)
 }
 
-/// Name, signature, how many arguments it takes from functions that call it, and what it does.
+/// Name, signature, how many arguments it takes from functions that call it, and its implementation.
 type Entry = (&'static str, &'static str, usize, Implementation);
 
 const FUNCTIONS: [Entry; 69] = [

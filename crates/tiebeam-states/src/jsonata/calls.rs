@@ -22,7 +22,7 @@ enum Tail {
 struct Call {
     function: Arc<Function>,
     arguments: Vec<Data>,
-    /// What the function is named in messages.
+    /// The name of the function in messages.
     name: Arc<str>,
 }
 
@@ -37,7 +37,7 @@ impl Evaluator<'_> {
         frame: FrameId,
     ) -> Result<Data, Error> {
         let call = self.prepare(procedure, arguments, first, input, frame)?;
-        self.make(call, input)
+        self.run_call(call, input)
     }
 
     fn prepare(
@@ -60,7 +60,7 @@ impl Evaluator<'_> {
     fn function(
         &mut self,
         procedure: &Node,
-        (forgotten, none, verb): (&'static str, &'static str, &str),
+        (missing_dollar_code, not_a_function_code, verb): (&'static str, &'static str, &str),
         input: &Data,
         frame: FrameId,
     ) -> Result<Arc<Function>, Error> {
@@ -71,9 +71,12 @@ impl Evaluator<'_> {
         let name = name_of(procedure);
         let is_name = matches!(procedure.kind, NodeKind::Path { .. });
         if found.is_undefined() && is_name && !self.lookup(&name, frame).is_undefined() {
-            return Err(Error::new(forgotten, format!("Attempted to {verb} a non-function. Did you mean ${name}?")));
+            return Err(Error::new(
+                missing_dollar_code,
+                format!("Attempted to {verb} a non-function. Did you mean ${name}?"),
+            ));
         }
-        Err(Error::new(none, format!("Attempted to {verb} a non-function")))
+        Err(Error::new(not_a_function_code, format!("Attempted to {verb} a non-function")))
     }
 
     /// Calls `function`. `context` replaces a missing argument if the signature allows it.
@@ -84,11 +87,11 @@ impl Evaluator<'_> {
         context: &Data,
         name: &str,
     ) -> Result<Data, Error> {
-        self.make(Call { function: Arc::clone(function), arguments, name: name.into() }, context)
+        self.run_call(Call { function: Arc::clone(function), arguments, name: name.into() }, context)
     }
 
     /// Makes a call and all following tail calls.
-    fn make(&mut self, mut call: Call, context: &Data) -> Result<Data, Error> {
+    fn run_call(&mut self, mut call: Call, context: &Data) -> Result<Data, Error> {
         loop {
             self.count_steps(1)?;
             match self.apply_once(&call.function, call.arguments, context, &call.name)? {
@@ -334,7 +337,7 @@ impl Evaluator<'_> {
     }
 }
 
-/// What a called function is named in messages.
+/// Returns the name of a called function for messages.
 fn name_of(procedure: &Node) -> Arc<str> {
     match &procedure.kind {
         NodeKind::Variable(name) | NodeKind::Name(name) => Arc::clone(name),

@@ -13,7 +13,7 @@ pub struct Error {
     pub code: &'static str,
     /// What is wrong.
     pub message: String,
-    /// Number of characters before the place, where it is known.
+    /// Number of characters before the error, where it is known.
     pub at: Option<usize>,
 }
 

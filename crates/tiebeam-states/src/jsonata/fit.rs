@@ -93,7 +93,7 @@ const fn value_letter(value: &Value) -> char {
     }
 }
 
-/// Whether an argument, alone or an array, holds only what `items` says.
+/// Returns whether an argument, or each item if it is an array, has the type that `items` specifies.
 fn holds(argument: &Data, single: char, items: &str) -> bool {
     let wanted = items.chars().next();
     if single != 'a' {

@@ -1,4 +1,4 @@
-//! From text to tokens.
+//! Splits an expression into tokens.
 
 use std::sync::Arc;
 
@@ -22,7 +22,7 @@ pub(super) enum Token {
 
 impl Token {
     /// How the token is named in messages.
-    pub(super) fn spelled(&self) -> String {
+    pub(super) fn to_text(&self) -> String {
         match self {
             Self::Symbol(symbol) => (*symbol).to_owned(),
             Self::Name(name) | Self::Variable(name) | Self::Text(name) => name.to_string(),
@@ -33,7 +33,7 @@ impl Token {
     }
 }
 
-/// Longer ones first.
+/// All symbols, the longer ones first.
 const SYMBOLS: [&str; 33] = [
     "..", ":=", "!=", ">=", "<=", "**", "~>", "?:", "??", ".", "[", "]", "{", "}", "(", ")", ",", "@", "#", ";", ":",
     "?", "+", "-", "*", "/", "%", "|", "=", "<", ">", "^", "&",

@@ -29,7 +29,7 @@ pub(super) struct Node {
     /// Whether results carry bindings.
     pub(super) binds: bool,
     /// The ancestors that `%` refers to and that aren't resolved yet. Only the resolver uses them.
-    pub(super) seeking: Vec<AncestorId>,
+    pub(super) unresolved: Vec<AncestorId>,
 }
 
 /// Names an ancestor; see `Resolved::labels`.
@@ -98,7 +98,7 @@ impl Node {
             index: None,
             ancestor: None,
             binds: false,
-            seeking: Vec::new(),
+            unresolved: Vec::new(),
         }
     }
 }

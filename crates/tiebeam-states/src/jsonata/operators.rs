@@ -9,7 +9,7 @@ use super::node::Node;
 use super::text::{self, display};
 use crate::value::{Value, whole};
 
-/// Most items of a range, as in the reference implementation.
+/// Maximum number of items of a range, as in the reference implementation.
 const RANGE_ITEMS_MAX: f64 = 1e7;
 impl Evaluator<'_> {
     pub(super) fn binary(

@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use regex_lite::{Regex, RegexBuilder};
 
-/// Most bytes of a compiled pattern.
+/// Maximum number of bytes of a compiled pattern.
 const PATTERN_BYTES_MAX: usize = 256 * 1024;
 
 /// A compiled pattern. Look-around and back-references are refused, since they can take exponential time.
@@ -24,7 +24,7 @@ pub(super) struct Match<'t> {
 
 impl Pattern {
     pub(super) fn new(source: &str, flags: &str) -> Result<Self, String> {
-        let mut builder = RegexBuilder::new(&portable(source));
+        let mut builder = RegexBuilder::new(&remove_needless_escapes(source));
         builder.case_insensitive(flags.contains('i')).multi_line(flags.contains('m')).size_limit(PATTERN_BYTES_MAX);
         let regex = builder.build().map_err(|error| format!("Unsupported regular expression: {error}"))?;
         Ok(Self { source: source.into(), regex: Arc::new(regex) })
@@ -53,8 +53,8 @@ impl PartialEq for Pattern {
     }
 }
 
-/// Takes the backslash from characters that need none: JavaScript allows it, the library doesn't.
-fn portable(source: &str) -> String {
+/// Removes unnecessary escapes, which JavaScript allows and `regex_lite` doesn't.
+fn remove_needless_escapes(source: &str) -> String {
     let mut text = String::with_capacity(source.len());
     let mut rest = source.chars();
     while let Some(next) = rest.next() {

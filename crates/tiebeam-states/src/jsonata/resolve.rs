@@ -7,7 +7,7 @@ use super::error::Error;
 use super::node::{AncestorId, Lambda, Node, NodeKind, Stage, Transform};
 use super::syntax::{Term, TermKind};
 
-/// A tree and what its ancestors are called at run time: ids with one label mean one ancestor.
+/// A tree and the run-time labels of its ancestors. Ids with the same label refer to the same ancestor.
 #[derive(Debug)]
 pub(super) struct Resolved {
     pub(super) root: Node,
@@ -17,7 +17,7 @@ pub(super) struct Resolved {
 pub(super) fn resolve(term: Term) -> Result<Resolved, Error> {
     let mut resolver = Resolver { slots: Vec::new() };
     let root = resolver.node(term)?;
-    if matches!(root.kind, NodeKind::Parent(_)) || !root.seeking.is_empty() {
+    if matches!(root.kind, NodeKind::Parent(_)) || !root.unresolved.is_empty() {
         return Err(no_parent(root.at));
     }
     let labels = resolver.slots.iter().map(|slot| format!("!{}", slot.label).into()).collect();
@@ -73,10 +73,10 @@ impl Resolver {
             TermKind::Binary("#", left, right) => return self.index(*left, *right, at),
             TermKind::Binary(operator, left, right) => {
                 let (left, right) = (self.node(*left)?, self.node(*right)?);
-                let seeking = [&left, &right].into_iter().flat_map(sought).collect();
+                let unresolved = [&left, &right].into_iter().flat_map(unresolved_ancestors).collect();
                 let keep_array = operator == "~>" && (left.keep_array || right.keep_array);
                 let kind = NodeKind::Binary(operator, left.into(), right.into());
-                return Ok(Node { seeking, keep_array, ..Node::new(kind, at) });
+                return Ok(Node { unresolved, keep_array, ..Node::new(kind, at) });
             }
             TermKind::Filter(left, filter) => return self.filter(*left, *filter, at),
             TermKind::Group(left, pairs) => {
@@ -103,13 +103,13 @@ impl Resolver {
         Ok(Node::new(kind, at))
     }
 
-    /// Parts that pass on which ancestors their own parts ask for.
+    /// Resolves a composite term, which inherits the unresolved ancestors of its children.
     fn composed(&mut self, kind: TermKind, at: usize) -> Result<Node, Error> {
-        let (kind, seeking, constructs) = match kind {
+        let (kind, unresolved, constructs) = match kind {
             TermKind::Bind(name, value) => {
                 let value = self.node(*value)?;
-                let seeking = sought(&value).collect();
-                (NodeKind::Bind(name, value.into()), seeking, false)
+                let unresolved = unresolved_ancestors(&value).collect();
+                (NodeKind::Bind(name, value.into()), unresolved, false)
             }
             TermKind::Negate(operand) => {
                 let operand = self.node(*operand)?;
@@ -118,38 +118,41 @@ impl Resolver {
                 {
                     return Ok(Node::new(NodeKind::Literal((-number).into()), at));
                 }
-                let seeking = sought(&operand).collect();
-                (NodeKind::Negate(operand.into()), seeking, false)
+                let unresolved = unresolved_ancestors(&operand).collect();
+                (NodeKind::Negate(operand.into()), unresolved, false)
             }
             TermKind::Array(items) => {
                 let items = self.nodes(items)?;
-                let seeking = items.iter().flat_map(sought).collect();
-                (NodeKind::Array(items), seeking, false)
+                let unresolved = items.iter().flat_map(unresolved_ancestors).collect();
+                (NodeKind::Array(items), unresolved, false)
             }
             TermKind::Object(pairs) => {
                 let pairs = self.pairs(pairs)?;
-                let seeking = pairs.iter().flat_map(|(key, value)| sought(key).chain(sought(value))).collect();
-                (NodeKind::Object(pairs), seeking, false)
+                let unresolved = pairs
+                    .iter()
+                    .flat_map(|(key, value)| unresolved_ancestors(key).chain(unresolved_ancestors(value)))
+                    .collect();
+                (NodeKind::Object(pairs), unresolved, false)
             }
             TermKind::Block(terms) => {
                 let nodes = self.nodes(terms)?;
-                let seeking = nodes.iter().flat_map(sought).collect();
+                let unresolved = nodes.iter().flat_map(unresolved_ancestors).collect();
                 let constructs = nodes.iter().any(|node| match &node.kind {
                     NodeKind::Path { steps, .. } => steps.first().is_some_and(|step| step.constructs),
                     _ => node.constructs,
                 });
-                (NodeKind::Block(nodes), seeking, constructs)
+                (NodeKind::Block(nodes), unresolved, constructs)
             }
             TermKind::Condition(condition, then, otherwise) => {
                 let (condition, then) = (self.node(*condition)?, self.node(*then)?);
                 let otherwise = otherwise.map(|term| self.node(*term)).transpose()?;
                 let parts = [&condition, &then].into_iter().chain(&otherwise);
-                let seeking = parts.flat_map(sought).collect();
-                (NodeKind::Condition(condition.into(), then.into(), otherwise.map(Box::new)), seeking, false)
+                let unresolved = parts.flat_map(unresolved_ancestors).collect();
+                (NodeKind::Condition(condition.into(), then.into(), otherwise.map(Box::new)), unresolved, false)
             }
             _ => return Err(Error::new("S0206", "Unknown expression type").at(at)),
         };
-        Ok(Node { seeking, constructs, ..Node::new(kind, at) })
+        Ok(Node { unresolved, constructs, ..Node::new(kind, at) })
     }
 
     fn nodes(&mut self, terms: Vec<Term>) -> Result<Vec<Node>, Error> {
@@ -186,8 +189,8 @@ impl Resolver {
         }
         *keep_single = steps.iter().any(|step| step.keep_array);
         let last = steps.len() - 1;
-        for place in [0, last] {
-            steps[place].constructs |= matches!(steps[place].kind, NodeKind::Array(_));
+        for index in [0, last] {
+            steps[index].constructs |= matches!(steps[index].kind, NodeKind::Array(_));
         }
         self.find_ancestors(&mut path)?;
         Ok(path)
@@ -201,14 +204,14 @@ impl Resolver {
         if step.group.is_some() {
             return Err(Error::new("S0209", "A predicate cannot follow a grouping expression in a step").at(at));
         }
-        for id in &filter.seeking {
+        for id in &filter.unresolved {
             if self.slots[*id].level == 1 {
                 self.seek(step, *id)?;
             } else {
                 self.slots[*id].level -= 1;
             }
         }
-        step.seeking.extend(sought(&filter));
+        step.unresolved.extend(unresolved_ancestors(&filter));
         if in_path {
             step.stages.push(Stage::Filter(filter))
         } else {
@@ -222,9 +225,9 @@ impl Resolver {
         let mut path = as_path(left, at);
         let terms = terms.into_iter().map(|(descending, term)| Ok((descending, self.node(term)?)));
         let terms = terms.collect::<Result<Vec<_>, Error>>()?;
-        let seeking = terms.iter().flat_map(|(_, term)| sought(term)).collect();
+        let unresolved = terms.iter().flat_map(|(_, term)| unresolved_ancestors(term)).collect();
         if let NodeKind::Path { steps, .. } = &mut path.kind {
-            steps.push(Node { seeking, ..Node::new(NodeKind::Sort(terms), at) });
+            steps.push(Node { unresolved, ..Node::new(NodeKind::Sort(terms), at) });
         }
         self.find_ancestors(&mut path)?;
         Ok(path)
@@ -263,26 +266,26 @@ impl Resolver {
     fn call(&mut self, procedure: Term, arguments: Vec<Option<Term>>, at: usize) -> Result<Node, Error> {
         let arguments = arguments.into_iter().map(|term| term.map(|term| self.node(term)).transpose());
         let arguments = arguments.collect::<Result<Vec<_>, _>>()?;
-        let seeking = arguments.iter().flatten().flat_map(sought).collect();
+        let unresolved = arguments.iter().flatten().flat_map(unresolved_ancestors).collect();
         let procedure = Box::new(self.node(procedure)?);
         let kind = if arguments.iter().any(Option::is_none) {
             NodeKind::Partial(procedure, arguments)
         } else {
             NodeKind::Call(procedure, arguments.into_iter().flatten().collect())
         };
-        Ok(Node { seeking, ..Node::new(kind, at) })
+        Ok(Node { unresolved, ..Node::new(kind, at) })
     }
 
     /// Finds the ancestors that the last step of a path asks for among the steps before it.
     fn find_ancestors(&mut self, path: &mut Node) -> Result<(), Error> {
         let NodeKind::Path { steps, .. } = &mut path.kind else { return Ok(()) };
         let Some((last, before)) = steps.split_last_mut() else { return Ok(()) };
-        let wanted: Vec<AncestorId> = sought(last).collect();
+        let wanted: Vec<AncestorId> = unresolved_ancestors(last).collect();
         for id in wanted {
             let mut left = before.len();
             while self.slots[id].level > 0 {
                 let Some(next) = left.checked_sub(1) else {
-                    path.seeking.push(id);
+                    path.unresolved.push(id);
                     break;
                 };
                 left = next;
@@ -333,21 +336,21 @@ impl Resolver {
     }
 }
 
-/// The ancestors that a part asks for.
-fn sought(node: &Node) -> impl Iterator<Item = AncestorId> + '_ {
+/// Returns the unresolved ancestors of a node.
+fn unresolved_ancestors(node: &Node) -> impl Iterator<Item = AncestorId> + '_ {
     let own = match node.kind {
         NodeKind::Parent(id) => Some(id),
         _ => None,
     };
-    node.seeking.iter().copied().chain(own)
+    node.unresolved.iter().copied().chain(own)
 }
 
 fn as_path(node: Node, at: usize) -> Node {
     if matches!(node.kind, NodeKind::Path { .. }) {
         return node;
     }
-    let seeking = if let NodeKind::Parent(id) = node.kind { vec![id] } else { Vec::new() };
-    Node { seeking, ..Node::new(NodeKind::Path { steps: vec![node], keep_single: false }, at) }
+    let unresolved = if let NodeKind::Parent(id) = node.kind { vec![id] } else { Vec::new() };
+    Node { unresolved, ..Node::new(NodeKind::Path { steps: vec![node], keep_single: false }, at) }
 }
 
 /// The step that whatever follows applies to: the last of a path, or the node itself.

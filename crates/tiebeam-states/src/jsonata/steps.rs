@@ -51,7 +51,7 @@ impl Evaluator<'_> {
             if node.binds {
                 return Ok(Data::Tuples(tuples));
             }
-            result = single_function(tuples.into_iter().map(|tuple| tuple.value).collect())?;
+            result = join_results(tuples.into_iter().map(|tuple| tuple.value).collect())?;
         }
         if keep_single {
             result = match result {
@@ -72,7 +72,7 @@ impl Evaluator<'_> {
         if let NodeKind::Sort(terms) = &step.kind {
             let items = contexts.into_iter().map(|value| Tuple { value, bindings: BTreeMap::new() }).collect();
             let sorted = self.sort(terms, items, frame)?;
-            let mut result = single_function(sorted.into_iter().map(|tuple| tuple.value).collect())?;
+            let mut result = join_results(sorted.into_iter().map(|tuple| tuple.value).collect())?;
             for stage in &step.stages {
                 if let Stage::Filter(filter) = stage {
                     result = self.filter(filter, result, frame)?;
@@ -95,7 +95,7 @@ impl Evaluator<'_> {
         if last && results.len() == 1 && matches!(results[0], Data::Json(Value::Array(_)) | Data::Constructed(_)) {
             return Ok(results.remove(0));
         }
-        let found = single_function(results)?;
+        let found = join_results(results)?;
         self.count_bytes(found.as_items().map_or(0, <[Value]>::len) * size_of::<Value>())?;
         Ok(found)
     }
@@ -296,7 +296,7 @@ impl Evaluator<'_> {
 }
 
 /// Joins the results of a step for all contexts. A function can only be the sole result.
-fn single_function(mut results: Vec<Data>) -> Result<Data, Error> {
+fn join_results(mut results: Vec<Data>) -> Result<Data, Error> {
     if results.len() == 1 && matches!(results[0], Data::Function(_)) {
         return Ok(results.remove(0));
     }
@@ -316,7 +316,7 @@ fn number(tuples: &mut [Tuple], name: &Arc<str>) {
     }
 }
 
-/// The place that `index` names among `length` items; negative ones count from the end.
+/// Returns the position of `index` among `length` items; negative ones count from the end.
 fn position(index: f64, length: usize) -> Option<usize> {
     let index = whole(index.floor())?;
     let length = i64::try_from(length).ok()?;

@@ -42,7 +42,7 @@ pub(super) enum TermKind {
     Negate(Box<Term>),
     Array(Vec<Term>),
     Object(Vec<(Term, Term)>),
-    /// No argument stands for `?`, which makes the call a partial one.
+    /// A `None` argument stands for `?`, which makes the call a partial one.
     Call(Box<Term>, Vec<Option<Term>>),
     Lambda(Vec<Arc<str>>, Option<Arc<Signature>>, Box<Term>),
     Block(Vec<Term>),
@@ -59,11 +59,11 @@ pub(super) fn parse(text: &str) -> Result<Term, Error> {
     let term = parser.expression(0)?;
     match parser.token {
         Token::End => Ok(term),
-        _ => Err(parser.fail("S0201", format!("Syntax error: {:?}", parser.token.spelled()))),
+        _ => Err(parser.fail("S0201", format!("Syntax error: {:?}", parser.token.to_text()))),
     }
 }
 
-/// How strongly an operator binds what is left of it.
+/// Returns the left binding power of an operator.
 fn power(token: &Token) -> u32 {
     let Token::Symbol(symbol) = token else { return 0 };
     match *symbol {
@@ -108,19 +108,19 @@ impl Parser<'_> {
         }
         Err(match &self.token {
             Token::End => self.fail("S0203", format!("Expected {symbol:?} before end of expression")),
-            other => self.fail("S0202", format!("Expected {symbol:?}, got {:?}", other.spelled())),
+            other => self.fail("S0202", format!("Expected {symbol:?}, got {:?}", other.to_text())),
         })
     }
 
     fn term(&self, kind: TermKind, at: usize) -> Result<Term, Error> {
-        let levels = 1 + kind.below().map(|term| term.levels).max().unwrap_or(0);
+        let levels = 1 + kind.children().map(|term| term.levels).max().unwrap_or(0);
         if levels > JSONATA_NESTING_MAX {
             return Err(self.fail("S0500", format!("expression has more than {JSONATA_NESTING_MAX} levels")));
         }
         Ok(Term { kind, at, keep_array: false, levels })
     }
 
-    fn expression(&mut self, least: u32) -> Result<Term, Error> {
+    fn expression(&mut self, min_power: u32) -> Result<Term, Error> {
         self.nesting += 1;
         if self.nesting > JSONATA_NESTING_MAX {
             return Err(self.fail("S0500", format!("expression has more than {JSONATA_NESTING_MAX} levels")));
@@ -128,7 +128,7 @@ impl Parser<'_> {
         let (token, at) = (std::mem::replace(&mut self.token, Token::End), self.at);
         self.advance(true)?;
         let mut left = self.operand(token, at)?;
-        while least < power(&self.token) {
+        while min_power < power(&self.token) {
             let (Token::Symbol(symbol), at) = (self.token.clone(), self.at) else { break };
             self.advance(false)?;
             left = self.operator(symbol, left, at)?;
@@ -137,8 +137,8 @@ impl Parser<'_> {
         Ok(left)
     }
 
-    fn boxed(&mut self, least: u32) -> Result<Box<Term>, Error> {
-        self.expression(least).map(Box::new)
+    fn boxed(&mut self, min_power: u32) -> Result<Box<Term>, Error> {
+        self.expression(min_power).map(Box::new)
     }
 
     fn operand(&mut self, token: Token, at: usize) -> Result<Term, Error> {
@@ -341,7 +341,7 @@ impl Parser<'_> {
                 Token::Symbol("<") => depth += 1,
                 _ => {}
             }
-            text.push_str(&self.token.spelled());
+            text.push_str(&self.token.to_text());
         }
         self.expect(">", false)?;
         Signature::parse(&text).map_err(|error| error.at(start))
@@ -361,7 +361,7 @@ impl Term {
 }
 
 impl TermKind {
-    fn below(&self) -> Box<dyn Iterator<Item = &Term> + '_> {
+    fn children(&self) -> Box<dyn Iterator<Item = &Term> + '_> {
         match self {
             Self::Name(_)
             | Self::Variable(_)

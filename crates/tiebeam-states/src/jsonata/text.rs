@@ -68,7 +68,7 @@ fn write(value: &Value, indent: Option<usize>, text: &mut String) {
         Value::Object(fields) => list('{', '}', &mut fields.iter().map(|(key, item)| (Some(key), item))),
         Value::Number(found) if found.is_f64() => {
             let exact = found.as_f64().unwrap_or_default();
-            // JavaScript's `toPrecision(15)` hides what binary fractions leave behind.
+            // JavaScript's `toPrecision(15)` hides the rounding errors of binary fractions.
             text.push_str(&number(format!("{exact:.14e}").parse().unwrap_or(exact)));
         }
         other => text.push_str(&other.to_string()),

@@ -1,4 +1,4 @@
-//! From text to paths.
+//! Parses JSONPath expressions.
 
 use super::filter::{Filter, Operand, Operator};
 use super::{Path, Root, Segment};
@@ -6,7 +6,7 @@ use crate::cursor::{Cursor, SyntaxError};
 use crate::limits::EXPRESSION_BYTES_MAX;
 use crate::value::Value;
 
-/// Most parentheses and filters within each other.
+/// Maximum number of nested parentheses and filters.
 const NESTING_MAX: usize = 20;
 
 pub(super) fn parse(text: &str) -> Result<Path, SyntaxError> {
@@ -60,7 +60,7 @@ impl Parser<'_> {
         }
     }
 
-    /// What follows a point: a name, which ends where another part begins or where a filter goes on.
+    /// Parses the name after a dot. It ends at the next segment, or at an operator of a filter.
     fn name(&mut self) -> Result<Segment, SyntaxError> {
         if self.cursor.eat("*") {
             return Ok(Segment::All);
@@ -77,7 +77,7 @@ impl Parser<'_> {
     }
 
     fn bracket(&mut self) -> Result<Segment, SyntaxError> {
-        self.cursor.skip_blanks();
+        self.cursor.skip_whitespace();
         let segment = match self.cursor.peek() {
             Some('*') => {
                 self.cursor.next();
@@ -85,13 +85,13 @@ impl Parser<'_> {
             }
             Some('?') => {
                 self.cursor.next();
-                self.cursor.skip_blanks();
+                self.cursor.skip_whitespace();
                 Segment::Filter(Box::new(self.nested(Self::alternatives)?))
             }
             Some('\'' | '"') => self.names()?,
             _ => self.indexes()?,
         };
-        self.cursor.skip_blanks();
+        self.cursor.skip_whitespace();
         self.cursor.expect("]")?;
         Ok(segment)
     }
@@ -99,12 +99,12 @@ impl Parser<'_> {
     fn names(&mut self) -> Result<Segment, SyntaxError> {
         let mut names = Vec::new();
         loop {
-            self.cursor.skip_blanks();
+            self.cursor.skip_whitespace();
             match self.cursor.next() {
                 Some(quote @ ('\'' | '"')) => names.push(self.cursor.quoted(quote)?.into()),
                 _ => return Err(self.cursor.error("a name in brackets needs quotes")),
             }
-            self.cursor.skip_blanks();
+            self.cursor.skip_whitespace();
             if !self.cursor.eat(",") {
                 return Ok(if names.len() == 1 { Segment::Name(names.remove(0)) } else { Segment::Names(names) });
             }
@@ -113,10 +113,10 @@ impl Parser<'_> {
 
     fn indexes(&mut self) -> Result<Segment, SyntaxError> {
         let first = self.integer()?;
-        self.cursor.skip_blanks();
+        self.cursor.skip_whitespace();
         if self.cursor.eat(":") {
             let end = self.integer()?;
-            self.cursor.skip_blanks();
+            self.cursor.skip_whitespace();
             let step = if self.cursor.eat(":") { self.integer()?.unwrap_or(1) } else { 1 };
             if step < 1 {
                 return Err(self.cursor.error("the step of a slice is at least 1"));
@@ -130,13 +130,13 @@ impl Parser<'_> {
         while self.cursor.eat(",") {
             let next = self.integer()?;
             indexes.push(next.ok_or_else(|| self.cursor.error("an index is missing"))?);
-            self.cursor.skip_blanks();
+            self.cursor.skip_whitespace();
         }
         Ok(if indexes.len() == 1 { Segment::Index(first) } else { Segment::Indexes(indexes) })
     }
 
     fn integer(&mut self) -> Result<Option<i64>, SyntaxError> {
-        self.cursor.skip_blanks();
+        self.cursor.skip_whitespace();
         let start = self.cursor.offset();
         self.cursor.eat("-");
         self.cursor.take_while(|next| next.is_ascii_digit());
@@ -144,12 +144,12 @@ impl Parser<'_> {
         if digits.is_empty() {
             return Ok(None);
         }
-        digits.parse().map(Some).map_err(|_| self.cursor.error(format!("`{digits}` is no index")))
+        digits.parse().map(Some).map_err(|_| self.cursor.error(format!("`{digits}` is not a valid index")))
     }
 
     fn nested<T>(&mut self, parse: impl Fn(&mut Self) -> Result<T, SyntaxError>) -> Result<T, SyntaxError> {
         if self.nesting == NESTING_MAX {
-            return Err(self.cursor.error(format!("more than {NESTING_MAX} filters within each other")));
+            return Err(self.cursor.error(format!("more than {NESTING_MAX} nested filters")));
         }
         self.nesting += 1;
         let parsed = parse(self);
@@ -179,7 +179,7 @@ impl Parser<'_> {
         }
         if self.eat_operator("(") {
             let inner = self.nested(Self::alternatives)?;
-            self.cursor.skip_blanks();
+            self.cursor.skip_whitespace();
             self.cursor.expect(")")?;
             return Ok(inner);
         }
@@ -202,12 +202,12 @@ impl Parser<'_> {
     }
 
     fn eat_operator(&mut self, operator: &str) -> bool {
-        self.cursor.skip_blanks();
+        self.cursor.skip_whitespace();
         self.cursor.eat(operator)
     }
 
     fn operand(&mut self) -> Result<Operand, SyntaxError> {
-        self.cursor.skip_blanks();
+        self.cursor.skip_whitespace();
         let start = self.cursor.offset();
         match self.cursor.peek() {
             Some(root @ ('@' | '$')) => {
@@ -245,7 +245,7 @@ impl Parser<'_> {
     }
 
     fn literal(&mut self) -> Result<Value, SyntaxError> {
-        self.cursor.skip_blanks();
+        self.cursor.skip_whitespace();
         match self.cursor.peek() {
             Some(quote @ ('\'' | '"')) => {
                 self.cursor.next();
@@ -266,7 +266,8 @@ impl Parser<'_> {
             }
             _ => {
                 let word = self.cursor.take_while(|next| next.is_alphanumeric() || "+-.".contains(next));
-                Value::parse(word).map_err(|_| self.cursor.error(format!("`{word}` is no value to compare with")))
+                Value::parse(word)
+                    .map_err(|_| self.cursor.error(format!("`{word}` is not a valid value to compare with")))
             }
         }
     }

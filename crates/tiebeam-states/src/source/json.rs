@@ -1,4 +1,4 @@
-//! JSON, and where its values begin.
+//! Parses JSON and finds the position of each value.
 
 use super::{Document, DocumentError, Position, Positions};
 use crate::definition::Step;
@@ -10,10 +10,10 @@ pub(super) fn read(text: &str) -> Result<Document, DocumentError> {
         // The message ends with the position, which is a field of its own.
         let message = error.to_string();
         let message = message.split_once(" at line ").map_or(&*message, |(message, _)| message);
-        DocumentError::new(format!("no JSON: {message}"), Some(position).filter(|position| position.line > 0))
+        DocumentError::new(format!("invalid JSON: {message}"), Some(position).filter(|position| position.line > 0))
     })?;
     let mut scanner = Scanner { rest: text, position: Position { line: 1, column: 1 } };
-    scanner.skip_blanks();
+    scanner.skip_whitespace();
     let positions = scanner.value(scanner.position);
     Ok(Document { value, positions })
 }
@@ -40,13 +40,13 @@ impl<'a> Scanner<'a> {
         Some(next)
     }
 
-    fn skip_blanks(&mut self) {
+    fn skip_whitespace(&mut self) {
         while self.peek().is_some_and(char::is_whitespace) {
             self.next();
         }
     }
 
-    /// Goes past a text and returns it with its quotes.
+    /// Consumes a string and returns it with its quotes.
     fn text(&mut self) -> &'a str {
         let start = self.rest;
         self.next();
@@ -60,26 +60,26 @@ impl<'a> Scanner<'a> {
         &start[..start.len() - self.rest.len()]
     }
 
-    /// Goes past a value. `position` is where it is said to begin: a field begins with its name.
+    /// Consumes a value. `position` is the position to report for it, which for a field is that of its name.
     fn value(&mut self, position: Position) -> Positions {
-        let mut within = Vec::new();
+        let mut children = Vec::new();
         match self.peek() {
             Some('"') => drop(self.text()),
             Some(open @ ('{' | '[')) => {
                 self.next();
                 loop {
-                    self.skip_blanks();
+                    self.skip_whitespace();
                     let position = self.position;
                     match self.peek() {
                         None | Some('}' | ']') => break,
                         Some(',') => drop(self.next()),
-                        Some(_) if open == '[' => within.push((Step::Index(within.len()), self.value(position))),
+                        Some(_) if open == '[' => children.push((Step::Index(children.len()), self.value(position))),
                         Some(_) => {
                             let name: String = serde_json::from_str(self.text()).unwrap_or_default();
-                            self.skip_blanks();
+                            self.skip_whitespace();
                             self.next();
-                            self.skip_blanks();
-                            within.push((Step::Field(name.into()), self.value(position)));
+                            self.skip_whitespace();
+                            children.push((Step::Field(name.into()), self.value(position)));
                         }
                     }
                 }
@@ -91,6 +91,6 @@ impl<'a> Scanner<'a> {
                 }
             }
         }
-        Positions { position, within }
+        Positions { position, children }
     }
 }

@@ -1,4 +1,4 @@
-//! YAML, as far as JSON can say the same.
+//! Parses the subset of YAML that JSON can express.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -10,7 +10,7 @@ use crate::definition::Step;
 use crate::limits::NESTING_MAX;
 use crate::value::{Fields, Value};
 
-/// Most values of a document, each alias counted with all that it stands for.
+/// Maximum number of values of a document, with all aliases expanded.
 const VALUES_MAX: usize = 500_000;
 
 pub(super) fn read(text: &str) -> Result<Document, DocumentError> {
@@ -54,7 +54,7 @@ impl<'a, I: Iterator<Item = Result<(Event<'a>, Span), ScanError>>> Reader<'a, I>
                 None => return Ok((Event::StreamEnd, Span::default())),
                 Some(Err(error)) => {
                     return Err(DocumentError::new(
-                        format!("no YAML: {}", error.info()),
+                        format!("invalid YAML: {}", error.info()),
                         Some(position(*error.marker())),
                     ));
                 }
@@ -72,13 +72,13 @@ impl<'a, I: Iterator<Item = Result<(Event<'a>, Span), ScanError>>> Reader<'a, I>
         }
         let (node, anchor) = match event {
             Event::Alias(anchor) => match self.anchors.get(&anchor) {
-                Some(node) => (Node { positions: Positions { position: at, within: Vec::new() }, ..node.clone() }, 0),
-                None => return fail("an alias stands within what it names".to_owned()),
+                Some(node) => (Node { positions: Positions { position: at, children: Vec::new() }, ..node.clone() }, 0),
+                None => return fail("an alias refers to a value that contains it".to_owned()),
             },
             Event::Scalar(text, style, anchor, tag) => {
                 let typed = style == ScalarStyle::Plain && tag.as_ref().is_none_or(|tag| tag.suffix != "str");
                 let value = if typed { plain(&text) } else { (&*text).into() };
-                (Node { value, positions: Positions { position: at, within: Vec::new() }, values: 1 }, anchor)
+                (Node { value, positions: Positions { position: at, children: Vec::new() }, values: 1 }, anchor)
             }
             Event::SequenceStart(anchor, _) => (self.sequence(at, level)?, anchor),
             Event::MappingStart(anchor, _) => (self.mapping(at, level)?, anchor),
@@ -95,22 +95,22 @@ impl<'a, I: Iterator<Item = Result<(Event<'a>, Span), ScanError>>> Reader<'a, I>
     }
 
     fn sequence(&mut self, at: Position, level: usize) -> Result<Node, DocumentError> {
-        let (mut items, mut within, mut values) = (Vec::new(), Vec::new(), 1);
+        let (mut items, mut children, mut values) = (Vec::new(), Vec::new(), 1);
         loop {
             let (event, span) = self.next()?;
             if event == Event::SequenceEnd {
                 break;
             }
             let node = self.node(event, span, level + 1)?;
-            within.push((Step::Index(items.len()), node.positions));
+            children.push((Step::Index(items.len()), node.positions));
             items.push(node.value);
             values += node.values;
         }
-        Ok(Node { value: items.into(), positions: Positions { position: at, within }, values })
+        Ok(Node { value: items.into(), positions: Positions { position: at, children }, values })
     }
 
     fn mapping(&mut self, at: Position, level: usize) -> Result<Node, DocumentError> {
-        let (mut fields, mut within, mut values) = (Fields::new(), Vec::new(), 1);
+        let (mut fields, mut children, mut values) = (Fields::new(), Vec::new(), 1);
         let mut merged: Vec<Value> = Vec::new();
         loop {
             let (event, span) = self.next()?;
@@ -121,7 +121,7 @@ impl<'a, I: Iterator<Item = Result<(Event<'a>, Span), ScanError>>> Reader<'a, I>
             let merges = matches!(&event, Event::Scalar(text, ScalarStyle::Plain, ..) if text == "<<");
             let key: Arc<str> = match event {
                 Event::Scalar(text, ..) => (&*text).into(),
-                _ => return Err(DocumentError::new("a key must be a text", Some(begins))),
+                _ => return Err(DocumentError::new("a key must be a string", Some(begins))),
             };
             let (event, span) = self.next()?;
             let mut node = self.node(event, span, level + 1)?;
@@ -131,9 +131,9 @@ impl<'a, I: Iterator<Item = Result<(Event<'a>, Span), ScanError>>> Reader<'a, I>
                 continue;
             }
             node.positions.position = begins;
-            within.push((Step::Field(Arc::clone(&key)), node.positions));
+            children.push((Step::Field(Arc::clone(&key)), node.positions));
             if fields.insert(Arc::clone(&key), node.value).is_some() {
-                return Err(DocumentError::new(format!("the key '{key}' is there twice"), Some(begins)));
+                return Err(DocumentError::new(format!("the key '{key}' appears twice"), Some(begins)));
             }
         }
         if !merged.is_empty() {
@@ -148,7 +148,7 @@ impl<'a, I: Iterator<Item = Result<(Event<'a>, Span), ScanError>>> Reader<'a, I>
             all.extend(fields);
             fields = all;
         }
-        Ok(Node { value: fields.into(), positions: Positions { position: at, within }, values })
+        Ok(Node { value: fields.into(), positions: Positions { position: at, children }, values })
     }
 }
 

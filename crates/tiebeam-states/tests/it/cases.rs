@@ -5,15 +5,15 @@ use std::path::{Path, PathBuf};
 
 use tiebeam_states::value::Value;
 
-/// Runs every case of `file` and prints how many pass, and how many don't for which reason, as rows of a table. `make workflow-cases`
-/// shows it.
+/// Runs every case of `file` and prints how many pass, and how many don't for which reason, as rows of a table.
+/// `make workflow-cases` shows it.
 ///
-/// Each line of `known-differences/<file>.txt` names a case that fails, and why. The test fails if another case does, or
-/// if one of these passes.
+/// Each line of `known-differences/<file>.txt` names a case that fails, and why. The test fails if another case does,
+/// or if one of these passes.
 #[expect(clippy::print_stdout, reason = "the table of all files")]
 pub(crate) fn check(file: &str, mut run: impl FnMut(&Value) -> Result<(), String>) {
     let known = known(file);
-    let (mut total, mut passed, mut surprises) = (0, 0, Vec::new());
+    let (mut total, mut passed, mut unexpected) = (0, 0, Vec::new());
     for case in read(file).iter().filter(|case| case.get("id").is_some()) {
         let id = case.get("id").and_then(Value::as_str).unwrap();
         total += 1;
@@ -21,17 +21,21 @@ pub(crate) fn check(file: &str, mut run: impl FnMut(&Value) -> Result<(), String
         passed += usize::from(found.is_ok());
         match (found, known.get(id)) {
             (Ok(()), None) | (Err(_), Some(_)) => {}
-            (Ok(()), Some(reason)) => surprises.push(format!("{id}\n    passes, remove it from the list: {reason}")),
-            (Err(difference), None) => surprises.push(format!("{id}\n    {difference}")),
+            (Ok(()), Some(reason)) => unexpected.push(format!("{id}\n    passes, remove it from the list: {reason}")),
+            (Err(difference), None) => unexpected.push(format!("{id}\n    {difference}")),
         }
     }
-    // On a line of its own, after what the test's runner has written.
+    // Start a new line after the output of the test runner.
     println!("\n| {file:22} | {total:5} | {passed:6} | {:70} |", "");
     for (reason, count) in by_reason(&known) {
         println!("| {:22} | {:5} | {:6} | {:70} |", "", "", "", format!("{count} x {reason}"));
     }
-    let shown = surprises.iter().take(25).cloned().collect::<Vec<_>>().join("\n");
-    assert!(surprises.is_empty(), "{} of {total} cases of {file} surprise:\n{shown}", surprises.len());
+    let shown = unexpected.iter().take(25).cloned().collect::<Vec<_>>().join("\n");
+    assert!(
+        unexpected.is_empty(),
+        "{} of {total} cases of {file} have an unexpected result:\n{shown}",
+        unexpected.len()
+    );
 }
 
 fn by_reason(known: &BTreeMap<String, String>) -> BTreeMap<&str, usize> {

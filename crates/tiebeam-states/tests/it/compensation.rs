@@ -41,7 +41,7 @@ fn any_part() -> impl Strategy<Value = Part> {
     })
 }
 
-/// Writes parts as a flow, and notes the attempts of each state.
+/// Writes parts as a flow, and records the attempts of each state.
 fn flow(parts: &[Part], path: &str, scripts: &mut BTreeMap<String, Vec<Attempt>>) -> serde_json::Value {
     let mut states = serde_json::Map::new();
     let end = format!("{path}end");
@@ -73,7 +73,7 @@ fn flow(parts: &[Part], path: &str, scripts: &mut BTreeMap<String, Vec<Attempt>>
 }
 
 /// The execution, its running tasks, and the effects of its tasks.
-struct World {
+struct Simulation {
     machine: Arc<StateMachine>,
     execution: Execution,
     events: Vec<(i64, Event)>,
@@ -83,13 +83,13 @@ struct World {
     /// The states whose effect is applied.
     applied: BTreeSet<Arc<str>>,
     /// States that had or may have had an effect, by the entry into them.
-    doubtful: BTreeMap<u64, Arc<str>>,
+    possibly_applied: BTreeMap<u64, Arc<str>>,
     undone: Vec<u64>,
     outcome: Option<Outcome>,
 }
 
-impl World {
-    fn happens(&mut self, event: Event, coin: bool) {
+impl Simulation {
+    fn handle(&mut self, event: Event, coin: bool) {
         self.events.push((self.now_ms, event.clone()));
         for output in self.execution.handle(self.now_ms, event) {
             match output {
@@ -97,7 +97,7 @@ impl World {
                 Output::CancelTask(task) => {
                     // The task may or may not have had its effect.
                     if let Some(request) = self.tasks.remove(&task) {
-                        self.lose(&request, coin);
+                        self.record_possible_effect(&request, coin);
                     }
                 }
                 Output::SetTimer { timer, at_ms } => drop(self.timers.insert(timer, at_ms)),
@@ -108,8 +108,8 @@ impl World {
         }
     }
 
-    fn lose(&mut self, request: &TaskRequest, applied: bool) {
-        self.doubtful.insert(request.entry, Arc::clone(&request.state));
+    fn record_possible_effect(&mut self, request: &TaskRequest, applied: bool) {
+        self.possibly_applied.insert(request.entry, Arc::clone(&request.state));
         if applied {
             self.applied.insert(Arc::clone(&request.state));
         }
@@ -120,27 +120,27 @@ impl World {
         let request = self.tasks.remove(&task).unwrap();
         let failed = |error: &str| Event::TaskFailed { task, error: Some(error.into()), cause: None };
         if request.is_compensation {
-            // Lost now and then, but not as often as it is tried.
+            // Some attempts time out, but never all that the retrier allows.
             if coin && request.attempt < 5 {
-                return self.happens(failed("States.Timeout"), coin);
+                return self.handle(failed("States.Timeout"), coin);
             }
             self.applied.remove(&request.state);
             self.undone.push(request.entry);
-            return self.happens(Event::TaskSucceeded { task, output: Value::Null }, coin);
+            return self.handle(Event::TaskSucceeded { task, output: Value::Null }, coin);
         }
         let attempt = scripts[&*request.state][usize::try_from(request.attempt).unwrap() - 1];
         let event = match attempt {
             Attempt::Refused => failed("SoldOut"),
             Attempt::Lost { applied } => {
-                self.lose(&request, applied);
+                self.record_possible_effect(&request, applied);
                 failed("States.Http.StatusCode.502")
             }
             Attempt::Done => {
-                self.lose(&request, true);
+                self.record_possible_effect(&request, true);
                 Event::TaskSucceeded { task, output: Value::Null }
             }
         };
-        self.happens(event, coin);
+        self.handle(event, coin);
     }
 
     /// Simulates the death of the node: restores the execution from its events.
@@ -164,43 +164,44 @@ proptest! {
         let mut scripts = BTreeMap::new();
         let definition = flow(&parts, "", &mut scripts);
         let machine = Arc::new(StateMachine::new(&Value::parse(&definition.to_string()).unwrap()).unwrap());
-        let mut world = World {
-            execution: Execution::new(Arc::clone(&machine), identity(false)), machine, events: Vec::new(), now_ms: 0, tasks: BTreeMap::new(),
-            timers: BTreeMap::new(), applied: BTreeSet::new(), doubtful: BTreeMap::new(), undone: Vec::new(), outcome: None,
+        let mut simulation = Simulation {
+            execution: Execution::new(Arc::clone(&machine), identity(false)), machine,
+            events: Vec::new(), now_ms: 0, tasks: BTreeMap::new(), timers: BTreeMap::new(),
+            applied: BTreeSet::new(), possibly_applied: BTreeMap::new(), undone: Vec::new(), outcome: None,
         };
-        world.happens(Event::Started { input: Value::Null }, false);
+        simulation.handle(Event::Started { input: Value::Null }, false);
         for (step, choice) in choices.iter().cycle().enumerate().take(10_000) {
-            if world.outcome.is_some() {
+            if simulation.outcome.is_some() {
                 break;
             }
             let coin = choice & 1 == 1;
             if choice % 7 == 0 {
-                world.take_over();
+                simulation.take_over();
             }
             if stops_at == Some(step) {
-                world.happens(Event::Stopped { error: None, cause: None }, coin);
+                simulation.handle(Event::Stopped { error: None, cause: None }, coin);
                 continue;
             }
-            let open = world.tasks.len() + usize::from(!world.timers.is_empty());
+            let open = simulation.tasks.len() + usize::from(!simulation.timers.is_empty());
             let chosen = usize::from(*choice >> 1) % open;
-            if let Some(task) = world.tasks.keys().nth(chosen).copied() {
-                world.end(task, &scripts, coin);
+            if let Some(task) = simulation.tasks.keys().nth(chosen).copied() {
+                simulation.end(task, &scripts, coin);
             } else {
-                let (at_ms, timer) = world.timers.iter().map(|(timer, at_ms)| (*at_ms, *timer)).min().unwrap();
-                world.timers.remove(&timer);
-                world.now_ms = world.now_ms.max(at_ms);
-                world.happens(Event::TimerFired { timer }, coin);
+                let (at_ms, timer) = simulation.timers.iter().map(|(timer, at_ms)| (*at_ms, *timer)).min().unwrap();
+                simulation.timers.remove(&timer);
+                simulation.now_ms = simulation.now_ms.max(at_ms);
+                simulation.handle(Event::TimerFired { timer }, coin);
             }
         }
         let is_compensable = |state: &str| definition_of(&definition, state).get("Compensate").is_some();
-        match world.outcome.unwrap() {
-            Outcome::Succeeded(_) => prop_assert!(world.undone.is_empty()),
+        match simulation.outcome.unwrap() {
+            Outcome::Succeeded(_) => prop_assert!(simulation.undone.is_empty()),
             outcome => {
-                let left: Vec<_> = world.applied.iter().filter(|state| is_compensable(state)).collect();
+                let left: Vec<_> = simulation.applied.iter().filter(|state| is_compensable(state)).collect();
                 prop_assert!(left.is_empty(), "{left:?} stayed applied");
-                let due = world.doubtful.iter().rev().filter(|(_, state)| is_compensable(state));
-                prop_assert_eq!(&world.undone, &due.map(|(entry, _)| *entry).collect::<Vec<_>>());
-                prop_assert_eq!(matches!(outcome, Outcome::Compensated(_)), !world.undone.is_empty());
+                let due = simulation.possibly_applied.iter().rev().filter(|(_, state)| is_compensable(state));
+                prop_assert_eq!(&simulation.undone, &due.map(|(entry, _)| *entry).collect::<Vec<_>>());
+                prop_assert_eq!(matches!(outcome, Outcome::Compensated(_)), !simulation.undone.is_empty());
             }
         }
     }

@@ -43,7 +43,7 @@ fn ordered(masks: &Masks, expected: &[Value], run: &Run) -> Option<String> {
         };
         let mut found = found.clone();
         if ends_map_run(&run.history, at) {
-            // The exit follows from the start or the end of the map's run: both are on record.
+            // The exit follows from the start or the end of the map's run: the recordings have both.
             let (Value::Object(expected), Value::Object(fields)) = (expected, found) else { return None };
             let mut fields = fields.into_fields();
             if let Some(before @ Value::Number(_)) = expected.get("previousEventId")
@@ -57,7 +57,7 @@ fn ordered(masks: &Masks, expected: &[Value], run: &Run) -> Option<String> {
             return Some(format!("event {} {}: {difference}", at + 1, expected.get("type").unwrap()));
         }
     }
-    run.history.get(expected.len()).map(|more| format!("event {more} is too many"))
+    run.history.get(expected.len()).map(|more| format!("event {more} is unexpected"))
 }
 
 fn ends_map_run(history: &[Value], at: usize) -> bool {
@@ -85,7 +85,7 @@ fn unordered(masks: &Masks, expected: &[Value], run: &Run) -> Option<String> {
         left.remove(at);
     }
     let more = left.iter().find(|event| !DROPPED.contains(&event.get("type").and_then(Value::as_str).unwrap()));
-    more.map(|more| format!("event {more} is too many"))
+    more.map(|more| format!("event {more} is unexpected"))
 }
 
 fn plain(event: &Value, without_number: bool) -> Value {

@@ -18,7 +18,7 @@ use crate::cases;
 use crate::stub::{self, identity};
 
 #[test]
-fn a_journal_leads_to_the_same_outputs_again() {
+fn replayed_journal_leads_to_the_same_outputs() {
     for file in ["service-free.jsonl", "lambda.jsonl", "services.jsonl"] {
         for case in cases::read(file) {
             let run = stub::run(&case).unwrap();
@@ -38,7 +38,7 @@ fn outcome(states: &str, input: Value) -> Outcome {
     let mut execution = Execution::new(Arc::new(StateMachine::new(&definition).unwrap()), identity(false));
     match execution.handle(0, Event::Started { input }).pop() {
         Some(Output::Ended(outcome)) => outcome,
-        other => panic!("the execution goes on: {other:?}"),
+        other => panic!("the execution has not ended: {other:?}"),
     }
 }
 
@@ -130,7 +130,7 @@ proptest! {
     #![proptest_config(ProptestConfig { cases: 300, failure_persistence: None, ..ProptestConfig::default() })]
 
     #[test]
-    fn no_definition_is_too_strange(state in values(), input in values()) {
+    fn random_definitions_cause_no_panic(state in values(), input in values()) {
         let definition = Value::object([
             ("StartAt", Value::from("A")),
             ("States", Value::object([("A", state.clone()), ("B", Value::object([("Type", "Succeed")].map(|(k, v)| (k, Value::from(v)))))])),
@@ -142,7 +142,7 @@ proptest! {
     }
 
     #[test]
-    fn no_text_is_too_strange(text in r#"[$a{}\[\]().,:;'"%*@#&|<>=!?~^/\\0-9+\- \n\t-]{0,40}"#) {
+    fn random_texts_cause_no_panic(text in r#"[$a{}\[\]().,:;'"%*@#&|<>=!?~^/\\0-9+\- \n\t-]{0,40}"#) {
         let _ = (Path::parse(&text), Call::parse(&format!("States.Array({text})")), Document::parse(&text));
         if let Ok(expression) = Expression::parse(&text) {
             let random = &mut tiebeam_states::random::Random::new([1, 2]);

@@ -9,5 +9,5 @@ mod jsonata;
 mod limits;
 mod masks;
 mod stub;
-mod trials;
+mod test_state;
 mod validation;

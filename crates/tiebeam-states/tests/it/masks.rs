@@ -28,7 +28,7 @@ impl Masks {
     pub(crate) fn difference(&self, expected: &Value, found: &Value, at: &str) -> Option<String> {
         let differs = || Some(format!("{at}: expected {expected}, found {found}"));
         match (expected, found) {
-            (Value::String(mask), Value::String(text)) if self.fits(mask, text) => None,
+            (Value::String(mask), Value::String(text)) if self.matches_mask(mask, text) => None,
             (Value::Object(_) | Value::Array(_) | Value::Number(_), Value::String(text)) => match Value::parse(text) {
                 Ok(found) if found.kind() == expected.kind() => self.difference(expected, &found, at),
                 _ => differs(),
@@ -49,7 +49,7 @@ impl Masks {
             }
             (Value::String(mask), Value::String(text)) => {
                 match (Value::parse(mask), Value::parse(text)) {
-                    // Texts that are JSON may differ in their blanks.
+                    // Texts that are JSON may differ in their whitespace.
                     (Ok(expected), Ok(found))
                         if !matches!((&expected, &found), (Value::String(_), Value::String(_))) =>
                     {
@@ -58,14 +58,14 @@ impl Masks {
                     _ => differs(),
                 }
             }
-            (Value::String(mask), other) if self.fits(mask, &other.to_string()) => None,
+            (Value::String(mask), other) if self.matches_mask(mask, &other.to_string()) => None,
             _ if expected == found => None,
             _ => differs(),
         }
     }
 
     /// Returns whether `text` matches `mask`, in which masks match anything.
-    fn fits(&self, mask: &str, text: &str) -> bool {
+    fn matches_mask(&self, mask: &str, text: &str) -> bool {
         if mask == text || self.0.iter().any(|word| word == mask) {
             return true;
         }

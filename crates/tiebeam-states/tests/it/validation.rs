@@ -19,7 +19,7 @@ fn definitions_are_accepted_and_refused_as_by_the_reference_validators() {
         if verdict != text(expected, "verdict") {
             return Err(format!("expected {}, found {shown:?}", text(expected, "verdict")));
         }
-        // Where AWS said what is wrong, the words are the same.
+        // If AWS reported a message, ours must be the same.
         let diagnostics = expected.get("diagnostics").and_then(Value::as_array).unwrap_or_default().iter();
         let wanted = diagnostics
             .map(|one| format!("{}: {} at {}", text(one, "code"), text(one, "message"), text(one, "location")));

@@ -27,7 +27,7 @@ impl Arguments {
         }
     }
 
-    /// The items of an array; none if nothing was given.
+    /// The items of an array; `None` if the argument is undefined.
     pub(super) fn items(&mut self) -> Result<Option<Vec<Value>>, Error> {
         match self.next() {
             Data::Undefined => Ok(None),

@@ -136,7 +136,7 @@ fn parse_marker(text: &str) -> Result<Marker, Error> {
     Ok(marker)
 }
 
-/// Most digits that a width can demand.
+/// Maximum number of digits that a width can demand.
 const fn picture_digits_max() -> usize {
     100
 }
@@ -194,7 +194,7 @@ fn component(date: DateTime, component: char) -> i64 {
     }
 }
 
-fn unnamed(component: char) -> Error {
+fn name_modifier_error(component: char) -> Error {
     let message = "The 'name' modifier can only be applied to months and days in the date/time picture string, not";
     Error::new("D3133", format!("{message} {component:?}"))
 }
@@ -220,7 +220,7 @@ fn format_marker(marker: &Marker, date: DateTime, offset: i64) -> Result<String,
     let name = match marker.component {
         'M' | 'x' => MONTHS[index],
         'F' => DAYS[index],
-        other => return Err(unnamed(other)),
+        other => return Err(name_modifier_error(other)),
     };
     Ok(case.apply(name).chars().take(marker.width_max.unwrap_or(usize::MAX)).collect())
 }
@@ -265,12 +265,12 @@ fn format(millis: i64, picture: Option<&str>, timezone: Option<&str>) -> Result<
     Ok(text)
 }
 
-/// The regular expression of what a marker can stand for.
+/// Returns the regular expression that matches the values of a marker.
 fn pattern(marker: &Marker) -> Result<String, Error> {
     let Some(picture) = &marker.integer else {
         return match marker.component {
             'M' | 'x' | 'F' | 'P' => Ok("[a-zA-Z]+".to_owned()),
-            other => Err(unnamed(other)),
+            other => Err(name_modifier_error(other)),
         };
     };
     if matches!(marker.component, 'Z' | 'z') {
@@ -318,7 +318,8 @@ fn read_marker(marker: &Marker, text: &str) -> Option<i64> {
     }
 }
 
-/// Reads a time by picture; what is missing in front is that of `now`. None if the text doesn't fit.
+/// Parses a time with a picture string. Missing leading components are taken from `now`. Returns `None` if the text
+/// doesn't match.
 fn parse(text: &str, picture: &str, now: i64) -> Result<Option<i64>, Error> {
     let parts = parse_picture(picture)?;
     let mut regex = "^".to_owned();

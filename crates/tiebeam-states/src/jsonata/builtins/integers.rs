@@ -6,7 +6,7 @@ use crate::jsonata::error::Error;
 use crate::jsonata::evaluator::Evaluator;
 use crate::value::whole;
 
-const FEW: [&str; 20] = [
+const CARDINALS: [&str; 20] = [
     "Zero",
     "One",
     "Two",
@@ -73,7 +73,7 @@ const ZEROS: [u32; 37] = [
     0x0E50, 0x0ED0, 0x0F20, 0x1040, 0x1090, 0x17E0, 0x1810, 0x1946, 0x19D0, 0x1A80, 0x1A90, 0x1B50, 0x1BB0, 0x1C40,
     0x1C50, 0xA620, 0xA8D0, 0xA900, 0xA9D0, 0xA9F0, 0xAA50, 0xABF0, 0xFF10,
 ];
-/// Largest number that roman numerals, whose length grows with it, are written for.
+/// The largest number that is written in roman numerals, whose length grows with the number.
 const ROMAN_MAX: u64 = 1_000_000;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -112,7 +112,7 @@ pub(super) struct IntegerPicture {
     pub(super) digits_optional: usize,
     /// Separators by the number of digits after them.
     separators: Vec<(usize, char)>,
-    /// The distance of separators that repeat for ever.
+    /// The distance of separators that repeat forever.
     repeat: usize,
 }
 
@@ -164,8 +164,8 @@ impl IntegerPicture {
         };
         parsed.zero = zero;
         let alike = parsed.separators.windows(2).all(|pair| pair[0].1 == pair[1].1);
-        let places: Vec<usize> = parsed.separators.iter().map(|(place, _)| *place).collect();
-        parsed.repeat = if alike { repeating(&places) } else { 0 };
+        let positions: Vec<usize> = parsed.separators.iter().map(|(position, _)| *position).collect();
+        parsed.repeat = if alike { repeating(&positions) } else { 0 };
         Ok(parsed)
     }
 
@@ -199,7 +199,7 @@ impl IntegerPicture {
         for (at, digit) in digits.chars().enumerate() {
             let after = count - at;
             let separator = match self.repeat {
-                0 => self.separators.iter().find(|(place, _)| *place == after),
+                0 => self.separators.iter().find(|(position, _)| *position == after),
                 repeat if after.is_multiple_of(repeat) => self.separators.first(),
                 _ => None,
             };
@@ -237,13 +237,13 @@ impl IntegerPicture {
     }
 }
 
-/// The distance of places that repeat, beginning with the first; 0 if they don't.
-pub(super) fn repeating(places: &[usize]) -> usize {
+/// Returns the interval at which the separator positions repeat, or 0 if they are irregular.
+pub(super) fn repeating(positions: &[usize]) -> usize {
     const fn divisor(a: usize, b: usize) -> usize {
         if b == 0 { a } else { divisor(b, a % b) }
     }
-    let factor = places.iter().copied().fold(0, divisor);
-    if factor > 0 && (1..=places.len()).all(|index| places.contains(&(index * factor))) { factor } else { 0 }
+    let factor = positions.iter().copied().fold(0, divisor);
+    if factor > 0 && (1..=positions.len()).all(|index| positions.contains(&(index * factor))) { factor } else { 0 }
 }
 
 fn letters(mut value: u64) -> String {
@@ -267,14 +267,14 @@ fn roman(mut value: u64) -> String {
 }
 
 fn read_roman(text: &str) -> Option<i64> {
-    let (mut number, mut most) = (0, 1);
+    let (mut number, mut largest) = (0, 1);
     for next in text.chars().rev() {
         let (value, _) = ROMAN.into_iter().find(|(_, numeral)| numeral.len() == 1 && numeral.starts_with(next))?;
         let value = i64::try_from(value).ok()?;
-        if value < most {
+        if value < largest {
             number -= value;
         } else {
-            most = value;
+            largest = value;
             number += value;
         }
     }
@@ -284,7 +284,7 @@ fn read_roman(text: &str) -> Option<i64> {
 /// Writes a number in words, such as `One Hundred and Twenty-Third`.
 fn words(value: u64, ordinal: bool) -> String {
     if value < 20 {
-        let words = if ordinal { ORDINALS } else { FEW };
+        let words = if ordinal { ORDINALS } else { CARDINALS };
         return words[usize::try_from(value).unwrap_or(0)].to_owned();
     }
     if value < 100 {
@@ -313,7 +313,7 @@ fn words(value: u64, ordinal: bool) -> String {
 
 /// All words that numbers are made of, longer ones before those that they begin with.
 pub(super) fn all_words() -> Vec<String> {
-    let plain = FEW.into_iter().chain(ORDINALS).chain(DECADES).chain(MAGNITUDES).chain(["Hundred", "and"]);
+    let plain = CARDINALS.into_iter().chain(ORDINALS).chain(DECADES).chain(MAGNITUDES).chain(["Hundred", "and"]);
     let ieth = DECADES.into_iter().map(|decade| format!("{}ieth", &decade[..decade.len() - 1]));
     let th = MAGNITUDES.into_iter().chain(["Hundred"]).map(|word| format!("{word}th"));
     let mut words: Vec<String> = plain.map(str::to_owned).chain(ieth).chain(th).collect();
@@ -324,7 +324,7 @@ pub(super) fn all_words() -> Vec<String> {
 fn read_words(text: &str) -> Option<i64> {
     let value = |word: &str| {
         let position = |words: &[&str]| words.iter().position(|known| known.eq_ignore_ascii_case(word));
-        if let Some(at) = position(&FEW).or_else(|| position(&ORDINALS)) {
+        if let Some(at) = position(&CARDINALS).or_else(|| position(&ORDINALS)) {
             return i64::try_from(at).ok();
         }
         let plain = word.strip_suffix("th").unwrap_or(word);

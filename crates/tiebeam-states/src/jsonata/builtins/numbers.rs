@@ -14,7 +14,7 @@ fn list(arguments: Vec<Data>) -> Result<Option<Vec<f64>>, Error> {
     Ok(items.map(|items| items.iter().filter_map(Value::as_f64).collect()))
 }
 
-fn of_each(arguments: Vec<Data>, of_all: impl Fn(&[f64]) -> f64) -> Result<Data, Error> {
+fn aggregate(arguments: Vec<Data>, of_all: impl Fn(&[f64]) -> f64) -> Result<Data, Error> {
     match list(arguments)? {
         Some(numbers) if !numbers.is_empty() => finite(of_all(&numbers)),
         _ => Ok(Data::Undefined),
@@ -26,32 +26,32 @@ pub(super) fn sum(_: &mut Evaluator<'_>, arguments: Vec<Data>) -> Result<Data, E
 }
 
 pub(super) fn max(_: &mut Evaluator<'_>, arguments: Vec<Data>) -> Result<Data, Error> {
-    of_each(arguments, |numbers| numbers.iter().copied().fold(f64::NEG_INFINITY, f64::max))
+    aggregate(arguments, |numbers| numbers.iter().copied().fold(f64::NEG_INFINITY, f64::max))
 }
 
 pub(super) fn min(_: &mut Evaluator<'_>, arguments: Vec<Data>) -> Result<Data, Error> {
-    of_each(arguments, |numbers| numbers.iter().copied().fold(f64::INFINITY, f64::min))
+    aggregate(arguments, |numbers| numbers.iter().copied().fold(f64::INFINITY, f64::min))
 }
 
 pub(super) fn average(_: &mut Evaluator<'_>, arguments: Vec<Data>) -> Result<Data, Error> {
     #[expect(clippy::cast_precision_loss, reason = "no list has 2^53 items")]
-    of_each(arguments, |numbers| numbers.iter().sum::<f64>() / numbers.len() as f64)
+    aggregate(arguments, |numbers| numbers.iter().sum::<f64>() / numbers.len() as f64)
 }
 
-fn of_one(arguments: Vec<Data>, of: impl Fn(f64) -> f64) -> Result<Data, Error> {
+fn map_number(arguments: Vec<Data>, of: impl Fn(f64) -> f64) -> Result<Data, Error> {
     Arguments::new(arguments).number().map_or(Ok(Data::Undefined), |number| finite(of(number)))
 }
 
 pub(super) fn floor(_: &mut Evaluator<'_>, arguments: Vec<Data>) -> Result<Data, Error> {
-    of_one(arguments, f64::floor)
+    map_number(arguments, f64::floor)
 }
 
 pub(super) fn ceil(_: &mut Evaluator<'_>, arguments: Vec<Data>) -> Result<Data, Error> {
-    of_one(arguments, f64::ceil)
+    map_number(arguments, f64::ceil)
 }
 
 pub(super) fn abs(_: &mut Evaluator<'_>, arguments: Vec<Data>) -> Result<Data, Error> {
-    of_one(arguments, f64::abs)
+    map_number(arguments, f64::abs)
 }
 
 pub(super) fn sqrt(_: &mut Evaluator<'_>, arguments: Vec<Data>) -> Result<Data, Error> {
@@ -61,7 +61,7 @@ pub(super) fn sqrt(_: &mut Evaluator<'_>, arguments: Vec<Data>) -> Result<Data, 
                 format!("The sqrt function cannot be applied to a negative number: {}", display(&arguments[0]));
             Err(Error::new("D3060", message))
         }
-        _ => of_one(arguments, f64::sqrt),
+        _ => map_number(arguments, f64::sqrt),
     }
 }
 

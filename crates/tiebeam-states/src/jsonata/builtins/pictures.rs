@@ -10,7 +10,7 @@ use crate::jsonata::error::Error;
 use crate::jsonata::evaluator::Evaluator;
 use crate::value::{Fields, Value};
 
-/// Most digits after the point.
+/// Maximum number of digits after the point.
 const FRACTION_MAX: usize = 100;
 
 /// The characters that mean something in a picture.
@@ -51,7 +51,7 @@ impl Symbols {
         self.is_digit(next) || [self.decimal, self.exponent, self.grouping, self.digit, self.pattern].contains(&next)
     }
 
-    /// Digits of a number in the picture's own.
+    /// Converts the ASCII digits of `text` to the digit family of the picture.
     fn digits(&self, text: &str) -> String {
         let own = |next: char| match next.to_digit(10) {
             Some(value) => char::from_u32(u32::from(self.zero) + value).unwrap_or(next),
@@ -61,7 +61,7 @@ impl Symbols {
     }
 }
 
-/// What one picture says, for numbers of one sign.
+/// A parsed sub-picture, for numbers of one sign.
 struct Picture {
     prefix: String,
     suffix: String,
@@ -182,7 +182,7 @@ impl Picture {
     }
 }
 
-/// A broken rule, its code and its text.
+/// Whether a rule is violated, its error code and its message.
 type Rule = (bool, &'static str, &'static str);
 
 fn validate(

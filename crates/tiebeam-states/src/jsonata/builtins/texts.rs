@@ -1,4 +1,4 @@
-//! Functions of texts.
+//! String functions.
 
 use std::sync::Arc;
 
@@ -25,7 +25,11 @@ pub(super) fn string(evaluator: &mut Evaluator<'_>, arguments: Vec<Data>) -> Res
 }
 
 /// Calls `change` with the first argument, if there is one.
-fn of_one(evaluator: &mut Evaluator<'_>, arguments: Vec<Data>, change: impl Fn(&str) -> Value) -> Result<Data, Error> {
+fn map_string(
+    evaluator: &mut Evaluator<'_>,
+    arguments: Vec<Data>,
+    change: impl Fn(&str) -> Value,
+) -> Result<Data, Error> {
     let Some(text) = Arguments::new(arguments).text() else { return Ok(Data::Undefined) };
     // Changing the case can make a text up to three times as long.
     evaluator.count_bytes(3 * text.len())?;
@@ -34,20 +38,20 @@ fn of_one(evaluator: &mut Evaluator<'_>, arguments: Vec<Data>, change: impl Fn(&
 }
 
 pub(super) fn lowercase(evaluator: &mut Evaluator<'_>, arguments: Vec<Data>) -> Result<Data, Error> {
-    of_one(evaluator, arguments, |text| text.to_lowercase().into())
+    map_string(evaluator, arguments, |text| text.to_lowercase().into())
 }
 
 pub(super) fn uppercase(evaluator: &mut Evaluator<'_>, arguments: Vec<Data>) -> Result<Data, Error> {
-    of_one(evaluator, arguments, |text| text.to_uppercase().into())
+    map_string(evaluator, arguments, |text| text.to_uppercase().into())
 }
 
 pub(super) fn length(evaluator: &mut Evaluator<'_>, arguments: Vec<Data>) -> Result<Data, Error> {
-    of_one(evaluator, arguments, |text| text.chars().count().into())
+    map_string(evaluator, arguments, |text| text.chars().count().into())
 }
 
-/// Makes one space of all blanks between words, and none at both ends.
+/// Collapses whitespace between words to one space, and removes it at both ends.
 pub(super) fn trim(evaluator: &mut Evaluator<'_>, arguments: Vec<Data>) -> Result<Data, Error> {
-    of_one(evaluator, arguments, |text| {
+    map_string(evaluator, arguments, |text| {
         let words = text.split([' ', '\t', '\n', '\r']).filter(|word| !word.is_empty());
         words.collect::<Vec<_>>().join(" ").into()
     })
@@ -93,7 +97,7 @@ pub(super) fn pad(evaluator: &mut Evaluator<'_>, arguments: Vec<Data>) -> Result
     Ok(if width > 0.0 { [&*text, &*padding].concat() } else { [&*padding, &*text].concat() }.into())
 }
 
-/// A pattern, or a text that is looked for as it is.
+/// A pattern, or a literal string to search for.
 enum Needle {
     Text(Arc<str>),
     Pattern(Arc<Function>),
@@ -107,7 +111,7 @@ fn needle(argument: Data) -> Result<Needle, Error> {
     }
 }
 
-/// All matches, up to `limit`. One without a character is refused, since the search would never go on.
+/// Returns up to `limit` matches. An empty match is refused, because the search would not advance.
 fn found<'t>(
     evaluator: &mut Evaluator<'_>,
     function: &'t Function,
@@ -172,7 +176,7 @@ pub(super) fn split(evaluator: &mut Evaluator<'_>, arguments: Vec<Data>) -> Resu
     let Some(text) = arguments.text() else { return Ok(Data::Undefined) };
     let separator = needle(arguments.next())?;
     let limit = arguments.next();
-    // A limit is cut to an integer here, while the other functions go on until they reach it.
+    // A limit is cut to an integer here, while the other functions continue until they reach it.
     let limit = limit.as_number().map_or(limit, |limit| limit.floor().into());
     let limit = self::limit(limit, "D3020", "Third argument of split")?;
     evaluator.count_steps(text.len())?;
@@ -218,7 +222,7 @@ pub(super) fn replace(evaluator: &mut Evaluator<'_>, arguments: Vec<Data>) -> Re
             if pattern.is_empty() {
                 return Err(Error::new("D3010", "Second argument of replace function cannot be an empty string"));
             }
-            let replacement = replacement.as_text().ok_or_else(|| not_a_text(&replacement))?;
+            let replacement = replacement.as_text().ok_or_else(|| non_string_replacement_error(&replacement))?;
             for (at, _) in text.match_indices(&*pattern).take(limit) {
                 evaluator.count_bytes(at - start + replacement.len())?;
                 result.push_str(&text[start..at]);
@@ -239,7 +243,7 @@ pub(super) fn replace(evaluator: &mut Evaluator<'_>, arguments: Vec<Data>) -> Re
                             ("groups", groups(&one.groups)),
                         ]);
                         let replaced = evaluator.apply_fitting(replacer, vec![given.into()])?;
-                        result.push_str(replaced.as_text().ok_or_else(|| not_a_text(&replaced))?);
+                        result.push_str(replaced.as_text().ok_or_else(|| non_string_replacement_error(&replaced))?);
                     }
                     other => substitute(other.as_text().unwrap_or_default(), &one, &mut result),
                 }
@@ -253,7 +257,7 @@ pub(super) fn replace(evaluator: &mut Evaluator<'_>, arguments: Vec<Data>) -> Re
     Ok(result.into())
 }
 
-fn not_a_text(found: &Data) -> Error {
+fn non_string_replacement_error(found: &Data) -> Error {
     Error::new("D3012", format!("Attempted to replace a matched string with a non-string value: {}", display(found)))
 }
 
@@ -271,8 +275,8 @@ fn substitute(template: &str, found: &Match<'_>, result: &mut String) {
             rest = after;
         } else {
             // As many digits as the number of groups has; one less if there is no such group.
-            let most = found.groups.len().max(1).to_string().len();
-            let digits = rest.bytes().take(most).take_while(u8::is_ascii_digit).count();
+            let digits_max = found.groups.len().max(1).to_string().len();
+            let digits = rest.bytes().take(digits_max).take_while(u8::is_ascii_digit).count();
             let number = |digits: usize| rest[..digits].parse::<usize>().ok();
             let digits = if digits > 1 && number(digits) > Some(found.groups.len()) { digits - 1 } else { digits };
             match number(digits) {
@@ -289,19 +293,19 @@ fn substitute(template: &str, found: &Match<'_>, result: &mut String) {
 }
 
 pub(super) fn base64_encode(evaluator: &mut Evaluator<'_>, arguments: Vec<Data>) -> Result<Data, Error> {
-    of_one(evaluator, arguments, |text| BASE64.encode(text).into())
+    map_string(evaluator, arguments, |text| BASE64.encode(text).into())
 }
 
 pub(super) fn base64_decode(evaluator: &mut Evaluator<'_>, arguments: Vec<Data>) -> Result<Data, Error> {
-    of_one(evaluator, arguments, |text| {
+    map_string(evaluator, arguments, |text| {
         let bytes = BASE64.decode(text).unwrap_or_default();
         String::from_utf8_lossy(&bytes).into_owned().into()
     })
 }
 
-/// Characters that stay in a part of a URL, beside letters and digits.
+/// The characters that aren't escaped in a URL component, besides letters and digits.
 const COMPONENT: &str = "-_.!~*'()";
-/// Those that stay in a whole URL.
+/// The characters that aren't escaped in a whole URL.
 const URL: &str = "-_.!~*'();/?:@&=+$,#";
 
 fn encode(text: &str, kept: &str) -> Value {
@@ -319,11 +323,11 @@ fn encode(text: &str, kept: &str) -> Value {
 }
 
 pub(super) fn encode_url_component(evaluator: &mut Evaluator<'_>, arguments: Vec<Data>) -> Result<Data, Error> {
-    of_one(evaluator, arguments, |text| encode(text, COMPONENT))
+    map_string(evaluator, arguments, |text| encode(text, COMPONENT))
 }
 
 pub(super) fn encode_url(evaluator: &mut Evaluator<'_>, arguments: Vec<Data>) -> Result<Data, Error> {
-    of_one(evaluator, arguments, |text| encode(text, URL))
+    map_string(evaluator, arguments, |text| encode(text, URL))
 }
 
 /// Decodes all escapes but those of the characters in `kept`.

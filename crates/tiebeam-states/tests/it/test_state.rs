@@ -1,4 +1,4 @@
-//! Single states tried out with made-up replies, as recorded from the TestState call.
+//! Tests single states with mocked replies against recordings of the TestState call.
 
 use tiebeam_states::execution::test_state;
 use tiebeam_states::value::Value;
@@ -15,7 +15,7 @@ fn single_states_answer_as_recorded() {
         match (found, expected.get("error").filter(|error| error.as_object().is_some())) {
             (Ok(found), None) => Masks::of(case).difference(expected, &found, "").map_or(Ok(()), Err),
             (Err(error), Some(expected)) => {
-                // Some messages were recorded with the words of the client around them.
+                // Some messages were recorded with a prefix that the client added.
                 let message = expected.get("message").and_then(Value::as_str).unwrap();
                 let same =
                     message.ends_with(&error.message) && expected.get("code").unwrap().as_str() == Some(error.code);
