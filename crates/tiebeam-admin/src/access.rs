@@ -7,10 +7,10 @@
 //! | anyone else who reaches the HTTP address, also through a reverse proxy | the dashboard's first page, health, metrics, the cluster's state |
 //! | a page of another site, in a browser of any of the above | health, and links to pages |
 //!
-//! Browsers send requests on behalf of any page that they show, so a request from this machine isn't trusted if it names another
-//! site as its origin. The same applies if it addresses this node by a name that another site's DNS may have bound to this address
-//! (DNS rebinding). A link opens a page in a window of its own, which the other site can't read, and no page changes anything when
-//! it is opened.
+//! Browsers send requests on behalf of any page that they show, so a request from this machine isn't trusted if it
+//! names another site as its origin. The same applies if it addresses this node by a name that another site's DNS may
+//! have bound to this address (DNS rebinding). A link opens a page in a window of its own, which the other site can't
+//! read, and no page changes anything when it is opened.
 
 mod audit;
 mod caller;
@@ -30,7 +30,7 @@ pub(crate) use self::caller::Caller;
 use self::caller::required_role;
 pub(crate) use self::origin::HostNames;
 use self::origin::{
-    forwarding_header, is_cross_origin, is_from_loopback, is_local, is_top_level_link, text, without_port,
+    check_local, forwarding_header, header_text, is_cross_origin, is_from_loopback, is_top_level_link, without_port,
 };
 use self::rules::Account;
 pub use self::rules::{AccessControl, AccessRole, AccessRuleError, AccessRules, token_entry};
@@ -41,8 +41,8 @@ use crate::rate_limit::{self, RateLimits};
 /// The cookie with which a browser that signed in sends its token.
 pub(crate) const COOKIE: &str = "tiebeam-token";
 
-/// The wrong tokens that an address may send in a minute. The node ignores further ones, so that nobody can guess a token by
-/// trying.
+/// The number of wrong tokens that an address may send in a minute. The node ignores further ones, so that tokens can't
+/// be guessed by brute force.
 const WRONG_TOKENS_MAX: u32 = 20;
 
 /// Marks a request from an administrator with a certificate. Holds the name in the certificate.
@@ -56,7 +56,7 @@ enum Audience {
     Everyone,
     /// Anyone who reaches the address.
     Readers,
-    /// Programs on this machine, administrators, and those who signed in.
+    /// Programs on this machine, administrators, and signed-in users.
     Trusted,
 }
 
@@ -83,7 +83,7 @@ impl Refusal {
         Self { status: StatusCode::FORBIDDEN, reason: reason.into() }
     }
 
-    fn answer(&self) -> Response {
+    fn to_response(&self) -> Response {
         let mut answer = refused(self.status, &self.reason);
         if self.status == StatusCode::UNAUTHORIZED {
             answer.headers_mut().insert(header::WWW_AUTHENTICATE, HeaderValue::from_static("Bearer"));
@@ -135,7 +135,7 @@ impl Gate {
             return Ok(local_or_unknown(request));
         }
         let from = rate_limit::address(request);
-        // Programs learn that their token is wrong. A browser keeps an old cookie, and can sign in again.
+        // A wrong bearer token is an error. A stale cookie is ignored, so that the browser can sign in again.
         if let Some(token) = bearer_token(request.headers()) {
             let account = self.account(token, from);
             return account.map(Caller::Account).map_err(|(status, reason)| Refusal { status, reason });
@@ -146,13 +146,15 @@ impl Gate {
 
     fn check(&self, request: &Request) -> Result<Caller, Refusal> {
         let rules = self.control.rules();
-        if let Some(from) = rate_limit::address(request).filter(|from| !from.is_loopback() && !rules.admit(*from)) {
+        if let Some(from) =
+            rate_limit::address(request).filter(|from| !from.is_loopback() && !rules.allows_address(*from))
+        {
             return Err(Refusal::forbidden(format!(
                 "{from} may not use this node; hint: add its network to access.networks"
             )));
         }
         let caller = self.caller(request)?;
-        may_pass(&self.names, Audience::of(request.uri().path()), &caller, request).map_err(|refusal| {
+        authorize(&self.names, Audience::of(request.uri().path()), &caller, request).map_err(|refusal| {
             let may_sign_in = caller.role().is_none() && rules.has_accounts() && !is_cross_origin(request.headers());
             let status = if may_sign_in { StatusCode::UNAUTHORIZED } else { refusal.status };
             Refusal { status, ..refusal }
@@ -165,7 +167,7 @@ impl Gate {
 pub(crate) async fn check(State(gate): State<Gate>, mut request: Request, next: Next) -> Response {
     let caller = match gate.check(&request) {
         Ok(caller) => caller,
-        Err(refusal) => return refusal.answer(),
+        Err(refusal) => return refusal.to_response(),
     };
     let change = AuditLog::describe(&caller, &request);
     request.extensions_mut().insert(caller.clone());
@@ -181,33 +183,33 @@ pub(crate) async fn check(State(gate): State<Gate>, mut request: Request, next: 
     answer
 }
 
-/// Passes a request on if a program on this machine sent it. Even public paths need that, since the proxy forwards requests with
-/// an administrator's certificate.
+/// Passes a request on if a program on this machine sent it. Even public paths need that, since the proxy forwards
+/// requests with an administrator's certificate.
 pub(crate) async fn check_trusted(State(names): State<HostNames>, request: Request, next: Next) -> Response {
-    match may_pass(&names, Audience::Trusted, &local_or_unknown(&request), &request) {
+    match authorize(&names, Audience::Trusted, &local_or_unknown(&request), &request) {
         Ok(()) => next.run(request).await,
-        Err(refusal) => refusal.answer(),
+        Err(refusal) => refusal.to_response(),
     }
 }
 
 fn local_or_unknown(request: &Request) -> Caller {
-    if is_local(request).is_ok() { Caller::Local } else { Caller::Unknown }
+    if check_local(request).is_ok() { Caller::Local } else { Caller::Unknown }
 }
 
 fn bearer_token(headers: &HeaderMap) -> Option<&str> {
     // Other schemes don't carry a token of a node. The SDKs of AWS, for example, sign their requests.
-    text(headers, "authorization")?.strip_prefix("Bearer ").map(str::trim)
+    header_text(headers, "authorization")?.strip_prefix("Bearer ").map(str::trim)
 }
 
 fn cookie(headers: &HeaderMap) -> Option<&str> {
-    let cookies = text(headers, "cookie")?.split(';').filter_map(|cookie| cookie.trim().split_once('='));
+    let cookies = header_text(headers, "cookie")?.split(';').filter_map(|cookie| cookie.trim().split_once('='));
     cookies.into_iter().find(|(name, _)| *name == COOKIE).map(|(_, token)| token)
 }
 
-fn may_pass(names: &HostNames, audience: Audience, caller: &Caller, request: &Request) -> Result<(), Refusal> {
+fn authorize(names: &HostNames, audience: Audience, caller: &Caller, request: &Request) -> Result<(), Refusal> {
     let (headers, path) = (request.headers(), request.uri().path());
     if audience == Audience::Trusted {
-        let role = caller.role().ok_or_else(|| Refusal::forbidden(is_local(request).err().unwrap_or_default()))?;
+        let role = caller.role().ok_or_else(|| Refusal::forbidden(check_local(request).err().unwrap_or_default()))?;
         let required = required_role(request.method(), path);
         if role < required {
             return Err(Refusal::forbidden(format!(
@@ -219,9 +221,9 @@ fn may_pass(names: &HostNames, audience: Audience, caller: &Caller, request: &Re
     // This node doesn't know the names of an administrator's machine. `tiebeam proxy` has checked the host there.
     let is_host_checked =
         !matches!(caller, Caller::Certificate(_)) && is_from_loopback(request) && forwarding_header(headers).is_none();
-    match text(headers, "host") {
+    match header_text(headers, "host") {
         None if audience == Audience::Trusted => return Err(Refusal::forbidden("header Host is missing")),
-        Some(host) if is_host_checked && !names.contain(host) => {
+        Some(host) if is_host_checked && !names.contains(host) => {
             return Err(Refusal::forbidden(format!(
                 "{:?} is not a name of this machine; hint: use its address or localhost, or add the name to listen.http_names",
                 without_port(host)
@@ -231,7 +233,7 @@ fn may_pass(names: &HostNames, audience: Audience, caller: &Caller, request: &Re
     }
     let is_link = is_page(path) && is_top_level_link(request);
     if audience != Audience::Everyone && !is_link && is_cross_origin(headers) {
-        let origin = text(headers, "origin").map(|origin| format!(" ({origin})")).unwrap_or_default();
+        let origin = header_text(headers, "origin").map(|origin| format!(" ({origin})")).unwrap_or_default();
         let reason = format!("pages of other sites{origin} may not use this node; hint: open the node's own address");
         return Err(Refusal::forbidden(reason));
     }
@@ -251,8 +253,8 @@ mod tests {
 
     use super::*;
 
-    const HERE: &str = "127.0.0.1:9";
-    const ELSEWHERE: &str = "10.0.0.1:9";
+    const LOCAL: &str = "127.0.0.1:9";
+    const REMOTE: &str = "10.0.0.1:9";
 
     fn request(from: &str, method: &str, path: &str, headers: &[(&str, &str)]) -> Request {
         let mut request = Request::builder().method(method).uri(path);
@@ -262,16 +264,17 @@ mod tests {
         for (name, value) in headers {
             request = request.header(*name, *value);
         }
-        let mut request = request.body(Body::empty()).expect("it is a request");
-        request.extensions_mut().insert(ConnectInfo::<SocketAddr>(from.parse().expect("it is an address")));
+        let mut request = request.body(Body::empty()).expect("the request is valid");
+        request.extensions_mut().insert(ConnectInfo::<SocketAddr>(from.parse().expect("the address is valid")));
         request
     }
 
     async fn answer(request: Request) -> StatusCode {
-        answer_of(&Gate::new(HostNames::new(vec!["ops.example".to_owned()]), AccessControl::default()), request).await
+        status_at_gate(&Gate::new(HostNames::new(vec!["ops.example".to_owned()]), AccessControl::default()), request)
+            .await
     }
 
-    async fn answer_of(gate: &Gate, request: Request) -> StatusCode {
+    async fn status_at_gate(gate: &Gate, request: Request) -> StatusCode {
         let router = Router::new()
             .route("/{*path}", any(|| async {}))
             .route("/", any(|| async {}))
@@ -291,32 +294,33 @@ mod tests {
     /// Fails if another machine can read keys, or if an administrator can't.
     #[tokio::test]
     async fn other_machines_only_read_unless_they_have_a_certificate() {
-        assert!(is_allowed(HERE, "PUT", "/api/kv/a", &[]).await);
+        assert!(is_allowed(LOCAL, "PUT", "/api/kv/a", &[]).await);
         assert!(is_allowed("[::ffff:127.0.0.1]:9", "GET", "/api/kv/a", &[]).await);
-        assert!(!is_allowed(ELSEWHERE, "GET", "/api/kv/a", &[]).await);
+        assert!(!is_allowed(REMOTE, "GET", "/api/kv/a", &[]).await);
         for path in ["/", "/events", "/metrics", "/api/health", "/api/live", "/api/cluster", "/api/apps/flights"] {
-            assert!(is_allowed(ELSEWHERE, "GET", path, &[("host", "core-1.example:4000")]).await, "{path}");
+            assert!(is_allowed(REMOTE, "GET", path, &[("host", "core-1.example:4000")]).await, "{path}");
         }
-        let mut admin = request(ELSEWHERE, "PUT", "/api/kv/a", &[("host", "laptop.example:4000")]);
+        let mut admin = request(REMOTE, "PUT", "/api/kv/a", &[("host", "laptop.example:4000")]);
         admin.extensions_mut().insert(Admin("ada".into()));
         assert_eq!(answer(admin).await, StatusCode::OK);
-        let mut unknown = request(HERE, "GET", "/api/kv/a", &[]);
+        let mut unknown = request(LOCAL, "GET", "/api/kv/a", &[]);
         unknown.extensions_mut().remove::<ConnectInfo<SocketAddr>>();
         assert_eq!(answer(unknown).await, StatusCode::FORBIDDEN);
     }
 
-    /// Fails if visitors of a reverse proxy on this machine have the rights of its users, or if they can't see the dashboard.
+    /// Fails if visitors of a reverse proxy on this machine have the rights of its users, or if they can't see the
+    /// dashboard.
     #[tokio::test]
     async fn requests_through_a_reverse_proxy_only_read() {
         for header in ["forwarded", "x-forwarded-for", "x-forwarded-host", "x-forwarded-proto", "x-real-ip", "via"] {
             let headers = [(header, "203.0.113.9"), ("host", "dashboard.example")];
-            assert!(!is_allowed(HERE, "GET", "/api/kv/a", &headers[..1]).await, "{header}");
-            assert!(!is_allowed(HERE, "POST", "/api/hand-over", &headers[..1]).await, "{header}");
-            assert!(is_allowed(HERE, "GET", "/", &headers).await, "{header}");
-            assert!(is_allowed(HERE, "GET", "/events", &headers).await, "{header}");
+            assert!(!is_allowed(LOCAL, "GET", "/api/kv/a", &headers[..1]).await, "{header}");
+            assert!(!is_allowed(LOCAL, "POST", "/api/hand-over", &headers[..1]).await, "{header}");
+            assert!(is_allowed(LOCAL, "GET", "/", &headers).await, "{header}");
+            assert!(is_allowed(LOCAL, "GET", "/events", &headers).await, "{header}");
         }
         // nginx adds no header unless it is configured to.
-        let mut plain = request(HERE, "GET", "/api/kv/a", &[]);
+        let mut plain = request(LOCAL, "GET", "/api/kv/a", &[]);
         *plain.version_mut() = Version::HTTP_10;
         assert_eq!(answer(plain).await, StatusCode::FORBIDDEN);
     }
@@ -331,7 +335,8 @@ mod tests {
             &[("sec-fetch-site", "cross-site")],
             &[("sec-fetch-site", "same-site")],
             &[("sec-fetch-site", "same-origin"), ("origin", "http://other.example")],
-            // A name of another site that resolves to this address. The browser considers the page and the node one site.
+            // A name of another site that resolves to this address. The browser considers the page and the node one
+            // site.
             &[
                 ("host", "other.example:4000"),
                 ("origin", "http://other.example:4000"),
@@ -350,15 +355,15 @@ mod tests {
         ];
         for headers in foreign {
             for (method, path) in requests {
-                assert!(!is_allowed(HERE, method, path, headers).await, "{method} {path} with {headers:?}");
+                assert!(!is_allowed(LOCAL, method, path, headers).await, "{method} {path} with {headers:?}");
             }
         }
         let link = [("sec-fetch-site", "cross-site"), ("sec-fetch-mode", "navigate")];
-        assert!(is_allowed(HERE, "GET", "/", &link).await);
-        assert!(!is_allowed(HERE, "GET", "/events", &link).await);
-        assert!(!is_allowed(HERE, "GET", "/api/copy", &link).await);
-        assert!(!is_allowed(HERE, "POST", "/", &link).await);
-        assert!(is_allowed(HERE, "GET", "/api/health", &[("origin", "http://other.example")]).await);
+        assert!(is_allowed(LOCAL, "GET", "/", &link).await);
+        assert!(!is_allowed(LOCAL, "GET", "/events", &link).await);
+        assert!(!is_allowed(LOCAL, "GET", "/api/copy", &link).await);
+        assert!(!is_allowed(LOCAL, "POST", "/", &link).await);
+        assert!(is_allowed(LOCAL, "GET", "/api/health", &[("origin", "http://other.example")]).await);
     }
 
     /// Fails if the dashboard, or a page that the node itself serves, is taken for another site.
@@ -373,7 +378,7 @@ mod tests {
         ];
         for headers in own {
             for (method, path) in [("GET", "/"), ("GET", "/events"), ("PUT", "/api/kv/a")] {
-                assert!(is_allowed(HERE, method, path, headers).await, "{method} {path} with {headers:?}");
+                assert!(is_allowed(LOCAL, method, path, headers).await, "{method} {path} with {headers:?}");
             }
         }
     }
@@ -383,27 +388,27 @@ mod tests {
     async fn other_sites_only_link_to_pages() {
         let link = |dest| [("sec-fetch-site", "cross-site"), ("sec-fetch-mode", "navigate"), ("sec-fetch-dest", dest)];
         for path in crate::dashboard::address::PAGES {
-            assert!(is_allowed(HERE, "GET", path, &link("document")).await, "{path}");
+            assert!(is_allowed(LOCAL, "GET", path, &link("document")).await, "{path}");
             for dest in ["iframe", "frame", "embed", "object", "empty"] {
-                assert!(!is_allowed(HERE, "GET", path, &link(dest)).await, "{path} as {dest}");
+                assert!(!is_allowed(LOCAL, "GET", path, &link(dest)).await, "{path} as {dest}");
             }
             for method in ["POST", "PUT", "DELETE", "HEAD"] {
-                assert!(!is_allowed(HERE, method, path, &link("document")).await, "{method} {path}");
+                assert!(!is_allowed(LOCAL, method, path, &link("document")).await, "{method} {path}");
             }
         }
         for path in ["/metrics", "/api/cluster", "/api/apps/flights", "/step-down", "/sign-out", "/events/keys"] {
-            assert!(!is_allowed(HERE, "GET", path, &link("document")).await, "{path}");
+            assert!(!is_allowed(LOCAL, "GET", path, &link("document")).await, "{path}");
         }
     }
 
     fn gate(networks: &[&str]) -> Gate {
         let tokens = AccessRole::ALL.map(|role| (role.to_string(), token_entry(role, role.as_str())));
         let networks: Vec<String> = networks.iter().map(|network| (*network).to_owned()).collect();
-        let rules = AccessRules::new(&tokens.into(), &networks, 0).expect("they are rules");
+        let rules = AccessRules::new(&tokens.into(), &networks, 0).expect("the rules are valid");
         Gate::new(HostNames::default(), AccessControl::new(rules))
     }
 
-    /// Fails if somebody who signed in on another machine may do less or more than the role says.
+    /// Fails if a signed-in user on another machine may do less or more than the role allows.
     #[tokio::test]
     async fn tokens_have_the_rights_of_their_role() {
         let gate = gate(&[]);
@@ -413,40 +418,40 @@ mod tests {
                 let headers = [(headers.0, headers.1.as_str())];
                 for (needed, (method, path)) in requests.into_iter().enumerate() {
                     let expected = if number >= needed { StatusCode::OK } else { StatusCode::FORBIDDEN };
-                    let answer = answer_of(&gate, request(ELSEWHERE, method, path, &headers)).await;
+                    let answer = status_at_gate(&gate, request(REMOTE, method, path, &headers)).await;
                     assert_eq!(answer, expected, "{method} {path} with {headers:?}");
                     // A local user who signs in has only the permissions of the role.
-                    assert_eq!(answer_of(&gate, request(HERE, method, path, &headers)).await, expected);
+                    assert_eq!(status_at_gate(&gate, request(LOCAL, method, path, &headers)).await, expected);
                 }
                 let foreign = [headers[0], ("sec-fetch-site", "cross-site")];
-                let answer = answer_of(&gate, request(ELSEWHERE, "GET", "/api/kv/a", &foreign)).await;
+                let answer = status_at_gate(&gate, request(REMOTE, "GET", "/api/kv/a", &foreign)).await;
                 assert_eq!(answer, StatusCode::FORBIDDEN, "another site uses the cookie");
             }
         }
-        assert_eq!(answer_of(&gate, request(ELSEWHERE, "GET", "/api/kv/a", &[])).await, StatusCode::UNAUTHORIZED);
-        assert_eq!(answer_of(&gate, request(HERE, "PUT", "/api/kv/a", &[])).await, StatusCode::OK);
+        assert_eq!(status_at_gate(&gate, request(REMOTE, "GET", "/api/kv/a", &[])).await, StatusCode::UNAUTHORIZED);
+        assert_eq!(status_at_gate(&gate, request(LOCAL, "PUT", "/api/kv/a", &[])).await, StatusCode::OK);
         let changes: Vec<_> = gate.audit.newest().into_iter().map(|change| (change.by, change.path)).collect();
         assert!(changes.contains(&("operator".to_owned(), "/api/kv/a".to_owned())), "{changes:?}");
     }
 
-    /// Fails if somebody can try tokens until one fits.
+    /// Fails if tokens can be guessed by brute force.
     #[tokio::test]
-    async fn many_wrong_tokens_end_the_attempts_of_an_address() {
+    async fn address_is_throttled_after_too_many_wrong_tokens() {
         let gate = gate(&[]);
-        let ask = |from, token| answer_of(&gate, request(from, "GET", "/keys", &[("authorization", token)]));
+        let ask = |from, token| status_at_gate(&gate, request(from, "GET", "/keys", &[("authorization", token)]));
         for _ in 0..WRONG_TOKENS_MAX {
-            assert_eq!(ask(ELSEWHERE, "Bearer wrong").await, StatusCode::UNAUTHORIZED);
+            assert_eq!(ask(REMOTE, "Bearer wrong").await, StatusCode::UNAUTHORIZED);
         }
-        assert_eq!(ask(ELSEWHERE, "Bearer viewer").await, StatusCode::TOO_MANY_REQUESTS);
+        assert_eq!(ask(REMOTE, "Bearer viewer").await, StatusCode::TOO_MANY_REQUESTS);
         assert_eq!(ask("10.0.0.2:9", "Bearer viewer").await, StatusCode::OK);
-        assert_eq!(ask(HERE, "AWS4-HMAC-SHA256 Credential=a").await, StatusCode::OK);
+        assert_eq!(ask(LOCAL, "AWS4-HMAC-SHA256 Credential=a").await, StatusCode::OK);
     }
 
     #[tokio::test]
     async fn machines_outside_of_the_networks_are_refused() {
         let gate = gate(&["10.0.0.0/8"]);
-        let ask = |from| answer_of(&gate, request(from, "GET", "/api/health", &[]));
-        assert_eq!([ask(ELSEWHERE).await, ask(HERE).await], [StatusCode::OK; 2]);
+        let ask = |from| status_at_gate(&gate, request(from, "GET", "/api/health", &[]));
+        assert_eq!([ask(REMOTE).await, ask(LOCAL).await], [StatusCode::OK; 2]);
         assert_eq!(ask("192.0.2.1:9").await, StatusCode::FORBIDDEN);
     }
 }

@@ -28,7 +28,7 @@ pub(crate) struct ListQuery {
     /// The number of busiest actors to return, instead of all in order.
     top: Option<u32>,
     /// How long the busiest actors are measured, in milliseconds.
-    #[serde(default = "second")]
+    #[serde(default = "default_ms")]
     ms: u64,
     /// `queue` ranks actors by the length of their queues instead of the messages that they handled.
     #[serde(default)]
@@ -41,7 +41,7 @@ pub(crate) struct TraceQuery {
     events: Option<u64>,
 }
 
-const fn second() -> u64 {
+const fn default_ms() -> u64 {
     1000
 }
 

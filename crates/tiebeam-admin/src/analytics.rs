@@ -1,6 +1,7 @@
-//! Numbers over the workflows of the cluster: totals, success rate, durations, and how they change.
+//! Statistics of the workflows of the cluster: totals, success rate, durations, and how they change.
 //!
-//! Totals are exact, since each partition counts. Durations and trends come from the newest [`sample::INSTANCES_MAX`] instances.
+//! Totals are exact, since each partition counts. Durations and trends come from the newest [`sample::INSTANCES_MAX`]
+//! instances.
 
 mod export;
 mod sample;
@@ -69,7 +70,7 @@ mod tests {
     use super::*;
     use crate::analytics::statistics::tests::finished;
 
-    /// Fails if programs that read the documented names get others, or if 100 % is shown though one failed.
+    /// Fails if programs that read the documented names get different ones, or if 100 % is shown though one failed.
     #[test]
     fn summary_and_trends_have_the_documented_fields() {
         let counts = Counts { started: 20_001, completed: 20_000, failed: 1, ..Counts::default() };
@@ -85,7 +86,7 @@ mod tests {
     }
 
     #[test]
-    fn nothing_finished_is_no_success_rate() {
+    fn success_rate_is_null_until_an_instance_finishes() {
         let sample = Sample { counts: Counts::default(), instances: Vec::new(), read_ms: 0 };
         assert_eq!(summary_of(&sample)["success_rate"], serde_json::Value::Null);
     }

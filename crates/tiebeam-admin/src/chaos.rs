@@ -1,4 +1,4 @@
-//! Starts and stops chaos mode for the whole cluster, and counts what becomes of workflows meanwhile.
+//! Starts and stops chaos mode for the whole cluster, and counts the outcomes of workflows meanwhile.
 
 use axum::extract::{Query, State};
 use axum::http::StatusCode;
@@ -40,7 +40,7 @@ pub(crate) enum ChaosError {
 }
 
 #[derive(Debug, Deserialize)]
-struct Start {
+struct StartQuery {
     level: String,
     ms: Option<i64>,
 }
@@ -50,25 +50,25 @@ pub(crate) fn routes() -> Router<ServerState> {
 }
 
 async fn show(State(shared): State<ServerState>) -> Response {
-    answer(view(&shared).await)
+    to_response(view(&shared).await)
 }
 
 async fn begin(
     State(shared): State<ServerState>,
     Extension(caller): Extension<Caller>,
-    Query(Start { level, ms }): Query<Start>,
+    Query(StartQuery { level, ms }): Query<StartQuery>,
 ) -> Response {
     match level.parse::<ChaosLevel>() {
-        Ok(level) => answer(start(&shared, level, ms, caller.name()).await),
+        Ok(level) => to_response(start(&shared, level, ms, caller.name()).await),
         Err(error) => refused(StatusCode::BAD_REQUEST, &format!("{error}")),
     }
 }
 
 async fn end(State(shared): State<ServerState>, Extension(caller): Extension<Caller>) -> Response {
-    answer(stop(&shared, caller.name()).await)
+    to_response(stop(&shared, caller.name()).await)
 }
 
-fn answer(result: Result<ChaosView, ChaosError>) -> Response {
+fn to_response(result: Result<ChaosView, ChaosError>) -> Response {
     let status = match &result {
         Ok(view) => return Json(view).into_response(),
         Err(ChaosError::NotAllowed) => StatusCode::CONFLICT,

@@ -1,8 +1,8 @@
-//! Serves HTTP connections and limits their number. Each one takes a file descriptor, and the node also needs some for its log, its
-//! snapshots and its connections to other nodes.
+//! Serves HTTP connections and limits their number. Each one takes a file descriptor, and the node also needs some for
+//! its log, its snapshots and its connections to other nodes.
 //!
-//! At the limit, a new connection replaces the one that has been idle for longest. If all are busy with requests, the new one gets
-//! 503.
+//! At the limit, a new connection replaces the one that has been idle for longest. If all are busy with requests, the
+//! new one gets 503.
 
 use std::collections::BTreeMap;
 use std::convert::Infallible;
@@ -36,8 +36,8 @@ use crate::problem::refused;
 /// The default of [`Bound::connections_max`](crate::Bound::connections_max).
 pub const CONNECTIONS_MAX: usize = 1024;
 
-/// How long a connection may be open without a request. Load balancers close theirs after a minute. The longer timeout here ensures
-/// that they never send a request on a connection that is being closed.
+/// How long a connection may be open without a request. Load balancers close theirs after a minute. The longer timeout
+/// here ensures that they never send a request on a connection that is being closed.
 const IDLE_TIMEOUT: Duration = Duration::from_secs(75);
 
 /// How long a client may pause while it sends the body of a request.
@@ -122,7 +122,7 @@ impl Connections {
 
     fn handle(&self, stream: TcpStream, from: SocketAddr, router: &Router) {
         let unacknowledged_ms = u32::try_from(UNACKNOWLEDGED_TIMEOUT.as_millis()).unwrap_or(u32::MAX);
-        // These options are optional.
+        // The connection also works without these options.
         let _ = setsockopt(&stream, sockopt::TcpUserTimeout, &unacknowledged_ms);
         let _ = stream.set_nodelay(true);
         if let Some(slot) = self.acquire_slot() {
@@ -227,7 +227,7 @@ async fn serve(stream: TcpStream, from: SocketAddr, router: Router, slot: Connec
     let mut builder = http1::Builder::new();
     builder.timer(TokioTimer::new()).header_read_timeout(IDLE_TIMEOUT);
     let mut connection = pin!(builder.serve_connection(TokioIo::new(stream), answer));
-    // An error is the client's: it disconnected or sent invalid HTTP.
+    // Errors are the client's fault: it disconnected or sent invalid HTTP.
     tokio::select! {
         _ = connection.as_mut() => {}
         () = slot.close.notified() => {
@@ -261,7 +261,7 @@ fn with_read_timeout(body: Incoming) -> Body {
         match tiebeam_world::timeout(BODY_PAUSE_MAX, pieces.next()).await {
             Ok(piece) => piece.map(|piece| (piece.map_err(io::Error::other), Some(pieces))),
             Err(_) => {
-                let reason = format!("no more of the body came for {} s", BODY_PAUSE_MAX.as_secs());
+                let reason = format!("request body stalled for {} s", BODY_PAUSE_MAX.as_secs());
                 Some((Err(io::Error::new(io::ErrorKind::TimedOut, reason)), None))
             }
         }
@@ -311,36 +311,39 @@ mod tests {
         (connections, address, serve)
     }
 
-    async fn ask(stream: &mut TcpStream, path: &str) -> String {
-        stream.write_all(format!("GET {path} HTTP/1.1\r\nHost: here\r\n\r\n").as_bytes()).await.expect("it is open");
+    async fn send_get(stream: &mut TcpStream, path: &str) -> String {
+        stream
+            .write_all(format!("GET {path} HTTP/1.1\r\nHost: here\r\n\r\n").as_bytes())
+            .await
+            .expect("the connection is open");
         let mut answer = vec![0; 1024];
-        let count = stream.read(&mut answer).await.expect("it is open");
-        String::from_utf8(answer[..count].to_vec()).expect("it is text")
+        let count = stream.read(&mut answer).await.expect("the connection is open");
+        String::from_utf8(answer[..count].to_vec()).expect("the body is UTF-8")
     }
 
     /// Fails if idle clients can keep others out, or if a busy one loses its connection to a new one.
     #[tokio::test]
     async fn new_connections_replace_idle_ones() {
         let (connections, address, _serve) = start(2).await;
-        let connect = async || TcpStream::connect(address).await.expect("it listens");
+        let connect = async || TcpStream::connect(address).await.expect("the server listens");
         let (mut busy, mut idle) = (connect().await, connect().await);
-        assert!(ask(&mut busy, "/slow").await.starts_with("HTTP/1.1 200"));
-        assert!(ask(&mut idle, "/").await.ends_with("here"));
+        assert!(send_get(&mut busy, "/slow").await.starts_with("HTTP/1.1 200"));
+        assert!(send_get(&mut idle, "/").await.ends_with("here"));
         for _ in 0..5 {
             let mut next = connect().await;
-            assert!(ask(&mut next, "/").await.ends_with("here"));
+            assert!(send_get(&mut next, "/").await.ends_with("here"));
             assert_eq!(idle.read(&mut [0]).await.expect("it is closed in order"), 0);
             assert_eq!(connections.open().connections.len(), 2);
             idle = next;
         }
-        assert!(ask(&mut idle, "/slow").await.starts_with("HTTP/1.1 200"));
-        let refused = ask(&mut connect().await, "/").await;
+        assert!(send_get(&mut idle, "/slow").await.starts_with("HTTP/1.1 200"));
+        let refused = send_get(&mut connect().await, "/").await;
         assert!(refused.starts_with("HTTP/1.1 503") && refused.contains("all 2 HTTP connections"), "{refused}");
         drop(busy);
         while connections.open().connections.len() == 2 {
             tokio::task::yield_now().await;
         }
-        assert!(ask(&mut connect().await, "/").await.ends_with("here"));
+        assert!(send_get(&mut connect().await, "/").await.ends_with("here"));
         let mut scrape = Scrape::default();
         connections.measure(&mut scrape);
         assert!(scrape.into_text().contains("tiebeam_admin_refused_connections_total 1"));
@@ -350,14 +353,17 @@ mod tests {
     #[tokio::test(start_paused = true)]
     async fn connections_of_silent_clients_are_closed() {
         let (_, address, _serve) = start(9).await;
-        for begun in ["", "GET / HT", "PUT /put HTTP/1.1\r\nHost: here\r\nContent-Length: 9\r\n\r\nhalf"] {
-            let mut client = TcpStream::connect(address).await.expect("it listens");
-            client.write_all(begun.as_bytes()).await.expect("it is open");
+        for partial_request in ["", "GET / HT", "PUT /put HTTP/1.1\r\nHost: here\r\nContent-Length: 9\r\n\r\nhalf"] {
+            let mut client = TcpStream::connect(address).await.expect("the server listens");
+            client.write_all(partial_request.as_bytes()).await.expect("the connection is open");
             let mut answer = Vec::new();
             // The connection may also end with an error.
             let _ = client.read_to_end(&mut answer).await;
-            let answer = String::from_utf8(answer).expect("it is text");
-            assert!(answer.is_empty() || answer.starts_with("HTTP/1.1 4"), "{begun:?} is answered with {answer:?}");
+            let answer = String::from_utf8(answer).expect("the body is UTF-8");
+            assert!(
+                answer.is_empty() || answer.starts_with("HTTP/1.1 4"),
+                "{partial_request:?} is answered with {answer:?}"
+            );
         }
     }
 }

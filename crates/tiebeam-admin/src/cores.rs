@@ -22,15 +22,15 @@ pub(crate) async fn add(
     Query(query): Query<AddQuery>,
 ) -> Response {
     let change = query.of.map_or(CoreChange::Add(new), |old| CoreChange::Replace { old, new });
-    answer(&shared, change).await
+    apply_change(&shared, change).await
 }
 
 /// Removes a node for good.
 pub(crate) async fn remove(State(shared): State<ServerState>, Path(node): Path<u64>) -> Response {
-    answer(&shared, CoreChange::Remove(node)).await
+    apply_change(&shared, CoreChange::Remove(node)).await
 }
 
-async fn answer(shared: &ServerState, change: CoreChange) -> Response {
+async fn apply_change(shared: &ServerState, change: CoreChange) -> Response {
     match shared.source.change_cores(change).await {
         Ok(()) => StatusCode::NO_CONTENT.into_response(),
         Err(reason) => refused(StatusCode::CONFLICT, &reason),

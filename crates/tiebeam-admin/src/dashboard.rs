@@ -1,7 +1,7 @@
-//! Pages for people: they show the state of the cluster and its failures, and offer actions.
+//! The dashboard's pages. They show the state of the cluster and its failures, and offer actions.
 //!
-//! Each page is rendered on the server from the functions behind the JSON API, and works without scripts. With them, the browser
-//! follows `/events`, which sends the parts of its page that changed.
+//! Each page is rendered on the server from the functions behind the JSON API, and works without scripts. With them,
+//! the browser follows `/events`, which sends the parts of its page that changed.
 //!
 //! To add a page, write a function that returns a [`View`], and add it to [`view`], [`address::PAGES`] and [`routes`].
 
@@ -67,7 +67,7 @@ use crate::server_state::ServerState;
 pub(crate) fn routes() -> Router<ServerState> {
     Router::new()
         .route("/", get(show))
-        .route("/events", get(first_events))
+        .route("/events", get(overview_events))
         .route("/events/{page}", get(events))
         .route("/actors", get(show))
         .route("/actor", get(show))
@@ -97,24 +97,24 @@ async fn view(shared: &ServerState, address: &Address) -> Result<View, PageError
     match address.page() {
         "" => Ok(cluster::view(shared).await),
         "actors" => actors::list(shared, address).await,
-        "actor" => actors::one(shared, address).await,
+        "actor" => actors::detail(shared, address).await,
         "topics" => topics::list(shared, address).await,
-        "topic" => topics::one(shared, address).await,
+        "topic" => topics::detail(shared, address).await,
         "keys" => keys::list(shared, address).await,
-        "key" => keys::one(shared, address).await,
+        "key" => keys::detail(shared, address).await,
         "settings" => settings::list(shared, address).await,
-        "setting" => settings::one(shared, address).await,
+        "setting" => settings::detail(shared, address).await,
         "pipelines" => Ok(pipelines::view(shared)),
         "services" => Ok(services::list(shared, address).await),
         "workflows" => workflows::list(shared, address).await,
-        "workflow" => workflow::one(shared, address).await,
-        "definition" => definition::one(shared, address).await,
+        "workflow" => workflow::detail(shared, address).await,
+        "definition" => definition::detail(shared, address).await,
         "dead-letters" => dead_letters::list(shared, address).await,
         "analytics" => analytics::view(shared).await,
         "api" => Ok(api::view()),
         "audit" => audit::list(shared, address),
-        "chaos" => chaos::one(shared).await,
-        "demo" => demo::one(shared).await,
+        "chaos" => chaos::view(shared).await,
+        "demo" => demo::view(shared).await,
         "sign-in" => Ok(sign_in::view("", "")),
         other => Err(PageError::NotFound(format!("there is no page {other:?}"))),
     }
@@ -159,7 +159,7 @@ async fn change(
             "key" => keys::change(&shared, &address, &fields).await,
             "setting" => settings::change(&shared, &address, &fields).await,
             "workflow" => workflow::change(&shared, &address, &fields).await,
-            other => Err(PageError::NotFound(format!("page {other:?} changes nothing"))),
+            other => Err(PageError::NotFound(format!("page {other:?} has no actions"))),
         }
     };
     match Box::pin(done).await {
@@ -189,12 +189,12 @@ fn error_page(status: StatusCode, reason: &str) -> Response {
         _ => "The cluster doesn't answer",
     };
     let back = html! { p.problem role="alert" { (reason) } p { a href="./" { "Back to the cluster" } } };
-    let view = View::new("none", title).part("reason", back).still();
+    let view = View::new("none", title).part("reason", back).without_live_updates();
     (status, frame::headers(), frame::document(&Address::default(), &view, None, &html! {}, "")).into_response()
 }
 
 /// Sends the changes of the first page, which anyone may see.
-async fn first_events(State(shared): State<ServerState>, uri: Uri) -> Response {
+async fn overview_events(State(shared): State<ServerState>, uri: Uri) -> Response {
     changes(&shared, Address::new("", &uri))
 }
 
@@ -211,13 +211,13 @@ fn changes(shared: &ServerState, address: Address) -> Response {
         return (StatusCode::SERVICE_UNAVAILABLE, "too many watchers of this node\n").into_response();
     };
     let name = address.to_string();
-    let renders = shared.clone();
+    let render_state = shared.clone();
     let render = move || {
-        let (shared, address) = (renders.clone(), address.clone());
+        let (shared, address) = (render_state.clone(), address.clone());
         async move { parts(&shared, &address).await }
     };
     let events = shared.live.watch(&name, render).map(move |parts| {
-        let _watches = &permit;
+        let _permit = &permit;
         let parts: Vec<_> = parts.iter().map(|Part { id, html }| json!({ "id": id, "html": &**html })).collect();
         let message = json!({ "build": *frame::BUILD, "parts": parts });
         // JSON, since events can't have carriage returns and data may.
@@ -233,14 +233,15 @@ async fn parts(shared: &ServerState, address: &Address) -> Result<Vec<Part>, Par
     view.map(|view| view.parts).map_err(|reason| Part { id: "error", html: Arc::from(error(reason)) })
 }
 
-/// Answers a browser that can't open a page with a readable page instead of JSON, and with the sign-in form if it has to sign in.
+/// Answers a browser that can't open a page with a readable page instead of JSON, and with the sign-in form if it has
+/// to sign in.
 pub(crate) async fn readable_errors(request: Request, next: Next) -> Response {
     let accepts = request.headers().get(header::ACCEPT).and_then(|accept| accept.to_str().ok());
-    let is_person = is_page(request.uri().path()) && accepts.is_some_and(|accept| accept.contains("text/html"));
+    let is_browser_page = is_page(request.uri().path()) && accepts.is_some_and(|accept| accept.contains("text/html"));
     let address = Address::new(request.uri().path().trim_start_matches('/'), request.uri());
     let answer = next.run(request).await;
     let is_problem = answer.headers().get(header::CONTENT_TYPE).is_some_and(|of| of == PROBLEM_JSON);
-    if !is_person || !is_problem {
+    if !is_browser_page || !is_problem {
         return answer;
     }
     let status = answer.status();

@@ -8,8 +8,8 @@ use axum::response::sse::{Event, KeepAlive, Sse};
 use axum::response::{IntoResponse, Response};
 use futures::Stream;
 
-/// How often a stream without events sends a comment. Reverse proxies close silent connections after a minute, some after half a
-/// minute.
+/// How often a stream without events sends a comment. Reverse proxies close silent connections after a minute, some
+/// after half a minute.
 const HEARTBEAT_INTERVAL: Duration = Duration::from_secs(10);
 
 /// Sends `events` as they arrive.

@@ -1,4 +1,5 @@
-//! Adds the reasons why the node isn't ready to errors. A write that times out can't know by itself that the disk is full.
+//! Adds the reasons why the node isn't ready to errors. A write that times out can't know by itself that the disk is
+//! full.
 
 use axum::extract::{Request, State};
 use axum::http::StatusCode;
@@ -17,10 +18,10 @@ pub(crate) async fn explain(State(shared): State<ServerState>, request: Request,
         return answer;
     }
     let reasons = shared.source.health().reasons;
-    if reasons.is_empty() { answer } else { explained(answer, &reasons).await }
+    if reasons.is_empty() { answer } else { with_reasons(answer, &reasons).await }
 }
 
-async fn explained(answer: Response, reasons: &[String]) -> Response {
+async fn with_reasons(answer: Response, reasons: &[String]) -> Response {
     let (head, body) = answer.into_parts();
     let body = problem::read(body).await;
     match problem::reason(&body) {
@@ -40,13 +41,13 @@ mod tests {
 
     /// Fails if a writer only learns that its request timed out, or if an answer that isn't an error is changed.
     #[tokio::test]
-    async fn errors_say_what_is_wrong_with_the_node() {
+    async fn errors_include_why_the_node_is_not_ready() {
         let text = async |answer: Response| {
             let reasons = ["disk is full", "b", "c", "d"].map(str::to_owned);
-            let answer = explained(answer, &reasons).await;
+            let answer = with_reasons(answer, &reasons).await;
             assert_eq!(answer.status(), StatusCode::SERVICE_UNAVAILABLE);
             let body = axum::body::to_bytes(answer.into_body(), 1000).await.expect("it is short");
-            problem::reason(&body).unwrap_or_else(|| String::from_utf8(body.to_vec()).expect("it is text"))
+            problem::reason(&body).unwrap_or_else(|| String::from_utf8(body.to_vec()).expect("the body is UTF-8"))
         };
         let error = refused(StatusCode::SERVICE_UNAVAILABLE, "no answer in time");
         assert_eq!(text(error).await, "no answer in time; this node isn't ready: disk is full; b; c");

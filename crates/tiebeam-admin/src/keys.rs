@@ -54,7 +54,7 @@ pub(crate) struct RangeQuery {
     prefix: String,
     #[serde(default)]
     after: String,
-    #[serde(default = "all")]
+    #[serde(default = "no_limit")]
     limit: u32,
 }
 
@@ -73,7 +73,7 @@ pub(crate) struct WriteParameters {
     lease: Option<u64>,
 }
 
-const fn all() -> u32 {
+const fn no_limit() -> u32 {
     u32::MAX
 }
 
@@ -82,7 +82,7 @@ pub(crate) async fn get(State(shared): State<ServerState>, Path(key): Path<Strin
     match kv.get(&key).await {
         Ok(Some(pair)) => Json(pair_view(pair)).into_response(),
         Ok(None) => refused(StatusCode::NOT_FOUND, &format!("there is no key {key:?}")),
-        Err(error) => failed(&error),
+        Err(error) => error_response(&error),
     }
 }
 
@@ -91,12 +91,12 @@ pub(crate) async fn list(State(shared): State<ServerState>, Query(range): Query<
     let RangeQuery { prefix, after, limit } = range;
     match kv.range(&Keys::Prefix(prefix), &after, limit).await {
         Ok(page) => page_view(page).into_response(),
-        Err(error) => failed(&error),
+        Err(error) => error_response(&error),
     }
 }
 
-/// Returns all keys with a prefix as they were at one revision. Leaves out keys that are attached to a lease or reserved, since
-/// they can't be restored.
+/// Returns all keys with a prefix as they were at one revision. Leaves out keys that are attached to a lease or
+/// reserved, since they can't be restored.
 pub(crate) async fn snapshot(State(shared): State<ServerState>, Query(range): Query<RangeQuery>) -> Response {
     let KeyAccess { kv, reserved_prefixes } = shared.source.keys();
     match kv.snapshot(&Keys::Prefix(range.prefix)).await {
@@ -104,7 +104,7 @@ pub(crate) async fn snapshot(State(shared): State<ServerState>, Query(range): Qu
             page.pairs.retain(|pair| !reserved_prefixes.iter().any(|prefix| pair.key.starts_with(prefix)));
             page_view(page).into_response()
         }
-        Err(error) => failed(&error),
+        Err(error) => error_response(&error),
     }
 }
 
@@ -141,7 +141,7 @@ async fn commit_op(shared: &ServerState, key: &str, parameters: &WriteParameters
     if let Some(prefix) = reserved_prefixes.iter().find(|prefix| key.starts_with(**prefix)) {
         return refused(
             StatusCode::FORBIDDEN,
-            &format!("key {key:?} is the cluster's own, as all that begin with {prefix:?}"),
+            &format!("key {key:?} is the cluster's own, like all keys that begin with {prefix:?}"),
         );
     }
     let compare = parameters.revision.map(|revision| tiebeam_kv_client::Compare::changed(key, Revision(revision)));
@@ -152,7 +152,7 @@ async fn commit_op(shared: &ServerState, key: &str, parameters: &WriteParameters
             refused(StatusCode::CONFLICT, &format!("key {key:?} was last changed at revision {now}"))
         }
         Ok(TxnReply::Invalid(reason)) => refused(StatusCode::BAD_REQUEST, &reason),
-        Err(error) => failed(&error),
+        Err(error) => error_response(&error),
     }
 }
 
@@ -163,7 +163,7 @@ pub(crate) async fn watch(State(shared): State<ServerState>, Query(watched): Que
     };
     match kv.watch(Keys::Prefix(watched.prefix), watched.after.map(Revision)).await {
         Ok(watch) => event_stream::answer(events(watch, permit)),
-        Err(error) => failed(&error),
+        Err(error) => error_response(&error),
     }
 }
 
@@ -216,15 +216,15 @@ fn bytes(value: Option<String>, hex: Option<String>) -> Result<Option<Bytes>, St
     match (value, hex) {
         (None, None) => Ok(None),
         (Some(text), None) => Ok(Some(text.into())),
-        (Some(_), Some(_)) => Err("a value is said as value or as hex, not as both".to_owned()),
+        (Some(_), Some(_)) => Err("a value is given as value or as hex, not as both".to_owned()),
         (None, Some(digits)) => match hex::decode(&digits) {
             Ok(bytes) => Ok(Some(bytes.into())),
-            Err(_) => Err(format!("{digits:?} is no even number of hexadecimal digits")),
+            Err(_) => Err(format!("{digits:?} is not an even number of hexadecimal digits")),
         },
     }
 }
 
-fn failed(error: &KvError) -> Response {
+fn error_response(error: &KvError) -> Response {
     let code = match error {
         KvError::Invalid(_) | KvError::Refused(_) => StatusCode::BAD_REQUEST,
         KvError::Compacted { .. } => StatusCode::GONE,

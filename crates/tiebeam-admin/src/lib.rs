@@ -1,8 +1,9 @@
 //! Serves the dashboard and the admin API over HTTP.
 //!
 //! Anyone who reaches the address may use the first seven paths. All others are for programs on the node's machine, for
-//! administrators with a certificate, who connect through the cluster's own port ([`Remote`]), and for those who sign in with a token
-//! ([`AccessRules`]). Pages of other sites may use none of these, and only link to the dashboard's pages.
+//! administrators with a certificate, who connect through the cluster's own port ([`Remote`]), and for users who sign
+//! in with a token ([`AccessRules`]). Pages of other sites may use none of these, and only link to the dashboard's
+//! pages.
 //!
 //! | path | description |
 //! |---|---|
@@ -16,7 +17,7 @@
 //! | `/topics`, `/workflows` and so on | the other pages of the dashboard; some take POST, with the fields of a form |
 //! | `/events/PAGE` | server-sent events: the parts of another page that changed |
 //! | `/api/openapi.json` | description of these paths in OpenAPI |
-//! | `/api/analytics/summary`, `trends`, `export?format=csv` | numbers over all workflows, 60 requests a minute for each address |
+//! | `/api/analytics/summary`, `trends`, `export?format=csv` | statistics of all workflows, 60 requests a minute for each address |
 //! | `/api/audit` | the newest changes that were made through this node, and who made them |
 //! | `/api/chaos` | chaos mode: GET its state, PUT with `?level=gentle&ms=N` starts it, DELETE ends it |
 //! | `/sign-in`, `/sign-out` | POST: sets or removes the cookie of a browser that signs in with a token |
@@ -31,7 +32,7 @@
 //! | `/api/services`, `/api/services/NAME` | all services, and the instances of one |
 //! | `/api/services/NAME/ID?ms=N` | PUT registers an external instance for N milliseconds: `{"address", "version", "zone", "weight", "metadata", "check"}`; POST renews it, DELETE removes it |
 //! | `/api/topics` | the topics |
-//! | `/api/topics/NAME` | a topic with its partitions; PUT creates it, `{"partitions": 3, "replicas": 3}`, also if that is so already; PATCH sets what it keeps, `{"max_bytes", "max_age_ms"}` of each partition; DELETE removes it with its records |
+//! | `/api/topics/NAME` | a topic with its partitions; PUT creates it, `{"partitions": 3, "replicas": 3}`, and succeeds if it already exists that way; PATCH sets its retention, `{"max_bytes", "max_age_ms"}` of each partition; DELETE removes it with its records |
 //! | `/api/topics/NAME/records?from=F&partition=N&limit=N&wait_ms=N` | up to 10,000 records and about 1 MiB, from `beginning`, `end`, an offset, or `next` of the page before; waits up to 30,000 ms if there are none |
 //! | `/api/topics/NAME/records` | POST: `{"records": [{"key", "value", "headers": [{"name", "value"}], "partition"}]}`; answers where they are, once they are on the disks of a majority |
 //! | `/api/groups`, `/api/topics/NAME/groups` | the consumer groups of all topics, or of one: members, offsets, lag |

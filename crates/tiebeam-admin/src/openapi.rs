@@ -3,11 +3,11 @@
 use axum::Json;
 use serde_json::{Map, Value, json};
 
-/// What a parameter or a body is.
+/// The type of a parameter or a body.
 #[derive(Clone, Copy, Debug)]
 pub(crate) enum Kind {
     Text,
-    Whole,
+    Integer,
     /// Any bytes.
     Bytes,
     Json,
@@ -18,7 +18,7 @@ pub(crate) enum Kind {
     Nothing,
 }
 
-use Kind::{Bytes, Events, Nothing, Text, Whole};
+use Kind::{Bytes, Events, Integer, Nothing, Text};
 
 impl Kind {
     pub(crate) const fn is_some(self) -> bool {
@@ -26,7 +26,7 @@ impl Kind {
     }
 
     pub(crate) const fn is_number(self) -> bool {
-        matches!(self, Whole)
+        matches!(self, Integer)
     }
 }
 
@@ -35,7 +35,7 @@ pub(crate) type Operation =
     (&'static str, &'static str, &'static str, &'static str, &'static [(&'static str, Kind)], Kind, Kind);
 
 const PAGE: &[(&str, Kind)] =
-    &[("definition", Text), ("status", Text), ("before_ms", Whole), ("before", Text), ("limit", Whole)];
+    &[("definition", Text), ("status", Text), ("before_ms", Integer), ("before", Text), ("limit", Integer)];
 
 /// The parameters of a request that changes a page of instances.
 const ACTION: &[(&str, Kind)] = &[
@@ -44,9 +44,9 @@ const ACTION: &[(&str, Kind)] = &[
     ("note", Text),
     ("definition", Text),
     ("status", Text),
-    ("before_ms", Whole),
+    ("before_ms", Integer),
     ("before", Text),
-    ("limit", Whole),
+    ("limit", Integer),
 ];
 
 /// All operations below `/api`. A test compares them with the routes.
@@ -57,27 +57,27 @@ pub(crate) const OPERATIONS: &[Operation] = &[
     ("node", "/api/openapi.json", "get", "This description", &[], Nothing, Kind::Json),
     ("node", "/api/apps/{name}", "get", "The report of an application on this node", &[], Nothing, Kind::Json),
     ("cluster", "/api/cluster", "get", "Members, groups, partitions and workflow counts", &[], Nothing, Kind::Json),
-    ("cluster", "/api/cores/{node}", "put", "Makes a core node a voter", &[("of", Whole)], Nothing, Nothing),
+    ("cluster", "/api/cores/{node}", "put", "Makes a core node a voter", &[("of", Integer)], Nothing, Nothing),
     ("cluster", "/api/cores/{node}", "delete", "Removes a node for good", &[], Nothing, Nothing),
     ("cluster", "/api/hand-over", "post", "Transfers leadership of all groups that this node leads", &[], Nothing, Nothing),
     ("cluster", "/api/audit", "get", "Newest changes that were made through this node", &[], Nothing, Kind::Json),
     ("cluster", "/api/chaos", "get", "Whether chaos mode injects faults, and what becomes of workflows", &[], Nothing, Kind::Json),
-    ("cluster", "/api/chaos", "put", "Starts chaos mode", &[("level", Text), ("ms", Whole)], Nothing, Kind::Json),
+    ("cluster", "/api/chaos", "put", "Starts chaos mode", &[("level", Text), ("ms", Integer)], Nothing, Kind::Json),
     ("cluster", "/api/chaos", "delete", "Ends chaos mode", &[], Nothing, Kind::Json),
-    ("keys", "/api/kv", "get", "Keys in order", &[("prefix", Text), ("after", Text), ("limit", Whole)], Nothing, Kind::Json),
+    ("keys", "/api/kv", "get", "Keys in order", &[("prefix", Text), ("after", Text), ("limit", Integer)], Nothing, Kind::Json),
     ("keys", "/api/kv/{key}", "get", "A key with its value", &[], Nothing, Kind::Json),
-    ("keys", "/api/kv/{key}", "put", "Sets a key", &[("revision", Whole), ("lease", Whole)], Bytes, Kind::Json),
-    ("keys", "/api/kv/{key}", "delete", "Deletes a key", &[("revision", Whole)], Nothing, Kind::Json),
-    ("keys", "/api/watch", "get", "Changes as they happen", &[("prefix", Text), ("after", Whole)], Nothing, Events),
+    ("keys", "/api/kv/{key}", "put", "Sets a key", &[("revision", Integer), ("lease", Integer)], Bytes, Kind::Json),
+    ("keys", "/api/kv/{key}", "delete", "Deletes a key", &[("revision", Integer)], Nothing, Kind::Json),
+    ("keys", "/api/watch", "get", "Changes as they happen", &[("prefix", Text), ("after", Integer)], Nothing, Events),
     ("keys", "/api/copy", "get", "All keys at one revision", &[("prefix", Text)], Nothing, Kind::Json),
     ("keys", "/api/txn", "post", "Compares keys, and changes some together", &[], Kind::Json, Kind::Json),
-    ("keys", "/api/leases", "post", "Grants a lease", &[("ms", Whole)], Nothing, Kind::Json),
+    ("keys", "/api/leases", "post", "Grants a lease", &[("ms", Integer)], Nothing, Kind::Json),
     ("keys", "/api/leases/{lease}", "put", "Renews a lease", &[], Nothing, Kind::Json),
     ("keys", "/api/leases/{lease}", "delete", "Ends a lease", &[], Nothing, Kind::Json),
     ("settings", "/api/config/{path}", "get", "Versions of a setting, newest first", &[("node", Text)], Nothing, Kind::Json),
     ("settings", "/api/config/{path}", "put", "Sets a setting", &[("node", Text), ("by", Text), ("or", Text)], Kind::Json, Kind::Json),
     ("settings", "/api/config/{path}", "delete", "Removes a setting", &[("node", Text), ("by", Text)], Nothing, Kind::Json),
-    ("settings", "/api/config/{path}", "post", "Restores a version", &[("node", Text), ("by", Text), ("version", Whole)], Nothing, Kind::Json),
+    ("settings", "/api/config/{path}", "post", "Restores a version", &[("node", Text), ("by", Text), ("version", Integer)], Nothing, Kind::Json),
     ("settings", "/api/schemas/{path}", "put", "Sets the schema of a path and those below it", &[], Kind::Json, Nothing),
     ("settings", "/api/schemas/{path}", "delete", "Removes a schema", &[], Nothing, Nothing),
     ("topics", "/api/topics", "get", "All topics", &[], Nothing, Kind::Json),
@@ -85,7 +85,7 @@ pub(crate) const OPERATIONS: &[Operation] = &[
     ("topics", "/api/topics/{topic}", "put", "Creates a topic", &[], Kind::Json, Kind::Json),
     ("topics", "/api/topics/{topic}", "patch", "Sets how much a topic keeps", &[], Kind::Json, Kind::Json),
     ("topics", "/api/topics/{topic}", "delete", "Deletes a topic with its records", &[], Nothing, Kind::Json),
-    ("topics", "/api/topics/{topic}/records", "get", "Records from a place on", &[("from", Text), ("partition", Whole), ("limit", Whole), ("wait_ms", Whole)], Nothing, Kind::Json),
+    ("topics", "/api/topics/{topic}/records", "get", "Records from a position on", &[("from", Text), ("partition", Integer), ("limit", Integer), ("wait_ms", Integer)], Nothing, Kind::Json),
     ("topics", "/api/topics/{topic}/records", "post", "Publishes records", &[], Kind::Json, Kind::Json),
     ("topics", "/api/topics/{topic}/groups", "get", "Consumer groups of a topic", &[], Nothing, Kind::Json),
     ("topics", "/api/topics/{topic}/groups/{group}", "get", "A consumer group", &[], Nothing, Kind::Json),
@@ -93,17 +93,17 @@ pub(crate) const OPERATIONS: &[Operation] = &[
     ("topics", "/api/topics/{topic}/groups/{group}", "delete", "Forgets a group without members", &[], Nothing, Kind::Json),
     ("topics", "/api/groups", "get", "Consumer groups of all topics", &[], Nothing, Kind::Json),
     ("workflows", "/api/definitions", "get", "Deployed definitions", &[], Nothing, Kind::Json),
-    ("workflows", "/api/definitions/{name}", "get", "A definition", &[("version", Whole)], Nothing, Kind::Json),
+    ("workflows", "/api/definitions/{name}", "get", "A definition", &[("version", Integer)], Nothing, Kind::Json),
     ("workflows", "/api/definitions/{name}", "put", "Deploys a definition in Amazon States Language", &[], Bytes, Kind::Json),
     ("workflows", "/api/definitions/{name}", "delete", "Removes a definition; instances that run go on", &[], Nothing, Nothing),
     ("workflows", "/api/workflows", "get", "Instances, newest first", PAGE, Nothing, Kind::Json),
     ("workflows", "/api/workflows", "post", "Retries, cancels or resolves many instances", ACTION, Nothing, Kind::Json),
-    ("workflows", "/api/workflows/{id}", "get", "An instance", &[("wait_ms", Whole)], Nothing, Kind::Json),
-    ("workflows", "/api/workflows/{id}", "put", "Starts an instance", &[("definition", Text), ("version", Whole), ("code", Text), ("wait_ms", Whole)], Bytes, Kind::Json),
-    ("workflows", "/api/workflows/{id}/history", "get", "What happened to an instance", &[("after", Whole), ("limit", Whole)], Nothing, Kind::Json),
+    ("workflows", "/api/workflows/{id}", "get", "An instance", &[("wait_ms", Integer)], Nothing, Kind::Json),
+    ("workflows", "/api/workflows/{id}", "put", "Starts an instance", &[("definition", Text), ("version", Integer), ("code", Text), ("wait_ms", Integer)], Bytes, Kind::Json),
+    ("workflows", "/api/workflows/{id}/history", "get", "What happened to an instance", &[("after", Integer), ("limit", Integer)], Nothing, Kind::Json),
     ("workflows", "/api/workflows/{id}/answers/{name}", "get", "An answer that the code of an instance has set", &[], Nothing, Kind::Json),
-    ("workflows", "/api/workflows/{id}/fork", "post", "Starts an instance that goes on where this one was", &[("to", Text), ("event", Whole)], Bytes, Kind::Json),
-    ("workflows", "/api/workflows/{id}/dry-run", "get", "What would have followed if a task had ended differently", &[("event", Whole), ("result", Text), ("error", Text), ("cause", Text)], Nothing, Kind::Json),
+    ("workflows", "/api/workflows/{id}/fork", "post", "Starts an instance that goes on where this one was", &[("to", Text), ("event", Integer)], Bytes, Kind::Json),
+    ("workflows", "/api/workflows/{id}/dry-run", "get", "What would have followed if a task had ended differently", &[("event", Integer), ("result", Text), ("error", Text), ("cause", Text)], Nothing, Kind::Json),
     ("workflows", "/api/workflows/{id}/signals/{name}", "post", "Sends a signal", &[], Bytes, Nothing),
     ("workflows", "/api/workflows/{id}/cancel", "post", "Ends an instance", &[("reason", Text)], Nothing, Nothing),
     ("workflows", "/api/workflows/{id}/retry", "post", "Lets a stuck or failed instance go on", &[], Nothing, Nothing),
@@ -112,17 +112,17 @@ pub(crate) const OPERATIONS: &[Operation] = &[
     ("workflows", "/api/dead-letters", "get", "Stuck and failed instances that wait for somebody", PAGE, Nothing, Kind::Json),
     ("analytics", "/api/analytics/summary", "get", "Totals, success rate and durations of workflows", &[], Nothing, Kind::Json),
     ("analytics", "/api/analytics/trends", "get", "Workflows by hour and by day", &[], Nothing, Kind::Json),
-    ("analytics", "/api/analytics/export", "get", "Instances as a file", &[("format", Text), ("definition", Text), ("before_ms", Whole), ("before", Text)], Nothing, Kind::Export),
+    ("analytics", "/api/analytics/export", "get", "Instances as a file", &[("format", Text), ("definition", Text), ("before_ms", Integer), ("before", Text)], Nothing, Kind::Export),
     ("services", "/api/services", "get", "All services", &[], Nothing, Kind::Json),
     ("services", "/api/services/{service}", "get", "Instances of a service", &[], Nothing, Kind::Json),
-    ("services", "/api/services/{service}/{id}", "put", "Registers an external instance", &[("ms", Whole)], Kind::Json, Nothing),
+    ("services", "/api/services/{service}/{id}", "put", "Registers an external instance", &[("ms", Integer)], Kind::Json, Nothing),
     ("services", "/api/services/{service}/{id}", "post", "Renews a registration", &[], Nothing, Nothing),
     ("services", "/api/services/{service}/{id}", "delete", "Removes a registration", &[], Nothing, Nothing),
     ("pipelines", "/api/pipelines", "get", "Pipelines of this node with their stages", &[], Nothing, Kind::Json),
-    ("actors", "/api/actors", "get", "Actors of a node", &[("of", Text), ("after", Text), ("top", Whole), ("ms", Whole), ("by", Text)], Nothing, Kind::Json),
+    ("actors", "/api/actors", "get", "Actors of a node", &[("of", Text), ("after", Text), ("top", Integer), ("ms", Integer), ("by", Text)], Nothing, Kind::Json),
     ("actors", "/api/crashes", "get", "Actors of a node that ended with a panic or an error", &[("of", Text)], Nothing, Kind::Json),
     ("actors", "/api/actors/{pid}", "get", "An actor", &[], Nothing, Kind::Json),
-    ("actors", "/api/actors/{pid}/{what}", "get", "What an actor says of its state, or its trace", &[("events", Whole)], Nothing, Kind::Json),
+    ("actors", "/api/actors/{pid}/{what}", "get", "The state that an actor reports, or its trace", &[("events", Integer)], Nothing, Kind::Json),
     ("actors", "/api/actors/{pid}/{what}", "post", "Suspends, resumes or kills an actor", &[], Nothing, Nothing),
 ];
 
@@ -135,7 +135,7 @@ fn description() -> Value {
     for operation in OPERATIONS {
         let (_, path, method, ..) = operation;
         let methods = paths.entry(*path).or_insert_with(|| json!({}));
-        methods[*method] = described(operation);
+        methods[*method] = describe_operation(operation);
     }
     json!({
         "openapi": "3.1.0",
@@ -153,20 +153,20 @@ fn description() -> Value {
     })
 }
 
-fn described((tag, path, method, summary, query, body, answer): &Operation) -> Value {
+fn describe_operation((tag, path, method, summary, query, body, answer): &Operation) -> Value {
     let schema = |kind: Kind| {
-        if matches!(kind, Whole) { json!({ "type": "integer", "minimum": 0 }) } else { json!({ "type": "string" }) }
+        if matches!(kind, Integer) { json!({ "type": "integer", "minimum": 0 }) } else { json!({ "type": "string" }) }
     };
-    let parameter = |name: &str, kind: Kind, place: &str| json!({ "name": name, "in": place, "required": place == "path", "schema": schema(kind) });
+    let parameter = |name: &str, kind: Kind, location: &str| json!({ "name": name, "in": location, "required": location == "path", "schema": schema(kind) });
     let names = path.split('{').skip(1).filter_map(|rest| rest.split('}').next());
     let in_path =
-        names.map(|name| parameter(name, if matches!(name, "node" | "lease") { Whole } else { Text }, "path"));
+        names.map(|name| parameter(name, if matches!(name, "node" | "lease") { Integer } else { Text }, "path"));
     let parameters: Vec<Value> =
         in_path.chain(query.iter().map(|(name, kind)| parameter(name, *kind, "query"))).collect();
     let errors = json!({ "application/problem+json": { "schema": { "$ref": "#/components/schemas/Error" } } });
     let mut operation = json!({
         "tags": [tag], "summary": summary, "operationId": format!("{method} {path}"), "parameters": parameters,
-        "responses": { "default": { "description": "It isn't done; the error says why", "content": errors } },
+        "responses": { "default": { "description": "The request failed; the error has the reason", "content": errors } },
     });
     operation["responses"][if matches!(answer, Nothing) { "204" } else { "200" }] = match content(*answer) {
         Some(content) => json!({ "description": "Done", "content": content }),
@@ -184,7 +184,7 @@ fn content(kind: Kind) -> Option<Value> {
         Kind::Json => Some(json!({ "application/json": {} })),
         Events => Some(json!({ "text/event-stream": { "schema": { "type": "string" } } })),
         Kind::Export => Some(json!({ "application/json": {}, "text/csv": {} })),
-        Text | Whole | Bytes => Some(json!({ "application/octet-stream": {} })),
+        Text | Integer | Bytes => Some(json!({ "application/octet-stream": {} })),
     }
 }
 
@@ -194,8 +194,8 @@ mod tests {
 
     use super::*;
 
-    /// Fails if a route or a method is missing in the description, or is described though it doesn't exist. The reference, which
-    /// another test compares with the code, has all of them.
+    /// Fails if a route or a method is missing in the description, or is described though it doesn't exist. The
+    /// reference, which another test compares with the code, has all of them.
     #[test]
     fn description_has_every_route_of_the_reference() {
         let reference = include_str!("../../../docs/reference/http.md");

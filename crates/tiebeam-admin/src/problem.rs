@@ -1,6 +1,6 @@
 //! Answers failed requests with problem details (RFC 9457).
 //!
-//! The field `error` repeats `detail`. It is what earlier versions answered, and what their programs read.
+//! The field `error` repeats `detail`. Earlier versions sent only that field, and their clients read it.
 
 use axum::body::Body;
 use axum::extract::Request;
@@ -12,7 +12,7 @@ use serde_json::json;
 /// The media type of problem details.
 pub(crate) const PROBLEM_JSON: &str = "application/problem+json";
 
-/// The most bytes of an error. A longer one is replaced by its status.
+/// The maximum number of bytes of an error. A longer one is replaced by its status.
 const ERROR_BYTES_MAX: usize = 64 * 1024;
 
 /// Answers with the reason why a request failed.
@@ -82,7 +82,7 @@ mod tests {
             .route("/api/a", get(async |Query(query): Query<Limit>| query.limit.to_string()))
             .route("/api/b", get(async || refused(StatusCode::CONFLICT, "taken")))
             .layer(middleware::from_fn(describe));
-        let request = Request::builder().method(method).uri(path).body(Body::empty()).expect("it is a request");
+        let request = Request::builder().method(method).uri(path).body(Body::empty()).expect("the request is valid");
         let Ok(answer) = router.oneshot(request).await;
         let (head, body) = answer.into_parts();
         let body = read(body).await;

@@ -14,15 +14,15 @@ use tiebeam_world::lock;
 
 use crate::problem::refused;
 
-/// The requests that each address may send to `/api/analytics` in a minute, since each answer may read thousands of instances.
-/// Further ones get 429.
+/// The requests that each address may send to `/api/analytics` in a minute, since each answer may read thousands of
+/// instances. Further ones get 429.
 pub(crate) const REQUESTS_MAX: u32 = 60;
 
 /// The time in which requests are counted, from the first one on.
 const WINDOW: Duration = Duration::from_secs(60);
 
-/// The most addresses that have a counter of their own. All others share one, also administrators with a certificate, whose
-/// requests have no address.
+/// The maximum number of addresses that have a counter of their own. All others share one, also administrators with a
+/// certificate, whose requests have no address.
 const ADDRESSES_MAX: usize = 10_000;
 
 /// The requests of each address in the current window. Cheap to clone.
@@ -91,26 +91,25 @@ pub(crate) async fn limit(State(limits): State<RateLimits>, request: Request, ne
     limited(&limits, REQUESTS_MAX, request, next).await
 }
 
-/// Answers requests beyond `max` with 429, and says in all answers how many are left.
+/// Answers requests beyond `max` with 429, and adds the number of remaining requests to every answer.
 pub(crate) async fn limited(limits: &RateLimits, max: u32, request: Request, next: Next) -> Response {
     let verdict = limits.count(address(&request), max, tiebeam_world::now());
     let seconds = verdict.resets_in.as_secs() + u64::from(verdict.resets_in.subsec_nanos() > 0);
     let mut answer = match verdict.is_allowed {
         true => next.run(request).await,
         false => {
-            let reason =
-                format!("{max} requests a minute are the limit of each address; hint: try again in {seconds} s");
+            let reason = format!("each address may send {max} requests a minute; hint: try again in {seconds} s");
             refused(StatusCode::TOO_MANY_REQUESTS, &reason)
         }
     };
     let resets_at = u64::try_from(tiebeam_world::wall_clock_ms()).unwrap_or(0) / 1000 + seconds;
     let headers = answer.headers_mut();
     // Existing headers are those of the path's own limit, which is the lower one.
-    let mut say =
+    let mut set_header =
         |name: &'static str, value: HeaderValue| _ = headers.entry(HeaderName::from_static(name)).or_insert(value);
-    say("x-ratelimit-limit", HeaderValue::from(max));
-    say("x-ratelimit-remaining", HeaderValue::from(verdict.remaining));
-    say("x-ratelimit-reset", HeaderValue::from(resets_at));
+    set_header("x-ratelimit-limit", HeaderValue::from(max));
+    set_header("x-ratelimit-remaining", HeaderValue::from(verdict.remaining));
+    set_header("x-ratelimit-reset", HeaderValue::from(resets_at));
     if !verdict.is_allowed {
         headers.insert(header::RETRY_AFTER, HeaderValue::from(seconds));
     }
@@ -134,7 +133,7 @@ mod tests {
             .route_layer(middleware::from_fn_with_state(RateLimits::default(), limit));
         let request = |address: &str| {
             let mut request = Request::new(Body::empty());
-            let address: SocketAddr = address.parse().expect("it is an address");
+            let address: SocketAddr = address.parse().expect("the address is valid");
             request.extensions_mut().insert(ConnectInfo(address));
             router.clone().oneshot(request)
         };

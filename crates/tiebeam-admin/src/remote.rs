@@ -1,10 +1,10 @@
 //! The node's HTTP interface for administrators on other machines.
 //!
-//! Administrators use the port that nodes have for each other, and authenticate with a certificate. The client fetches an answer in
-//! pieces, so that event streams and large answers get through.
+//! Administrators use the port that nodes have for each other, and authenticate with a certificate. The client fetches
+//! an answer in pieces, so that event streams and large answers get through.
 //!
-//! [`Remote`] is the node's side. [`AdminClient`] is the administrator's, and [`Proxy`] serves it as HTTP on the administrator's
-//! machine.
+//! [`Remote`] is the node's side. [`AdminClient`] is the administrator's, and [`Proxy`] serves it as HTTP on the
+//! administrator's machine.
 
 mod client;
 mod proxy;
@@ -31,13 +31,13 @@ use crate::access::Admin;
 /// The version byte of requests and of pieces.
 const VERSION: u8 = 1;
 
-/// The most bytes of one piece.
+/// The maximum number of bytes of one piece.
 const PIECE_BYTES_MAX: usize = 1024 * 1024;
 
 /// How long an answer stays open while the client doesn't request the next piece.
 const IDLE_TIMEOUT: Duration = Duration::from_secs(30);
 
-/// The most answers that are open at once. Further requests fail if their answer has several pieces.
+/// The maximum number of answers that are open at once. Further requests fail if their answer has several pieces.
 const OPEN_ANSWERS_MAX: usize = 256;
 
 /// A message of an [`AdminClient`]. The order of variants and fields is the format.
@@ -68,7 +68,7 @@ struct Piece {
 /// Receives the next piece of an answer, and whether it is the last one.
 type PieceSender = oneshot::Sender<Result<(Bytes, bool), String>>;
 
-/// Answers administrators as the node's HTTP address answers those on its machine. Cheap to clone.
+/// Handles requests of administrators like HTTP requests from the node's own machine. Cheap to clone.
 #[derive(Clone, Debug)]
 pub struct Remote {
     router: Router,
@@ -87,7 +87,8 @@ impl Remote {
         Self { router, open: Arc::default() }
     }
 
-    /// Answers a message of an [`AdminClient`]. `administrator` is the name in the certificate; the caller has checked the role.
+    /// Answers a message of an [`AdminClient`]. `administrator` is the name in the certificate; the caller has checked
+    /// the role.
     ///
     /// The audit log has every request that may change something with that name, also if it fails.
     ///
@@ -107,7 +108,7 @@ impl Remote {
                     let (head, body) = answer.into_parts();
                     let piece =
                         self.first_piece(AnswerReader { read: Bytes::new(), body: body.into_data_stream() }).await?;
-                    let (status, headers) = (head.status.as_u16(), packed(&head.headers));
+                    let (status, headers) = (head.status.as_u16(), header_pairs(&head.headers));
                     Ok(codec::encode(VERSION, &AnswerHead { status, headers, piece }).into())
                 }
                 ClientMessage::NextPiece { answer } => {
@@ -128,11 +129,11 @@ impl Remote {
     }
 
     async fn next_piece(&self, number: u64) -> Result<Piece, String> {
-        let over = || format!("there is no rest {number} of an answer: it was read, or nobody asked for it in time");
-        let answer = self.open().by_number.get(&number).cloned().ok_or_else(over)?;
+        let closed_error = || format!("answer {number} is no longer open: it was read to its end, or it timed out");
+        let answer = self.open().by_number.get(&number).cloned().ok_or_else(closed_error)?;
         let (sender, piece) = oneshot::channel();
-        answer.send(sender).await.map_err(|_| over())?;
-        let (bytes, is_last) = piece.await.map_err(|_| over())??;
+        answer.send(sender).await.map_err(|_| closed_error())?;
+        let (bytes, is_last) = piece.await.map_err(|_| closed_error())??;
         Ok(Piece { bytes, answer: Some(number).filter(|_| !is_last) })
     }
 
@@ -141,7 +142,7 @@ impl Remote {
         let (sender, requests) = mpsc::channel(1);
         let mut open = self.open();
         if open.by_number.len() >= OPEN_ANSWERS_MAX {
-            return Err(format!("{OPEN_ANSWERS_MAX} answers are being read, the limit"));
+            return Err(format!("the limit of {OPEN_ANSWERS_MAX} open answers is reached"));
         }
         open.last += 1;
         let number = open.last;
@@ -160,7 +161,7 @@ impl Remote {
     }
 }
 
-fn packed(headers: &HeaderMap) -> Vec<(String, Bytes)> {
+fn header_pairs(headers: &HeaderMap) -> Vec<(String, Bytes)> {
     headers.iter().map(|(name, value)| (name.to_string(), Bytes::copy_from_slice(value.as_bytes()))).collect()
 }
 
@@ -227,7 +228,7 @@ mod tests {
 
     /// Fails if a piece is lost, doubled or out of order, or if something is kept of an answer that was read.
     #[tokio::test]
-    async fn answers_come_whole_however_long_they_are() {
+    async fn answers_of_any_length_arrive_complete() {
         let large: Bytes = (0..3 * PIECE_BYTES_MAX + 7).map(|at| (at / 1000) as u8).collect();
         let stream = || {
             let pieces = (0..5_u8).map(|piece| Ok::<_, std::convert::Infallible>(Bytes::from(vec![piece; 2])));
@@ -250,17 +251,17 @@ mod tests {
 
     /// Fails if an answer that nobody reads stays for ever.
     #[tokio::test(start_paused = true)]
-    async fn rest_that_nobody_wants_is_given_up() {
+    async fn unread_answer_is_closed_after_the_idle_timeout() {
         let remote = Remote::new(Router::new());
         let endless = Body::from_stream(futures::stream::pending::<Result<Bytes, std::convert::Infallible>>());
         let reader = AnswerReader { read: Bytes::new(), body: endless.into_data_stream() };
         let number = remote.keep_open(reader).expect("there is room");
         tiebeam_world::sleep(IDLE_TIMEOUT * 2).await;
-        assert!(remote.next_piece(number).await.is_err_and(|error| error.contains("there is no rest")));
+        assert!(remote.next_piece(number).await.is_err_and(|error| error.contains("is no longer open")));
     }
 
     #[tokio::test]
-    async fn bytes_that_are_no_request_are_refused() {
+    async fn malformed_requests_are_refused() {
         let remote = Remote::new(Router::new());
         assert!(remote.answer("ada", &[1, 9]).await.is_err_and(|error| error.contains("can't be read")));
         let bad =

@@ -66,8 +66,8 @@ impl Bound {
         Ok(Self { listener, address, connections_max: CONNECTIONS_MAX })
     }
 
-    /// Limits the number of connections. At the limit, a new one replaces the one that has been idle for longest. If all are busy
-    /// with requests, the new one gets 503. Default [`CONNECTIONS_MAX`].
+    /// Limits the number of connections. At the limit, a new one replaces the one that has been idle for longest. If
+    /// all are busy with requests, the new one gets 503. Default [`CONNECTIONS_MAX`].
     #[must_use]
     pub const fn connections_max(mut self, max: usize) -> Self {
         self.connections_max = max;

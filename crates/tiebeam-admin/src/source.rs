@@ -40,7 +40,8 @@ pub trait Source: Send + Sync + 'static {
     fn pipelines(&self) -> Vec<PipelineView> {
         Vec::new()
     }
-    /// Returns the node's actor system, in which the demonstration runs a pipeline. Default: none, and no demonstration.
+    /// Returns the node's actor system, in which the demonstration runs a pipeline. Default: none, and no
+    /// demonstration.
     fn system(&self) -> Option<System> {
         None
     }

@@ -6,7 +6,7 @@ use axum::middleware::Next;
 use axum::response::Response;
 use tiebeam_world::spans::{self, Span, TraceContext};
 
-/// Routes that monitoring asks all the time, and those that answer for as long as the client listens.
+/// Routes that aren't recorded: monitoring polls them constantly, or they stream for as long as the client listens.
 const UNRECORDED: [&str; 4] = ["/api/health", "/api/live", "/api/watch", "/metrics"];
 
 /// Records a request. If it comes with the header `traceparent`, it continues that trace.

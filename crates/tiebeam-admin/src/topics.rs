@@ -32,14 +32,14 @@ pub(crate) fn routes() -> Router<ServerState> {
 async fn list(State(shared): State<ServerState>) -> Response {
     match shared.source.topics().list().await {
         Ok(topics) => Json(topics.iter().map(view).collect::<Vec<_>>()).into_response(),
-        Err(error) => failed(&error),
+        Err(error) => error_response(&error),
     }
 }
 
 async fn describe(State(shared): State<ServerState>, Path(topic): Path<String>) -> Response {
     match shared.source.topics().status(&topic).await {
         Ok(status) => Json(details(status)).into_response(),
-        Err(error) => failed(&error),
+        Err(error) => error_response(&error),
     }
 }
 
@@ -50,14 +50,14 @@ async fn create(
 ) -> Response {
     // An empty body selects the defaults.
     let body = body.map(|body| if body.is_empty() { Bytes::from_static(b"{}") } else { body });
-    let NewTopic { partitions, replicas, retention } = match parsed(body, "topic") {
+    let NewTopic { partitions, replicas, retention } = match parse_body(body, "topic") {
         Ok(new) => new,
         Err((status, reason)) => return refused(status, &reason),
     };
     let new = catalog::NewTopic { name, partitions, replicas, retention: limits(retention) };
     match shared.source.topics().create_with(new).await {
         Ok(topic) => Json(view(&topic)).into_response(),
-        Err(error) => failed(&error),
+        Err(error) => error_response(&error),
     }
 }
 
@@ -66,18 +66,18 @@ async fn alter(
     Path(topic): Path<String>,
     body: Result<Bytes, BytesRejection>,
 ) -> Response {
-    let change: TopicChange = match parsed(body, "limits") {
+    let change: TopicChange = match parse_body(body, "limits") {
         Ok(change) => change,
         Err((status, reason)) => return refused(status, &reason),
     };
-    match changed(&shared.source.topics(), &topic, change).await {
+    match apply_change(&shared.source.topics(), &topic, change).await {
         Ok(topic) => Json(view(&topic)).into_response(),
-        Err(error) => failed(&error),
+        Err(error) => error_response(&error),
     }
 }
 
 /// Adds partitions first, since only that can be refused.
-async fn changed(topics: &Topics, topic: &str, change: TopicChange) -> Result<TopicMeta, TopicError> {
+async fn apply_change(topics: &Topics, topic: &str, change: TopicChange) -> Result<TopicMeta, TopicError> {
     let TopicChange { partitions, max_bytes, max_age_ms, compact } = change;
     let retention = Retention { max_bytes, max_age_ms, compact };
     match partitions {
@@ -97,7 +97,7 @@ const fn limits(view: RetentionView) -> Retention {
 async fn delete(State(shared): State<ServerState>, Path(topic): Path<String>) -> Response {
     match shared.source.topics().delete(&topic).await {
         Ok(()) => Json(serde_json::json!({ "deleted": topic })).into_response(),
-        Err(error) => failed(&error),
+        Err(error) => error_response(&error),
     }
 }
 
@@ -135,12 +135,12 @@ fn details(topic: TopicStatus) -> TopicDetails {
 type Refusal = (StatusCode, String);
 
 /// Reads a request as JSON.
-fn parsed<T: DeserializeOwned>(body: Result<Bytes, BytesRejection>, what: &str) -> Result<T, Refusal> {
+fn parse_body<T: DeserializeOwned>(body: Result<Bytes, BytesRejection>, what: &str) -> Result<T, Refusal> {
     let body = body.map_err(|error| (error.status(), format!("{what} can't be read: {}", error.body_text())))?;
     serde_json::from_slice(&body).map_err(|error| (StatusCode::BAD_REQUEST, format!("{what} can't be read: {error}")))
 }
 
-fn failed(error: &TopicError) -> Response {
+fn error_response(error: &TopicError) -> Response {
     refused(status_of(error), &error_chain(error))
 }
 

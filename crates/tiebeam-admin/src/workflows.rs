@@ -30,7 +30,7 @@ const PAGE: u32 = 100;
 const WAIT_MAX: Duration = Duration::from_secs(60);
 
 #[derive(Debug, Deserialize)]
-struct Listed {
+struct ListQuery {
     definition: Option<String>,
     status: Option<String>,
     before_ms: Option<i64>,
@@ -39,13 +39,13 @@ struct Listed {
 }
 
 #[derive(Debug, Deserialize)]
-struct Wait {
+struct WaitQuery {
     #[serde(default)]
     wait_ms: u64,
 }
 
 #[derive(Debug, Deserialize)]
-struct Start {
+struct StartQuery {
     definition: Option<String>,
     version: Option<u32>,
     code: Option<String>,
@@ -54,13 +54,13 @@ struct Start {
 }
 
 #[derive(Debug, Deserialize)]
-struct Events {
+struct HistoryQuery {
     #[serde(default)]
     after: usize,
     limit: Option<usize>,
 }
 
-impl Listed {
+impl ListQuery {
     /// Adds the conditions of the request to `filter`.
     fn narrow(self, filter: InstanceFilter) -> Result<InstanceFilter, String> {
         let Self { definition, status, before_ms, before, .. } = self;
@@ -72,12 +72,12 @@ impl Listed {
 
 pub(crate) fn routes() -> Router<ServerState> {
     Router::new()
-        .route("/api/workflows", get(list).post(operations::many))
+        .route("/api/workflows", get(list).post(operations::bulk))
         .route("/api/workflows/{id}", get(show).put(start))
         .route("/api/workflows/{id}/history", get(history))
         .route("/api/workflows/{id}/dry-run", get(dry_run))
         .route("/api/workflows/{id}/answers/{name}", get(answer))
-        .route("/api/dead-letters", get(dead_letters).post(operations::many_dead_letters))
+        .route("/api/dead-letters", get(dead_letters).post(operations::bulk_dead_letters))
         .merge(definitions::routes())
         .merge(operations::routes())
         .merge(step_functions::routes())
@@ -86,7 +86,7 @@ pub(crate) fn routes() -> Router<ServerState> {
 async fn show(
     State(shared): State<ServerState>,
     Path(id): Path<String>,
-    Query(Wait { wait_ms }): Query<Wait>,
+    Query(WaitQuery { wait_ms }): Query<WaitQuery>,
 ) -> Response {
     let wait = Duration::from_millis(wait_ms).min(WAIT_MAX);
     match shared.source.workflows().wait(&id, wait).await {
@@ -109,18 +109,18 @@ async fn answer(State(shared): State<ServerState>, Path((id, name)): Path<(Strin
     }
 }
 
-async fn list(State(shared): State<ServerState>, Query(listed): Query<Listed>) -> Response {
-    listed_instances(&shared, listed, InstanceFilter::default()).await
+async fn list(State(shared): State<ServerState>, Query(query): Query<ListQuery>) -> Response {
+    list_instances(&shared, query, InstanceFilter::default()).await
 }
 
-async fn dead_letters(State(shared): State<ServerState>, Query(listed): Query<Listed>) -> Response {
-    listed_instances(&shared, listed, InstanceFilter { dead_letters: true, ..InstanceFilter::default() }).await
+async fn dead_letters(State(shared): State<ServerState>, Query(query): Query<ListQuery>) -> Response {
+    list_instances(&shared, query, InstanceFilter { dead_letters: true, ..InstanceFilter::default() }).await
 }
 
 /// Lists the instances that match both the request and `filter`.
-async fn listed_instances(shared: &ServerState, listed: Listed, filter: InstanceFilter) -> Response {
-    let limit = listed.limit.unwrap_or(PAGE);
-    let filter = match listed.narrow(filter) {
+async fn list_instances(shared: &ServerState, query: ListQuery, filter: InstanceFilter) -> Response {
+    let limit = query.limit.unwrap_or(PAGE);
+    let filter = match query.narrow(filter) {
         Ok(filter) => filter,
         Err(error) => return refused(StatusCode::BAD_REQUEST, &error),
     };
@@ -133,7 +133,7 @@ async fn listed_instances(shared: &ServerState, listed: Listed, filter: Instance
 async fn start(
     State(shared): State<ServerState>,
     Path(id): Path<String>,
-    Query(start): Query<Start>,
+    Query(start): Query<StartQuery>,
     input: Result<Bytes, BytesRejection>,
 ) -> Response {
     let input = match input {
@@ -143,7 +143,7 @@ async fn start(
     let workflows = shared.source.workflows();
     let wait = Duration::from_millis(start.wait_ms).min(WAIT_MAX);
     let started = match start {
-        Start { definition: Some(name), version, code: None, .. } => {
+        StartQuery { definition: Some(name), version, code: None, .. } => {
             match workflows.start_deployed(&id, &name, version, input).await {
                 Ok(started) => Ok(started),
                 Err(error @ StartDeployedError::Workflows(_)) => return unavailable(&error),
@@ -151,7 +151,7 @@ async fn start(
                 Err(error) => Err((StatusCode::BAD_REQUEST, error.to_string())),
             }
         }
-        Start { definition: None, version: None, code: Some(name), .. } => {
+        StartQuery { definition: None, version: None, code: Some(name), .. } => {
             match workflows.start(&id, &name, input).await {
                 Ok(started) => Ok((started, 0)),
                 Err(StartError::Refused { refusal, .. }) => {
@@ -186,19 +186,23 @@ fn started_view(id: String, version: u32, started: Started) -> Json<StartedView>
     Json(StartedView { id, version, is_new, status: status.as_str().to_owned() })
 }
 
-async fn history(State(shared): State<ServerState>, Path(id): Path<String>, Query(events): Query<Events>) -> Response {
+async fn history(
+    State(shared): State<ServerState>,
+    Path(id): Path<String>,
+    Query(events): Query<HistoryQuery>,
+) -> Response {
     match shared.source.workflows().history(&id).await {
         Ok(history) => {
             let numbered = history.into_iter().zip(1..).skip(events.after).take(events.limit.unwrap_or(PAGE as usize));
             Json(numbered.map(|(entry, number)| event(number, entry)).collect::<Vec<_>>()).into_response()
         }
-        Err(error) => no_history(&error),
+        Err(error) => history_error_response(&error),
     }
 }
 
-/// A task's outcome that didn't happen.
+/// The hypothetical outcome of a task, for a dry run.
 #[derive(Debug, Deserialize)]
-struct Imagined {
+struct DryRunQuery {
     event: u64,
     #[serde(default)]
     result: String,
@@ -207,23 +211,27 @@ struct Imagined {
     cause: String,
 }
 
-async fn dry_run(State(shared): State<ServerState>, Path(id): Path<String>, Query(of): Query<Imagined>) -> Response {
-    let outcome = match of.error.filter(|error| !error.is_empty()) {
-        Some(error) => TaskOutcome::Failed { error, cause: of.cause },
-        None => TaskOutcome::Succeeded { output: of.result.into() },
+async fn dry_run(
+    State(shared): State<ServerState>,
+    Path(id): Path<String>,
+    Query(query): Query<DryRunQuery>,
+) -> Response {
+    let outcome = match query.error.filter(|error| !error.is_empty()) {
+        Some(error) => TaskOutcome::Failed { error, cause: query.cause },
+        None => TaskOutcome::Succeeded { output: query.result.into() },
     };
-    match shared.source.workflows().dry_run(&id, of.event, outcome).await {
+    match shared.source.workflows().dry_run(&id, query.event, outcome).await {
         Ok(run) => {
             let history = run.history.into_iter().zip(1..).map(|(entry, number)| event(number, entry)).collect();
             let (status, recorded) = (run.status.as_str().to_owned(), run.recorded as u64);
             Json(DryRunView { status, recorded, unknown: run.unknown, assumed: run.assumed, history }).into_response()
         }
-        Err(DryRunError::History(error)) => no_history(&error),
+        Err(DryRunError::History(error)) => history_error_response(&error),
         Err(error) => refused(StatusCode::BAD_REQUEST, &error.to_string()),
     }
 }
 
-fn no_history(error: &HistoryError) -> Response {
+fn history_error_response(error: &HistoryError) -> Response {
     match error {
         HistoryError::Unknown(_) | HistoryError::Removed(_) | HistoryError::NoDefinition { .. } => {
             refused(StatusCode::NOT_FOUND, &error.to_string())

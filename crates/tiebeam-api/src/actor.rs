@@ -15,7 +15,8 @@ pub struct ActorView {
     pub status: String,
     /// The number of queued messages.
     pub queue_len: u64,
-    /// The number of messages that it has started to handle. In a list of the busiest actors, only those during the measurement.
+    /// The number of messages that it has started to handle. In a list of the busiest actors, only those during the
+    /// measurement.
     pub handled: u64,
     /// The number of messages refused because its queue was full.
     pub refused: u64,
@@ -81,6 +82,6 @@ pub struct CrashView {
     pub handling: Option<String>,
     /// The number of messages that waited.
     pub queue_len: u64,
-    /// What it said of its state, if it describes it.
+    /// Its own description of its state, if it provides one.
     pub state: Option<String>,
 }

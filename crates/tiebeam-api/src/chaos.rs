@@ -15,7 +15,7 @@ pub enum ChaosLevel {
     Aggressive,
 }
 
-/// The text names no level.
+/// The text is not the name of a level.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 #[error("level is {0:?}, expected gentle, moderate or aggressive")]
 pub struct ParseChaosLevelError(String);
@@ -137,9 +137,9 @@ pub struct ChaosView {
 mod tests {
     use super::*;
 
-    /// Fails if a run without an end could be ordered, or if one goes on after its end.
+    /// Fails if a run without an end could be requested, or if one stays active after its end.
     #[test]
-    fn runs_end_and_have_a_limit() {
+    fn runs_expire_and_overlong_ones_are_ignored() {
         let run = |until_ms| ChaosRun {
             level: ChaosLevel::Gentle,
             started_ms: 1_000,

@@ -1,8 +1,8 @@
 //! Defines the data of the admin API: the status of a node, and the cluster as one node sees it.
 //!
-//! The types are sent as JSON to browsers, to scripts and between nodes. New fields may be added with a default, and existing ones
-//! never change, so nodes of neighbouring versions understand each other. Only the types for actors use a positional encoding
-//! between nodes.
+//! The types are sent as JSON to browsers, to scripts and between nodes. New fields may be added with a default, and
+//! existing ones never change, so nodes of neighbouring versions understand each other. Only the types for actors use a
+//! positional encoding between nodes.
 
 mod actor;
 mod chaos;
@@ -205,8 +205,8 @@ pub struct MemberView {
     /// Its load in percent, from gossip, in steps of ten.
     #[serde(default)]
     pub load_percent: u32,
-    /// The role of a core node in votes: `votes`, `joins` if it is about to vote, `leaves` if it is about to stop, or `spare`.
-    /// Empty for edge nodes.
+    /// The role of a core node in votes: `votes`, `joins` if it is about to vote, `leaves` if it is about to stop, or
+    /// `spare`. Empty for edge nodes.
     #[serde(default)]
     pub duty: String,
 }
@@ -223,8 +223,8 @@ pub struct ClusterView {
 }
 
 impl ClusterView {
-    /// Returns all groups in order of id, each as its leader sees it. Without a leader's answer, the replica with the newest term
-    /// counts.
+    /// Returns all groups in order of id, each as its leader sees it. Without a leader's answer, the replica with the
+    /// newest term counts.
     #[must_use]
     pub fn groups(&self) -> Vec<&GroupStatus> {
         let mut newest: std::collections::BTreeMap<u64, &GroupStatus> = std::collections::BTreeMap::new();
@@ -278,25 +278,26 @@ pub enum CoreChange {
     },
 }
 
-const fn yes() -> bool {
+const fn default_true() -> bool {
     true
 }
 
 /// The answer of `/api/health` and `/api/live`: HTTP 200 if the node is `ready` or `live`, else 503.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Health {
-    /// Readiness: whether the node accepts requests. It then knows the leader of each of its groups, no replica has stopped, the
-    /// disk has space, and the node isn't cut off.
+    /// Readiness: whether the node accepts requests. It then knows the leader of each of its groups, no replica has
+    /// stopped, the disk has space, and the node isn't cut off.
     pub ready: bool,
-    /// Liveness: whether the node can become ready without a restart. That is also the case with a full disk or without a majority.
-    #[serde(default = "yes")]
+    /// Liveness: whether the node can become ready without a restart. That is also the case with a full disk or without
+    /// a majority.
+    #[serde(default = "default_true")]
     pub live: bool,
     /// The node's id.
     pub node: u64,
     /// Why the node isn't ready; empty if it is.
     pub reasons: Vec<String>,
-    /// `majority` if the node reaches a majority of the core nodes, `cut off` if it has lost it, and `unknown` if it hasn't reached
-    /// one since its start.
+    /// `majority` if the node reaches a majority of the core nodes, `cut off` if it has lost it, and `unknown` if it
+    /// hasn't reached one since its start.
     #[serde(default)]
     pub standing: String,
 }

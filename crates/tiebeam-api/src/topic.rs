@@ -14,17 +14,17 @@ pub struct TopicView {
     pub retention: RetentionView,
 }
 
-/// What a topic shall be like.
+/// The parameters of a new topic.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct NewTopic {
-    /// How many partitions it gets; 1 if nobody says.
+    /// How many partitions it gets; default 1.
     #[serde(default = "one")]
     pub partitions: u32,
-    /// How many core nodes keep each partition; without it three, or all if there are fewer.
+    /// How many core nodes keep each partition; default: three, or all if there are fewer.
     #[serde(default)]
     pub replicas: Option<usize>,
-    /// How many records each partition keeps; without it all.
+    /// How many records each partition keeps; default: all.
     #[serde(default)]
     pub retention: RetentionView,
 }
@@ -33,10 +33,10 @@ pub struct NewTopic {
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct RetentionView {
-    /// Bytes beyond which the oldest records go; none: no limit.
+    /// Bytes beyond which the oldest records are deleted; none: no limit.
     #[serde(default)]
     pub max_bytes: Option<u64>,
-    /// Age in milliseconds beyond which records go; none: no limit.
+    /// Age in milliseconds beyond which records are deleted; none: no limit.
     #[serde(default)]
     pub max_age_ms: Option<u64>,
     /// Whether only the last record of each key stays; then there are no limits.
@@ -44,17 +44,17 @@ pub struct RetentionView {
     pub compact: bool,
 }
 
-/// How a topic shall change. The limits are set together, unless only partitions are added.
+/// A change of a topic. The limits are set together, unless only partitions are added.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct TopicChange {
-    /// How many partitions it shall have: at least as many as now; none: as many.
+    /// The new number of partitions, at least the current one; none: unchanged.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub partitions: Option<u32>,
-    /// Bytes beyond which the oldest records go; none: no limit.
+    /// Bytes beyond which the oldest records are deleted; none: no limit.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub max_bytes: Option<u64>,
-    /// Age in milliseconds beyond which records go; none: no limit.
+    /// Age in milliseconds beyond which records are deleted; none: no limit.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub max_age_ms: Option<u64>,
     /// Whether only the last record of each key stays; then there are no limits.
@@ -101,16 +101,16 @@ pub struct TopicPartitionView {
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(untagged)]
 pub enum Data {
-    /// They are UTF-8.
+    /// Valid UTF-8.
     Text(String),
-    /// They may be anything.
+    /// Arbitrary bytes.
     Binary {
         /// Two hexadecimal digits for each byte.
         hex: String,
     },
 }
 
-/// A named value beside a record's own.
+/// A header of a record.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct HeaderView {
@@ -132,19 +132,19 @@ pub struct RecordView {
     pub timestamp_ms: i64,
     /// Records with equal keys are in the same partition.
     pub key: Option<Data>,
-    /// What it says.
+    /// Its value.
     pub value: Option<Data>,
-    /// Named values, in order.
+    /// Its headers, in order.
     #[serde(default)]
     pub headers: Vec<HeaderView>,
 }
 
-/// Some records, and where the next ones begin.
+/// A page of records, with the position of the next page.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct RecordsPage {
     /// The records; those of a partition are in order.
     pub records: Vec<RecordView>,
-    /// The next offset of each partition, `0:17,1:4`: where to go on.
+    /// The next offset of each partition, `0:17,1:4`, at which reading continues.
     pub next: String,
 }
 
@@ -152,19 +152,19 @@ pub struct RecordsPage {
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct NewRecord {
-    /// The partition that gets it; without it that of its key.
+    /// The target partition; default: the one that its key maps to.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub partition: Option<u32>,
-    /// Milliseconds since 1970; the present time if nobody says.
+    /// Milliseconds since 1970; default: the current time.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub timestamp_ms: Option<i64>,
     /// Records with equal keys get into the same partition.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub key: Option<Data>,
-    /// What it says.
+    /// Its value.
     #[serde(default)]
     pub value: Option<Data>,
-    /// Named values, in order.
+    /// Its headers, in order.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub headers: Vec<HeaderView>,
 }
@@ -177,22 +177,22 @@ pub struct NewRecords {
     pub records: Vec<NewRecord>,
 }
 
-/// A group of a topic, and how far it got.
+/// A consumer group of a topic, with its progress.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct GroupView {
     /// Its topic.
     pub topic: String,
     /// Its name.
     pub group: String,
-    /// What its members are called, one entry for each.
+    /// The names of its members, one entry for each.
     pub members: Vec<String>,
     /// Records in all partitions that are kept and that it has not handled.
     pub lag: u64,
-    /// How far it got in each partition in which it has committed an offset, in order of number.
+    /// Its progress in each partition in which it has committed an offset, in order of number.
     pub partitions: Vec<GroupPartitionView>,
 }
 
-/// How far a group got in a partition.
+/// The progress of a consumer group in a partition.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct GroupPartitionView {
     /// The partition's number.
@@ -205,13 +205,13 @@ pub struct GroupPartitionView {
     pub lag: u64,
 }
 
-/// Where a group shall go on.
+/// The position to which a consumer group is reset.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct GroupReset {
     /// `beginning`, `end`, an offset, or several as `0:17,1:4`.
     pub to: String,
-    /// Only in this partition; without it in all.
+    /// The partition to reset; default: all.
     #[serde(default)]
     pub partition: Option<u32>,
 }
@@ -241,7 +241,7 @@ impl Data {
     /// Returns the bytes.
     ///
     /// # Errors
-    /// The digits, if they are no even number of hexadecimal ones.
+    /// Returns the text of `hex` if it is not an even number of hexadecimal digits.
     pub fn into_bytes(self) -> Result<Vec<u8>, String> {
         let hex = match self {
             Self::Text(text) => return Ok(text.into_bytes()),
@@ -259,9 +259,9 @@ impl Data {
 mod tests {
     use super::*;
 
-    /// Fails if a byte were lost on its way through JSON, or if digits that mean nothing were taken.
+    /// Fails if the conversion loses a byte, or accepts invalid digits.
     #[test]
-    fn bytes_come_back_and_wrong_digits_are_named() {
+    fn bytes_round_trip_and_invalid_digits_are_returned() {
         for bytes in [&b""[..], b"text", "\u{fc}".as_bytes(), &[0, 255, 16]] {
             assert_eq!(Data::from(bytes).into_bytes().as_deref(), Ok(bytes));
         }

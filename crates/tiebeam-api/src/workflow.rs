@@ -19,7 +19,7 @@ pub struct WorkflowView {
     /// The version of its deployed definition; 0 for a workflow in code.
     #[serde(default)]
     pub version: u32,
-    /// What it was given. Empty in lists, and once its history is removed.
+    /// Its input. Empty in lists, and once its history is removed.
     #[serde(default)]
     pub input: String,
     /// When it was started, in milliseconds since 1970; 0 if unknown.
@@ -31,7 +31,7 @@ pub struct WorkflowView {
     /// Until when it waits, if it does nothing else.
     #[serde(default)]
     pub sleeps_until_ms: Option<i64>,
-    /// What somebody did about it after it failed; empty if nobody did anything.
+    /// The note with which an operator resolved it after a failure; empty if there is none.
     #[serde(default)]
     pub resolution: String,
 }
@@ -51,7 +51,7 @@ pub struct WorkflowEvent {
     pub event: String,
     /// The state or step that it happened to; empty if it happened to the whole instance.
     pub name: String,
-    /// More about it; an object.
+    /// Details of the event, as an object.
     pub details: Value,
 }
 
@@ -62,7 +62,7 @@ pub struct DryRunView {
     pub status: String,
     /// How many events of the history really happened.
     pub recorded: u64,
-    /// States whose task would run, though nobody knows with which outcome.
+    /// States whose task would run, with an unknown outcome.
     pub unknown: Vec<String>,
     /// States whose recorded outcome was used although their input would have been different.
     pub assumed: Vec<String>,
@@ -84,7 +84,7 @@ pub struct DefinitionView {
     pub source: String,
 }
 
-/// What became of a deployment.
+/// The result of a deployment.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct DeployedView {
     /// The definition's name.
@@ -95,7 +95,7 @@ pub struct DeployedView {
     pub is_new: bool,
 }
 
-/// What became of a start.
+/// The result of a request to start an instance.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct StartedView {
     /// The instance's id.
@@ -108,27 +108,27 @@ pub struct StartedView {
     pub status: String,
 }
 
-/// What became of an action on many instances, a page at a time.
+/// The result of a bulk action on one page of instances.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct BulkView {
-    /// With how many instances it was done.
+    /// The number of instances to which the action was applied.
     pub done: u64,
-    /// Those with which it wasn't.
+    /// The instances for which it was refused.
     pub refused: Vec<RefusedView>,
     /// Where the next page begins; none after the last.
     pub next: Option<PlaceView>,
 }
 
-/// An instance with which something wasn't done.
+/// An instance for which an action was refused.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct RefusedView {
     /// The instance's id.
     pub id: String,
-    /// Why not.
+    /// The reason.
     pub error: String,
 }
 
-/// A place in a list of instances, as the parameters of the next request.
+/// A position in a list of instances, as the parameters of the next request.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct PlaceView {
     /// When the last instance before it was started, in milliseconds since 1970.

@@ -1,7 +1,7 @@
 //! Sends spans to a collector by OTLP over HTTP, encoded as JSON.
 //!
-//! The format is in the [specification](https://opentelemetry.io/docs/specs/otlp/#otlphttp). The crate `opentelemetry-otlp` does
-//! the same with 13 more dependencies.
+//! The format is in the [specification](https://opentelemetry.io/docs/specs/otlp/#otlphttp). The crate
+//! `opentelemetry-otlp` does the same with 13 more dependencies.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
@@ -22,12 +22,12 @@ use crate::client::{HttpClient, client};
 const SPANS_WAITING_MAX: usize = 8_192;
 /// How many spans one request has.
 const BATCH_SPANS_MAX: usize = 512;
-/// How long spans wait for others.
+/// How long spans wait for their batch to fill.
 const BATCH_TIME: Duration = Duration::from_secs(1);
 /// How long the collector may take to answer.
 const TIMEOUT: Duration = Duration::from_secs(10);
 
-/// Which spans are sent where, and what the collector learns of the node.
+/// The collector's address, the sampling rate, and the names that identify the node.
 #[derive(Debug)]
 pub struct Settings<'a> {
     /// The collector's [`endpoint`].
@@ -80,13 +80,13 @@ pub fn endpoint(collector: &str) -> Result<Uri, String> {
 }
 
 fn resource(settings: &Settings<'_>) -> Value {
-    let facts = [
+    let pairs = [
         ("service.name", "tiebeam"),
         ("service.namespace", settings.cluster),
         ("service.instance.id", settings.node),
         ("service.version", env!("CARGO_PKG_VERSION")),
     ];
-    json!({ "attributes": attributes(facts.into_iter()) })
+    json!({ "attributes": attributes(pairs.into_iter()) })
 }
 
 /// Sends spans in batches. Runs until the sink is replaced.
@@ -109,7 +109,7 @@ async fn send_all(mut spans: mpsc::Receiver<FinishedSpan>, endpoint: Uri, resour
                 is_failing = false;
             }
             Ok(()) => {}
-            // Log the first failure only, since the collector may be away for long.
+            // Log the first failure only, since the collector may be down for a long time.
             Err(error) if !is_failing => {
                 tracing::warn!(%endpoint, count, error, "spans can't be sent, they are dropped");
                 is_failing = true;
@@ -119,7 +119,8 @@ async fn send_all(mut spans: mpsc::Receiver<FinishedSpan>, endpoint: Uri, resour
     }
 }
 
-/// Waits for spans, and for more of them unless there are enough for a full batch. Returns `None` if the sink was replaced.
+/// Waits for spans, and for more of them unless there are enough for a full batch. Returns `None` if the sink was
+/// replaced.
 async fn next_batch(spans: &mut mpsc::Receiver<FinishedSpan>) -> Option<Vec<Value>> {
     let mut batch = vec![span(&spans.recv().await?)];
     if batch.len() + spans.len() < BATCH_SPANS_MAX {
@@ -143,7 +144,7 @@ async fn post(client: &HttpClient, endpoint: &Uri, body: String) -> Result<(), S
 }
 
 fn span(span: &FinishedSpan) -> Value {
-    // 2 is a server's span, 2 an error.
+    // In OTLP, span kind 2 is SERVER and status code 2 is ERROR.
     let status = span.error.as_ref().map_or_else(|| json!({}), |error| json!({ "code": 2, "message": error }));
     json!({
         "traceId": format!("{:032x}", span.context.trace),
@@ -158,8 +159,8 @@ fn span(span: &FinishedSpan) -> Value {
     })
 }
 
-fn attributes<'a>(facts: impl Iterator<Item = (&'a str, &'a str)>) -> Vec<Value> {
-    facts.map(|(key, value)| json!({ "key": key, "value": { "stringValue": value } })).collect()
+fn attributes<'a>(pairs: impl Iterator<Item = (&'a str, &'a str)>) -> Vec<Value> {
+    pairs.map(|(key, value)| json!({ "key": key, "value": { "stringValue": value } })).collect()
 }
 
 #[cfg(test)]
@@ -173,7 +174,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn spans_that_no_collector_takes_are_counted() {
+    async fn undelivered_spans_are_counted() {
         let free = std::net::TcpListener::bind("127.0.0.1:0").unwrap().local_addr().unwrap();
         let (sender, receiver) = mpsc::channel(3);
         (0..3).for_each(|span| sender.try_send(finished(span)).unwrap());
@@ -200,7 +201,7 @@ mod tests {
     }
 
     #[test]
-    fn collector_is_an_address_of_http() {
+    fn collector_must_be_an_http_url() {
         let shown = |collector| endpoint(collector).map(|uri| uri.to_string());
         assert_eq!(shown("http://127.0.0.1:4318").as_deref(), Ok("http://127.0.0.1:4318/v1/traces"));
         assert_eq!(shown("https://otel.example/").as_deref(), Ok("https://otel.example/v1/traces"));

@@ -5,8 +5,8 @@
 //! | `http://..`, `https://..` | POST with the task's input as JSON | the body of the response |
 //! | `arn:aws:states:::http:invoke`, also with `.waitForTaskToken` | defined by the input's fields `ApiEndpoint`, `Method`, `Headers`, `QueryParameters` and `RequestBody` | an object with `ResponseBody`, `Headers`, `StatusCode` and `StatusText` |
 //!
-//! If the status isn't 2xx, the task fails with the `Error` and `Cause` in the response's body, or else with an error such as
-//! `States.Http.StatusCode.404`.
+//! If the status isn't 2xx, the task fails with the `Error` and `Cause` in the response's body, or else with an error
+//! such as `States.Http.StatusCode.404`.
 
 mod request;
 mod response;
@@ -36,7 +36,8 @@ impl TaskRunner for HttpTasks {
     fn run(&self, task: TaskCall) -> BoxFuture<'static, Result<Value, TaskError>> {
         let client = self.client.get_or_init(client).clone();
         let timeout = task.timeout_seconds.map_or(DEFAULT_TIMEOUT, Duration::from_secs);
-        // If the task waits for a token, its timeout is for the whole task, which may continue for days after the request.
+        // If the task waits for a token, its timeout is for the whole task, which may continue for days after the
+        // request.
         let timeout = if task.resource.waits_for_token() { timeout.min(DEFAULT_TIMEOUT) } else { timeout };
         async move {
             match tiebeam_world::timeout(timeout, send(client, task)).await {
@@ -49,9 +50,10 @@ impl TaskRunner for HttpTasks {
 }
 
 async fn send(client: HttpClient, task: TaskCall) -> Result<Value, TaskError> {
-    let request = request::of(&task)?;
+    let request = request::build(&task)?;
     let endpoint = request.uri().to_string();
     let response = client.request(request).await;
-    let response = response.map_err(|error| response::missing(&format!("{endpoint} gave no response"), &error))?;
+    let response =
+        response.map_err(|error| response::no_response_error(&format!("{endpoint} gave no response"), &error))?;
     response::read(response, &endpoint, &task.resource).await
 }

@@ -15,7 +15,7 @@ pub(crate) const TARGET: &str = "tiebeam::audit";
 /// The newest changes that a node remembers. Its log output has all of them.
 const CHANGES_MAX: usize = 1_000;
 
-/// The most characters of a path with its parameters.
+/// The maximum number of characters of a path with its parameters.
 const PATH_CHARS_MAX: usize = 500;
 
 /// A request that changes something.
@@ -86,7 +86,8 @@ mod tests {
         let log = AuditLog::default();
         for number in 0..=CHANGES_MAX {
             let path = format!("/key?name={number}&{}", "x".repeat(PATH_CHARS_MAX));
-            let request = Request::builder().method("POST").uri(path).body(Body::empty()).expect("it is a request");
+            let request =
+                Request::builder().method("POST").uri(path).body(Body::empty()).expect("the request is valid");
             let change = AuditLog::describe(&Caller::Local, &request).expect("it is a change");
             log.add(&Caller::Local, change, StatusCode::SEE_OTHER);
         }

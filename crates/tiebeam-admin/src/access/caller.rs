@@ -13,7 +13,7 @@ pub(crate) enum Caller {
     Local,
     /// An administrator with a certificate.
     Certificate(Arc<str>),
-    /// Somebody with a token.
+    /// A user with a token.
     Account(Arc<Account>),
     /// Anyone else.
     Unknown,
@@ -54,8 +54,8 @@ pub(super) fn required_role(method: &Method, path: &str) -> AccessRole {
     }
 }
 
-/// Returns whether the audit log records the request. It records all changes by people, but not the data that local programs
-/// write, which may be thousands of requests a second.
+/// Returns whether the audit log records the request. It records all changes by people, but not the data that local
+/// programs write, which may be thousands of requests a second.
 pub(super) fn is_audited(caller: &Caller, method: &Method, path: &str) -> bool {
     !(method.is_safe() || matches!(caller, Caller::Local) && is_data(path))
 }
@@ -96,7 +96,7 @@ mod tests {
         }
     }
 
-    /// Fails if the log has no line of a change by a person, or one of each key that a program writes.
+    /// Fails if the log misses a change by a person, or records each key that a program writes.
     #[test]
     fn data_of_local_programs_is_not_audited() {
         let account = Caller::Account(Arc::new(Account { name: "ada".to_owned(), role: AccessRole::Operator }));

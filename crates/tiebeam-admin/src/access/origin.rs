@@ -34,9 +34,9 @@ impl HostNames {
         Self(configured.into())
     }
 
-    /// Returns whether a host, with or without a port, refers to this machine. Other sites can't own IP addresses or names without
-    /// a dot.
-    pub(super) fn contain(&self, host: &str) -> bool {
+    /// Returns whether a host, with or without a port, refers to this machine. Other sites can't own IP addresses or
+    /// names without a dot.
+    pub(super) fn contains(&self, host: &str) -> bool {
         let name = without_port(host).trim_end_matches('.');
         let address = name.trim_start_matches('[').trim_end_matches(']');
         address.parse::<IpAddr>().is_ok()
@@ -47,7 +47,7 @@ impl HostNames {
 }
 
 /// Returns why a request can't be trusted as one of a program on this machine.
-pub(super) fn is_local(request: &Request) -> Result<(), String> {
+pub(super) fn check_local(request: &Request) -> Result<(), String> {
     if !is_from_loopback(request) {
         return Err("only programs on this machine may do this; hint: from other machines use tiebeam proxy".to_owned());
     }
@@ -69,17 +69,18 @@ pub(super) fn is_from_loopback(request: &Request) -> bool {
     rate_limit::address(request).is_some_and(|from| from.is_loopback())
 }
 
-/// Returns whether somebody follows a link in a browser window. Frames and scripts of other sites send other destinations.
+/// Returns whether somebody follows a link in a browser window. Frames and scripts of other sites send other
+/// destinations.
 pub(super) fn is_top_level_link(request: &Request) -> bool {
     let headers = request.headers();
     request.method() == Method::GET
-        && text(headers, "sec-fetch-mode") == Some("navigate")
-        && matches!(text(headers, "sec-fetch-dest"), None | Some("document"))
+        && header_text(headers, "sec-fetch-mode") == Some("navigate")
+        && matches!(header_text(headers, "sec-fetch-dest"), None | Some("document"))
 }
 
 /// Returns whether a browser sent the request for a page of another site. Programs send neither header.
 pub(super) fn is_cross_origin(headers: &HeaderMap) -> bool {
-    match text(headers, "sec-fetch-site") {
+    match header_text(headers, "sec-fetch-site") {
         // The browser has compared the origins itself, and a reverse proxy may have changed the host since then.
         Some("same-origin") if headers.get("origin").is_none() => return false,
         None | Some("same-origin" | "none") => {}
@@ -87,7 +88,7 @@ pub(super) fn is_cross_origin(headers: &HeaderMap) -> bool {
     }
     let Some(origin) = headers.get("origin") else { return false };
     let origin = origin.to_str().ok().and_then(|origin| origin.split_once("://"));
-    let host = text(headers, "host");
+    let host = header_text(headers, "host");
     !matches!((origin, host), (Some(("http" | "https", origin)), Some(host)) if origin.eq_ignore_ascii_case(host))
 }
 
@@ -99,7 +100,7 @@ pub(super) fn forwarding_header(headers: &HeaderMap) -> Option<&str> {
 }
 
 /// Returns the text of a header. A value that isn't text is replaced by one that never matches.
-pub(super) fn text<'a>(headers: &'a HeaderMap, name: &str) -> Option<&'a str> {
+pub(super) fn header_text<'a>(headers: &'a HeaderMap, name: &str) -> Option<&'a str> {
     headers.get(name).map(|value| value.to_str().unwrap_or("?."))
 }
 
@@ -119,11 +120,11 @@ mod tests {
         let names = HostNames(Arc::new(["ops.example".to_owned()]));
         for host in ["127.0.0.1:4000", "127.0.0.1", "[::1]:4000", "[::1]", "localhost:4000", "core-1", "a.localhost:1"]
         {
-            assert!(names.contain(host), "{host}");
+            assert!(names.contains(host), "{host}");
         }
-        assert!(names.contain("Ops.Example:4000"));
+        assert!(names.contains("Ops.Example:4000"));
         for host in ["evil.example:4000", "127.0.0.1.evil.example", "ops.example.evil", "evil.example."] {
-            assert!(!names.contain(host), "{host}");
+            assert!(!names.contains(host), "{host}");
         }
     }
 }

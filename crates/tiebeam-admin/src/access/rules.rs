@@ -9,7 +9,7 @@ use std::sync::{Arc, Mutex};
 use sha2::{Digest, Sha256};
 use tiebeam_world::lock;
 
-/// The most tokens, and the most networks.
+/// The maximum number of tokens, and of networks.
 const RULES_MAX: usize = 1_000;
 
 /// The permissions of a user who has signed in. Each role includes those before it.
@@ -64,7 +64,7 @@ pub enum AccessRuleError {
         role: String,
     },
     /// The text isn't a network.
-    #[error("{network:?} is no network; expected an address, or one with a length such as 10.0.0.0/8")]
+    #[error("{network:?} is not a network; expected an address, or one with a length such as 10.0.0.0/8")]
     Network {
         /// The text.
         network: String,
@@ -75,26 +75,27 @@ pub enum AccessRuleError {
         /// The user to whom the token belongs.
         name: String,
     },
-    /// There are more rules than a node takes.
+    /// The number of rules exceeds the limit.
     #[error("there are more than 1,000 tokens or networks")]
     TooMany,
 }
 
-/// Returns what the configuration holds of a token: the role, and a hash from which nobody can compute the token.
+/// Returns the configuration entry for a token: the role, and a hash from which the token can't be computed.
 #[must_use]
 pub fn token_entry(role: AccessRole, token: &str) -> String {
     let hash = hex::encode(Sha256::digest(token));
     format!("{role}:{hash}")
 }
 
-/// Somebody who signed in.
+/// A signed-in user.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) struct Account {
     pub(crate) name: String,
     pub(crate) role: AccessRole,
 }
 
-/// Rules for access to a node's HTTP address from other machines. By default everybody can reach it, and there are no users.
+/// Rules for access to a node's HTTP address from other machines. By default everybody can reach it, and there are no
+/// users.
 #[derive(Clone, Debug, Default)]
 pub struct AccessRules {
     /// The accounts by the hash of their token.
@@ -140,7 +141,7 @@ impl AccessRules {
         self.accounts.get(&hash).cloned()
     }
 
-    pub(super) fn admit(&self, address: IpAddr) -> bool {
+    pub(super) fn allows_address(&self, address: IpAddr) -> bool {
         self.networks.is_empty() || self.networks.iter().any(|network| network.contains(address))
     }
 }
@@ -150,7 +151,7 @@ impl AccessRules {
 pub struct AccessControl(Arc<Mutex<Arc<AccessRules>>>);
 
 impl AccessControl {
-    /// Begins with these rules.
+    /// Creates the handle with its initial rules.
     #[must_use]
     pub fn new(rules: AccessRules) -> Self {
         Self(Arc::new(Mutex::new(Arc::new(rules))))
@@ -211,10 +212,10 @@ mod tests {
     }
 
     #[test]
-    fn tokens_are_known_by_their_hash() {
+    fn tokens_are_looked_up_by_hash() {
         let entry = token_entry(AccessRole::Operator, "abc");
         assert_eq!(entry, "operator:ba7816bf8f01cfea414140de5dae2223b00361a396177a9cb410ff61f20015ad");
-        let rules = read(&[("ada", &entry)], &[]).expect("they are rules");
+        let rules = read(&[("ada", &entry)], &[]).expect("the rules are valid");
         assert_eq!(
             rules.account("abc").as_deref(),
             Some(&Account { name: "ada".to_owned(), role: AccessRole::Operator })
@@ -226,9 +227,11 @@ mod tests {
     }
 
     #[test]
-    fn networks_contain_addresses_with_their_first_bits() {
+    fn networks_match_addresses_by_prefix() {
         let admits = |network: &str, address: &str| {
-            read(&[], &[network]).expect("it is a network").admit(address.parse().expect("it is an address"))
+            read(&[], &[network])
+                .expect("it is a network")
+                .allows_address(address.parse().expect("the address is valid"))
         };
         assert!(admits("10.0.0.0/8", "10.255.0.1") && !admits("10.0.0.0/8", "11.0.0.1"));
         assert!(admits("10.1.2.3", "10.1.2.3") && !admits("10.1.2.3", "10.1.2.4"));

@@ -14,13 +14,14 @@ use super::sample::PAGE;
 use crate::problem::refused;
 use crate::server_state::ServerState;
 
-/// The most instances of an export. The next export continues after the last instance, by `before_ms` and `before`.
+/// The maximum number of instances of an export. The next export continues after the last instance, by `before_ms` and
+/// `before`.
 pub(crate) const EXPORTED_MAX: usize = 100_000;
 
 const COLUMNS: &str = "id,definition,version,status,started,finished,duration_ms,attempts,error,resolution\r\n";
 
 #[derive(Debug, Deserialize)]
-pub(super) struct Export {
+pub(super) struct ExportQuery {
     format: Option<String>,
     definition: Option<String>,
     before_ms: Option<i64>,
@@ -34,8 +35,8 @@ enum Format {
     Csv,
 }
 
-pub(super) async fn export(State(shared): State<ServerState>, Query(export): Query<Export>) -> Response {
-    let Export { format, definition, before_ms, before } = export;
+pub(super) async fn export(State(shared): State<ServerState>, Query(export): Query<ExportQuery>) -> Response {
+    let ExportQuery { format, definition, before_ms, before } = export;
     let (format, kind, name) = match format.as_deref() {
         None | Some("json") => (Format::Json, "application/json", "attachment; filename=\"workflows.json\""),
         Some("csv") => (Format::Csv, "text/csv; charset=utf-8", "attachment; filename=\"workflows.csv\""),
@@ -66,7 +67,7 @@ fn pages(workflows: Workflows, filter: InstanceFilter, format: Format, first: Ve
             let Some((page, mut filter, sent)) = state else { return Ok(None) };
             let sent = sent + page.len();
             let is_last = page.len() < PAGE as usize || sent >= EXPORTED_MAX;
-            let text = written(format, &page, sent == page.len(), is_last);
+            let text = format_page(format, &page, sent == page.len(), is_last);
             filter.before = page.last().map(|last| (last.started_ms, last.view.id.clone()));
             let next = if is_last { None } else { Some((workflows.list(&filter, PAGE).await?, filter, sent)) };
             Ok::<_, WorkflowsError>(Some((Bytes::from(text), next)))
@@ -74,7 +75,7 @@ fn pages(workflows: Workflows, filter: InstanceFilter, format: Format, first: Ve
     }))
 }
 
-fn written(format: Format, page: &[InstanceDetails], is_first: bool, is_last: bool) -> String {
+fn format_page(format: Format, page: &[InstanceDetails], is_first: bool, is_last: bool) -> String {
     let mut text = String::new();
     match format {
         Format::Csv => {
@@ -86,7 +87,7 @@ fn written(format: Format, page: &[InstanceDetails], is_first: bool, is_last: bo
             for (number, instance) in page.iter().enumerate() {
                 text.push_str(if is_first && number == 0 { "\n" } else { ",\n" });
                 // Writing into a string never fails.
-                let _ = write!(text, "{}", object(instance));
+                let _ = write!(text, "{}", to_json_object(instance));
             }
             text.push_str(if is_last { "\n]\n" } else { "" });
         }
@@ -102,7 +103,7 @@ fn duration_ms(instance: &InstanceDetails) -> Option<i64> {
     (instance.finished_ms > 0).then(|| instance.finished_ms - instance.started_ms)
 }
 
-fn object(instance: &InstanceDetails) -> serde_json::Value {
+fn to_json_object(instance: &InstanceDetails) -> serde_json::Value {
     let view = &instance.view;
     json!({
         "id": view.id, "definition": view.definition, "version": instance.version, "status": view.status.as_str(),
@@ -140,18 +141,18 @@ mod tests {
     use super::*;
     use crate::dashboard::tests::instance;
 
-    /// Fails if pages don't make one document, or if a comma or a quote in a value moves the others.
+    /// Fails if pages don't make one document, or if a comma or a quote in a value shifts the other columns.
     #[test]
     fn pages_make_one_document_in_both_formats() {
         let mut one = instance("a,\"b\"", Status::Completed, 1_766_320_265_123);
         one.view.error = "two\nlines".to_owned();
         let pages = [vec![one.clone(), one.clone()], vec![one]];
-        let text = |format| written(format, &pages[0], true, false) + &written(format, &pages[1], false, true);
+        let text = |format| format_page(format, &pages[0], true, false) + &format_page(format, &pages[1], false, true);
         let json: Vec<serde_json::Value> = serde_json::from_str(&text(Format::Json)).expect("it is JSON");
         assert_eq!((json.len(), &json[2]["duration_ms"]), (3, &json!(1_500)));
         let csv = text(Format::Csv);
         let row = "\"a,\"\"b\"\"\",order,1,completed,2025-12-21T12:31:05.123Z,2025-12-21T12:31:06.623Z,1500,2,\"two\nlines\",\r\n";
         assert_eq!(csv, format!("{COLUMNS}{}", row.repeat(3)));
-        assert_eq!(written(Format::Json, &[], true, true), "[\n]\n");
+        assert_eq!(format_page(Format::Json, &[], true, true), "[\n]\n");
     }
 }

@@ -7,19 +7,19 @@ use tiebeam_wire::Instant;
 use tiebeam_workflow::{Counts, InstanceDetails, InstanceFilter, Workflows, WorkflowsError};
 use tokio::sync::Mutex;
 
-/// The most instances that statistics look at, the newest ones.
+/// The maximum number of instances that statistics look at, the newest ones.
 const INSTANCES_MAX: usize = 10_000;
 
 /// How many instances are read at a time.
 pub(super) const PAGE: u32 = 1_000;
 
 /// The shortest time for which a sample is used.
-const FRESH: Duration = Duration::from_secs(5);
+const CACHE_TIME_MIN: Duration = Duration::from_secs(5);
 
 /// A sample is used this many times longer than reading it took, so that statistics can't keep the cluster busy.
-const REST_FACTOR: u32 = 20;
+const CACHE_FACTOR: u32 = 20;
 
-/// The newest instances, and what all partitions counted.
+/// The newest instances, and the totals of all partitions.
 #[derive(Debug)]
 pub(crate) struct Sample {
     pub(crate) counts: Counts,
@@ -38,7 +38,8 @@ impl Sample {
         (finished > 0).then(|| (rate * 100.0).floor() / 100.0)
     }
 
-    /// Returns the time from which on trends are complete: the start of the oldest instance that was read, if there are older ones.
+    /// Returns the time from which on trends are complete: the start of the oldest instance that was read, if there are
+    /// older ones.
     pub(crate) fn complete_since_ms(&self) -> Option<i64> {
         self.instances.last().filter(|_| self.instances.len() >= INSTANCES_MAX).map(|oldest| oldest.started_ms)
     }
@@ -46,10 +47,10 @@ impl Sample {
 
 /// Reads samples, and keeps the last one for a while. Cheap to clone.
 #[derive(Clone, Debug, Default)]
-pub(crate) struct Analytics(Arc<Mutex<Option<Fresh>>>);
+pub(crate) struct Analytics(Arc<Mutex<Option<CachedSample>>>);
 
 /// A sample, and until when it is used.
-type Fresh = (Instant, Arc<Sample>);
+type CachedSample = (Instant, Arc<Sample>);
 
 impl Analytics {
     /// Returns a sample that is at most a few seconds old. Callers that come while one is being read share it.
@@ -63,7 +64,7 @@ impl Analytics {
         }
         let sample = Arc::new(read(workflows).await?);
         let now = tiebeam_world::now();
-        *last = Some((now + (now.since(began) * REST_FACTOR).max(FRESH), Arc::clone(&sample)));
+        *last = Some((now + (now.since(began) * CACHE_FACTOR).max(CACHE_TIME_MIN), Arc::clone(&sample)));
         Ok(sample)
     }
 }

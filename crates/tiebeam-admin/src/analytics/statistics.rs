@@ -35,15 +35,15 @@ impl Durations {
     }
 }
 
-/// The numbers of an hour or a day.
+/// The counts of an hour or a day.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub(crate) struct Bucket {
     pub(crate) start_ms: i64,
-    /// Instances that began then.
+    /// Instances that started in this period.
     pub(crate) started: u64,
-    /// Instances that ended well then.
+    /// Instances that completed in this period.
     pub(crate) completed: u64,
-    /// Instances that ended otherwise then.
+    /// Instances that ended with any other status in this period.
     pub(crate) failed: u64,
 }
 
@@ -60,15 +60,15 @@ pub(crate) fn trend(instances: &[InstanceDetails], now_ms: i64, step_ms: i64, co
     let first = last - i64::try_from(count).unwrap_or(i64::MAX) + 1;
     let mut buckets: Vec<Bucket> =
         (first..=last).map(|step| Bucket { start_ms: step * step_ms, ..Bucket::default() }).collect();
-    let place = |at_ms: i64| usize::try_from(at_ms.div_euclid(step_ms) - first).ok();
+    let index_of = |at_ms: i64| usize::try_from(at_ms.div_euclid(step_ms) - first).ok();
     for instance in instances {
-        if let Some(bucket) = place(instance.started_ms).and_then(|place| buckets.get_mut(place)) {
+        if let Some(bucket) = index_of(instance.started_ms).and_then(|index| buckets.get_mut(index)) {
             bucket.started += 1;
         }
         if !instance.view.status.is_finished() {
             continue;
         }
-        if let Some(bucket) = place(instance.finished_ms).and_then(|place| buckets.get_mut(place)) {
+        if let Some(bucket) = index_of(instance.finished_ms).and_then(|index| buckets.get_mut(index)) {
             match instance.view.status {
                 Status::Completed => bucket.completed += 1,
                 _ => bucket.failed += 1,
@@ -97,7 +97,7 @@ pub(crate) mod tests {
     }
 
     #[test]
-    fn percentiles_are_those_of_nearest_rank() {
+    fn percentiles_use_the_nearest_rank() {
         let durations = |count: i64| Durations::of(&(1..=count).map(|took| finished(1, took)).collect::<Vec<_>>());
         assert_eq!([50, 99, 100].map(|percent| durations(200).percentile(percent)), [Some(100), Some(198), Some(200)]);
         assert_eq!(durations(1).percentile(50), Some(1));
@@ -106,7 +106,7 @@ pub(crate) mod tests {
 
     /// Fails if an instance counts in another hour than that in which it began or ended.
     #[test]
-    fn instances_count_where_they_begin_and_end() {
+    fn instances_are_counted_in_the_buckets_of_their_start_and_end() {
         let now = 100 * HOUR_MS + 1;
         let mut failed = finished(99 * HOUR_MS, HOUR_MS);
         failed.view.status = Status::Failed;

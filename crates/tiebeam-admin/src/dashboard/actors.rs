@@ -15,17 +15,17 @@ use super::page_error::PageError;
 use super::view::View;
 use crate::server_state::ServerState;
 
-/// The most children of an actor in the tree. Its own page has all.
+/// The maximum number of children of an actor in the tree. The actor's own page lists more.
 const CHILDREN_MAX: usize = 25;
 
-/// The most supervisors that are asked for the ids of their children.
+/// The maximum number of supervisors that are asked for the ids of their children.
 const SUPERVISORS_MAX: usize = 20;
 
-/// The most actors in the list of the busiest.
+/// The maximum number of actors in the list of the busiest.
 const BUSIEST_MAX: u32 = 50;
 
 /// How long the busiest actors are observed.
-const OBSERVED: Duration = Duration::from_millis(500);
+const SAMPLE_TIME: Duration = Duration::from_millis(500);
 
 /// Queues from this length on are marked, since a mailbox that grows is the first sign of an overload.
 const LONG_QUEUE: u64 = 100;
@@ -33,8 +33,8 @@ const LONG_QUEUE: u64 = 100;
 /// How many messages and signals a trace shows.
 const TRACED_MAX: usize = 50;
 
-/// The most links, monitors or children of an actor that its page lists.
-const TIES_MAX: usize = 200;
+/// The maximum number of links, monitors or children of an actor that its page lists.
+const RELATED_ACTORS_MAX: usize = 200;
 
 pub(super) async fn list(shared: &ServerState, address: &Address) -> Result<View, PageError> {
     let name = address.get("node");
@@ -54,17 +54,17 @@ pub(super) async fn list(shared: &ServerState, address: &Address) -> Result<View
         }
     };
     let actors = match rank {
-        Some(rank) => inspect.busiest(node, OBSERVED, rank, BUSIEST_MAX).await,
+        Some(rank) => inspect.busiest(node, SAMPLE_TIME, rank, BUSIEST_MAX).await,
         None => inspect.list(node, address.get("after").map(parse).transpose()?).await,
     };
     let mut actors = actors.map_err(|error| page_error(&error))?;
-    name_children(&inspect, &mut actors).await;
+    add_child_ids(&inspect, &mut actors).await;
     let members = shared.source.cluster().await;
     Ok(render(address, &members, node.0, &actors, rank.is_none()))
 }
 
 /// Gives actors without a name the id that they have in their supervisor.
-async fn name_children(inspect: &Inspect, actors: &mut [ActorView]) {
+async fn add_child_ids(inspect: &Inspect, actors: &mut [ActorView]) {
     let supervisors = actors.iter().filter(|actor| actor.kind.contains("::supervisor::")).take(SUPERVISORS_MAX);
     let supervisors: Vec<Pid> = supervisors.filter_map(|actor| actor.pid.parse().ok()).collect();
     for supervisor in supervisors {
@@ -116,11 +116,11 @@ fn render_crashes(address: &Address, members: &ClusterView, node: u64, crashes: 
             thead { tr { th { "Time" } th { "Actor" } th { "Name" } th { "Pid" } th { "Reason" } th { "Was handling" } th.n { "Queue" } th { "State" } } }
             tbody { @for crash in rows { tr data-key=(crash.pid) {
                 td { (time(crash.at_ms)) }
-                td title=(crash.kind) { (short(&crash.kind)) }
+                td title=(crash.kind) { (short_type_name(&crash.kind)) }
                 td { (crash.names.join(", ")) }
                 td.w.mono { (crash.pid) }
                 td.bad { (crash.reason) }
-                td title=[crash.handling.as_deref()] { @if let Some(message) = &crash.handling { (short(message)) } }
+                td title=[crash.handling.as_deref()] { @if let Some(message) = &crash.handling { (short_type_name(message)) } }
                 td.n { (count(crash.queue_len)) }
                 td { @if let Some(state) = &crash.state { details data-key="state" { summary.mono { (excerpt(state)) } pre { (state) } } } }
             } } }
@@ -174,7 +174,7 @@ fn tree(actors: &[ActorView]) -> Vec<Row<'_>> {
     let mut rows = Vec::new();
     while let Some(row) = open.pop() {
         if let Row::Actor(depth, actor) = row {
-            // Removed, so that a wrong parent can't lead in a circle.
+            // Removed, so that a wrong parent can't cause a cycle.
             let below = children.remove(actor.pid.as_str()).unwrap_or_default();
             let more = below.len().saturating_sub(CHILDREN_MAX);
             open.extend((more > 0).then_some(Row::More(depth + 1, more, &actor.pid)));
@@ -196,7 +196,7 @@ fn table(rows: &[Row<'_>]) -> Markup {
                     td.(indent(*depth)) colspan="9" { a href=(actor_link(parent)) { (grouped(*more as u64)) " more" } }
                 }
                 Row::Actor(depth, actor) => tr data-key=(actor.pid) {
-                    td.(indent(*depth)) { a href=(actor_link(&actor.pid)) title=(actor.kind) { (short(&actor.kind)) } }
+                    td.(indent(*depth)) { a href=(actor_link(&actor.pid)) title=(actor.kind) { (short_type_name(&actor.kind)) } }
                     td { (actor.names.join(", ")) }
                     td.w.mono { (actor.pid) }
                     td { (status(actor)) }
@@ -204,7 +204,7 @@ fn table(rows: &[Row<'_>]) -> Markup {
                     td.n { (count(actor.handled)) }
                     td.n { (count(actor.refused)) }
                     td.n { (count(actor.dropped)) }
-                    td title=[actor.handling.as_deref()] { @if let Some(message) = &actor.handling { (short(message)) } }
+                    td title=[actor.handling.as_deref()] { @if let Some(message) = &actor.handling { (short_type_name(message)) } }
                 }
             } } }
         } }
@@ -220,9 +220,9 @@ fn status(actor: &ActorView) -> Markup {
     state(tone, &actor.status)
 }
 
-/// The last two parts of a type's path without generic arguments: `client::Watcher` of `tiebeam_kv_client::client::Watcher<a::B>`. The
-/// tooltip has all.
-fn short(path: &str) -> &str {
+/// Returns the last two parts of a type's path without generic arguments: `client::Watcher` for
+/// `tiebeam_kv_client::client::Watcher<a::B>`. The tooltip shows the full path.
+fn short_type_name(path: &str) -> &str {
     let path = &path[..path.find('<').unwrap_or(path.len())];
     let start = path.rmatch_indices("::").nth(1).map_or(0, |(at, _)| at + 2);
     &path[start..]
@@ -232,16 +232,16 @@ fn actor_link(pid: &str) -> String {
     link("actor", &[("pid", pid)])
 }
 
-pub(super) async fn one(shared: &ServerState, address: &Address) -> Result<View, PageError> {
+pub(super) async fn detail(shared: &ServerState, address: &Address) -> Result<View, PageError> {
     let pid = parse(address.require("pid")?)?;
     let inspect = shared.source.actors();
     let actor = inspect.info(pid).await.map_err(|error| page_error(&error))?;
     // Some actors don't report their state, and a busy one may not answer in time.
     let state = inspect.state(pid).await.ok().flatten();
-    Ok(render_one(&actor, state.as_deref()))
+    Ok(render_detail(&actor, state.as_deref()))
 }
 
-fn render_one(actor: &ActorView, state: Option<&str>) -> View {
+fn render_detail(actor: &ActorView, state: Option<&str>) -> View {
     let none = ActorTies::default();
     let ties = actor.ties.as_ref().unwrap_or(&none);
     let facts = html! {
@@ -264,17 +264,17 @@ fn render_one(actor: &ActorView, state: Option<&str>) -> View {
             h2 { "Children" }
             div.scroll { table {
                 thead { tr { th { "Id" } th { "Pid" } th { "Restart" } } }
-                tbody { @for child in ties.children.iter().take(TIES_MAX) { tr data-key=(child.id) {
+                tbody { @for child in ties.children.iter().take(RELATED_ACTORS_MAX) { tr data-key=(child.id) {
                     td { (child.id) }
                     td.mono { @if let Some(pid) = &child.pid { a href=(actor_link(pid)) { (pid) } } @else { "doesn't run" } }
                     td { (child.restart) }
                 } } }
             } }
-            @if ties.children.len() > TIES_MAX { p.soft { (ties.children.len() - TIES_MAX) " more" } }
+            @if ties.children.len() > RELATED_ACTORS_MAX { p.soft { (ties.children.len() - RELATED_ACTORS_MAX) " more" } }
         }
     };
     let state = html! { @if let Some(state) = state { h2 { "State that it reports" } pre tabindex="0" { (state) } } };
-    View::new("actors", short(&actor.kind))
+    View::new("actors", short_type_name(&actor.kind))
         .part("facts", facts)
         .part("children", children)
         .part("state", state)
@@ -296,8 +296,8 @@ fn trace(pid: &str) -> Markup {
 fn pids(pids: &[String]) -> Markup {
     html! {
         @if pids.is_empty() { (unknown()) }
-        @for pid in pids.iter().take(TIES_MAX) { a.mono href=(actor_link(pid)) { (pid) } " " }
-        @if pids.len() > TIES_MAX { "and " (pids.len() - TIES_MAX) " more" }
+        @for pid in pids.iter().take(RELATED_ACTORS_MAX) { a.mono href=(actor_link(pid)) { (pid) } " " }
+        @if pids.len() > RELATED_ACTORS_MAX { "and " (pids.len() - RELATED_ACTORS_MAX) " more" }
     }
 }
 
@@ -352,8 +352,8 @@ mod tests {
 
     #[test]
     fn types_are_shortened() {
-        assert_eq!(short("app::orders::Billing<a::B>"), "orders::Billing");
-        assert_eq!([short("a::B"), short("B")], ["a::B", "B"]);
+        assert_eq!(short_type_name("app::orders::Billing<a::B>"), "orders::Billing");
+        assert_eq!([short_type_name("a::B"), short_type_name("B")], ["a::B", "B"]);
     }
 
     /// Fails if the name of a message or an actor can add elements to the page.
@@ -362,7 +362,7 @@ mod tests {
         let named = ActorView { names: vec!["<i>Ada".to_owned()], ..actor(1, None) };
         let members = ClusterView::default();
         let page = |search: &str| {
-            let uri = format!("/actors?search={search}").parse().expect("it is an address");
+            let uri = format!("/actors?search={search}").parse().expect("the address is valid");
             let view = render(&Address::new("actors", &uri), &members, 1, std::slice::from_ref(&named), true);
             view.parts[1].html.to_string()
         };

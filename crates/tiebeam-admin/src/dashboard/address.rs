@@ -1,5 +1,5 @@
-//! Addresses of pages. All pages are siblings, so that relative links work below any path of a reverse proxy, and names that may
-//! contain slashes are parameters.
+//! Addresses of pages. All pages are siblings, so that relative links work below any path of a reverse proxy, and names
+//! that may contain slashes are parameters.
 
 use std::collections::BTreeMap;
 use std::fmt;
@@ -69,7 +69,7 @@ impl Address {
         self.query.remove(name)
     }
 
-    /// Returns a parameter that a page can't do without.
+    /// Returns a required parameter.
     pub(super) fn require(&self, name: &str) -> Result<&str, PageError> {
         self.get(name).ok_or_else(|| PageError::Invalid(format!("parameter {name} is missing in the address")))
     }
@@ -119,13 +119,13 @@ fn encode(text: &str, link: &mut String) {
 mod tests {
     use super::*;
 
-    /// Fails if a name with any character leads elsewhere than to what has that name.
+    /// Fails if a special character in a name makes a link point to something else.
     #[test]
-    fn names_come_back_from_links() {
+    fn names_round_trip_through_links() {
         for name in ["a/b", "a b&c=d#e?f%g+h", "\u{fc}\n\"<>'", "..", "order:17,2"] {
             let link = link("workflow", &[("id", name), ("at", "")]);
             assert!(!link.contains(['"', '<', ' ', '#', '+', '\n']), "{link}");
-            let address = Address::new("workflow", &format!("/{link}").parse().expect("it is an address"));
+            let address = Address::new("workflow", &format!("/{link}").parse().expect("the address is valid"));
             assert_eq!((address.get("id"), address.get("at")), (Some(name), None));
             assert_eq!(address.to_string(), link);
         }
@@ -133,10 +133,10 @@ mod tests {
 
     #[test]
     fn parameters_are_changed_and_checked() {
-        let address = Address::new("keys", &"/keys?prefix=a/&after=b&limit=x".parse().expect("it is an address"));
+        let address = Address::new("keys", &"/keys?prefix=a/&after=b&limit=x".parse().expect("the address is valid"));
         assert_eq!(address.with(&[("after", ""), ("limit", "2")]), "keys?limit=2&prefix=a/");
         assert!(address.number::<u32>("limit").is_err());
-        assert_eq!(address.number::<u32>("missing").expect("it is no wrong number"), None);
+        assert_eq!(address.number::<u32>("missing").expect("a missing parameter is not an error"), None);
         assert_eq!(link("", &[]), "./");
     }
 }

@@ -11,10 +11,10 @@ use crate::server_state::ServerState;
 
 const WIDTH: f64 = 720.0;
 const HEIGHT: f64 = 150.0;
-const LEFT: f64 = 52.0;
-const FOOT: f64 = 20.0;
+const LEFT_MARGIN: f64 = 52.0;
+const FOOTER_HEIGHT: f64 = 20.0;
 
-/// The most definitions of the table.
+/// The maximum number of definitions of the table.
 const DEFINITIONS_MAX: usize = 100;
 
 pub(super) async fn view(shared: &ServerState) -> Result<View, PageError> {
@@ -69,8 +69,8 @@ fn totals(sample: &Sample) -> Markup {
     }
 }
 
-/// Draws the ended workflows of each bucket as a stacked bar. `label` is the part of the formatted start time that names a
-/// bucket.
+/// Draws the ended workflows of each bucket as a stacked bar. `label` is the part of the formatted start time that
+/// names a bucket.
 fn chart(title: &str, buckets: &[Bucket], label: std::ops::Range<usize>) -> Markup {
     let top = buckets.iter().map(|bucket| bucket.completed + bucket.failed).max().unwrap_or(0).max(1);
     let name = |bucket: &Bucket| tiebeam_states::format_timestamp(bucket.start_ms)[label.clone()].to_owned();
@@ -81,18 +81,18 @@ fn chart(title: &str, buckets: &[Bucket], label: std::ops::Range<usize>) -> Mark
     let every = buckets.len().div_ceil(8).max(1);
     html! {
         h2 { (title) }
-        div.scroll { svg.chart width=(LEFT + WIDTH) height=(HEIGHT + FOOT + 8.0) role="img" aria-label={ "Ended workflows, " (title) "; the table below says the same" } {
-            line x1=(LEFT) x2=(LEFT + WIDTH) y1="6" y2="6" {} line x1=(LEFT) x2=(LEFT + WIDTH) y1=(HEIGHT + 6.0) y2=(HEIGHT + 6.0) {}
-            text.soft x=(LEFT - 8.0) y="12" text-anchor="end" { (grouped(top)) } text.soft x=(LEFT - 8.0) y=(HEIGHT + 6.0) text-anchor="end" { "0" }
+        div.scroll { svg.chart width=(LEFT_MARGIN + WIDTH) height=(HEIGHT + FOOTER_HEIGHT + 8.0) role="img" aria-label={ "Ended workflows, " (title) "; the table below has the same data" } {
+            line x1=(LEFT_MARGIN) x2=(LEFT_MARGIN + WIDTH) y1="6" y2="6" {} line x1=(LEFT_MARGIN) x2=(LEFT_MARGIN + WIDTH) y1=(HEIGHT + 6.0) y2=(HEIGHT + 6.0) {}
+            text.soft x=(LEFT_MARGIN - 8.0) y="12" text-anchor="end" { (grouped(top)) } text.soft x=(LEFT_MARGIN - 8.0) y=(HEIGHT + 6.0) text-anchor="end" { "0" }
             @for (number, bucket) in (0_u32..).zip(buckets) {
-                @let x = LEFT + f64::from(number) * step;
+                @let x = LEFT_MARGIN + f64::from(number) * step;
                 @let (done, failed) = (height(bucket.completed), height(bucket.failed));
                 g {
                     title { (name(bucket)) ": " (bucket.completed) " completed, " (bucket.failed) " failed" }
                     rect.bar-done x=(round(x + 2.0)) width=(round(step - 4.0)) y=(round(HEIGHT + 6.0 - done)) height=(done) {}
                     rect.bar-failed x=(round(x + 2.0)) width=(round(step - 4.0)) y=(round(HEIGHT + 6.0 - done - failed)) height=(failed) {}
                 }
-                @if (number as usize).is_multiple_of(every) { text.soft x=(round(x + 2.0)) y=(HEIGHT + FOOT + 2.0) { (name(bucket)) } }
+                @if (number as usize).is_multiple_of(every) { text.soft x=(round(x + 2.0)) y=(HEIGHT + FOOTER_HEIGHT + 2.0) { (name(bucket)) } }
             }
         } }
         details.fold data-key=(title) {
@@ -141,7 +141,7 @@ mod tests {
     use crate::dashboard::tests::instance;
 
     #[test]
-    fn charts_have_a_bar_for_each_hour_and_say_the_same_in_a_table() {
+    fn charts_have_a_bar_for_each_hour_and_each_day() {
         let now = 1_766_320_265_123;
         let instances = vec![instance("a", Status::Completed, now - 5_000), instance("b", Status::Failed, now - 5_000)];
         let counts = Counts { started: 2, completed: 1, failed: 1, ..Counts::default() };

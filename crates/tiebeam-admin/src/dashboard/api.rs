@@ -20,7 +20,7 @@ pub(super) fn view() -> View {
             @for operation in operations { (request(operation)) }
         }
     };
-    View::new("api", "HTTP API").part("operations", operations).still()
+    View::new("api", "HTTP API").part("operations", operations).without_live_updates()
 }
 
 fn request(operation: &Operation) -> Markup {

@@ -9,7 +9,7 @@ use super::view::View;
 use crate::access::Change;
 use crate::server_state::ServerState;
 
-/// The most changes of a page.
+/// The maximum number of changes of a page.
 const ROWS_MAX: usize = 200;
 
 pub(super) fn list(shared: &ServerState, address: &Address) -> Result<View, PageError> {

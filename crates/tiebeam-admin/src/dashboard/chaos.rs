@@ -14,7 +14,7 @@ use crate::server_state::ServerState;
 /// How many minutes the form suggests.
 const MINUTES: [u32; 4] = [1, 2, 10, 60];
 
-pub(super) async fn one(shared: &ServerState) -> Result<View, PageError> {
+pub(super) async fn view(shared: &ServerState) -> Result<View, PageError> {
     Ok(render(&chaos::view(shared).await.map_err(page_error)?))
 }
 
@@ -160,7 +160,7 @@ mod tests {
 
     /// Fails if chaos mode is offered where nothing would happen, or if nobody can stop it.
     #[test]
-    fn forms_fit_the_state() {
+    fn forms_match_the_state_of_chaos_mode() {
         let off = page(Some(ChaosCounts::default()), false);
         assert!(off.contains("do=start") && !off.contains("do=stop") && off.contains("100 %"), "{off}");
         let on = page(Some(ChaosCounts::default()), true);

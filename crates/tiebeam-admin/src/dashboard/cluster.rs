@@ -1,4 +1,4 @@
-//! The first page: what is wrong, what the cluster does, its nodes, and who leads its groups.
+//! The first page: the cluster's problems, its totals, its nodes, and the leaders of its groups.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -10,7 +10,7 @@ use super::elements::{Nodes, Tone, grouped, size, state, tile, time, unknown};
 use super::view::View;
 use crate::server_state::ServerState;
 
-/// The most reasons and groups that are listed as problems; the tables have all of them.
+/// The maximum number of reasons and groups that are listed as problems; the tables have all of them.
 const PROBLEMS_MAX: usize = 12;
 
 pub(super) async fn view(shared: &ServerState) -> View {
@@ -21,7 +21,7 @@ pub(super) async fn view(shared: &ServerState) -> View {
 fn render(view: &ClusterView, health: &Health) -> View {
     let page = View::new("", format!("Cluster {}", view.cluster));
     page.part("problems", problems(view, health))
-        .part("work", work(view))
+        .part("work", totals(view))
         .part("nodes", nodes(view))
         .part("groups", groups(view))
         .part("actions", step_down(view))
@@ -57,7 +57,7 @@ fn problems(view: &ClusterView, health: &Health) -> Markup {
     }
 }
 
-fn work(view: &ClusterView) -> Markup {
+fn totals(view: &ClusterView) -> Markup {
     let counts = view.workflows();
     let records: u64 = view.partitions().iter().map(|partition| partition.end_offset).sum();
     let up = view.members.iter().filter(|member| member.up).count();
@@ -100,7 +100,8 @@ fn nodes(view: &ClusterView) -> Markup {
                     td.w { (member.role) @if !member.duty.is_empty() { span.soft { ", " (member.duty) } } }
                     td { (node_state(member)) }
                     td { (member.version) }
-                    // Incarnations are the seconds of the start, or a little more if a node starts several times in one.
+                    // Incarnations are the seconds of the start, or a little more if a node starts several times in
+                    // one.
                     td { (time(i64::try_from(member.incarnation).unwrap_or(0).saturating_mul(1000))) }
                     td.mono { (member.address) }
                     @if has_zones { td { (member.zone) } }
@@ -160,14 +161,16 @@ fn fold(view: &ClusterView, key: &str, name: &str, groups: &[&GroupStatus]) -> M
     for leader in groups.iter().filter_map(|group| group.leader) {
         *leaders.entry(leader).or_default() += 1;
     }
-    let led: Vec<_> = leaders.iter().map(|(node, count)| format!("{} leads {count}", nodes.name(*node))).collect();
-    let is_well = |group: &GroupStatus| group.leader.is_some() && group.stopped.is_none() && group.moves_to().is_none();
-    let sick = groups.iter().filter(|group| !is_well(group)).count();
+    let leader_counts: Vec<_> =
+        leaders.iter().map(|(node, count)| format!("{} leads {count}", nodes.name(*node))).collect();
+    let is_healthy =
+        |group: &GroupStatus| group.leader.is_some() && group.stopped.is_none() && group.moves_to().is_none();
+    let unhealthy = groups.iter().filter(|group| !is_healthy(group)).count();
     html! {
         @if !groups.is_empty() {
             details.fold data-key=(key) {
                 summary { b { (name) } span.soft { " – " (groups.len()) @if groups.len() == 1 { " group, " } @else { " groups, " }
-                          (led.join(", ")) } @if sick > 0 { " " (state(Tone::Warning, &format!("{sick} need attention"))) } }
+                          (leader_counts.join(", ")) } @if unhealthy > 0 { " " (state(Tone::Warning, &format!("{unhealthy} need attention"))) } }
                 div.scroll { table {
                     thead { tr { th { "Group" } th { "Leader" } th { "Replicas" } th.n { "Term" } th.n { "Entries applied" } } }
                     tbody { @for group in groups { (row(nodes, group)) } }
@@ -177,7 +180,8 @@ fn fold(view: &ClusterView, key: &str, name: &str, groups: &[&GroupStatus]) -> M
     }
 }
 
-/// Renders a form that transfers the leadership of this node's groups. A node can't do that for the groups of another one.
+/// Renders a form that transfers the leadership of this node's groups. A node can't do that for the groups of another
+/// one.
 fn step_down(view: &ClusterView) -> Markup {
     let this = Nodes(view).name(view.seen_by);
     let others = view.members.iter().any(|member| member.up && member.role == "core" && member.id != view.seen_by);
@@ -228,8 +232,8 @@ mod tests {
         serde_json::from_value(json).expect("it is a group")
     }
 
-    fn health(standing: &str) -> Health {
-        Health { ready: true, live: true, node: 1, reasons: Vec::new(), standing: standing.to_owned() }
+    fn health(quorum: &str) -> Health {
+        Health { ready: true, live: true, node: 1, reasons: Vec::new(), standing: quorum.to_owned() }
     }
 
     fn part(view: &View, id: &str) -> String {
@@ -238,7 +242,7 @@ mod tests {
 
     /// Fails if a split, a node that is down or a group without a leader isn't the first thing that people see.
     #[test]
-    fn what_is_wrong_comes_first_in_words() {
+    fn problems_are_described_at_the_top_of_the_page() {
         let status = NodeStatus {
             id: 1,
             name: "core-1".to_owned(),

@@ -25,17 +25,17 @@ fn render(address: &Address, instances: &[InstanceDetails], view: &ClusterView) 
         h2 { "Workflows" }
         p.soft { "Failed or stuck, and nobody has dealt with them." }
         @if instances.is_empty() { (empty("No workflow needs you", "Workflows that fail or get stuck appear here until somebody retries or resolves them.")) }
-        @else { form method="post" { (batch()) (workflows::table(address, instances, true)) } }
+        @else { form method="post" { (bulk_actions()) (workflows::table(address, instances, true)) } }
     };
     View::new("dead-letters", "Dead letters").part("instances", instances).part("topics", topics(view))
 }
 
-/// What can be done with the selected workflows.
-fn batch() -> Markup {
+/// Renders the actions for the selected workflows.
+fn bulk_actions() -> Markup {
     html! {
         div.actions {
             details data-key="retry" { summary { "Retry selected…" } div.form {
-                p { "Each goes on from before what made it fail. Its last task is done again, with the same idempotency key." }
+                p { "Each resumes from just before its failure. Its last task runs again, with the same idempotency key." }
                 button.main formaction="dead-letters?do=retry" { "Retry the selected workflows" }
             } }
             details data-key="resolve" { summary { "Resolve selected…" } div.form {
@@ -94,7 +94,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn page_without_dead_letters_says_so() {
+    fn page_without_dead_letters_shows_placeholders() {
         let page = render(&Address::default(), &[], &ClusterView::default());
         assert!(
             page.parts[0].html.contains("No workflow needs you")

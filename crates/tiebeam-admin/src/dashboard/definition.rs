@@ -14,10 +14,10 @@ use super::view::View;
 use super::workflows::{definition_link, instance_link};
 use crate::server_state::ServerState;
 
-/// The most versions before the shown one to which the page links.
+/// The maximum number of versions before the shown one to which the page links.
 const VERSIONS_MAX: u32 = 10;
 
-pub(super) async fn one(shared: &ServerState, address: &Address) -> Result<View, PageError> {
+pub(super) async fn detail(shared: &ServerState, address: &Address) -> Result<View, PageError> {
     let (name, version) = (address.require("name")?, address.number("version")?);
     let workflows = shared.source.workflows();
     let found = workflows.definition(name, version).await.map_err(|error| PageError::unavailable(&error))?;
@@ -46,7 +46,7 @@ fn render(definition: &Definition) -> View {
         .part("graph", graph)
         .part("source", source)
         .part("start", start)
-        .still()
+        .without_live_updates()
 }
 
 fn start_form(name: &str, version: u32) -> Markup {
@@ -67,7 +67,7 @@ fn start_form(name: &str, version: u32) -> Markup {
 pub(super) async fn change(shared: &ServerState, address: &Address, fields: &Fields) -> Result<Done, PageError> {
     let (name, version, id) = (address.require("name")?, address.number("version")?, fields.get("id"));
     if address.require("do")? != "start" {
-        return Err(PageError::Invalid("only start can be done with a definition".to_owned()));
+        return Err(PageError::Invalid("the only action on a definition is start".to_owned()));
     }
     if id.is_empty() {
         return Err(PageError::Invalid("the instance has no id".to_owned()));

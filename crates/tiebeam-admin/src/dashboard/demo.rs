@@ -15,7 +15,7 @@ use tiebeam_demo_workflows::{COUNT_MAX, DEFINITION, DemoError, PER_SECOND_MAX, P
 /// The newest workflows that the page shows.
 const SHOWN_MAX: u32 = 15;
 
-pub(super) async fn one(shared: &ServerState) -> Result<View, PageError> {
+pub(super) async fn view(shared: &ServerState) -> Result<View, PageError> {
     let filter = InstanceFilter { definition: Some(DEFINITION.to_owned()), ..InstanceFilter::default() };
     let newest = shared.source.workflows().list(&filter, SHOWN_MAX).await;
     let progress = shared.source.system().and_then(|system| shared.demo.progress(&system));
@@ -39,12 +39,12 @@ fn render(progress: Option<Progress>, newest: &[InstanceDetails]) -> View {
     };
     View::new("demo", "Demo")
         .part("intro", intro)
-        .part("progress", progress.map_or_else(|| html! {}, shown))
+        .part("progress", progress.map_or_else(|| html! {}, progress_tiles))
         .part("actions", actions(progress.is_some_and(|progress| !progress.is_over)))
         .part("instances", list)
 }
 
-fn shown(progress: Progress) -> Markup {
+fn progress_tiles(progress: Progress) -> Markup {
     let Progress { count, started, failed, .. } = progress;
     let of = link("workflows", &[("definition", DEFINITION)]);
     html! {

@@ -10,14 +10,14 @@ use super::page_error::PageError;
 use super::steps::marks;
 use super::{graph, workflows};
 
-/// The most tasks that can be chosen, and the most events that are shown.
+/// The maximum number of tasks that can be chosen, and of events that are shown.
 const ROWS_MAX: usize = 200;
 
-/// What the address asks for: a dry run, or why there is none.
-pub(super) type Answer = Option<Result<DryRun, String>>;
+/// The dry run that the address requests, or the reason why it failed. None if it requests none.
+pub(super) type DryRunResult = Option<Result<DryRun, String>>;
 
 /// Makes the dry run that the address asks for.
-pub(super) async fn read(workflows: &Workflows, address: &Address, id: &str) -> Result<Answer, PageError> {
+pub(super) async fn read(workflows: &Workflows, address: &Address, id: &str) -> Result<DryRunResult, PageError> {
     let Some(event) = address.number("event")? else { return Ok(None) };
     let outcome = match (address.get("error"), address.get("result")) {
         (Some(error), _) => TaskOutcome::Failed { error: error.to_owned(), cause: String::new() },
@@ -30,7 +30,12 @@ pub(super) async fn read(workflows: &Workflows, address: &Address, id: &str) -> 
 }
 
 /// Renders a form with the tasks of an instance, and the answer.
-pub(super) fn render(address: &Address, machine: &StateMachine, events: &[HistoryEntry], answer: &Answer) -> Markup {
+pub(super) fn render(
+    address: &Address,
+    machine: &StateMachine,
+    events: &[HistoryEntry],
+    answer: &DryRunResult,
+) -> Markup {
     let is_end = |entry: &HistoryEntry| {
         let (kind, name) = (entry.event.as_str(), &entry.name);
         !name.is_empty()

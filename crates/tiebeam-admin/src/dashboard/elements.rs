@@ -5,10 +5,10 @@ use tiebeam_api::ClusterView;
 
 use super::address::link;
 
-/// The most characters of a value in a table; the page of the value has all.
+/// The maximum number of characters of a value in a table; the value's own page shows all of it.
 const EXCERPT_MAX: usize = 120;
 
-/// The colour of a state. The state's word says the same, since not everybody sees colours.
+/// The colour of a state. The state is also shown as a word, for colour-blind users.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Tone {
     Good,
@@ -195,7 +195,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn numbers_are_written_for_people() {
+    fn numbers_sizes_and_durations_are_formatted() {
         assert_eq!([0, 999, 1000, 336_776].map(grouped), ["0", "999", "1,000", "336,776"]);
         assert_eq!(
             [0, 1023, 1536, 20 << 20, 1000 << 20].map(size),
@@ -208,7 +208,7 @@ mod tests {
         assert_eq!(seconds(&tiebeam_states::format_timestamp(1_766_320_265_123)), "2025-12-21 12:31:05");
     }
 
-    /// Fails if user data can add elements to a page, or if bytes that are no text are lost.
+    /// Fails if user data can add elements to a page, or if bytes that are not UTF-8 are lost.
     #[test]
     fn data_is_escaped_and_indented() {
         assert!(data(b"<b>").into_string().contains("&lt;b&gt;"));

@@ -1,4 +1,4 @@
-//! Forms of pages: their fields, and what pages say once the change is made.
+//! Forms of pages: their fields, and the notices that pages show after a change.
 
 use std::str::FromStr;
 
@@ -12,18 +12,18 @@ pub(super) const NOTICES: [(&str, &str); 19] = [
     ("cancelled-all", "The selected workflows were asked to end."),
     ("deleted", "The key was deleted."),
     ("demo-started", "The workflows are being started."),
-    ("demo-stopped", "No more workflows are started. Those that run go on."),
+    ("demo-stopped", "No more workflows are started. Running ones continue."),
     ("published", "The record was published again in the topic that it came from."),
     ("resolved", "The workflow is marked as resolved."),
     ("restored", "The version was restored as a new one."),
     ("resolved-all", "The selected workflows are marked as resolved."),
-    ("retried", "The workflow goes on."),
-    ("retried-all", "The selected workflows go on."),
+    ("retried", "The workflow has resumed."),
+    ("retried-all", "The selected workflows have resumed."),
     ("view-deleted", "The view was deleted."),
     ("view-saved", "The view was saved for everybody."),
     ("signalled", "The signal was sent."),
     ("started", "The workflow was started."),
-    ("started-before", "A workflow of this id was there already, so none was started."),
+    ("started-before", "A workflow with this id already exists, so none was started."),
     ("stepped-down", "This node handed its groups over to other nodes."),
 ];
 

@@ -44,7 +44,7 @@ const NAVIGATION: [(&str, &str, &str); 14] = [
 /// The version of style and script. An open page reloads itself when its node serves another version.
 pub(super) static BUILD: LazyLock<String> = LazyLock::new(|| hash(&[STYLE, SCRIPT].concat())[..12].to_owned());
 
-/// Allows this style and this script alone, so that data that gets into a page as an element does nothing.
+/// The content security policy. It allows only this style and this script, so that injected markup has no effect.
 static POLICY: LazyLock<String> = LazyLock::new(|| {
     format!(
         "default-src 'none'; style-src 'sha256-{}'; script-src 'sha256-{}'; connect-src 'self'; img-src data:; \
@@ -66,14 +66,15 @@ pub(super) fn headers() -> [(HeaderName, HeaderValue); 6] {
         (header::X_FRAME_OPTIONS, HeaderValue::from_static("DENY")),
         (header::X_CONTENT_TYPE_OPTIONS, HeaderValue::from_static("nosniff")),
         (header::CACHE_CONTROL, HeaderValue::from_static("no-store")),
-        // A site that opens a page in a window can't access it, and links to other sites don't reveal the address of the page.
+        // A site that opens a page in a window can't access it, and links to other sites don't reveal the address of
+        // the page.
         (HeaderName::from_static("cross-origin-opener-policy"), HeaderValue::from_static("same-origin")),
         (header::REFERRER_POLICY, HeaderValue::from_static("same-origin")),
     ]
 }
 
-/// Renders a whole page. `notice` describes the change before it, `visitor` the user. The style hides forms that `role` can't
-/// use.
+/// Renders a whole page. `notice` describes the change before it, `visitor` the user. The style hides forms that `role`
+/// can't use.
 pub(super) fn document(address: &Address, view: &View, notice: Option<&str>, visitor: &Markup, role: &str) -> Markup {
     html! {
         (DOCTYPE)
@@ -158,9 +159,9 @@ mod tests {
         }
     }
 
-    /// Fails if style or script contain what ends their element, since their hashes would no longer fit.
+    /// Fails if style or script contain their own closing tag, since their hashes would no longer match.
     #[test]
-    fn policy_fits_style_and_script() {
+    fn policy_hashes_match_style_and_script() {
         let page = page(&View::new("", "Cluster"));
         for (element, tag, text) in [("style", "<style>", STYLE), ("script", "<script type=\"module\">", SCRIPT)] {
             let (_, rest) = page.split_once(tag).expect("the element is there");

@@ -1,5 +1,5 @@
-//! Draws the states of a definition as a graph: in layers from top to bottom, with the flows of parallel states and maps inside of
-//! them.
+//! Draws the states of a definition as a graph: in layers from top to bottom, with the flows of parallel states and
+//! maps inside of them.
 
 mod layers;
 pub(super) mod stages;
@@ -9,20 +9,20 @@ use std::collections::HashMap;
 use maud::{Markup, html};
 use tiebeam_states::definition::{Flow, State, StateKind, StateMachine};
 
-use self::layers::{Edge, Size, place};
+use self::layers::{Edge, Size, compute_layout};
 use super::steps::Mark;
 
-/// The most states that are drawn. More of them can't be read, and would take long to arrange.
+/// The maximum number of states that are drawn. More of them can't be read, and would take long to arrange.
 pub(super) const STATES_MAX: usize = 400;
 
-/// The most characters of a name in its box; the tooltip has all.
+/// The maximum number of characters of a name in its box; the tooltip shows the full name.
 const NAME_MAX: usize = 30;
 
 const PADDING: f64 = 14.0;
-const HEAD: f64 = 40.0;
+const HEADER_HEIGHT: f64 = 40.0;
 const GAP: f64 = 18.0;
 
-/// A flow with the places of its states.
+/// A flow with the positions of its states.
 struct Drawing<'a> {
     size: Size,
     steps: Vec<Step<'a>>,
@@ -59,15 +59,15 @@ fn arrange(flow: &Flow) -> Drawing<'_> {
         let targets = state.targets().into_iter();
         // Several rules may lead to one state.
         let mut edges: Vec<(usize, usize, bool)> = targets
-            .filter_map(|(place, target)| Some((from, number(target)?, place.to_string().starts_with("/Catch"))))
+            .filter_map(|(field, target)| Some((from, number(target)?, field.to_string().starts_with("/Catch"))))
             .collect();
         edges.sort_unstable();
         edges.dedup_by_key(|edge| edge.1);
         edges
     });
     let sizes: Vec<Size> = boxes.iter().map(|(size, _)| *size).collect();
-    let layout = place(&sizes, &edges.collect::<Vec<_>>(), number(&flow.start_at).unwrap_or(0));
-    let steps = flow.states.values().zip(boxes).zip(&layout.places);
+    let layout = compute_layout(&sizes, &edges.collect::<Vec<_>>(), number(&flow.start_at).unwrap_or(0));
+    let steps = flow.states.values().zip(boxes).zip(&layout.positions);
     let steps = steps.map(|((state, (size, flows)), (x, y))| Step { state, x: *x, y: *y, size, flows }).collect();
     Drawing { size: layout.size, steps, edges: layout.edges }
 }
@@ -82,11 +82,11 @@ fn contents(state: &State) -> (Size, Vec<Drawing<'_>>) {
     #[expect(clippy::cast_precision_loss, reason = "names are short")]
     let name = (7.0 * name(state).chars().count() as f64 + 24.0).max(110.0);
     if flows.is_empty() {
-        return (Size { width: name, height: HEAD }, flows);
+        return (Size { width: name, height: HEADER_HEIGHT }, flows);
     }
     let inner: f64 = flows.iter().map(|flow| flow.size.width + 2.0 * PADDING + GAP).sum::<f64>() - GAP;
     let height = flows.iter().map(|flow| flow.size.height).fold(0.0, f64::max);
-    (Size { width: (inner + 2.0 * PADDING).max(name), height: HEAD + height + 3.0 * PADDING }, flows)
+    (Size { width: (inner + 2.0 * PADDING).max(name), height: HEADER_HEIGHT + height + 3.0 * PADDING }, flows)
 }
 
 fn name(state: &State) -> String {
@@ -111,7 +111,7 @@ fn step(step: &Step<'_>, marks: &HashMap<&str, Mark>) -> Markup {
     let mark = marks.get(&*state.name).map_or("waits", |mark| mark.as_str());
     let text_x = if flows.is_empty() { size.width / 2.0 } else { PADDING };
     let mut inner_x = PADDING;
-    let places = flows.iter().map(|flow| {
+    let positions = flows.iter().map(|flow| {
         let at = inner_x;
         inner_x += flow.size.width + 2.0 * PADDING + GAP;
         (at, flow)
@@ -122,8 +122,8 @@ fn step(step: &Step<'_>, marks: &HashMap<&str, Mark>) -> Markup {
             rect width=(round(size.width)) height=(round(size.height)) rx="6" {}
             text x=(round(text_x)) y="17" { (name(state)) }
             text.kind x=(round(text_x)) y="31" { (state.kind.name()) tspan.mark { @if mark != "waits" { " · " (mark) } } }
-            @for (at, inner) in places {
-                g transform={ "translate(" (round(at)) " " (HEAD) ")" } {
+            @for (at, inner) in positions {
+                g transform={ "translate(" (round(at)) " " (HEADER_HEIGHT) ")" } {
                     rect.flow width=(round(inner.size.width + 2.0 * PADDING)) height=(round(inner.size.height + 2.0 * PADDING)) rx="4" {}
                     g transform={ "translate(" (PADDING) " " (PADDING) ")" } { (flow(inner, marks)) }
                 }
@@ -167,7 +167,8 @@ States:
     End: true
     ItemProcessor: { StartAt: C, States: { C: { Type: Succeed } } }
 ";
-        let svg = svg(definition, &[("A", Mark::Done), ("Each", Mark::Running)]).expect("it is small");
+        let svg =
+            svg(definition, &[("A", Mark::Done), ("Each", Mark::Running)]).expect("the graph is small enough to draw");
         for state in ["Both", "A", "B &lt;b&gt;", "Check", "Each", "C"] {
             assert!(svg.contains(&format!("data-step=\"{state}\"")), "{state} in {svg}");
         }

@@ -11,19 +11,19 @@ use super::view::View;
 use crate::server_state::ServerState;
 use crate::source::KeyAccess;
 
-/// The most folders and keys of a page.
+/// The maximum number of folders and keys of a page.
 const ROWS_MAX: usize = 100;
 
 /// How many keys are read at a time.
 const READ_MAX: u32 = 100;
 
-/// The most reads for a page. A page that needs more is shorter; the next one goes on.
+/// The maximum number of reads for a page. A page that needs more is shorter; the next page continues the list.
 const READS_MAX: usize = 50;
 
 /// The separator of folders.
 const SEPARATOR: char = '/';
 
-/// Something below a prefix.
+/// An entry directly below a prefix.
 #[derive(Clone, Debug, PartialEq)]
 enum Row {
     /// A prefix that ends with the separator.
@@ -73,7 +73,7 @@ where
                 continue;
             };
             let folder = format!("{prefix}{}", &below[..=end]);
-            // No key begins with the folder and is behind this one.
+            // This key sorts after all keys in the folder.
             listing.next = Some(format!("{folder}{}", char::MAX));
             listing.rows.push(Row::Folder(folder));
             break;
@@ -150,16 +150,16 @@ fn preview(value: &[u8]) -> Markup {
     }
 }
 
-pub(super) async fn one(shared: &ServerState, address: &Address) -> Result<View, PageError> {
+pub(super) async fn detail(shared: &ServerState, address: &Address) -> Result<View, PageError> {
     let KeyAccess { kv, reserved_prefixes } = shared.source.keys();
     let name = address.require("name")?;
     let pair = kv.get(name).await.map_err(|error| page_error(&error))?;
     let pair = pair.ok_or_else(|| PageError::NotFound(format!("there is no key {name:?}")))?;
     let is_reserved = reserved_prefixes.iter().any(|prefix| name.starts_with(prefix));
-    Ok(render_one(&pair, is_reserved))
+    Ok(render_detail(&pair, is_reserved))
 }
 
-fn render_one(pair: &Pair, is_reserved: bool) -> View {
+fn render_detail(pair: &Pair, is_reserved: bool) -> View {
     let folder = pair.key.rfind(SEPARATOR).map_or("", |at| &pair.key[..=at]);
     let revision = pair.revision.0.to_string();
     let delete = link("key", &[("name", &pair.key), ("do", "delete"), ("revision", &revision)]);
@@ -193,11 +193,11 @@ pub(super) async fn change(shared: &ServerState, address: &Address, _: &Fields) 
     let KeyAccess { kv, reserved_prefixes } = shared.source.keys();
     let name = address.require("name")?;
     if address.require("do")? != "delete" {
-        return Err(PageError::Invalid("only delete can be done with a key".to_owned()));
+        return Err(PageError::Invalid("the only action on a key is delete".to_owned()));
     }
     if let Some(prefix) = reserved_prefixes.iter().find(|prefix| name.starts_with(**prefix)) {
         return Err(PageError::Conflict(format!(
-            "key {name:?} is the cluster's own, as all that begin with {prefix:?}"
+            "key {name:?} is the cluster's own, like all keys that begin with {prefix:?}"
         )));
     }
     let revision = address.number("revision")?.ok_or_else(|| PageError::Invalid("revision is missing".to_owned()))?;
@@ -248,7 +248,7 @@ mod tests {
 
     /// Fails if the content of a folder is read key by key, or if a key beside it is skipped.
     #[tokio::test]
-    async fn folders_are_listed_once_and_their_neighbours_too() {
+    async fn each_folder_is_listed_once_and_adjacent_keys_are_not_skipped() {
         let mut keys: Vec<String> = (0..1000).map(|number| format!("b/{number}")).collect();
         keys.extend(["a", "b", "b0", "c/d/e", "c/f"].map(str::to_owned));
         keys.sort();
@@ -271,12 +271,12 @@ mod tests {
     /// Fails if a key or a value can add elements to a page, or if the cluster's own keys can be deleted by a form.
     #[test]
     fn keys_are_escaped_and_reserved_ones_have_no_form() {
-        let uri: Uri = "/keys".parse().expect("it is an address");
+        let uri: Uri = "/keys".parse().expect("the address is valid");
         let listing = Listing { rows: vec![Row::Key(pair("<b>"))], next: None };
         let page = render(&Address::new("keys", &uri), "", &listing);
         assert!(page.parts[1].html.contains("&lt;b&gt;") && !page.parts[1].html.contains("<b>"));
-        assert!(render_one(&pair("a"), false).parts[0].html.contains("do=delete"));
-        assert!(!render_one(&pair("a"), true).parts[0].html.contains("<form"));
+        assert!(render_detail(&pair("a"), false).parts[0].html.contains("do=delete"));
+        assert!(!render_detail(&pair("a"), true).parts[0].html.contains("<form"));
         let empty = render(&Address::new("keys", &uri), "", &Listing::default());
         assert!(empty.parts[1].html.contains("No keys here"));
     }

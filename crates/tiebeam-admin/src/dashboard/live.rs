@@ -1,5 +1,5 @@
-//! Keeps the pages that browsers show up to date. Each page is rendered once for all browsers that show it, only while there is one,
-//! and each browser is sent only the parts that changed.
+//! Keeps the pages that browsers show up to date. Each page is rendered once for all browsers that show it, only while
+//! there is one, and each browser is sent only the parts that changed.
 
 use std::collections::HashMap;
 use std::sync::{Arc, Mutex, Weak};
@@ -33,7 +33,9 @@ pub(crate) struct LivePages(Weak<Mutex<HashMap<String, Page>>>);
 
 /// Owns the tasks that render pages.
 #[derive(Debug)]
-pub(crate) struct Renderers(#[expect(dead_code, reason = "pages end with it")] Arc<Mutex<HashMap<String, Page>>>);
+pub(crate) struct Renderers(
+    #[expect(dead_code, reason = "dropping it stops the renderers")] Arc<Mutex<HashMap<String, Page>>>,
+);
 
 #[derive(Debug)]
 struct Page {
@@ -47,8 +49,8 @@ impl LivePages {
         (Self(Arc::downgrade(&pages)), Renderers(pages))
     }
 
-    /// Yields all parts of the page at `address`, and then those that change. `render` is used only if nobody else shows the page.
-    /// If it fails, its error is a part that is added to the last ones.
+    /// Yields all parts of the page at `address`, and then those that change. `render` is used only if nobody else
+    /// shows the page. If it fails, its error is a part that is added to the last ones.
     pub(crate) fn watch<R, F>(&self, address: &str, render: R) -> impl Stream<Item = Vec<Part>> + use<R, F>
     where
         R: Fn() -> F + Send + 'static,
@@ -151,12 +153,12 @@ mod tests {
 
     /// Fails if a page were emptied because the cluster gave no answer for a moment.
     #[tokio::test(start_paused = true)]
-    async fn error_is_added_to_what_was_there() {
+    async fn error_is_added_to_the_last_rendered_parts() {
         let (pages, _renderers) = LivePages::new();
-        let looks = Arc::new(AtomicU32::new(0));
+        let render_count = Arc::new(AtomicU32::new(0));
         let render = move || {
-            let look = looks.fetch_add(1, Ordering::Relaxed);
-            async move { if look == 1 { Err(part("error", "no leader")) } else { Ok(vec![part("a", "1")]) } }
+            let render_number = render_count.fetch_add(1, Ordering::Relaxed);
+            async move { if render_number == 1 { Err(part("error", "no leader")) } else { Ok(vec![part("a", "1")]) } }
         };
         let mut page = Box::pin(pages.watch("a", render));
         assert_eq!(page.next().await, Some(vec![part("a", "1")]));
@@ -164,16 +166,17 @@ mod tests {
         assert_eq!(page.next().await, Some(vec![part("error", "")]));
     }
 
-    /// Fails if pages are rendered for nobody, or more than once for several browsers, or if a stream outlives the server.
+    /// Fails if pages are rendered for nobody, or more than once for several browsers, or if a stream outlives the
+    /// server.
     #[tokio::test(start_paused = true)]
     async fn pages_are_rendered_once_and_only_while_somebody_watches() {
-        let looks = Arc::new(AtomicU32::new(0));
+        let render_count = Arc::new(AtomicU32::new(0));
         let (pages, renderers) = LivePages::new();
         let watch = |address: &str| {
-            let looks = Arc::clone(&looks);
+            let render_count = Arc::clone(&render_count);
             let render = move || {
-                let look = looks.fetch_add(1, Ordering::Relaxed).min(1);
-                async move { Ok(vec![part("still", "same"), part("look", &look.to_string())]) }
+                let render_number = render_count.fetch_add(1, Ordering::Relaxed).min(1);
+                async move { Ok(vec![part("still", "same"), part("look", &render_number.to_string())]) }
             };
             Box::pin(pages.watch(address, render))
         };
@@ -184,15 +187,15 @@ mod tests {
         let at_once = second.next().now_or_never().flatten();
         assert_eq!(at_once, Some(vec![part("still", "same"), part("look", "1")]), "a later browser gets all parts");
         assert_eq!(second.next().now_or_never(), None, "nothing has changed");
-        let before = looks.load(Ordering::Relaxed);
+        let before = render_count.load(Ordering::Relaxed);
         tiebeam_world::sleep(REFRESH_MIN * 10).await;
-        assert!((9..=11).contains(&(looks.load(Ordering::Relaxed) - before)), "two browsers share a renderer");
+        assert!((9..=11).contains(&(render_count.load(Ordering::Relaxed) - before)), "two browsers share a renderer");
 
         drop((first, second));
         tiebeam_world::sleep(REFRESH_MIN * 2).await;
-        let before = looks.load(Ordering::Relaxed);
+        let before = render_count.load(Ordering::Relaxed);
         tiebeam_world::sleep(REFRESH_MIN * 10).await;
-        assert_eq!(looks.load(Ordering::Relaxed), before);
+        assert_eq!(render_count.load(Ordering::Relaxed), before);
 
         let mut last = watch("a");
         assert!(last.next().await.is_some());

@@ -4,7 +4,7 @@ use tiebeam_world::error_chain;
 /// Why a page can't be shown.
 #[derive(Debug, thiserror::Error)]
 pub(super) enum PageError {
-    /// What the address names doesn't exist.
+    /// The object that the address names doesn't exist.
     #[error("{0}")]
     NotFound(String),
     /// The address or the form is wrong.

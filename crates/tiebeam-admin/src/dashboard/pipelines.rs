@@ -8,7 +8,7 @@ use super::graph;
 use super::view::View;
 use crate::server_state::ServerState;
 
-/// The most pipelines of the page.
+/// The maximum number of pipelines of the page.
 const PIPELINES_MAX: usize = 100;
 
 pub(super) fn view(shared: &ServerState) -> View {
@@ -17,7 +17,7 @@ pub(super) fn view(shared: &ServerState) -> View {
 
 fn render(node: &str, pipelines: &[PipelineView]) -> View {
     let content = html! {
-        p.soft { "Those of node " (node) "; other nodes show theirs." }
+        p.soft { "Pipelines of node " (node) "; other nodes show their own." }
         @if pipelines.is_empty() { (empty("No pipelines run here", html! { "Programs start them with " code { "tiebeam::pipeline" } ", and so does the " a href="demo" { "demo" } "." })) }
         @for pipeline in pipelines.iter().take(PIPELINES_MAX) {
             section data-key=(pipeline.name) {
@@ -65,7 +65,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn stages_say_what_waits_for_them() {
+    fn stages_show_their_waiting_events() {
         let json = serde_json::json!({ "name": "<words>", "stages": [{
             "name": "count", "kind": "consumer", "upstream": ["split"], "workers": 2, "finished": 0, "handled": 1_000, "emitted": 0,
             "failed": 1, "restarts": 0, "busy_ms": 2_500, "waiting": 12, "buffered": 0, "demand": 500,

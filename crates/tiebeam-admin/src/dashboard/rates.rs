@@ -15,27 +15,27 @@ const PERIOD_MAX: Duration = Duration::from_secs(30);
 
 /// The totals of the last rendering. Cheap to clone.
 #[derive(Clone, Debug, Default)]
-pub(crate) struct Rates(Arc<Mutex<Option<Seen>>>);
+pub(crate) struct Rates(Arc<Mutex<Option<Sample>>>);
 
 #[derive(Debug)]
-struct Seen {
+struct Sample {
     at: Instant,
     totals: BTreeMap<String, u64>,
-    /// What each total grew by in a second before `at`; none at first.
+    /// The growth per second of each total before `at`; none for the first sample.
     rates: Option<BTreeMap<String, u64>>,
 }
 
 impl Rates {
     /// Returns by how much each total grows in a second; none until totals from two moments are known.
     pub(super) fn update(&self, totals: BTreeMap<String, u64>, now: Instant) -> Option<BTreeMap<String, u64>> {
-        let mut seen = lock(&self.0);
-        let period = seen.as_ref().map(|seen| now.since(seen.at)).filter(|period| *period <= PERIOD_MAX);
-        let rates = match (&*seen, period) {
-            (Some(seen), Some(period)) if period < PERIOD_MIN => return seen.rates.clone(),
-            (Some(seen), Some(period)) => Some(rates(&seen.totals, &totals, period)),
+        let mut last = lock(&self.0);
+        let period = last.as_ref().map(|last| now.since(last.at)).filter(|period| *period <= PERIOD_MAX);
+        let rates = match (&*last, period) {
+            (Some(last), Some(period)) if period < PERIOD_MIN => return last.rates.clone(),
+            (Some(last), Some(period)) => Some(rates(&last.totals, &totals, period)),
             _ => None,
         };
-        *seen = Some(Seen { at: now, totals, rates: rates.clone() });
+        *last = Some(Sample { at: now, totals, rates: rates.clone() });
         rates
     }
 }
@@ -53,9 +53,9 @@ fn rates(before: &BTreeMap<String, u64>, now: &BTreeMap<String, u64>, period: Du
 mod tests {
     use super::*;
 
-    /// Fails if a rate is that of another period, or if an old one is shown as if it were of now.
+    /// Fails if a rate covers the wrong period, or if a stale one is shown as current.
     #[test]
-    fn rates_are_those_since_the_last_look() {
+    fn rates_cover_the_time_since_the_last_sample() {
         let (rates, start) = (Rates::default(), tiebeam_world::now());
         let update = |seconds: u64, total: u64| {
             let totals = [("orders".to_owned(), total)].into();
@@ -65,6 +65,6 @@ mod tests {
         assert_eq!(update(1, 1_500), None, "too soon");
         assert_eq!(update(4, 3_000), Some(500));
         assert_eq!(update(5, 9_000), Some(500), "the last rate is shown for a while");
-        assert_eq!(update(100, 9_000), None, "nobody has looked for long");
+        assert_eq!(update(100, 9_000), None, "the last sample is too old");
     }
 }

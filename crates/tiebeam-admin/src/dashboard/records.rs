@@ -15,7 +15,7 @@ use super::page_error::PageError;
 use super::topics::topic_error;
 use crate::server_state::ServerState;
 
-/// The most records of a page.
+/// The maximum number of records of a page.
 const RECORDS_MAX: usize = 25;
 
 /// About how many bytes of records a page shows at most.
@@ -52,10 +52,10 @@ fn newest(topic: &TopicStatus, partition: Option<u32>) -> Cursor {
     let filled = extents.iter().filter(|(_, extent)| extent.end > extent.start).count();
     let share = (RECORDS_MAX / filled.max(1)).max(1) as u64;
     let from = |end: tiebeam_topics::Offset| tiebeam_topics::Offset::new(end.get().saturating_sub(share));
-    let places = extents
+    let offsets = extents
         .into_iter()
         .map(|(number, extent)| (number, from(extent.end).unwrap_or(extent.start).max(extent.start)));
-    Cursor(places.collect())
+    Cursor(offsets.collect())
 }
 
 fn page_error(error: &ReadError) -> PageError {
@@ -108,7 +108,7 @@ fn row(address: &Address, partition: u32, record: &Record, is_one: bool) -> Mark
                     Some(value) if is_one => (data(value)),
                     Some(value) if value.len() <= VALUE_BYTES_MAX => (line(value)),
                     Some(value) => {
-                        (line(&value[..cut(value)])) " "
+                        (line(&value[..cut_position(value)])) " "
                         a href=(one) { "all " (grouped(value.len() as u64)) " bytes" }
                     }
                 }
@@ -127,7 +127,7 @@ fn line(value: &[u8]) -> Markup {
 }
 
 /// Returns where a long value is cut: at a character, if it is text.
-fn cut(value: &[u8]) -> usize {
+fn cut_position(value: &[u8]) -> usize {
     let is_start = |byte: u8| byte & 0b1100_0000 != 0b1000_0000;
     (VALUE_BYTES_MAX - 3..=VALUE_BYTES_MAX).rev().find(|at| is_start(value[*at])).unwrap_or(VALUE_BYTES_MAX)
 }
@@ -137,7 +137,7 @@ fn text<'a>(headers: &'a [Header], name: &str) -> Option<&'a str> {
     std::str::from_utf8(value).ok()
 }
 
-/// Says why a record is a dead letter, and where it comes from.
+/// Renders why a record is a dead letter, and where it comes from.
 fn failure(headers: &[Header]) -> Markup {
     let Some(topic) = text(headers, ORIGIN_TOPIC_HEADER) else { return html! {} };
     let of = |name| text(headers, name).unwrap_or("?");
@@ -166,13 +166,14 @@ fn publish_again(address: &Address, headers: &[Header]) -> Markup {
 pub(super) async fn change(shared: &ServerState, address: &Address) -> Result<Done, PageError> {
     let (topics, name) = (shared.source.topics(), address.require("name")?);
     if address.require("do")? != "publish" {
-        return Err(PageError::Invalid("only publish can be done with a record".to_owned()));
+        return Err(PageError::Invalid("the only action on a record is publish".to_owned()));
     }
     let (partition, offset) = (address.require("partition")?, address.require("from")?);
     let letter = read_one(&topics, name, partition, offset).await?;
     let of = |name| text(&letter.headers, name);
-    let no_letter = || PageError::Conflict("this record is no dead letter, so it came from nowhere else".to_owned());
-    let origin = of(ORIGIN_TOPIC_HEADER).ok_or_else(no_letter)?;
+    let not_dead_letter =
+        || PageError::Conflict("this record is not a dead letter, so it has no topic of origin".to_owned());
+    let origin = of(ORIGIN_TOPIC_HEADER).ok_or_else(not_dead_letter)?;
     let mut record = match (of(VALUE_OMITTED_HEADER), of(ORIGIN_PARTITION_HEADER), of(ORIGIN_OFFSET_HEADER)) {
         (Some(_), Some(partition), Some(offset)) => read_one(&topics, origin, partition, offset).await?,
         _ => letter.clone(),
@@ -184,9 +185,9 @@ pub(super) async fn change(shared: &ServerState, address: &Address) -> Result<Do
 }
 
 async fn read_one(topics: &Topics, topic: &str, partition: &str, offset: &str) -> Result<Record, PageError> {
-    let place: Result<Start, _> = format!("{partition}:{offset}").parse();
-    let place = place.map_err(|error: tiebeam_topics::InvalidStart| PageError::Invalid(error.to_string()))?;
-    let cursor = topics.cursor(topic, place, None).await.map_err(|error| page_error(&error))?;
+    let start: Result<Start, _> = format!("{partition}:{offset}").parse();
+    let start = start.map_err(|error: tiebeam_topics::InvalidStart| PageError::Invalid(error.to_string()))?;
+    let cursor = topics.cursor(topic, start, None).await.map_err(|error| page_error(&error))?;
     let options = ReadOptions { records_max: 1, ..ReadOptions::default() };
     let page = topics.read(topic, &cursor, &options).await.map_err(|error| page_error(&error))?;
     let record = page.records.into_iter().map(|(_, record)| record).find(|record| record.offset.to_string() == offset);
@@ -210,7 +211,7 @@ mod tests {
     use super::*;
 
     fn page(record: Record, query: &str) -> String {
-        let uri = format!("/topic?name=t&{query}").parse().expect("it is an address");
+        let uri = format!("/topic?name=t&{query}").parse().expect("the address is valid");
         let page = Page { records: vec![(0, record)], next: Cursor::default() };
         render(&Address::new("topic", &uri), &page).into_string()
     }
@@ -226,7 +227,7 @@ mod tests {
     }
 
     #[test]
-    fn dead_letters_say_why_and_from_where() {
+    fn dead_letters_show_their_error_and_origin() {
         let letter =
             Record::new("1").with_header(ORIGIN_TOPIC_HEADER, "orders").with_header(ERROR_HEADER, "no <seats>");
         let page = page(letter, "");

@@ -9,10 +9,10 @@ use super::form::{Done, Fields};
 use super::page_error::PageError;
 use crate::server_state::ServerState;
 
-/// The most saved views.
+/// The maximum number of saved views.
 const VIEWS_MAX: usize = 50;
 
-/// The most characters of a name.
+/// The maximum number of characters of a name.
 const NAME_CHARS_MAX: usize = 60;
 
 /// The parameters that a view keeps.
@@ -132,7 +132,7 @@ mod tests {
     use super::*;
 
     fn address(query: &str) -> Address {
-        Address::new("workflows", &format!("/workflows?{query}").parse().expect("it is an address"))
+        Address::new("workflows", &format!("/workflows?{query}").parse().expect("the address is valid"))
     }
 
     /// Fails if a view shows something else than what was saved, or if it can be saved twice.

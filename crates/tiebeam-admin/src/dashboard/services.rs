@@ -9,10 +9,10 @@ use super::elements::{Nodes, Tone, empty, state, time, unknown};
 use super::view::View;
 use crate::server_state::ServerState;
 
-/// The most instances of a service that are listed; a search finds the others.
+/// The maximum number of instances of a service that are listed; a search finds the others.
 const INSTANCES_MAX: usize = 100;
 
-/// The most services that are listed; a search finds the others.
+/// The maximum number of services that are listed; a search finds the others.
 const SERVICES_MAX: usize = 100;
 
 pub(super) async fn list(shared: &ServerState, address: &Address) -> View {
@@ -84,7 +84,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn page_without_services_says_how_to_get_some() {
+    fn page_without_services_shows_a_hint() {
         let page = render("<b>", &ClusterView::default(), &[]);
         assert!(page.parts[0].html.contains("&lt;b&gt;"));
         assert!(page.parts[1].html.contains("No services"));

@@ -11,7 +11,7 @@ use super::page_error::PageError;
 use super::view::View;
 use crate::server_state::ServerState;
 
-/// The most settings of a page.
+/// The maximum number of settings of a page.
 const ROWS_MAX: usize = 100;
 
 pub(super) async fn list(shared: &ServerState, address: &Address) -> Result<View, PageError> {
@@ -67,17 +67,17 @@ fn json(value: Option<&Value>) -> String {
     value.map_or_else(|| "removed".to_owned(), ToString::to_string)
 }
 
-pub(super) async fn one(shared: &ServerState, address: &Address) -> Result<View, PageError> {
+pub(super) async fn detail(shared: &ServerState, address: &Address) -> Result<View, PageError> {
     let (path, node) = (address.require("path")?, address.get("node"));
     let settings = Settings::new(shared.source.keys().kv, "");
     let versions = settings.versions(node, path).await.map_err(|error| page_error(&error))?;
     if versions.is_empty() {
         return Err(PageError::NotFound(format!("there is no setting {path:?}")));
     }
-    Ok(render_one(path, node, &versions))
+    Ok(render_detail(path, node, &versions))
 }
 
-fn render_one(path: &str, node: Option<&str>, versions: &[Setting]) -> View {
+fn render_detail(path: &str, node: Option<&str>, versions: &[Setting]) -> View {
     let restore = |version: &Setting| {
         let (node, number) = (node.unwrap_or_default(), version.version.to_string());
         link("setting", &[("path", path), ("node", node), ("do", "restore"), ("version", &number)])
@@ -116,7 +116,7 @@ fn restore_form(action: &str, version: u64) -> Markup {
 pub(super) async fn change(shared: &ServerState, address: &Address, fields: &Fields) -> Result<Done, PageError> {
     let (path, node) = (address.require("path")?, address.get("node"));
     if address.require("do")? != "restore" {
-        return Err(PageError::Invalid("only restore can be done with a setting".to_owned()));
+        return Err(PageError::Invalid("the only action on a setting is restore".to_owned()));
     }
     let version = address.number("version")?.ok_or_else(|| PageError::Invalid("version is missing".to_owned()))?;
     let settings = Settings::new(shared.source.keys().kv, "");
@@ -146,8 +146,8 @@ mod tests {
             (0..150).map(|number| setting(&format!("a/{number:03}"), 1, Some(number.into()))).collect();
         settings.push(setting("b", 2, None));
         let page = |query: &str| {
-            let uri = format!("/settings?{query}").parse().expect("it is an address");
-            render(&Address::new("settings", &uri), &settings).expect("it is a page").parts[1].html.to_string()
+            let uri = format!("/settings?{query}").parse().expect("the address is valid");
+            render(&Address::new("settings", &uri), &settings).expect("the page renders").parts[1].html.to_string()
         };
         assert!(page("").contains("a/099") && !page("").contains("a/100") && page("").contains("skip=100"));
         assert!(page("skip=100").contains("a/100") && !page("skip=100").contains("Next page"));
@@ -157,7 +157,7 @@ mod tests {
     #[test]
     fn only_former_versions_can_be_restored() {
         let versions = [setting("a", 2, None), setting("a", 1, Some("<b>".into()))];
-        let page = render_one("a", None, &versions);
+        let page = render_detail("a", None, &versions);
         assert!(page.parts[0].html.contains("was removed"));
         assert!(page.parts[1].html.contains("&lt;b&gt;"));
         assert_eq!(page.parts[1].html.matches("<form").count(), 1);

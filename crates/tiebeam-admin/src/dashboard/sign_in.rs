@@ -18,7 +18,7 @@ use crate::server_state::ServerState;
 /// How long a browser stays signed in: 12 hours.
 const SIGNED_IN_S: u32 = 43_200;
 
-/// The page that people see who have to sign in first. `to` is where they wanted to go.
+/// Renders the sign-in page. `to` is the page that the user requested.
 pub(super) fn view(reason: &str, to: &str) -> View {
     let form = html! {
         @if !reason.is_empty() { p.problem role="alert" { (reason) } }
@@ -29,10 +29,10 @@ pub(super) fn view(reason: &str, to: &str) -> View {
         }
         p.soft { "An administrator gets you a token with " code { "tiebeam access token NAME" } "." }
     };
-    View::new("none", "Sign in").part("form", form).still()
+    View::new("none", "Sign in").part("form", form).without_live_updates()
 }
 
-/// The user as the navigation shows them.
+/// Renders the current user for the navigation.
 pub(super) fn visitor(caller: &Caller, may_sign_in: bool) -> Markup {
     html! {
         @match caller {
@@ -79,7 +79,8 @@ fn location(to: &str) -> HeaderValue {
     HeaderValue::from_str(to).unwrap_or(HeaderValue::from_static("./"))
 }
 
-/// Returns the page to show after the sign-in. Other addresses become the first page, so that no link can lead to another site.
+/// Returns the page to show after the sign-in. Other addresses become the first page, so that no link can lead to
+/// another site.
 fn destination(to: &str) -> String {
     let uri: Option<Uri> =
         format!("/{to}").parse().ok().filter(|uri: &Uri| is_page(uri.path()) && uri.path() != "/sign-in");
@@ -90,9 +91,9 @@ fn destination(to: &str) -> String {
 mod tests {
     use super::*;
 
-    /// Fails if a link to the sign-in can bring people to another site with what they typed.
+    /// Fails if a crafted link to the sign-in page can redirect users to another site.
     #[test]
-    fn nobody_is_sent_to_another_site() {
+    fn sign_in_never_redirects_to_another_site() {
         assert_eq!(destination("workflow?id=a&at=3"), "workflow?at=3&id=a");
         for to in [
             "",

@@ -54,11 +54,11 @@ pub(super) fn marks(events: &[HistoryEntry]) -> HashMap<&str, Mark> {
             continue;
         }
         // When an instance ends, its running steps end too. A retry continues the failed ones.
-        let is_meant = |old: Mark| match mark {
+        let is_affected = |old: Mark| match mark {
             Mark::Running => matches!(old, Mark::Failed | Mark::Stopped),
             _ => old == Mark::Running,
         };
-        marks.values_mut().filter(|old| is_meant(**old)).for_each(|old| *old = mark);
+        marks.values_mut().filter(|old| is_affected(**old)).for_each(|old| *old = mark);
     }
     marks
 }
@@ -75,7 +75,7 @@ pub(super) struct Attempt {
 /// Returns the attempts of each step, in the order in which the steps began.
 pub(super) fn attempts(events: &[HistoryEntry]) -> Vec<(&str, Vec<Attempt>)> {
     let mut steps: Vec<(&str, Vec<Attempt>)> = Vec::new();
-    let mut places: HashMap<&str, usize> = HashMap::new();
+    let mut indexes: HashMap<&str, usize> = HashMap::new();
     for event in events {
         let Some(mark) = Mark::of(event) else { continue };
         if event.name.is_empty() {
@@ -85,11 +85,11 @@ pub(super) fn attempts(events: &[HistoryEntry]) -> Vec<(&str, Vec<Attempt>)> {
             }
             continue;
         }
-        let place = *places.entry(&event.name).or_insert_with(|| {
+        let index = *indexes.entry(&event.name).or_insert_with(|| {
             steps.push((&event.name, Vec::new()));
             steps.len() - 1
         });
-        let attempts = &mut steps[place].1;
+        let attempts = &mut steps[index].1;
         let open = attempts.iter_mut().find(|one| one.end_ms.is_none());
         // Items of a map run the same step at once, so entering it again begins another attempt.
         let begins = event.event.ends_with("Entered") || event.event.ends_with("StepStarted");
@@ -97,7 +97,8 @@ pub(super) fn attempts(events: &[HistoryEntry]) -> Vec<(&str, Vec<Attempt>)> {
             (Mark::Running, Some(_)) if !begins => {}
             (Mark::Running, _) => attempts.push(Attempt { start_ms: event.at_ms, end_ms: None, mark }),
             (_, Some(open)) => (open.end_ms, open.mark) = (Some(event.at_ms), mark),
-            // Workflows in code record only the outcome of a repeated attempt. It began when the attempt before it had failed.
+            // Workflows in code record only the outcome of a repeated attempt. It began when the attempt before it had
+            // failed.
             (_, None) if event.event.starts_with("Step") => {
                 let start_ms = attempts.last().and_then(|last| last.end_ms).unwrap_or(event.at_ms);
                 attempts.push(Attempt { start_ms, end_ms: Some(event.at_ms), mark });
@@ -182,7 +183,7 @@ pub(super) mod tests {
 
     /// Fails if people can't see why a step waits, and for what.
     #[test]
-    fn steps_say_what_they_wait_for_and_why_they_failed() {
+    fn steps_report_their_awaited_signal_and_last_error() {
         let details =
             |fields: &[(&str, &str)]| Value::object(fields.iter().map(|(key, text)| (*key, Value::from(*text))));
         let mut events = [

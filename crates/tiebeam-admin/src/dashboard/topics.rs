@@ -14,10 +14,10 @@ use super::records;
 use super::view::View;
 use crate::server_state::ServerState;
 
-/// The most topics of a page.
+/// The maximum number of topics of a page.
 const ROWS_MAX: usize = 100;
 
-/// What the names of dead-letter topics end with.
+/// The suffix of the names of dead-letter topics.
 pub(super) const DEAD_LETTERS: &str = ".dead-letter";
 
 pub(super) async fn list(shared: &ServerState, address: &Address) -> Result<View, PageError> {
@@ -29,17 +29,17 @@ pub(super) async fn list(shared: &ServerState, address: &Address) -> Result<View
     Ok(render(address, &topics, &reported, &rates))
 }
 
-/// What the leaders of a topic's partitions report.
+/// The totals that the leaders of a topic's partitions report.
 #[derive(Debug, Default)]
-struct Reported {
+struct TopicTotals {
     partitions: usize,
     records: u64,
     /// Records that each group has not handled.
     lags: BTreeMap<String, u64>,
 }
 
-fn reported<'a>(partitions: &[&'a PartitionStatus]) -> BTreeMap<&'a str, Reported> {
-    let mut topics: BTreeMap<&str, Reported> = BTreeMap::new();
+fn reported<'a>(partitions: &[&'a PartitionStatus]) -> BTreeMap<&'a str, TopicTotals> {
+    let mut topics: BTreeMap<&str, TopicTotals> = BTreeMap::new();
     for partition in partitions {
         let topic = topics.entry(&partition.topic).or_default();
         topic.partitions += 1;
@@ -55,7 +55,7 @@ fn reported<'a>(partitions: &[&'a PartitionStatus]) -> BTreeMap<&'a str, Reporte
 fn render(
     address: &Address,
     topics: &[TopicMeta],
-    reported: &BTreeMap<&str, Reported>,
+    reported: &BTreeMap<&str, TopicTotals>,
     rates: &BTreeMap<String, u64>,
 ) -> View {
     let search = address.get("search").unwrap_or_default();
@@ -85,7 +85,7 @@ fn render(
     View::new("topics", "Topics").part("filter", filter).part("topics", content)
 }
 
-fn row(topic: &TopicMeta, reported: Option<&Reported>, rate: Option<&u64>) -> Markup {
+fn row(topic: &TopicMeta, reported: Option<&TopicTotals>, rate: Option<&u64>) -> Markup {
     let missing =
         topic.partitions.len() - reported.map_or(0, |reported| reported.partitions.min(topic.partitions.len()));
     let lags = reported.map(|reported| &reported.lags);
@@ -109,7 +109,7 @@ fn retention(topic: &TopicMeta) -> String {
     if limits.is_empty() { "everything".to_owned() } else { limits.join(", ") }
 }
 
-pub(super) async fn one(shared: &ServerState, address: &Address) -> Result<View, PageError> {
+pub(super) async fn detail(shared: &ServerState, address: &Address) -> Result<View, PageError> {
     let (topics, name) = (shared.source.topics(), address.require("name")?);
     let status = topics.status(name).await.map_err(|error| topic_error(&error))?;
     let groups = topics.groups(name).await.map_err(|error| PageError::unavailable(&error))?;
@@ -181,7 +181,7 @@ mod tests {
     }
 
     fn page(topics: &[TopicMeta], query: &str) -> String {
-        let uri = format!("/topics?{query}").parse().expect("it is an address");
+        let uri = format!("/topics?{query}").parse().expect("the address is valid");
         render(&Address::new("topics", &uri), topics, &BTreeMap::new(), &BTreeMap::new()).parts[1].html.to_string()
     }
 

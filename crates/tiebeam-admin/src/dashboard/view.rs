@@ -11,7 +11,7 @@ pub(super) struct View {
     pub(super) section: &'static str,
     pub(super) title: String,
     pub(super) parts: Vec<Part>,
-    /// Whether the title is the name of something, which people copy.
+    /// Whether the title is the name of an object, which gets a copy button.
     pub(super) is_name: bool,
     /// Whether browsers follow its changes.
     pub(super) is_live: bool,
@@ -34,7 +34,7 @@ impl View {
     }
 
     /// Marks a page whose content doesn't change, so browsers don't follow it.
-    pub(super) fn still(self) -> Self {
+    pub(super) fn without_live_updates(self) -> Self {
         Self { is_live: false, ..self }
     }
 }

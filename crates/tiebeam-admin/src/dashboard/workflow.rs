@@ -18,13 +18,13 @@ use super::workflows::{definition, instance_link, status};
 use super::{dry_run, graph, timeline};
 use crate::server_state::ServerState;
 
-/// The most events of a page of the table.
+/// The maximum number of events of a page of the table.
 const EVENTS_MAX: usize = 200;
 
-/// The most steps of a table.
+/// The maximum number of steps of a table.
 const STEPS_MAX: usize = 200;
 
-/// The most events that a replay goes through. They are a part of the page.
+/// The maximum number of events that a replay goes through. They are a part of the page.
 const REPLAYED_MAX: usize = 10_000;
 
 /// Everything that the page of an instance shows.
@@ -33,11 +33,11 @@ struct Instance {
     details: InstanceDetails,
     /// Events, or why there are none.
     history: Result<Vec<HistoryEntry>, String>,
-    /// None for code.
+    /// None for a workflow that is defined in code.
     machine: Option<StateMachine>,
 }
 
-pub(super) async fn one(shared: &ServerState, address: &Address) -> Result<View, PageError> {
+pub(super) async fn detail(shared: &ServerState, address: &Address) -> Result<View, PageError> {
     let (workflows, id) = (shared.source.workflows(), address.require("id")?);
     let instance = read(&workflows, id).await?;
     let dry_run = dry_run::read(&workflows, address, id).await?;
@@ -64,7 +64,7 @@ async fn read(workflows: &Workflows, id: &str) -> Result<Instance, PageError> {
 fn render(
     address: &Address,
     instance: &Instance,
-    dry_run: &dry_run::Answer,
+    dry_run: &dry_run::DryRunResult,
     members: &ClusterView,
 ) -> Result<View, PageError> {
     let Instance { details, history, machine } = instance;
@@ -80,7 +80,7 @@ fn render(
             None => {}
         }
     };
-    // Only a running instance has steps that wait. A failed one of it is tried again.
+    // Only a running instance has steps that wait. Its failed steps will be retried.
     let is_running = details.view.status == Status::Running;
     let mut pending = if is_running { steps(events) } else { Vec::new() };
     pending.retain(|step| matches!(step.mark, Mark::Running | Mark::Failed));
@@ -116,8 +116,8 @@ fn facts(details: &InstanceDetails) -> Markup {
     }
 }
 
-/// Renders a form for each action that is possible in this status. A form has to be opened first, which protects from a wrong
-/// click.
+/// Renders a form for each action that is possible in this status. A form has to be opened first, which protects from a
+/// wrong click.
 fn actions(details: &InstanceDetails, pending: &[Step<'_>]) -> Markup {
     let status = details.view.status;
     let to = |action: &str| link("workflow", &[("id", &details.view.id), ("do", action)]);
@@ -139,7 +139,7 @@ fn actions(details: &InstanceDetails, pending: &[Step<'_>]) -> Markup {
             }
             @if is_dead_letter {
                 details data-key="retry" { summary { "Retry…" } form method="post" action=(to("retry")) {
-                    p { "Goes on from before what made it fail. The last task is done again, with the same idempotency key." }
+                    p { "Resumes from just before the failure. The last task runs again, with the same idempotency key." }
                     button.main { "Retry this workflow" }
                 } }
             }
@@ -306,7 +306,7 @@ pub(super) async fn change(shared: &ServerState, address: &Address, fields: &Fie
         "retry" => (workflows.retry(id).await, "retried"),
         "resolve" => (workflows.resolve(id, fields.get("note")).await, "resolved"),
         other => {
-            let reason = format!("{other:?} can't be done with a workflow, only signal, cancel, retry or resolve");
+            let reason = format!("{other:?} is not an action on a workflow, expected signal, cancel, retry or resolve");
             return Err(PageError::Invalid(reason));
         }
     };
@@ -335,8 +335,8 @@ mod tests {
         let machine = parse_definition(source).ok();
         let instance = Instance { details: instance("order-1", status, 1), history: Ok(events), machine };
         let address =
-            Address::new("workflow", &format!("/workflow?id=order-1&{query}").parse().expect("it is an address"));
-        let view = render(&address, &instance, &None, &ClusterView::default()).expect("it is a page");
+            Address::new("workflow", &format!("/workflow?id=order-1&{query}").parse().expect("the address is valid"));
+        let view = render(&address, &instance, &None, &ClusterView::default()).expect("the page renders");
         view.parts.iter().map(|part| &*part.html).collect()
     }
 
@@ -366,7 +366,7 @@ mod tests {
 
     /// Fails if people have to read all events to learn what a workflow waits for.
     #[test]
-    fn running_workflow_says_what_it_waits_for() {
+    fn running_workflow_shows_its_pending_steps() {
         let mut waits = entry(1, "TaskScheduled", "Approve <b>");
         waits.details = Value::object([("resource", Value::from("signal:approve"))]);
         let page = |status, query| page(status, vec![waits.clone()], query);

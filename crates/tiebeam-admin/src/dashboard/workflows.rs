@@ -13,13 +13,13 @@ use super::view::View;
 use super::workflow;
 use crate::server_state::ServerState;
 
-/// The most instances of a page.
+/// The maximum number of instances of a page.
 pub(super) const ROWS_MAX: u32 = 50;
 
 /// How many instances are read at a time to find those whose id contains a text.
 const SEARCH_STEP: u32 = 1_000;
 
-/// The most reads of a search. The next page continues with older instances.
+/// The maximum number of reads of a search. The next page continues with older instances.
 const SEARCHES_MAX: u32 = 10;
 
 /// The periods in which listed instances may have started: the parameter's value, its name, and its hours.
@@ -102,7 +102,7 @@ async fn search(
     for _ in 0..SEARCHES_MAX {
         let page = workflows.list(&filter, SEARCH_STEP).await?;
         let is_last = page.len() < SEARCH_STEP as usize;
-        result.searched_to = page.last().map(place).filter(|_| !is_last);
+        result.searched_to = page.last().map(sort_key).filter(|_| !is_last);
         let matching = page.into_iter().filter(|found| found.view.id != text || filter.before.is_some());
         result.found.extend(matching.filter(|found| found.view.id.contains(text) || found.view.error.contains(text)));
         if is_last || result.found.len() > ROWS_MAX as usize {
@@ -113,7 +113,7 @@ async fn search(
     Ok(result)
 }
 
-fn place(instance: &InstanceDetails) -> (i64, String) {
+fn sort_key(instance: &InstanceDetails) -> (i64, String) {
     (instance.started_ms, instance.view.id.clone())
 }
 
@@ -216,7 +216,7 @@ fn filter_form(address: &Address, definitions: &[DefinitionSummary]) -> Markup {
 /// Lists instances, one page of them if there are more. In a form, they can be selected.
 pub(super) fn table(address: &Address, instances: &[InstanceDetails], is_form: bool) -> Markup {
     let rows = &instances[..instances.len().min(ROWS_MAX as usize)];
-    let next = rows.last().filter(|_| instances.len() > rows.len()).map(place);
+    let next = rows.last().filter(|_| instances.len() > rows.len()).map(sort_key);
     let next = next.map(|(at, id)| address.with(&[("before_ms", &at.to_string()), ("before", &id)]));
     let first = address.get("before_ms").map(|_| address.with(&[("before_ms", ""), ("before", "")]));
     html! {
@@ -298,7 +298,7 @@ pub(super) mod tests {
     }
 
     fn page(query: &str, found: Vec<InstanceDetails>) -> String {
-        let address = Address::new("workflows", &format!("/workflows?{query}").parse().expect("it is an address"));
+        let address = Address::new("workflows", &format!("/workflows?{query}").parse().expect("the address is valid"));
         let view = render(&address, &Found { found, searched_to: None }, &[], &[], &ClusterView::default());
         view.parts[3].html.to_string()
     }
@@ -310,10 +310,11 @@ pub(super) mod tests {
             (0..10_000_i64).rev().map(|n| instance(&format!("order-{n}"), Status::Running, 1_000 + n / 7)).collect();
         let (mut query, mut seen) = (String::new(), 0);
         loop {
-            let address = Address::new("workflows", &format!("/workflows?{query}").parse().expect("it is an address"));
+            let address =
+                Address::new("workflows", &format!("/workflows?{query}").parse().expect("the address is valid"));
             let before = filter(&address).expect("it is a filter").before;
             let from =
-                before.map_or(0, |before| all.iter().position(|one| place(one) == before).expect("it is there") + 1);
+                before.map_or(0, |before| all.iter().position(|one| sort_key(one) == before).expect("it is there") + 1);
             let found: Vec<_> = all[from..].iter().take(ROWS_MAX as usize + 1).cloned().collect();
             let page = page(&query, found);
             assert!(page.len() < 40_000, "a page has {} bytes", page.len());
@@ -329,7 +330,7 @@ pub(super) mod tests {
     }
 
     #[test]
-    fn empty_lists_say_what_to_do_and_data_is_escaped() {
+    fn empty_lists_show_a_hint_and_data_is_escaped() {
         assert!(page("", Vec::new()).contains("No workflows yet"));
         assert!(page("status=failed", Vec::new()).contains("No workflow matches"));
         let page = page("", vec![instance("<script>", Status::Failed, 1)]);
@@ -339,11 +340,12 @@ pub(super) mod tests {
 
     #[test]
     fn instances_can_be_limited_to_a_period() {
-        let address =
-            |query: &str| Address::new("workflows", &format!("/workflows?{query}").parse().expect("it is an address"));
+        let address = |query: &str| {
+            Address::new("workflows", &format!("/workflows?{query}").parse().expect("the address is valid"))
+        };
         assert_eq!(period(&address("started=7d")).expect("it is a period"), Some(168));
-        assert_eq!(period(&address("started=")).expect("it is no limit"), None);
-        let error = period(&address("started=2w")).expect_err("it is no period").to_string();
+        assert_eq!(period(&address("started=")).expect("an empty value means no limit"), None);
+        let error = period(&address("started=2w")).expect_err("the period is unknown").to_string();
         assert!(error.contains("\"2w\"") && error.contains("7d"), "{error}");
 
         let all = [9, 5, 3].map(|started_ms| instance("a", Status::Failed, started_ms)).to_vec();
@@ -355,8 +357,8 @@ pub(super) mod tests {
     }
 
     #[test]
-    fn unknown_status_is_refused_with_those_there_are() {
-        let address = Address::new("workflows", &"/workflows?status=done".parse().expect("it is an address"));
+    fn error_for_unknown_status_lists_the_valid_ones() {
+        let address = Address::new("workflows", &"/workflows?status=done".parse().expect("the address is valid"));
         let error = filter(&address).expect_err("there is no such status").to_string();
         assert!(error.contains("\"done\"") && error.contains("completed"), "{error}");
     }

@@ -9,7 +9,7 @@ use axum::response::{IntoResponse, Response};
 use serde::Deserialize;
 use tiebeam_kv_client::LeaseId;
 
-use super::failed;
+use super::error_response;
 use crate::problem::refused;
 use crate::server_state::ServerState;
 use crate::source::KeyAccess;
@@ -24,7 +24,7 @@ pub(crate) async fn grant(State(shared): State<ServerState>, Query(query): Query
     let KeyAccess { kv, .. } = shared.source.keys();
     match kv.grant_lease(Duration::from_millis(query.ms)).await {
         Ok(lease) => Json(serde_json::json!({ "lease": lease.0 })).into_response(),
-        Err(error) => failed(&error),
+        Err(error) => error_response(&error),
     }
 }
 
@@ -33,7 +33,7 @@ pub(crate) async fn renew(State(shared): State<ServerState>, Path(lease): Path<u
     match kv.keep_lease_alive(LeaseId(lease)).await {
         Ok(true) => Json(serde_json::json!({ "lease": lease })).into_response(),
         Ok(false) => refused(StatusCode::NOT_FOUND, &format!("lease {lease} has ended or never existed")),
-        Err(error) => failed(&error),
+        Err(error) => error_response(&error),
     }
 }
 
@@ -41,6 +41,6 @@ pub(crate) async fn revoke(State(shared): State<ServerState>, Path(lease): Path<
     let KeyAccess { kv, .. } = shared.source.keys();
     match kv.revoke_lease(LeaseId(lease)).await {
         Ok(()) => Json(serde_json::json!({ "lease": lease })).into_response(),
-        Err(error) => failed(&error),
+        Err(error) => error_response(&error),
     }
 }

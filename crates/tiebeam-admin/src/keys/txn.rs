@@ -8,7 +8,7 @@ use axum::response::{IntoResponse, Response};
 use serde::Deserialize;
 use tiebeam_kv_client::{Compare, Keys, LeaseId, Op, Revision, Test, Txn, TxnReply};
 
-use super::{PairView, bytes, failed, pair_view};
+use super::{PairView, bytes, error_response, pair_view};
 use crate::problem::refused;
 use crate::server_state::ServerState;
 use crate::source::KeyAccess;
@@ -67,17 +67,20 @@ impl Operation {
         let Self { put, value, hex, lease, delete, delete_prefix } = self;
         let value = bytes(value, hex)?;
         let has_more = value.is_some() || lease.is_some();
-        let (begins, op) = match (put, value, delete, delete_prefix) {
+        let (key_or_prefix, op) = match (put, value, delete, delete_prefix) {
             (Some(key), Some(value), None, None) => (key.clone(), Op::Put { key, value, lease: lease.map(LeaseId) }),
             (None, _, Some(key), None) if !has_more => (key.clone(), Op::Delete(Keys::One(key))),
             (None, _, None, Some(prefix)) if !has_more => (prefix.clone(), Op::Delete(Keys::Prefix(prefix))),
             _ => return Err("an operation is put with value or hex, or delete, or delete_prefix".to_owned()),
         };
-        let touches = |own: &&&str| {
-            begins.starts_with(**own) || matches!(op, Op::Delete(Keys::Prefix(_))) && own.starts_with(&begins)
+        let touches = |reserved: &&&str| {
+            key_or_prefix.starts_with(**reserved)
+                || matches!(op, Op::Delete(Keys::Prefix(_))) && reserved.starts_with(&key_or_prefix)
         };
         match reserved_prefixes.iter().find(touches) {
-            Some(own) => Err(format!("{begins:?} is refused: keys that begin with {own:?} are the cluster's own")),
+            Some(reserved) => {
+                Err(format!("{key_or_prefix:?} is refused: keys that begin with {reserved:?} are the cluster's own"))
+            }
             None => Ok(op),
         }
     }
@@ -115,7 +118,7 @@ pub(crate) async fn txn(
             Json(serde_json::json!({ "held": false, "pairs": found })).into_response()
         }
         Ok(TxnReply::Invalid(reason)) => refused(StatusCode::BAD_REQUEST, &reason),
-        Err(error) => failed(&error),
+        Err(error) => error_response(&error),
     }
 }
 

@@ -10,15 +10,16 @@ use tiebeam_api::{ClusterView, CoreChange, Health};
 use tiebeam_net::{AdminConnector, Peer, Refusal, RequestError, Service};
 use tiebeam_wire::codec;
 
-use super::{AnswerHead, ClientMessage, Piece, VERSION, packed};
+use super::{AnswerHead, ClientMessage, Piece, VERSION, header_pairs};
 
 /// Sends an administrator's requests to a node from any machine. Cheap to clone.
 ///
-/// It takes every request that the node's HTTP address takes from programs on the node's machine, and sends it over the port that
-/// nodes have for each other, with an administrator's certificate. Keys, settings and workflows have typed clients of their own
-/// in `tiebeam_node::Client`.
+/// It takes every request that the node's HTTP address takes from programs on the node's machine, and sends it over the
+/// port that nodes have for each other, with an administrator's certificate. Keys, settings and workflows have typed
+/// clients of their own in `tiebeam_node::Client`.
 ///
-/// A request is sent at most once. If the connection is lost before the answer arrives, a change may have been made or not.
+/// A request is sent at most once. If the connection is lost before the answer arrives, a change may have been made or
+/// not.
 #[derive(Clone, Debug)]
 pub struct AdminClient {
     connector: Arc<AdminConnector>,
@@ -45,13 +46,14 @@ pub enum ProxyError {
     Failed {
         /// The status, as in HTTP.
         status: StatusCode,
-        /// What the node said.
+        /// The reason that the node gave.
         reason: String,
     },
 }
 
 impl AdminClient {
-    /// Makes a client of the first node behind `connector` that accepts the connection. The credentials are an administrator's.
+    /// Makes a client of the first node behind `connector` that accepts the connection. The credentials are an
+    /// administrator's.
     #[must_use]
     pub fn new(connector: AdminConnector) -> Self {
         Self { connector: Arc::new(connector) }
@@ -65,8 +67,8 @@ impl AdminClient {
         self.connector.peer().await.map_err(ProxyError::Refused)
     }
 
-    /// Sends a request with a path of the node's HTTP interface, `/api/cluster` for instance; only the path and the query of its
-    /// address are used. Returns when the answer begins.
+    /// Sends a request with a path of the node's HTTP interface, `/api/cluster` for instance; only the path and the
+    /// query of its address are used. Returns when the answer begins.
     ///
     /// # Errors
     /// [`ProxyError`] if there is no answer. An answer with an error status is an answer.
@@ -76,8 +78,12 @@ impl AdminClient {
             // The node refuses requests without this header, and doesn't check its value for administrators.
             head.headers.entry(header::HOST).or_insert(HeaderValue::from_static("localhost"));
             let path = head.uri.path_and_query().map_or("/", |path| path.as_str()).to_owned();
-            let message =
-                ClientMessage::Request { method: head.method.to_string(), path, headers: packed(&head.headers), body };
+            let message = ClientMessage::Request {
+                method: head.method.to_string(),
+                path,
+                headers: header_pairs(&head.headers),
+                body,
+            };
             let AnswerHead { status, headers, piece } = self.exchange(&message).await?;
             let mut answer = Response::builder().status(status);
             // Each connection chooses its own transfer encoding.
@@ -86,7 +92,7 @@ impl AdminClient {
             }
             let body = AnswerBody { client: self.clone(), bytes: Some(piece.bytes), answer: piece.answer };
             answer.body(body).map_err(|error| {
-                ProxyError::Request(RequestError::Failed(format!("node's answer is no answer of HTTP: {error}")))
+                ProxyError::Request(RequestError::Failed(format!("node's answer is not valid HTTP: {error}")))
             })
         })
     }
@@ -102,24 +108,25 @@ impl AdminClient {
     /// Returns whether the node is ready for requests, and why not.
     ///
     /// # Errors
-    /// [`ProxyError`]. A node that isn't ready is no error.
+    /// [`ProxyError`]. A node that isn't ready is not an error.
     pub async fn health(&self) -> Result<Health, ProxyError> {
         let (_, body) = self.send("GET", "/api/health").await?;
         Ok(serde_json::from_slice(&body)?)
     }
 
-    /// Changes which core nodes vote. Returns when the change is stored; replicas move afterwards, as [`AdminClient::cluster`]
-    /// shows.
+    /// Changes which core nodes vote. Returns when the change is stored; replicas move afterwards, as
+    /// [`AdminClient::cluster`] shows.
     ///
     /// # Errors
-    /// [`ProxyError::Failed`] with the reason if the change would cost the keys their majority; nothing was changed then.
+    /// [`ProxyError::Failed`] with the reason if the change would cost the keys their majority; nothing was changed
+    /// then.
     pub async fn change_cores(&self, change: CoreChange) -> Result<(), ProxyError> {
         let (method, path) = match change {
             CoreChange::Add(node) => ("PUT", format!("/api/cores/{node}")),
             CoreChange::Remove(node) => ("DELETE", format!("/api/cores/{node}")),
             CoreChange::Replace { old, new } => ("PUT", format!("/api/cores/{new}?of={old}")),
         };
-        self.order(method, &path).await
+        self.send_command(method, &path).await
     }
 
     /// Transfers the leadership of the node's groups to other nodes, for example before maintenance.
@@ -127,7 +134,7 @@ impl AdminClient {
     /// # Errors
     /// [`ProxyError`].
     pub async fn step_down(&self) -> Result<(), ProxyError> {
-        self.order("POST", "/api/hand-over").await
+        self.send_command("POST", "/api/hand-over").await
     }
 
     async fn get<T: DeserializeOwned>(&self, path: &str) -> Result<T, ProxyError> {
@@ -135,14 +142,14 @@ impl AdminClient {
         if status.is_success() { Ok(serde_json::from_slice(&body)?) } else { Err(failed(status, &body)) }
     }
 
-    async fn order(&self, method: &str, path: &str) -> Result<(), ProxyError> {
+    async fn send_command(&self, method: &str, path: &str) -> Result<(), ProxyError> {
         let (status, body) = self.send(method, path).await?;
         if status.is_success() { Ok(()) } else { Err(failed(status, &body)) }
     }
 
     async fn send(&self, method: &str, path: &str) -> Result<(StatusCode, Vec<u8>), ProxyError> {
         let request = Request::builder().method(method).uri(path).body(Bytes::new());
-        let answer = self.request(request.expect("both are written here")).await?;
+        let answer = self.request(request.expect("method and path are valid")).await?;
         let (status, mut body) = (answer.status(), answer.into_body());
         let mut whole = Vec::new();
         while let Some(bytes) = body.next().await? {

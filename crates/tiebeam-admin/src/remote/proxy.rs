@@ -15,7 +15,7 @@ use crate::access::{self, HostNames};
 use crate::connections::{CONNECTIONS_MAX, Connections};
 use crate::problem::refused;
 
-/// The most bytes of a request.
+/// The maximum number of bytes of a request.
 const REQUEST_BYTES_MAX: usize = 8 * 1024 * 1024;
 
 /// Serves a node's HTTP on an administrator's machine, as if the node were there.
@@ -33,7 +33,7 @@ impl Proxy {
         Self { client: AdminClient::new(connector) }
     }
 
-    /// Connects, if that isn't done.
+    /// Connects to the node unless there is a connection.
     ///
     /// # Errors
     /// [`ProxyError::Refused`].
@@ -41,8 +41,8 @@ impl Proxy {
         self.client.connect().await
     }
 
-    /// Forwards requests of programs on this machine to the node, until the future is dropped. Refuses other machines, since the
-    /// node would treat their requests as the administrator's.
+    /// Forwards requests of programs on this machine to the node, until the future is dropped. Refuses other machines,
+    /// since the node would treat their requests as the administrator's.
     ///
     /// # Errors
     /// Currently none: after a failure to accept a connection, it tries again.
@@ -59,7 +59,7 @@ impl Proxy {
 async fn forward(State(client): State<AdminClient>, request: Request) -> Response {
     let (head, body) = request.into_parts();
     let Ok(body) = axum::body::to_bytes(body, REQUEST_BYTES_MAX).await else {
-        let reason = format!("request has more than {REQUEST_BYTES_MAX} bytes, or did not come whole");
+        let reason = format!("request has more than {REQUEST_BYTES_MAX} bytes, or is incomplete");
         return refused(StatusCode::PAYLOAD_TOO_LARGE, &reason);
     };
     match client.request(Request::from_parts(head, body)).await {

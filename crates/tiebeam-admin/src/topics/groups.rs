@@ -11,7 +11,7 @@ use tiebeam_api::{GroupPartitionView, GroupReset, GroupView};
 use tiebeam_topics::{GroupError, GroupStatus, ReadError, Start};
 use tiebeam_world::error_chain;
 
-use super::{failed, parsed, status_of};
+use super::{error_response, parse_body, status_of};
 use crate::problem::refused;
 use crate::server_state::ServerState;
 
@@ -20,7 +20,7 @@ pub(super) async fn all(State(shared): State<ServerState>) -> Response {
     let topics = shared.source.topics();
     let found = match topics.list().await {
         Ok(found) => found,
-        Err(error) => return failed(&error),
+        Err(error) => return error_response(&error),
     };
     let groups = try_join_all(found.iter().map(|topic| topics.groups(&topic.name))).await;
     answer(groups.map(|groups| groups.into_iter().flatten().map(view).collect::<Vec<_>>()))
@@ -43,13 +43,13 @@ pub(super) async fn reset(
     Path((topic, group)): Path<(String, String)>,
     body: Result<Bytes, BytesRejection>,
 ) -> Response {
-    let GroupReset { to, partition } = match parsed(body, "place") {
+    let GroupReset { to, partition } = match parse_body(body, "position") {
         Ok(reset) => reset,
         Err((status, reason)) => return refused(status, &reason),
     };
     let start: Start = match to.parse() {
         Ok(start) => start,
-        Err(error) => return refused(StatusCode::BAD_REQUEST, &format!("place is not valid: {error}")),
+        Err(error) => return refused(StatusCode::BAD_REQUEST, &format!("position is not valid: {error}")),
     };
     answer(shared.source.topics().reset_group(&topic, &group, start, partition).await.map(view))
 }

@@ -14,19 +14,19 @@ use tiebeam_topics::batch::{Header, Record};
 use tiebeam_topics::{Page, PublishError, ReadError, ReadOptions, Start};
 use tiebeam_world::error_chain;
 
-use super::{parsed, status_of};
+use super::{parse_body, status_of};
 use crate::problem::refused;
 use crate::server_state::ServerState;
 
-/// The most records of a page. A larger limit is lowered to this.
+/// The maximum number of records of a page. A larger limit is lowered to this.
 const LIMIT_MAX: usize = 10_000;
 
-/// The most records that are published at once.
+/// The maximum number of records that are published at once.
 const RECORDS_MAX: usize = 10_000;
 
 #[derive(Debug, Deserialize)]
 #[serde(deny_unknown_fields)]
-pub(super) struct Wanted {
+pub(super) struct ReadQuery {
     #[serde(default = "beginning")]
     from: String,
     partition: Option<u32>,
@@ -42,19 +42,19 @@ fn beginning() -> String {
 pub(super) async fn read(
     State(shared): State<ServerState>,
     Path(topic): Path<String>,
-    wanted: Result<Query<Wanted>, QueryRejection>,
+    query: Result<Query<ReadQuery>, QueryRejection>,
 ) -> Response {
-    let Wanted { from, partition, limit, wait_ms } = match wanted {
-        Ok(Query(wanted)) => wanted,
+    let ReadQuery { from, partition, limit, wait_ms } = match query {
+        Ok(Query(query)) => query,
         Err(error) => return refused(StatusCode::BAD_REQUEST, &error.body_text()),
     };
     let start: Start = match from.parse() {
         Ok(start) => start,
         Err(error) => return refused(StatusCode::BAD_REQUEST, &format!("from is not valid: {error}")),
     };
-    let usual = ReadOptions::default();
-    let records_max = limit.unwrap_or(usual.records_max).min(LIMIT_MAX);
-    let options = ReadOptions { records_max, wait: Duration::from_millis(wait_ms), ..usual };
+    let defaults = ReadOptions::default();
+    let records_max = limit.unwrap_or(defaults.records_max).min(LIMIT_MAX);
+    let options = ReadOptions { records_max, wait: Duration::from_millis(wait_ms), ..defaults };
     let topics = shared.source.topics();
     let page = async {
         let cursor = topics.cursor(&topic, start, partition).await?;
@@ -85,17 +85,17 @@ pub(super) async fn publish(
     Path(topic): Path<String>,
     body: Result<Bytes, BytesRejection>,
 ) -> Response {
-    let NewRecords { records } = match parsed(body, "records") {
+    let NewRecords { records } = match parse_body(body, "records") {
         Ok(new) => new,
         Err((status, reason)) => return refused(status, &reason),
     };
     if records.len() > RECORDS_MAX {
-        let reason = format!("{} records are too many at once, the most is {RECORDS_MAX}", records.len());
+        let reason = format!("{} records are too many for one request, the limit is {RECORDS_MAX}", records.len());
         return refused(StatusCode::BAD_REQUEST, &reason);
     }
     let records = records.into_iter().enumerate().map(|(number, record)| {
         read_record(record)
-            .map_err(|hex| format!("record {number} has {hex:?}, which is no even number of hexadecimal digits"))
+            .map_err(|hex| format!("record {number} has {hex:?}, which is not an even number of hexadecimal digits"))
     });
     let records = match records.collect::<Result<Vec<_>, _>>() {
         Ok(records) => records,

@@ -76,7 +76,7 @@ async fn deploy(
         }
     };
     let Ok(source) = std::str::from_utf8(&source) else {
-        return refused(StatusCode::BAD_REQUEST, &format!("definition {name:?} is no UTF-8 text"));
+        return refused(StatusCode::BAD_REQUEST, &format!("definition {name:?} is not UTF-8 text"));
     };
     match shared.source.workflows().deploy(&name, source).await {
         Ok(deployed) => Json(DeployedView { name, version: deployed.version, is_new: deployed.is_new }).into_response(),

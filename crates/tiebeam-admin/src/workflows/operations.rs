@@ -11,7 +11,7 @@ use serde::Deserialize;
 use tiebeam_api::{BulkView, PlaceView, RefusedView};
 use tiebeam_workflow::{BulkAction, BulkOutcome, ForkError, HistoryError, InstanceFilter, OperateError};
 
-use super::{Listed, started_view, unavailable};
+use super::{ListQuery, started_view, unavailable};
 use crate::problem::refused;
 use crate::server_state::ServerState;
 
@@ -30,11 +30,11 @@ struct Resolve {
 #[derive(Debug, Deserialize)]
 struct Fork {
     to: String,
-    #[serde(default = "first")]
+    #[serde(default = "first_event")]
     event: u64,
 }
 
-const fn first() -> u64 {
+const fn first_event() -> u64 {
     1
 }
 
@@ -105,22 +105,22 @@ async fn fork(
     refused(if is_unknown { StatusCode::NOT_FOUND } else { StatusCode::BAD_REQUEST }, &error.to_string())
 }
 
-pub(super) async fn many(state: State<ServerState>, listed: Query<Listed>, action: Query<Action>) -> Response {
-    act(state, listed, action, InstanceFilter::default()).await
+pub(super) async fn bulk(state: State<ServerState>, query: Query<ListQuery>, action: Query<Action>) -> Response {
+    apply_bulk_action(state, query, action, InstanceFilter::default()).await
 }
 
-pub(super) async fn many_dead_letters(
+pub(super) async fn bulk_dead_letters(
     state: State<ServerState>,
-    listed: Query<Listed>,
+    query: Query<ListQuery>,
     action: Query<Action>,
 ) -> Response {
-    act(state, listed, action, InstanceFilter { dead_letters: true, ..InstanceFilter::default() }).await
+    apply_bulk_action(state, query, action, InstanceFilter { dead_letters: true, ..InstanceFilter::default() }).await
 }
 
 /// Changes a page of the instances that match both the request and `filter`.
-async fn act(
+async fn apply_bulk_action(
     State(shared): State<ServerState>,
-    Query(listed): Query<Listed>,
+    Query(query): Query<ListQuery>,
     Query(Action { action, reason, note }): Query<Action>,
     filter: InstanceFilter,
 ) -> Response {
@@ -133,8 +133,8 @@ async fn act(
             return refused(StatusCode::BAD_REQUEST, &error);
         }
     };
-    let limit = listed.limit.unwrap_or(u32::MAX);
-    let filter = match listed.narrow(filter) {
+    let limit = query.limit.unwrap_or(u32::MAX);
+    let filter = match query.narrow(filter) {
         Ok(filter) => filter,
         Err(error) => return refused(StatusCode::BAD_REQUEST, &error),
     };

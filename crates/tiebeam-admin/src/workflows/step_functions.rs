@@ -1,8 +1,8 @@
 //! The JSON API of AWS Step Functions, so that its command line and SDKs work by changing the endpoint.
 //!
-//! Requests are as the SDKs send them: the header `X-Amz-Target` names the action, the body has its parameters. Signatures are
-//! ignored: the access rules of the admin API apply. An execution is an instance whose id is the name of its state machine, a
-//! colon, and its own name.
+//! Requests are as the SDKs send them: the header `X-Amz-Target` names the action, the body has its parameters.
+//! Signatures are ignored: the access rules of the admin API apply. An execution is an instance whose id is the name of
+//! its state machine, a colon, and its own name.
 
 mod activity;
 mod execution;
@@ -40,15 +40,19 @@ impl Fault {
 }
 
 pub(super) fn routes() -> Router<ServerState> {
-    Router::new().route("/step-functions", post(act)).route("/step-functions/", post(act))
+    Router::new().route("/step-functions", post(handle)).route("/step-functions/", post(handle))
 }
 
-async fn act(State(shared): State<ServerState>, headers: HeaderMap, body: Result<Bytes, BytesRejection>) -> Response {
+async fn handle(
+    State(shared): State<ServerState>,
+    headers: HeaderMap,
+    body: Result<Bytes, BytesRejection>,
+) -> Response {
     let target = headers.get("x-amz-target").and_then(|target| target.to_str().ok()).unwrap_or_default();
     let action = target.strip_prefix("AWSStepFunctions.").unwrap_or(target);
     let answer = match body {
         Ok(body) => match serde_json::from_slice(&body) {
-            Ok(parameters) => carry_out(&shared, action, &parameters).await,
+            Ok(parameters) => dispatch(&shared, action, &parameters).await,
             Err(error) => Err(Fault::new("SerializationException", error)),
         },
         Err(error) => Err(Fault::new("RequestEntityTooLarge", error.body_text())),
@@ -65,7 +69,7 @@ async fn act(State(shared): State<ServerState>, headers: HeaderMap, body: Result
     response
 }
 
-async fn carry_out(shared: &ServerState, action: &str, parameters: &Value) -> Result<Value, Fault> {
+async fn dispatch(shared: &ServerState, action: &str, parameters: &Value) -> Result<Value, Fault> {
     let (workflows, kv) = (shared.source.workflows(), shared.source.keys().kv);
     match action {
         "CreateActivity" => activity::create(&kv, parameters).await,
@@ -96,7 +100,7 @@ async fn carry_out(shared: &ServerState, action: &str, parameters: &Value) -> Re
 
 /// Returns a required parameter.
 fn text<'a>(parameters: &'a Value, name: &str) -> Result<&'a str, Fault> {
-    let missing = || Fault::new("ValidationException", format!("parameter {name} is missing or no text"));
+    let missing = || Fault::new("ValidationException", format!("parameter {name} is missing or not a string"));
     parameters[name].as_str().ok_or_else(missing)
 }
 
@@ -113,7 +117,7 @@ fn check_name(name: &str, bytes_max: usize) -> Result<(), Fault> {
     Err(Fault::new("InvalidName", message))
 }
 
-/// The most results in one answer.
+/// The maximum number of results in one answer.
 const PAGE_MAX: u64 = 1_000;
 
 fn limit(parameters: &Value) -> usize {

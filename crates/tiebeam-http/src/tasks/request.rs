@@ -19,7 +19,7 @@ pub(super) fn is_http_invoke(resource: &Resource) -> bool {
 }
 
 /// Builds the request of a task, or returns an error if its input or resource isn't valid.
-pub(super) fn of(task: &TaskCall) -> Result<Request<Full<Bytes>>, TaskError> {
+pub(super) fn build(task: &TaskCall) -> Result<Request<Full<Bytes>>, TaskError> {
     let request = if is_http_invoke(&task.resource) { http_invoke(&task.input) } else { post(task) };
     let mut request = request.map_err(|cause| TaskError::new(names::TASK_FAILED, cause))?;
     let headers = request.headers_mut();
@@ -30,7 +30,7 @@ pub(super) fn of(task: &TaskCall) -> Result<Request<Full<Bytes>>, TaskError> {
         ("tiebeam-state", task.state.to_string()),
         ("tiebeam-attempt", task.attempt.to_string()),
     ] {
-        let value = HeaderValue::try_from(visible(&value)).expect("it has only visible characters");
+        let value = HeaderValue::try_from(header_encoded(&value)).expect("it has only visible characters");
         headers.entry(HeaderName::from_static(name)).or_insert(value);
     }
     Ok(request)
@@ -41,23 +41,23 @@ fn post(task: &TaskCall) -> Result<Request<Full<Bytes>>, String> {
     let url = task.resource.name();
     let mut request = Request::new(Full::new(task.input.to_string().into()));
     *request.method_mut() = Method::POST;
-    *request.uri_mut() = url.parse().map_err(|error| format!("resource {url:?} is no URL: {error}"))?;
+    *request.uri_mut() = url.parse().map_err(|error| format!("resource {url:?} is not a URL: {error}"))?;
     request.headers_mut().insert(CONTENT_TYPE, HeaderValue::from_static("application/json"));
     Ok(request)
 }
 
 /// Builds the request that the input of `http:invoke` defines.
 fn http_invoke(input: &Value) -> Result<Request<Full<Bytes>>, String> {
-    let fields = input.as_object().ok_or("the input of http:invoke is no object")?;
+    let fields = input.as_object().ok_or("the input of http:invoke is not an object")?;
     if let Some(unknown) = fields.keys().find(|key| !FIELDS.contains(&&***key)) {
         return Err(format!("http:invoke has no field {unknown:?} here; it has {}", FIELDS.join(", ")));
     }
     let text = |name: &str| {
         let value = input.get(name).ok_or_else(|| format!("http:invoke needs the field {name:?}"))?;
-        value.as_str().ok_or_else(|| format!("{name} of http:invoke is no text but {value}"))
+        value.as_str().ok_or_else(|| format!("{name} of http:invoke must be a string, but is {value}"))
     };
     let (endpoint, method) = (text("ApiEndpoint")?, text("Method")?);
-    let method = Method::try_from(method).map_err(|_| format!("{method:?} is no HTTP method"))?;
+    let method = Method::try_from(method).map_err(|_| format!("{method:?} is not an HTTP method"))?;
     let body = input.get("RequestBody").map_or_else(Bytes::new, |body| body.to_string().into());
     let has_body = !body.is_empty();
     let mut request = Request::new(Full::new(body));
@@ -67,7 +67,7 @@ fn http_invoke(input: &Value) -> Result<Request<Full<Bytes>>, String> {
         request.headers_mut().insert(CONTENT_TYPE, HeaderValue::from_static("application/json"));
     }
     for (name, value) in input.get("Headers").and_then(Value::as_object).into_iter().flatten() {
-        let parsed = HeaderName::try_from(&**name).map_err(|_| format!("{name:?} is no name of a header"))?;
+        let parsed = HeaderName::try_from(&**name).map_err(|_| format!("{name:?} is not a valid header name"))?;
         let value =
             HeaderValue::try_from(plain_text(value)).map_err(|_| format!("header {name} can't have this value"))?;
         request.headers_mut().insert(parsed, value);
@@ -85,7 +85,7 @@ fn with_query(endpoint: &str, parameters: Option<&Value>) -> Result<Uri, String>
             url.push_str(&format!("{separator}{}={}", encoded(name), encoded(&plain_text(value))));
         }
     }
-    let uri: Uri = url.parse().map_err(|error| format!("ApiEndpoint {endpoint:?} is no URL: {error}"))?;
+    let uri: Uri = url.parse().map_err(|error| format!("ApiEndpoint {endpoint:?} is not a URL: {error}"))?;
     match uri.scheme_str() {
         Some("http" | "https") => Ok(uri),
         _ => Err(format!("ApiEndpoint {endpoint:?} doesn't begin with http:// or https://")),
@@ -104,7 +104,7 @@ fn encoded(text: &str) -> String {
 }
 
 /// Percent-encodes characters that a header's value can't contain.
-fn visible(text: &str) -> String {
+fn header_encoded(text: &str) -> String {
     const ENCODED: &AsciiSet = &CONTROLS.add(b' ').add(b'%');
     utf8_percent_encode(text, ENCODED).to_string()
 }

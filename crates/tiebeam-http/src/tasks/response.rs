@@ -22,7 +22,7 @@ const NO_RESPONSE: &str = "States.Http.Socket";
 const QUOTED_CHARS_MAX: usize = 1000;
 
 /// Returns the error of a task without a complete response. `what` says what happened, and `error` why.
-pub(super) fn missing(what: &str, error: &dyn Error) -> TaskError {
+pub(super) fn no_response_error(what: &str, error: &dyn Error) -> TaskError {
     TaskError::new(NO_RESPONSE, format!("{what}: {}", error_chain(error)))
 }
 
@@ -38,7 +38,7 @@ pub(super) async fn read(
             let cause = format!("the response of {endpoint} has more than {STEP_BYTES_MAX} bytes");
             return TaskError::new(names::DATA_LIMIT_EXCEEDED, cause);
         }
-        missing(&format!("{endpoint} broke off its response"), &*error)
+        no_response_error(&format!("{endpoint} broke off its response"), &*error)
     })?;
     let text = String::from_utf8_lossy(&body.to_bytes()).into_owned();
     // A body that isn't JSON becomes a text, and an empty one becomes null.

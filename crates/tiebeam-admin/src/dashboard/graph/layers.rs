@@ -1,7 +1,8 @@
 //! Arranges boxes in layers, so that lines lead down and cross little.
 //!
-//! The steps are those of Sugiyama's method: leave out lines that lead back, give each box the layer below all that lead to it, have
-//! long lines pass each layer as a narrow box, sort layers by the mean place of their neighbours, and move boxes towards these.
+//! The steps are those of Sugiyama's method: leave out lines that lead back, give each box the layer below all that
+//! lead to it, have long lines pass each layer as a narrow box, sort layers by the mean position of their neighbours,
+//! and move boxes towards these.
 
 use std::fmt::Write as _;
 
@@ -12,7 +13,7 @@ const GAP_X: f64 = 28.0;
 const GAP_Y: f64 = 38.0;
 const ARROW: f64 = 5.0;
 /// How far a line that leads back passes beside the boxes.
-const BACK: f64 = 22.0;
+const BACK_EDGE_MARGIN: f64 = 22.0;
 
 #[derive(Clone, Copy, Debug, Default, PartialEq)]
 pub(super) struct Size {
@@ -33,23 +34,23 @@ pub(super) struct Edge {
 pub(super) struct Layout {
     pub(super) size: Size,
     /// The upper left corner of each box.
-    pub(super) places: Vec<(f64, f64)>,
+    pub(super) positions: Vec<(f64, f64)>,
     pub(super) edges: Vec<Edge>,
 }
 
-/// A box, or the place where a long line passes a layer.
+/// A box, or the point where a long line passes a layer.
 #[derive(Clone, Debug)]
 struct Item {
     size: Size,
     layer: usize,
-    /// The middle.
+    /// The x coordinate of the centre.
     x: f64,
     above: Vec<usize>,
     below: Vec<usize>,
 }
 
 /// Arranges boxes. Edges are `(from, to, is_catch)`.
-pub(super) fn place(sizes: &[Size], edges: &[(usize, usize, bool)], start: usize) -> Layout {
+pub(super) fn compute_layout(sizes: &[Size], edges: &[(usize, usize, bool)], start: usize) -> Layout {
     let (layers, back) = ranks(sizes.len(), edges, start);
     let item = |(size, layer): (&Size, &usize)| Item {
         size: *size,
@@ -122,15 +123,15 @@ fn ranks(count: usize, edges: &[(usize, usize, bool)], start: usize) -> (Vec<usi
     (layers, back)
 }
 
-/// Sorts each layer by the mean place of its neighbours, alternately those above and below.
+/// Sorts each layer by the mean position of its neighbours, alternately those above and below.
 fn sort(rows: &mut [Vec<usize>], items: &[Item]) {
-    let mut places = vec![0.0; items.len()];
-    let remember = |row: &[usize], places: &mut [f64]| {
-        for (place, number) in (0_u32..).zip(row) {
-            places[*number] = f64::from(place) / row.len() as f64;
+    let mut positions = vec![0.0; items.len()];
+    let remember = |row: &[usize], positions: &mut [f64]| {
+        for (position, number) in (0_u32..).zip(row) {
+            positions[*number] = f64::from(position) / row.len() as f64;
         }
     };
-    rows.iter().for_each(|row| remember(row, &mut places));
+    rows.iter().for_each(|row| remember(row, &mut positions));
     for sweep in 0..SWEEPS {
         let is_down = sweep % 2 == 0;
         let count = rows.len();
@@ -138,10 +139,10 @@ fn sort(rows: &mut [Vec<usize>], items: &[Item]) {
             let row = &mut rows[if is_down { step } else { count - 1 - step }];
             let mean = |number: &usize| {
                 let neighbours = if is_down { &items[*number].above } else { &items[*number].below };
-                mean(neighbours.iter().map(|neighbour| places[*neighbour])).unwrap_or(places[*number])
+                mean(neighbours.iter().map(|neighbour| positions[*neighbour])).unwrap_or(positions[*number])
             };
             row.sort_by(|a, b| mean(a).total_cmp(&mean(b)));
-            remember(row, &mut places);
+            remember(row, &mut positions);
         }
     }
 }
@@ -157,14 +158,14 @@ fn align(rows: &[Vec<usize>], items: &mut [Item]) {
         let is_down = sweep % 2 == 0;
         for step in 0..rows.len() {
             let row = &rows[if is_down { step } else { rows.len() - 1 - step }];
-            let wish = |number: &usize| {
+            let target_x = |number: &usize| {
                 let item = &items[*number];
                 let neighbours = if is_down { &item.above } else { &item.below };
                 mean(neighbours.iter().map(|neighbour| items[*neighbour].x)).unwrap_or(item.x)
             };
-            let wishes: Vec<f64> = row.iter().map(wish).collect();
+            let targets: Vec<f64> = row.iter().map(target_x).collect();
             let distance = |left: usize, right: usize| (items[left].size.width + items[right].size.width) / 2.0 + GAP_X;
-            let (mut from_left, mut from_right) = (wishes.clone(), wishes);
+            let (mut from_left, mut from_right) = (targets.clone(), targets);
             for at in 1..row.len() {
                 from_left[at] = from_left[at].max(from_left[at - 1] + distance(row[at - 1], row[at]));
             }
@@ -202,7 +203,7 @@ fn finish(
         false => top(number) + tops[items[number].layer].1,
     };
     let has_back = back.iter().any(|is_back| *is_back);
-    let side = right - left + BACK;
+    let side = right - left + BACK_EDGE_MARGIN;
     let line = |number: usize| {
         let (edge, route) = (&edges[number], &routes[number]);
         if back[number] {
@@ -222,10 +223,11 @@ fn finish(
         points.push((items[edge.1].x - left, top(edge.1)));
         down_line(&points, edge.2)
     };
-    let size = Size { width: right - left + if has_back { BACK } else { 0.0 }, height: (y - GAP_Y).max(0.0) };
-    let places =
+    let size =
+        Size { width: right - left + if has_back { BACK_EDGE_MARGIN } else { 0.0 }, height: (y - GAP_Y).max(0.0) };
+    let positions =
         items[..boxes].iter().map(|item| (item.x - item.size.width / 2.0 - left, tops[item.layer].0)).collect();
-    Layout { size, places, edges: (0..edges.len()).map(line).collect() }
+    Layout { size, positions, edges: (0..edges.len()).map(line).collect() }
 }
 
 fn down_line(points: &[(f64, f64)], is_catch: bool) -> Edge {
@@ -256,30 +258,30 @@ mod tests {
 
     fn arranged(count: usize, edges: &[(usize, usize)]) -> Layout {
         let edges: Vec<_> = edges.iter().map(|(from, to)| (*from, *to, false)).collect();
-        place(&vec![BOX; count], &edges, 0)
+        compute_layout(&vec![BOX; count], &edges, 0)
     }
 
-    /// Fails if two boxes cover each other, or if a line that isn't one back leads up.
+    /// Fails if two boxes overlap, or if a forward edge points up.
     #[test]
-    fn boxes_are_apart_and_lines_lead_down() {
+    fn boxes_do_not_overlap_and_forward_edges_point_down() {
         let edges = [(0, 1), (0, 2), (0, 3), (1, 4), (2, 4), (3, 5), (4, 5), (0, 5), (5, 1), (2, 2)];
         let layout = arranged(7, &edges);
-        for (a, (ax, ay)) in layout.places.iter().enumerate() {
+        for (a, (ax, ay)) in layout.positions.iter().enumerate() {
             assert!(*ax >= 0.0 && ax + BOX.width <= layout.size.width && ay + BOX.height <= layout.size.height);
-            for (bx, by) in &layout.places[a + 1..] {
-                assert!((ax - bx).abs() >= BOX.width || (ay - by).abs() >= BOX.height, "{:?}", layout.places);
+            for (bx, by) in &layout.positions[a + 1..] {
+                assert!((ax - bx).abs() >= BOX.width || (ay - by).abs() >= BOX.height, "{:?}", layout.positions);
             }
         }
         for (from, to) in &edges[..8] {
-            assert!(layout.places[*from].1 < layout.places[*to].1);
+            assert!(layout.positions[*from].1 < layout.positions[*to].1);
         }
         assert_eq!(layout.edges.len(), edges.len());
     }
 
     #[test]
-    fn chain_is_straight_and_nothing_needs_no_space() {
+    fn chain_is_straight_and_empty_graph_has_no_boxes() {
         let layout = arranged(3, &[(0, 1), (1, 2)]);
-        assert!(layout.places.iter().all(|(x, _)| x.abs() < 0.01), "{:?}", layout.places);
-        assert_eq!(arranged(0, &[]).places, []);
+        assert!(layout.positions.iter().all(|(x, _)| x.abs() < 0.01), "{:?}", layout.positions);
+        assert_eq!(arranged(0, &[]).positions, []);
     }
 }

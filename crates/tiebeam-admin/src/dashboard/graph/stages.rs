@@ -3,11 +3,11 @@
 use maud::{Markup, html};
 use tiebeam_api::{PipelineView, StageView};
 
-use super::layers::{Size, place};
+use super::layers::{Size, compute_layout};
 use super::round;
 use crate::dashboard::elements::grouped;
 
-/// The most stages that are drawn.
+/// The maximum number of stages that are drawn.
 const STAGES_MAX: usize = 100;
 
 const HEIGHT: f64 = 54.0;
@@ -24,12 +24,12 @@ pub(in crate::dashboard) fn draw(pipeline: &PipelineView) -> Option<Markup> {
         .iter()
         .enumerate()
         .flat_map(|(to, stage)| stage.upstream.iter().filter_map(move |from| Some((number(from)?, to, false))));
-    let layout = place(&sizes, &edges.collect::<Vec<_>>(), 0);
+    let layout = compute_layout(&sizes, &edges.collect::<Vec<_>>(), 0);
     let (width, height) = (layout.size.width.ceil() + 2.0, layout.size.height.ceil() + 2.0);
     Some(html! {
-        svg width=(width) height=(height) viewBox={ "-1 -1 " (width) " " (height) } role="img" aria-label={ "Stages of " (pipeline.name) "; the table below says the same" } {
+        svg width=(width) height=(height) viewBox={ "-1 -1 " (width) " " (height) } role="img" aria-label={ "Stages of " (pipeline.name) "; the table below has the same data" } {
             @for edge in &layout.edges { path d=(edge.line) {} path.arrow d=(edge.arrow) {} }
-            @for ((stage, size), (x, y)) in stages.iter().zip(&sizes).zip(&layout.places) {
+            @for ((stage, size), (x, y)) in stages.iter().zip(&sizes).zip(&layout.positions) {
                 g.step data-mark=(mark(stage)) transform={ "translate(" (round(*x)) " " (round(*y)) ")" } {
                     rect width=(round(size.width)) height=(HEIGHT) rx="6" {}
                     text x=(round(size.width / 2.0)) y="17" { (stage.name) }
@@ -85,7 +85,9 @@ mod tests {
         };
         let stages =
             vec![stage("<lines>", &[], 0), stage("split", &["<lines>"], 12), stage("count", &["split", "<lines>"], 0)];
-        let svg = draw(&PipelineView { name: "words".to_owned(), stages }).expect("it is small").into_string();
+        let svg = draw(&PipelineView { name: "words".to_owned(), stages })
+            .expect("the graph is small enough to draw")
+            .into_string();
         assert!(svg.contains("&lt;lines&gt;") && svg.contains("12 wait") && svg.contains("demand 7"), "{svg}");
         assert_eq!(svg.matches("class=\"arrow\"").count(), 3);
     }

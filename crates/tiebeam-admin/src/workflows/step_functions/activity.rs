@@ -24,7 +24,7 @@ fn arn(name: &str) -> String {
 fn parse(parameters: &Value) -> Result<&str, Fault> {
     let arn = text(parameters, "activityArn")?;
     let name = arn.split_once(KIND).map(|(_, name)| name);
-    name.ok_or_else(|| Fault::new("InvalidArn", format!("Invalid Arn: '{arn}' is no name of an activity")))
+    name.ok_or_else(|| Fault::new("InvalidArn", format!("Invalid Arn: '{arn}' is not the ARN of an activity")))
 }
 
 fn view(pair: &Pair) -> Value {
@@ -47,8 +47,8 @@ async fn find(kv: &Kv, name: &str) -> Result<Value, Fault> {
 pub(super) async fn create(kv: &Kv, parameters: &Value) -> Result<Value, Fault> {
     let name = text(parameters, "name")?;
     check_name(name, ACTIVITY_NAME_BYTES_MAX)?;
-    if let Some(there) = look_up(kv, name).await? {
-        return Ok(json!({ "activityArn": there["activityArn"], "creationDate": there["creationDate"] }));
+    if let Some(existing) = look_up(kv, name).await? {
+        return Ok(json!({ "activityArn": existing["activityArn"], "creationDate": existing["creationDate"] }));
     }
     let created_ms = tiebeam_world::wall_clock_ms();
     kv.put(&format!("{KEYS}{name}"), created_ms.to_string()).await.map_err(Fault::unavailable)?;

@@ -25,7 +25,7 @@ fn arn(id: &str) -> String {
 fn id(parameters: &Value) -> Result<&str, Fault> {
     let arn = text(parameters, "executionArn")?;
     let id = arn.split_once(KIND).map(|(_, id)| id);
-    id.ok_or_else(|| Fault::new("InvalidArn", format!("{arn:?} is no name of an execution")))
+    id.ok_or_else(|| Fault::new("InvalidArn", format!("{arn:?} is not the ARN of an execution")))
 }
 
 fn unknown(id: &str) -> Fault {
@@ -39,8 +39,8 @@ async fn find(workflows: &Workflows, id: &str) -> Result<InstanceDetails, Fault>
 pub(super) async fn start(workflows: &Workflows, parameters: &Value) -> Result<Value, Fault> {
     let machine_arn = text(parameters, "stateMachineArn")?;
     let (machine, version) = machine::parse(machine_arn)?;
-    let drawn = || format!("{:016x}{:016x}", tiebeam_world::random(), tiebeam_world::random());
-    let name = parameters["name"].as_str().map_or_else(drawn, str::to_owned);
+    let random_name = || format!("{:016x}{:016x}", tiebeam_world::random(), tiebeam_world::random());
+    let name = parameters["name"].as_str().map_or_else(random_name, str::to_owned);
     check_name(&name, NAME_BYTES_MAX)?;
     let input = parameters["input"].as_str().unwrap_or("{}").to_owned();
     let id = format!("{machine}:{name}");
@@ -102,7 +102,8 @@ pub(super) async fn describe(workflows: &Workflows, parameters: &Value) -> Resul
     Ok(shown)
 }
 
-/// Splits a text into the name of an error and its cause. Names have no blanks, so a text without a name is only a cause.
+/// Splits a text into the name of an error and its cause. Names have no blanks, so a text without a name is only a
+/// cause.
 fn error_and_cause(text: &str) -> (Option<&str>, Option<&str>) {
     match text.split_once(": ") {
         Some((error, cause)) if !error.contains(' ') => (Some(error), Some(cause)),
@@ -128,8 +129,9 @@ pub(super) async fn machine(workflows: &Workflows, parameters: &Value) -> Result
 /// Values of `statusFilter`.
 const STATUSES: [&str; 6] = ["RUNNING", "SUCCEEDED", "FAILED", "TIMED_OUT", "ABORTED", "PENDING_REDRIVE"];
 
-/// Most executions that are looked at for one page of those with a status. Edge: the page is shorter than asked for, and has a token.
-const LOOKED_AT_MAX: usize = 10_000;
+/// The maximum number of executions that are scanned for one page with a status filter. At the limit, the page is
+/// shorter than requested and has a token.
+const SCANNED_MAX: usize = 10_000;
 
 pub(super) async fn list(workflows: &Workflows, parameters: &Value) -> Result<Value, Fault> {
     let name = machine::find(workflows, text(parameters, "stateMachineArn")?).await?.name;
@@ -143,30 +145,30 @@ pub(super) async fn list(workflows: &Workflows, parameters: &Value) -> Result<Va
     }
     let limit = limit(parameters);
     // If only one of Tiebeam's statuses corresponds to the wanted one, the partitions filter by it.
-    let status_here = match wanted {
+    let native_status = match wanted {
         Some("SUCCEEDED") => Some(Status::Completed),
         Some("ABORTED") => Some(Status::Cancelled),
         _ => None,
     };
-    let mut filter = InstanceFilter { definition: Some(name), status: status_here, ..InstanceFilter::default() };
+    let mut filter = InstanceFilter { definition: Some(name), status: native_status, ..InstanceFilter::default() };
     // The token has the start time and the id of the last execution on the page before.
     if let Some(token) = parameters["nextToken"].as_str() {
-        let place = token.split_once(' ').and_then(|(at_ms, id)| Some((at_ms.parse().ok()?, id.to_owned())));
-        filter.before = Some(place.ok_or_else(bad_token)?);
+        let position = token.split_once(' ').and_then(|(at_ms, id)| Some((at_ms.parse().ok()?, id.to_owned())));
+        filter.before = Some(position.ok_or_else(bad_token)?);
     }
-    let (mut shown, mut looked_at) = (Vec::new(), 0);
+    let (mut shown, mut scanned) = (Vec::new(), 0);
     loop {
         let size = limit - shown.len();
         let page =
             workflows.list(&filter, u32::try_from(size).unwrap_or(u32::MAX)).await.map_err(Fault::unavailable)?;
-        looked_at += page.len();
+        scanned += page.len();
         shown.extend(page.iter().filter(|of| wanted.is_none_or(|wanted| wanted == status(&of.view))).map(summary));
         let Some(last) = page.last().filter(|_| page.len() == size) else { return Ok(json!({ "executions": shown })) };
-        let place = (last.started_ms, last.view.id.clone());
-        if shown.len() == limit || looked_at >= LOOKED_AT_MAX {
-            return Ok(json!({ "executions": shown, "nextToken": format!("{} {}", place.0, place.1) }));
+        let position = (last.started_ms, last.view.id.clone());
+        if shown.len() == limit || scanned >= SCANNED_MAX {
+            return Ok(json!({ "executions": shown, "nextToken": format!("{} {}", position.0, position.1) }));
         }
-        filter.before = Some(place);
+        filter.before = Some(position);
     }
 }
 

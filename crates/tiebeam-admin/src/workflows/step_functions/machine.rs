@@ -13,7 +13,7 @@ pub(super) fn arn(name: &str) -> String {
 
 /// Returns the name and the version in a resource name.
 pub(super) fn parse(arn: &str) -> Result<(&str, Option<u32>), Fault> {
-    let invalid = || Fault::new("InvalidArn", format!("{arn:?} is no name of a state machine"));
+    let invalid = || Fault::new("InvalidArn", format!("{arn:?} is not the ARN of a state machine"));
     let name = arn.split_once(KIND).map(|(_, name)| name).ok_or_else(invalid)?;
     match name.split_once(':') {
         Some((name, version)) => Ok((name, Some(version.parse().map_err(|_| invalid())?))),
@@ -46,8 +46,8 @@ pub(super) async fn create(workflows: &Workflows, parameters: &Value) -> Result<
         let message = "express workflows are not supported; leave the type out";
         return Err(Fault::new("StateMachineTypeNotSupported", message));
     }
-    let there = workflows.definition(name, None).await.map_err(Fault::unavailable)?;
-    if there.is_some_and(|there| there.source != definition) {
+    let existing = workflows.definition(name, None).await.map_err(Fault::unavailable)?;
+    if existing.is_some_and(|existing| existing.source != definition) {
         return Err(Fault::new("StateMachineAlreadyExists", format!("State Machine Already Exists: '{}'", arn(name))));
     }
     deploy(workflows, name, definition).await?;
@@ -55,19 +55,19 @@ pub(super) async fn create(workflows: &Workflows, parameters: &Value) -> Result<
 }
 
 pub(super) async fn update(workflows: &Workflows, parameters: &Value) -> Result<Value, Fault> {
-    let there = find(workflows, text(parameters, "stateMachineArn")?).await?;
+    let existing = find(workflows, text(parameters, "stateMachineArn")?).await?;
     let given = |name: &str| !parameters[name].is_null();
     if !["definition", "roleArn", "loggingConfiguration", "tracingConfiguration"].into_iter().any(given) {
         let message = "Either the definition, the role ARN, the LoggingConfiguration, or the TracingConfiguration must be specified";
         return Err(Fault::new("MissingRequiredParameter", message));
     }
     if let Some(definition) = parameters["definition"].as_str() {
-        deploy(workflows, &there.name, definition).await?;
+        deploy(workflows, &existing.name, definition).await?;
     }
     Ok(json!({ "updateDate": now() }))
 }
 
-/// Running executions continue. Deleting one that doesn't exist does nothing.
+/// Deletes a state machine. Its running executions continue. Does nothing if it doesn't exist.
 pub(super) async fn delete(workflows: &Workflows, parameters: &Value) -> Result<Value, Fault> {
     let arn = text(parameters, "stateMachineArn")?;
     let (name, version) = parse(arn)?;
@@ -93,7 +93,7 @@ pub(super) async fn describe(workflows: &Workflows, parameters: &Value) -> Resul
     }))
 }
 
-/// Says what is wrong with a definition, without deploying it.
+/// Returns the problems of a definition, without deploying it.
 pub(super) fn validate(parameters: &Value) -> Result<Value, Fault> {
     let problems = parse_definition(text(parameters, "definition")?).err().unwrap_or_default();
     let diagnostic = |problem: &DefinitionProblem| {
