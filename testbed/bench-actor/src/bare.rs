@@ -8,7 +8,7 @@ use anyhow::{Context, ensure};
 use tokio::sync::{mpsc, oneshot};
 
 use crate::shape::{RING, Shape};
-use crate::watch::{Watch, ns_each};
+use crate::watch::{Stopwatch, ns_each};
 
 pub(crate) async fn measure(shape: Shape, count: u64) -> anyhow::Result<f64> {
     match shape {
@@ -60,7 +60,7 @@ async fn get(server: &mpsc::UnboundedSender<Request>) -> anyhow::Result<u64> {
 
 async fn call_rtt(count: u64) -> anyhow::Result<f64> {
     let server = server(7);
-    let watch = Watch::start();
+    let watch = Stopwatch::start();
     for _ in 0..count {
         ensure!(get(&server).await? == 7, "the server answered with another state");
     }
@@ -70,7 +70,7 @@ async fn call_rtt(count: u64) -> anyhow::Result<f64> {
 async fn cast_to_one(senders: u64, count: u64) -> anyhow::Result<f64> {
     let (server, each) = (server(0), count / senders);
     let (driver, mut inbox) = mpsc::unbounded_channel();
-    let watch = Watch::start();
+    let watch = Stopwatch::start();
     for _ in 0..senders {
         let (server, driver) = (server.clone(), driver.clone());
         spawn(async move {
@@ -91,7 +91,7 @@ async fn cast_to_one(senders: u64, count: u64) -> anyhow::Result<f64> {
 async fn pairs(pairs: u64, count: u64) -> anyhow::Result<f64> {
     let each = count / pairs;
     let (driver, mut inbox) = mpsc::unbounded_channel();
-    let watch = Watch::start();
+    let watch = Stopwatch::start();
     let mut mailboxes = Vec::new();
     for _ in 0..pairs {
         let (mailbox, mut items) = mpsc::unbounded_channel::<u64>();
@@ -119,16 +119,16 @@ async fn pairs(pairs: u64, count: u64) -> anyhow::Result<f64> {
 
 async fn spawn_and_stop(count: u64) -> anyhow::Result<f64> {
     let (parent, mut inbox) = mpsc::unbounded_channel();
-    let watch = Watch::start();
+    let watch = Stopwatch::start();
     for _ in 0..count {
-        // It has a mailbox as any actor, though nobody writes to it.
+        // The task has a mailbox like any actor, though nothing is sent to it.
         let (mailbox, messages) = mpsc::unbounded_channel::<u64>();
         let parent = parent.clone();
         spawn(async move {
             let _messages = messages;
             let _ = parent.send(());
         });
-        inbox.recv().await.context("it said nothing")?;
+        inbox.recv().await.context("the task sent no message")?;
         drop(mailbox);
     }
     Ok(ns_each(watch.elapsed(), count))
@@ -146,7 +146,7 @@ async fn ring(hops: u64) -> anyhow::Result<f64> {
         });
         next = mailbox;
     }
-    let watch = Watch::start();
+    let watch = Stopwatch::start();
     next.send(hops.cast_signed())?;
     loop {
         let left = inbox.recv().await.context("the ring is broken")?;
@@ -159,7 +159,7 @@ async fn ring(hops: u64) -> anyhow::Result<f64> {
 
 async fn skynet(leaves: u64) -> anyhow::Result<f64> {
     let (root, mut inbox) = mpsc::unbounded_channel();
-    let watch = Watch::start();
+    let watch = Stopwatch::start();
     spawn(node(0, leaves, root));
     let sum = inbox.recv().await.context("the tree is broken")?;
     ensure!(sum == leaves * (leaves - 1) / 2, "the leaves add up to {sum}");
@@ -185,7 +185,7 @@ async fn node(first: u64, leaves: u64, parent: mpsc::UnboundedSender<u64>) {
     let _ = parent.send(sum);
 }
 
-/// A future can't hold itself.
+/// Boxes the future, since it is recursive.
 fn boxed_node(
     first: u64,
     leaves: u64,

@@ -11,10 +11,10 @@ const SOURCES: [&str; 2] = ["bench_actor.erl", "bench_actor_sup.erl"];
 /// Compiles the Erlang side.
 ///
 /// # Errors
-/// What is missing, for the reader of the table.
+/// Names the missing tool.
 pub(crate) fn prepare() -> anyhow::Result<()> {
     let starts = Command::new("erl").args(["-noshell", "-eval", "halt()."]).status();
-    ensure!(starts.is_ok_and(|erl| erl.success()), "erl does not run; `make bench-peers` installs it where it may");
+    ensure!(starts.is_ok_and(|erl| erl.success()), "erl does not run; `make bench-peers` installs it if permitted");
     let sources = Path::new(env!("CARGO_MANIFEST_DIR")).join("beam");
     let target = folder()?;
     std::fs::create_dir_all(&target)?;

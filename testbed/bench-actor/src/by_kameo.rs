@@ -12,7 +12,7 @@ use kameo::message::{Context, Message};
 use tokio::sync::oneshot;
 
 use crate::shape::Shape;
-use crate::watch::{Watch, bytes_each, ns_each, resident_bytes};
+use crate::watch::{Stopwatch, bytes_each, ns_each, resident_bytes};
 
 pub(crate) async fn measure(shape: Shape, count: u64) -> anyhow::Result<f64> {
     match shape {
@@ -39,7 +39,7 @@ async fn call_rtt(count: u64) -> anyhow::Result<f64> {
 
 async fn call_from_task(count: u64) -> anyhow::Result<f64> {
     let server = start::<Server>(Server(7));
-    let watch = Watch::start();
+    let watch = Stopwatch::start();
     for _ in 0..count {
         ensure!(server.ask(Get).await? == 7, "the server answered with another state");
     }
@@ -73,7 +73,7 @@ async fn idle_bytes(count: u64) -> anyhow::Result<f64> {
     bytes_each(before, count, size_of::<ActorRef<Server>>())
 }
 
-/// Counts, and says how far.
+/// A counter that reports its value.
 #[derive(Actor)]
 struct Server(u64);
 
@@ -116,7 +116,7 @@ impl Message<Calls> for Caller {
     type Reply = ();
 
     async fn handle(&mut self, Calls(count, reply_to): Calls, _: &mut Context<Self, ()>) {
-        let watch = Watch::start();
+        let watch = Stopwatch::start();
         for _ in 0..count {
             assert!(self.0.ask(Get).await.is_ok_and(|state| state == 7), "the server did not answer with its state");
         }
@@ -144,14 +144,14 @@ impl Message<Burst> for Sender {
     }
 }
 
-/// Starts the senders and holds the watch.
+/// Starts the senders and holds the stopwatch.
 #[derive(Actor)]
 struct Driver(Option<CastRun>);
 
 struct CastRun {
-    watch: Watch,
+    watch: Stopwatch,
     server: ActorRef<Server>,
-    /// An actor here ends when nobody can reach it any more.
+    /// A kameo actor stops when its last reference is dropped.
     _senders: Vec<ActorRef<Sender>>,
     sending: u64,
     reply_to: oneshot::Sender<(u64, f64)>,
@@ -172,7 +172,7 @@ impl Message<StartCasts> for Driver {
 
     async fn handle(&mut self, run: StartCasts, ctx: &mut Context<Self, ()>) {
         let server = start::<Server>(Server(0));
-        let watch = Watch::start();
+        let watch = Stopwatch::start();
         let mut senders = Vec::new();
         for _ in 0..run.senders {
             let sender = start::<Sender>(Sender);
@@ -206,9 +206,9 @@ impl Message<Counted> for Driver {
 }
 
 /// Sends its parent one message and ends, since its parent keeps no reference to it.
-struct Brief;
+struct ShortLived;
 
-impl Actor for Brief {
+impl Actor for ShortLived {
     type Args = ActorRef<Parent>;
     type Error = Infallible;
 
@@ -218,12 +218,12 @@ impl Actor for Brief {
     }
 }
 
-/// Starts one after the other and holds the watch.
+/// Starts short-lived actors one after the other, and holds the stopwatch.
 #[derive(Actor)]
 struct Parent(Option<SpawnRun>);
 
 struct SpawnRun {
-    watch: Watch,
+    watch: Stopwatch,
     left: u64,
     count: u64,
     reply_to: oneshot::Sender<f64>,
@@ -237,8 +237,8 @@ impl Message<StartSpawns> for Parent {
     type Reply = ();
 
     async fn handle(&mut self, StartSpawns(count, reply_to): StartSpawns, ctx: &mut Context<Self, ()>) {
-        self.0 = Some(SpawnRun { watch: Watch::start(), left: count, count, reply_to });
-        start::<Brief>(ctx.actor_ref().clone());
+        self.0 = Some(SpawnRun { watch: Stopwatch::start(), left: count, count, reply_to });
+        start::<ShortLived>(ctx.actor_ref().clone());
     }
 }
 
@@ -249,7 +249,7 @@ impl Message<Hello> for Parent {
         let Some(run) = &mut self.0 else { return };
         run.left -= 1;
         if run.left > 0 {
-            start::<Brief>(ctx.actor_ref().clone());
+            start::<ShortLived>(ctx.actor_ref().clone());
         } else if let Some(run) = self.0.take() {
             let _ = run.reply_to.send(ns_each(run.watch.elapsed(), run.count));
         }

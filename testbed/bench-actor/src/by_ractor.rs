@@ -7,7 +7,7 @@ use ractor::rpc::CallResult;
 use ractor::{Actor, ActorProcessingErr, ActorRef, RpcReplyPort, SpawnErr};
 
 use crate::shape::Shape;
-use crate::watch::{Watch, bytes_each, ns_each, resident_bytes};
+use crate::watch::{Stopwatch, bytes_each, ns_each, resident_bytes};
 
 pub(crate) async fn measure(shape: Shape, count: u64) -> anyhow::Result<f64> {
     match shape {
@@ -18,7 +18,7 @@ pub(crate) async fn measure(shape: Shape, count: u64) -> anyhow::Result<f64> {
         }
         Shape::CallFromTask => {
             let server = start(Server, 7).await?;
-            let watch = Watch::start();
+            let watch = Stopwatch::start();
             for _ in 0..count {
                 ensure!(ask(&server, Request::Get).await? == 7, "the server answered with another state");
             }
@@ -52,7 +52,7 @@ async fn ask<M: ractor::Message, R: Send + 'static>(
     }
 }
 
-/// Counts, and says how far.
+/// A counter that reports its value.
 struct Server;
 
 enum Request {
@@ -99,7 +99,7 @@ impl Actor for Caller {
         Calls(count, reply_to): Calls,
         server: &mut Self::State,
     ) -> Result<(), ActorProcessingErr> {
-        let watch = Watch::start();
+        let watch = Stopwatch::start();
         for _ in 0..count {
             if ask(server, Request::Get).await? != 7 {
                 return Err("the server answered with another state".into());
@@ -136,7 +136,7 @@ impl Actor for Sender {
     }
 }
 
-/// Starts the senders and holds the watch.
+/// Starts the senders and holds the stopwatch.
 struct Driver;
 
 enum Casts {
@@ -146,7 +146,7 @@ enum Casts {
 }
 
 struct CastRun {
-    watch: Watch,
+    watch: Stopwatch,
     server: ActorRef<Request>,
     sending: u64,
     count: u64,
@@ -171,7 +171,7 @@ impl Actor for Driver {
         match (message, state.take()) {
             (Casts::Start { senders, each, reply_to }, _) => {
                 let server = start(Server, 0).await?;
-                let watch = Watch::start();
+                let watch = Stopwatch::start();
                 for _ in 0..senders {
                     let sender = start(Sender, ()).await?;
                     sender.cast(Burst { server: server.clone(), count: each, driver: myself.clone() })?;
@@ -195,9 +195,9 @@ impl Actor for Driver {
 }
 
 /// Sends its parent one message and ends.
-struct Brief;
+struct ShortLived;
 
-impl Actor for Brief {
+impl Actor for ShortLived {
     type Msg = ();
     type State = ();
     type Arguments = ActorRef<Spawns>;
@@ -209,7 +209,7 @@ impl Actor for Brief {
     }
 }
 
-/// Starts one after the other and holds the watch.
+/// Starts short-lived actors one after the other, and holds the stopwatch.
 struct Parent;
 
 enum Spawns {
@@ -218,7 +218,7 @@ enum Spawns {
 }
 
 struct SpawnRun {
-    watch: Watch,
+    watch: Stopwatch,
     left: u64,
     count: u64,
     reply_to: RpcReplyPort<f64>,
@@ -240,14 +240,14 @@ impl Actor for Parent {
         state: &mut Self::State,
     ) -> Result<(), ActorProcessingErr> {
         let run = match (message, state.take()) {
-            (Spawns::Start(count, reply_to), _) => SpawnRun { watch: Watch::start(), left: count, count, reply_to },
+            (Spawns::Start(count, reply_to), _) => SpawnRun { watch: Stopwatch::start(), left: count, count, reply_to },
             (Spawns::Hello, Some(run)) => SpawnRun { left: run.left - 1, ..run },
-            (Spawns::Hello, None) => return Err("nobody was started".into()),
+            (Spawns::Hello, None) => return Err("no run was started".into()),
         };
         if run.left == 0 {
             run.reply_to.send(ns_each(run.watch.elapsed(), run.count))?;
         } else {
-            start(Brief, myself).await?;
+            start(ShortLived, myself).await?;
             *state = Some(run);
         }
         Ok(())

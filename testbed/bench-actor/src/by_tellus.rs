@@ -8,7 +8,7 @@ use futures::future::try_join_all;
 use tellus::{Actor, ActorContext, ActorRef, ActorSystem, Control, Incoming, ReplyTo, Untimed};
 
 use crate::shape::{RING, Shape};
-use crate::watch::{Watch, ns_each};
+use crate::watch::{Stopwatch, ns_each};
 
 /// The time limit of a call, as ours has by default.
 const CALL_TIMEOUT: Duration = Duration::from_secs(5);
@@ -33,7 +33,7 @@ pub(crate) async fn measure(shape: Shape, count: u64) -> anyhow::Result<f64> {
 async fn call_from_task(count: u64) -> anyhow::Result<f64> {
     let server = ActorSystem::new(Server);
     server.root().tell(Request::Inc);
-    let watch = Watch::start();
+    let watch = Stopwatch::start();
     for _ in 0..count {
         ensure!(server.root().ask(CALL_TIMEOUT, Request::Get).await? == 1, "the server answered with another state");
     }
@@ -43,10 +43,10 @@ async fn call_from_task(count: u64) -> anyhow::Result<f64> {
 async fn cast_to_one(senders: u64, count: u64) -> anyhow::Result<f64> {
     let (server, each) = (ActorSystem::new(Server), count / senders);
     let senders: Vec<_> = (0..senders).map(|_| ActorSystem::new(Sender)).collect();
-    let watch = Watch::start();
-    let bursts = senders.iter().map(|sender| {
-        sender.root().ask(WORK_TIMEOUT, |done| Burst { to: server.root().clone(), each, done })
-    });
+    let watch = Stopwatch::start();
+    let bursts = senders
+        .iter()
+        .map(|sender| sender.root().ask(WORK_TIMEOUT, |done| Burst { to: server.root().clone(), each, done }));
     try_join_all(bursts).await?;
     let counted = server.root().ask(WORK_TIMEOUT, Request::Get).await?;
     ensure!(counted == each * senders.len() as u64, "{counted} of {count} messages were counted");
@@ -58,12 +58,12 @@ async fn ring(count: u64) -> anyhow::Result<f64> {
     for (index, member) in members.iter().enumerate() {
         member.root().tell(Token::Next(members[(index + 1) % members.len()].root().clone()));
     }
-    let watch = Watch::start();
+    let watch = Stopwatch::start();
     members[0].root().ask(WORK_TIMEOUT, |done| Token::Hop(count, done)).await?;
     Ok(ns_each(watch.elapsed(), count))
 }
 
-/// Counts.
+/// A counter.
 struct Server;
 
 enum Request {
@@ -108,7 +108,7 @@ struct Calls {
     server: ActorRef<Request>,
     count: u64,
     left: u64,
-    watch: Watch,
+    watch: Stopwatch,
     reply_to: ReplyTo<f64>,
 }
 
@@ -130,7 +130,7 @@ impl Actor for Caller {
     ) -> Result<Control<Option<Calls>>, Infallible> {
         let mut calls = match (incoming, state) {
             (Incoming::Message(Call::Start { server, count, reply_to }), _) => {
-                Calls { server, count, left: count, watch: Watch::start(), reply_to }
+                Calls { server, count, left: count, watch: Stopwatch::start(), reply_to }
             }
             (Incoming::Message(Call::Answered), Some(calls)) => calls,
             (_, state) => return Ok(Control::Continue(state)),
@@ -145,7 +145,7 @@ impl Actor for Caller {
     }
 }
 
-/// Counts a server up.
+/// Sends increments to a server.
 struct Sender;
 
 struct Burst {
@@ -164,12 +164,7 @@ impl Actor for Sender {
         Ok(())
     }
 
-    fn receive(
-        &self,
-        _: &ActorContext<Burst>,
-        incoming: Incoming<Burst>,
-        (): (),
-    ) -> Result<Control<()>, Infallible> {
+    fn receive(&self, _: &ActorContext<Burst>, incoming: Incoming<Burst>, (): ()) -> Result<Control<()>, Infallible> {
         if let Incoming::Message(Burst { to, each, done }) = incoming {
             (0..each).for_each(|_| to.tell(Request::Inc));
             done.reply(());

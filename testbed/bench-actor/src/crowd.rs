@@ -1,23 +1,24 @@
-//! A million idle actors beside a tree of 100,000 supervised ones: how long they take to start and to end, whether they end
-//! in order, and whether anything is left. Twice: what leaked would be missing the second time. The allocator keeps what
-//! is freed, for each of its arenas, so memory can be compared only if it has one (`MALLOC_ARENA_MAX=1`).
+//! Runs a million idle actors beside a tree of 100,000 supervised ones. Shows how long they take to start and to stop,
+//! whether they stop in order, and whether anything is left. It runs twice, so that a leak shows as more memory in the
+//! second round. The allocator keeps freed memory in each of its arenas, so memory is comparable only with one arena
+//! (`MALLOC_ARENA_MAX=1`).
 
 use std::sync::atomic::{AtomicU64, Ordering};
 
 use anyhow::ensure;
 use tiebeam_actor::{
-    Actor, Addr, ChildSpec, SystemConfig, Ctx, DynamicSpec, DynamicSupervisor, ExitReason, Pid, Starter, Supervisor,
-    SupervisorSpec, System,
+    Actor, Addr, ChildSpec, Ctx, DynamicSpec, DynamicSupervisor, ExitReason, Pid, Starter, Supervisor, SupervisorSpec,
+    System, SystemConfig,
 };
 use tiebeam_wire::{Incarnation, NodeId};
 
-use crate::watch::{Watch, resident_bytes};
+use crate::watch::{Stopwatch, resident_bytes};
 
 const IDLE: u64 = 1_000_000;
 const BRANCHES: u64 = 100;
 const LEAVES: u64 = 1_000;
 
-/// Actors that live.
+/// The number of live actors.
 static ALIVE: AtomicU64 = AtomicU64::new(0);
 /// Leaves that outlived their supervisor.
 static OUT_OF_ORDER: AtomicU64 = AtomicU64::new(0);
@@ -29,33 +30,33 @@ struct Leaf {
     supervisor: Pid,
 }
 
-pub(crate) async fn show() -> anyhow::Result<()> {
+pub(crate) async fn run() -> anyhow::Result<()> {
     let mut peaks = Vec::new();
     for round in 1..=2 {
         println!("round {round}");
         let config = SystemConfig { processes_max: 2_000_000, ..SystemConfig::default() };
         let system = System::with_config(NodeId(1), Incarnation(round), config);
-        peaks.push(once(&system).await?);
+        peaks.push(run_once(&system).await?);
     }
     println!("resident with all of them: {} MiB, and the second time {} MiB", peaks[0] >> 20, peaks[1] >> 20);
     Ok(())
 }
 
-/// Returns the bytes that were resident while all lived.
-async fn once(system: &System) -> anyhow::Result<u64> {
-    let watch = Watch::start();
+/// Returns the bytes that were resident while all actors were alive.
+async fn run_once(system: &System) -> anyhow::Result<u64> {
+    let watch = Stopwatch::start();
     let mut idle = Vec::with_capacity(IDLE as usize);
     for _ in 0..IDLE {
         idle.push(start::<Idle>(system.spawn(()).await)?);
     }
     println!("  {IDLE} idle actors started in {:?}", watch.elapsed());
 
-    let watch = Watch::start();
-    let (root, branches) = grow(system).await?;
+    let watch = Stopwatch::start();
+    let (root, branches) = start_tree(system).await?;
     println!("  tree of {} leaves started in {:?}", BRANCHES * LEAVES, watch.elapsed());
     let resident = resident_bytes()?;
 
-    let watch = Watch::start();
+    let watch = Stopwatch::start();
     system.exit(root, ExitReason::Kill);
     for branch in branches {
         system.wait(branch).await;
@@ -68,7 +69,7 @@ async fn once(system: &System) -> anyhow::Result<u64> {
     let (left, late) = (system.process_count() - IDLE, OUT_OF_ORDER.load(Ordering::Relaxed));
     ensure!(left == 0 && late == 0, "{left} processes of the tree are left, {late} ended after their supervisor");
 
-    let watch = Watch::start();
+    let watch = Stopwatch::start();
     for addr in &idle {
         system.exit(addr.pid(), ExitReason::Shutdown);
     }
@@ -83,7 +84,7 @@ async fn once(system: &System) -> anyhow::Result<u64> {
 }
 
 /// Starts the tree; returns its root and the supervisors below it.
-async fn grow(system: &System) -> anyhow::Result<(Pid, Vec<Pid>)> {
+async fn start_tree(system: &System) -> anyhow::Result<(Pid, Vec<Pid>)> {
     let branch = |number: u64| {
         let start = |starter: Starter| starter.spawn::<DynamicSupervisor<Leaf>>(DynamicSpec::default());
         ChildSpec::new(format!("branch {number}"), start).is_supervisor()

@@ -1,4 +1,5 @@
-//! A flood of casts at a bounded mailbox under each policy: what becomes of each message, and what it does to memory.
+//! Floods a bounded mailbox with casts under each overflow policy. Shows the outcome of each message, and the memory
+//! used.
 
 use anyhow::ensure;
 use tiebeam_actor::{Actor, Addr, CallError, Ctx, ExitReason, Handler, Overflow, Pid, ProcessInfo, System};
@@ -8,31 +9,32 @@ use crate::watch::resident_bytes;
 
 const MESSAGES: u64 = 5_000_000;
 const MAILBOX: u32 = 1_024;
-/// How often memory is looked at.
-const LOOKS: u64 = 50;
+/// How many times memory is sampled.
+const MEMORY_SAMPLES: u64 = 50;
 
-/// Takes its time over each message, so that the flood is faster.
+/// Handles messages more slowly than the flood sends them.
 struct Slow;
 
-struct Drop64([u64; 8]);
+struct Payload64([u64; 8]);
 
-pub(crate) async fn show() -> anyhow::Result<()> {
+pub(crate) async fn run() -> anyhow::Result<()> {
     println!("{MESSAGES} casts of 64 bytes, as fast as they go, at a mailbox of {MAILBOX}");
     for overflow in [Overflow::Block, Overflow::Fail, Overflow::DropNewest, Overflow::DropOldest, Overflow::Stop] {
-        once(overflow).await?;
+        run_once(overflow).await?;
     }
     Ok(())
 }
 
-async fn once(overflow: Overflow) -> anyhow::Result<()> {
+async fn run_once(overflow: Overflow) -> anyhow::Result<()> {
     let system = System::new(NodeId(1), Incarnation(1));
     let starter = system.starter().mailbox_messages_max(MAILBOX).overflow(overflow);
-    let slow = starter.spawn::<Slow>(()).await.map_err(|reason| anyhow::anyhow!("it did not start: {reason}"))?;
+    let slow =
+        starter.spawn::<Slow>(()).await.map_err(|reason| anyhow::anyhow!("the actor did not start: {reason}"))?;
     let before = resident_bytes()?;
     let flood = Flood { slow: slow.clone(), overflow };
     let (mut sent, mut refused, mut most) = (0, 0, before);
-    for _ in 0..LOOKS {
-        let (more_sent, more_refused) = tokio::spawn(flood.clone().pour(MESSAGES / LOOKS)).await?;
+    for _ in 0..MEMORY_SAMPLES {
+        let (more_sent, more_refused) = tokio::spawn(flood.clone().send(MESSAGES / MEMORY_SAMPLES)).await?;
         (sent, refused) = (sent + more_sent, refused + more_refused);
         most = most.max(resident_bytes()?);
     }
@@ -41,14 +43,14 @@ async fn once(overflow: Overflow) -> anyhow::Result<()> {
     let Some(info) = info else {
         ensure!(overflow == Overflow::Stop, "the actor ended");
         println!(
-            "{:<11} killed after {sent} were sent; {refused} found nobody or no room; memory +{grown} KiB",
+            "{:<11} killed after {sent} were sent; {refused} found the actor dead or its mailbox full; memory +{grown} KiB",
             "Stop"
         );
         return Ok(());
     };
     let accounted = info.handled + info.refused + info.dropped;
     println!(
-        "{:<11} handled {}, refused {}, dropped {}: {accounted}; senders were told of {refused}; memory +{grown} KiB",
+        "{:<11} handled {}, refused {}, dropped {}: {accounted}; senders saw {refused} errors; memory +{grown} KiB",
         format!("{overflow:?}"),
         info.handled,
         info.refused,
@@ -65,11 +67,11 @@ struct Flood {
 }
 
 impl Flood {
-    /// Sends, and returns how many were taken and how many not.
-    async fn pour(self, count: u64) -> (u64, u64) {
+    /// Sends `count` messages. Returns how many were accepted and how many refused.
+    async fn send(self, count: u64) -> (u64, u64) {
         let (mut sent, mut refused) = (0, 0);
         for number in 0..count {
-            let message = Drop64([number; 8]);
+            let message = Payload64([number; 8]);
             if self.overflow == Overflow::Block {
                 self.slow.cast(message).await;
                 sent += 1;
@@ -104,10 +106,10 @@ impl Actor for Slow {
     }
 }
 
-impl Handler<Drop64> for Slow {
+impl Handler<Payload64> for Slow {
     type Reply = ();
 
-    async fn handle(&mut self, Drop64(words): Drop64, _: &mut Ctx<Self>) {
+    async fn handle(&mut self, Payload64(words): Payload64, _: &mut Ctx<Self>) {
         for _ in 0..20 {
             std::hint::black_box(words.iter().sum::<u64>());
         }

@@ -1,8 +1,9 @@
 //! Measures the actor runtime beside what users would pick instead, in the same run.
 //!
 //! Each measurement runs in a fresh child process: this binary started again with `--one SHAPE PEER`, or `erl`. Rounds
-//! take each shape with every peer in turn, so that a machine that slows down slows all of them; the value is the median
-//! over the rounds. Callers and senders are actors (tasks for bare tokio, processes on BEAM), never the main thread.
+//! take each shape with every peer in turn, so that a machine that slows down slows all of them; the value is the
+//! median over the rounds. Callers and senders are actors (tasks for bare tokio, processes on BEAM), never the main
+//! thread.
 
 mod bare;
 mod beam;
@@ -26,19 +27,19 @@ use shape::{Scale, Shape};
 #[derive(Debug, Parser)]
 #[command(about = "Measure tiebeam-actor beside BEAM, bare tokio, ractor, kameo and tellus")]
 struct Options {
-    /// How often each measurement is taken; its median counts.
+    /// How often each measurement is taken; the median is reported.
     #[arg(long, default_value_t = 5, value_parser = clap::value_parser!(u32).range(1..))]
     rounds: u32,
-    /// Measure only these rows; the file for comparison is then left alone.
+    /// Measure only these rows; the results file is then not written.
     #[arg(long, value_delimiter = ',', value_name = "SHAPE")]
     only: Vec<Shape>,
-    /// Smaller counts, to try a change; the file for comparison is then left alone.
+    /// Smaller counts, to try a change; the results file is then not written.
     #[arg(long)]
     quick: bool,
     /// Instead, show a million actors and a tree of 100,000 start and end.
     #[arg(long)]
     crowd: bool,
-    /// Instead, show what becomes of a flood under each policy of a full mailbox.
+    /// Instead, flood a mailbox under each overflow policy.
     #[arg(long)]
     flood: bool,
     /// Take one measurement in this process and print it.
@@ -53,7 +54,7 @@ fn main() -> anyhow::Result<()> {
         let shape = parse::<Shape>(&one[0])?;
         let value = parse::<Peer>(&one[1])?.measure(shape, scale)?;
         println!("{value}");
-        // A million actors need no tidy end, and some peers would take seconds over it.
+        // Skip the shutdown, which takes some peers seconds with a million actors.
         std::process::exit(0);
     }
     if options.crowd || options.flood {
@@ -61,10 +62,10 @@ fn main() -> anyhow::Result<()> {
             tokio::runtime::Builder::new_multi_thread().worker_threads(peer::WORKERS).enable_time().build()?;
         return runtime.block_on(async {
             if options.crowd {
-                tokio::spawn(crowd::show()).await??;
+                tokio::spawn(crowd::run()).await??;
             }
             if options.flood {
-                tokio::spawn(flood::show()).await??;
+                tokio::spawn(flood::run()).await??;
             }
             Ok(())
         });
@@ -75,7 +76,7 @@ fn main() -> anyhow::Result<()> {
     let common = common(options.rounds);
     println!("{}\n{}", bench::table(&rows), bench::notes(&rows, &common));
     if is_complete {
-        let path = bench::write("actor.json", &rows, &common).context("cannot write the figures")?;
+        let path = bench::write("actor.json", &rows, &common).context("cannot write the results")?;
         println!("written to {}", path.display());
     }
     Ok(())
@@ -83,7 +84,7 @@ fn main() -> anyhow::Result<()> {
 
 /// Takes all measurements, each in a process of its own.
 fn measure(shapes: &[Shape], options: &Options) -> anyhow::Result<Vec<Row>> {
-    let peers = peer::all_here();
+    let peers = peer::available();
     let mut rows: Vec<_> = shapes.iter().map(|shape| shape.row(&peers)).collect();
     bench::run(&mut rows, options.rounds, |shape, peer| {
         let args = ["--one", shape, peer, "--quick"];
@@ -92,7 +93,7 @@ fn measure(shapes: &[Shape], options: &Options) -> anyhow::Result<Vec<Row>> {
     Ok(rows)
 }
 
-/// Says what all figures were measured under.
+/// Describes the conditions that all measurements share.
 fn common(rounds: u32) -> String {
     format!(
         "{} workers, system allocator, release; median of {rounds} interleaved rounds, a fresh process each; \

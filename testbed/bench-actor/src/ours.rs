@@ -12,7 +12,7 @@ mod ticker;
 
 use std::time::Duration;
 
-use tiebeam_actor::{Actor, Addr, SystemConfig, System};
+use tiebeam_actor::{Actor, Addr, System, SystemConfig};
 use tiebeam_wire::{Incarnation, NodeId};
 
 use crate::shape::Shape;

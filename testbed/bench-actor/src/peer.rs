@@ -5,21 +5,28 @@ use tokio::runtime::{Builder, Runtime};
 use crate::shape::{Scale, Shape};
 use crate::{bare, beam, by_kameo, by_ractor, by_tellus, ours};
 
-/// Worker threads of each runtime, on BEAM schedulers.
+/// The number of worker threads of each runtime, and of BEAM's schedulers.
 pub(crate) const WORKERS: usize = 2;
 
-/// What is measured of the crates that are peers.
-const CRATE_SHAPES: [Shape; 7] =
-    [Shape::CallRtt, Shape::CallFromTask, Shape::Cast1to1, Shape::Cast8to1, Shape::SpawnStop, Shape::Ring1000, Shape::IdleBytes];
+/// The shapes that run on ractor and kameo.
+const CRATE_SHAPES: [Shape; 7] = [
+    Shape::CallRtt,
+    Shape::CallFromTask,
+    Shape::Cast1to1,
+    Shape::Cast8to1,
+    Shape::SpawnStop,
+    Shape::Ring1000,
+    Shape::IdleBytes,
+];
 
-/// What is measured of tellus.
+/// The shapes that run on tellus.
 const TELLUS_SHAPES: [Shape; 5] =
     [Shape::CallRtt, Shape::CallFromTask, Shape::Cast1to1, Shape::Cast8to1, Shape::Ring1000];
 
-/// Who is measured.
+/// An implementation that is measured.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, ValueEnum)]
 pub(crate) enum Peer {
-    /// What this benchmark is about.
+    /// Our implementation.
     Tiebeam,
     /// Erlang processes and gen_server.
     Beam,
@@ -33,8 +40,8 @@ pub(crate) enum Peer {
     Tellus,
 }
 
-/// Returns who can be measured here, and says who can't.
-pub(crate) fn all_here() -> Vec<Peer> {
+/// Returns the peers that can run on this machine, and prints which ones are skipped.
+pub(crate) fn available() -> Vec<Peer> {
     let mut peers = Peer::value_variants().to_vec();
     if let Err(error) = beam::prepare() {
         eprintln!("bench-actor: beam is skipped: {error:#}");
@@ -48,7 +55,7 @@ impl Peer {
         self.to_possible_value().expect("no peer is hidden").get_name().to_owned()
     }
 
-    /// Says whether the peer has an equivalent of the shape.
+    /// Returns whether the peer has an equivalent of the shape.
     pub(crate) fn has(self, shape: Shape) -> bool {
         match self {
             Self::Tiebeam => true,
@@ -59,7 +66,7 @@ impl Peer {
         }
     }
 
-    /// Does the work of a shape in this process, for BEAM in one of its own.
+    /// Runs a shape in this process, or for BEAM in a child process.
     pub(crate) fn measure(self, shape: Shape, scale: Scale) -> anyhow::Result<f64> {
         let count = self.count(shape, scale);
         if self == Self::Beam {
@@ -82,7 +89,7 @@ impl Peer {
     }
 
     fn run(self, runtime: &Runtime, shape: Shape, count: u64) -> anyhow::Result<f64> {
-        // On a worker: waking the main thread is not what is measured.
+        // Run on a worker, so that waking the main thread isn't measured.
         let run = match self {
             Self::Tiebeam => runtime.spawn(ours::measure(shape, count)),
             Self::Tokio => runtime.spawn(bare::measure(shape, count)),

@@ -3,7 +3,7 @@ use clap::ValueEnum;
 
 use crate::peer::Peer;
 
-/// What is measured: a row of the table. Its name is fixed, so that figures can be followed over time.
+/// A benchmark scenario: one row of the table. Its name is fixed, so that results can be tracked over time.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, ValueEnum)]
 #[value(rename_all = "snake_case")]
 pub(crate) enum Shape {
@@ -11,7 +11,7 @@ pub(crate) enum Shape {
     CallRtt,
     /// The same, but the caller is a tokio task and no actor, as in every web server.
     CallFromTask,
-    /// One sender counts a server up, until the server says that it counted all.
+    /// One sender increments a server's counter, until the server confirms all messages.
     #[value(name = "cast_1to1")]
     Cast1to1,
     /// The same with eight senders.
@@ -32,7 +32,7 @@ pub(crate) enum Shape {
     IdleBytes,
     /// From the kill of a supervised actor until another one has its name.
     Restart,
-    /// How unsteady a ticker of 1 ms is while 1,000 actors flood each other.
+    /// The jitter of a 1 ms ticker while 1,000 actors flood each other.
     #[value(name = "ticker_p99")]
     TickerP99,
 }
@@ -40,7 +40,7 @@ pub(crate) enum Shape {
 /// How much work a measurement does.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Scale {
-    /// As much as figures that count are taken from.
+    /// The full amount, from which recorded results are taken.
     Full,
     /// A tenth.
     Quick,
@@ -51,7 +51,7 @@ impl Shape {
         self.to_possible_value().expect("no shape is hidden").get_name().to_owned()
     }
 
-    /// Makes its row, without any figures yet.
+    /// Makes its row, without any results yet.
     pub(crate) fn row(self, peers: &[Peer]) -> Row {
         let columns = peers.iter().filter(|peer| peer.has(self)).map(|peer| (peer.name(), Samples::default()));
         let (name, unit) = (self.name(), self.unit());
@@ -67,7 +67,7 @@ impl Shape {
         }
     }
 
-    /// Returns what a reader must know to compare the row's figures, if it is not the same for all rows.
+    /// Returns the conditions that are specific to this row.
     const fn condition(self) -> Option<&'static str> {
         match self {
             Self::CallRtt => Some("ours and beam with the default timeout of 5 s, the others without one"),
@@ -101,8 +101,8 @@ impl Shape {
         }
     }
 
-    /// Returns how much of the work is done before the measurement, to fault memory in and to wake the workers. What is
-    /// measured as a whole, from nothing, has no such run.
+    /// Returns how much of the work is done before the measurement, to fault memory in and to wake the workers. Shapes
+    /// that measure a cold start have no warm-up.
     pub(crate) const fn warm_up(self, count: u64) -> Option<u64> {
         match self {
             Self::Skynet1m | Self::IdleBytes | Self::TickerP99 => None,
@@ -110,7 +110,7 @@ impl Shape {
         }
     }
 
-    /// Returns how many send at once.
+    /// Returns the number of concurrent senders.
     pub(crate) const fn senders(self) -> u64 {
         match self {
             Self::Cast8to1 => 8,
@@ -120,11 +120,11 @@ impl Shape {
     }
 }
 
-/// Members of the ring beside the one that holds the watch.
+/// Members of the ring beside the one that holds the stopwatch.
 pub(crate) const RING: u64 = 1_000;
 /// Actors that flood each other beside the ticker.
 pub(crate) const FLOODERS: u64 = 1_000;
-/// Messages that are under way all the time for each of them.
+/// Messages that are in flight all the time for each of them.
 pub(crate) const FLOOD_MESSAGES: u64 = 10;
 
 /// Returns the seed of the next message of a flood (Lehmer, "minimal standard"); small enough that no peer needs big

@@ -23,12 +23,12 @@ use crate::machine::{self, Costs};
 const CONNECTIONS: usize = 8;
 const MEMBERS: usize = 3;
 
-/// What etcd says of its syncs: those of its log, and those of its store.
+/// The metrics that count etcd's syncs of its log and of its store.
 const SYNCS: [&str; 2] =
     ["etcd_disk_wal_fsync_duration_seconds_count", "etcd_disk_backend_commit_duration_seconds_count"];
 
 pub(crate) struct Cluster {
-    members: Vec<(SocketAddr, Killed)>,
+    members: Vec<(SocketAddr, KillOnDrop)>,
     store: Store,
     _folder: TempDir,
 }
@@ -39,10 +39,10 @@ pub(crate) struct Store {
     next: Arc<AtomicUsize>,
 }
 
-/// Killed when dropped.
-struct Killed(Child);
+/// A child process that is killed when dropped.
+struct KillOnDrop(Child);
 
-impl Drop for Killed {
+impl Drop for KillOnDrop {
     fn drop(&mut self) {
         // It may have ended before.
         let _ = self.0.kill();
@@ -50,10 +50,10 @@ impl Drop for Killed {
     }
 }
 
-/// Says whether etcd can be started.
-pub(crate) fn is_here() -> anyhow::Result<()> {
+/// Checks that etcd can be started.
+pub(crate) fn is_installed() -> anyhow::Result<()> {
     let version = Command::new("etcd").arg("--version").stdout(Stdio::null()).status();
-    ensure!(version.is_ok_and(|etcd| etcd.success()), "etcd does not run; `make bench-peers` installs it where it may");
+    ensure!(version.is_ok_and(|etcd| etcd.success()), "etcd does not run; `make bench-peers` installs it if permitted");
     Ok(())
 }
 
@@ -75,7 +75,7 @@ impl Cluster {
             etcd.args(["--listen-peer-urls", &peer_url, "--initial-advertise-peer-urls", &peer_url]);
             etcd.args(["--initial-cluster", &cluster.join(","), "--initial-cluster-token", "bench"]);
             etcd.stdin(Stdio::null()).stdout(Stdio::null()).stderr(Stdio::null());
-            members.push((*client, Killed(etcd.spawn().context("etcd does not run")?)));
+            members.push((*client, KillOnDrop(etcd.spawn().context("etcd does not run")?)));
         }
         let leader = leader(clients).await?;
         let endpoint = Endpoint::from_shared(format!("http://{leader}"))?.tcp_nodelay(true);
@@ -94,15 +94,16 @@ impl Cluster {
     }
 }
 
-/// Waits until one of them leads.
+/// Waits until a member is the leader, and returns its address.
 #[expect(clippy::disallowed_methods, reason = "a benchmark runs on real time")]
 async fn leader(members: &[SocketAddr]) -> anyhow::Result<SocketAddr> {
     for _ in 0..200 {
-        let leads = |at: &&SocketAddr| {
+        let is_leader = |at: &&SocketAddr| {
             let text = machine::page(**at, "/metrics");
-            text.and_then(|text| machine::figure(&text, "etcd_server_is_leader")).is_ok_and(|leads| leads == 1.0)
+            text.and_then(|text| machine::read_metric(&text, "etcd_server_is_leader"))
+                .is_ok_and(|is_leader| is_leader == 1.0)
         };
-        if let Some(leader) = members.iter().find(leads) {
+        if let Some(leader) = members.iter().find(is_leader) {
             return Ok(*leader);
         }
         tokio::time::sleep(Duration::from_millis(100)).await;
@@ -111,7 +112,7 @@ async fn leader(members: &[SocketAddr]) -> anyhow::Result<SocketAddr> {
 }
 
 impl Store {
-    async fn ask<Q, A>(&self, path: &'static str, question: Q) -> anyhow::Result<A>
+    async fn request<Q, A>(&self, path: &'static str, request_body: Q) -> anyhow::Result<A>
     where
         Q: Message + 'static,
         A: Message + Default + 'static,
@@ -120,7 +121,7 @@ impl Store {
         let mut connection = self.connections[next].clone();
         connection.ready().await?;
         let codec = ProstCodec::<Q, A>::default();
-        let answer = connection.unary(tonic::Request::new(question), PathAndQuery::from_static(path), codec);
+        let answer = connection.unary(tonic::Request::new(request_body), PathAndQuery::from_static(path), codec);
         Ok(answer.await?.into_inner())
     }
 }
@@ -128,12 +129,12 @@ impl Store {
 impl load::Store for Store {
     async fn put(&self, key: String, value: Bytes) -> anyhow::Result<()> {
         let put = Put { key: key.into(), value };
-        self.ask::<_, Nothing>("/etcdserverpb.KV/Put", put).await.map(drop)
+        self.request::<_, EmptyResponse>("/etcdserverpb.KV/Put", put).await.map(drop)
     }
 
     async fn get(&self, key: String) -> anyhow::Result<()> {
         let range = Range { key: key.into() };
-        let found: Found = self.ask("/etcdserverpb.KV/Range", range).await?;
+        let found: RangeResponse = self.request("/etcdserverpb.KV/Range", range).await?;
         ensure!(found.count == 1, "a key is gone");
         Ok(())
     }
@@ -148,29 +149,29 @@ struct Put {
     value: Bytes,
 }
 
-/// etcd's `RangeRequest` for one key; linearizable unless it says otherwise.
+/// etcd's `RangeRequest` for one key; linearizable by default.
 #[derive(Clone, PartialEq, Message)]
 struct Range {
     #[prost(bytes = "bytes", tag = "1")]
     key: Bytes,
 }
 
-/// What matters of etcd's `RangeResponse`.
+/// The relevant fields of etcd's `RangeResponse`.
 #[derive(Clone, PartialEq, Message)]
-struct Found {
+struct RangeResponse {
     #[prost(message, repeated, tag = "2")]
     pairs: Vec<Pair>,
     #[prost(int64, tag = "4")]
     count: i64,
 }
 
-/// What matters of etcd's `KeyValue`.
+/// The relevant fields of etcd's `KeyValue`.
 #[derive(Clone, PartialEq, Message)]
 struct Pair {
     #[prost(bytes = "bytes", tag = "5")]
     value: Bytes,
 }
 
-/// An answer of which nothing matters.
+/// A response whose fields are ignored.
 #[derive(Clone, PartialEq, Message)]
-struct Nothing {}
+struct EmptyResponse {}

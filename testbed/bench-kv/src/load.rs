@@ -8,7 +8,7 @@ use tokio::task::JoinSet;
 
 use crate::shape::Shape;
 
-/// Keeps keys; clones are the same store.
+/// A client of a key store. Clones share the store.
 pub(crate) trait Store: Clone + Send + Sync + 'static {
     /// Sets a key; answered when a majority has it on disk.
     fn put(&self, key: String, value: Bytes) -> impl Future<Output = anyhow::Result<()>> + Send;
@@ -17,7 +17,7 @@ pub(crate) trait Store: Clone + Send + Sync + 'static {
     fn get(&self, key: String) -> impl Future<Output = anyhow::Result<()>> + Send;
 }
 
-/// How long each operation took, sorted, and all of them.
+/// The sorted latencies of all operations, and the total duration.
 #[derive(Debug)]
 pub(crate) struct Load {
     took: Vec<Duration>,
@@ -38,7 +38,7 @@ impl Load {
     }
 }
 
-/// Returns how long it took at most in so many of 100 cases, of times that are sorted.
+/// Returns a percentile of sorted durations, in milliseconds.
 pub(crate) fn percentile_ms(took: &[Duration], percent: usize) -> f64 {
     took[(took.len() * percent / 100).min(took.len() - 1)].as_secs_f64() * 1e3
 }
@@ -59,7 +59,7 @@ pub(crate) async fn fill(store: &impl Store) -> anyhow::Result<()> {
     Ok(())
 }
 
-/// Lets so many callers do what a shape does, for a while.
+/// Runs a shape with `callers` concurrent callers for the given time.
 #[expect(clippy::disallowed_methods, reason = "a benchmark runs on real time")]
 pub(crate) async fn run<S: Store>(store: &S, shape: Shape, callers: u32, lasts: Duration) -> anyhow::Result<Load> {
     let (began, value) = (Instant::now(), Arc::new(value()));

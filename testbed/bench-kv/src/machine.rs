@@ -1,4 +1,4 @@
-//! What processes spend, and how quick the disk is.
+//! Measures the resource use of processes, and the latency of the disk.
 
 use std::fs::File;
 use std::io::{Read, Write};
@@ -9,7 +9,7 @@ use std::time::{Duration, Instant};
 
 use anyhow::Context;
 
-/// What the processes of a cluster have spent.
+/// The resources that the processes of a cluster have used.
 #[derive(Clone, Copy, Debug, Default)]
 pub(crate) struct Costs {
     pub(crate) cpu: Duration,
@@ -40,10 +40,10 @@ impl Sub for Costs {
 }
 
 impl Costs {
-    /// Of a process that says itself, at `metrics`, how often it has synced, in figures of these names.
+    /// Reads the costs of a process. `syncs` names its sync counters, which it serves at the address `metrics`.
     pub(crate) fn of(process: u32, metrics: SocketAddr, syncs: &[&str]) -> anyhow::Result<Self> {
         let text = page(metrics, "/metrics")?;
-        let syncs = syncs.iter().map(|name| figure(&text, name)).sum::<anyhow::Result<f64>>()?;
+        let syncs = syncs.iter().map(|name| read_metric(&text, name)).sum::<anyhow::Result<f64>>()?;
         let io = std::fs::read_to_string(format!("/proc/{process}/io"))?;
         let written = io.lines().find_map(|line| line.strip_prefix("write_bytes: ")).context("no write_bytes")?;
         let stat = std::fs::read_to_string(format!("/proc/{process}/stat"))?;
@@ -54,7 +54,7 @@ impl Costs {
     }
 }
 
-/// Returns what a process holds in memory, in millions of bytes.
+/// Returns the resident memory of a process, in millions of bytes.
 pub(crate) fn resident_mb(process: u32) -> anyhow::Result<f64> {
     let status = std::fs::read_to_string(format!("/proc/{process}/status"))?;
     let kb = status.lines().find_map(|line| line.strip_prefix("VmRSS:")?.trim().strip_suffix(" kB"));
@@ -76,7 +76,7 @@ pub(crate) fn sync_us(folder: &Path) -> anyhow::Result<f64> {
     Ok(took[took.len() / 2].as_secs_f64() * 1e6)
 }
 
-/// Fetches a page, in the one way that needs no more than this.
+/// Fetches a page with a minimal HTTP/1.0 request.
 pub(crate) fn page(at: SocketAddr, path: &str) -> anyhow::Result<String> {
     let mut stream = TcpStream::connect(at)?;
     stream.set_read_timeout(Some(Duration::from_secs(5)))?;
@@ -87,11 +87,11 @@ pub(crate) fn page(at: SocketAddr, path: &str) -> anyhow::Result<String> {
     Ok(body.to_owned())
 }
 
-/// Reads a figure without labels out of Prometheus' text.
-pub(crate) fn figure(text: &str, name: &str) -> anyhow::Result<f64> {
+/// Reads a metric without labels from Prometheus' text format.
+pub(crate) fn read_metric(text: &str, name: &str) -> anyhow::Result<f64> {
     let value = text.lines().find_map(|line| line.strip_prefix(name)?.strip_prefix(' '));
-    Ok(value.with_context(|| format!("no figure {name}"))?.trim().parse()?)
+    Ok(value.with_context(|| format!("no metric {name}"))?.trim().parse()?)
 }
 
-/// The kernel counts time in these, on every machine of today (`getconf CLK_TCK` says 100).
+/// The length of a kernel clock tick. `getconf CLK_TCK` is 100 on all current machines.
 const TICK_MS: u64 = 10;

@@ -1,8 +1,9 @@
 //! Measures keys on three nodes beside etcd, in the same run.
 //!
-//! Three processes on loopback keep the keys, each with a disk log of its own in the same folder; callers are tasks of this
-//! process. Every answer means that a majority has synced. Ours: this process is an edge node of the cluster. etcd: three
-//! members with their defaults, asked at their leader by gRPC. Each round starts both anew, one after the other.
+//! Three processes on loopback keep the keys, each with a disk log of its own in the same folder; callers are tasks of
+//! this process. Every answer means that a majority has synced. Ours: this process is an edge node of the cluster.
+//! etcd: three members with their defaults, asked at their leader by gRPC. Each round starts both anew, one after the
+//! other.
 
 mod etcd;
 mod limits;
@@ -23,39 +24,39 @@ use load::Load;
 use machine::Costs;
 use shape::Shape;
 
-/// As the nodes of the binary `tiebeam` have it.
+/// The same allocator as in the `tiebeam` binary.
 #[global_allocator]
 static ALLOCATOR: mimalloc::MiMalloc = mimalloc::MiMalloc;
 
 #[derive(Debug, Parser)]
 #[command(about = "Measure keys on three nodes beside etcd")]
 struct Options {
-    /// How often each measurement is taken; its median counts.
+    /// How often each measurement is taken; the median is reported.
     #[arg(long, default_value_t = 5, value_parser = clap::value_parser!(u32).range(1..))]
     rounds: u32,
-    /// Measure only these; the file for comparison is then left alone.
+    /// Measure only these; the results file is then not written.
     #[arg(long, value_delimiter = ',', value_name = "SHAPE")]
     only: Vec<Shape>,
-    /// How long each measurement lasts; the file for comparison is left alone unless this is 3,000.
-    #[arg(long, default_value_t = LASTS_MS, value_name = "MILLISECONDS")]
+    /// How long each measurement lasts; the results file is written only if this is 3,000.
+    #[arg(long, default_value_t = DURATION_MS, value_name = "MILLISECONDS")]
     lasts: u64,
-    /// Let so many callers at once do what each shape does, not its own number; the file for comparison is then left alone.
+    /// Run each shape with this many callers instead of its default; the results file is then not written.
     #[arg(long, value_name = "NUMBER", value_parser = clap::value_parser!(u32).range(1..=65_536))]
     callers: Option<u32>,
     /// Call from within one of our three nodes, as its services do, in place of a fourth; etcd is left out.
     #[arg(long)]
     within: bool,
-    /// Measure in place of this what three nodes need for many groups, watchers, leases and keys, and failovers.
+    /// Instead, measure what three nodes need for many groups, watchers, leases and keys, and the time of failovers.
     #[arg(long)]
     limits: bool,
-    /// Be one of our nodes, with this configuration, until SIGTERM.
+    /// Run as one of our nodes, with this configuration, until SIGTERM.
     #[arg(long, hide = true, value_name = "FILE")]
     node: Option<PathBuf>,
 }
 
-/// Who keeps the keys.
+/// A key store that is measured.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-enum Keeper {
+enum Peer {
     Tiebeam,
     Etcd,
 }
@@ -72,40 +73,40 @@ fn main() -> anyhow::Result<()> {
         let runtime = Builder::new_multi_thread().worker_threads(WORKERS).enable_all().build()?;
         return runtime.block_on(limits::measure(&folder));
     }
-    let is_usual = options.lasts == LASTS_MS && options.callers.is_none() && !options.within;
+    let is_usual = options.lasts == DURATION_MS && options.callers.is_none() && !options.within;
     let is_complete = options.only.is_empty() && is_usual;
     let shapes = if options.only.is_empty() { Shape::value_variants() } else { &options.only };
-    let keepers = if options.within { &[Keeper::Tiebeam] } else { keepers() };
-    let mut rows: Vec<Row> = shapes.iter().flat_map(|shape| shape.rows(keepers)).collect();
+    let peers = if options.within { &[Peer::Tiebeam] } else { available_peers() };
+    let mut rows: Vec<Row> = shapes.iter().flat_map(|shape| shape.rows(peers)).collect();
     let mut syncs = Samples::default();
     for round in 1..=options.rounds {
-        for keeper in keepers {
+        for peer in peers {
             syncs.push(machine::sync_us(&folder)?);
-            eprintln!("round {round}/{} {}", options.rounds, keeper.name());
-            measure(*keeper, &folder, shapes, &options, &mut rows)?;
+            eprintln!("round {round}/{} {}", options.rounds, peer.name());
+            measure(*peer, &folder, shapes, &options, &mut rows)?;
         }
     }
     let common = common(&options, syncs.median());
     println!("{}\n{}", bench::table(&rows), bench::notes(&rows, &common));
     if is_complete {
-        let path = bench::write("kv.json", &rows, &common).context("cannot write the figures")?;
+        let path = bench::write("kv.json", &rows, &common).context("cannot write the results")?;
         println!("written to {}", path.display());
     }
     Ok(())
 }
 
-/// Returns who can be measured here, and says who can't.
-fn keepers() -> &'static [Keeper] {
-    match etcd::is_here() {
-        Ok(()) => &[Keeper::Tiebeam, Keeper::Etcd],
+/// Returns the peers that can run on this machine, and prints which ones are skipped.
+fn available_peers() -> &'static [Peer] {
+    match etcd::is_installed() {
+        Ok(()) => &[Peer::Tiebeam, Peer::Etcd],
         Err(error) => {
             eprintln!("bench-kv: etcd is skipped: {error:#}");
-            &[Keeper::Tiebeam]
+            &[Peer::Tiebeam]
         }
     }
 }
 
-impl Keeper {
+impl Peer {
     const fn name(self) -> &'static str {
         match self {
             Self::Tiebeam => "tiebeam",
@@ -115,26 +116,26 @@ impl Keeper {
 }
 
 /// Starts a cluster, takes all measurements of it, and ends it.
-fn measure(keeper: Keeper, folder: &Path, shapes: &[Shape], options: &Options, rows: &mut [Row]) -> anyhow::Result<()> {
+fn measure(peer: Peer, folder: &Path, shapes: &[Shape], options: &Options, rows: &mut [Row]) -> anyhow::Result<()> {
     let runtime = Builder::new_multi_thread().worker_threads(WORKERS).enable_all().build()?;
     runtime.block_on(async {
-        match keeper {
-            Keeper::Tiebeam => {
+        match peer {
+            Peer::Tiebeam => {
                 let cluster = ours::Cluster::start(folder, options.within).await?;
-                each(keeper, &cluster.store(), || cluster.costs(), shapes, options, rows).await?;
+                measure_shapes(peer, &cluster.store(), || cluster.costs(), shapes, options, rows).await?;
                 cluster.stop().await;
                 Ok(())
             }
-            Keeper::Etcd => {
+            Peer::Etcd => {
                 let cluster = etcd::Cluster::start(folder).await?;
-                each(keeper, &cluster.store(), || cluster.costs(), shapes, options, rows).await
+                measure_shapes(peer, &cluster.store(), || cluster.costs(), shapes, options, rows).await
             }
         }
     })
 }
 
-async fn each<S: load::Store>(
-    keeper: Keeper,
+async fn measure_shapes<S: load::Store>(
+    peer: Peer,
     store: &S,
     costs: impl Fn() -> anyhow::Result<Costs>,
     shapes: &[Shape],
@@ -149,18 +150,18 @@ async fn each<S: load::Store>(
         let before = costs()?;
         let load = load::run(store, *shape, callers, lasts).await?;
         let spent = costs()? - before;
-        note(keeper, *shape, &load, spent, rows);
+        record(peer, *shape, &load, spent, rows);
     }
     Ok(())
 }
 
-/// Puts what was measured into its rows.
-fn note(keeper: Keeper, shape: Shape, load: &Load, spent: Costs, rows: &mut [Row]) {
+/// Adds the results to their rows.
+fn record(peer: Peer, shape: Shape, load: &Load, spent: Costs, rows: &mut [Row]) {
     let mut shown = String::new();
-    for (name, value) in shape.figures(load, spent) {
-        let row = rows.iter_mut().find(|row| row.name == name).expect("made for all figures of the shape");
-        let samples = row.columns.iter_mut().find(|(who, _)| who == keeper.name());
-        samples.expect("made for all keepers").1.push(value);
+    for (name, value) in shape.results(load, spent) {
+        let row = rows.iter_mut().find(|row| row.name == name).expect("each metric of the shape has a row");
+        let samples = row.columns.iter_mut().find(|(who, _)| who == peer.name());
+        samples.expect("each peer has a column").1.push(value);
         shown += &format!(" {value:.2} {}", row.unit);
     }
     eprintln!("  {}{shown}", shape.name());
@@ -168,14 +169,14 @@ fn note(keeper: Keeper, shape: Shape, load: &Load, spent: Costs, rows: &mut [Row
 
 fn common(options: &Options, sync_us: f64) -> String {
     let callers = options.callers.map(|callers| format!("; {callers} callers, whatever the row's name says"));
-    let place = if options.within {
+    let setup = if options.within {
         "callers within one of them"
     } else {
         "ours over QUIC with certificates, etcd over plain TCP"
     };
     format!(
         "three processes on loopback, {WORKERS} worker each (etcd: its default), values of 100 bytes, synced by a majority \
-         before the answer; {place}{}; {} ms each, median of {} interleaved rounds, fresh clusters each; an fdatasync of 4 KiB \
+         before the answer; {setup}{}; {} ms each, median of {} interleaved rounds, fresh clusters each; an fdatasync of 4 KiB \
          takes {sync_us:.0} us here, p50",
         callers.unwrap_or_default(),
         options.lasts,
@@ -185,4 +186,4 @@ fn common(options: &Options, sync_us: f64) -> String {
 
 /// Worker threads of each of our processes, and of this one.
 const WORKERS: usize = 1;
-const LASTS_MS: u64 = 3_000;
+const DURATION_MS: u64 = 3_000;

@@ -12,7 +12,7 @@ use crate::machine::Costs;
 
 pub(crate) struct Cluster {
     nodes: Nodes,
-    here: Node,
+    local_node: Node,
     is_core: bool,
 }
 
@@ -24,12 +24,12 @@ impl Cluster {
         let mut nodes = Nodes::lay_out(folder, 3, 0, "")?;
         (usize::from(is_core)..nodes.count()).try_for_each(|i| nodes.start(i))?;
         let config = if is_core { nodes.config(0) } else { nodes.observer() };
-        let here = nodes::start(&config, Vec::new()).await?;
-        Ok(Self { nodes, here, is_core })
+        let local_node = nodes::start(&config, Vec::new()).await?;
+        Ok(Self { nodes, local_node, is_core })
     }
 
     pub(crate) fn store(&self) -> Store {
-        Store(self.here.handle().clone())
+        Store(self.local_node.handle().clone())
     }
 
     pub(crate) fn costs(&self) -> anyhow::Result<Costs> {
@@ -40,7 +40,7 @@ impl Cluster {
     }
 
     pub(crate) async fn stop(self) {
-        self.here.stop().await;
+        self.local_node.stop().await;
     }
 }
 

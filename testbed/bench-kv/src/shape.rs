@@ -1,11 +1,11 @@
 use bench::{Better, Row, Samples};
 use clap::ValueEnum;
 
-use crate::Keeper;
+use crate::Peer;
 use crate::load::Load;
 use crate::machine::Costs;
 
-/// What callers do. The names of its rows are fixed, so that figures can be followed over time.
+/// A benchmark scenario. The names of its rows are fixed, so that results can be tracked over time.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, ValueEnum)]
 #[value(rename_all = "snake_case")]
 pub(crate) enum Shape {
@@ -40,18 +40,18 @@ impl Shape {
         matches!(self, Self::Put1 | Self::Put64 | Self::Put256)
     }
 
-    /// Makes its rows, without any figures yet.
-    pub(crate) fn rows(self, keepers: &[Keeper]) -> Vec<Row> {
-        let columns = || keepers.iter().map(|keeper| (keeper.name().to_owned(), Samples::default())).collect();
+    /// Makes its rows, without any results yet.
+    pub(crate) fn rows(self, peers: &[Peer]) -> Vec<Row> {
+        let columns = || peers.iter().map(|peer| (peer.name().to_owned(), Samples::default())).collect();
         let row = |(suffix, unit, better)| {
             let name = self.name() + suffix;
             Row { name, unit, better, condition: None, columns: columns() }
         };
-        FIGURES.into_iter().filter(|(suffix, ..)| self.has(suffix)).map(row).collect()
+        METRICS.into_iter().filter(|(suffix, ..)| self.has(suffix)).map(row).collect()
     }
 
-    /// Returns what a load comes to, by row.
-    pub(crate) fn figures(self, load: &Load, spent: Costs) -> Vec<(String, f64)> {
+    /// Returns the results of a load by row name.
+    pub(crate) fn results(self, load: &Load, spent: Costs) -> Vec<(String, f64)> {
         let thousands = load.count() as f64 / 1e3;
         let values = [
             load.per_s(),
@@ -61,19 +61,19 @@ impl Shape {
             spent.syncs / thousands,
             spent.written_bytes / 1e3 / thousands,
         ];
-        let figures = FIGURES.into_iter().zip(values).filter(|((suffix, ..), _)| self.has(suffix));
-        figures.map(|((suffix, ..), value)| (self.name() + suffix, value)).collect()
+        let results = METRICS.into_iter().zip(values).filter(|((suffix, ..), _)| self.has(suffix));
+        results.map(|((suffix, ..), value)| (self.name() + suffix, value)).collect()
     }
 
-    /// Reads write nothing.
+    /// Returns whether the shape has this metric. Reads have no syncs and write no bytes.
     fn has(self, suffix: &str) -> bool {
         self.writes() || !["_syncs", "_written"].contains(&suffix)
     }
 }
 
-/// The end of each row's name, its unit, and where it gets better. What is spent is that of all three processes, for 1,000
-/// operations.
-const FIGURES: [(&str, &str, Better); 6] = [
+/// The suffix of each row's name, its unit, and which direction is better. Costs are those of all three processes, per
+/// 1,000 operations.
+const METRICS: [(&str, &str, Better); 6] = [
     ("", "ops/s", Better::Higher),
     ("_p50", "ms", Better::Lower),
     ("_p99", "ms", Better::Lower),

@@ -12,7 +12,7 @@ use crate::shape::Shape;
 
 /// How two nodes are connected.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum Carrier {
+pub(crate) enum Transport {
     Tls,
     Tcp,
 }
@@ -20,65 +20,65 @@ pub(crate) enum Carrier {
 /// Compiles the Erlang side and makes its certificates.
 ///
 /// # Errors
-/// What is missing, for the reader of the table.
+/// Names the missing tool.
 pub(crate) fn prepare() -> anyhow::Result<()> {
     let has_ssl = "case code:lib_dir(ssl) of {error, _} -> halt(1); _ -> halt(0) end.";
     let starts = Command::new("erl").args(["-noshell", "-eval", has_ssl]).status();
     ensure!(
         starts.is_ok_and(|erl| erl.success()),
-        "erl does not run or lacks ssl; `make bench-peers` installs both where it may"
+        "erl does not run or lacks ssl; `make bench-peers` installs both if permitted"
     );
     let folder = folder()?;
     fs::create_dir_all(&folder)?;
     let source = Path::new(env!("CARGO_MANIFEST_DIR")).join("beam/bench_net.erl");
     let compiled = Command::new("erlc").arg("-o").arg(&folder).arg(source).status().context("erlc does not run")?;
     ensure!(compiled.success(), "erlc failed");
-    certify(&folder).context("openssl made no certificates; `make bench-peers` installs it where it may")
+    write_certificates(&folder).context("openssl made no certificates; `make bench-peers` installs it if permitted")
 }
 
 /// Runs one shape between two fresh virtual machines.
-pub(crate) fn measure(shape: Shape, count: u64, carrier: Carrier) -> anyhow::Result<f64> {
+pub(crate) fn measure(shape: Shape, count: u64, transport: Transport) -> anyhow::Result<f64> {
     let port = TcpListener::bind("127.0.0.1:0")?.local_addr()?.port().to_string();
     let mut mapper = Command::new("epmd");
     mapper.args(["-port", &port, "-address", "127.0.0.1"]);
     // A mapper of its own, so that none is left running and other nodes of the machine are left alone.
-    let _mapper = Killed(mapper.spawn().context("epmd does not run")?);
-    let second = erl(&port, SECOND, carrier)?.args(["-s", "bench_net", "second"]).stdout(Stdio::null()).spawn()?;
-    let _second = Killed(second);
+    let _mapper = KillOnDrop(mapper.spawn().context("epmd does not run")?);
+    let second = erl(&port, SECOND, transport)?.args(["-s", "bench_net", "second"]).stdout(Stdio::null()).spawn()?;
+    let _second = KillOnDrop(second);
     let warm_up = shape.warm_up(count).unwrap_or(0);
     let (name, bytes) = (shape.name(), shape.body_bytes());
     let run = format!("bench_net:main({name}, {count}, {bytes}, {warm_up}, '{SECOND}').");
-    let output = erl(&port, "first@localhost", carrier)?.args(["-eval", &run]).stderr(Stdio::inherit()).output()?;
+    let output = erl(&port, "first@localhost", transport)?.args(["-eval", &run]).stderr(Stdio::inherit()).output()?;
     let text = String::from_utf8_lossy(&output.stdout);
     ensure!(output.status.success(), "erl failed at {name}: {text}");
     text.trim().parse().with_context(|| format!("erl printed no number at {name}: {text}"))
 }
 
 /// Killed when dropped; it may have ended before.
-struct Killed(Child);
+struct KillOnDrop(Child);
 
-impl Drop for Killed {
+impl Drop for KillOnDrop {
     fn drop(&mut self) {
         let _ = self.0.kill();
         let _ = self.0.wait();
     }
 }
 
-fn erl(port: &str, name: &str, carrier: Carrier) -> anyhow::Result<Command> {
+fn erl(port: &str, name: &str, transport: Transport) -> anyhow::Result<Command> {
     let folder = folder()?;
     let mut erl = Command::new("erl");
     erl.env("ERL_EPMD_PORT", port).stdin(Stdio::null());
     erl.args(["-noshell", "-noinput", "+S", &format!("{0}:{0}", workers()), "+P", "2000000", "-pa"]).arg(&folder);
     erl.args(["-kernel", "logger_level", "none", "inet_dist_use_interface", "{127,0,0,1}"]);
     erl.args(["-start_epmd", "false", "-sname", name, "-setcookie", "bench"]);
-    if carrier == Carrier::Tls {
+    if transport == Transport::Tls {
         erl.args(["-proto_dist", "inet_tls", "-ssl_dist_optfile"]).arg(folder.join("ssl.conf"));
     }
     Ok(erl)
 }
 
 /// Writes an authority, a certificate for both machines and Erlang's configuration of them, each time anew.
-fn certify(folder: &Path) -> anyhow::Result<()> {
+fn write_certificates(folder: &Path) -> anyhow::Result<()> {
     let curve = ["-newkey", "ec", "-pkeyopt", "ec_paramgen_curve:P-256", "-nodes"];
     let authority = ["req", "-x509", "-keyout", "ca.key", "-out", "ca.pem", "-days", "30", "-subj", "/CN=ca"];
     openssl(folder, &[authority.as_slice(), &curve].concat())?;

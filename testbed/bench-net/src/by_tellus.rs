@@ -14,19 +14,19 @@ use tokio::time::timeout;
 
 use crate::peer::{runtime, workers};
 use crate::shape::{CALLERS, Shape};
-use crate::watch::{Watch, us_each};
+use crate::watch::{Stopwatch, us_each};
 
 const SERVER: &str = "server";
 const JOIN_TIMEOUT: Duration = Duration::from_secs(30);
 const WORK_TIMEOUT: Duration = Duration::from_secs(600);
 
-/// Messages that the receiver acknowledges at a time; two such batches are under way.
+/// Messages that the receiver acknowledges at a time; two such batches are in flight.
 const BATCH: u64 = 4_000;
 
 /// The second node's process; killed when dropped.
-struct Second(Child);
+struct SecondProcess(Child);
 
-impl Drop for Second {
+impl Drop for SecondProcess {
     fn drop(&mut self) {
         // It may be dead already.
         let _ = self.0.kill();
@@ -38,7 +38,7 @@ pub(crate) async fn measure(shape: Shape, count: u64) -> anyhow::Result<f64> {
     let nodes = free_addresses()?;
     let mut second = Command::new(std::env::current_exe()?);
     second.args(["--workers", &workers().to_string(), "--second-tellus"]).args(nodes.map(|node| node.to_string()));
-    let _second = Second(second.stdin(Stdio::piped()).spawn()?);
+    let _second = SecondProcess(second.stdin(Stdio::piped()).spawn()?);
     join(nodes[0], nodes).await?;
     let server = timeout(JOIN_TIMEOUT, find_server()).await.context("the second node did not join")??;
     if let Some(count) = shape.warm_up(count) {
@@ -47,8 +47,8 @@ pub(crate) async fn measure(shape: Shape, count: u64) -> anyhow::Result<f64> {
     run(&server, shape, count).await
 }
 
-/// Is the second node until the input ends.
-pub(crate) fn be_second(nodes: &[String]) -> anyhow::Result<()> {
+/// Runs the second node until standard input is closed.
+pub(crate) fn run_second(nodes: &[String]) -> anyhow::Result<()> {
     let nodes: [SocketAddr; 2] = [nodes[0].parse()?, nodes[1].parse()?];
     let runtime = runtime()?;
     let _server = runtime.block_on(async {
@@ -62,7 +62,7 @@ pub(crate) fn be_second(nodes: &[String]) -> anyhow::Result<()> {
 }
 
 async fn run(server: &ActorRef<Request>, shape: Shape, count: u64) -> anyhow::Result<f64> {
-    let watch = Watch::start();
+    let watch = Stopwatch::start();
     match shape {
         Shape::CallRtt => call(server, count).await?,
         Shape::Callers64 => {
@@ -126,7 +126,7 @@ fn free_addresses() -> anyhow::Result<[SocketAddr; 2]> {
     Ok([sockets[0].local_addr()?, sockets[1].local_addr()?])
 }
 
-/// Counts what it gets.
+/// Counts the messages that it receives.
 struct Server;
 
 #[derive(Serialize, Deserialize)]

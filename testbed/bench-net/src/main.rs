@@ -2,8 +2,9 @@
 //!
 //! Two processes on loopback: the first measures, the second is what it talks to. For ours the second is this binary
 //! started again with `--second`, and both are nodes of a cluster with certificates of its own authority. For BEAM both
-//! are `erl`, connected by TLS 1.3 with certificates on both sides. Each measurement has fresh processes. Rounds take each
-//! shape with each peer in turn, so that a machine that slows down slows both; the value is the median over the rounds.
+//! are `erl`, connected by TLS 1.3 with certificates on both sides. Each measurement has fresh processes. Rounds take
+//! each shape with each peer in turn, so that a machine that slows down slows both; the value is the median over the
+//! rounds.
 
 mod beam;
 mod by_tellus;
@@ -21,32 +22,32 @@ use clap::{Parser, ValueEnum};
 use peer::Peer;
 use shape::{Scale, Shape};
 
-/// What the figures that are kept were measured with.
+/// The number of workers with which recorded results are measured.
 const WORKERS: u8 = 2;
 
 #[derive(Debug, Parser)]
 #[command(about = "Measure actors across two nodes beside distributed Erlang over TLS and the crate tellus")]
 struct Options {
-    /// How often each measurement is taken; its median counts.
+    /// How often each measurement is taken; the median is reported.
     #[arg(long, default_value_t = 5, value_parser = clap::value_parser!(u32).range(1..))]
     rounds: u32,
-    /// Measure only these rows; the file for comparison is then left alone.
+    /// Measure only these rows; the results file is then not written.
     #[arg(long, value_delimiter = ',', value_name = "SHAPE")]
     only: Vec<Shape>,
-    /// Smaller counts, to try a change; the file for comparison is then left alone.
+    /// Smaller counts, to try a change; the results file is then not written.
     #[arg(long)]
     quick: bool,
-    /// Worker threads of each of the two processes. With as many workers as cores in either, as by default on two cores, the
-    /// two compete for cores; with half as many they don't. The file for comparison is left alone unless this is 2.
+    /// Worker threads of each of the two processes. With as many workers as cores in either, as by default on two
+    /// cores, the two compete for cores; with half as many they don't. The results file is written only if this is 2.
     #[arg(long, default_value_t = WORKERS, value_parser = clap::value_parser!(u8).range(1..))]
     workers: u8,
     /// Take one measurement, of which this process is the first node, and print it.
     #[arg(long, hide = true, num_args = 2, value_names = ["SHAPE", "PEER"])]
     one: Option<Vec<String>>,
-    /// Be the second node, or several of them, with the certificates of this folder; ends with its input.
+    /// Run as the second node, or several of them, with the certificates of this folder; ends with its input.
     #[arg(long, hide = true, num_args = 4, value_names = ["FOLDER", "SEED", "FIRST", "LAST"])]
     second: Option<Vec<String>>,
-    /// Be the second node of tellus, with these addresses of both nodes; ends with its input.
+    /// Run as the second node of tellus, with these addresses of both nodes; ends with its input.
     #[arg(long, hide = true, num_args = 2, value_names = ["FIRST", "SECOND"])]
     second_tellus: Option<Vec<String>>,
 }
@@ -59,7 +60,7 @@ fn main() -> anyhow::Result<()> {
         return ours::second::run(&PathBuf::from(&second[0]), second[1].parse()?, nodes);
     }
     if let Some(nodes) = &options.second_tellus {
-        return by_tellus::be_second(nodes);
+        return by_tellus::run_second(nodes);
     }
     let scale = if options.quick { Scale::Quick } else { Scale::Full };
     if let Some(one) = &options.one {
@@ -73,7 +74,7 @@ fn main() -> anyhow::Result<()> {
     let common = common(options.rounds);
     println!("{}\n{}{}", bench::table(&rows), bench::notes(&rows, &common), slowdowns(&rows));
     if is_complete {
-        let path = bench::write("net.json", &rows, &common).context("cannot write the figures")?;
+        let path = bench::write("net.json", &rows, &common).context("cannot write the results")?;
         println!("written to {}", path.display());
     }
     Ok(())
@@ -81,7 +82,7 @@ fn main() -> anyhow::Result<()> {
 
 /// Takes all measurements, each in a process of its own.
 fn measure(shapes: &[Shape], options: &Options) -> anyhow::Result<Vec<Row>> {
-    let peers = peer::all_here();
+    let peers = peer::available();
     let mut rows: Vec<_> = shapes.iter().map(|shape| shape.row(&peers)).collect();
     let workers = options.workers.to_string();
     bench::run(&mut rows, options.rounds, |shape, peer| {
@@ -91,7 +92,7 @@ fn measure(shapes: &[Shape], options: &Options) -> anyhow::Result<Vec<Row>> {
     Ok(rows)
 }
 
-/// Says what all figures were measured under.
+/// Describes the conditions that all measurements share.
 fn common(rounds: u32) -> String {
     format!(
         "two processes on loopback, {} workers each, system allocator, release; ours: QUIC with certificates on both \
@@ -102,7 +103,7 @@ fn common(rounds: u32) -> String {
     )
 }
 
-/// Says by how much a flood slows pings down, of each peer.
+/// Describes for each peer by how much a flood slows pings down.
 fn slowdowns(rows: &[Row]) -> String {
     let row = |shape: Shape| rows.iter().find(|row| row.name == shape.name());
     let (Some(idle), Some(flood)) = (row(Shape::PingIdle), row(Shape::PingInFlood)) else { return String::new() };

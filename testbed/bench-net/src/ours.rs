@@ -6,7 +6,7 @@ mod first;
 mod memory;
 mod ping;
 pub(crate) mod second;
-mod stage;
+mod spawner;
 mod watcher;
 
 use std::time::Duration;
@@ -16,21 +16,21 @@ use tiebeam_actor::{Actor, Addr, Pid, System};
 use tiebeam_wire::NodeId;
 
 use crate::shape::Shape;
-use first::First;
-use second::Second;
-use stage::{Act, STAGE, Stage};
+use first::FirstNode;
+use second::SecondProcess;
+use spawner::{SPAWNER, SpawnRequest, Spawner};
 
 /// How long a driver may work on a shape.
 const WORK_TIMEOUT: Duration = Duration::from_secs(600);
 
 /// The two nodes, connected.
 struct Pair {
-    first: First,
-    second: Second,
+    first: FirstNode,
+    second: SecondProcess,
 }
 
 pub(crate) async fn measure(shape: Shape, count: u64) -> anyhow::Result<f64> {
-    let first = First::start().await?;
+    let first = FirstNode::start().await?;
     let second = first.join(SECOND..=SECOND).await?;
     let mut pair = Pair { first, second };
     if let Some(count) = shape.warm_up(count) {
@@ -60,9 +60,9 @@ impl Pair {
     }
 
     /// Starts actors on the second node.
-    async fn act(&self, act: Act) -> anyhow::Result<Vec<Pid>> {
-        let stage = self.system().named::<Stage>(NodeId(SECOND), STAGE);
-        Ok(stage.call(act).timeout(WORK_TIMEOUT).await?)
+    async fn spawn_remote(&self, request: SpawnRequest) -> anyhow::Result<Vec<Pid>> {
+        let spawner = self.system().named::<Spawner>(NodeId(SECOND), SPAWNER);
+        Ok(spawner.call(request).timeout(WORK_TIMEOUT).await?)
     }
 }
 

@@ -4,26 +4,26 @@ use anyhow::Context;
 use clap::ValueEnum;
 use tokio::runtime::{Builder, Runtime};
 
-use crate::beam::{self, Carrier};
-use crate::{by_tellus, ours};
+use crate::beam::{self, Transport};
 use crate::shape::{Scale, Shape};
+use crate::{by_tellus, ours};
 
 static WORKERS: OnceLock<u8> = OnceLock::new();
 
-/// Sets how many worker threads each of the two processes has, on BEAM schedulers. Before they are asked for.
+/// Sets the number of worker threads (on BEAM, schedulers) of each of the two processes. Call it before [`workers`].
 pub(crate) fn set_workers(workers: u8) {
     let _ = WORKERS.set(workers);
 }
 
 pub(crate) fn workers() -> u8 {
-    *WORKERS.get().expect("set by whoever started")
+    *WORKERS.get().expect("main sets the number of workers")
 }
 
-/// Who is measured.
+/// An implementation that is measured.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, ValueEnum)]
 #[value(rename_all = "snake_case")]
 pub(crate) enum Peer {
-    /// What this benchmark is about.
+    /// Our implementation.
     Tiebeam,
     /// Erlang processes and gen_server, distributed over TLS.
     BeamTls,
@@ -38,8 +38,7 @@ impl Peer {
         self.to_possible_value().expect("no peer is hidden").get_name().to_owned()
     }
 
-    /// Says whether the shape is measured of the peer. What a connection weighs in BEAM drowns in what its allocators keep
-    /// in reserve.
+    /// Returns whether the shape runs on the peer. On BEAM, the allocators' reserves hide the memory of a connection.
     pub(crate) const fn has(self, shape: Shape) -> bool {
         match self {
             Self::Tiebeam => true,
@@ -51,13 +50,13 @@ impl Peer {
         }
     }
 
-    /// Does the work of a shape with this process as the first node, for BEAM with one of its own.
+    /// Runs a shape with this process as the first node, or for BEAM in child processes.
     pub(crate) fn measure(self, shape: Shape, scale: Scale) -> anyhow::Result<f64> {
         let count = shape.count(scale);
         match self {
-            Self::BeamTls => beam::measure(shape, count, Carrier::Tls),
-            Self::BeamTcp => beam::measure(shape, count, Carrier::Tcp),
-            // On a worker: waking the main thread is not what is measured.
+            Self::BeamTls => beam::measure(shape, count, Transport::Tls),
+            Self::BeamTcp => beam::measure(shape, count, Transport::Tcp),
+            // Run on a worker, so that waking the main thread isn't measured.
             Self::Tiebeam => {
                 let runtime = runtime()?;
                 runtime.block_on(runtime.spawn(ours::measure(shape, count))).context("the measurement panicked")?
@@ -70,8 +69,8 @@ impl Peer {
     }
 }
 
-/// Returns who can be measured here, and says who can't.
-pub(crate) fn all_here() -> Vec<Peer> {
+/// Returns the peers that can run on this machine, and prints which ones are skipped.
+pub(crate) fn available() -> Vec<Peer> {
     let mut peers = Peer::value_variants().to_vec();
     if let Err(error) = beam::prepare() {
         eprintln!("bench-net: beam is skipped: {error:#}");

@@ -3,7 +3,7 @@ use clap::ValueEnum;
 
 use crate::peer::Peer;
 
-/// What is measured: a row of the table. Its name is fixed, so that figures can be followed over time.
+/// A benchmark scenario: one row of the table. Its name is fixed, so that results can be tracked over time.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, ValueEnum)]
 #[value(rename_all = "snake_case")]
 pub(crate) enum Shape {
@@ -22,7 +22,7 @@ pub(crate) enum Shape {
     PingIdle,
     /// A pair pings while another pair floods the same way with 64 KiB each.
     PingInFlood,
-    /// Memory of a connection over which nothing goes but what keeps it alive.
+    /// Memory of a connection that carries only keep-alives.
     ConnectionBytes,
     /// Memory of a monitor across nodes, both ends.
     MonitorBytes,
@@ -36,7 +36,7 @@ pub(crate) enum Shape {
 /// How much work a measurement does.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Scale {
-    /// As much as figures that count are taken from.
+    /// The full amount, from which recorded results are taken.
     Full,
     /// A tenth.
     Quick,
@@ -57,19 +57,19 @@ impl Shape {
         }
     }
 
-    /// Says in which direction the figures get better.
+    /// Returns which direction is better.
     const fn better(self) -> Better {
         if matches!(self, Self::Cast100b | Self::Cast64k) { Better::Higher } else { Better::Lower }
     }
 
-    /// Makes its row, without any figures yet.
+    /// Makes its row, without any results yet.
     pub(crate) fn row(self, peers: &[Peer]) -> Row {
         let columns = peers.iter().filter(|peer| peer.has(self)).map(|peer| (peer.name(), Samples::default()));
         let (name, unit) = (self.name(), self.unit());
         Row { name, unit, better: self.better(), condition: self.condition(), columns: columns.collect() }
     }
 
-    /// Returns what a reader must know to compare the row's figures, if it is not the same for all rows.
+    /// Returns the conditions that are specific to this row.
     const fn condition(self) -> Option<&'static str> {
         match self {
             Self::Cast100b => Some(
@@ -112,8 +112,8 @@ impl Shape {
         }
     }
 
-    /// Returns how much of the work is done before the measurement, to open windows and to wake the workers. What is
-    /// measured as a whole, from nothing, has no such run.
+    /// Returns how much of the work is done before the measurement, to open windows and to wake the workers. Shapes
+    /// that measure a cold start have no warm-up.
     pub(crate) const fn warm_up(self, count: u64) -> Option<u64> {
         match self {
             Self::CallRtt | Self::Cast100b | Self::Cast64k | Self::Callers64 | Self::PingIdle => Some(count / 10),
@@ -133,7 +133,7 @@ pub(crate) const CALLERS: u64 = 64;
 pub(crate) const WATCHED: u64 = 1_000;
 /// How long a flood lasts before the first ping.
 pub(crate) const FLOOD_LEAD_MS: u64 = 500;
-/// How long pings may take altogether: in a flood that starves them the first ones must do.
+/// The time limit for all pings together. If a flood starves them, only the first ones are measured.
 pub(crate) const PINGS_MS: u64 = 10_000;
 /// Few enough that the nodes, which all connect to each other, fit a small machine.
 const CONNECTIONS: u64 = 16;

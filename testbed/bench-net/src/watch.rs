@@ -3,11 +3,11 @@ use std::time::{Duration, Instant};
 
 use anyhow::Context;
 
-/// Measures from its start.
+/// Measures the time since its start.
 #[derive(Clone, Copy, Debug)]
-pub(crate) struct Watch(Instant);
+pub(crate) struct Stopwatch(Instant);
 
-impl Watch {
+impl Stopwatch {
     #[expect(clippy::disallowed_methods, reason = "a benchmark runs on real time")]
     pub(crate) fn start() -> Self {
         Self(Instant::now())
@@ -29,7 +29,7 @@ pub(crate) fn p99_us(mut took: Vec<Duration>) -> f64 {
     took[took.len() * 99 / 100].as_secs_f64() * 1e6
 }
 
-/// Returns what of a process is in memory.
+/// Returns the resident memory of a process.
 pub(crate) fn resident_bytes(process: u32) -> anyhow::Result<u64> {
     let status = fs::read_to_string(format!("/proc/{process}/status"))?;
     let line = status.lines().find_map(|line| line.strip_prefix("VmRSS:")).context("no VmRSS in status")?;

@@ -21,10 +21,10 @@ const WORKERS: usize = 2;
 #[derive(Debug, Parser)]
 #[command(about = "Measure pipelines beside tokio tasks with channels, and a stream of futures")]
 struct Options {
-    /// How often each measurement is taken; its median counts.
+    /// How often each measurement is taken; the median is reported.
     #[arg(long, default_value_t = 5, value_parser = clap::value_parser!(u32).range(1..))]
     rounds: u32,
-    /// Measure only these rows. The file for comparison is not written.
+    /// Measure only these rows. The results file is not written.
     #[arg(long, value_delimiter = ',', value_name = "SHAPE")]
     only: Vec<Shape>,
     /// Instead, run a slow consumer behind a fast producer for so many seconds, and print the memory.
@@ -35,12 +35,12 @@ struct Options {
     one: Option<Vec<String>>,
 }
 
-/// What is measured: a row of the table. Its name is fixed, so that results can be followed over time.
+/// A benchmark scenario: one row of the table. Its name is fixed, so that results can be tracked over time.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, ValueEnum)]
 #[value(rename_all = "snake_case")]
 enum Shape {
     /// Numbers from a producer through a processor that doubles them to a consumer that adds them up; up to 1,000 are
-    /// under way between two stages.
+    /// in flight between two stages.
     #[value(name = "stages3_demand1000")]
     Stages3Demand1000,
     /// The same with up to 10.
@@ -54,7 +54,7 @@ enum Shape {
 #[derive(Clone, Copy, Debug, PartialEq, Eq, ValueEnum)]
 #[value(rename_all = "snake_case")]
 enum Peer {
-    /// What this benchmark is about.
+    /// Our implementation.
     Tiebeam,
     /// A task for each stage, with bounded channels between them.
     TokioMpsc,
@@ -119,7 +119,7 @@ fn measure(shape: Shape, peer: Peer) -> anyhow::Result<f64> {
             };
             anyhow::Ok((begun.elapsed(), counts))
         };
-        // On a worker: waking the main thread is not what is measured.
+        // Run on a worker, so that waking the main thread isn't measured.
         let (took, counts) = runtime.block_on(runtime.spawn(run)).context("the measurement panicked")??;
         ensure!(counts.iter().map(|(_, count)| count).sum::<u64>() == events, "words are missing");
         took
@@ -150,7 +150,11 @@ fn main() -> anyhow::Result<()> {
         return Ok(());
     }
     if let Some(seconds) = options.steady {
-        return Builder::new_multi_thread().worker_threads(WORKERS).enable_all().build()?.block_on(steady::run(seconds));
+        return Builder::new_multi_thread()
+            .worker_threads(WORKERS)
+            .enable_all()
+            .build()?
+            .block_on(steady::run(seconds));
     }
     let shapes = if options.only.is_empty() { Shape::value_variants() } else { &options.only };
     let row = |shape: &Shape| Row {

@@ -25,7 +25,7 @@ pub(crate) struct Jetstream {
     _folder: TempDir,
 }
 
-/// The program: what `make bench-peers` installed, or what the system has.
+/// Returns the path of nats-server: the one that `make bench-peers` installed, or else the system's.
 pub(crate) fn program() -> PathBuf {
     let installed = Path::new(env!("CARGO_MANIFEST_DIR")).join("../../target/tools/nats-server/bin/nats-server");
     if installed.exists() { installed } else { PathBuf::from("nats-server") }
@@ -34,7 +34,7 @@ pub(crate) fn program() -> PathBuf {
 impl Jetstream {
     pub(crate) fn start(parent: &Path, replicas: usize, sync_always: bool) -> anyhow::Result<Self> {
         let folder = TempDir::new_in(parent)?;
-        let addresses = server::free(2 * replicas)?;
+        let addresses = server::free_addresses(2 * replicas)?;
         let (clients, routes) = addresses.split_at(replicas);
         let all: Vec<String> = routes.iter().map(|route| format!("nats://{route}")).collect();
         let mut servers = Vec::new();
@@ -73,23 +73,23 @@ impl Jetstream {
     /// Asks the servers' own API; tries again while they elect a leader.
     #[expect(clippy::disallowed_methods, reason = "a benchmark runs on real time")]
     async fn ask(&self, connection: &mut Connection, subject: &str, body: &str) -> anyhow::Result<String> {
-        let mut said = String::new();
+        let mut last_answer = String::new();
         for _ in 0..150 {
             let request = format!("PUB $JS.API.{subject} {ANSWERS} {}\r\n{body}\r\n", body.len());
             connection.output.extend_from_slice(request.as_bytes());
             connection.write().await?;
             if let Ok(answer) = tokio::time::timeout(Duration::from_secs(5), answer(connection)).await {
-                said = String::from_utf8_lossy(&answer?).into_owned();
-                if !said.contains("\"error\"") {
-                    return Ok(said);
+                last_answer = String::from_utf8_lossy(&answer?).into_owned();
+                if !last_answer.contains("\"error\"") {
+                    return Ok(last_answer);
                 }
             }
             tokio::time::sleep(Duration::from_millis(200)).await;
         }
-        bail!("JetStream doesn't do {subject}: {said}")
+        bail!("JetStream request {subject} failed: {last_answer}")
     }
 
-    /// The server that leads a stream, where clients have the shortest way.
+    /// The server that leads a stream, which gives clients the shortest path.
     async fn leader(&self, topic: &str) -> anyhow::Result<SocketAddr> {
         let mut connection = self.connect(self.clients[0], ANSWERS).await?;
         let info = self.ask(&mut connection, &format!("STREAM.INFO.{topic}"), "").await?;
@@ -110,7 +110,7 @@ async fn answer(connection: &mut Connection) -> anyhow::Result<Bytes> {
 
 impl Broker for Jetstream {
     type Publisher = Pipelined<Publish>;
-    type Reader = Pushed;
+    type Reader = PushConsumer;
 
     async fn create(&self, topic: &str, _: u32) -> anyhow::Result<()> {
         let mut connection = self.connect(self.clients[0], ANSWERS).await?;
@@ -125,9 +125,9 @@ impl Broker for Jetstream {
         Ok(Pipelined::new(connection, Publish { head }))
     }
 
-    async fn reader(&self, topic: &str) -> anyhow::Result<Pushed> {
-        // What clients call an ordered consumer: pushed, without acknowledgements, with flow control. It is created by another
-        // connection, so that no record comes before the answer.
+    async fn reader(&self, topic: &str) -> anyhow::Result<PushConsumer> {
+        // What clients call an ordered consumer: pushed, without acknowledgements, with flow control. It is created by
+        // another connection, so that no record comes before the answer.
         let leader = self.leader(topic).await?;
         let connection = self.connect(leader, &format!("records.{topic}")).await?;
         let mut asking = self.connect(leader, ANSWERS).await?;
@@ -135,7 +135,7 @@ impl Broker for Jetstream {
             r#"{{"stream_name":"{topic}","config":{{"deliver_subject":"records.{topic}","deliver_policy":"all","ack_policy":"none","max_deliver":1,"flow_control":true,"idle_heartbeat":5000000000,"mem_storage":true,"num_replicas":1}}}}"#
         );
         self.ask(&mut asking, &format!("CONSUMER.CREATE.{topic}"), &body).await?;
-        Ok(Pushed(connection))
+        Ok(PushConsumer(connection))
     }
 }
 
@@ -156,7 +156,7 @@ impl Protocol for Publish {
                 None => return Ok(false),
                 Some(Message::Ping) => output.extend_from_slice(b"PONG\r\n"),
                 Some(Message::Record { payload, .. }) => {
-                    // An error is said first.
+                    // An error response begins with another field.
                     ensure!(
                         payload.starts_with(b"{\"stream\""),
                         "JetStream refused a record: {}",
@@ -171,9 +171,9 @@ impl Protocol for Publish {
 }
 
 /// A consumer to which the server pushes records.
-pub(crate) struct Pushed(Connection);
+pub(crate) struct PushConsumer(Connection);
 
-impl Reader for Pushed {
+impl Reader for PushConsumer {
     async fn read(&mut self, take: &mut impl FnMut(&[u8])) -> anyhow::Result<()> {
         let mut is_empty = true;
         loop {
@@ -212,20 +212,20 @@ enum Message {
         payload: Bytes,
         is_status: bool,
     },
-    /// What a server says of itself.
+    /// Any other line, such as the server's `INFO`.
     Other,
 }
 
 /// Takes a message off the front of `input`; returns nothing if none is complete.
 fn take(input: &mut BytesMut) -> anyhow::Result<Option<Message>> {
     let Some(end) = input.iter().position(|byte| *byte == b'\n') else { return Ok(None) };
-    let line = input[..end].strip_suffix(b"\r").context("a line ends in another way")?;
+    let line = input[..end].strip_suffix(b"\r").context("a line doesn't end with CRLF")?;
     let has_headers = line.starts_with(b"HMSG ");
     if !has_headers && !line.starts_with(b"MSG ") {
         let message = match line {
             b"PING" => Message::Ping,
             b"PONG" => Message::Pong,
-            error if error.starts_with(b"-ERR") => bail!("nats-server says {}", String::from_utf8_lossy(error)),
+            error if error.starts_with(b"-ERR") => bail!("nats-server answered {}", String::from_utf8_lossy(error)),
             _ => Message::Other,
         };
         input.advance(end + 1);

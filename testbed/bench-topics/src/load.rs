@@ -11,12 +11,12 @@ pub(crate) const RECORD_BYTES: usize = 100;
 pub(crate) const UNACKNOWLEDGED_MAX: usize = 4_000;
 
 /// How long a reader may wait for a record.
-const PATIENCE: Duration = Duration::from_secs(30);
+const WAIT_TIMEOUT: Duration = Duration::from_secs(30);
 
 /// A record's value.
 pub(crate) type Value = [u8; RECORD_BYTES];
 
-/// Keeps records.
+/// A broker that stores records.
 pub(crate) trait Broker {
     type Publisher: Publisher;
     type Reader: Reader;
@@ -28,7 +28,7 @@ pub(crate) trait Broker {
     /// Reads a topic of one partition from its first record on.
     async fn reader(&self, topic: &str) -> anyhow::Result<Self::Reader>;
 
-    /// As `reader`, in the way in which programs handle records one by one, if that is another one.
+    /// Like `reader`, but through the broker's API for handling records one by one, if it has one.
     async fn handler(&self, topic: &str) -> anyhow::Result<Self::Reader> {
         self.reader(topic).await
     }
@@ -36,19 +36,19 @@ pub(crate) trait Broker {
 
 /// Publishes records to one topic.
 pub(crate) trait Publisher {
-    /// Takes a record, and waits while [`UNACKNOWLEDGED_MAX`] are on their way.
+    /// Buffers a record. Waits while [`UNACKNOWLEDGED_MAX`] are in flight.
     async fn send(&mut self, value: &Value) -> anyhow::Result<()>;
 
-    /// Sends what was taken, without waiting for acknowledgements.
+    /// Sends the buffered records, without waiting for acknowledgements.
     async fn push(&mut self) -> anyhow::Result<()>;
 
-    /// Waits until everything that was taken is acknowledged.
+    /// Waits until all records are acknowledged.
     async fn flush(&mut self) -> anyhow::Result<()>;
 }
 
 /// Reads the records of one topic in order.
 pub(crate) trait Reader {
-    /// Waits for records and hands over each value.
+    /// Waits for records, and calls `take` with each value.
     async fn read(&mut self, take: &mut impl FnMut(&[u8])) -> anyhow::Result<()>;
 }
 
@@ -66,7 +66,7 @@ pub(crate) async fn publish(publisher: &mut impl Publisher, lasts: Duration) -> 
     Ok((sent, sent as f64 / began.elapsed().as_secs_f64()))
 }
 
-/// Publishes so many records.
+/// Publishes this many records.
 #[expect(clippy::disallowed_methods, reason = "a benchmark runs on real time")]
 pub(crate) async fn fill(publisher: &mut impl Publisher, records: u64) -> anyhow::Result<()> {
     let began = Instant::now();
@@ -85,7 +85,7 @@ pub(crate) async fn read(reader: &mut impl Reader, records: u64) -> anyhow::Resu
             in_order &= number(value) == Some(next);
             next += 1;
         };
-        tokio::time::timeout(PATIENCE, reader.read(&mut take)).await.context("records are missing")??;
+        tokio::time::timeout(WAIT_TIMEOUT, reader.read(&mut take)).await.context("records are missing")??;
         ensure!(in_order, "records came out of order before number {next}");
     }
     Ok(next as f64 / began.elapsed().as_secs_f64())
@@ -121,7 +121,7 @@ pub(crate) async fn end_to_end(
                 let sent = value.get(8..16).and_then(|sent| sent.try_into().ok()).map_or(0, u64::from_le_bytes);
                 took.push(began.elapsed().saturating_sub(Duration::from_nanos(sent)));
             };
-            tokio::time::timeout(PATIENCE, reader.read(&mut take)).await.context("records are missing")??;
+            tokio::time::timeout(WAIT_TIMEOUT, reader.read(&mut take)).await.context("records are missing")??;
         }
         anyhow::Ok(())
     };

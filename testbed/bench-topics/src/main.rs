@@ -1,8 +1,8 @@
 //! Measures topics beside JetStream and Redis streams, in the same run and by the same load.
 //!
-//! Servers are processes on loopback with their data in the same folder; publishers and readers are tasks of this process. Each
-//! round starts all of them anew, one after the other. JetStream acknowledges a record before it is synced unless
-//! `sync_interval` is `always`; Redis does unless `appendfsync` is.
+//! Servers are processes on loopback with their data in the same folder; publishers and readers are tasks of this
+//! process. Each round starts all of them anew, one after the other. JetStream acknowledges a record before it is
+//! synced unless `sync_interval` is `always`; Redis does unless `appendfsync` is.
 
 mod jetstream;
 mod load;
@@ -22,28 +22,29 @@ use clap::{Parser, ValueEnum};
 use tokio::runtime::{Builder, Runtime};
 
 use load::Broker;
-use shape::{Peer, Shape, Site};
+use shape::{Deployment, Peer, Shape};
 
-/// As the nodes of the binary `tiebeam` have it.
+/// The same allocator as in the `tiebeam` binary.
 #[global_allocator]
 static ALLOCATOR: mimalloc::MiMalloc = mimalloc::MiMalloc;
 
 #[derive(Debug, Parser)]
 #[command(about = "Measure topics beside JetStream and Redis streams")]
 struct Options {
-    /// How often each measurement is taken; its median counts.
+    /// How often each measurement is taken; the median is reported.
     #[arg(long, default_value_t = 5, value_parser = clap::value_parser!(u32).range(1..))]
     rounds: u32,
-    /// Measure only these; the file for comparison is then left alone.
+    /// Measure only these; the results file is then not written.
     #[arg(long, value_delimiter = ',', value_name = "SHAPE")]
     only: Vec<Shape>,
-    /// Measure only these; the file for comparison is then left alone.
+    /// Measure only these; the results file is then not written.
     #[arg(long, value_delimiter = ',', value_name = "PEER")]
     peers: Vec<Peer>,
-    /// Instead, write so many gigabytes to a topic that keeps a fraction, kill its node on the way, and print what it needs.
+    /// Instead, write so many gigabytes to a topic that keeps a fraction, kill its node on the way, and print what it
+    /// needs.
     #[arg(long, value_name = "GIGABYTES", value_parser = clap::value_parser!(u64).range(1..=10_000))]
     retention: Option<u64>,
-    /// Be one of our nodes, with this configuration, until SIGTERM.
+    /// Run as one of our nodes, with this configuration, until SIGTERM.
     #[arg(long, hide = true, value_name = "FILE")]
     node: Option<PathBuf>,
 }
@@ -61,20 +62,20 @@ fn main() -> anyhow::Result<()> {
     let is_complete = options.only.is_empty() && options.peers.is_empty();
     let shapes = if options.only.is_empty() { Shape::value_variants() } else { &options.only };
     let peers = if options.peers.is_empty() { Peer::value_variants() } else { &options.peers };
-    let peers: Vec<Peer> = peers.iter().copied().filter(|peer| peer.is_here()).collect();
+    let peers: Vec<Peer> = peers.iter().copied().filter(|peer| peer.is_installed()).collect();
     let mut rows: Vec<Row> = shapes.iter().flat_map(|shape| shape.rows(&peers)).collect();
     for round in 1..=options.rounds {
-        for site in Site::value_variants() {
-            let shapes: Vec<Shape> = shapes.iter().copied().filter(|shape| shape.site() == *site).collect();
+        for deployment in Deployment::value_variants() {
+            let shapes: Vec<Shape> = shapes.iter().copied().filter(|shape| shape.deployment() == *deployment).collect();
             for peer in peers.iter().filter(|peer| shapes.iter().any(|shape| shape.has(**peer))) {
-                eprintln!("round {round}/{} {} {}", options.rounds, site.name(), peer.name());
-                measure(*peer, *site, &folder, &shapes, &mut rows)?;
+                eprintln!("round {round}/{} {} {}", options.rounds, deployment.name(), peer.name());
+                measure(*peer, *deployment, &folder, &shapes, &mut rows)?;
             }
         }
     }
     println!("{}\n{}\n\n{}", bench::table(&rows), bench::notes(&rows, CONDITIONS), shape::targets(&rows));
     if is_complete {
-        let path = bench::write("topics.json", &rows, CONDITIONS).context("cannot write the figures")?;
+        let path = bench::write("topics.json", &rows, CONDITIONS).context("cannot write the results")?;
         println!("written to {}", path.display());
     }
     Ok(())
@@ -85,36 +86,42 @@ fn runtime() -> anyhow::Result<Runtime> {
 }
 
 /// Starts the servers of a peer, takes all measurements of them, and ends them.
-fn measure(peer: Peer, site: Site, folder: &Path, shapes: &[Shape], rows: &mut [Row]) -> anyhow::Result<()> {
-    let replicas = site.replicas();
+fn measure(
+    peer: Peer,
+    deployment: Deployment,
+    folder: &Path,
+    shapes: &[Shape],
+    rows: &mut [Row],
+) -> anyhow::Result<()> {
+    let replicas = deployment.replicas();
     runtime()?.block_on(async {
         match peer {
             Peer::Tiebeam => {
-                let nodes = match site {
-                    Site::Memory => ours::Tiebeam::in_memory().await?,
-                    Site::One | Site::Three => ours::Tiebeam::start(folder, replicas).await?,
+                let nodes = match deployment {
+                    Deployment::Memory => ours::Tiebeam::in_memory().await?,
+                    Deployment::One | Deployment::Three => ours::Tiebeam::start(folder, replicas).await?,
                 };
-                each(peer, &nodes, shapes, rows).await?;
+                measure_shapes(peer, &nodes, shapes, rows).await?;
                 nodes.stop().await;
                 Ok(())
             }
             Peer::Jetstream | Peer::JetstreamAlways => {
                 let servers = jetstream::Jetstream::start(folder, replicas, peer == Peer::JetstreamAlways)?;
-                each(peer, &servers, shapes, rows).await
+                measure_shapes(peer, &servers, shapes, rows).await
             }
-            Peer::RedisAlways => each(peer, &redis::Redis::start(folder, "always")?, shapes, rows).await,
-            Peer::RedisEverysec => each(peer, &redis::Redis::start(folder, "everysec")?, shapes, rows).await,
+            Peer::RedisAlways => measure_shapes(peer, &redis::Redis::start(folder, "always")?, shapes, rows).await,
+            Peer::RedisEverysec => measure_shapes(peer, &redis::Redis::start(folder, "everysec")?, shapes, rows).await,
         }
     })
 }
 
-async fn each(peer: Peer, broker: &impl Broker, shapes: &[Shape], rows: &mut [Row]) -> anyhow::Result<()> {
+async fn measure_shapes(peer: Peer, broker: &impl Broker, shapes: &[Shape], rows: &mut [Row]) -> anyhow::Result<()> {
     for shape in shapes.iter().filter(|shape| shape.has(peer)) {
         let mut shown = String::new();
         for (name, value) in shape.measure(broker).await.with_context(|| format!("{shape:?} of {}", peer.name()))? {
-            let row = rows.iter_mut().find(|row| row.name == name).context("a figure without a row")?;
+            let row = rows.iter_mut().find(|row| row.name == name).context("a result without a row")?;
             let samples = row.columns.iter_mut().find(|(who, _)| *who == peer.name());
-            samples.context("a figure without a column")?.1.push(value);
+            samples.context("a result without a column")?.1.push(value);
             shown += &format!(" {name} {value:.2} {}", row.unit);
         }
         eprintln!(" {shown}");
@@ -127,7 +134,7 @@ fn columns(peers: impl Iterator<Item = Peer>) -> Vec<(String, Samples)> {
     peers.map(|peer| (peer.name(), Samples::default())).collect()
 }
 
-/// Makes a row without any figures yet.
+/// Makes a row without any results yet.
 fn row(name: &str, unit: &'static str, better: Better, condition: &'static str, peers: &[Peer]) -> Row {
     let columns = columns(peers.iter().copied());
     Row { name: name.to_owned(), unit, better, condition: Some(condition), columns }
@@ -136,5 +143,5 @@ fn row(name: &str, unit: &'static str, better: Better, condition: &'static str, 
 const CONDITIONS: &str = "records of 100 bytes, one publisher with at most 4,000 unacknowledged ones; servers and load share the machine's \
      cores; ours over QUIC with certificates, the others over plain TCP; fresh servers in each round";
 
-/// How long records are published for one figure.
-const LASTS: Duration = Duration::from_secs(2);
+/// How long records are published for one measurement.
+const DURATION: Duration = Duration::from_secs(2);

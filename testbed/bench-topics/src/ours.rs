@@ -21,7 +21,7 @@ const WAIT: Duration = Duration::from_secs(5);
 
 pub(crate) struct Tiebeam {
     /// A node beside those that keep the records, or the one that does.
-    here: Node,
+    local_node: Node,
     replicas: usize,
     _nodes: Option<Nodes>,
 }
@@ -31,17 +31,17 @@ impl Tiebeam {
     pub(crate) async fn start(folder: &Path, cores: usize) -> anyhow::Result<Self> {
         let mut nodes = Nodes::lay_out(folder, cores, 0, "")?;
         nodes.start_all()?;
-        let here = nodes::start(&nodes.observer(), Vec::new()).await?;
-        Ok(Self { here, replicas: cores, _nodes: Some(nodes) })
+        let local_node = nodes::start(&nodes.observer(), Vec::new()).await?;
+        Ok(Self { local_node, replicas: cores, _nodes: Some(nodes) })
     }
 
     /// Starts a node in this process that syncs nothing.
     pub(crate) async fn in_memory() -> anyhow::Result<Self> {
-        Ok(Self { here: Node::in_memory().await?, replicas: 1, _nodes: None })
+        Ok(Self { local_node: Node::in_memory().await?, replicas: 1, _nodes: None })
     }
 
     pub(crate) async fn stop(self) {
-        self.here.stop().await;
+        self.local_node.stop().await;
     }
 }
 
@@ -50,20 +50,20 @@ impl Broker for Tiebeam {
     type Reader = OurReader;
 
     async fn create(&self, topic: &str, partitions: u32) -> anyhow::Result<()> {
-        self.here.handle().catalog().create(topic, partitions, self.replicas).await?;
-        let TopicStatus { partitions: found, .. } = self.here.handle().topics().status(topic).await?;
+        self.local_node.handle().catalog().create(topic, partitions, self.replicas).await?;
+        let TopicStatus { partitions: found, .. } = self.local_node.handle().topics().status(topic).await?;
         ensure!(found.iter().all(|partition| partition.extent.is_ok()), "partitions of {topic} don't open");
         Ok(())
     }
 
     async fn publisher(&self, topic: &str) -> anyhow::Result<OurPublisher> {
         let config = ProducerConfig { buffer_records_max: UNACKNOWLEDGED_MAX, ..ProducerConfig::default() };
-        Ok(OurPublisher(self.here.handle().producer(topic, "bench", config).await?))
+        Ok(OurPublisher(self.local_node.handle().producer(topic, "bench", config).await?))
     }
 
     async fn reader(&self, topic: &str) -> anyhow::Result<OurReader> {
-        let topic = self.here.handle().topics().find(topic).await?;
-        Ok(OurReader::Partition(Box::new(self.here.handle().reader(&topic.partitions[0])), Offset::ZERO))
+        let topic = self.local_node.handle().topics().find(topic).await?;
+        Ok(OurReader::Partition(Box::new(self.local_node.handle().reader(&topic.partitions[0])), Offset::ZERO))
     }
 
     async fn handler(&self, topic: &str) -> anyhow::Result<OurReader> {
@@ -73,7 +73,7 @@ impl Broker for Tiebeam {
             let _ = record.value.clone().map(|value| handled.send(value));
             std::future::ready(Ok(()))
         };
-        let _consumption = self.here.handle().topics().consume(topic, "bench", handler).await?;
+        let _consumption = self.local_node.handle().topics().consume(topic, "bench", handler).await?;
         Ok(OurReader::Group { values, _consumption })
     }
 }
@@ -97,7 +97,10 @@ impl Publisher for OurPublisher {
 pub(crate) enum OurReader {
     Partition(Box<FetchClient>, Offset),
     /// What the handler of a group of consumers was given.
-    Group { values: mpsc::UnboundedReceiver<Bytes>, _consumption: Consumption },
+    Group {
+        values: mpsc::UnboundedReceiver<Bytes>,
+        _consumption: Consumption,
+    },
 }
 
 impl Reader for OurReader {

@@ -22,10 +22,10 @@ pub(crate) struct Redis {
 }
 
 impl Redis {
-    /// Starts a server that syncs as `appendfsync` says.
+    /// Starts a server that syncs according to `appendfsync`.
     pub(crate) fn start(parent: &Path, appendfsync: &str) -> anyhow::Result<Self> {
         let folder = TempDir::new_in(parent)?;
-        let address = server::free(1)?[0];
+        let address = server::free_addresses(1)?[0];
         let mut redis = Command::new("redis-server");
         redis.args(["--port", &address.port().to_string(), "--bind", &address.ip().to_string(), "--save", ""]);
         redis.args(["--appendonly", "yes", "--appendfsync", appendfsync, "--dir"]).arg(folder.path());
@@ -35,7 +35,7 @@ impl Redis {
 
 impl Broker for Redis {
     type Publisher = Pipelined<Add>;
-    type Reader = Polled;
+    type Reader = PollingReader;
 
     async fn create(&self, _: &str, _: u32) -> anyhow::Result<()> {
         Ok(())
@@ -47,9 +47,9 @@ impl Broker for Redis {
         Ok(Pipelined::new(connect(self.address).await?, Add { head: head.into_bytes() }))
     }
 
-    async fn reader(&self, topic: &str) -> anyhow::Result<Polled> {
+    async fn reader(&self, topic: &str) -> anyhow::Result<PollingReader> {
         let connection = connect(self.address).await?;
-        Ok(Polled { connection, topic: topic.to_owned(), last: Bytes::from_static(b"0") })
+        Ok(PollingReader { connection, topic: topic.to_owned(), last: Bytes::from_static(b"0") })
     }
 }
 
@@ -68,20 +68,20 @@ impl Protocol for Add {
         // The size of the record's id, and the id; both are short.
         let mut ends = input.iter().enumerate().filter(|(_, byte)| **byte == b'\n').map(|(at, _)| at + 1);
         let Some(end) = ends.nth(1) else { return Ok(false) };
-        ensure!(input.starts_with(b"$"), "redis-server says {}", String::from_utf8_lossy(&input[..end]));
+        ensure!(input.starts_with(b"$"), "redis-server answered {}", String::from_utf8_lossy(&input[..end]));
         input.advance(end);
         Ok(true)
     }
 }
 
 /// A reader that asks for what comes after the last record.
-pub(crate) struct Polled {
+pub(crate) struct PollingReader {
     connection: Connection,
     topic: String,
     last: Bytes,
 }
 
-impl Reader for Polled {
+impl Reader for PollingReader {
     async fn read(&mut self, take: &mut impl FnMut(&[u8])) -> anyhow::Result<()> {
         let (topic, count) = (&self.topic, READ_RECORDS.to_string());
         let request = format!(
@@ -117,7 +117,7 @@ fn take(input: &mut BytesMut) -> anyhow::Result<Option<Vec<Bytes>>> {
         let line = std::str::from_utf8(&input[at..at + end])?.trim_end();
         at += end + 1;
         left -= 1;
-        let number = || line[1..].parse::<i64>().context("a size is no number");
+        let number = || line[1..].parse::<i64>().context("a size is not a number");
         match line.as_bytes().first() {
             Some(b'*') => left += number()?.max(0),
             Some(b'$') => {
@@ -129,7 +129,7 @@ fn take(input: &mut BytesMut) -> anyhow::Result<Option<Vec<Bytes>>> {
                 at += size + 2;
             }
             Some(b'+' | b':') => {}
-            _ => bail!("redis-server says {line}"),
+            _ => bail!("redis-server answered {line}"),
         }
     }
     let answer = input.split_to(at).freeze();

@@ -1,4 +1,5 @@
-//! Writes much to a topic that keeps little: memory, disk and the time of a restart must not grow with what was written.
+//! Writes a lot of data to a topic with a small retention. Memory, disk use and restart time must not grow with the
+//! amount written.
 
 use std::path::Path;
 use std::time::{Duration, Instant};
@@ -26,12 +27,12 @@ const KILLED_AT: [u64; 4] = [10, 25, 50, 100];
 /// How long a node may take to serve again.
 const RESTART_TARGET: Duration = Duration::from_secs(5);
 
-/// How often memory and disk are looked at.
-const LOOK_EVERY: Duration = Duration::from_millis(500);
+/// How often memory and disk use are sampled.
+const SAMPLE_INTERVAL: Duration = Duration::from_millis(500);
 
-const PATIENCE: Duration = Duration::from_secs(120);
+const WAIT_TIMEOUT: Duration = Duration::from_secs(120);
 
-/// What a node took while a part of the records was written.
+/// The peak memory and disk use of a node while a part of the records was written.
 #[derive(Clone, Copy, Default)]
 struct Peak {
     memory_mb: f64,
@@ -43,12 +44,12 @@ struct Peak {
 pub(crate) async fn measure(folder: &Path, gigabytes: u64) -> anyhow::Result<()> {
     let mut nodes = Nodes::lay_out(folder, 1, 0, "")?;
     nodes.start_all()?;
-    let here = nodes::start(&nodes.observer(), Vec::new()).await?;
-    let topics = here.handle().topics();
+    let local_node = nodes::start(&nodes.observer(), Vec::new()).await?;
+    let topics = local_node.handle().topics();
     let retention = Retention { max_bytes: Some(KEPT_BYTES), ..Retention::default() };
     let new = NewTopic { name: TOPIC.to_owned(), partitions: 1, replicas: Some(1), retention };
     let partition = topics.create_with(new).await?.partitions.remove(0);
-    let producer = here.handle().producer(TOPIC, "retention", ProducerConfig::default()).await?;
+    let producer = local_node.handle().producer(TOPIC, "retention", ProducerConfig::default()).await?;
 
     let mut table = Table::new();
     let header = ["written", "memory at most", "disk at most", "serves again after", "records kept"];
@@ -56,13 +57,13 @@ pub(crate) async fn measure(folder: &Path, gigabytes: u64) -> anyhow::Result<()>
     let (total, value) = (gigabytes * 1_000_000_000 / VALUE_BYTES as u64, Bytes::from(vec![7; VALUE_BYTES]));
     let (mut sent, mut slowest) = (0, Duration::ZERO);
     for percent in KILLED_AT {
-        let (mut peak, mut looked) = (Peak::default(), Instant::now());
+        let (mut peak, mut sampled_at) = (Peak::default(), Instant::now());
         while sent < total * percent / 100 {
             producer.send(Record::new(value.clone())).await?;
             sent += 1;
-            if sent % 100 == 0 && looked.elapsed() >= LOOK_EVERY {
-                looked = Instant::now();
-                let now = look(&nodes)?;
+            if sent % 100 == 0 && sampled_at.elapsed() >= SAMPLE_INTERVAL {
+                sampled_at = Instant::now();
+                let now = sample_usage(&nodes)?;
                 peak = Peak { memory_mb: peak.memory_mb.max(now.memory_mb), disk_mb: peak.disk_mb.max(now.disk_mb) };
                 let written = sent as f64 * VALUE_BYTES as f64 / 1e9;
                 eprintln!("{written:6.2} GB written: memory {:.0} MB, disk {:.0} MB", now.memory_mb, now.disk_mb);
@@ -71,7 +72,7 @@ pub(crate) async fn measure(folder: &Path, gigabytes: u64) -> anyhow::Result<()>
         producer.flush().await?;
         nodes.end(0, Signal::SIGKILL).await?;
         nodes.start(0)?;
-        let took = until_it_serves(topics, &partition).await?;
+        let took = wait_until_serving(topics, &partition).await?;
         slowest = slowest.max(took);
         let extent = topics.extent(&partition).await.map_err(anyhow::Error::msg)?;
         // One more for each restart.
@@ -84,7 +85,7 @@ pub(crate) async fn measure(folder: &Path, gigabytes: u64) -> anyhow::Result<()>
             extent.end.since(extent.start).to_string(),
         ]);
     }
-    here.stop().await;
+    local_node.stop().await;
     println!(
         "{table}\none topic that keeps {} MB, records of {VALUE_BYTES} bytes, node killed with SIGKILL",
         KEPT_BYTES / 1_000_000
@@ -96,12 +97,12 @@ pub(crate) async fn measure(folder: &Path, gigabytes: u64) -> anyhow::Result<()>
 
 /// Waits until the node has taken a record and given it back; returns how long that took.
 #[expect(clippy::disallowed_methods, reason = "a benchmark runs on real time")]
-async fn until_it_serves(topics: &Topics, partition: &PartitionMeta) -> anyhow::Result<Duration> {
+async fn wait_until_serving(topics: &Topics, partition: &PartitionMeta) -> anyhow::Result<Duration> {
     let began = Instant::now();
     let mut batch = BatchBuilder::default();
     batch.push(&Record::new("still there"))?;
     let batch = batch.build(None).context("it has a record")?;
-    let appended = topics.append(partition, &batch, PATIENCE).await.map_err(anyhow::Error::msg)?;
+    let appended = topics.append(partition, &batch, WAIT_TIMEOUT).await.map_err(anyhow::Error::msg)?;
     let AppendReply::Appended { base_offset } = appended else { anyhow::bail!("record refused: {appended:?}") };
     let cursor = topics.cursor(TOPIC, Start::Offset(base_offset), None).await?;
     let page = topics.read(TOPIC, &cursor, &Default::default()).await?;
@@ -109,14 +110,14 @@ async fn until_it_serves(topics: &Topics, partition: &PartitionMeta) -> anyhow::
     Ok(began.elapsed())
 }
 
-fn look(nodes: &Nodes) -> anyhow::Result<Peak> {
+fn sample_usage(nodes: &Nodes) -> anyhow::Result<Peak> {
     let status = std::fs::read_to_string(format!("/proc/{}/status", nodes.process(0)?))?;
     let resident = status.lines().find_map(|line| line.strip_prefix("VmRSS:")?.trim().strip_suffix(" kB"));
     let memory_mb = resident.context("no VmRSS")?.trim().parse::<f64>()? * 1.024e-3;
     Ok(Peak { memory_mb, disk_mb: size(&nodes.data(0))? as f64 / 1e6 })
 }
 
-/// Returns what the files in a folder take. One that is removed meanwhile takes nothing.
+/// Returns the total size of the files in a folder. A file that is removed meanwhile counts as empty.
 fn size(folder: &Path) -> anyhow::Result<u64> {
     let mut bytes = 0;
     for entry in std::fs::read_dir(folder)? {

@@ -1,4 +1,4 @@
-//! Servers of other kinds, as processes on loopback.
+//! Runs the servers of the other brokers as processes on loopback.
 
 use std::net::{Ipv4Addr, SocketAddr, TcpListener};
 use std::process::{Child, Command, Stdio};
@@ -8,7 +8,7 @@ use anyhow::{Context, bail};
 
 use crate::wire::Connection;
 
-/// Killed when dropped.
+/// A child process that is killed when dropped.
 pub(crate) struct Server(Child);
 
 impl Server {
@@ -27,14 +27,14 @@ impl Drop for Server {
     }
 }
 
-/// Says whether a program can be started.
-pub(crate) fn is_here(program: &std::path::Path) -> bool {
+/// Returns whether a program can be started.
+pub(crate) fn is_installed(program: &std::path::Path) -> bool {
     let version = Command::new(program).arg("--version").stdout(Stdio::null()).stderr(Stdio::null()).status();
     version.is_ok_and(|status| status.success())
 }
 
 /// Returns free addresses on loopback.
-pub(crate) fn free(count: usize) -> anyhow::Result<Vec<SocketAddr>> {
+pub(crate) fn free_addresses(count: usize) -> anyhow::Result<Vec<SocketAddr>> {
     let listeners: Vec<_> =
         (0..count).map(|_| TcpListener::bind((Ipv4Addr::LOCALHOST, 0))).collect::<Result<_, _>>()?;
     Ok(listeners.iter().map(TcpListener::local_addr).collect::<Result<_, _>>()?)
@@ -49,5 +49,5 @@ pub(crate) async fn connect(address: SocketAddr) -> anyhow::Result<Connection> {
         }
         tokio::time::sleep(Duration::from_millis(50)).await;
     }
-    bail!("nobody listens at {address} after 10 s")
+    bail!("no server listens at {address} after 10 s")
 }

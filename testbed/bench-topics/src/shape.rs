@@ -3,9 +3,9 @@ use clap::ValueEnum;
 use comfy_table::{Table, presets};
 
 use crate::load::{self, Broker};
-use crate::{LASTS, jetstream, row, server};
+use crate::{DURATION, jetstream, row, server};
 
-/// What is measured. The names of its rows are fixed, so that figures can be followed over time.
+/// A benchmark scenario. The names of its rows are fixed, so that results can be tracked over time.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, ValueEnum)]
 #[value(rename_all = "snake_case")]
 pub(crate) enum Shape {
@@ -30,13 +30,13 @@ pub(crate) enum Shape {
 
 /// Where servers run.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, ValueEnum)]
-pub(crate) enum Site {
+pub(crate) enum Deployment {
     Memory,
     One,
     Three,
 }
 
-/// Who is measured.
+/// An implementation that is measured.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, ValueEnum)]
 #[value(rename_all = "snake_case")]
 pub(crate) enum Peer {
@@ -47,7 +47,7 @@ pub(crate) enum Peer {
     RedisEverysec,
 }
 
-impl Site {
+impl Deployment {
     pub(crate) fn name(self) -> String {
         name(self)
     }
@@ -65,41 +65,41 @@ impl Peer {
         name(self)
     }
 
-    /// Says whether it can be started, and prints why not.
-    pub(crate) fn is_here(self) -> bool {
-        let is_here = match self {
+    /// Returns whether it can be started, and prints why not.
+    pub(crate) fn is_installed(self) -> bool {
+        let is_installed = match self {
             Self::Tiebeam => true,
-            Self::Jetstream | Self::JetstreamAlways => server::is_here(&jetstream::program()),
-            Self::RedisAlways | Self::RedisEverysec => server::is_here("redis-server".as_ref()),
+            Self::Jetstream | Self::JetstreamAlways => server::is_installed(&jetstream::program()),
+            Self::RedisAlways | Self::RedisEverysec => server::is_installed("redis-server".as_ref()),
         };
-        if !is_here {
+        if !is_installed {
             eprintln!("bench-topics: {} is skipped: it does not run; `make bench-peers` installs it", self.name());
         }
-        is_here
+        is_installed
     }
 }
 
 impl Shape {
-    pub(crate) const fn site(self) -> Site {
+    pub(crate) const fn deployment(self) -> Deployment {
         match self {
-            Self::Memory1p => Site::Memory,
-            Self::FsyncR1 | Self::FsyncR1x64 | Self::Consume | Self::EndToEnd => Site::One,
-            Self::FsyncR3 => Site::Three,
+            Self::Memory1p => Deployment::Memory,
+            Self::FsyncR1 | Self::FsyncR1x64 | Self::Consume | Self::EndToEnd => Deployment::One,
+            Self::FsyncR3 => Deployment::Three,
         }
     }
 
-    /// Says whether a peer has anything like it.
+    /// Returns whether a peer has anything like it.
     pub(crate) const fn has(self, peer: Peer) -> bool {
         match self {
             Self::Memory1p | Self::FsyncR1x64 => matches!(peer, Peer::Tiebeam),
             Self::FsyncR3 => !matches!(peer, Peer::RedisAlways | Peer::RedisEverysec),
-            // How the others sync changes nothing for who reads.
+            // The sync setting of the other brokers doesn't affect readers.
             Self::Consume => !matches!(peer, Peer::JetstreamAlways | Peer::RedisAlways),
             Self::FsyncR1 | Self::EndToEnd => true,
         }
     }
 
-    /// Makes its rows, without any figures yet.
+    /// Makes its rows, without any results yet.
     pub(crate) fn rows(self, peers: &[Peer]) -> Vec<Row> {
         let peers: Vec<Peer> = peers.iter().copied().filter(|peer| self.has(*peer)).collect();
         let rate = |condition| vec![row(&name(self), "msg/s", Better::Higher, condition, &peers)];
@@ -115,28 +115,28 @@ impl Shape {
         }
     }
 
-    /// Returns figures by row.
+    /// Returns the results by row name.
     pub(crate) async fn measure(self, broker: &impl Broker) -> anyhow::Result<Vec<(String, f64)>> {
         let topic = format!("bench-{}", name(self).replace('_', "-"));
         broker.create(&topic, if self == Self::FsyncR1x64 { 64 } else { 1 }).await?;
         let mut publisher = broker.publisher(&topic).await?;
         // Connections and leaders are found first.
         if self != Self::Consume {
-            load::publish(&mut publisher, LASTS / 4).await?;
+            load::publish(&mut publisher, DURATION / 4).await?;
         }
         let rate = match self {
             Self::Memory1p | Self::FsyncR1 | Self::FsyncR1x64 | Self::FsyncR3 => {
-                load::publish(&mut publisher, LASTS).await?.1
+                load::publish(&mut publisher, DURATION).await?.1
             }
             Self::Consume => {
-                load::fill(&mut publisher, CONSUMED).await?;
-                load::read(&mut broker.reader(&topic).await?, CONSUMED).await?
+                load::fill(&mut publisher, CONSUMED_RECORDS).await?;
+                load::read(&mut broker.reader(&topic).await?, CONSUMED_RECORDS).await?
             }
             Self::EndToEnd => {
                 let topic = format!("{topic}-paced");
                 broker.create(&topic, 1).await?;
                 let (mut publisher, mut reader) = (broker.publisher(&topic).await?, broker.handler(&topic).await?);
-                let took = load::end_to_end(&mut publisher, &mut reader, PACE, LASTS * 2).await?;
+                let took = load::end_to_end(&mut publisher, &mut reader, PACED_RATE, DURATION * 2).await?;
                 let percentile = |percent: usize| took[took.len() * percent / 100].as_secs_f64() * 1e3;
                 return Ok(vec![("e2e_p50".to_owned(), percentile(50)), ("e2e_p99".to_owned(), percentile(99))]);
             }
@@ -145,7 +145,7 @@ impl Shape {
     }
 }
 
-/// What these figures are to reach, and whether they do.
+/// Returns a table of the targets, and whether the results reach them.
 pub(crate) fn targets(rows: &[Row]) -> Table {
     let of = |row: &str, who: &str| rows.iter().find(|found| found.name == row)?.of(who);
     let ratio = |row, to: Option<f64>| Some(of(row, "tiebeam")? / to?);
@@ -177,11 +177,11 @@ fn name(value: impl ValueEnum) -> String {
     value.to_possible_value().map(|value| value.get_name().to_owned()).unwrap_or_default()
 }
 
-/// Records that are read for one figure.
-const CONSUMED: u64 = 1_000_000;
+/// Records that are read for one measurement.
+const CONSUMED_RECORDS: u64 = 1_000_000;
 
-/// Records a second while their way is timed.
-const PACE: u64 = 20_000;
+/// The records per second while end-to-end latency is measured.
+const PACED_RATE: u64 = 20_000;
 
 const P50: &str = "from publishing to the handler, 20,000 records a second";
 const P99: &str = "the same";

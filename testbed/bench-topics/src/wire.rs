@@ -1,4 +1,4 @@
-//! A connection to a server of another kind, on which many requests are under way.
+//! A connection to another broker's server, on which many requests are in flight.
 
 use std::net::SocketAddr;
 
@@ -22,8 +22,8 @@ pub(crate) struct Connection {
 pub(crate) trait Protocol {
     fn write(&self, value: &Value, output: &mut Vec<u8>);
 
-    /// Takes one acknowledgement off the front of `input`; returns false if there is none yet. What a server asks for meanwhile
-    /// is answered in `output`.
+    /// Takes one acknowledgement off the front of `input`; returns false if there is none yet. What a server asks for
+    /// meanwhile is answered in `output`.
     fn take(&self, input: &mut BytesMut, output: &mut Vec<u8>) -> anyhow::Result<bool>;
 }
 
@@ -86,7 +86,7 @@ impl<P: Protocol> Publisher for Pipelined<P> {
 
     async fn push(&mut self) -> anyhow::Result<()> {
         self.connection.write().await?;
-        // What has arrived already.
+        // Read the input that has already arrived.
         while self.connection.stream.try_read_buf(&mut self.connection.input).is_ok_and(|read| read > 0) {}
         self.take_acknowledgements()
     }

@@ -22,7 +22,7 @@ pub(crate) fn client() -> HttpClient {
     Client::builder(TokioExecutor::new()).build(connector)
 }
 
-pub(crate) async fn ask(
+pub(crate) async fn send_request(
     client: &HttpClient,
     method: &str,
     url: String,
@@ -38,7 +38,7 @@ pub(crate) async fn ask(
 pub(crate) async fn until_ready(node: SocketAddr) -> anyhow::Result<Duration> {
     let (client, began) = (client(), Instant::now());
     let health = format!("http://{node}/api/health");
-    while !ask(&client, "GET", health.clone(), "").await.is_ok_and(|(status, _)| status.is_success()) {
+    while !send_request(&client, "GET", health.clone(), "").await.is_ok_and(|(status, _)| status.is_success()) {
         ensure!(began.elapsed() < START_MAX, "the node isn't ready after {START_MAX:?}");
         tokio::time::sleep(Duration::from_millis(50)).await;
     }

@@ -1,4 +1,5 @@
-//! Kills the owner of running workflows again and again; shows how long they paused, what was lost, and what was done twice.
+//! Kills the owner of running workflows again and again; shows how long they paused, what was lost, and what was done
+//! twice.
 
 #![expect(clippy::disallowed_methods, reason = "a measurement of real processes runs on real time")]
 
@@ -14,7 +15,7 @@ use nodes::{Nodes, Signal};
 use tiebeam_api::ClusterView;
 use tokio::task::JoinSet;
 
-use crate::http::{HttpClient, ask, client, until_ready};
+use crate::http::{HttpClient, client, send_request, until_ready};
 use crate::receiver::Receiver;
 
 const CORES: usize = 3;
@@ -23,11 +24,11 @@ const CORES: usize = 3;
 const CALLERS: usize = 256;
 
 /// How long a killed node stays away, and how long the cluster is left alone after it is back.
-const AWAY: Duration = Duration::from_secs(4);
+const DOWNTIME: Duration = Duration::from_secs(4);
 const SETTLE: Duration = Duration::from_secs(3);
 
 /// How long a caller tries to bring one workflow to its end before it counts as lost.
-const PATIENCE: Duration = Duration::from_secs(90);
+const WAIT_TIMEOUT: Duration = Duration::from_secs(90);
 
 /// The longest pause that is good enough, in the median of all kills.
 const PAUSE_MAX: Duration = Duration::from_secs(2);
@@ -35,9 +36,9 @@ const PAUSE_MAX: Duration = Duration::from_secs(2);
 /// The steps of the workflow, each a request to the receiver.
 const STEPS: [&str; 3] = ["reserve", "charge", "send"];
 
-/// What callers found.
+/// The outcomes that the callers counted.
 #[derive(Default)]
-struct Found {
+struct Outcomes {
     completed: AtomicU64,
     lost: AtomicU64,
     is_over: AtomicBool,
@@ -46,15 +47,15 @@ struct Found {
 pub(crate) async fn show(folder: &Path, kills: u32) -> anyhow::Result<()> {
     let mut nodes = Nodes::lay_out(folder, CORES, 0, "")?;
     nodes.start_all()?;
-    let pages: Vec<SocketAddr> = (0..CORES).map(|i| nodes.page(i)).collect();
-    for page in &pages {
+    let http_addresses: Vec<SocketAddr> = (0..CORES).map(|i| nodes.page(i)).collect();
+    for page in &http_addresses {
         until_ready(*page).await?;
     }
     let (receiver, endpoint) = Receiver::start().await?;
-    deploy(pages[0], endpoint).await?;
-    let (found, mut callers) = (Arc::<Found>::default(), JoinSet::new());
+    deploy(http_addresses[0], endpoint).await?;
+    let (outcomes, mut callers) = (Arc::<Outcomes>::default(), JoinSet::new());
     for caller in 0..CALLERS {
-        callers.spawn(call_on(caller, pages.clone(), Arc::clone(&found)));
+        callers.spawn(run_caller(caller, http_addresses.clone(), Arc::clone(&outcomes)));
     }
     tokio::time::sleep(SETTLE).await;
     let mut longest = Vec::new();
@@ -62,21 +63,21 @@ pub(crate) async fn show(folder: &Path, kills: u32) -> anyhow::Result<()> {
     let header = ["kill", "node", "partitions", "longest pause in ms", "ready again after ms"];
     table.load_preset(presets::ASCII_MARKDOWN).set_header(header);
     for kill in 1..=kills {
-        let (owner, owned) = owner(pages[kill as usize % CORES]).await?;
-        receiver.begin_pauses();
+        let (owner, owned) = owner(http_addresses[kill as usize % CORES]).await?;
+        receiver.reset_pauses();
         nodes.end(owner, Signal::SIGKILL).await?;
-        tokio::time::sleep(AWAY).await;
+        tokio::time::sleep(DOWNTIME).await;
         let pauses = receiver.pauses();
         let pause = owned.iter().filter_map(|partition| pauses.get(*partition)).max().copied().unwrap_or_default();
         nodes.start(owner)?;
-        let back = until_ready(pages[owner]).await?;
+        let back = until_ready(http_addresses[owner]).await?;
         eprintln!("kill {kill}/{kills}: {} workflows paused for {} ms", nodes.name(owner), pause.as_millis());
         let numbers = [owned.len() as u128, pause.as_millis(), back.as_millis()].map(|number| number.to_string());
         table.add_row([kill.to_string(), nodes.name(owner)].into_iter().chain(numbers));
         longest.push(pause);
         tokio::time::sleep(SETTLE).await;
     }
-    found.is_over.store(true, Ordering::Relaxed);
+    outcomes.is_over.store(true, Ordering::Relaxed);
     while let Some(ended) = callers.join_next().await {
         ended?;
     }
@@ -84,15 +85,15 @@ pub(crate) async fn show(folder: &Path, kills: u32) -> anyhow::Result<()> {
         column.set_cell_alignment(CellAlignment::Right);
     }
     println!("{table}");
-    report(&found, &receiver, &mut longest)
+    report(&outcomes, &receiver, &mut longest)
 }
 
 /// Prints the result with the targets beside it; an error says which one was missed.
-fn report(found: &Found, receiver: &Receiver, longest: &mut [Duration]) -> anyhow::Result<()> {
+fn report(outcomes: &Outcomes, receiver: &Receiver, longest: &mut [Duration]) -> anyhow::Result<()> {
     longest.sort_unstable();
     let median = longest.get(longest.len() / 2).copied().unwrap_or_default();
     let worst = longest.last().copied().unwrap_or_default();
-    let (completed, lost) = (found.completed.load(Ordering::Relaxed), found.lost.load(Ordering::Relaxed));
+    let (completed, lost) = (outcomes.completed.load(Ordering::Relaxed), outcomes.lost.load(Ordering::Relaxed));
     let effects = receiver.effects();
     let wanted = completed * STEPS.len() as u64;
     let mut table = Table::new();
@@ -123,14 +124,15 @@ async fn deploy(node: SocketAddr, endpoint: SocketAddr) -> anyhow::Result<()> {
     });
     let states = states.collect::<Vec<_>>().join(",");
     let definition = format!(r#"{{"StartAt":"{}","States":{{{states}}}}}"#, STEPS[0]);
-    let (status, body) = ask(&client(), "PUT", format!("http://{node}/api/definitions/order"), definition).await?;
+    let (status, body) =
+        send_request(&client(), "PUT", format!("http://{node}/api/definitions/order"), definition).await?;
     ensure!(status.is_success(), "definition refused: {status} {}", String::from_utf8_lossy(&body));
     Ok(())
 }
 
 /// The node that leads most partitions of workflows, and which.
 async fn owner(node: SocketAddr) -> anyhow::Result<(usize, Vec<usize>)> {
-    let (_, body) = ask(&client(), "GET", format!("http://{node}/api/cluster"), "").await?;
+    let (_, body) = send_request(&client(), "GET", format!("http://{node}/api/cluster"), "").await?;
     let view: ClusterView = serde_json::from_slice(&body)?;
     let mut owned = vec![Vec::new(); CORES];
     for group in view.groups() {
@@ -144,32 +146,32 @@ async fn owner(node: SocketAddr) -> anyhow::Result<(usize, Vec<usize>)> {
 }
 
 /// Runs one workflow after the other, on whichever node answers.
-async fn call_on(caller: usize, pages: Vec<SocketAddr>, found: Arc<Found>) {
+async fn run_caller(caller: usize, http_addresses: Vec<SocketAddr>, outcomes: Arc<Outcomes>) {
     let client = client();
     for number in 0_u64.. {
-        if found.is_over.load(Ordering::Relaxed) {
+        if outcomes.is_over.load(Ordering::Relaxed) {
             return;
         }
         let id = format!("order-{caller}-{number}");
-        if completes(&client, &pages, caller, &id).await {
-            found.completed.fetch_add(1, Ordering::Relaxed);
+        if completes(&client, &http_addresses, caller, &id).await {
+            outcomes.completed.fetch_add(1, Ordering::Relaxed);
         } else {
             eprintln!("workflow {id} is lost");
-            found.lost.fetch_add(1, Ordering::Relaxed);
+            outcomes.lost.fetch_add(1, Ordering::Relaxed);
         }
     }
 }
 
 /// Starts a workflow and waits for its end. Starting it again, on another node, changes nothing.
-async fn completes(client: &HttpClient, pages: &[SocketAddr], first: usize, id: &str) -> bool {
+async fn completes(client: &HttpClient, http_addresses: &[SocketAddr], first: usize, id: &str) -> bool {
     let began = Instant::now();
     for attempt in 0.. {
-        if began.elapsed() > PATIENCE {
+        if began.elapsed() > WAIT_TIMEOUT {
             return false;
         }
-        let page = pages[(first + attempt) % pages.len()];
+        let page = http_addresses[(first + attempt) % http_addresses.len()];
         let url = format!("http://{page}/api/workflows/{id}?definition=order&wait_ms=20000");
-        let answer = tokio::time::timeout(PATIENCE, ask(client, "PUT", url, format!("{id:?}"))).await;
+        let answer = tokio::time::timeout(WAIT_TIMEOUT, send_request(client, "PUT", url, format!("{id:?}"))).await;
         if let Ok(Ok((status, body))) = answer
             && status.is_success()
             && String::from_utf8_lossy(&body).contains(r#""status":"completed""#)

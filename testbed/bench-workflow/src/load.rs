@@ -7,9 +7,10 @@ use std::time::{Duration, Instant};
 use anyhow::{Context, ensure};
 use tokio::task::JoinSet;
 
-use crate::http::{ask, client};
+use crate::http::{client, send_request};
 
-/// Lets so many callers run workflows for a while; returns workflows per second, and the milliseconds of half and of 99 % of them.
+/// Runs workflows with `callers` concurrent callers for the given time. Returns workflows per second, and the p50 and
+/// p99 latency in milliseconds.
 #[expect(clippy::disallowed_methods, reason = "a benchmark runs on real time")]
 pub(crate) async fn run(node: SocketAddr, callers: u32, lasts: Duration) -> anyhow::Result<[f64; 3]> {
     static NEXT: AtomicU64 = AtomicU64::new(0);
@@ -22,7 +23,7 @@ pub(crate) async fn run(node: SocketAddr, callers: u32, lasts: Duration) -> anyh
                 let id = NEXT.fetch_add(1, Ordering::Relaxed);
                 let started = Instant::now();
                 let url = format!("http://{node}/api/workflows/w{id}?code=steps5&wait_ms=60000");
-                let (status, body) = ask(&client, "PUT", url, "").await?;
+                let (status, body) = send_request(&client, "PUT", url, "").await?;
                 let text = String::from_utf8_lossy(&body);
                 ensure!(status.is_success() && text.contains(r#""status":"completed""#), "w{id}: {status} {text}");
                 took.push(started.elapsed());

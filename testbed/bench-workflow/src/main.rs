@@ -1,7 +1,8 @@
 //! Measures workflows of five steps that do nothing, started over HTTP and waited for.
 //!
-//! One process is a node with a disk log; callers are tasks of this process, each with a connection of its own. A request starts a
-//! workflow and is answered when it has ended, so every figure is of whole workflows. Each round starts the node anew.
+//! One process is a node with a disk log; callers are tasks of this process, each with a connection of its own. A
+//! request starts a workflow and is answered when it has ended, so every result covers whole workflows. Each round
+//! starts the node anew.
 //!
 //! `kills` and `scale` show what three nodes do when one of them is killed, and with very many workflows.
 
@@ -23,27 +24,27 @@ use comfy_table::{CellAlignment, Table, presets};
 use nodes::{Nodes, Signal};
 use tokio::runtime::Builder;
 
-/// As the nodes of the binary `tiebeam` have it.
+/// The same allocator as in the `tiebeam` binary.
 #[global_allocator]
 static ALLOCATOR: mimalloc::MiMalloc = mimalloc::MiMalloc;
 
 #[derive(Debug, Parser)]
 #[command(about = "Measure workflows of five steps that are started over HTTP")]
 struct Options {
-    /// How often each measurement is taken; its median counts.
+    /// How often each measurement is taken; the median is reported.
     #[arg(long, default_value_t = 5, value_parser = clap::value_parser!(u32).range(1..))]
     rounds: u32,
-    /// How long each measurement lasts; the file for comparison is left alone unless this is 3,000.
-    #[arg(long, default_value_t = LASTS_MS, value_name = "MILLISECONDS")]
+    /// How long each measurement lasts; the results file is written only if this is 3,000.
+    #[arg(long, default_value_t = DURATION_MS, value_name = "MILLISECONDS")]
     lasts: u64,
-    /// Be the node, with this configuration, until SIGTERM.
+    /// Run as the node, with this configuration, until SIGTERM.
     #[arg(long, hide = true, value_name = "FILE")]
     node: Option<PathBuf>,
     #[command(subcommand)]
     show: Option<Show>,
 }
 
-/// What three nodes do besides.
+/// Further scenarios, on three nodes.
 #[derive(Clone, Copy, Debug, Subcommand)]
 enum Show {
     /// Kill the node that runs most workflows, again and again, under load.
@@ -60,25 +61,25 @@ enum Show {
         /// Workflows that wait at the same time.
         #[arg(long, default_value_t = 1_000_000, value_parser = clap::value_parser!(u64).range(1..=1_500_000))]
         waiting: u64,
-        /// After how many seconds those that wait go on; by then all must have been started.
+        /// After how many seconds the waiting workflows wake up; by then all must have been started.
         #[arg(long, default_value_t = 600, value_name = "SECONDS")]
         start_within: u64,
     },
 }
 
-/// How many callers there are at once. The names of rows are fixed, so that figures can be followed over time.
+/// How many callers there are at once. The names of rows are fixed, so that results can be tracked over time.
 const CALLERS: [u32; 3] = [1, 32, 256];
 
-/// Workflows per second of Restate 1.7.12 with as many callers: one node, five journaled steps of a Rust handler, on a machine with two
-/// cores. Ours are to be three times as many.
+/// Workflows per second of Restate 1.7.12 with as many callers: one node, five journaled steps of a Rust handler, on a
+/// machine with two cores. Ours are to be three times as many.
 const RESTATE: [f64; 3] = [126.0, 683.0, 1_079.0];
 const RATIO_MIN: f64 = 3.0;
 
-/// Ends of the rows' names, their units, and where they get better.
-const FIGURES: [(&str, &str, Better); 3] =
+/// The suffixes of the rows' names, their units, and which direction is better.
+const METRICS: [(&str, &str, Better); 3] =
     [("", "workflows/s", Better::Higher), ("_p50", "ms", Better::Lower), ("_p99", "ms", Better::Lower)];
 
-const LASTS_MS: u64 = 3_000;
+const DURATION_MS: u64 = 3_000;
 
 /// Worker threads of each process.
 const WORKERS: usize = 1;
@@ -106,7 +107,7 @@ fn main() -> anyhow::Result<()> {
         columns: vec![("tiebeam".to_owned(), Samples::default())],
     };
     let mut rows: Vec<Row> =
-        CALLERS.into_iter().flat_map(|callers| FIGURES.into_iter().map(move |figure| row(callers, figure))).collect();
+        CALLERS.into_iter().flat_map(|callers| METRICS.into_iter().map(move |metric| row(callers, metric))).collect();
     for round in 1..=options.rounds {
         eprintln!("round {round}/{}", options.rounds);
         runtime.block_on(measure(&folder, Duration::from_millis(options.lasts), &mut rows))?;
@@ -117,19 +118,19 @@ fn main() -> anyhow::Result<()> {
         options.lasts, options.rounds
     );
     println!("{}\n{}\n\n{}", bench::table(&rows), bench::notes(&rows, &common), targets(&rows));
-    if options.lasts == LASTS_MS {
-        let path = bench::write("workflow.json", &rows, &common).context("cannot write the figures")?;
+    if options.lasts == DURATION_MS {
+        let path = bench::write("workflow.json", &rows, &common).context("cannot write the results")?;
         println!("written to {}", path.display());
     }
     Ok(())
 }
 
-/// What was measured beside what is wanted.
+/// Returns a table of the results beside their targets.
 fn targets(rows: &[Row]) -> Table {
     let mut table = Table::new();
     let header = ["callers", "workflows/s", "target", "Restate 1.7.12", "times Restate", "reached"];
     table.load_preset(presets::ASCII_MARKDOWN).set_header(header);
-    for ((callers, restate), rows) in CALLERS.into_iter().zip(RESTATE).zip(rows.chunks(FIGURES.len())) {
+    for ((callers, restate), rows) in CALLERS.into_iter().zip(RESTATE).zip(rows.chunks(METRICS.len())) {
         let ours = rows.first().and_then(|row| row.of("tiebeam")).unwrap_or_default();
         let reached = if ours >= restate * RATIO_MIN { "yes" } else { "no" };
         let numbers = [ours, restate * RATIO_MIN, restate].map(|number| format!("{number:.0}"));
@@ -148,12 +149,12 @@ async fn measure(folder: &Path, lasts: Duration, rows: &mut [Row]) -> anyhow::Re
     nodes.start_all()?;
     let node = nodes.page(0);
     http::until_ready(node).await?;
-    for (callers, rows) in CALLERS.into_iter().zip(rows.chunks_mut(FIGURES.len())) {
+    for (callers, rows) in CALLERS.into_iter().zip(rows.chunks_mut(METRICS.len())) {
         load::run(node, callers, lasts / 5).await?;
-        let figures = load::run(node, callers, lasts).await?;
-        for (row, figure) in rows.iter_mut().zip(figures) {
-            eprintln!("  {} {figure:.2} {}", row.name, row.unit);
-            row.columns.iter_mut().for_each(|(_, samples)| samples.push(figure));
+        let results = load::run(node, callers, lasts).await?;
+        for (row, metric) in rows.iter_mut().zip(results) {
+            eprintln!("  {} {metric:.2} {}", row.name, row.unit);
+            row.columns.iter_mut().for_each(|(_, samples)| samples.push(metric));
         }
     }
     nodes.end(0, Signal::SIGTERM).await.map(drop)

@@ -1,4 +1,5 @@
-//! The HTTP endpoint that workflows call. It has each effect once per idempotency key, and knows when it was called last.
+//! The HTTP endpoint that workflows call. It has each effect once per idempotency key, and knows when it was called
+//! last.
 
 #![expect(clippy::disallowed_methods, reason = "a measurement runs on real time")]
 
@@ -19,10 +20,10 @@ use tiebeam_node::workflow::limits::PARTITIONS;
 use tiebeam_node::workflow::partition_of;
 use tokio::net::TcpListener;
 
-/// How long each call takes, so that some are under way whenever a node is killed.
+/// How long each call takes, so that some are in flight whenever a node is killed.
 const WORK: Duration = Duration::from_millis(20);
 
-/// Counts what it is asked to do.
+/// Counts the requests that it receives.
 #[derive(Clone, Default)]
 pub(crate) struct Receiver(Arc<Mutex<State>>);
 
@@ -40,7 +41,7 @@ struct Pause {
     longest: Duration,
 }
 
-/// What the receiver was asked to do.
+/// A summary of the received requests.
 pub(crate) struct Effects {
     /// Steps that had an effect.
     pub(crate) steps: usize,
@@ -55,7 +56,7 @@ impl Receiver {
     pub(crate) async fn start() -> anyhow::Result<(Self, SocketAddr)> {
         let (receiver, listener) = (Self::default(), TcpListener::bind("127.0.0.1:0").await?);
         let address = listener.local_addr()?;
-        receiver.begin_pauses();
+        receiver.reset_pauses();
         let serves = receiver.clone();
         tokio::spawn(async move {
             // A connection that broke before it was accepted concerns its caller alone.
@@ -78,12 +79,12 @@ impl Receiver {
         // The input is the id as JSON.
         let body = request.into_body().collect().await.map(http_body_util::Collected::to_bytes).unwrap_or_default();
         let id = String::from_utf8_lossy(&body).trim_matches('"').to_owned();
-        self.note(id, step, key);
+        self.record(id, step, key);
         tokio::time::sleep(WORK).await;
         Ok(Response::new(Full::new(Bytes::from_static(b"true"))))
     }
 
-    fn note(&self, id: String, step: String, key: String) {
+    fn record(&self, id: String, step: String, key: String) {
         let mut state = self.state();
         let partition = partition_of(&id) as usize;
         *state.requests.entry((id, step)).or_default().entry(key).or_default() += 1;
@@ -94,7 +95,7 @@ impl Receiver {
     }
 
     /// Forgets all pauses before now.
-    pub(crate) fn begin_pauses(&self) {
+    pub(crate) fn reset_pauses(&self) {
         self.state().pauses = vec![Pause { last: Instant::now(), longest: Duration::ZERO }; PARTITIONS as usize];
     }
 

@@ -23,7 +23,7 @@ pub(crate) const STEP: Duration = Duration::from_secs(30);
 const STARTED_AT_ONCE: u64 = 16 * 1024;
 
 /// How long it may take until all workflows have ended after they could.
-const PATIENCE: Duration = Duration::from_secs(1_200);
+const WAIT_TIMEOUT: Duration = Duration::from_secs(1_200);
 
 /// Memory of the nodes at some time.
 struct Phase {
@@ -38,48 +38,48 @@ pub(crate) async fn show(folder: &Path, running: u64, waiting: u64, start_within
     for i in 0..CORES {
         until_ready(nodes.page(i)).await?;
     }
-    let here = nodes::start(&nodes.observer(), Vec::new()).await?;
-    let workflows = here.handle().workflows().clone();
+    let local_node = nodes::start(&nodes.observer(), Vec::new()).await?;
+    let workflows = local_node.handle().workflows().clone();
     let mut phases = Vec::new();
-    let mut note = |nodes: &Nodes, what: String, began: Instant| -> anyhow::Result<()> {
+    let mut record = |nodes: &Nodes, what: String, began: Instant| -> anyhow::Result<()> {
         let megabytes = (0..CORES).map(|i| resident(nodes.process(i)?)).collect::<anyhow::Result<Vec<_>>>()?;
         eprintln!("{what}: {:.1} s, {megabytes:?} MB", began.elapsed().as_secs_f64());
         phases.push(Phase { what, took: began.elapsed(), megabytes });
         Ok(())
     };
-    note(&nodes, "no workflows".to_owned(), Instant::now())?;
+    record(&nodes, "no workflows".to_owned(), Instant::now())?;
 
     let began = Instant::now();
     start(&workflows, "running", "r", running, Vec::new).await?;
-    note(&nodes, format!("{running} started, each with a step of {} s", STEP.as_secs()), began)?;
+    record(&nodes, format!("{running} started, each with a step of {} s", STEP.as_secs()), began)?;
     tokio::time::sleep(STEP / 2).await;
-    note(&nodes, format!("{running} run"), began)?;
+    record(&nodes, format!("{running} run"), began)?;
     until_completed(&workflows, running).await?;
-    note(&nodes, format!("{running} have ended"), began)?;
+    record(&nodes, format!("{running} have ended"), began)?;
 
     let began = Instant::now();
     let left_ms = || u64::try_from(start_within.saturating_sub(began.elapsed()).as_millis()).unwrap_or(u64::MAX);
     start(&workflows, "waiting", "w", waiting, || left_ms().to_le_bytes().to_vec()).await?;
-    note(&nodes, format!("{waiting} started, which wait for a time"), began)?;
+    record(&nodes, format!("{waiting} started, which wait for a time"), began)?;
     for last in waiting.saturating_sub(100)..waiting {
         until_asleep(&workflows, &format!("w{last}")).await?;
     }
     let missed = "the first workflows woke before the last one slept; use a larger --start-within";
     ensure!(began.elapsed() < start_within, missed);
-    note(&nodes, format!("{waiting} wait"), began)?;
+    record(&nodes, format!("{waiting} wait"), began)?;
 
     let restart = Instant::now();
     nodes.end(CORES - 1, Signal::SIGKILL).await?;
     nodes.start(CORES - 1)?;
     until_ready(nodes.page(CORES - 1)).await?;
-    note(&nodes, format!("{} was killed and is ready again", nodes.name(CORES - 1)), restart)?;
+    record(&nodes, format!("{} was killed and is ready again", nodes.name(CORES - 1)), restart)?;
     ensure!(began.elapsed() < start_within, missed);
 
     tokio::time::sleep(start_within.saturating_sub(began.elapsed())).await;
     let woken = Instant::now();
     let counts = until_completed(&workflows, running + waiting).await?;
-    note(&nodes, format!("{waiting} woke at the same time and have ended"), woken)?;
-    here.stop().await;
+    record(&nodes, format!("{waiting} woke at the same time and have ended"), woken)?;
+    local_node.stop().await;
     println!("{}", table(&phases));
     println!(
         "started {}, completed {}, failed {}, stuck {}",
@@ -117,7 +117,8 @@ fn table(phases: &[Phase]) -> Table {
 /// Resident memory of a process in megabytes.
 fn resident(process: u32) -> anyhow::Result<u64> {
     let status = fs::read_to_string(format!("/proc/{process}/status"))?;
-    let line = status.lines().find_map(|line| line.strip_prefix("VmRSS:")).context("the system tells no VmRSS")?;
+    let line =
+        status.lines().find_map(|line| line.strip_prefix("VmRSS:")).context("the process status has no VmRSS")?;
     let kilobytes: u64 = line.trim().trim_end_matches(" kB").parse()?;
     Ok(kilobytes * 1_024 / 1_000_000)
 }
@@ -164,8 +165,8 @@ async fn until_completed(workflows: &Workflows, count: u64) -> anyhow::Result<Co
             return Ok(counts);
         }
         ensure!(
-            began.elapsed() < PATIENCE,
-            "after {PATIENCE:?}, only {} of {count} have ended: {counts:?}",
+            began.elapsed() < WAIT_TIMEOUT,
+            "after {WAIT_TIMEOUT:?}, only {} of {count} have ended: {counts:?}",
             counts.completed
         );
         tokio::time::sleep(Duration::from_millis(200)).await;

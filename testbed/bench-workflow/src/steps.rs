@@ -39,7 +39,7 @@ async fn steps5(wf: Wf) -> Result<Bytes, WorkflowError> {
     Ok(Bytes::new())
 }
 
-/// Is at work for a while.
+/// Runs one long step.
 #[expect(clippy::disallowed_methods, reason = "a measurement runs on real time")]
 async fn running(wf: Wf) -> Result<Bytes, WorkflowError> {
     let retry = Retry { attempt_timeout: STEP * 2, ..Retry::default() };
@@ -51,10 +51,10 @@ async fn running(wf: Wf) -> Result<Bytes, WorkflowError> {
     Ok(Bytes::new())
 }
 
-/// Waits for as many milliseconds as the input says.
+/// Waits for as many milliseconds as the input specifies.
 async fn waiting(wf: Wf, input: Bytes) -> Result<Bytes, WorkflowError> {
     let millis = input.first_chunk().copied().map(u64::from_le_bytes);
-    let millis = millis.ok_or_else(|| WorkflowError::abort("the input is no number of milliseconds"))?;
+    let millis = millis.ok_or_else(|| WorkflowError::abort("the input is not a number of milliseconds"))?;
     wf.sleep(Duration::from_millis(millis)).await;
     Ok(Bytes::new())
 }

@@ -1,7 +1,8 @@
-//! What all benchmarks share: measurements in rounds, a table for people, and a file that figures are followed with.
+//! Shared parts of all benchmarks: measurements in rounds, a table for people, and a results file for tracking over
+//! time.
 //!
-//! A row is one thing that is measured, with a column for each who is measured; the first is ours. Rounds take each row of
-//! each column in turn, so that a machine that slows down slows all of them; what counts is the median.
+//! A row is one thing that is measured, with a column for each implementation; the first is ours. Rounds take each row
+//! of each column in turn, so that a machine that slows down slows all of them; the median is reported.
 
 use std::collections::BTreeMap;
 use std::fs;
@@ -12,22 +13,22 @@ use anyhow::{Context, ensure};
 use comfy_table::{CellAlignment, Table, presets};
 use serde::Serialize;
 
-/// What was measured of one thing.
+/// The results of one scenario.
 #[derive(Debug)]
 pub struct Row {
-    /// Fixed, so that figures can be followed over time.
+    /// Fixed, so that results can be tracked over time.
     pub name: String,
-    /// Of all its figures.
+    /// The unit of its values.
     pub unit: &'static str,
-    /// In which direction they get better.
+    /// Which direction is better.
     pub better: Better,
-    /// What a reader must know to compare them, if it is not the same for all rows.
+    /// The conditions that are specific to this row.
     pub condition: Option<&'static str>,
-    /// Who was measured, ours first, and what was found.
+    /// The name and the samples of each implementation, ours first.
     pub columns: Vec<(String, Samples)>,
 }
 
-/// In which direction figures get better.
+/// Whether lower or higher values are better.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize)]
 #[serde(rename_all = "lowercase")]
 pub enum Better {
@@ -70,7 +71,7 @@ impl Samples {
 }
 
 impl Row {
-    /// Says what was measured of one column; none if it has no such column.
+    /// Returns the median of a column; none if there is no such column.
     #[must_use]
     pub fn of(&self, who: &str) -> Option<f64> {
         self.columns.iter().find(|(name, _)| name == who).map(|(_, samples)| samples.median())
@@ -84,7 +85,7 @@ impl Row {
 /// Takes all measurements: `measure` is given the names of row and column.
 ///
 /// # Errors
-/// The first of `measure`.
+/// Returns the first error of `measure`.
 pub fn run(
     rows: &mut [Row],
     rounds: u32,
@@ -136,31 +137,32 @@ pub fn table(rows: &[Row]) -> Table {
     table
 }
 
-/// Says what all figures were measured under, and below that what is special about a row.
+/// Returns the common conditions, followed by those that are specific to a row.
 #[must_use]
 pub fn notes(rows: &[Row], common: &str) -> String {
     let special = rows.iter().filter_map(|row| Some(format!("\n- {}: {}", row.name, row.condition?)));
     common.to_owned() + &special.collect::<String>()
 }
 
-/// Writes the figures to `bench/FILE` in cargo's target folder, in the form that all benchmarks share; returns the path.
+/// Writes the results to `bench/FILE` in cargo's target folder, in the form that all benchmarks share; returns the
+/// path.
 ///
 /// # Errors
-/// As the system reports them.
+/// Returns errors of the operating system.
 pub fn write(file: &str, rows: &[Row], common: &str) -> anyhow::Result<PathBuf> {
-    let figures: Vec<_> = rows.iter().filter_map(|row| figure(row, common)).collect();
+    let entries: Vec<_> = rows.iter().filter_map(|row| result_entry(row, common)).collect();
     let repository = Path::new(env!("CARGO_MANIFEST_DIR")).join("../..");
     let target = std::env::var_os("CARGO_TARGET_DIR").map_or_else(|| repository.join("target"), PathBuf::from);
     let folder = target.join("bench");
     fs::create_dir_all(&folder)?;
     let path = folder.join(file);
-    fs::write(&path, serde_json::to_string_pretty(&figures)? + "\n")?;
+    fs::write(&path, serde_json::to_string_pretty(&entries)? + "\n")?;
     Ok(path)
 }
 
 /// One row of the file.
 #[derive(Debug, Serialize)]
-struct Figure<'a> {
+struct ResultEntry<'a> {
     name: &'a str,
     value: f64,
     unit: &'static str,
@@ -169,9 +171,9 @@ struct Figure<'a> {
     peers: BTreeMap<&'a str, f64>,
 }
 
-fn figure<'a>(row: &'a Row, common: &str) -> Option<Figure<'a>> {
+fn result_entry<'a>(row: &'a Row, common: &str) -> Option<ResultEntry<'a>> {
     let peers = row.columns.iter().skip(1);
-    Some(Figure {
+    Some(ResultEntry {
         name: &row.name,
         value: rounded(row.ours()?.median()),
         unit: row.unit,

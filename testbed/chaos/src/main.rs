@@ -1,8 +1,9 @@
 //! Injects faults into the testbed's nodes under load, and checks what clients saw.
 //!
-//! The faults and their times follow from a seed; `scripts/partition.sh` makes and undoes them. Each [`Workload`] uses one service of the
-//! cluster as its users would, and records a history. Its clients run in this process and reach every node all the time. In the end a
-//! checker for each workload compares its history with what the service guarantees.
+//! The faults and their times follow from a seed; `scripts/partition.sh` makes and undoes them. Each [`Workload`] uses
+//! one service of the cluster as its users would, and records a history. Its clients run in this process and reach
+//! every node all the time. In the end a checker for each workload compares its history with what the service
+//! guarantees.
 //!
 //! A directory for each seed has the histories and the report. `chaos --check DIR` checks them again.
 
@@ -26,7 +27,7 @@ use clap::{Parser, Subcommand, ValueEnum};
 use crate::report::Run;
 use crate::schedule::Nodes;
 use crate::testbed::Testbed;
-use crate::workload::{Findings, HOSTS, Rated, Setup, Workload};
+use crate::workload::{Findings, HOSTS, RatedWorkload, Setup, Workload};
 
 /// How long the load goes on after the last fault. By its end every service must be back.
 const RECOVERY: Duration = Duration::from_secs(30);
@@ -34,7 +35,7 @@ const RECOVERY: Duration = Duration::from_secs(30);
 #[derive(Debug, Parser)]
 #[command(about = "Inject faults into the testbed under load, and check what clients saw")]
 struct Options {
-    /// What the faults, their times and the clients' choices are drawn from.
+    /// The seed for the faults, their times and the clients' choices.
     #[arg(long, default_value_t = 1)]
     seed: u64,
     /// For how long there are faults.
@@ -45,7 +46,7 @@ struct Options {
     only: Option<schedule::Kind>,
     /// Run only these workloads, with so many operations a second: keys=100,topics. Default: all.
     #[arg(long, value_name = "NAME[=RATE]", value_delimiter = ',')]
-    load: Vec<Rated>,
+    load: Vec<RatedWorkload>,
     /// Where the histories and the report go.
     #[arg(long, default_value = "target/chaos")]
     dir: PathBuf,
@@ -90,12 +91,13 @@ async fn run(options: &Options, dir: &Path) -> anyhow::Result<()> {
     let testbed = Arc::new(Testbed::find().await?);
     std::fs::create_dir_all(dir).with_context(|| format!("directory {} can't be made", dir.display()))?;
     for file in Workload::value_variants().iter().map(|workload| history(dir, *workload)).chain([dir.join(RUN_FILE)]) {
-        // Of an earlier run, which may have had more workloads. An error means that there is no such file.
+        // Remove the files of an earlier run, which may have had more workloads. An error means that there is no such
+        // file.
         let _ = std::fs::remove_file(file);
     }
     let mut loads = Vec::new();
-    let workloads = if options.load.is_empty() { Rated::all() } else { options.load.clone() };
-    for Rated { workload, rate } in workloads {
+    let workloads = if options.load.is_empty() { RatedWorkload::all() } else { options.load.clone() };
+    for RatedWorkload { workload, rate } in workloads {
         let (testbed, history) = (Arc::clone(&testbed), history(dir, workload));
         loads.push((workload, workload.start(Setup { testbed, seed: options.seed, rate, history }).await?));
     }
@@ -126,11 +128,11 @@ async fn inject(testbed: &Testbed, schedule: &[schedule::Fault], run: &mut Run) 
     for fault in schedule {
         tokio::time::sleep_until(began + fault.at).await;
         let from = clock::now();
-        let told = testbed.break_by(&fault.command).await?;
+        let output = testbed.inject_fault(&fault.command).await?;
         println!(
             "{:>4} s  {}",
             fault.at.as_secs(),
-            told.lines().next().unwrap_or_default().split(';').next().unwrap_or_default()
+            output.lines().next().unwrap_or_default().split(';').next().unwrap_or_default()
         );
         tokio::time::sleep_until(began + fault.at + fault.lasts).await;
         testbed.heal().await?;

@@ -1,4 +1,4 @@
-//! The page that shows a run: what each workload found, and when it stood still beside the faults.
+//! The page that shows a run: what each workload found, and its pauses beside the faults.
 
 use std::collections::BTreeMap;
 use std::fmt::Write as _;
@@ -10,7 +10,7 @@ use crate::workload::Findings;
 
 /// Shorter pauses are not drawn.
 const PAUSE_MIN: u64 = NANOS_PER_S;
-/// Violations that are listed for each workload. The first ones tell most.
+/// Violations that are listed for each workload. The first ones are the most informative.
 const VIOLATIONS_MAX: usize = 20;
 
 /// When a run had load and faults.
@@ -190,7 +190,8 @@ fn listed(findings: &Findings) -> Vec<String> {
     violations.iter().take(VIOLATIONS_MAX).cloned().chain(more).collect()
 }
 
-/// The times between `from` and `to` in which nothing was done, between each two times and at both ends. `times` are in order.
+/// The times between `from` and `to` in which nothing was done, between each two times and at both ends. `times` are in
+/// order.
 fn pauses(times: &[u64], from: u64, to: u64) -> Vec<(u64, u64)> {
     let within = times.iter().copied().filter(|at| (from..=to).contains(at));
     let mut last = from;
@@ -232,13 +233,13 @@ mod tests {
     }
 
     #[test]
-    fn pauses_count_the_ends() {
+    fn pauses_include_those_at_the_start_and_the_end() {
         assert_eq!(pauses(&[], 5, 9), [(5, 9)]);
         assert_eq!(pauses(&[1, 6, 7, 20], 5, 15), [(5, 6), (6, 7), (7, 15)]);
     }
 
     #[test]
-    fn service_that_stays_away_after_the_last_fault_is_found() {
+    fn service_that_does_not_recover_after_the_last_fault_is_reported() {
         let check = |name, times| {
             let mut findings = findings(times, &[]);
             run().check_recovery(name, &mut findings);

@@ -36,7 +36,7 @@ pub(crate) struct Fault {
     /// When it begins, after the beginning of the run.
     pub(crate) at: Duration,
     pub(crate) lasts: Duration,
-    /// What `scripts/partition.sh` is told.
+    /// The arguments for `scripts/partition.sh`.
     pub(crate) command: Vec<String>,
 }
 
@@ -78,7 +78,7 @@ fn command(kind: Kind, nodes: &Nodes, random: &mut fastrand::Rng) -> Vec<String>
                 sides[usize::from(random.bool())].push(node.clone());
             }
             if let Some(empty) = sides.iter().position(Vec::is_empty) {
-                let moved = sides[1 - empty].pop().expect("somebody is on one side");
+                let moved = sides[1 - empty].pop().expect("one side has nodes");
                 sides[empty].push(moved);
             }
             texts(&["split", &sides[0].join(","), "/", &sides[1].join(",")])

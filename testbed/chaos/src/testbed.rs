@@ -60,7 +60,7 @@ impl Testbed {
         self.gateway
     }
 
-    /// A client that connects to core node `first` first, counted around, and to the others when that one is away.
+    /// A client that connects to core node `first` first, modulo their number, and to the others when that one is down.
     pub(crate) fn client(&self, first: u64) -> anyhow::Result<Client> {
         let mut addresses = self.addresses.clone();
         let first = usize::try_from(first)? % addresses.len();
@@ -68,24 +68,24 @@ impl Testbed {
         Ok(Client::new(self.credentials.clone(), self.cookie.clone(), addresses)?)
     }
 
-    /// Runs `scripts/partition.sh` with a command; returns what it said.
-    pub(crate) async fn break_by(&self, command: &[String]) -> anyhow::Result<String> {
+    /// Runs `scripts/partition.sh` with a command; returns its output.
+    pub(crate) async fn inject_fault(&self, command: &[String]) -> anyhow::Result<String> {
         let command = command.iter().map(String::as_str);
         let arguments: Vec<&str> = ["--project", PROJECT].into_iter().chain(command).collect();
         output(&self.scripts.join("partition.sh"), &arguments).await
     }
 
     pub(crate) async fn heal(&self) -> anyhow::Result<()> {
-        self.break_by(&["heal".to_owned()]).await.map(drop)
+        self.inject_fault(&["heal".to_owned()]).await.map(drop)
     }
 
     /// Adds a node that runs `program`, a static binary, in place of tiebeam. Returns when it is ready.
     pub(crate) async fn add(&self, id: u64, name: &str, program: &Path) -> anyhow::Result<()> {
-        let program = program.to_str().context("the path of this program is no text")?;
+        let program = program.to_str().context("the path of this program is not UTF-8")?;
         self.manage(&["add", &format!("{id}={name}"), program]).await
     }
 
-    /// Stops nodes in order. Their data stays.
+    /// Stops nodes gracefully. Their data stays.
     pub(crate) async fn stop(&self, names: &[&str]) -> anyhow::Result<()> {
         self.manage(&[&["compose", "stop"], names].concat()).await
     }

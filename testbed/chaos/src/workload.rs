@@ -1,7 +1,7 @@
 //! The workloads of a run. Each puts load on one service of the cluster, records a history, and has a checker for it.
 //!
-//! To add a service, write a module with a [`Load`] and a pure function from its history to [`Findings`], and add a variant to
-//! [`Workload`].
+//! To add a service, write a module with a [`Load`] and a pure function from its history to [`Findings`], and add a
+//! variant to [`Workload`].
 
 mod actors;
 mod keys;
@@ -32,7 +32,7 @@ pub(crate) enum Workload {
 
 /// A workload with its operations a second, as text `NAME` or `NAME=RATE`.
 #[derive(Clone, Copy, Debug, PartialEq)]
-pub(crate) struct Rated {
+pub(crate) struct RatedWorkload {
     pub(crate) workload: Workload,
     pub(crate) rate: f64,
 }
@@ -58,7 +58,8 @@ pub(crate) trait Load: Send {
 pub(crate) struct Findings {
     /// What was checked, in numbers.
     pub(crate) summary: String,
-    /// When the service did something. There is a list for each part that can stand still while others go on, such as a partition.
+    /// When the service did something. There is a list for each part that can stand still while others go on, such as a
+    /// partition.
     pub(crate) progress: Vec<Vec<u64>>,
     /// Guarantees that were broken, each as a sentence.
     pub(crate) violations: Vec<String>,
@@ -103,13 +104,13 @@ impl Workload {
     }
 }
 
-impl Rated {
+impl RatedWorkload {
     pub(crate) fn all() -> Vec<Self> {
         Workload::value_variants().iter().map(|one| Self { workload: *one, rate: one.rate_default() }).collect()
     }
 }
 
-impl FromStr for Rated {
+impl FromStr for RatedWorkload {
     type Err = anyhow::Error;
 
     fn from_str(text: &str) -> anyhow::Result<Self> {
@@ -140,11 +141,11 @@ mod tests {
 
     #[test]
     fn workload_is_read_with_and_without_a_rate() {
-        let keys: Rated = "keys=2.5".parse().expect("it has both parts");
-        assert_eq!(keys, Rated { workload: Workload::Keys, rate: 2.5 });
-        assert_eq!("actors".parse::<Rated>().expect("the rate has a default").rate, 50.0);
+        let keys: RatedWorkload = "keys=2.5".parse().expect("it has both parts");
+        assert_eq!(keys, RatedWorkload { workload: Workload::Keys, rate: 2.5 });
+        assert_eq!("actors".parse::<RatedWorkload>().expect("the rate has a default").rate, 50.0);
         for text in ["key", "keys=", "keys=0", "keys=-1", "keys=NaN", "keys=inf"] {
-            assert!(text.parse::<Rated>().is_err(), "{text}");
+            assert!(text.parse::<RatedWorkload>().is_err(), "{text}");
         }
     }
 }

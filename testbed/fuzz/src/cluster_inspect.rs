@@ -1,4 +1,4 @@
-//! A question about the actors of a node.
+//! A request to inspect the actors of a node.
 #![no_main]
 
 libfuzzer_sys::fuzz_target!(|bytes: &[u8]| tiebeam_cluster::testkit::decode_inspect(bytes));

@@ -1,4 +1,4 @@
-//! What a state may compute: a path, an intrinsic function, an expression in JSONata.
+//! The expressions of a state: a path, an intrinsic function, an expression in JSONata.
 #![no_main]
 
 use tiebeam_states::intrinsic::Call;

@@ -1,6 +1,7 @@
-//! A write-ahead log that somebody wrote into: what is there is read, or opening fails, and nothing else happens.
+//! A corrupted write-ahead log: it is either read or fails to open, and never panics.
 //!
-//! The first bytes say where in a sound segment the rest is put; beyond its end, or in its place, is possible, too.
+//! The first two bytes are the offset in a valid segment at which the rest is written. The rest may also extend the
+//! segment, or replace it.
 #![no_main]
 
 use std::sync::{Arc, LazyLock, mpsc};

@@ -1,4 +1,4 @@
-//! Batches of records, one behind the other. The checksum is mended, or nothing would come past it.
+//! Batches of records, one behind the other. The checksum is recomputed, since no input would pass it otherwise.
 #![no_main]
 
 use bytes::Bytes;

@@ -1,16 +1,18 @@
-//! Makes trouble for the nodes that keep keys while callers read and write, and checks that what they saw has one order.
+//! Injects faults into the key store's nodes while callers read and write, and checks that their histories are
+//! linearizable.
 //!
-//! Three core nodes run as processes; callers are tasks of this one, an edge node beside them. Nodes are killed, stopped for a
-//! while, cut off from each other, one way or both, lose their disk or find it busy, so that leaders change and the majority is
-//! away now and then. Each key is used for ten seconds; half a minute later its history is checked.
+//! Three core nodes run as processes; callers are tasks of this one, an edge node beside them. Nodes are killed,
+//! stopped for a while, cut off from each other, one way or both, lose their disk or find it busy, so that leaders
+//! change and the majority is away now and then. Each key is used for ten seconds; half a minute later its history is
+//! checked.
 //!
-//! All of it runs in a network namespace of its own, where nobody else is cut off. That takes root, and Linux.
+//! All of it runs in a network namespace of its own, so that no other process is cut off. That takes root, and Linux.
 
 #![expect(clippy::disallowed_methods, reason = "a test of real processes runs on real time")]
 
-mod book;
 mod callers;
-mod trouble;
+mod faults;
+mod recorder;
 
 use std::os::unix::process::CommandExt;
 use std::path::PathBuf;
@@ -22,15 +24,15 @@ use clap::Parser;
 use nodes::Nodes;
 use tokio::runtime::Builder;
 
-use book::Book;
+use recorder::Recorder;
 
 #[derive(Debug, Parser)]
-#[command(about = "Make trouble for the nodes that keep keys, and check what callers saw")]
+#[command(about = "Inject faults into the key store's nodes, and check what callers saw")]
 struct Options {
-    /// For how long there is trouble; half a minute of quiet follows.
+    /// For how long faults are injected; half a minute without faults follows.
     #[arg(long, default_value_t = 1, value_parser = clap::value_parser!(u64).range(1..))]
     minutes: u64,
-    /// What trouble and callers are drawn from. What meets what is the machine's doing all the same.
+    /// The seed for faults and callers. Their interleaving still depends on the machine's timing.
     #[arg(long, default_value_t = 1)]
     seed: u64,
     /// How many callers there are.
@@ -39,7 +41,7 @@ struct Options {
     /// Run here and make no namespace.
     #[arg(long, hide = true)]
     here: bool,
-    /// Be one of the nodes, with this configuration, until SIGTERM.
+    /// Run as one of the nodes, with this configuration, until SIGTERM.
     #[arg(long, hide = true, value_name = "FILE")]
     node: Option<PathBuf>,
 }
@@ -50,12 +52,12 @@ fn main() -> anyhow::Result<()> {
     match &options.node {
         Some(config) => runtime.block_on(nodes::be(config, Vec::new())),
         None if options.here => runtime.block_on(run(&options)),
-        None => apart(),
+        None => run_in_network_namespace(),
     }
 }
 
-/// Starts this program again where it has the network for itself.
-fn apart() -> anyhow::Result<()> {
+/// Starts this program again in a new network namespace.
+fn run_in_network_namespace() -> anyhow::Result<()> {
     let begin = "ip link set lo up && exec \"$0\" --here \"$@\"";
     let mut unshare = std::process::Command::new("unshare");
     unshare.args(["--net", "sh", "-c", begin]).arg(std::env::current_exe()?).args(std::env::args_os().skip(1));
@@ -67,33 +69,33 @@ async fn run(options: &Options) -> anyhow::Result<()> {
     let mut nodes = Nodes::lay_out(&std::env::temp_dir(), CORES, 0, "")?;
     nodes.start_all()?;
     let here = nodes::start(&nodes.observer(), Vec::new()).await?;
-    let book = Arc::new(Book::new());
+    let recorder = Arc::new(Recorder::new());
     let callers: Vec<_> = (0..options.callers)
         .map(|caller| {
-            let chance = fastrand::Rng::with_seed(options.seed << 8 | caller);
-            tokio::spawn(callers::call_on(here.handle().kv().clone(), Arc::clone(&book), chance))
+            let random = fastrand::Rng::with_seed(options.seed << 8 | caller);
+            tokio::spawn(callers::run_caller(here.handle().kv().clone(), Arc::clone(&recorder), random))
         })
         .collect();
-    let mut judge = tokio::task::spawn_blocking({
-        let book = Arc::clone(&book);
-        move || book.judge()
+    let mut checker = tokio::task::spawn_blocking({
+        let recorder = Arc::clone(&recorder);
+        move || recorder.check_until_closed()
     });
-    let told = tokio::select! {
-        told = trouble::make(&mut nodes, Duration::from_secs(60 * options.minutes)) => told?,
-        // Before the book is closed only a violation ends it.
-        verdict = &mut judge => return verdict?,
+    let fault_summary = tokio::select! {
+        fault_summary = faults::inject(&mut nodes, Duration::from_secs(60 * options.minutes)) => fault_summary?,
+        // Before the recorder is closed, the checker ends only on a violation.
+        verdict = &mut checker => return verdict?,
     };
-    let before = book.answered();
+    let before = recorder.answered();
     tokio::time::sleep(QUIET).await;
-    let in_quiet = book.answered() - before;
-    book.close();
+    let in_quiet = recorder.answered() - before;
+    recorder.close();
     for caller in callers {
         caller.await?;
     }
-    let verdict = judge.await?;
+    let verdict = checker.await?;
     here.stop().await;
-    println!("{told}; {}", book.summary());
-    ensure!(in_quiet > 0, "nobody was answered in the {} s after all nodes were back", QUIET.as_secs());
+    println!("{fault_summary}; {}", recorder.summary());
+    ensure!(in_quiet > 0, "no operation was answered in the {} s after all nodes were back", QUIET.as_secs());
     verdict?;
     println!("every key's history has an order that explains it");
     Ok(())

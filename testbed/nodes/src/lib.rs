@@ -1,7 +1,8 @@
-//! The nodes of a cluster as processes on loopback, for what measures a whole cluster.
+//! Runs the nodes of a cluster as processes on loopback, for benchmarks and tests of a whole cluster.
 //!
-//! Each is the program that uses this, started again with `--node FILE`, where it is to call [`be`]. One edge node more is
-//! laid out and not started: the program itself can [`start`] it, to look at the cluster from within.
+//! Each node is the calling program, started again with `--node FILE`, in which case it must call [`be`]. One more edge
+//! node is configured but not started: the program can [`start`] it in its own process, to observe the cluster from
+//! within.
 
 use std::fs;
 use std::net::{Ipv4Addr, SocketAddr, TcpListener, UdpSocket};
@@ -26,19 +27,19 @@ pub struct Nodes {
     folder: TempDir,
     cores: usize,
     quic: Vec<SocketAddr>,
-    pages: Vec<SocketAddr>,
+    http: Vec<SocketAddr>,
     children: Vec<Option<Child>>,
 }
 
-/// Starts a node in this process, as its configuration says.
+/// Starts a node in this process from a configuration file.
 ///
 /// # Errors
-/// As [`Config::load`] and [`Node::start`] say.
+/// Returns the errors of [`Config::load`] and [`Node::start`].
 pub async fn start(config: &Path, apps: Vec<Arc<dyn Application>>) -> anyhow::Result<Node> {
     Ok(Node::start(Config::load(config, None)?, apps).await?)
 }
 
-/// Is a node until SIGTERM, and then stops in order.
+/// Runs a node until SIGTERM, and then stops it gracefully.
 ///
 /// # Errors
 /// As [`start`].
@@ -51,11 +52,11 @@ pub async fn be(config: &Path, apps: Vec<Arc<dyn Application>>) -> anyhow::Resul
 }
 
 impl Nodes {
-    /// Makes certificates and configurations of cores, of edges, and of the observer, in a new folder in `parent`. Those of the
-    /// processes end with `sections`.
+    /// Makes certificates and configurations of cores, of edges, and of the observer, in a new folder in `parent`.
+    /// Those of the processes end with `sections`.
     ///
     /// # Errors
-    /// As the system reports them.
+    /// Returns errors of the operating system.
     pub fn lay_out(parent: &Path, cores: usize, edges: usize, sections: &str) -> anyhow::Result<Self> {
         let count = cores + edges;
         let folder = TempDir::new_in(parent)?;
@@ -64,9 +65,9 @@ impl Nodes {
         let sockets: Vec<_> = (0..=count).map(|_| UdpSocket::bind(LOOPBACK)).collect::<Result<_, _>>()?;
         let listeners: Vec<_> = (0..=count).map(|_| TcpListener::bind(LOOPBACK)).collect::<Result<_, _>>()?;
         let quic: Vec<_> = sockets.iter().map(UdpSocket::local_addr).collect::<Result<_, _>>()?;
-        let pages: Vec<_> = listeners.iter().map(TcpListener::local_addr).collect::<Result<_, _>>()?;
-        let seats: Vec<_> = (0..cores).map(|i| format!("{} = \"{}\"", i + 1, quic[i])).collect();
-        let seats = seats.join(", ");
+        let http: Vec<_> = listeners.iter().map(TcpListener::local_addr).collect::<Result<_, _>>()?;
+        let core_entries: Vec<_> = (0..cores).map(|i| format!("{} = \"{}\"", i + 1, quic[i])).collect();
+        let core_entries = core_entries.join(", ");
         for i in 0..=count {
             let (node, name) = (NodeId(i as u64 + 1), name(cores, i));
             let role = if i < cores { Role::Core } else { Role::Edge };
@@ -77,15 +78,15 @@ impl Nodes {
                 "[node]\nid = {}\nname = \"{name}\"\nrole = \"{role}\"\ndir = \"{root}/{name}\"\n\n\
                  [listen]\nquic = \"{}\"\nhttp = \"{}\"\n\n\
                  [tls]\nca = \"{root}/ca/ca.pem\"\ncert = \"{root}/certs/{name}.pem\"\nkey = \"{root}/certs/{name}.key\"\n\n\
-                 [cluster]\nname = \"{CLUSTER}\"\ncookie = \"a secret of the testbed\"\ncores = {{ {seats} }}\n\n{}",
+                 [cluster]\nname = \"{CLUSTER}\"\ncookie = \"a secret of the testbed\"\ncores = {{ {core_entries} }}\n\n{}",
                 node.0,
                 quic[i],
-                pages[i],
+                http[i],
                 if i < count { sections } else { "" },
             );
             fs::write(folder.path().join(format!("{name}.toml")), text)?;
         }
-        Ok(Self { folder, cores, quic, pages, children: (0..count).map(|_| None).collect() })
+        Ok(Self { folder, cores, quic, http, children: (0..count).map(|_| None).collect() })
     }
 
     /// How many processes there are.
@@ -94,7 +95,7 @@ impl Nodes {
         self.children.len()
     }
 
-    /// The configuration of the node that this process can be.
+    /// Returns the configuration file of the observer, the edge node that this process can run.
     #[must_use]
     pub fn observer(&self) -> PathBuf {
         self.config(self.children.len())
@@ -109,7 +110,7 @@ impl Nodes {
     /// Where node `i` serves HTTP.
     #[must_use]
     pub fn page(&self, i: usize) -> SocketAddr {
-        self.pages[i]
+        self.http[i]
     }
 
     /// Where node `i` is reached by the others; the last is the observer's.
@@ -124,7 +125,7 @@ impl Nodes {
         self.folder.path().join(self.name(i))
     }
 
-    /// The configuration of node `i`, with which this process can be it.
+    /// Returns the configuration file of node `i`, with which this process can run that node.
     #[must_use]
     pub fn config(&self, i: usize) -> PathBuf {
         self.folder.path().join(format!("{}.toml", self.name(i)))
@@ -133,7 +134,7 @@ impl Nodes {
     /// Starts all processes.
     ///
     /// # Errors
-    /// As the system reports them.
+    /// Returns errors of the operating system.
     pub fn start_all(&mut self) -> anyhow::Result<()> {
         (0..self.children.len()).try_for_each(|i| self.start(i))
     }
@@ -141,7 +142,7 @@ impl Nodes {
     /// Starts node `i`.
     ///
     /// # Errors
-    /// As the system reports them.
+    /// Returns errors of the operating system.
     pub fn start(&mut self, i: usize) -> anyhow::Result<()> {
         let mut command = Command::new(std::env::current_exe()?);
         command.arg("--node").arg(self.config(i)).stdin(Stdio::null()).stdout(Stdio::null());
@@ -152,7 +153,7 @@ impl Nodes {
     /// The process of node `i`.
     ///
     /// # Errors
-    /// It doesn't run.
+    /// Fails if the node isn't running.
     pub fn process(&self, i: usize) -> anyhow::Result<u32> {
         let child = self.children[i].as_ref().with_context(|| format!("node {} doesn't run", self.name(i)))?;
         Ok(child.id())
@@ -161,7 +162,7 @@ impl Nodes {
     /// Sends a signal to node `i`, and doesn't wait for what it does.
     ///
     /// # Errors
-    /// It doesn't run.
+    /// Fails if the node isn't running.
     pub fn signal(&self, i: usize, signal: Signal) -> anyhow::Result<()> {
         Ok(kill(Pid::from_raw(self.process(i)?.try_into()?), signal)?)
     }
@@ -169,15 +170,15 @@ impl Nodes {
     /// Ends node `i` by a signal; returns how long it took.
     ///
     /// # Errors
-    /// It doesn't run, or SIGTERM doesn't end it in order.
+    /// Fails if the node isn't running, or if it exits with an error after SIGTERM.
     #[expect(clippy::disallowed_methods, reason = "measured on real time")]
     pub async fn end(&mut self, i: usize, by: Signal) -> anyhow::Result<Duration> {
         let began = Instant::now();
         self.signal(i, by)?;
-        let mut child = self.children[i].take().context("it ran a line ago")?;
+        let mut child = self.children[i].take().context("the node has no process")?;
         let ended = tokio::task::spawn_blocking(move || child.wait()).await??;
         if by == Signal::SIGTERM && !ended.success() {
-            bail!("node {} ended with {ended} when it was told to stop", self.name(i));
+            bail!("node {} ended with {ended} after SIGTERM", self.name(i));
         }
         Ok(began.elapsed())
     }
@@ -186,7 +187,7 @@ impl Nodes {
 impl Drop for Nodes {
     fn drop(&mut self) {
         for child in self.children.iter_mut().flatten() {
-            // Nobody is left to hear of an error here.
+            // Errors can't be reported from `drop`.
             let _ = child.kill();
             let _ = child.wait();
         }

@@ -1,4 +1,4 @@
-//! Who calls, and what they notice.
+//! The callers, and the statistics of their calls.
 
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::sync::{Arc, Mutex, PoisonError};
@@ -9,14 +9,14 @@ use tiebeam_node::cluster::Cluster;
 use tiebeam_node::wire::NodeId;
 use tokio::task::JoinHandle;
 
-use crate::echo::{self, Echo, Say};
+use crate::echo::{self, Echo, Ping};
 
-/// What callers noticed in a while.
+/// The statistics of the calls in a period.
 #[derive(Clone, Debug, Default)]
-pub(crate) struct Noticed {
+pub(crate) struct CallStats {
     pub(crate) calls: u64,
     /// Calls that were made a second time.
-    pub(crate) again: u64,
+    pub(crate) retried: u64,
     /// Calls that failed twice.
     pub(crate) lost: u64,
     /// The longest that a call took, both attempts included.
@@ -32,7 +32,7 @@ pub(crate) struct Callers {
 
 struct Shared {
     cluster: Cluster,
-    noticed: Mutex<Noticed>,
+    stats: Mutex<CallStats>,
     numbers: AtomicU64,
     is_over: AtomicBool,
 }
@@ -41,17 +41,17 @@ impl Callers {
     pub(crate) fn start(cluster: &Cluster, count: u32) -> Self {
         let shared = Arc::new(Shared {
             cluster: cluster.clone(),
-            noticed: Mutex::default(),
+            stats: Mutex::default(),
             numbers: AtomicU64::new(0),
             is_over: AtomicBool::new(false),
         });
-        let tasks = (0..count).map(|_| tokio::spawn(Arc::clone(&shared).call_on())).collect();
+        let tasks = (0..count).map(|_| tokio::spawn(Arc::clone(&shared).run_caller())).collect();
         Self { shared, tasks }
     }
 
-    /// Returns what was noticed since this was last asked.
-    pub(crate) fn take(&self) -> Noticed {
-        std::mem::take(&mut *self.shared.noticed.lock().unwrap_or_else(PoisonError::into_inner))
+    /// Returns the statistics since the last call of this method.
+    pub(crate) fn take(&self) -> CallStats {
+        std::mem::take(&mut *self.shared.stats.lock().unwrap_or_else(PoisonError::into_inner))
     }
 
     pub(crate) async fn stop(self) {
@@ -63,43 +63,43 @@ impl Callers {
 }
 
 impl Shared {
-    async fn call_on(self: Arc<Self>) {
+    async fn run_caller(self: Arc<Self>) {
         while !self.is_over.load(Ordering::Relaxed) {
             let number = self.numbers.fetch_add(1, Ordering::Relaxed);
             let began = Instant::now();
             let first = self.call(number, None).await;
-            let again = match &first {
+            let retried = match &first {
                 Ok(()) => None,
                 Err((node, _)) => Some(self.call(number, *node).await),
             };
             let took = began.elapsed();
-            let mut noticed = self.noticed.lock().unwrap_or_else(PoisonError::into_inner);
-            noticed.calls += 1;
-            noticed.longest = noticed.longest.max(took);
+            let mut stats = self.stats.lock().unwrap_or_else(PoisonError::into_inner);
+            stats.calls += 1;
+            stats.longest = stats.longest.max(took);
             if let Err((_, error)) = first {
-                noticed.error = Some(error);
+                stats.error = Some(error);
             }
-            if let Some(again) = again {
-                noticed.again += 1;
-                if let Err((_, error)) = again {
-                    noticed.lost += 1;
-                    noticed.error = Some(error);
+            if let Some(retried) = retried {
+                stats.retried += 1;
+                if let Err((_, error)) = retried {
+                    stats.lost += 1;
+                    stats.error = Some(error);
                 }
             }
         }
     }
 
-    /// Calls a member, none of those on `but`; an error names the node and says what went wrong.
-    async fn call(&self, number: u64, but: Option<NodeId>) -> Result<(), (Option<NodeId>, String)> {
+    /// Calls a member that is not on the node `excluded`. An error has the node and the reason.
+    async fn call(&self, number: u64, excluded: Option<NodeId>) -> Result<(), (Option<NodeId>, String)> {
         let members: Vec<Addr<Echo>> = echo::group(&self.cluster).members();
-        let members: Vec<_> = members.into_iter().filter(|member| Some(member.pid().node) != but).collect();
+        let members: Vec<_> = members.into_iter().filter(|member| Some(member.pid().node) != excluded).collect();
         let spread = number.wrapping_mul(0x9E37_79B9_7F4A_7C15) >> 32;
         let Some(member) = members.get(spread as usize % members.len().max(1)) else {
             return Err((None, "the group has no members".to_owned()));
         };
         let node = member.pid().node;
         let failed = |error: CallError| (Some(node), format!("{error} ({node})"));
-        match member.call(Say(number)).timeout(CALL_TIMEOUT).await {
+        match member.call(Ping(number)).timeout(CALL_TIMEOUT).await {
             Ok(answer) if answer == number => Ok(()),
             Ok(answer) => Err((Some(node), format!("{number} was answered by {answer}"))),
             Err(error) => Err(failed(error)),

@@ -1,4 +1,4 @@
-//! When the nodes serve: all their actors are seen.
+//! Starts the nodes, and waits until they serve. A node serves when this process sees all of its actors.
 
 use std::collections::BTreeMap;
 use std::path::Path;
@@ -28,20 +28,20 @@ pub(crate) async fn observe(nodes: &Nodes) -> anyhow::Result<Node> {
     nodes::start(&nodes.observer(), vec![Arc::new(EchoApp)]).await
 }
 
-/// Is one of the nodes.
-pub(crate) async fn be(config: &Path) -> anyhow::Result<()> {
+/// Runs one of the nodes.
+pub(crate) async fn run_node(config: &Path) -> anyhow::Result<()> {
     nodes::be(config, vec![Arc::new(EchoApp)]).await
 }
 
 /// Waits until every node's actors are seen here.
-pub(crate) async fn all_serve(nodes: &Nodes, cluster: &Cluster) -> anyhow::Result<()> {
+pub(crate) async fn wait_until_all_serve(nodes: &Nodes, cluster: &Cluster) -> anyhow::Result<()> {
     until(cluster, "all nodes to serve", |seen| seen.len() == nodes.count()).await.map(drop)
 }
 
 /// Starts a node again; returns how long it took until its actors were seen here.
-pub(crate) async fn start_again(nodes: &mut Nodes, i: usize, cluster: &Cluster) -> anyhow::Result<Duration> {
+pub(crate) async fn restart(nodes: &mut Nodes, i: usize, cluster: &Cluster) -> anyhow::Result<Duration> {
     let (began, node) = (Instant::now(), NodeId(i as u64 + 1));
-    // If it was killed, it may not have been missed yet.
+    // If it was killed, its loss may not have been detected yet.
     let members = echo::group(cluster).members().into_iter().map(|member| member.pid());
     let former = members.filter(|pid| pid.node == node).map(|pid| pid.incarnation).max();
     nodes.start(i)?;
@@ -65,11 +65,11 @@ async fn until(
         if enough(&seen) {
             return Ok(());
         }
-        if began.elapsed() > PATIENCE {
-            bail!("waited {} s for {what}; seen: {seen:?}", PATIENCE.as_secs());
+        if began.elapsed() > WAIT_TIMEOUT {
+            bail!("waited {} s for {what}; seen: {seen:?}", WAIT_TIMEOUT.as_secs());
         }
         tokio::time::sleep(Duration::from_millis(5)).await;
     }
 }
 
-const PATIENCE: Duration = Duration::from_secs(60);
+const WAIT_TIMEOUT: Duration = Duration::from_secs(60);

@@ -12,12 +12,12 @@ use tiebeam_node::workflow::Registry;
 use tiebeam_node::{AppError, Application, ConsumerSpec, Handle};
 use tokio::sync::mpsc;
 
-/// Says back what it is told.
+/// Replies with the number that it receives.
 pub(crate) struct Echo;
 
 /// A number, which comes back.
 #[derive(Clone, Copy, Debug, Serialize, Deserialize)]
-pub(crate) struct Say(pub(crate) u64);
+pub(crate) struct Ping(pub(crate) u64);
 
 /// Runs [`WORKERS`] of them on every node that has a section for it.
 pub(crate) struct EchoApp;
@@ -33,25 +33,25 @@ impl Actor for Echo {
     type Args = Cluster;
 
     async fn init(cluster: Cluster, ctx: &mut Ctx<Self>) -> Result<Self, ExitReason> {
-        // Only a node that is about to leave refuses, and there nobody is missed.
+        // Only a node that is about to leave refuses, and it needs no members.
         let _ = group(&cluster).join(&ctx.addr());
         Ok(Self)
     }
 
     fn table() -> MessageTable<Self> {
-        MessageTable::new().call::<Say>(1)
+        MessageTable::new().call::<Ping>(1)
     }
 }
 
-impl Handler<Say> for Echo {
+impl Handler<Ping> for Echo {
     type Reply = u64;
 
-    async fn handle(&mut self, Say(number): Say, _: &mut Ctx<Self>) -> u64 {
+    async fn handle(&mut self, Ping(number): Ping, _: &mut Ctx<Self>) -> u64 {
         number
     }
 }
 
-/// Reports each loss of a node to whoever has the name [`OBSERVER`].
+/// Reports each loss of a node to the actor with the name [`OBSERVER`].
 struct Watcher(Cluster);
 
 impl Actor for Watcher {
@@ -73,7 +73,7 @@ impl Handler<NodeEvent> for Watcher {
     async fn handle(&mut self, event: NodeEvent, ctx: &mut Ctx<Self>) {
         if let (NodeEvent::Down(lost, _), Some(observer)) = (event, self.0.names().whereis(OBSERVER)) {
             let by = self.0.node();
-            ctx.system().addr::<Observer>(observer).cast(Missed { lost, by }).await;
+            ctx.system().addr::<Observer>(observer).cast(NodeLost { lost, by }).await;
         }
     }
 }
@@ -81,32 +81,32 @@ impl Handler<NodeEvent> for Watcher {
 /// The name of the [`Observer`].
 pub(crate) const OBSERVER: &str = "observer";
 
-/// Gathers which node was missed by which, and when it heard so.
-pub(crate) struct Observer(pub(crate) mpsc::UnboundedSender<(Missed, Instant)>);
+/// Collects the reports of lost nodes, each with the time of its arrival.
+pub(crate) struct Observer(pub(crate) mpsc::UnboundedSender<(NodeLost, Instant)>);
 
-/// A node was missed by another one.
+/// The report that node `by` detected the loss of node `lost`.
 #[derive(Clone, Copy, Debug, Serialize, Deserialize)]
-pub(crate) struct Missed {
+pub(crate) struct NodeLost {
     pub(crate) lost: NodeId,
     pub(crate) by: NodeId,
 }
 
 impl Actor for Observer {
-    type Args = mpsc::UnboundedSender<(Missed, Instant)>;
+    type Args = mpsc::UnboundedSender<(NodeLost, Instant)>;
 
-    async fn init(heard: Self::Args, _: &mut Ctx<Self>) -> Result<Self, ExitReason> {
-        Ok(Self(heard))
+    async fn init(reports: Self::Args, _: &mut Ctx<Self>) -> Result<Self, ExitReason> {
+        Ok(Self(reports))
     }
 
     fn table() -> MessageTable<Self> {
-        MessageTable::new().cast::<Missed>(1)
+        MessageTable::new().cast::<NodeLost>(1)
     }
 }
 
-impl Handler<Missed> for Observer {
+impl Handler<NodeLost> for Observer {
     type Reply = ();
 
-    async fn handle(&mut self, missed: Missed, _: &mut Ctx<Self>) {
+    async fn handle(&mut self, missed: NodeLost, _: &mut Ctx<Self>) {
         let _ = self.0.send((missed, Instant::now()));
     }
 }

@@ -1,4 +1,4 @@
-//! Restarts the nodes of a cluster one after the other while calls go on, and says what the callers noticed.
+//! Restarts the nodes of a cluster one after the other while calls go on, and reports the effect on the callers.
 //!
 //! Five core nodes run as processes of this binary; each hosts actors of one group. This process is an edge node of the
 //! same cluster: its callers call members of the group as fast as they can. A call that fails is made once more, to a
@@ -38,7 +38,7 @@ struct Options {
     /// Start this many nodes in place of restarting five, five of them cores, and show when all know of a death.
     #[arg(long, value_name = "NODES", value_parser = clap::value_parser!(u32).range(8..=200))]
     deaths: Option<u32>,
-    /// Be one of the nodes, with this configuration, until SIGTERM.
+    /// Run as one of the nodes, with this configuration, until SIGTERM.
     #[arg(long, hide = true, value_name = "FILE")]
     node: Option<PathBuf>,
 }
@@ -47,17 +47,17 @@ fn main() -> anyhow::Result<()> {
     let options = Options::parse();
     let runtime = Builder::new_multi_thread().worker_threads(2).enable_all().build()?;
     match (&options.node, options.deaths) {
-        (Some(config), _) => runtime.block_on(cluster::be(config)),
+        (Some(config), _) => runtime.block_on(cluster::run_node(config)),
         (None, Some(nodes)) => runtime.block_on(deaths::show(nodes as usize)),
-        (None, None) => runtime.block_on(roll(&options)),
+        (None, None) => runtime.block_on(rolling_restart(&options)),
     }
 }
 
-async fn roll(options: &Options) -> anyhow::Result<()> {
+async fn rolling_restart(options: &Options) -> anyhow::Result<()> {
     let mut nodes = cluster::start_all(NODES, 0)?;
     let here = cluster::observe(&nodes).await?;
     let cluster = here.handle().cluster().clone();
-    cluster::all_serve(&nodes, &cluster).await?;
+    cluster::wait_until_all_serve(&nodes, &cluster).await?;
     let callers = Callers::start(&cluster, options.callers);
     tokio::time::sleep(SETTLE).await;
     callers.take();
@@ -65,9 +65,9 @@ async fn roll(options: &Options) -> anyhow::Result<()> {
     for _ in 0..options.rounds {
         for i in 0..NODES {
             let stop = nodes.end(i, if options.kill { Signal::SIGKILL } else { Signal::SIGTERM }).await?;
-            let start = cluster::start_again(&mut nodes, i, &cluster).await?;
+            let start = cluster::restart(&mut nodes, i, &cluster).await?;
             tokio::time::sleep(SETTLE).await;
-            rows.push(Row { node: nodes.name(i), stop, start, noticed: callers.take() });
+            rows.push(Row { node: nodes.name(i), stop, start, stats: callers.take() });
         }
     }
     callers.stop().await;
@@ -75,9 +75,9 @@ async fn roll(options: &Options) -> anyhow::Result<()> {
     drop(nodes);
     println!("{}", report::table(&rows));
     println!("{}", report::notes(options.callers, options.kill));
-    let path = report::write(&rows).context("cannot write the figures")?;
+    let path = report::write(&rows).context("cannot write the results")?;
     println!("written to {}", path.display());
-    let lost: u64 = rows.iter().map(|row| row.noticed.lost).sum();
+    let lost: u64 = rows.iter().map(|row| row.stats.lost).sum();
     ensure!(lost == 0, "{lost} calls were lost, the last one: {}", report::last_error(&rows));
     Ok(())
 }

@@ -5,7 +5,7 @@ use std::time::Duration;
 use comfy_table::{CellAlignment, Table, presets};
 use serde_json::json;
 
-use crate::callers::Noticed;
+use crate::callers::CallStats;
 
 /// One restart of one node.
 pub(crate) struct Row {
@@ -14,22 +14,22 @@ pub(crate) struct Row {
     pub(crate) stop: Duration,
     /// From its start until its actors were seen by the callers.
     pub(crate) start: Duration,
-    pub(crate) noticed: Noticed,
+    pub(crate) stats: CallStats,
 }
 
 pub(crate) fn table(rows: &[Row]) -> Table {
     let mut table = Table::new();
     let header = ["node", "ends in ms", "serves in ms", "calls", "made again", "lost", "longest call in ms"];
     table.load_preset(presets::ASCII_MARKDOWN).set_header(header);
-    for Row { node, stop, start, noticed } in rows {
+    for Row { node, stop, start, stats } in rows {
         table.add_row([
             node.clone(),
             stop.as_millis().to_string(),
             start.as_millis().to_string(),
-            noticed.calls.to_string(),
-            noticed.again.to_string(),
-            noticed.lost.to_string(),
-            format!("{:.1}", ms(noticed.longest)),
+            stats.calls.to_string(),
+            stats.retried.to_string(),
+            stats.lost.to_string(),
+            format!("{:.1}", ms(stats.longest)),
         ]);
     }
     for column in table.column_iter_mut().skip(1) {
@@ -46,21 +46,21 @@ pub(crate) fn notes(callers: u32, kill: bool) -> String {
 }
 
 pub(crate) fn last_error(rows: &[Row]) -> String {
-    let error = rows.iter().rev().find_map(|row| row.noticed.error.clone());
+    let error = rows.iter().rev().find_map(|row| row.stats.error.clone());
     error.unwrap_or_else(|| "unknown".to_owned())
 }
 
-/// Writes the longest pause to the file that figures are followed with.
+/// Writes the longest pause to the results file.
 pub(crate) fn write(rows: &[Row]) -> anyhow::Result<PathBuf> {
-    let longest = rows.iter().map(|row| row.noticed.longest).max().unwrap_or_default();
-    let figure = json!([{
+    let longest = rows.iter().map(|row| row.stats.longest).max().unwrap_or_default();
+    let result = json!([{
         "name": "rolling_restart_longest_call", "value": ms(longest), "unit": "ms", "better": "lower",
         "conditions": "five core nodes restarted one after the other, one retry", "peers": {},
     }]);
     let target = std::env::var_os("CARGO_TARGET_DIR").map_or_else(|| PathBuf::from("target"), PathBuf::from);
     let path = target.join("bench").join("rolling.json");
     fs::create_dir_all(path.parent().unwrap_or(&target))?;
-    fs::write(&path, serde_json::to_vec_pretty(&figure)?)?;
+    fs::write(&path, serde_json::to_vec_pretty(&result)?)?;
     Ok(path)
 }
 

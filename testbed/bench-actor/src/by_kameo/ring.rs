@@ -5,14 +5,14 @@ use tokio::sync::oneshot;
 
 use super::start;
 use crate::shape::RING;
-use crate::watch::{Watch, ns_each};
+use crate::watch::{Stopwatch, ns_each};
 
-/// Passes the token on. One of them, the head, holds the watch as well.
+/// Passes the token on. One of them, the head, holds the stopwatch as well.
 #[derive(Actor)]
 struct Member {
     /// Absent in the head until the ring is closed.
     next: Option<ActorRef<Self>>,
-    run: Option<(Watch, u64, oneshot::Sender<f64>)>,
+    run: Option<(Stopwatch, u64, oneshot::Sender<f64>)>,
 }
 
 /// Closes the ring at the head and sends a token around.
@@ -41,7 +41,7 @@ impl Message<Start> for Member {
     type Reply = ();
 
     async fn handle(&mut self, Start { next, hops, reply_to }: Start, _: &mut Context<Self, ()>) {
-        self.run = Some((Watch::start(), hops, reply_to));
+        self.run = Some((Stopwatch::start(), hops, reply_to));
         let _ = next.tell(Token(hops.cast_signed())).await;
         self.next = Some(next);
     }

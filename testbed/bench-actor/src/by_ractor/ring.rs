@@ -2,9 +2,9 @@ use ractor::{Actor, ActorProcessingErr, ActorRef, RpcReplyPort};
 
 use super::{ask, start};
 use crate::shape::RING;
-use crate::watch::{Watch, ns_each};
+use crate::watch::{Stopwatch, ns_each};
 
-/// Passes the token on. One of them, the head, holds the watch as well.
+/// Passes the token on. One of them, the head, holds the stopwatch as well.
 struct Member;
 
 enum Message {
@@ -14,10 +14,10 @@ enum Message {
     Token(i64),
 }
 
-struct Place {
+struct MemberState {
     /// Absent in the head until the ring is closed.
     next: Option<ActorRef<Message>>,
-    run: Option<(Watch, u64, RpcReplyPort<f64>)>,
+    run: Option<(Stopwatch, u64, RpcReplyPort<f64>)>,
 }
 
 pub(super) async fn hops(hops: u64) -> anyhow::Result<f64> {
@@ -31,31 +31,31 @@ pub(super) async fn hops(hops: u64) -> anyhow::Result<f64> {
 
 impl Actor for Member {
     type Msg = Message;
-    type State = Place;
+    type State = MemberState;
     type Arguments = Option<ActorRef<Message>>;
 
-    async fn pre_start(&self, _: ActorRef<Message>, next: Self::Arguments) -> Result<Place, ActorProcessingErr> {
-        Ok(Place { next, run: None })
+    async fn pre_start(&self, _: ActorRef<Message>, next: Self::Arguments) -> Result<MemberState, ActorProcessingErr> {
+        Ok(MemberState { next, run: None })
     }
 
     async fn handle(
         &self,
         _: ActorRef<Message>,
         message: Message,
-        place: &mut Place,
+        state: &mut MemberState,
     ) -> Result<(), ActorProcessingErr> {
         match message {
             Message::Start { next, hops, reply_to } => {
-                place.run = Some((Watch::start(), hops, reply_to));
+                state.run = Some((Stopwatch::start(), hops, reply_to));
                 next.cast(Message::Token(hops.cast_signed()))?;
-                place.next = Some(next);
+                state.next = Some(next);
             }
             Message::Token(left) => {
                 if left <= 0
-                    && let Some((watch, hops, reply_to)) = place.run.take()
+                    && let Some((watch, hops, reply_to)) = state.run.take()
                 {
                     reply_to.send(ns_each(watch.elapsed(), hops))?;
-                } else if let Some(next) = &place.next {
+                } else if let Some(next) = &state.next {
                     next.cast(Message::Token(left - 1))?;
                 }
             }

@@ -2,7 +2,7 @@ use anyhow::ensure;
 use tiebeam_actor::{Actor, Addr, Ctx, ExitReason, Handler, System};
 
 use super::{WORK_TIMEOUT, start};
-use crate::watch::{Watch, ns_each};
+use crate::watch::{Stopwatch, ns_each};
 
 struct Server(u64);
 
@@ -21,7 +21,7 @@ pub(super) async fn rtt(system: &System, count: u64) -> anyhow::Result<f64> {
 
 pub(super) async fn from_task(system: &System, count: u64) -> anyhow::Result<f64> {
     let server = start::<Server>(system, 7).await?;
-    let watch = Watch::start();
+    let watch = Stopwatch::start();
     for _ in 0..count {
         ensure!(server.call(Get).await? == 7, "the server answered with another state");
     }
@@ -56,7 +56,7 @@ impl Handler<Calls> for Caller {
     type Reply = anyhow::Result<f64>;
 
     async fn handle(&mut self, Calls(count): Calls, _: &mut Ctx<Self>) -> anyhow::Result<f64> {
-        let watch = Watch::start();
+        let watch = Stopwatch::start();
         for _ in 0..count {
             ensure!(self.0.call(Get).await? == 7, "the server answered with another state");
         }

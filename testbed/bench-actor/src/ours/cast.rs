@@ -1,14 +1,14 @@
 use tiebeam_actor::{Actor, Addr, Ctx, Deferred, ExitReason, Handler, ReplyTo, System};
 
 use super::{WORK_TIMEOUT, start};
-use crate::watch::{Watch, ns_each};
+use crate::watch::{Stopwatch, ns_each};
 
-/// Counts what it gets.
+/// Counts the messages that it receives.
 struct Counter(u64);
 
 struct Inc;
 
-/// Asks the counter to tell the driver.
+/// Asks the counter to report its value to the driver.
 struct Done(Addr<Driver>);
 
 struct Sender;
@@ -19,11 +19,11 @@ struct Burst {
     driver: Addr<Driver>,
 }
 
-/// Starts the senders and holds the watch.
+/// Starts the senders and holds the stopwatch.
 struct Driver(Option<Run>);
 
 struct Run {
-    watch: Watch,
+    watch: Stopwatch,
     counter: Addr<Counter>,
     sending: u64,
     reply_to: ReplyTo<(u64, f64)>,
@@ -100,10 +100,10 @@ impl Deferred<Start> for Driver {
     type Reply = (u64, f64);
 
     async fn handle_call(&mut self, start: Start, reply_to: ReplyTo<(u64, f64)>, ctx: &mut Ctx<Self>) {
-        let counter = ctx.spawn_link::<Counter>(()).await.expect("its init does not fail");
-        let watch = Watch::start();
+        let counter = ctx.spawn_link::<Counter>(()).await.expect("the actor's init can't fail");
+        let watch = Stopwatch::start();
         for _ in 0..start.senders {
-            let sender = ctx.spawn_link::<Sender>(()).await.expect("its init does not fail");
+            let sender = ctx.spawn_link::<Sender>(()).await.expect("the actor's init can't fail");
             sender.cast(Burst { counter: counter.clone(), count: start.count, driver: ctx.addr() }).await;
         }
         self.0 = Some(Run { watch, counter, sending: start.senders, reply_to });

@@ -3,7 +3,7 @@ use tiebeam_actor::{Actor, Addr, Ctx, ExitReason, System};
 use super::start;
 use crate::watch::{bytes_each, resident_bytes};
 
-struct Idle(#[expect(dead_code, reason = "it is there to take its room")] u64);
+struct Idle(#[expect(dead_code, reason = "it only occupies memory")] u64);
 
 pub(super) async fn bytes(system: &System, count: u64) -> anyhow::Result<f64> {
     let before = resident_bytes()?;

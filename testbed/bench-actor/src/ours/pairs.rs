@@ -1,15 +1,15 @@
 use tiebeam_actor::{Actor, Addr, Ctx, Deferred, ExitReason, Handler, ReplyTo, System};
 
 use super::{WORK_TIMEOUT, start};
-use crate::watch::{Watch, ns_each};
+use crate::watch::{Stopwatch, ns_each};
 
-/// Takes this many messages, then tells the driver.
+/// Takes this many messages, then notifies the driver.
 struct Drain {
     left: u64,
     driver: Addr<Driver>,
 }
 
-struct Item(#[expect(dead_code, reason = "a message carries something")] u64);
+struct Item(#[expect(dead_code, reason = "it only gives the message a payload")] u64);
 
 struct Source;
 
@@ -18,11 +18,11 @@ struct Flow {
     count: u64,
 }
 
-/// Starts the pairs and holds the watch.
+/// Starts the pairs and holds the stopwatch.
 struct Driver(Option<Run>);
 
 struct Run {
-    watch: Watch,
+    watch: Stopwatch,
     flowing: u64,
     count: u64,
     reply_to: ReplyTo<f64>,
@@ -89,14 +89,14 @@ impl Deferred<Start> for Driver {
     type Reply = f64;
 
     async fn handle_call(&mut self, start: Start, reply_to: ReplyTo<f64>, ctx: &mut Ctx<Self>) {
-        let watch = Watch::start();
+        let watch = Stopwatch::start();
         let mut drains = Vec::new();
         for _ in 0..start.pairs {
             let drain = ctx.spawn_link::<Drain>((start.count, ctx.addr())).await;
-            drains.push(drain.expect("its init does not fail"));
+            drains.push(drain.expect("the actor's init can't fail"));
         }
         for drain in drains {
-            let source = ctx.spawn_link::<Source>(()).await.expect("its init does not fail");
+            let source = ctx.spawn_link::<Source>(()).await.expect("the actor's init can't fail");
             source.cast(Flow { drain, count: start.count }).await;
         }
         let count = start.count * start.pairs;

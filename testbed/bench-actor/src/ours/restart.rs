@@ -6,7 +6,7 @@ use tiebeam_actor::{
 };
 
 use super::{WORK_TIMEOUT, start};
-use crate::watch::{Watch, ns_each};
+use crate::watch::{Stopwatch, ns_each};
 
 const NAME: &str = "worker";
 
@@ -47,7 +47,7 @@ impl Handler<Kills> for Killer {
     type Reply = anyhow::Result<f64>;
 
     async fn handle(&mut self, Kills(count): Kills, ctx: &mut Ctx<Self>) -> anyhow::Result<f64> {
-        let watch = Watch::start();
+        let watch = Stopwatch::start();
         for _ in 0..count {
             let worker = ctx.system().whereis(NAME).context("there is no worker")?;
             ctx.exit(worker, ExitReason::Kill);
@@ -57,8 +57,8 @@ impl Handler<Kills> for Killer {
     }
 }
 
-/// Asks for the name until another one has it, as the process of the other side does, which BEAM takes off its scheduler
-/// now and then; here that is ours to do.
+/// Polls the name until another process has it, like the BEAM benchmark. BEAM preempts its polling process; here the
+/// task has to yield.
 async fn wait_for_other(system: &System, old: Pid) {
     while system.whereis(NAME).is_none_or(|pid| pid == old) {
         tokio::task::yield_now().await;

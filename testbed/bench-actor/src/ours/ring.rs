@@ -2,9 +2,9 @@ use tiebeam_actor::{Actor, Addr, Ctx, Deferred, ExitReason, Handler, ReplyTo, Sy
 
 use super::{WORK_TIMEOUT, start};
 use crate::shape::RING;
-use crate::watch::{Watch, ns_each};
+use crate::watch::{Stopwatch, ns_each};
 
-/// Passes the token on. One of them, the head, holds the watch as well.
+/// Passes the token on. One of them, the head, holds the stopwatch as well.
 struct Member {
     /// Absent in the head until the ring is closed.
     next: Option<Addr<Self>>,
@@ -12,7 +12,7 @@ struct Member {
 }
 
 struct Run {
-    watch: Watch,
+    watch: Stopwatch,
     hops: u64,
     reply_to: ReplyTo<f64>,
 }
@@ -47,7 +47,7 @@ impl Deferred<Start> for Member {
     type Reply = f64;
 
     async fn handle_call(&mut self, Start { next, hops }: Start, reply_to: ReplyTo<f64>, _: &mut Ctx<Self>) {
-        self.run = Some(Run { watch: Watch::start(), hops, reply_to });
+        self.run = Some(Run { watch: Stopwatch::start(), hops, reply_to });
         next.cast(Token(hops.cast_signed())).await;
         self.next = Some(next);
     }
@@ -57,7 +57,7 @@ impl Handler<Token> for Member {
     type Reply = ();
 
     async fn handle(&mut self, Token(left): Token, _: &mut Ctx<Self>) {
-        // As on the other side, the token goes on below zero until it comes by the head.
+        // As in the BEAM benchmark, the token keeps counting below zero until it reaches the head.
         if left <= 0
             && let Some(run) = self.run.take()
         {

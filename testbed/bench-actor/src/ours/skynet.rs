@@ -1,38 +1,38 @@
 use tiebeam_actor::{Actor, Addr, Ctx, Deferred, ExitReason, Handler, ReplyTo, System};
 
 use super::{WORK_TIMEOUT, start};
-use crate::watch::Watch;
+use crate::watch::Stopwatch;
 
 const CHILDREN: u64 = 10;
 
 /// A leaf sends its number up and ends; an inner actor sends up the sum of ten.
 struct Node {
-    place: Place,
+    position: Position,
     waiting: u64,
     sum: u64,
 }
 
-/// Where in the tree a node is: it stands for the leaves `first..first + leaves`.
+/// The position of a node in the tree. It covers the leaves `first..first + leaves`.
 #[derive(Clone)]
-struct Place {
-    parent: Up,
+struct Position {
+    parent: ParentAddr,
     first: u64,
     leaves: u64,
 }
 
 #[derive(Clone)]
-enum Up {
+enum ParentAddr {
     Node(Addr<Node>),
     Root(Addr<Root>),
 }
 
-/// Says to itself that its children are to be started: its own parent must not wait for the whole tree below it.
-struct Grow;
+/// A node sends this to itself to start its children, so that its parent doesn't wait for the whole subtree.
+struct SpawnChildren;
 
 struct Sum(u64);
 
-/// Starts the topmost node and holds the watch.
-struct Root(Option<(Watch, ReplyTo<(u64, f64)>)>);
+/// Starts the topmost node and holds the stopwatch.
+struct Root(Option<(Stopwatch, ReplyTo<(u64, f64)>)>);
 
 struct Start(u64);
 
@@ -43,7 +43,7 @@ pub(super) async fn sum(system: &System, leaves: u64) -> anyhow::Result<f64> {
     Ok(ms)
 }
 
-impl Up {
+impl ParentAddr {
     async fn send(&self, sum: u64) {
         match self {
             Self::Node(parent) => parent.cast(Sum(sum)).await,
@@ -53,28 +53,28 @@ impl Up {
 }
 
 impl Actor for Node {
-    type Args = Place;
+    type Args = Position;
 
-    async fn init(place: Place, ctx: &mut Ctx<Self>) -> Result<Self, ExitReason> {
-        if place.leaves == 1 {
-            place.parent.send(place.first).await;
+    async fn init(position: Position, ctx: &mut Ctx<Self>) -> Result<Self, ExitReason> {
+        if position.leaves == 1 {
+            position.parent.send(position.first).await;
             ctx.stop(ExitReason::Normal);
         } else {
-            ctx.addr().cast(Grow).await;
+            ctx.addr().cast(SpawnChildren).await;
         }
-        Ok(Self { place, waiting: CHILDREN, sum: 0 })
+        Ok(Self { position, waiting: CHILDREN, sum: 0 })
     }
 }
 
-impl Handler<Grow> for Node {
+impl Handler<SpawnChildren> for Node {
     type Reply = ();
 
-    async fn handle(&mut self, _: Grow, ctx: &mut Ctx<Self>) {
-        let leaves = self.place.leaves / CHILDREN;
+    async fn handle(&mut self, _: SpawnChildren, ctx: &mut Ctx<Self>) {
+        let leaves = self.position.leaves / CHILDREN;
         for child in 0..CHILDREN {
-            let first = self.place.first + child * leaves;
-            let place = Place { parent: Up::Node(ctx.addr()), first, leaves };
-            ctx.system().spawn::<Self>(place).await.expect("its init does not fail");
+            let first = self.position.first + child * leaves;
+            let position = Position { parent: ParentAddr::Node(ctx.addr()), first, leaves };
+            ctx.system().spawn::<Self>(position).await.expect("the actor's init can't fail");
         }
     }
 }
@@ -86,7 +86,7 @@ impl Handler<Sum> for Node {
         self.sum += sum;
         self.waiting -= 1;
         if self.waiting == 0 {
-            self.place.parent.send(self.sum).await;
+            self.position.parent.send(self.sum).await;
             ctx.stop(ExitReason::Normal);
         }
     }
@@ -104,9 +104,9 @@ impl Deferred<Start> for Root {
     type Reply = (u64, f64);
 
     async fn handle_call(&mut self, Start(leaves): Start, reply_to: ReplyTo<(u64, f64)>, ctx: &mut Ctx<Self>) {
-        self.0 = Some((Watch::start(), reply_to));
-        let place = Place { parent: Up::Root(ctx.addr()), first: 0, leaves };
-        ctx.system().spawn::<Node>(place).await.expect("its init does not fail");
+        self.0 = Some((Stopwatch::start(), reply_to));
+        let position = Position { parent: ParentAddr::Root(ctx.addr()), first: 0, leaves };
+        ctx.system().spawn::<Node>(position).await.expect("the actor's init can't fail");
     }
 }
 

@@ -1,16 +1,16 @@
 use tiebeam_actor::{Actor, Addr, Ctx, Deferred, ExitReason, Handler, ReplyTo, System};
 
 use super::{WORK_TIMEOUT, start};
-use crate::watch::{Watch, ns_each};
+use crate::watch::{Stopwatch, ns_each};
 
 /// Sends its parent one message and ends.
-struct Brief;
+struct ShortLived;
 
-/// Starts one after the other and holds the watch.
+/// Starts short-lived actors one after the other, and holds the stopwatch.
 struct Parent(Option<Run>);
 
 struct Run {
-    watch: Watch,
+    watch: Stopwatch,
     left: u64,
     count: u64,
     reply_to: ReplyTo<f64>,
@@ -25,7 +25,7 @@ pub(super) async fn and_stop(system: &System, count: u64) -> anyhow::Result<f64>
     Ok(parent.call(Start(count)).timeout(WORK_TIMEOUT).await?)
 }
 
-impl Actor for Brief {
+impl Actor for ShortLived {
     type Args = Addr<Parent>;
 
     async fn init(parent: Addr<Parent>, ctx: &mut Ctx<Self>) -> Result<Self, ExitReason> {
@@ -47,8 +47,8 @@ impl Deferred<Start> for Parent {
     type Reply = f64;
 
     async fn handle_call(&mut self, Start(count): Start, reply_to: ReplyTo<f64>, ctx: &mut Ctx<Self>) {
-        self.0 = Some(Run { watch: Watch::start(), left: count, count, reply_to });
-        start_brief(ctx).await;
+        self.0 = Some(Run { watch: Stopwatch::start(), left: count, count, reply_to });
+        start_short_lived(ctx).await;
     }
 }
 
@@ -59,7 +59,7 @@ impl Handler<Hello> for Parent {
         let Some(run) = &mut self.0 else { return };
         run.left -= 1;
         if run.left > 0 {
-            return start_brief(ctx).await;
+            return start_short_lived(ctx).await;
         }
         if let Some(run) = self.0.take() {
             run.reply_to.send(ns_each(run.watch.elapsed(), run.count));
@@ -67,7 +67,7 @@ impl Handler<Hello> for Parent {
     }
 }
 
-/// Starts one without a link, as the processes of the other side are.
-async fn start_brief(ctx: &Ctx<Parent>) {
-    ctx.system().spawn::<Brief>(ctx.addr()).await.expect("its init does not fail");
+/// Starts a short-lived actor without a link, like the BEAM benchmark.
+async fn start_short_lived(ctx: &Ctx<Parent>) {
+    ctx.system().spawn::<ShortLived>(ctx.addr()).await.expect("the actor's init can't fail");
 }

@@ -6,7 +6,7 @@ use super::{WORK_TIMEOUT, start};
 use crate::shape::{FLOOD_MESSAGES, FLOODERS, next_seed};
 use crate::watch::Ticks;
 
-/// Passes each message on to another flooder, whom the message's seed names.
+/// Passes each message on to another flooder, which the message's seed selects.
 struct Flooder(Arc<[Addr<Self>]>);
 
 struct Others(Arc<[Addr<Flooder>]>);

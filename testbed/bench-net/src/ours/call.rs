@@ -5,12 +5,12 @@ use serde::{Deserialize, Serialize};
 use tiebeam_actor::{Actor, Addr, CallError, Ctx, ExitReason, Handler, MessageTable};
 use tokio::runtime::Handle;
 
-use super::stage::Act;
+use super::spawner::SpawnRequest;
 use super::{Pair, WORK_TIMEOUT, start};
 use crate::shape::{CALLERS, PINGS_MS};
-use crate::watch::{Watch, us_each};
+use crate::watch::{Stopwatch, us_each};
 
-/// Answers with its state; the first of its stage has 0.
+/// Answers with its state; the first server of a spawn request has state 0.
 pub(super) struct Server(u64);
 
 #[derive(Debug, Serialize, Deserialize)]
@@ -21,13 +21,13 @@ pub(super) struct Caller(Addr<Server>);
 /// Calls the server this often.
 pub(super) struct Calls(pub(super) u64);
 
-/// Calls the server this often; answered with how long each call took. When the time of all is over, the one that then
-/// waits counts with how long it has waited.
+/// Calls the server this often; answered with how long each call took. When the total time is used up, the pending call
+/// counts with the time that it has waited.
 pub(super) struct TimedCalls(pub(super) u64);
 
 pub(super) async fn rtt(pair: &Pair, count: u64) -> anyhow::Result<f64> {
     let caller = caller(pair).await?;
-    let watch = Watch::start();
+    let watch = Stopwatch::start();
     caller.call(Calls(count)).timeout(WORK_TIMEOUT).await??;
     Ok(us_each(watch.elapsed(), count))
 }
@@ -39,7 +39,7 @@ pub(super) async fn at_once(pair: &Pair, count: u64) -> anyhow::Result<f64> {
     for _ in 0..CALLERS {
         callers.push(start::<Caller>(pair.system(), server.clone()).await?);
     }
-    let watch = Watch::start();
+    let watch = Stopwatch::start();
     let calling = callers.into_iter().map(|caller| async move { caller.call(Calls(each)).timeout(WORK_TIMEOUT).await });
     let calling: Vec<_> = calling.map(|calls| Handle::current().spawn(calls)).collect();
     for calls in calling {
@@ -53,7 +53,7 @@ pub(super) async fn caller(pair: &Pair) -> anyhow::Result<Addr<Caller>> {
 }
 
 async fn server(pair: &Pair) -> anyhow::Result<Addr<Server>> {
-    let pids = pair.act(Act::Servers { count: 1 }).await?;
+    let pids = pair.spawn_remote(SpawnRequest::Servers { count: 1 }).await?;
     Ok(pair.system().addr(*pids.first().context("no server was started")?))
 }
 
@@ -101,10 +101,10 @@ impl Handler<TimedCalls> for Caller {
 
     async fn handle(&mut self, TimedCalls(count): TimedCalls, _: &mut Ctx<Self>) -> anyhow::Result<Vec<Duration>> {
         let mut took = Vec::new();
-        let all = Watch::start();
+        let all = Stopwatch::start();
         while took.len() < count as usize {
             let left = Duration::from_millis(PINGS_MS).saturating_sub(all.elapsed());
-            let watch = Watch::start();
+            let watch = Stopwatch::start();
             let answer = self.0.call(Get).timeout(left).await;
             took.push(watch.elapsed());
             match answer {

@@ -1,14 +1,14 @@
-//! One sender, one receiver. What is on its way beyond twice what a mailbox holds is refused, and a lane that is full ends the
-//! connection; so the sender goes on only as the receiver acknowledges.
+//! One sender, one receiver. Messages in flight beyond twice the mailbox's capacity are refused, and a full lane closes
+//! the connection. So the sender continues only as the receiver acknowledges.
 
 use anyhow::Context;
 use bytes::Bytes;
 use serde::{Deserialize, Serialize};
-use tiebeam_actor::{Actor, Addr, Ctx, Deferred, ExitReason, Handler, Pid, ReplyTo, MessageTable};
+use tiebeam_actor::{Actor, Addr, Ctx, Deferred, ExitReason, Handler, MessageTable, Pid, ReplyTo};
 
-use super::stage::Act;
+use super::spawner::SpawnRequest;
 use super::{Pair, WORK_TIMEOUT, start};
-use crate::watch::{self, Watch};
+use crate::watch::{self, Stopwatch};
 
 /// Sends batch after batch.
 pub(super) struct Sender(Option<Run>);
@@ -32,13 +32,13 @@ pub(super) struct Burst {
 
 /// How many messages the receiver has got.
 #[derive(Debug, Serialize, Deserialize)]
-struct Got(u64);
+struct Ack(u64);
 
-/// Counts what it gets.
+/// Counts the messages that it receives.
 pub(super) struct Receiver {
     sender: Addr<Sender>,
     batch: u64,
-    got: u64,
+    received: u64,
 }
 
 #[derive(Debug, Serialize, Deserialize)]
@@ -52,7 +52,7 @@ pub(super) async fn messages_per_s(pair: &Pair, body: Bytes, count: u64) -> anyh
 
 async fn us_each(pair: &Pair, body: Bytes, count: u64) -> anyhow::Result<f64> {
     let (sender, burst) = flow(pair, body, count).await?;
-    let watch = Watch::start();
+    let watch = Stopwatch::start();
     sender.call(burst).timeout(WORK_TIMEOUT).await?;
     Ok(watch::us_each(watch.elapsed(), count))
 }
@@ -62,13 +62,13 @@ pub(super) async fn megabytes_per_s(pair: &Pair, body: Bytes, count: u64) -> any
     Ok(bytes / us_each(pair, body, count).await?)
 }
 
-/// Starts a sender and its receiver; returns what makes the sender send.
+/// Starts a sender and its receiver; returns the sender and the message that starts it.
 pub(super) async fn flow(pair: &Pair, body: Bytes, count: u64) -> anyhow::Result<(Addr<Sender>, Burst)> {
     let batch = if body.len() < LARGE_BYTES { SMALL_BATCH } else { LARGE_BATCH };
     anyhow::ensure!(count.is_multiple_of(batch), "{count} messages are not whole batches of {batch}");
     let sender = start::<Sender>(pair.system(), ()).await?;
     let mailbox_messages_max = u32::try_from(batch * BATCHES)?;
-    let pids = pair.act(Act::Receiver { sender: sender.pid(), batch, mailbox_messages_max }).await?;
+    let pids = pair.spawn_remote(SpawnRequest::Receiver { sender: sender.pid(), batch, mailbox_messages_max }).await?;
     let receiver = pair.system().addr(*pids.first().context("no receiver was started")?);
     Ok((sender, Burst { receiver, body, batch, count }))
 }
@@ -91,7 +91,7 @@ impl Actor for Sender {
     }
 
     fn table() -> MessageTable<Self> {
-        MessageTable::new().cast::<Got>(1)
+        MessageTable::new().cast::<Ack>(1)
     }
 }
 
@@ -107,10 +107,10 @@ impl Deferred<Burst> for Sender {
     }
 }
 
-impl Handler<Got> for Sender {
+impl Handler<Ack> for Sender {
     type Reply = ();
 
-    async fn handle(&mut self, Got(count): Got, _: &mut Ctx<Self>) {
+    async fn handle(&mut self, Ack(count): Ack, _: &mut Ctx<Self>) {
         let Some(mut run) = self.0.take() else { return };
         if count == run.count {
             return run.reply_to.send(());
@@ -124,7 +124,7 @@ impl Actor for Receiver {
     type Args = (Pid, u64);
 
     async fn init((sender, batch): (Pid, u64), ctx: &mut Ctx<Self>) -> Result<Self, ExitReason> {
-        Ok(Self { sender: ctx.system().addr(sender), batch, got: 0 })
+        Ok(Self { sender: ctx.system().addr(sender), batch, received: 0 })
     }
 
     fn table() -> MessageTable<Self> {
@@ -137,9 +137,9 @@ impl Handler<Load> for Receiver {
 
     async fn handle(&mut self, load: Load, _: &mut Ctx<Self>) {
         assert!(!load.body.is_empty(), "a message arrived without its body");
-        self.got += 1;
-        if self.got.is_multiple_of(self.batch) {
-            self.sender.cast(Got(self.got)).await;
+        self.received += 1;
+        if self.received.is_multiple_of(self.batch) {
+            self.sender.cast(Ack(self.received)).await;
         }
     }
 }

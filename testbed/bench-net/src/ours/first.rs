@@ -12,18 +12,18 @@ use tiebeam_net::ca::Authority;
 use tiebeam_net::{Cookie, Credentials, Identity};
 use tiebeam_wire::{Incarnation, NodeId, Role};
 
-use super::second::Second;
+use super::second::SecondProcess;
 use crate::peer::workers;
 
 /// The node that measures, and the authority of its cluster.
-pub(super) struct First {
+pub(super) struct FirstNode {
     pub(super) system: System,
     cluster: Cluster,
     authority: Authority,
     folder: TempDir,
 }
 
-impl First {
+impl FirstNode {
     pub(super) async fn start() -> anyhow::Result<Self> {
         let folder = tempfile::tempdir()?;
         let authority = Authority::create(folder.path(), CLUSTER)?;
@@ -34,7 +34,7 @@ impl First {
     }
 
     /// Starts another process with these nodes and waits until this node is connected to all of them.
-    pub(super) async fn join(&self, nodes: RangeInclusive<u64>) -> anyhow::Result<Second> {
+    pub(super) async fn join(&self, nodes: RangeInclusive<u64>) -> anyhow::Result<SecondProcess> {
         for node in nodes.clone() {
             issue(&self.authority, self.folder.path(), node)?;
         }
@@ -42,7 +42,7 @@ impl First {
         child.args(["--workers", &workers().to_string()]);
         child.arg("--second").arg(self.folder.path()).arg(self.cluster.local_addr().to_string());
         child.args([nodes.start().to_string(), nodes.end().to_string()]).stdin(Stdio::piped());
-        let second = Second(child.spawn()?);
+        let second = SecondProcess(child.spawn()?);
         let mut events = self.cluster.subscribe();
         let joined = async {
             let mut missing: Vec<_> = nodes.map(NodeId).collect();

@@ -1,6 +1,6 @@
 use std::time::Duration;
 
-use super::watcher::{Tie, Watchers};
+use super::watcher::{Relation, Watchers};
 use super::{Pair, SECOND};
 use crate::watch::resident_bytes;
 
@@ -16,19 +16,19 @@ pub(super) async fn of_connections(pair: &Pair, count: u64) -> anyhow::Result<f6
 }
 
 pub(super) async fn of_monitors(pair: &Pair, count: u64) -> anyhow::Result<f64> {
-    of_ties(pair, Tie::Monitor, count).await
+    of_relations(pair, Relation::Monitor, count).await
 }
 
 pub(super) async fn of_links(pair: &Pair, count: u64) -> anyhow::Result<f64> {
-    of_ties(pair, Tie::Link, count).await
+    of_relations(pair, Relation::Link, count).await
 }
 
-async fn of_ties(pair: &Pair, tie: Tie, count: u64) -> anyhow::Result<f64> {
+async fn of_relations(pair: &Pair, relation: Relation, count: u64) -> anyhow::Result<f64> {
     let watchers = Watchers::start(pair, count).await?;
-    // The same traffic as with ties, so that what it needs is there before.
-    watchers.tie(Tie::None).await?;
+    // Cause the same traffic without monitors or links first, so that its buffers aren't counted.
+    watchers.attach(Relation::None).await?;
     let before = resident_of_both(pair)?;
-    watchers.tie(tie).await?;
+    watchers.attach(relation).await?;
     Ok(resident_of_both(pair)?.saturating_sub(before) as f64 / count as f64)
 }
 
@@ -36,7 +36,7 @@ fn resident_of_both(pair: &Pair) -> anyhow::Result<u64> {
     Ok(resident_bytes(std::process::id())? + resident_bytes(pair.second.process())?)
 }
 
-/// Lets gossip find everybody and buffers of the handshakes be freed.
+/// Waits until gossip has found all nodes and the buffers of handshakes are freed.
 async fn settle() {
     #[expect(clippy::disallowed_methods, reason = "a benchmark runs on real time")]
     tokio::time::sleep(Duration::from_secs(2)).await;

@@ -9,13 +9,13 @@ use tiebeam_cluster::Cluster;
 use tiebeam_wire::{Incarnation, NodeId};
 
 use super::first;
-use super::stage::{STAGE, Stage};
+use super::spawner::{SPAWNER, Spawner};
 use crate::peer;
 
 /// A process with further nodes; killed when dropped.
-pub(crate) struct Second(pub(super) Child);
+pub(crate) struct SecondProcess(pub(super) Child);
 
-impl Second {
+impl SecondProcess {
     pub(super) fn process(&self) -> u32 {
         self.0.id()
     }
@@ -25,7 +25,7 @@ impl Second {
     }
 }
 
-impl Drop for Second {
+impl Drop for SecondProcess {
     fn drop(&mut self) {
         // It may be dead already.
         let _ = self.0.kill();
@@ -33,21 +33,21 @@ impl Drop for Second {
     }
 }
 
-/// Is these nodes until the input ends, as it does when the first process does.
+/// Runs these nodes until standard input is closed, which happens when the first process ends.
 pub(crate) fn run(folder: &Path, seed: SocketAddr, nodes: RangeInclusive<u64>) -> anyhow::Result<()> {
     let runtime = peer::runtime()?;
     let _clusters = runtime.block_on(async {
         let mut clusters = Vec::new();
         for node in nodes {
             let system = System::new(NodeId(node), Incarnation(1));
-            // Before anybody can ask for it.
-            let stage = system.starter().named(STAGE).spawn::<Stage>(()).await;
-            stage.map_err(|reason| anyhow::anyhow!("the stage did not start: {reason}"))?;
+            // Start the spawner before other nodes can call it.
+            let spawner = system.starter().named(SPAWNER).spawn::<Spawner>(()).await;
+            spawner.map_err(|reason| anyhow::anyhow!("the spawner did not start: {reason}"))?;
             clusters.push(Cluster::start(first::config(folder, node, &[seed])?, system).await?);
         }
         anyhow::Ok(clusters)
     })?;
     io::copy(&mut io::stdin().lock(), &mut io::sink())?;
-    // What still runs needs no tidy end.
+    // Skip the shutdown of the remaining actors.
     std::process::exit(0);
 }

@@ -7,10 +7,10 @@ use tiebeam_actor::{Actor, Addr, Ctx, Deferred, ExitReason, Handler, Info, Pid, 
 use tokio::runtime::Handle;
 
 use super::call::{Get, Server};
-use super::stage::Act;
+use super::spawner::SpawnRequest;
 use super::{Pair, WORK_TIMEOUT, start};
 use crate::shape::WATCHED;
-use crate::watch::Watch;
+use crate::watch::Stopwatch;
 
 /// Watches servers of another node.
 struct Watcher {
@@ -22,9 +22,9 @@ struct Watcher {
     waiting: Option<ReplyTo<()>>,
 }
 
-/// What to tie the watchers to each server by.
+/// How the watchers are attached to each server.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum Tie {
+pub(super) enum Relation {
     None,
     Monitor,
     /// A monitor whose end is waited for.
@@ -43,12 +43,12 @@ pub(super) struct Watchers(Vec<Addr<Watcher>>);
 /// Kills the second node's process; returns the milliseconds until the last monitor has fired.
 pub(super) async fn until_all_fired(pair: &mut Pair, count: u64) -> anyhow::Result<f64> {
     let watchers = Watchers::start(pair, count).await?;
-    watchers.tie(Tie::Counted).await?;
-    let watch = Watch::start();
+    watchers.attach(Relation::Counted).await?;
+    let watch = Stopwatch::start();
     pair.second.kill()?;
     watchers.each(|watcher| async move { Ok(watcher.call(UntilFired).timeout(WORK_TIMEOUT).await?) }).await?;
     let took = watch.elapsed();
-    // Those that would fire twice would do so soon.
+    // A monitor that fires twice would do so soon.
     #[expect(clippy::disallowed_methods, reason = "a benchmark runs on real time")]
     tokio::time::sleep(Duration::from_millis(200)).await;
     for watcher in &watchers.0 {
@@ -59,9 +59,9 @@ pub(super) async fn until_all_fired(pair: &mut Pair, count: u64) -> anyhow::Resu
 }
 
 impl Watchers {
-    /// Starts as many as make `count` ties to the same [`WATCHED`] servers.
+    /// Starts enough watchers for `count` monitors or links to the same [`WATCHED`] servers.
     pub(super) async fn start(pair: &Pair, count: u64) -> anyhow::Result<Self> {
-        let servers = pair.act(Act::Servers { count: WATCHED }).await?;
+        let servers = pair.spawn_remote(SpawnRequest::Servers { count: WATCHED }).await?;
         let mut watchers = Vec::new();
         for _ in 0..count / WATCHED {
             watchers.push(start::<Watcher>(pair.system(), servers.clone()).await?);
@@ -69,9 +69,9 @@ impl Watchers {
         Ok(Self(watchers))
     }
 
-    /// Ties each watcher to each server; the servers know it when this returns.
-    pub(super) async fn tie(&self, tie: Tie) -> anyhow::Result<()> {
-        self.each(move |watcher| async move { watcher.call(tie).timeout(WORK_TIMEOUT).await? }).await
+    /// Attaches each watcher to each server. Returns when the servers have processed that.
+    pub(super) async fn attach(&self, relation: Relation) -> anyhow::Result<()> {
+        self.each(move |watcher| async move { watcher.call(relation).timeout(WORK_TIMEOUT).await? }).await
     }
 
     async fn each<F>(&self, work: impl Fn(Addr<Watcher>) -> F) -> anyhow::Result<()>
@@ -107,19 +107,19 @@ impl Actor for Watcher {
     }
 }
 
-impl Handler<Tie> for Watcher {
+impl Handler<Relation> for Watcher {
     type Reply = anyhow::Result<()>;
 
-    async fn handle(&mut self, tie: Tie, ctx: &mut Ctx<Self>) -> anyhow::Result<()> {
+    async fn handle(&mut self, relation: Relation, ctx: &mut Ctx<Self>) -> anyhow::Result<()> {
         for server in &self.servers {
-            match tie {
-                Tie::None => {}
-                Tie::Monitor => _ = ctx.monitor(*server),
-                Tie::Counted => _ = self.left.insert(ctx.monitor(*server)),
-                Tie::Link => ctx.link(*server),
+            match relation {
+                Relation::None => {}
+                Relation::Monitor => _ = ctx.monitor(*server),
+                Relation::Counted => _ = self.left.insert(ctx.monitor(*server)),
+                Relation::Link => ctx.link(*server),
             }
         }
-        // An answer tells that what was sent to the server before has arrived as well.
+        // An answer proves that all earlier signals to the server have arrived as well.
         for server in &self.servers {
             ctx.system().addr::<Server>(*server).call(Get).timeout(WORK_TIMEOUT).await?;
         }

@@ -1,8 +1,8 @@
 //! Actors that may exist only once: a singleton and virtual actors.
 //!
-//! Clients outside of the cluster can't see when an actor runs. So this program runs two more nodes in the testbed, of its own binary, which
-//! host the actors and write down each time that one of them runs. Faults hit these nodes like all others. No actor may run after its next
-//! instance began elsewhere.
+//! Clients outside of the cluster can't see when an actor runs. So this program runs two more nodes in the testbed, of
+//! its own binary, which host the actors and record each time that one of them runs. Faults hit these nodes like all
+//! others. No actor may run after its next instance began elsewhere.
 
 mod check;
 mod host;

@@ -1,4 +1,5 @@
-//! Clients that read, write and replace keys. Each key's history must be linearizable, with every acknowledged write in it.
+//! Clients that read, write and replace keys. Each key's history must be linearizable, with every acknowledged write in
+//! it.
 
 mod check;
 
@@ -81,7 +82,7 @@ pub(super) fn start(setup: &Setup) -> anyhow::Result<Box<dyn Load>> {
     Ok(Box::new(Clients { shared, tasks, kv: setup.testbed.client(0)?.kv().clone() }))
 }
 
-/// Does one thing after the other until the run is over.
+/// Runs one operation after the other until the run is over.
 async fn run(kv: Kv, shared: Arc<Shared>, mut random: fastrand::Rng, rate: f64) -> anyhow::Result<()> {
     let (mut caller, mut ticks) = (Caller::new(kv), pace(rate));
     while !shared.is_over.load(Ordering::Relaxed) {

@@ -1,7 +1,7 @@
 //! Producers that publish numbered records, a reader that follows the topic, and a group of consumers that handles it.
 //!
-//! Every acknowledged record must be read at its offset, those of one producer in order, and none twice. The group must handle every record
-//! at least once, in order as well.
+//! Every acknowledged record must be read at its offset, those of one producer in order, and none twice. The group must
+//! handle every record at least once, in order as well.
 
 mod check;
 
@@ -116,9 +116,9 @@ impl Producer {
             // After an error each record may be there or not.
             let positions = self.topics.publish_all(&self.topic, batch.collect()).await.unwrap_or_default();
             let at = clock::now();
-            for (place, (number, partition)) in records.into_iter().enumerate() {
+            for (index, (number, partition)) in records.into_iter().enumerate() {
                 let acknowledged =
-                    positions.get(place).map(|position| Acknowledgement { offset: position.offset.get(), at });
+                    positions.get(index).map(|position| Acknowledgement { offset: position.offset.get(), at });
                 let producer = self.producer;
                 self.history.add(&Event::Published { producer, number, partition, called, acknowledged })?;
             }
@@ -153,7 +153,7 @@ async fn read(
         cursor = page.next;
         for (partition, record) in page.records {
             let value = record.value.as_deref().and_then(|value| std::str::from_utf8(value).ok()?.split_once(' '));
-            let (producer, number) = value.context("a record of somebody else is in the topic")?;
+            let (producer, number) = value.context("the topic has a record that no producer of this run wrote")?;
             let (producer, number) = (producer.parse()?, number.parse()?);
             let (offset, at) = (record.offset.get(), clock::now());
             history.add(&Event::Read { producer, number, partition, offset, at })?;
@@ -169,7 +169,7 @@ impl Load for Running {
                 producer.await??;
             }
             let end = self.topics.cursor(&self.topic, Start::End, None).await?;
-            // If the group doesn't get there, the checker says which records it missed.
+            // If the group doesn't get there, the checker reports which records it missed.
             let handled = async { while !has_handled(&self.topics, &self.topic, &end).await {} };
             let _ = tokio::time::timeout(LAST_READ_TIMEOUT, handled).await;
             for member in self.members {
@@ -184,7 +184,7 @@ impl Load for Running {
     }
 }
 
-/// Says whether the group has committed `end`; pauses before it says no.
+/// Returns whether the group has committed `end`; pauses before it returns false.
 async fn has_handled(topics: &Topics, topic: &str, end: &Cursor) -> bool {
     if let Ok(group) = topics.group(topic, GROUP).await {
         let mut partitions = end.0.iter();

@@ -1,7 +1,7 @@
 //! Clients that start workflows and wait for their end. The tasks are requests to an endpoint in this process.
 //!
-//! Each workflow reserves, waits, charges and sends. For some of them charging is refused; then what was reserved must be released. Every
-//! workflow must end as expected, with the effect of each step once.
+//! Each workflow reserves, waits, charges and sends. For some of them charging is refused; then what was reserved must
+//! be released. Every workflow must end as expected, with the effect of each step once.
 
 mod check;
 mod endpoint;
@@ -29,8 +29,8 @@ const DEFINITION: &str = "chaos";
 const WAIT_S: u64 = 2;
 /// Clients. Each connects to another node first.
 const CLIENTS: u64 = 3;
-/// One of so many workflows is refused.
-const REFUSED_OF: u64 = 5;
+/// One in this many workflows is refused.
+const REFUSED_ONE_IN: u64 = 5;
 /// How long workflows may take to end after the last one was started, with all nodes up.
 const LAST_END_TIMEOUT: Duration = Duration::from_secs(90);
 
@@ -108,7 +108,7 @@ async fn start_many(
             break;
         }
         let id = format!("chaos-{prefix}-{number}");
-        waiting.spawn(run_one(client.clone(), id, number % REFUSED_OF == 0, Arc::clone(&history)));
+        waiting.spawn(run_one(client.clone(), id, number % REFUSED_ONE_IN == 0, Arc::clone(&history)));
     }
     waiting
 }

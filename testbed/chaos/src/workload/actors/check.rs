@@ -1,4 +1,4 @@
-//! Whether an actor ever had two instances at the same time.
+//! Checks that no actor ever had two instances at the same time.
 
 use std::collections::BTreeMap;
 
@@ -72,7 +72,7 @@ mod tests {
     }
 
     #[test]
-    fn instances_one_after_the_other_are_right() {
+    fn consecutive_instances_pass() {
         let runs = [run("b", 1, 1, 1), run("b", 1, 1, 5), run("b", 6, 1, 6), run("c", 9, 2, 9), run("b", 12, 3, 12)];
         assert_eq!(check(&runs).violations, [""; 0]);
     }

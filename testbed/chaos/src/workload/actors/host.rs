@@ -19,13 +19,13 @@ use tokio::signal::unix::{SignalKind, signal};
 use super::{FILE, RATE_KEY, Run};
 use crate::clock;
 
-const SINGLETON: Singleton<Witness> = Singleton::new("singleton");
-const VIRTUAL: Kind<Witness> = Kind::new("virtual");
+const SINGLETON: Singleton<RecordingActor> = Singleton::new("singleton");
+const VIRTUAL: Kind<RecordingActor> = Kind::new("virtual");
 const VIRTUAL_KEYS: [&str; 4] = ["virtual-1", "virtual-2", "virtual-3", "virtual-4"];
 /// How often each node calls each virtual actor, so that one that ended begins again.
 const CALL_INTERVAL: Duration = Duration::from_secs(1);
 
-/// Is a node of the testbed until SIGTERM.
+/// Runs a node of the testbed until SIGTERM.
 pub(crate) async fn host(config: &Path) -> anyhow::Result<()> {
     let mut terminate = signal(SignalKind::terminate())?;
     telemetry::install();
@@ -56,11 +56,11 @@ async fn offer(handle: &Handle, file: File) -> anyhow::Result<()> {
     };
     let rate: f64 = std::str::from_utf8(&rate.value)?.parse()?;
     let interval = Duration::from_secs_f64((1 + VIRTUAL_KEYS.len()) as f64 / rate);
-    let book = Arc::new(Book { node: handle.name().to_owned(), interval, file });
-    let (cluster, of_singleton) = (handle.cluster(), Arc::clone(&book));
+    let log = Arc::new(RunLog { node: handle.name().to_owned(), interval, file });
+    let (cluster, of_singleton) = (handle.cluster(), Arc::clone(&log));
     let args = move |fence| (Arc::clone(&of_singleton), SINGLETON.name().to_owned(), fence);
     cluster.singletons().host(&SINGLETON, None, args).await?;
-    let args = move |activation: Activation| (Arc::clone(&book), activation.key, activation.fence);
+    let args = move |activation: Activation| (Arc::clone(&log), activation.key, activation.fence);
     cluster.virtual_actors().host(&VIRTUAL, HostingConfig::default(), args).await?;
     for key in VIRTUAL_KEYS {
         tokio::spawn(call(cluster.clone(), key));
@@ -77,17 +77,17 @@ async fn call(cluster: Cluster, key: &'static str) {
     }
 }
 
-/// Where the actors of this node write down that they run.
-struct Book {
+/// The file in which the actors of this node record when they run.
+struct RunLog {
     node: String,
     /// How often each actor does so.
     interval: Duration,
     file: File,
 }
 
-/// An actor that writes down when it runs.
-struct Witness {
-    book: Arc<Book>,
+/// An actor that records when it runs.
+struct RecordingActor {
+    log: Arc<RunLog>,
     name: String,
     fence: Fence,
     began: u64,
@@ -96,32 +96,32 @@ struct Witness {
 #[derive(Serialize, Deserialize)]
 struct Wake;
 
-impl Witness {
-    /// The time is read at once: between the check of the lease and here there is nothing to wait for.
-    fn note(&self, at: u64) {
-        let Self { book, name, fence, began } = self;
-        let run = Run { actor: name.clone(), node: book.node.clone(), began: *began, fence: fence.0, at };
+impl RecordingActor {
+    /// Records a run. Callers read the time without an `.await` since the check of the lease.
+    fn record(&self, at: u64) {
+        let Self { log, name, fence, began } = self;
+        let run = Run { actor: name.clone(), node: log.node.clone(), began: *began, fence: fence.0, at };
         let mut line = serde_json::to_vec(&run).expect("it has only texts and numbers");
         line.push(b'\n');
         // One call, so that a node that is killed leaves whole lines.
-        (&book.file).write_all(&line).expect("the node's disk has room");
+        (&log.file).write_all(&line).expect("the node's disk has room");
     }
 }
 
-impl Actor for Witness {
-    type Args = (Arc<Book>, String, Fence);
+impl Actor for RecordingActor {
+    type Args = (Arc<RunLog>, String, Fence);
 
-    async fn init((book, name, fence): Self::Args, ctx: &mut Ctx<Self>) -> Result<Self, ExitReason> {
+    async fn init((log, name, fence): Self::Args, ctx: &mut Ctx<Self>) -> Result<Self, ExitReason> {
         let began = clock::now();
-        ctx.send_after(book.interval, 0);
-        let witness = Self { book, name, fence, began };
-        witness.note(began);
+        ctx.send_after(log.interval, 0);
+        let witness = Self { log, name, fence, began };
+        witness.record(began);
         Ok(witness)
     }
 
     async fn info(&mut self, _: Info, ctx: &mut Ctx<Self>) {
-        self.note(clock::now());
-        ctx.send_after(self.book.interval, 0);
+        self.record(clock::now());
+        ctx.send_after(self.log.interval, 0);
     }
 
     fn table() -> MessageTable<Self> {
@@ -129,13 +129,13 @@ impl Actor for Witness {
     }
 }
 
-impl Handler<Wake> for Witness {
+impl Handler<Wake> for RecordingActor {
     type Reply = ();
 
     async fn handle(&mut self, _: Wake, _: &mut Ctx<Self>) {
-        self.note(clock::now());
+        self.record(clock::now());
         // The lease may end here. Then the rest must not run.
-        tokio::time::sleep(self.book.interval / 2).await;
-        self.note(clock::now());
+        tokio::time::sleep(self.log.interval / 2).await;
+        self.record(clock::now());
     }
 }

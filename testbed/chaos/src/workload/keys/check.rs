@@ -1,4 +1,4 @@
-//! Whether a history is what one copy of the keys would have answered.
+//! Checks that the history of each key is linearizable.
 
 use std::collections::BTreeMap;
 
@@ -24,11 +24,11 @@ pub(crate) fn check(operations: &[Operation]) -> Findings {
     }
 }
 
-/// Says why the history of a key isn't linearizable, with its last operations.
+/// Explains why the history of a key isn't linearizable, with its last operations.
 fn violation(key: &str, history: &[Timed<RegisterOperation>]) -> Option<String> {
     let violation = find_order::<Register>(history).err()?;
     let last = violation.explained.iter().rev().take(10).rev();
-    let last: Vec<String> = last.map(|place| format!("  {:?}", history[*place])).collect();
+    let last: Vec<String> = last.map(|index| format!("  {:?}", history[*index])).collect();
     Some(format!(
         "no order explains what clients saw of key {key}: it holds {:?} after\n{}\nand then there is\n  {:?}",
         violation.state,

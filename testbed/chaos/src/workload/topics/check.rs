@@ -1,4 +1,4 @@
-//! Whether readers saw what producers were told.
+//! Checks that readers saw the records that were acknowledged to producers.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -124,7 +124,7 @@ mod tests {
     }
 
     #[test]
-    fn records_that_arrive_once_and_in_order_are_right() {
+    fn records_that_arrive_once_and_in_order_pass() {
         let events = [published(0, 0), published(1, 1), read(0, 0), read(1, 1), handled(0), handled(0), handled(1)];
         assert_eq!(violations(events), [""; 0]);
         // Without an acknowledgement a record may be there or not.

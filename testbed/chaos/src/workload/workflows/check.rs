@@ -1,4 +1,4 @@
-//! Whether every workflow ended as it should, with the effect of each step once.
+//! Checks that every workflow ended as expected, with the effect of each step exactly once.
 
 use std::collections::BTreeMap;
 
@@ -11,7 +11,7 @@ const TIMER_PRECISION: u64 = 2_000_000;
 
 /// What is known of one workflow.
 #[derive(Default)]
-struct Seen<'a> {
+struct Observed<'a> {
     /// Whether charging was refused; none if its start was never acknowledged.
     is_refused: Option<bool>,
     status: Option<&'a str>,
@@ -20,7 +20,7 @@ struct Seen<'a> {
 }
 
 pub(crate) fn check(events: &[Event]) -> Findings {
-    let mut workflows: BTreeMap<&str, Seen<'_>> = BTreeMap::new();
+    let mut workflows: BTreeMap<&str, Observed<'_>> = BTreeMap::new();
     let (mut progress, mut repeated) = (Vec::new(), 0);
     for event in events {
         match event {
@@ -52,7 +52,7 @@ pub(crate) fn check(events: &[Event]) -> Findings {
     }
 }
 
-impl Seen<'_> {
+impl Observed<'_> {
     fn violations(&self, id: &str) -> Vec<String> {
         let mut violations = Vec::new();
         for (step, effects) in &self.effects {
@@ -123,7 +123,7 @@ mod tests {
     }
 
     #[test]
-    fn workflows_that_complete_or_are_compensated_are_right() {
+    fn completed_and_compensated_workflows_pass() {
         let repeated =
             Event::Request { id: "a".to_owned(), step: Step::Send, key: "3".to_owned(), has_effect: false, at: 5 * S };
         assert_eq!(

@@ -20,8 +20,8 @@ use super::{Event, Step};
 use crate::clock;
 use crate::history::History;
 
-/// One of so many requests fails before its effect, and one of so many after it.
-const FAILED_OF: u8 = 25;
+/// One in this many requests fails before its effect, and one in this many after it.
+const FAILED_ONE_IN: u8 = 25;
 
 pub(super) struct Endpoint {
     history: Arc<History<Event>>,
@@ -56,7 +56,8 @@ impl Endpoint {
         let is_refused = step == Step::Charge && input.is_refused;
         let (has_effect, fails) = {
             let mut state = self.state.lock().unwrap_or_else(PoisonError::into_inner);
-            let (fails_before, fails_after) = (state.random.u8(..FAILED_OF) == 0, state.random.u8(..FAILED_OF) == 0);
+            let (fails_before, fails_after) =
+                (state.random.u8(..FAILED_ONE_IN) == 0, state.random.u8(..FAILED_ONE_IN) == 0);
             let has_effect = !is_refused && !fails_before && state.done.insert(key.clone());
             (has_effect, fails_before || fails_after)
         };

@@ -1,4 +1,4 @@
-//! What callers saw, by key, until it is checked.
+//! Records the operations of callers by key, and checks their histories.
 
 use std::collections::BTreeMap;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
@@ -11,7 +11,7 @@ use tiebeam_history::{Register, RegisterOperation, Timed, check};
 /// By the time span in which a key is used, and the key.
 type Histories = BTreeMap<(u64, u64), Vec<Timed<RegisterOperation>>>;
 
-pub(crate) struct Book {
+pub(crate) struct Recorder {
     began: Instant,
     histories: Mutex<Histories>,
     values: AtomicU64,
@@ -21,7 +21,7 @@ pub(crate) struct Book {
     is_closed: AtomicBool,
 }
 
-impl Book {
+impl Recorder {
     pub(crate) fn new() -> Self {
         Self {
             began: Instant::now(),
@@ -39,17 +39,17 @@ impl Book {
         u64::try_from(self.began.elapsed().as_nanos()).unwrap_or(u64::MAX).max(1)
     }
 
-    /// The span that it is now: each has keys of its own.
+    /// Returns the current time span. Each span has its own keys.
     pub(crate) fn span(&self) -> u64 {
         self.began.elapsed().as_secs() / SPAN_S
     }
 
-    /// A value that nobody has written.
+    /// Returns a value that hasn't been written yet.
     pub(crate) fn value(&self) -> u64 {
         self.values.fetch_add(1, Ordering::Relaxed)
     }
 
-    pub(crate) fn note(&self, key: (u64, u64), timed: Timed<RegisterOperation>) {
+    pub(crate) fn record(&self, key: (u64, u64), timed: Timed<RegisterOperation>) {
         let count = if timed.returned.is_some() { &self.answered } else { &self.unanswered };
         count.fetch_add(1, Ordering::Relaxed);
         self.histories().entry(key).or_default().push(timed);
@@ -59,7 +59,7 @@ impl Book {
         self.answered.load(Ordering::Relaxed)
     }
 
-    /// Callers are to end.
+    /// Signals the callers to stop.
     pub(crate) fn close(&self) {
         self.is_closed.store(true, Ordering::Relaxed);
     }
@@ -68,18 +68,18 @@ impl Book {
         self.is_closed.load(Ordering::Relaxed)
     }
 
-    /// Checks what is complete, until all is.
-    pub(crate) fn judge(&self) -> anyhow::Result<()> {
+    /// Checks each history once it is complete. Returns when the recorder is closed and all are checked.
+    pub(crate) fn check_until_closed(&self) -> anyhow::Result<()> {
         loop {
             let is_closed = self.is_closed();
             if is_closed {
-                // Those who still wait for an answer get one, or none, by then.
-                std::thread::sleep(PATIENCE);
+                // Pending operations are answered or time out by then.
+                std::thread::sleep(WAIT_TIMEOUT);
             }
             let complete = if is_closed { u64::MAX } else { self.span().saturating_sub(SPANS_OPEN) };
             for (key, history) in self.take_before(complete) {
                 self.keys.fetch_add(1, Ordering::Relaxed);
-                judge(key, &history)?;
+                check_history(key, &history)?;
             }
             if is_closed {
                 return Ok(());
@@ -88,7 +88,7 @@ impl Book {
         }
     }
 
-    /// Takes out what belongs to spans before `span`, all of it at one moment: what is noted meanwhile stays whole.
+    /// Removes the histories of all spans before `span` under one lock, so that a concurrent record can't split one.
     fn take_before(&self, span: u64) -> Histories {
         let mut histories = self.histories();
         let later = histories.split_off(&(span, 0));
@@ -106,12 +106,12 @@ impl Book {
     }
 }
 
-fn judge(key: (u64, u64), history: &[Timed<RegisterOperation>]) -> anyhow::Result<()> {
+fn check_history(key: (u64, u64), history: &[Timed<RegisterOperation>]) -> anyhow::Result<()> {
     let Err(violation) = check::<Register>(history) else { return Ok(()) };
     let unexplained = history[violation.unexplained];
     eprintln!("key {key:?}: the last of {} operations that have an order:", violation.explained.len());
-    for place in violation.explained.iter().rev().take(20).rev() {
-        eprintln!("  {:?}", history[*place]);
+    for index in violation.explained.iter().rev().take(20).rev() {
+        eprintln!("  {:?}", history[*index]);
     }
     bail!("key {key:?} holds {:?} then, and nothing explains {unexplained:?}", violation.state)
 }
@@ -121,4 +121,4 @@ const SPAN_S: u64 = 10;
 /// How many spans after its own a key may still get answers.
 const SPANS_OPEN: u64 = 3;
 /// Longer than a caller waits for an answer.
-const PATIENCE: Duration = Duration::from_secs(20);
+const WAIT_TIMEOUT: Duration = Duration::from_secs(20);

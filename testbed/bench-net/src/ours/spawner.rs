@@ -1,18 +1,18 @@
 use serde::{Deserialize, Serialize};
-use tiebeam_actor::{Actor, Ctx, ExitReason, Handler, Pid, MessageTable};
+use tiebeam_actor::{Actor, Ctx, ExitReason, Handler, MessageTable, Pid};
 
 use super::call::Server;
 use super::cast::Receiver;
 
-/// The name of each node's [`Stage`].
-pub(super) const STAGE: &str = "stage";
+/// The name of each node's [`Spawner`].
+pub(super) const SPAWNER: &str = "stage";
 
-/// Starts, on another node, those who play a part there.
-pub(super) struct Stage;
+/// Starts actors on its node at the request of another node.
+pub(super) struct Spawner;
 
-/// Whom to start; answered with their pids.
+/// The actors to start; answered with their pids.
 #[derive(Debug, Serialize, Deserialize)]
-pub(super) enum Act {
+pub(super) enum SpawnRequest {
     Servers {
         count: u64,
     },
@@ -24,7 +24,7 @@ pub(super) enum Act {
     },
 }
 
-impl Actor for Stage {
+impl Actor for Spawner {
     type Args = ();
 
     async fn init((): (), _: &mut Ctx<Self>) -> Result<Self, ExitReason> {
@@ -32,26 +32,26 @@ impl Actor for Stage {
     }
 
     fn table() -> MessageTable<Self> {
-        MessageTable::new().call::<Act>(1)
+        MessageTable::new().call::<SpawnRequest>(1)
     }
 }
 
-impl Handler<Act> for Stage {
+impl Handler<SpawnRequest> for Spawner {
     type Reply = Vec<Pid>;
 
-    async fn handle(&mut self, act: Act, ctx: &mut Ctx<Self>) -> Vec<Pid> {
+    async fn handle(&mut self, request: SpawnRequest, ctx: &mut Ctx<Self>) -> Vec<Pid> {
         let mut pids = Vec::new();
-        match act {
-            Act::Servers { count } => {
+        match request {
+            SpawnRequest::Servers { count } => {
                 for state in 0..count {
                     let server = ctx.system().spawn::<Server>(state).await;
-                    pids.push(server.expect("its init does not fail").pid());
+                    pids.push(server.expect("the actor's init can't fail").pid());
                 }
             }
-            Act::Receiver { sender, batch, mailbox_messages_max } => {
+            SpawnRequest::Receiver { sender, batch, mailbox_messages_max } => {
                 let starter = ctx.system().starter().mailbox_messages_max(mailbox_messages_max);
                 let receiver = starter.spawn::<Receiver>((sender, batch)).await;
-                pids.push(receiver.expect("its init does not fail").pid());
+                pids.push(receiver.expect("the actor's init can't fail").pid());
             }
         }
         pids

@@ -1,4 +1,4 @@
-//! What goes wrong: nodes are killed, stopped, cut off and robbed of their disk, and then it is mended.
+//! The faults: nodes are killed, paused, cut off or lose their disk. Each fault is undone after a while.
 
 use std::collections::BTreeMap;
 use std::fs::{self, File};
@@ -10,11 +10,11 @@ use std::time::{Duration, Instant};
 use anyhow::{Context, ensure};
 use nodes::{Nodes, Signal};
 
-/// Makes trouble for `lasts`, and leaves all nodes running and connected; says what it did.
-pub(crate) async fn make(nodes: &mut Nodes, lasts: Duration) -> anyhow::Result<String> {
+/// Injects faults for `lasts`, and leaves all nodes running and connected. Returns a summary of the faults.
+pub(crate) async fn inject(nodes: &mut Nodes, lasts: Duration) -> anyhow::Result<String> {
     let (began, mut count) = (Instant::now(), BTreeMap::new());
     while began.elapsed() < lasts {
-        tokio::time::sleep(between(500, 5_000)).await;
+        tokio::time::sleep(random_duration(500, 5_000)).await;
         let first = fastrand::usize(..nodes.count());
         // Now and then two of three: then there is no majority.
         let victims = if fastrand::u8(..4) == 0 { vec![first, (first + 1) % nodes.count()] } else { vec![first] };
@@ -22,31 +22,31 @@ pub(crate) async fn make(nodes: &mut Nodes, lasts: Duration) -> anyhow::Result<S
             0..3 => ("killed", kill(nodes, &victims, false).await?),
             3..6 => ("stopped for a while", stop(nodes, &victims).await?),
             6..8 => ("cut off", cut_off(nodes, first).await?),
-            // Always the same one: what two of three forget is lost.
-            8 => ("killed and robbed of its disk", kill(nodes, &[nodes.count() - 1], true).await?),
+            // Always the same node, since data is lost if two of three lose their disk.
+            8 => ("killed and wiped", kill(nodes, &[nodes.count() - 1], true).await?),
             _ => ("left with a busy disk", keep_busy(&nodes.data(0)).await?),
         };
         *count.entry(what).or_insert(0) += times;
     }
-    let told: Vec<String> = count.into_iter().map(|(what, times)| format!("{times} times {what}")).collect();
-    Ok(format!("nodes were {}", told.join(", ")))
+    let fault_summary: Vec<String> = count.into_iter().map(|(what, times)| format!("{times} times {what}")).collect();
+    Ok(format!("nodes were {}", fault_summary.join(", ")))
 }
 
-async fn kill(nodes: &mut Nodes, victims: &[usize], and_rob: bool) -> anyhow::Result<usize> {
+async fn kill(nodes: &mut Nodes, victims: &[usize], wipes_disk: bool) -> anyhow::Result<usize> {
     for node in victims {
         nodes.end(*node, Signal::SIGKILL).await?;
-        if and_rob {
+        if wipes_disk {
             fs::remove_dir_all(nodes.data(*node))?;
         }
     }
-    tokio::time::sleep(between(1, 3_000)).await;
+    tokio::time::sleep(random_duration(1, 3_000)).await;
     victims.iter().try_for_each(|node| nodes.start(*node))?;
     Ok(victims.len())
 }
 
 async fn stop(nodes: &Nodes, victims: &[usize]) -> anyhow::Result<usize> {
     victims.iter().try_for_each(|node| nodes.signal(*node, Signal::SIGSTOP))?;
-    tokio::time::sleep(between(50, 6_000)).await;
+    tokio::time::sleep(random_duration(50, 6_000)).await;
     victims.iter().try_for_each(|node| nodes.signal(*node, Signal::SIGCONT))?;
     Ok(victims.len())
 }
@@ -65,7 +65,7 @@ async fn cut_off(nodes: &Nodes, victim: usize) -> anyhow::Result<usize> {
             drop_from_to(other, victim)?;
         }
     }
-    tokio::time::sleep(between(100, 10_000)).await;
+    tokio::time::sleep(random_duration(100, 10_000)).await;
     iptables(&["-F", "INPUT"])?;
     Ok(1)
 }
@@ -82,7 +82,7 @@ fn iptables(arguments: &[&str]) -> anyhow::Result<()> {
 
 /// Writes and syncs beside a node's log for a while, so that its own syncs wait.
 async fn keep_busy(beside: &Path) -> anyhow::Result<usize> {
-    let (path, until) = (beside.join("busy"), Instant::now() + between(500, 5_000));
+    let (path, until) = (beside.join("busy"), Instant::now() + random_duration(500, 5_000));
     let write = move || {
         let bytes = vec![7; 8 << 20];
         while Instant::now() < until {
@@ -96,6 +96,6 @@ async fn keep_busy(beside: &Path) -> anyhow::Result<usize> {
     Ok(1)
 }
 
-fn between(least_ms: u64, most_ms: u64) -> Duration {
+fn random_duration(least_ms: u64, most_ms: u64) -> Duration {
     Duration::from_millis(fastrand::u64(least_ms..=most_ms))
 }
