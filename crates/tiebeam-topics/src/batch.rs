@@ -13,7 +13,7 @@
 //! # Invariants
 //!
 //! - A [`RecordBatch`] is valid to the last varint: only decoding and [`BatchBuilder`] make one.
-//! - Producers send batches without gaps. One that was compacted lacks records, and the others keep their offsets.
+//! - Producers send batches without gaps. A compacted batch lacks records, and the remaining ones keep their offsets.
 //! - No bytes panic the decoder, and none make it allocate more than they occupy themselves.
 //!
 //! # What it does not do
@@ -65,7 +65,8 @@ mod at {
 
 const MAGIC: u8 = 2;
 
-/// Returns the end offset of the last of several batches, from their headers alone. Returns none if the bytes end within a batch.
+/// Returns the end offset of the last of several batches, from their headers alone. Returns none if the bytes end
+/// within a batch.
 pub(crate) fn end_of_batches(mut bytes: &[u8]) -> Option<Offset> {
     let mut end = None;
     while !bytes.is_empty() {
@@ -83,7 +84,7 @@ pub(crate) fn end_of_batches(mut bytes: &[u8]) -> Option<Offset> {
 /// The leader epoch of a batch without one; Kafka's `NO_PARTITION_LEADER_EPOCH`.
 const NO_LEADER_EPOCH: i32 = -1;
 
-/// Sequences count records modulo 2^31: after [`i32::MAX`] comes 0, as Kafka's `incrementSequence` has it.
+/// Sequences count records modulo 2^31: after [`i32::MAX`] comes 0, as in Kafka's `incrementSequence`.
 pub const SEQUENCE_MODULUS: u64 = 1 << 31;
 
 /// The former name of [`SEQUENCE_MODULUS`].
@@ -109,28 +110,28 @@ enum Gaps {
     Allowed,
 }
 
-/// Why bytes are no valid record batch. Retrying can't help.
+/// Why bytes are not a valid record batch. Retrying can't help.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 #[non_exhaustive]
 pub enum BatchError {
     /// Fewer bytes than a header has.
     #[error("batch has {size} bytes, fewer than its header of {BATCH_HEADER_BYTES}")]
     Short {
-        /// Bytes that there are.
+        /// The actual size in bytes.
         size: usize,
     },
     /// More bytes than [`BATCH_BYTES_MAX`].
     #[error("batch has {size} bytes, more than the limit of {BATCH_BYTES_MAX}")]
     TooLarge {
-        /// Bytes that there are, or that the length field claims.
+        /// The actual size, or the size that the length field claims.
         size: usize,
     },
     /// The length field contradicts the bytes.
     #[error("batch has {size} bytes, its length field says {claimed}")]
     Length {
-        /// Bytes that the field claims, with the 12 up to its own end.
+        /// The size that the field claims, including the 12 bytes up to the end of the field.
         claimed: i64,
-        /// Bytes that there are.
+        /// The actual size in bytes.
         size: usize,
     },
     /// Another format of batch.
@@ -192,8 +193,8 @@ pub enum BatchError {
     Trailing(usize),
 }
 
-/// A valid batch: 1 to [`BATCH_RECORDS_MAX`] records in at most [`BATCH_BYTES_MAX`] bytes, or fewer if it was compacted. Cheap to
-/// clone.
+/// A valid batch: 1 to [`BATCH_RECORDS_MAX`] records in at most [`BATCH_BYTES_MAX`] bytes, or fewer if it was
+/// compacted. Cheap to clone.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct RecordBatch {
     bytes: Bytes,
@@ -208,19 +209,19 @@ pub struct RecordBatch {
 }
 
 impl RecordBatch {
-    /// Takes `bytes` for one whole batch of a producer, after checking the checksum and every record.
+    /// Decodes one whole batch from a producer, after checking the checksum and every record.
     ///
     /// # Errors
-    /// The first [`BatchError`] that was met. A batch that was compacted is [`BatchError::Count`].
+    /// The first [`BatchError`] that was found. A batch that was compacted is [`BatchError::Count`].
     pub fn decode(bytes: Bytes) -> Result<Self, BatchError> {
         Self::decode_as(bytes, Gaps::Refused)
     }
 
-    /// Takes `bytes` for one whole batch that a partition keeps, after checking the checksum and every record. It may have been
+    /// Decodes one whole batch that a partition stores, after checking the checksum and every record. It may have been
     /// compacted.
     ///
     /// # Errors
-    /// The first [`BatchError`] that was met.
+    /// The first [`BatchError`] that was found.
     pub fn decode_stored(bytes: Bytes) -> Result<Self, BatchError> {
         Self::decode_as(bytes, Gaps::Allowed)
     }
@@ -252,7 +253,8 @@ impl RecordBatch {
         Ok(Some(batch))
     }
 
-    /// Moves the batch to `base_offset`. Touches 12 bytes before the checksum; copies the others only if they are shared.
+    /// Moves the batch to `base_offset`. Touches 12 bytes before the checksum; copies the others only if they are
+    /// shared.
     ///
     /// # Panics
     /// If the batch would end beyond [`Offset::MAX`].
@@ -279,13 +281,13 @@ impl RecordBatch {
         Self { bytes: bytes.freeze(), producer, ..self }
     }
 
-    /// The batch as it goes over a wire and into a log.
+    /// The batch as it is sent and stored in the log.
     #[must_use]
     pub const fn bytes(&self) -> &Bytes {
         &self.bytes
     }
 
-    /// The offset of the first record; [`Offset::ZERO`] until a partition placed the batch.
+    /// The offset of the first record; [`Offset::ZERO`] until a partition assigns the offset.
     #[must_use]
     pub const fn base_offset(&self) -> Offset {
         self.base_offset
@@ -315,7 +317,7 @@ impl RecordBatch {
         self.max_timestamp_ms
     }
 
-    /// Who wrote the batch; `None` if it isn't to be deduplicated.
+    /// The producer of the batch; `None` if it isn't to be deduplicated.
     #[must_use]
     pub const fn producer(&self) -> Option<ProducerStamp> {
         self.producer
@@ -374,8 +376,8 @@ impl RecordBatch {
     }
 }
 
-/// Reads `count` consecutive records, which may be larger than a batch. For adapters whose producers compress batches. Keys and
-/// values share the memory of `bytes`.
+/// Reads `count` consecutive records, which may be larger than a batch. For adapters whose producers compress batches.
+/// Keys and values share the memory of `bytes`.
 ///
 /// # Errors
 /// [`BatchError::Record`] or [`BatchError::Trailing`].
@@ -400,7 +402,7 @@ pub(crate) fn set_base_offset(bytes: &mut [u8], base_offset: Offset) {
     bytes[at::LEADER_EPOCH..at::MAGIC].copy_from_slice(&NO_LEADER_EPOCH.to_be_bytes());
 }
 
-/// The size of the batch that `bytes` begin with, as its length field has it.
+/// The size of the batch that `bytes` begin with, according to its length field.
 fn claimed_size(bytes: &[u8]) -> Result<usize, BatchError> {
     if bytes.len() < BATCH_HEADER_BYTES {
         return Err(BatchError::Short { size: bytes.len() });
@@ -434,7 +436,9 @@ fn base_offset(header: &[u8], records: u32) -> Result<Offset, BatchError> {
     let base = i64::from_be_bytes(array(header, 0));
     let end = u64::try_from(base).ok().and_then(|base| base.checked_add(u64::from(records)));
     match end.and_then(Offset::new) {
-        Some(end) => Ok(Offset::new(end.get() - u64::from(records)).expect("below an offset lie offsets only")),
+        Some(end) => {
+            Ok(Offset::new(end.get() - u64::from(records)).expect("a number below a valid offset is a valid offset"))
+        }
         None => Err(BatchError::BaseOffset(base)),
     }
 }
@@ -452,7 +456,7 @@ fn producer(header: &[u8]) -> Result<Option<ProducerStamp>, BatchError> {
 
 /// Returns the `N` bytes at `at`. The caller has checked the length.
 fn array<const N: usize>(bytes: &[u8], at: usize) -> [u8; N] {
-    *bytes[at..].first_chunk().expect("the header was measured before its fields are read")
+    *bytes[at..].first_chunk().expect("the header's length is checked before its fields are read")
 }
 
 #[cfg(test)]

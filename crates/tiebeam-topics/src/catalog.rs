@@ -64,7 +64,7 @@ impl TopicMeta {
     /// Reads what [`TopicMeta::encode`] wrote.
     ///
     /// # Errors
-    /// [`DecodeError`] if the bytes are no topic of this version.
+    /// [`DecodeError`] if the bytes are not a topic of this version.
     pub fn decode(bytes: &[u8]) -> Result<Self, DecodeError> {
         match bytes.first() {
             Some(&VERSION_WITH_RETENTION) => return codec::decode(VERSION_WITH_RETENTION, bytes),
@@ -87,7 +87,7 @@ impl PartitionMeta {
     }
 }
 
-/// Knows the topics of a cluster.
+/// Looks up the topics of a cluster.
 pub trait Catalog: Send + Sync + 'static {
     /// Looks up the topic `name`; `None` if there is none.
     fn topic<'a>(&'a self, name: &'a str) -> BoxFuture<'a, Result<Option<TopicMeta>, CatalogError>>;
@@ -111,7 +111,7 @@ pub trait TopicAdmin: Catalog {
     /// Returns all topics in the order of their names.
     fn list(&self) -> BoxFuture<'_, Result<Vec<TopicMeta>, TopicError>>;
 
-    /// Creates a topic. A topic that exists in the same shape is returned as it is.
+    /// Creates a topic. A topic that exists with the same settings is returned as it is.
     fn create(&self, topic: NewTopic) -> BoxFuture<'_, Result<TopicMeta, TopicError>>;
 
     /// Sets the retention of each partition of a topic.
@@ -131,7 +131,7 @@ pub enum TopicError {
     /// The request exceeds a limit, which the text names. Nothing was done.
     #[error("{0}")]
     Invalid(String),
-    /// The topic exists in another shape. Nothing was done.
+    /// The topic exists with other settings. Nothing was done.
     #[error("{0}")]
     Exists(String),
     /// There is no such topic.

@@ -51,8 +51,8 @@ impl fmt::Debug for Topics {
 }
 
 impl Topics {
-    /// Makes a client. It proposes through `client`, reads through `transport`, finds topics in `admin`, and joins groups through
-    /// `coordinator`.
+    /// Makes a client. It proposes through `client`, reads through `transport`, finds topics in `admin`, and joins
+    /// groups through `coordinator`.
     ///
     /// `producer_name` must belong to this process alone: a second process that publishes under the same name fences
     /// this one.
@@ -76,8 +76,8 @@ impl Topics {
         self.inner.admin.list().await
     }
 
-    /// Creates a topic with `partitions` partitions, each kept by three core nodes, or by all if there are fewer. If the
-    /// topic exists in this shape, nothing changes.
+    /// Creates a topic with `partitions` partitions, each kept by three core nodes, or by all if there are fewer. If
+    /// the topic exists with these settings, nothing changes.
     ///
     /// # Errors
     /// [`TopicError`].
@@ -104,8 +104,9 @@ impl Topics {
 
     /// Adds partitions to a topic until it has `partitions`; changes nothing if it has as many.
     ///
-    /// The partition of a key depends on the number of partitions, so the records of a key may go to another partition from then
-    /// on. They have no order relative to the earlier ones. Members of groups consume the new partitions within a minute.
+    /// The partition of a key depends on the number of partitions, so the records of a key may go to another partition
+    /// from then on. They have no order relative to the earlier ones. Members of groups consume the new partitions
+    /// within a minute.
     ///
     /// # Errors
     /// [`TopicError`], also if the topic has more partitions than that.

@@ -1,7 +1,7 @@
 //! Keeps the last record of each key, and deletes those before it.
 //!
-//! Each replica compacts its own log independently, since the offsets of the remaining records don't change. A compacted batch
-//! replaces the original one, and readers get the remaining records.
+//! Each replica compacts its own log independently, since the offsets of the remaining records don't change. A
+//! compacted batch replaces the original one, and readers get the remaining records.
 //!
 //! # Contract
 //!
@@ -30,7 +30,7 @@ pub const KEYS_PER_RUN_MAX: usize = 1_000_000;
 pub const KEYS_MAX: usize = KEYS_PER_RUN_MAX;
 
 /// How long a record without a value stays; Kafka's default of `delete.retention.ms`.
-const DELETIONS_KEPT_MS: i64 = 24 * 60 * 60 * 1_000;
+const TOMBSTONE_RETENTION_MS: i64 = 24 * 60 * 60 * 1_000;
 
 /// The least number of new records for a run.
 const NEW_RECORDS_MIN: u64 = 1_000;
@@ -46,7 +46,7 @@ type KeyHash = [u8; 16];
 pub struct Compaction {
     /// Before this offset, each key has one record.
     clean: Offset,
-    /// Records before it.
+    /// The number of records that remain before `clean`.
     kept: u64,
 }
 
@@ -64,7 +64,7 @@ pub struct Compacted {
 struct LastWrites(HashMap<KeyHash, Offset>);
 
 impl LastWrites {
-    fn note(&mut self, record: &Record) {
+    fn track(&mut self, record: &Record) {
         if let Some(key) = &record.key {
             self.0.insert(hash(key), record.offset);
         }
@@ -99,7 +99,7 @@ impl Compaction {
             while next < to && last.0.len() < KEYS_PER_RUN_MAX {
                 let batches = read_indexed(group, next, BYTES_AT_ONCE).await?;
                 for (_, batch) in &batches {
-                    batch.records().for_each(|record| last.note(&record));
+                    batch.records().for_each(|record| last.track(&record));
                     next = batch.end_offset();
                 }
                 if batches.is_empty() {
@@ -107,9 +107,9 @@ impl Compaction {
                 }
             }
             let (end, clean) = (next.min(last_batch), self.clean);
-            let is_over = |record: &Record| {
+            let is_expired_tombstone = |record: &Record| {
                 let age = now_ms.saturating_sub(record.timestamp_ms);
-                record.value.is_none() && record.key.is_some() && record.offset < clean && age > DELETIONS_KEPT_MS
+                record.value.is_none() && record.key.is_some() && record.offset < clean && age > TOMBSTONE_RETENTION_MS
             };
             let (mut next, mut compacted, mut changed, mut bytes) = (start, Compacted::default(), Vec::new(), 0);
             while next < end {
@@ -118,7 +118,8 @@ impl Compaction {
                 next = newest.end_offset();
                 for (index, batch) in batches.into_iter().filter(|(_, batch)| batch.end_offset() <= end) {
                     compacted.records += u64::from(batch.records_count());
-                    let Some(rest) = batch.filter_if_changed(|record| !last.is_replaced(record) && !is_over(record))
+                    let Some(rest) =
+                        batch.filter_if_changed(|record| !last.is_replaced(record) && !is_expired_tombstone(record))
                     else {
                         continue;
                     };

@@ -1,21 +1,21 @@
-//! Runs a consumer beside the leader of each partition, its state and its offset committed together.
+//! Runs a consumer beside the leader of each partition, and commits its state and its offset together.
 //!
 //! ```text
 //! start: wait until this replica leads, read offset and state as committed
 //! turn: read records -> process -> commit (expected offset, next offset, new state) -> turn
 //! ```
 //!
-//! A commit is one entry of the partition's own log, and is valid only if the consumer's offset is still the one that was read from.
-//! So each record changes the state once, although it may be processed more than once: after a crash, a lost leadership
-//! or a conflict the consumer begins again from what is committed, and what it had done since is forgotten with its
-//! memory. What a processor does to the outside is not undone; it happens at least once.
+//! A commit is one entry of the partition's own log, and is valid only if the consumer's offset is still the one that
+//! was read from. So each record changes the state once, although it may be processed more than once: after a crash, a
+//! lost leadership or a conflict the consumer begins again from what is committed, and its uncommitted changes are
+//! lost. External side effects of a processor are not undone; they happen at least once.
 //!
 //! | Event | Effect |
 //! |---|---|
-//! | the processor fails or panics | its supervisor starts it again from the committed state; the records come again |
-//! | it fails too often | its supervisor gives up; the host waits with backoff and starts anew. Other partitions are not affected |
-//! | the replica loses leadership | the host stops the consumer; a commit under way holds or not |
-//! | a commit gets no answer | the consumer commits again, while its node leads in the same term; a repeated commit changes nothing |
+//! | the processor fails or panics | its supervisor restarts it from the committed state; records are redelivered |
+//! | it fails too often | its supervisor gives up; the host restarts it with backoff; other partitions continue |
+//! | the replica loses leadership | the host stops the consumer; a commit in flight may or may not succeed |
+//! | a commit gets no answer | the consumer retries while its node leads in the same term; commits are idempotent |
 //! | a commit gets no answer, and another term begins | the next consumer continues from what is committed |
 
 mod host;
@@ -57,13 +57,13 @@ impl fmt::Display for TopicPartition {
     }
 }
 
-/// What a consumer does with records: state that records change.
+/// Processes the records of a partition, and holds the state that results from them.
 ///
-/// One processor belongs to one partition. Each start of the consumer makes a new processor, and restores the committed state
-/// before the first record.
+/// One processor belongs to one partition. Each start of the consumer makes a new processor, and restores the committed
+/// state before the first record.
 pub trait Processor: Send + 'static {
-    /// Takes `records`, in order of offset and without gaps; at least one. They are processed for good once the state after them
-    /// is committed. Until then, a processor with the state before them may get them again.
+    /// Processes `records`, in order of offset and without gaps; at least one. Their processing is final once the state
+    /// after them is committed. Until then, a processor with the state before them may get them again.
     ///
     /// # Errors
     /// Ends the consumer; its supervisor starts it again from the committed state.

@@ -1,15 +1,15 @@
 //! Reads the records of a partition, from the local log if the node has a replica, else from another node.
 //!
-//! Every replica serves what it has applied. What is applied is committed, so a reader of a follower sees the same
-//! records as one of the leader, only later. Batches are never cut: the one that holds the asked offset comes whole, and
-//! comes first even if it is larger than what was asked for.
+//! Every replica serves what it has applied. Applied records are committed, so a reader of a follower sees the same
+//! records as one of the leader, only later. Batches are never cut: the one that holds the requested offset is returned
+//! whole, even if it exceeds the size limit.
 //!
 //! | Event | What the reader gets |
 //! |---|---|
 //! | it asks for a record that is gone | the first one that is kept |
 //! | it asks beyond the end | an empty answer, after up to 30 s |
 //! | a replica dies | the same offset from the next replica |
-//! | a batch is damaged on the disk or on its way | its checksum fails; the reader asks elsewhere and never skips it |
+//! | a batch is damaged on disk or in transit | its checksum fails; the reader asks elsewhere and never skips it |
 
 mod ahead;
 mod client;
@@ -51,7 +51,7 @@ pub enum FetchError {
         #[source]
         source: CommandsError,
     },
-    /// The log entry in the index is not the expected batch.
+    /// The log entry that the index points to is not the expected batch.
     #[error("entry {index} of group {group} is not the batch that is indexed at offset {offset}")]
     Astray {
         /// The partition's group.
@@ -61,7 +61,7 @@ pub enum FetchError {
         /// The offset of the expected batch.
         offset: Offset,
     },
-    /// A batch that was valid when it was appended is no longer.
+    /// A batch that was valid when it was appended is damaged now.
     #[error("batch at offset {offset} of group {group} is damaged")]
     Damaged {
         /// The partition's group.
@@ -72,13 +72,13 @@ pub enum FetchError {
         #[source]
         source: BatchError,
     },
-    /// The task that read was lost.
-    #[error("read was given up: {0}")]
+    /// The reading task panicked or was aborted.
+    #[error("read was aborted: {0}")]
     Aborted(tiebeam_world::TaskError),
 }
 
 /// Batches as they are in the log, each with its location.
-type Found = Vec<(BatchLocation, Bytes)>;
+type RawBatches = Vec<(BatchLocation, Bytes)>;
 
 /// Waits until `group` holds the record at `offset` here, at most for `wait`; returns the end offset by then.
 pub async fn wait_past(group: &Group<Partition>, offset: Offset, wait: Duration) -> Offset {
@@ -111,7 +111,7 @@ pub async fn read_batches(
     blocking(move || {
         let mut next = offset;
         loop {
-            let found = find(&group, next, bytes_max)?.into_iter();
+            let found = read_raw(&group, next, bytes_max)?.into_iter();
             let batches = found.map(|found| Ok(decode(&group, found)?.1)).collect::<Result<Vec<_>, FetchError>>()?;
             match skip_empty(batches, offset) {
                 Ok(batches) => return Ok(batches),
@@ -129,7 +129,8 @@ pub(crate) async fn read_indexed(
     bytes_max: usize,
 ) -> Result<Vec<(u64, RecordBatch)>, FetchError> {
     let group = group.clone();
-    blocking(move || find(&group, offset, bytes_max)?.into_iter().map(|found| decode(&group, found)).collect()).await
+    blocking(move || read_raw(&group, offset, bytes_max)?.into_iter().map(|found| decode(&group, found)).collect())
+        .await
 }
 
 fn decode(
@@ -142,16 +143,16 @@ fn decode(
     }
 }
 
-/// Leaves out the first batches if they have no record at or after `offset`, which can be after a compaction. If that leaves none,
-/// returns where to read on.
+/// Leaves out the first batches if they have no record at or after `offset`, which can be after a compaction. If that
+/// leaves none, returns the offset at which to continue.
 fn skip_empty(batches: Vec<RecordBatch>, offset: Offset) -> Result<Vec<RecordBatch>, Offset> {
     let Some(end) = batches.last().map(RecordBatch::end_offset) else { return Ok(batches) };
     let rest: Vec<RecordBatch> = batches.into_iter().skip_while(|batch| !batch.reaches(offset)).collect();
     if rest.is_empty() { Err(end) } else { Ok(rest) }
 }
 
-/// As [`read_batches`], but gives the bytes of the batches one behind the other, as they go over a wire. They are not
-/// checked here: the checksum that the producer made is for the reader.
+/// As [`read_batches`], but returns the concatenated bytes of the batches, ready to be sent. They are not checked here,
+/// since the reader verifies the producer's checksum.
 pub(crate) async fn read_bytes(
     group: &Group<Partition>,
     offset: Offset,
@@ -159,7 +160,7 @@ pub(crate) async fn read_bytes(
 ) -> Result<Bytes, FetchError> {
     let group = group.clone();
     blocking(move || {
-        let found = find(&group, offset, bytes_max)?;
+        let found = read_raw(&group, offset, bytes_max)?;
         let mut bytes = BytesMut::with_capacity(found.iter().map(|(_, batch)| batch.len()).sum());
         for (at, batch) in found {
             let start = bytes.len();
@@ -178,7 +179,7 @@ async fn blocking<T: Send + 'static>(
     tiebeam_world::blocking(read).await.map_err(FetchError::Aborted)?
 }
 
-fn find(group: &Group<Partition>, offset: Offset, bytes_max: usize) -> Result<Found, FetchError> {
+fn read_raw(group: &Group<Partition>, offset: Offset, bytes_max: usize) -> Result<RawBatches, FetchError> {
     let bytes_max = bytes_max.min(FETCH_BYTES_MAX);
     let locations = group.read(|partition| partition.locations(offset, FETCH_BATCHES_MAX));
     let Some(first) = locations.first() else { return Ok(Vec::new()) };
@@ -188,8 +189,8 @@ fn find(group: &Group<Partition>, offset: Offset, bytes_max: usize) -> Result<Fo
     // The log also has commits and repeated batches. The index contains neither.
     for (index, command) in commands.items {
         let Some(location) = locations.next_if(|location| location.index == index) else { continue };
-        let astray = FetchError::Astray { group: group.id(), index, offset: location.base_offset };
-        let batch = appended_batch(&command).filter(|b| b.len() >= crate::batch::BATCH_HEADER_BYTES).ok_or(astray)?;
+        let mismatch = FetchError::Astray { group: group.id(), index, offset: location.base_offset };
+        let batch = appended_batch(&command).filter(|b| b.len() >= crate::batch::BATCH_HEADER_BYTES).ok_or(mismatch)?;
         size += batch.len();
         if size > bytes_max && !found.is_empty() {
             return Ok(found);

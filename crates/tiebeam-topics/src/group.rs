@@ -9,13 +9,13 @@
 //!
 //! # Contract
 //!
-//! - Each record is handled at least once by each group. It comes again if its member dies, or loses the partition, before
-//!   the offset is committed.
-//! - Records with equal keys are handled in order, retries included. Records without a key have no order among themselves
-//!   once [`ConsumeOptions::concurrency`] is more than 1, or one of them failed.
+//! - Each record is handled at least once by each group. It is delivered again if its member dies, or loses the
+//!   partition, before the offset is committed.
+//! - Records with equal keys are handled in order, retries included. Records without a key have no order among
+//!   themselves once [`ConsumeOptions::concurrency`] is more than 1, or one of them failed.
 //! - A record that fails waits for its retry while others go on; then it goes to the dead-letter topic of the group.
-//! - When a partition moves to another member, the old one takes no new records, finishes those in progress, commits, and only
-//!   then releases the partition.
+//! - When a partition moves to another member, the old one takes no new records, finishes those in progress, commits,
+//!   and only then releases the partition.
 //!
 //! The number of attempts is only in memory, so it starts from 0 with another member.
 
@@ -64,7 +64,8 @@ pub enum ConsumeError {
     Name(String),
     /// The dead-letter topic of the group would have too long a name.
     #[error(
-        "dead-letter topic {0} has too long a name, the limit is {TOPIC_NAME_BYTES_MAX} bytes; hint: set ConsumeOptions::dead_letter_topic"
+        "dead-letter topic {0} has too long a name, the limit is {TOPIC_NAME_BYTES_MAX} bytes; \
+         hint: set ConsumeOptions::dead_letter_topic"
     )]
     DeadLetterName(String),
     /// The group's members can't be reached. Trying again can help.
@@ -88,7 +89,7 @@ pub struct Consumption {
 }
 
 impl Consumption {
-    /// Takes no new records, finishes those under way, commits, and leaves the group.
+    /// Takes no new records, finishes those in progress, commits, and leaves the group.
     pub async fn stop(mut self) {
         self.stop.send_replace(true);
         if let Some(task) = self.task.take() {
@@ -127,7 +128,7 @@ impl Topics {
     /// ```
     ///
     /// # Errors
-    /// [`ConsumeError`]; what goes wrong later is logged and tried again.
+    /// [`ConsumeError`]; later failures are logged and retried.
     pub async fn consume<H, F>(&self, topic: &str, group: &str, handler: H) -> Result<Consumption, ConsumeError>
     where
         H: Fn(Delivery) -> F + Send + Sync + 'static,
@@ -180,7 +181,8 @@ impl Topics {
     }
 }
 
-/// Refuses names with other characters than those of topics, since the name of the dead-letter topic contains the group's.
+/// Refuses names with other characters than those of topics, since the name of the dead-letter topic contains the
+/// group's.
 pub(crate) fn check_name(group: &str) -> Result<(), ConsumeError> {
     let legal = |b: u8| b.is_ascii_alphanumeric() || matches!(b, b'.' | b'-' | b'_');
     match (1..=GROUP_NAME_BYTES_MAX).contains(&group.len()) && group.bytes().all(legal) {

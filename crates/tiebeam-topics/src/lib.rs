@@ -4,12 +4,13 @@
 //!
 //! - [`Topics`] publishes and reads by the name of a topic, from any node and from programs outside the cluster.
 //! - [`producer::Producer`] sends records. Each is stored once and in order, also if connections and nodes fail.
-//! - [`partition::Partition`] is the state beside a partition's log: an index of its batches, its producers, and the offsets of
-//!   its consumers.
+//! - [`partition::Partition`] is the state beside a partition's log: an index of its batches, its producers, and the
+//!   offsets of its consumers.
 //! - [`fetch`] reads records, from the local log if the node has a replica, else from another node.
 //! - [`consumer::ConsumerHost`] runs a supervised consumer beside the leader of each partition, and commits its state
 //!   and its offset together.
-//! - [`group`] shares the partitions of a topic among programs, and moves records that can't be handled to a dead-letter topic.
+//! - [`group`] shares the partitions of a topic among programs, and moves records that can't be handled to a
+//!   dead-letter topic.
 //! - [`compaction`] deletes records that a later one with the same key replaces.
 //! - [`catalog::Catalog`] is the interface to the list of topics, which the embedding node stores.
 //!

@@ -2,8 +2,8 @@ use std::fmt;
 
 use serde::{Deserialize, Serialize};
 
-/// The position of a record in its partition: 0 for the first, without gaps. Not a Raft index, which also counts commands that
-/// hold no record.
+/// The position of a record in its partition: 0 for the first, without gaps. Not a Raft index, which also counts
+/// commands that hold no record.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Default, Serialize, Deserialize)]
 pub struct Offset(u64);
 

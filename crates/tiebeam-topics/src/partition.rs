@@ -1,8 +1,8 @@
 //! A partition as a state machine: the index of its batches, its producers, and the offsets of its consumers.
 //!
-//! The log of the partition's Raft group has the records themselves, in the commands that appended them. The state beside it is
-//! small: an index from offset to Raft index, a table of producers with which repetitions are recognised, and each consumer's
-//! offset with its state.
+//! The log of the partition's Raft group has the records themselves, in the commands that appended them. The state
+//! beside it is small: an index from offset to Raft index, a table of producers with which repetitions are recognised,
+//! and each consumer's offset with its state.
 //!
 //! # Contract
 //!
@@ -15,14 +15,14 @@
 //! | append, older epoch | fenced; nothing is kept |
 //! | commit of a consumer that read from its offset | its offset and its state change together |
 //! | commit of a consumer that read from elsewhere | conflict, with the offset; nothing changes |
-//! | trim | records before an offset go, by whole chunks of the index |
+//! | trim | records before an offset are deleted, in whole chunks of the index |
 //! | delete records | no record before an offset is served any longer |
 //!
 //! Every command may come twice; the second time changes nothing.
 //!
 //! # Invariants
 //!
-//! - Offsets have no gaps, and an offset never gets another record. Records go from the oldest on.
+//! - Offsets have no gaps, and an offset never gets another record. Records are deleted oldest first.
 //! - A producer's records are kept in order of sequence, each once, across all of its epochs.
 //! - A consumer's offset only grows, and its state is the one that was committed with it.
 #![doc = include_str!("partition.md")]
@@ -70,7 +70,8 @@ pub struct Partition {
 }
 
 impl Partition {
-    /// How the group of a partition is kept. Its log is the records, so a snapshot covers only what [`Command::Trim`] let go.
+    /// Returns the configuration of a partition's Raft group. Its log holds the records, so a snapshot covers only what
+    /// [`Command::Trim`] has deleted.
     #[must_use]
     pub fn group_config() -> GroupConfig {
         GroupConfig {
@@ -88,8 +89,8 @@ impl Partition {
         self.index.start().max(self.deleted_before)
     }
 
-    /// Returns the offset before which all records exceed `retention` at `now_ms`, milliseconds since 1970; `None` if they all
-    /// stay.
+    /// Returns the offset before which all records exceed `retention` at `now_ms`, milliseconds since 1970; `None` if
+    /// they all stay.
     #[must_use]
     pub fn expired(&self, retention: Retention, now_ms: i64) -> Option<Offset> {
         self.index.expired(retention, now_ms)
@@ -156,7 +157,7 @@ impl Partition {
         }
     }
 
-    /// Panics if the parts contradict each other. Walks over everything: for tests.
+    /// Panics if the parts contradict each other. Scans the whole state, so it is meant for tests.
     pub fn check(&self) {
         let records = self.index.check();
         assert_eq!(records, self.counters.records, "index holds {records} records, {:?}", self.counters);
@@ -188,7 +189,7 @@ impl Partition {
         AppendReply::Appended { base_offset }
     }
 
-    fn count(&mut self, reply: &AppendReply) {
+    fn count_reply(&mut self, reply: &AppendReply) {
         match reply {
             AppendReply::Appended { .. } => {}
             AppendReply::Duplicate { .. } => self.counters.duplicates += 1,
@@ -230,13 +231,13 @@ impl StateMachine for Partition {
     fn apply(&mut self, index: u64, command: &Bytes) -> Bytes {
         if let Some(batch) = appended_batch(command) {
             let reply = self.append(index, batch);
-            self.count(&reply);
+            self.count_reply(&reply);
             return command::encode(&reply);
         }
         match command::decode(command) {
             Ok(command) => self.command(command),
-            // This version doesn't know the command. The sender can't decode an empty reply, so it never mistakes it for a
-            // result.
+            // This version doesn't know the command. The sender can't decode an empty reply, so it never mistakes it
+            // for a result.
             Err(_) => Bytes::new(),
         }
     }

@@ -34,7 +34,7 @@ mod tests {
 
     /// Values of kafka-python 3.0.12; those of the later ones are in Kafka's own `UtilsTest.java` as well.
     #[test]
-    fn keys_go_where_other_clients_put_them() {
+    fn keys_map_to_the_same_partitions_as_in_other_clients() {
         let expected: [(&str, u32, u32); 7] = [
             ("", 275_646_681, 9),
             ("a", 2_731_586_172, 4),

@@ -1,11 +1,11 @@
 //! Sends records to a topic. Each is stored once, in order within its partition, also if connections and nodes fail.
 //!
-//! Each partition has a task that sends one batch at a time. Meanwhile records are collected for the next batch, so slow partitions
-//! get large batches. A batch that got no answer is sent again, with the same producer id, epoch and sequence, until the partition
-//! has answered; the partition recognises repetitions.
+//! Each partition has a task that sends one batch at a time. Meanwhile records are collected for the next batch, so
+//! slow partitions get large batches. A batch that got no answer is sent again, with the same producer id, epoch and
+//! sequence, until the partition has answered; the partition recognises repetitions.
 //!
-//! A producer that restarts under its name continues its sequence. If it is deterministic, it asks [`Producer::appended`] how
-//! many of its records a partition holds, and skips as many.
+//! A producer that restarts under its name continues its sequence. If it is deterministic, it asks
+//! [`Producer::appended`] how many of its records a partition holds, and skips as many.
 //!
 //! ```text
 //! producer                     leader A                     leader B
@@ -22,10 +22,10 @@
 //!
 //! | Event | What the producer does |
 //! |---|---|
-//! | no answer, no leader, no quorum | sends the same batch again, with backoff, without end; `send` waits when the buffer is full |
+//! | no answer, no leader, no quorum | retries the batch forever, with backoff; `send` waits if the buffer is full |
 //! | `Duplicate` | counts it and continues |
 //! | `Fenced` | stops writing to the partition: another process has its name |
-//! | `OutOfOrder`, `Invalid` | stops writing to the partition: the two disagree about what is kept, and continuing would hide it |
+//! | `OutOfOrder`, `Invalid` | stops writing to the partition: continuing would hide that their states differ |
 
 mod buffer;
 mod partition_sender;
@@ -77,7 +77,7 @@ impl Default for ProducerConfig {
     }
 }
 
-/// Why a producer can't begin.
+/// Why a producer can't be opened.
 #[derive(Debug, thiserror::Error)]
 #[non_exhaustive]
 pub enum OpenError {
@@ -98,8 +98,9 @@ pub enum OpenError {
     NoPartitions(String),
 }
 
-/// Why a producer can write no more to a partition. Final for this producer: what was sent there since the last
-/// [`Producer::flush`] may be kept or not, and a producer that opens it again can ask how much is.
+/// Why a producer can no longer write to a partition. The error is final for this producer. Records that were sent
+/// since the last [`Producer::flush`] may or may not be stored; a producer that opens the partition again can ask how
+/// many are.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 #[non_exhaustive]
 pub enum ProducerError {
@@ -123,7 +124,7 @@ pub enum ProducerError {
         /// The sequence that was sent.
         sent: i32,
     },
-    /// The partition will never take what it was sent.
+    /// The partition refused the request permanently.
     #[error("partition {partition} refused producer {producer}: {reason}")]
     Refused {
         /// The producer's name.
@@ -135,7 +136,7 @@ pub enum ProducerError {
     },
 }
 
-/// Why a record was not taken.
+/// Why a record was not accepted.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 #[non_exhaustive]
 pub enum SendError {
@@ -145,12 +146,12 @@ pub enum SendError {
     /// The topic has no such partition.
     #[error("topic has no partition {0}")]
     NoPartition(u32),
-    /// The producer can write no more to the record's partition.
+    /// The producer can no longer write to the record's partition.
     #[error("producer stopped")]
     Stopped(#[from] ProducerError),
 }
 
-/// What a producer counted since it was opened.
+/// The counters of a producer since it was opened.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct ProducerCounters {
     /// Records that partitions acknowledged.
@@ -163,7 +164,8 @@ pub struct ProducerCounters {
     pub duplicates: u64,
 }
 
-/// Sends records to one topic under one name. Cheap to clone; when the last clone goes, what was not flushed may be lost.
+/// Sends records to one topic under one name. Cheap to clone; when the last clone is dropped, records that were not
+/// flushed may be lost.
 ///
 /// One process at a time writes under a name: opening it again fences the one before.
 #[derive(Clone)]
@@ -176,7 +178,7 @@ struct Inner {
     senders: Vec<OnceLock<PartitionSender>>,
     context: Arc<Context>,
     room: Arc<Semaphore>,
-    turn: AtomicU64,
+    round_robin: AtomicU64,
 }
 
 impl fmt::Debug for Producer {
@@ -221,26 +223,26 @@ impl Producer {
                 topic,
                 room: Arc::new(Semaphore::new(buffer_bytes_max as usize)),
                 context: Arc::new(Context::new(client, name.to_owned(), config)),
-                turn: AtomicU64::new(0),
+                round_robin: AtomicU64::new(0),
             }),
         })
     }
 
-    /// Hands over `record` for the partition of its key; without a key, partitions take turns.
+    /// Queues `record` for the partition of its key; without a key, partitions take turns.
     ///
     /// Returns as soon as there is room for it: a partition that is slow or unreachable slows down the callers. Records
     /// of one caller to one partition keep their order. Dropping the future before it returns drops the record.
     ///
     /// # Errors
-    /// [`SendError`]; the record was not taken then.
+    /// [`SendError`]; the record was not accepted then.
     pub async fn send(&self, record: Record) -> Result<(), SendError> {
         self.send_to(self.partition_for(&record), record).await
     }
 
-    /// Hands over `record` for `partition`; otherwise as [`Producer::send`].
+    /// Queues `record` for `partition`; otherwise as [`Producer::send`].
     ///
     /// # Errors
-    /// [`SendError`]; the record was not taken then.
+    /// [`SendError`]; the record was not accepted then.
     pub async fn send_to(&self, partition: u32, record: Record) -> Result<(), SendError> {
         self.enqueue(partition, record, None).await
     }
@@ -249,7 +251,7 @@ impl Producer {
     /// choice by key.
     ///
     /// # Errors
-    /// [`SendError`]; the record was not taken then.
+    /// [`SendError`]; the record was not accepted then.
     pub async fn send_with_receipt(&self, partition: Option<u32>, record: Record) -> Result<Receipt, SendError> {
         let partition = partition.unwrap_or_else(|| self.partition_for(&record));
         let (sender, offset) = oneshot::channel();
@@ -260,7 +262,7 @@ impl Producer {
     fn partition_for(&self, record: &Record) -> u32 {
         match &record.key {
             Some(key) => partition_of(key, self.partitions()),
-            None => (self.inner.turn.fetch_add(1, Ordering::Relaxed) % u64::from(self.partitions())) as u32,
+            None => (self.inner.round_robin.fetch_add(1, Ordering::Relaxed) % u64::from(self.partitions())) as u32,
         }
     }
 
@@ -290,8 +292,8 @@ impl Producer {
         Ok(())
     }
 
-    /// How many records of this producer `partition` held when it was opened here, over all starts of the producer. Opens
-    /// it if need be, and waits for that as long as it takes.
+    /// How many records of this producer `partition` held when it was opened here, over all starts of the producer.
+    /// Opens it if need be, and waits for that as long as it takes.
     ///
     /// # Errors
     /// [`SendError::NoPartition`], or [`SendError::Stopped`] if the partition would not open.
@@ -332,7 +334,7 @@ impl Producer {
         self.inner.topic.partitions.len() as u32
     }
 
-    /// What was counted since the producer was opened.
+    /// Returns the counters since the producer was opened.
     #[must_use]
     pub fn counters(&self) -> ProducerCounters {
         self.inner.context.counters()
@@ -361,7 +363,7 @@ pub struct Receipt {
 }
 
 impl Receipt {
-    /// Waits until the record's partition keeps it. Dropping the future leaves the record on its way.
+    /// Waits until the record's partition keeps it. Dropping the future doesn't cancel the record.
     ///
     /// # Errors
     /// [`ProducerError`]; the record may be kept or not.

@@ -12,7 +12,7 @@ use crate::Offset;
 /// Timestamps that a record may have: any two of them have a difference, as the format needs it.
 const TIMESTAMPS_MS: Range<i64> = -1..i64::MAX;
 
-/// Why a record was not taken into a batch.
+/// Why a record was not added to a batch.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 #[non_exhaustive]
 pub enum PushError {
@@ -22,12 +22,12 @@ pub enum PushError {
     /// The record doesn't fit even into an empty batch.
     #[error("record takes {size} bytes, more than a batch of at most {limit} has room for")]
     TooLarge {
-        /// What the record takes.
+        /// The size of the record in bytes.
         size: usize,
-        /// What the whole batch may take.
+        /// The largest size of the whole batch in bytes.
         limit: usize,
     },
-    /// The timestamp is below -1 or the very last one.
+    /// The timestamp is below -1 or is `i64::MAX`.
     #[error("record has timestamp {0}, expected -1 or more")]
     Timestamp(i64),
     /// More than [`HEADERS_MAX`] headers.
@@ -35,7 +35,8 @@ pub enum PushError {
     Headers(usize),
 }
 
-/// Says how many bytes `record` takes at the front of a batch, or why no batch of at most `bytes_max` bytes takes it.
+/// Returns how many bytes `record` takes at the front of a batch, or why no batch of at most `bytes_max` bytes can hold
+/// it.
 pub(crate) fn check(record: &Record, bytes_max: usize) -> Result<usize, PushError> {
     if !TIMESTAMPS_MS.contains(&record.timestamp_ms) {
         return Err(PushError::Timestamp(record.timestamp_ms));
@@ -68,7 +69,8 @@ impl Default for BatchBuilder {
 }
 
 impl BatchBuilder {
-    /// Begins a batch of at most `bytes_max` bytes and `records_max` records; both are capped at what any batch may have.
+    /// Begins a batch of at most `bytes_max` bytes and `records_max` records; both are capped at what any batch may
+    /// have.
     #[must_use]
     pub fn new(bytes_max: usize, records_max: u32) -> Self {
         let mut bytes = BytesMut::new();
@@ -117,7 +119,7 @@ impl BatchBuilder {
         self.records
     }
 
-    /// How many bytes the batch has by now, its header included.
+    /// How many bytes the batch has so far, its header included.
     #[must_use]
     pub fn size(&self) -> usize {
         self.bytes.len()

@@ -83,9 +83,9 @@ mod tests {
     use crate::Offset;
     use crate::batch::{BatchBuilder, BatchError};
 
-    /// Fails if a record moved to another offset, or if a producer could send what only a partition may make.
+    /// Fails if a record moved to another offset, or if a producer could send a batch with gaps.
     #[test]
-    fn records_that_are_left_keep_their_offsets() {
+    fn remaining_records_keep_their_offsets() {
         let mut builder = BatchBuilder::default();
         for number in 0..6 {
             let record = Record { timestamp_ms: 1_000 - number, ..Record::new(number.to_string()) };

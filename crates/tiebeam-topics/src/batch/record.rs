@@ -8,7 +8,7 @@ use crate::Offset;
 /// The most headers of a record; more are refused.
 pub const HEADERS_MAX: u32 = 256;
 
-/// A named value beside a record's own.
+/// A named value that is attached to a record.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Header {
     /// Its name; may repeat within a record.
@@ -85,13 +85,13 @@ pub enum RecordError {
     /// Its length field contradicts its fields.
     #[error("record has {found} bytes, its length field says {said}")]
     Length {
-        /// What the field says.
+        /// The value of the length field.
         said: i32,
-        /// What the fields take.
+        /// The size of the fields in bytes.
         found: usize,
     },
     /// Its offset delta isn't that of the next record.
-    #[error("record has offset delta {0}, which is not its place in the batch")]
+    #[error("record has offset delta {0}, which does not match its position in the batch")]
     OffsetDelta(i32),
     /// Its timestamp is below -1 or too large.
     #[error("record has a timestamp that is out of range")]
@@ -120,7 +120,7 @@ pub(super) struct RawRecord<'a> {
 impl<'a> RawRecord<'a> {
     /// Reads the next record, whose offset delta must be one of these.
     pub(super) fn read(cursor: &mut Cursor<'a>, deltas: Range<u32>) -> Result<Self, RecordError> {
-        let said = cursor.varint()?;
+        let claimed = cursor.varint()?;
         let start = cursor.at();
         let _attributes = cursor.byte()?; // Kafka uses none of its bits, and says to ignore them.
         let timestamp_delta = cursor.varlong()?;
@@ -138,8 +138,8 @@ impl<'a> RawRecord<'a> {
             std::str::from_utf8(cursor.slice(key)).map_err(|_| RecordError::HeaderKey)?;
         }
         let found = cursor.at() - start;
-        if usize::try_from(said) != Ok(found) {
-            return Err(RecordError::Length { said, found });
+        if usize::try_from(claimed) != Ok(found) {
+            return Err(RecordError::Length { said: claimed, found });
         }
         Ok(Self { timestamp_delta, offset_delta, key, value, headers, headers_count })
     }

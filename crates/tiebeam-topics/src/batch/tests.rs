@@ -39,7 +39,7 @@ fn build(records: &[Record], producer: Option<ProducerStamp>) -> RecordBatch {
 }
 
 /// Writes `value` at `at` and corrects the checksum, so that the decoder checks the fields behind it.
-fn doctored(at: usize, value: &[u8]) -> Result<RecordBatch, BatchError> {
+fn decode_patched(at: usize, value: &[u8]) -> Result<RecordBatch, BatchError> {
     let mut bytes = golden().to_vec();
     bytes[at..at + value.len()].copy_from_slice(value);
     let crc = checksum::crc32c(&bytes[at::ATTRIBUTES..]);
@@ -55,7 +55,8 @@ fn batch_of_another_implementation_is_read() {
     assert_eq!(batch.max_timestamp_ms(), 1_700_000_000_250);
 }
 
-/// Compares the bytes with those of another implementation. Only the leader epoch differs: that one writes 0, Java's client -1.
+/// Compares the bytes with those of another implementation. Only the leader epoch differs: that one writes 0, Java's
+/// client -1.
 #[test]
 fn batch_is_built_as_another_implementation_builds_it() {
     let producer = ProducerStamp { id: 4242, epoch: 7, base_sequence: i32::MAX - 1 };
@@ -65,7 +66,7 @@ fn batch_is_built_as_another_implementation_builds_it() {
 }
 
 #[test]
-fn placing_a_batch_keeps_its_checksum() {
+fn setting_the_base_offset_keeps_the_checksum() {
     let batch = RecordBatch::decode(golden()).unwrap().with_base_offset(Offset::ZERO.advance(1_000));
     assert_eq!(RecordBatch::decode(batch.bytes().clone()).unwrap(), batch);
     assert_eq!(batch.records().map(|r| r.offset.get()).collect::<Vec<_>>(), [1_000, 1_001, 1_002]);
@@ -88,28 +89,29 @@ fn each_field_is_checked() {
     use BatchError as E;
     assert!(matches!(RecordBatch::decode(golden().slice(..60)), Err(E::Short { size: 60 })));
     assert!(matches!(RecordBatch::decode(golden().slice(..100)), Err(E::Length { claimed: 101, size: 100 })));
-    assert!(matches!(doctored(at::LENGTH, &[0xff; 4]), Err(E::Length { claimed: 11, .. })));
-    assert!(matches!(doctored(at::LENGTH, &i32::MAX.to_be_bytes()), Err(E::TooLarge { .. })));
-    assert!(matches!(doctored(at::MAGIC, &[1]), Err(E::Magic(1))));
-    assert!(matches!(doctored(at::ATTRIBUTES, &[0, 4]), Err(E::Attributes(4))));
-    assert!(matches!(doctored(0, &(-1_i64).to_be_bytes()), Err(E::BaseOffset(-1))));
-    assert!(matches!(doctored(0, &(i64::MAX - 2).to_be_bytes()), Err(E::BaseOffset(_))));
-    assert!(doctored(0, &(i64::MAX - 3).to_be_bytes()).is_ok());
-    assert!(matches!(doctored(at::LAST_OFFSET_DELTA, &[0, 0, 0, 3]), Err(E::Count { count: 3, last_delta: 3 })));
-    assert!(matches!(doctored(at::COUNT, &[0; 4]), Err(E::Count { count: 0, .. })));
-    assert!(matches!(doctored(at::COUNT, &[0xff; 4]), Err(E::Count { count: -1, .. })));
-    assert!(matches!(doctored(at::PRODUCER_ID, &(-2_i64).to_be_bytes()), Err(E::Producer { id: -2, .. })));
-    assert!(matches!(doctored(at::PRODUCER_EPOCH, &[0xff, 0xff]), Err(E::Producer { epoch: -1, .. })));
-    assert!(matches!(doctored(at::BASE_SEQUENCE, &[0xff; 4]), Err(E::Producer { sequence: -1, .. })));
-    assert!(matches!(doctored(at::MAX_TIMESTAMP, &[0; 8]), Err(E::MaxTimestamp { said: 0, .. })));
-    assert!(matches!(doctored(at::BASE_TIMESTAMP, &[0x7f; 8]), Err(E::MaxTimestamp { .. })));
+    assert!(matches!(decode_patched(at::LENGTH, &[0xff; 4]), Err(E::Length { claimed: 11, .. })));
+    assert!(matches!(decode_patched(at::LENGTH, &i32::MAX.to_be_bytes()), Err(E::TooLarge { .. })));
+    assert!(matches!(decode_patched(at::MAGIC, &[1]), Err(E::Magic(1))));
+    assert!(matches!(decode_patched(at::ATTRIBUTES, &[0, 4]), Err(E::Attributes(4))));
+    assert!(matches!(decode_patched(0, &(-1_i64).to_be_bytes()), Err(E::BaseOffset(-1))));
+    assert!(matches!(decode_patched(0, &(i64::MAX - 2).to_be_bytes()), Err(E::BaseOffset(_))));
+    assert!(decode_patched(0, &(i64::MAX - 3).to_be_bytes()).is_ok());
+    assert!(matches!(decode_patched(at::LAST_OFFSET_DELTA, &[0, 0, 0, 3]), Err(E::Count { count: 3, last_delta: 3 })));
+    assert!(matches!(decode_patched(at::COUNT, &[0; 4]), Err(E::Count { count: 0, .. })));
+    assert!(matches!(decode_patched(at::COUNT, &[0xff; 4]), Err(E::Count { count: -1, .. })));
+    assert!(matches!(decode_patched(at::PRODUCER_ID, &(-2_i64).to_be_bytes()), Err(E::Producer { id: -2, .. })));
+    assert!(matches!(decode_patched(at::PRODUCER_EPOCH, &[0xff, 0xff]), Err(E::Producer { epoch: -1, .. })));
+    assert!(matches!(decode_patched(at::BASE_SEQUENCE, &[0xff; 4]), Err(E::Producer { sequence: -1, .. })));
+    assert!(matches!(decode_patched(at::MAX_TIMESTAMP, &[0; 8]), Err(E::MaxTimestamp { said: 0, .. })));
+    assert!(matches!(decode_patched(at::BASE_TIMESTAMP, &[0x7f; 8]), Err(E::MaxTimestamp { .. })));
 }
 
-/// Offsets into the golden bytes: the first record begins at 61 with its length, attributes, timestamp and offset delta.
+/// Offsets into the golden bytes: the first record begins at 61 with its length, attributes, timestamp and offset
+/// delta.
 #[test]
 fn each_field_of_a_record_is_checked() {
     use RecordError as E;
-    let refused = |at, value: &[u8]| match doctored(at, value) {
+    let refused = |at, value: &[u8]| match decode_patched(at, value) {
         Err(BatchError::Record { number, source }) => (number, source),
         other => panic!("expected a refused record, got {other:?}"),
     };
@@ -136,7 +138,7 @@ fn bytes_after_the_last_record_are_refused() {
 }
 
 #[test]
-fn full_batch_takes_no_more() {
+fn full_batch_refuses_further_records() {
     let record = Record { value: Some(Bytes::from(vec![7; 400])), ..Record::default() };
     let mut builder = BatchBuilder::new(1_000, 100);
     assert_eq!(builder.push(&record), Ok(()));
@@ -148,7 +150,7 @@ fn full_batch_takes_no_more() {
 }
 
 #[test]
-fn record_that_never_fits_is_refused_as_such() {
+fn record_that_fits_no_batch_is_refused_as_too_large() {
     let record = Record { value: Some(Bytes::from(vec![7; 1_000])), ..Record::default() };
     let mut builder = BatchBuilder::new(1_000, 100);
     assert!(matches!(builder.push(&record), Err(PushError::TooLarge { limit: 1_000, .. })));
@@ -180,7 +182,7 @@ pub(crate) fn any_record() -> impl Strategy<Value = Record> {
 
 proptest! {
     #[test]
-    fn what_was_built_is_read_back(records in proptest::collection::vec(any_record(), 1..20)) {
+    fn built_batch_decodes_to_the_same_records(records in proptest::collection::vec(any_record(), 1..20)) {
         let batch = RecordBatch::decode(build(&records, None).bytes().clone()).unwrap();
         let read: Vec<Record> = batch.records().map(|r| Record { offset: Offset::ZERO, ..r }).collect();
         prop_assert_eq!(read, records);
@@ -188,7 +190,7 @@ proptest! {
 
     /// Fails if the size of a varint is computed wrongly, since the length field of its record is then wrong too.
     #[test]
-    fn varint_has_the_size_it_says(value: i64, shift in 0..64_u32) {
+    fn varint_size_matches_its_encoding(value: i64, shift in 0..64_u32) {
         let value = value >> shift;
         let mut bytes = BytesMut::new();
         varint::put(&mut bytes, value);
@@ -203,10 +205,15 @@ proptest! {
 
     /// Flips bits and corrects the checksum, so that the whole decoder is tested.
     #[test]
-    fn any_damage_decodes_or_is_refused(at in at::ATTRIBUTES..101_usize, value: u8, other in 61..101_usize, and: u8) {
+    fn any_damage_decodes_or_is_refused(
+        at in at::ATTRIBUTES..101_usize,
+        value: u8,
+        other in 61..101_usize,
+        other_value: u8,
+    ) {
         let mut bytes = golden().to_vec();
         bytes[at] = value;
-        bytes[other] = and;
+        bytes[other] = other_value;
         let crc = checksum::crc32c(&bytes[at::ATTRIBUTES..]);
         bytes[at::CRC..at::ATTRIBUTES].copy_from_slice(&crc.to_be_bytes());
         if let Ok(batch) = RecordBatch::decode(bytes.into()) {

@@ -6,7 +6,7 @@ use bytes::{BufMut, BytesMut};
 
 use super::RecordError;
 
-/// A place in bytes that are read from front to back.
+/// A position in bytes that are read from front to back.
 #[derive(Clone, Debug)]
 pub(super) struct Cursor<'a> {
     bytes: &'a [u8],
@@ -54,7 +54,7 @@ impl<'a> Cursor<'a> {
         i32::try_from(self.varlong()?).map_err(|_| RecordError::Varint)
     }
 
-    /// Where the next `length` bytes lie.
+    /// Skips the next `length` bytes, and returns their range.
     pub(super) fn skip(&mut self, length: usize) -> Result<Range<usize>, RecordError> {
         if length > self.left() {
             return Err(RecordError::Short);

@@ -13,7 +13,7 @@ pub struct Cursor(pub BTreeMap<u32, Offset>);
 pub enum Start {
     /// At the oldest record that is kept.
     Beginning,
-    /// Behind the newest record: only what is published from now on.
+    /// After the newest record: reads only records that are published from now on.
     End,
     /// At this offset, in every partition that is read.
     Offset(Offset),
@@ -21,7 +21,7 @@ pub enum Start {
     Cursor(Cursor),
 }
 
-/// Text that is no [`Start`].
+/// Text that is not a valid [`Start`].
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 #[error("{0:?} is no place in a topic, expected beginning, end, an offset, or PARTITION:OFFSET,..")]
 pub struct InvalidStart(pub String);
@@ -41,7 +41,7 @@ impl FromStr for Start {
 
     fn from_str(text: &str) -> Result<Self, InvalidStart> {
         let offset = |text: &str| text.parse().ok().and_then(Offset::new);
-        let place = |text: &str| {
+        let position = |text: &str| {
             let (partition, at) = text.split_once(':')?;
             Some((partition.parse().ok()?, offset(at)?))
         };
@@ -49,7 +49,7 @@ impl FromStr for Start {
             "beginning" => Some(Self::Beginning),
             "end" => Some(Self::End),
             _ if text.contains(':') => {
-                let cursor: Option<BTreeMap<u32, Offset>> = text.split(',').map(place).collect();
+                let cursor: Option<BTreeMap<u32, Offset>> = text.split(',').map(position).collect();
                 cursor.map(|cursor| Self::Cursor(Cursor(cursor)))
             }
             _ => offset(text).map(Self::Offset),
@@ -63,7 +63,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn start_is_read_from_text_and_a_cursor_comes_back() {
+    fn start_is_parsed_and_a_cursor_round_trips() {
         let cursor = Cursor([(0, Offset::ZERO.advance(17)), (12, Offset::MAX)].into());
         assert_eq!(cursor.to_string().parse(), Ok(Start::Cursor(cursor)));
         assert_eq!("end".parse(), Ok(Start::End));
@@ -72,7 +72,7 @@ mod tests {
     }
 
     #[test]
-    fn text_that_is_no_place_is_refused() {
+    fn invalid_start_is_refused() {
         for text in ["", "begin", "-1", "1:", ":1", "0:1,", "0:1,x", "9223372036854775808", "0:9223372036854775808"] {
             assert_eq!(text.parse::<Start>(), Err(InvalidStart(text.to_owned())), "{text:?}");
         }

@@ -10,7 +10,7 @@ use crate::group::{AnnouncedMember, JoinError};
 use crate::partition::{Command, CommitReply, Extent, decode_reply};
 use crate::{Offset, ReadError};
 
-/// How long a partition may take to move or forget a group.
+/// How long a partition may take to reset or delete a group.
 const ANSWER_TIMEOUT: Duration = Duration::from_secs(15);
 
 /// A group of a topic, with its offsets.
@@ -112,8 +112,8 @@ impl Topics {
         })
     }
 
-    /// Moves a group without members to `start`, forwards or back, in all partitions or only in `partition`. An offset outside of
-    /// the stored records becomes the nearest one inside. Returns the new status of the group.
+    /// Moves a group without members to `start`, forwards or back, in all partitions or only in `partition`. An offset
+    /// outside of the stored records becomes the nearest one inside. Returns the new status of the group.
     ///
     /// # Errors
     /// [`GroupError`]; some partitions may be changed then.
@@ -125,7 +125,7 @@ impl Topics {
         partition: Option<u32>,
     ) -> BoxFuture<'a, Result<GroupStatus, GroupError>> {
         Box::pin(async move {
-            let found = self.inactive(topic, group).await?;
+            let found = self.require_inactive(topic, group).await?;
             let meta = self.find(topic).await?;
             for (partition, to) in self.cursor(topic, start, partition).await?.0 {
                 let at = &meta.partitions[partition as usize];
@@ -133,7 +133,7 @@ impl Topics {
                 let Extent { start, end, .. } = self.extent(at).await.map_err(failed)?;
                 let expected = found.partitions.get(&partition).map(|now| now.offset);
                 let command = Command::MoveConsumer { consumer: group.to_owned(), expected, to: to.clamp(start, end) };
-                self.change(at, &command).await.map_err(failed)?;
+                self.propose_group_change(at, &command).await.map_err(failed)?;
             }
             self.group(topic, group).await
         })
@@ -142,13 +142,14 @@ impl Topics {
     /// Deletes a group without members: its offsets, and the state of a processor that runs on the nodes.
     ///
     /// # Errors
-    /// [`GroupError`]; some partitions may have forgotten it then.
+    /// [`GroupError`]; some partitions may have deleted it then.
     pub fn delete_group<'a>(&'a self, topic: &'a str, group: &'a str) -> BoxFuture<'a, Result<(), GroupError>> {
         Box::pin(async move {
-            self.inactive(topic, group).await?;
+            self.require_inactive(topic, group).await?;
             let meta = self.find(topic).await?;
             let command = Command::RemoveConsumer { consumer: group.to_owned() };
-            let removed = join_all(meta.partitions.iter().map(|partition| self.change(partition, &command))).await;
+            let removed =
+                join_all(meta.partitions.iter().map(|partition| self.propose_group_change(partition, &command))).await;
             for (partition, removed) in (0..).zip(removed) {
                 removed.map_err(|reason| GroupError::Partition { topic: topic.to_owned(), partition, reason })?;
             }
@@ -175,7 +176,7 @@ impl Topics {
         found.ok_or_else(|| GroupError::NotFound { topic: topic.to_owned(), group: group.to_owned() })
     }
 
-    async fn inactive(&self, topic: &str, group: &str) -> Result<GroupStatus, GroupError> {
+    async fn require_inactive(&self, topic: &str, group: &str) -> Result<GroupStatus, GroupError> {
         let found = self.group(topic, group).await?;
         match found.members.is_empty() {
             true => Ok(found),
@@ -183,7 +184,7 @@ impl Topics {
         }
     }
 
-    async fn change(&self, partition: &PartitionMeta, command: &Command) -> Result<(), String> {
+    async fn propose_group_change(&self, partition: &PartitionMeta, command: &Command) -> Result<(), String> {
         let answer = self.inner.client.propose(&partition.route(), command.encode(), ANSWER_TIMEOUT).await;
         match decode_reply(&answer.map_err(|error| error.to_string())?) {
             Ok(CommitReply::Committed) => Ok(()),

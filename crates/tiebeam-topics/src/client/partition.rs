@@ -24,7 +24,7 @@ const ATTEMPTS: u32 = 5;
 #[derive(Debug, thiserror::Error)]
 #[non_exhaustive]
 pub enum CommitError {
-    /// The partition refused it for good. Has the reason.
+    /// The partition refused it permanently. Contains the reason.
     #[error("{0}")]
     Refused(String),
     /// There was no answer in time. Trying again can help.
@@ -46,10 +46,11 @@ impl Topics {
         (self.inner.client.replicas(&route), self.inner.client.leader_hint(route.group))
     }
 
-    /// Appends a batch as it is. A batch with a producer is kept once; one without may be kept twice if an answer is lost.
+    /// Appends a batch as it is. A batch with a producer is kept once; one without may be kept twice if an answer is
+    /// lost.
     ///
     /// # Errors
-    /// Text for people, if there was no answer in time: the batch may be kept.
+    /// A human-readable message, if there was no answer in time: the batch may be kept.
     pub async fn append(
         &self,
         partition: &PartitionMeta,
@@ -62,7 +63,7 @@ impl Topics {
     /// Opens a producer of a partition. The same nonce again grants the same epoch.
     ///
     /// # Errors
-    /// Text for people, if there was no answer in time.
+    /// A human-readable message, if there was no answer in time.
     pub async fn open_producer(
         &self,
         partition: &PartitionMeta,
@@ -76,7 +77,7 @@ impl Topics {
     /// Finds the first record at or after a time; returns its offset and timestamp, or `None` if there is none.
     ///
     /// # Errors
-    /// Text for people, if the partition can't be read.
+    /// A human-readable message, if the partition can't be read.
     pub async fn offset_at(
         &self,
         partition: &PartitionMeta,
@@ -104,7 +105,8 @@ impl Topics {
         }
     }
 
-    /// Moves a group to an offset of a partition. This takes one proposal if `expected` is its present offset, else two.
+    /// Moves a group to an offset of a partition. This takes one proposal if `expected` is its present offset, else
+    /// two.
     ///
     /// # Errors
     /// [`CommitError`]; the offset may be committed if there was no answer.
@@ -129,11 +131,11 @@ impl Topics {
         Err(CommitError::Unavailable(format!("group {group} was moved by others {ATTEMPTS} times")))
     }
 
-    /// Deletes the records of a partition before an offset, in whole chunks of about 1 MiB. Returns the offset of the first
-    /// record that is left.
+    /// Deletes the records of a partition before an offset, in whole chunks of about 1 MiB. Returns the offset of the
+    /// first record that is left.
     ///
     /// # Errors
-    /// Text for people, if there was no answer in time.
+    /// A human-readable message, if there was no answer in time.
     pub async fn trim(&self, partition: &PartitionMeta, before: Offset, timeout: Duration) -> Result<Offset, String> {
         let reply: TrimReply = self.propose(partition, Command::Trim { before }.encode(), timeout).await?;
         Ok(reply.start)
@@ -142,7 +144,7 @@ impl Topics {
     /// Deletes the records of a partition before an offset; returns the offset of the first record that is left.
     ///
     /// # Errors
-    /// Text for people, if there was no answer in time.
+    /// A human-readable message, if there was no answer in time.
     pub async fn delete_records(
         &self,
         partition: &PartitionMeta,
@@ -153,11 +155,11 @@ impl Topics {
         Ok(reply.start)
     }
 
-    /// Returns the offset of a group in a partition; `None` if it has committed no offset. Reflects every commit that was
-    /// acknowledged before.
+    /// Returns the offset of a group in a partition; `None` if it has committed no offset. Reflects every commit that
+    /// was acknowledged before.
     ///
     /// # Errors
-    /// Text for people, if there was no answer in time.
+    /// A human-readable message, if there was no answer in time.
     pub async fn committed_offset(&self, partition: &PartitionMeta, group: &str) -> Result<Option<Offset>, String> {
         let query = Query::Consumer { consumer: group.to_owned() }.encode();
         let answer = self.inner.client.query(&partition.route(), &query, SEEK_TIMEOUT).await;

@@ -46,8 +46,8 @@ pub enum PublishError {
     },
     /// Not all records were acknowledged in time. Each may be kept, now or later.
     #[error(
-        "topic {topic} didn't acknowledge all records within {} s; they may be kept; hint: see whether its partitions have a \
-         leader with tiebeam topic describe {topic}",
+        "topic {topic} didn't acknowledge all records within {} s; they may be kept; hint: see whether its \
+         partitions have a leader with tiebeam topic describe {topic}",
         waited.as_secs()
     )]
     Timeout {
@@ -68,7 +68,8 @@ pub enum PublishError {
 }
 
 impl Topics {
-    /// Publishes a record and waits until it is on the disks of a majority of its partition's replicas; returns where.
+    /// Publishes a record and waits until it is on the disks of a majority of its partition's replicas; returns its
+    /// position.
     ///
     /// Records with equal keys get into the same partition and keep their order. A record without a timestamp gets the
     /// present time. Dropping the future leaves the record published or not.
@@ -80,8 +81,8 @@ impl Topics {
         Ok(positions.pop().expect("each record has a position"))
     }
 
-    /// Publishes records in order, each to the given partition or to that of its key; returns where they are, in the same
-    /// order. Either all are sent or, if one exceeds a limit, none. Otherwise as [`Topics::publish`].
+    /// Publishes records in order, each to the given partition or to that of its key; returns their positions, in the
+    /// same order. Either all are sent or, if one exceeds a limit, none. Otherwise as [`Topics::publish`].
     ///
     /// # Errors
     /// [`PublishError`] says whether some records may be kept nevertheless.
@@ -122,8 +123,8 @@ impl Topics {
                     Ok(positions)
                 }
                 Ok(Err(error)) => {
-                    self.forget(topic, &producer);
-                    Err(refusal(topic, error))
+                    self.drop_producer(topic, &producer);
+                    Err(to_publish_error(topic, error))
                 }
                 Err(_) => Err(PublishError::Timeout { topic: topic.to_owned(), waited: PUBLISH_TIMEOUT }),
             }
@@ -148,7 +149,7 @@ impl Topics {
     }
 
     /// Drops a refused producer, so that the next record opens a new one.
-    fn forget(&self, topic: &str, refused: &Producer) {
+    fn drop_producer(&self, topic: &str, refused: &Producer) {
         let mut producers = lock(&self.inner.producers);
         if producers.get(topic).is_some_and(|found| found.is_same(refused)) {
             producers.remove(topic);
@@ -156,7 +157,7 @@ impl Topics {
     }
 }
 
-fn refusal(topic: &str, error: SendError) -> PublishError {
+fn to_publish_error(topic: &str, error: SendError) -> PublishError {
     let topic = topic.to_owned();
     match error {
         SendError::Stopped(source) => PublishError::Refused { topic, source },

@@ -68,7 +68,7 @@ pub enum ReadError {
         topic: String,
         /// The first partition that didn't answer.
         partition: u32,
-        /// What it said.
+        /// The partition's error.
         reason: String,
     },
 }
@@ -115,7 +115,8 @@ impl Topics {
         })
     }
 
-    /// Reads the records from `cursor` on, as much as one page takes. Every record that was acknowledged before is seen.
+    /// Reads the records from `cursor` on, up to the limits of one page. Every record that was acknowledged before is
+    /// seen.
     ///
     /// A partition that doesn't answer is left out as long as others have something to read.
     ///
@@ -139,10 +140,10 @@ impl Topics {
                 let batches = batches.map_err(|error| unavailable(topic, partition, error.to_string()))?;
                 let records =
                     batches.iter().flat_map(|batch| batch.records()).skip_while(|record| record.offset < offset);
-                // A batch may have many more than the page takes.
+                // A batch may have many more records than fit into the page.
                 Ok::<_, ReadError>((partition, records.take(options.records_max).collect::<Vec<_>>()))
             };
-            let there = cursor.0.iter().map(async |(partition, offset)| {
+            let available = cursor.0.iter().map(async |(partition, offset)| {
                 let extent = self.extent(partition_of(&meta, *partition)?).await;
                 let extent = extent.map_err(|reason| unavailable(topic, *partition, reason))?;
                 let from = extent.start.max(*offset);
@@ -153,7 +154,7 @@ impl Topics {
             // The cursor skips deleted records also if no record follows them yet.
             let mut cursor = cursor.clone();
             let (mut found, mut failed) = (Vec::new(), None);
-            for result in join_all(there).await {
+            for result in join_all(available).await {
                 match result {
                     Ok((partition, from, records)) => {
                         cursor.0.insert(partition, from);
@@ -163,9 +164,9 @@ impl Topics {
                 }
             }
             if found.is_empty() && !options.wait.is_zero() {
-                let coming = cursor.0.iter().map(|(partition, offset)| fetch(*partition, *offset, options.wait));
-                let mut coming: FuturesUnordered<_> = coming.collect();
-                while let Some(result) = coming.next().await {
+                let polls = cursor.0.iter().map(|(partition, offset)| fetch(*partition, *offset, options.wait));
+                let mut polls: FuturesUnordered<_> = polls.collect();
+                while let Some(result) = polls.next().await {
                     match result {
                         Ok((_, records)) if records.is_empty() => {}
                         Ok(some) => {
@@ -184,7 +185,7 @@ impl Topics {
     }
 }
 
-/// Makes a page with an equal share of records from each partition, and moves the cursor behind them.
+/// Makes a page with an equal share of records from each partition, and moves the cursor past them.
 fn page(mut found: Vec<(u32, Vec<Record>)>, cursor: &Cursor, options: &ReadOptions) -> Page {
     let mut page = Page { records: Vec::new(), next: cursor.clone() };
     let share = (options.records_max / found.len().max(1)).max(1);
@@ -229,7 +230,8 @@ mod tests {
         Cursor((0..partitions).map(|partition| (partition, Offset::ZERO)).collect())
     }
 
-    /// Fails if a busy partition could keep the others out of a page, or if the cursor skipped a record that is not in it.
+    /// Fails if a busy partition could keep the others out of a page, or if the cursor skipped a record that is not in
+    /// it.
     #[test]
     fn partitions_share_a_page_and_the_cursor_follows() {
         let options = ReadOptions { records_max: 10, ..ReadOptions::default() };
@@ -239,7 +241,7 @@ mod tests {
     }
 
     #[test]
-    fn page_has_one_record_whatever_its_size_and_few_of_large_ones() {
+    fn page_keeps_to_its_byte_limit_but_has_at_least_one_record() {
         let options = ReadOptions { bytes_max: 100, ..ReadOptions::default() };
         assert_eq!(page(vec![found(0, 3, 1_000)], &cursor(1), &options).next.to_string(), "0:1");
         assert_eq!(page(vec![found(0, 9, 40)], &cursor(1), &options).next.to_string(), "0:2");

@@ -51,11 +51,11 @@ impl Topics {
         PartitionStatus { replicas: self.inner.client.replicas(&route), leader, extent }
     }
 
-    /// Asks the leader of a partition for the range of its records. The answer includes every record that was acknowledged
-    /// before.
+    /// Asks the leader of a partition for the range of its records. The answer includes every record that was
+    /// acknowledged before.
     ///
     /// # Errors
-    /// Text for people, if the leader gives no answer within 5 s.
+    /// A human-readable message, if the leader gives no answer within 5 s.
     pub async fn extent(&self, partition: &PartitionMeta) -> Result<Extent, String> {
         let answer = self.inner.client.query(&partition.route(), &Query::Extent.encode(), STATUS_TIMEOUT).await;
         match QueryReply::decode(&answer.map_err(|error| error.to_string())?) {

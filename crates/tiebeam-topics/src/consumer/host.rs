@@ -18,11 +18,12 @@ const SLOTS_MAX: usize = tiebeam_log::GROUPS_MAX;
 /// Restarts within the period that a consumer gets before its supervisor gives up and the host pauses.
 const RESTARTS: (u32, Duration) = (3, Duration::from_secs(5));
 
-/// How long the host pauses after a supervisor gave up. So a record that always fails costs only a few attempts a minute.
-const PAUSE: Backoff = Backoff { first: Duration::from_secs(1), max: Duration::from_secs(30) };
+/// How long the host pauses after a supervisor gave up. So a record that always fails costs only a few attempts a
+/// minute.
+const RESTART_BACKOFF: Backoff = Backoff { first: Duration::from_secs(1), max: Duration::from_secs(30) };
 
 /// After this time without a failure, pauses start from the shortest again.
-const STEADY: Duration = Duration::from_mins(1);
+const BACKOFF_RESET_AFTER: Duration = Duration::from_mins(1);
 
 /// Makes the processor of a partition, whenever its consumer begins.
 type Factory<P> = Arc<dyn Fn(&TopicPartition) -> P + Send + Sync>;
@@ -70,7 +71,7 @@ impl ConsumerHostArgs<BoxProcessor> {
 }
 
 /// Runs one consumer for each partition that this node leads, each under a supervisor of its own, and stops it when the
-/// partition is led elsewhere. Put it into a supervision tree: `ChildSpec::actor::<ConsumerHost<P>>("..", args)`.
+/// node loses the leadership. Put it into a supervision tree: `ChildSpec::actor::<ConsumerHost<P>>("..", args)`.
 pub struct ConsumerHost<P> {
     consumer: String,
     processor: Factory<P>,
@@ -91,20 +92,20 @@ struct Slot {
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum SlotState {
     /// No consumer runs.
-    Vacant,
+    Idle,
     /// The supervisor with this pid runs the consumer since this moment.
-    Taken(Pid, Instant),
+    Running(Pid, Instant),
     /// The supervisor gave up, and the host waits before the next start.
     Paused,
 }
 
 /// This node began to lead the partition of a slot, in this term.
-struct Led(usize, Term);
+struct BecameLeader(usize, Term);
 /// This node no longer leads the partition of a slot.
-struct Deposed(usize);
+struct LostLeadership(usize);
 
-/// Asks a [`ConsumerHost`] to host one more partition, of which this node holds a replica. One that it hosts already
-/// changes nothing; one beyond 256 is not hosted, which is reported as an error event.
+/// Asks a [`ConsumerHost`] to host one more partition, of which this node holds a replica. Adding a partition again has
+/// no effect. Partitions beyond 256 are not hosted, and an error is logged.
 #[derive(Debug)]
 pub struct AddPartition {
     /// The partition.
@@ -127,23 +128,23 @@ impl<P: Processor> ConsumerHost<P> {
         ctx.spawn_task(async move {
             loop {
                 let term = watched.wait_until_leader().await;
-                addr.cast(Led(number, term)).await;
+                addr.cast(BecameLeader(number, term)).await;
                 watched.deposed(term).await;
-                addr.cast(Deposed(number)).await;
+                addr.cast(LostLeadership(number)).await;
             }
         });
         let (consumer, config) = (self.consumer.clone(), self.config.clone());
         let assignment = Assignment { group, partition, consumer, config };
-        self.slots.push(Slot { assignment, term: None, state: SlotState::Vacant, failures: 0 });
+        self.slots.push(Slot { assignment, term: None, state: SlotState::Idle, failures: 0 });
     }
 
-    async fn take(&mut self, number: usize, term: Term, ctx: &mut Ctx<Self>) {
+    async fn start_consumer(&mut self, number: usize, term: Term, ctx: &mut Ctx<Self>) {
         let slot = &mut self.slots[number];
         let args = (slot.assignment.clone(), term, Arc::clone(&self.processor));
         let child = ChildSpec::actor::<Consumer<P>>(slot.assignment.partition.to_string(), args);
         let spec = SupervisorSpec::one_for_one().intensity(RESTARTS.0, RESTARTS.1).child(child);
         match spec.start(ctx.starter()).await {
-            Ok(supervisor) => slot.state = SlotState::Taken(supervisor.pid(), tiebeam_world::now()),
+            Ok(supervisor) => slot.state = SlotState::Running(supervisor.pid(), tiebeam_world::now()),
             Err(reason) => {
                 tracing::error!(partition = %slot.assignment.partition, %reason, "consumer did not start");
                 self.pause(number, ctx);
@@ -151,10 +152,10 @@ impl<P: Processor> ConsumerHost<P> {
         }
     }
 
-    async fn leave(&mut self, number: usize, ctx: &Ctx<Self>) {
+    async fn stop_consumer(&mut self, number: usize, ctx: &Ctx<Self>) {
         let slot = &mut self.slots[number];
-        let state = std::mem::replace(&mut slot.state, SlotState::Vacant);
-        if let SlotState::Taken(supervisor, _) = state {
+        let state = std::mem::replace(&mut slot.state, SlotState::Idle);
+        if let SlotState::Running(supervisor, _) = state {
             ctx.exit(supervisor, ExitReason::Shutdown);
             ctx.system().wait(supervisor).await;
         }
@@ -163,7 +164,7 @@ impl<P: Processor> ConsumerHost<P> {
     fn pause(&mut self, number: usize, ctx: &mut Ctx<Self>) {
         let slot = &mut self.slots[number];
         slot.state = SlotState::Paused;
-        ctx.send_after(PAUSE.delay(slot.failures, tiebeam_world::random()), number as u64);
+        ctx.send_after(RESTART_BACKOFF.delay(slot.failures, tiebeam_world::random()), number as u64);
         slot.failures = slot.failures.saturating_add(1);
     }
 }
@@ -184,13 +185,13 @@ impl<P: Processor> Actor for ConsumerHost<P> {
     async fn info(&mut self, info: Info, ctx: &mut Ctx<Self>) {
         match info {
             Info::Exit { from, reason } => {
-                let ended = |slot: &Slot| matches!(slot.state, SlotState::Taken(pid, _) if pid == from);
+                let ended = |slot: &Slot| matches!(slot.state, SlotState::Running(pid, _) if pid == from);
                 // The host has stopped all others on purpose.
                 let Some(number) = self.slots.iter().position(ended) else { return };
                 let slot = &mut self.slots[number];
                 tracing::error!(partition = %slot.assignment.partition, %reason, "supervisor of a consumer gave up");
-                if let SlotState::Taken(_, since) = slot.state
-                    && tiebeam_world::now().since(since) >= STEADY
+                if let SlotState::Running(_, since) = slot.state
+                    && tiebeam_world::now().since(since) >= BACKOFF_RESET_AFTER
                 {
                     slot.failures = 0;
                 }
@@ -200,7 +201,7 @@ impl<P: Processor> Actor for ConsumerHost<P> {
                 let number = number as usize;
                 // The node may have lost the leadership since then, or won it again.
                 if let Slot { term: Some(term), state: SlotState::Paused, .. } = self.slots[number] {
-                    self.take(number, term, ctx).await;
+                    self.start_consumer(number, term, ctx).await;
                 }
             }
             _ => {}
@@ -209,31 +210,37 @@ impl<P: Processor> Actor for ConsumerHost<P> {
 
     async fn terminate(&mut self, _: &ExitReason, ctx: &mut Ctx<Self>) {
         for number in 0..self.slots.len() {
-            self.leave(number, ctx).await;
+            self.stop_consumer(number, ctx).await;
         }
     }
 }
 
-impl<P: Processor> Handler<Led> for ConsumerHost<P> {
+impl<P: Processor> Handler<BecameLeader> for ConsumerHost<P> {
     type Reply = ();
 
-    async fn handle(&mut self, Led(number, term): Led, ctx: &mut Ctx<Self>) {
+    async fn handle(&mut self, BecameLeader(number, term): BecameLeader, ctx: &mut Ctx<Self>) {
         let slot = &mut self.slots[number];
         slot.term = Some(term);
         slot.failures = 0;
-        tracing::info!(partition = %slot.assignment.partition, consumer = slot.assignment.consumer, "consumer started: this node leads the partition");
-        self.take(number, term, ctx).await;
+        tracing::info!(
+            partition = %slot.assignment.partition, consumer = slot.assignment.consumer,
+            "consumer started: this node leads the partition"
+        );
+        self.start_consumer(number, term, ctx).await;
     }
 }
 
-impl<P: Processor> Handler<Deposed> for ConsumerHost<P> {
+impl<P: Processor> Handler<LostLeadership> for ConsumerHost<P> {
     type Reply = ();
 
-    async fn handle(&mut self, Deposed(number): Deposed, ctx: &mut Ctx<Self>) {
+    async fn handle(&mut self, LostLeadership(number): LostLeadership, ctx: &mut Ctx<Self>) {
         let slot = &mut self.slots[number];
         slot.term = None;
-        tracing::info!(partition = %slot.assignment.partition, consumer = slot.assignment.consumer, "consumer stopped: this node no longer leads the partition");
-        self.leave(number, ctx).await;
+        tracing::info!(
+            partition = %slot.assignment.partition, consumer = slot.assignment.consumer,
+            "consumer stopped: this node no longer leads the partition"
+        );
+        self.stop_consumer(number, ctx).await;
     }
 }
 
@@ -262,30 +269,30 @@ enum Consumer<P> {
     Running(ConsumerSession<P>),
 }
 
-struct Turn;
+struct ProcessNext;
 
 impl<P: Processor> Actor for Consumer<P> {
     type Args = (Assignment, Term, Factory<P>);
 
     async fn init((assignment, term, processor): Self::Args, ctx: &mut Ctx<Self>) -> Result<Self, ExitReason> {
-        ctx.addr().cast(Turn).await;
+        ctx.addr().cast(ProcessNext).await;
         Ok(Self::Waiting(assignment, term, processor))
     }
 }
 
-impl<P: Processor> Handler<Turn> for Consumer<P> {
+impl<P: Processor> Handler<ProcessNext> for Consumer<P> {
     type Reply = ();
 
-    async fn handle(&mut self, _: Turn, ctx: &mut Ctx<Self>) {
-        let turn = match self {
+    async fn handle(&mut self, _: ProcessNext, ctx: &mut Ctx<Self>) {
+        let result = match self {
             Self::Waiting(assignment, term, processor) => {
                 let session = ConsumerSession::start(assignment.clone(), *term, processor(&assignment.partition)).await;
                 session.map(|session| *self = Self::Running(session))
             }
             Self::Running(session) => session.process_next().await.map(|_| ()),
         };
-        match turn {
-            Ok(()) => ctx.addr().cast(Turn).await,
+        match result {
+            Ok(()) => ctx.addr().cast(ProcessNext).await,
             Err(error) => ctx.stop(ExitReason::Other(error_chain(&error))),
         }
     }

@@ -32,7 +32,8 @@ pub enum ConsumerSessionError {
         /// The offset that this consumer expected.
         here: Offset,
     },
-    /// A commit, or the read of the committed state, got no answer, and this node no longer leads. The commit may have succeeded.
+    /// A commit, or the read of the committed state, got no answer, and this node no longer leads. The commit may have
+    /// succeeded.
     #[error("consumer {consumer} of {partition} got no answer from its log")]
     Propose {
         /// The consumer.
@@ -65,7 +66,7 @@ pub enum ConsumerSessionError {
         #[source]
         source: ProcessError,
     },
-    /// The partition refused the commit for good.
+    /// The partition refused the commit permanently.
     #[error("commit of consumer {consumer} of {partition} is refused: {reason}")]
     Refused {
         /// The consumer.
@@ -112,16 +113,16 @@ impl<P: Processor> ConsumerSession<P> {
         mut processor: P,
     ) -> Result<Self, ConsumerSessionError> {
         // Without this, a new leader's replica could still have the state before the last commit.
-        assignment.while_leading(term, || assignment.group.linearize()).await?;
+        assignment.retry_while_leader(term, || assignment.group.linearize()).await?;
         let committed = assignment.group.read(|partition| partition.consumer(&assignment.consumer).cloned());
         let Some(committed) = committed else { return Ok(Self { assignment, term, processor, offset: Offset::ZERO }) };
         let restored = processor.restore(&committed.state);
-        restored.map_err(|source| assignment.failed(committed.offset, source))?;
+        restored.map_err(|source| assignment.process_error(committed.offset, source))?;
         Ok(Self { assignment, term, processor, offset: committed.offset })
     }
 
-    /// Waits for records, has them processed and commits; returns how many they were, 0 if none came in 30 s. Dropping
-    /// the future leaves the commit made or not made, and the session useless.
+    /// Waits for records, processes them and commits; returns their number, 0 if none came in 30 s. Dropping
+    /// the future leaves the outcome of the commit unknown, and the session unusable.
     pub(super) async fn process_next(&mut self) -> Result<usize, ConsumerSessionError> {
         let Assignment { group, partition, consumer, .. } = &self.assignment;
         // Retention may have deleted records before this consumer read them.
@@ -131,7 +132,7 @@ impl<P: Processor> ConsumerSession<P> {
         let Some(last) = records.last() else { return Ok(0) };
         let next = last.offset.advance(1);
         let processed = self.processor.process(partition, &records).await;
-        processed.map_err(|source| self.assignment.failed(self.offset, source))?;
+        processed.map_err(|source| self.assignment.process_error(self.offset, source))?;
         let state = self.processor.state();
         match self.assignment.commit(self.term, self.offset, next, state).await? {
             CommitReply::Committed => {}
@@ -168,28 +169,31 @@ impl Assignment {
         state: Bytes,
     ) -> Result<CommitReply, ConsumerSessionError> {
         let command = Command::CommitConsumer { consumer: self.consumer.clone(), expected, next, state }.encode();
-        let reply = self.while_leading(term, || self.group.propose(command.clone())).await?;
+        let reply = self.retry_while_leader(term, || self.group.propose(command.clone())).await?;
         decode_reply(&reply)
             .map_err(|source| ConsumerSessionError::Answer { partition: self.partition.clone(), source })
     }
 
     /// Repeats a request to the log until it answers or `term` is over.
     ///
-    /// A failure doesn't mean that the leadership is lost: the log may have no quorum or no disk space for a moment. If the
-    /// consumer ended because of it, the next one would process the same records again, with all their side effects. Repeating a
-    /// commit is safe, since the partition recognises it.
-    async fn while_leading<T, F>(&self, term: Term, ask: impl Fn() -> F) -> Result<T, ConsumerSessionError>
+    /// A failure doesn't mean that the leadership is lost: the log may have no quorum or no disk space for a moment. If
+    /// the consumer ended because of it, the next one would process the same records again, with all their side
+    /// effects. Repeating a commit is safe, since the partition recognises it.
+    async fn retry_while_leader<T, F>(&self, term: Term, request: impl Fn() -> F) -> Result<T, ConsumerSessionError>
     where
         F: Future<Output = Result<T, ProposeError>>,
     {
         let mut attempt = 0;
         loop {
-            let source = match ask().await {
+            let source = match request().await {
                 Ok(answer) => return Ok(answer),
                 Err(error) => error,
             };
             let Self { consumer, partition, .. } = self;
-            tracing::debug!(consumer, %partition, attempt, error = %source, "no answer, asking again unless the term is over");
+            tracing::debug!(
+                consumer, %partition, attempt, error = %source,
+                "no answer, retrying unless the term is over"
+            );
             let pause = tiebeam_world::sleep(RETRY.delay(attempt, tiebeam_world::random()));
             // A retry can't succeed.
             let is_final = matches!(source, ProposeError::TooLarge { .. });
@@ -209,7 +213,7 @@ impl Assignment {
         }
     }
 
-    fn failed(&self, offset: Offset, source: ProcessError) -> ConsumerSessionError {
+    fn process_error(&self, offset: Offset, source: ProcessError) -> ConsumerSessionError {
         let (consumer, partition) = (self.consumer.clone(), self.partition.clone());
         ConsumerSessionError::Process { consumer, partition, offset, source }
     }

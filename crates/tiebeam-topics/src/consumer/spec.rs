@@ -1,4 +1,4 @@
-//! What a program says about a consumer: its name, its topic and its code.
+//! The description of a consumer: its name, its topic and its code.
 
 use std::fmt;
 use std::sync::Arc;

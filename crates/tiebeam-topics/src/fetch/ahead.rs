@@ -15,7 +15,8 @@ use crate::batch::end_of_batches;
 /// The most answers that wait for the reader, beside the one in flight.
 const ANSWERS_WAITING_MAX: usize = 1;
 
-/// Consecutive answers of one replica. Ends with an answer that is not full, since the reader itself then waits for new records.
+/// Consecutive answers of one replica. Ends with an answer that is not full, since the reader itself then waits for new
+/// records.
 pub(super) struct ReadAhead {
     from: NodeId,
     next: Offset,

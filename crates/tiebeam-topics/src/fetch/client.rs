@@ -55,7 +55,8 @@ impl fmt::Debug for FetchClient {
 }
 
 impl FetchClient {
-    /// Makes a reader of `partition` that asks for about `bytes_max` bytes at a time, where `client` knows replicas.
+    /// Makes a reader of `partition` that asks for about `bytes_max` bytes at a time, from the replicas that `client`
+    /// knows.
     pub fn new(transport: Arc<dyn FetchTransport>, client: Client, partition: &PartitionMeta, bytes_max: u32) -> Self {
         Self {
             transport,
@@ -88,8 +89,8 @@ impl FetchClient {
         self.trimmed
     }
 
-    /// Fetches batches from the one that holds `offset` on, or from the first that is kept if that record is gone; waits for a record at most for `wait`, and returns none if
-    /// none came. Every batch is checked.
+    /// Fetches batches from the one that holds `offset` on, or from the first that is kept if that record is gone;
+    /// waits for a record at most for `wait`, and returns none if none came. Every batch is checked.
     ///
     /// # Errors
     /// [`FetchFailed`] after each replica was asked twice and none answered.
@@ -123,11 +124,14 @@ impl FetchClient {
             match self.attempt(from, offset, wait).await {
                 Ok(batches) => return Ok(batches),
                 Err(error) => {
-                    tracing::debug!(group = %self.route.group, node = %from, error, "fetch failed, asking on");
+                    tracing::debug!(
+                        group = %self.route.group, node = %from, error,
+                        "fetch failed, trying the next replica"
+                    );
                     last = error;
                 }
             }
-            self.from = after(&replicas, from);
+            self.from = next_replica(&replicas, from);
             tiebeam_world::sleep(PAUSE.delay(attempt, tiebeam_world::random())).await;
         }
         Err(FetchFailed { group: self.route.group, offset, last })
@@ -154,20 +158,21 @@ impl FetchClient {
             FetchReply::Batches { leader, bytes, end } => {
                 (self.end, self.trimmed) = (Some(end), None);
                 let is_full = is_full(&bytes, self.bytes_max);
-                let batches = self.take(from, leader, bytes, offset)?;
+                let batches = self.accept_batches(from, leader, bytes, offset)?;
                 let next = batches.last().map_or(offset, RecordBatch::end_offset);
-                let reads_on = self.read_to.replace(next) == Some(offset);
-                if reads_on && is_full && next < end && self.ahead.is_none() {
+                let is_sequential = self.read_to.replace(next) == Some(offset);
+                if is_sequential && is_full && next < end && self.ahead.is_none() {
                     self.read_ahead(next);
                 }
                 Ok(batches)
             }
             FetchReply::Trimmed { leader, bytes, start } => {
                 self.trimmed = Some(start);
-                // Records may have been deleted since the batches were read. The first batches can begin before the start then.
+                // Records may have been deleted since the batches were read. The first batches can begin before the
+                // start then.
                 let first = RecordBatch::take_first(&mut bytes.clone()).map_err(|e| format!("{from}: {e}"))?;
                 let first = first.map_or(start, |batch| batch.base_offset().min(start));
-                self.take(from, leader, bytes, offset.max(first))
+                self.accept_batches(from, leader, bytes, offset.max(first))
             }
         }
     }
@@ -178,7 +183,7 @@ impl FetchClient {
         self.ahead = self.from.map(|from| ReadAhead::start(source, from, next));
     }
 
-    fn take(
+    fn accept_batches(
         &mut self,
         from: NodeId,
         leader: Option<NodeId>,
@@ -192,7 +197,7 @@ impl FetchClient {
     }
 }
 
-fn after(replicas: &[NodeId], node: NodeId) -> Option<NodeId> {
+fn next_replica(replicas: &[NodeId], node: NodeId) -> Option<NodeId> {
     let at = replicas.iter().position(|r| *r == node).map_or(0, |at| at + 1);
     replicas.get(at % replicas.len().max(1)).copied()
 }

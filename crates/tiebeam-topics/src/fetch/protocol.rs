@@ -34,7 +34,7 @@ pub enum FetchReply {
         end: Offset,
         /// The leader of the partition, as far as the replica knows.
         leader: Option<NodeId>,
-        /// Whole batches one behind the other, from the one that holds the offset on; empty if nothing came in time.
+        /// Whole batches, concatenated, from the one that holds the offset on; empty if nothing came in time.
         bytes: Bytes,
     },
     /// The node holds no replica of the group.
@@ -47,7 +47,7 @@ pub enum FetchReply {
         start: Offset,
         /// The leader of the partition, as far as the replica knows.
         leader: Option<NodeId>,
-        /// Whole batches one behind the other.
+        /// Whole batches, concatenated.
         bytes: Bytes,
     },
 }
@@ -74,7 +74,7 @@ impl FetchRequest {
     /// Reads what [`FetchRequest::encode`] wrote.
     ///
     /// # Errors
-    /// [`DecodeError`] if the bytes are no request of this version.
+    /// [`DecodeError`] if the bytes are not a request of this version.
     pub fn decode(bytes: &[u8]) -> Result<Self, DecodeError> {
         codec::decode(VERSION, bytes)
     }
@@ -101,7 +101,7 @@ impl FetchReply {
     /// Reads what [`FetchReply::encode`] wrote. The batches are not checked.
     ///
     /// # Errors
-    /// [`DecodeError`] if the bytes are no reply of this version.
+    /// [`DecodeError`] if the bytes are not a reply of this version.
     pub fn decode(mut bytes: Bytes) -> Result<Self, DecodeError> {
         let length = bytes.try_get_u32_le().map_err(|_| DecodeError::Empty)? as usize;
         if length > bytes.len() {
@@ -136,7 +136,7 @@ mod tests {
     }
 
     #[test]
-    fn replies_come_back() {
+    fn replies_round_trip() {
         let bytes = Bytes::from_static(b"batches");
         let trimmed = FetchReply::Trimmed { start: Offset::ZERO, leader: None, bytes: bytes.clone() };
         let batches = FetchReply::Batches { end: Offset::ZERO, leader: None, bytes };

@@ -48,10 +48,10 @@ impl FetchServer {
         cluster.serve(Service::TOPICS, Arc::new(move |_, body| server.clone().answer(body).boxed()));
     }
 
-    /// Answers one request; an error says what can't be read in it.
+    /// Answers one request.
     ///
     /// # Errors
-    /// A message for the client if `body` is no request.
+    /// A message for the client if `body` is not a valid request.
     pub fn answer(self, body: Bytes) -> BoxFuture<'static, Result<Bytes, String>> {
         Box::pin(async move {
             let request = FetchRequest::decode(&body).map_err(|e| format!("fetch request can't be decoded: {e}"))?;
@@ -61,13 +61,16 @@ impl FetchServer {
             let end = wait_past(&group, from, request.wait()).await;
             let reply = match read_bytes(&group, from, request.bytes_max as usize).await {
                 Ok(bytes) => match group.read(Partition::start) {
-                    // Checked after the records were read. If the start has moved meanwhile, the reader learns of it once too often,
-                    // which is harmless.
+                    // Checked after the records were read. If the start has moved meanwhile, the reader learns of it
+                    // once too often, which is harmless.
                     start if request.offset < start => FetchReply::Trimmed { start, leader: group.leader(), bytes },
                     _ => FetchReply::Batches { end, leader: group.leader(), bytes },
                 },
                 Err(error) => {
-                    tracing::error!(group = %request.group, error = &error as &dyn std::error::Error, "records can't be read");
+                    tracing::error!(
+                        group = %request.group, error = &error as &dyn std::error::Error,
+                        "records can't be read"
+                    );
                     FetchReply::Failed(error.to_string())
                 }
             };
@@ -78,7 +81,7 @@ impl FetchServer {
 
 /// Sends a fetch to another node.
 pub trait FetchTransport: Send + Sync + 'static {
-    /// Asks `to` and waits for its answer, at most for `timeout`; an error is for people.
+    /// Asks `to` and waits for its answer, at most for `timeout`; an error is a human-readable message.
     fn fetch(&self, to: NodeId, body: Bytes, timeout: Duration) -> BoxFuture<'static, Result<Bytes, String>>;
 }
 

@@ -1,4 +1,4 @@
-//! What a group needs from its coordinator, which the node that embeds this crate implements.
+//! The interface of a group's coordinator, which the node that embeds this crate implements.
 
 use std::collections::BTreeSet;
 use std::error::Error;
@@ -11,8 +11,8 @@ pub trait Coordinator: Send + Sync + 'static {
     /// Joins `group` as a new member, which gets its share of the `partitions` of `topic`.
     fn join<'a>(&'a self, topic: &'a str, group: &'a str, partitions: u32) -> BoxFuture<'a, Result<Member, JoinError>>;
 
-    /// Adds members to the list that assign their partitions themselves, such as clients of another protocol. They stay until the
-    /// next call replaces them, or this process ends.
+    /// Announces members that assign their partitions themselves, such as clients of another protocol. They stay until
+    /// the next call replaces them, or this process ends.
     fn announce(&self, members: BTreeSet<AnnouncedMember>) -> BoxFuture<'_, Result<(), JoinError>>;
 
     /// Returns the members of all groups of `topic`, as pairs of the group's and the member's name.
@@ -35,7 +35,8 @@ pub struct AnnouncedMember {
 #[error("members of the group can't be reached")]
 pub struct JoinError(#[source] pub Box<dyn Error + Send + Sync>);
 
-/// The connection of a member to its coordinator. Dropping `released` leaves the group. `assignments` ends when that is done.
+/// The connection of a member to its coordinator. Dropping `released` leaves the group. `assignments` ends when that is
+/// done.
 #[derive(Debug)]
 pub struct Member {
     /// Which partitions the member gets and gives up, in order.

@@ -37,8 +37,8 @@ pub fn dead_letter_topic(topic: &str, group: &str) -> String {
     format!("{topic}.{group}.dead-letter")
 }
 
-/// Publishes a failed record to the dead-letter topic, which is created if there is none. Retries until it succeeds, since the
-/// record would be lost otherwise.
+/// Publishes a failed record to the dead-letter topic, which is created if there is none. Retries until it succeeds,
+/// since the record would be lost otherwise.
 pub(super) async fn publish(context: &Context, failed: &Delivery, error: &str) {
     let Context { topics, dead_letters, .. } = context;
     let mut letter = letter(context, failed, error);
@@ -47,7 +47,8 @@ pub(super) async fn publish(context: &Context, failed: &Delivery, error: &str) {
         let error = match topics.publish(dead_letters, letter.clone()).await {
             Ok(at) => {
                 tracing::warn!(
-                    topic = context.topic, group = context.group, partition = failed.partition, offset = %failed.offset, error,
+                    topic = context.topic, group = context.group, partition = failed.partition,
+                    offset = %failed.offset, error,
                     "record went to {dead_letters}, offset {}", at.offset
                 );
                 return;

@@ -13,13 +13,13 @@ use super::member;
 use super::worker::wait_until_stopped;
 
 /// How often a member looks for new partitions.
-const LOOK_EVERY: Duration = Duration::from_secs(10);
+const POLL_INTERVAL: Duration = Duration::from_secs(10);
 
 /// Pauses while the group can't be joined again.
 const RETRY: Backoff = Backoff { first: Duration::from_millis(100), max: Duration::from_secs(5) };
 
-/// Consumes the partitions of a member until `stopped`, then drains and leaves the group. `partitions` is their number when it
-/// joined.
+/// Consumes the partitions of a member until `stopped`, then drains and leaves the group. `partitions` is their number
+/// when it joined.
 pub(super) async fn consume_and_rejoin(
     mut member: Member,
     context: Arc<Context>,
@@ -35,7 +35,7 @@ pub(super) async fn consume_and_rejoin(
                 leave.send_replace(true);
                 return running.await;
             }
-            count = grown(&context, partitions) => partitions = count,
+            count = wait_for_more_partitions(&context, partitions) => partitions = count,
         }
         let Context { topic, group, .. } = &*context;
         tracing::info!(topic, group, partitions, "topic has more partitions, joining the group again");
@@ -57,9 +57,9 @@ pub(super) async fn consume_and_rejoin(
 }
 
 /// Waits until the topic has more than `partitions`; returns how many.
-async fn grown(context: &Context, partitions: u32) -> u32 {
+async fn wait_for_more_partitions(context: &Context, partitions: u32) -> u32 {
     loop {
-        tiebeam_world::sleep(LOOK_EVERY).await;
+        tiebeam_world::sleep(POLL_INTERVAL).await;
         // After an error, the loop tries again.
         if let Ok(topic) = context.topics.find(&context.topic).await
             && topic.partitions.len() as u32 > partitions

@@ -18,7 +18,7 @@ use super::worker::{self, wait_until_stopped};
 const RETRY: Backoff = Backoff { first: Duration::from_millis(100), max: Duration::from_secs(30) };
 
 /// After this time without a failure, pauses start from the shortest again.
-const STEADY: Duration = Duration::from_mins(1);
+const BACKOFF_RESET_AFTER: Duration = Duration::from_mins(1);
 
 /// A partition that a worker of this member consumes.
 struct Assigned {
@@ -44,10 +44,15 @@ pub(super) async fn consume_assigned(member: Member, context: Arc<Context>, mut 
                     None => _ = released.send(partition).await,
                 },
                 Some(Assignment::Lost) => {
-                    tracing::warn!(topic = context.topic, group = context.group, "partitions lost, joining the group again");
+                    tracing::warn!(
+                        topic = context.topic, group = context.group,
+                        "partitions lost, joining the group again"
+                    );
                     workers.clear();
                 }
-                None => return tracing::error!(topic = context.topic, group = context.group, "coordinator of the group ended"),
+                None => return tracing::error!(
+                    topic = context.topic, group = context.group, "coordinator of the group ended"
+                ),
             },
             Some(partition) = ends.recv() => {
                 // A partition that was lost meanwhile may belong to another member, so it must not be released.
@@ -90,7 +95,7 @@ async fn supervise(context: &Arc<Context>, partition: u32, mut stopped: watch::R
             Ok(Err(error)) => error_chain(&error),
             Err(panic) => format!("panicked: {}", tiebeam_world::panic_message(&*panic)),
         };
-        if tiebeam_world::now().since(begun) >= STEADY {
+        if tiebeam_world::now().since(begun) >= BACKOFF_RESET_AFTER {
             failures = 0;
         }
         let pause = RETRY.delay(failures, tiebeam_world::random());
@@ -100,5 +105,5 @@ async fn supervise(context: &Arc<Context>, partition: u32, mut stopped: watch::R
             break;
         }
     }
-    tracing::info!(topic, group, partition, "partition given up");
+    tracing::info!(topic, group, partition, "stopped consuming partition");
 }

@@ -21,11 +21,11 @@ pub struct ConsumeOptions {
     pub retries: Vec<Duration>,
     /// How long the handler may take for a record; longer is a failure. Default 5 min.
     pub handler_timeout: Duration,
-    /// How long handlers may still run when the partition moves to another member. That member handles unfinished records again.
-    /// Default 30 s.
+    /// How long handlers may still run when the partition moves to another member. That member handles unfinished
+    /// records again. Default 30 s.
     pub drain_timeout: Duration,
-    /// The topic that gets the records whose attempts are used up. Default: that of [`dead_letter_topic`](super::dead_letter_topic), created when it
-    /// is first needed.
+    /// The topic that gets the records whose attempts are used up. Default: that of
+    /// [`dead_letter_topic`](super::dead_letter_topic), created when it is first needed.
     pub dead_letter_topic: Option<String>,
 }
 

@@ -1,5 +1,5 @@
-//! The records of a partition that are read and not committed yet: which may be handled now, which wait, and up to where
-//! all are done. It has no clock and no I/O: the caller passes what happened and when.
+//! The records of a partition that are read and not committed yet: which may be handled now, which wait, and up to
+//! which offset all are done. It has no clock and no I/O: the caller passes what happened and when.
 
 use std::collections::{BTreeMap, BTreeSet, HashMap, VecDeque};
 use std::time::Duration;
@@ -16,13 +16,13 @@ pub(super) struct Window {
     /// The offset after the last record that was added.
     end: Offset,
     unfinished: BTreeMap<Offset, Unfinished>,
-    /// May be handled now.
+    /// Records that may be handled now.
     ready: BTreeSet<Offset>,
-    /// Wait for their next attempt.
+    /// Records that wait for their next attempt.
     delayed: BTreeSet<(Instant, Offset)>,
     /// Unfinished records of each key in order. Only the first may be handled.
     by_key: HashMap<Bytes, VecDeque<Offset>>,
-    /// Keys and values of unfinished records.
+    /// The size of the keys and values of unfinished records.
     bytes: usize,
 }
 
@@ -74,7 +74,7 @@ impl Window {
         self.bytes
     }
 
-    /// Adds the next record. Offsets only grow; gaps are what was deleted.
+    /// Adds the next record. Offsets only grow; gaps are deleted records.
     pub(super) fn add(&mut self, record: Record) {
         let offset = record.offset;
         assert!(offset >= self.end, "record {offset} was added before {}", self.end);
@@ -168,7 +168,7 @@ mod tests {
 
     /// Fails if one bad record could hold up others, or if one of the same key could overtake it.
     #[test]
-    fn failed_record_holds_up_its_key_alone() {
+    fn failed_record_blocks_only_its_key() {
         let mut window = Window::new(at(5));
         for (offset, key) in [(5, "a"), (6, ""), (7, "a"), (8, "b")] {
             window.add(record(offset, key));
@@ -186,7 +186,7 @@ mod tests {
         assert_eq!(window.fail(at(5), second(1), &RETRIES), Failure::Retried(RETRIES[1]));
         assert_eq!(next(&mut window, 3), Some((5, 3)));
         assert_eq!(window.fail(at(5), second(3), &RETRIES), Failure::Exhausted);
-        assert_eq!(next(&mut window, 99), None, "it is on its way to the dead letters");
+        assert_eq!(next(&mut window, 99), None, "the record is being sent to the dead-letter topic");
         window.finish(at(5));
         assert_eq!(next(&mut window, 99), Some((7, 1)));
         window.finish(at(7));
@@ -194,8 +194,8 @@ mod tests {
     }
 
     proptest! {
-        /// Checks with random failures that each record is finished, those of a key in order, and that no unfinished record is
-        /// before the offset that may be committed.
+        /// Checks with random failures that each record is finished, those of a key in order, and that no unfinished
+        /// record is before the offset that may be committed.
         #[test]
         fn all_records_are_finished_in_order_of_their_key(
             keys in proptest::collection::vec(0..4_usize, 1..40),
@@ -207,7 +207,7 @@ mod tests {
                 window.add(record(offset, KEYS[*key]));
             }
             let (mut running, mut finished, mut now) = (Vec::new(), Vec::new(), 0);
-            for (is_well, which) in outcomes.into_iter().chain(std::iter::repeat((true, 0))) {
+            for (succeeds, which) in outcomes.into_iter().chain(std::iter::repeat((true, 0))) {
                 while let Some((record, _)) = window.next(second(now)) {
                     running.push(record.offset);
                 }
@@ -219,7 +219,7 @@ mod tests {
                     continue;
                 }
                 let offset = running.remove(which % running.len());
-                if is_well || window.fail(offset, second(now), &RETRIES) == Failure::Exhausted {
+                if succeeds || window.fail(offset, second(now), &RETRIES) == Failure::Exhausted {
                     window.finish(offset);
                     finished.push(offset);
                 }

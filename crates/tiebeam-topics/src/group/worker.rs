@@ -1,4 +1,5 @@
-//! Consumes one partition for a group: fetches records, calls the handler, and commits the offset before which all are done.
+//! Consumes one partition for a group: fetches records, calls the handler, and commits the offset before which all are
+//! done.
 
 use std::panic::AssertUnwindSafe;
 use std::sync::Arc;
@@ -29,7 +30,7 @@ use crate::partition::{Command, CommitReply, Query, QueryReply, decode_reply};
 /// Most records between the first unfinished one and the last that was read; more are read when it is done.
 const WINDOW_RECORDS_MAX: u64 = 10_000;
 
-/// Keys and values of unfinished records beyond which no more are read.
+/// The size of unfinished keys and values, in bytes, beyond which no more records are read.
 const WINDOW_BYTES_MAX: usize = 8 * 1024 * 1024;
 
 /// About how many bytes are fetched at a time.
@@ -152,18 +153,18 @@ impl Context {
     /// Calls the handler with a record. A panic or a timeout counts as a failure.
     fn handle(&self, delivery: Delivery) -> BoxFuture<'static, (Offset, Outcome)> {
         let (handler, counters) = (Arc::clone(&self.handler), Arc::clone(&self.counters));
-        let patience = self.options.handler_timeout;
+        let timeout = self.options.handler_timeout;
         async move {
-            let (offset, taken) = (delivery.offset, delivery.clone());
-            let handled = AssertUnwindSafe(async move { handler(taken).await }).catch_unwind();
-            let error = match tiebeam_world::timeout(patience, handled).await {
+            let (offset, for_handler) = (delivery.offset, delivery.clone());
+            let handled = AssertUnwindSafe(async move { handler(for_handler).await }).catch_unwind();
+            let error = match tiebeam_world::timeout(timeout, handled).await {
                 Ok(Ok(Ok(()))) => {
                     counters.handled.fetch_add(1, Ordering::Relaxed);
                     return (offset, Outcome::Handled);
                 }
                 Ok(Ok(Err(error))) => error_chain(&*error),
                 Ok(Err(panic)) => format!("handler panicked: {}", tiebeam_world::panic_message(&*panic)),
-                Err(_) => format!("handler took longer than {patience:?}"),
+                Err(_) => format!("handler took longer than {timeout:?}"),
             };
             counters.failed.fetch_add(1, Ordering::Relaxed);
             (offset, Outcome::Failed(delivery, error))
@@ -172,7 +173,11 @@ impl Context {
     }
 
     /// Publishes a record to the dead-letter topic.
-    fn give_up(self: &Arc<Self>, delivery: Delivery, error: String) -> BoxFuture<'static, (Offset, Outcome)> {
+    fn send_to_dead_letters(
+        self: &Arc<Self>,
+        delivery: Delivery,
+        error: String,
+    ) -> BoxFuture<'static, (Offset, Outcome)> {
         let context = Arc::clone(self);
         async move {
             dead_letter::publish(&context, &delivery, &error).await;
@@ -182,8 +187,8 @@ impl Context {
         .boxed()
     }
 
-    /// Schedules the next attempt of a record. If all attempts are used up, returns the future that publishes it as a dead
-    /// letter.
+    /// Schedules the next attempt of a record. If all attempts are used up, returns the future that publishes it as a
+    /// dead letter.
     fn fail(
         self: &Arc<Self>,
         window: &mut Window,
@@ -195,7 +200,7 @@ impl Context {
             topic = self.topic, group = self.group, partition = delivery.partition, offset = %delivery.offset,
             attempt = delivery.attempt, error, ?failure, "record was not handled"
         );
-        (failure == Failure::Exhausted).then(|| self.give_up(delivery, error))
+        (failure == Failure::Exhausted).then(|| self.send_to_dead_letters(delivery, error))
     }
 }
 
@@ -230,8 +235,8 @@ impl Commits<'_> {
         let answer = loop {
             match self.context.topics.inner.client.propose(&self.route, command.clone(), ANSWER_TIMEOUT).await {
                 Ok(answer) => break answer,
-                // The commit may have succeeded. Only a repetition of it is recognised, so it has to be answered before the next
-                // one.
+                // The commit may have succeeded. Only a repetition of it is recognised, so it has to be answered before
+                // the next one.
                 Err(error) => {
                     tracing::warn!(group = self.context.group, %error, "offset isn't committed, trying again")
                 }

@@ -1,7 +1,7 @@
 //! The commands, queries and replies of a partition, as bytes in its log and between nodes.
 //!
-//! Two forms share the log. `[1][body]` is a [`Command`] through the codec. `[2][batch]` is an append with the batch as the
-//! producer sent it, so replicas and readers never encode it again.
+//! Two forms share the log. `[1][body]` is a [`Command`] through the codec. `[2][batch]` is an append with the batch as
+//! the producer sent it, so replicas and readers never encode it again.
 
 use bytes::{BufMut, Bytes, BytesMut};
 use serde::de::DeserializeOwned;
@@ -53,12 +53,12 @@ pub enum Command {
         /// Its new offset.
         to: Offset,
     },
-    /// Forgets a consumer with its state. Answered by [`CommitReply`].
+    /// Removes a consumer with its state. Answered by [`CommitReply`].
     RemoveConsumer {
         /// The consumer's name.
         consumer: String,
     },
-    /// Deletes old records, exactly up to an offset. Their room on the disk is freed as by [`Command::Trim`]. Answered by
+    /// Deletes old records, exactly up to an offset. Their disk space is freed as by [`Command::Trim`]. Answered by
     /// [`TrimReply`].
     DeleteRecords {
         /// The first record that stays; the end if it lies beyond.
@@ -113,7 +113,7 @@ pub enum AppendReply {
     },
     /// The batch is invalid, so a retry can't help. Nothing was kept.
     Invalid {
-        /// The reason, for people.
+        /// A human-readable reason.
         reason: String,
     },
 }
@@ -136,7 +136,7 @@ pub enum OpenReply {
     Opened(Opened),
     /// It may not; nothing changed.
     Refused {
-        /// Which limit it would exceed, for people.
+        /// A human-readable description of the limit that it would exceed.
         reason: String,
     },
 }
@@ -153,7 +153,7 @@ pub enum CommitReply {
     },
     /// The commit is invalid, so a retry can't help. Nothing changed.
     Invalid {
-        /// The reason, for people.
+        /// A human-readable reason.
         reason: String,
     },
 }
@@ -243,7 +243,7 @@ pub struct Extent {
 pub struct Status {
     /// The offset that the next record will get.
     pub end: Offset,
-    /// What was counted since the partition began.
+    /// The counters since the partition was created.
     pub counters: Counters,
     /// How many producers were ever opened.
     pub producers: u32,

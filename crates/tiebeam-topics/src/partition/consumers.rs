@@ -44,7 +44,7 @@ impl Consumers {
 
     /// Moves `consumer` to the end of `read` if it is at its start. `read` ends at or before `end`.
     pub(super) fn commit(&mut self, consumer: String, read: Range<Offset>, state: Bytes, end: Offset) -> CommitReply {
-        if let Some(reason) = refusal(&consumer, &read, &state, end) {
+        if let Some(reason) = invalid_commit_reason(&consumer, &read, &state, end) {
             return CommitReply::Invalid { reason };
         }
         let state = if tiebeam_world::mutation("commit-without-state") { Bytes::new() } else { state };
@@ -59,10 +59,11 @@ impl Consumers {
         }
         let full = self.0.len() >= CONSUMERS_MAX;
         match self.0.get_mut(&consumer) {
-            Some(now) if now.offset == read.start => *now = next,
-            // A repetition, or the commit of another process with the same result. The wanted state is there in both cases.
-            Some(now) if *now == next => {}
-            Some(now) => return CommitReply::Conflict { offset: now.offset },
+            Some(current) if current.offset == read.start => *current = next,
+            // A repetition, or the commit of another process with the same result. The wanted state is there in both
+            // cases.
+            Some(current) if *current == next => {}
+            Some(current) => return CommitReply::Conflict { offset: current.offset },
             None if read.start != Offset::ZERO => return CommitReply::Conflict { offset: Offset::ZERO },
             None if full => {
                 let reason = format!("partition has {CONSUMERS_MAX} consumers, the most it may");
@@ -88,8 +89,8 @@ impl Consumers {
         if to > end {
             return invalid(format!("offset {to} lies beyond the end of the partition, {end}"));
         }
-        let now = self.0.get(&consumer);
-        match now.map(|now| now.offset) {
+        let current = self.0.get(&consumer);
+        match current.map(|current| current.offset) {
             // A repetition of the same move.
             Some(offset) if offset == to => return CommitReply::Committed,
             offset if offset != expected => return CommitReply::Conflict { offset: offset.unwrap_or_default() },
@@ -98,7 +99,7 @@ impl Consumers {
             }
             _ => {}
         }
-        if now.is_some_and(|now| !now.state.is_empty()) {
+        if current.is_some_and(|current| !current.state.is_empty()) {
             return invalid("consumer keeps state that follows from the records before its offset".to_owned());
         }
         self.0.insert(consumer, ConsumerState { offset: to, state: Bytes::new(), from: to });
@@ -119,14 +120,14 @@ impl Consumers {
 
     pub(super) fn check(&self, end: Offset) {
         assert!(self.0.len() <= CONSUMERS_MAX);
-        for (name, now) in &self.0 {
-            assert!(now.from <= now.offset, "{name} came from {} to {}", now.from, now.offset);
-            assert!(now.offset <= end, "{name} stands at {} of {end}", now.offset);
+        for (name, current) in &self.0 {
+            assert!(current.from <= current.offset, "{name} came from {} to {}", current.from, current.offset);
+            assert!(current.offset <= end, "{name} is at offset {}, beyond the end {end}", current.offset);
         }
     }
 }
 
-fn refusal(consumer: &str, read: &Range<Offset>, state: &Bytes, end: Offset) -> Option<String> {
+fn invalid_commit_reason(consumer: &str, read: &Range<Offset>, state: &Bytes, end: Offset) -> Option<String> {
     if !is_name(consumer) {
         return Some(format!("consumer name of {} bytes", consumer.len()));
     }

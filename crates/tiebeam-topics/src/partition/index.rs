@@ -1,9 +1,9 @@
 //! Maps offsets to Raft indexes, for every stored batch.
 //!
-//! The index contains only stored batches, since the log alone doesn't show which appends were repetitions. Batches differ in
-//! size, so run lengths would not shrink it; instead each batch is two varints, the step in Raft index and the number of records,
-//! in chunks that begin with both numbers in full. That is 2 to 4 bytes for a batch, and a lookup is a binary search over chunks
-//! and a walk over at most [`CHUNK_BATCHES`].
+//! The index contains only stored batches, since the log alone doesn't show which appends were repetitions. Batches
+//! differ in size, so run lengths would not shrink it; instead each batch is two varints, the step in Raft index and
+//! the number of records, in chunks that begin with both numbers in full. That is 2 to 4 bytes for a batch, and a
+//! lookup is a binary search over chunks and a walk over at most [`CHUNK_BATCHES`].
 
 use serde::{Deserialize, Serialize};
 
@@ -12,7 +12,8 @@ use crate::Offset;
 /// Batches in a chunk: bounds the walk of a lookup.
 const CHUNK_BATCHES: u32 = 256;
 
-/// The size of a full chunk, in bytes of batches. Old records are deleted in whole chunks, so limits are exact to this size.
+/// The size of a full chunk, in bytes of batches. Old records are deleted in whole chunks, so limits are exact to this
+/// size.
 const CHUNK_BYTES: u64 = 1024 * 1024;
 
 /// Where a batch is in the log.
@@ -49,9 +50,9 @@ pub(super) struct Chunk {
 /// How many records a topic keeps in each partition.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Retention {
-    /// Bytes of batches beyond which the oldest records go, to about 1 MiB; `None`: no limit.
+    /// Bytes of batches beyond which the oldest records are deleted, exact to about 1 MiB; `None`: no limit.
     pub max_bytes: Option<u64>,
-    /// Age in milliseconds beyond which records go; `None`: no limit. Records without a timestamp have no age.
+    /// Age in milliseconds beyond which records are deleted; `None`: no limit. Records without a timestamp have no age.
     pub max_age_ms: Option<u64>,
     /// Whether only the last record of each key stays, whatever its age. Such a topic has no limits.
     #[serde(skip)]
@@ -109,7 +110,7 @@ impl Index {
         self.chunks.drain(..count);
     }
 
-    /// The offset before which `retention` lets all records go at `now_ms`; `None` if they all stay.
+    /// The offset before which all records exceed `retention` at `now_ms`; `None` if they all stay.
     pub(super) fn expired(&self, retention: Retention, now_ms: i64) -> Option<Offset> {
         let oldest_ms = retention.max_age_ms.map(|age| now_ms.saturating_sub_unsigned(age));
         let mut bytes = self.bytes();
@@ -118,8 +119,8 @@ impl Index {
             let next = self.chunks.get(number + 1);
             let is_old = chunk.max_timestamp_ms >= 0 && oldest_ms.is_some_and(|oldest| chunk.max_timestamp_ms < oldest);
             // The newest records stay regardless of the limit, since readers might never see them otherwise.
-            let is_much = next.is_some() && retention.max_bytes.is_some_and(|max| bytes > max);
-            if !is_old && !is_much {
+            let is_over_size = next.is_some() && retention.max_bytes.is_some_and(|max| bytes > max);
+            if !is_old && !is_over_size {
                 break;
             }
             bytes -= chunk.bytes;
@@ -142,7 +143,7 @@ impl Index {
             self.chunks.push(chunk);
             self.last_index = index;
         }
-        let chunk = self.chunks.last_mut().expect("one was just made sure of");
+        let chunk = self.chunks.last_mut().expect("a chunk was added above if there was none");
         put(&mut chunk.steps, index - self.last_index);
         put(&mut chunk.steps, u64::from(records));
         chunk.batches += 1;
@@ -161,8 +162,8 @@ impl Index {
         self.chunks.last().and_then(|chunk| chunk.locations().last()).map_or(self.end, |location| location.base_offset)
     }
 
-    /// The batch that holds `from`, or if that is gone the first one, and those after it, at most `batches_max`; empty from the
-    /// end on.
+    /// The batch that holds `from`, or if that is gone the first one, and those after it, at most `batches_max`; empty
+    /// from the end on.
     pub(super) fn locations(&self, from: Offset, batches_max: usize) -> Vec<BatchLocation> {
         let first = self.chunks.partition_point(|chunk| chunk.base_offset <= from).saturating_sub(1);
         let locations = self.chunks[first.min(self.chunks.len())..].iter().flat_map(Chunk::locations);
@@ -170,7 +171,7 @@ impl Index {
         locations.take(batches_max).collect()
     }
 
-    /// Walks over everything; returns how many records there ever were.
+    /// Checks all chunks; returns how many records there ever were.
     pub(super) fn check(&self) -> u64 {
         let rebuilt = Self::from_parts(self.chunks.clone(), self.end, self.last_index);
         assert_eq!(rebuilt.as_ref(), Some(self), "chunks follow each other up to the end");
@@ -220,7 +221,8 @@ mod tests {
     use super::*;
 
     proptest! {
-        /// Against the plain list of batches; more than two chunks, so that a lookup at a seam is wrong if it is.
+        /// Compares with a plain list of batches. Uses more than two chunks, so that lookups at chunk boundaries are
+        /// covered.
         #[test]
         fn every_offset_is_found(batches in proptest::collection::vec((1..300_u64, 1..70_000_u32), 1..600)) {
             let (mut index, mut list, mut at) = (Index::default(), Vec::new(), 0);
@@ -240,9 +242,9 @@ mod tests {
             prop_assert_eq!(Index::from_parts(index.chunks().to_vec(), index.end(), index.last_index()), Some(index));
         }
 
-        /// Fails if a record goes that is to stay, or if what is left is found elsewhere than before.
+        /// Fails if a record is deleted that must stay, or if the location of a remaining record changes.
         #[test]
-        fn records_go_from_the_front(
+        fn trim_deletes_only_the_oldest_records(
             batches in proptest::collection::vec((1..300_u64, 1..70_000_u32), 1..600),
             percent in 0..120_u64,
         ) {
@@ -265,7 +267,7 @@ mod tests {
         }
     }
 
-    /// Fails if more stays than a limit allows, or if the newest records go with the old ones.
+    /// Fails if more stays than a limit allows, or if the newest records are deleted with the old ones.
     #[test]
     fn records_expire_by_size_and_by_age() {
         let mut index = Index::default();
@@ -287,11 +289,11 @@ mod tests {
     }
 
     #[test]
-    fn empty_index_has_no_places() {
+    fn empty_index_has_no_locations() {
         assert_eq!(Index::default().locations(Offset::ZERO, 9), []);
     }
 
-    /// What a million batches cost in memory is what makes an index of every batch affordable.
+    /// An index of every batch is only affordable if each batch takes little memory.
     #[test]
     fn batch_takes_a_few_bytes() {
         let mut index = Index::default();

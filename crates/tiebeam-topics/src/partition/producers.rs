@@ -15,8 +15,8 @@ pub const RECENT_BATCHES: usize = 5;
 /// The most producers of a partition; more can't be opened.
 pub const PRODUCERS_MAX: usize = 10_000;
 
-/// The prefix of names that are used for one process only. When a partition has [`PRODUCERS_MAX`], it forgets the one that was
-/// idle for longest.
+/// The prefix of names that are used for one process only. When a partition has [`PRODUCERS_MAX`], it forgets the one
+/// that was idle for longest.
 pub const TEMPORARY_PREFIX: &str = "temporary/";
 
 /// Openings of each producer that are recognised when they are proposed again.
@@ -63,9 +63,9 @@ impl Producers {
         let mut producers = Self { next_id, ..Self::default() };
         for (id, producer) in parts {
             producers.uses = producers.uses.max(producer.last_use);
-            let known = producers.ids.insert(producer.name.clone(), id);
-            let taken = producers.by_id.insert(id, producer);
-            if known.is_some() || taken.is_some() || id >= next_id {
+            let same_name = producers.ids.insert(producer.name.clone(), id);
+            let same_id = producers.by_id.insert(id, producer);
+            if same_name.is_some() || same_id.is_some() || id >= next_id {
                 return None;
             }
         }
@@ -84,8 +84,8 @@ impl Producers {
             return self.insert(name, nonce);
         };
         let producer = self.by_id.get_mut(&id).expect("a known name has a known id");
-        // Returns the earlier grant. If another process has opened the producer since, this one is fenced and must learn of it,
-        // instead of fencing the other one.
+        // Returns the earlier grant. If another process has opened the producer since, this one is fenced and must
+        // learn of it, instead of fencing the other one.
         if let Some(again) = producer.openings.iter().find(|opening| opening.nonce == nonce) {
             let Opening { producer_id, epoch, .. } = *again;
             return OpenReply::Opened(Opened { producer_id, epoch, appended: producer.appended });
@@ -97,14 +97,15 @@ impl Producers {
         self.uses += 1;
         let producer = self.by_id.get_mut(&id).expect("it was found, and maybe renumbered, just now");
         producer.last_use = self.uses;
-        producer.begin(id, epoch, nonce)
+        producer.begin_epoch(id, epoch, nonce)
     }
 
     /// Records a batch that gets the offset `end`. Returns the reply if the batch must not be stored.
     pub(super) fn append(&mut self, stamp: ProducerStamp, records: u32, end: Offset) -> Result<(), AppendReply> {
         let ProducerStamp { id, epoch, base_sequence } = stamp;
         let Some(producer) = self.by_id.get_mut(&id) else {
-            // Ids are assigned in ascending order, so a lower one is this producer's own from before its epochs ran out.
+            // Ids are assigned in ascending order, so a lower one is this producer's own from before its epochs ran
+            // out.
             return Err(match id < self.next_id {
                 true => AppendReply::Fenced { epoch: i16::MAX },
                 false => AppendReply::Invalid { reason: format!("producer id {id} was never given out") },
@@ -116,7 +117,7 @@ impl Producers {
         if epoch > producer.epoch {
             return Err(AppendReply::Invalid { reason: format!("epoch {epoch} of producer {id} was never given out") });
         }
-        producer.place(base_sequence, records)?;
+        producer.check_sequence(base_sequence, records)?;
         self.uses += 1;
         producer.last_use = self.uses;
         producer.appended += u64::from(records);
@@ -157,7 +158,7 @@ impl Producers {
         self.uses += 1;
         let (recent, openings) = (VecDeque::new(), VecDeque::new());
         let producer = Producer { name, last_use: self.uses, epoch: 0, appended: 0, recent, openings };
-        self.by_id.entry(id).or_insert(producer).begin(id, 0, nonce)
+        self.by_id.entry(id).or_insert(producer).begin_epoch(id, 0, nonce)
     }
 
     /// Removes the temporary producer that was idle for longest. Returns whether there was one.
@@ -182,7 +183,7 @@ impl Producers {
 }
 
 impl Producer {
-    fn begin(&mut self, producer_id: i64, epoch: i16, nonce: u64) -> OpenReply {
+    fn begin_epoch(&mut self, producer_id: i64, epoch: i16, nonce: u64) -> OpenReply {
         self.epoch = epoch;
         if self.openings.len() == NONCES {
             self.openings.pop_front();
@@ -191,9 +192,9 @@ impl Producer {
         OpenReply::Opened(Opened { producer_id, epoch, appended: self.appended })
     }
 
-    fn place(&self, base_sequence: i32, records: u32) -> Result<(), AppendReply> {
+    fn check_sequence(&self, base_sequence: i32, records: u32) -> Result<(), AppendReply> {
         let expected = self.appended % SEQUENCE_MODULUS;
-        // Sequences wrap, so "before" means: within as many records back as there are, and at most half of the circle.
+        // Sequences wrap, so "before" means: within as many records back as there are, and at most half of their range.
         let back = (expected + SEQUENCE_MODULUS - u64::from(base_sequence.unsigned_abs())) % SEQUENCE_MODULUS;
         if back == 0 || tiebeam_world::mutation("forget-sequence") {
             return Ok(());
@@ -220,7 +221,7 @@ mod tests {
     }
 
     /// A table in which producer 0 has appended `appended` records.
-    fn after(appended: u64) -> Producers {
+    fn with_appended(appended: u64) -> Producers {
         let mut producers = Producers::default();
         opened(producers.open("p".to_owned(), 1));
         producers.by_id.get_mut(&0).unwrap().appended = appended;
@@ -233,32 +234,32 @@ mod tests {
 
     #[test]
     fn sequence_wraps_after_the_largest() {
-        let mut producers = after(SEQUENCE_MODULUS - 2);
+        let mut producers = with_appended(SEQUENCE_MODULUS - 2);
         assert_eq!(producers.append(stamp(i32::MAX - 1), 5, Offset::ZERO), Ok(()));
         assert_eq!(producers.append(stamp(3), 1, Offset::ZERO.advance(5)), Ok(()));
         let again = producers.append(stamp(i32::MAX - 1), 5, Offset::ZERO.advance(6));
         assert_eq!(again, Err(AppendReply::Duplicate { base_offset: Some(Offset::ZERO) }));
     }
 
-    /// A new producer expects 0. The largest sequence precedes 0 after a wrap, but is no repetition, since nothing was appended
-    /// yet.
+    /// A new producer expects 0. The largest sequence precedes 0 after a wrap, but is no repetition, since nothing was
+    /// appended yet.
     #[test]
-    fn nothing_lies_before_the_first_record() {
-        let mut producers = after(0);
+    fn new_producer_has_no_duplicates() {
+        let mut producers = with_appended(0);
         let reply = producers.append(stamp(i32::MAX), 1, Offset::ZERO);
         assert_eq!(reply, Err(AppendReply::OutOfOrder { expected: 0 }));
     }
 
     #[test]
-    fn batch_that_is_there_in_part_is_out_of_order() {
-        let mut producers = after(10);
+    fn partly_stored_batch_is_out_of_order() {
+        let mut producers = with_appended(10);
         assert_eq!(producers.append(stamp(8), 3, Offset::ZERO), Err(AppendReply::OutOfOrder { expected: 10 }));
         assert_eq!(producers.append(stamp(8), 2, Offset::ZERO), Err(AppendReply::Duplicate { base_offset: None }));
     }
 
     #[test]
     fn producer_whose_epochs_ran_out_gets_a_new_id() {
-        let mut producers = after(7);
+        let mut producers = with_appended(7);
         producers.by_id.get_mut(&0).unwrap().epoch = i16::MAX;
         assert_eq!(opened(producers.open("p".to_owned(), 2)), Opened { producer_id: 1, epoch: 0, appended: 7 });
         assert_eq!(producers.append(stamp(7), 1, Offset::ZERO), Err(AppendReply::Fenced { epoch: i16::MAX }));
@@ -266,8 +267,8 @@ mod tests {
     }
 
     #[test]
-    fn opening_proposed_again_grants_what_it_granted() {
-        let mut producers = after(0);
+    fn repeated_open_grants_the_same_epoch() {
+        let mut producers = with_appended(0);
         let first = opened(producers.open("p".to_owned(), 2));
         let second = opened(producers.open("p".to_owned(), 3));
         assert_eq!((first.epoch, second.epoch), (1, 2));
@@ -285,9 +286,10 @@ mod tests {
         assert!(matches!(producers.open("x".repeat(255), 1), OpenReply::Opened(_)));
     }
 
-    /// Fails if a cluster could run out of producers since programs come and go, or if one that is in use were forgotten.
+    /// Fails if a cluster could run out of producers since programs come and go, or if one that is in use were
+    /// forgotten.
     #[test]
-    fn idle_temporary_producer_makes_room() {
+    fn idle_temporary_producer_is_evicted() {
         let mut producers = Producers::default();
         for n in 0..PRODUCERS_MAX {
             let prefix = if n < 2 { TEMPORARY_PREFIX } else { "" };

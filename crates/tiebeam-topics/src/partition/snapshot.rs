@@ -1,6 +1,6 @@
 //! A partition's state as bytes: `[version]`, then frames `[length u32 le][codec bytes]`.
 //!
-//! Many frames and not one value, since the codec limits a value to 16 MiB, and 64 consumers may keep 64 MiB.
+//! The state takes many frames, since the codec limits a value to 16 MiB, and 64 consumers may keep 64 MiB.
 
 use bytes::BufMut;
 use serde::{Deserialize, Serialize};
@@ -13,11 +13,11 @@ use super::index::{Chunk, Index};
 use super::producers::{Producer, Producers};
 use crate::Offset;
 
-/// Version of the framing; what lies in frames has the commands' version. No partition ever wrote version 1.
+/// Version of the framing; the contents of frames have the commands' version. No partition ever wrote version 1.
 const FORMAT: u8 = 2;
 
-/// The version with one more frame after the head: the offset before which records were deleted. It is only used if there is such
-/// an offset, so that earlier versions can read all other snapshots.
+/// The version with one more frame after the head: the offset before which records were deleted. It is only used if
+/// there is such an offset, so that earlier versions can read all other snapshots.
 const FORMAT_WITH_DELETED: u8 = 3;
 
 #[derive(Serialize, Deserialize)]

@@ -29,7 +29,7 @@ fn commit(consumer: &str, expected: u64, next: u64, state: &[u8]) -> Bytes {
     Command::CommitConsumer { consumer: consumer.to_owned(), expected, next, state }.encode()
 }
 
-fn hold(records: u32) -> Partition {
+fn partition_with(records: u32) -> Partition {
     let mut partition = Partition::default();
     let _: AppendReply = apply(&mut partition, 1, &batch(records, None));
     partition
@@ -77,7 +77,7 @@ fn batch_that_is_damaged_is_refused() {
 
 #[test]
 fn unreadable_command_gets_an_empty_reply_and_changes_nothing() {
-    let mut partition = hold(1);
+    let mut partition = partition_with(1);
     let before = partition.clone();
     for command in [&b""[..], b"\x01", b"\x01\x09", b"\x07whatever"] {
         assert_eq!(partition.apply(2, &Bytes::copy_from_slice(command)), Bytes::new());
@@ -87,7 +87,7 @@ fn unreadable_command_gets_an_empty_reply_and_changes_nothing() {
 
 #[test]
 fn batches_without_producer_are_kept_each_time() {
-    let mut partition = hold(2);
+    let mut partition = partition_with(2);
     let reply: AppendReply = apply(&mut partition, 4, &batch(2, None));
     assert_eq!(reply, AppendReply::Appended { base_offset: offset(2) });
     let locations = [
@@ -99,7 +99,7 @@ fn batches_without_producer_are_kept_each_time() {
 }
 
 #[test]
-fn id_or_epoch_that_nobody_was_given_is_invalid() {
+fn id_or_epoch_that_was_never_granted_is_invalid() {
     let mut partition = Partition::default();
     let open = Command::OpenProducer { producer: "p".to_owned(), nonce: 1 }.encode();
     let _: OpenReply = apply(&mut partition, 1, &open);
@@ -111,8 +111,8 @@ fn id_or_epoch_that_nobody_was_given_is_invalid() {
 }
 
 #[test]
-fn consumer_moves_only_from_where_it_stands() {
-    let mut partition = hold(10);
+fn commit_succeeds_only_from_the_committed_offset() {
+    let mut partition = partition_with(10);
     assert_eq!(apply::<CommitReply>(&mut partition, 2, &commit("c", 0, 4, b"a")), CommitReply::Committed);
     // Another process that read the same records, but has another state, must get a conflict.
     let rival = commit("c", 0, 4, b"b");
@@ -126,7 +126,7 @@ fn consumer_moves_only_from_where_it_stands() {
 
 #[test]
 fn commit_beyond_a_limit_is_invalid() {
-    let mut partition = hold(10);
+    let mut partition = partition_with(10);
     let large = vec![0; STATE_BYTES_MAX + 1];
     for command in [commit("c", 0, 11, b""), commit("c", 0, 0, b""), commit("c", 3, 2, b""), commit("", 0, 1, b"")] {
         assert!(matches!(apply(&mut partition, 2, &command), CommitReply::Invalid { .. }));
@@ -146,24 +146,24 @@ fn commit_beyond_a_limit_is_invalid() {
 /// Fails if deleted records can still be read, also after a restore from a snapshot.
 #[test]
 fn records_are_deleted_up_to_an_offset_within_a_batch() {
-    let mut partition = hold(10);
+    let mut partition = partition_with(10);
     let delete = |partition: &mut Partition, before| {
         apply::<TrimReply>(partition, 2, &Command::DeleteRecords { before: offset(before) }.encode()).start
     };
     assert_eq!(delete(&mut partition, 4), offset(4));
-    assert_eq!(delete(&mut partition, 3), offset(4), "what is gone doesn't come back");
+    assert_eq!(delete(&mut partition, 3), offset(4), "deleted records stay deleted");
     assert_eq!((partition.start(), partition.extent().start, partition.end()), (offset(4), offset(4), offset(10)));
     let mut restored = Partition::default();
     restored.restore(&partition.snapshot()).unwrap();
     assert!(restored == partition);
-    assert_eq!(delete(&mut partition, 99), offset(10), "at most all");
+    assert_eq!(delete(&mut partition, 99), offset(10), "deletion stops at the end");
     assert_eq!(partition.locations(Offset::ZERO, 9), []);
 }
 
 /// Fails if a consumer can be moved while another process moves it, or although it has a state.
 #[test]
-fn consumer_without_state_is_moved_from_where_it_stands() {
-    let mut partition = hold(10);
+fn stateless_consumer_is_moved_only_from_its_committed_offset() {
+    let mut partition = partition_with(10);
     let relocate = |expected: Option<u64>, to| {
         let (consumer, expected) = ("c".to_owned(), expected.map(offset));
         Command::MoveConsumer { consumer, expected, to: offset(to) }.encode()
@@ -210,7 +210,7 @@ fn trimmed_partition_keeps_its_newest_records_and_their_log() {
 /// One codec value holds 16 MiB at most; the state of all consumers may be four times that.
 #[test]
 fn state_larger_than_a_codec_value_survives_a_snapshot() {
-    let mut partition = hold(1);
+    let mut partition = partition_with(1);
     let large = vec![7; STATE_BYTES_MAX];
     for n in 0..20 {
         let one = commit(&n.to_string(), 0, 1, &large);
@@ -223,7 +223,7 @@ fn state_larger_than_a_codec_value_survives_a_snapshot() {
 
 #[test]
 fn queries_are_answered() {
-    let mut partition = hold(3);
+    let mut partition = partition_with(3);
     let _: CommitReply = apply(&mut partition, 2, &commit("c", 0, 2, b"s"));
     let ask = |query: Query| QueryReply::decode(&partition.query(&query.encode())).unwrap();
     let QueryReply::Status(status) = ask(Query::Status) else { panic!("not a status") };
@@ -426,7 +426,7 @@ proptest! {
     #![proptest_config(ProptestConfig::with_cases(512))]
 
     #[test]
-    fn partition_does_as_the_model_says(steps in proptest::collection::vec(any_step(), 1..120)) {
+    fn partition_matches_the_model(steps in proptest::collection::vec(any_step(), 1..120)) {
         let mut run = Run::default();
         steps.into_iter().for_each(|step| run.step(step));
         prop_assert_eq!(run.partition.end().get(), run.model.end);
@@ -435,7 +435,7 @@ proptest! {
 
     #[test]
     fn any_snapshot_is_restored_or_refused(bytes: Vec<u8>) {
-        let mut partition = hold(1);
+        let mut partition = partition_with(1);
         let before = partition.clone();
         if partition.restore(&bytes).is_err() {
             prop_assert_eq!(partition, before);
@@ -446,7 +446,7 @@ proptest! {
 /// Two chunks of index, a producer and a consumer, cut at every byte.
 #[test]
 fn snapshot_that_was_cut_is_refused() {
-    let mut partition = hold(9);
+    let mut partition = partition_with(9);
     let mut run = Run::default();
     (0..3).for_each(|nonce| run.step(Step::Open { producer: 0, nonce }));
     (0..300).for_each(|_| run.step(Step::Append { grant: 0, back: 0, records: 1 }));

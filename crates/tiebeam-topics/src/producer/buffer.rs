@@ -9,8 +9,8 @@ use tokio::sync::{Notify, Semaphore, SemaphorePermit, oneshot};
 use crate::Offset;
 use crate::batch::{BatchBuilder, PushError, Record};
 
-/// Collects batches. Callers write their records into the next batch themselves. The partition's sender takes a whole batch and then
-/// wakes all callers that wait for room, since waking them for each record would be expensive.
+/// Collects batches. Callers write their records into the next batch themselves. The partition's sender takes a whole
+/// batch and then wakes all callers that wait for room, since waking them for each record would be expensive.
 pub(super) struct Buffer {
     waiting: Mutex<Waiting>,
     is_filled: Notify,
@@ -43,7 +43,7 @@ pub(super) struct Unsent {
 
 /// Reserved bytes. Dropping this releases them.
 pub(super) struct ReservedBytes {
-    of: Arc<Semaphore>,
+    semaphore: Arc<Semaphore>,
     bytes: usize,
 }
 
@@ -52,7 +52,7 @@ pub(super) struct Closed;
 
 impl Drop for ReservedBytes {
     fn drop(&mut self) {
-        self.of.add_permits(self.bytes);
+        self.semaphore.add_permits(self.bytes);
     }
 }
 
@@ -108,7 +108,7 @@ impl Buffer {
             let mut batch = Unsent {
                 builder: BatchBuilder::new(self.batch_bytes_max, self.batch_records_max),
                 receipts: Vec::new(),
-                room: ReservedBytes { of: Arc::clone(&self.room), bytes: 0 },
+                room: ReservedBytes { semaphore: Arc::clone(&self.room), bytes: 0 },
             };
             assert!(batch.push(record), "an empty batch has room for a record whose size was checked");
             waiting.batches.push_back(batch);

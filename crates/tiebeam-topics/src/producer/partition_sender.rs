@@ -92,22 +92,22 @@ impl PartitionSender {
 
     pub(super) async fn flush(&self) -> Result<(), ProducerError> {
         let sent = self.buffer.total();
-        self.when(|progress| (progress.acknowledged >= sent).then_some(())).await
+        self.wait_for(|progress| (progress.acknowledged >= sent).then_some(())).await
     }
 
     pub(super) async fn appended(&self) -> Result<u64, ProducerError> {
-        self.when(|progress| progress.appended).await
+        self.wait_for(|progress| progress.appended).await
     }
 
     /// Waits until the sender fails.
     pub(super) async fn failed(&self) -> ProducerError {
-        match self.when(|_| None::<Infallible>).await {
+        match self.wait_for(|_| None::<Infallible>).await {
             Err(error) => error,
             Ok(never) => match never {},
         }
     }
 
-    async fn when<T>(&self, ready: impl Fn(&Progress) -> Option<T>) -> Result<T, ProducerError> {
+    async fn wait_for<T>(&self, ready: impl Fn(&Progress) -> Option<T>) -> Result<T, ProducerError> {
         let mut progress = self.progress.clone();
         loop {
             {

@@ -28,7 +28,7 @@ pub(crate) const TOPIC: &str = "timber";
 pub(crate) const HOST: &str = "host";
 
 /// Long enough for any machine; nothing is asserted about time.
-const PATIENCE: Duration = Duration::from_secs(30);
+const TIMEOUT: Duration = Duration::from_secs(30);
 
 pub(crate) struct Node {
     pub(crate) groups: Groups,
@@ -53,9 +53,9 @@ pub(crate) struct NodeStorage {
     pub(crate) disk: Arc<dyn Disk>,
 }
 
-struct Known(TopicMeta);
+struct StaticCatalog(TopicMeta);
 
-impl Catalog for Known {
+impl Catalog for StaticCatalog {
     fn topic<'a>(&'a self, name: &'a str) -> BoxFuture<'a, Result<Option<TopicMeta>, CatalogError>> {
         futures::future::ready(Ok(Some(self.0.clone()).filter(|topic| topic.name == name))).boxed()
     }
@@ -98,7 +98,7 @@ impl Cluster {
                 }
             }
         };
-        let (wal, _) = patiently(opened).await?;
+        let (wal, _) = with_timeout(opened).await?;
         let snapshots = SnapshotStore::open(dir, disk)?;
         let groups = Groups::start(id, Arc::new(wal), snapshots, self.mesh.of(id, Role::Core));
         self.mesh.heal(id);
@@ -137,18 +137,18 @@ impl Cluster {
     }
 
     pub(crate) async fn leader(&self, partition: usize) -> NodeId {
-        let led = self.nodes.iter().map(|(id, node)| {
+        let leaders = self.nodes.iter().map(|(id, node)| {
             Box::pin(async move {
                 node.partitions[partition].wait_until_leader().await;
                 *id
             })
         });
-        futures::future::select_all(led).await.0
+        futures::future::select_all(leaders).await.0
     }
 
     pub(crate) async fn producer(&self, name: &str, config: ProducerConfig) -> Producer {
         let client = Client::new(self.mesh.of(NodeId(99), Role::Edge));
-        Producer::open(client, &Known(self.topic.clone()), TOPIC, name, config).await.unwrap()
+        Producer::open(client, &StaticCatalog(self.topic.clone()), TOPIC, name, config).await.unwrap()
     }
 
     pub(crate) fn reader(&self, partition: usize, bytes_max: u32) -> FetchClient {
@@ -161,13 +161,13 @@ impl Cluster {
         let (mut reader, mut records, mut offset) = (self.reader(partition, 100_000), Vec::new(), Offset::ZERO);
         let all = async {
             while records.len() < count {
-                let batches = reader.fetch(offset, PATIENCE).await.unwrap();
+                let batches = reader.fetch(offset, TIMEOUT).await.unwrap();
                 offset = batches.last().map_or(offset, |batch| batch.end_offset());
                 records.extend(batches.iter().flat_map(|batch| batch.records()));
             }
             records
         };
-        patiently(all).await
+        with_timeout(all).await
     }
 
     pub(crate) fn name(&self, partition: usize) -> TopicPartition {
@@ -176,8 +176,8 @@ impl Cluster {
 }
 
 /// Waits until the state of `group` on its node is as `wanted`. Checks again after each applied entry.
-pub(crate) async fn until(group: &Group<Partition>, wanted: impl Fn(&Partition) -> bool) {
-    let come = async {
+pub(crate) async fn wait_until(group: &Group<Partition>, wanted: impl Fn(&Partition) -> bool) {
+    let reached = async {
         loop {
             let applied = group.applied();
             if group.read(&wanted) {
@@ -186,11 +186,11 @@ pub(crate) async fn until(group: &Group<Partition>, wanted: impl Fn(&Partition) 
             group.applied_past(applied).await;
         }
     };
-    patiently(come).await;
+    with_timeout(reached).await;
 }
 
-pub(crate) async fn patiently<T>(future: impl Future<Output = T>) -> T {
-    tiebeam_world::timeout(PATIENCE, future).await.expect("what the test waits for came in time")
+pub(crate) async fn with_timeout<T>(future: impl Future<Output = T>) -> T {
+    tiebeam_world::timeout(TIMEOUT, future).await.expect("the awaited event happens before the timeout")
 }
 
 pub(crate) fn record(number: u64) -> Record {
@@ -202,7 +202,7 @@ pub(crate) fn number(record: &Record) -> u64 {
     u64::from_le_bytes(record.value.as_deref().unwrap().try_into().unwrap())
 }
 
-/// Small batches, so that a few hundred records are many.
-pub(crate) fn small() -> ProducerConfig {
+/// Returns a configuration with small batches, so that a few hundred records make many batches.
+pub(crate) fn small_batches() -> ProducerConfig {
     ProducerConfig { batch_records_max: 7, attempt_timeout: Duration::from_secs(2), ..ProducerConfig::default() }
 }

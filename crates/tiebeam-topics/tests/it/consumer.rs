@@ -12,24 +12,24 @@ use tiebeam_topics::consumer::{
 };
 use tiebeam_wire::NodeId;
 
-use crate::cluster::{Cluster, HOST, Node, NodeStorage, number, patiently, record, small, until};
+use crate::cluster::{Cluster, HOST, Node, NodeStorage, number, record, small_batches, wait_until, with_timeout};
 
-const ALONE: NodeId = NodeId(1);
+const SINGLE_NODE: NodeId = NodeId(1);
 
 /// Adds up what it sees. Its state is (records, sum): a record lost or counted twice changes it.
 struct Sum {
     seen: (u64, u64),
-    trouble: Arc<Trouble>,
+    faults: Arc<Faults>,
 }
 
 /// The numbers of errors and panics that the processor still has to produce.
 #[derive(Default)]
-struct Trouble {
+struct Faults {
     errors: AtomicU64,
     panics: AtomicU64,
 }
 
-fn spend(left: &AtomicU64) -> bool {
+fn take_one(left: &AtomicU64) -> bool {
     left.fetch_update(Ordering::SeqCst, Ordering::SeqCst, |left| left.checked_sub(1)).is_ok()
 }
 
@@ -43,11 +43,11 @@ impl Processor for Sum {
             assert_eq!(record.offset.get(), self.seen.0, "records come in order and without gaps");
             self.seen = (self.seen.0 + 1, self.seen.1 + number(record));
             // The batch is half processed. The consumer must discard this state.
-            if number(record) % 10 == 9 && spend(&self.trouble.errors) {
-                return Err("sawdust".into());
+            if number(record) % 10 == 9 && take_one(&self.faults.errors) {
+                return Err("injected error".into());
             }
-            if number(record) % 10 == 5 && spend(&self.trouble.panics) {
-                panic!("splinter");
+            if number(record) % 10 == 5 && take_one(&self.faults.panics) {
+                panic!("injected panic");
             }
         }
         Ok(())
@@ -64,13 +64,13 @@ impl Processor for Sum {
     }
 }
 
-async fn host(cluster: &Cluster, node: &Node, trouble: &Arc<Trouble>) -> Addr<ConsumerHost<Sum>> {
+async fn host(cluster: &Cluster, node: &Node, faults: &Arc<Faults>) -> Addr<ConsumerHost<Sum>> {
     let names = (0..).map(|n| cluster.name(n));
-    let trouble = Arc::clone(trouble);
+    let faults = Arc::clone(faults);
     let args = ConsumerHostArgs {
         consumer: "sum".to_owned(),
         partitions: names.zip(node.partitions.iter().cloned()).collect(),
-        processor: Arc::new(move |_: &TopicPartition| Sum { seen: (0, 0), trouble: Arc::clone(&trouble) }),
+        processor: Arc::new(move |_: &TopicPartition| Sum { seen: (0, 0), faults: Arc::clone(&faults) }),
         config: ConsumerConfig { records_max: 13, ..ConsumerConfig::default() },
     };
     // Several hosts in one test can't have the same name.
@@ -80,18 +80,18 @@ async fn host(cluster: &Cluster, node: &Node, trouble: &Arc<Trouble>) -> Addr<Co
 }
 
 async fn send(cluster: &Cluster, numbers: std::ops::Range<u64>) {
-    let producer = cluster.producer("p", small()).await;
+    let producer = cluster.producer("p", small_batches()).await;
     for n in numbers {
         producer.send_to(0, record(n)).await.unwrap();
     }
-    patiently(producer.flush()).await.unwrap();
+    with_timeout(producer.flush()).await.unwrap();
 }
 
 /// Waits until the consumer of a partition has committed `records`, and checks its state.
-async fn summed(node: &Node, partition: usize, records: u64) {
+async fn wait_for_sum(node: &Node, partition: usize, records: u64) {
     let group = &node.partitions[partition];
-    let stands = |p: &tiebeam_topics::partition::Partition| p.consumer("sum").map_or(0, |c| c.offset.get());
-    until(group, |p| stands(p) >= records).await;
+    let offset_of = |p: &tiebeam_topics::partition::Partition| p.consumer("sum").map_or(0, |c| c.offset.get());
+    wait_until(group, |p| offset_of(p) >= records).await;
     let committed = group.read(|p| p.consumer("sum").cloned()).unwrap();
     assert_eq!(committed.offset, Offset::new(records).unwrap());
     assert_eq!(committed.state, state((records, records * (records - 1) / 2)));
@@ -100,61 +100,64 @@ async fn summed(node: &Node, partition: usize, records: u64) {
 #[tokio::test]
 async fn each_record_counts_once() {
     let cluster = Cluster::start(1, 1).await;
-    let node = &cluster.nodes[&ALONE];
+    let node = &cluster.nodes[&SINGLE_NODE];
     let _host = host(&cluster, node, &Arc::default()).await;
     send(&cluster, 0..200).await;
-    summed(node, 0, 200).await;
+    wait_for_sum(node, 0, 200).await;
 }
 
-/// Would fail if a half processed turn left a trace, or a crash were not healed by the supervisor.
+/// Would fail if a half processed batch changed the committed state, or the supervisor did not restart a crashed
+/// consumer.
 #[tokio::test]
 async fn each_record_counts_once_though_the_processor_fails_and_panics() {
     let cluster = Cluster::start(1, 1).await;
-    let node = &cluster.nodes[&ALONE];
-    let trouble = Arc::new(Trouble { errors: AtomicU64::new(1), panics: AtomicU64::new(1) });
-    let _host = host(&cluster, node, &trouble).await;
+    let node = &cluster.nodes[&SINGLE_NODE];
+    let faults = Arc::new(Faults { errors: AtomicU64::new(1), panics: AtomicU64::new(1) });
+    let _host = host(&cluster, node, &faults).await;
     send(&cluster, 0..100).await;
-    summed(node, 0, 100).await;
-    assert!(!spend(&trouble.errors) && !spend(&trouble.panics), "nothing went wrong");
+    wait_for_sum(node, 0, 100).await;
+    assert!(!take_one(&faults.errors) && !take_one(&faults.panics), "not all faults were injected");
 }
 
-/// The processor crashes so often that the supervisor gives up. The host starts a new one, after a pause of up to a second.
+/// The processor crashes so often that the supervisor gives up. The host starts a new one, after a pause of up to a
+/// second.
 #[tokio::test]
-async fn consumer_comes_back_after_its_supervisor_gave_up() {
+async fn consumer_restarts_after_its_supervisor_gave_up() {
     let cluster = Cluster::start(1, 1).await;
-    let node = &cluster.nodes[&ALONE];
-    let trouble = Arc::new(Trouble { errors: AtomicU64::new(5), panics: AtomicU64::new(0) });
+    let node = &cluster.nodes[&SINGLE_NODE];
+    let faults = Arc::new(Faults { errors: AtomicU64::new(5), panics: AtomicU64::new(0) });
     send(&cluster, 0..30).await;
-    let _host = host(&cluster, node, &trouble).await;
-    summed(node, 0, 30).await;
-    assert!(!spend(&trouble.errors), "nothing went wrong");
+    let _host = host(&cluster, node, &faults).await;
+    wait_for_sum(node, 0, 30).await;
+    assert!(!take_one(&faults.errors), "not all faults were injected");
 }
 
 /// Two hosts under one name, like those of a new leader and of an old one that doesn't know about it yet.
 #[tokio::test]
 async fn each_record_counts_once_though_two_consumers_run() {
     let cluster = Cluster::start(1, 1).await;
-    let node = &cluster.nodes[&ALONE];
+    let node = &cluster.nodes[&SINGLE_NODE];
     let one = host(&cluster, node, &Arc::default()).await;
     let other = host(&cluster, node, &Arc::default()).await;
     for n in 0..20 {
         send(&cluster, n * 20..(n + 1) * 20).await;
     }
-    summed(node, 0, 400).await;
+    wait_for_sum(node, 0, 400).await;
     assert!(node.system.is_alive(one.pid()) && node.system.is_alive(other.pid()));
 }
 
-/// Would fail if a refused commit ended the consumer although its node still leads: the next one would process the same records.
+/// Would fail if a refused commit ended the consumer although its node still leads: the next one would process the same
+/// records.
 #[tokio::test]
 async fn records_are_processed_once_though_their_commit_is_refused_for_a_while() {
     let disk = MemDisk::new();
     let storage = NodeStorage { dir: "/node".into(), disk: Arc::new(disk.clone()) };
     let cluster = Cluster::start_at(vec![storage], 1).await.unwrap();
-    let node = &cluster.nodes[&ALONE];
+    let node = &cluster.nodes[&SINGLE_NODE];
     send(&cluster, 0..10).await;
     // The commit fails because the disk is full. A waiting record shows that the node has noticed it.
     disk.limit_bytes(0);
-    let producer = cluster.producer("q", small()).await;
+    let producer = cluster.producer("q", small_batches()).await;
     // Larger than the space that the log has reserved.
     let large = Record { value: Some(vec![0; 100_000].into()), ..record(10) };
     producer.send_to(0, large).await.unwrap();
@@ -176,7 +179,7 @@ async fn records_are_processed_once_though_their_commit_is_refused_for_a_while()
     // Enough time to restart a consumer that ends.
     tiebeam_world::sleep(Duration::from_millis(500)).await;
     disk.limit_bytes(u64::MAX);
-    until(&node.partitions[0], |p| p.consumer("sum").is_some_and(|c| c.offset.get() == 11)).await;
+    wait_until(&node.partitions[0], |p| p.consumer("sum").is_some_and(|c| c.offset.get() == 11)).await;
     assert_eq!(processed.load(Ordering::SeqCst), 11);
 }
 
@@ -211,7 +214,7 @@ async fn consumer_moves_with_the_leader() {
         let leader = cluster.leader(0).await;
         cluster.stop_node(leader).await;
         let next = cluster.leader(0).await;
-        summed(&cluster.nodes[&next], 0, (n + 1) * 100).await;
+        wait_for_sum(&cluster.nodes[&next], 0, (n + 1) * 100).await;
         cluster.start_node(leader).await;
         host(&cluster, &cluster.nodes[&leader], &Arc::default()).await;
     }
@@ -220,11 +223,11 @@ async fn consumer_moves_with_the_leader() {
 #[tokio::test]
 async fn host_takes_partitions_later_and_stops_all_when_it_ends() {
     let cluster = Cluster::start(1, 2).await;
-    let node = &cluster.nodes[&ALONE];
+    let node = &cluster.nodes[&SINGLE_NODE];
     let args = ConsumerHostArgs {
         consumer: "sum".to_owned(),
         partitions: Vec::new(),
-        processor: Arc::new(|_: &TopicPartition| Sum { seen: (0, 0), trouble: Arc::default() }),
+        processor: Arc::new(|_: &TopicPartition| Sum { seen: (0, 0), faults: Arc::default() }),
         config: ConsumerConfig::default(),
     };
     let host = node.system.spawn::<ConsumerHost<Sum>>(args).await.unwrap();
@@ -232,10 +235,10 @@ async fn host_takes_partitions_later_and_stops_all_when_it_ends() {
     let add = || AddPartition { partition: cluster.name(0), group: node.partitions[0].clone() };
     host.call(add()).await.unwrap();
     host.call(add()).await.unwrap();
-    summed(node, 0, 50).await;
+    wait_for_sum(node, 0, 50).await;
     node.system.exit(host.pid(), tiebeam_actor::ExitReason::Kill);
     node.system.wait(host.pid()).await;
     send(&cluster, 50..60).await;
     let _host = self::host(&cluster, node, &Arc::default()).await;
-    summed(node, 0, 60).await;
+    wait_for_sum(node, 0, 60).await;
 }

@@ -5,35 +5,35 @@ use tiebeam_topics::Offset;
 use tiebeam_topics::fetch::{FetchReply, FetchRequest, read_batches};
 use tiebeam_wire::{GroupId, NodeId};
 
-use crate::cluster::{Cluster, number, patiently, record, small};
+use crate::cluster::{Cluster, number, record, small_batches, with_timeout};
 
-const ALONE: NodeId = NodeId(1);
+const SINGLE_NODE: NodeId = NodeId(1);
 const NO_WAIT: Duration = Duration::ZERO;
 
 /// One partition on one node, with batches of 7 records and the answers of some lost, so that the log holds more than
 /// the partition kept.
-async fn filled(records: u64) -> Cluster {
+async fn cluster_with_records(records: u64) -> Cluster {
     let cluster = Cluster::start(1, 1).await;
     cluster.leader(0).await;
     cluster.mesh.lose_answers(Some(3));
-    let producer = cluster.producer("p", small()).await;
+    let producer = cluster.producer("p", small_batches()).await;
     for n in 0..records {
         producer.send(record(n)).await.unwrap();
     }
-    patiently(producer.flush()).await.unwrap();
+    with_timeout(producer.flush()).await.unwrap();
     cluster.mesh.lose_answers(None);
     cluster
 }
 
-/// Would fail if the index were off by an entry anywhere, or a repetition were taken for a batch.
+/// Would fail if the index were off by an entry anywhere, or a duplicate were returned as a batch.
 #[tokio::test]
-async fn every_offset_is_read_from() {
-    let cluster = filled(100).await;
-    let (mut reader, group) = (cluster.reader(0, 1), &cluster.nodes[&ALONE].partitions[0]);
+async fn fetch_works_from_every_offset() {
+    let cluster = cluster_with_records(100).await;
+    let (mut reader, group) = (cluster.reader(0, 1), &cluster.nodes[&SINGLE_NODE].partitions[0]);
     for n in 0..100 {
         let offset = Offset::new(n).unwrap();
         let batches = reader.fetch(offset, NO_WAIT).await.unwrap();
-        assert_eq!(batches.len(), 1, "a batch comes whole and alone if more were too much");
+        assert_eq!(batches.len(), 1, "exactly one whole batch is returned if the size limit is too small");
         assert_eq!(batches, read_batches(group, offset, 1).await.unwrap());
         let record = batches[0].records().find(|record| record.offset == offset).unwrap();
         assert_eq!(number(&record), n);
@@ -42,7 +42,7 @@ async fn every_offset_is_read_from() {
 
 #[tokio::test]
 async fn fetch_stops_at_its_size() {
-    let cluster = filled(100).await;
+    let cluster = cluster_with_records(100).await;
     let size: usize = {
         let one = cluster.reader(0, 1).fetch(Offset::ZERO, NO_WAIT).await.unwrap();
         one[0].bytes().len()
@@ -56,27 +56,27 @@ async fn fetch_stops_at_its_size() {
 
 #[tokio::test]
 async fn fetch_at_the_end_waits_for_the_next_record() {
-    let cluster = filled(5).await;
+    let cluster = cluster_with_records(5).await;
     let mut reader = cluster.reader(0, 1_000);
     let end = Offset::new(5).unwrap();
     assert_eq!(reader.fetch(end, NO_WAIT).await.unwrap(), []);
     let waiting = reader.fetch(end, Duration::from_secs(30));
     futures::pin_mut!(waiting);
     assert!((&mut waiting).now_or_never().is_none());
-    let producer = cluster.producer("p", small()).await;
+    let producer = cluster.producer("p", small_batches()).await;
     producer.send(record(5)).await.unwrap();
-    let batches = patiently(waiting).await.unwrap();
+    let batches = with_timeout(waiting).await.unwrap();
     assert_eq!(batches[0].records().map(|r| number(&r)).collect::<Vec<_>>(), [5]);
 }
 
 #[tokio::test]
-async fn reader_asks_the_next_replica_when_one_is_away() {
+async fn reader_asks_the_next_replica_when_one_is_down() {
     let mut cluster = Cluster::start(3, 1).await;
-    let producer = cluster.producer("p", small()).await;
+    let producer = cluster.producer("p", small_batches()).await;
     for n in 0..20 {
         producer.send(record(n)).await.unwrap();
     }
-    patiently(producer.flush()).await.unwrap();
+    with_timeout(producer.flush()).await.unwrap();
     // The reader begins with the first replica.
     cluster.stop_node(NodeId(1)).await;
     let read: Vec<u64> = cluster.read(0, 20).await.iter().map(number).collect();
@@ -84,9 +84,9 @@ async fn reader_asks_the_next_replica_when_one_is_away() {
 }
 
 #[tokio::test]
-async fn group_without_replica_here_is_told_as_such() {
-    let cluster = filled(1).await;
-    let server = &cluster.nodes[&ALONE].server;
+async fn fetch_without_a_local_replica_is_answered_with_not_here() {
+    let cluster = cluster_with_records(1).await;
+    let server = &cluster.nodes[&SINGLE_NODE].server;
     let request = FetchRequest { group: GroupId(9), offset: Offset::ZERO, bytes_max: 9, wait_ms: 0 };
     let answer = server.clone().answer(request.encode()).await.unwrap();
     assert_eq!(FetchReply::decode(answer).unwrap(), FetchReply::NotHere);
@@ -95,21 +95,22 @@ async fn group_without_replica_here_is_told_as_such() {
 
 /// The state beside the log is rebuilt from it, and leads to the same records.
 #[tokio::test]
-async fn partition_is_the_same_after_its_node_was_away() {
-    let mut cluster = filled(100).await;
-    let before = cluster.nodes[&ALONE].partitions[0].read(|p| p.clone());
-    cluster.stop_node(ALONE).await;
-    cluster.start_node(ALONE).await;
+async fn partition_is_the_same_after_a_restart() {
+    let mut cluster = cluster_with_records(100).await;
+    let before = cluster.nodes[&SINGLE_NODE].partitions[0].read(|p| p.clone());
+    cluster.stop_node(SINGLE_NODE).await;
+    cluster.start_node(SINGLE_NODE).await;
     cluster.leader(0).await;
-    assert_eq!(cluster.nodes[&ALONE].partitions[0].read(|p| p.clone()), before);
+    assert_eq!(cluster.nodes[&SINGLE_NODE].partitions[0].read(|p| p.clone()), before);
     assert_eq!(cluster.read(0, 100).await.len(), 100);
 }
 
-/// Would fail if a reader that is fetched ahead for skipped or repeated something, or got what was ahead after it went elsewhere.
+/// Would fail if read-ahead skipped or repeated records, or if the reader got prefetched records after it moved to
+/// another offset.
 #[tokio::test]
-async fn records_that_are_fetched_ahead_are_those_that_follow() {
-    let cluster = filled(300).await;
-    // Small enough that each answer is full and has others behind it.
+async fn read_ahead_returns_consecutive_records() {
+    let cluster = cluster_with_records(300).await;
+    // Small enough that each answer is full and is followed by others.
     let mut reader = cluster.reader(0, 1_000);
     let (mut next, mut numbers) = (Offset::ZERO, Vec::new());
     while next < Offset::new(300).unwrap() {

@@ -20,7 +20,7 @@ struct State {
     handlers: HashMap<(NodeId, u8), Handler>,
     fetch: HashMap<NodeId, FetchServer>,
     /// Nodes without any connection.
-    away: HashSet<NodeId>,
+    disconnected: HashSet<NodeId>,
     /// The answer of every n-th request to groups is lost.
     lose_every: Option<u64>,
     requests: u64,
@@ -32,11 +32,11 @@ impl Mesh {
     }
 
     pub(crate) fn cut_off(&self, node: NodeId) {
-        self.state.lock().unwrap().away.insert(node);
+        self.state.lock().unwrap().disconnected.insert(node);
     }
 
     pub(crate) fn heal(&self, node: NodeId) {
-        self.state.lock().unwrap().away.remove(&node);
+        self.state.lock().unwrap().disconnected.remove(&node);
     }
 
     /// Loses the answer of every `nth` request to a group from now on, after executing it.
@@ -68,7 +68,8 @@ impl Transport for NodeTransport {
         timeout: Duration,
     ) -> BoxFuture<'static, Result<Bytes, TransportError>> {
         let mut state = self.mesh.state.lock().unwrap();
-        let reachable = to == self.node || !(state.away.contains(&self.node) || state.away.contains(&to));
+        let reachable =
+            to == self.node || !(state.disconnected.contains(&self.node) || state.disconnected.contains(&to));
         let handler = state.handlers.get(&(to, channel as u8)).filter(|_| reachable).cloned();
         state.requests += u64::from(channel == Channel::Group);
         let lost = channel == Channel::Group && state.lose_every.is_some_and(|nth| state.requests.is_multiple_of(nth));
@@ -93,9 +94,9 @@ impl Transport for NodeTransport {
 impl FetchTransport for Mesh {
     fn fetch(&self, to: NodeId, body: Bytes, timeout: Duration) -> BoxFuture<'static, Result<Bytes, String>> {
         let state = self.state.lock().unwrap();
-        let server = state.fetch.get(&to).filter(|_| !state.away.contains(&to)).cloned();
+        let server = state.fetch.get(&to).filter(|_| !state.disconnected.contains(&to)).cloned();
         async move {
-            let server = server.ok_or("away")?;
+            let server = server.ok_or("node is unreachable")?;
             tiebeam_world::timeout(timeout, server.answer(body)).await.map_err(|e| e.to_string())?
         }
         .boxed()

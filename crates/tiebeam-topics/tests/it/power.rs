@@ -7,9 +7,9 @@ use tiebeam_storage::fault::{MemDisk, Moment};
 use tiebeam_topics::producer::ProducerConfig;
 use tiebeam_wire::NodeId;
 
-use crate::cluster::{Cluster, NodeStorage, number, patiently, record};
+use crate::cluster::{Cluster, NodeStorage, number, record, with_timeout};
 
-const ALONE: NodeId = NodeId(1);
+const SINGLE_NODE: NodeId = NodeId(1);
 const RECORDS: u64 = 5;
 /// The number of simulated outcomes of each loss, which keep, lose or tear other unsynced bytes.
 const CRASHES: u64 = 3;
@@ -33,7 +33,7 @@ async fn publish(disk: &MemDisk) -> u64 {
             acknowledged += 1;
         }
     };
-    let dark = async {
+    let power_lost = async {
         while !disk.is_off() {
             tiebeam_world::sleep(Duration::from_millis(1)).await;
         }
@@ -42,7 +42,7 @@ async fn publish(disk: &MemDisk) -> u64 {
     };
     tokio::select! {
         () = work => {}
-        () = dark => {}
+        () = power_lost => {}
     }
     for node in cluster.nodes.into_values() {
         node.groups.stop().await;
@@ -51,16 +51,16 @@ async fn publish(disk: &MemDisk) -> u64 {
 }
 
 /// Starts a partition on `disk` and returns its records.
-async fn found(disk: &MemDisk) -> Vec<u64> {
+async fn recovered(disk: &MemDisk) -> Vec<u64> {
     let cluster = start(disk).await.expect("a power loss is not damage");
-    let partition = &cluster.nodes[&ALONE].partitions[0];
-    Box::pin(patiently(partition.wait_until_leader())).await;
+    let partition = &cluster.nodes[&SINGLE_NODE].partitions[0];
+    Box::pin(with_timeout(partition.wait_until_leader())).await;
     let count = partition.read(|p| p.end().get());
     cluster.read(0, usize::try_from(count).unwrap()).await.iter().map(number).collect()
 }
 
-/// Cuts the power before and after each append and each sync. Would fail if a record is acknowledged before it is durable, stored
-/// twice or missing.
+/// Cuts the power before and after each append and each sync. Would fail if a record is acknowledged before it is
+/// durable, stored twice or missing.
 #[tokio::test]
 async fn acknowledged_records_survive_a_power_loss_at_every_moment() {
     let (mut cuts, mut most, mut losses) = (0, 0, 0);
@@ -72,11 +72,12 @@ async fn acknowledged_records_survive_a_power_loss_at_every_moment() {
             let acknowledged = publish(&disk).await;
             reached |= disk.is_off();
             for crash in 0..CRASHES {
-                let found = Box::pin(found(&disk.crash(crash))).await;
-                let held = u64::try_from(found.len()).unwrap();
-                let what = format!("cut {cut} {moment:?} crash {crash}: {acknowledged} acknowledged, found {found:?}");
+                let recovered = Box::pin(recovered(&disk.crash(crash))).await;
+                let held = u64::try_from(recovered.len()).unwrap();
+                let what =
+                    format!("cut {cut} {moment:?} crash {crash}: {acknowledged} acknowledged, found {recovered:?}");
                 assert!((acknowledged..=RECORDS).contains(&held), "{what}");
-                assert_eq!(found, (0..held).collect::<Vec<_>>(), "{what}");
+                assert_eq!(recovered, (0..held).collect::<Vec<_>>(), "{what}");
                 losses += u64::from(held == acknowledged && acknowledged < RECORDS);
             }
             most = most.max(acknowledged);
