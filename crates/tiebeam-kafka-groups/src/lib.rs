@@ -1,20 +1,21 @@
-//! A group of Kafka's consumers, as its coordinator sees it: who is a member, and who gets which partitions.
+//! The coordinator's state machine for a Kafka consumer group: its members and their assignments.
 //!
 //! ```text
 //!          join           all have joined, or time is up        leader's assignment
 //! Empty ─────────▶ Joining ───────────────────────────▶ Syncing ──────────────────▶ Stable
 //!                     ▲                                    │                          │
-//!                     └────── a member comes, goes, or is not heard of ◀──────────────┘
+//!                     └────── a member joins, leaves, or times out ◀──────────────────┘
 //! ```
 //!
-//! The members assign the partitions themselves: one of them, the leader, gets the metadata of all members and returns an
-//! assignment for each. The coordinator doesn't interpret either.
+//! The members assign the partitions themselves: one of them, the leader, gets the metadata of all members and returns
+//! an assignment for each. The coordinator doesn't interpret either.
 //!
 //! # Contract
 //!
-//! - Each join and each sync gets one answer, immediately or later, through [`Group::take_answers`], unless it is abandoned.
-//! - A new generation begins when all members have joined again, or when their time is up. Members that have not joined by then
-//!   are removed.
+//! - Each join and each sync gets one answer, immediately or later, through [`Group::take_answers`], unless it is
+//!   abandoned.
+//! - A new generation begins when all members have joined again, or when their time is up. Members that have not joined
+//!   by then are removed.
 //! - Time is an argument. [`Group::tick`] must be called when [`Group::next_deadline`] has come.
 
 mod member;
@@ -33,8 +34,8 @@ pub use self::member::{Join, JoinAnswer, JoinedMember, MemberView, Protocol};
 /// The most members of a group; one more is refused.
 pub const MEMBERS_MAX: usize = 1_000;
 
-/// How long the first generation of a group waits for further members, so that programs that start together join the same
-/// generation.
+/// How long the first generation of a group waits for further members, so that programs that start together join the
+/// same generation.
 pub const INITIAL_DELAY: Duration = Duration::from_millis(200);
 
 /// Identifies a join or a sync that waits for its answer.
@@ -208,8 +209,8 @@ impl Group {
         }
     }
 
-    /// Checks whether `caller` may commit offsets. Programs that choose their partitions themselves are no members. They may
-    /// commit while the group has no members.
+    /// Checks whether `caller` may commit offsets. Programs that choose their partitions themselves are not members.
+    /// They may commit while the group has no members.
     ///
     /// # Errors
     /// Returns the error code for the caller if it may not commit.
@@ -230,7 +231,8 @@ impl Group {
     /// Removes a member that leaves, by its id or by the name of its instance.
     ///
     /// # Errors
-    /// Returns `UnknownMemberId` if there is no such member, and `FencedInstanceId` if another member has the instance's name.
+    /// Returns `UnknownMemberId` if there is no such member, and `FencedInstanceId` if another member has the
+    /// instance's name.
     pub fn leave(&mut self, now: Instant, member: &str, instance: Option<&str>) -> Result<(), ResponseError> {
         if self.expected.remove(member).is_some() {
             self.complete_join(now);
@@ -280,11 +282,11 @@ impl Group {
     /// Removes members whose session has expired, and continues without those that are late.
     pub fn tick(&mut self, now: Instant) {
         self.expected.retain(|_, until| *until > now);
-        let is_over = |member: &Member| member.session_end().is_some_and(|end| end <= now);
-        let over: Vec<String> =
-            self.members.iter().filter(|(_, member)| is_over(member)).map(|(id, _)| id.clone()).collect();
-        for id in over {
-            tracing::info!(member = id, "member of a group was not heard of for too long");
+        let is_expired = |member: &Member| member.session_end().is_some_and(|end| end <= now);
+        let expired: Vec<String> =
+            self.members.iter().filter(|(_, member)| is_expired(member)).map(|(id, _)| id.clone()).collect();
+        for id in expired {
+            tracing::info!(member = id, "member removed from its group: its session has expired");
             self.remove(now, &id);
         }
         if let State::Syncing { until } = self.state
@@ -314,7 +316,7 @@ impl Group {
     }
 
     fn check_protocol(&self, (protocol_type, protocol): (Option<&str>, Option<&str>)) -> Result<(), ResponseError> {
-        let differs = |said: Option<&str>, known: &str| said.is_some_and(|said| said != known);
+        let differs = |given: Option<&str>, known: &str| given.is_some_and(|given| given != known);
         match differs(protocol_type, &self.protocol_type) || differs(protocol, &self.protocol) {
             true => Err(ResponseError::InconsistentGroupProtocol),
             false => Ok(()),

@@ -15,7 +15,7 @@ pub struct Join {
     pub member: String,
     /// The name of a static member, which keeps its partitions when it restarts.
     pub instance: Option<String>,
-    /// What the client calls itself.
+    /// The client's id, which it chooses itself.
     pub client: String,
     /// The address of the client's machine.
     pub host: String,
@@ -57,7 +57,7 @@ pub struct JoinedMember {
     pub id: String,
     /// The name of a static member.
     pub instance: Option<String>,
-    /// What it said about itself for the assignment strategy.
+    /// Its metadata for the assignment strategy.
     pub metadata: Bytes,
 }
 
@@ -68,13 +68,13 @@ pub struct MemberView<'a> {
     pub id: &'a str,
     /// The name of a static member.
     pub instance: Option<&'a str>,
-    /// What the client calls itself.
+    /// The client's id, which it chooses itself.
     pub client: &'a str,
     /// The address of the client's machine.
     pub host: &'a str,
-    /// What it said about itself for the assignment strategy.
+    /// Its metadata for the assignment strategy.
     pub metadata: Bytes,
-    /// What the leader assigned to it.
+    /// The assignment that it got from the leader.
     pub assignment: Bytes,
 }
 
@@ -86,7 +86,7 @@ pub(super) struct Member {
     pub(super) session_timeout: Duration,
     pub(super) rebalance_timeout: Duration,
     pub(super) protocols: Vec<Protocol>,
-    pub(super) last_heard: Instant,
+    pub(super) last_contact: Instant,
     /// The join request that waits for the next generation.
     pub(super) joining: Option<Ticket>,
     /// The sync request that waits for the leader's assignment.
@@ -104,7 +104,7 @@ impl Member {
             session_timeout,
             rebalance_timeout,
             protocols,
-            last_heard: now,
+            last_contact: now,
             joining: None,
             syncing: None,
             assignment: Bytes::new(),
@@ -112,13 +112,13 @@ impl Member {
     }
 
     pub(super) const fn record_contact(&mut self, now: Instant) {
-        self.last_heard = now;
+        self.last_contact = now;
     }
 
     /// Returns when the session expires. It can't expire while a request of the member waits.
     pub(super) fn session_end(&self) -> Option<Instant> {
         let waits = self.joining.is_some() || self.syncing.is_some();
-        (!waits).then(|| self.last_heard + self.session_timeout)
+        (!waits).then(|| self.last_contact + self.session_timeout)
     }
 
     pub(super) fn metadata(&self, protocol: &str) -> Bytes {

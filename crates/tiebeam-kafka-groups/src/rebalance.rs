@@ -19,13 +19,13 @@ impl Group {
 
     fn try_join(&mut self, now: Instant, ticket: Ticket, mut join: Join) -> Result<(), Answer> {
         let refuse = |code| Err(Answer::JoinRefused(code, String::new()));
-        if join.protocols.is_empty() || !self.fits(&join) {
+        if join.protocols.is_empty() || !self.has_common_protocol(&join) {
             return refuse(ResponseError::InconsistentGroupProtocol);
         }
         let known = join.instance.as_deref().and_then(|instance| self.id_of_instance(instance));
         match known {
             // A static member has restarted. It gets a new id, and the old one is fenced.
-            Some(old) if join.member.is_empty() => return self.replace(now, ticket, &old, join),
+            Some(old) if join.member.is_empty() => return self.replace_static_member(now, ticket, &old, join),
             Some(old) if old != join.member => return refuse(ResponseError::FencedInstanceId),
             _ => {}
         }
@@ -47,19 +47,19 @@ impl Group {
         let unchanged = self.members.get(&id).is_some_and(|member| member.protocols == join.protocols);
         match self.state {
             // The member repeats a join whose answer was lost.
-            State::Syncing { .. } if unchanged => return self.repeat(now, ticket, &id),
-            State::Stable if unchanged && !is_leader => return self.repeat(now, ticket, &id),
+            State::Syncing { .. } if unchanged => return self.repeat_join_answer(now, ticket, &id),
+            State::Stable if unchanged && !is_leader => return self.repeat_join_answer(now, ticket, &id),
             _ => {}
         }
         self.protocol_type.clone_from(&join.protocol_type);
-        self.enter(now, ticket, id, join);
+        self.upsert_member(now, ticket, id, join);
         self.rebalance(now);
         self.complete_join(now);
         Ok(())
     }
 
     /// Returns whether all members, with the new one, have a common protocol.
-    fn fits(&self, join: &Join) -> bool {
+    fn has_common_protocol(&self, join: &Join) -> bool {
         let mut others = self.members.iter().filter(|(id, _)| **id != join.member).peekable();
         if others.peek().is_none() {
             return true;
@@ -69,7 +69,7 @@ impl Group {
         join.protocol_type == self.protocol_type && join.protocols.iter().any(|(name, _)| known(name))
     }
 
-    fn enter(&mut self, now: Instant, ticket: Ticket, id: String, join: Join) {
+    fn upsert_member(&mut self, now: Instant, ticket: Ticket, id: String, join: Join) {
         let before = self.members.remove(&id);
         if let Some(earlier) = before.as_ref().and_then(|before| before.joining) {
             let refusal = Answer::JoinRefused(ResponseError::RebalanceInProgress, id.clone());
@@ -84,7 +84,7 @@ impl Group {
     }
 
     /// Replaces the id of a static member that restarted. Its assignment doesn't change.
-    fn replace(&mut self, now: Instant, ticket: Ticket, old: &str, mut join: Join) -> Result<(), Answer> {
+    fn replace_static_member(&mut self, now: Instant, ticket: Ticket, old: &str, mut join: Join) -> Result<(), Answer> {
         let id = std::mem::take(&mut join.new_id);
         let Some(mut member) = self.members.remove(old) else {
             return Err(Answer::JoinRefused(ResponseError::UnknownMemberId, String::new()));
@@ -112,14 +112,14 @@ impl Group {
             self.leader.clone_from(&id);
         }
         join.member.clone_from(&id);
-        self.enter(now, ticket, id, join);
+        self.upsert_member(now, ticket, id, join);
         self.rebalance(now);
         self.complete_join(now);
         Ok(())
     }
 
     /// Answers a member with its present generation.
-    fn repeat(&mut self, now: Instant, ticket: Ticket, id: &str) -> Result<(), Answer> {
+    fn repeat_join_answer(&mut self, now: Instant, ticket: Ticket, id: &str) -> Result<(), Answer> {
         if let Some(member) = self.members.get_mut(id) {
             member.record_contact(now);
         }
@@ -203,10 +203,11 @@ impl Group {
 
     /// Returns the protocol that most members prefer among those that all support.
     fn elect_protocol(&self) -> String {
-        let all_know = |name: &str| self.members.values().all(|m| m.protocols.iter().any(|(known, _)| known == name));
+        let all_support =
+            |name: &str| self.members.values().all(|m| m.protocols.iter().any(|(known, _)| known == name));
         let mut votes: BTreeMap<&str, usize> = BTreeMap::new();
         for member in self.members.values() {
-            let preferred = member.protocols.iter().map(|(name, _)| name.as_str()).find(|name| all_know(name));
+            let preferred = member.protocols.iter().map(|(name, _)| name.as_str()).find(|name| all_support(name));
             *votes.entry(preferred.unwrap_or_default()).or_default() += 1;
         }
         votes.into_iter().max_by_key(|(_, votes)| *votes).map(|(name, _)| name.to_owned()).unwrap_or_default()

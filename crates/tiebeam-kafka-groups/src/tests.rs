@@ -5,13 +5,13 @@ const REBALANCE: Duration = Duration::from_secs(60);
 
 /// A group with a clock and numbered requests.
 #[derive(Default)]
-struct Site {
+struct Fixture {
     group: Group,
     now: Instant,
     tickets: u64,
 }
 
-impl Site {
+impl Fixture {
     fn ticket(&mut self) -> Ticket {
         self.tickets += 1;
         Ticket(self.tickets)
@@ -33,16 +33,17 @@ impl Site {
         ticket
     }
 
-    fn sync(&mut self, member: &str, generation: i32, shares: &[(&str, &'static str)]) -> Ticket {
+    fn sync(&mut self, member: &str, generation: i32, assignments: &[(&str, &'static str)]) -> Ticket {
         let ticket = self.ticket();
-        let shares = shares.iter().map(|(id, share)| ((*id).to_owned(), Bytes::from_static(share.as_bytes())));
+        let assignments =
+            assignments.iter().map(|(id, assignment)| ((*id).to_owned(), Bytes::from_static(assignment.as_bytes())));
         let caller = Caller { member, instance: None, generation };
-        self.group.sync(self.now, ticket, caller, (Some("consumer"), Some("range")), shares.collect());
+        self.group.sync(self.now, ticket, caller, (Some("consumer"), Some("range")), assignments.collect());
         ticket
     }
 
     /// Lets time pass, with every deadline in between.
-    fn pass(&mut self, time: Duration) {
+    fn advance(&mut self, time: Duration) {
         let end = self.now + time;
         while let Some(next) = self.group.next_deadline().filter(|next| *next <= end) {
             self.now = self.now.max(next);
@@ -63,17 +64,17 @@ impl Site {
         self.group.heartbeat(self.now, Caller { member, instance: None, generation })
     }
 
-    /// Two members with a share each, in generation 1.
-    fn with_two() -> Self {
-        let mut site = Self::default();
-        let (a, b) = (site.join("", |_| {}), site.join("", |_| {}));
-        site.pass(INITIAL_DELAY);
-        let joined = site.answers();
+    /// Two members with an assignment each, in generation 1.
+    fn with_two_members() -> Self {
+        let mut fixture = Self::default();
+        let (a, b) = (fixture.join("", |_| {}), fixture.join("", |_| {}));
+        fixture.advance(INITIAL_DELAY);
+        let joined = fixture.answers();
         assert_eq!((members(&joined[&a]), members(&joined[&b])), (vec!["m1", "m2"], vec![]));
-        let (b, a) = (site.sync("m2", 1, &[]), site.sync("m1", 1, &[("m1", "0"), ("m2", "1")]));
-        let synced = site.answers();
-        assert_eq!((share(&synced[&a]), share(&synced[&b])), ("0", "1"));
-        site
+        let (b, a) = (fixture.sync("m2", 1, &[]), fixture.sync("m1", 1, &[("m1", "0"), ("m2", "1")]));
+        let synced = fixture.answers();
+        assert_eq!((assignment(&synced[&a]), assignment(&synced[&b])), ("0", "1"));
+        fixture
     }
 }
 
@@ -87,7 +88,7 @@ fn generation(answer: &Answer) -> i32 {
     joined.generation
 }
 
-fn share(answer: &Answer) -> &str {
+fn assignment(answer: &Answer) -> &str {
     let Answer::Sync(Ok(synced)) = answer else { panic!("{answer:?}") };
     std::str::from_utf8(&synced.assignment).unwrap()
 }
@@ -100,156 +101,157 @@ fn refused(answer: &Answer) -> ResponseError {
 }
 
 #[test]
-fn members_that_start_together_share_in_the_first_generation() {
-    let mut site = Site::with_two();
-    assert_eq!(site.group.state_name(), "Stable");
-    assert_eq!(site.heartbeat("m1", 1), Ok(()));
-    assert_eq!(site.heartbeat("m1", 2), Err(ResponseError::IllegalGeneration));
-    assert_eq!(site.heartbeat("m9", 1), Err(ResponseError::UnknownMemberId));
+fn members_that_start_together_join_the_first_generation() {
+    let mut fixture = Fixture::with_two_members();
+    assert_eq!(fixture.group.state_name(), "Stable");
+    assert_eq!(fixture.heartbeat("m1", 1), Ok(()));
+    assert_eq!(fixture.heartbeat("m1", 2), Err(ResponseError::IllegalGeneration));
+    assert_eq!(fixture.heartbeat("m9", 1), Err(ResponseError::UnknownMemberId));
 }
 
 /// Fails if a new member had to wait for longer than the others take to join again.
 #[test]
-fn member_that_comes_has_the_others_join_again() {
-    let mut site = Site::with_two();
-    let c = site.join("", |_| {});
-    assert_eq!(site.heartbeat("m1", 1), Err(ResponseError::RebalanceInProgress));
-    let a = site.join("m1", |_| {});
-    assert!(site.answers().is_empty());
-    let b = site.join("m2", |_| {});
-    let joined = site.answers();
+fn new_member_makes_the_others_rejoin() {
+    let mut fixture = Fixture::with_two_members();
+    let c = fixture.join("", |_| {});
+    assert_eq!(fixture.heartbeat("m1", 1), Err(ResponseError::RebalanceInProgress));
+    let a = fixture.join("m1", |_| {});
+    assert!(fixture.answers().is_empty());
+    let b = fixture.join("m2", |_| {});
+    let joined = fixture.answers();
     assert_eq!([a, b, c].map(|ticket| generation(&joined[&ticket])), [2; 3]);
     assert_eq!(members(&joined[&a]).len(), 3, "the leader stays the leader");
 }
 
-/// Fails if a member that was killed kept its partitions, or if the one that is left lost its own for good.
+/// Fails if a member that was killed kept its partitions, or if the one that is left lost its own permanently.
 #[test]
-fn killed_member_is_out_after_its_session() {
-    let mut site = Site::with_two();
-    site.pass(SESSION / 2);
-    site.heartbeat("m1", 1).unwrap();
-    site.pass(SESSION / 2);
-    assert_eq!(site.heartbeat("m1", 1), Err(ResponseError::RebalanceInProgress));
-    let a = site.join("m1", |_| {});
-    assert_eq!(members(&site.answers()[&a]), ["m1"]);
+fn killed_member_is_removed_after_its_session_timeout() {
+    let mut fixture = Fixture::with_two_members();
+    fixture.advance(SESSION / 2);
+    fixture.heartbeat("m1", 1).unwrap();
+    fixture.advance(SESSION / 2);
+    assert_eq!(fixture.heartbeat("m1", 1), Err(ResponseError::RebalanceInProgress));
+    let a = fixture.join("m1", |_| {});
+    assert_eq!(members(&fixture.answers()[&a]), ["m1"]);
 }
 
 #[test]
-fn member_that_does_not_join_again_is_out_when_the_time_for_it_is_up() {
-    let mut site = Site::with_two();
-    let c = site.join("", |_| {});
-    let a = site.join("m1", |_| {});
+fn member_that_does_not_rejoin_is_removed_after_the_rebalance_timeout() {
+    let mut fixture = Fixture::with_two_members();
+    let c = fixture.join("", |_| {});
+    let a = fixture.join("m1", |_| {});
     for _ in 0..12 {
-        // It is there, and doesn't join.
-        assert_eq!(site.heartbeat("m2", 1), Err(ResponseError::RebalanceInProgress));
-        site.pass(REBALANCE / 12);
+        // The member sends heartbeats, but doesn't rejoin.
+        assert_eq!(fixture.heartbeat("m2", 1), Err(ResponseError::RebalanceInProgress));
+        fixture.advance(REBALANCE / 12);
     }
-    let joined = site.answers();
+    let joined = fixture.answers();
     assert_eq!((members(&joined[&a]).len(), generation(&joined[&c])), (2, 2));
-    assert_eq!(site.heartbeat("m2", 1), Err(ResponseError::UnknownMemberId));
+    assert_eq!(fixture.heartbeat("m2", 1), Err(ResponseError::UnknownMemberId));
 }
 
 #[test]
-fn member_that_leaves_gives_its_share_up_at_once() {
-    let mut site = Site::with_two();
-    assert_eq!(site.group.leave(site.now, "m1", None), Ok(()));
-    assert_eq!(site.group.leave(site.now, "m1", None), Err(ResponseError::UnknownMemberId));
-    let b = site.join("m2", |_| {});
-    assert_eq!(members(&site.answers()[&b]), ["m2"], "it leads now");
-    assert_eq!(site.group.leave(site.now, "m2", None), Ok(()));
-    assert_eq!((site.group.state_name(), site.group.is_unused()), ("Empty", true));
+fn leaving_member_releases_its_assignment_at_once() {
+    let mut fixture = Fixture::with_two_members();
+    assert_eq!(fixture.group.leave(fixture.now, "m1", None), Ok(()));
+    assert_eq!(fixture.group.leave(fixture.now, "m1", None), Err(ResponseError::UnknownMemberId));
+    let b = fixture.join("m2", |_| {});
+    assert_eq!(members(&fixture.answers()[&b]), ["m2"], "it leads now");
+    assert_eq!(fixture.group.leave(fixture.now, "m2", None), Ok(()));
+    assert_eq!((fixture.group.state_name(), fixture.group.is_unused()), ("Empty", true));
 }
 
-/// Fails if a client that repeats its first join were counted twice: the group would wait for a member that doesn't exist.
+/// Fails if a client that repeats its first join were counted twice: the group would wait for a member that doesn't
+/// exist.
 #[test]
 fn new_member_joins_again_with_the_id_that_it_gets() {
-    let mut site = Site::default();
-    let first = site.join("", |join| join.must_know_id = true);
-    let answer = site.answers().remove(&first);
+    let mut fixture = Fixture::default();
+    let first = fixture.join("", |join| join.must_know_id = true);
+    let answer = fixture.answers().remove(&first);
     assert_eq!(answer, Some(Answer::JoinRefused(ResponseError::MemberIdRequired, "m1".to_owned())));
-    let second = site.join("m1", |join| join.must_know_id = true);
-    site.pass(INITIAL_DELAY);
-    assert_eq!(members(&site.answers()[&second]), ["m1"]);
-    let unknown = site.join("nobody", |_| {});
-    assert_eq!(refused(&site.answers()[&unknown]), ResponseError::UnknownMemberId);
+    let second = fixture.join("m1", |join| join.must_know_id = true);
+    fixture.advance(INITIAL_DELAY);
+    assert_eq!(members(&fixture.answers()[&second]), ["m1"]);
+    let unknown = fixture.join("nobody", |_| {});
+    assert_eq!(refused(&fixture.answers()[&unknown]), ResponseError::UnknownMemberId);
 }
 
 /// Fails if a member whose connection broke while it waited kept the others waiting.
 #[test]
-fn join_whose_connection_is_gone_is_forgotten() {
-    let mut site = Site::with_two();
-    let c = site.join("", |_| {});
-    site.join("m1", |_| {});
-    site.join("m2", |_| {});
-    assert_eq!(site.answers().len(), 3);
-    let d = site.join("", |_| {});
-    site.group.cancel_request(site.now, d);
-    let again = [site.join("m1", |_| {}), site.join("m2", |_| {}), site.join(&format!("m{}", c.0), |_| {})];
-    let joined = site.answers();
+fn join_is_cancelled_when_its_connection_closes() {
+    let mut fixture = Fixture::with_two_members();
+    let c = fixture.join("", |_| {});
+    fixture.join("m1", |_| {});
+    fixture.join("m2", |_| {});
+    assert_eq!(fixture.answers().len(), 3);
+    let d = fixture.join("", |_| {});
+    fixture.group.cancel_request(fixture.now, d);
+    let again = [fixture.join("m1", |_| {}), fixture.join("m2", |_| {}), fixture.join(&format!("m{}", c.0), |_| {})];
+    let joined = fixture.answers();
     assert_eq!(again.map(|ticket| generation(&joined[&ticket])), [3; 3]);
 }
 
 #[test]
-fn named_member_that_starts_again_keeps_its_share() {
-    let mut site = Site::default();
+fn restarted_static_member_keeps_its_assignment() {
+    let mut fixture = Fixture::default();
     let named = |join: &mut Join| {
         join.instance = Some("worker-1".to_owned());
         join.protocols = vec![("range".to_owned(), Bytes::new())];
     };
-    site.join("", named);
-    site.join("", |_| {});
-    site.pass(INITIAL_DELAY);
-    site.sync("m1", 1, &[("m1", "0"), ("m2", "1")]);
-    site.answers();
-    let again = site.join("", named);
-    let joined = site.answers();
+    fixture.join("", named);
+    fixture.join("", |_| {});
+    fixture.advance(INITIAL_DELAY);
+    fixture.sync("m1", 1, &[("m1", "0"), ("m2", "1")]);
+    fixture.answers();
+    let again = fixture.join("", named);
+    let joined = fixture.answers();
     assert_eq!((generation(&joined[&again]), members(&joined[&again])), (1, vec![]));
-    let share_of = site.sync("m4", 1, &[]);
-    assert_eq!(share(&site.answers()[&share_of]), "0");
+    let sync = fixture.sync("m4", 1, &[]);
+    assert_eq!(assignment(&fixture.answers()[&sync]), "0");
     let old = Caller { member: "m1", instance: Some("worker-1"), generation: 1 };
-    assert_eq!(site.group.heartbeat(site.now, old), Err(ResponseError::FencedInstanceId));
+    assert_eq!(fixture.group.heartbeat(fixture.now, old), Err(ResponseError::FencedInstanceId));
 }
 
 #[test]
 fn member_without_a_common_protocol_is_refused() {
-    let mut site = Site::with_two();
-    let other = site.join("", |join| join.protocols = vec![("sticky".to_owned(), Bytes::new())]);
-    let kind = site.join("", |join| join.protocol_type = "connect".to_owned());
-    let answers = site.answers();
+    let mut fixture = Fixture::with_two_members();
+    let other = fixture.join("", |join| join.protocols = vec![("sticky".to_owned(), Bytes::new())]);
+    let kind = fixture.join("", |join| join.protocol_type = "connect".to_owned());
+    let answers = fixture.answers();
     assert_eq!(refused(&answers[&other]), ResponseError::InconsistentGroupProtocol);
     assert_eq!(refused(&answers[&kind]), ResponseError::InconsistentGroupProtocol);
-    assert_eq!(site.heartbeat("m1", 1), Ok(()), "the group is left alone");
+    assert_eq!(fixture.heartbeat("m1", 1), Ok(()), "the group is left alone");
 }
 
 #[test]
-fn only_members_commit_while_there_are_any() {
-    let nobody = Caller { member: "", instance: None, generation: -1 };
-    assert_eq!(Group::default().check_commit(Instant::default(), nobody), Ok(()));
-    let mut site = Site::with_two();
-    assert_eq!(site.group.check_commit(site.now, nobody), Err(ResponseError::UnknownMemberId));
+fn only_members_may_commit_unless_the_group_is_empty() {
+    let non_member = Caller { member: "", instance: None, generation: -1 };
+    assert_eq!(Group::default().check_commit(Instant::default(), non_member), Ok(()));
+    let mut fixture = Fixture::with_two_members();
+    assert_eq!(fixture.group.check_commit(fixture.now, non_member), Err(ResponseError::UnknownMemberId));
     let member = Caller { member: "m1", instance: None, generation: 1 };
-    assert_eq!(site.group.check_commit(site.now, member), Ok(()));
+    assert_eq!(fixture.group.check_commit(fixture.now, member), Ok(()));
     assert_eq!(
-        site.group.check_commit(site.now, Caller { generation: 0, ..member }),
+        fixture.group.check_commit(fixture.now, Caller { generation: 0, ..member }),
         Err(ResponseError::IllegalGeneration)
     );
 }
 
 #[test]
-fn leader_that_never_shares_out_is_replaced() {
-    let mut site = Site::default();
-    site.join("", |_| {});
-    site.join("", |_| {});
-    site.pass(INITIAL_DELAY);
-    site.answers();
-    let b = site.sync("m2", 1, &[]);
+fn leader_that_never_assigns_is_replaced() {
+    let mut fixture = Fixture::default();
+    fixture.join("", |_| {});
+    fixture.join("", |_| {});
+    fixture.advance(INITIAL_DELAY);
+    fixture.answers();
+    let b = fixture.sync("m2", 1, &[]);
     for _ in 0..12 {
-        assert_eq!(site.heartbeat("m1", 1), Ok(()));
-        site.pass(REBALANCE / 12);
+        assert_eq!(fixture.heartbeat("m1", 1), Ok(()));
+        fixture.advance(REBALANCE / 12);
     }
-    assert_eq!(refused(&site.answers()[&b]), ResponseError::RebalanceInProgress);
-    assert_eq!(site.heartbeat("m1", 1), Err(ResponseError::UnknownMemberId));
-    let b = site.join("m2", |_| {});
-    site.pass(Duration::ZERO);
-    assert_eq!(members(&site.answers()[&b]), ["m2"]);
+    assert_eq!(refused(&fixture.answers()[&b]), ResponseError::RebalanceInProgress);
+    assert_eq!(fixture.heartbeat("m1", 1), Err(ResponseError::UnknownMemberId));
+    let b = fixture.join("m2", |_| {});
+    fixture.advance(Duration::ZERO);
+    assert_eq!(members(&fixture.answers()[&b]), ["m2"]);
 }

@@ -54,7 +54,7 @@ const SERVED: [(ApiKey, i16, i16); 30] = [
     (ApiKey::SaslAuthenticate, 0, 2),
 ];
 
-/// The delay after a failed authentication, so that nobody can try out passwords.
+/// The delay after a failed authentication, which slows down password guessing.
 const FAILURE_PAUSE: Duration = Duration::from_millis(500);
 
 /// The oldest version of produce that is answered.
@@ -64,7 +64,8 @@ const PRODUCE_MIN: i16 = 3;
 #[derive(Debug, thiserror::Error)]
 pub(crate) enum ApiError {
     #[error(
-        "client must authenticate first; hint: set security.protocol=SASL_PLAINTEXT, or SASL_SSL if connections are encrypted"
+        "client must authenticate first; hint: set security.protocol=SASL_PLAINTEXT, \
+         or SASL_SSL if connections are encrypted"
     )]
     Unauthenticated,
     #[error("request of {0} bytes has no header")]

@@ -1,4 +1,4 @@
-//! The state that all connections share. Each kind of request is a method of [`Broker`], in the file of its topic.
+//! The state that all connections share. Each kind of request is a method of [`Broker`], in the module for its subject.
 
 use tiebeam_cluster::Cluster;
 use tiebeam_kv_client::Kv;
@@ -14,14 +14,15 @@ use crate::producers::Producers;
 use crate::sasl::Users;
 use crate::transactions::TransactionLocks;
 
-/// Memory for the requests of all connections together, in bytes. A client with a further request waits until there is room.
+/// Memory for the requests of all connections together, in bytes. A client with a further request waits until there is
+/// room.
 const REQUEST_MEMORY_BYTES_MAX: usize = 64 * 1024 * 1024;
 
 /// Memory for the records of all answers together, in bytes, while they are read.
 const FETCH_MEMORY_BYTES_MAX: usize = 64 * 1024 * 1024;
 
-/// The most fetches that wait for a record at another node. Each takes one of the few requests that a node has under way to another.
-/// Further fetches poll instead.
+/// The most fetches that wait for a record at another node. Each takes one of the few requests that a node may have in
+/// flight to another. Further fetches poll instead.
 const REMOTE_WAITS_MAX: usize = 256;
 
 /// This node as Kafka's clients see it.
@@ -42,7 +43,7 @@ pub(crate) struct Broker {
 }
 
 impl Broker {
-    /// Makes this node known as a broker to those of `cluster`.
+    /// Creates the broker, and registers it in `cluster`.
     pub(crate) fn new(topics: Topics, kv: Kv, cluster: Cluster, advertised: Advertised, config: KafkaConfig) -> Self {
         Self {
             topics,

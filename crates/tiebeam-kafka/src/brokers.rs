@@ -21,9 +21,9 @@ pub struct Advertised {
     pub port: u16,
 }
 
-/// The text is no [`Advertised`].
+/// The text is not a valid [`Advertised`].
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
-#[error("{0:?} is no address for clients, expected HOST:PORT")]
+#[error("{0:?} is not an address for clients, expected HOST:PORT")]
 pub struct InvalidAdvertised(pub String);
 
 impl FromStr for Advertised {
@@ -61,7 +61,7 @@ pub(crate) struct Brokers {
 impl Brokers {
     pub(crate) fn new(cluster: Cluster, me: Advertised) -> Self {
         let registration = Self::register(&cluster, &me).inspect_err(|error| {
-            tracing::warn!(%error, "other nodes don't name this one to Kafka's clients");
+            tracing::warn!(%error, "broker can't be registered, so other nodes don't advertise it to Kafka's clients");
         });
         Self { cluster, me, _registration: registration.ok() }
     }
@@ -104,7 +104,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn address_for_clients_comes_back() {
+    fn advertised_address_round_trips() {
         for text in ["127.0.0.1:9092", "kafka.example.org:1", "[::1]:9092"] {
             assert_eq!(text.parse::<Advertised>().unwrap().to_string(), text);
         }

@@ -15,8 +15,8 @@ pub struct KafkaConfig {
     pub create_topics: bool,
     /// The number of partitions of a new topic if the client doesn't choose one.
     pub partitions: u32,
-    /// The users that may connect, with their passwords. All users have all permissions. Without users, no authentication is
-    /// necessary.
+    /// The users that may connect, with their passwords. All users have all permissions. Without users, no
+    /// authentication is necessary.
     pub users: BTreeMap<String, String>,
     /// The certificate for encrypted connections. `None` means that connections are not encrypted.
     pub tls: Option<Tls>,

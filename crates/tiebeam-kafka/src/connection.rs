@@ -40,8 +40,8 @@ enum ConnectionError {
     Api(#[from] ApiError),
     #[error("answer can't be sent: {0}")]
     Write(#[from] io::Error),
-    #[error("client takes no answers")]
-    Stuck,
+    #[error("client doesn't read its answers")]
+    WriteTimeout,
     #[error("connection can't be encrypted: {0}; hint: the client needs security.protocol=SSL or SASL_SSL")]
     Handshake(io::Error),
 }
@@ -56,7 +56,7 @@ struct Connection<R> {
 
 /// Serves a client until it disconnects.
 pub(crate) async fn serve(stream: TcpStream, from: SocketAddr, broker: Arc<Broker>) {
-    match begin(stream, from, &broker).await {
+    match handshake_and_run(stream, from, &broker).await {
         Ok(()) => tracing::debug!(%from, "Kafka client left"),
         Err(ConnectionError::Frame(FrameError::Io(error)) | ConnectionError::Write(error)) => {
             tracing::debug!(%from, %error, "connection of a Kafka client broke");
@@ -68,13 +68,13 @@ pub(crate) async fn serve(stream: TcpStream, from: SocketAddr, broker: Arc<Broke
     }
 }
 
-async fn begin(stream: TcpStream, from: SocketAddr, broker: &Broker) -> Result<(), ConnectionError> {
+async fn handshake_and_run(stream: TcpStream, from: SocketAddr, broker: &Broker) -> Result<(), ConnectionError> {
     let Some(tls) = &broker.config.tls else {
         let (reader, writer) = stream.into_split();
         return run(reader, writer, from, broker).await;
     };
-    let late = |_| ConnectionError::Handshake(io::ErrorKind::TimedOut.into());
-    let encrypted = tiebeam_world::timeout(HANDSHAKE_TIMEOUT, tls.0.accept(stream)).await.map_err(late)?;
+    let timed_out = |_| ConnectionError::Handshake(io::ErrorKind::TimedOut.into());
+    let encrypted = tiebeam_world::timeout(HANDSHAKE_TIMEOUT, tls.0.accept(stream)).await.map_err(timed_out)?;
     let (reader, writer) = tokio::io::split(encrypted.map_err(ConnectionError::Handshake)?);
     run(reader, writer, from, broker).await
 }
@@ -99,7 +99,7 @@ async fn run(
             continue;
         }
         let answer = broker.answer(&request, &host);
-        let Some(answer) = connection.meanwhile(answer, request.is_long_poll()).await else { return Ok(()) };
+        let Some(answer) = connection.read_ahead_during(answer, request.is_long_poll()).await else { return Ok(()) };
         let answer: Option<Bytes> = answer?;
         drop(frame);
         if let Some(answer) = answer {
@@ -116,7 +116,7 @@ async fn write(writer: &mut (impl AsyncWrite + Unpin), answer: &[u8]) -> Result<
         writer.flush().await
     };
     let written = tiebeam_world::timeout(WRITE_TIMEOUT, write).await;
-    Ok(written.map_err(|_| ConnectionError::Stuck)??)
+    Ok(written.map_err(|_| ConnectionError::WriteTimeout)??)
 }
 
 impl<R: AsyncRead + Unpin> Connection<R> {
@@ -131,9 +131,9 @@ impl<R: AsyncRead + Unpin> Connection<R> {
         tiebeam_world::timeout(IDLE_TIMEOUT, self.frames.next()).await.unwrap_or(Ok(None))
     }
 
-    /// Reads further requests during `work`, which also detects when the client disconnects. Returns nothing if it did and
-    /// `is_long_poll`.
-    async fn meanwhile<T>(&mut self, work: impl Future<Output = T>, is_long_poll: bool) -> Option<T> {
+    /// Reads further requests during `work`, which also detects when the client disconnects. Returns nothing if it did
+    /// and `is_long_poll`.
+    async fn read_ahead_during<T>(&mut self, work: impl Future<Output = T>, is_long_poll: bool) -> Option<T> {
         let mut work = pin!(work);
         loop {
             tokio::select! {

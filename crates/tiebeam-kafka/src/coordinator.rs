@@ -27,7 +27,7 @@ pub(crate) struct Coordinator {
 struct Inner {
     state: Mutex<State>,
     /// Notified when there is an earlier deadline.
-    sooner: Notify,
+    earlier_deadline: Notify,
     /// Notified after a request to a group, since its members may have changed.
     changed: Notify,
 }
@@ -36,14 +36,14 @@ struct Inner {
 struct State {
     groups: BTreeMap<String, Group>,
     waiting: HashMap<Ticket, oneshot::Sender<Answer>>,
-    last: u64,
-    /// When [`Coordinator::run`] wakes up next; `None` if there was no deadline.
-    wakes: Option<Instant>,
+    last_ticket: u64,
+    /// When [`Coordinator::expire_members`] wakes up next; `None` if there was no deadline.
+    wakes_at: Option<Instant>,
     /// The last known offsets of groups, which save a query before the next commit.
     committed: HashMap<(String, GroupId), Offset>,
 }
 
-/// A request that waits for its group. Dropping it tells the group that the client has disconnected.
+/// A request that waits for its group. Dropping it notifies the group that the client has disconnected.
 struct Waiting {
     coordinator: Coordinator,
     group: String,
@@ -56,7 +56,7 @@ impl Drop for Waiting {
         let mut state = self.coordinator.state();
         if state.waiting.remove(&self.ticket).is_some() {
             state.with_group(&self.group, |group| group.cancel_request(now(), self.ticket));
-            self.coordinator.look(&state);
+            self.coordinator.notify_change(&state);
         }
     }
 }
@@ -67,9 +67,9 @@ impl State {
         let group = self.groups.get_mut(name)?;
         let result = change(group);
         for (ticket, answer) in group.take_answers() {
-            if let Some(asker) = self.waiting.remove(&ticket) {
+            if let Some(sender) = self.waiting.remove(&ticket) {
                 // An error means that the connection has just ended.
-                let _ = asker.send(answer);
+                let _ = sender.send(answer);
             }
         }
         if group.is_unused() {
@@ -88,12 +88,12 @@ impl Coordinator {
         lock(&self.inner.state)
     }
 
-    /// Wakes [`Coordinator::run`] if there is a deadline before its next wake-up.
-    fn look(&self, state: &State) {
+    /// Wakes [`Coordinator::expire_members`] if there is a deadline before its next wake-up.
+    fn notify_change(&self, state: &State) {
         self.inner.changed.notify_one();
         let next = state.next_deadline();
-        if next.is_some_and(|next| state.wakes.is_none_or(|wakes| next < wakes)) {
-            self.inner.sooner.notify_one();
+        if next.is_some_and(|next| state.wakes_at.is_none_or(|wakes_at| next < wakes_at)) {
+            self.inner.earlier_deadline.notify_one();
         }
     }
 
@@ -116,17 +116,17 @@ impl Coordinator {
                         self.inner.changed.notify_one();
                     }
                 }
-                state.wakes = state.next_deadline();
-                state.wakes
+                state.wakes_at = state.next_deadline();
+                state.wakes_at
             };
-            let sooner = self.inner.sooner.notified();
+            let earlier_deadline = self.inner.earlier_deadline.notified();
             match next {
                 Some(next) => {
                     let left = next.since(now());
                     // The loop checks the deadlines in both cases.
-                    let _ = tiebeam_world::timeout(left, sooner).await;
+                    let _ = tiebeam_world::timeout(left, earlier_deadline).await;
                 }
-                None => sooner.await,
+                None => earlier_deadline.await,
             }
         }
     }
@@ -139,7 +139,7 @@ impl Coordinator {
             return Err((ResponseError::CoordinatorNotAvailable, String::new()));
         }
         let change = |group: &mut Group, ticket| group.join(now(), ticket, join);
-        match self.ask(group, true, change).await {
+        match self.submit_and_wait(group, true, change).await {
             Some(Answer::Join(joined)) => Ok(*joined),
             Some(Answer::JoinRefused(code, id)) => Err((code, id)),
             Some(Answer::Sync(_)) | None => Err((ResponseError::UnknownMemberId, String::new())),
@@ -155,26 +155,31 @@ impl Coordinator {
         assignments: Vec<(String, Bytes)>,
     ) -> Result<Synced, ResponseError> {
         let change = |group: &mut Group, ticket| group.sync(now(), ticket, caller, protocol, assignments);
-        match self.ask(group, false, change).await {
+        match self.submit_and_wait(group, false, change).await {
             Some(Answer::Sync(answer)) => answer,
             _ => Err(ResponseError::UnknownMemberId),
         }
     }
 
-    async fn ask(&self, group: &str, create: bool, change: impl FnOnce(&mut Group, Ticket)) -> Option<Answer> {
+    async fn submit_and_wait(
+        &self,
+        group: &str,
+        create: bool,
+        change: impl FnOnce(&mut Group, Ticket),
+    ) -> Option<Answer> {
         let mut waiting = {
             let mut state = self.state();
             if create {
                 state.groups.entry(group.to_owned()).or_default();
             }
-            state.last += 1;
-            let (ticket, (asker, answer)) = (Ticket(state.last), oneshot::channel());
-            state.waiting.insert(ticket, asker);
+            state.last_ticket += 1;
+            let (ticket, (sender, answer)) = (Ticket(state.last_ticket), oneshot::channel());
+            state.waiting.insert(ticket, sender);
             let found = state.with_group(group, |group| change(group, ticket));
             if found.is_none() {
                 state.waiting.remove(&ticket);
             }
-            self.look(&state);
+            self.notify_change(&state);
             Waiting { coordinator: self.clone(), group: group.to_owned(), ticket, answer }
         };
         (&mut waiting.answer).await.ok()
@@ -184,7 +189,7 @@ impl Coordinator {
     pub(crate) fn with_group<T>(&self, group: &str, change: impl FnOnce(&mut Group) -> T) -> Option<T> {
         let mut state = self.state();
         let result = state.with_group(group, change);
-        self.look(&state);
+        self.notify_change(&state);
         result
     }
 

@@ -1,6 +1,6 @@
 //! Reads records for Kafka's consumers, and waits for some if there are none.
 //!
-//! Batches are never cut: a consumer gets the one that holds its offset whole, and skips what it knows.
+//! Batches are never cut: a consumer gets the one that holds its offset whole, and skips the earlier records.
 
 use std::sync::atomic::Ordering;
 use std::time::Duration;
@@ -28,18 +28,18 @@ const ANSWER_BYTES_MAX: usize = 8 * 1024 * 1024;
 const PARTITIONS_AT_ONCE: usize = 8;
 
 /// How often a fetch looks for records at another node if it may not wait there.
-const POLL_EVERY: Duration = Duration::from_millis(100);
+const POLL_INTERVAL: Duration = Duration::from_millis(100);
 
 /// A consumer's request for a partition, with the records found so far.
-struct Wanted {
+struct PartitionFetch {
     partition: Result<PartitionMeta, ResponseError>,
     offset: i64,
     bytes_max: usize,
-    found: Found,
+    found: Fetched,
 }
 
 #[derive(Clone, Default)]
-struct Found {
+struct Fetched {
     bytes: Bytes,
     /// The offset after the last record of `bytes`.
     next: Option<Offset>,
@@ -68,7 +68,7 @@ impl Broker {
                 let FetchPartition { partition: index, fetch_offset: offset, partition_max_bytes, .. } = *partition;
                 let bytes_max = usize::try_from(partition_max_bytes).unwrap_or(0).clamp(1, bytes_max);
                 let partition = self.partition(&topic, index).await;
-                wanted.push(Wanted { partition, offset, bytes_max, found: Found::default() });
+                wanted.push(PartitionFetch { partition, offset, bytes_max, found: Fetched::default() });
             }
             topics.push((topic, partitions));
         }
@@ -90,7 +90,7 @@ impl Broker {
     }
 
     /// Reads available records in the order of the request until the answer is full.
-    async fn read_all(&self, wanted: &mut [Wanted], bytes_max: usize) {
+    async fn read_all(&self, wanted: &mut [PartitionFetch], bytes_max: usize) {
         let reads: Vec<_> = wanted.iter().map(|wanted| self.read_now(wanted).boxed()).collect();
         let mut reads = stream::iter(reads).buffered(PARTITIONS_AT_ONCE);
         let (mut results, mut bytes) = (Vec::new(), 0);
@@ -103,11 +103,11 @@ impl Broker {
         }
         drop(reads);
         for (wanted, result) in wanted.iter_mut().zip(results) {
-            wanted.take(result);
+            wanted.add_result(result);
         }
     }
 
-    async fn read_now(&self, wanted: &Wanted) -> Result<Found, ResponseError> {
+    async fn read_now(&self, wanted: &PartitionFetch) -> Result<Fetched, ResponseError> {
         match &wanted.partition {
             Ok(partition) => self.read(partition, wanted.offset, wanted.bytes_max, Duration::ZERO).await,
             Err(code) => Err(*code),
@@ -115,23 +115,23 @@ impl Broker {
     }
 
     /// Waits until one of the partitions has new records.
-    async fn wait_for_more(&self, wanted: &mut [Wanted], wait: Duration) {
-        let coming = wanted.iter().enumerate().filter_map(|(at, wanted)| {
+    async fn wait_for_more(&self, wanted: &mut [PartitionFetch], wait: Duration) {
+        let polls = wanted.iter().enumerate().filter_map(|(at, wanted)| {
             let partition = wanted.partition.as_ref().ok()?;
             let offset = wanted.found.next.map_or(wanted.offset, |next| next.get() as i64);
             Some(async move { (at, self.read_next(partition, offset, wanted.bytes_max, wait).await) })
         });
-        let mut coming: FuturesUnordered<_> = coming.collect();
+        let mut polls: FuturesUnordered<_> = polls.collect();
         let mut first = None;
-        while let Some((at, result)) = coming.next().await {
+        while let Some((at, result)) = polls.next().await {
             if result.as_ref().map_or(true, |found| !found.bytes.is_empty()) {
                 first = Some((at, result));
                 break;
             }
         }
-        drop(coming);
+        drop(polls);
         if let Some((at, result)) = first {
-            wanted[at].take(result);
+            wanted[at].add_result(result);
         }
     }
 
@@ -142,16 +142,16 @@ impl Broker {
         offset: i64,
         bytes_max: usize,
         wait: Duration,
-    ) -> Result<Found, ResponseError> {
-        let is_here = self.topics.replicas(partition).1 == Some(self.brokers.me());
+    ) -> Result<Fetched, ResponseError> {
+        let is_local = self.topics.replicas(partition).1 == Some(self.brokers.me());
         let permit = self.remote_waits.try_acquire();
-        if is_here || permit.is_ok() {
-            let _permit = permit.ok().filter(|_| !is_here);
+        if is_local || permit.is_ok() {
+            let _permit = permit.ok().filter(|_| !is_local);
             return self.read(partition, offset, bytes_max, wait).await;
         }
         let deadline = now() + wait;
         loop {
-            tiebeam_world::sleep(POLL_EVERY.min(deadline.since(now()))).await;
+            tiebeam_world::sleep(POLL_INTERVAL.min(deadline.since(now()))).await;
             let found = self.read(partition, offset, bytes_max, Duration::ZERO).await?;
             if !found.bytes.is_empty() || now() >= deadline {
                 return Ok(found);
@@ -166,7 +166,7 @@ impl Broker {
         offset: i64,
         bytes_max: usize,
         wait: Duration,
-    ) -> Result<Found, ResponseError> {
+    ) -> Result<Fetched, ResponseError> {
         let from = u64::try_from(offset).ok().and_then(Offset::new).ok_or(ResponseError::OffsetOutOfRange)?;
         let mut reader = self.topics.reader(partition, bytes_max as u32);
         let batches = reader.fetch(from, wait).await.map_err(|error| {
@@ -193,19 +193,19 @@ impl Broker {
                 bytes.freeze()
             }
         };
-        Ok(Found { bytes, next, end: end.max(next).max(Some(from)), start: None })
+        Ok(Fetched { bytes, next, end: end.max(next).max(Some(from)), start: None })
     }
 }
 
-impl Wanted {
-    fn take(&mut self, result: Result<Found, ResponseError>) {
+impl PartitionFetch {
+    fn add_result(&mut self, result: Result<Fetched, ResponseError>) {
         match result {
             Ok(more) if self.found.bytes.is_empty() => self.found = more,
             Ok(more) => {
                 let mut bytes = BytesMut::with_capacity(self.found.bytes.len() + more.bytes.len());
                 bytes.extend_from_slice(&self.found.bytes);
                 bytes.extend_from_slice(&more.bytes);
-                self.found = Found { bytes: bytes.freeze(), next: more.next.or(self.found.next), ..more };
+                self.found = Fetched { bytes: bytes.freeze(), next: more.next.or(self.found.next), ..more };
             }
             // The answer has the records found before. If the error persists, the next fetch reports it.
             Err(code) if self.found.bytes.is_empty() => self.partition = Err(code),
@@ -214,11 +214,11 @@ impl Wanted {
     }
 }
 
-fn size(wanted: &[Wanted]) -> usize {
+fn size(wanted: &[PartitionFetch]) -> usize {
     wanted.iter().map(|wanted| wanted.found.bytes.len()).sum()
 }
 
-fn answer(partition: i32, wanted: Wanted) -> PartitionData {
+fn answer(partition: i32, wanted: PartitionFetch) -> PartitionData {
     let data = PartitionData::default().with_partition_index(partition);
     match wanted.partition {
         Ok(_) => {

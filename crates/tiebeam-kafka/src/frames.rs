@@ -40,8 +40,8 @@ impl MemoryLimit {
 
 /// Releases the memory that `bytes` don't need.
 pub(crate) fn shrink(permit: &mut OwnedSemaphorePermit, bytes: usize) {
-    let needless = permit.num_permits().saturating_sub(bytes.div_ceil(KIB));
-    drop(permit.split(needless));
+    let excess = permit.num_permits().saturating_sub(bytes.div_ceil(KIB));
+    drop(permit.split(excess));
 }
 
 /// A request without its length, with the permit for its memory.
@@ -59,7 +59,7 @@ pub(crate) enum FrameError {
     #[error("request has {size} bytes, the limit is {limit}; is this a client of Kafka, without TLS?")]
     Size { size: i64, limit: usize },
     #[error("connection ended within a request")]
-    Cut,
+    Truncated,
     #[error("client paused for {} s within a request", PAUSE_MAX.as_secs())]
     Pause,
 }
@@ -103,7 +103,7 @@ impl<R: AsyncRead + Unpin> Frames<R> {
             if read == 0 {
                 return match self.buffer.is_empty() && self.begun.is_none() {
                     true => Ok(None),
-                    false => Err(FrameError::Cut),
+                    false => Err(FrameError::Truncated),
                 };
             }
         }
@@ -119,7 +119,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn requests_come_one_by_one_and_give_their_memory_back() {
+    async fn requests_are_read_one_by_one_and_release_their_memory() {
         let memory = MemoryLimit::new(10 * KIB);
         let mut frames = frames(b"\0\0\0\x01a\0\0\0\0\0\0\0\x05hello", &memory);
         let mut found = Vec::new();
@@ -132,14 +132,14 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn too_large_and_cut_requests_are_errors() {
+    async fn oversized_and_truncated_requests_are_errors() {
         let memory = MemoryLimit::new(10 * KIB);
         for size in [[0, 0, 0, 6], [0xff; 4], *b"GET "] {
             let error = frames(&size, &memory).next().await.unwrap_err();
             assert!(matches!(error, FrameError::Size { limit: 5, .. }), "{error}");
         }
         for cut in [&b"\0\0"[..], b"\0\0\0\x05hell", b"\0\0\0\x05"] {
-            assert!(matches!(frames(cut, &memory).next().await, Err(FrameError::Cut)));
+            assert!(matches!(frames(cut, &memory).next().await, Err(FrameError::Truncated)));
         }
     }
 

@@ -1,7 +1,7 @@
 //! Requests of consumers that share partitions as a group.
 //!
-//! Only the group's coordinator knows the members, and forgets them when it restarts. Offsets survive, since the partitions store
-//! them.
+//! Only the group's coordinator knows the members, and forgets them when it restarts. Offsets survive, since the
+//! partitions store them.
 
 mod members;
 mod offset_metadata;
@@ -49,14 +49,14 @@ impl Broker {
         }
     }
 
-    /// Calls `ask` with the group. After a restart of the coordinator, the group has no members.
+    /// Calls `action` with the group. After a restart of the coordinator, the group has no members.
     fn with_member<T>(
         &self,
         group: &str,
-        ask: impl FnOnce(&mut Group) -> Result<T, ResponseError>,
+        action: impl FnOnce(&mut Group) -> Result<T, ResponseError>,
     ) -> Result<T, ResponseError> {
         self.check_group(group)?;
-        self.coordinator.with_group(group, ask).unwrap_or(Err(ResponseError::UnknownMemberId))
+        self.coordinator.with_group(group, action).unwrap_or(Err(ResponseError::UnknownMemberId))
     }
 
     pub(crate) async fn join_group(
@@ -78,8 +78,8 @@ impl Broker {
                 let member = if id.is_empty() { member } else { StrBytes::from_string(id) };
                 let answer = JoinGroupResponse::default().with_error_code(code.code()).with_member_id(member);
                 // Before version 7, the name can't be null.
-                let nothing = (version < 7).then(StrBytes::default);
-                answer.with_generation_id(-1).with_protocol_name(nothing)
+                let empty_name = (version < 7).then(StrBytes::default);
+                answer.with_generation_id(-1).with_protocol_name(empty_name)
             }
         }
     }
@@ -103,7 +103,7 @@ impl Broker {
         };
         let protocol = (request.protocol_type.as_deref(), request.protocol_name.as_deref());
         let assignments =
-            request.assignments.iter().map(|share| (share.member_id.to_string(), share.assignment.clone()));
+            request.assignments.iter().map(|assigned| (assigned.member_id.to_string(), assigned.assignment.clone()));
         let synced = match self.check_group(&group) {
             Ok(()) => self.coordinator.sync(&group, caller, protocol, assignments.collect()).await,
             Err(code) => Err(code),
@@ -125,8 +125,8 @@ impl Broker {
             instance: request.group_instance_id.as_deref(),
             generation: request.generation_id,
         };
-        let heard = self.with_member(&request.group_id, |group| group.heartbeat(now(), caller));
-        HeartbeatResponse::default().with_error_code(code(heard))
+        let result = self.with_member(&request.group_id, |group| group.heartbeat(now(), caller));
+        HeartbeatResponse::default().with_error_code(code(result))
     }
 
     pub(crate) fn leave_group(&self, request: LeaveGroupRequest, version: i16) -> LeaveGroupResponse {

@@ -4,8 +4,8 @@
 //! Kafka's client ──TCP──▶ connection ──▶ request ──▶ Topics ──▶ leader of the partition, on whichever node
 //! ```
 //!
-//! Every node with a listener is a broker. Each broker serves all partitions, and forwards requests for those of other nodes.
-//! Records keep the format in which Kafka's producers send them, and one record has one offset.
+//! Every node with a listener is a broker. Each broker serves all partitions, and forwards requests for those of other
+//! nodes. Records keep the format in which Kafka's producers send them, and one record has one offset.
 //!
 //! # Contract
 //!

@@ -106,7 +106,8 @@ impl Broker {
         }
     }
 
-    /// Waits for a few seconds until the partitions of a new topic have leaders. Without this, clients would get errors at first.
+    /// Waits for a few seconds until the partitions of a new topic have leaders. Without this, clients would get errors
+    /// at first.
     pub(crate) async fn wait_until_open(&self, topic: &TopicMeta) {
         for partition in &topic.partitions {
             if let Err(reason) = self.topics.extent(partition).await {
@@ -157,8 +158,8 @@ impl Broker {
             if !COORDINATORS.contains(&request.key_type) {
                 let reason = StrBytes::from_static_str("only groups and transactions have coordinators");
                 let code = ResponseError::InvalidRequest.code();
-                let nobody = coordinator.with_error_code(code).with_error_message(Some(reason));
-                return nobody.with_node_id(BrokerId(-1)).with_port(-1);
+                let refusal = coordinator.with_error_code(code).with_error_message(Some(reason));
+                return refusal.with_node_id(BrokerId(-1)).with_port(-1);
             }
             let node = self.coordinator_of(key);
             let Some(Advertised { host, port }) = brokers.get(&node).cloned() else {
@@ -199,7 +200,7 @@ fn preferred(brokers: &BTreeMap<NodeId, Advertised>, key: &[u8], me: NodeId) -> 
 mod tests {
     use super::*;
 
-    /// Fails if all groups had one coordinator, or if most of them changed theirs when a broker goes.
+    /// Fails if all groups had one coordinator, or if most of them changed theirs when a broker leaves.
     #[test]
     fn keys_are_spread_over_brokers_and_stay_there() {
         let at = Advertised { host: String::new(), port: 1 };

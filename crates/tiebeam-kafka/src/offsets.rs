@@ -36,22 +36,23 @@ impl Broker {
     /// Returns an offset and the time of its record; -1 for each if there is none.
     async fn offset_at(&self, topic: &str, partition: i32, timestamp: i64) -> Result<(i64, i64), ResponseError> {
         let partition = self.partition(topic, partition).await?;
-        let away = |reason| {
-            tracing::debug!(topic, reason, "partition doesn't say its offsets to a Kafka client");
+        let unavailable = |reason| {
+            tracing::debug!(topic, reason, "offsets of a partition can't be read for a Kafka client");
             ResponseError::NotLeaderOrFollower
         };
         match timestamp {
-            LATEST => Ok((self.topics.extent(&partition).await.map_err(away)?.end.get() as i64, -1)),
-            EARLIEST => Ok((self.topics.extent(&partition).await.map_err(away)?.start.get() as i64, -1)),
+            LATEST => Ok((self.topics.extent(&partition).await.map_err(unavailable)?.end.get() as i64, -1)),
+            EARLIEST => Ok((self.topics.extent(&partition).await.map_err(unavailable)?.start.get() as i64, -1)),
             0.. => {
-                let found = self.topics.offset_at(&partition, timestamp).await.map_err(away)?;
+                let found = self.topics.offset_at(&partition, timestamp).await.map_err(unavailable)?;
                 Ok(found.map_or((-1, -1), |(offset, timestamp)| (offset.get() as i64, timestamp)))
             }
             _ => Err(ResponseError::InvalidRequest),
         }
     }
 
-    /// Answers that each leader epoch lasts until the end of the partition: no change of the leader loses acknowledged records.
+    /// Answers that each leader epoch lasts until the end of the partition: no change of the leader loses acknowledged
+    /// records.
     pub(crate) async fn leader_epochs(&self, request: OffsetForLeaderEpochRequest) -> OffsetForLeaderEpochResponse {
         let topics = request.topics.into_iter().map(async |topic: OffsetForLeaderTopic| {
             let OffsetForLeaderTopic { topic, partitions, .. } = topic;

@@ -32,8 +32,8 @@ const INLINE_BYTES_MAX: usize = 64 * 1024;
 pub(crate) struct Failure {
     code: ResponseError,
     reason: Option<String>,
-    /// The numbers of the records that the partition doesn't take; the others can be sent again. Empty if the failure concerns
-    /// all records.
+    /// The numbers of the records that the partition doesn't take; the others can be sent again. Empty if the failure
+    /// concerns all records.
     rejected: Vec<i32>,
 }
 
@@ -71,7 +71,7 @@ impl Broker {
                     }
                     None => self.append(&name, data.index, records, timeout).await,
                 };
-                self.appended(&name, data.index, appended)
+                self.partition_response(&name, data.index, appended)
             });
             let partitions = join_all(partitions).await;
             TopicProduceResponse::default().with_name(name).with_partition_responses(partitions)
@@ -80,7 +80,7 @@ impl Broker {
         wants_answer.then(|| ProduceResponse::default().with_responses(topics))
     }
 
-    fn appended(
+    fn partition_response(
         &self,
         topic: &str,
         partition: i32,
@@ -157,19 +157,19 @@ impl Broker {
         timeout: Duration,
     ) -> Result<Option<Offset>, Failure> {
         let Some(client) = batch.producer() else {
-            return outcome(self.topics.append(partition, &batch, timeout).await);
+            return append_result(self.topics.append(partition, &batch, timeout).await);
         };
-        let mut is_known_again = false;
+        let mut has_reopened = false;
         loop {
             let stamp = self.producers.translate(&self.topics, partition, client, timeout).await?;
             let batch = batch.clone().with_producer(Some(stamp));
             let reply = self.topics.append(partition, &batch, timeout).await;
             match reply {
                 // The partition may have forgotten an idle producer when it reached its limit.
-                Ok(AppendReply::Fenced { .. }) if !std::mem::replace(&mut is_known_again, true) => {
+                Ok(AppendReply::Fenced { .. }) if !std::mem::replace(&mut has_reopened, true) => {
                     self.producers.forget(partition, client);
                 }
-                reply => return outcome(reply),
+                reply => return append_result(reply),
             }
         }
     }
@@ -210,11 +210,12 @@ pub(crate) fn init_producer(request: &InitProducerIdRequest) -> InitProducerIdRe
     answer.with_producer_id(ProducerId(id)).with_producer_epoch(epoch)
 }
 
-fn outcome(reply: Result<AppendReply, String>) -> Result<Option<Offset>, Failure> {
+fn append_result(reply: Result<AppendReply, String>) -> Result<Option<Offset>, Failure> {
     match reply {
         Ok(AppendReply::Appended { base_offset }) => Ok(Some(base_offset)),
         Ok(AppendReply::Duplicate { base_offset }) => Ok(base_offset),
-        // The partition has forgotten the producer, since its records were deleted or it was idle for long. It may start again.
+        // The partition has forgotten the producer, since its records were deleted or it was idle for long. It may
+        // start again.
         Ok(AppendReply::OutOfOrder { expected: 0 }) => Err(ResponseError::UnknownProducerId.into()),
         Ok(AppendReply::OutOfOrder { .. }) => Err(ResponseError::OutOfOrderSequenceNumber.into()),
         Ok(AppendReply::Fenced { .. }) => Err(ResponseError::InvalidProducerEpoch.into()),

@@ -1,8 +1,9 @@
 //! Maps the producers of Kafka's clients to those of partitions, for `enable.idempotence`.
 //!
-//! A client gets one id for all partitions. Tiebeam's partitions give their own ids to the producers that they know by name. So
-//! the first batch for a partition opens a producer there whose name follows from the client's id and epoch. All nodes derive the
-//! same name, so the partition gives them the same epoch. Sequences are the client's own: both begin at 0.
+//! A client gets one id for all partitions. Tiebeam's partitions give their own ids to the producers that they know by
+//! name. So the first batch for a partition opens a producer there whose name follows from the client's id and epoch.
+//! All nodes derive the same name, so the partition gives them the same epoch. Sequences are the client's own: both
+//! begin at 0.
 
 use std::collections::HashMap;
 use std::sync::{Mutex, MutexGuard};

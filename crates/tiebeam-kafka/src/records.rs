@@ -1,7 +1,7 @@
 //! Converts the batches of Kafka's producers to those that partitions store.
 //!
-//! A partition keeps batches in Kafka's own format, but without compression. A batch that is not compressed is therefore
-//! kept byte for byte. Any other is unpacked, and its records are put into as many batches as they need.
+//! A partition keeps batches in Kafka's own format, but without compression. A batch that is not compressed is
+//! therefore kept byte for byte. Any other is unpacked, and its records are put into as many batches as they need.
 
 mod compression;
 

@@ -124,7 +124,7 @@ mod tests {
     }
 
     #[test]
-    fn password_opens_the_listener() {
+    fn plain_accepts_only_the_right_password() {
         let users = users();
         for (message, is_right) in [
             (&b"\0ada\0secret"[..], true),
@@ -146,7 +146,7 @@ mod tests {
     }
 
     #[test]
-    fn messages_out_of_order_open_nothing() {
+    fn messages_out_of_order_do_not_authenticate() {
         let users = users();
         let mut session = Session::new(&users);
         assert!(!session.choose("GSSAPI"));
@@ -155,7 +155,7 @@ mod tests {
     }
 
     #[test]
-    fn listener_without_users_is_open() {
+    fn listener_without_users_needs_no_authentication() {
         assert!(Session::new(&Users::new(&BTreeMap::new())).is_done());
     }
 }

@@ -33,7 +33,7 @@ const ACCEPT_PAUSE: Duration = Duration::from_millis(100);
 pub struct ListenError {
     /// The address.
     pub address: SocketAddr,
-    /// What the system said.
+    /// The error of the operating system.
     #[source]
     pub source: io::Error,
 }
@@ -71,8 +71,8 @@ impl Bound {
         Ok(Self { listener, address })
     }
 
-    /// Starts to serve `topics`. Stores transactions and the metadata of offsets in `kv`, and registers this node as a broker in
-    /// `cluster`.
+    /// Starts to serve `topics`. Stores transactions and the metadata of offsets in `kv`, and registers this node as a
+    /// broker in `cluster`.
     #[must_use]
     pub fn serve(self, topics: Topics, kv: Kv, cluster: Cluster, config: KafkaConfig) -> Server {
         let Self { listener, address } = self;

@@ -31,7 +31,7 @@ pub enum TlsError {
         path: PathBuf,
         /// The expected content.
         what: &'static str,
-        /// What was wrong.
+        /// The cause.
         #[source]
         source: pem::Error,
     },
@@ -40,7 +40,7 @@ pub enum TlsError {
     Unusable {
         /// The certificate's file.
         path: PathBuf,
-        /// What was wrong.
+        /// The cause.
         #[source]
         source: rustls::Error,
     },

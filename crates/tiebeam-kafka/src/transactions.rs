@@ -4,13 +4,13 @@
 //! Produce, TxnOffsetCommit ─▶ topic kafka.transactions ──EndTxn (commit)──▶ their partitions
 //! ```
 //!
-//! A partition gets the records of a transaction when it is committed, and none of one that is aborted. So consumers see only
-//! committed records, whatever their `isolation.level`, and never wait for an open transaction.
+//! A partition gets the records of a transaction when it is committed, and none of one that is aborted. So consumers
+//! see only committed records, whatever their `isolation.level`, and never wait for an open transaction.
 //!
 //! # Contract
 //!
-//! - The decision to commit or abort is stored first, with the offsets of the staged records. A node that finds it unfinished
-//!   executes all of it again, since partitions recognise repeated batches.
+//! - The decision to commit or abort is stored first, with the offsets of the staged records. A node that finds it
+//!   unfinished executes all of it again, since partitions recognise repeated batches.
 //! - The coordinator of an id finishes decided transactions, and aborts those that take too long.
 //! - A producer that restarts with its transactional id fences its predecessor.
 
@@ -59,7 +59,8 @@ impl Broker {
         }
     }
 
-    /// Assigns an id and a new epoch to the producer of a transactional id, after its predecessor's transaction has ended.
+    /// Assigns an id and a new epoch to the producer of a transactional id, after its predecessor's transaction has
+    /// ended.
     pub(crate) async fn init_transactions(&self, id: &str, request: &InitProducerIdRequest) -> InitProducerIdResponse {
         let answer = InitProducerIdResponse::default();
         match self.begin_epoch(id, request).await {
@@ -126,8 +127,8 @@ impl Broker {
         self.check_transaction(id)?;
         let before = entry::load(&self.kv, id).await?.ok_or(ResponseError::InvalidProducerIdMapping)?;
         before.check(producer, epoch)?;
-        let is_noted = group.is_none_or(|group| before.groups.contains(group));
-        if matches!(before.state, State::Open { .. }) && is_noted {
+        let has_group = group.is_none_or(|group| before.groups.contains(group));
+        if matches!(before.state, State::Open { .. }) && has_group {
             return Ok(());
         }
         let staging = self.staging_partition(id).await?;
@@ -162,7 +163,8 @@ impl Broker {
         self.stage(&self.staging_partition(id).await?, (producer, epoch), staged, timeout).await
     }
 
-    /// Stages offsets of a group, which are committed with the transaction. Clients send this request to the group's coordinator.
+    /// Stages offsets of a group, which are committed with the transaction. Clients send this request to the group's
+    /// coordinator.
     pub(crate) async fn commit_offsets_in_transaction(
         &self,
         request: TxnOffsetCommitRequest,

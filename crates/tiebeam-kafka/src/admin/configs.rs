@@ -37,7 +37,7 @@ const CLEANUP_POLICY: &str = "cleanup.policy";
 const TIMESTAMP_TYPE: &str = "message.timestamp.type";
 
 /// Settings of Kafka's storage that have no effect here. They are accepted, since tools set them.
-const WITHOUT_MEANING: [&str; 14] = [
+const IGNORED_SETTINGS: [&str; 14] = [
     "compression.type",
     "file.delete.delay.ms",
     "flush.messages",
@@ -65,7 +65,7 @@ enum Kind {
 }
 
 /// A setting in an answer.
-struct Shown {
+struct Setting {
     name: &'static str,
     kind: Kind,
     value: String,
@@ -97,14 +97,14 @@ pub(super) fn apply(retention: &mut Retention, name: &str, value: Option<&str>) 
         }
         (TIMESTAMP_TYPE, None | Some("CreateTime")) => {}
         (TIMESTAMP_TYPE, Some(value)) => return refuse(format!("{name} is {value:?}, only CreateTime is supported")),
-        _ if WITHOUT_MEANING.contains(&name) => {}
+        _ if IGNORED_SETTINGS.contains(&name) => {}
         _ => return refuse(format!("setting {name:?} is not supported")),
     }
     Ok(())
 }
 
-fn topic_settings(retention: Retention) -> Vec<Shown> {
-    let limit = |name, limit: Option<u64>| Shown {
+fn topic_settings(retention: Retention) -> Vec<Setting> {
+    let limit = |name, limit: Option<u64>| Setting {
         name,
         kind: Kind::Long,
         value: limit.map_or_else(|| "-1".to_owned(), |limit| limit.to_string()),
@@ -112,9 +112,9 @@ fn topic_settings(retention: Retention) -> Vec<Shown> {
         read_only: false,
     };
     let fixed =
-        |name, kind, value: &str| Shown { name, kind, value: value.to_owned(), is_default: true, read_only: true };
+        |name, kind, value: &str| Setting { name, kind, value: value.to_owned(), is_default: true, read_only: true };
     vec![
-        Shown {
+        Setting {
             name: CLEANUP_POLICY,
             kind: Kind::List,
             value: if retention.compact { "compact" } else { "delete" }.to_owned(),
@@ -130,8 +130,8 @@ fn topic_settings(retention: Retention) -> Vec<Shown> {
 }
 
 impl Broker {
-    fn broker_settings(&self) -> Vec<Shown> {
-        let fixed = |name, kind, value: String| Shown { name, kind, value, is_default: true, read_only: true };
+    fn broker_settings(&self) -> Vec<Setting> {
+        let fixed = |name, kind, value: String| Setting { name, kind, value, is_default: true, read_only: true };
         let protocol = match (self.config.tls.is_some(), self.config.users.is_empty()) {
             (false, true) => "PLAINTEXT",
             (true, true) => "SSL",
@@ -162,10 +162,10 @@ impl Broker {
             let result = result.with_resource_name(resource_name);
             results.push(match settings {
                 Ok(settings) => {
-                    let is_asked =
+                    let is_requested =
                         |name| configuration_keys.as_ref().is_none_or(|keys| keys.iter().any(|key| &**key == name));
-                    let settings = settings.into_iter().filter(|setting| is_asked(setting.name));
-                    result.with_configs(settings.map(shown).collect())
+                    let settings = settings.into_iter().filter(|setting| is_requested(setting.name));
+                    result.with_configs(settings.map(to_result).collect())
                 }
                 Err((code, reason)) => {
                     result.with_error_code(code.code()).with_error_message(Some(StrBytes::from_string(reason)))
@@ -194,7 +194,7 @@ impl Broker {
         IncrementalAlterConfigsResponse::default().with_responses(results)
     }
 
-    async fn alter(&self, resource: &AlterConfigsResource, only_check: bool) -> Result<(), Refusal> {
+    async fn alter(&self, resource: &AlterConfigsResource, validate_only: bool) -> Result<(), Refusal> {
         if resource.resource_type != TOPIC {
             let reason =
                 "only topics have settings that can be changed here; those of nodes are in their configuration";
@@ -217,13 +217,13 @@ impl Broker {
                     None
                 }
                 _ => {
-                    let reason = format!("{} is no list, it can only be set or deleted", &*config.name);
+                    let reason = format!("{} is not a list, it can only be set or deleted", &*config.name);
                     return Err((ResponseError::InvalidConfig, reason));
                 }
             };
             apply(&mut retention, &config.name, value)?;
         }
-        if only_check || retention == before {
+        if validate_only || retention == before {
             return Ok(());
         }
         let altered = self.topics.alter(&resource.resource_name, retention).await;
@@ -234,8 +234,8 @@ impl Broker {
     }
 }
 
-fn shown(setting: Shown) -> DescribeConfigsResourceResult {
-    let Shown { name, kind, value, is_default, read_only } = setting;
+fn to_result(setting: Setting) -> DescribeConfigsResourceResult {
+    let Setting { name, kind, value, is_default, read_only } = setting;
     DescribeConfigsResourceResult::default()
         .with_name(StrBytes::from_static_str(name))
         .with_value(Some(StrBytes::from_string(value)))
@@ -248,9 +248,9 @@ fn shown(setting: Shown) -> DescribeConfigsResourceResult {
 mod tests {
     use super::*;
 
-    /// Fails if a tool were told that its topic is compacted or limited when it is not.
+    /// Fails if a setting for compaction or retention were accepted but not applied.
     #[test]
-    fn settings_are_followed_or_refused() {
+    fn settings_are_applied_or_refused() {
         let mut retention = Retention::default();
         let mut set = |name, value| apply(&mut retention, name, value).map_err(|(code, _)| code);
         assert_eq!(set("retention.ms", Some("604800000")), Ok(()));

@@ -1,4 +1,5 @@
-//! Shows and deletes groups: those with members, which their coordinator knows, and those with offsets, which partitions know.
+//! Shows and deletes groups: those with members, which their coordinator knows, and those with offsets, which
+//! partitions know.
 
 use std::collections::BTreeMap;
 
@@ -46,11 +47,11 @@ impl Broker {
         // Clients ask all brokers and merge the answers, so each broker lists only the groups that it coordinates.
         groups.retain(|group, _| self.check_coordinator(group).is_ok());
         groups.extend(self.coordinator.list(|group| (group.protocol_type().to_owned(), group.state_name())));
-        let is_asked = |state: &str| {
+        let is_requested = |state: &str| {
             request.states_filter.is_empty()
                 || request.states_filter.iter().any(|asked| asked.eq_ignore_ascii_case(state))
         };
-        let listed = groups.into_iter().filter(|(_, (_, state))| is_asked(state)).map(|(group, (kind, state))| {
+        let listed = groups.into_iter().filter(|(_, (_, state))| is_requested(state)).map(|(group, (kind, state))| {
             let listed = ListedGroup::default().with_group_id(GroupId(StrBytes::from_string(group)));
             listed.with_protocol_type(StrBytes::from_string(kind)).with_group_state(StrBytes::from_static_str(state))
         });

@@ -49,7 +49,7 @@ impl Broker {
     }
 
     /// Returns how many partitions and replicas the topic has.
-    async fn create_topic(&self, topic: CreatableTopic, only_check: bool) -> Result<(i32, i16), Refusal> {
+    async fn create_topic(&self, topic: CreatableTopic, validate_only: bool) -> Result<(i32, i16), Refusal> {
         let name = topic.name.to_string();
         if !topic.assignments.is_empty() {
             let reason = "the cluster decides which nodes keep a partition; hint: leave the assignment out";
@@ -70,14 +70,14 @@ impl Broker {
             Ok(_) => return Err((ResponseError::TopicAlreadyExists, format!("topic {name} exists"))),
             Err(error) => return Err((code_of(&error), error.to_string())),
         }
-        if only_check {
+        if validate_only {
             return Ok((partitions.cast_signed(), topic.replication_factor));
         }
-        let is_many = replicas.is_some_and(|replicas| replicas != 1);
+        let is_replicated = replicas.is_some_and(|replicas| replicas != 1);
         let created = self.topics.create_with(NewTopic { name, partitions, replicas, retention }).await;
         let created: TopicMeta = created.map_err(|error| match &error {
             TopicError::Invalid(reason) if reason.starts_with("topic name") => (code_of(&error), reason.clone()),
-            TopicError::Invalid(reason) if is_many => (ResponseError::InvalidReplicationFactor, reason.clone()),
+            TopicError::Invalid(reason) if is_replicated => (ResponseError::InvalidReplicationFactor, reason.clone()),
             TopicError::Invalid(reason) => (ResponseError::InvalidPartitions, reason.clone()),
             _ => (code_of(&error), error.to_string()),
         })?;
@@ -117,7 +117,7 @@ impl Broker {
         CreatePartitionsResponse::default().with_results(results)
     }
 
-    async fn add_partitions(&self, topic: CreatePartitionsTopic, only_check: bool) -> Result<(), Refusal> {
+    async fn add_partitions(&self, topic: CreatePartitionsTopic, validate_only: bool) -> Result<(), Refusal> {
         let CreatePartitionsTopic { name, count, assignments, .. } = topic;
         if assignments.is_some_and(|assignments| !assignments.is_empty()) {
             let reason = "the cluster decides which nodes keep a partition; hint: leave the assignment out";
@@ -129,7 +129,7 @@ impl Broker {
             let reason = format!("topic has {} partitions, so it can't have {count}", found.partitions.len());
             return Err((ResponseError::InvalidPartitions, reason));
         }
-        if only_check {
+        if validate_only {
             return Ok(());
         }
         let grown = self.topics.add_partitions(&name, partitions).await.map_err(|error| match &error {

@@ -1,4 +1,5 @@
-//! Announces the members of groups to the cluster. Tools can show them then, and refuse to move the offsets of an active group.
+//! Announces the members of groups to the cluster. Tools can show them then, and refuse to move the offsets of an
+//! active group.
 
 use std::collections::BTreeSet;
 use std::time::Duration;
@@ -13,10 +14,10 @@ use tiebeam_topics::group::AnnouncedMember;
 use crate::coordinator::Coordinator;
 
 /// How long to collect changes before an announcement, since members that start together join one by one.
-const GATHER: Duration = Duration::from_millis(500);
+const DEBOUNCE: Duration = Duration::from_millis(500);
 
 /// How often unchanged members are announced again. An announcement can expire while the key store is unavailable.
-const AGAIN_EVERY: Duration = Duration::from_secs(10);
+const REFRESH_INTERVAL: Duration = Duration::from_secs(10);
 
 /// Announces the members of all groups whenever they change. Never returns.
 pub(crate) async fn announce(topics: Topics, coordinator: Coordinator) {
@@ -25,9 +26,9 @@ pub(crate) async fn announce(topics: Topics, coordinator: Coordinator) {
         match announced.is_empty() {
             true => coordinator.members_changed().await,
             // The members are announced in both cases.
-            false => _ = tiebeam_world::timeout(AGAIN_EVERY, coordinator.members_changed()).await,
+            false => _ = tiebeam_world::timeout(REFRESH_INTERVAL, coordinator.members_changed()).await,
         }
-        tiebeam_world::sleep(GATHER).await;
+        tiebeam_world::sleep(DEBOUNCE).await;
         let members = members(&coordinator);
         if members.is_empty() && announced.is_empty() {
             continue;
@@ -57,7 +58,8 @@ fn members(coordinator: &Coordinator) -> BTreeSet<AnnouncedMember> {
     members
 }
 
-/// Returns the topics to which a consumer subscribes; none for groups of other programs, whose metadata has another format.
+/// Returns the topics to which a consumer subscribes; none for groups of other programs, whose metadata has another
+/// format.
 fn subscribed(mut metadata: Bytes) -> Vec<String> {
     let Ok(version) = metadata.try_get_i16() else { return Vec::new() };
     let version = version.clamp(0, ConsumerProtocolSubscription::VERSIONS.max);

@@ -43,7 +43,8 @@ fn value(offset: Offset, text: &str) -> String {
     format!("{offset} {text}")
 }
 
-/// Decodes a key without its prefix, and its value. Returns nothing if the key belongs to another group, whose name has a slash.
+/// Decodes a key without its prefix, and its value. Returns nothing if the key belongs to another group, whose name has
+/// a slash.
 fn entry(key: &str, value: &[u8]) -> Option<((String, i32), (Offset, String))> {
     let (topic, partition) = key.split_once('/')?;
     let (offset, text) = std::str::from_utf8(value).ok()?.split_once(' ')?;

@@ -49,8 +49,8 @@ impl Broker {
         let allowed = self.check_group(group).and_then(|()| {
             let allowed = self.coordinator.with_group(group, |group| group.check_commit(now(), caller));
             // While a group has no members, programs that aren't members may commit.
-            let is_free = if caller.generation < 0 { Ok(()) } else { Err(ResponseError::UnknownMemberId) };
-            allowed.unwrap_or(is_free)
+            let if_empty = if caller.generation < 0 { Ok(()) } else { Err(ResponseError::UnknownMemberId) };
+            allowed.unwrap_or(if_empty)
         });
         let topics = request.topics.into_iter().map(async |topic: OffsetCommitRequestTopic| {
             let OffsetCommitRequestTopic { name, partitions, .. } = topic;
@@ -107,7 +107,7 @@ impl Broker {
                     topics.into_iter().map(|topic| (topic.name, topic.partition_indexes)).collect::<Vec<_>>()
                 });
                 let answer = OffsetFetchResponseGroup::default().with_group_id(asked.group_id.clone());
-                match self.asked_offsets(&asked.group_id, topics, request.require_stable).await {
+                match self.requested_offsets(&asked.group_id, topics, request.require_stable).await {
                     Ok(offsets) => answer.with_topics(offsets.into_iter().map(topics_of_group).collect()),
                     Err(code) => answer.with_error_code(code.code()),
                 }
@@ -117,7 +117,7 @@ impl Broker {
         let topics = request
             .topics
             .map(|topics| topics.into_iter().map(|topic| (topic.name, topic.partition_indexes)).collect::<Vec<_>>());
-        match self.asked_offsets(&request.group_id, topics.clone(), request.require_stable).await {
+        match self.requested_offsets(&request.group_id, topics.clone(), request.require_stable).await {
             Ok(offsets) => OffsetFetchResponse::default().with_topics(offsets.into_iter().map(topic_of).collect()),
             // Before version 2, only partitions have an error code.
             Err(code) if version < 2 => {
@@ -130,9 +130,9 @@ impl Broker {
         }
     }
 
-    /// As [`Broker::offsets_of`]. If a transaction may still change the offsets, a consumer that `requires_stable` ones gets an
-    /// error and retries.
-    async fn asked_offsets(
+    /// As [`Broker::offsets_of`]. If a transaction may still change the offsets, a consumer that `requires_stable` ones
+    /// gets an error and retries.
+    async fn requested_offsets(
         &self,
         group: &GroupId,
         topics: Option<Vec<(TopicName, Vec<i32>)>>,
@@ -225,7 +225,8 @@ fn topics_of_group((name, partitions): (TopicName, Vec<(i32, Committed)>)) -> Of
     OffsetFetchResponseTopics::default().with_name(name).with_partitions(partitions.collect())
 }
 
-/// Converts an offset to its form in an answer: offset, metadata and error code. The offset is -1 if none was committed.
+/// Converts an offset to its form in an answer: offset, metadata and error code. The offset is -1 if none was
+/// committed.
 fn answer_of(committed: Committed) -> (i64, StrBytes, i16) {
     match committed {
         Ok(Some((offset, text))) => (offset.get() as i64, StrBytes::from_string(text), 0),

@@ -23,7 +23,7 @@ pub(super) fn decompress(codec: u16, records: Bytes) -> Result<Bytes, InvalidRec
         3 => ("lz4", lz4::Decoder::new(&records[..]).and_then(read)),
         4 => ("zstd", zstd::Decoder::with_buffer(&records[..]).and_then(read)),
         other => {
-            let reason = format!("batch has compression {other}, which nobody knows");
+            let reason = format!("batch has compression {other}, which is unknown");
             return Err(InvalidRecords::new(ResponseError::UnsupportedCompressionType, reason));
         }
     };

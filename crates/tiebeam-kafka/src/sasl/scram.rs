@@ -1,4 +1,5 @@
-//! SCRAM-SHA-256: client and server prove to each other that they know a password, without sending it (RFC 5802, RFC 7677).
+//! SCRAM-SHA-256: client and server prove to each other that they know a password, without sending it (RFC 5802, RFC
+//! 7677).
 
 use std::fmt;
 
@@ -132,7 +133,7 @@ mod tests {
 
     /// The exchange that RFC 7677 shows.
     #[test]
-    fn exchange_is_that_of_the_standard() {
+    fn exchange_matches_rfc_7677() {
         let salt = STANDARD.decode("W22ZaJ0SNY7soEsUEjb6gQ==").unwrap().try_into().unwrap();
         let secret = Secret::with_salt("pencil", salt);
         let nonce = "%hvYDpWUa2RaTCAfuxFIlj)hNlF$k0";

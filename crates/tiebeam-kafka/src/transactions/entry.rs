@@ -91,7 +91,7 @@ impl Progress {
         }
     }
 
-    /// Advances behind an expected batch.
+    /// Advances past an expected batch.
     pub(super) fn advance(&mut self, records: u32) {
         self.next = ((i64::from(self.next) + i64::from(records)) % SEQUENCE_MODULUS as i64) as i32;
     }
@@ -161,9 +161,9 @@ mod tests {
         assert_eq!(decode(&bytes).unwrap(), entry);
     }
 
-    /// Fails if a batch that was sent again would be written twice, or one be lost at the end of the circle.
+    /// Fails if a batch that was sent again would be written twice, or one be lost when the sequence wraps.
     #[test]
-    fn batches_are_told_from_their_repetitions() {
+    fn duplicate_batches_are_detected_across_a_sequence_wrap() {
         let mut progress = Progress::default();
         assert_eq!(
             [0, 5, i32::MAX].map(|at| progress.order_of(at)),

@@ -13,7 +13,7 @@ use super::staged::{Staged, StagedContent};
 use crate::broker::Broker;
 
 /// How often a broker looks for abandoned transactions.
-const LOOK_EVERY: Duration = Duration::from_secs(3);
+const SCAN_INTERVAL: Duration = Duration::from_secs(3);
 
 /// By topic and partition.
 type Partitions<T> = BTreeMap<(String, i32), T>;
@@ -34,13 +34,13 @@ impl Broker {
         let producer = (decided.producer, decided.epoch);
         let mut staged = self.staged(&self.staging_partition(id).await?, producer, from, to);
         let mut progress = decided.progress.clone();
-        let mut later: Partitions<Vec<RecordBatch>> = BTreeMap::new();
+        let mut out_of_order: Partitions<Vec<RecordBatch>> = BTreeMap::new();
         while let Some(parts) = staged.next().await? {
             for Staged { topic, partition, content } in parts {
                 match content {
                     StagedContent::Records(batch) => {
                         let at = (topic, partition);
-                        let waiting = later.entry(at.clone()).or_default();
+                        let waiting = out_of_order.entry(at.clone()).or_default();
                         waiting.push(batch);
                         let of_partition = progress.entry(at.clone()).or_default();
                         while let Some(batch) = take_next(of_partition, waiting) {
@@ -66,7 +66,7 @@ impl Broker {
                 }
             }
         }
-        if later.values().any(|waiting| !waiting.is_empty()) {
+        if out_of_order.values().any(|waiting| !waiting.is_empty()) {
             tracing::error!(id, "records of a transaction are missing before others, which are left out");
         }
         let done = entry::change(&self.kv, id, |found| {
@@ -132,13 +132,13 @@ fn take_next(progress: &Progress, waiting: &mut Vec<RecordBatch>) -> Option<Reco
 /// Ends the abandoned transactions that this broker coordinates. Never returns.
 pub(crate) async fn end_abandoned(broker: Arc<Broker>) {
     loop {
-        tiebeam_world::sleep(LOOK_EVERY).await;
+        tiebeam_world::sleep(SCAN_INTERVAL).await;
         let Ok(entries) = entry::list(&broker.kv).await else { continue };
         for (id, entry) in entries.into_iter().filter(|(id, _)| broker.check_coordinator(id).is_ok()) {
             let ended = match entry.state {
                 State::Idle => continue,
                 State::Open { until_ms, .. } if until_ms > tiebeam_world::wall_clock_ms() => continue,
-                State::Open { .. } => abort_late(&broker, &id, &entry).await,
+                State::Open { .. } => abort_expired(&broker, &id, &entry).await,
                 State::Committing { .. } | State::Aborting { .. } => broker.finish(&id, entry).await,
             };
             if let Err(code) = ended {
@@ -149,10 +149,10 @@ pub(crate) async fn end_abandoned(broker: Arc<Broker>) {
 }
 
 /// Aborts a transaction that exceeded its timeout, and fences its producer.
-async fn abort_late(broker: &Broker, id: &str, late: &Entry) -> Result<(), ResponseError> {
-    tracing::warn!(id, timeout_ms = late.timeout_ms, "transaction aborted, since it took too long");
+async fn abort_expired(broker: &Broker, id: &str, expired: &Entry) -> Result<(), ResponseError> {
+    tracing::warn!(id, timeout_ms = expired.timeout_ms, "transaction aborted, since it took too long");
     let aborted = entry::change(&broker.kv, id, |found| match found {
-        Some(entry) if entry == *late => {
+        Some(entry) if entry == *expired => {
             let epoch = entry.epoch.checked_add(1);
             let producer = if epoch.is_some() { entry.producer } else { (tiebeam_world::random() >> 1).cast_signed() };
             Ok(Entry::new(producer, epoch.unwrap_or(0), entry.timeout_ms))

@@ -23,7 +23,7 @@ pub(crate) const STAGED_BATCH_BYTES_MAX: usize = BATCH_BYTES_MAX - 4 * 1024;
 const PARTITIONS: u32 = 4;
 
 /// The retention of staged records, longer than any transaction.
-const KEPT_MS: u64 = 60 * 60 * 1_000;
+const RETENTION_MS: u64 = 60 * 60 * 1_000;
 
 /// About how many bytes are read at a time.
 const READ_BYTES: u32 = 1024 * 1024;
@@ -82,7 +82,7 @@ impl Staged {
     }
 
     /// Decodes a record of [`Staged::into_record`]. Returns nothing for other records.
-    fn of(record: &Record) -> Option<Self> {
+    fn from_record(record: &Record) -> Option<Self> {
         let text = |name| String::from_utf8(record.header(name)?.to_vec()).ok();
         let value = record.value.clone()?;
         let content = match text(GROUP) {
@@ -107,14 +107,17 @@ impl StagedReader {
             ResponseError::CoordinatorNotAvailable
         })?;
         if self.reader.trimmed().is_some_and(|start| start > self.next) {
-            tracing::error!(offset = %self.next, "records of a transaction are gone: it took longer than they are kept");
+            tracing::error!(
+                offset = %self.next,
+                "records of a transaction are gone: it took longer than they are kept"
+            );
             return Err(ResponseError::InvalidTxnState);
         }
         let mut found = Vec::new();
         for record in batches.iter().flat_map(RecordBatch::records) {
             let is_wanted = self.next <= record.offset && record.offset < self.to;
             if is_wanted && record.header(PRODUCER).is_some_and(|name| name == self.producer.as_bytes()) {
-                found.push(Staged::of(&record).ok_or(ResponseError::CorruptMessage)?);
+                found.push(Staged::from_record(&record).ok_or(ResponseError::CorruptMessage)?);
             }
         }
         self.next = batches.last().map_or(self.next, RecordBatch::end_offset);
@@ -127,7 +130,7 @@ impl Broker {
     pub(super) async fn staging_partition(&self, id: &str) -> Result<PartitionMeta, ResponseError> {
         let topic = match self.topics.find(TOPIC).await {
             Err(TopicError::NotFound(_)) => {
-                let retention = Retention { max_age_ms: Some(KEPT_MS), ..Retention::default() };
+                let retention = Retention { max_age_ms: Some(RETENTION_MS), ..Retention::default() };
                 let new = NewTopic { name: TOPIC.to_owned(), partitions: PARTITIONS, replicas: None, retention };
                 let created = self.topics.create_with(new).await.map_err(|error| code_of(&error))?;
                 self.wait_until_open(&created).await;
@@ -180,7 +183,7 @@ mod tests {
 
     /// Stored in a topic: later versions must read this format.
     #[test]
-    fn parts_come_back() {
+    fn staged_parts_round_trip() {
         let mut batch = BatchBuilder::default();
         batch.push(&Record::new("value")).unwrap();
         let offset = StagedContent::Offset { group: "g".to_owned(), offset: 300, text: "a text".to_owned() };
@@ -188,7 +191,7 @@ mod tests {
             let staged = Staged { topic: "orders".to_owned(), partition: 7, content };
             let record = staged.clone().into_record(255, 3);
             assert_eq!(record.header("producer").unwrap(), "ff/3");
-            assert_eq!(Staged::of(&record), Some(staged));
+            assert_eq!(Staged::from_record(&record), Some(staged));
         }
     }
 }
