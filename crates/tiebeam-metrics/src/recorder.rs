@@ -81,15 +81,15 @@ impl Recorder {
         self.table.write().unwrap_or_else(PoisonError::into_inner).add(key, new())
     }
 
-    /// Counts a metric that can't be recorded, logs the first one, and returns the placeholder `nothing`.
-    fn refuse<T>(&self, key: &Key, nothing: T) -> T {
+    /// Counts a metric that can't be recorded, logs the first one, and returns the placeholder `noop`.
+    fn refuse<T>(&self, key: &Key, noop: T) -> T {
         if self.refused.fetch_add(1, Ordering::Relaxed) == 0 {
             tracing::warn!(
                 name = key.name(),
                 "refused a metric: its name has another type, or there are already {SERIES_MAX} series"
             );
         }
-        nothing
+        noop
     }
 
     fn describe(&self, name: &KeyName, help: SharedString) {
@@ -178,7 +178,8 @@ fn sanitize_name(name: &str) -> String {
     }
 }
 
-/// Works as [`sanitize_name`], but for labels. Labels with a reserved name get the prefix `exported_`, as in Prometheus.
+/// Works as [`sanitize_name`], but for labels. Labels with a reserved name get the prefix `exported_`, as in
+/// Prometheus.
 fn sanitize_label(name: &str) -> String {
     let sanitized = sanitize_name(name);
     match sanitized == "le" || sanitized.starts_with("__") {

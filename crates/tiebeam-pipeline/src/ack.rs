@@ -2,7 +2,7 @@ use std::fmt;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 
-/// Tells a producer when the events that it emitted, and all events that were made from them, have been handled.
+/// Notifies a producer when the events that it emitted, and all events that were made from them, have been handled.
 ///
 /// A producer attaches it with [`Output::acknowledge_to`](crate::Output::acknowledge_to), for example to commit the
 /// offset up to which a topic was read. Events that a stage keeps in its own state count as handled.
@@ -33,7 +33,7 @@ impl Ack {
         Self { shared: Arc::new(Shared { is_lost: AtomicBool::new(false), notify }), is_done: false }
     }
 
-    /// Says that the events of this part are handled. Without this call they count as lost.
+    /// Marks the events of this part as handled. Without this call they count as lost.
     pub(crate) fn done(mut self) {
         self.is_done = true;
     }
@@ -74,29 +74,29 @@ mod tests {
     use super::*;
 
     fn recorded() -> (Ack, Arc<Mutex<Vec<bool>>>) {
-        let heard = Arc::new(Mutex::new(Vec::new()));
+        let notifications = Arc::new(Mutex::new(Vec::new()));
         let ack = Ack::new({
-            let heard = Arc::clone(&heard);
-            move |all_handled| heard.lock().unwrap().push(all_handled)
+            let notifications = Arc::clone(&notifications);
+            move |all_handled| notifications.lock().unwrap().push(all_handled)
         });
-        (ack, heard)
+        (ack, notifications)
     }
 
     #[test]
-    fn producer_hears_once_when_the_last_part_is_handled() {
-        let (first, heard) = recorded();
+    fn producer_is_notified_once_when_the_last_part_is_handled() {
+        let (first, notifications) = recorded();
         let second = first.clone();
         first.done();
-        assert!(heard.lock().unwrap().is_empty());
+        assert!(notifications.lock().unwrap().is_empty());
         second.done();
-        assert_eq!(*heard.lock().unwrap(), [true]);
+        assert_eq!(*notifications.lock().unwrap(), [true]);
     }
 
     #[test]
     fn one_lost_part_makes_the_whole_count_as_lost() {
-        let (first, heard) = recorded();
+        let (first, notifications) = recorded();
         drop(first.clone());
         first.done();
-        assert_eq!(*heard.lock().unwrap(), [false]);
+        assert_eq!(*notifications.lock().unwrap(), [false]);
     }
 }

@@ -44,7 +44,7 @@ impl<T> DeliveryQueue<T> {
         self.worker.wake();
     }
 
-    /// Puts events back that the worker couldn't handle to their end. They are the next ones.
+    /// Puts events back that the worker couldn't finish. They are the next ones.
     pub(crate) fn put_back(&self, delivery: Delivery<T>) {
         let mut deliveries = lock(&self.deliveries);
         deliveries.push_front(delivery);

@@ -17,7 +17,7 @@ use crate::worker::{
 };
 use crate::{BatchConsumer, Batching, Consumer, Processor, Producer};
 
-/// Describes a stage: its code, how many workers run it, what it subscribes to, and who gets its events.
+/// Describes a stage: its code, how many workers run it, what it subscribes to, and which subscribers get its events.
 ///
 /// `I` is the type of the events that it takes, `O` of those that it emits.
 pub struct Stage<I, O> {
@@ -65,7 +65,7 @@ impl<O: Send + Sync + 'static> Stage<Infallible, O> {
     /// [`produce`](Producer::produce) may exceed it, and the next one waits accordingly longer.
     ///
     /// # Panics
-    /// If one of both is 0.
+    /// If either argument is 0.
     #[must_use]
     pub fn rate(mut self, events: u64, period: Duration) -> Self {
         self.rate = Some(Rate::new(events, period));
@@ -95,7 +95,7 @@ impl<I: Send + Sync + 'static, O: Send + Sync + 'static> Stage<I, O> {
     }
 
     /// Calls `prepare` once for each worker. The result creates the state at each start of this worker, and can hold
-    /// what outlives a crash.
+    /// data that survives a crash.
     pub(crate) fn per_worker<P: Processor<Input = I, Event = O>, F: Fn() -> P + Send + Sync + 'static>(
         name: String,
         kind: StageKind,
@@ -172,8 +172,8 @@ impl<I: Send + Sync + 'static, O: Send + Sync + 'static> Stage<I, O> {
         self
     }
 
-    /// Calls `notify` with each event that has failed for good, and the last error. The pipeline goes on with the next
-    /// event.
+    /// Calls `notify` with each event that has failed permanently, and the last error. The pipeline continues with the
+    /// next event.
     #[must_use]
     pub fn on_failed(mut self, notify: impl Fn(&I, &str) + Send + Sync + 'static) -> Self {
         self.failure_policy.on_failed = Some(Arc::new(notify));

@@ -1,8 +1,9 @@
 //! Lets subscribers take items from the iterator of a source directly, without waiting for the source's worker.
 //!
-//! A turn of a worker costs as much as a dozen items of most iterators. While an iterator is that quick, a subscriber that asks for
-//! items takes them itself. Otherwise the iterator's worker sends them, perhaps from another core. A lock ensures that only one of them runs the
-//! iterator, so that no demand is met twice. A panic of the iterator always ends its own worker.
+//! A turn of a worker costs as much as a dozen items of most iterators. While an iterator is that quick, a subscriber
+//! that asks for items takes them itself. Otherwise the iterator's worker sends them, perhaps from another core. A lock
+//! ensures that only one of them runs the iterator, so that no demand is met twice. A panic of the iterator always ends
+//! its own worker.
 
 use std::any::Any;
 use std::panic::{AssertUnwindSafe, catch_unwind};
@@ -14,10 +15,10 @@ use tiebeam_world::lock;
 use crate::stats::{Counters, TurnDuration};
 use crate::worker::Draining;
 
-/// Adds up to so many items of an iterator to a vector.
+/// Appends up to the given number of items of an iterator to a vector.
 pub(crate) type TakeItems<T> = Arc<dyn Fn(usize, &mut Vec<T>) + Send + Sync>;
 
-/// How often the duration is measured: once in so many requests.
+/// The duration is measured for one in this many requests.
 const REQUESTS_PER_MEASUREMENT: u32 = 32;
 
 pub(crate) struct DirectSource<T> {
@@ -56,7 +57,7 @@ impl<T> DirectSource<T> {
         }
     }
 
-    /// Says how long the turns of the source's worker take.
+    /// Records how long the turns of the source's worker take.
     pub(crate) fn set_turn_duration(&self, duration: TurnDuration) {
         self.is_quick.store(duration == TurnDuration::Brief, Ordering::Relaxed);
     }
@@ -68,7 +69,8 @@ impl<T> DirectSource<T> {
 
     /// Locks the iterator. Returns `None` if it is locked; the holder checks for more demand after it has unlocked it.
     pub(crate) fn try_lock(&self) -> Option<SourceLock<'_>> {
-        // Locking and unlocking both swap the value, so that the holder sees the demand of a caller whose attempt failed.
+        // Locking and unlocking both swap the value, so that the holder sees the demand of a caller whose attempt
+        // failed.
         (!self.is_locked.swap(true, Ordering::AcqRel)).then(|| SourceLock(&self.is_locked))
     }
 

@@ -21,7 +21,7 @@ pub(crate) type SubscriptionId = u64;
 /// Returns whether a subscriber wants an event.
 pub(crate) type Selector<T> = Arc<dyn Fn(&T) -> bool + Send + Sync>;
 
-/// What a dispatcher knows of a subscriber.
+/// A dispatcher's description of a subscriber.
 pub(crate) struct Subscriber<T> {
     pub(crate) id: SubscriptionId,
     /// The number of the worker within its stage, from 0 on.
@@ -32,7 +32,7 @@ pub(crate) struct Subscriber<T> {
 }
 
 /// Calls a function of the user about an event. It may run while a worker unwinds, so its panic must end here.
-fn ask_user<R: Default>(function: impl FnOnce() -> R) -> R {
+fn call_user_fn<R: Default>(function: impl FnOnce() -> R) -> R {
     catch_unwind(AssertUnwindSafe(function)).unwrap_or_else(|_| {
         tracing::error!("key function or selector of a pipeline panicked");
         R::default()
@@ -52,7 +52,8 @@ pub(crate) trait Dispatch<T>: Send {
     /// Takes events that the producer emitted.
     fn push(&mut self, batch: Batch<T>);
 
-    /// As [`push`](Self::push), but returns the events at once with their subscriber if nothing else waits and one subscriber wants them all.
+    /// As [`push`](Self::push), but returns the events at once with their subscriber if nothing else waits and one
+    /// subscriber wants them all.
     fn pass(&mut self, batch: Batch<T>) -> Option<(SubscriptionId, Batch<T>)> {
         self.push(batch);
         None

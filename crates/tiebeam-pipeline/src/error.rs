@@ -54,7 +54,10 @@ pub enum PipelineError {
 
 /// A pipeline ended before all events were handled.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
-#[error("pipeline {pipeline:?} ended before all events were handled: {reason}; unfinished stages: {}", .unfinished.join(", "))]
+#[error(
+    "pipeline {pipeline:?} ended before all events were handled: {reason}; unfinished stages: {}",
+    .unfinished.join(", ")
+)]
 #[non_exhaustive]
 pub struct PipelineEnded {
     /// The name of the pipeline.

@@ -46,9 +46,9 @@ pub use window::{OpenWindows, Window, WindowResult, Windows};
 /// # }
 /// ```
 ///
-/// Events are cloned where a stage begins, because the original waits in the queue until it is handled. What a stage
-/// keeps in its state, such as counts, survives a crash of its worker. If a function panics, its event is tried again,
-/// as in every [`Processor`](crate::Processor).
+/// Events are cloned where a stage begins, because the original waits in the queue until it is handled. The state of a
+/// stage, such as counts, survives a crash of its worker. If a function panics, its event is tried again, as in every
+/// [`Processor`](crate::Processor).
 pub struct Flow<C: Transform> {
     builder: FlowBuilder<C::Input>,
     chain: C,
@@ -113,7 +113,7 @@ impl<C: Transform> Flow<C> {
         self.then(|chain| FlatMap::new(chain, f))
     }
 
-    /// Runs the functions of this stage on so many workers. With more than one, events change their order.
+    /// Runs the functions of this stage on `workers` workers. With more than one, events change their order.
     ///
     /// Call it before the stage ends. Has no effect after [`partition_by`](Self::partition_by), which sets the number
     /// itself.
@@ -130,7 +130,7 @@ impl<C: Transform> Flow<C> {
     }
 }
 
-/// What ends a stage.
+/// Methods that end a stage.
 impl<C: Transform<Input: Clone>> Flow<C> {
     fn end_stage(self, dispatcher: Dispatcher<C::Event>) -> FlowBuilder<C::Event> {
         let chain = Arc::new(self.chain);
@@ -181,9 +181,9 @@ impl<C: Transform<Input: Clone>> Flow<C> {
         Ok(events)
     }
 
-    /// Makes one value of all events of each worker. Emits the values when there are no more events.
+    /// Reduces the events of each worker to one value. Emits the values when there are no more events.
     ///
-    /// Each worker begins with the result of `init`; `f` adds an event to it. For one value in all, run it on one
+    /// Each worker begins with the result of `init`; `f` adds an event to it. For a single value overall, run it on one
     /// worker.
     #[must_use]
     pub fn reduce<S: Clone + Send + Sync + 'static>(
@@ -196,9 +196,9 @@ impl<C: Transform<Input: Clone>> Flow<C> {
     }
 }
 
-/// What brings events with the same key together.
+/// Methods that group events by key.
 impl<C: Transform<Input: Clone, Event: Clone>> Flow<C> {
-    /// Spreads the events over so many workers. All events with the same key go to the same one, in their order.
+    /// Spreads the events over `workers` workers. All events with the same key go to the same one, in their order.
     #[must_use]
     pub fn partition_by<K: Hash>(
         self,
@@ -216,11 +216,11 @@ impl<C: Transform<Input: Clone, Event: Clone>> Flow<C> {
         key: impl Fn(&C::Event) -> K + Send + Sync + 'static,
     ) -> Flow<Identity<C::Event>> {
         let key = Arc::new(key);
-        let partitioned = self.partition_by(workers, by(&key));
+        let partitioned = self.partition_by(workers, shared_key_fn(&key));
         partitioned.fold("unique", move || Unique::new(Arc::clone(&key)))
     }
 
-    /// Makes one value of all events with the same key. Emits keys and values when there are no more events.
+    /// Reduces all events with the same key to one value. Emits keys and values when there are no more events.
     #[must_use]
     pub fn reduce_by_key<K, S>(
         self,
@@ -234,7 +234,7 @@ impl<C: Transform<Input: Clone, Event: Clone>> Flow<C> {
         S: Clone + Send + Sync + 'static,
     {
         let (key, init, f) = (Arc::new(key), Arc::new(init), Arc::new(f));
-        let partitioned = self.partition_by(workers, by(&key));
+        let partitioned = self.partition_by(workers, shared_key_fn(&key));
         partitioned.fold("reduce", move || FoldByKey::new(Arc::clone(&key), Arc::clone(&init), Arc::clone(&f)))
     }
 
@@ -248,7 +248,7 @@ impl<C: Transform<Input: Clone, Event: Clone>> Flow<C> {
         self.reduce_by_key(workers, key, || 0, |count, _| *count += 1)
     }
 
-    /// Makes one value of all events with the same key that belong to the same window of time. Emits a window once it
+    /// Reduces all events with the same key and the same time window to one value. Emits a window once it
     /// is complete, in order of time.
     ///
     /// `time` returns the time of an event in milliseconds. [`Window`] says how windows are formed, and how late events
@@ -270,7 +270,7 @@ impl<C: Transform<Input: Clone, Event: Clone>> Flow<C> {
         S: Clone + Send + Sync + 'static,
     {
         let (time, key, init, f) = (Arc::new(time), Arc::new(key), Arc::new(init), Arc::new(f));
-        let partitioned = self.partition_by(workers, by(&key));
+        let partitioned = self.partition_by(workers, shared_key_fn(&key));
         partitioned.fold("window", move || {
             let (time, key, init, f) = (Arc::clone(&time), Arc::clone(&key), Arc::clone(&init), Arc::clone(&f));
             Windows::new(
@@ -317,7 +317,9 @@ impl<C: Transform<Input: Clone, Event: Clone>> Flow<C> {
 }
 
 /// Returns a function that calls the shared one.
-fn by<T, K>(key: &Arc<impl Fn(&T) -> K + Send + Sync + 'static>) -> impl Fn(&T) -> K + Send + Sync + 'static {
+fn shared_key_fn<T, K>(
+    key: &Arc<impl Fn(&T) -> K + Send + Sync + 'static>,
+) -> impl Fn(&T) -> K + Send + Sync + 'static {
     let key = Arc::clone(key);
     move |event| key(event)
 }

@@ -23,7 +23,7 @@ pub(crate) struct Inlet<T> {
 
 struct State<T> {
     links: Vec<Link<T>>,
-    /// The worker goes on without any subscription.
+    /// The worker keeps running without any subscription.
     stays_open: bool,
 }
 
@@ -38,7 +38,7 @@ struct Link<T> {
     handled: usize,
 }
 
-/// What a worker finds when it looks for work.
+/// The result of [`Inlet::next`].
 pub(crate) enum Next<T> {
     Delivery(Delivery<T>),
     /// Nothing can be handled now. The worker is woken when that changes.
@@ -68,7 +68,7 @@ impl<T: Send + Sync + 'static> Inlet<T> {
         let mut state = lock(&self.state);
         state.links.push(Link { id, worker, outlet: Arc::clone(outlet), demand, handled: 0 });
         state.stays_open |= subscription.upstream_end == UpstreamEnd::Continue;
-        self.note_end(&state);
+        self.update_has_ended(&state);
         drop(state);
         let subscriber = Subscriber { id, worker, workers, selector: subscription.selector.clone() };
         outlet.subscribe(subscriber, self, demand.events_per_request());
@@ -92,11 +92,11 @@ impl<T: Send + Sync + 'static> Inlet<T> {
         &self.queue
     }
 
-    /// Says that a subscription has ended after its last event.
+    /// Records that a subscription has ended after its last event.
     pub(crate) fn close(&self, id: SubscriptionId) {
         let mut state = lock(&self.state);
         state.links.retain(|link| link.id != id);
-        self.note_end(&state);
+        self.update_has_ended(&state);
         drop(state);
         self.worker.wake();
     }
@@ -106,7 +106,7 @@ impl<T: Send + Sync + 'static> Inlet<T> {
         let mut state = lock(&self.state);
         let links = std::mem::take(&mut state.links);
         state.stays_open = false;
-        self.note_end(&state);
+        self.update_has_ended(&state);
         drop(state);
         let mut unhandled: Vec<(SubscriptionId, Batch<T>)> =
             self.queue.take_all().into_iter().map(Delivery::into_rest).collect();
@@ -119,7 +119,7 @@ impl<T: Send + Sync + 'static> Inlet<T> {
         self.worker.wake();
     }
 
-    fn note_end(&self, state: &State<T>) {
+    fn update_has_ended(&self, state: &State<T>) {
         self.has_ended.store(state.links.is_empty() && !state.stays_open, Ordering::Release);
     }
 
@@ -134,11 +134,11 @@ impl<T: Send + Sync + 'static> Inlet<T> {
         if can_emit && let Some(delivery) = self.queue.pop() {
             return Next::Delivery(delivery);
         }
-        // Whatever comes after this look wakes the worker again.
+        // Any change after this check wakes the worker again.
         if has_ended && self.queue.is_empty() { Next::Finished } else { Next::Nothing }
     }
 
-    /// Says that `events` of a subscription are handled, and asks for more once they are enough.
+    /// Records that `events` of a subscription are handled, and asks for more once they are enough.
     pub(crate) fn handled(&self, id: SubscriptionId, events: usize) {
         let mut state = lock(&self.state);
         let Some(link) = state.links.iter_mut().find(|link| link.id == id) else { return };

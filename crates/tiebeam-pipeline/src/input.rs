@@ -46,11 +46,11 @@ struct Buffer<T> {
     events: VecDeque<T>,
     senders: usize,
     is_closed: bool,
-    /// Events were written elsewhere and aren't read back. Until they are, all others have to follow them there.
+    /// Some spilled events aren't read back yet. Until they are, new events are spilled too, to keep the order.
     is_spilled: bool,
 }
 
-/// Emits what comes through an [`Input`].
+/// Emits the events that are sent through an [`Input`].
 struct Receive<T>(Arc<Shared<T>>);
 
 /// Refuses further events once the pipeline is gone.
@@ -68,7 +68,8 @@ pub fn input<T: Send + Sync + 'static>(
     create(name.into(), limit, overflow, None)
 }
 
-/// Creates a stage as [`input`] does. When the buffer is full, events go to `spill`, and return from there in their order.
+/// Creates a stage as [`input`] does. When the buffer is full, events go to `spill`, and return from there in their
+/// order.
 ///
 /// So memory stays bounded, and senders don't wait for a slow pipeline. If `spill` fails, they wait as with
 /// [`Overflow::Block`].
@@ -89,7 +90,7 @@ fn create<T: Send + Sync + 'static>(
     overflow: Overflow,
     spilling: Option<Spilling<T>>,
 ) -> (Input<T>, Stage<std::convert::Infallible, T>) {
-    assert!(limit > 0, "a buffer for 0 events lets nothing pass");
+    assert!(limit > 0, "the buffer limit must be at least 1");
     let shared = Arc::new(Shared {
         buffer: Mutex::new(Buffer { events: VecDeque::new(), senders: 1, is_closed: false, is_spilled: false }),
         limit,
@@ -137,7 +138,7 @@ enum Refused<T> {
 }
 
 impl<T: Send + Sync + 'static> Shared<T> {
-    /// Writes an event elsewhere. Returns `false` if it has to wait for room in the buffer.
+    /// Writes an event to the spill. Returns `false` if it has to wait for room in the buffer.
     async fn spill(&self, spilling: &Spilling<T>, event: &T) -> bool {
         let writer = spilling.writer().await;
         {
@@ -149,12 +150,12 @@ impl<T: Send + Sync + 'static> Shared<T> {
         }
         let is_written = writer.write(event).await;
         drop(writer);
-        // The receiver has to find out that there is something, or that others may go on.
+        // Wakes the receiver in both cases: it reads the event, or lets senders use the buffer again.
         self.has_events.notify_one();
         is_written
     }
 
-    /// Returns events that were written elsewhere, in their order. If there are none left, the buffer is used again.
+    /// Returns spilled events, in their order. If there are none left, the buffer is used again.
     async fn unspill(&self, spilling: &Spilling<T>, max: usize) -> Result<Vec<T>, BoxError> {
         let events = spilling.read(max).await?;
         if !events.is_empty() {
@@ -240,7 +241,7 @@ impl<T: Send + Sync + 'static> Producer for Receive<T> {
     async fn drain(&mut self, output: &mut Output<T>) -> Result<(), BoxError> {
         output.extend(self.0.close());
         if self.0.spilling.is_some() {
-            // They may be too many for the memory.
+            // The spilled events may not fit into memory at once.
             output.keep_producing();
         }
         Ok(())

@@ -6,10 +6,11 @@
 //!   memory stays bounded. [`Subscription`] sets how much each worker asks for.
 //! - **A crash loses nothing.** Events wait outside of the actors. If a worker crashes, its supervisor restarts it, and
 //!   it gets the event again that it was handling. What it had emitted for this event is discarded.
-//! - A [`Dispatcher`] selects who gets an event: any subscriber, all of them, or the one that is responsible for a key.
+//! - A [`Dispatcher`] selects which subscribers get an event: any subscriber, all of them, or the one that is
+//!   responsible for a key.
 //!
-//! Events are in memory: they are lost with their process. A producer that reads from a durable source learns through an
-//! [`Ack`] which events are handled to their end, and can emit the others again.
+//! Events are in memory: they are lost with their process. A producer that reads from a durable source learns through
+//! an [`Ack`] which events are fully handled, and can emit the others again.
 //!
 //! Further reading: the documentation of `GenStage`, `Flow` and `Broadway`.
 

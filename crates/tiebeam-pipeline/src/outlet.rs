@@ -11,7 +11,7 @@ use crate::dispatcher::{Dispatch, Subscriber, SubscriptionId};
 use crate::inlet::Inlet;
 use crate::wake::Wake;
 
-/// The events that one worker has emitted, and who subscribes to them. Outlives the worker, so that a crash loses
+/// The events that one worker has emitted, and their subscribers. Outlives the worker, so that a crash loses
 /// nothing.
 pub(crate) struct Outlet<T> {
     state: Mutex<State<T>>,
@@ -27,7 +27,8 @@ struct State<T> {
     subscribers: Vec<Target<T>>,
     /// The worker will emit no more events.
     is_finished: bool,
-    /// Memory of events that a subscriber has handled, for the next ones. Saves small batches a large part of their cost.
+    /// Memory of events that a subscriber has handled, for the next ones. Saves small batches a large part of their
+    /// cost.
     spare: Vec<T>,
 }
 
@@ -63,7 +64,8 @@ impl<T: Send + Sync + 'static> Outlet<T> {
         lock(&self.state).dispatcher.waiting()
     }
 
-    /// Passes on events that the worker emitted, as far as there is demand. The rest waits. Returns an empty vector for the next events.
+    /// Passes on events that the worker emitted, as far as there is demand. The rest waits. Returns an empty vector for
+    /// the next events.
     pub(crate) fn push(&self, batch: Batch<T>) -> Vec<T> {
         let mut state = lock(&self.state);
         let spare = std::mem::take(&mut state.spare);
@@ -78,7 +80,7 @@ impl<T: Send + Sync + 'static> Outlet<T> {
         spare
     }
 
-    /// Says that the worker will emit no more events. Subscribers learn it after the last event.
+    /// Records that the worker will emit no more events. Subscribers learn it after the last event.
     pub(crate) fn finish(&self) {
         let mut state = lock(&self.state);
         state.is_finished = true;

@@ -20,7 +20,7 @@ impl<T> Output<T> {
         Self { events: spare, ack: None, keeps_producing: false }
     }
 
-    /// Goes on with `spare` after the events were taken.
+    /// Continues with `spare` after the events were taken.
     pub(crate) fn reuse(&mut self, spare: Vec<T>) {
         self.events = spare;
     }
@@ -55,8 +55,8 @@ impl<T> Output<T> {
         self.ack = Some(ack);
     }
 
-    /// Says in [`Producer::drain`](crate::Producer::drain) that more events will follow than should be emitted at once.
-    /// [`produce`](crate::Producer::produce) is then called as before, until it emits nothing.
+    /// Signals in [`Producer::drain`](crate::Producer::drain) that more events will follow than should be emitted at
+    /// once. [`produce`](crate::Producer::produce) is then called as before, until it emits nothing.
     pub const fn keep_producing(&mut self) {
         self.keeps_producing = true;
     }

@@ -20,7 +20,7 @@ impl Rate {
         Self { limiter, burst }
     }
 
-    /// Waits until so many events are allowed.
+    /// Waits until the rate allows `events` events.
     pub(crate) async fn take(&self, events: usize) {
         let mut left = events as u64;
         while left > 0 {

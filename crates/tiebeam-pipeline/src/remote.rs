@@ -16,16 +16,16 @@
 //! async fn send(system: &System) -> Result<(), BoxError> {
 //!     let mut pipeline = Pipeline::new("count");
 //!     let numbers = pipeline.add(source::iter("numbers", 0..100_u64));
-//!     let there = remote::send_to(system, NodeId(2), "numbers");
-//!     pipeline.add(there.subscribe(&numbers, Subscription::default()));
+//!     let forward = remote::send_to(system, NodeId(2), "numbers");
+//!     pipeline.add(forward.subscribe(&numbers, Subscription::default()));
 //!     pipeline.start(system).await?.wait().await?;
 //!     Ok(())
 //! }
 //! ```
 //!
-//! Events count as handled at the sender once the receiving pipeline has handled them to their end. While the other node
-//! can't be reached, they wait. If a connection is lost before the answer, they are sent again, so each event arrives at
-//! least once.
+//! Events count as handled at the sender once the receiving pipeline has fully handled them. While the other node
+//! can't be reached, they wait. If a connection is lost before the answer, they are sent again, so each event arrives
+//! at least once.
 
 use std::convert::Infallible;
 use std::sync::{Arc, Mutex};
@@ -53,7 +53,7 @@ const HANDLE_TIMEOUT: Duration = Duration::from_mins(10);
 /// How long a sender waits before it tries to reach the other node again.
 const RETRY_PAUSE: Duration = Duration::from_millis(200);
 
-/// What can be sent between nodes. Implemented for all types that have the traits.
+/// An event that can be sent between nodes. Implemented for all types that have the traits.
 pub trait Event: Serialize + DeserializeOwned + Send + Sync + 'static {}
 
 impl<T: Serialize + DeserializeOwned + Send + Sync + 'static> Event for T {}
@@ -65,10 +65,10 @@ impl<T: Serialize + DeserializeOwned + Send + Sync + 'static> Event for T {}
 pub async fn receive<T: Event>(system: &System, name: &str) -> Result<Stage<Infallible, T>, ExitReason> {
     let (sender, receiver) = mpsc::channel(BATCHES_MAX);
     let actor = system.starter().named(process_name(name)).spawn::<Receiver<T>>(sender).await?;
-    let entrance = Arc::new(Entrance { system: system.clone(), actor, receiver: Mutex::new(Some(receiver)) });
+    let endpoint = Arc::new(Endpoint { system: system.clone(), actor, receiver: Mutex::new(Some(receiver)) });
     Ok(Stage::producer(name, move || {
-        let receiver = lock(&entrance.receiver).take();
-        Emit { receiver, entrance: Arc::clone(&entrance) }
+        let receiver = lock(&endpoint.receiver).take();
+        Emit { receiver, endpoint: Arc::clone(&endpoint) }
     }))
 }
 
@@ -76,9 +76,9 @@ pub async fn receive<T: Event>(system: &System, name: &str) -> Result<Stage<Infa
 ///
 /// Each worker sends one batch after the other, and waits until it is handled.
 pub fn send_to<T: Event + Clone>(system: &System, node: NodeId, name: &str) -> Stage<T, Infallible> {
-    let there = system.named::<Receiver<T>>(node, process_name(name));
+    let target = system.named::<Receiver<T>>(node, process_name(name));
     let stage = format!("{name}@{node}");
-    Stage::batch_consumer(stage, Batching::new(EVENTS_MAX, WAIT_MAX), move || Forward { there: there.clone() })
+    Stage::batch_consumer(stage, Batching::new(EVENTS_MAX, WAIT_MAX), move || Forward { target: target.clone() })
 }
 
 fn process_name(name: &str) -> String {
@@ -117,19 +117,19 @@ impl<T: Event> Deferred<Deliver<T>> for Receiver<T> {
 }
 
 /// The receiving actor, and the events that it has taken. Ends with the pipeline.
-struct Entrance<T: Event> {
+struct Endpoint<T: Event> {
     system: System,
     actor: Addr<Receiver<T>>,
     receiver: Mutex<Option<mpsc::Receiver<Received<T>>>>,
 }
 
-impl<T: Event> Entrance<T> {
+impl<T: Event> Endpoint<T> {
     fn close(&self) {
         self.system.exit(self.actor.pid(), ExitReason::Shutdown);
     }
 }
 
-impl<T: Event> Drop for Entrance<T> {
+impl<T: Event> Drop for Endpoint<T> {
     fn drop(&mut self) {
         self.close();
     }
@@ -137,7 +137,7 @@ impl<T: Event> Drop for Entrance<T> {
 
 struct Emit<T: Event> {
     receiver: Option<mpsc::Receiver<Received<T>>>,
-    entrance: Arc<Entrance<T>>,
+    endpoint: Arc<Endpoint<T>>,
 }
 
 fn emit<T>((events, reply_to): Received<T>, output: &mut Output<T>) {
@@ -162,20 +162,20 @@ impl<T: Event> Producer for Emit<T> {
     }
 
     async fn drain(&mut self, _: &mut Output<T>) -> Result<(), BoxError> {
-        // What waits here wasn't answered, so the sender still has it.
-        self.entrance.close();
+        // The batches that wait here weren't acknowledged, so the sender still has them.
+        self.endpoint.close();
         Ok(())
     }
 }
 
 impl<T: Event> Drop for Emit<T> {
     fn drop(&mut self) {
-        *lock(&self.entrance.receiver) = self.receiver.take();
+        *lock(&self.endpoint.receiver) = self.receiver.take();
     }
 }
 
 struct Forward<T: Event> {
-    there: NamedAddr<Receiver<T>>,
+    target: NamedAddr<Receiver<T>>,
 }
 
 impl<T: Event + Clone> BatchConsumer for Forward<T> {
@@ -183,11 +183,11 @@ impl<T: Event + Clone> BatchConsumer for Forward<T> {
 
     async fn handle(&mut self, events: &[T]) -> Result<(), BoxError> {
         loop {
-            match self.there.call(Deliver(events.to_vec())).timeout(HANDLE_TIMEOUT).await {
+            match self.target.call(Deliver(events.to_vec())).timeout(HANDLE_TIMEOUT).await {
                 Ok(()) => return Ok(()),
                 Err(error @ CallError::Incompatible) => return Err(error.into()),
                 Err(error) => {
-                    tracing::debug!(%error, to = ?self.there, "events aren't handled on the other node, trying again");
+                    tracing::debug!(%error, to = ?self.target, "events aren't handled on the other node, trying again");
                     tiebeam_world::sleep(RETRY_PAUSE).await;
                 }
             }

@@ -9,7 +9,7 @@ use crate::error::{PipelineEnded, PipelineError};
 use crate::pipeline::Parts;
 use crate::stats::{Queues, StageInfo};
 
-/// A pipeline that was started. It runs on if this handle is dropped; clones refer to the same pipeline.
+/// A pipeline that was started. It keeps running if this handle is dropped; clones refer to the same pipeline.
 #[derive(Clone, Debug)]
 pub struct RunningPipeline(Arc<Shared>);
 
@@ -58,7 +58,7 @@ impl RunningPipeline {
         self.0.system.is_alive(self.0.supervisor.pid())
     }
 
-    /// Returns what each stage has done and what waits for it, in the order in which the stages were added.
+    /// Returns the counters and queue lengths of each stage, in the order in which the stages were added.
     #[must_use]
     pub fn stages(&self) -> Vec<StageInfo> {
         lock(&self.0.parts).stages.iter().map(crate::stats::StageEntry::info).collect()

@@ -1,4 +1,4 @@
-//! Producers for what programs already have: iterators and streams.
+//! Producers for iterators and streams.
 
 use std::convert::Infallible;
 use std::pin::Pin;
@@ -9,7 +9,7 @@ use tiebeam_world::lock;
 
 use crate::{BoxError, Output, Producer, Stage};
 
-/// Creates a stage that emits the items of an iterator. If its worker is restarted, it goes on with the next item.
+/// Creates a stage that emits the items of an iterator. If its worker is restarted, it continues with the next item.
 pub fn iter<I>(name: impl Into<String>, items: I) -> Stage<Infallible, I::Item>
 where
     I: IntoIterator<IntoIter: Send + 'static, Item: Send + Sync + 'static>,
@@ -21,7 +21,7 @@ where
     stage
 }
 
-/// Creates a stage that emits the items of a stream. If its worker is restarted, it goes on with the next item.
+/// Creates a stage that emits the items of a stream. If its worker is restarted, it continues with the next item.
 pub fn stream<S>(name: impl Into<String>, items: S) -> Stage<Infallible, S::Item>
 where
     S: Stream<Item: Send + Sync + 'static> + Send + 'static,
@@ -61,7 +61,7 @@ impl<T: Send + Sync + 'static> Producer for FromStream<T> {
             if output.len() >= demand {
                 return Ok(());
             }
-            // Emit what is there, and don't wait for more.
+            // Emits the items that are ready, without waiting for more.
             let Some(ready) = items.next().now_or_never() else { return Ok(()) };
             next = ready;
         }

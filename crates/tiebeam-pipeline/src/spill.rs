@@ -15,8 +15,8 @@ pub trait Spill<T>: Send + Sync + 'static {
     /// After an error the sender waits until the events before it are handled.
     fn write<'a>(&'a self, event: &'a T) -> BoxFuture<'a, Result<(), BoxError>>;
 
-    /// Returns about `max` of the next events, in their order, and never returns them again. Returns none if all that were
-    /// written were returned. Must be cancel safe.
+    /// Returns about `max` of the next events, in their order, and never returns them again. Returns none if all that
+    /// were written were returned. Must be cancel safe.
     ///
     /// # Errors
     /// After an error the stage is restarted, and calls this again.
@@ -29,7 +29,7 @@ pub(crate) struct Spilling<T> {
     writing: Mutex<()>,
 }
 
-/// The right to write.
+/// Exclusive write access to the spill.
 pub(crate) struct Writer<'a, T> {
     spill: &'a dyn Spill<T>,
     _writing: MutexGuard<'a, ()>,
@@ -55,7 +55,7 @@ impl<T: 'static> Writer<'_, T> {
     pub(crate) async fn write(&self, event: &T) -> bool {
         let written = self.spill.write(event).await;
         if let Err(error) = &written {
-            tracing::warn!(error = &**error, "events of a pipeline can't be written to where they were to wait");
+            tracing::warn!(error = &**error, "events of a pipeline can't be spilled");
         }
         written.is_ok()
     }

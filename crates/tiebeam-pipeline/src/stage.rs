@@ -1,4 +1,4 @@
-//! What users implement: producers, processors and consumers.
+//! The traits that users implement: producers, processors and consumers.
 
 use std::convert::Infallible;
 use std::error::Error;
@@ -29,7 +29,7 @@ pub type BoxError = Box<dyn Error + Send + Sync>;
 /// }
 /// ```
 pub trait Producer: Send + 'static {
-    /// What it emits.
+    /// The type of the events that it emits.
     type Event: Send + Sync + 'static;
 
     /// Emits up to `demand` events, which is at least 1. If it emits more, the rest waits until somebody asks for it.
@@ -58,7 +58,7 @@ pub trait Producer: Send + 'static {
 
 /// Takes events and emits others.
 ///
-/// Each event is handled to its end or not at all: if the worker crashes while it handles an event, what it emitted for
+/// Each event is handled completely or not at all: if the worker crashes while it handles an event, what it emitted for
 /// this event is discarded, and the next worker gets the event again. After several attempts the event counts as
 /// [failed](crate::Stage::attempts_max).
 ///
@@ -78,9 +78,9 @@ pub trait Producer: Send + 'static {
 /// }
 /// ```
 pub trait Processor: Send + 'static {
-    /// What it takes.
+    /// The type of the events that it takes.
     type Input: Send + Sync + 'static;
-    /// What it emits.
+    /// The type of the events that it emits.
     type Event: Send + Sync + 'static;
 
     /// Handles one event.
@@ -121,7 +121,7 @@ pub trait Processor: Send + 'static {
 /// }
 /// ```
 pub trait Consumer: Send + 'static {
-    /// What it takes.
+    /// The type of the events that it takes.
     type Event: Send + Sync + 'static;
 
     /// Handles one event.
@@ -156,7 +156,7 @@ pub trait Consumer: Send + 'static {
 /// }
 /// ```
 pub trait BatchConsumer: Send + 'static {
-    /// What it takes.
+    /// The type of the events that it takes.
     type Event: Send + Sync + 'static;
 
     /// Handles a batch, which has at least one event.

@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use tiebeam_wire::Instant;
 
-/// What a worker has done since the pipeline started.
+/// The counters of a worker since the pipeline started.
 #[derive(Debug, Default)]
 pub(crate) struct Counters {
     pub(crate) handled: AtomicU64,
@@ -31,7 +31,8 @@ impl Counters {
         self.busy_ns.fetch_add(took_ns.saturating_mul(turns.into()), Ordering::Relaxed);
     }
 
-    /// Adds to a counter of the worker that calls this. Nobody else writes it, so this needs no atomic addition, which takes longer.
+    /// Adds to a counter of the worker that calls this. Nobody else writes it, so this needs no atomic addition, which
+    /// takes longer.
     pub(crate) fn add(counter: &AtomicU64, number: usize) {
         counter.store(counter.load(Ordering::Relaxed) + number as u64, Ordering::Relaxed);
     }
@@ -95,7 +96,7 @@ pub(crate) trait Queues: Send + Sync {
     fn drain(&self);
 }
 
-/// What a running pipeline knows of a stage.
+/// A stage of a running pipeline, with its counters and queues.
 pub(crate) struct StageEntry {
     pub(crate) name: String,
     pub(crate) kind: StageKind,
@@ -145,12 +146,13 @@ pub(crate) enum TurnDuration {
 }
 
 impl TurnDuration {
-    /// What it costs to wake another core. More without optimisation, so that tests take the same paths as released programs.
+    /// The cost of waking another core. Higher without optimisation, so that tests take the same paths as released
+    /// programs.
     const WAKE_NS: u128 = if cfg!(debug_assertions) { 50_000 } else { 1_000 };
-    /// What it costs to move an event to another core's cache.
+    /// The cost of moving an event to another core's cache.
     const MOVE_NS: u128 = 10;
 
-    /// Classifies a turn that moved so many events.
+    /// Classifies a turn that moved `moved` events.
     pub(crate) const fn of(took: Duration, moved: usize) -> Self {
         match took.as_nanos() {
             took_ns if took_ns < Self::WAKE_NS + Self::MOVE_NS * moved as u128 => Self::Brief,

@@ -13,7 +13,7 @@ pub struct Subscription<T> {
 /// How a worker asks for events.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Demand {
-    /// At most `max` events are on their way to the worker or wait there. It asks for more once `max - min` are handled.
+    /// At most `max` events are in flight to the worker or wait there. It asks for more once `max - min` are handled.
     Automatic { max: usize, min: usize },
     /// The program asks, see [`RunningPipeline::ask`](crate::RunningPipeline::ask).
     Manual,
@@ -60,7 +60,7 @@ impl<T> Subscription<T> {
     /// If `min` isn't below `max`.
     #[must_use]
     pub fn demand_between(min: usize, max: usize) -> Self {
-        assert!(min < max, "a demand between {min} and {max} lets nothing pass");
+        assert!(min < max, "the minimum demand {min} must be below the maximum {max}");
         Self { demand: Demand::Automatic { max, min }, selector: None, upstream_end: UpstreamEnd::End }
     }
 
@@ -79,7 +79,7 @@ impl<T> Subscription<T> {
         self
     }
 
-    /// Lets the stage go on when the other one has ended. It then waits for
+    /// Lets the stage continue when the other one has ended. It then waits for
     /// [new subscriptions](crate::RunningPipeline::add) until the pipeline is stopped.
     #[must_use]
     pub const fn temporary(mut self) -> Self {

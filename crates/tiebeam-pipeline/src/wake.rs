@@ -28,7 +28,7 @@ impl Wake {
         }
     }
 
-    /// Says that the worker looks for work now. What changes from here on makes it look again.
+    /// Records that the worker looks for work now. Any later change makes it look again.
     pub(crate) fn begin(&self) {
         // A swap and not a store: it sees all that was written before the notification that it clears.
         self.state.swap(RUNNING, Ordering::AcqRel);
@@ -44,14 +44,14 @@ impl Wake {
         self.state.compare_exchange(RUNNING, IDLE, Ordering::AcqRel, Ordering::Acquire).is_ok()
     }
 
-    /// Notifies the worker, whatever it does: it ends its turn with work left.
+    /// Notifies the worker regardless of its state. A worker calls this when it ends its turn with work left.
     pub(crate) fn notify(&self) {
         if let Some(notify) = &*lock(&self.notify) {
             notify();
         }
     }
 
-    /// Sets how the worker is notified, and notifies it at once: it may have missed something while it was away.
+    /// Sets how the worker is notified, and notifies it at once: it may have missed something while it was restarting.
     pub(crate) fn attach(&self, notify: impl Fn() + Send + Sync + 'static) {
         *lock(&self.notify) = Some(Box::new(notify));
         self.state.swap(NOTIFIED, Ordering::AcqRel);

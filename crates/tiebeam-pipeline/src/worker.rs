@@ -43,7 +43,7 @@ pub(crate) trait Work: Send + 'static {
     /// After an error the worker is restarted.
     fn turn(&mut self) -> impl Future<Output = Result<Turn, BoxError>> + Send;
 
-    /// Says how long the latest turns took.
+    /// Records how long the latest turns took.
     fn set_turn_duration(&mut self, duration: TurnDuration) {
         let _ = duration;
     }
@@ -65,7 +65,7 @@ pub(crate) enum Turn {
     Finished,
 }
 
-/// What a worker shares with its pipeline, and keeps when it is restarted.
+/// The state that a worker shares with its pipeline. It survives restarts of the worker.
 pub(crate) struct Ports<I, O> {
     pub(crate) wake: Arc<Wake>,
     pub(crate) inlet: Arc<Inlet<I>>,
@@ -89,7 +89,7 @@ pub(crate) struct FailurePolicy<I> {
     pub(crate) on_failed: Option<OnFailed<I>>,
 }
 
-/// Tells producers to end.
+/// Signals producers to end.
 #[derive(Debug, Default)]
 pub(crate) struct Draining {
     has_begun: AtomicBool,
@@ -192,8 +192,8 @@ impl<W: Work> AnyWork for W {
                 match turn {
                     Ok(Turn::Busy) => break,
                     Ok(Turn::Idle) => {
-                        // Let the neighbours run: they often have something for this worker at once, and then no message is
-                        // needed.
+                        // Let the neighbours run: they often have something for this worker at once, and then no
+                        // message is needed.
                         if !state.wake.is_notified() {
                             yield_once().await;
                         }
@@ -208,7 +208,7 @@ impl<W: Work> AnyWork for W {
                     Err(error) => return ctx.stop(ExitReason::Other(error.to_string())),
                 }
             }
-            // Other messages get their turn before the worker goes on.
+            // Other messages get their turn before the worker continues.
             state.wake.notify();
         })
     }
@@ -223,7 +223,7 @@ impl WorkerState {
     }
 }
 
-/// Lets other actors run before this one goes on.
+/// Lets other actors run before this one continues.
 fn yield_once() -> impl Future<Output = ()> {
     let mut has_yielded = false;
     std::future::poll_fn(move |cx| {

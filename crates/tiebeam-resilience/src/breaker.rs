@@ -55,7 +55,7 @@ pub enum Outcome {
 
 /// Permission for one call. Return it with the outcome of the call by [`Breaker::record`].
 #[derive(Debug, PartialEq, Eq)]
-#[must_use = "a call's outcome is what the breaker decides by"]
+#[must_use = "the breaker needs the outcome of each call"]
 pub struct Permit {
     /// The generation in which the permit was issued. The outcomes of earlier generations don't count.
     generation: u64,
@@ -63,7 +63,7 @@ pub struct Permit {
 
 /// The breaker is open because the service failed recently.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
-#[error("the other side failed lately, worth asking again in {retry_in:?}")]
+#[error("circuit breaker is open after recent failures, retry in {retry_in:?}")]
 pub struct BreakerOpen {
     /// The time after which a call may be permitted again.
     pub retry_in: Duration,
@@ -144,8 +144,8 @@ impl Breaker {
     /// If `probes_max`, `successes_to_close` or `slots` is 0, or if the window is shorter than a nanosecond per slot.
     #[must_use]
     pub fn new(config: BreakerConfig) -> Self {
-        assert!(config.probes_max >= 1, "without probes it would never close");
-        assert!(config.successes_to_close >= 1, "closing takes a success");
+        assert!(config.probes_max >= 1, "probes_max must be at least 1");
+        assert!(config.successes_to_close >= 1, "successes_to_close must be at least 1");
         Self {
             config,
             window: Window::new(config.window, config.slots),
@@ -194,7 +194,7 @@ impl Breaker {
         // A call that began in an earlier state reflects the service at that time. It must neither close the breaker
         // now nor open it again.
         if permit.generation == self.generation {
-            self.decide(now, outcome);
+            self.apply_outcome(now, outcome);
         }
     }
 
@@ -229,7 +229,7 @@ impl Breaker {
         }
     }
 
-    fn decide(&mut self, now: Instant, outcome: Outcome) {
+    fn apply_outcome(&mut self, now: Instant, outcome: Outcome) {
         match (&mut self.state, outcome) {
             (State::Closed { failures_in_row }, Outcome::Success) => {
                 *failures_in_row = 0;

@@ -81,7 +81,7 @@ pub struct CodelSnapshot {
 #[derive(Clone, Copy, Debug)]
 enum State {
     /// The number of drops in the last dropping phase, and when it would have continued.
-    Calm { count: u64, next: Option<Instant> },
+    NotDropping { count: u64, next: Option<Instant> },
     /// The number of drops in this phase, counted from `begin`. That is 1, or the number that was remembered from the
     /// last phase.
     Dropping { count: u64, begin: u64, next: Instant },
@@ -98,8 +98,8 @@ impl<T> CodelQueue<T> {
     /// If the interval is zero.
     #[must_use]
     pub fn new(config: CodelConfig) -> Self {
-        assert!(config.interval > Duration::ZERO, "an interval has a length");
-        let state = State::Calm { count: 0, next: None };
+        assert!(config.interval > Duration::ZERO, "the interval must not be zero");
+        let state = State::NotDropping { count: 0, next: None };
         Self { config, items: VecDeque::new(), late_from: None, state, snapshot: CodelSnapshot::default() }
     }
 
@@ -134,10 +134,10 @@ impl<T> CodelQueue<T> {
                 self.state = if late {
                     State::Dropping { count, begin, next }
                 } else {
-                    State::Calm { count: count - begin, next: Some(next) }
+                    State::NotDropping { count: count - begin, next: Some(next) }
                 };
             }
-            State::Calm { count, next } if late => {
+            State::NotDropping { count, next } if late => {
                 dropped.extend(item.take());
                 item = self.next(now).0;
                 let remembered = self.config.interval * REMEMBERED_INTERVALS;
@@ -146,7 +146,7 @@ impl<T> CodelQueue<T> {
                 let next = self.control_law(now, count);
                 self.state = State::Dropping { count, begin: count, next };
             }
-            State::Calm { .. } => {}
+            State::NotDropping { .. } => {}
         }
         self.snapshot.dropped += dropped.len() as u64;
         self.snapshot.served += u64::from(item.is_some());

@@ -20,9 +20,9 @@ impl Window {
     /// # Panics
     /// If `slots` is 0 or a slot would be shorter than a nanosecond.
     pub(crate) fn new(length: Duration, slots: u32) -> Self {
-        assert!(slots >= 1, "a window has slots");
+        assert!(slots >= 1, "a window needs at least 1 slot");
         let slot_nanos = nanos(length) / u64::from(slots);
-        assert!(slot_nanos >= 1, "a slot of {length:?} / {slots} has a length");
+        assert!(slot_nanos >= 1, "a slot of {length:?} / {slots} is shorter than 1 ns");
         Self { slot_nanos, slots: vec![[0; 2]; slots as usize], newest: 0, totals: [0; 2] }
     }
 

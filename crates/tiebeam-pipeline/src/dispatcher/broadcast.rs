@@ -1,6 +1,6 @@
 use std::collections::VecDeque;
 
-use super::{Dispatch, Subscriber, SubscriptionId, ask_user};
+use super::{Dispatch, Subscriber, SubscriptionId, call_user_fn};
 use crate::batch::{Batch, Queue};
 
 /// Gives each event to all subscribers that select it, once each of them has demand.
@@ -27,7 +27,7 @@ impl<T: Clone> Broadcast<T> {
         for (subscriber, demand) in &mut self.subscribers {
             let selected: Vec<T> = match &subscriber.selector {
                 None => events.clone(),
-                Some(selects) => events.iter().filter(|event| ask_user(|| selects(event))).cloned().collect(),
+                Some(selects) => events.iter().filter(|event| call_user_fn(|| selects(event))).cloned().collect(),
             };
             if !selected.is_empty() {
                 *demand -= selected.len();
@@ -63,7 +63,7 @@ impl<T: Clone + Send> Dispatch<T> for Broadcast<T> {
     }
 
     fn next(&mut self) -> Option<(SubscriptionId, Batch<T>)> {
-        // A selector may leave nothing of some events: then look at the next ones.
+        // A selector may reject all events of a batch, so the loop continues with the next one.
         while self.deliveries.is_empty() && self.waiting.len() > 0 && self.demand() > 0 {
             self.copy();
         }

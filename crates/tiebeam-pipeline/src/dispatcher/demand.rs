@@ -15,7 +15,8 @@ impl<T> Demand<T> {
     }
 }
 
-/// Returns the subscriber with the largest demand; the first of those with the same, so that a lone subscriber costs nothing.
+/// Returns the subscriber with the largest demand; the first of those with the same, so that a lone subscriber costs
+/// nothing.
 fn largest(demands: &mut [(SubscriptionId, usize)]) -> Option<&mut (SubscriptionId, usize)> {
     demands.iter_mut().reduce(|best, next| if next.1 > best.1 { next } else { best })
 }

@@ -1,6 +1,6 @@
 use std::sync::Arc;
 
-use super::{Dispatch, Subscriber, SubscriptionId, ask_user};
+use super::{Dispatch, Subscriber, SubscriptionId, call_user_fn};
 use crate::batch::{Batch, Queue};
 
 /// How many events may wait for one worker before the producer pauses.
@@ -13,7 +13,7 @@ pub(super) struct Partition<T> {
     hash: HashOf<T>,
     /// One for each worker of the subscribing stage; none before it subscribes.
     lanes: Vec<Lane<T>>,
-    /// What was emitted before a stage subscribed.
+    /// Events that were emitted before a stage subscribed.
     early: Queue<T>,
 }
 
@@ -30,7 +30,7 @@ impl<T> Partition<T> {
     }
 
     fn lane_of(&self, event: &T) -> usize {
-        let hash = ask_user(|| (self.hash)(event));
+        let hash = call_user_fn(|| (self.hash)(event));
         // The upper half of the product: as even as a remainder, and cheaper.
         usize::try_from((u128::from(hash) * self.lanes.len() as u128) >> 64).unwrap_or(0)
     }

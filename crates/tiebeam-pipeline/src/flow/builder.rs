@@ -32,7 +32,7 @@ impl<T: Send + Sync + 'static> FlowBuilder<T> {
         Self { demand_max: max, ..self }
     }
 
-    /// Lets the next stage subscribe to what `other` has come to, too.
+    /// Lets the next stage subscribe to the last stages of `other`, too.
     pub(super) fn merge(mut self, other: Self) -> Self {
         self.pipeline.merge(other.pipeline);
         self.from.extend(other.from);

@@ -36,7 +36,7 @@ where
     fn finish(&mut self, _: &mut impl FnMut(T)) {}
 }
 
-/// Makes one value of all events with the same key.
+/// Reduces all events with the same key to one value.
 pub(super) struct FoldByKey<T, K, S, Key, Init, F> {
     key: Arc<Key>,
     init: Arc<Init>,

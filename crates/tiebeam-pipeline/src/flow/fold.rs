@@ -36,7 +36,7 @@ where
     }
 }
 
-/// A state that is made of events, and emits others.
+/// A state that accumulates events, and emits others.
 pub(super) trait Fold<T>: Send + 'static {
     type Event: Send + Sync + 'static;
 
@@ -55,7 +55,7 @@ pub(super) struct Aggregate<C, A> {
 }
 
 impl<C, A> Aggregate<C, A> {
-    /// Returns what creates the processor at each start of one worker, always with the same state.
+    /// Returns a function that creates the processor at each start of one worker, always with the same state.
     pub(super) fn factory(chain: Arc<C>, state: A) -> impl Fn() -> Self {
         let slot = Arc::new(Mutex::new(Some(state)));
         move || {
@@ -94,7 +94,7 @@ where
 /// A worker is restarted only after the one before has dropped its state.
 const STATE_IN_USE: &str = "state belongs to another worker";
 
-/// Makes one value of all events.
+/// Reduces all events to one value.
 pub(super) struct Reduce<S, F> {
     pub(super) state: Option<S>,
     pub(super) f: Arc<F>,

@@ -16,7 +16,7 @@ pub enum Join {
     Full,
 }
 
-/// Says which flow an event came from.
+/// An event, tagged with the flow that it came from.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Side<L, R> {
     /// The first flow.

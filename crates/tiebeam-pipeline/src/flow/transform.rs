@@ -2,15 +2,15 @@
 
 use std::marker::PhantomData;
 
-/// Functions that make events of type [`Event`](Self::Event) of one event. The methods of [`Flow`](crate::Flow) create
-/// them.
+/// A chain of functions that turns one event into events of type [`Event`](Self::Event). The methods of
+/// [`Flow`](crate::Flow) create them.
 pub trait Transform: Send + Sync + 'static {
-    /// What the first function takes.
+    /// The input type of the first function.
     type Input: Send + Sync + 'static;
-    /// What the last function returns.
+    /// The output type of the last function.
     type Event: Send + Sync + 'static;
 
-    /// Calls `emit` with each event that comes of `event`.
+    /// Calls `emit` with each event that results from `event`.
     fn apply(&self, event: Self::Input, emit: &mut impl FnMut(Self::Event));
 }
 

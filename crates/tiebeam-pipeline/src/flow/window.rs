@@ -1,4 +1,4 @@
-//! Groups events by time. Time is what the events say, so results don't depend on when or how fast they are handled.
+//! Groups events by time. The time comes from the events, so results don't depend on when or how fast they are handled.
 
 use std::collections::{BTreeMap, HashMap};
 use std::fmt;
@@ -9,7 +9,7 @@ use serde::{Deserialize, Serialize};
 
 use super::fold::Fold;
 
-/// Says how events are grouped by their time, and how late they may come.
+/// Determines how events are grouped by their time, and how late they may come.
 ///
 /// A window is complete when an event arrives whose time is after its end by more than the
 /// [lateness](Window::lateness). Events that arrive after that for the same window are dropped and counted in the log.
@@ -44,7 +44,7 @@ pub struct WindowResult<K, S> {
     pub start_ms: u64,
     /// The first moment after the window. For windows of a number of events, the time of the last one.
     pub end_ms: u64,
-    /// What was made of the events.
+    /// The value that the events were reduced to.
     pub value: S,
 }
 
@@ -62,7 +62,7 @@ impl Window {
     /// the shorter one.
     ///
     /// # Panics
-    /// If one of both is below 1 ms.
+    /// If either argument is below 1 ms.
     #[must_use]
     pub fn sliding(size: Duration, step: Duration) -> Self {
         Self::new(Kind::Sliding { size: at_least_1_ms(size), step: at_least_1_ms(step) })
@@ -77,7 +77,7 @@ impl Window {
         Self::new(Kind::Session { gap: at_least_1_ms(gap) })
     }
 
-    /// Windows of so many events of a key, whatever their time. The last one may have fewer.
+    /// Windows of `events` events of a key, whatever their time. The last one may have fewer.
     ///
     /// # Panics
     /// If `events` is 0.
@@ -138,7 +138,7 @@ pub struct OpenWindows<T, K, S> {
 #[derive(Clone, Debug, Serialize, Deserialize)]
 enum Contents<T, S> {
     Value(S),
-    /// Events with their time. Two sessions may become one, and their values can't.
+    /// Events with their time. Two sessions may merge, but their values can't be merged.
     Events(Vec<(u64, T)>),
 }
 
@@ -157,8 +157,8 @@ where
     Init: Fn() -> S,
     F: Fn(&mut S, T),
 {
-    /// Starts without windows. `of` returns the time of an event in milliseconds and its key, `init` the first value of a
-    /// window, and `f` adds an event to it.
+    /// Starts without windows. `of` returns the time of an event in milliseconds and its key, `init` the first value of
+    /// a window, and `f` adds an event to it.
     pub fn new(window: Window, of: Of, init: Init, f: F) -> Self {
         Self { window, of, init, f, state: OpenWindows::default() }
     }

@@ -42,7 +42,7 @@ struct Batch<T> {
     attempts: u32,
 }
 
-/// The batch that a worker is handling. Goes back if the worker crashes.
+/// The batch that a worker is handling. It returns to the queue if the worker crashes.
 struct BatchInProgress<'a, T> {
     collected: &'a Collected<T>,
     batch: Option<Batch<T>>,
@@ -71,13 +71,13 @@ impl<T> Collected<T> {
             }
         }
         if let Some(ack) = delivery.ack {
-            // Whoever holds none of its events hears of it a little too late, which does no harm.
+            // Open batches without events of this delivery hold the acknowledgement too. That only delays it a little.
             open.values_mut().for_each(|batch| batch.acks.push(ack.clone()));
             ack.done();
         }
     }
 
-    /// Takes a batch that is full, has waited long enough, or has to go now.
+    /// Takes a batch that is full, has waited long enough, or is left at the end of the input.
     fn take(&self, now: Instant, is_last: bool) -> Option<BatchInProgress<'_, T>> {
         let mut state = lock(&self.state);
         let is_due = |batch: &Batch<T>| is_last || now.since(batch.since) >= self.batching.wait_max;

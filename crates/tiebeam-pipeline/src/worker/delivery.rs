@@ -25,7 +25,7 @@ pub(super) struct DeliveryInProgress<'a, I: Send + Sync + 'static, O: Send + Syn
     cache: &'a mut DeliveryCache<I, O>,
 }
 
-/// What a worker keeps from one delivery for the next, since getting it takes as long as handling a few events.
+/// Data that a worker reuses between deliveries, since getting it again takes as long as handling a few events.
 pub(crate) struct DeliveryCache<I, O> {
     /// Memory for the output.
     spare: Vec<O>,
@@ -58,8 +58,8 @@ impl<'a, I: Send + Sync + 'static, O: Send + Sync + 'static> DeliveryInProgress<
         Self { ports, delivery: Some(delivery), output, emitted: 0, reported, began_at: None, cache }
     }
 
-    /// Handles events up to number `end` of the delivery. An event that fails counts one more attempt, and what was emitted for it is
-    /// discarded.
+    /// Handles events up to number `end` of the delivery. An event that fails counts one more attempt, and what was
+    /// emitted for it is discarded.
     pub(super) async fn handle_until_error<P>(&mut self, processor: &mut P, end: usize) -> Result<(), BoxError>
     where
         P: Processor<Input = I, Event = O>,
@@ -135,7 +135,8 @@ impl<'a, I: Send + Sync + 'static, O: Send + Sync + 'static> DeliveryInProgress<
 
 /// Handles events one after the other. Progress is kept in the arguments, so that it is correct if the worker crashes.
 ///
-/// This loop runs for every event of every pipeline. It has no local variables, because an async function keeps them in memory.
+/// This loop runs for every event of every pipeline. It has no local variables, because an async function keeps them in
+/// memory.
 async fn handle_each<P: Processor>(
     processor: &mut P,
     events: &[P::Input],

@@ -59,7 +59,7 @@ impl<P: Producer> Work for ProducerWork<P> {
             let events = emitted.output.len();
             drop(emitted);
             if !is_last && let Some(rate) = &ports.rate {
-                // Afterwards, since only then the number is known.
+                // The rate is applied afterwards, since only then is the number of events known.
                 ports.draining.interrupt(rate.take(events)).await;
             }
             if is_last {

@@ -5,24 +5,24 @@ use tiebeam_pipeline::{BatchConsumer, Batching, BoxError, Overflow, Pipeline, St
 
 use crate::support::{completed, system};
 
-/// Writes batches down. Fails for the first one that contains 50, and crashes for the first one that contains 70.
+/// Records batches. Fails for the first one that contains 50, and crashes for the first one that contains 70.
 struct Store {
     batches: Arc<Mutex<Vec<Vec<u64>>>>,
-    mishaps: Arc<Mutex<Vec<u64>>>,
+    faults: Arc<Mutex<Vec<u64>>>,
 }
 
 impl BatchConsumer for Store {
     type Event = u64;
 
     async fn handle(&mut self, events: &[u64]) -> Result<(), BoxError> {
-        for mishap in [50, 70] {
-            let is_first = events.contains(&mishap) && {
-                let mut mishaps = self.mishaps.lock().unwrap();
-                let is_first = !mishaps.contains(&mishap);
-                mishaps.push(mishap);
+        for fault in [50, 70] {
+            let is_first = events.contains(&fault) && {
+                let mut faults = self.faults.lock().unwrap();
+                let is_first = !faults.contains(&fault);
+                faults.push(fault);
                 is_first
             };
-            assert!(!is_first || mishap != 70, "crash on purpose");
+            assert!(!is_first || fault != 70, "crash on purpose");
             if is_first {
                 return Err("not now".into());
             }
@@ -35,11 +35,11 @@ impl BatchConsumer for Store {
 #[tokio::test]
 async fn batches_are_full_and_survive_errors_and_crashes() {
     let batches = Arc::<Mutex<Vec<Vec<u64>>>>::default();
-    let mishaps = Arc::<Mutex<Vec<u64>>>::default();
+    let faults = Arc::<Mutex<Vec<u64>>>::default();
     let mut pipeline = Pipeline::new("batches");
     let numbers = pipeline.add(source::iter("numbers", 0..95_u64));
     let written = Arc::clone(&batches);
-    let store = move || Store { batches: Arc::clone(&written), mishaps: Arc::clone(&mishaps) };
+    let store = move || Store { batches: Arc::clone(&written), faults: Arc::clone(&faults) };
     let store = Stage::batch_consumer("store", Batching::new(10, Duration::from_secs(60)), store);
     pipeline.add(store.subscribe(&numbers, Subscription::demand(25)));
     completed(&pipeline.start(&system()).await.unwrap()).await;
@@ -55,7 +55,7 @@ async fn batch_holds_events_of_one_key_and_does_not_wait_for_ever() {
     let mut pipeline = Pipeline::new("keys");
     let numbers = pipeline.add(stage);
     let written = Arc::clone(&batches);
-    let store = move || Store { batches: Arc::clone(&written), mishaps: Arc::default() };
+    let store = move || Store { batches: Arc::clone(&written), faults: Arc::default() };
     let batching = Batching::new(3, Duration::from_millis(20)).by_key(|n: &u64| n % 2);
     pipeline.add(Stage::batch_consumer("store", batching, store).subscribe(&numbers, Subscription::default()));
     let pipeline = pipeline.start(&system()).await.unwrap();
@@ -67,7 +67,9 @@ async fn batch_holds_events_of_one_key_and_does_not_wait_for_ever() {
             tiebeam_world::sleep(Duration::from_millis(5)).await;
         }
     };
-    tiebeam_world::timeout(Duration::from_secs(20), all_handled).await.expect("the last batch isn't full, and must go");
+    tiebeam_world::timeout(Duration::from_secs(20), all_handled)
+        .await
+        .expect("the last batch is handled although it isn't full");
     let mut found = std::mem::take(&mut *batches.lock().unwrap());
     found.sort();
     assert!(found.iter().all(|batch| batch.iter().all(|n| n % 2 == batch[0] % 2)), "{found:?}");

@@ -25,7 +25,7 @@ impl Processor for Twice {
     }
 }
 
-/// Fails if the event in hand is lost with the worker, or if the half that it emitted is passed on.
+/// Fails if the event in progress is lost with the worker, or if the half that it emitted is passed on.
 #[tokio::test]
 async fn crashed_worker_loses_and_repeats_nothing() {
     let (seen, crashes) = (Seen::new(), Arc::<AtomicU32>::default());
@@ -43,9 +43,9 @@ async fn crashed_worker_loses_and_repeats_nothing() {
     assert!(stage.restarts >= 20, "{stage:?}");
 }
 
-struct Picky;
+struct FailsOnSome;
 
-impl Consumer for Picky {
+impl Consumer for FailsOnSome {
     type Event = u64;
 
     async fn handle(&mut self, n: &u64) -> Result<(), BoxError> {
@@ -56,16 +56,16 @@ impl Consumer for Picky {
 
 /// Fails if one bad event stops the pipeline.
 #[tokio::test]
-async fn event_that_always_fails_is_reported_and_left_behind() {
+async fn event_that_always_fails_is_reported_and_skipped() {
     let failed = Arc::<Mutex<Vec<(u64, String)>>>::default();
     let mut pipeline = Pipeline::new("poison");
     let numbers = pipeline.add(source::iter("numbers", 0..10_u64));
     let reported = Arc::clone(&failed);
-    let picky = Stage::consumer("picky", || Picky)
+    let failing = Stage::consumer("failing", || FailsOnSome)
         .subscribe(&numbers, Subscription::default())
         .retry_pause(Duration::from_millis(1))
         .on_failed(move |n, error| reported.lock().unwrap().push((*n, error.to_owned())));
-    pipeline.add(picky);
+    pipeline.add(failing);
     let pipeline = pipeline.start(&system()).await.unwrap();
     completed(&pipeline).await;
     let stage = &pipeline.stages()[1];
@@ -76,12 +76,12 @@ async fn event_that_always_fails_is_reported_and_left_behind() {
 
 /// A stage that crashes all the time ends the pipeline with its name.
 #[tokio::test]
-async fn pipeline_that_crashes_too_often_says_what_was_unfinished() {
+async fn pipeline_that_crashes_too_often_reports_unfinished_stages() {
     let mut pipeline = Pipeline::new("hopeless").intensity(5, Duration::from_secs(60));
     let numbers = pipeline.add(source::iter("numbers", std::iter::repeat(3)));
-    pipeline.add(Stage::consumer("picky", || Picky).subscribe(&numbers, Subscription::default()));
+    pipeline.add(Stage::consumer("failing", || FailsOnSome).subscribe(&numbers, Subscription::default()));
     let error = pipeline.start(&system()).await.unwrap().wait().await.unwrap_err();
-    assert_eq!(error.unfinished, ["numbers", "picky"]);
+    assert_eq!(error.unfinished, ["numbers", "failing"]);
 }
 
 /// Emits tens with an acknowledgement each.
@@ -104,14 +104,14 @@ impl Producer for Tens {
     }
 }
 
-/// Fails if a source is told too early, or not at all, that its events are handled to their end.
+/// Fails if a source is notified too early, or not at all, that its events are fully handled.
 #[tokio::test]
-async fn source_hears_when_all_that_came_of_its_events_is_handled() {
+async fn source_is_notified_when_all_derived_events_are_handled() {
     let acks = Arc::<Mutex<Vec<(u64, bool)>>>::default();
-    let (next, heard) = (Arc::<AtomicU64>::default(), Arc::clone(&acks));
+    let (next, recorded) = (Arc::<AtomicU64>::default(), Arc::clone(&acks));
     let mut pipeline = Pipeline::new("acks");
     let tens =
-        pipeline.add(Stage::producer("tens", move || Tens { next: Arc::clone(&next), acks: Arc::clone(&heard) }));
+        pipeline.add(Stage::producer("tens", move || Tens { next: Arc::clone(&next), acks: Arc::clone(&recorded) }));
     let twice = Stage::processor("twice", || Twice { crashes: Arc::default() });
     let twice = pipeline.add(twice.subscribe(&tens, Subscription::demand(4)));
     // Takes 150 of the 200 events, and no more.
@@ -135,12 +135,12 @@ async fn source_hears_when_all_that_came_of_its_events_is_handled() {
 
 /// Fails if events count as handled that were dropped with their pipeline.
 #[tokio::test]
-async fn source_hears_when_a_stopped_pipeline_dropped_its_events() {
+async fn source_is_notified_when_a_stopped_pipeline_dropped_its_events() {
     let acks = Arc::<Mutex<Vec<(u64, bool)>>>::default();
-    let (next, heard) = (Arc::<AtomicU64>::default(), Arc::clone(&acks));
+    let (next, recorded) = (Arc::<AtomicU64>::default(), Arc::clone(&acks));
     let mut pipeline = Pipeline::new("lost");
     let tens =
-        pipeline.add(Stage::producer("tens", move || Tens { next: Arc::clone(&next), acks: Arc::clone(&heard) }));
+        pipeline.add(Stage::producer("tens", move || Tens { next: Arc::clone(&next), acks: Arc::clone(&recorded) }));
     pipeline.add(Stage::consumer("record", Seen::new().consumer()).subscribe(&tens, Subscription::manual()));
     let pipeline = pipeline.start(&system()).await.unwrap();
     pipeline.ask("record", 25);
@@ -161,7 +161,8 @@ async fn source_hears_when_a_stopped_pipeline_dropped_its_events() {
     assert_eq!(*acks.lock().unwrap(), [(0, true), (10, true), (20, false)]);
 }
 
-/// A quick iterator is run by the stages that ask for its items. Fails if they crash with it, or if other items are lost.
+/// A quick iterator is run by the stages that ask for its items. Fails if they crash with it, or if other items are
+/// lost.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn panic_of_an_iterator_ends_its_own_worker() {
     let seen = Seen::new();

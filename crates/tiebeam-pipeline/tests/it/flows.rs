@@ -85,16 +85,16 @@ async fn flows_merge_and_join() {
 }
 
 #[tokio::test]
-async fn windows_hold_what_happened_in_their_time() {
+async fn windows_group_events_by_their_time() {
     let events = (0..1_000_u64).map(|n| (n * 10, n % 3));
-    let hours = Flow::from_stage("windows", source::iter("events", events)).reduce_by_window(
+    let windows = Flow::from_stage("windows", source::iter("events", events)).reduce_by_window(
         2,
         Window::fixed(Duration::from_secs(1)),
         (|event: &(u64, u64)| event.0, |event: &(u64, u64)| event.1),
         || 0_u64,
         |count, _| *count += 1,
     );
-    let found = hours.collect(&system()).await.unwrap();
+    let found = windows.collect(&system()).await.unwrap();
     let found: BTreeMap<(u64, u64), u64> = found.into_iter().map(|w| ((w.start_ms, w.key), w.value)).collect();
     let mut expected = BTreeMap::new();
     for n in 0..1_000_u64 {

@@ -14,7 +14,7 @@ use tiebeam_wire::Instant;
 
 use crate::support::{Apply, Seen, completed, system};
 
-/// How many events of each source may be on their way to the first processor.
+/// How many events of each source may be in flight to the first processor.
 const SOURCE_DEMAND: usize = 9;
 
 /// The difference between the first events of two sources.
@@ -37,9 +37,9 @@ struct Layer {
     demand: (usize, usize),
     /// How many events a processor makes of one, by its remainder.
     copies: Vec<usize>,
-    /// Every so many events a worker crashes.
+    /// A worker crashes once in this many events.
     crash_every: u64,
-    /// Every so many events a worker waits for a moment.
+    /// A worker pauses once in this many events.
     pause_every: u64,
     is_partitioned: bool,
 }
@@ -131,8 +131,8 @@ struct Limits {
 }
 
 impl Limits {
-    /// Returns the limits of a stage whose `workers` subscribe to `upstream` others. Of each event it makes up to `copies_max`, for
-    /// `partitions` if its events are partitioned.
+    /// Returns the limits of a stage whose `workers` subscribe to `upstream` others. Of each event it makes up to
+    /// `copies_max`, for `partitions` if its events are partitioned.
     fn new(workers: usize, upstream: usize, demand_max: usize, copies_max: usize, partitions: Option<usize>) -> Self {
         // A worker that may emit handles all that was delivered to it at once.
         let at_once = demand_max * copies_max;
@@ -141,7 +141,7 @@ impl Limits {
     }
 }
 
-/// Looks at the queues of a pipeline again and again. Never returns.
+/// Checks the queues of a pipeline against their limits in a loop. Never returns.
 async fn check_queues(pipeline: &RunningPipeline, limits: &BTreeMap<String, Limits>) {
     loop {
         for stage in pipeline.stages() {
@@ -252,10 +252,10 @@ async fn run(sources: &[Source], layers: &[Layer]) {
 proptest! {
     #![proptest_config(ProptestConfig::with_cases(64))]
 
-    /// Fails if any graph loses an event, invents one, changes the order where one worker follows the other, exceeds a demand,
-    /// a rate or the limit of a queue, or doesn't end.
+    /// Fails if any graph loses an event, invents one, changes the order where one worker follows the other, exceeds a
+    /// demand, a rate or the limit of a queue, or doesn't end.
     #[test]
-    fn any_graph_does_what_a_plain_computation_does(sources in sources(), layers in layers()) {
+    fn any_graph_matches_a_plain_computation(sources in sources(), layers in layers()) {
         let runtime = tokio::runtime::Builder::new_multi_thread().worker_threads(2).enable_all().build().unwrap();
         runtime.block_on(run(&sources, &layers));
     }

@@ -99,7 +99,7 @@ async fn pipeline_ends_when_its_input_is_dropped() {
 }
 
 #[tokio::test]
-async fn full_input_drops_what_its_policy_says() {
+async fn full_input_drops_events_by_its_overflow_policy() {
     for (overflow, kept) in [(Overflow::DropOldest, [7, 8, 9]), (Overflow::DropNewest, [0, 1, 2])] {
         let seen = Seen::new();
         let (sender, stage) = input("samples", 3, overflow);
@@ -118,7 +118,7 @@ async fn full_input_drops_what_its_policy_says() {
 
 /// Fails if the events that a cancelled stage had waiting are lost, or handled twice.
 #[tokio::test]
-async fn stages_come_and_go_while_the_pipeline_runs() {
+async fn stages_are_added_and_cancelled_while_the_pipeline_runs() {
     let (first, second) = (Seen::new(), Seen::new());
     let mut pipeline = Pipeline::new("change");
     let numbers = pipeline.add(source::iter("numbers", 0..20_000_u64));

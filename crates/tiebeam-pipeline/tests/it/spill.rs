@@ -8,7 +8,7 @@ use tiebeam_pipeline::{BoxError, Pipeline, Spill, Stage, Subscription, input_wit
 
 use crate::support::{Seen, completed, system};
 
-/// Keeps events in memory, and refuses every third one if it is to.
+/// Keeps events in memory, and refuses every third one if `fails_sometimes` is set.
 #[derive(Default)]
 struct Store {
     events: Mutex<VecDeque<u64>>,
@@ -46,7 +46,7 @@ impl Spill<u64> for Shared {
 
 /// Fails if a slow consumer holds up the senders, or if events are lost or change their order on their way.
 #[tokio::test]
-async fn events_without_room_wait_elsewhere_and_keep_their_order() {
+async fn overflowing_events_are_spilled_and_keep_their_order() {
     for fails_sometimes in [false, true] {
         let (seen, store) = (Seen::new(), Shared(std::sync::Arc::default()));
         store.0.fails_sometimes.store(fails_sometimes, Ordering::SeqCst);
@@ -75,7 +75,7 @@ async fn events_without_room_wait_elsewhere_and_keep_their_order() {
 
 /// Fails if the stage ends when its senders are gone, but not its events.
 #[tokio::test]
-async fn stage_ends_after_the_events_that_wait_elsewhere() {
+async fn stage_ends_only_after_its_spilled_events() {
     let (seen, store) = (Seen::new(), Shared(std::sync::Arc::default()));
     let (sender, stage) = input_with_spill("numbers", 1, store);
     for number in 0..100 {

@@ -28,7 +28,7 @@ pub(crate) async fn completed(pipeline: &RunningPipeline) {
         .unwrap_or_else(|error| panic!("{error}: {stages:#?}"));
 }
 
-/// What consumers have handled, in this order.
+/// The events that consumers have handled, in order.
 pub(crate) struct Seen<T>(pub(crate) Arc<Mutex<Vec<T>>>);
 
 impl<T: Send + 'static> Seen<T> {
@@ -50,7 +50,7 @@ impl<T: Send + 'static> Seen<T> {
     }
 }
 
-/// Writes down each event.
+/// Records each event.
 pub(crate) struct Record<T>(Arc<Mutex<Vec<T>>>);
 
 impl<T: Clone + Send + Sync + 'static> Consumer for Record<T> {
@@ -62,7 +62,7 @@ impl<T: Clone + Send + Sync + 'static> Consumer for Record<T> {
     }
 }
 
-/// Makes events of one event with a function.
+/// Maps each event to any number of events with a function.
 pub(crate) struct Apply<F>(pub(crate) F);
 
 impl<F> Processor for Apply<F>

@@ -7,7 +7,7 @@ fn at(ms: u64) -> Instant {
 }
 
 fn call(breaker: &mut Breaker, ms: u64, outcome: Outcome) {
-    let permit = breaker.try_call(at(ms)).expect("it lets calls through");
+    let permit = breaker.try_call(at(ms)).expect("the breaker permits the call");
     breaker.record(at(ms), permit, outcome);
 }
 
@@ -58,7 +58,11 @@ fn probes_are_limited_and_one_failure_opens_again() {
     assert_eq!(breaker.try_call(at(4_000)), Err(BreakerOpen { retry_in: Duration::from_secs(1) }));
     assert_eq!(breaker.state(at(5_000)), BreakerState::HalfOpen);
     let (first, second) = (breaker.try_call(at(5_000)).unwrap(), breaker.try_call(at(5_000)).unwrap());
-    assert_eq!(breaker.try_call(at(6_000)), Err(BreakerOpen { retry_in: Duration::from_secs(4) }), "two are under way");
+    assert_eq!(
+        breaker.try_call(at(6_000)),
+        Err(BreakerOpen { retry_in: Duration::from_secs(4) }),
+        "two probes are in flight"
+    );
     breaker.record(at(6_000), first, Outcome::Failure);
     assert_eq!(breaker.try_call(at(6_000)), Err(BreakerOpen { retry_in: Duration::from_secs(5) }));
     breaker.record(at(6_001), second, Outcome::Success);
@@ -124,7 +128,8 @@ proptest! {
             call(&mut breaker, now, if failed { Outcome::Failure } else { Outcome::Success });
             ended.push((now / 1000, failed));
             let in_row = ended.iter().rev().take_while(|(_, failed)| *failed).count();
-            let within: Vec<bool> = ended.iter().filter(|(s, _)| now / 1000 - s < 10).map(|(_, failed)| *failed).collect();
+            let within: Vec<bool> =
+                ended.iter().filter(|(s, _)| now / 1000 - s < 10).map(|(_, failed)| *failed).collect();
             let (calls, failures) = (within.len(), within.iter().filter(|failed| **failed).count());
             let by_row = failures_in_row > 0 && in_row >= failures_in_row as usize;
             let by_share = calls as u64 >= calls_min && failures * 100 >= calls * failure_percent as usize;
@@ -139,7 +144,9 @@ proptest! {
     /// Fails if there are more concurrent probes than allowed, if the breaker never permits a call again, or if the
     /// counters don't add up.
     #[test]
-    fn breaker_neither_stays_open_nor_lets_all_calls_through(steps in prop::collection::vec((0..4_000_u64, 0..5_u8), 1..150)) {
+    fn breaker_neither_stays_open_nor_lets_all_calls_through(
+        steps in prop::collection::vec((0..4_000_u64, 0..5_u8), 1..150),
+    ) {
         let config = BreakerConfig { failures_in_row: 2, probes_max: 2, ..BreakerConfig::default() };
         let mut breaker = Breaker::new(config);
         let (mut now, mut held) = (0, Vec::new());

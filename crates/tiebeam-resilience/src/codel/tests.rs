@@ -42,7 +42,7 @@ fn recurring_overload_continues_at_the_last_drop_rate() {
     let again = overload(&mut queue, 1_100, 1_400, 2);
     assert!(again.len() >= 5, "{again:?}");
     while queue.pop(at(1_400)).item.is_some() {}
-    assert_eq!(overload(&mut queue, 9_000, 9_300, 2).len(), 3, "and forgotten after sixteen intervals");
+    assert_eq!(overload(&mut queue, 9_000, 9_300, 2).len(), 3, "the drop rate is reset after sixteen intervals");
 }
 
 #[test]
@@ -53,7 +53,7 @@ fn full_queue_gives_the_item_back() {
 }
 
 #[test]
-fn shortest_interval_ends() {
+fn pop_terminates_with_the_shortest_interval() {
     let config = CodelConfig { target: Duration::ZERO, interval: Duration::from_nanos(1), items_max: 100 };
     let mut queue = CodelQueue::new(config);
     (0..100).for_each(|item| queue.push(at(0), item).unwrap());
