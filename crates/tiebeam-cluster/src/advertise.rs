@@ -19,7 +19,7 @@ use crate::seed::{Seed, lookup};
 const LOOKUPS_MAX: u32 = 10;
 const LOOKUP_RETRY_DELAY: Duration = Duration::from_secs(1);
 
-/// Addresses reserved for documentation (RFC 5737, RFC 3849). Nobody answers there, but the route to them leaves this
+/// Addresses reserved for documentation (RFC 5737, RFC 3849). No host answers there, but the route to them leaves this
 /// machine.
 const OUTSIDE_ADDRESSES: [IpAddr; 2] =
     [IpAddr::V4(Ipv4Addr::new(192, 0, 2, 1)), IpAddr::V6(Ipv6Addr::new(0x2001, 0xdb8, 0, 0, 0, 0, 0, 1))];
@@ -55,14 +55,14 @@ pub(crate) async fn advertised_address(config: &Config) -> Result<Option<SocketA
     Ok(Some(SocketAddr::new(ip, listen.port())))
 }
 
-async fn retry<T, F: Future<Output = Option<T>>>(ask: impl Fn() -> F) -> Option<T> {
+async fn retry<T, F: Future<Output = Option<T>>>(attempt: impl Fn() -> F) -> Option<T> {
     for _ in 1..LOOKUPS_MAX {
-        if let Some(answer) = ask().await {
+        if let Some(answer) = attempt().await {
             return Some(answer);
         }
         tiebeam_world::sleep(LOOKUP_RETRY_DELAY).await;
     }
-    ask().await
+    attempt().await
 }
 
 async fn resolve_first(seed: Seed) -> Option<SocketAddr> {

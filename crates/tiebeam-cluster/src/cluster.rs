@@ -204,11 +204,12 @@ impl Cluster {
         let fixed = lookup::addresses(&node.config).map(|(address, _)| address).collect();
         let addresses_by_seed = Arc::new(Mutex::new(SeedAddresses::new(fixed)));
         let lookups = lookup::lookups(&node.config).enumerate().map(|(index, target)| {
-            let look = lookup::run(Arc::clone(node), Arc::clone(&addresses_by_seed), index, target);
-            tiebeam_world::spawn("cluster.seed", look).into_guard()
+            let resolving = lookup::run(Arc::clone(node), Arc::clone(&addresses_by_seed), index, target);
+            tiebeam_world::spawn("cluster.seed", resolving).into_guard()
         });
         lock(&node.tasks).extend(lookups);
-        tracing::info!(node = %node.me.node, incarnation = %node.me.incarnation, address = %node.me.address, "listening");
+        let me = &node.me;
+        tracing::info!(node = %me.node, incarnation = %me.incarnation, address = %me.address, "listening");
     }
 
     /// Starts one task for each registry. They run until the node leaves.
@@ -438,7 +439,7 @@ impl Cluster {
     }
 
     /// Sets whether this node is ready for work; all members learn it. While the node is [cut off](QuorumStatus) it
-    /// reports that it isn't ready, whatever was set here. A node is ready unless this says otherwise.
+    /// reports that it isn't ready, whatever was set here. A node is ready by default.
     pub fn set_ready(&self, readiness: Readiness) {
         self.node.info.set_readiness(readiness);
     }
@@ -511,8 +512,8 @@ impl Cluster {
         self.node.me.address
     }
 
-    /// Closes the connection with `node`, as a network failure would: links and monitors report its loss, and the nodes connect
-    /// again. Returns whether there was a connection. Use it to test what applications survive.
+    /// Closes the connection with `node`, as a network failure would: links and monitors report its loss, and the nodes
+    /// connect again. Returns whether there was a connection. Use it to test what applications survive.
     pub fn disconnect(&self, node: NodeId) -> bool {
         let session = self.node.sessions().get(&node).cloned();
         let Some(session) = session else { return false };
@@ -555,7 +556,8 @@ impl Cluster {
                 node.endpoint.idle().await;
             };
             if tiebeam_world::timeout(SHUTDOWN_MAX, ended).await.is_err() {
-                // Peers were notified at once. Only their acknowledgements, or the end of a connection attempt, are missing.
+                // Peers were notified at once. Only their acknowledgements, or the end of a connection attempt, are
+                // missing.
                 tracing::info!(node = %node.me.node, "stopping while connections are still being closed");
             }
             reach::clear(node);
@@ -583,9 +585,9 @@ impl Node {
             dialler.configure(now, address, expected);
         }
         let config = Config { lease_time: config.lease_time.max(LEASE_TIME_MIN), ..config };
-        let keeps_to_cores = me.role == Role::Edge && config.edges == EdgeTopology::CoresOnly;
-        let compares = if keeps_to_cores { SyncFanout::One } else { SyncFanout::Default };
-        let registries = Registries::new(ReplicaId::new(me.node, me.incarnation), compares);
+        let connects_to_cores_only = me.role == Role::Edge && config.edges == EdgeTopology::CoresOnly;
+        let sync_fanout = if connects_to_cores_only { SyncFanout::One } else { SyncFanout::Default };
+        let registries = Registries::new(ReplicaId::new(me.node, me.incarnation), sync_fanout);
         let voters = VotersCell::new(config.voters.clone());
         let quorum = QuorumState::new(&config.quorum);
         let info = LocalNodeInfo::new(&config.program_version, &config.zone);

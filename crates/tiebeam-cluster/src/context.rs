@@ -1,4 +1,4 @@
-//! Offers a node to the registries, services and virtual actors that run on it.
+//! Implements the context traits through which registries, services and virtual actors use their node.
 
 use std::sync::Arc;
 use std::time::Duration;

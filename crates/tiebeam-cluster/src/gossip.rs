@@ -93,7 +93,10 @@ pub(crate) async fn watch(
             let connected =
                 node.sessions().get(&member.node).is_some_and(|s| s.peer.incarnation() >= member.incarnation);
             if member.node != node.me.node && !connected && node.learn(member.clone()) {
-                tracing::info!(peer = %member.node, incarnation = %member.incarnation, address = %member.address, "node found by gossip");
+                tracing::info!(
+                    peer = %member.node, incarnation = %member.incarnation, address = %member.address,
+                    "node found by gossip"
+                );
             }
         }
     }
@@ -145,10 +148,10 @@ impl Socket for LaneSocket {
             return Ok(());
         }
         let sessions = node.sessions();
-        let named = sessions.values().find(|session| session.peer.address() == to);
+        let addressed = sessions.values().find(|session| session.peer.address() == to);
         // A response goes to the sender of the message, which has a session. Any other address is an unconnected seed,
         // and a connected core serves as well.
-        let session = named.or_else(|| {
+        let session = addressed.or_else(|| {
             let cores = || sessions.values().filter(|session| session.peer.identity().role == Role::Core);
             let index = tiebeam_world::random() % (cores().count() as u64).max(1);
             cores().nth(usize::try_from(index).unwrap_or(0))
@@ -216,22 +219,22 @@ const LOGGED_SENDERS_MAX: usize = 1000;
 #[cfg(feature = "testkit")]
 pub(crate) fn decode(frame: &[u8]) {
     let at = SocketAddr::from(([127, 0, 0, 1], 4400));
-    let start = |node| (NodeId(node), Incarnation(1), at);
-    if validate::check(frame, start(2), start(1), 500).is_ok() {
+    let peer = |node| (NodeId(node), Incarnation(1), at);
+    if validate::check(frame, peer(2), peer(1), 500).is_ok() {
         let _ = ChitchatMessage::deserialize(&mut &frame[..]);
     }
 }
 
 /// Decodes a message, unless it contradicts what the sender's or this node's handshake proved.
-fn decode_from(node: &Node, sender: PeerStart, frame: &[u8]) -> anyhow::Result<ChitchatMessage> {
+fn decode_from(node: &Node, sender: PeerIncarnation, frame: &[u8]) -> anyhow::Result<ChitchatMessage> {
     validate::check(frame, sender, (node.me.node, node.me.incarnation, node.me.address), node.config.members_max)?;
     ChitchatMessage::deserialize(&mut &frame[..])
 }
 
-type PeerStart = (NodeId, Incarnation, SocketAddr);
+type PeerIncarnation = (NodeId, Incarnation, SocketAddr);
 
 /// Finds the connected node that has this address.
-fn sender(node: &Node, from: SocketAddr) -> Option<PeerStart> {
+fn sender(node: &Node, from: SocketAddr) -> Option<PeerIncarnation> {
     let sessions = node.sessions();
     let session = sessions.values().find(|session| session.peer.address() == from)?;
     Some((session.peer.node(), session.peer.incarnation(), from))
@@ -243,7 +246,7 @@ mod tests {
 
     /// At 500 members, full-rate gossip would cause thirty times the traffic of 16 members.
     #[test]
-    fn the_more_members_and_the_calmer_the_fewer_rounds() {
+    fn gossip_rate_falls_with_cluster_size_and_with_stable_membership() {
         assert_eq!([0, 1, 16, 17, 500].map(|members| rounds_per_message(members, false)), [1, 1, 1, 2, 32]);
         assert_eq!([0, 16, 500].map(|members| rounds_per_message(members, true)), [8, 8, 32]);
     }

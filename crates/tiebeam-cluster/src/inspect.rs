@@ -19,7 +19,7 @@
 //!
 //! Further reading: `sys`, `observer` and `etop` of OTP.
 
-mod answer;
+mod handler;
 mod message;
 pub(crate) mod traces;
 
@@ -37,12 +37,12 @@ use tiebeam_registry::request::{PeerIdentity, RequestError};
 use tiebeam_wire::{NodeId, codec};
 
 pub use self::message::{ACTORS_MAX, WATCHED_MAX};
-use self::message::{Answer, Ask, VERSION};
+use self::message::{InspectRequest, InspectResponse, VERSION};
 use crate::node::{Node, SharedNode};
 use crate::request;
 
 /// How long a response may take.
-const ANSWER_MAX: Duration = Duration::from_secs(5);
+const RESPONSE_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// Inspects the actors of any connected node.
 #[derive(Clone)]
@@ -86,8 +86,8 @@ impl Inspect {
     /// # Errors
     /// [`InspectError::Request`].
     pub async fn list(&self, node: NodeId, after: Option<Pid>) -> Result<Vec<ActorView>, InspectError> {
-        let ask = Ask::List { after: after.map_or(0, |pid| pid.serial), count: ACTORS_MAX };
-        self.actors(node, &ask, ANSWER_MAX).await
+        let request = InspectRequest::List { after: after.map_or(0, |pid| pid.serial), count: ACTORS_MAX };
+        self.fetch_actors(node, &request, RESPONSE_TIMEOUT).await
     }
 
     /// Observes the actors of a node for `watched`, at most [`WATCHED_MAX`], and returns the first `count` of them by
@@ -103,8 +103,8 @@ impl Inspect {
         count: u32,
     ) -> Result<Vec<ActorView>, InspectError> {
         let watched_ms = u32::try_from(watched.min(WATCHED_MAX).as_millis()).unwrap_or(u32::MAX);
-        let ask = Ask::Busiest { watched_ms, by_queue: rank == Rank::QueueLen, count };
-        self.actors(node, &ask, watched.min(WATCHED_MAX) + ANSWER_MAX).await
+        let request = InspectRequest::Busiest { watched_ms, by_queue: rank == Rank::QueueLen, count };
+        self.fetch_actors(node, &request, watched.min(WATCHED_MAX) + RESPONSE_TIMEOUT).await
     }
 
     /// Returns details of an actor.
@@ -112,7 +112,10 @@ impl Inspect {
     /// # Errors
     /// [`InspectError::NoProc`], [`InspectError::Request`].
     pub async fn info(&self, pid: Pid) -> Result<ActorView, InspectError> {
-        self.actors(pid.node, &Ask::Info(pid), ANSWER_MAX).await?.pop().ok_or(InspectError::NoProc(pid))
+        self.fetch_actors(pid.node, &InspectRequest::Info(pid), RESPONSE_TIMEOUT)
+            .await?
+            .pop()
+            .ok_or(InspectError::NoProc(pid))
     }
 
     /// Returns the actor's description of its state, like [`System::status_text`](tiebeam_actor::System::status_text).
@@ -120,9 +123,9 @@ impl Inspect {
     /// # Errors
     /// As [`Inspect::info`]. An actor that computes, or whose handler awaits something, doesn't respond in time.
     pub async fn state(&self, pid: Pid) -> Result<Option<String>, InspectError> {
-        match self.of(pid, &Ask::State(pid)).await? {
-            Answer::State(state) => Ok(state),
-            _ => Err(strange(pid.node)),
+        match self.send_for_actor(pid, &InspectRequest::State(pid)).await? {
+            InspectResponse::State(state) => Ok(state),
+            _ => Err(unexpected_response(pid.node)),
         }
     }
 
@@ -131,7 +134,7 @@ impl Inspect {
     /// # Errors
     /// As [`Inspect::state`]. An actor that doesn't respond in time is suspended as soon as its handler is done.
     pub async fn suspend(&self, pid: Pid) -> Result<(), InspectError> {
-        self.of(pid, &Ask::Suspend(pid)).await.map(drop)
+        self.send_for_actor(pid, &InspectRequest::Suspend(pid)).await.map(drop)
     }
 
     /// Resumes a suspended actor.
@@ -139,7 +142,7 @@ impl Inspect {
     /// # Errors
     /// As [`Inspect::info`].
     pub async fn resume(&self, pid: Pid) -> Result<(), InspectError> {
-        self.of(pid, &Ask::Resume(pid)).await.map(drop)
+        self.send_for_actor(pid, &InspectRequest::Resume(pid)).await.map(drop)
     }
 
     /// Sends an actor an exit signal, like [`System::exit`](tiebeam_actor::System::exit).
@@ -147,7 +150,7 @@ impl Inspect {
     /// # Errors
     /// As [`Inspect::info`].
     pub async fn exit(&self, pid: Pid, reason: ExitReason) -> Result<(), InspectError> {
-        self.of(pid, &Ask::Exit(pid, reason)).await.map(drop)
+        self.send_for_actor(pid, &InspectRequest::Exit(pid, reason)).await.map(drop)
     }
 
     /// Traces an actor. An actor has one trace at a time: a new one ends the former.
@@ -156,8 +159,10 @@ impl Inspect {
     /// As [`Inspect::info`], and [`InspectError::TooManyTraces`].
     pub async fn trace(&self, pid: Pid, limits: TraceLimits) -> Result<RemoteTrace, InspectError> {
         let TraceLimits { events_max, events_per_second_max } = limits;
-        let ask = Ask::Trace { pid, events_max, events_per_second_max };
-        let Answer::Trace(id) = self.of(pid, &ask).await? else { return Err(strange(pid.node)) };
+        let request = InspectRequest::Trace { pid, events_max, events_per_second_max };
+        let InspectResponse::Trace(id) = self.send_for_actor(pid, &request).await? else {
+            return Err(unexpected_response(pid.node));
+        };
         Ok(RemoteTrace { inspect: self.clone(), pid, id, events: VecDeque::new(), lost: 0, is_over: false })
     }
 
@@ -167,40 +172,51 @@ impl Inspect {
     /// # Errors
     /// [`InspectError::Request`].
     pub async fn crashes(&self, node: NodeId) -> Result<Vec<CrashView>, InspectError> {
-        match self.ask(node, &Ask::Crashes, ANSWER_MAX).await? {
-            Answer::Crashes(crashes) => Ok(crashes),
-            _ => Err(strange(node)),
+        match self.send(node, &InspectRequest::Crashes, RESPONSE_TIMEOUT).await? {
+            InspectResponse::Crashes(crashes) => Ok(crashes),
+            _ => Err(unexpected_response(node)),
         }
     }
 
-    async fn actors(&self, node: NodeId, ask: &Ask, timeout: Duration) -> Result<Vec<ActorView>, InspectError> {
-        match self.ask(node, ask, timeout).await? {
-            Answer::Actors(actors) => Ok(actors),
-            Answer::NoProc => Ok(Vec::new()),
-            _ => Err(strange(node)),
+    async fn fetch_actors(
+        &self,
+        node: NodeId,
+        request: &InspectRequest,
+        timeout: Duration,
+    ) -> Result<Vec<ActorView>, InspectError> {
+        match self.send(node, request, timeout).await? {
+            InspectResponse::Actors(actors) => Ok(actors),
+            InspectResponse::NoProc => Ok(Vec::new()),
+            _ => Err(unexpected_response(node)),
         }
     }
 
-    async fn of(&self, pid: Pid, ask: &Ask) -> Result<Answer, InspectError> {
-        match self.ask(pid.node, ask, ANSWER_MAX).await? {
-            Answer::NoProc => Err(InspectError::NoProc(pid)),
-            Answer::TooManyTraces => Err(InspectError::TooManyTraces(pid.node)),
-            answer => Ok(answer),
+    async fn send_for_actor(&self, pid: Pid, request: &InspectRequest) -> Result<InspectResponse, InspectError> {
+        match self.send(pid.node, request, RESPONSE_TIMEOUT).await? {
+            InspectResponse::NoProc => Err(InspectError::NoProc(pid)),
+            InspectResponse::TooManyTraces => Err(InspectError::TooManyTraces(pid.node)),
+            response => Ok(response),
         }
     }
 
-    fn ask<'a>(&'a self, node: NodeId, ask: &'a Ask, timeout: Duration) -> BoxFuture<'a, Result<Answer, RequestError>> {
+    fn send<'a>(
+        &'a self,
+        node: NodeId,
+        request: &'a InspectRequest,
+        timeout: Duration,
+    ) -> BoxFuture<'a, Result<InspectResponse, RequestError>> {
         Box::pin(async move {
-            let body = codec::encode(VERSION, ask).into();
-            let answer = if node == self.node.me.node {
+            let body = codec::encode(VERSION, request).into();
+            let response = if node == self.node.me.node {
                 // A node may inspect itself whatever its role.
-                let answer = answer::answer(Arc::clone(&self.node), node, body);
-                let answer = tiebeam_world::timeout(timeout, answer).await.map_err(|_| RequestError::Timeout(node))?;
-                answer.map_err(RequestError::Failed)?
+                let response = handler::handle_request(Arc::clone(&self.node), node, body);
+                let response =
+                    tiebeam_world::timeout(timeout, response).await.map_err(|_| RequestError::Timeout(node))?;
+                response.map_err(RequestError::Failed)?
             } else {
                 request::send(&self.node, node, Service::INSPECT, body, timeout).await?
             };
-            codec::decode(VERSION, &answer).map_err(|error| RequestError::Failed(error.to_string()))
+            codec::decode(VERSION, &response).map_err(|error| RequestError::Failed(error.to_string()))
         })
     }
 }
@@ -213,8 +229,8 @@ impl RemoteTrace {
     /// [`InspectError::Request`]; then the trace is over as well.
     pub async fn next(&mut self) -> Result<Option<ActorEvent>, InspectError> {
         while self.events.is_empty() && !self.is_over {
-            match self.inspect.ask(self.pid.node, &Ask::Events { trace: self.id }, ANSWER_MAX).await {
-                Ok(Answer::Events { events, lost, is_over }) => {
+            match self.inspect.send(self.pid.node, &InspectRequest::Events { trace: self.id }, RESPONSE_TIMEOUT).await {
+                Ok(InspectResponse::Events { events, lost, is_over }) => {
                     (self.events, self.lost, self.is_over) = (events.into(), lost, is_over);
                 }
                 Ok(_) => self.is_over = true,
@@ -237,23 +253,27 @@ impl RemoteTrace {
 /// Serves requests of other nodes from now on.
 pub(crate) fn start(node: &Arc<Node>) {
     let weak = Arc::downgrade(node);
-    let serve = move |by: PeerIdentity, body| {
+    let serve = move |from: PeerIdentity, body| {
         let node = weak.upgrade();
-        async move { answer::answer(node.ok_or_else(|| "node has stopped".to_owned())?, by.node, body).await }.boxed()
+        async move {
+            let node = node.ok_or_else(|| "node has stopped".to_owned())?;
+            handler::handle_request(node, from.node, body).await
+        }
+        .boxed()
     };
     node.serve(Service::INSPECT, Arc::new(serve));
 }
 
-fn strange(node: NodeId) -> InspectError {
+fn unexpected_response(node: NodeId) -> InspectError {
     RequestError::Failed(format!("node {node} sent an unexpected response")).into()
 }
 
 /// Decodes a request as if it came from a peer, for fuzzing.
 #[cfg(feature = "testkit")]
 pub(crate) fn decode(bytes: &[u8]) {
-    if let Ok(ask) = codec::decode::<Ask>(VERSION, bytes) {
-        let again = codec::encode(VERSION, &ask);
-        assert_eq!(codec::decode(VERSION, &again).ok(), Some(ask), "request differs after encoding and decoding");
+    if let Ok(request) = codec::decode::<InspectRequest>(VERSION, bytes) {
+        let again = codec::encode(VERSION, &request);
+        assert_eq!(codec::decode(VERSION, &again).ok(), Some(request), "request differs after encoding and decoding");
     }
 }
 

@@ -1,4 +1,4 @@
-//! Which lane of a connection carries what.
+//! Assigns the lanes of a connection to kinds of traffic.
 
 use tiebeam_net::{Lane, Service};
 

@@ -1,5 +1,5 @@
-//! Leases that a majority of the [`Voters`](crate::Voters) grants without writing to disk. Whatever may exist only once depends on
-//! one.
+//! Leases that a majority of the [`Voters`](crate::Voters) grants without writing to disk. Singletons
+//! and virtual actors depend on them.
 //!
 //! ```
 //! # use std::time::Duration;

@@ -30,7 +30,8 @@
 //! Except for leases, nothing here needs agreement. Two nodes may see different members for a while, and a name may
 //! have two holders until their nodes connect. No state survives the end of all nodes.
 //!
-//! Further reading: the protocol in [`tiebeam_net`]; "Scuttlebutt reconciliation" (van Renesse et al., 2008) for gossip.
+//! Further reading: the protocol in [`tiebeam_net`]; "Scuttlebutt reconciliation" (van Renesse et al., 2008) for
+//! gossip.
 #![doc = include_str!("registries.md")]
 
 mod advertise;

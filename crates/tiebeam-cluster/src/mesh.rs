@@ -24,7 +24,7 @@ use tiebeam_world::lock;
 use self::dialler::{Dial, Outcome};
 use crate::node::Node;
 
-/// The maximum number of connected administrators. They are no members: they don't replace each other's connections,
+/// The maximum number of connected administrators. They are not members: they don't replace each other's connections,
 /// and don't gossip.
 pub(crate) const ADMINS_MAX: usize = 64;
 

@@ -48,10 +48,10 @@ struct MonitorSlot(Arc<Node>);
 
 impl MonitorSlot {
     fn take(node: &Arc<Node>) -> Result<Self, WatchError> {
-        let taken = &node.node_monitors;
-        let took =
-            taken.fetch_update(Ordering::Relaxed, Ordering::Relaxed, |n| (n < NODE_MONITORS_MAX).then_some(n + 1));
-        took.map(|_| Self(Arc::clone(node))).map_err(|_| WatchError::TooMany { limit: NODE_MONITORS_MAX })
+        let count = &node.node_monitors;
+        let reserved =
+            count.fetch_update(Ordering::Relaxed, Ordering::Relaxed, |n| (n < NODE_MONITORS_MAX).then_some(n + 1));
+        reserved.map(|_| Self(Arc::clone(node))).map_err(|_| WatchError::TooMany { limit: NODE_MONITORS_MAX })
     }
 }
 

@@ -67,8 +67,8 @@ pub(crate) enum Visibility {
     ThroughCores(Incarnation),
 }
 
-/// A node that is dropped through a trait object. Otherwise each crate that drops a [`Cluster`](crate::Cluster) would compile the
-/// destructors of all registries.
+/// A node that is dropped through a trait object. Otherwise each crate that drops a [`Cluster`](crate::Cluster) would
+/// compile the destructors of all registries.
 pub(crate) type SharedNode = Arc<dyn Deref<Target = Arc<Node>> + Send + Sync>;
 
 pub(crate) struct Node {
@@ -166,7 +166,7 @@ impl Node {
         write_lock(&self.handlers).insert(service, handler);
     }
 
-    /// Tells subscribers to read the state again.
+    /// Wakes subscribers, so that they read the state again.
     pub(crate) fn notify_subscribers(&self) {
         self.version.send_modify(|version| version.changes += 1);
     }
@@ -186,21 +186,21 @@ impl Node {
         if latest.is_none() && view.known.len() + 1 >= self.config.members_max && !view.evict_oldest() {
             return false;
         }
-        let is_news = latest.is_none_or(|latest| latest < member.incarnation);
+        let is_new = latest.is_none_or(|latest| latest < member.incarnation);
         let on_demand = self.connects_on_demand(member.role);
         view.known.insert(node, KnownMember { member, last_heard: now });
         if !on_demand {
             view.dialler.add(now, address, Some(node));
         }
-        if is_news {
+        if is_new {
             view.changed_at = now;
             view.dialler.retry_now(now, address);
         }
         drop(view);
-        if is_news {
+        if is_new {
             self.dial_due.notify_one();
         }
-        is_news
+        is_new
     }
 
     /// Returns the load that `node` reports in percent, or 0 if it reports none.
@@ -208,8 +208,8 @@ impl Node {
         if node == self.me.node {
             return self.info.load_percent();
         }
-        let start = self.latest_incarnation(node).map(|incarnation| ReplicaId::new(node, incarnation));
-        start.map_or(0, |start| published::of_incarnation(self, start).load_percent)
+        let replica = self.latest_incarnation(node).map(|incarnation| ReplicaId::new(node, incarnation));
+        replica.map_or(0, |replica| published::of_incarnation(self, replica).load_percent)
     }
 
     /// Returns the latest known incarnation of `node`.

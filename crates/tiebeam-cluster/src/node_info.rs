@@ -33,7 +33,7 @@ pub struct NodeInfo {
     pub load_percent: u32,
 }
 
-/// Tells whether a node is ready for work.
+/// Indicates whether a node is ready for work.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub enum Readiness {
     /// Nothing was received from the node yet.
@@ -45,7 +45,7 @@ pub enum Readiness {
     NotReady(String),
 }
 
-/// What the program has set for this node.
+/// The information that the program has set for this node.
 #[derive(Debug)]
 pub(crate) struct LocalNodeInfo(watch::Sender<NodeInfo>);
 
@@ -100,15 +100,15 @@ mod tests {
     use super::*;
 
     #[test]
-    fn load_is_told_in_tens_and_only_when_it_has_moved() {
+    fn load_is_rounded_to_tens_and_small_changes_are_ignored() {
         let mut published = 0;
-        let heard: Vec<u32> = [3, 7, 8, 15, 16, 14, 17, 18, 12, 60, 5_000]
+        let reported: Vec<u32> = [3, 7, 8, 15, 16, 14, 17, 18, 12, 60, 5_000]
             .into_iter()
             .map(|percent| {
                 published = round_load(published, percent);
                 published
             })
             .collect();
-        assert_eq!(heard, [0, 0, 10, 10, 10, 10, 10, 20, 10, 60, 1_000]);
+        assert_eq!(reported, [0, 0, 10, 10, 10, 10, 10, 20, 10, 60, 1_000]);
     }
 }

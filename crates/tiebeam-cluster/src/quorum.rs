@@ -62,7 +62,7 @@ pub(crate) async fn run(node: Arc<Node>) {
         voters.borrow_and_update();
         let (now, reach) = (tiebeam_world::now(), voters_reached(&node));
         if node.me.role == Role::Core {
-            tell_edges(&node, &reach, &mut sent);
+            report_to_edges(&node, &reach, &mut sent);
         }
         detector.observe(now, reach.is_majority);
         publish_status(&node, detector.status(), &reach);
@@ -77,7 +77,7 @@ pub(crate) async fn run(node: Arc<Node>) {
 }
 
 /// Reports to each connected edge which voters this core reaches, once and after each change.
-fn tell_edges(node: &Node, reach: &VotersReached, sent: &mut BTreeMap<NodeId, (u64, VotersReached)>) {
+fn report_to_edges(node: &Node, reach: &VotersReached, sent: &mut BTreeMap<NodeId, (u64, VotersReached)>) {
     let edges: BTreeMap<NodeId, (u64, ReplicaId)> = {
         let sessions = node.sessions();
         let edges = sessions.values().filter(|session| session.peer.identity().role == Role::Edge);

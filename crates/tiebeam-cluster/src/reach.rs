@@ -22,24 +22,24 @@ use crate::node::Node;
 /// Counts the cores that reach each incarnation of a node.
 #[derive(Debug, Default)]
 pub(crate) struct ReachedNodes {
-    by_start: BTreeMap<ReplicaId, (usize, NodeProfile)>,
+    by_replica: BTreeMap<ReplicaId, (usize, NodeProfile)>,
 }
 
 impl ReachedNodes {
     /// Applies a change of one core's entry about an incarnation.
     pub(crate) fn update(&mut self, member: ReplicaId, before: bool, after: Option<NodeProfile>) {
-        let (former, known) = self.by_start.remove(&member).map_or((0, None), |(count, known)| (count, Some(known)));
+        let (former, known) = self.by_replica.remove(&member).map_or((0, None), |(count, known)| (count, Some(known)));
         let count = (former + usize::from(after.is_some())).saturating_sub(usize::from(before));
         if let Some(profile) = after.or(known).filter(|_| count > 0) {
-            self.by_start.insert(member, (count, profile));
+            self.by_replica.insert(member, (count, profile));
         }
     }
 
     /// Returns the latest incarnation of a node that any core reaches.
     pub(crate) fn latest(&self, node: NodeId) -> Option<(Incarnation, &NodeProfile)> {
         let (first, last) = (ReplicaId::new(node, Incarnation(0)), ReplicaId::new(node, Incarnation(u64::MAX)));
-        let (start, (_, profile)) = self.by_start.range(first..=last).next_back()?;
-        Some((start.incarnation, profile))
+        let (replica, (_, profile)) = self.by_replica.range(first..=last).next_back()?;
+        Some((replica.incarnation, profile))
     }
 }
 
@@ -48,8 +48,8 @@ pub(crate) fn announce_connected(node: &Arc<Node>, member: &Member) {
     let Some(key) = reach_key(node, ReplicaId::new(member.node, member.incarnation)) else { return };
     let profile = NodeProfile { name: member.name.clone(), role: member.role, address: member.address };
     let holder = ReachSchema::owner(&key, &profile);
-    let said = node.registries.reach.change(node, holder, &key, |_| Ok::<_, ClusterRegistryError>(Some(profile)));
-    if let Err(error) = said {
+    let announced = node.registries.reach.change(node, holder, &key, |_| Ok::<_, ClusterRegistryError>(Some(profile)));
+    if let Err(error) = announced {
         tracing::warn!(peer = %member.node, %error, "connection to a node can't be announced to other nodes");
     }
 }
@@ -68,12 +68,13 @@ fn reach_key(node: &Node, member: ReplicaId) -> Option<ReachKey> {
 
 /// Applies the entries of all cores to the membership view. Runs for ever.
 pub(crate) async fn watch(node: Arc<Node>) {
-    let mut watch = RegistryWatch::<ReachSchema>::new(&node, Box::new(|_| true)).expect("nobody else watches this");
+    let mut watch = RegistryWatch::<ReachSchema>::new(&node, Box::new(|_| true))
+        .expect("this is the only watcher of the reach registry");
     let mut reached = ReachedNodes::default();
-    while let Some(ChangeOf::<ReachSchema> { topic: start, before, after, .. }) = watch.next().await {
-        reached.update(start, before.is_some(), after);
-        if start.node != node.me.node {
-            update_member(&node, start.node, reached.latest(start.node));
+    while let Some(ChangeOf::<ReachSchema> { topic: replica, before, after, .. }) = watch.next().await {
+        reached.update(replica, before.is_some(), after);
+        if replica.node != node.me.node {
+            update_member(&node, replica.node, reached.latest(replica.node));
         }
     }
 }
@@ -116,8 +117,8 @@ fn update_member(node: &Arc<Node>, of: NodeId, latest: Option<(Incarnation, &Nod
 
 /// Removes all members that are reachable only through cores, because this node leaves.
 pub(crate) fn clear(node: &Node) {
-    let present = std::mem::take(&mut node.view().through_cores);
-    present.into_keys().for_each(|of| node.publish_reachability(of));
+    let through_cores = std::mem::take(&mut node.view().through_cores);
+    through_cores.into_keys().for_each(|of| node.publish_reachability(of));
 }
 
 #[cfg(test)]
@@ -128,7 +129,7 @@ mod tests {
 
     use super::*;
 
-    fn start(node: u64, incarnation: u64) -> ReplicaId {
+    fn replica(node: u64, incarnation: u64) -> ReplicaId {
         ReplicaId::new(NodeId(node), Incarnation(incarnation))
     }
 
@@ -138,25 +139,26 @@ mod tests {
 
     /// These bytes are the wire format: a change breaks communication between nodes of different versions.
     #[test]
-    fn contacts_are_golden() {
-        assert_eq!(codec::encode(1, &ReachKey { member: start(7, 2), core: start(1, 3) }), [1, 7, 2, 1, 3]);
+    fn reach_entries_are_golden() {
+        assert_eq!(codec::encode(1, &ReachKey { member: replica(7, 2), core: replica(1, 3) }), [1, 7, 2, 1, 3]);
         assert_eq!(codec::encode(1, &profile("e")), [1, 1, b'e', 1, 0, 127, 0, 0, 1, 251, 48, 17]);
     }
 
     /// When two cores lose a node one after the other, the node is lost only with the second.
     #[test]
-    fn start_is_reached_while_any_core_says_so() {
+    fn incarnation_is_reachable_while_any_core_reports_it() {
         let mut reached = ReachedNodes::default();
-        let latest = |reached: &ReachedNodes| reached.latest(NodeId(7)).map(|(start, of)| (start.0, of.name.clone()));
-        reached.update(start(7, 2), false, Some(profile("a")));
-        reached.update(start(7, 2), false, Some(profile("b")));
-        reached.update(start(7, 2), true, Some(profile("c")));
-        reached.update(start(7, 2), true, None);
+        let latest =
+            |reached: &ReachedNodes| reached.latest(NodeId(7)).map(|(replica, of)| (replica.0, of.name.clone()));
+        reached.update(replica(7, 2), false, Some(profile("a")));
+        reached.update(replica(7, 2), false, Some(profile("b")));
+        reached.update(replica(7, 2), true, Some(profile("c")));
+        reached.update(replica(7, 2), true, None);
         assert_eq!(latest(&reached), Some((2, "c".to_owned())));
-        reached.update(start(7, 3), false, Some(profile("later")));
+        reached.update(replica(7, 3), false, Some(profile("later")));
         assert_eq!(latest(&reached), Some((3, "later".to_owned())));
-        reached.update(start(7, 2), true, None);
-        reached.update(start(7, 3), true, None);
-        assert_eq!((latest(&reached), reached.by_start.len()), (None, 0));
+        reached.update(replica(7, 2), true, None);
+        reached.update(replica(7, 3), true, None);
+        assert_eq!((latest(&reached), reached.by_replica.len()), (None, 0));
     }
 }

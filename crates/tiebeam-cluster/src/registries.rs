@@ -5,8 +5,8 @@
 //! frames are limited by the maximum frame size.
 //!
 //! Sessions drive the registries. A node is up before the first frame of its connection is handled, and down before
-//! anybody is notified. So the entries of a lost node disappear at once, and reappear as soon as it is back. A later
-//! incarnation of a node removes what earlier ones left.
+//! any watcher is notified. So the entries of a lost node disappear at once, and reappear as soon as it is back. A
+//! later incarnation of a node removes what earlier ones left.
 //!
 //! A node without a connection is visible as well if cores reach it ([`reach`](crate::reach)). Cores forward its
 //! entries and its messages ([`forwarding`]).
@@ -67,10 +67,10 @@ pub(crate) enum SyncFanout {
 impl Registries {
     /// Creates empty registries.
     pub(crate) fn new(me: ReplicaId, fanout: SyncFanout) -> Self {
-        let usual = Config::default();
+        let defaults = Config::default();
         let config = match fanout {
-            SyncFanout::Default => usual,
-            SyncFanout::One => Config { digest_peers_max: 1, ..usual },
+            SyncFanout::Default => defaults,
+            SyncFanout::One => Config { digest_peers_max: 1, ..defaults },
         };
         Self {
             groups: ReplicatedRegistry::new(me, config),
@@ -102,22 +102,22 @@ impl Registries {
     /// Changes how the registries see a node. This happens before the first frame of a new connection is handled,
     /// after the last one of a lost connection, or when cores begin or cease to reach the node.
     pub(crate) fn set_visibility(&self, node: &Node, of: NodeId, before: Option<Visibility>, now: Option<Visibility>) {
-        let start = |shown| match shown {
+        let replica = |visibility| match visibility {
             Visibility::Connected(incarnation) | Visibility::ThroughCores(incarnation) => {
                 ReplicaId::new(of, incarnation)
             }
         };
-        if before.map(start) != now.map(start) {
+        if before.map(replica) != now.map(replica) {
             self.forwarding.forget_sender(of);
         }
         match (before, now) {
             (_, Some(now @ Visibility::Connected(_))) => {
-                new_incarnation_events(start(now), Event::Up).for_each(|event| self.handle_event(node, &event));
+                new_incarnation_events(replica(now), Event::Up).for_each(|event| self.handle_event(node, &event));
             }
             (_, Some(now @ Visibility::ThroughCores(_))) => {
-                new_incarnation_events(start(now), Event::Visible).for_each(|event| self.handle_event(node, &event));
+                new_incarnation_events(replica(now), Event::Visible).for_each(|event| self.handle_event(node, &event));
             }
-            (Some(before), None) => self.handle_event(node, &Event::Down(start(before))),
+            (Some(before), None) => self.handle_event(node, &Event::Down(replica(before))),
             (None, None) => {}
         }
         if let Some(by) = self.forwarding.choose_core(node) {
@@ -216,9 +216,9 @@ impl Node {
         let lane = lane_of(from);
         let (through_cores, connected): (Vec<ReplicaId>, Vec<ReplicaId>) = {
             let view = self.view();
-            let is_apart =
+            let is_through_cores =
                 |to: &ReplicaId| view.reached_through_cores(to.node).is_some_and(|m| m.incarnation == to.incarnation);
-            to.partition(is_apart)
+            to.partition(is_through_cores)
         };
         let sent = connected.into_iter().filter(|to| self.send_to_registry(*to, lane, bytes.clone())).count();
         if through_cores.is_empty() {

@@ -35,7 +35,7 @@ impl Router for LaneRouter {
             return Ok(None);
         }
         let lane = &session.signal_lanes[lane];
-        match lane.queue(HEAD_BYTES + signal.body_bytes(), |buffer| signal.write(buffer)) {
+        match lane.queue(HEADER_BYTES + signal.body_bytes(), |buffer| signal.write(buffer)) {
             Ok(waiting) if waiting > BUSY_BYTES => {
                 let lane = lane.clone();
                 Ok(Some(Box::pin(async move { lane.wait_until_below(BUSY_BYTES / 2).await })))
@@ -75,7 +75,7 @@ impl Router for LaneRouter {
 const BUSY_BYTES: usize = 256 * 1024;
 
 /// The maximum size of a signal without its body: two pids, a reference and some small numbers.
-const HEAD_BYTES: usize = 127;
+const HEADER_BYTES: usize = 127;
 
 /// Returns the lane for a pair of actors, which is the same on every machine and in every version.
 fn lane_of(sender: Pid, receiver: Option<Pid>) -> usize {

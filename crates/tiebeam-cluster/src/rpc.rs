@@ -14,9 +14,9 @@
 //! # }
 //! ```
 //!
-//! **Delivery.** A function runs at most once for each call. [`RpcError::may_have_run`] tells whether it may have run.
-//! Calls may overtake each other. When the timeout expires or the caller drops its future, the function is cancelled
-//! at its next await point.
+//! **Delivery.** A function runs at most once for each call. [`RpcError::may_have_run`] returns whether it may have
+//! run. Calls may overtake each other. When the timeout expires or the caller drops its future, the function is
+//! cancelled at its next await point.
 //!
 //! **Safety.** Only functions that [`Rpc::offer`] has registered can be called, and only by core and edge nodes. A
 //! function receives the caller's identity and can refuse in its response.

@@ -1,4 +1,4 @@
-//! Tells a node where to find the first other nodes.
+//! Seeds: where a node finds the first other nodes.
 
 mod addresses;
 pub(crate) mod lookup;
@@ -19,7 +19,7 @@ pub const SEED_ADDRESSES_MAX: usize = 64;
 /// The maximum size of a file with seeds in bytes; a larger one is refused.
 pub const SEED_FILE_BYTES_MAX: u64 = 64 * 1024;
 
-/// Tells where to find other nodes. Written as
+/// Specifies where to find other nodes. Written as
 ///
 /// - `10.0.0.1:4400` or `[::1]:4400`: an address;
 /// - `core.example:4400` or `dns:core.example:4400`: a DNS name with all its addresses. A headless service of
@@ -43,7 +43,7 @@ pub enum Seed {
     File(PathBuf),
 }
 
-/// Reports that a text is no valid [`Seed`].
+/// Reports that a text is not a valid [`Seed`].
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 #[error("seed {seed:?}: {why}")]
 pub struct ParseSeedError {
@@ -59,18 +59,22 @@ impl Seed {
     /// # Errors
     /// [`ParseSeedError`] says what is wrong.
     pub fn parse(text: &str, default_port: u16) -> Result<Self, ParseSeedError> {
-        let typed = input::value(text);
-        let wrong = |seed: &str, why| Err(ParseSeedError { seed: seed.to_owned(), why });
-        if let Some(path) = typed.strip_prefix("file:") {
-            return if path.is_empty() { wrong(typed, "a file has a path") } else { Ok(Self::File(path.into())) };
+        let value = input::value(text);
+        let invalid = |seed: &str, why| Err(ParseSeedError { seed: seed.to_owned(), why });
+        if let Some(path) = value.strip_prefix("file:") {
+            return if path.is_empty() {
+                invalid(value, "expected a path after file:")
+            } else {
+                Ok(Self::File(path.into()))
+            };
         }
-        if typed.starts_with(['/', '.']) {
-            return wrong(typed, "expected HOST:PORT, or file: in front of a file's path");
+        if value.starts_with(['/', '.']) {
+            return invalid(value, "expected HOST:PORT, or file: in front of a file's path");
         }
-        match HostPort::parse(typed.strip_prefix("dns:").unwrap_or(typed), Some(default_port)) {
-            Ok(at) if at.port() == 0 => wrong(typed, "a port is a number from 1 to 65535"),
+        match HostPort::parse(value.strip_prefix("dns:").unwrap_or(value), Some(default_port)) {
+            Ok(at) if at.port() == 0 => invalid(value, "a port is a number from 1 to 65535"),
             Ok(at) => Ok(at.into()),
-            Err(error) => wrong(&error.text, error.why),
+            Err(error) => invalid(&error.text, error.why),
         }
     }
 }
@@ -110,7 +114,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn seeds_are_read_as_they_are_written() {
+    fn seeds_are_parsed_and_invalid_ones_are_explained() {
         let read = |text: &str| text.parse::<Seed>().map(|seed| format!("{seed}"));
         for (text, expected) in [
             ("10.0.0.1:4400", "10.0.0.1:4400"),
@@ -129,7 +133,7 @@ mod tests {
             ("10.0.0.1:0", "seed \"10.0.0.1:0\": a port is a number from 1 to 65535"),
             ("core:http", "seed \"core:http\": a port is a number from 0 to 65535"),
             ("::1:4400", "seed \"::1:4400\": an IPv6 address is written in brackets, as in [::1]:4400"),
-            ("file:", "seed \"file:\": a file has a path"),
+            ("file:", "seed \"file:\": expected a path after file:"),
             ("/seeds", "seed \"/seeds\": expected HOST:PORT, or file: in front of a file's path"),
         ] {
             assert_eq!(read(text).unwrap_err().to_string(), expected);

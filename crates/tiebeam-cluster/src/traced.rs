@@ -7,14 +7,14 @@ use tiebeam_net::{FRAME_BYTES_MAX, Features, Peer, Service};
 use tiebeam_wire::TraceContext;
 use tiebeam_world::spans;
 
-const HEAD_BYTES: usize = TraceContext::BYTES + 2;
+const HEADER_BYTES: usize = TraceContext::BYTES + 2;
 
 /// Adds the span within which this code runs to a request, if the peer supports that.
 pub(crate) fn request(peer: &Peer, service: Service, body: Bytes) -> (Service, Bytes) {
     match spans::current() {
         Some(context)
             if service != Service::RAFT
-                && body.len() <= FRAME_BYTES_MAX - HEAD_BYTES
+                && body.len() <= FRAME_BYTES_MAX - HEADER_BYTES
                 && peer.agreed().features.contains(Features::TRACES) =>
         {
             (Service::TRACED, encode(context, service, &body))
@@ -24,7 +24,7 @@ pub(crate) fn request(peer: &Peer, service: Service, body: Bytes) -> (Service, B
 }
 
 fn encode(context: TraceContext, service: Service, body: &[u8]) -> Bytes {
-    let mut bytes = BytesMut::with_capacity(HEAD_BYTES + body.len());
+    let mut bytes = BytesMut::with_capacity(HEADER_BYTES + body.len());
     bytes.put_slice(&context.to_bytes());
     bytes.put_u16(service.0);
     bytes.put_slice(body);

@@ -60,10 +60,10 @@
 //!
 //! **Activation.** An actor that has had no message for [`HostingConfig::idle`] is shut down, as by
 //! [`Addr::stop`](tiebeam_actor::Addr). The next message starts it again, also after a crash. Each activation begins
-//! with a new state; what must survive belongs into a log or a key.
+//! with a new state; what must survive belongs in a log or a key.
 //!
 //! **Delivery.** At most once. A message that no actor has received is sent again, to the right node, until its
-//! timeout. A message that may have been received is not, and [`VirtualError::may_have_been_done`] tells which is the
+//! timeout. A message that may have been received is not, and [`VirtualError::may_have_been_done`] returns which is the
 //! case. A cast returns when the message is in the mailbox. So messages of one sender are handled in order if it
 //! awaits each before the next, also across a handover. Concurrent messages have no order. When an actor dies, an
 //! earlier message may be lost although a later one is handled.

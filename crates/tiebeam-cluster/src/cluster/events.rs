@@ -23,7 +23,7 @@ pub(crate) struct ReportedMembers {
 impl ReportedMembers {
     /// Returns the next event: first every member that went down, then every one that came up, in order of node ids.
     pub(crate) fn next_event(&mut self, live: &BTreeMap<NodeId, LiveMember>) -> Option<MemberEvent> {
-        // A different serial means that the member was lost in between, even if the subscriber didn't look then.
+        // A different serial means that the member was lost in between, even if the subscriber didn't read then.
         let is_gone = |node: &NodeId, serial: u64| live.get(node).is_none_or(|live| live.serial != serial);
         let gone = self.up.iter().find(|(node, (serial, _))| is_gone(node, *serial));
         if let Some((&node, &(_, incarnation))) = gone {
@@ -53,7 +53,7 @@ mod tests {
         (NodeId(node), LiveMember { serial, member })
     }
 
-    fn tell(reported: &mut ReportedMembers, now: &[(NodeId, LiveMember)]) -> Vec<String> {
+    fn drain_events(reported: &mut ReportedMembers, now: &[(NodeId, LiveMember)]) -> Vec<String> {
         let now = now.iter().cloned().collect();
         std::iter::from_fn(|| reported.next_event(&now))
             .map(|event| match event {
@@ -64,20 +64,20 @@ mod tests {
     }
 
     #[test]
-    fn changes_are_told_once_downs_first() {
+    fn each_change_is_reported_once_with_downs_first() {
         let mut reported = ReportedMembers::default();
-        assert_eq!(tell(&mut reported, &[live(1, 1, 1), live(2, 2, 1)]), ["up n1 i1", "up n2 i1"]);
-        assert_eq!(tell(&mut reported, &[live(1, 1, 1), live(2, 2, 1)]), [""; 0]);
-        assert_eq!(tell(&mut reported, &[live(2, 2, 1), live(3, 3, 1)]), ["down n1 i1", "up n3 i1"]);
+        assert_eq!(drain_events(&mut reported, &[live(1, 1, 1), live(2, 2, 1)]), ["up n1 i1", "up n2 i1"]);
+        assert_eq!(drain_events(&mut reported, &[live(1, 1, 1), live(2, 2, 1)]), [""; 0]);
+        assert_eq!(drain_events(&mut reported, &[live(2, 2, 1), live(3, 3, 1)]), ["down n1 i1", "up n3 i1"]);
     }
 
-    /// A subscriber that didn't look during a loss must still learn of it, because links and monitors across it are
+    /// A subscriber that didn't read during a loss must still learn of it, because links and monitors across it are
     /// gone.
     #[test]
-    fn another_connection_is_down_and_up_also_if_nobody_looked_between() {
+    fn reconnect_between_two_reads_is_reported_as_down_then_up() {
         let mut reported = ReportedMembers::default();
-        tell(&mut reported, &[live(1, 1, 1)]);
-        assert_eq!(tell(&mut reported, &[live(2, 1, 1)]), ["down n1 i1", "up n1 i1"]);
-        assert_eq!(tell(&mut reported, &[live(3, 1, 2)]), ["down n1 i1", "up n1 i2"]);
+        drain_events(&mut reported, &[live(1, 1, 1)]);
+        assert_eq!(drain_events(&mut reported, &[live(2, 1, 1)]), ["down n1 i1", "up n1 i1"]);
+        assert_eq!(drain_events(&mut reported, &[live(3, 1, 2)]), ["down n1 i1", "up n1 i2"]);
     }
 }

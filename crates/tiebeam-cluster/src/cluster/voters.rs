@@ -22,7 +22,7 @@ impl Cluster {
     }
 
     /// Adopts a change of the voters that consensus has made. Returns whether it was later than what this node knew.
-    /// Nodes don't tell each other: each learns the change from the log.
+    /// Nodes don't notify each other: each learns the change from the log.
     pub fn set_voters(&self, voters: Voters) -> bool {
         self.node.voters.set(voters)
     }

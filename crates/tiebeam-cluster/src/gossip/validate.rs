@@ -9,12 +9,12 @@ use chitchat::{ChitchatId, Deserializable};
 use tiebeam_wire::{Incarnation, NodeId};
 
 /// An incarnation of a node, and the address at which it listens.
-pub(super) type PeerStart = (NodeId, Incarnation, SocketAddr);
+pub(super) type PeerIncarnation = (NodeId, Incarnation, SocketAddr);
 
 /// Describes why a message was refused.
 #[derive(Debug, PartialEq, Eq, thiserror::Error)]
 pub(super) enum InvalidGossip {
-    #[error("message is cut short or malformed")]
+    #[error("message is truncated or malformed")]
     Malformed,
     #[error("digest has {size} entries, more than the limit of {limit}")]
     TooManyEntries { size: usize, limit: usize },
@@ -26,7 +26,12 @@ pub(super) enum InvalidGossip {
 
 /// Checks the digest of a message. Its layout, little-endian, is `[magic u16][version u8][type u8][count u16]`
 /// followed by `count` entries.
-pub(super) fn check(frame: &[u8], sender: PeerStart, me: PeerStart, members_max: usize) -> Result<(), InvalidGossip> {
+pub(super) fn check(
+    frame: &[u8],
+    sender: PeerIncarnation,
+    me: PeerIncarnation,
+    members_max: usize,
+) -> Result<(), InvalidGossip> {
     let (_, rest) = frame.split_at_checked(3).ok_or(InvalidGossip::Malformed)?;
     let (&kind, mut rest) = rest.split_first().ok_or(InvalidGossip::Malformed)?;
     if !matches!(kind, SYN | SYN_ACK) {
@@ -46,7 +51,7 @@ pub(super) fn check(frame: &[u8], sender: PeerStart, me: PeerStart, members_max:
     Ok(())
 }
 
-fn check_entry(id: &ChitchatId, sender: PeerStart, me: PeerStart) -> Result<(), InvalidGossip> {
+fn check_entry(id: &ChitchatId, sender: PeerIncarnation, me: PeerIncarnation) -> Result<(), InvalidGossip> {
     let node = super::node_of(id).ok_or_else(|| InvalidGossip::NodeId { id: id.node_id.to_string() })?;
     // Accept only the canonical spelling: chitchat would treat "7" and "07" as two nodes.
     if id.node_id.as_ref() != node.0.to_string() {
@@ -92,7 +97,7 @@ mod tests {
         frame
     }
 
-    fn check_name(entries: &[(&str, u64, u16)]) -> Result<(), InvalidGossip> {
+    fn check_entries(entries: &[(&str, u64, u16)]) -> Result<(), InvalidGossip> {
         let sender = (NodeId(2), Incarnation(5), address(2));
         let me = (NodeId(1), Incarnation(3), address(1));
         check(&syn(entries), sender, me, 10)
@@ -100,7 +105,7 @@ mod tests {
 
     /// Fails if an update of chitchat changes the layout that `check` relies on.
     #[test]
-    fn layout_is_chitchats() {
+    fn assumed_layout_matches_chitchat() {
         let frame = syn(&[("2", 5, 2), ("1", 3, 1)]);
         assert!(matches!(
             chitchat::ChitchatMessage::deserialize(&mut &frame[..]),
@@ -109,23 +114,23 @@ mod tests {
     }
 
     #[test]
-    fn truth_about_both_and_hearsay_about_others_pass() {
-        assert_eq!(check_name(&[("2", 5, 2), ("2", 4, 9), ("1", 3, 1), ("1", 2, 9), ("7", 99, 7)]), Ok(()));
+    fn entries_that_match_the_handshakes_or_name_third_nodes_are_accepted() {
+        assert_eq!(check_entries(&[("2", 5, 2), ("2", 4, 9), ("1", 3, 1), ("1", 2, 9), ("7", 99, 7)]), Ok(()));
     }
 
     #[test]
-    fn falsehood_about_the_sender_or_the_listener_is_refused() {
+    fn entry_that_misreports_the_sender_or_the_receiver_is_refused() {
         for entry in [("2", 6, 2), ("2", 5, 9), ("1", 4, 1), ("1", 3, 9)] {
-            assert!(matches!(check_name(&[entry]), Err(InvalidGossip::Contradiction { .. })), "{entry:?}");
+            assert!(matches!(check_entries(&[entry]), Err(InvalidGossip::Contradiction { .. })), "{entry:?}");
         }
         for id in ["", "x", "07", "+7", "-1"] {
-            assert!(matches!(check_name(&[(id, 1, 1)]), Err(InvalidGossip::NodeId { .. })), "{id}");
+            assert!(matches!(check_entries(&[(id, 1, 1)]), Err(InvalidGossip::NodeId { .. })), "{id}");
         }
     }
 
     #[test]
-    fn long_and_broken_digests_are_refused() {
-        assert_eq!(check_name(&[("7", 1, 7); 21]), Err(InvalidGossip::TooManyEntries { size: 21, limit: 20 }));
+    fn oversized_and_truncated_digests_are_refused() {
+        assert_eq!(check_entries(&[("7", 1, 7); 21]), Err(InvalidGossip::TooManyEntries { size: 21, limit: 20 }));
         let whole = syn(&[("2", 5, 2)]);
         for cut in 0..whole.len() - 7 {
             assert_eq!(

@@ -17,7 +17,7 @@ pub(super) const VERSION: u8 = 1;
 
 /// A request. The order of variants and fields is part of the wire format.
 #[derive(Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub(super) enum Ask {
+pub(super) enum InspectRequest {
     List { after: u64, count: u32 },
     Busiest { watched_ms: u32, by_queue: bool, count: u32 },
     Info(Pid),
@@ -32,7 +32,7 @@ pub(super) enum Ask {
 
 /// A response. The order of variants and fields is part of the wire format.
 #[derive(Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub(super) enum Answer {
+pub(super) enum InspectResponse {
     NoProc,
     TooManyTraces,
     Done,

@@ -34,7 +34,7 @@ pub(crate) enum Outcome {
     Answered(NodeId),
     /// The address is this node's own.
     OwnAddress,
-    /// Nobody answered, or the peer or this node refused temporarily.
+    /// No node answered, or the peer or this node refused temporarily.
     Failed,
     /// The peer or this node refused for a reason that only an operator can fix, such as an expired certificate.
     Refused,
@@ -133,7 +133,7 @@ impl Dialler {
     pub(crate) fn disconnected(&mut self, now: Instant, node: NodeId, random: u64) {
         self.connected.remove(&node);
         let due = now + self.backoff.delay(0, random);
-        for target in self.targets.values_mut().filter(|target| target.is_of(node)) {
+        for target in self.targets.values_mut().filter(|target| target.belongs_to(node)) {
             target.attempts = 1;
             target.last_useful = now;
             if let State::Waiting { due: earlier } = &mut target.state {
@@ -189,13 +189,13 @@ impl Dialler {
 
     /// Returns how many more addresses may be dialled now.
     fn dials_left(&self) -> usize {
-        let under_way = self.targets.values().filter(|target| target.state == State::Dialling).count();
-        DIALS_MAX.saturating_sub(under_way)
+        let in_flight = self.targets.values().filter(|target| target.state == State::Dialling).count();
+        DIALS_MAX.saturating_sub(in_flight)
     }
 }
 
 impl Target {
-    fn is_of(&self, node: NodeId) -> bool {
+    fn belongs_to(&self, node: NodeId) -> bool {
         self.expected.or(self.node) == Some(node)
     }
 
@@ -230,7 +230,7 @@ mod tests {
     /// A cluster whose certificates have expired must not exhaust itself with handshakes, and must recover soon after
     /// they are renewed.
     #[test]
-    fn refused_dial_waits_longer_until_there_is_news() {
+    fn refused_dial_backs_off_longer_until_a_retry_is_requested() {
         let mut dialler = Dialler::new(BACKOFF);
         dialler.configure(at(0), address(1), None);
         let mut now = at(0);
@@ -250,14 +250,14 @@ mod tests {
     }
 
     #[test]
-    fn failed_dial_is_tried_again_later_and_later() {
+    fn failed_dial_is_retried_with_exponential_backoff() {
         let mut dialler = Dialler::new(BACKOFF);
         dialler.configure(at(0), address(1), None);
         let mut now = at(0);
         let mut waits = Vec::new();
         for _ in 0..8 {
             assert_eq!(ports(&dialler.take_due(now)), [1]);
-            assert_eq!(dialler.deadline(), None, "under way");
+            assert_eq!(dialler.deadline(), None, "the dial is in flight");
             fail(&mut dialler, now, 1);
             let due = dialler.deadline().unwrap();
             waits.push(due.since(now).as_millis());
@@ -282,7 +282,7 @@ mod tests {
     }
 
     #[test]
-    fn news_of_a_node_cuts_its_backoff_short() {
+    fn retry_now_resets_the_backoff() {
         let mut dialler = Dialler::new(BACKOFF);
         dialler.add(at(0), address(1), Some(NodeId(7)));
         for now in [0, 100, 300, 700] {
@@ -292,7 +292,7 @@ mod tests {
         dialler.retry_now(at(800), address(1));
         assert_eq!(ports(&dialler.take_due(at(800))), [1]);
         fail(&mut dialler, at(800), 1);
-        assert_eq!(dialler.deadline(), Some(at(900)), "and the next one starts from the beginning");
+        assert_eq!(dialler.deadline(), Some(at(900)), "the backoff starts over");
     }
 
     #[test]
@@ -305,7 +305,7 @@ mod tests {
     }
 
     #[test]
-    fn dials_at_once_are_bounded() {
+    fn concurrent_dials_are_bounded() {
         let mut dialler = Dialler::new(BACKOFF);
         for port in 1..=40 {
             dialler.add(at(0), address(port), None);
@@ -328,6 +328,6 @@ mod tests {
         dialler.unconfigure(at(17 * 60 * 1000), address(1));
         assert_eq!(ports(&dialler.take_due(at(18 * 60 * 1000))), [1]);
         fail(&mut dialler, at(18 * 60 * 1000), 1);
-        assert_eq!(ports(&dialler.take_due(at(33 * 60 * 1000))), [0; 0], "no more, after a quarter of an hour");
+        assert_eq!(ports(&dialler.take_due(at(33 * 60 * 1000))), [0; 0], "the address is forgotten after 15 minutes");
     }
 }

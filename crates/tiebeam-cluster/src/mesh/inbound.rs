@@ -1,4 +1,4 @@
-//! Hands what arrives on a connection to the part of the node that it is for.
+//! Dispatches the requests and frames of a connection to the components of the node.
 
 use std::panic::AssertUnwindSafe;
 use std::sync::Arc;

@@ -34,14 +34,14 @@ pub(crate) fn queue_signal(
     lane: usize,
     signal: &RemoteSignal,
 ) -> Result<(), NoConnection> {
-    let present = node.incarnation_through_cores(to).ok_or(NoConnection)?;
+    let reachable = node.incarnation_through_cores(to).ok_or(NoConnection)?;
     let mut frame = BytesMut::new();
     signal.write(&mut frame);
     if frame.len() > FRAME_BYTES_MAX {
         return Err(NoConnection);
     }
     // A link to a process of an earlier incarnation must be reported as lost with that incarnation.
-    let incarnation = signal.pair().1.map_or(present, |pid| pid.incarnation);
+    let incarnation = signal.pair().1.map_or(reachable, |pid| pid.incarnation);
     match request_connection(node, to, incarnation, Some(QueuedSignal { lane, frame: frame.into() })) {
         QueueOutcome::Queued | QueueOutcome::Dial(_) => Ok(()),
         QueueOutcome::Refused | QueueOutcome::Overflow => Err(NoConnection),

@@ -75,7 +75,7 @@ enum State {
         /// The incarnations of the node to which the queued signals are addressed.
         incarnations: BTreeSet<Incarnation>,
     },
-    /// Everybody with a link, monitor or call to these incarnations is being notified that they are lost.
+    /// Every process with a link, monitor or call to these incarnations is being notified that they are lost.
     Failing { incarnations: BTreeSet<Incarnation> },
     /// The last dial failed, or the connection was lost just now.
     BackingOff { until: Instant },
@@ -119,10 +119,10 @@ impl PendingConnections {
             .peers
             .entry(node)
             .or_insert(PendingPeer { state: State::BackingOff { until: now }, failures: attempt });
-        let mut offer = QueueOutcome::Queued;
+        let mut outcome = QueueOutcome::Queued;
         if matches!(peer.state, State::BackingOff { .. }) {
             self.last_dial_id += 1;
-            offer = QueueOutcome::Dial(self.last_dial_id);
+            outcome = QueueOutcome::Dial(self.last_dial_id);
             let (waiting, incarnations) = (Vec::new(), BTreeSet::from([incarnation]));
             peer.state = State::Dialling { dial_id: self.last_dial_id, waiting, bytes: 0, incarnations };
         }
@@ -136,7 +136,7 @@ impl PendingConnections {
         self.bytes += size;
         incarnations.insert(incarnation);
         waiting.extend(signal);
-        offer
+        outcome
     }
 
     /// Drops all signals for the node, because a limit is exceeded.
@@ -224,7 +224,7 @@ mod tests {
     use super::*;
 
     const NODE: NodeId = NodeId(7);
-    const START: Incarnation = Incarnation(3);
+    const INCARNATION: Incarnation = Incarnation(3);
 
     fn at(ms: u64) -> Instant {
         Instant { nanos: ms * 1_000_000 }
@@ -238,16 +238,16 @@ mod tests {
         Some(QueuedSignal { lane: usize::from(byte), frame: vec![byte; size].into() })
     }
 
-    fn offer(pending: &mut PendingConnections, size: usize, byte: u8) -> QueueOutcome {
-        pending.enqueue(at(0), NODE, START, signal(size, byte))
+    fn enqueue_signal(pending: &mut PendingConnections, size: usize, byte: u8) -> QueueOutcome {
+        pending.enqueue(at(0), NODE, INCARNATION, signal(size, byte))
     }
 
     #[test]
-    fn what_waits_goes_with_the_connection_in_its_order() {
+    fn queued_signals_are_sent_in_order_once_connected() {
         let mut pending = pending();
-        assert_eq!(offer(&mut pending, 1, 1), QueueOutcome::Dial(1));
+        assert_eq!(enqueue_signal(&mut pending, 1, 1), QueueOutcome::Dial(1));
         assert_eq!(
-            (offer(&mut pending, 1, 2), offer(&mut pending, 1, 3)),
+            (enqueue_signal(&mut pending, 1, 2), enqueue_signal(&mut pending, 1, 3)),
             (QueueOutcome::Queued, QueueOutcome::Queued)
         );
         let lanes: Vec<_> = pending.take_connected(NODE).unwrap().into_iter().map(|waiting| waiting.lane).collect();
@@ -257,39 +257,39 @@ mod tests {
     /// Without this state, a sender that was notified and tried again would have its new links reported as lost
     /// together with the old ones.
     #[test]
-    fn nothing_is_taken_between_a_failure_and_its_being_told() {
+    fn signals_are_refused_until_a_failure_is_reported() {
         let mut pending = pending();
-        offer(&mut pending, 1, 1);
+        enqueue_signal(&mut pending, 1, 1);
         pending.enqueue(at(0), NODE, Incarnation(2), signal(1, 2));
         assert!(pending.fail(NODE, Some(1)));
-        assert_eq!(pending.failed_incarnations(NODE), Some(BTreeSet::from([Incarnation(2), START])));
-        assert_eq!((offer(&mut pending, 1, 3), pending.take_connected(NODE)), (QueueOutcome::Refused, None));
-        assert_eq!((pending.fail(NODE, Some(1)), pending.bytes), (false, 0), "told once");
+        assert_eq!(pending.failed_incarnations(NODE), Some(BTreeSet::from([Incarnation(2), INCARNATION])));
+        assert_eq!((enqueue_signal(&mut pending, 1, 3), pending.take_connected(NODE)), (QueueOutcome::Refused, None));
+        assert_eq!((pending.fail(NODE, Some(1)), pending.bytes), (false, 0), "the failure is reported once");
         pending.failure_reported(at(0), NODE, u64::MAX);
         assert_eq!(pending.failed_incarnations(NODE), None);
     }
 
     /// Otherwise each call to an unreachable node would cause a handshake.
     #[test]
-    fn node_that_was_dialled_in_vain_rests_for_longer_each_time() {
+    fn backoff_grows_with_each_failed_dial() {
         let mut pending = pending();
         for (number, pause) in [(1, 100), (2, 200), (3, 400)] {
             let now = at(1000 * number);
-            assert_eq!(pending.enqueue(now, NODE, START, None), QueueOutcome::Dial(number));
+            assert_eq!(pending.enqueue(now, NODE, INCARNATION, None), QueueOutcome::Dial(number));
             pending.fail(NODE, None);
             pending.failure_reported(now, NODE, u64::MAX);
-            assert_eq!(pending.enqueue(at(1000 * number + pause - 1), NODE, START, None), QueueOutcome::Refused);
+            assert_eq!(pending.enqueue(at(1000 * number + pause - 1), NODE, INCARNATION, None), QueueOutcome::Refused);
         }
         pending.forget(NODE);
-        assert_eq!(pending.enqueue(at(3001), NODE, START, None), QueueOutcome::Dial(4));
+        assert_eq!(pending.enqueue(at(3001), NODE, INCARNATION, None), QueueOutcome::Dial(4));
     }
 
     /// Edges come and go, always with new ids.
     #[test]
-    fn ways_that_nobody_asks_for_are_forgotten() {
+    fn unused_backoff_entries_are_forgotten() {
         let mut pending = pending();
         for node in 0..100 {
-            pending.disconnected(NodeId(node), START);
+            pending.disconnected(NodeId(node), INCARNATION);
             pending.failure_reported(at(node * 1000), NodeId(node), u64::MAX);
         }
         assert_eq!(pending.peers.len(), 6);
@@ -297,12 +297,12 @@ mod tests {
 
     /// A dial that fails late must not drop the signals that wait for the next one.
     #[test]
-    fn earlier_dial_ends_nothing_of_a_later_one() {
+    fn late_failure_of_an_earlier_dial_does_not_affect_the_current_one() {
         let mut pending = pending();
-        offer(&mut pending, 1, 1);
+        enqueue_signal(&mut pending, 1, 1);
         pending.fail(NODE, None);
         pending.failure_reported(at(0), NODE, 0);
-        assert_eq!(pending.enqueue(at(500), NODE, START, None), QueueOutcome::Dial(2));
+        assert_eq!(pending.enqueue(at(500), NODE, INCARNATION, None), QueueOutcome::Dial(2));
         assert!(!pending.fail(NODE, Some(1)));
         assert!(pending.is_dialling(NODE));
     }
@@ -310,29 +310,37 @@ mod tests {
     /// Refusing a single signal would leave a gap in the order. Without a limit, a node that doesn't respond could
     /// exhaust this one's memory.
     #[test]
-    fn beyond_the_limit_all_that_waits_comes_to_nothing() {
+    fn overflow_drops_all_queued_signals_of_the_node() {
         let mut pending = pending();
-        assert_eq!(offer(&mut pending, 2 * NODE_BYTES_MAX, 1), QueueOutcome::Dial(1), "a single one always goes");
-        assert_eq!(offer(&mut pending, 1, 2), QueueOutcome::Overflow);
-        assert_eq!((offer(&mut pending, 1, 3), pending.bytes), (QueueOutcome::Refused, 0));
+        assert_eq!(
+            enqueue_signal(&mut pending, 2 * NODE_BYTES_MAX, 1),
+            QueueOutcome::Dial(1),
+            "a single signal is always queued"
+        );
+        assert_eq!(enqueue_signal(&mut pending, 1, 2), QueueOutcome::Overflow);
+        assert_eq!((enqueue_signal(&mut pending, 1, 3), pending.bytes), (QueueOutcome::Refused, 0));
         for node in 100..=164 {
-            let taken = pending.enqueue(at(0), NodeId(node), START, signal(NODE_BYTES_MAX - SIGNAL_BYTES, 0));
-            assert_eq!(matches!(taken, QueueOutcome::Dial(_)), node < 164, "{node}: {taken:?}");
+            let outcome = pending.enqueue(at(0), NodeId(node), INCARNATION, signal(NODE_BYTES_MAX - SIGNAL_BYTES, 0));
+            assert_eq!(matches!(outcome, QueueOutcome::Dial(_)), node < 164, "{node}: {outcome:?}");
         }
-        assert_eq!(pending.enqueue(at(0), NodeId(100), START, signal(1, 0)), QueueOutcome::Overflow);
+        assert_eq!(pending.enqueue(at(0), NodeId(100), INCARNATION, signal(1, 0)), QueueOutcome::Overflow);
         assert_eq!(pending.bytes, 63 * NODE_BYTES_MAX);
     }
 
     #[test]
-    fn end_of_a_connection_is_told_before_it_is_dialled_again() {
+    fn lost_connection_is_reported_before_the_node_is_dialled_again() {
         let mut pending = pending();
-        pending.disconnected(NODE, START);
+        pending.disconnected(NODE, INCARNATION);
         assert_eq!(
-            (offer(&mut pending, 1, 1), pending.failed_incarnations(NODE).unwrap().len()),
+            (enqueue_signal(&mut pending, 1, 1), pending.failed_incarnations(NODE).unwrap().len()),
             (QueueOutcome::Refused, 1)
         );
         pending.failure_reported(at(0), NODE, u64::MAX);
-        assert_eq!(offer(&mut pending, 1, 1), QueueOutcome::Refused, "those who were told have time to hear of it");
-        assert_eq!(pending.enqueue(at(100), NODE, START, None), QueueOutcome::Dial(1));
+        assert_eq!(
+            enqueue_signal(&mut pending, 1, 1),
+            QueueOutcome::Refused,
+            "notified senders get time to handle the loss"
+        );
+        assert_eq!(pending.enqueue(at(100), NODE, INCARNATION, None), QueueOutcome::Dial(1));
     }
 }

@@ -15,7 +15,7 @@ use crate::node::Node;
 /// The maximum size of the datagrams that wait for one peer. It is small, because QUIC has already repeated datagrams
 /// that waited long.
 const WAITING_BYTES_MAX: usize = 256 * 1024;
-const HEAD_BYTES: usize = 8;
+const HEADER_BYTES: usize = 8;
 
 /// Sends datagrams to a core that reaches their receiver. Runs for ever.
 pub(crate) async fn forward_outgoing(node: Arc<Node>) {
@@ -28,23 +28,23 @@ pub(crate) async fn forward_outgoing(node: Arc<Node>) {
 
 /// Handles a frame: a core relays the datagram, an edge passes it to its endpoint.
 pub(super) fn receive(node: &Node, peer: &PeerIdentity, mut frame: Bytes) {
-    if frame.len() <= HEAD_BYTES || !node.config.relay {
+    if frame.len() <= HEADER_BYTES || !node.config.relay {
         return;
     }
-    let named = NodeId(frame.get_u64());
+    let other_edge = NodeId(frame.get_u64());
     match (node.me.role, peer.role) {
-        (Role::Core, Role::Edge) => queue_datagram(node, named, peer.node, &frame),
-        (Role::Edge, Role::Core) => node.endpoint.receive_relayed(named, frame),
+        (Role::Core, Role::Edge) => queue_datagram(node, other_edge, peer.node, &frame),
+        (Role::Edge, Role::Core) => node.endpoint.receive_relayed(other_edge, frame),
         _ => tracing::debug!(peer = %peer.node, "datagram to relay is not between two edges, dropped"),
     }
 }
 
-/// Queues a datagram for a peer, unless the limit is reached. `named` is the edge at the other end.
-fn queue_datagram(node: &Node, to: NodeId, named: NodeId, datagram: &[u8]) {
+/// Queues a datagram for a peer, unless the limit is reached. `other_edge` is the edge at the other end.
+fn queue_datagram(node: &Node, to: NodeId, other_edge: NodeId, datagram: &[u8]) {
     let session = node.sessions().get(&to).filter(|session| session.supports_reach).cloned();
     if let Some(session) = session {
-        let mut frame = BytesMut::with_capacity(HEAD_BYTES + datagram.len());
-        frame.put_u64(named.0);
+        let mut frame = BytesMut::with_capacity(HEADER_BYTES + datagram.len());
+        frame.put_u64(other_edge.0);
         frame.put_slice(datagram);
         session.relay_lane.send_or_drop(frame.freeze(), WAITING_BYTES_MAX);
     }

@@ -1,4 +1,4 @@
-//! Detects connections that have been silent for too long, and tracks what a monitor was told.
+//! Detects connections that have been silent for too long, and tracks what was reported to a monitor.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
@@ -109,7 +109,7 @@ mod tests {
     }
 
     #[test]
-    fn each_change_is_told_once_and_suspicion_between_up_and_down() {
+    fn each_change_is_reported_once_and_suspicion_only_between_up_and_down() {
         let mut reported = ReportedNodes::default();
         let both = [live(1, 1), live(2, 2)];
         assert_eq!(report(&mut reported, &both, &[2]), ["up n1", "up n2", "suspect n2"]);
@@ -122,24 +122,25 @@ mod tests {
     }
 
     /// Observes one connection at the given times in milliseconds, each with the total number of received datagrams.
-    fn suspected(looks: &[(u64, u64)]) -> String {
+    fn suspected(observations: &[(u64, u64)]) -> String {
         let mut detector = SilenceDetector::new(Duration::from_millis(1_000), Duration::from_millis(250));
-        let look = |(ms, count): &(u64, u64)| {
+        let observe = |(ms, count): &(u64, u64)| {
             let suspects = detector.observe(Instant { nanos: ms * 1_000_000 }, &BTreeMap::from([(7, *count)]));
             if suspects.is_empty() { '.' } else { '!' }
         };
-        looks.iter().map(look).collect()
+        observations.iter().map(observe).collect()
     }
 
     #[test]
-    fn silence_for_too_long_is_suspect_until_something_is_heard() {
-        let looks = [(0, 5), (250, 5), (500, 5), (750, 5), (1_000, 5), (1_250, 5), (1_500, 6), (1_750, 6), (2_500, 6)];
-        assert_eq!(suspected(&looks), "....!!..!");
+    fn silent_connection_is_suspect_until_a_datagram_arrives() {
+        let observations =
+            [(0, 5), (250, 5), (500, 5), (750, 5), (1_000, 5), (1_250, 5), (1_500, 6), (1_750, 6), (2_500, 6)];
+        assert_eq!(suspected(&observations), "....!!..!");
     }
 
     /// A node that was paused would otherwise suspect all others when it resumes.
     #[test]
-    fn whoever_did_not_look_suspects_nobody() {
+    fn own_pause_does_not_make_peers_suspect() {
         assert_eq!(suspected(&[(0, 5), (250, 5), (9_000, 5), (9_250, 5), (9_900, 5), (10_000, 5)]), ".....!");
     }
 }

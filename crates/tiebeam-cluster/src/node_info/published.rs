@@ -16,8 +16,8 @@ use crate::quorum::{QuorumStatus, SplitStrategy};
 /// Returns what this node reports now. A node without a majority isn't ready, whatever the program has set.
 pub(crate) fn current(node: &Node) -> NodeInfo {
     let mut info = node.info.0.borrow().clone();
-    let decides = node.config.quorum.strategy == SplitStrategy::Majority && !node.voters.now().nodes.is_empty();
-    if decides {
+    let needs_majority = node.config.quorum.strategy == SplitStrategy::Majority && !node.voters.now().nodes.is_empty();
+    if needs_majority {
         match node.quorum.now() {
             QuorumStatus::Majority => {}
             QuorumStatus::Unknown => {
@@ -65,8 +65,8 @@ impl RegistrySchema for NodeInfoSchema {
 }
 
 /// Returns what an incarnation of a node reports, as far as it was received.
-pub(crate) fn of_incarnation(node: &Node, start: ReplicaId) -> NodeInfo {
-    node.registries.node_info.read(|core| core.entries.get(&start, &()).map(decode).unwrap_or_default())
+pub(crate) fn of_incarnation(node: &Node, replica: ReplicaId) -> NodeInfo {
+    node.registries.node_info.read(|state| state.entries.get(&replica, &()).map(decode).unwrap_or_default())
 }
 
 fn encode(info: &NodeInfo) -> NodeInfoEntry {
@@ -79,17 +79,17 @@ fn encode(info: &NodeInfo) -> NodeInfoEntry {
 }
 
 /// Decodes replicated information. Text beyond its limit is truncated; unknown readiness counts as not reported.
-fn decode(words: &NodeInfoEntry) -> NodeInfo {
-    let readiness = match words.ready.strip_prefix(NOT_READY) {
+fn decode(entry: &NodeInfoEntry) -> NodeInfo {
+    let readiness = match entry.ready.strip_prefix(NOT_READY) {
         Some(why) => Readiness::NotReady(truncate(why, NOT_READY_REASON_BYTES_MAX)),
-        None if words.ready == READY => Readiness::Ready,
+        None if entry.ready == READY => Readiness::Ready,
         None => Readiness::Unknown,
     };
     NodeInfo {
-        version: truncate(&words.version, VERSION_BYTES_MAX),
-        zone: truncate(&words.zone, ZONE_BYTES_MAX),
+        version: truncate(&entry.version, VERSION_BYTES_MAX),
+        zone: truncate(&entry.zone, ZONE_BYTES_MAX),
         readiness,
-        load_percent: words.load_percent.min(LOAD_PERCENT_MAX),
+        load_percent: entry.load_percent.min(LOAD_PERCENT_MAX),
     }
 }
 
@@ -99,22 +99,22 @@ const NOT_READY: &str = "no ";
 
 /// Publishes this node's information whenever it changes. Runs for ever.
 pub(crate) async fn publish(node: Arc<Node>) {
-    let (mut info, mut standing, mut voters) = (node.info.0.subscribe(), node.quorum.watch(), node.voters.watch());
+    let (mut info, mut quorum, mut voters) = (node.info.0.subscribe(), node.quorum.watch(), node.voters.watch());
     let me = ReplicaId::new(node.me.node, node.me.incarnation);
     let mut last = None;
     loop {
         // Mark all values as seen before reading them, so that a concurrent change triggers another read.
         info.borrow_and_update();
-        standing.borrow_and_update();
+        quorum.borrow_and_update();
         voters.borrow_and_update();
         let now = encode(&current(&node));
         if last.as_ref() != Some(&now) {
             let holder = NodeInfoSchema::owner(&me, &now);
-            let shared = node
+            let published = node
                 .registries
                 .node_info
                 .change(&node, holder, &me, |_| Ok::<_, ClusterRegistryError>(Some(now.clone())));
-            if let Err(error) = shared {
+            if let Err(error) = published {
                 tracing::warn!(%error, "node information can't be published");
             }
             last = Some(now);
@@ -122,7 +122,7 @@ pub(crate) async fn publish(node: Arc<Node>) {
         tokio::select! {
             // The senders live as long as the node.
             _ = info.changed() => {}
-            _ = standing.changed() => {}
+            _ = quorum.changed() => {}
             _ = voters.changed() => {}
         }
     }
@@ -133,9 +133,9 @@ mod tests {
     use super::*;
 
     #[test]
-    fn what_is_said_is_read_as_it_was() {
-        let not = Readiness::NotReady("disk is full".to_owned());
-        for readiness in [Readiness::Unknown, Readiness::Ready, not] {
+    fn node_info_round_trips() {
+        let not_ready = Readiness::NotReady("disk is full".to_owned());
+        for readiness in [Readiness::Unknown, Readiness::Ready, not_ready] {
             let (version, zone) = ("1.2.3".to_owned(), "eu-1".to_owned());
             let info = NodeInfo { version, zone, readiness, load_percent: 70 };
             assert_eq!(decode(&encode(&info)), info);
@@ -143,7 +143,7 @@ mod tests {
     }
 
     #[test]
-    fn words_are_golden() {
+    fn node_info_entry_is_golden() {
         let why = Readiness::NotReady("x".to_owned());
         let info = NodeInfo { version: "1".to_owned(), zone: "z".to_owned(), readiness: why, load_percent: 70 };
         let bytes = tiebeam_wire::codec::encode(1, &encode(&info));
@@ -152,7 +152,7 @@ mod tests {
 
     /// A member must not make others store more than they would publish themselves.
     #[test]
-    fn what_is_too_long_is_not_taken() {
+    fn oversized_fields_are_truncated_when_decoded() {
         let (version, ready) = ("ä".repeat(1_000), format!("no {}", "ä".repeat(1_000)));
         let info = decode(&NodeInfoEntry { zone: version.clone(), version, ready, load_percent: 99_999 });
         let Readiness::NotReady(why) = &info.readiness else { panic!("{info:?}") };

@@ -75,9 +75,9 @@ mod tests {
     }
 
     /// Records whether a majority is reached at each time, and returns the status after each.
-    fn seen(config: QuorumConfig, moments: &[(u64, bool)]) -> Vec<String> {
+    fn statuses_after(config: QuorumConfig, moments: &[(u64, bool)]) -> Vec<String> {
         let mut detector = QuorumDetector::new(&config);
-        let mut said = vec![format!("{:?}", detector.status())];
+        let mut statuses = vec![format!("{:?}", detector.status())];
         for (ms, is_majority) in moments {
             detector.observe(at(*ms), *is_majority);
             let line = match detector.status() {
@@ -85,22 +85,24 @@ mod tests {
                 other => format!("{ms} {other:?}"),
             };
             let due = detector.deadline().map(|due| format!(", due {}", due.nanos / 1_000_000)).unwrap_or_default();
-            said.push(line + &due);
+            statuses.push(line + &due);
         }
-        said
+        statuses
     }
 
     #[test]
     fn fresh_node_is_unknown_until_it_reaches_a_majority_once() {
-        let said = seen(config(), &[(0, false), (9_000, false), (9_001, true), (9_002, false)]);
+        let statuses = statuses_after(config(), &[(0, false), (9_000, false), (9_001, true), (9_002, false)]);
         let expected = ["Unknown", "0 Unknown", "9000 Unknown", "9001 Majority", "9002 Majority, due 10002"];
-        assert_eq!(said, expected);
+        assert_eq!(statuses, expected);
     }
 
     #[test]
-    fn loss_counts_from_its_beginning_when_it_has_lasted() {
-        let said =
-            seen(config(), &[(0, true), (100, false), (1_099, false), (1_100, false), (1_200, true), (1_700, true)]);
+    fn lasting_loss_of_the_majority_is_dated_from_its_start() {
+        let statuses = statuses_after(
+            config(),
+            &[(0, true), (100, false), (1_099, false), (1_100, false), (1_200, true), (1_700, true)],
+        );
         let expected = [
             "Unknown",
             "0 Majority",
@@ -110,22 +112,25 @@ mod tests {
             "1200 cut off since 100, due 1700",
             "1700 Majority",
         ];
-        assert_eq!(said, expected);
+        assert_eq!(statuses, expected);
     }
 
     /// Without these delays, short packet loss would stop services, and single packets would start them.
     #[test]
-    fn flapping_changes_nothing_either_way() {
+    fn flapping_does_not_change_the_status() {
         let flaps: Vec<(u64, bool)> = (0..20).map(|n| (n * 400, n % 2 == 0)).collect();
-        assert!(seen(config(), &flaps)[1..].iter().all(|line| line.contains("Majority")));
+        assert!(statuses_after(config(), &flaps)[1..].iter().all(|line| line.contains("Majority")));
         let mut cut_off = vec![(0, true), (10, false), (1_010, false)];
         cut_off.extend((0..20).map(|n| (2_000 + n * 400, n % 2 == 0)));
-        assert!(seen(config(), &cut_off)[3..].iter().all(|line| line.contains("cut off since 10")));
+        assert!(statuses_after(config(), &cut_off)[3..].iter().all(|line| line.contains("cut off since 10")));
     }
 
     #[test]
-    fn whoever_does_not_care_is_never_cut_off() {
+    fn node_without_a_split_strategy_is_never_cut_off() {
         let config = QuorumConfig { strategy: SplitStrategy::None, ..config() };
-        assert_eq!(seen(config, &[(0, false), (90_000, false)]), ["Majority", "0 Majority", "90000 Majority"]);
+        assert_eq!(
+            statuses_after(config, &[(0, false), (90_000, false)]),
+            ["Majority", "0 Majority", "90000 Majority"]
+        );
     }
 }

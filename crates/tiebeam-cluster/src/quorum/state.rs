@@ -42,7 +42,7 @@ impl Default for QuorumConfig {
     }
 }
 
-/// Tells whether a node reaches a majority of the voters.
+/// Indicates whether a node reaches a majority of the voters.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum QuorumStatus {
     /// The node has not reached a majority since it started. Treat it as cut off.

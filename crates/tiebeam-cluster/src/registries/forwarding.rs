@@ -43,8 +43,8 @@ impl Forwarding {
         for (core, to) in by_core {
             *last += 1;
             let count = to.len();
-            let pass = Multicast::Forward { to, number: *last, message: message.clone() };
-            if node.send_to_registry(core, lane, codec::encode(MULTICAST_VERSION, &pass).into()) {
+            let forward = Multicast::Forward { to, number: *last, message: message.clone() };
+            if node.send_to_registry(core, lane, codec::encode(MULTICAST_VERSION, &forward).into()) {
                 sent += count;
             }
         }
@@ -54,16 +54,16 @@ impl Forwarding {
     /// Returns the core that forwards messages to an edge.
     fn core_for(&self, node: &Node, edge: ReplicaId) -> Option<ReplicaId> {
         let cores: Vec<ReplicaId> =
-            node.registries.reach.read(|core| core.entries.of_topic(&edge).map(|(core, _)| *core).collect());
-        let usual = *lock(&self.core);
-        usual.filter(|core| cores.contains(core)).or_else(|| preferred_core(node, cores.into_iter()))
+            node.registries.reach.read(|state| state.entries.of_topic(&edge).map(|(core, _)| *core).collect());
+        let current = *lock(&self.core);
+        current.filter(|core| cores.contains(core)).or_else(|| preferred_core(node, cores.into_iter()))
     }
 
     /// Returns the core that relays datagrams to an edge.
     pub(crate) fn core_towards(&self, node: &Node, edge: NodeId) -> Option<ReplicaId> {
         let connected = || node.sessions().get(&edge).map(|session| session.peer.incarnation());
-        let start = node.incarnation_through_cores(edge).or_else(connected)?;
-        self.core_for(node, ReplicaId::new(edge, start))
+        let incarnation = node.incarnation_through_cores(edge).or_else(connected)?;
+        self.core_for(node, ReplicaId::new(edge, incarnation))
     }
 
     /// Forwards a message of an edge, if the edge is its sender.
@@ -84,8 +84,8 @@ impl Forwarding {
         }
         let frame = codec::decode::<Multicast>(MULTICAST_VERSION, &message).map_err(|error| error.to_string())?;
         sender_of(&frame).filter(|sender| *sender == from).ok_or("peer is not the sender of the message")?;
-        let passed = Multicast::Forwarded { from, number, message };
-        let bytes = Bytes::from(codec::encode(MULTICAST_VERSION, &passed));
+        let forwarded = Multicast::Forwarded { from, number, message };
+        let bytes = Bytes::from(codec::encode(MULTICAST_VERSION, &forwarded));
         for edge in to.iter().filter(|edge| **edge != from) {
             // A receiver that is no longer connected misses the message, as with any lost connection.
             node.send_to_registry(*edge, lane, bytes.clone());
@@ -102,17 +102,20 @@ impl Forwarding {
         (from, number, message): (ReplicaId, u64, &[u8]),
     ) -> Result<Option<Multicast>, String> {
         if peer.role != Role::Core {
-            return Err(format!("message was forwarded by {}, which is no core", peer.node));
+            return Err(format!("message was forwarded by {}, which is not a core", peer.node));
         }
         let frame = codec::decode::<Multicast>(MULTICAST_VERSION, message).map_err(|error| error.to_string())?;
         sender_of(&frame).filter(|sender| *sender == from).ok_or("forwarded message names another sender")?;
-        let shown = lock(&node.visibility);
-        let is_there = |shown: &Visibility| matches!(shown, Visibility::Connected(start) | Visibility::ThroughCores(start) if *start == from.incarnation);
-        if !shown.get(&from.node).is_some_and(is_there) {
+        let visibility = lock(&node.visibility);
+        let is_sender = |visibility: &Visibility| {
+            let (Visibility::Connected(incarnation) | Visibility::ThroughCores(incarnation)) = visibility;
+            *incarnation == from.incarnation
+        };
+        if !visibility.get(&from.node).is_some_and(is_sender) {
             return Ok(None);
         }
-        let mut heard = lock(&self.last_received);
-        let last = heard.entry((from, lane)).or_default();
+        let mut last_received = lock(&self.last_received);
+        let last = last_received.entry((from, lane)).or_default();
         if number <= *last {
             return Ok(None);
         }
@@ -133,9 +136,9 @@ impl Forwarding {
             cores.map(|session| ReplicaId::new(session.peer.node(), session.peer.incarnation())).collect()
         };
         let now = preferred_core(node, sessions.into_iter()).filter(|_| node.connects_on_demand(Role::Edge));
-        let mut by = lock(&self.core);
-        (*by != now).then(|| {
-            *by = now;
+        let mut current = lock(&self.core);
+        (*current != now).then(|| {
+            *current = now;
             now
         })
     }
@@ -145,16 +148,16 @@ impl Forwarding {
 /// loss of a core affects only its own edges.
 fn preferred_core(node: &Node, cores: impl Iterator<Item = ReplicaId>) -> Option<ReplicaId> {
     let sessions = node.sessions();
-    let can = |core: &ReplicaId| {
+    let is_usable = |core: &ReplicaId| {
         sessions
             .get(&core.node)
             .is_some_and(|session| session.supports_reach && session.peer.incarnation() == core.incarnation)
     };
-    cores.filter(can).max_by_key(|core| mixed(node.me.node, core.node))
+    cores.filter(is_usable).max_by_key(|core| pair_hash(node.me.node, core.node))
 }
 
 /// Hashes two ids. Every input bit affects about half of the output bits (finalizer of SplitMix64).
-fn mixed(edge: NodeId, core: NodeId) -> u64 {
+fn pair_hash(edge: NodeId, core: NodeId) -> u64 {
     let bits = edge.0.wrapping_mul(0x9e37_79b9_7f4a_7c15) ^ core.0;
     let bits = (bits ^ (bits >> 30)).wrapping_mul(0xbf58_476d_1ce4_e5b9);
     let bits = (bits ^ (bits >> 27)).wrapping_mul(0x94d0_49bb_1331_11eb);
@@ -180,7 +183,7 @@ mod tests {
     fn edges_spread_over_cores() {
         let mut counts = [0; 5];
         for edge in (6..506).map(NodeId) {
-            let core = (0..5).max_by_key(|core| mixed(edge, NodeId(*core as u64 + 1))).unwrap();
+            let core = (0..5).max_by_key(|core| pair_hash(edge, NodeId(*core as u64 + 1))).unwrap();
             counts[core] += 1;
         }
         assert!(counts.iter().all(|count| (70..130).contains(count)), "{counts:?}");

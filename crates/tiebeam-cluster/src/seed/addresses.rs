@@ -41,18 +41,18 @@ impl SeedAddresses {
         let addresses = match found {
             Ok(addresses) => addresses.into_iter().take(SEED_ADDRESSES_MAX).collect(),
             Err(error) => {
-                let said = (!std::mem::replace(&mut entry.failed, true)).then_some(Err(error));
-                return Change { log: said, ..Change::default() };
+                let log = (!std::mem::replace(&mut entry.failed, true)).then_some(Err(error));
+                return Change { log, ..Change::default() };
             }
         };
-        let said = std::mem::replace(&mut entry.failed, false).then_some(Ok(()));
+        let log = std::mem::replace(&mut entry.failed, false).then_some(Ok(()));
         let before = std::mem::replace(&mut entry.addresses, addresses);
         let added = self.seeds[&index].addresses.difference(&before).copied().collect();
-        let removed = before.into_iter().filter(|address| !self.leads_to(*address)).collect();
-        Change { added, removed, log: said }
+        let removed = before.into_iter().filter(|address| !self.contains_address(*address)).collect();
+        Change { added, removed, log }
     }
 
-    fn leads_to(&self, address: SocketAddr) -> bool {
+    fn contains_address(&self, address: SocketAddr) -> bool {
         self.fixed.contains(&address) || self.seeds.values().any(|entry| entry.addresses.contains(&address))
     }
 }
@@ -76,17 +76,21 @@ mod tests {
     }
 
     #[test]
-    fn what_comes_and_goes_is_told_once() {
+    fn added_and_removed_addresses_are_reported_once() {
         let mut addresses_by_seed = SeedAddresses::new(BTreeSet::new());
         assert_eq!(addresses_by_seed.resolved(0, found([1, 2])), change(&[1, 2], &[], None));
         assert_eq!(addresses_by_seed.resolved(0, found([1, 2])), Change::default());
         assert_eq!(addresses_by_seed.resolved(1, found([2, 3])), change(&[2, 3], &[], None));
-        assert_eq!(addresses_by_seed.resolved(0, found([4])), change(&[4], &[1], None), "2 is named by the other one");
+        assert_eq!(
+            addresses_by_seed.resolved(0, found([4])),
+            change(&[4], &[1], None),
+            "the other seed still yields 2"
+        );
     }
 
     /// A name server that is down for a minute must neither fill the log nor remove the seeds.
     #[test]
-    fn failure_is_said_once_and_changes_nothing_else() {
+    fn failed_resolution_is_logged_once_and_keeps_the_addresses() {
         let mut addresses_by_seed = SeedAddresses::new(BTreeSet::new());
         let failed = || Err("no such host".to_owned());
         assert_eq!(addresses_by_seed.resolved(0, found([1])), change(&[1], &[], None));
@@ -98,7 +102,7 @@ mod tests {
 
     /// A configured address must remain when a DNS name that also yielded it changes.
     #[test]
-    fn configured_address_stays_whatever_a_name_says() {
+    fn configured_address_remains_when_a_name_stops_yielding_it() {
         let mut addresses_by_seed = SeedAddresses::new([at(1)].into());
         assert_eq!(addresses_by_seed.resolved(0, found([1, 2])), change(&[1, 2], &[], None));
         assert_eq!(addresses_by_seed.resolved(0, found([])), change(&[], &[2], None));
@@ -106,7 +110,7 @@ mod tests {
 
     /// When two pods exchange their addresses, the expected nodes change although no address is new.
     #[test]
-    fn address_that_another_one_led_to_is_news() {
+    fn address_that_moves_between_seeds_is_reported_as_added() {
         let mut addresses_by_seed = SeedAddresses::new(BTreeSet::new());
         addresses_by_seed.resolved(0, found([1]));
         addresses_by_seed.resolved(1, found([2]));
@@ -115,7 +119,7 @@ mod tests {
     }
 
     #[test]
-    fn one_seed_leads_to_a_bounded_number_of_addresses() {
+    fn one_seed_yields_a_bounded_number_of_addresses() {
         let mut addresses_by_seed = SeedAddresses::new(BTreeSet::new());
         assert_eq!(addresses_by_seed.resolved(0, found(1..1_000)).added.len(), SEED_ADDRESSES_MAX);
     }

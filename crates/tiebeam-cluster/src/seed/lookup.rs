@@ -59,18 +59,18 @@ pub(crate) async fn run(
     index: usize,
     target: SeedTarget,
 ) {
-    let learn = |found| learn(&node, &addresses_by_seed, index, &target, found);
+    let apply_resolution = |found| apply_resolution(&node, &addresses_by_seed, index, &target, found);
     loop {
-        let found = resolve_patiently(resolve(&target.seed), &learn).await;
+        let found = resolve_and_report_delay(resolve(&target.seed), &apply_resolution).await;
         let found = found.and_then(|found| reachable_from(node.config.net.listen, found));
         let failed = found.is_err();
-        learn(found);
-        let is_missed = match target.expected {
+        apply_resolution(found);
+        let is_disconnected = match target.expected {
             Some(peer) => !node.view().connected.contains_key(&peer),
             None => node.view().live.is_empty(),
         };
         let interval = node.config.seeds_interval.max(INTERVAL_MIN);
-        let pause = if failed || is_missed { interval / 6 } else { interval };
+        let pause = if failed || is_disconnected { interval / 6 } else { interval };
         // Add up to a tenth, so that nodes that started together don't keep sending their queries together.
         let jitter = pause / 10 * u32::try_from(tiebeam_world::random() % 1_000).unwrap_or(0) / 1_000;
         tiebeam_world::sleep(pause + jitter).await;
@@ -78,14 +78,14 @@ pub(crate) async fn run(
 }
 
 /// The addresses of a seed, or why there are none.
-type Found = Result<BTreeSet<SocketAddr>, String>;
+type Resolution = Result<BTreeSet<SocketAddr>, String>;
 
-fn learn(
+fn apply_resolution(
     node: &Node,
     addresses_by_seed: &Mutex<SeedAddresses>,
     index: usize,
     SeedTarget { expected, seed }: &SeedTarget,
-    found: Found,
+    found: Resolution,
 ) {
     let change = lock(addresses_by_seed).resolved(index, found);
     match &change.log {
@@ -112,21 +112,24 @@ fn learn(
 }
 
 /// Returns the addresses to which a socket bound at `listen` can send.
-fn reachable_from(listen: SocketAddr, found: BTreeSet<SocketAddr>) -> Found {
+fn reachable_from(listen: SocketAddr, found: BTreeSet<SocketAddr>) -> Resolution {
     if found.is_empty() || !listen.is_ipv4() || found.iter().any(SocketAddr::is_ipv4) {
         return Ok(found);
     }
-    Err(format!("has IPv6 addresses alone, and this node listens at {listen}; hint: set listen.quic to \"[::]\""))
+    Err(format!("has only IPv6 addresses, and this node listens at {listen}; hint: set listen.quic to \"[::]\""))
 }
 
 /// Waits for a resolution. Calls `late` if it takes too long, and continues to wait.
-async fn resolve_patiently(resolving: impl Future<Output = Found>, late: impl FnOnce(Found)) -> Found {
-    let mut looking = pin!(resolving);
-    match tiebeam_world::timeout(RESOLVE_MAX, &mut looking).await {
+async fn resolve_and_report_delay(
+    resolving: impl Future<Output = Resolution>,
+    late: impl FnOnce(Resolution),
+) -> Resolution {
+    let mut resolving = pin!(resolving);
+    match tiebeam_world::timeout(RESOLVE_MAX, &mut resolving).await {
         Ok(found) => found,
         Err(_) => {
             late(Err(format!("no answer within {} s", RESOLVE_MAX.as_secs())));
-            looking.await
+            resolving.await
         }
     }
 }
@@ -137,7 +140,7 @@ pub(crate) async fn resolve_once(seed: Seed) -> BTreeSet<SocketAddr> {
     found.ok().and_then(Result::ok).unwrap_or_default()
 }
 
-async fn resolve(seed: &Seed) -> Found {
+async fn resolve(seed: &Seed) -> Resolution {
     match seed {
         Seed::Address(address) => Ok([*address].into()),
         Seed::Name { host, port } => resolve_name(host, *port).await,
@@ -157,7 +160,7 @@ async fn resolve(seed: &Seed) -> Found {
     }
 }
 
-async fn resolve_name(host: &str, port: u16) -> Found {
+async fn resolve_name(host: &str, port: u16) -> Resolution {
     let found: BTreeSet<SocketAddr> =
         tokio::net::lookup_host((host, port)).await.map_err(|error| format!("{host}: {error}"))?.collect();
     if found.is_empty() { Err(format!("{host}: has no address")) } else { Ok(found) }
@@ -177,10 +180,10 @@ fn read(path: &Path) -> Result<String, String> {
 /// Parses all lines of a file with seeds, or reports the line that is wrong. An incomplete list would be worse than
 /// the former one.
 fn parse_file(text: &str) -> Result<Vec<Seed>, String> {
-    let typed = input::lines(text).flat_map(|(number, line)| input::items(line).map(move |item| (number, item)));
-    let seeds: Vec<Seed> = typed
+    let items = input::lines(text).flat_map(|(number, line)| input::items(line).map(move |item| (number, item)));
+    let seeds: Vec<Seed> = items
         .map(|(number, line)| match line.parse() {
-            Ok(Seed::File(_)) => Err(format!("line {number}: a file of seeds names no other file")),
+            Ok(Seed::File(_)) => Err(format!("line {number}: a seed file can't refer to another file")),
             Ok(seed) => Ok(seed),
             Err(error) => Err(format!("line {number}: {error}")),
         })
@@ -196,20 +199,20 @@ mod tests {
     use super::*;
 
     #[test]
-    fn file_is_taken_whole_or_not_at_all() {
+    fn seed_file_with_an_invalid_line_is_refused_entirely() {
         let text = "# cores\n10.0.0.1:4400\n\n core.example:4400 # the other one\n";
         let shown = parse_file(text).map(|seeds| seeds.iter().map(ToString::to_string).collect::<Vec<_>>());
         assert_eq!(shown, Ok(vec!["10.0.0.1:4400".to_owned(), "dns:core.example:4400".to_owned()]));
         assert_eq!(parse_file(""), Ok(vec![]));
         let wrong = parse_file("10.0.0.1:4400\ncore:x\n").unwrap_err();
         assert_eq!(wrong, "line 2: seed \"core:x\": a port is a number from 0 to 65535");
-        assert_eq!(parse_file("file:x").unwrap_err(), "line 1: a file of seeds names no other file");
+        assert_eq!(parse_file("file:x").unwrap_err(), "line 1: a seed file can't refer to another file");
         assert!(parse_file(&"10.0.0.1:1\n".repeat(65)).is_err());
     }
 
     /// Files that editors on Windows save must work, and an error must say what is wrong with a file.
     #[test]
-    fn file_is_read_as_editors_save_it() {
+    fn seed_file_may_have_a_byte_order_mark_crlf_or_utf16() {
         let dir = tempfile::tempdir().unwrap();
         let path = dir.path().join("seeds");
         let read_back = |bytes: &[u8]| {
@@ -224,7 +227,7 @@ mod tests {
 
     /// An operator must learn why a node never reaches the others.
     #[test]
-    fn addresses_of_ipv6_alone_are_no_use_to_a_node_on_ipv4() {
+    fn seed_with_only_ipv6_addresses_is_an_error_on_an_ipv4_node() {
         let at = |text: &str| text.parse::<SocketAddr>().unwrap();
         let (v4, v6) = (at("10.0.0.1:4400"), at("[fd00::1]:4400"));
         let error = reachable_from(at("0.0.0.0:4400"), [v6].into()).unwrap_err();
@@ -236,14 +239,14 @@ mod tests {
 
     /// A query that is abandoned would keep running, and each round would add another.
     #[tokio::test(start_paused = true)]
-    async fn slow_answer_is_said_to_be_late_and_taken_when_it_comes() {
+    async fn slow_resolution_is_reported_as_late_and_its_result_is_still_used() {
         let slow = async {
             tiebeam_world::sleep(RESOLVE_MAX * 3).await;
             Ok(BTreeSet::from(["127.0.0.1:1".parse().unwrap()]))
         };
-        let mut said = None;
-        let found = resolve_patiently(slow, |late| said = Some(late)).await;
-        assert_eq!(said, Some(Err("no answer within 5 s".to_owned())));
+        let mut reported = None;
+        let found = resolve_and_report_delay(slow, |late| reported = Some(late)).await;
+        assert_eq!(reported, Some(Err("no answer within 5 s".to_owned())));
         assert_eq!(found.map(|found| found.len()), Ok(1));
     }
 }

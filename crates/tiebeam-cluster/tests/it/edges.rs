@@ -13,8 +13,8 @@ use tiebeam_cluster::pubsub::Published;
 use tiebeam_cluster::{Config, EdgeTopology, Group, Reach, RequestError, Service};
 use tiebeam_wire::{Incarnation, NodeId, Role};
 
-use crate::ear::{Ask, Ear, Heard, Say, ear};
 use crate::host::{Host, all_joined, config, is_quiet, next, soon, until};
+use crate::recorder::{Record, RecordAndCount, Recorder, Recording, spawn_recorder};
 
 /// Cores and edges that all see each other. Node ids start at 1 for cores; the ids of edges follow.
 struct Star {
@@ -41,9 +41,9 @@ impl Star {
     }
 
     /// Waits until the edges are connected only to cores.
-    async fn is_thin(&self) {
-        let thin = |host: &Host| host.cluster.connection_count() == self.cores.len();
-        until("edges to be connected to cores alone", || self.edges.iter().all(thin)).await;
+    async fn wait_until_edges_connect_to_cores_only(&self) {
+        let is_cores_only = |host: &Host| host.cluster.connection_count() == self.cores.len();
+        until("edges to be connected to cores only", || self.edges.iter().all(is_cores_only)).await;
     }
 }
 
@@ -51,38 +51,38 @@ fn reach(host: &Host, node: u64) -> Option<Reach> {
     host.cluster.members().into_iter().find(|member| member.node == NodeId(node)).map(|member| member.reach)
 }
 
-fn room(host: &Host) -> Group<Ear> {
+fn room(host: &Host) -> Group<Recorder> {
     host.cluster.groups().group("room")
 }
 
-async fn joined(host: &Host) -> Heard {
-    let (addr, heard) = ear(host).await;
+async fn join_recorder(host: &Host) -> Recording {
+    let (addr, recording) = spawn_recorder(host).await;
     room(host).join(&addr).unwrap();
-    heard
+    recording
 }
 
-async fn sees(host: &Host, members: usize) {
+async fn wait_for_members(host: &Host, members: usize) {
     until("the members of the group to be seen", || room(host).members().len() == members).await;
 }
 
 /// Calls an actor on another node.
-async fn ask(host: &Host, far: &Addr<Ear>, number: u64) -> Result<u64, CallError> {
-    let far = far.clone();
-    host.run(async move { far.call(Ask(number)).await }).await
+async fn call_remote(host: &Host, remote: &Addr<Recorder>, number: u64) -> Result<u64, CallError> {
+    let remote = remote.clone();
+    host.run(async move { remote.call(RecordAndCount(number)).await }).await
 }
 
 /// An edge finds an actor of another edge through a group and calls it, and continues after a core was lost.
 #[tokio::test(flavor = "multi_thread")]
-async fn edges_find_and_call_each_other_by_way_of_cores_and_go_on_when_one_dies() {
+async fn edges_find_and_call_each_other_through_cores_and_survive_the_loss_of_one() {
     let mut star = star(3, 2).await;
-    star.is_thin().await;
+    star.wait_until_edges_connect_to_cores_only().await;
     let (four, five) = (&star.edges[0], &star.edges[1]);
     assert_eq!((reach(four, 5), reach(four, 1)), (Some(Reach::ThroughCores), Some(Reach::Connected)));
-    let heard = joined(five).await;
-    sees(four, 1).await;
-    assert_eq!(four.cluster.connection_count(), 3, "to see somebody needs no connection");
-    let far = room(four).members().remove(0);
-    assert_eq!(ask(four, &far, 1).await, Ok(1));
+    let recording = join_recorder(five).await;
+    wait_for_members(four, 1).await;
+    assert_eq!(four.cluster.connection_count(), 3, "seeing a member needs no connection");
+    let remote = room(four).members().remove(0);
+    assert_eq!(call_remote(four, &remote, 1).await, Ok(1));
     assert_eq!(reach(four, 5), Some(Reach::Connected));
     let (mut events, mut others) = (four.cluster.subscribe(), five.cluster.subscribe());
     for core in [1, 2, 3] {
@@ -95,108 +95,108 @@ async fn edges_find_and_call_each_other_by_way_of_cores_and_go_on_when_one_dies(
     drop(star.cores.remove(0));
     assert_eq!((next(&mut events).await, next(&mut others).await), ("down n1 i1".into(), "down n1 i1".into()));
     let (four, five) = (&star.edges[0], &star.edges[1]);
-    assert_eq!(ask(four, &far, 2).await, Ok(2));
-    let late = joined(four).await;
-    sees(five, 2).await;
-    assert_eq!(room(five).broadcast(Say(3)), Broadcast { here: 1, missed_here: 0, nodes: 1, missed_nodes: 0 });
-    heard.becomes(&["1", "2", "3"].map(String::from)).await;
-    late.becomes(&["3".to_owned()]).await;
+    assert_eq!(call_remote(four, &remote, 2).await, Ok(2));
+    let late = join_recorder(four).await;
+    wait_for_members(five, 2).await;
+    assert_eq!(room(five).broadcast(Record(3)), Broadcast { here: 1, missed_here: 0, nodes: 1, missed_nodes: 0 });
+    recording.wait_for(&["1", "2", "3"].map(String::from)).await;
+    late.wait_for(&["3".to_owned()]).await;
     assert!(is_quiet(&mut events) && is_quiet(&mut others), "no edge was lost");
 }
 
 /// Messages that are sent while the connection is being established are delivered first, in order and without loss.
 #[tokio::test(flavor = "multi_thread")]
-async fn what_is_sent_while_a_connection_is_made_arrives_in_order() {
+async fn messages_sent_while_connecting_arrive_in_order() {
     let star = star(1, 2).await;
     let (two, three) = (&star.edges[0], &star.edges[1]);
-    let heard = joined(three).await;
-    sees(two, 1).await;
-    let far = room(two).members().remove(0);
+    let recording = join_recorder(three).await;
+    wait_for_members(two, 1).await;
+    let remote = room(two).members().remove(0);
     two.run(async move {
         for number in 0..500 {
-            far.cast(Say(number)).await;
+            remote.cast(Record(number)).await;
         }
     })
     .await;
-    heard.becomes(&(0..500).map(|number: u64| number.to_string()).collect::<Vec<_>>()).await;
+    recording.wait_for(&(0..500).map(|number: u64| number.to_string()).collect::<Vec<_>>()).await;
     assert_eq!((two.cluster.connection_count(), three.cluster.connection_count()), (2, 2));
 }
 
 /// Records the exits and monitor notifications that it receives.
-struct Tied(Arc<Mutex<Vec<String>>>);
+struct Watcher(Arc<Mutex<Vec<String>>>);
 
-impl Actor for Tied {
+impl Actor for Watcher {
     type Args = (Pid, Arc<Mutex<Vec<String>>>);
 
-    async fn init((pid, told): Self::Args, ctx: &mut Ctx<Self>) -> Result<Self, ExitReason> {
+    async fn init((pid, signals): Self::Args, ctx: &mut Ctx<Self>) -> Result<Self, ExitReason> {
         ctx.trap_exit();
         ctx.monitor(pid);
         ctx.link(pid);
-        Ok(Self(told))
+        Ok(Self(signals))
     }
 
     async fn info(&mut self, info: Info, _: &mut Ctx<Self>) {
-        let told = match info {
+        let signals = match info {
             Info::Down { reason, .. } => format!("down {reason:?}"),
             Info::Exit { reason, .. } => format!("exit {reason:?}"),
             _ => return,
         };
-        self.0.lock().unwrap().push(told);
+        self.0.lock().unwrap().push(signals);
     }
 }
 
 /// Configures an edge that advertises an address at which nothing listens.
-fn hidden(node: u64, seeds: &[SocketAddr], nowhere: &std::net::UdpSocket) -> Config {
+fn undialable_edge(node: u64, seeds: &[SocketAddr], unused_socket: &std::net::UdpSocket) -> Config {
     let mut config = config(node, Role::Edge, seeds);
     config.relay = false;
-    config.net.advertise = Some(nowhere.local_addr().unwrap());
+    config.net.advertise = Some(unused_socket.local_addr().unwrap());
     config
 }
 
 /// If dialling fails, a call, a monitor and a link each report it once, and a request fails. When the other edge dials
 /// afterwards, the same call succeeds.
 #[tokio::test(flavor = "multi_thread")]
-async fn edge_that_cannot_be_dialled_is_told_as_not_connected_once() {
+async fn failed_dial_to_an_edge_is_reported_once_as_no_connection() {
     let one = Host::core(1, &[]).await;
     // Keep the port bound, so that dialling times out instead of failing at once.
-    let nowhere = std::net::UdpSocket::bind("127.0.0.1:0").unwrap();
-    let mut impatient = config(2, Role::Edge, &[one.address()]);
-    impatient.relay = false;
-    impatient.net.handshake_timeout = Duration::from_millis(400);
-    let two = Host::start(impatient).await.unwrap();
-    let three = Host::start(hidden(3, &[one.address()], &nowhere)).await.unwrap();
+    let unused_socket = std::net::UdpSocket::bind("127.0.0.1:0").unwrap();
+    let mut short_timeout = config(2, Role::Edge, &[one.address()]);
+    short_timeout.relay = false;
+    short_timeout.net.handshake_timeout = Duration::from_millis(400);
+    let two = Host::start(short_timeout).await.unwrap();
+    let three = Host::start(undialable_edge(3, &[one.address()], &unused_socket)).await.unwrap();
     all_joined(&[&one, &two, &three]).await;
-    let heard = joined(&three).await;
-    sees(&two, 1).await;
-    let far = room(&two).members().remove(0);
-    let told = Arc::new(Mutex::new(Vec::new()));
-    let (args, system) = ((far.pid(), Arc::clone(&told)), two.system.clone());
-    two.run(async move { system.spawn::<Tied>(args).await.unwrap() }).await;
+    let recording = join_recorder(&three).await;
+    wait_for_members(&two, 1).await;
+    let remote = room(&two).members().remove(0);
+    let signals = Arc::new(Mutex::new(Vec::new()));
+    let (args, system) = ((remote.pid(), Arc::clone(&signals)), two.system.clone());
+    two.run(async move { system.spawn::<Watcher>(args).await.unwrap() }).await;
     let request = two.cluster.clone();
     let requested = two.run(async move {
         request.request(NodeId(3), Service::APPLICATION, Bytes::new(), Duration::from_secs(20)).await
     });
-    let (called, requested) = tokio::join!(ask(&two, &far, 1), requested);
+    let (called, requested) = tokio::join!(call_remote(&two, &remote, 1), requested);
     assert_eq!((called, requested), (Err(CallError::NoConnection), Err(RequestError::Unreachable(NodeId(3)))));
-    until("both ties to be told", || told.lock().unwrap().len() == 2).await;
-    assert_eq!(reach(&two, 3), Some(Reach::ThroughCores), "it is there all the same");
-    let near = ear(&two).await.0.pid();
-    let dialling = three.system.addr::<Ear>(near);
-    assert_eq!(ask(&three, &dialling, 2).await, Ok(1));
+    until("the link and the monitor to fire", || signals.lock().unwrap().len() == 2).await;
+    assert_eq!(reach(&two, 3), Some(Reach::ThroughCores), "the edge is still a member");
+    let local = spawn_recorder(&two).await.0.pid();
+    let dialling = three.system.addr::<Recorder>(local);
+    assert_eq!(call_remote(&three, &dialling, 2).await, Ok(1));
     until("the two to be connected", || reach(&two, 3) == Some(Reach::Connected)).await;
-    assert_eq!(ask(&two, &far, 3).await, Ok(1));
-    heard.becomes(&["3".to_owned()]).await;
-    let mut told = told.lock().unwrap().clone();
-    told.sort();
-    assert_eq!(told, ["down NoConnection", "exit NoConnection"]);
+    assert_eq!(call_remote(&two, &remote, 3).await, Ok(1));
+    recording.wait_for(&["3".to_owned()]).await;
+    let mut signals = signals.lock().unwrap().clone();
+    signals.sort();
+    assert_eq!(signals, ["down NoConnection", "exit NoConnection"]);
 }
 
 /// A restart is reported as down and up, even if the two edges aren't connected.
 #[tokio::test(flavor = "multi_thread")]
-async fn later_start_of_an_edge_is_down_and_up_for_other_edges() {
+async fn restarted_edge_is_down_then_up_for_other_edges() {
     let mut star = star(2, 2).await;
-    let heard = joined(&star.edges[1]).await;
-    sees(&star.edges[0], 1).await;
+    let recording = join_recorder(&star.edges[1]).await;
+    wait_for_members(&star.edges[0], 1).await;
     let mut events = star.edges[0].cluster.subscribe();
     for node in [1, 2, 4] {
         assert_eq!(next(&mut events).await, format!("up n{node} i1"));
@@ -205,25 +205,25 @@ async fn later_start_of_an_edge_is_down_and_up_for_other_edges() {
     again.net.incarnation = Incarnation(2);
     let four = star.edges.remove(1).restart(again).await;
     assert_eq!((next(&mut events).await, next(&mut events).await), ("down n4 i1".into(), "up n4 i2".into()));
-    assert_eq!(room(&star.edges[0]).members().len(), 0, "a later start begins with nothing");
+    assert_eq!(room(&star.edges[0]).members().len(), 0, "a new incarnation begins without members");
     assert_eq!(star.edges[0].cluster.connection_count(), 2);
     let leaving = four.cluster.clone();
     four.run(async move { leaving.shutdown().await }).await;
     assert_eq!(next(&mut events).await, "down n4 i2");
-    assert!(is_quiet(&mut events) && heard.all().is_empty());
+    assert!(is_quiet(&mut events) && recording.all().is_empty());
 }
 
 /// Names, presence and topics work between edges that aren't connected, and don't connect them.
 #[tokio::test(flavor = "multi_thread")]
-async fn edges_share_and_publish_by_way_of_cores_alone() {
+async fn edges_replicate_and_publish_through_cores_without_connecting() {
     let star = star(2, 3).await;
     let (three, four, five) = (&star.edges[0], &star.edges[1], &star.edges[2]);
-    let (actor, _) = ear(three).await;
+    let (actor, _) = spawn_recorder(three).await;
     three.cluster.names().register("clerk", &actor, OnConflict::Exit).unwrap();
-    three.cluster.presence().topic("desk").track("ann", &actor, &"here").unwrap();
+    three.cluster.presence().topic("lobby").track("ann", &actor, &"here").unwrap();
     until("the name and the presence to be seen", || {
-        let desk = five.cluster.presence().topic("desk").list();
-        five.cluster.names().whereis("clerk") == Some(actor.pid()) && desk.len() == 1
+        let lobby = five.cluster.presence().topic("lobby").list();
+        five.cluster.names().whereis("clerk") == Some(actor.pid()) && lobby.len() == 1
     })
     .await;
     let (topic, published) = (four.cluster.pubsub().topic::<u64>("prices"), 50);
@@ -240,12 +240,12 @@ async fn edges_share_and_publish_by_way_of_cores_alone() {
             last = price;
         }
     }
-    star.is_thin().await;
+    star.wait_until_edges_connect_to_cores_only().await;
 }
 
 /// With `EdgeTopology::FullMesh`, edges connect to each other.
 #[tokio::test(flavor = "multi_thread")]
-async fn edges_of_a_mesh_are_connected_without_need() {
+async fn edges_of_a_full_mesh_connect_eagerly() {
     let one = Host::core(1, &[]).await;
     let mesh = |node| Config { edges: EdgeTopology::FullMesh, ..config(node, Role::Edge, &[one.address()]) };
     let (two, three) = (Host::start(mesh(2)).await.unwrap(), Host::start(mesh(3)).await.unwrap());
@@ -260,14 +260,14 @@ async fn edges_of_a_mesh_are_connected_without_need() {
 async fn request_to_another_edge_makes_a_connection() {
     let star = star(1, 2).await;
     let (two, three) = (&star.edges[0], &star.edges[1]);
-    let echo = |asker: tiebeam_cluster::PeerIdentity, body: Bytes| async move {
-        Ok(Bytes::from(format!("{} says {}", asker.node, String::from_utf8_lossy(&body))))
+    let echo = |caller: tiebeam_cluster::PeerIdentity, body: Bytes| async move {
+        Ok(Bytes::from(format!("{} says {}", caller.node, String::from_utf8_lossy(&body))))
     };
-    three.cluster.serve(Service::APPLICATION, Arc::new(move |asker, body| echo(asker, body).boxed()));
-    let asking = two.cluster.clone();
+    three.cluster.serve(Service::APPLICATION, Arc::new(move |caller, body| echo(caller, body).boxed()));
+    let cluster = two.cluster.clone();
     let answers = two.run(async move {
-        let ask = || asking.request(NodeId(3), Service::APPLICATION, "hello".into(), Duration::from_secs(20));
-        tokio::join!(ask(), ask())
+        let call_remote = || cluster.request(NodeId(3), Service::APPLICATION, "hello".into(), Duration::from_secs(20));
+        tokio::join!(call_remote(), call_remote())
     });
     let answer = Ok(Bytes::from("n2 says hello"));
     assert_eq!(answers.await, (answer.clone(), answer));
@@ -276,34 +276,34 @@ async fn request_to_another_edge_makes_a_connection() {
 
 /// If edges can't connect directly, a core relays their datagrams, including large messages and links.
 #[tokio::test(flavor = "multi_thread")]
-async fn edges_that_are_kept_apart_are_connected_by_way_of_a_core() {
+async fn edges_without_a_direct_route_are_relayed_by_a_core() {
     let cores = star(2, 0).await;
-    let nowhere = [(); 2].map(|()| std::net::UdpSocket::bind("127.0.0.1:0").unwrap());
+    let unused_socket = [(); 2].map(|()| std::net::UdpSocket::bind("127.0.0.1:0").unwrap());
     let mut edges = Vec::new();
-    for (node, nowhere) in (3..).zip(&nowhere) {
-        let config = Config { relay: true, ..hidden(node, &cores.seeds(), nowhere) };
+    for (node, unused_socket) in (3..).zip(&unused_socket) {
+        let config = Config { relay: true, ..undialable_edge(node, &cores.seeds(), unused_socket) };
         edges.push(Host::start(config).await.unwrap());
     }
     let (three, four) = (&edges[0], &edges[1]);
     let all: Vec<&Host> = cores.cores.iter().chain(&edges).collect();
     all_joined(&all).await;
-    let heard = joined(four).await;
-    sees(three, 1).await;
-    let far = room(three).members().remove(0);
-    assert_eq!(ask(three, &far, 1).await, Ok(1));
+    let recording = join_recorder(four).await;
+    wait_for_members(three, 1).await;
+    let remote = room(three).members().remove(0);
+    assert_eq!(call_remote(three, &remote, 1).await, Ok(1));
     assert_eq!((reach(three, 4), reach(four, 3)), (Some(Reach::Connected), Some(Reach::Connected)));
     let echo = |_: tiebeam_cluster::PeerIdentity, body: Bytes| async move { Ok(body) }.boxed();
     four.cluster.serve(Service::APPLICATION, Arc::new(echo));
-    let (asking, body) = (three.cluster.clone(), Bytes::from(vec![7; 300_000]));
+    let (cluster, body) = (three.cluster.clone(), Bytes::from(vec![7; 300_000]));
     let sent = body.clone();
     let answer =
-        three.run(async move { asking.request(NodeId(4), Service::APPLICATION, sent, Duration::from_secs(20)).await });
+        three.run(async move { cluster.request(NodeId(4), Service::APPLICATION, sent, Duration::from_secs(20)).await });
     assert_eq!(answer.await, Ok(body));
-    let told = Arc::new(Mutex::new(Vec::new()));
-    let (args, system) = ((far.pid(), Arc::clone(&told)), three.system.clone());
-    three.run(async move { system.spawn::<Tied>(args).await.unwrap() }).await;
-    assert_eq!(ask(three, &far, 2).await, Ok(2));
-    heard.becomes(&["1", "2"].map(String::from)).await;
+    let signals = Arc::new(Mutex::new(Vec::new()));
+    let (args, system) = ((remote.pid(), Arc::clone(&signals)), three.system.clone());
+    three.run(async move { system.spawn::<Watcher>(args).await.unwrap() }).await;
+    assert_eq!(call_remote(three, &remote, 2).await, Ok(2));
+    recording.wait_for(&["1", "2"].map(String::from)).await;
     drop(edges.remove(1));
-    until("both ties to be told", || told.lock().unwrap().len() == 2).await;
+    until("the link and the monitor to fire", || signals.lock().unwrap().len() == 2).await;
 }

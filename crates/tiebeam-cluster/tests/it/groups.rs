@@ -7,23 +7,23 @@ use tiebeam_cluster::{ClusterRegistryError, Group};
 use tiebeam_net::DenyList;
 use tiebeam_wire::{Incarnation, Role};
 
-use crate::ear::{Ear, Say, ear, group_event};
 use crate::host::{Host, all_joined, config, next, soon, until};
+use crate::recorder::{Record, Recorder, group_event, spawn_recorder};
 use crate::split::Pair;
 
-fn room(host: &Host) -> Group<Ear> {
+fn room(host: &Host) -> Group<Recorder> {
     host.cluster.groups().scope("chat").group("room")
 }
 
-fn pids(members: &[Addr<Ear>]) -> Vec<Pid> {
+fn pids(members: &[Addr<Recorder>]) -> Vec<Pid> {
     members.iter().map(Addr::pid).collect()
 }
 
-async fn sees(host: &Host, expected: &[Pid]) {
+async fn wait_for_members(host: &Host, expected: &[Pid]) {
     until("the members to be seen", || pids(&room(host).members()) == expected).await;
 }
 
-async fn told(events: &mut GroupEvents) -> String {
+async fn next_event(events: &mut GroupEvents) -> String {
     group_event(&soon("a change of the group", events.next()).await.unwrap())
 }
 
@@ -38,25 +38,25 @@ async fn pair() -> (Host, Host) {
 #[tokio::test(flavor = "multi_thread")]
 async fn members_of_all_nodes_are_seen_as_often_as_they_joined() {
     let (one, two) = pair().await;
-    let ((a, _), (b, _)) = (ear(&one).await, ear(&two).await);
+    let ((a, _), (b, _)) = (spawn_recorder(&one).await, spawn_recorder(&two).await);
     room(&one).join(&a).unwrap();
     room(&one).join(&a).unwrap();
     assert_eq!(pids(&room(&one).members()), [a.pid(), a.pid()], "seen here at once");
     room(&two).join(&b).unwrap();
     for host in [&one, &two] {
-        sees(host, &[a.pid(), a.pid(), b.pid()]).await;
+        wait_for_members(host, &[a.pid(), a.pid(), b.pid()]).await;
         assert_eq!(host.cluster.groups().scope("chat").groups(), ["room"]);
     }
     assert_eq!((room(&two).local_members().len(), room(&one).local_members().len()), (1, 2));
-    assert_eq!(one.cluster.groups().scope("other").group::<Ear>("room").members(), []);
+    assert_eq!(one.cluster.groups().scope("other").group::<Recorder>("room").members(), []);
     room(&one).leave(&a).unwrap();
-    sees(&two, &[a.pid(), b.pid()]).await;
-    let (not_mine, group) = (b.pid(), "room".to_owned());
-    assert_eq!(room(&one).leave(&b), Err(LeaveError::NotMember { pid: not_mine, group }));
+    wait_for_members(&two, &[a.pid(), b.pid()]).await;
+    let (remote_pid, group) = (b.pid(), "room".to_owned());
+    assert_eq!(room(&one).leave(&b), Err(LeaveError::NotMember { pid: remote_pid, group }));
     assert_eq!(
         room(&one).join(&b),
-        Err(ClusterRegistryError::NoProc { pid: not_mine }),
-        "each node speaks for its own"
+        Err(ClusterRegistryError::NoProc { pid: remote_pid }),
+        "a node registers only its own actors"
     );
     room(&one).leave(&a).unwrap();
     room(&two).leave(&b).unwrap();
@@ -65,33 +65,33 @@ async fn members_of_all_nodes_are_seen_as_often_as_they_joined() {
 
 /// The group removes actors that have ended.
 #[tokio::test(flavor = "multi_thread")]
-async fn actor_that_ends_leaves_all_it_joined() {
+async fn actor_that_ends_leaves_all_its_groups() {
     let (one, two) = pair().await;
-    let ((a, _), (b, _)) = (ear(&one).await, ear(&one).await);
-    let other = one.cluster.groups().group::<Ear>("other");
+    let ((a, _), (b, _)) = (spawn_recorder(&one).await, spawn_recorder(&one).await);
+    let other = one.cluster.groups().group::<Recorder>("other");
     for group in [&room(&one), &other] {
         group.join(&a).unwrap();
         group.join(&a).unwrap();
         group.join(&b).unwrap();
     }
-    sees(&two, &[a.pid(), a.pid(), b.pid()]).await;
+    wait_for_members(&two, &[a.pid(), a.pid(), b.pid()]).await;
     one.system.exit(a.pid(), ExitReason::Kill);
-    sees(&two, &[b.pid()]).await;
-    until("the other group", || pids(&two.cluster.groups().group::<Ear>("other").members()) == [b.pid()]).await;
+    wait_for_members(&two, &[b.pid()]).await;
+    until("the other group", || pids(&two.cluster.groups().group::<Recorder>("other").members()) == [b.pid()]).await;
     one.system.wait(a.pid()).await;
     assert_eq!(room(&one).join(&a), Err(ClusterRegistryError::NoProc { pid: a.pid() }));
 }
 
 /// When an actor learns that a node is down, the group has already removed the members on that node.
 #[tokio::test(flavor = "multi_thread")]
-async fn killed_node_takes_its_members_along_before_its_loss_is_told() {
+async fn members_of_a_killed_node_are_removed_before_it_is_reported_down() {
     let (one, two) = pair().await;
     let mut members = one.cluster.subscribe();
     assert_eq!(next(&mut members).await, "up n2 i1");
-    let ((a, _), (b, _)) = (ear(&one).await, ear(&two).await);
+    let ((a, _), (b, _)) = (spawn_recorder(&one).await, spawn_recorder(&two).await);
     room(&one).join(&a).unwrap();
     room(&two).join(&b).unwrap();
-    sees(&one, &[a.pid(), b.pid()]).await;
+    wait_for_members(&one, &[a.pid(), b.pid()]).await;
     drop(two);
     assert_eq!(next(&mut members).await, "down n2 i1");
     assert_eq!(pids(&room(&one).members()), [a.pid()]);
@@ -99,154 +99,161 @@ async fn killed_node_takes_its_members_along_before_its_loss_is_told() {
 
 /// After a split, a node returns with its state, and its members are visible again.
 #[tokio::test(flavor = "multi_thread")]
-async fn members_are_lost_and_back_with_a_split() {
+async fn members_disappear_during_a_split_and_return_after_it() {
     let pair = Pair::start().await;
-    let ((a, _), (b, _)) = (ear(&pair.one).await, ear(&pair.two).await);
+    let ((a, _), (b, _)) = (spawn_recorder(&pair.one).await, spawn_recorder(&pair.two).await);
     let (mut ones, mut twos) = (room(&pair.one).events().unwrap(), room(&pair.two).events().unwrap());
     room(&pair.one).join(&a).unwrap();
-    assert_eq!(told(&mut ones).await, format!("room +1 {}", a.pid()));
+    assert_eq!(next_event(&mut ones).await, format!("room +1 {}", a.pid()));
     room(&pair.two).join(&b).unwrap();
-    assert_eq!(told(&mut ones).await, format!("room +1 {}", b.pid()));
-    sees(&pair.two, &[a.pid(), b.pid()]).await;
+    assert_eq!(next_event(&mut ones).await, format!("room +1 {}", b.pid()));
+    wait_for_members(&pair.two, &[a.pid(), b.pid()]).await;
     pair.cut().await;
     assert_eq!((pids(&room(&pair.one).members()), pids(&room(&pair.two).members())), (vec![a.pid()], vec![b.pid()]));
-    assert_eq!(told(&mut ones).await, format!("room -1 {}", b.pid()));
-    let (c, _) = ear(&pair.two).await;
+    assert_eq!(next_event(&mut ones).await, format!("room -1 {}", b.pid()));
+    let (c, _) = spawn_recorder(&pair.two).await;
     room(&pair.two).join(&c).unwrap();
     pair.heal().await;
     for host in [&pair.one, &pair.two] {
-        sees(host, &[a.pid(), b.pid(), c.pid()]).await;
+        wait_for_members(host, &[a.pid(), b.pid(), c.pid()]).await;
     }
-    let mut back = [told(&mut ones).await, told(&mut ones).await];
+    let mut back = [next_event(&mut ones).await, next_event(&mut ones).await];
     back.sort();
     assert_eq!(back, [format!("room +1 {}", b.pid()), format!("room +1 {}", c.pid())]);
     // The second node didn't read its events during the split. It must still see the members leave and return.
-    let heard: Vec<String> = [told(&mut twos).await, told(&mut twos).await, told(&mut twos).await].into();
-    assert!(heard.contains(&format!("room +1 {}", a.pid())), "{heard:?}");
+    let events: Vec<String> =
+        [next_event(&mut twos).await, next_event(&mut twos).await, next_event(&mut twos).await].into();
+    assert!(events.contains(&format!("room +1 {}", a.pid())), "{events:?}");
 }
 
 /// After a restart, the group doesn't contain pids of the earlier incarnation.
 #[tokio::test(flavor = "multi_thread")]
-async fn later_start_of_a_node_inherits_no_members() {
+async fn restarted_node_inherits_no_members() {
     let (one, two) = pair().await;
-    let (old, _) = ear(&two).await;
+    let (old, _) = spawn_recorder(&two).await;
     room(&two).join(&old).unwrap();
     let mut events = room(&one).events().unwrap();
-    assert_eq!(told(&mut events).await, format!("room +1 {}", old.pid()));
+    assert_eq!(next_event(&mut events).await, format!("room +1 {}", old.pid()));
     let mut again = config(2, Role::Edge, &[one.address()]);
     again.net.incarnation = Incarnation(2);
     let two = two.restart(again).await;
-    assert_eq!(told(&mut events).await, format!("room -1 {}", old.pid()));
-    let (new, _) = ear(&two).await;
+    assert_eq!(next_event(&mut events).await, format!("room -1 {}", old.pid()));
+    let (new, _) = spawn_recorder(&two).await;
     room(&two).join(&new).unwrap();
-    assert_eq!(told(&mut events).await, format!("room +1 {}", new.pid()));
+    assert_eq!(next_event(&mut events).await, format!("room +1 {}", new.pid()));
     for host in [&one, &two] {
-        sees(host, &[new.pid()]).await;
+        wait_for_members(host, &[new.pid()]).await;
     }
 }
 
 /// An actor that joins while a watcher starts is reported exactly once.
 #[tokio::test(flavor = "multi_thread")]
-async fn monitors_hear_of_present_members_and_of_each_change_once() {
+async fn monitors_receive_current_members_and_each_change_once() {
     let (one, two) = pair().await;
-    let ((a, _), (b, _), (watcher, heard)) = (ear(&one).await, ear(&two).await, ear(&two).await);
+    let ((a, _), (b, _), (watcher, recording)) =
+        (spawn_recorder(&one).await, spawn_recorder(&two).await, spawn_recorder(&two).await);
     room(&one).join(&a).unwrap();
-    sees(&two, &[a.pid()]).await;
+    wait_for_members(&two, &[a.pid()]).await;
     let monitoring = two.cluster.groups().scope("chat").monitor(&watcher).unwrap();
     let mut expected = vec![format!("room +1 {}", a.pid())];
-    heard.becomes(&expected).await;
+    recording.wait_for(&expected).await;
     room(&two).join(&b).unwrap();
-    let aside = two.cluster.groups().scope("chat").group::<Ear>("aside");
+    let aside = two.cluster.groups().scope("chat").group::<Recorder>("aside");
     aside.join(&b).unwrap();
-    two.cluster.groups().scope("elsewhere").group::<Ear>("room").join(&b).unwrap();
+    two.cluster.groups().scope("elsewhere").group::<Recorder>("room").join(&b).unwrap();
     expected.extend([format!("room +1 {}", b.pid()), format!("aside +1 {}", b.pid())]);
-    heard.becomes(&expected).await;
+    recording.wait_for(&expected).await;
     two.system.exit(b.pid(), ExitReason::Kill);
-    until("both leaves", || heard.all().len() == 5).await;
+    until("both leaves", || recording.all().len() == 5).await;
     monitoring.stop();
-    let left = heard.all().split_off(3);
+    let left = recording.all().split_off(3);
     assert!(left.contains(&format!("room -1 {}", b.pid())) && left.contains(&format!("aside -1 {}", b.pid())));
 }
 
 /// A broadcast sends a single frame to each node, and all messages of a sender use the same lane, which keeps their
 /// order.
 #[tokio::test(flavor = "multi_thread")]
-async fn broadcast_reaches_every_member_once_in_order_by_one_frame_a_node() {
+async fn broadcast_reaches_every_member_once_in_order_with_one_frame_per_node() {
     let (one, two) = pair().await;
-    let ((a, at_a), (b, at_b), (c, at_c)) = (ear(&one).await, ear(&two).await, ear(&two).await);
+    let ((a, at_a), (b, at_b), (c, at_c)) =
+        (spawn_recorder(&one).await, spawn_recorder(&two).await, spawn_recorder(&two).await);
     room(&one).join(&a).unwrap();
     room(&two).join(&b).unwrap();
     room(&two).join(&b).unwrap();
     room(&two).join(&c).unwrap();
-    sees(&one, &[a.pid(), b.pid(), b.pid(), c.pid()]).await;
+    wait_for_members(&one, &[a.pid(), b.pid(), b.pid(), c.pid()]).await;
     for number in 0..500 {
-        let sent = room(&one).broadcast(Say(number));
+        let sent = room(&one).broadcast(Record(number));
         assert_eq!(sent, Broadcast { here: 1, missed_here: 0, nodes: 1, missed_nodes: 0 });
     }
     let expected: Vec<String> = (0..500).map(|number| number.to_string()).collect();
-    for heard in [at_a, at_b, at_c] {
-        heard.becomes(&expected).await;
+    for recording in [at_a, at_b, at_c] {
+        recording.wait_for(&expected).await;
     }
-    let nobody = one.cluster.groups().group::<Ear>("nobody").broadcast(Say(0));
+    let nobody = one.cluster.groups().group::<Recorder>("nobody").broadcast(Record(0));
     assert_eq!(nobody, Broadcast::default());
 }
 
 /// A broadcast doesn't wait for slow members, and returns how many members it didn't reach.
 #[tokio::test(flavor = "multi_thread")]
-async fn member_without_room_misses_a_broadcast_and_holds_up_nobody() {
+async fn member_with_a_full_mailbox_misses_a_broadcast_without_blocking_others() {
     let one = Host::core(1, &[]).await;
-    let ((slow, _), (a, heard)) = (ear(&one).await, ear(&one).await);
+    let ((slow, _), (a, recording)) = (spawn_recorder(&one).await, spawn_recorder(&one).await);
     room(&one).join(&slow).unwrap();
     room(&one).join(&a).unwrap();
     one.system.suspend(slow.pid()).await.unwrap();
-    let room_for = tiebeam_actor::SystemConfig::default().mailbox_messages_max as usize;
-    for number in 0..room_for {
-        until("the quick one to have room", || heard.all().len() + 100 > number).await;
-        assert_eq!(room(&one).broadcast(Say(0)), Broadcast { here: 2, ..Broadcast::default() });
+    let mailbox_capacity = tiebeam_actor::SystemConfig::default().mailbox_messages_max as usize;
+    for number in 0..mailbox_capacity {
+        until("the fast member to have room", || recording.all().len() + 100 > number).await;
+        assert_eq!(room(&one).broadcast(Record(0)), Broadcast { here: 2, ..Broadcast::default() });
     }
-    until("the quick one to be through", || heard.all().len() == room_for).await;
-    assert_eq!(room(&one).broadcast(Say(1)), Broadcast { here: 1, missed_here: 1, ..Broadcast::default() });
-    until("the quick one to have heard the last", || heard.all().last().is_some_and(|last| last == "1")).await;
+    until("the fast member to receive all messages", || recording.all().len() == mailbox_capacity).await;
+    assert_eq!(room(&one).broadcast(Record(1)), Broadcast { here: 1, missed_here: 1, ..Broadcast::default() });
+    until("the fast member to receive the last message", || recording.all().last().is_some_and(|last| last == "1"))
+        .await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
 async fn name_that_is_too_long_is_refused() {
     let one = Host::core(1, &[]).await;
-    let (a, _) = ear(&one).await;
-    let refused = one.cluster.groups().group::<Ear>("x".repeat(256)).join(&a);
+    let (a, _) = spawn_recorder(&one).await;
+    let refused = one.cluster.groups().group::<Recorder>("x".repeat(256)).join(&a);
     assert_eq!(refused, Err(ClusterRegistryError::TooLarge { what: "group", size: 256, limit: 255 }));
-    assert_eq!(one.cluster.groups().group::<Ear>("x".repeat(255)).join(&a), Ok(()));
+    assert_eq!(one.cluster.groups().group::<Recorder>("x".repeat(255)).join(&a), Ok(()));
 }
 
 /// Removing a node removes its members, and it can't rejoin.
 #[tokio::test(flavor = "multi_thread")]
 async fn removed_node_is_forgotten_for_good() {
     let (one, two) = pair().await;
-    let (b, _) = ear(&two).await;
+    let (b, _) = spawn_recorder(&two).await;
     room(&two).join(&b).unwrap();
-    sees(&one, &[b.pid()]).await;
+    wait_for_members(&one, &[b.pid()]).await;
     one.cluster.forget(two.node()).unwrap();
     assert_eq!(pids(&room(&one).members()), []);
     one.cluster.deny(DenyList::default());
-    until("the removed one to be refused", || one.cluster.members().len() == 1).await;
-    until("it to be alone", || two.cluster.members().iter().filter(|member| member.live).count() == 1).await;
+    until("the removed node to be refused", || one.cluster.members().len() == 1).await;
+    until("the removed node to be disconnected", || {
+        two.cluster.members().iter().filter(|member| member.live).count() == 1
+    })
+    .await;
 }
 
 /// A draining node isn't found any more, and its actors can't join groups.
 #[tokio::test(flavor = "multi_thread")]
 async fn actors_of_a_node_that_drains_are_not_found_and_still_answer() {
     let (one, two) = pair().await;
-    let ((a, heard), (b, _)) = (ear(&one).await, ear(&two).await);
+    let ((a, recording), (b, _)) = (spawn_recorder(&one).await, spawn_recorder(&two).await);
     room(&one).join(&a).unwrap();
     room(&two).join(&b).unwrap();
     one.cluster.names().register("clerk", &a, OnConflict::Exit).unwrap();
-    sees(&two, &[a.pid(), b.pid()]).await;
+    wait_for_members(&two, &[a.pid(), b.pid()]).await;
     until("the name to be seen", || two.cluster.names().whereis("clerk").is_some()).await;
     one.cluster.drain();
-    sees(&one, &[b.pid()]).await;
-    sees(&two, &[b.pid()]).await;
+    wait_for_members(&one, &[b.pid()]).await;
+    wait_for_members(&two, &[b.pid()]).await;
     until("the name to be gone", || two.cluster.names().whereis("clerk").is_none()).await;
     assert_eq!(room(&one).join(&a), Err(ClusterRegistryError::Draining));
-    two.system.addr::<Ear>(a.pid()).cast(Say(7)).await;
-    heard.becomes(&["7".to_owned()]).await;
+    two.system.addr::<Recorder>(a.pid()).cast(Record(7)).await;
+    recording.wait_for(&["7".to_owned()]).await;
 }

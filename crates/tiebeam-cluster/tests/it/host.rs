@@ -134,10 +134,10 @@ impl SpawnHere for Runtime {
 }
 
 /// How long tests wait for an expected event. It is much longer than necessary.
-const PATIENCE: Duration = Duration::from_secs(30);
+const WAIT_MAX: Duration = Duration::from_secs(30);
 
 pub(crate) async fn soon<T>(what: &str, future: impl Future<Output = T>) -> T {
-    tiebeam_world::timeout(PATIENCE, future).await.unwrap_or_else(|_| panic!("waited in vain for {what}"))
+    tiebeam_world::timeout(WAIT_MAX, future).await.unwrap_or_else(|_| panic!("timed out waiting for {what}"))
 }
 
 /// Waits until `condition` holds.
@@ -166,7 +166,7 @@ pub(crate) fn is_quiet(events: &mut MemberEvents) -> bool {
 
 /// Waits until all `hosts` are connected to each other.
 pub(crate) async fn all_joined(hosts: &[&Host]) {
-    until("everybody to be connected", || {
+    until("all nodes to be connected", || {
         hosts.iter().all(|host| {
             let live = host.cluster.members().into_iter().filter(|member| member.live).count();
             live == hosts.len()

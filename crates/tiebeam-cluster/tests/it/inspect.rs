@@ -10,12 +10,12 @@ use tiebeam_wire::Role;
 
 use crate::host::{Host, all_joined, config, soon};
 
-struct Till(u64);
+struct Account(u64);
 
 #[derive(Serialize, Deserialize)]
 struct Pay(u64);
 
-impl Actor for Till {
+impl Actor for Account {
     type Args = ();
 
     async fn init((): (), _: &mut Ctx<Self>) -> Result<Self, ExitReason> {
@@ -31,7 +31,7 @@ impl Actor for Till {
     }
 }
 
-impl Handler<Pay> for Till {
+impl Handler<Pay> for Account {
     type Reply = u64;
 
     async fn handle(&mut self, Pay(cents): Pay, _: &mut Ctx<Self>) -> u64 {
@@ -40,37 +40,37 @@ impl Handler<Pay> for Till {
     }
 }
 
-async fn till(host: &Host) -> Addr<Till> {
+async fn account(host: &Host) -> Addr<Account> {
     let system = host.system.clone();
-    host.run(async move { system.starter().named("till").spawn::<Till>(()).await.unwrap() }).await
+    host.run(async move { system.starter().named("account").spawn::<Account>(()).await.unwrap() }).await
 }
 
 /// Starts a core and an edge with an actor on each.
-async fn pair() -> (Host, Host, Addr<Till>, Addr<Till>) {
+async fn pair() -> (Host, Host, Addr<Account>, Addr<Account>) {
     let core = Host::core(1, &[]).await;
     let edge = Host::start(config(2, Role::Edge, &[core.address()])).await.unwrap();
     all_joined(&[&core, &edge]).await;
-    let (of_core, of_edge) = (till(&core).await, till(&edge).await);
+    let (of_core, of_edge) = (account(&core).await, account(&edge).await);
     (core, edge, of_core, of_edge)
 }
 
 /// Core nodes can inspect and control remote actors like local ones.
 #[tokio::test(flavor = "multi_thread")]
-async fn actor_of_any_node_is_seen_held_traced_and_ended() {
-    let (core, edge, _, till) = pair().await;
-    let (inspect, pid) = (core.cluster.inspect(), till.pid());
+async fn actor_of_any_node_can_be_listed_suspended_traced_and_killed() {
+    let (core, edge, _, account) = pair().await;
+    let (inspect, pid) = (core.cluster.inspect(), account.pid());
     let limits = TraceLimits { events_max: 2, ..TraceLimits::default() };
     let mut trace = inspect.trace(pid, limits).await.unwrap();
-    core.system.addr::<Till>(pid).call(Pay(50)).await.unwrap();
+    core.system.addr::<Account>(pid).call(Pay(50)).await.unwrap();
     assert_eq!(inspect.state(pid).await, Ok(Some("50 cents".to_owned())));
 
     inspect.suspend(pid).await.unwrap();
     let actor = inspect.info(pid).await.unwrap();
     let text = format!("n2.i1.{}", pid.serial);
-    assert_eq!((&actor.pid, &actor.names[..], &*actor.status), (&text, &["till".to_owned()][..], "suspended"));
-    assert!(actor.kind.ends_with("Till") && actor.handled == 1 && actor.ties.is_some(), "{actor:?}");
+    assert_eq!((&actor.pid, &actor.names[..], &*actor.status), (&text, &["account".to_owned()][..], "suspended"));
+    assert!(actor.kind.ends_with("Account") && actor.handled == 1 && actor.ties.is_some(), "{actor:?}");
     inspect.resume(pid).await.unwrap();
-    assert_eq!(core.system.addr::<Till>(pid).call(Pay(1)).await, Ok(51));
+    assert_eq!(core.system.addr::<Account>(pid).call(Pay(1)).await, Ok(51));
 
     let listed = inspect.list(edge.node(), None).await.unwrap();
     assert!(listed.iter().any(|other| other.pid == text && other.ties.is_none()), "{listed:?}");
@@ -81,13 +81,13 @@ async fn actor_of_any_node_is_seen_held_traced_and_ended() {
     let first = soon("an event", trace.next()).await.unwrap().unwrap();
     assert!(first.event == "handles" && first.what.ends_with("Pay"), "{first:?}");
     assert!(soon("an event", trace.next()).await.unwrap().is_some());
-    assert_eq!(soon("the end", trace.next()).await, Ok(None), "its limit");
+    assert_eq!(soon("the end", trace.next()).await, Ok(None), "the trace has reached its limit");
 
     let ended = edge.system.wait(pid);
     inspect.exit(pid, ExitReason::Kill).await.unwrap();
     assert_eq!(ended.await, ExitReason::Killed);
     let crash = inspect.crashes(edge.node()).await.unwrap().remove(0);
-    assert_eq!((&crash.pid, &crash.names[..], &*crash.reason), (&text, &["till".to_owned()][..], "killed"));
+    assert_eq!((&crash.pid, &crash.names[..], &*crash.reason), (&text, &["account".to_owned()][..], "killed"));
     assert_eq!((crash.state, crash.handling), (Some("51 cents".to_owned()), None));
     assert_eq!(inspect.info(pid).await, Err(InspectError::NoProc(pid)));
     assert_eq!(inspect.exit(pid, ExitReason::Kill).await, Err(InspectError::NoProc(pid)));
@@ -96,7 +96,7 @@ async fn actor_of_any_node_is_seen_held_traced_and_ended() {
 
 /// An edge must not be able to stop actors on core nodes.
 #[tokio::test(flavor = "multi_thread")]
-async fn edge_looks_at_itself_and_at_nobody_else() {
+async fn edge_may_inspect_only_itself() {
     let (core, edge, of_core, of_edge) = pair().await;
     let inspect = edge.cluster.inspect();
     assert_eq!(inspect.state(of_edge.pid()).await, Ok(Some("0 cents".to_owned())));

@@ -19,7 +19,7 @@ fn leases(host: &Host) -> Leases {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn resource_is_one_nodes_at_a_time_and_its_fences_grow() {
+async fn resource_has_one_holder_at_a_time_and_its_fences_grow() {
     let [one, two, three] = three().await;
     let first = leases(&one).acquire("r", LONG).await.unwrap();
     assert!(first.is_held());
@@ -36,7 +36,7 @@ async fn resource_is_one_nodes_at_a_time_and_its_fences_grow() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn resource_of_a_killed_node_can_be_had_when_its_lease_has_ended() {
+async fn resource_of_a_killed_node_is_available_after_its_lease_expires() {
     let [one, two, three] = three().await;
     let first = leases(&three).acquire("r", LONG).await.unwrap();
     let fence = first.fence();

@@ -2,10 +2,9 @@
 #![allow(clippy::unwrap_used, reason = "a test that can't go on should stop there")]
 
 mod actors;
-mod ear;
+mod credentials;
 mod edges;
 mod groups;
-mod guard;
 mod host;
 mod inspect;
 mod leases;
@@ -13,6 +12,7 @@ mod membership;
 mod names;
 mod presence;
 mod pubsub;
+mod recorder;
 mod requests;
 mod rpc;
 mod services;

@@ -6,8 +6,8 @@ use tiebeam_actor::ExitReason;
 use tiebeam_cluster::{Member, NODE_MONITORS_MAX, NodeInfo, QuorumStatus, Reach, Readiness, StartError, Voters};
 use tiebeam_wire::{Incarnation, NodeId, Role};
 
-use crate::ear::ear;
 use crate::host::{Host, all_joined, config, is_quiet, next, soon, until};
+use crate::recorder::spawn_recorder;
 use crate::split::Pair;
 
 #[tokio::test(flavor = "multi_thread")]
@@ -69,10 +69,10 @@ async fn nodes_that_dial_each_other_at_once_keep_one_connection() {
 /// Fails if ICMP messages about closed ports are ignored.
 #[cfg(target_os = "linux")]
 #[tokio::test(flavor = "multi_thread")]
-async fn killed_node_is_noticed_long_before_its_silence_tells() {
-    let mut patient = config(2, Role::Core, &[]);
-    patient.net.idle_timeout = Duration::from_secs(600);
-    let two = Host::start(patient).await.unwrap();
+async fn killed_node_is_detected_long_before_the_idle_timeout() {
+    let mut long_timeout = config(2, Role::Core, &[]);
+    long_timeout.net.idle_timeout = Duration::from_secs(600);
+    let two = Host::start(long_timeout).await.unwrap();
     let mut one = config(1, Role::Core, &[two.address()]);
     one.net.idle_timeout = Duration::from_secs(600);
     let one = Host::start(one).await.unwrap();
@@ -104,16 +104,16 @@ async fn restarted_node_is_down_then_up() {
 /// would only notice at the idle timeout.
 #[tokio::test(flavor = "multi_thread")]
 async fn restart_is_noticed_long_before_the_idle_timeout() {
-    let mut patient = config(2, Role::Core, &[]);
-    patient.net.idle_timeout = Duration::from_secs(600);
-    let two = Host::start(patient.clone()).await.unwrap();
+    let mut long_timeout = config(2, Role::Core, &[]);
+    long_timeout.net.idle_timeout = Duration::from_secs(600);
+    let two = Host::start(long_timeout.clone()).await.unwrap();
     let mut one = config(1, Role::Core, &[two.address()]);
     one.net.idle_timeout = Duration::from_secs(600);
     let one = Host::start(one).await.unwrap();
     let mut events = one.cluster.subscribe();
     assert_eq!(next(&mut events).await, "up n2 i1");
-    patient.net.incarnation = Incarnation(2);
-    let _two = two.restart(patient).await;
+    long_timeout.net.incarnation = Incarnation(2);
+    let _two = two.restart(long_timeout).await;
     assert_eq!(next(&mut events).await, "down n2 i1");
     assert_eq!(next(&mut events).await, "up n2 i2");
 }
@@ -127,7 +127,7 @@ async fn seed_that_restarts_is_found_again() {
     let mut again = config(1, Role::Core, &[]);
     again.net.incarnation = Incarnation(2);
     let one = one.restart(again).await;
-    until("the new start to be known", || {
+    until("the new incarnation to be known", || {
         two.cluster.members()[0].incarnation == Incarnation(2) && three.cluster.members()[0].live
     })
     .await;
@@ -136,7 +136,7 @@ async fn seed_that_restarts_is_found_again() {
 
 /// An earlier incarnation must not return, because its pids are invalid.
 #[tokio::test(flavor = "multi_thread")]
-async fn earlier_start_of_a_node_stays_out() {
+async fn earlier_incarnation_of_a_node_is_refused() {
     let one = Host::core(1, &[]).await;
     let mut later = config(2, Role::Core, &[one.address()]);
     later.net.incarnation = Incarnation(7);
@@ -167,7 +167,7 @@ async fn node_that_leaves_is_down_at_once() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn member_beyond_the_limit_stays_out() {
+async fn member_beyond_the_limit_is_refused() {
     let mut small = config(1, Role::Core, &[]);
     small.members_max = 2;
     let one = Host::start(small).await.unwrap();
@@ -208,37 +208,37 @@ async fn port_in_use_is_a_clear_error() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn admin_is_no_member() {
+async fn admin_cannot_start_as_a_member() {
     assert!(matches!(Host::start(config(9, Role::Admin, &[])).await.err(), Some(StartError::Role(Role::Admin))));
 }
 
 /// Node info changes after the handshake, so connected nodes must receive updates.
 #[tokio::test(flavor = "multi_thread")]
-async fn members_hear_what_a_node_says_of_itself() {
+async fn members_receive_the_info_that_a_node_publishes() {
     let one = Host::core(1, &[]).await;
-    let mut talker = config(2, Role::Edge, &[one.address()]);
-    (talker.program_version, talker.zone) = ("1.4.0".to_owned(), "eu-1".to_owned());
-    let two = Host::start(talker).await.unwrap();
+    let mut with_info = config(2, Role::Edge, &[one.address()]);
+    (with_info.program_version, with_info.zone) = ("1.4.0".to_owned(), "eu-1".to_owned());
+    let two = Host::start(with_info).await.unwrap();
     all_joined(&[&one, &two]).await;
-    let said = |host: &Host| host.cluster.members()[1].info.clone();
+    let info_of_two = |host: &Host| host.cluster.members()[1].info.clone();
     let expected =
         |readiness, load_percent| NodeInfo { version: "1.4.0".into(), zone: "eu-1".into(), readiness, load_percent };
-    until("the first to be heard", || said(&one) == expected(Readiness::Ready, 0)).await;
+    until("the initial info to arrive", || info_of_two(&one) == expected(Readiness::Ready, 0)).await;
     two.cluster.set_load(43);
     two.cluster.set_ready(Readiness::NotReady("warming up".into()));
     let not_ready = expected(Readiness::NotReady("warming up".into()), 40);
-    assert_eq!(said(&two), not_ready, "at once with itself");
-    until("the change to be heard", || said(&one) == not_ready).await;
+    assert_eq!(info_of_two(&two), not_ready, "the node sees its own change at once");
+    until("the change to arrive", || info_of_two(&one) == not_ready).await;
     two.cluster.set_ready(Readiness::Ready);
-    until("the node to be ready", || said(&one) == expected(Readiness::Ready, 40)).await;
+    until("the node to be ready", || info_of_two(&one) == expected(Readiness::Ready, 40)).await;
 }
 
 /// A node that is cut off must not receive work, even if it considers itself ready.
 #[tokio::test(flavor = "multi_thread")]
 async fn node_that_reaches_no_majority_is_not_ready() {
-    let mut lonely = config(1, Role::Core, &[]);
-    lonely.voters = Voters { version: 0, nodes: [1, 2].map(NodeId).into() };
-    let (voters, one) = (lonely.voters.clone(), Host::start(lonely).await.unwrap());
+    let mut first = config(1, Role::Core, &[]);
+    first.voters = Voters { version: 0, nodes: [1, 2].map(NodeId).into() };
+    let (voters, one) = (first.voters.clone(), Host::start(first).await.unwrap());
     one.cluster.set_ready(Readiness::Ready);
     assert_eq!(one.cluster.quorum_status(), QuorumStatus::Unknown);
     assert_eq!(one.cluster.readiness(), Readiness::NotReady("no majority of voters reached yet".into()));
@@ -254,15 +254,15 @@ async fn node_that_reaches_no_majority_is_not_ready() {
 
 /// Actors receive node events as messages, in order: suspected before down.
 #[tokio::test(flavor = "multi_thread")]
-async fn actor_hears_that_a_node_is_suspect_before_it_is_down() {
+async fn monitor_reports_a_node_as_suspect_before_down() {
     let pair = Pair::start().await;
-    let (watcher, heard) = ear(&pair.one).await;
+    let (watcher, recording) = spawn_recorder(&pair.one).await;
     let _monitoring = pair.one.cluster.monitor_nodes(&watcher).unwrap();
-    heard.becomes(&["up n2 i1".to_owned()]).await;
+    recording.wait_for(&["up n2 i1".to_owned()]).await;
     pair.cut().await;
     // On a slow machine, the node may be suspected and recover first. The last events are always the same.
     let ends =
-        |with: &[&str]| heard.all().iter().rev().map(String::as_str).zip(with.iter().rev()).all(|(a, b)| a == *b);
+        |with: &[&str]| recording.all().iter().rev().map(String::as_str).zip(with.iter().rev()).all(|(a, b)| a == *b);
     until("the loss", || ends(&["suspect n2 i1", "down n2 i1"])).await;
     pair.heal().await;
     until("the return", || ends(&["suspect n2 i1", "down n2 i1", "up n2 i1"])).await;
@@ -271,16 +271,16 @@ async fn actor_hears_that_a_node_is_suspect_before_it_is_down() {
 #[tokio::test(flavor = "multi_thread")]
 async fn monitors_of_nodes_are_bounded_and_end_with_their_actor() {
     let one = Host::core(1, &[]).await;
-    let (watcher, _) = ear(&one).await;
+    let (watcher, _) = spawn_recorder(&one).await;
     for _ in 0..NODE_MONITORS_MAX {
         drop(one.cluster.monitor_nodes(&watcher).unwrap());
     }
-    let (other, heard) = ear(&one).await;
+    let (other, recording) = spawn_recorder(&one).await;
     assert!(one.cluster.monitor_nodes(&other).is_err(), "one too many");
     one.system.exit(watcher.pid(), ExitReason::Kill);
-    until("the monitors of the dead to be gone", || one.cluster.monitor_nodes(&other).is_ok()).await;
+    until("the monitors of the killed actor to end", || one.cluster.monitor_nodes(&other).is_ok()).await;
     let _two = Host::core(2, &[one.address()]).await;
-    heard.becomes(&["up n2 i1".to_owned()]).await;
+    recording.wait_for(&["up n2 i1".to_owned()]).await;
 }
 
 /// A node can be configured with a host name and a file. The file is created later and then changes.
@@ -288,11 +288,11 @@ async fn monitors_of_nodes_are_bounded_and_end_with_their_actor() {
 async fn nodes_are_found_by_name_and_by_a_file_that_changes() {
     let (one, two) = (Host::core(1, &[]).await, Host::core(2, &[]).await);
     let path = std::env::temp_dir().join(format!("tiebeam-seeds-{}", std::process::id()));
-    let mut seeker = config(3, Role::Core, &[]);
+    let mut searching = config(3, Role::Core, &[]);
     let name = format!("localhost:{}", one.address().port());
-    seeker.seeds = vec![name.parse().unwrap(), format!("file:{}", path.display()).parse().unwrap()];
-    seeker.seeds_interval = Duration::from_millis(60);
-    let three = Host::start(seeker).await.unwrap();
+    searching.seeds = vec![name.parse().unwrap(), format!("file:{}", path.display()).parse().unwrap()];
+    searching.seeds_interval = Duration::from_millis(60);
+    let three = Host::start(searching).await.unwrap();
     all_joined(&[&one, &three]).await;
     std::fs::write(&path, format!("# the other one\n{}\n", two.address())).unwrap();
     // Nodes 1 and 2 can only have found each other through gossip from node 3.
@@ -302,7 +302,7 @@ async fn nodes_are_found_by_name_and_by_a_file_that_changes() {
 
 /// A node that listens on all interfaces must determine an address to advertise, or no node could dial it.
 #[tokio::test(flavor = "multi_thread")]
-async fn node_that_listens_everywhere_tells_where_the_others_reach_it() {
+async fn node_that_listens_on_all_interfaces_advertises_a_reachable_address() {
     let one = Host::core(1, &[]).await;
     let mut everywhere = config(2, Role::Edge, &[one.address()]);
     everywhere.net.listen = "0.0.0.0:0".parse().unwrap();
@@ -321,11 +321,11 @@ async fn peer_that_moves_is_found_by_its_name() {
     let path = std::env::temp_dir().join(format!("tiebeam-peer-{}", std::process::id()));
     let (one, three) = (Host::core(1, &[]).await, Host::core(3, &[]).await);
     std::fs::write(&path, one.address().to_string()).unwrap();
-    let mut seeker = config(2, Role::Core, &[three.address()]);
+    let mut searching = config(2, Role::Core, &[three.address()]);
     // Use a file, because tests can't change DNS records.
-    seeker.peers = vec![(NodeId(1), format!("file:{}", path.display()).parse().unwrap())];
-    seeker.seeds_interval = Duration::from_millis(60);
-    let two = Host::start(seeker).await.unwrap();
+    searching.peers = vec![(NodeId(1), format!("file:{}", path.display()).parse().unwrap())];
+    searching.seeds_interval = Duration::from_millis(60);
+    let two = Host::start(searching).await.unwrap();
     all_joined(&[&one, &two, &three]).await;
     drop(one);
     let mut moved = config(1, Role::Core, &[]);

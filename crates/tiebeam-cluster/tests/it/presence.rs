@@ -4,8 +4,8 @@ use tiebeam_actor::ExitReason;
 use tiebeam_cluster::ClusterRegistryError;
 use tiebeam_cluster::presence::{PresenceEvents, Topic, TrackError};
 
-use crate::ear::{ear, presence_event};
 use crate::host::{Host, all_joined, next, soon, until};
+use crate::recorder::{presence_event, spawn_recorder};
 
 fn room(host: &Host) -> Topic {
     host.cluster.presence().topic("room")
@@ -15,7 +15,7 @@ fn listed(host: &Host) -> Vec<String> {
     room(host).list().iter().map(|present| format!("{} {}", present.key, present.meta::<String>().unwrap())).collect()
 }
 
-async fn told(events: &mut PresenceEvents) -> String {
+async fn next_event(events: &mut PresenceEvents) -> String {
     presence_event(&soon("a change of presence", events.next()).await.unwrap())
 }
 
@@ -24,33 +24,34 @@ fn meta(text: &str) -> String {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn presence_is_listed_and_its_changes_are_told_on_every_node() {
+async fn presence_is_listed_and_its_changes_are_reported_on_every_node() {
     let one = Host::core(1, &[]).await;
     let two = Host::core(2, &[one.address()]).await;
     all_joined(&[&one, &two]).await;
-    let ((a, _), (b, _), (watcher, heard)) = (ear(&one).await, ear(&one).await, ear(&two).await);
+    let ((a, _), (b, _), (watcher, recording)) =
+        (spawn_recorder(&one).await, spawn_recorder(&one).await, spawn_recorder(&two).await);
     let mut events = room(&two).events().unwrap();
     let _monitoring = room(&two).monitor(&watcher).unwrap();
     room(&one).track("ann", &a, &meta("here")).unwrap();
-    assert_eq!(told(&mut events).await, "+ ann here");
+    assert_eq!(next_event(&mut events).await, "+ ann here");
     room(&one).track("ann", &b, &meta("twice")).unwrap();
-    assert_eq!(told(&mut events).await, "+ ann twice");
+    assert_eq!(next_event(&mut events).await, "+ ann twice");
     assert_eq!((listed(&two), room(&two).by_key()["ann"].len()), (vec![meta("ann here"), meta("ann twice")], 2));
     room(&one).update("ann", &a, &meta("away")).unwrap();
-    assert_eq!(told(&mut events).await, "ann here > ann away");
+    assert_eq!(next_event(&mut events).await, "ann here > ann away");
     room(&one).untrack("ann", &b).unwrap();
-    assert_eq!(told(&mut events).await, "- ann twice");
+    assert_eq!(next_event(&mut events).await, "- ann twice");
     one.system.exit(a.pid(), ExitReason::Kill);
-    assert_eq!(told(&mut events).await, "- ann away");
+    assert_eq!(next_event(&mut events).await, "- ann away");
     assert_eq!(two.cluster.presence().topics(), [""; 0]);
     let expected = ["+ ann here", "+ ann twice", "ann here > ann away", "- ann twice", "- ann away"].map(meta);
-    heard.becomes(&expected).await;
+    recording.wait_for(&expected).await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn what_must_not_be_tracked_is_refused_and_changes_nothing() {
+async fn invalid_tracking_is_refused_and_changes_nothing() {
     let one = Host::core(1, &[]).await;
-    let (a, _) = ear(&one).await;
+    let (a, _) = spawn_recorder(&one).await;
     let (pid, key) = (a.pid(), meta("ann"));
     let too_large = room(&one).track("ann", &a, &"x".repeat(5000));
     assert!(matches!(
@@ -63,18 +64,18 @@ async fn what_must_not_be_tracked_is_refused_and_changes_nothing() {
     room(&one).track("ann", &a, &meta("x")).unwrap();
     assert_eq!(room(&one).track("ann", &a, &meta("y")), Err(TrackError::AlreadyTracked { pid, key }));
     assert_eq!(listed(&one), ["ann x"]);
-    assert!(room(&one).list()[0].meta::<Vec<Option<u64>>>().is_err(), "another type is told apart");
+    assert!(room(&one).list()[0].meta::<Vec<Option<u64>>>().is_err(), "decoding as another type fails");
 }
 
 /// The entries of a lost node disappear at once, not after a timeout.
 #[tokio::test(flavor = "multi_thread")]
-async fn killed_node_takes_along_who_was_present() {
+async fn entries_of_a_killed_node_are_removed() {
     let one = Host::core(1, &[]).await;
     let two = Host::core(2, &[one.address()]).await;
     all_joined(&[&one, &two]).await;
     let mut members = one.cluster.subscribe();
     assert_eq!(next(&mut members).await, "up n2 i1");
-    let (b, _) = ear(&two).await;
+    let (b, _) = spawn_recorder(&two).await;
     room(&two).track("ben", &b, &meta("here")).unwrap();
     until("ben to be seen", || listed(&one) == ["ben here"]).await;
     drop(two);

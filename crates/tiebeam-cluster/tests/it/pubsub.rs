@@ -7,14 +7,14 @@ use tiebeam_cluster::pubsub::{Published, Subscriber, Topic};
 use tiebeam_net::{Endpoint, Lane, Reason};
 use tiebeam_wire::Role;
 
-use crate::ear::{Say, ear};
 use crate::host::{Host, all_joined, net, soon, until};
+use crate::recorder::{Record, spawn_recorder};
 
-fn news(host: &Host) -> Topic<Say> {
+fn news(host: &Host) -> Topic<Record> {
     host.cluster.pubsub().topic("news")
 }
 
-async fn read(subscriber: &mut Subscriber<Say>) -> u64 {
+async fn read(subscriber: &mut Subscriber<Record>) -> u64 {
     soon("a message", subscriber.next()).await.unwrap().0
 }
 
@@ -26,25 +26,25 @@ async fn pair() -> (Host, Host) {
 }
 
 /// Publishes a message that the test ignores, until it reaches as many nodes as expected.
-async fn reaches(host: &Host, nodes: usize) {
-    until("subscriptions to be known", || news(host).publish(&Say(u64::MAX)).nodes == nodes).await;
+async fn wait_for_subscribed_nodes(host: &Host, nodes: usize) {
+    until("subscriptions to be known", || news(host).publish(&Record(u64::MAX)).nodes == nodes).await;
 }
 
-async fn read_from(subscriber: &mut Subscriber<Say>, first: u64) {
+async fn read_from(subscriber: &mut Subscriber<Record>, first: u64) {
     while read(subscriber).await != first {}
 }
 
 /// Each message is sent once to each node, not once to each subscriber, and on a single lane, which keeps the order.
 #[tokio::test(flavor = "multi_thread")]
-async fn every_subscriber_hears_each_message_once_and_in_order() {
+async fn every_subscriber_receives_each_message_once_and_in_order() {
     let (one, two) = pair().await;
-    let (actor, heard) = ear(&two).await;
+    let (actor, recording) = spawn_recorder(&two).await;
     let mut here = news(&one).stream(10_000).unwrap();
     let mut there = [news(&two).stream(10_000).unwrap(), news(&two).stream(10_000).unwrap()];
     let _subscription = news(&two).subscribe(&actor).unwrap();
-    reaches(&one, 1).await;
+    wait_for_subscribed_nodes(&one, 1).await;
     for number in 0..500 {
-        let published = news(&one).publish(&Say(number));
+        let published = news(&one).publish(&Record(number));
         assert_eq!(published, Published { here: 1, missed_here: 0, nodes: 1, missed_nodes: 0 });
     }
     for subscriber in [&mut here].into_iter().chain(&mut there) {
@@ -54,8 +54,8 @@ async fn every_subscriber_hears_each_message_once_and_in_order() {
         }
         assert_eq!(subscriber.dropped(), 0);
     }
-    until("the actor to have heard it all", || heard.all().last().is_some_and(|last| last == "499")).await;
-    let numbers: Vec<String> = heard.all().into_iter().filter(|text| text.len() < 4).collect();
+    until("the actor to receive all messages", || recording.all().last().is_some_and(|last| last == "499")).await;
+    let numbers: Vec<String> = recording.all().into_iter().filter(|text| text.len() < 4).collect();
     assert_eq!(numbers, (0..500).map(|number| number.to_string()).collect::<Vec<_>>());
 }
 
@@ -64,7 +64,7 @@ async fn slow_stream_drops_its_oldest_messages_and_counts_them() {
     let one = Host::core(1, &[]).await;
     let mut slow = news(&one).stream(3).unwrap();
     for number in 0..10 {
-        news(&one).publish(&Say(number));
+        news(&one).publish(&Record(number));
     }
     assert_eq!((read(&mut slow).await, read(&mut slow).await, read(&mut slow).await), (7, 8, 9));
     assert_eq!(slow.dropped(), 7);
@@ -74,41 +74,41 @@ async fn slow_stream_drops_its_oldest_messages_and_counts_them() {
 
 /// Nodes without subscribers receive nothing. A subscriber that ends, unsubscribes or is dropped no longer counts.
 #[tokio::test(flavor = "multi_thread")]
-async fn nobody_is_sent_what_nobody_subscribes() {
+async fn nodes_without_subscribers_receive_nothing() {
     let (one, two) = pair().await;
-    assert_eq!(news(&one).publish(&Say(0)), Published::default());
-    let ((a, _), (b, _)) = (ear(&two).await, ear(&two).await);
+    assert_eq!(news(&one).publish(&Record(0)), Published::default());
+    let ((a, _), (b, _)) = (spawn_recorder(&two).await, spawn_recorder(&two).await);
     let stream = news(&two).stream(1).unwrap();
-    reaches(&one, 1).await;
+    wait_for_subscribed_nodes(&one, 1).await;
     let (of_a, _of_b) = (news(&two).subscribe(&a).unwrap(), news(&two).subscribe(&b).unwrap());
     drop(stream);
     of_a.unsubscribe();
-    assert_eq!(news(&two).publish(&Say(0)).here, 1);
+    assert_eq!(news(&two).publish(&Record(0)).here, 1);
     two.system.exit(b.pid(), ExitReason::Kill);
-    reaches(&one, 0).await;
-    assert_eq!(news(&two).publish(&Say(0)), Published::default());
+    wait_for_subscribed_nodes(&one, 0).await;
+    assert_eq!(news(&two).publish(&Record(0)), Published::default());
     assert!(news(&two).subscribe(&b).is_err());
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn killed_subscriber_is_no_subscriber() {
+async fn subscriptions_of_a_killed_node_end() {
     let (one, two) = pair().await;
     let _stream = news(&two).stream(1).unwrap();
-    reaches(&one, 1).await;
+    wait_for_subscribed_nodes(&one, 1).await;
     drop(two);
     until("the loss", || !one.cluster.members()[1].live).await;
-    assert_eq!(news(&one).publish(&Say(0)), Published::default());
+    assert_eq!(news(&one).publish(&Record(0)), Published::default());
 }
 
 /// User code decodes messages. If it panics, later messages on the lane must still be delivered.
 #[tokio::test(flavor = "multi_thread")]
-async fn message_that_panics_where_it_is_decoded_harms_no_other() {
+async fn panic_in_decoding_does_not_affect_later_messages() {
     #[derive(Clone, Serialize)]
     struct Picky(u64);
     impl<'de> Deserialize<'de> for Picky {
         fn deserialize<D: Deserializer<'de>>(deserializer: D) -> Result<Self, D::Error> {
             let number = u64::deserialize(deserializer)?;
-            assert!(number != 13, "as asked");
+            assert!(number != 13, "deliberate panic");
             Ok(Self(number))
         }
     }
@@ -128,7 +128,7 @@ async fn message_that_panics_where_it_is_decoded_harms_no_other() {
 
 /// A node can't publish in the name of another node, which could break the order of its messages.
 #[tokio::test(flavor = "multi_thread")]
-async fn frame_that_is_none_or_names_another_sender_ends_the_connection() {
+async fn malformed_frame_or_forged_sender_closes_the_connection() {
     let one = Host::core(1, &[]).await;
     let publish = |node: u8| [vec![1, 1, node, 3, 0], vec![4], b"news".to_vec(), vec![2, 1, 7]].concat();
     let mut news = news(&one).stream(10).unwrap();

@@ -33,7 +33,7 @@ async fn pair() -> (Host, Host) {
 
 /// Local and remote calls behave alike, so that a program for one node also works in a cluster.
 #[tokio::test(flavor = "multi_thread")]
-async fn functions_are_called_by_name_and_fail_as_erpc_says() {
+async fn functions_are_called_by_name_and_fail_like_erpc() {
     let (one, _two) = pair().await;
     let rpc = one.cluster.rpc();
     for node in [NodeId(1), NodeId(2)] {
@@ -73,22 +73,22 @@ async fn multicall_has_a_result_for_each_node() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn cast_waits_for_no_answer_and_its_panic_harms_nobody() {
+async fn cast_does_not_wait_for_the_result_and_its_panic_is_contained() {
     const NOTE: Function<u8, ()> = Function::new("note");
     let (one, two) = pair().await;
-    let (begun, go) = (Arc::new(Notify::new()), Arc::new(Notify::new()));
-    let (told, gate) = (Arc::clone(&begun), Arc::clone(&go));
+    let (has_run, go) = (Arc::new(Notify::new()), Arc::new(Notify::new()));
+    let (finished, gate) = (Arc::clone(&has_run), Arc::clone(&go));
     two.cluster.rpc().offer(&NOTE, move |_, _| {
-        let (told, gate) = (Arc::clone(&told), Arc::clone(&gate));
+        let (finished, gate) = (Arc::clone(&finished), Arc::clone(&gate));
         async move {
             gate.notified().await;
-            told.notify_one();
+            finished.notify_one();
         }
     });
     let rpc = one.cluster.rpc();
     assert_eq!(rpc.cast(NodeId(2), &NOTE, &1, TIMEOUT).await, Ok(()));
     go.notify_one();
-    soon("the cast to run", begun.notified()).await;
+    soon("the cast to run", has_run.notified()).await;
     assert_eq!(rpc.cast(NodeId(2), &PANIC, &1, TIMEOUT).await, Ok(()));
     assert!(matches!(rpc.cast(NodeId(2), &MISSING, &(), TIMEOUT).await, Err(RpcError::NoFunction { .. })));
     assert_eq!(rpc.call(NodeId(2), &ADD, &(1, 1), TIMEOUT).await, Ok(2));
@@ -100,9 +100,9 @@ async fn call_to_a_node_that_is_killed_has_no_connection() {
     let (one, two) = pair().await;
     let rpc = one.cluster.rpc();
     rpc.call(NodeId(2), &ADD, &(1, 1), TIMEOUT).await.unwrap();
-    let asker = rpc.clone();
+    let caller = rpc.clone();
     let waiting = tiebeam_world::spawn("test.call", async move {
-        asker.call(NodeId(2), &FOREVER, &(), Duration::from_secs(600)).await
+        caller.call(NodeId(2), &FOREVER, &(), Duration::from_secs(600)).await
     });
     rpc.call(NodeId(2), &ADD, &(1, 1), TIMEOUT).await.unwrap();
     drop(two);

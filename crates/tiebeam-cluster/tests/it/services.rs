@@ -18,8 +18,8 @@ use tiebeam_wire::{NodeId, Role};
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::TcpListener;
 
-use crate::ear::ear;
 use crate::host::{Host, all_joined, config, next, soon, until, voting};
+use crate::recorder::spawn_recorder;
 
 const SECOND: Duration = Duration::from_secs(1);
 /// Longer than any test runs.
@@ -29,7 +29,7 @@ const LONG: Duration = Duration::from_secs(60);
 struct Worker {
     node: NodeId,
     handled: Arc<AtomicU64>,
-    well: CheckResult,
+    health: CheckResult,
 }
 
 #[derive(Clone, Serialize, Deserialize)]
@@ -39,13 +39,13 @@ struct Where;
 #[derive(Clone, Serialize, Deserialize)]
 struct Forever;
 
-struct Be(CheckResult);
+struct SetHealth(CheckResult);
 
 impl Actor for Worker {
     type Args = (NodeId, Arc<AtomicU64>);
 
     async fn init((node, handled): Self::Args, _: &mut Ctx<Self>) -> Result<Self, ExitReason> {
-        Ok(Self { node, handled, well: CheckResult::Passing })
+        Ok(Self { node, handled, health: CheckResult::Passing })
     }
 
     fn table() -> MessageTable<Self> {
@@ -75,15 +75,15 @@ impl Handler<Ping> for Worker {
     type Reply = CheckResult;
 
     async fn handle(&mut self, _: Ping, _: &mut Ctx<Self>) -> CheckResult {
-        self.well.clone()
+        self.health.clone()
     }
 }
 
-impl Handler<Be> for Worker {
+impl Handler<SetHealth> for Worker {
     type Reply = ();
 
-    async fn handle(&mut self, Be(well): Be, _: &mut Ctx<Self>) {
-        self.well = well;
+    async fn handle(&mut self, SetHealth(health): SetHealth, _: &mut Ctx<Self>) {
+        self.health = health;
     }
 }
 
@@ -98,15 +98,15 @@ fn spec(id: &str) -> InstanceSpec {
 }
 
 /// Returns the instances that a node sees, as `id node condition`.
-fn seen(host: &Host) -> Vec<String> {
+fn instances_seen(host: &Host) -> Vec<String> {
     let show = |instance: &tiebeam_cluster::services::Instance| {
         format!("{} {} {:?}", instance.id, instance.node, instance.details.health.condition)
     };
     host.cluster.services().list("works").iter().map(show).collect()
 }
 
-async fn sees(host: &Host, expected: &[&str]) {
-    until("the instances to be seen", || seen(host) == expected).await;
+async fn wait_for_instances(host: &Host, expected: &[&str]) {
+    until("the instances to be seen", || instances_seen(host) == expected).await;
 }
 
 fn caller(host: &Host, policy: Policy) -> ServiceClient<Worker> {
@@ -128,7 +128,7 @@ async fn calls_go_on_when_the_node_of_an_instance_is_killed() {
     let ((a, _), (b, _)) = (worker(&one).await, worker(&two).await);
     one.cluster.services().register(spec("a"), &a).unwrap();
     two.cluster.services().register(spec("b"), &b).unwrap();
-    sees(&three, &["a n1 Passing", "b n2 Passing"]).await;
+    wait_for_instances(&three, &["a n1 Passing", "b n2 Passing"]).await;
     let caller = caller(&three, Policy { balance: Balance::RoundRobin, ..Policy::default() });
     let (mut answers, mut members) = (Vec::new(), three.cluster.subscribe());
     for _ in 0..4 {
@@ -150,7 +150,7 @@ async fn calls_go_on_when_the_node_of_an_instance_is_killed() {
         }
     }
     assert_eq!(next(&mut members).await, "down n2 i1");
-    assert_eq!(seen(&three), ["a n1 Passing"], "gone before the loss was told");
+    assert_eq!(instances_seen(&three), ["a n1 Passing"], "the instance is removed before the loss is reported");
     for _ in 0..4 {
         assert_eq!(caller.call(Where, SECOND).await, Ok(NodeId(1)));
     }
@@ -159,29 +159,29 @@ async fn calls_go_on_when_the_node_of_an_instance_is_killed() {
 /// A call to an actor that has ended is retried, because it surely wasn't handled. A call that may have been handled
 /// isn't retried.
 #[tokio::test(flavor = "multi_thread")]
-async fn only_what_was_was_not_handled_goes_to_another_instance() {
+async fn only_unhandled_calls_are_retried_on_another_instance() {
     let (one, two, three) = three().await;
     let ((a, handled_a), (b, handled_b)) = (worker(&one).await, worker(&two).await);
     one.cluster.services().register(spec("a"), &a).unwrap();
     two.cluster.services().register(spec("b"), &b).unwrap();
-    sees(&three, &["a n1 Passing", "b n2 Passing"]).await;
-    let careful = caller(&three, Policy { balance: Balance::RoundRobin, ..Policy::default() });
-    let failed = careful.call(Forever, Duration::from_millis(200)).await.unwrap_err();
+    wait_for_instances(&three, &["a n1 Passing", "b n2 Passing"]).await;
+    let client = caller(&three, Policy { balance: Balance::RoundRobin, ..Policy::default() });
+    let failed = client.call(Forever, Duration::from_millis(200)).await.unwrap_err();
     assert!(failed.may_have_run(), "{failed}");
-    assert!(handled_a.load(Ordering::SeqCst) + handled_b.load(Ordering::SeqCst) <= 1, "and nowhere again");
+    assert!(handled_a.load(Ordering::SeqCst) + handled_b.load(Ordering::SeqCst) <= 1, "the call is not retried");
     // On a very slow machine the call may end before it is handled. What follows requires a hanging actor, so try
     // again.
     while handled_a.load(Ordering::SeqCst) + handled_b.load(Ordering::SeqCst) == 0 {
-        drop(careful.call(Forever, Duration::from_millis(200)).await);
+        drop(client.call(Forever, Duration::from_millis(200)).await);
     }
     // Stop the hanging actor. Its registration remains for a moment, so a client may still select it.
     let stuck = if handled_a.load(Ordering::SeqCst) == 1 { (&one, &a) } else { (&two, &b) };
     stuck.0.system.exit(stuck.1.pid(), ExitReason::Kill);
     for _ in 0..20 {
-        assert_ne!(careful.call(Where, SECOND).await, Ok(stuck.0.node()));
+        assert_ne!(client.call(Where, SECOND).await, Ok(stuck.0.node()));
     }
-    until("the dead to be gone", || seen(&three).len() == 1).await;
-    let counted = careful.snapshot();
+    until("the instance of the killed actor to be removed", || instances_seen(&three).len() == 1).await;
+    let counted = client.snapshot();
     let calls = counted.instances.iter().map(|instance| (instance.calls.allowed, instance.in_flight));
     let (allowed, in_flight) = calls.fold((0, 0), |sum, (allowed, in_flight)| (sum.0 + allowed, sum.1 + in_flight));
     assert_eq!(in_flight, 0);
@@ -189,41 +189,41 @@ async fn only_what_was_was_not_handled_goes_to_another_instance() {
     let mut scrape = Scrape::default();
     three.cluster.measure(&mut scrape);
     let text = scrape.into_text();
-    let figure = |name: &str| {
+    let metric = |name: &str| {
         let start = format!("tiebeam_cluster_service_{name}{{service=\"works\"}} ");
         let found = text.lines().find_map(|line| line.strip_prefix(&start)?.parse::<u64>().ok());
         found.unwrap_or_else(|| panic!("no {start} in\n{text}"))
     };
-    assert_eq!(figure("attempts_total"), allowed, "its only caller's attempts are the node's");
-    assert_eq!(figure("retries_total"), counted.budget.retries);
-    assert!(figure("failures_total") >= figure("in_vain_total") && figure("in_vain_total") >= 1, "{text}");
-    assert_eq!(figure("seconds_count") + figure("in_vain_total"), counted.budget.requests);
+    assert_eq!(metric("attempts_total"), allowed, "the node counts the attempts of its only client");
+    assert_eq!(metric("retries_total"), counted.budget.retries);
+    assert!(metric("failures_total") >= metric("in_vain_total") && metric("in_vain_total") >= 1, "{text}");
+    assert_eq!(metric("seconds_count") + metric("in_vain_total"), counted.budget.requests);
 }
 
 /// Actors can watch the instances of a service, like the members of a group.
 #[tokio::test(flavor = "multi_thread")]
-async fn actor_is_told_of_instances() {
+async fn monitor_receives_changes_of_instances() {
     let (one, two, _three) = three().await;
-    let ((a, _), (watcher, heard)) = (worker(&one).await, ear(&two).await);
+    let ((a, _), (watcher, recording)) = (worker(&one).await, spawn_recorder(&two).await);
     let _monitoring = two.cluster.services().monitor("works", &watcher).unwrap();
     one.cluster.services().register(InstanceSpec::new("others", "x"), &a).unwrap();
     one.cluster.services().register(spec("a"), &a).unwrap();
-    heard.becomes(&["+ a".to_owned()]).await;
+    recording.wait_for(&["+ a".to_owned()]).await;
     one.cluster.services().register(spec("a").weight(2), &a).unwrap();
-    heard.becomes(&["+ a", "a 1 > 2"].map(str::to_owned)).await;
+    recording.wait_for(&["+ a", "a 1 > 2"].map(str::to_owned)).await;
     one.system.exit(a.pid(), ExitReason::Kill);
-    heard.becomes(&["+ a", "a 1 > 2", "- a"].map(str::to_owned)).await;
+    recording.wait_for(&["+ a", "a 1 > 2", "- a"].map(str::to_owned)).await;
     until("the other one to go as well", || two.cluster.services().names().is_empty()).await;
 }
 
 /// If retries are allowed, a hanging instance costs the time of one attempt, and the call succeeds.
 #[tokio::test(flavor = "multi_thread")]
-async fn idempotent_call_goes_on_after_silence() {
+async fn idempotent_call_is_retried_after_an_attempt_times_out() {
     let (one, two, three) = three().await;
     let ((a, handled), (b, _)) = (worker(&one).await, worker(&two).await);
     one.cluster.services().register(spec("a"), &a).unwrap();
     two.cluster.services().register(spec("b").weight(0), &b).unwrap();
-    sees(&three, &["a n1 Passing", "b n2 Passing"]).await;
+    wait_for_instances(&three, &["a n1 Passing", "b n2 Passing"]).await;
     // Long enough that the other instance answers in time on a busy machine.
     let attempt_timeout = Some(Duration::from_millis(400));
     let caller = caller(&three, Policy { again: RetryOn::AnyFailure, attempt_timeout, ..Policy::default() });
@@ -250,7 +250,7 @@ async fn same_key_goes_to_the_same_instance_from_everywhere() {
     let policy = Policy { balance: Balance::ByKey, near_percent_min: None, ..Policy::default() };
     let mut answers = Vec::new();
     for host in [&one, &two, &three] {
-        sees(host, &["a n1 Passing", "b n2 Passing"]).await;
+        wait_for_instances(host, &["a n1 Passing", "b n2 Passing"]).await;
         let caller = caller(host, policy);
         let mut nodes = Vec::new();
         for key in 0..20_u8 {
@@ -264,32 +264,32 @@ async fn same_key_goes_to_the_same_instance_from_everywhere() {
 
 /// Health checks remove a hanging actor. Because of the thresholds, a single slow response doesn't.
 #[tokio::test(flavor = "multi_thread")]
-async fn actor_that_says_that_it_is_unwell_is_not_handed_out() {
+async fn actor_that_reports_bad_health_is_not_selected() {
     let (one, two, _three) = three().await;
     let (a, _) = worker(&one).await;
     let check = Check::actor(&a).every(Duration::from_millis(20)).thresholds(2, 2);
-    a.call(Be(CheckResult::Critical("starting".into()))).await.unwrap();
+    a.call(SetHealth(CheckResult::Critical("starting".into()))).await.unwrap();
     let mut events = two.cluster.services().events("works").unwrap();
     one.cluster.services().register(spec("a").version("1.2").check(check), &a).unwrap();
-    assert_eq!(seen(&one), ["a n1 Critical"], "what was never looked at is not handed out");
-    assert_eq!(told(&mut events).await, "+ a Critical not checked yet");
-    a.call(Be(CheckResult::Passing)).await.unwrap();
-    assert_eq!(told(&mut events).await, "a Critical > Passing ");
-    a.call(Be(CheckResult::Warning("disk is full".into()))).await.unwrap();
-    assert_eq!(told(&mut events).await, "a Passing > Warning disk is full");
+    assert_eq!(instances_seen(&one), ["a n1 Critical"], "an unchecked instance is critical");
+    assert_eq!(next_event(&mut events).await, "+ a Critical not checked yet");
+    a.call(SetHealth(CheckResult::Passing)).await.unwrap();
+    assert_eq!(next_event(&mut events).await, "a Critical > Passing ");
+    a.call(SetHealth(CheckResult::Warning("disk is full".into()))).await.unwrap();
+    assert_eq!(next_event(&mut events).await, "a Passing > Warning disk is full");
     let none = caller(&two, Policy::default()).call(Where, SECOND).await;
     assert_eq!(none, Err(ServiceError::NoInstance { service: "works".into(), known: 1 }));
-    a.call(Be(CheckResult::Passing)).await.unwrap();
-    assert_eq!(told(&mut events).await, "a Warning > Passing ");
+    a.call(SetHealth(CheckResult::Passing)).await.unwrap();
+    assert_eq!(next_event(&mut events).await, "a Warning > Passing ");
     // An actor that waits forever doesn't answer the health check.
     let stuck = a.clone();
     drop(tiebeam_world::spawn("test.stuck", async move { stuck.call(Forever).timeout(LONG).await }));
-    assert!(told(&mut events).await.starts_with("a Passing > Critical no answer within"));
+    assert!(next_event(&mut events).await.starts_with("a Passing > Critical no answer within"));
     one.system.exit(a.pid(), ExitReason::Kill);
-    assert!(told(&mut events).await.starts_with("- a Critical"));
+    assert!(next_event(&mut events).await.starts_with("- a Critical"));
 }
 
-async fn told(events: &mut ServiceEvents) -> String {
+async fn next_event(events: &mut ServiceEvents) -> String {
     let show = |instance: &tiebeam_cluster::services::Instance| {
         let health = &instance.details.health;
         format!("{:?} {}", health.condition, health.reason)
@@ -322,7 +322,7 @@ async fn web(status: Arc<AtomicU16>) -> SocketAddr {
 
 /// An external program is registered with a guard, checked over the network, and selected for its address.
 #[tokio::test(flavor = "multi_thread")]
-async fn program_with_an_address_is_as_its_checks_find_it() {
+async fn health_of_an_external_program_follows_its_checks() {
     let (one, two, _three) = three().await;
     let status = Arc::new(AtomicU16::new(200));
     let address = web(Arc::clone(&status)).await;
@@ -337,12 +337,16 @@ async fn program_with_an_address_is_as_its_checks_find_it() {
     assert_eq!((instance.actor, instance.details.address), (None, Some(address)));
     assert_eq!(instance.details.metadata["paths"], "/a,/b");
     let none = caller(&two, Policy::default()).call(Where, SECOND).await;
-    assert_eq!(none, Err(ServiceError::NoInstance { service: "works".into(), known: 0 }), "it is no actor");
+    assert_eq!(
+        none,
+        Err(ServiceError::NoInstance { service: "works".into(), known: 0 }),
+        "the instance is not an actor"
+    );
     for (found, expected) in
         [(503, "web n1 Critical"), (429, "web n1 Warning"), (0, "web n1 Critical"), (200, "web n1 Passing")]
     {
         status.store(found, Ordering::SeqCst);
-        sees(&two, &[expected]).await;
+        wait_for_instances(&two, &[expected]).await;
     }
     let refused = one.cluster.services().register_guarded(web.clone()).unwrap_err();
     assert_eq!(refused, RegisterError::Taken { service: "works".into(), id: "web".into() });
@@ -351,31 +355,31 @@ async fn program_with_an_address_is_as_its_checks_find_it() {
         two.cluster.services().list("works").first().is_some_and(|instance| instance.details.weight == 7)
     })
     .await;
-    sees(&two, &["web n1 Passing"]).await;
+    wait_for_instances(&two, &["web n1 Passing"]).await;
     drop(registration);
-    sees(&two, &[]).await;
+    wait_for_instances(&two, &[]).await;
 }
 
 /// A registration with a TTL ends if it isn't renewed, for example because the script that renews it has ended.
 #[tokio::test(flavor = "multi_thread")]
-async fn lease_lasts_as_long_as_it_is_renewed() {
+async fn ttl_registration_lasts_as_long_as_it_is_renewed() {
     let (one, two, _three) = three().await;
     let services = one.cluster.services();
     services.register_with_ttl(spec("cron"), LONG).unwrap();
-    sees(&two, &["cron n1 Passing"]).await;
+    wait_for_instances(&two, &["cron n1 Passing"]).await;
     assert_eq!(services.renew("works", "cron"), Ok(()));
     // A new registration with a shorter TTL replaces the first, and isn't renewed.
     services.register_with_ttl(spec("cron"), Duration::from_millis(50)).unwrap();
-    sees(&two, &[]).await;
+    wait_for_instances(&two, &[]).await;
     let lost = services.renew("works", "cron").unwrap_err();
     assert_eq!(lost.to_string(), "instance \"cron\" of service \"works\" has no TTL registration on this node");
     services.register_with_ttl(spec("cron"), LONG).unwrap();
     assert!(services.deregister("works", "cron") && !services.deregister("works", "cron"));
-    assert_eq!(seen(&one), [""; 0]);
+    assert_eq!(instances_seen(&one), [""; 0]);
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn what_can_not_be_registered_is_refused_and_changes_nothing() {
+async fn invalid_registration_is_refused_and_changes_nothing() {
     let one = Host::core(1, &[]).await;
     let services = one.cluster.services();
     let (a, _) = worker(&one).await;
@@ -387,9 +391,9 @@ async fn what_can_not_be_registered_is_refused_and_changes_nothing() {
     assert_eq!(refused(spec("a").version("v".repeat(65))), "version has 65 bytes, more than the limit of 64");
     assert_eq!(
         refused(spec("a").weight(1001)),
-        "instance \"a\" of service \"works\" can't be registered: weights go from 0 to 1,000"
+        "instance \"a\" of service \"works\" can't be registered: the weight must be between 0 and 1,000"
     );
-    assert_eq!(seen(&one), [""; 0]);
+    assert_eq!(instances_seen(&one), [""; 0]);
     services.register(spec("a"), &a).unwrap();
     let (b, _) = worker(&one).await;
     assert!(matches!(services.register(spec("a"), &b), Err(RegisterError::Taken { .. })));
@@ -397,18 +401,21 @@ async fn what_can_not_be_registered_is_refused_and_changes_nothing() {
     one.system.wait(a.pid()).await;
     // This works even before the old registration is removed.
     services.register(spec("a"), &b).unwrap();
-    until("the dead to be gone", || services.list("works").iter().map(|i| i.actor).eq([Some(b.pid())])).await;
+    until("the instance of the killed actor to be removed", || {
+        services.list("works").iter().map(|i| i.actor).eq([Some(b.pid())])
+    })
+    .await;
     assert_eq!(services.list("works")[0].details.health.condition, Condition::Passing);
 }
 
 /// Registers itself when it starts, and doesn't specify what happens to it without a majority.
-struct Modest;
+struct SelfRegistering;
 
-impl Actor for Modest {
+impl Actor for SelfRegistering {
     type Args = Services;
 
     async fn init(services: Services, ctx: &mut Ctx<Self>) -> Result<Self, ExitReason> {
-        let spec = InstanceSpec::new("modest", "1");
+        let spec = InstanceSpec::new("supervised", "1");
         services.register(spec, &ctx.addr()).map_err(|error| ExitReason::Other(error.to_string()))?;
         Ok(Self)
     }
@@ -417,7 +424,7 @@ impl Actor for Modest {
 /// The default of the node applies to services that don't specify what happens without a majority. An instance that
 /// nothing would restart isn't stopped, and a registration that requests this is rejected.
 #[tokio::test(flavor = "multi_thread")]
-async fn services_of_a_node_without_a_majority_stop_if_the_node_says_so() {
+async fn services_stop_without_a_majority_if_the_node_is_configured_so() {
     let mut alone = voting(1, &[1, 2], &[]);
     alone.when_cut_off = WhenCutOff::Stop;
     let one = Host::start(alone).await.unwrap();
@@ -427,10 +434,10 @@ async fn services_of_a_node_without_a_majority_stop_if_the_node_says_so() {
     assert!(matches!(refused, Err(RegisterError::Unusable { .. })), "{refused:?}");
 
     let supervisor = one.system.spawn::<Supervisor>(SupervisorSpec::one_for_one()).await.unwrap();
-    supervisor.start_child(ChildSpec::actor::<Modest>("modest", services.clone())).await.unwrap();
-    until("the child to be stopped", || services.list("modest").is_empty()).await;
+    supervisor.start_child(ChildSpec::actor::<SelfRegistering>("supervised", services.clone())).await.unwrap();
+    until("the child to be stopped", || services.list("supervised").is_empty()).await;
     assert_eq!(services.list("lasting").len(), 1);
     let _two = Host::start(voting(2, &[1, 2], &[one.address()])).await.unwrap();
-    until("the child to run again", || services.list("modest").len() == 1).await;
+    until("the child to run again", || services.list("supervised").len() == 1).await;
     drop(lasting);
 }

@@ -10,18 +10,18 @@ use tiebeam_wire::{Incarnation, NodeId, Role};
 
 use crate::host::{Host, three, until, voting};
 
-const CLERK: Singleton<Clerk> = Singleton::new("clerk");
+const LOCATOR: Singleton<Locator> = Singleton::new("locator");
 const LONG: Duration = Duration::from_secs(25);
 
 /// Replies with its node and its fence.
-struct Clerk(Fence);
+struct Locator(Fence);
 
 #[derive(Serialize, Deserialize)]
 struct Where;
 #[derive(Serialize, Deserialize)]
-struct Fall;
+struct Crash;
 
-impl Actor for Clerk {
+impl Actor for Locator {
     type Args = Fence;
 
     async fn init(fence: Fence, _: &mut Ctx<Self>) -> Result<Self, ExitReason> {
@@ -29,11 +29,11 @@ impl Actor for Clerk {
     }
 
     fn table() -> MessageTable<Self> {
-        MessageTable::new().call::<Where>(1).call::<Fall>(2)
+        MessageTable::new().call::<Where>(1).call::<Crash>(2)
     }
 }
 
-impl Handler<Where> for Clerk {
+impl Handler<Where> for Locator {
     type Reply = (NodeId, Fence);
 
     async fn handle(&mut self, _: Where, ctx: &mut Ctx<Self>) -> (NodeId, Fence) {
@@ -41,68 +41,68 @@ impl Handler<Where> for Clerk {
     }
 }
 
-impl Handler<Fall> for Clerk {
+impl Handler<Crash> for Locator {
     type Reply = ();
 
-    async fn handle(&mut self, _: Fall, _: &mut Ctx<Self>) {
-        panic!("as asked");
+    async fn handle(&mut self, _: Crash, _: &mut Ctx<Self>) {
+        panic!("deliberate panic");
     }
 }
 
 async fn host(host: &Host, role: Option<Role>) {
     let singletons = host.cluster.singletons();
-    host.run(async move { singletons.host(&CLERK, role, |fence| fence).await.unwrap() }).await;
+    host.run(async move { singletons.host(&LOCATOR, role, |fence| fence).await.unwrap() }).await;
 }
 
-async fn whereabouts(host: &Host) -> (NodeId, Fence) {
-    host.cluster.singletons().actor_ref(&CLERK).call(Where).timeout(LONG).await.unwrap()
+async fn locate(host: &Host) -> (NodeId, Fence) {
+    host.cluster.singletons().actor_ref(&LOCATOR).call(Where).timeout(LONG).await.unwrap()
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn one_runs_and_another_takes_over() {
+async fn singleton_runs_on_one_node_and_fails_over() {
     let mut hosts = three().await.map(Some);
-    for host_ in hosts.iter().flatten() {
-        host(host_, Some(Role::Core)).await;
+    for each in hosts.iter().flatten() {
+        host(each, Some(Role::Core)).await;
     }
-    let first = whereabouts(hosts[0].as_ref().unwrap()).await;
+    let first = locate(hosts[0].as_ref().unwrap()).await;
     for other in hosts.iter().flatten() {
-        assert_eq!(whereabouts(other).await, first, "all find the same");
+        assert_eq!(locate(other).await, first, "all nodes find the same activation");
     }
     let here =
-        |hosts: &[Option<Host>; 3]| hosts.iter().flatten().filter(|h| h.cluster.singletons().is_here(&CLERK)).count();
+        |hosts: &[Option<Host>; 3]| hosts.iter().flatten().filter(|h| h.cluster.singletons().is_here(&LOCATOR)).count();
     assert_eq!(here(&hosts), 1);
     // After a clean shutdown, another node starts the singleton at once.
     let index = usize::try_from(first.0.0).unwrap() - 1;
     let stopped = hosts[index].as_ref().unwrap();
-    assert!(stopped.cluster.singletons().withdraw(&CLERK).await);
-    let second = whereabouts(stopped).await;
+    assert!(stopped.cluster.singletons().withdraw(&LOCATOR).await);
+    let second = locate(stopped).await;
     assert!(second.0 != first.0 && second.1 > first.1, "{second:?} after {first:?}");
     // Then kill the next one.
     drop(hosts[usize::try_from(second.0.0).unwrap() - 1].take());
-    let asker = hosts.iter().flatten().next().unwrap();
-    until("the dead to be gone", || asker.cluster.members().iter().any(|member| !member.live)).await;
-    let left = whereabouts(asker).await;
+    let caller = hosts.iter().flatten().next().unwrap();
+    until("the killed node to be down", || caller.cluster.members().iter().any(|member| !member.live)).await;
+    let left = locate(caller).await;
     assert!(left.0 != second.0 && left.1 > second.1, "{left:?} after {second:?}");
 }
 
 /// After a crash, the singleton restarts on the same node.
 #[tokio::test(flavor = "multi_thread")]
-async fn singleton_that_crashes_is_started_again_under_its_tenure() {
+async fn crashed_singleton_restarts_under_the_same_lease() {
     let [one, two, three] = three().await;
     host(&two, None).await;
-    until("the host to be known", || one.cluster.groups().scope("tiebeam.virtual").groups() == ["clerk"]).await;
-    let first = whereabouts(&one).await;
+    until("the host to be known", || one.cluster.groups().scope("tiebeam.virtual").groups() == ["locator"]).await;
+    let first = locate(&one).await;
     assert_eq!(first.0, NodeId(2));
-    one.cluster.singletons().actor_ref(&CLERK).call(Fall).timeout(LONG).await.unwrap_err();
-    assert_eq!(whereabouts(&three).await, first);
+    one.cluster.singletons().actor_ref(&LOCATOR).call(Crash).timeout(LONG).await.unwrap_err();
+    assert_eq!(locate(&three).await, first);
 }
 
 /// No host comes or goes meanwhile, and nobody calls the singleton.
 #[tokio::test(flavor = "multi_thread")]
-async fn singleton_comes_back_after_the_majority_was_away() {
+async fn singleton_restarts_when_the_majority_returns() {
     let [one, two, three] = three().await;
     host(&two, None).await;
-    let is_here = || two.cluster.singletons().is_here(&CLERK);
+    let is_here = || two.cluster.singletons().is_here(&LOCATOR);
     until("the singleton to run", is_here).await;
     drop((one, three));
     until("its lease to be over", || !is_here()).await;

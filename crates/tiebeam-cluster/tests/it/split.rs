@@ -67,13 +67,13 @@ async fn relay(front: UdpSocket, target: SocketAddr, cut: Arc<AtomicBool>) {
     let mut packet = vec![0; 65_536];
     loop {
         let Ok((size, from)) = front.recv_from(&mut packet).await else { continue };
-        if let Entry::Vacant(way) = backs.entry(from) {
+        if let Entry::Vacant(vacant) = backs.entry(from) {
             let back = Arc::new(UdpSocket::bind("127.0.0.1:0").await.unwrap());
             drop(tiebeam_world::spawn(
                 "test.relay",
-                back_to(Arc::clone(&back), Arc::clone(&front), from, Arc::clone(&cut)),
+                relay_replies(Arc::clone(&back), Arc::clone(&front), from, Arc::clone(&cut)),
             ));
-            way.insert(back);
+            vacant.insert(back);
         }
         if !cut.load(Ordering::SeqCst) {
             let _ = backs[&from].send_to(&packet[..size], target).await;
@@ -81,7 +81,7 @@ async fn relay(front: UdpSocket, target: SocketAddr, cut: Arc<AtomicBool>) {
     }
 }
 
-async fn back_to(back: Arc<UdpSocket>, front: Arc<UdpSocket>, to: SocketAddr, cut: Arc<AtomicBool>) {
+async fn relay_replies(back: Arc<UdpSocket>, front: Arc<UdpSocket>, to: SocketAddr, cut: Arc<AtomicBool>) {
     let mut packet = vec![0; 65_536];
     loop {
         let Ok((size, _)) = back.recv_from(&mut packet).await else { continue };

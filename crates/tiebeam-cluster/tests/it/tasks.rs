@@ -23,7 +23,7 @@ async fn offer(host: &Host) {
     let (tasks, node) = (host.cluster.tasks(), host.node().0);
     host.run(async move {
         tasks.offer(&WHERE, move |item| async move { (node, item) }).await.unwrap();
-        tasks.offer(&PANIC, |()| async move { panic!("as asked") }).await.unwrap();
+        tasks.offer(&PANIC, |()| async move { panic!("deliberate panic") }).await.unwrap();
         tasks.offer(&FOREVER, |()| std::future::pending()).await.unwrap();
     })
     .await;
@@ -39,24 +39,28 @@ async fn pair() -> (Host, Host) {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn task_runs_where_it_is_sent_and_its_end_is_told() {
+async fn task_runs_on_the_selected_node_and_its_outcome_is_reported() {
     let (one, two) = pair().await;
     let tasks = one.cluster.tasks();
     let on_two = Placement::Node(NodeId(2));
     assert_eq!(tasks.run(on_two, &WHERE, &7, TIMEOUT).await, Ok((2, 7)));
     assert_eq!(tasks.run(Placement::Any(Some(Role::Edge)), &WHERE, &8, TIMEOUT).await, Ok((2, 8)));
-    let nobody = Err(RemoteTaskError::NoNode("where".into()));
+    let no_node = Err(RemoteTaskError::NoNode("where".into()));
     for on in [Placement::Node(NodeId(1)), Placement::Any(Some(Role::Core)), Placement::LeastLoaded(Some(Role::Core))] {
-        assert_eq!(tasks.run(on, &WHERE, &7, TIMEOUT).await, nobody);
+        assert_eq!(tasks.run(on, &WHERE, &7, TIMEOUT).await, no_node);
     }
-    let panicked = Err(RemoteTaskError::Exit(ExitReason::Panic("as asked".into())));
+    let panicked = Err(RemoteTaskError::Exit(ExitReason::Panic("deliberate panic".into())));
     assert_eq!(tasks.run(on_two, &PANIC, &(), TIMEOUT).await, panicked);
     let late = tasks.run(on_two, &FOREVER, &(), Duration::from_millis(50)).await;
     assert_eq!(late, Err(RemoteTaskError::Timeout(NodeId(2))));
     let wrong = Function::<String, u8>::new("where");
     let wrong = tasks.run(on_two, &wrong, &"x".to_owned(), TIMEOUT).await;
     assert_eq!(wrong, Err(RemoteTaskError::Incompatible("where".into())));
-    assert_eq!(two.cluster.tasks().run(on_two, &WHERE, &7, TIMEOUT).await, Ok((2, 7)), "and at home");
+    assert_eq!(
+        two.cluster.tasks().run(on_two, &WHERE, &7, TIMEOUT).await,
+        Ok((2, 7)),
+        "a task also runs on the caller's node"
+    );
 }
 
 /// Tasks of a lost node aren't restarted elsewhere, because they may have run.
@@ -64,9 +68,9 @@ async fn task_runs_where_it_is_sent_and_its_end_is_told() {
 async fn task_of_a_killed_node_has_no_connection() {
     let (one, two) = pair().await;
     let tasks = one.cluster.tasks();
-    let asker = tasks.clone();
+    let caller = tasks.clone();
     let waiting = tiebeam_world::spawn("test.task", async move {
-        asker.run(Placement::Any(None), &FOREVER, &(), Duration::from_secs(600)).await
+        caller.run(Placement::Any(None), &FOREVER, &(), Duration::from_secs(600)).await
     });
     tasks.run(Placement::Any(None), &WHERE, &0, TIMEOUT).await.unwrap();
     drop(two);
@@ -94,7 +98,7 @@ async fn stream_runs_on_all_nodes_in_the_order_of_its_items() {
 
 /// The limit of concurrent tasks holds on every node.
 #[tokio::test(flavor = "multi_thread")]
-async fn stream_has_no_more_tasks_under_way_than_it_was_told() {
+async fn stream_respects_its_concurrency_limit() {
     let (one, two) = pair().await;
     let (gate, running, most) =
         (Arc::new(Semaphore::new(0)), Arc::new(AtomicUsize::new(0)), Arc::new(AtomicUsize::new(0)));
@@ -121,7 +125,7 @@ async fn stream_has_no_more_tasks_under_way_than_it_was_told() {
         done.sort_unstable();
         done
     });
-    until("as many tasks to run as may", || running.load(Ordering::SeqCst) == 4).await;
+    until("the maximum number of tasks to run", || running.load(Ordering::SeqCst) == 4).await;
     gate.add_permits(20);
     assert_eq!(soon("all results", reader).await.unwrap(), (0..20).collect::<Vec<_>>());
     assert_eq!(most.load(Ordering::SeqCst), 4);

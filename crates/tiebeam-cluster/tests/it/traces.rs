@@ -63,7 +63,8 @@ async fn forward(host: &Host) {
     host.cluster.serve(Service::APPLICATION, Arc::new(handler));
 }
 
-/// Returns the names of the spans of a request from the first one on, if each but the first is the only child of another.
+/// Returns the names of the spans of a request from the first one on, if each but the first is the only child of
+/// another.
 fn chain(spans: &[FinishedSpan], trace: u128) -> Vec<String> {
     let by_parent: BTreeMap<Option<u64>, &FinishedSpan> =
         spans.iter().filter(|span| span.context.trace == trace).map(|span| (span.parent, span)).collect();

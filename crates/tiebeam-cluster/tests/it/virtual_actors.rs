@@ -18,37 +18,37 @@ const LONG: Duration = Duration::from_secs(25);
 
 /// Records the numbers that it has received in this activation.
 struct Counter {
-    of: Activation,
-    heard: Vec<u32>,
+    activation: Activation,
+    received: Vec<u32>,
 }
 
 #[derive(Serialize, Deserialize)]
 struct Add(u32);
 #[derive(Serialize, Deserialize)]
-struct Tell;
+struct GetState;
 #[derive(Serialize, Deserialize)]
-struct Fall;
+struct Crash;
 
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-struct Told {
+struct CounterState {
     node: NodeId,
     key: String,
     fence: Fence,
-    heard: Vec<u32>,
+    received: Vec<u32>,
 }
 
 impl Actor for Counter {
     type Args = Activation;
 
-    async fn init(of: Activation, _: &mut Ctx<Self>) -> Result<Self, ExitReason> {
-        if of.key == "nobody" {
+    async fn init(activation: Activation, _: &mut Ctx<Self>) -> Result<Self, ExitReason> {
+        if activation.key == "nobody" {
             return Err(ExitReason::Other("nobody".into()));
         }
-        Ok(Self { of, heard: Vec::new() })
+        Ok(Self { activation, received: Vec::new() })
     }
 
     fn table() -> MessageTable<Self> {
-        MessageTable::new().call::<Add>(1).call::<Tell>(2).call::<Fall>(3)
+        MessageTable::new().call::<Add>(1).call::<GetState>(2).call::<Crash>(3)
     }
 }
 
@@ -56,25 +56,25 @@ impl Handler<Add> for Counter {
     type Reply = Fence;
 
     async fn handle(&mut self, Add(number): Add, _: &mut Ctx<Self>) -> Fence {
-        self.heard.push(number);
-        self.of.fence
+        self.received.push(number);
+        self.activation.fence
     }
 }
 
-impl Handler<Tell> for Counter {
-    type Reply = Told;
+impl Handler<GetState> for Counter {
+    type Reply = CounterState;
 
-    async fn handle(&mut self, _: Tell, ctx: &mut Ctx<Self>) -> Told {
-        let Activation { key, fence } = self.of.clone();
-        Told { node: ctx.system().node(), key, fence, heard: self.heard.clone() }
+    async fn handle(&mut self, _: GetState, ctx: &mut Ctx<Self>) -> CounterState {
+        let Activation { key, fence } = self.activation.clone();
+        CounterState { node: ctx.system().node(), key, fence, received: self.received.clone() }
     }
 }
 
-impl Handler<Fall> for Counter {
+impl Handler<Crash> for Counter {
     type Reply = ();
 
-    async fn handle(&mut self, _: Fall, _: &mut Ctx<Self>) {
-        panic!("as asked");
+    async fn handle(&mut self, _: Crash, _: &mut Ctx<Self>) {
+        panic!("deliberate panic");
     }
 }
 
@@ -98,12 +98,12 @@ fn counter(host: &Host, key: &str) -> VirtualRef<Counter> {
     actors(host).actor_ref(&COUNTERS, key)
 }
 
-async fn tell(host: &Host, key: &str) -> Told {
-    counter(host, key).call(Tell).timeout(LONG).await.unwrap()
+async fn state_of(host: &Host, key: &str) -> CounterState {
+    counter(host, key).call(GetState).timeout(LONG).await.unwrap()
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn key_is_one_actor_whoever_calls_it() {
+async fn key_addresses_the_same_actor_from_every_node() {
     let [one, two, three] = three().await;
     hosted_by_all(&[&one, &two, &three], HostingConfig::default()).await;
     let mut nodes = BTreeSet::new();
@@ -111,31 +111,31 @@ async fn key_is_one_actor_whoever_calls_it() {
         for (number, host) in [&one, &two, &three].into_iter().enumerate() {
             counter(host, &key).cast(Add(u32::try_from(number).unwrap())).timeout(LONG).await.unwrap();
         }
-        let told = tell(&one, &key).await;
-        assert_eq!((&told.key, &told.heard), (&key, &vec![0, 1, 2]));
-        assert_eq!(tell(&three, &key).await, told);
-        nodes.insert(told.node);
+        let state = state_of(&one, &key).await;
+        assert_eq!((&state.key, &state.received), (&key, &vec![0, 1, 2]));
+        assert_eq!(state_of(&three, &key).await, state);
+        nodes.insert(state.node);
     }
-    assert_eq!(nodes.len(), 3, "keys lie on all hosts");
+    assert_eq!(nodes.len(), 3, "keys are spread over all hosts");
     let live: usize = [&one, &two, &three].iter().map(|host| actors(host).activations(&COUNTERS)).sum();
     assert_eq!(live, 20);
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn keys_of_a_killed_node_live_elsewhere_under_a_higher_fence() {
+async fn keys_of_a_killed_node_move_and_get_a_higher_fence() {
     let [one, two, three] = three().await;
     hosted_by_all(&[&one, &two, &three], HostingConfig::default()).await;
     let mut before = BTreeMap::new();
     for key in (0..12).map(|key| format!("key {key}")) {
         counter(&one, &key).call(Add(7)).timeout(LONG).await.unwrap();
-        before.insert(key.clone(), tell(&one, &key).await);
+        before.insert(key.clone(), state_of(&one, &key).await);
     }
     drop(three);
-    until("the dead to be gone", || actors(&one).hosts(&COUNTERS).len() == 2).await;
+    until("the killed host to be removed", || actors(&one).hosts(&COUNTERS).len() == 2).await;
     for (key, before) in before {
-        let after = tell(&one, &key).await;
+        let after = state_of(&one, &key).await;
         match before.node {
-            NodeId(3) => assert!(after.node != before.node && after.fence > before.fence && after.heard.is_empty()),
+            NodeId(3) => assert!(after.node != before.node && after.fence > before.fence && after.received.is_empty()),
             _ => assert_eq!(after, before, "{key} needn't have moved"),
         }
     }
@@ -163,51 +163,59 @@ async fn handover_loses_and_reorders_nothing() {
             })
         })
         .collect();
-    until("all keys to live", || actors(&one).activations(&COUNTERS) + actors(&two).activations(&COUNTERS) == 24).await;
+    until("all keys to be activated", || {
+        actors(&one).activations(&COUNTERS) + actors(&two).activations(&COUNTERS) == 24
+    })
+    .await;
     host(&three, HostingConfig::default()).await;
     let mut moved = 0;
     for (key, sender) in keys.iter().zip(senders) {
         let fences = soon("all answers", sender).await.unwrap();
         assert!(fences.is_sorted(), "a fence went back");
-        let told = tell(&one, key).await;
+        let state = state_of(&one, key).await;
         // The last activation has received everything that was sent to it, without a gap.
-        let first = 400 - u32::try_from(told.heard.len()).unwrap();
-        assert_eq!(told.heard, (first..400).collect::<Vec<_>>());
-        let of_last = fences.iter().filter(|fence| **fence == told.fence).count();
-        assert_eq!(of_last, told.heard.len());
-        moved += usize::from(told.node == NodeId(3) && fences.first() != fences.last());
+        let first = 400 - u32::try_from(state.received.len()).unwrap();
+        assert_eq!(state.received, (first..400).collect::<Vec<_>>());
+        let of_last = fences.iter().filter(|fence| **fence == state.fence).count();
+        assert_eq!(of_last, state.received.len());
+        moved += usize::from(state.node == NodeId(3) && fences.first() != fences.last());
     }
     assert!(moved > 0, "nothing was handed over");
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn idle_actor_ends_and_begins_anew() {
+async fn idle_actor_ends_and_restarts_with_a_new_state() {
     let [one, two, three] = three().await;
     let hosting = HostingConfig { idle: Duration::from_millis(200), ..HostingConfig::default() };
     hosted_by_all(&[&one, &two, &three], hosting).await;
     counter(&one, "a").call(Add(1)).timeout(LONG).await.unwrap();
-    until("the idle to end", || [&one, &two, &three].iter().all(|host| actors(host).activations(&COUNTERS) == 0)).await;
-    assert_eq!(tell(&two, "a").await.heard, [0; 0]);
+    until("the idle actor to end", || [&one, &two, &three].iter().all(|host| actors(host).activations(&COUNTERS) == 0))
+        .await;
+    assert_eq!(state_of(&two, "a").await.received, [0; 0]);
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn callers_are_told_why_there_is_no_answer() {
+async fn failed_calls_return_their_cause() {
     let [one, two, three] = three().await;
-    assert_eq!(counter(&one, "a").call(Tell).await, Err(VirtualError::NoHost("counters")));
+    assert_eq!(counter(&one, "a").call(GetState).await, Err(VirtualError::NoHost("counters")));
     host(&two, HostingConfig { role: Some(Role::Edge), ..HostingConfig::default() }).await;
-    assert_eq!(counter(&two, "a").call(Tell).await, Err(VirtualError::NoHost("counters")), "it is no edge node");
+    assert_eq!(
+        counter(&two, "a").call(GetState).await,
+        Err(VirtualError::NoHost("counters")),
+        "the node is not an edge"
+    );
     hosted_by_all(&[&one], HostingConfig { activations_max: 1, ..HostingConfig::default() }).await;
-    let refused = counter(&one, "nobody").call(Tell).timeout(LONG).await;
+    let refused = counter(&one, "nobody").call(GetState).timeout(LONG).await;
     assert_eq!(refused, Err(VirtualError::Start(ExitReason::Other("nobody".into()))));
-    let fallen = counter(&one, "a").call(Fall).timeout(LONG).await.unwrap_err();
-    assert_eq!(fallen, VirtualError::Exit(ExitReason::Panic("as asked".into())));
-    assert!(fallen.may_have_been_done());
-    tell(&one, "a").await;
-    assert_eq!(counter(&one, "b").call(Tell).timeout(LONG).await, Err(VirtualError::Overloaded));
-    let long = counter(&one, &"x".repeat(256)).call(Tell).await;
+    let crashed = counter(&one, "a").call(Crash).timeout(LONG).await.unwrap_err();
+    assert_eq!(crashed, VirtualError::Exit(ExitReason::Panic("deliberate panic".into())));
+    assert!(crashed.may_have_been_done());
+    state_of(&one, "a").await;
+    assert_eq!(counter(&one, "b").call(GetState).timeout(LONG).await, Err(VirtualError::Overloaded));
+    let long = counter(&one, &"x".repeat(256)).call(GetState).await;
     assert_eq!(long, Err(VirtualError::KeyTooLong { size: 256, limit: 255 }));
     let alone = Host::start(config(9, Role::Core, &[])).await.unwrap();
-    assert_eq!(counter(&alone, "a").call(Tell).await, Err(VirtualError::NoVoters));
+    assert_eq!(counter(&alone, "a").call(GetState).await, Err(VirtualError::NoVoters));
     drop(three);
 }
 
@@ -223,18 +231,18 @@ async fn host_that_is_cut_off_runs_nothing() {
     let mut keys = (0..).map(|key| format!("key {key}"));
     let (key, before) = loop {
         let key = keys.next().unwrap();
-        let told = tell(&pair.one, &key).await;
-        if told.node == NodeId(2) {
-            break (key, told);
+        let state = state_of(&pair.one, &key).await;
+        if state.node == NodeId(2) {
+            break (key, state);
         }
     };
     pair.cut().await;
-    let after = tell(&pair.one, &key).await;
+    let after = state_of(&pair.one, &key).await;
     assert_eq!(after.node, NodeId(1));
     assert!(after.fence > before.fence);
-    until("what ran there to be gone", || actors(&pair.two).activations(&COUNTERS) == 0).await;
-    let refused = counter(&pair.two, &key).call(Tell).timeout(Duration::from_millis(300)).await.unwrap_err();
+    until("the actors of the cut-off host to end", || actors(&pair.two).activations(&COUNTERS) == 0).await;
+    let refused = counter(&pair.two, &key).call(GetState).timeout(Duration::from_millis(300)).await.unwrap_err();
     assert!(matches!(refused, VirtualError::Timeout | VirtualError::NotTaken), "{refused}");
     pair.heal().await;
-    assert!(tell(&pair.two, &key).await.fence >= after.fence);
+    assert!(state_of(&pair.two, &key).await.fence >= after.fence);
 }

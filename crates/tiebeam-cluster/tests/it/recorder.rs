@@ -12,94 +12,94 @@ use tiebeam_cluster::services::ServiceEvent;
 
 use crate::host::{Host, until};
 
-pub(crate) struct Ear(Arc<Mutex<Vec<String>>>);
+pub(crate) struct Recorder(Arc<Mutex<Vec<String>>>);
 
-/// What an [`Ear`] has received.
+/// The messages that a [`Recorder`] has received.
 #[derive(Clone, Default)]
-pub(crate) struct Heard(Arc<Mutex<Vec<String>>>);
+pub(crate) struct Recording(Arc<Mutex<Vec<String>>>);
 
 #[derive(Clone, Serialize, Deserialize)]
-pub(crate) struct Say(pub(crate) u64);
+pub(crate) struct Record(pub(crate) u64);
 
-/// Like [`Say`], and replies with the number of messages received so far.
+/// Like [`Record`], and replies with the number of messages received so far.
 #[derive(Clone, Serialize, Deserialize)]
-pub(crate) struct Ask(pub(crate) u64);
+pub(crate) struct RecordAndCount(pub(crate) u64);
 
-impl Heard {
+impl Recording {
     pub(crate) fn all(&self) -> Vec<String> {
         self.0.lock().unwrap().clone()
     }
 
     /// Waits until exactly `expected` was received.
-    pub(crate) async fn becomes(&self, expected: &[String]) {
-        until("an ear to have heard it all", || self.0.lock().unwrap().len() >= expected.len()).await;
+    pub(crate) async fn wait_for(&self, expected: &[String]) {
+        until("the recorder to receive all messages", || self.0.lock().unwrap().len() >= expected.len()).await;
         assert_eq!(self.all(), expected);
     }
 }
 
-pub(crate) async fn ear(host: &Host) -> (Addr<Ear>, Heard) {
-    let (heard, system) = (Heard::default(), host.system.clone());
-    let args = Arc::clone(&heard.0);
-    let addr = host.run(async move { system.spawn::<Ear>(args).await.unwrap() }).await;
-    (addr, heard)
+pub(crate) async fn spawn_recorder(host: &Host) -> (Addr<Recorder>, Recording) {
+    let (recording, system) = (Recording::default(), host.system.clone());
+    let args = Arc::clone(&recording.0);
+    let addr = host.run(async move { system.spawn::<Recorder>(args).await.unwrap() }).await;
+    (addr, recording)
 }
 
-impl Actor for Ear {
+impl Actor for Recorder {
     type Args = Arc<Mutex<Vec<String>>>;
 
-    async fn init(heard: Arc<Mutex<Vec<String>>>, _: &mut Ctx<Self>) -> Result<Self, ExitReason> {
-        Ok(Self(heard))
+    async fn init(recording: Arc<Mutex<Vec<String>>>, _: &mut Ctx<Self>) -> Result<Self, ExitReason> {
+        Ok(Self(recording))
     }
 
     fn table() -> MessageTable<Self> {
-        MessageTable::new().cast::<Say>(1).call::<Ask>(2)
+        MessageTable::new().cast::<Record>(1).call::<RecordAndCount>(2)
     }
 }
 
-impl Ear {
-    fn hear(&self, what: String) {
-        self.0.lock().unwrap().push(what);
+impl Recorder {
+    fn record(&self, text: String) {
+        self.0.lock().unwrap().push(text);
     }
 }
 
-impl Handler<Say> for Ear {
+impl Handler<Record> for Recorder {
     type Reply = ();
 
-    async fn handle(&mut self, Say(number): Say, _: &mut Ctx<Self>) {
-        self.hear(number.to_string());
+    async fn handle(&mut self, Record(number): Record, _: &mut Ctx<Self>) {
+        self.record(number.to_string());
     }
 }
 
-impl Handler<Ask> for Ear {
+impl Handler<RecordAndCount> for Recorder {
     type Reply = u64;
 
-    async fn handle(&mut self, Ask(number): Ask, _: &mut Ctx<Self>) -> u64 {
-        self.hear(number.to_string());
+    async fn handle(&mut self, RecordAndCount(number): RecordAndCount, _: &mut Ctx<Self>) -> u64 {
+        self.record(number.to_string());
         self.0.lock().unwrap().len() as u64
     }
 }
 
-impl Handler<GroupEvent> for Ear {
+impl Handler<GroupEvent> for Recorder {
     type Reply = ();
 
     async fn handle(&mut self, event: GroupEvent, _: &mut Ctx<Self>) {
-        self.hear(group_event(&event));
+        self.record(group_event(&event));
     }
 }
 
-impl Handler<NameConflict> for Ear {
+impl Handler<NameConflict> for Recorder {
     type Reply = ();
 
     async fn handle(&mut self, conflict: NameConflict, _: &mut Ctx<Self>) {
-        self.hear(format!("{} is {} and not {}", conflict.name, conflict.winner, conflict.loser));
+        self.record(format!("{} is {} and not {}", conflict.name, conflict.winner, conflict.loser));
     }
 }
 
-impl Handler<ServiceEvent> for Ear {
+impl Handler<ServiceEvent> for Recorder {
     type Reply = ();
 
     async fn handle(&mut self, event: ServiceEvent, _: &mut Ctx<Self>) {
-        self.hear(match event {
+        self.record(match event {
             ServiceEvent::Added(instance) => format!("+ {}", instance.id),
             ServiceEvent::Changed { before, after } => {
                 format!("{} {} > {}", after.id, before.details.weight, after.details.weight)
@@ -109,11 +109,11 @@ impl Handler<ServiceEvent> for Ear {
     }
 }
 
-impl Handler<NodeEvent> for Ear {
+impl Handler<NodeEvent> for Recorder {
     type Reply = ();
 
     async fn handle(&mut self, event: NodeEvent, _: &mut Ctx<Self>) {
-        self.hear(match event {
+        self.record(match event {
             NodeEvent::Up(member) => format!("up {} {}", member.node, member.incarnation),
             NodeEvent::Suspect(node, incarnation) => format!("suspect {node} {incarnation}"),
             NodeEvent::Back(node, incarnation) => format!("back {node} {incarnation}"),
@@ -122,11 +122,11 @@ impl Handler<NodeEvent> for Ear {
     }
 }
 
-impl Handler<PresenceEvent> for Ear {
+impl Handler<PresenceEvent> for Recorder {
     type Reply = ();
 
     async fn handle(&mut self, event: PresenceEvent, _: &mut Ctx<Self>) {
-        self.hear(presence_event(&event));
+        self.record(presence_event(&event));
     }
 }
 

@@ -42,9 +42,7 @@ async fn revoked_member_goes_down_and_stays_down() {
     config.net = net(2, 2, Role::Core);
     let two = two.restart(config).await;
     let four = Host::core(4, &[one.address()]).await;
-    assert!(
-        matches!(soon("the fourth", at_one.next()).await, Some(MemberEvent::Up(member)) if member.node == NodeId(4))
-    );
+    assert!(matches!(soon("node 4", at_one.next()).await, Some(MemberEvent::Up(member)) if member.node == NodeId(4)));
     all_joined_without(&[&one, &three, &four], NodeId(2)).await;
     assert!(is_quiet(&mut at_one), "the revoked node never came up again");
     drop(two);
@@ -52,7 +50,7 @@ async fn revoked_member_goes_down_and_stays_down() {
 
 /// Waits until all `hosts` are connected to each other, and not to `out`.
 async fn all_joined_without(hosts: &[&Host], out: NodeId) {
-    until("everybody but one to be connected", || {
+    until("all other nodes to be connected", || {
         hosts.iter().all(|host| {
             let live = host.cluster.members().into_iter().filter(|member| member.live && member.node != out);
             live.count() == hosts.len()
