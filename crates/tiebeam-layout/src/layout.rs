@@ -21,7 +21,8 @@ pub const fn workflow_group(partition: u32) -> GroupId {
     GroupId(FIRST_WORKFLOW_GROUP + partition as u64)
 }
 
-/// The nodes that vote and hold replicas, now and after all steps are done. All nodes derive the same placement from it.
+/// The nodes that vote and hold replicas, now and after all steps are done. All nodes derive the same placement from
+/// it.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Layout {
     /// The nodes that are to vote. Commands change this set.
@@ -33,7 +34,7 @@ pub struct Layout {
     /// The nodes that founded the cluster and the groups of workflows.
     #[serde(default)]
     pub founders: BTreeSet<NodeId>,
-    /// All changes of `cores` since then, in order. Replacing a machine each day adds 30 KB a year.
+    /// All changes of `cores` since the cluster was founded, in order. Replacing a machine each day adds 30 KB a year.
     #[serde(default)]
     pub changes: Vec<Change>,
     /// The nodes that are to leave for good as soon as no group needs them.
@@ -44,13 +45,13 @@ pub struct Layout {
     pub removed: BTreeSet<NodeId>,
 }
 
-/// A change of `cores`, from which the placement of replicas follows.
+/// A change of `cores`. The placement of replicas is derived from these changes.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum Change {
     /// A core was added. Groups with too few replicas get one here.
     Came(NodeId),
-    /// A core was removed. Its replicas move to its replacement. If there is none, or it has a replica already, they move to
-    /// another core.
+    /// A core was removed. Its replicas move to its replacement. If there is none, or it has a replica already, they
+    /// move to another core.
     Went {
         /// The removed core.
         node: NodeId,
@@ -188,23 +189,24 @@ impl Layout {
 
     /// Checks that each set of voters on the way to the new layout has a majority that is up.
     fn check_quorums(self, up: &BTreeSet<NodeId>) -> Result<Self, InvalidChange> {
-        let mut ahead = self.clone();
+        let mut step = self.clone();
         loop {
-            let there = ahead.voters.intersection(up).count();
-            if there <= ahead.voters.len() / 2 {
+            let up_count = step.voters.intersection(up).count();
+            if up_count <= step.voters.len() / 2 {
                 let numbers = |nodes: &BTreeSet<NodeId>| nodes.iter().map(|node| node.0).collect();
-                let up = numbers(&(&ahead.voters & up));
-                return Err(InvalidChange::Lost { group: "meta", voters: numbers(&ahead.voters), up });
+                let up = numbers(&(&step.voters & up));
+                return Err(InvalidChange::Lost { group: "meta", voters: numbers(&step.voters), up });
             }
-            match ahead.next_voters(up) {
-                Some(next) => ahead.voters = next,
+            match step.next_voters(up) {
+                Some(next) => step.voters = next,
                 None => return Ok(self),
             }
         }
     }
 
-    /// Returns the next set of voters, which differs by one node, or none if there is no step to take now. Voters that are down go
-    /// first, since they only raise the majority. Then new voters are added, and then the other old ones are removed.
+    /// Returns the next set of voters, which differs by one node, or none if there is no step to take now. Voters that
+    /// are down go first, since they only raise the majority. Then new voters are added, and then the other old ones
+    /// are removed.
     #[must_use]
     pub fn next_voters(&self, up: &BTreeSet<NodeId>) -> Option<BTreeSet<NodeId>> {
         let mut next = self.voters.clone();
@@ -220,8 +222,8 @@ impl Layout {
         Some(next)
     }
 
-    /// Marks nodes as removed that are leaving and no longer vote, if `is_free` says that no group needs them. Returns none if
-    /// there are no such nodes.
+    /// Marks nodes as removed that are leaving and no longer vote, if `is_free` says that no group needs them. Returns
+    /// none if there are no such nodes.
     #[must_use]
     pub fn with_departed(&self, is_free: impl Fn(&NodeId) -> bool) -> Option<Self> {
         let gone: BTreeSet<_> = self.leaving.difference(&self.voters).copied().filter(is_free).collect();
@@ -229,11 +231,11 @@ impl Layout {
         (!gone.is_empty()).then_some(next)
     }
 
-    /// Returns the nodes that are to hold `group`. `founders` are the nodes on which it was created; for the cluster's own groups
-    /// the layout knows them.
+    /// Returns the nodes that are to hold `group`. `founders` are the nodes on which it was created; for the cluster's
+    /// own groups the layout knows them.
     ///
-    /// A core that stays keeps its replicas. Only groups that lose a node move, and they have fewer replicas until a core is free
-    /// for them.
+    /// A core that stays keeps its replicas. Only groups that lose a node move, and they have fewer replicas until a
+    /// core is free for them.
     #[must_use]
     pub fn replica_nodes(&self, group: GroupId, founders: &[NodeId]) -> Vec<NodeId> {
         self.locate(group, founders).0
@@ -303,9 +305,9 @@ mod tests {
         numbers.iter().copied().map(NodeId).collect()
     }
 
-    /// Returns all sets of voters on the way to `layout`. Checks that each has a majority that is up, and that consecutive sets
-    /// differ by one node.
-    fn way(mut layout: Layout, up: &[u64]) -> Vec<Vec<u64>> {
+    /// Returns all sets of voters on the way to `layout`. Checks that each has a majority that is up, and that
+    /// consecutive sets differ by one node.
+    fn voter_steps(mut layout: Layout, up: &[u64]) -> Vec<Vec<u64>> {
         let mut sets = vec![layout.voters.clone()];
         while let Some(next) = layout.next_voters(&nodes(up)) {
             assert_eq!(layout.voters.symmetric_difference(&next).count(), 1);
@@ -317,18 +319,18 @@ mod tests {
         sets.into_iter().map(|set| set.into_iter().map(|node| node.0).collect()).collect()
     }
 
-    /// Fails if two voters change at once, since the majorities before and after may then have no node in common. A voter that is
-    /// down must go first: a set of four would need three that are up.
+    /// Fails if two voters change at once, since the majorities before and after may then have no node in common. A
+    /// voter that is down must go first: a set of four would need three that are up.
     #[test]
     fn voters_change_one_at_a_time() {
         let three = Layout::founded(nodes(&[1, 2, 3]));
         let replaced = |up: &[u64]| three.replace(NodeId(3), NodeId(4), &nodes(up)).unwrap();
-        assert_eq!(way(replaced(&[1, 2, 4]), &[1, 2, 4]), [vec![1, 2, 3], vec![1, 2], vec![1, 2, 4]]);
+        assert_eq!(voter_steps(replaced(&[1, 2, 4]), &[1, 2, 4]), [vec![1, 2, 3], vec![1, 2], vec![1, 2, 4]]);
         let up = [1, 2, 3, 4];
-        assert_eq!(way(replaced(&up), &up), [vec![1, 2, 3], vec![1, 2, 3, 4], vec![1, 2, 4]]);
+        assert_eq!(voter_steps(replaced(&up), &up), [vec![1, 2, 3], vec![1, 2, 3, 4], vec![1, 2, 4]]);
         let grown =
             three.add(NodeId(4), &nodes(&[1, 2, 3, 4, 5])).and_then(|l| l.add(NodeId(5), &nodes(&[1, 2, 3, 4, 5])));
-        assert_eq!(way(grown.unwrap(), &[1, 2, 3, 4, 5]).last(), Some(&vec![1, 2, 3, 4, 5]));
+        assert_eq!(voter_steps(grown.unwrap(), &[1, 2, 3, 4, 5]).last(), Some(&vec![1, 2, 3, 4, 5]));
     }
 
     #[test]

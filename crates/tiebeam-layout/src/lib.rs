@@ -2,15 +2,17 @@
 //!
 //! # Contract
 //!
-//! The [`Layout`] is stored under one key of the group `meta`. A command changes it in one transaction. The nodes then carry out
-//! the change step by step, and continue after any interruption:
+//! The [`Layout`] is stored under one key of the group `meta`. A command changes it in one transaction. The nodes then
+//! carry out the change step by step, and continue after any interruption:
 //!
-//! | node | task |
-//! |---|---|
-//! | every node ([`LayoutManager::follow`]) | polls the layout every second, adopts its voters, finds groups at their current nodes, and refuses removed nodes |
-//! | every replica of `meta` ([`LayoutManager::reconcile`]) | changes the members of the groups that it leads to those of the layout |
-//! | a node that is leaving ([`LayoutManager::leave_when_unneeded`]) | records that it has left as soon as no group needs it; for a node that is down, the leader of `meta` does so |
-//! | the leader of `meta` ([`LayoutManager::reconcile`]) | adds or removes one voter at a time, and only after a majority knows of the change before; replaces a lost core by a spare one |
+//! - Every node ([`LayoutManager::follow`]) polls the layout every second, adopts its voters, finds groups at their
+//!   current nodes, and refuses removed nodes.
+//! - Every replica of `meta` ([`LayoutManager::reconcile`]) changes the members of the groups that it leads to those of
+//!   the layout.
+//! - A node that is leaving ([`LayoutManager::leave_when_unneeded`]) records that it has left as soon as no group needs
+//!   it; for a node that is down, the leader of `meta` does so.
+//! - The leader of `meta` ([`LayoutManager::reconcile`]) adds or removes one voter at a time, and only after a majority
+//!   knows of the previous change. It also replaces a lost core with a spare one.
 //!
 //! # Invariants
 //!

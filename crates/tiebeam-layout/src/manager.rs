@@ -79,7 +79,7 @@ impl fmt::Debug for LayoutManager {
 }
 
 impl LayoutManager {
-    /// Makes a manager that starts with the founding nodes. From now on `client` finds groups by this layout.
+    /// Creates a manager that starts with the founding nodes. From now on `client` finds groups by this layout.
     #[must_use]
     pub fn new(cluster: Cluster, client: &Client, kv: Kv, founders: BTreeSet<NodeId>) -> Self {
         let current = CurrentLayout { layout: Arc::new(Layout::founded(founders)), ..CurrentLayout::default() };
@@ -191,7 +191,8 @@ impl LayoutManager {
                 match self.kv.get_stale_if_newer(LAYOUT_KEY, revision).await {
                     Ok(Some(pair)) => self.apply(&pair),
                     Ok(None) => {}
-                    // All replicas of `meta` that this node knows may be gone. Any core that is up can find the current ones.
+                    // All replicas of `meta` that this node knows may be gone. Any core that is up can find the current
+                    // ones.
                     Err(error) => {
                         tracing::debug!(%error, "layout can't be read from its replicas; asking all cores that are up");
                         let cores = self.cores_up().into_iter().collect();
@@ -226,8 +227,8 @@ impl LayoutManager {
         });
     }
 
-    /// Moves the replicas of groups that this node leads to where the layout wants them. If this node leads `meta`, also carries
-    /// out the layout's next step. Never returns.
+    /// Moves the replicas of groups that this node leads to the nodes that the layout assigns. If this node leads
+    /// `meta`, also carries out the layout's next step. Never returns.
     ///
     /// If `replace_after` is given, a core that has been down for so long is replaced by a spare one.
     pub fn reconcile(
@@ -262,8 +263,8 @@ impl LayoutManager {
         })
     }
 
-    /// Replaces one core that has been down for `replace_after`, if there is a spare one. `down_since` holds when each core went
-    /// down.
+    /// Replaces one core that has been down for `replace_after`, if there is a spare one. `down_since` holds when each
+    /// core went down.
     async fn replace_lost(&self, down_since: &mut BTreeMap<NodeId, Instant>, replace_after: Duration) {
         let (layout, up, now) = (self.layout(), self.cores_up(), tiebeam_world::now());
         down_since.retain(|node, _| layout.cores.contains(node) && !up.contains(node));
@@ -290,11 +291,11 @@ impl LayoutManager {
             let me = self.cluster.node();
             let mut current = self.current.subscribe();
             loop {
-                let is_to_leave = |current: &CurrentLayout| {
+                let should_leave = |current: &CurrentLayout| {
                     current.layout.leaving.contains(&me) && !current.layout.voters.contains(&me)
                 };
                 // The sender lives as long as this future, so this can't fail.
-                let _ = current.wait_for(is_to_leave).await;
+                let _ = current.wait_for(should_leave).await;
                 if !groups.is_needed().await
                     && let Err(error) = self
                         .change(|layout, _| {
@@ -318,8 +319,8 @@ impl LayoutManager {
             .await
     }
 
-    /// Carries out the next step if the one before is complete: the members of `meta` have changed, and a majority knows the
-    /// voters.
+    /// Carries out the next step if the one before is complete: the members of `meta` have changed, and a majority
+    /// knows the voters.
     async fn take_next_step(&self, groups: &Groups) -> Result<(), ChangeError> {
         let Some(pair) = self.kv.get(LAYOUT_KEY).await? else {
             return self.store(&self.layout(), Revision(0)).await.map(drop);

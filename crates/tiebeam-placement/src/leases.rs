@@ -425,12 +425,12 @@ fn handle_request(node: &Arc<dyn LeasesContext>, from: &PeerIdentity, request: R
     let (leases, now) = (node.leases(), tiebeam_world::now());
     let holder = (from.node, from.incarnation);
     let answer = match request {
-        Request::Acquire(ask) => lock(&leases.acceptor).handle_acquire(now, holder, &ask),
+        Request::Acquire(acquire) => lock(&leases.acceptor).handle_acquire(now, holder, &acquire),
         Request::Release { were_held, lease_ids } => {
-            let told = lock(&leases.acceptor).handle_release(now, holder, were_held, &lease_ids);
-            for (to, resource) in told {
-                let freed = Request::Available { resource };
-                drop(spawn(node.runtime(), "cluster.lease", send(Arc::clone(node), to, None, freed)));
+            let to_notify = lock(&leases.acceptor).handle_release(now, holder, were_held, &lease_ids);
+            for (to, resource) in to_notify {
+                let available = Request::Available { resource };
+                drop(spawn(node.runtime(), "cluster.lease", send(Arc::clone(node), to, None, available)));
             }
             Response::Done
         }
@@ -452,7 +452,7 @@ pub fn decode(bytes: &[u8]) {
     let mut acceptor = Acceptor::new(now, me, Duration::from_secs(4), voters);
     let holder = (NodeId(2), tiebeam_wire::Incarnation(1));
     match codec::decode::<Request>(VERSION, bytes) {
-        Ok(Request::Acquire(ask)) => drop(acceptor.handle_acquire(now, holder, &ask)),
+        Ok(Request::Acquire(acquire)) => drop(acceptor.handle_acquire(now, holder, &acquire)),
         Ok(Request::Release { were_held, lease_ids }) => {
             drop(acceptor.handle_release(now, holder, were_held, &lease_ids))
         }
@@ -535,26 +535,26 @@ pub fn release_all(node: &Arc<dyn LeasesContext>) -> BoxFuture<'_, ()> {
                 entry.state.send_replace(ClaimState::Ended);
             }
         });
-        let freed = async {
+        let all_released = async {
             loop {
                 // Register for the notification before the check, so that none is missed.
-                let freed = leases.release_answered.notified();
+                let answered = leases.release_answered.notified();
                 if lock(&leases.local).releases_pending == 0 {
                     return;
                 }
-                freed.await;
+                answered.await;
             }
         };
-        let _ = tiebeam_world::timeout(LEAVE_MAX, freed).await;
+        let _ = tiebeam_world::timeout(LEAVE_MAX, all_released).await;
     })
 }
 
 /// Returns whether a majority of the voters knows the latest change that this node knows.
 pub async fn majority_knows_voters(node: &Arc<dyn LeasesContext>) -> bool {
     let voters = node.voters().now();
-    let heard = voters.nodes.iter().map(|voter| known_voters_version(node, *voter));
-    let heard = futures::future::join_all(heard).await;
-    heard.into_iter().flatten().filter(|version| *version >= voters.version).count() >= voters.majority()
+    let versions = voters.nodes.iter().map(|voter| known_voters_version(node, *voter));
+    let versions = futures::future::join_all(versions).await;
+    versions.into_iter().flatten().filter(|version| *version >= voters.version).count() >= voters.majority()
 }
 
-const _: () = assert!(NAME_BYTES_MAX == 255, "the documentation says so");
+const _: () = assert!(NAME_BYTES_MAX == 255, "the documentation of leases states this limit");

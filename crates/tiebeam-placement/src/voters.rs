@@ -89,12 +89,12 @@ mod tests {
 
     /// Two halves of four nodes must not both decide.
     #[test]
-    fn any_two_majorities_meet() {
+    fn any_two_majorities_overlap() {
         let sizes: Vec<_> = (0..=6).map(|n| voters(0, &(1..=n).collect::<Vec<_>>()).majority()).collect();
         assert_eq!(sizes, [1, 1, 2, 2, 3, 3, 4]);
     }
 
-    /// A change arrives on several ways and in any order.
+    /// A change arrives by several routes and in any order.
     #[test]
     fn an_earlier_change_never_replaces_a_later_one() {
         let cell = VotersCell::new(voters(0, &[1]));

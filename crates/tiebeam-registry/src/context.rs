@@ -1,4 +1,4 @@
-//! What the registries need of the node on which they run.
+//! The interface between the registries and the node on which they run.
 
 use std::future::Future;
 use std::sync::Arc;
@@ -52,7 +52,7 @@ pub trait NodeContext: Send + Sync + 'static {
     fn serve(&self, service: Service, handler: RequestHandler);
 }
 
-/// Tells subscribers that the members have changed or that the node has left.
+/// Notifies subscribers that the members have changed or that the node has left.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct MembershipVersion {
     /// Incremented with every change of the live members.

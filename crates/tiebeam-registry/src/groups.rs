@@ -96,7 +96,7 @@ pub struct GroupEvents {
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 #[non_exhaustive]
 pub enum LeaveError {
-    /// The actor is no member, or belongs to another node.
+    /// The actor is not a member, or belongs to another node.
     #[error("{pid} is not a member of group {group:?} on this node")]
     NotMember {
         /// The actor.
@@ -140,8 +140,8 @@ impl Scope {
     #[must_use]
     pub fn groups(&self) -> Vec<String> {
         let of_scope = |topic: &&(String, String)| topic.0 == self.name;
-        let groups = |core: &mut RegistryState<GroupsSchema>| {
-            core.entries.topics().filter(of_scope).map(|(_, group)| group.clone()).collect()
+        let groups = |state: &mut RegistryState<GroupsSchema>| {
+            state.entries.topics().filter(of_scope).map(|(_, group)| group.clone()).collect()
         };
         self.node.groups().read(groups)
     }
@@ -179,8 +179,8 @@ impl<A: Actor> Group<A> {
         if !self.node.system().is_alive(pid) {
             return Err(ClusterRegistryError::NoProc { pid });
         }
-        self.node.groups().change(&self.node, pid, &key, |core| {
-            let times = core.entries.get(&self.topic(), &pid).copied().unwrap_or(0);
+        self.node.groups().change(&self.node, pid, &key, |state| {
+            let times = state.entries.get(&self.topic(), &pid).copied().unwrap_or(0);
             Ok(Some(times.saturating_add(1)))
         })
     }
@@ -191,8 +191,8 @@ impl<A: Actor> Group<A> {
     /// [`LeaveError::NotMember`] if the actor isn't a member.
     pub fn leave(&self, member: &Addr<A>) -> Result<(), LeaveError> {
         let (pid, key) = (member.pid(), self.key(member.pid()));
-        self.node.groups().change(&self.node, pid, &key, |core| {
-            let times = core.entries.get(&self.topic(), &pid).filter(|_| core.owner(&key).is_some());
+        self.node.groups().change(&self.node, pid, &key, |state| {
+            let times = state.entries.get(&self.topic(), &pid).filter(|_| state.owner(&key).is_some());
             match times {
                 Some(times) => Ok(Some(times - 1).filter(|times| *times > 0)),
                 None => Err(LeaveError::NotMember { pid, group: self.name.clone() }),
@@ -203,14 +203,14 @@ impl<A: Actor> Group<A> {
     /// Returns the members in order of their pids, each as often as it joined.
     #[must_use]
     pub fn members(&self) -> Vec<Addr<A>> {
-        self.repeated(|_| true)
+        self.members_matching(|_| true)
     }
 
     /// Returns the members on this node, like [`Group::members`].
     #[must_use]
     pub fn local_members(&self) -> Vec<Addr<A>> {
         let me = self.node.me().node;
-        self.repeated(|pid| pid.node == me)
+        self.members_matching(|pid| pid.node == me)
     }
 
     /// Sends a message once to every member, however often it joined. Never waits.
@@ -284,7 +284,7 @@ impl<A: Actor> Group<A> {
         members(&*self.node, &self.topic())
     }
 
-    fn repeated(&self, is_wanted: impl Fn(&Pid) -> bool) -> Vec<Addr<A>> {
+    fn members_matching(&self, is_wanted: impl Fn(&Pid) -> bool) -> Vec<Addr<A>> {
         let pids = self.pids().into_iter().filter(|(pid, _)| is_wanted(pid));
         pids.flat_map(|(pid, times)| (0..times).map(move |_| pid)).map(|pid| self.node.system().addr(pid)).collect()
     }
@@ -377,7 +377,7 @@ impl RegistrySchema for GroupsSchema {
 /// Returns the members of a group and how often each joined.
 #[must_use]
 pub fn members(node: &dyn GroupsContext, topic: &(String, String)) -> Vec<(Pid, u32)> {
-    node.groups().read(|core| core.entries.of_topic(topic).map(|(pid, times)| (*pid, *times)).collect())
+    node.groups().read(|state| state.entries.of_topic(topic).map(|(pid, times)| (*pid, *times)).collect())
 }
 
 /// Delivers a message of another node to this node's members of a group.
@@ -388,9 +388,9 @@ pub fn deliver(node: &dyn GroupsContext, from: Pid, topic: (String, String), tag
     }
 }
 
-fn event(told: ChangeOf<GroupsSchema>) -> GroupEvent {
-    let ((scope, group), member) = (told.topic, told.key);
-    let (before, after) = (told.before.unwrap_or(0), told.after.unwrap_or(0));
+fn event(change: ChangeOf<GroupsSchema>) -> GroupEvent {
+    let ((scope, group), member) = (change.topic, change.key);
+    let (before, after) = (change.before.unwrap_or(0), change.after.unwrap_or(0));
     if after > before {
         GroupEvent::Joined { scope, group, member, times: after - before }
     } else {

@@ -75,7 +75,7 @@ mod tests {
     // version byte instead of new golden bytes.
 
     #[test]
-    fn messages_to_many_are_golden() {
+    fn multicast_messages_are_golden() {
         let body = Bytes::from_static(b"xy");
         let broadcast =
             Multicast::Broadcast { from: PID, scope: "s".into(), group: "g".into(), tag: 9, body: body.clone() };
@@ -90,11 +90,11 @@ mod tests {
     }
 
     #[test]
-    fn messages_that_cores_pass_on_are_golden() {
-        let (start, message) = (ReplicaId::new(NodeId(2), Incarnation(3)), Bytes::from_static(b"xy"));
-        let pass = Multicast::Forward { to: vec![start], number: 7, message: message.clone() };
-        assert_eq!(codec::encode(MULTICAST_VERSION, &pass), [1, 3, 1, 2, 3, 7, 2, b'x', b'y']);
-        let passed = Multicast::Forwarded { from: start, number: 7, message };
-        assert_eq!(codec::encode(MULTICAST_VERSION, &passed), [1, 4, 2, 3, 7, 2, b'x', b'y']);
+    fn forwarded_messages_are_golden() {
+        let (edge, message) = (ReplicaId::new(NodeId(2), Incarnation(3)), Bytes::from_static(b"xy"));
+        let forward = Multicast::Forward { to: vec![edge], number: 7, message: message.clone() };
+        assert_eq!(codec::encode(MULTICAST_VERSION, &forward), [1, 3, 1, 2, 3, 7, 2, b'x', b'y']);
+        let forwarded = Multicast::Forwarded { from: edge, number: 7, message };
+        assert_eq!(codec::encode(MULTICAST_VERSION, &forwarded), [1, 4, 2, 3, 7, 2, b'x', b'y']);
     }
 }

@@ -134,8 +134,8 @@ impl Names {
         // Store this before the registration, because a conflict may follow immediately.
         let former = lock(self.node.conflicts()).insert((pid, key.clone()), on_conflict);
         let system = &self.node.system();
-        let given = self.node.names().change(&self.node, pid, &key, |core| {
-            let holder = core.entries.get(&key, &()).copied();
+        let registered = self.node.names().change(&self.node, pid, &key, |state| {
+            let holder = state.entries.get(&key, &()).copied();
             // An actor that has ended no longer owns the name, even if its end wasn't processed yet.
             let holder = holder.filter(|holder| holder.node != pid.node || system.is_alive(*holder));
             match holder.filter(|holder| *holder != pid) {
@@ -143,21 +143,21 @@ impl Names {
                 None => Ok(Some(pid)),
             }
         });
-        if given.is_err() {
+        if registered.is_err() {
             let mut on_conflict = lock(self.node.conflicts());
             match former {
                 Some(former) => on_conflict.insert((pid, key), former),
                 None => on_conflict.remove(&(pid, key)),
             };
         }
-        given
+        registered
     }
 
     /// Removes a name from an actor of this node. Returns whether there was one. Only its own node can remove the name
     /// of an actor.
     pub fn unregister(&self, name: &str) -> bool {
         let key = name.to_owned();
-        let holder = self.node.names().read(|core| core.owner(&key));
+        let holder = self.node.names().read(|state| state.owner(&key));
         if let Some(holder) = holder {
             lock(self.node.conflicts()).remove(&(holder, key.clone()));
         }
@@ -167,7 +167,7 @@ impl Names {
     /// Returns the actor that has a name, on any connected node, as far as this node knows.
     #[must_use]
     pub fn whereis(&self, name: &str) -> Option<Pid> {
-        let holder = self.node.names().read(|core| core.entries.get(&name.to_owned(), &()).copied());
+        let holder = self.node.names().read(|state| state.entries.get(&name.to_owned(), &()).copied());
         holder.filter(|holder| holder.node != self.node.me().node || self.node.system().is_alive(*holder))
     }
 
@@ -180,8 +180,9 @@ impl Names {
     /// Returns all registered names in order.
     #[must_use]
     pub fn list(&self) -> Vec<(String, Pid)> {
-        self.node.names().read(|core| {
-            let holders = core.entries.topics().filter_map(|name| Some((name.clone(), *core.entries.get(name, &())?)));
+        self.node.names().read(|state| {
+            let holders =
+                state.entries.topics().filter_map(|name| Some((name.clone(), *state.entries.get(name, &())?)));
             holders.collect()
         })
     }
@@ -218,13 +219,13 @@ impl fmt::Debug for NameEvents {
 
 impl fmt::Debug for OnConflict {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.write_str(if matches!(self, Self::Exit) { "Exit" } else { "Tell" })
+        f.write_str(if matches!(self, Self::Exit) { "Exit" } else { "Notify" })
     }
 }
 
 impl fmt::Debug for ConflictNotifier {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.write_str("Teller")
+        f.write_str("ConflictNotifier")
     }
 }
 
@@ -271,7 +272,10 @@ impl RegistrySchema for NamesSchema {
 
     fn on_loss(node: &dyn NamesContext, lost: &EntryLoss<String>) {
         let on_conflict = lock(node.conflicts()).remove(&(lost.pid, lost.key.clone()));
-        tracing::warn!(name = lost.key, loser = %lost.pid, winner = %lost.winner, "name conflict, the later registration wins");
+        tracing::warn!(
+            name = lost.key, loser = %lost.pid, winner = %lost.winner,
+            "name conflict, the later registration wins"
+        );
         match on_conflict {
             Some(OnConflict::Exit) => node.system().exit(lost.pid, ExitReason::Other(NAME_CONFLICT.to_owned())),
             Some(OnConflict::Notify(ConflictNotifier(notify))) => {
@@ -285,8 +289,8 @@ impl RegistrySchema for NamesSchema {
         let mut on_conflict = lock(node.conflicts());
         // Also remove entries of names that another actor took over after this one ended.
         let of_pid = on_conflict.range((pid, String::new())..).take_while(|((holder, _), _)| *holder == pid);
-        let over: Vec<(Pid, String)> = of_pid.map(|(key, _)| key.clone()).collect();
-        for key in over {
+        let keys: Vec<(Pid, String)> = of_pid.map(|(key, _)| key.clone()).collect();
+        for key in keys {
             on_conflict.remove(&key);
         }
     }

@@ -41,7 +41,7 @@ pub struct Topic {
 /// Describes an actor that is present under a key.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct PresenceEntry {
-    /// Who is present, for example a user.
+    /// The identity that is present, for example a user.
     pub key: String,
     /// The actor through which it is present.
     pub pid: Pid,
@@ -111,7 +111,7 @@ impl Presence {
     /// Returns the topics that have entries, in order.
     #[must_use]
     pub fn topics(&self) -> Vec<String> {
-        self.node.presence().read(|core| core.entries.topics().cloned().collect())
+        self.node.presence().read(|state| state.entries.topics().cloned().collect())
     }
 }
 
@@ -143,7 +143,7 @@ impl Topic {
     /// # Errors
     /// [`TrackError::NotTracked`].
     pub fn untrack<A: Actor>(&self, key: &str, actor: &Addr<A>) -> Result<(), TrackError> {
-        match self.node.presence().withdraw(&*self.node, &self.at(key, actor.pid())) {
+        match self.node.presence().withdraw(&*self.node, &self.entry_key(key, actor.pid())) {
             true => Ok(()),
             false => Err(TrackError::NotTracked { pid: actor.pid(), key: key.to_owned() }),
         }
@@ -152,15 +152,15 @@ impl Topic {
     /// Returns all entries in order of keys and pids.
     #[must_use]
     pub fn list(&self) -> Vec<PresenceEntry> {
-        self.node.presence().read(|core| core.entries.of_topic(&self.name).map(present).collect())
+        self.node.presence().read(|state| state.entries.of_topic(&self.name).map(to_entry).collect())
     }
 
     /// Returns all entries, grouped by key.
     #[must_use]
     pub fn by_key(&self) -> BTreeMap<String, Vec<PresenceEntry>> {
         let mut by_key = BTreeMap::<String, Vec<PresenceEntry>>::new();
-        for present in self.list() {
-            by_key.entry(present.key.clone()).or_default().push(present);
+        for entry in self.list() {
+            by_key.entry(entry.key.clone()).or_default().push(entry);
         }
         by_key
     }
@@ -202,14 +202,14 @@ impl Topic {
         if !self.node.system().is_alive(pid) {
             return Err(ClusterRegistryError::NoProc { pid }.into());
         }
-        let at = self.at(key, pid);
-        self.node.presence().change(&self.node, pid, &at, |core| {
-            check(core.owner(&at).is_some())?;
+        let at = self.entry_key(key, pid);
+        self.node.presence().change(&self.node, pid, &at, |state| {
+            check(state.owner(&at).is_some())?;
             Ok(Some(meta.into()))
         })
     }
 
-    fn at(&self, key: &str, pid: Pid) -> PresenceKey {
+    fn entry_key(&self, key: &str, pid: Pid) -> PresenceKey {
         PresenceKey { topic: self.name.clone(), key: key.to_owned(), pid }
     }
 }
@@ -291,14 +291,14 @@ impl RegistrySchema for PresenceSchema {
     }
 }
 
-fn present(((key, pid), meta): (&(String, Pid), &Bytes)) -> PresenceEntry {
+fn to_entry(((key, pid), meta): (&(String, Pid), &Bytes)) -> PresenceEntry {
     PresenceEntry { key: key.clone(), pid: *pid, meta: meta.clone() }
 }
 
-fn event(told: ChangeOf<PresenceSchema>) -> PresenceEvent {
-    let at = told.key;
-    let of = |meta: &Bytes| present((&at, meta));
-    match (&told.before, &told.after) {
+fn event(change: ChangeOf<PresenceSchema>) -> PresenceEvent {
+    let at = change.key;
+    let of = |meta: &Bytes| to_entry((&at, meta));
+    match (&change.before, &change.after) {
         (Some(before), Some(after)) => PresenceEvent::Updated { before: of(before), after: of(after) },
         (Some(before), None) => PresenceEvent::Left(of(before)),
         (None, after) => PresenceEvent::Joined(of(after.as_ref().unwrap_or(&Bytes::new()))),

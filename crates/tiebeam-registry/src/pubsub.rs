@@ -347,8 +347,8 @@ impl Subscriptions {
         // Hold the lock for the whole delivery, so that each subscription receives messages in the order in which they
         // were published.
         let sinks = lock(&sinks);
-        let taken = sinks.values().filter(|sink| (sink.offer)(message)).count();
-        (taken, sinks.len() - taken)
+        let accepted = sinks.values().filter(|sink| (sink.offer)(message)).count();
+        (accepted, sinks.len() - accepted)
     }
 
     /// Delivers a message of another node to the subscriptions of this one.

@@ -31,7 +31,7 @@ pub const NAME_BYTES_MAX: usize = 255;
 pub trait RegistrySchema: Send + Sync + 'static {
     /// Identifies an entry in the replicated state.
     type Key: RegistryKey + fmt::Debug + Serialize + DeserializeOwned;
-    /// What is registered.
+    /// The registered value.
     type Value: Clone + PartialEq + fmt::Debug + Send + Serialize + DeserializeOwned + 'static;
     /// Identifies a set of entries that can be watched together.
     type Topic: RegistryKey;
@@ -74,7 +74,7 @@ pub trait RegistrySchema: Send + Sync + 'static {
 #[non_exhaustive]
 pub enum ClusterRegistryError {
     /// The actor has ended, or belongs to another node. Only its own node can register an actor.
-    #[error("{pid} is no process of this node")]
+    #[error("{pid} is not a process of this node")]
     NoProc {
         /// The actor.
         pid: Pid,
@@ -304,7 +304,7 @@ impl<S: RegistrySchema> RegistryState<S> {
 
 /// A registry with its lock and its IO.
 pub struct ReplicatedRegistry<S: RegistrySchema> {
-    core: Mutex<RegistryState<S>>,
+    state: Mutex<RegistryState<S>>,
     /// Wakes the task that waits for the next deadline.
     wake: Notify,
 }
@@ -319,8 +319,8 @@ impl<S: RegistrySchema> ReplicatedRegistry<S> {
     /// Creates an empty registry.
     #[must_use]
     pub fn new(me: ReplicaId, config: Config) -> Self {
-        let core = RegistryState::new(tiebeam_world::now(), me, config, tiebeam_world::random());
-        Self { core: Mutex::new(core), wake: Notify::new() }
+        let state = RegistryState::new(tiebeam_world::now(), me, config, tiebeam_world::random());
+        Self { state: Mutex::new(state), wake: Notify::new() }
     }
 
     /// Does the same as [`ReplicatedRegistry::apply`], then wakes the task that waits for the next deadline.
@@ -340,15 +340,15 @@ impl<S: RegistrySchema> ReplicatedRegistry<S> {
         node: &S::Node,
         change: impl FnOnce(&mut RegistryState<S>) -> T,
     ) -> (T, VecDeque<EntryLoss<S::Key>>) {
-        let mut core = lock(&self.core);
-        let result = change(&mut core);
+        let mut state = lock(&self.state);
+        let result = change(&mut state);
         // Keep the lock, otherwise messages could be sent in the wrong order.
-        while let Some((to, bytes)) = core.outbox.pop_front() {
+        while let Some((to, bytes)) = state.outbox.pop_front() {
             // A peer that isn't connected compares its state when it connects.
             node.send_to_registry(to, S::LANE, bytes);
         }
-        let lost = std::mem::take(&mut core.lost);
-        if let Some(why) = core.expelled.take() {
+        let lost = std::mem::take(&mut state.lost);
+        if let Some(why) = state.expelled.take() {
             tracing::error!(
                 kind = S::NAME,
                 ?why,
@@ -361,7 +361,7 @@ impl<S: RegistrySchema> ReplicatedRegistry<S> {
     /// Applies an event: a frame was received, or a node appeared or disappeared.
     pub fn handle(&self, node: &S::Node, event: Event) {
         let (now, wall_ms) = clocks();
-        let (handled, lost) = self.apply_and_wake(node, |core| core.handle(now, wall_ms, event));
+        let (handled, lost) = self.apply_and_wake(node, |state| state.handle(now, wall_ms, event));
         if let Err(error) = handled {
             tracing::debug!(kind = S::NAME, %error, "event of a replica refused");
         }
@@ -381,10 +381,10 @@ impl<S: RegistrySchema> ReplicatedRegistry<S> {
         change: impl FnOnce(&RegistryState<S>) -> Result<Option<S::Value>, E>,
     ) -> Result<(), E> {
         let (now, wall_ms) = clocks();
-        let (changed, _) = self.apply_and_wake(node, |core| match change(core)? {
-            Some(value) => core.put(now, wall_ms, pid, key, value).map_err(E::from),
+        let (changed, _) = self.apply_and_wake(node, |state| match change(state)? {
+            Some(value) => state.put(now, wall_ms, pid, key, value).map_err(E::from),
             None => {
-                core.withdraw(now, wall_ms, key);
+                state.withdraw(now, wall_ms, key);
                 Ok(false)
             }
         });
@@ -397,44 +397,45 @@ impl<S: RegistrySchema> ReplicatedRegistry<S> {
     /// Removes this node's entry with a key. Returns whether there was one.
     pub fn withdraw(&self, node: &S::Node, key: &S::Key) -> bool {
         let (now, wall_ms) = clocks();
-        self.apply_and_wake(node, |core| core.withdraw(now, wall_ms, key)).0
+        self.apply_and_wake(node, |state| state.withdraw(now, wall_ms, key)).0
     }
 
     /// Removes all entries of this node, and refuses new ones.
     pub fn withdraw_all(&self, node: &S::Node) {
         let (now, wall_ms) = clocks();
-        self.apply_and_wake(node, |core| core.withdraw_all(now, wall_ms));
+        self.apply_and_wake(node, |state| state.withdraw_all(now, wall_ms));
     }
 
     fn ended(&self, node: &S::Node, pid: Pid) {
         let (now, wall_ms) = clocks();
-        self.apply_and_wake(node, |core| core.ended(now, wall_ms, pid));
+        self.apply_and_wake(node, |state| state.ended(now, wall_ms, pid));
         S::on_actor_exit(node, pid);
     }
 
     /// Gives `read` access to the state.
     pub fn read<T>(&self, read: impl FnOnce(&mut RegistryState<S>) -> T) -> T {
-        read(&mut lock(&self.core))
+        read(&mut lock(&self.state))
     }
 }
 
 /// Returns the events for a new incarnation of a node: earlier ones are forgotten permanently.
-pub fn new_incarnation_events(up: ReplicaId, there: fn(ReplicaId) -> Event) -> impl Iterator<Item = Event> {
+pub fn new_incarnation_events(up: ReplicaId, appeared: fn(ReplicaId) -> Event) -> impl Iterator<Item = Event> {
     // The first incarnation has none before it.
     let earlier = up.incarnation.0.checked_sub(1).filter(|earlier| *earlier > 0);
     let forget = earlier.map(|earlier| Event::Forget(ReplicaId::new(up.node, Incarnation(earlier))));
-    forget.into_iter().chain([there(up)])
+    forget.into_iter().chain([appeared(up)])
 }
 
-/// What a node does with a registry, whatever its entries are.
+/// The operations of a registry that don't depend on the type of its entries.
 ///
-/// The crate that defines a [`RegistrySchema`] has a static of it. Crates that use this static don't compile the registry again.
+/// The crate that defines a [`RegistrySchema`] has a static of it. Crates that use this static don't compile the
+/// registry again.
 pub struct RegistryOperations<N: ?Sized> {
-    /// Does what [`run`] does.
+    /// Calls [`run`].
     pub run: fn(Arc<N>) -> BoxFuture<'static, ()>,
-    /// Does what [`ReplicatedRegistry::handle`] does.
+    /// Calls [`ReplicatedRegistry::handle`].
     pub handle: fn(&N, Event),
-    /// Does what [`ReplicatedRegistry::withdraw_all`] does.
+    /// Calls [`ReplicatedRegistry::withdraw_all`].
     pub withdraw_all: fn(&N),
 }
 
@@ -461,9 +462,9 @@ pub async fn run<S: RegistrySchema>(node: Arc<S::Node>) {
     let registry = S::registry(&node);
     loop {
         let (now, wall_ms) = clocks();
-        let expired = registry.apply(&node, |core| {
-            core.handle_timeout(now, wall_ms);
-            core.deadline()
+        let expired = registry.apply(&node, |state| {
+            state.handle_timeout(now, wall_ms);
+            state.deadline()
         });
         tokio::select! {
             () = tiebeam_world::sleep_until_deadline(expired.0) => {}

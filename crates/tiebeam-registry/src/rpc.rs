@@ -179,8 +179,8 @@ impl Rpc {
         Q: Serialize,
         R: DeserializeOwned,
     {
-        let request = self.request(function, argument, Mode::Call);
-        self.ask(node, function, request, timeout).await
+        let request = self.encode_request(function, argument, Mode::Call);
+        self.send_and_decode(node, function, request, timeout).await
     }
 
     /// Calls a function on several nodes concurrently with one deadline for all, and returns their responses in the
@@ -196,12 +196,12 @@ impl Rpc {
         Q: Serialize,
         R: DeserializeOwned,
     {
-        let request = self.request(function, argument, Mode::Call);
-        let asked = nodes.into_iter().map(|node| {
+        let request = self.encode_request(function, argument, Mode::Call);
+        let calls = nodes.into_iter().map(|node| {
             let request = request.clone();
-            async move { (node, self.ask(node, function, request, timeout).await) }
+            async move { (node, self.send_and_decode(node, function, request, timeout).await) }
         });
-        join_all(asked).await
+        join_all(calls).await
     }
 
     /// Starts a function on a node and waits only until it has started, for at most `timeout`. Its response is
@@ -219,27 +219,27 @@ impl Rpc {
     where
         Q: Serialize,
     {
-        let request = self.request(function, argument, Mode::Cast);
-        self.answer(node, function, request, timeout).await.map(drop)
+        let request = self.encode_request(function, argument, Mode::Cast);
+        self.send(node, function, request, timeout).await.map(drop)
     }
 
-    fn request<Q: Serialize, R>(&self, function: &Function<Q, R>, argument: &Q, mode: Mode) -> Bytes {
+    fn encode_request<Q: Serialize, R>(&self, function: &Function<Q, R>, argument: &Q, mode: Mode) -> Bytes {
         let body = codec::encode(VERSION, argument).into();
         codec::encode(VERSION, &Request { function: function.name.to_owned(), mode, body }).into()
     }
 
-    async fn ask<Q, R: DeserializeOwned>(
+    async fn send_and_decode<Q, R: DeserializeOwned>(
         &self,
         node: NodeId,
         function: &Function<Q, R>,
         request: Bytes,
         timeout: Duration,
     ) -> Result<R, RpcError> {
-        let answer = self.answer(node, function, request, timeout).await?;
+        let answer = self.send(node, function, request, timeout).await?;
         codec::decode(VERSION, &answer).map_err(|_| RpcError::Incompatible(function.name.to_owned()))
     }
 
-    async fn answer<Q, R>(
+    async fn send<Q, R>(
         &self,
         node: NodeId,
         function: &Function<Q, R>,

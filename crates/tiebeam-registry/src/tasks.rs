@@ -166,14 +166,14 @@ impl RemoteTasks {
     {
         let node = &self.node;
         let pid = self.choose(on, function.name())?;
-        let _under_way = node.tasks().track_task(pid.node);
+        let _in_flight = node.tasks().track_task(pid.node);
         let timeout_ms = u32::try_from(timeout.as_millis()).unwrap_or(u32::MAX);
         let body = codec::encode(VERSION, argument).into();
         let host = node.system().addr::<Host>(pid);
         let run = Run { function: function.name().to_owned(), body, timeout_ms };
         let answer = host.call(run).timeout(timeout.saturating_add(GRACE)).await;
-        let answer = answer.map_err(|error| lost(error, pid.node, function.name()))?;
-        let bytes = answer.map_err(|failure| failed(failure, pid.node, function.name()))?;
+        let answer = answer.map_err(|error| from_call_error(error, pid.node, function.name()))?;
+        let bytes = answer.map_err(|failure| from_failure(failure, pid.node, function.name()))?;
         codec::decode(VERSION, &bytes).map_err(|_| RemoteTaskError::Incompatible(function.name().to_owned()))
     }
 
@@ -195,10 +195,10 @@ impl RemoteTasks {
             let tasks = tasks.clone();
             async move { tasks.run(on, &function, &item, config.timeout).await }
         });
-        let at_once = config.concurrency_max.max(1);
+        let concurrency = config.concurrency_max.max(1);
         let results = match config.is_ordered {
-            true => runs.buffered(at_once).boxed(),
-            false => runs.buffer_unordered(at_once).boxed(),
+            true => runs.buffered(concurrency).boxed(),
+            false => runs.buffer_unordered(concurrency).boxed(),
         };
         RemoteTaskStream { results }
     }
@@ -223,13 +223,13 @@ impl RemoteTasks {
         }
         let start = usize::try_from(tiebeam_world::random() % (hosts.len() as u64).max(1)).unwrap_or(0);
         // Begin at a random position, so that callers don't all select the same of several equal nodes.
-        let mut turned = hosts.iter().cycle().skip(start).take(hosts.len());
+        let mut rotated = hosts.iter().cycle().skip(start).take(hosts.len());
         let chosen = match on {
             Placement::Node(wanted) => hosts.get_key_value(&wanted),
-            Placement::Any(_) => turned.next(),
+            Placement::Any(_) => rotated.next(),
             Placement::LeastLoaded(_) => {
-                let under_way = lock(&node.tasks().under_way).clone();
-                turned.min_by_key(|(node, _)| under_way.get(node).copied().unwrap_or(0))
+                let in_flight = lock(&node.tasks().in_flight).clone();
+                rotated.min_by_key(|(node, _)| in_flight.get(node).copied().unwrap_or(0))
             }
         };
         chosen.map(|(_, pid)| *pid).ok_or_else(|| RemoteTaskError::NoNode(function.to_owned()))
@@ -264,7 +264,7 @@ impl<R> fmt::Debug for RemoteTaskStream<R> {
 }
 
 /// Converts the error of the call to the host.
-fn lost(error: CallError, node: NodeId, function: &str) -> RemoteTaskError {
+fn from_call_error(error: CallError, node: NodeId, function: &str) -> RemoteTaskError {
     match error {
         CallError::NoConnection => RemoteTaskError::NoConnection(node),
         CallError::Timeout => RemoteTaskError::Timeout(node),
@@ -278,7 +278,7 @@ fn lost(error: CallError, node: NodeId, function: &str) -> RemoteTaskError {
 }
 
 /// Converts the reason that the host returned.
-fn failed(failure: Failure, node: NodeId, function: &str) -> RemoteTaskError {
+fn from_failure(failure: Failure, node: NodeId, function: &str) -> RemoteTaskError {
     match failure {
         Failure::NoFunction => RemoteTaskError::NoNode(function.to_owned()),
         Failure::Incompatible => RemoteTaskError::Incompatible(function.to_owned()),

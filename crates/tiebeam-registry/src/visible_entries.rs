@@ -204,7 +204,7 @@ mod tests {
     }
 
     /// Returns all remaining changes as `topic key before after`.
-    fn tell(entries: &mut Entries, id: u64) -> Vec<String> {
+    fn drain_changes(entries: &mut Entries, id: u64) -> Vec<String> {
         let show = |value: Option<u8>| value.map_or_else(|| "-".to_owned(), |value| value.to_string());
         std::iter::from_fn(|| entries.next_change(id))
             .map(|reported| {
@@ -214,36 +214,36 @@ mod tests {
     }
 
     #[test]
-    fn what_is_there_is_told_first_and_then_each_change_in_its_order() {
+    fn current_entries_are_reported_first_then_changes_in_order() {
         let mut entries = Entries::default();
         entries.set(&1, &7, Some(0));
         entries.set(&2, &7, Some(0));
         let (one, all) = (watch(&mut entries, |topic| *topic == 1), watch(&mut entries, |_| true));
-        assert_eq!(tell(&mut entries, one), ["1 7 - 0"]);
-        assert_eq!(tell(&mut entries, all), ["1 7 - 0", "2 7 - 0"]);
+        assert_eq!(drain_changes(&mut entries, one), ["1 7 - 0"]);
+        assert_eq!(drain_changes(&mut entries, all), ["1 7 - 0", "2 7 - 0"]);
         entries.set(&2, &9, Some(1));
         entries.set(&1, &8, Some(0));
         entries.set(&1, &7, None);
-        assert_eq!(tell(&mut entries, one), ["1 8 - 0", "1 7 0 -"]);
-        assert_eq!(tell(&mut entries, all), ["2 9 - 1", "1 8 - 0", "1 7 0 -"]);
-        assert_eq!(tell(&mut entries, all), [""; 0]);
+        assert_eq!(drain_changes(&mut entries, one), ["1 8 - 0", "1 7 0 -"]);
+        assert_eq!(drain_changes(&mut entries, all), ["2 9 - 1", "1 8 - 0", "1 7 0 -"]);
+        assert_eq!(drain_changes(&mut entries, all), [""; 0]);
     }
 
     /// After a loss, a watcher must learn of it even if it didn't read in the meantime.
     #[test]
-    fn entry_that_went_and_came_back_unseen_is_told_as_both() {
+    fn entry_removed_and_added_between_reads_is_reported_as_both() {
         let mut entries = Entries::default();
         entries.set(&1, &7, Some(3));
         let id = watch(&mut entries, |_| true);
-        assert_eq!(tell(&mut entries, id), ["1 7 - 3"]);
+        assert_eq!(drain_changes(&mut entries, id), ["1 7 - 3"]);
         entries.set(&1, &7, None);
         entries.set(&1, &7, Some(3));
-        assert_eq!(tell(&mut entries, id), ["1 7 3 -", "1 7 - 3"]);
+        assert_eq!(drain_changes(&mut entries, id), ["1 7 3 -", "1 7 - 3"]);
     }
 
     /// Ever new keys must not accumulate for a watcher that never reads.
     #[test]
-    fn what_came_and_went_untold_leaves_nothing() {
+    fn entry_added_and_removed_between_reads_leaves_no_state() {
         let mut entries = Entries::default();
         let id = watch(&mut entries, |_| true);
         for key in 0..=255 {
@@ -258,15 +258,15 @@ mod tests {
     proptest! {
         /// The reported changes add up to the current state, whenever the watcher reads, without duplicates or gaps.
         #[test]
-        fn told_changes_add_up_to_what_is_seen(
+        fn reported_changes_add_up_to_the_visible_entries(
             steps in prop::collection::vec((0..2_u8, 0..3_u8, prop::option::of(0..3_u8), any::<bool>()), 1..80)
         ) {
             let mut entries = Entries::default();
             let id = watch(&mut entries, |_| true);
             let mut known = BTreeMap::new();
-            for (topic, key, value, looks) in steps {
+            for (topic, key, value, reads) in steps {
                 entries.set(&topic, &key, value);
-                if looks && let Some(reported) = entries.next_change(id) {
+                if reads && let Some(reported) = entries.next_change(id) {
                     prop_assert_eq!(known.get(&(reported.topic, reported.key)), reported.before.as_ref());
                     match reported.after {
                         Some(after) => known.insert((reported.topic, reported.key), after),

@@ -51,9 +51,9 @@ impl<S: RegistrySchema> RegistryWatch<S> {
     /// [`WatchError::TooMany`] if the registry has its maximum number of watchers.
     pub fn new(node: &Arc<S::Node>, filter: TopicFilter<S::Topic>) -> Result<Self, WatchError> {
         let wake = Arc::new(Notify::new());
-        let id = S::registry(node).read(|core| {
-            let full = core.entries.watcher_count() >= WATCHERS_MAX;
-            (!full).then(|| core.entries.watch(filter, Arc::clone(&wake)))
+        let id = S::registry(node).read(|state| {
+            let full = state.entries.watcher_count() >= WATCHERS_MAX;
+            (!full).then(|| state.entries.watch(filter, Arc::clone(&wake)))
         });
         let id = id.ok_or(WatchError::TooMany { limit: WATCHERS_MAX })?;
         let version = node.subscribe();
@@ -65,7 +65,7 @@ impl<S: RegistrySchema> RegistryWatch<S> {
         loop {
             // Mark the version as seen before reading the state, so that a concurrent change triggers another read.
             let stopped = self.version.borrow_and_update().stopped;
-            let reported = S::registry(&self.node).read(|core| core.entries.next_change(self.id));
+            let reported = S::registry(&self.node).read(|state| state.entries.next_change(self.id));
             if reported.is_some() || stopped {
                 return reported;
             }
@@ -103,7 +103,7 @@ impl<S: RegistrySchema> RegistryWatch<S> {
 
 impl<S: RegistrySchema> Drop for RegistryWatch<S> {
     fn drop(&mut self) {
-        S::registry(&self.node).read(|core| core.entries.unwatch(self.id));
+        S::registry(&self.node).read(|state| state.entries.unwatch(self.id));
     }
 }
 

@@ -161,7 +161,7 @@ impl Balancer {
                 return Err(NoneAvailable { retry_in: retry_in.or_else(|| self.retry_in(candidates, request)) });
             }
             let chosen = self.choose(candidates, &usable, request);
-            let known = self.known_mut(&candidates[chosen].name);
+            let known = self.state_mut(&candidates[chosen].name);
             match known.breaker.try_call(request.now) {
                 Ok(permit) => {
                     known.in_flight += 1;
@@ -236,12 +236,12 @@ impl Balancer {
 
     /// Returns when the first open breaker permits a probe.
     fn retry_in(&mut self, candidates: &[Candidate], request: &PickRequest<'_>) -> Option<Duration> {
-        let well = candidates.iter().filter(|candidate| candidate.is_passing && candidate.weight > 0);
+        let passing = candidates.iter().filter(|candidate| candidate.is_passing && candidate.weight > 0);
         let names: Vec<&InstanceName> =
-            well.map(|candidate| &candidate.name).filter(|name| !request.tried.contains(name)).collect();
+            passing.map(|candidate| &candidate.name).filter(|name| !request.tried.contains(name)).collect();
         let open = names.into_iter().filter(|name| self.is_open(request.now, name)).collect::<Vec<_>>();
         // An open breaker refuses the call and returns the remaining time.
-        let waits = open.into_iter().filter_map(|name| self.known_mut(name).breaker.try_call(request.now).err());
+        let waits = open.into_iter().filter_map(|name| self.state_mut(name).breaker.try_call(request.now).err());
         waits.map(|refused| refused.retry_in).min()
     }
 
@@ -249,10 +249,10 @@ impl Balancer {
         let count = usable.len();
         // Begin at a random position, so that clients don't all select the same of several equal instances.
         let start = usize::try_from(request.random % count as u64).unwrap_or(0);
-        let turned = usable.iter().copied().cycle().skip(start).take(count);
+        let rotated = usable.iter().copied().cycle().skip(start).take(count);
         let chosen = match self.policy.balance {
             Balance::RoundRobin => Some(self.next_turn(candidates, usable)),
-            Balance::LeastInFlight => turned.min_by_key(|index| self.cost(&candidates[*index], 0)),
+            Balance::LeastInFlight => rotated.min_by_key(|index| self.cost(&candidates[*index], 0)),
             Balance::PowerOfTwoChoices => {
                 // The second instance differs from the first; all others are equally likely.
                 let step = 1 + usize::try_from((request.random >> 32) % (count as u64 - 1).max(1)).unwrap_or(0);
@@ -277,14 +277,14 @@ impl Balancer {
         let (mut total, mut best) = (0, (usable[0], i64::MIN));
         for index in usable {
             let weight = i64::from(candidates[*index].weight);
-            let known = self.known_mut(&candidates[*index].name);
+            let known = self.state_mut(&candidates[*index].name);
             known.turn += weight;
             total += weight;
             if known.turn > best.1 {
                 best = (*index, known.turn);
             }
         }
-        self.known_mut(&candidates[best.0].name).turn -= total;
+        self.state_mut(&candidates[best.0].name).turn -= total;
         best.0
     }
 
@@ -296,7 +296,7 @@ impl Balancer {
         cost.saturating_mul(1_000_000) / u64::from(candidate.weight.max(1))
     }
 
-    fn known_mut(&mut self, name: &InstanceName) -> &mut InstanceState {
+    fn state_mut(&mut self, name: &InstanceName) -> &mut InstanceState {
         let breaker = self.policy.breaker;
         self.instances.entry(name.clone()).or_insert_with(|| InstanceState {
             breaker: Breaker::new(breaker),

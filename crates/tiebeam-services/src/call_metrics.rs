@@ -43,21 +43,22 @@ pub(crate) struct CallMetrics {
 impl ServiceCallMetrics {
     /// Returns the metrics that all clients of a service share.
     pub(crate) fn of(&self, service: &Arc<str>) -> Arc<CallMetrics> {
-        let mut tallies = lock(&self.0);
-        if let Some(metrics) = tallies.get(service) {
+        let mut by_service = lock(&self.0);
+        if let Some(metrics) = by_service.get(service) {
             return Arc::clone(metrics);
         }
         let new = Arc::<CallMetrics>::default();
-        if tallies.len() < SERVICES_MAX {
-            tallies.insert(Arc::clone(service), Arc::clone(&new));
+        if by_service.len() < SERVICES_MAX {
+            by_service.insert(Arc::clone(service), Arc::clone(&new));
         }
         new
     }
 
     /// Writes all metrics.
     pub fn measure(&self, scrape: &mut Scrape) {
-        let tallies = lock(&self.0).clone();
-        let rows = |of: fn(&CallMetrics) -> u64| tallies.iter().map(move |(service, metrics)| ([service], of(metrics)));
+        let by_service = lock(&self.0).clone();
+        let rows =
+            |of: fn(&CallMetrics) -> u64| by_service.iter().map(move |(service, metrics)| ([service], of(metrics)));
         let mut count =
             |name: &str, help: &str, of: fn(&CallMetrics) -> u64| scrape.counters(name, help, ["service"], rows(of));
         let help = "Calls from this node to instances of a service; a call that tried two instances counts twice.";
@@ -70,7 +71,7 @@ impl ServiceCallMetrics {
         count("tiebeam_cluster_service_retries_refused_total", help, |metrics| read(&metrics.retries_refused));
         let help = "Calls from this node to a service that ended without an answer.";
         count("tiebeam_cluster_service_in_vain_total", help, |metrics| read(&metrics.unanswered));
-        let latency = tallies.iter().map(|(service, metrics)| ([service], &metrics.latency));
+        let latency = by_service.iter().map(|(service, metrics)| ([service], &metrics.latency));
         let help = "Time until a call to a service was answered.";
         scrape.histograms("tiebeam_cluster_service_seconds", help, ["service"], latency);
         let help = "Instances of a service whose circuit breakers on this node are open.";

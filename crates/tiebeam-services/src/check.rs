@@ -47,15 +47,15 @@ impl Check {
     #[must_use]
     pub fn actor<A: Handler<Ping, Reply = CheckResult>>(actor: &Addr<A>) -> Self {
         let actor = actor.clone();
-        let asked = Arc::new(tokio::sync::Mutex::new(None::<BoxFuture<'static, CheckResult>>));
+        let pending_ping = Arc::new(tokio::sync::Mutex::new(None::<BoxFuture<'static, CheckResult>>));
         Self::by(move || {
-            let (actor, asked) = (actor.clone(), Arc::clone(&asked));
+            let (actor, pending_ping) = (actor.clone(), Arc::clone(&pending_ping));
             async move {
-                let mut asked = asked.lock().await;
-                let asking = asked.get_or_insert_with(|| ping(actor).boxed());
-                let finding = asking.await;
-                *asked = None;
-                finding
+                let mut pending_ping = pending_ping.lock().await;
+                let reply = pending_ping.get_or_insert_with(|| ping(actor).boxed());
+                let result = reply.await;
+                *pending_ping = None;
+                result
             }
         })
     }
@@ -75,11 +75,11 @@ impl Check {
 
     /// Runs a function. A panic counts as critical.
     #[must_use]
-    pub fn by<F>(look: impl Fn() -> F + Send + Sync + 'static) -> Self
+    pub fn by<F>(function: impl Fn() -> F + Send + Sync + 'static) -> Self
     where
         F: Future<Output = CheckResult> + Send + 'static,
     {
-        Self::new(Probe::Function(Arc::new(move || look().boxed())))
+        Self::new(Probe::Function(Arc::new(move || function().boxed())))
     }
 
     /// Sets the `Host` header of HTTP requests.
@@ -122,17 +122,17 @@ impl Check {
                 if !(http::is_plain(host) && path.starts_with('/') && http::is_plain(path)) =>
             {
                 Some(
-                    "host and path of an HTTP check are printable ASCII without spaces, and a path begins with a slash",
+                    "host and path of an HTTP check must be printable ASCII without spaces; the path must start with /",
                 )
             }
-            _ if self.interval < INTERVAL_MIN => Some("checks are at least 10 ms apart"),
+            _ if self.interval < INTERVAL_MIN => Some("the interval of a check must be at least 10 ms"),
             _ => None,
         }
     }
 
     /// Runs the check once.
     pub(crate) async fn run(&self) -> CheckResult {
-        let look = async {
+        let probing = async {
             match &self.probe {
                 Probe::Tcp(address) => match TcpStream::connect(address).await {
                     Ok(_) => CheckResult::Passing,
@@ -144,12 +144,12 @@ impl Check {
                     Ok(found) => CheckResult::Critical(format!("status {found}, expected {status}")),
                     Err(error) => CheckResult::Critical(format!("{address}: {error}")),
                 },
-                Probe::Function(look) => look().await,
+                Probe::Function(function) => function().await,
             }
         };
-        let looked = tiebeam_world::timeout(self.timeout, AssertUnwindSafe(look).catch_unwind()).await;
-        match looked {
-            Ok(Ok(finding)) => finding,
+        let outcome = tiebeam_world::timeout(self.timeout, AssertUnwindSafe(probing).catch_unwind()).await;
+        match outcome {
+            Ok(Ok(result)) => result,
             Ok(Err(panic)) => {
                 CheckResult::Critical(format!("check panicked: {}", tiebeam_world::panic_message(&*panic)))
             }
@@ -192,14 +192,14 @@ mod tests {
     use super::*;
 
     #[test]
-    fn pauses_spread_around_the_interval() {
+    fn delays_are_jittered_around_the_interval() {
         let check = Check::tcp("127.0.0.1:1".parse().unwrap()).every(Duration::from_secs(10));
         let pauses = [0, 1 << 63, u64::MAX].map(|random| check.next_delay(random).as_millis());
         assert_eq!(pauses, [9_000, 10_000, 11_000]);
     }
 
     #[test]
-    fn what_can_not_be_asked_is_refused() {
+    fn invalid_checks_are_refused() {
         let at = "127.0.0.1:80".parse().unwrap();
         assert_eq!(Check::http(at, "/health", 200).invalid_reason(), None);
         assert!(Check::http(at, "health", 200).invalid_reason().is_some());
@@ -208,7 +208,7 @@ mod tests {
     }
 
     #[tokio::test(start_paused = true)]
-    async fn silence_and_panics_are_critical() {
+    async fn timeouts_and_panics_are_critical() {
         let silent = Check::by(std::future::pending).run().await;
         assert_eq!(silent, CheckResult::Critical("no answer within 1000 ms".to_owned()));
         let panics = Check::by(|| async { panic!("broken") }).run().await;

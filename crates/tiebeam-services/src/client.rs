@@ -39,12 +39,12 @@ pub(crate) struct Inner {
 struct State {
     balancer: Balancer,
     budget: RetryBudget,
-    seen: Seen,
+    cached: CachedInstances,
 }
 
 /// The instances as of this version of the registry.
 #[derive(Default)]
-struct Seen {
+struct CachedInstances {
     serial: Option<u64>,
     candidates: Arc<[Candidate]>,
     details: Arc<[SharedDetails]>,
@@ -52,7 +52,7 @@ struct Seen {
 
 /// An instance that was selected for a request. Report the result with [`SelectedInstance::report`]; dropping this
 /// without a report counts as neither success nor failure.
-#[must_use = "how it went is what the next choice depends on"]
+#[must_use = "report the outcome, because later selections depend on it"]
 pub struct SelectedInstance {
     inner: Arc<Inner>,
     name: InstanceName,
@@ -120,7 +120,7 @@ impl ServiceError {
 impl<A: Actor> ServiceClient<A> {
     pub(crate) fn new(node: Arc<dyn ServicesContext>, service: String, policy: Policy) -> Self {
         let (balancer, budget) = (Balancer::new(policy), RetryBudget::new(policy.budget));
-        let state = Mutex::new(State { balancer, budget, seen: Seen::default() });
+        let state = Mutex::new(State { balancer, budget, cached: CachedInstances::default() });
         let service = service.into();
         let metrics = node.call_metrics().of(&service);
         let inner = Arc::new(Inner { node, service, policy, metrics, state });
@@ -134,7 +134,7 @@ impl<A: Actor> ServiceClient<A> {
     /// waiting; the call may still be handled.
     ///
     /// # Errors
-    /// [`ServiceError`], which tells whether the call may have been handled.
+    /// [`ServiceError`], which indicates whether the call may have been handled.
     pub async fn call<M, Mode>(&self, message: M, timeout: Duration) -> Result<A::Answer, ServiceError>
     where
         A: Dispatch<M, Mode>,
@@ -148,7 +148,7 @@ impl<A: Actor> ServiceClient<A> {
     /// instance while it can be called. Otherwise as [`ServiceClient::call`].
     ///
     /// # Errors
-    /// [`ServiceError`], which tells whether the call may have been handled.
+    /// [`ServiceError`], which indicates whether the call may have been handled.
     pub async fn call_for<M, Mode>(&self, key: &[u8], message: M, timeout: Duration) -> Result<A::Answer, ServiceError>
     where
         A: Dispatch<M, Mode>,
@@ -175,9 +175,9 @@ impl<A: Actor> ServiceClient<A> {
         lock(&self.inner.state).budget.request(tiebeam_world::now());
         let (mut tried, mut failed, mut may_have_run) = (BTreeSet::new(), None, false);
         loop {
-            let chosen = match Inner::choose(&self.inner, key, &tried, Only::Actors) {
+            let chosen = match Inner::choose(&self.inner, key, &tried, CandidateFilter::Actors) {
                 Ok(chosen) => chosen,
-                // The error of the last instance tells more than the fact that none is left.
+                // The error of the last instance is more useful than the fact that none is left.
                 Err(none) => return Err(failed.unwrap_or(none)),
             };
             let (name, actor) = (chosen.name.clone(), node.system().addr::<A>(chosen.name.1));
@@ -197,19 +197,19 @@ impl<A: Actor> ServiceClient<A> {
             failed = Some(ServiceError::Call { service, id, node: pid.node, error, may_have_run });
             tried.insert(name);
             if is_over || !self.inner.may_retry() {
-                return Err(failed.expect("it was just put there"));
+                return Err(failed.expect("the error was just stored"));
             }
         }
     }
 
     /// Selects an instance for something other than a call to an actor, for example a request to its address or a
-    /// stream. `key` is used only with [`Balance::ByKey`](crate::Balance::ByKey). Instances that are no actors can be
+    /// stream. `key` is used only with [`Balance::ByKey`](crate::Balance::ByKey). Instances that are not actors can be
     /// selected, too.
     ///
     /// # Errors
     /// [`ServiceError::NoInstance`] or [`ServiceError::Broken`].
     pub fn choose(&self, key: &[u8]) -> Result<SelectedInstance, ServiceError> {
-        Inner::choose(&self.inner, key, &BTreeSet::new(), Only::All)
+        Inner::choose(&self.inner, key, &BTreeSet::new(), CandidateFilter::All)
     }
 
     /// Returns the counters of this client.
@@ -225,7 +225,7 @@ impl<A: Actor> ServiceClient<A> {
 
 /// Selects which instances are candidates.
 #[derive(Clone, Copy, PartialEq, Eq)]
-enum Only {
+enum CandidateFilter {
     Actors,
     All,
 }
@@ -233,9 +233,9 @@ enum Only {
 impl Inner {
     /// Asks the retry budget whether the call may be repeated with another instance.
     fn may_retry(&self) -> bool {
-        let may = lock(&self.state).budget.try_retry(tiebeam_world::now());
-        CallMetrics::add(if may { &self.metrics.retries } else { &self.metrics.retries_refused });
-        may
+        let is_allowed = lock(&self.state).budget.try_retry(tiebeam_world::now());
+        CallMetrics::add(if is_allowed { &self.metrics.retries } else { &self.metrics.retries_refused });
+        is_allowed
     }
 
     /// Returns how many instances aren't called at present because they failed.
@@ -248,28 +248,28 @@ impl Inner {
         inner: &Arc<Self>,
         key: &[u8],
         tried: &BTreeSet<InstanceName>,
-        only: Only,
+        filter: CandidateFilter,
     ) -> Result<SelectedInstance, ServiceError> {
         let load = |node| inner.node.load_of(node);
         let request =
             PickRequest { now: tiebeam_world::now(), key, tried, load: &load, random: tiebeam_world::random() };
         let mut state = lock(&inner.state);
-        inner.look(&mut state.seen);
-        let State { balancer, seen, .. } = &mut *state;
-        let actors: Option<Vec<Candidate>> = (only == Only::Actors && seen.has_others())
-            .then(|| seen.candidates.iter().filter(|candidate| is_actor(candidate)).cloned().collect());
-        let candidates = actors.as_deref().unwrap_or(&seen.candidates);
+        inner.refresh_cache(&mut state.cached);
+        let State { balancer, cached, .. } = &mut *state;
+        let actors: Option<Vec<Candidate>> = (filter == CandidateFilter::Actors && cached.has_non_actors())
+            .then(|| cached.candidates.iter().filter(|candidate| is_actor(candidate)).cloned().collect());
+        let candidates = actors.as_deref().unwrap_or(&cached.candidates);
         match balancer.pick(candidates, &request) {
             Ok((index, permit)) => {
                 let name = candidates[index].name.clone();
                 let at = match actors {
                     None => index,
                     Some(_) => {
-                        let among_all = seen.candidates.iter().position(|candidate| candidate.name == name);
-                        among_all.expect("it was chosen among these")
+                        let among_all = cached.candidates.iter().position(|candidate| candidate.name == name);
+                        among_all.expect("the instance was chosen among these candidates")
                     }
                 };
-                let details = seen.details[at].clone();
+                let details = cached.details[at].clone();
                 Ok(SelectedInstance { inner: Arc::clone(inner), name, details, permit: Some(permit) })
             }
             Err(NoneAvailable { retry_in: Some(retry_in) }) => {
@@ -282,17 +282,18 @@ impl Inner {
     }
 
     /// Updates the candidates if the registry has changed.
-    fn look(&self, seen: &mut Seen) {
+    fn refresh_cache(&self, cached: &mut CachedInstances) {
         let (me, zone) = (self.node.me().node, self.node.zone());
         let service = self.service.to_string();
-        let news = self.node.services().read(|core| {
-            let serial = core.entries.version();
-            (seen.serial != Some(serial)).then(|| {
-                let entries = core.entries.of_topic(&service).map(|(name, details)| (name.clone(), details.clone()));
+        let update = self.node.services().read(|registry| {
+            let serial = registry.entries.version();
+            (cached.serial != Some(serial)).then(|| {
+                let entries =
+                    registry.entries.of_topic(&service).map(|(name, details)| (name.clone(), details.clone()));
                 (serial, entries.collect::<Vec<_>>())
             })
         });
-        let Some((serial, entries)) = news else { return };
+        let Some((serial, entries)) = update else { return };
         let candidate = |(name, details): &(InstanceName, SharedDetails)| Candidate {
             name: name.clone(),
             proximity: match &details.0.zone {
@@ -305,12 +306,12 @@ impl Inner {
         };
         let candidates = entries.iter().map(candidate).collect();
         let details = entries.into_iter().map(|(_, details)| details).collect();
-        *seen = Seen { serial: Some(serial), candidates, details };
+        *cached = CachedInstances { serial: Some(serial), candidates, details };
     }
 }
 
-impl Seen {
-    fn has_others(&self) -> bool {
+impl CachedInstances {
+    fn has_non_actors(&self) -> bool {
         self.candidates.iter().any(|candidate| !is_actor(candidate))
     }
 }

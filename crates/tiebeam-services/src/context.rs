@@ -1,4 +1,4 @@
-//! What services need of the node on which they run.
+//! The interface between services and the node on which they run.
 
 use tiebeam_actor::Pid;
 use tiebeam_registry::context::NodeContext;
@@ -27,7 +27,7 @@ pub trait ServicesContext: NodeContext {
     /// Returns the zone of this node, which is empty if it has none.
     fn zone(&self) -> &str;
 
-    /// Returns what happens to instances that don't say it themselves while this node is cut off.
+    /// Returns what happens to instances without their own setting while this node is cut off.
     fn when_cut_off(&self) -> WhenCutOff;
 }
 

@@ -23,8 +23,8 @@ const RESTART_BACKOFF: Backoff = Backoff { first: Duration::from_millis(100), ma
 /// ever.
 pub fn run(node: Arc<dyn ServicesContext>, mut majority: watch::Receiver<bool>) -> BoxFuture<'static, ()> {
     Box::pin(async move {
-        // The children stopped here. There are at most as many as were registered at one time, because they are restarted
-        // before more are stopped.
+        // The children stopped here. There are at most as many as were registered at one time, because they are
+        // restarted before more are stopped.
         let mut stopped = Children::new();
         let mut failures = 0;
         loop {
@@ -76,7 +76,7 @@ async fn start(stopped: Children) -> Children {
                 tracing::info!(child, "a majority of the voters is reached, child runs again");
                 false
             }
-            // The child was restarted by somebody else, or chose not to run.
+            // The child was restarted by other code, or chose not to run.
             Err(ChildError::Running { .. } | ChildError::Start { reason: ExitReason::Ignore }) => false,
             Err(error @ (ChildError::Missing { .. } | ChildError::Call(CallError::NoProc))) => {
                 tracing::info!(child, %error, "stopped child no longer exists");

@@ -82,14 +82,14 @@ impl CheckState {
     }
 
     /// Records a result.
-    pub(crate) fn record(&mut self, finding: CheckResult) {
-        let found = finding.condition();
-        let (is_passing, was_well) = (found == Condition::Passing, self.condition == Condition::Passing);
-        if is_passing == was_well {
+    pub(crate) fn record(&mut self, result: CheckResult) {
+        let found = result.condition();
+        let (is_passing, was_passing) = (found == Condition::Passing, self.condition == Condition::Passing);
+        if is_passing == was_passing {
             self.contrary_results = 0;
             // A change between warning and critical takes effect at once.
             if !is_passing {
-                (self.condition, self.reason) = (found, finding.into_reason());
+                (self.condition, self.reason) = (found, result.into_reason());
             }
             return;
         }
@@ -97,7 +97,7 @@ impl CheckState {
         let needed = if is_passing { self.rise } else { self.fall };
         if self.contrary_results >= needed {
             self.contrary_results = 0;
-            (self.condition, self.reason) = (found, finding.into_reason());
+            (self.condition, self.reason) = (found, result.into_reason());
         }
     }
 }
@@ -113,9 +113,9 @@ mod tests {
     use super::*;
 
     /// Records the results in `letters` (`p`, `w` or `c`) and returns the condition after each.
-    fn heard(rise: u32, fall: u32, letters: &str) -> String {
+    fn conditions_after(rise: u32, fall: u32, letters: &str) -> String {
         let mut check_state = CheckState::new(rise, fall);
-        let think = |letter| {
+        let record = |letter| {
             check_state.record(match letter {
                 'p' => CheckResult::Passing,
                 'w' => CheckResult::Warning("slow".to_owned()),
@@ -127,19 +127,19 @@ mod tests {
                 Condition::Critical => 'c',
             }
         };
-        letters.chars().map(think).collect()
+        letters.chars().map(record).collect()
     }
 
     #[test]
-    fn so_many_findings_in_a_row_change_its_mind() {
-        assert_eq!(heard(1, 1, "pcpc"), "pcpc");
+    fn condition_changes_after_the_threshold_of_consecutive_results() {
+        assert_eq!(conditions_after(1, 1, "pcpc"), "pcpc");
         // The success in between resets the count.
-        assert_eq!(heard(2, 3, "ppccpcccp"), "cppppppcc");
-        assert_eq!(heard(2, 3, "pcppccc"), "cccpppc");
+        assert_eq!(conditions_after(2, 3, "ppccpcccp"), "cppppppcc");
+        assert_eq!(conditions_after(2, 3, "pcppccc"), "cccpppc");
     }
 
     #[test]
-    fn who_is_described_anew_is_trusted_until_it_is_found_unwell() {
+    fn updated_instance_passes_until_its_checks_fail() {
         let mut check_state = CheckState::assume_passing(1, 2);
         let mut after = || {
             check_state.record(CheckResult::Warning("slow".to_owned()));
@@ -149,8 +149,8 @@ mod tests {
     }
 
     #[test]
-    fn among_the_ways_of_being_unwell_the_last_counts_at_once() {
-        assert_eq!(heard(1, 3, "wcwpwww"), "wcwpppw");
+    fn change_between_warning_and_critical_takes_effect_at_once() {
+        assert_eq!(conditions_after(1, 3, "wcwpwww"), "wcwpppw");
     }
 
     /// Without a limit, a whole HTML page could be replicated to all nodes as a reason.
@@ -162,17 +162,18 @@ mod tests {
     }
 
     #[test]
-    fn worst_check_speaks_and_of_equals_the_first() {
+    fn first_of_the_worst_checks_determines_the_reason() {
         assert_eq!(worst(&[]), (Condition::Passing, ""));
-        let said = |finding| {
+        let state_after = |result| {
             let mut check_state = CheckState::new(1, 1);
-            check_state.record(finding);
+            check_state.record(result);
             check_state
         };
         let of = |text: &str| text.to_owned();
-        let (well, slow) = (said(CheckResult::Passing), said(CheckResult::Warning(of("slow"))));
-        let (gone, lost) = (said(CheckResult::Critical(of("gone"))), said(CheckResult::Critical(of("lost"))));
-        assert_eq!(worst(&[well.clone(), slow.clone()]), (Condition::Warning, "slow"));
-        assert_eq!(worst(&[slow, gone, lost, well]), (Condition::Critical, "gone"));
+        let (passing, slow) = (state_after(CheckResult::Passing), state_after(CheckResult::Warning(of("slow"))));
+        let (gone, lost) =
+            (state_after(CheckResult::Critical(of("gone"))), state_after(CheckResult::Critical(of("lost"))));
+        assert_eq!(worst(&[passing.clone(), slow.clone()]), (Condition::Warning, "slow"));
+        assert_eq!(worst(&[slow, gone, lost, passing]), (Condition::Critical, "gone"));
     }
 }

@@ -66,7 +66,7 @@ mod tests {
 
     /// A path with a line break could inject headers or another request.
     #[test]
-    fn nothing_in_a_request_ends_its_line() {
+    fn text_that_could_end_a_request_line_is_refused() {
         assert!(is_plain("/health?deep=1") && is_plain("node-1:80"));
         assert!(!is_plain("/a b") && !is_plain("/a\r\nX: y") && !is_plain("") && !is_plain("/ä"));
     }

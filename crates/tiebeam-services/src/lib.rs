@@ -1,8 +1,8 @@
 //! Services on all connected nodes: registration, health checks, and calls to healthy instances.
 //!
 //! [`Services`] registers and finds instances in a replicated registry. Each node checks the health of its own
-//! instances. A [`ServiceClient`] selects an instance for each call. While a node is cut off from the majority, [`cut_off`]
-//! stops the instances that ask for it.
+//! instances. A [`ServiceClient`] selects an instance for each call. While a node is cut off from the majority,
+//! [`cut_off`] stops the instances that ask for it.
 //!
 //! `tiebeam-cluster` runs this on a node, and documents what users may expect.
 

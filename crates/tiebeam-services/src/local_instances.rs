@@ -108,8 +108,8 @@ impl LocalInstances {
         };
         let InstanceSpec { service, id, mut details, zone, checks, when_cut_off } = spec;
         details.zone = zone.unwrap_or_else(|| node.zone().to_owned());
-        let is_to_stop = when_cut_off.unwrap_or_else(|| node.when_cut_off()) == WhenCutOff::Stop;
-        let stopped_by = supervisor_of(node.system(), pid).filter(|_| is_to_stop);
+        let should_stop = when_cut_off.unwrap_or_else(|| node.when_cut_off()) == WhenCutOff::Stop;
+        let stopped_by = supervisor_of(node.system(), pid).filter(|_| should_stop);
         if when_cut_off == Some(WhenCutOff::Stop) && stopped_by.is_none() {
             let why = "no supervisor can stop it and start it again";
             return Err(RegisterError::Unusable { service, id, why });
@@ -224,13 +224,13 @@ impl LocalInstances {
         at: &(String, String),
         serial: u64,
         index: usize,
-        finding: CheckResult,
+        result: CheckResult,
     ) -> bool {
         let mut state = lock(&self.state);
         let Some(instance) = state.instances.get_mut(at).filter(|instance| instance.serial == serial) else {
             return false;
         };
-        instance.check_states[index].record(finding);
+        instance.check_states[index].record(result);
         let (condition, reason) = health::worst(&instance.check_states);
         let before = instance.details.health.condition;
         if condition == before {
@@ -242,7 +242,7 @@ impl LocalInstances {
         let (pid, shared) = (instance.pid, SharedDetails(Arc::new(instance.details.clone())));
         // Keep the lock, as for a new registration. An instance that ended in the meantime must not be registered
         // again.
-        let shared = node.services().change(node, pid, &key, |core| match core.owner(&key) {
+        let shared = node.services().change(node, pid, &key, |registry| match registry.owner(&key) {
             Some(_) => Ok(Some(shared)),
             None => Err(ClusterRegistryError::NoProc { pid }),
         });
@@ -285,13 +285,14 @@ fn validate(spec: &InstanceSpec, lifetime: Lifetime) -> Result<(), RegisterError
             return Err(ClusterRegistryError::TooLarge { what, size: text.len(), limit: TEXT_BYTES_MAX }.into());
         }
     }
-    let fault = match spec {
-        _ if spec.checks.len() > CHECKS_MAX => Some("an instance has at most 8 checks"),
-        _ if spec.details.weight > WEIGHT_MAX => Some("weights go from 0 to 1,000"),
-        _ if lifetime == Lifetime::Ttl(Duration::ZERO) => Some("a lease lasts longer than no time"),
+    let invalid_reason = match spec {
+        _ if spec.checks.len() > CHECKS_MAX => Some("an instance may have at most 8 checks"),
+        _ if spec.details.weight > WEIGHT_MAX => Some("the weight must be between 0 and 1,000"),
+        _ if lifetime == Lifetime::Ttl(Duration::ZERO) => Some("the TTL must be greater than zero"),
         _ => spec.checks.iter().find_map(Check::invalid_reason),
     };
-    fault.map_or(Ok(()), |why| Err(RegisterError::Unusable { service: spec.service.clone(), id: spec.id.clone(), why }))
+    invalid_reason
+        .map_or(Ok(()), |why| Err(RegisterError::Unusable { service: spec.service.clone(), id: spec.id.clone(), why }))
 }
 
 fn health_now(condition: Condition, reason: &str) -> Health {
@@ -307,18 +308,18 @@ fn run_check(
     check: Check,
 ) -> TaskGuard {
     let weak = Arc::downgrade(node);
-    let looking = async move {
+    let checking = async move {
         loop {
-            let finding = check.run().await;
+            let result = check.run().await;
             let Some(node) = weak.upgrade() else { return };
-            if !node.local_instances().record(&node, &at, serial, index, finding) {
+            if !node.local_instances().record(&node, &at, serial, index, result) {
                 return;
             }
             drop(node);
             tiebeam_world::sleep(check.next_delay(tiebeam_world::random())).await;
         }
     };
-    spawn(node.runtime(), "cluster.check", looking).into_guard()
+    spawn(node.runtime(), "cluster.check", checking).into_guard()
 }
 
 /// Ends a TTL registration that isn't renewed in time.

@@ -42,7 +42,7 @@ pub struct ServiceEvents {
     watch: RegistryWatch<ServicesSchema>,
 }
 
-/// Keeps an instance that is no actor registered until this is dropped.
+/// Keeps an instance that is not an actor registered until this is dropped.
 #[must_use = "an instance is registered as long as its registration lives"]
 pub struct Registration {
     node: Arc<dyn ServicesContext>,
@@ -77,7 +77,7 @@ impl Services {
         self.node.local_instances().add(&self.node, spec, Lifetime::Actor(actor.pid())).map(drop)
     }
 
-    /// Registers an instance that is no actor, until the [`Registration`] is dropped.
+    /// Registers an instance that is not an actor, until the [`Registration`] is dropped.
     ///
     /// # Errors
     /// [`RegisterError`]; then nothing was changed.
@@ -115,15 +115,15 @@ impl Services {
     /// Returns the names of the services that have instances, in order.
     #[must_use]
     pub fn names(&self) -> Vec<String> {
-        self.node.services().read(|core| core.entries.topics().cloned().collect())
+        self.node.services().read(|state| state.entries.topics().cloned().collect())
     }
 
     /// Returns all instances of a service, healthy or not, in order of ids and nodes.
     #[must_use]
     pub fn list(&self, service: &str) -> Vec<Instance> {
         let (name, service) = (service.to_owned(), Arc::<str>::from(service));
-        self.node.services().read(|core| {
-            core.entries.of_topic(&name).map(|(entry, details)| instance(&service, entry, details)).collect()
+        self.node.services().read(|state| {
+            state.entries.of_topic(&name).map(|(entry, details)| instance(&service, entry, details)).collect()
         })
     }
 
@@ -211,10 +211,10 @@ impl fmt::Debug for ServiceEvents {
     }
 }
 
-fn event(told: ChangeOf<ServicesSchema>) -> ServiceEvent {
-    let (service, entry) = (Arc::from(told.topic), told.key);
+fn event(change: ChangeOf<ServicesSchema>) -> ServiceEvent {
+    let (service, entry) = (Arc::from(change.topic), change.key);
     let of = |details: &SharedDetails| instance(&service, &entry, details);
-    match (&told.before, &told.after) {
+    match (&change.before, &change.after) {
         (Some(before), Some(after)) => ServiceEvent::Changed { before: of(before), after: of(after) },
         (None, Some(after)) => ServiceEvent::Added(of(after)),
         // A change always has a value before it or after it.

@@ -1,11 +1,12 @@
 //! Counters, sets and maps that all nodes change at once, without a leader.
 //!
-//! Each node keeps everything in memory and changes its own copy, also while it reaches no other node. Copies that differ are merged: an
-//! addition wins over a removal that didn't know of it, and of two values under one key the later one wins. Changes reach connected nodes
-//! within about 50 ms, and nodes that were away within a few seconds.
+//! Each node keeps everything in memory and changes its own copy, also while it reaches no other node. Copies that
+//! differ are merged: an addition wins over a removal that didn't know of it, and of two values under one key the later
+//! one wins. Changes reach connected nodes within about 50 ms, and nodes that were disconnected within a few seconds.
 //!
-//! Only nodes that have called `Handle::shared_data` of `tiebeam-node` have copies, and data is lost when all of them stop.
-//! Use keys (`tiebeam-kv`) for values that must survive that, that must be unique, or that everybody must see at once.
+//! Only nodes that have called `Handle::shared_data` of `tiebeam-node` have copies, and data is lost when all of them
+//! stop. Use keys (`tiebeam-kv`) for values that must survive that, that must be unique, or that all nodes must see at
+//! once.
 //!
 //! ```no_run
 //! # fn run(shared: &tiebeam_shared_data::SharedData) -> Result<(), Box<dyn std::error::Error>> {
@@ -27,12 +28,12 @@ use tiebeam_actor::{Addr, ChildError, ChildSpec, Supervisor, System};
 use tiebeam_cluster::Cluster;
 use tokio::sync::watch;
 
-use self::replica::{Datum, Key, Replica, ReplicaActor};
+use self::replica::{EntryValue, Key, Replica, ReplicaActor};
 
-/// The most entries of all collections whose names have the same hash modulo 64.
+/// The maximum number of entries of all collections whose names have the same hash modulo 64.
 pub const SHARED_ENTRIES_MAX: usize = 100_000;
 
-/// The most bytes that an entry has with its name and the name of its collection.
+/// The maximum size of an entry in bytes, including its name and the name of its collection.
 pub const SHARED_ENTRY_BYTES_MAX: usize = 64 * 1024;
 
 /// Why shared data was not changed.
@@ -41,7 +42,7 @@ pub const SHARED_ENTRY_BYTES_MAX: usize = 64 * 1024;
 pub enum SharedDataError {
     /// There is no room for another entry; removals still work.
     #[error(
-        "shared data is full: {collection:?} and the collections beside it have {limit} entries, the most that there may be"
+        "shared data is full: {collection:?} and the other collections in its shard have {limit} entries, the limit"
     )]
     Full {
         /// The collection.
@@ -59,8 +60,9 @@ pub enum SharedDataError {
         /// [`SHARED_ENTRY_BYTES_MAX`].
         limit: usize,
     },
-    /// Another process has changed data under this node's identity, so the two can't be told apart. The node must be restarted.
-    #[error("shared data of this node was given up, because another process uses its identity; restart the node")]
+    /// Another process has changed data under this node's identity, so the two can't be distinguished. The node must be
+    /// restarted.
+    #[error("shared data of this node has stopped, because another process uses its identity; restart the node")]
     Stopped,
 }
 
@@ -77,21 +79,21 @@ pub struct SharedCounter {
     name: String,
 }
 
-/// A set of texts.
+/// A set of strings.
 #[derive(Clone, Debug)]
 pub struct SharedSet {
     data: SharedData,
     name: String,
 }
 
-/// A map from texts to bytes.
+/// A map from strings to bytes.
 #[derive(Clone, Debug)]
 pub struct SharedMap {
     data: SharedData,
     name: String,
 }
 
-/// Says when shared data changes; see [`SharedData::changes`].
+/// Notifies of changes to shared data; see [`SharedData::changes`].
 #[derive(Debug)]
 pub struct SharedDataChanges(watch::Receiver<u64>);
 
@@ -107,22 +109,22 @@ impl SharedData {
         Ok(Self { replica })
     }
 
-    /// Returns the counter `name`, which is 0 until somebody changes it.
+    /// Returns the counter `name`, which is 0 until a node changes it.
     pub fn counter(&self, name: impl Into<String>) -> SharedCounter {
         SharedCounter { data: self.clone(), name: name.into() }
     }
 
-    /// Returns the set `name`, which is empty until somebody changes it.
+    /// Returns the set `name`, which is empty until a node changes it.
     pub fn set(&self, name: impl Into<String>) -> SharedSet {
         SharedSet { data: self.clone(), name: name.into() }
     }
 
-    /// Returns the map `name`, which is empty until somebody changes it.
+    /// Returns the map `name`, which is empty until a node changes it.
     pub fn map(&self, name: impl Into<String>) -> SharedMap {
         SharedMap { data: self.clone(), name: name.into() }
     }
 
-    /// Returns a handle that waits for changes, by whichever node.
+    /// Returns a handle that waits for changes by any node.
     #[must_use]
     pub fn changes(&self) -> SharedDataChanges {
         SharedDataChanges(self.replica.changes())
@@ -137,13 +139,13 @@ impl SharedCounter {
     pub fn add(&self, by: i64) -> Result<i64, SharedDataError> {
         self.data.replica.change(&self.name, |store, me, timestamp| {
             let key = Key::Count { counter: self.name.clone(), replica: me };
-            let (mut up, mut down) = match store.get(&key).map(|datum| &datum.value) {
-                Some(Datum::Count { up, down }) => (*up, *down),
+            let (mut up, mut down) = match store.get(&key).map(|entry| &entry.value) {
+                Some(EntryValue::Count { up, down }) => (*up, *down),
                 _ => (0, 0),
             };
             let direction = if by < 0 { &mut down } else { &mut up };
             *direction = direction.saturating_add(by.unsigned_abs());
-            store.put(me, timestamp, key, Datum::Count { up, down })
+            store.put(me, timestamp, key, EntryValue::Count { up, down })
         })?;
         Ok(self.get())
     }
@@ -152,8 +154,8 @@ impl SharedCounter {
     #[must_use]
     pub fn get(&self) -> i64 {
         let sum = self.data.replica.read(&self.name, Key::first_count(&self.name), |found| {
-            let counts = found.map(|(_, datum)| match datum {
-                Datum::Count { up, down } => i128::from(*up) - i128::from(*down),
+            let counts = found.map(|(_, entry)| match entry {
+                EntryValue::Count { up, down } => i128::from(*up) - i128::from(*down),
                 _ => 0,
             });
             counts.sum::<i128>()
@@ -171,7 +173,7 @@ impl SharedSet {
         let key = self.key(element.into());
         self.data
             .replica
-            .change(&self.name, |store, me, timestamp| store.put_beside(me, timestamp, key, Datum::Element))
+            .change(&self.name, |store, me, timestamp| store.put_beside(me, timestamp, key, EntryValue::Element))
     }
 
     /// Removes an element, if this node knows of it.
@@ -203,14 +205,16 @@ impl SharedSet {
 }
 
 impl SharedMap {
-    /// Puts a value under `key`, in place of the one that this node knows. If several nodes do so at the same time, the latest one wins by
-    /// their clocks.
+    /// Puts a value under `key`, in place of the one that this node knows. If several nodes do so at the same time, the
+    /// latest one wins by their clocks.
     ///
     /// # Errors
     /// Returns [`SharedDataError`]. Nothing was changed then.
     pub fn put(&self, key: impl Into<String>, value: impl Into<Bytes>) -> Result<(), SharedDataError> {
         let (key, value) = (self.key(key.into()), value.into());
-        self.data.replica.change(&self.name, |store, me, timestamp| store.put(me, timestamp, key, Datum::Value(value)))
+        self.data
+            .replica
+            .change(&self.name, |store, me, timestamp| store.put(me, timestamp, key, EntryValue::Value(value)))
     }
 
     /// Removes the value under `key`, if this node knows of one.
@@ -226,16 +230,16 @@ impl SharedMap {
     pub fn get(&self, key: &str) -> Option<Bytes> {
         let key = self.key(key.to_owned());
         let read = self.data.replica.read(&self.name, key.clone(), |found| {
-            found.next().filter(|(first, _)| **first == key).map(|(_, datum)| datum.clone())
+            found.next().filter(|(first, _)| **first == key).map(|(_, entry)| entry.clone())
         });
-        read.and_then(Datum::into_value)
+        read.and_then(EntryValue::into_value)
     }
 
     /// Returns all entries in the order of their keys.
     #[must_use]
     pub fn entries(&self) -> Vec<(String, Bytes)> {
         self.data.replica.read(&self.name, self.key(String::new()), |found| {
-            found.filter_map(|(key, datum)| Some((key.entry()?.to_owned(), datum.clone().into_value()?))).collect()
+            found.filter_map(|(key, entry)| Some((key.entry()?.to_owned(), entry.clone().into_value()?))).collect()
         })
     }
 
@@ -245,8 +249,8 @@ impl SharedMap {
 }
 
 impl SharedDataChanges {
-    /// Waits for a change since the last call, or since this handle was made; `None` after the node has stopped. Several changes may be
-    /// reported as one.
+    /// Waits for a change since the last call, or since this handle was made; `None` after the node has stopped.
+    /// Several changes may be reported as one.
     pub async fn next(&mut self) -> Option<()> {
         self.0.changed().await.ok()
     }

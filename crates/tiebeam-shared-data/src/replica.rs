@@ -43,13 +43,13 @@ pub(super) enum Key {
 
 /// The value of an entry. The order of variants is part of the wire format.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub(super) enum Datum {
+pub(super) enum EntryValue {
     Count { up: u64, down: u64 },
     Element,
     Value(Bytes),
 }
 
-type Store = DotStore<Key, Timestamped<Datum>>;
+type Store = DotStore<Key, Timestamped<EntryValue>>;
 
 pub(super) struct Replica {
     me: ReplicaId,
@@ -61,7 +61,7 @@ pub(super) struct Replica {
 }
 
 struct State {
-    replicator: Replicator<Key, Timestamped<Datum>>,
+    replicator: Replicator<Key, Timestamped<EntryValue>>,
     clock: Hlc,
     peers: BTreeMap<ReplicaId, Addr<ReplicaActor>>,
 }
@@ -93,7 +93,7 @@ impl Key {
         }
     }
 
-    fn is_beside(&self, other: &Self) -> bool {
+    fn is_in_same_collection(&self, other: &Self) -> bool {
         match (self, other) {
             (Self::Count { counter: one, .. }, Self::Count { counter: other, .. })
             | (Self::Element { set: one, .. }, Self::Element { set: other, .. })
@@ -103,7 +103,7 @@ impl Key {
     }
 }
 
-impl Datum {
+impl EntryValue {
     pub(super) fn into_value(self) -> Option<Bytes> {
         match self {
             Self::Value(value) => Some(value),
@@ -129,7 +129,7 @@ impl Replica {
         self.changes.subscribe()
     }
 
-    /// Changes a collection by the delta that `change` makes of the shard that has it.
+    /// Applies the delta that `change` computes from the shard that contains the collection.
     pub(super) fn change(
         &self,
         collection: &str,
@@ -139,7 +139,7 @@ impl Replica {
         let timestamp = state.clock.timestamp(wall_ms());
         let update = |store: &Store, me| change(store, me, timestamp);
         let updated = state.replicator.update(tiebeam_world::now(), shard_of(collection), update);
-        self.perform(&mut state);
+        self.process_outputs(&mut state);
         self.wake.notify_one();
         updated.map_err(|error| match error {
             UpdateError::Full { shard_entries_max: limit, .. } => {
@@ -158,13 +158,13 @@ impl Replica {
         &self,
         collection: &str,
         first: Key,
-        read: impl FnOnce(&mut dyn Iterator<Item = (&Key, &Datum)>) -> T,
+        read: impl FnOnce(&mut dyn Iterator<Item = (&Key, &EntryValue)>) -> T,
     ) -> T {
         let state = self.lock();
-        let store = state.replicator.shard(shard_of(collection)).expect("a shard of its own number");
-        // Entries of replicas that are away count as well.
-        let found = store.iter_from(&first).take_while(|(key, _)| key.is_beside(&first));
-        read(&mut found.map(|(key, datum)| (key, &datum.value)))
+        let store = state.replicator.shard(shard_of(collection)).expect("shard_of returns an existing shard");
+        // Entries of disconnected replicas count as well.
+        let found = store.iter_from(&first).take_while(|(key, _)| key.is_in_same_collection(&first));
+        read(&mut found.map(|(key, entry)| (key, &entry.value)))
     }
 
     fn handle(&self, event: Event) {
@@ -172,12 +172,12 @@ impl Replica {
         if let Err(error) = state.replicator.handle(tiebeam_world::now(), event) {
             tracing::debug!(%error, "event of shared data refused");
         }
-        self.perform(&mut state);
+        self.process_outputs(&mut state);
         self.wake.notify_one();
     }
 
     /// Sends messages and reports changes. Keep the lock, otherwise messages could be sent in the wrong order.
-    fn perform(&self, state: &mut State) {
+    fn process_outputs(&self, state: &mut State) {
         let mut has_changed = false;
         while let Some(output) = state.replicator.take() {
             match output {
@@ -194,7 +194,7 @@ impl Replica {
                     }
                 }
                 Output::Expelled(why) => {
-                    tracing::error!(?why, "shared data of this node was given up; restart the node")
+                    tracing::error!(?why, "shared data of this node has stopped; restart the node")
                 }
                 Output::Synced(_) => {}
             }
@@ -204,12 +204,12 @@ impl Replica {
         }
     }
 
-    async fn expire(self: Arc<Self>) {
+    async fn run_timers(self: Arc<Self>) {
         loop {
             let deadline = {
                 let mut state = self.lock();
                 state.replicator.handle_timeout(tiebeam_world::now());
-                self.perform(&mut state);
+                self.process_outputs(&mut state);
                 state.replicator.deadline()
             };
             tokio::select! {
@@ -228,13 +228,13 @@ impl Actor for ReplicaActor {
     type Args = (Cluster, Arc<Replica>);
 
     async fn init((cluster, replica): Self::Args, ctx: &mut Ctx<Self>) -> Result<Self, ExitReason> {
-        // After a crash the group reports all of them again.
+        // After a crash the group reports all peers again.
         let former = std::mem::take(&mut replica.lock().peers);
         former.into_keys().for_each(|peer| replica.handle(Event::Down(peer)));
         let group = cluster.groups().scope(GROUP.0).group::<Self>(GROUP.1);
         group.monitor(&ctx.addr()).map_err(ExitReason::other)?;
         group.join(&ctx.addr()).map_err(ExitReason::other)?;
-        let expiry = tiebeam_world::spawn("node.shared_data", Arc::clone(&replica).expire()).into_guard();
+        let expiry = tiebeam_world::spawn("node.shared_data", Arc::clone(&replica).run_timers()).into_guard();
         Ok(Self { replica, _expiry: expiry })
     }
 
@@ -287,12 +287,12 @@ mod tests {
 
     /// Fails if nodes of two versions wouldn't understand each other's entries.
     #[test]
-    fn entries_keep_their_bytes() {
+    fn entries_and_frames_are_golden() {
         let replica = ReplicaId::new(NodeId(3), Incarnation(2));
         let entries = [
-            (Key::Count { counter: "c".to_owned(), replica }, Datum::Count { up: 5, down: 1 }),
-            (Key::Element { set: "s".to_owned(), element: "e".to_owned() }, Datum::Element),
-            (Key::Entry { map: "m".to_owned(), key: "k".to_owned() }, Datum::Value(Bytes::from_static(b"v"))),
+            (Key::Count { counter: "c".to_owned(), replica }, EntryValue::Count { up: 5, down: 1 }),
+            (Key::Element { set: "s".to_owned(), element: "e".to_owned() }, EntryValue::Element),
+            (Key::Entry { map: "m".to_owned(), key: "k".to_owned() }, EntryValue::Value(Bytes::from_static(b"v"))),
         ];
         let hex = hex::encode(codec::encode(1, &entries.to_vec()));
         assert_eq!(hex, "0103000163030200050101017301650102016d016b020176");

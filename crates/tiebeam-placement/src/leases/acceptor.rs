@@ -45,7 +45,7 @@ pub(crate) struct Acceptor {
     last_grant_ends: Duration,
 }
 
-/// Whether this voter alone knows which fences were used.
+/// Whether this voter has recovered the fences that were used before it started.
 #[derive(Debug)]
 enum FenceMemory {
     /// The voter has just started to vote and asks the others.
@@ -103,33 +103,36 @@ impl Acceptor {
         if voters.version <= self.voters.version {
             return;
         }
-        let has_voted = self.is_voter();
+        let was_voter = self.is_voter();
         self.voters = voters.clone();
         self.newest_version = self.newest_version.max(voters.version);
         self.silent_until = self.clock.now + self.lease;
-        if !has_voted {
+        if !was_voter {
             self.memory = FenceMemory::Recovering { since: self.clock.now, answers: BTreeMap::new() };
         }
         self.finish_recovery();
     }
 
     /// Decides on each lease that a holder requests.
-    pub(crate) fn handle_acquire(&mut self, now: Instant, holder: HolderId, ask: &AcquireRequest) -> Response {
+    pub(crate) fn handle_acquire(&mut self, now: Instant, holder: HolderId, request: &AcquireRequest) -> Response {
         self.clock.advance(now);
         // The holder knows later voters than this one, which has yet to learn of that decision.
-        self.newest_version = self.newest_version.max(ask.voters_version);
-        if !self.is_voter() || ask.voters_version != self.voters.version || self.newest_version != self.voters.version {
+        self.newest_version = self.newest_version.max(request.voters_version);
+        if !self.is_voter()
+            || request.voters_version != self.voters.version
+            || self.newest_version != self.voters.version
+        {
             return Response::Refused(Refusal::Voters { version: self.newest_version });
         }
-        if u128::from(ask.lease_ms) != self.lease.as_millis() {
+        if u128::from(request.lease_ms) != self.lease.as_millis() {
             return Response::Refused(Refusal::LeaseTime { lease_ms: millis_rounded_up(self.lease) });
         }
-        Response::Decided(ask.lease_ids.iter().map(|lease_id| self.decide(holder, lease_id)).collect())
+        Response::Decided(request.lease_ids.iter().map(|lease_id| self.decide(holder, lease_id)).collect())
     }
 
     fn decide(&mut self, holder: HolderId, lease_id: &LeaseId) -> Decision {
         let (now, until) = (self.clock.now, self.clock.now + self.lease);
-        let mut low = self.fence_floor;
+        let mut fence_min = self.fence_floor;
         if let Some(grant) = self.grants.get_mut(&lease_id.resource) {
             if (grant.holder, grant.fence) == (holder, lease_id.fence) && !grant.is_released {
                 grant.until = until;
@@ -142,13 +145,13 @@ impl Acceptor {
                 }
                 return Decision::Held { holder: grant.holder.0, left_ms: millis_rounded_up(grant.until - now) };
             }
-            low = low.max(grant.fence);
+            fence_min = fence_min.max(grant.fence);
         }
         if let Some(left) = self.silence_left() {
             return Decision::Silent { left_ms: millis_rounded_up(left) };
         }
-        if lease_id.fence <= low {
-            return Decision::FenceTooLow { fence: low };
+        if lease_id.fence <= fence_min {
+            return Decision::FenceTooLow { fence: fence_min };
         }
         if lease_id.resource.len() > NAME_BYTES_MAX || !self.has_room(&lease_id.resource) {
             return Decision::Full;
@@ -183,8 +186,8 @@ impl Acceptor {
                 }
             }
             // The holder gave up before its request arrived. Remember that, so that a late request isn't granted.
-            let can_be_named = lease_id.resource.len() <= NAME_BYTES_MAX;
-            if can_be_named && lease_id.fence > self.fence_floor && self.has_room(&lease_id.resource) {
+            let is_name_valid = lease_id.resource.len() <= NAME_BYTES_MAX;
+            if is_name_valid && lease_id.fence > self.fence_floor && self.has_room(&lease_id.resource) {
                 self.record_grant(holder, lease_id, now);
                 if let Some(grant) = self.grants.get_mut(&lease_id.resource) {
                     grant.is_released = true;
@@ -264,12 +267,13 @@ impl Acceptor {
     fn finish_recovery(&mut self) {
         let FenceMemory::Recovering { since, answers } = &self.memory else { return };
         let (count, majority) = (self.voters.nodes.len(), self.voters.majority());
-        let heard_from = |remembers: bool| answers.iter().filter(|(_, said)| **said == remembers).count();
-        let (remembering, forgetful) = (heard_from(true), heard_from(false) + 1);
+        let count_answers = |remembers: bool| answers.iter().filter(|(_, answer)| **answer == remembers).count();
+        let (remembering, forgetful) = (count_answers(true), count_answers(false) + 1);
         let is_silent = self.clock.now < self.silent_until;
-        let none_can = count.saturating_sub(forgetful) < majority && answers.len() + 1 >= majority && !is_silent;
+        let majority_cannot_remember =
+            count.saturating_sub(forgetful) < majority && answers.len() + 1 >= majority && !is_silent;
         let is_late = self.clock.now.saturating_sub(*since) >= RECOVERY_TIME_MAX && answers.len() + 1 >= majority;
-        if remembering >= majority || none_can || is_late {
+        if remembering >= majority || majority_cannot_remember || is_late {
             if remembering < majority && count > 1 {
                 tracing::info!(
                     remembering,
@@ -287,8 +291,9 @@ impl Acceptor {
             return true;
         }
         let now = self.clock.now;
-        let over = self.grants.extract_if(.., |_, grant| grant.until <= now).map(|(_, grant)| grant.fence).max();
-        self.raise_fence_floor(over.unwrap_or_default());
+        let highest_ended =
+            self.grants.extract_if(.., |_, grant| grant.until <= now).map(|(_, grant)| grant.fence).max();
+        self.raise_fence_floor(highest_ended.unwrap_or_default());
         self.grants.len() < RESOURCES_MAX
     }
 
@@ -303,8 +308,8 @@ impl Acceptor {
     pub(crate) fn check(&self) {
         for (resource, grant) in &self.grants {
             assert!(grant.until <= self.last_grant_ends, "{resource} outlives {:?}", self.last_grant_ends);
-            assert!(!grant.is_released || grant.until <= self.clock.now, "{resource} is free and granted");
-            assert!(grant.waiting.len() <= WAITING_MAX, "too many wait for {resource}");
+            assert!(!grant.is_released || grant.until <= self.clock.now, "{resource} is released but still granted");
+            assert!(grant.waiting.len() <= WAITING_MAX, "too many nodes wait for {resource}");
         }
         assert!(self.grants.len() <= RESOURCES_MAX, "too many resources");
     }

@@ -171,10 +171,10 @@ impl Holder {
             return;
         }
         self.voters = Arc::clone(voters);
-        let asking = |want: &WantedLease| matches!(want.state, State::Acquiring(_));
-        let asked: Vec<String> =
-            self.wants.iter().filter(|(_, want)| asking(want)).map(|(resource, _)| resource.clone()).collect();
-        for resource in asked {
+        let is_acquiring = |want: &WantedLease| matches!(want.state, State::Acquiring(_));
+        let acquiring: Vec<String> =
+            self.wants.iter().filter(|(_, want)| is_acquiring(want)).map(|(resource, _)| resource.clone()).collect();
+        for resource in acquiring {
             self.fail_attempt(now, &resource);
         }
         for want in self.wants.values_mut() {
@@ -187,11 +187,11 @@ impl Holder {
 
     /// Handles a voter's response to a round; `None` if there was none.
     pub(crate) fn handle_response(&mut self, now: Instant, round: u64, from: NodeId, answer: Option<&Response>) {
-        let Some(asked) = self.rounds.get(&round) else { return };
-        if asked.voters.version != self.voters.version {
+        let Some(sent) = self.rounds.get(&round) else { return };
+        if sent.voters.version != self.voters.version {
             return;
         }
-        let (until, lease_ids) = (asked.began + self.times.valid_for(), Arc::clone(&asked.lease_ids));
+        let (until, lease_ids) = (sent.began + self.times.valid_for(), Arc::clone(&sent.lease_ids));
         for (index, lease_id) in lease_ids.iter().enumerate() {
             let decision = match answer {
                 Some(Response::Decided(decisions)) => decisions.get(index).copied(),
@@ -348,9 +348,9 @@ impl Holder {
     fn send_round(&mut self, now: Instant, lease_ids: Vec<LeaseId>) {
         self.round += 1;
         let lease_ms = u32::try_from(self.times.lease.as_millis()).unwrap_or(u32::MAX);
-        let ask = AcquireRequest { voters_version: self.voters.version, lease_ms, lease_ids: lease_ids.clone() };
+        let acquire = AcquireRequest { voters_version: self.voters.version, lease_ms, lease_ids: lease_ids.clone() };
         for to in &self.voters.nodes {
-            let send = Output::Send { to: *to, round: Some(self.round), request: Request::Acquire(ask.clone()) };
+            let send = Output::Send { to: *to, round: Some(self.round), request: Request::Acquire(acquire.clone()) };
             self.outputs.push_back(send);
         }
         let round = Round { began: now, voters: Arc::clone(&self.voters), lease_ids: lease_ids.into() };
@@ -377,11 +377,11 @@ impl Holder {
 
     /// Returns when [`Holder::handle_timeout`] must next be called.
     pub(crate) fn deadline(&self) -> Option<Instant> {
-        let can_ask = !self.voters.nodes.is_empty();
+        let has_voters = !self.voters.nodes.is_empty();
         let due = self.wants.values().filter_map(|want| match &want.state {
-            State::Waiting => can_ask.then_some(want.next_request_at),
+            State::Waiting => has_voters.then_some(want.next_request_at),
             State::Acquiring(attempt) => Some(attempt.give_up_at),
-            State::Held { until, .. } => Some(if can_ask { want.next_request_at.min(*until) } else { *until }),
+            State::Held { until, .. } => Some(if has_voters { want.next_request_at.min(*until) } else { *until }),
         });
         due.min()
     }

@@ -90,8 +90,9 @@ mod tests {
     #[test]
     fn requests_and_answers_are_golden() {
         let lease_ids = vec![LeaseId { resource: "r".into(), fence: Fence(5) }];
-        let ask = Request::Acquire(AcquireRequest { voters_version: 2, lease_ms: 200, lease_ids: lease_ids.clone() });
-        assert_eq!(codec::encode(VERSION, &ask), [1, 0, 2, 200, 1, 1, b'r', 5]);
+        let acquire =
+            Request::Acquire(AcquireRequest { voters_version: 2, lease_ms: 200, lease_ids: lease_ids.clone() });
+        assert_eq!(codec::encode(VERSION, &acquire), [1, 0, 2, 200, 1, 1, b'r', 5]);
         assert_eq!(codec::encode(VERSION, &Request::Release { were_held: true, lease_ids }), [1, 1, 1, 1, 1, b'r', 5]);
         assert_eq!(codec::encode(VERSION, &Request::Available { resource: "r".into() }), [1, 2, 1, b'r']);
         assert_eq!(codec::encode(VERSION, &Request::QueryFences), [1, 3]);
@@ -106,8 +107,8 @@ mod tests {
         let refused = |refusal| codec::encode(VERSION, &Response::Refused(refusal));
         assert_eq!(refused(Refusal::Voters { version: 4 }), [1, 1, 0, 4]);
         assert_eq!(refused(Refusal::LeaseTime { lease_ms: 6 }), [1, 1, 1, 6]);
-        let recalled = Response::Fences { voters_version: 4, remembers: true, fence: Fence(9) };
-        assert_eq!(codec::encode(VERSION, &recalled), [1, 2, 4, 1, 9]);
+        let fences = Response::Fences { voters_version: 4, remembers: true, fence: Fence(9) };
+        assert_eq!(codec::encode(VERSION, &fences), [1, 2, 4, 1, 9]);
         assert_eq!(codec::encode(VERSION, &Response::Done), [1, 3]);
     }
 }

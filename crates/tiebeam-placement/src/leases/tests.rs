@@ -26,7 +26,7 @@ fn at(ms: u64) -> Instant {
     Instant { nanos: ms * MS }
 }
 
-fn ask(version: u64, resource: &str, fence: u64) -> AcquireRequest {
+fn acquire_request(version: u64, resource: &str, fence: u64) -> AcquireRequest {
     let lease_ids = vec![LeaseId { resource: resource.into(), fence: Fence(fence) }];
     AcquireRequest { voters_version: version, lease_ms: 4000, lease_ids }
 }
@@ -35,7 +35,7 @@ const ONE: HolderId = (NodeId(1), Incarnation(1));
 const TWO: HolderId = (NodeId(2), Incarnation(1));
 
 /// Advances a voter's clock in small steps, as its task does.
-fn pass(acceptor: &mut Acceptor, from_ms: u64, to_ms: u64) {
+fn advance(acceptor: &mut Acceptor, from_ms: u64, to_ms: u64) {
     let mut now = from_ms;
     while now < to_ms {
         now = (now + 50).min(to_ms);
@@ -44,7 +44,7 @@ fn pass(acceptor: &mut Acceptor, from_ms: u64, to_ms: u64) {
     acceptor.check();
 }
 
-fn judged(answer: &Response) -> Decision {
+fn first_decision(answer: &Response) -> Decision {
     match answer {
         Response::Decided(decisions) => decisions[0],
         other => panic!("{other:?}"),
@@ -52,110 +52,132 @@ fn judged(answer: &Response) -> Decision {
 }
 
 /// Returns the only voter of a cluster, after its initial waiting period.
-fn alone() -> Acceptor {
+fn sole_voter() -> Acceptor {
     let mut acceptor = Acceptor::new(at(0), NodeId(1), LEASE, voters(0, &[1]));
-    assert_eq!(judged(&acceptor.handle_acquire(at(0), ONE, &ask(0, "r", 1))), Decision::Silent { left_ms: 4000 });
-    pass(&mut acceptor, 0, 4000);
+    assert_eq!(
+        first_decision(&acceptor.handle_acquire(at(0), ONE, &acquire_request(0, "r", 1))),
+        Decision::Silent { left_ms: 4000 }
+    );
+    advance(&mut acceptor, 0, 4000);
     acceptor
 }
 
 #[test]
 fn voter_grants_to_one_at_a_time_and_only_to_higher_fences() {
-    let mut acceptor = alone();
-    assert_eq!(judged(&acceptor.handle_acquire(at(4000), ONE, &ask(0, "r", 5))), Decision::Granted);
+    let mut acceptor = sole_voter();
+    assert_eq!(first_decision(&acceptor.handle_acquire(at(4000), ONE, &acquire_request(0, "r", 5))), Decision::Granted);
     assert_eq!(
-        judged(&acceptor.handle_acquire(at(4000), TWO, &ask(0, "r", 6))),
+        first_decision(&acceptor.handle_acquire(at(4000), TWO, &acquire_request(0, "r", 6))),
         Decision::Held { holder: NodeId(1), left_ms: 4000 }
     );
-    assert_eq!(judged(&acceptor.handle_acquire(at(4000), TWO, &ask(0, "other", 6))), Decision::Granted);
-    pass(&mut acceptor, 4000, 7000);
-    assert_eq!(judged(&acceptor.handle_acquire(at(7000), ONE, &ask(0, "r", 5))), Decision::Granted);
-    pass(&mut acceptor, 7000, 11_000);
     assert_eq!(
-        judged(&acceptor.handle_acquire(at(11_000), TWO, &ask(0, "r", 5))),
+        first_decision(&acceptor.handle_acquire(at(4000), TWO, &acquire_request(0, "other", 6))),
+        Decision::Granted
+    );
+    advance(&mut acceptor, 4000, 7000);
+    assert_eq!(first_decision(&acceptor.handle_acquire(at(7000), ONE, &acquire_request(0, "r", 5))), Decision::Granted);
+    advance(&mut acceptor, 7000, 11_000);
+    assert_eq!(
+        first_decision(&acceptor.handle_acquire(at(11_000), TWO, &acquire_request(0, "r", 5))),
         Decision::FenceTooLow { fence: Fence(5) }
     );
-    assert_eq!(judged(&acceptor.handle_acquire(at(11_000), TWO, &ask(0, "r", 6))), Decision::Granted);
+    assert_eq!(
+        first_decision(&acceptor.handle_acquire(at(11_000), TWO, &acquire_request(0, "r", 6))),
+        Decision::Granted
+    );
 }
 
 /// A late request of a holder that gave up would otherwise block the resource for a whole lease.
 #[test]
-fn what_was_freed_is_not_granted_by_a_late_repetition() {
-    let mut acceptor = alone();
-    let lease_ids = ask(0, "r", 5).lease_ids;
-    assert_eq!(judged(&acceptor.handle_acquire(at(4000), ONE, &ask(0, "r", 5))), Decision::Granted);
+fn released_lease_is_not_granted_to_a_late_duplicate_request() {
+    let mut acceptor = sole_voter();
+    let lease_ids = acquire_request(0, "r", 5).lease_ids;
+    assert_eq!(first_decision(&acceptor.handle_acquire(at(4000), ONE, &acquire_request(0, "r", 5))), Decision::Granted);
     assert_eq!(
-        judged(&acceptor.handle_acquire(at(4000), TWO, &ask(0, "r", 4))),
+        first_decision(&acceptor.handle_acquire(at(4000), TWO, &acquire_request(0, "r", 4))),
         Decision::Held { holder: NodeId(1), left_ms: 4000 }
     );
     assert_eq!(
         acceptor.handle_release(at(4000), ONE, true, &lease_ids),
         [(NodeId(2), "r".to_owned())],
-        "who was refused is told"
+        "the refused node is notified"
     );
     assert_eq!(
-        judged(&acceptor.handle_acquire(at(4000), ONE, &ask(0, "r", 5))),
+        first_decision(&acceptor.handle_acquire(at(4000), ONE, &acquire_request(0, "r", 5))),
         Decision::FenceTooLow { fence: Fence(5) }
     );
-    let unheard = ask(0, "s", 7);
-    assert!(acceptor.handle_release(at(4000), ONE, false, &unheard.lease_ids).is_empty());
-    assert_eq!(judged(&acceptor.handle_acquire(at(4000), ONE, &unheard)), Decision::FenceTooLow { fence: Fence(7) });
+    let never_received = acquire_request(0, "s", 7);
+    assert!(acceptor.handle_release(at(4000), ONE, false, &never_received.lease_ids).is_empty());
+    assert_eq!(
+        first_decision(&acceptor.handle_acquire(at(4000), ONE, &never_received)),
+        Decision::FenceTooLow { fence: Fence(7) }
+    );
     acceptor.check();
 }
 
 /// Otherwise a voter that was paused, or whose clock jumped, could grant a resource that is still held.
 #[test]
 fn voter_counts_only_time_that_it_has_seen() {
-    let mut acceptor = alone();
-    assert_eq!(judged(&acceptor.handle_acquire(at(4000), ONE, &ask(0, "r", 5))), Decision::Granted);
-    let decision = judged(&acceptor.handle_acquire(at(60_000), TWO, &ask(0, "r", 6)));
+    let mut acceptor = sole_voter();
+    assert_eq!(first_decision(&acceptor.handle_acquire(at(4000), ONE, &acquire_request(0, "r", 5))), Decision::Granted);
+    let decision = first_decision(&acceptor.handle_acquire(at(60_000), TWO, &acquire_request(0, "r", 6)));
     assert_eq!(decision, Decision::Held { holder: NodeId(1), left_ms: 3950 });
 }
 
 #[test]
 fn voter_that_hears_of_later_voters_grants_nothing_until_it_knows_them() {
-    let mut acceptor = alone();
-    assert_eq!(judged(&acceptor.handle_acquire(at(4000), ONE, &ask(0, "r", 5))), Decision::Granted);
+    let mut acceptor = sole_voter();
+    assert_eq!(first_decision(&acceptor.handle_acquire(at(4000), ONE, &acquire_request(0, "r", 5))), Decision::Granted);
     let refused = |version| Response::Refused(super::message::Refusal::Voters { version });
-    assert_eq!(acceptor.handle_acquire(at(4000), TWO, &ask(3, "s", 6)), refused(3));
-    assert_eq!(acceptor.handle_acquire(at(4000), ONE, &ask(0, "r", 5)), refused(3));
+    assert_eq!(acceptor.handle_acquire(at(4000), TWO, &acquire_request(3, "s", 6)), refused(3));
+    assert_eq!(acceptor.handle_acquire(at(4000), ONE, &acquire_request(0, "r", 5)), refused(3));
     acceptor.set_voters(at(4000), &voters(3, &[1, 2, 4]));
     // Existing grants can be renewed. New ones wait until other voters may have learned of the change.
-    assert_eq!(judged(&acceptor.handle_acquire(at(4000), ONE, &ask(3, "r", 5))), Decision::Granted);
-    assert_eq!(judged(&acceptor.handle_acquire(at(4000), TWO, &ask(3, "s", 6))), Decision::Silent { left_ms: 4000 });
+    assert_eq!(first_decision(&acceptor.handle_acquire(at(4000), ONE, &acquire_request(3, "r", 5))), Decision::Granted);
+    assert_eq!(
+        first_decision(&acceptor.handle_acquire(at(4000), TWO, &acquire_request(3, "s", 6))),
+        Decision::Silent { left_ms: 4000 }
+    );
     acceptor.set_voters(at(4000), &voters(4, &[2, 4]));
-    assert_eq!(acceptor.handle_acquire(at(9000), ONE, &ask(4, "r", 5)), refused(4), "no voter any more");
+    assert_eq!(
+        acceptor.handle_acquire(at(9000), ONE, &acquire_request(4, "r", 5)),
+        refused(4),
+        "the node is no longer a voter"
+    );
 }
 
 /// A voter that lost its memory could otherwise grant a lease with a lower fence than the one before.
 #[test]
-fn voter_that_started_anew_asks_a_majority_that_remembers() {
+fn restarted_voter_recovers_fences_from_a_majority() {
     let mut acceptor = Acceptor::new(at(0), NodeId(1), LEASE, voters(0, &[1, 2, 3]));
     assert_eq!(acceptor.voters_to_query(), [NodeId(2), NodeId(3)]);
     acceptor.learn_fences(at(0), NodeId(2), 0, true, Fence(70));
-    pass(&mut acceptor, 0, 5000);
-    let decision = judged(&acceptor.handle_acquire(at(5000), ONE, &ask(0, "r", 90)));
+    advance(&mut acceptor, 0, 5000);
+    let decision = first_decision(&acceptor.handle_acquire(at(5000), ONE, &acquire_request(0, "r", 90)));
     assert!(matches!(decision, Decision::Silent { .. }), "{decision:?}");
     acceptor.learn_fences(at(5000), NodeId(3), 0, true, Fence(80));
     assert_eq!(
-        judged(&acceptor.handle_acquire(at(5000), ONE, &ask(0, "r", 79))),
+        first_decision(&acceptor.handle_acquire(at(5000), ONE, &acquire_request(0, "r", 79))),
         Decision::FenceTooLow { fence: Fence(80) }
     );
-    assert_eq!(judged(&acceptor.handle_acquire(at(5000), ONE, &ask(0, "r", 90))), Decision::Granted);
+    assert_eq!(
+        first_decision(&acceptor.handle_acquire(at(5000), ONE, &acquire_request(0, "r", 90))),
+        Decision::Granted
+    );
     assert_eq!(acceptor.highest_fence(), Response::Fences { voters_version: 0, remembers: true, fence: Fence(90) });
 }
 
 /// When all voters restart, none remembers, and they must not wait for one that does.
 #[test]
-fn voters_that_all_started_anew_go_on_after_a_lease() {
+fn voters_that_all_restarted_resume_after_one_lease_time() {
     let mut acceptor = Acceptor::new(at(0), NodeId(1), LEASE, voters(0, &[1, 2, 3]));
     acceptor.learn_fences(at(0), NodeId(2), 0, false, Fence(7));
-    pass(&mut acceptor, 0, 4000);
+    advance(&mut acceptor, 0, 4000);
     assert_eq!(
-        judged(&acceptor.handle_acquire(at(4000), ONE, &ask(0, "r", 7))),
+        first_decision(&acceptor.handle_acquire(at(4000), ONE, &acquire_request(0, "r", 7))),
         Decision::FenceTooLow { fence: Fence(7) }
     );
-    assert_eq!(judged(&acceptor.handle_acquire(at(4000), ONE, &ask(0, "r", 8))), Decision::Granted);
+    assert_eq!(first_decision(&acceptor.handle_acquire(at(4000), ONE, &acquire_request(0, "r", 8))), Decision::Granted);
 }
 
 /// A fault in a simulated run.
@@ -219,18 +241,18 @@ struct Model {
     packets: Vec<Packet>,
     /// The latest voters, and when which node will learn of which change.
     voters: Arc<Voters>,
-    news: Vec<(u64, usize, Arc<Voters>)>,
+    voter_changes: Vec<(u64, usize, Arc<Voters>)>,
     loss_percent: u64,
-    chance: fastrand_like::Rng,
+    rng: lcg::Rng,
     /// The holder and fence that were seen last.
     last: Option<(usize, Fence)>,
-    holdings: u64,
+    acquisitions: u64,
     /// Whether fences must grow, which they need not after too many voters lost their memory at once.
     is_remembered: bool,
 }
 
 /// Generates the random numbers of the simulation.
-mod fastrand_like {
+mod lcg {
     pub(super) struct Rng(pub(super) u64);
 
     impl Rng {
@@ -265,23 +287,23 @@ impl Model {
             hosts: hosts.collect(),
             packets: Vec::new(),
             voters: Arc::clone(&voters),
-            news: Vec::new(),
+            voter_changes: Vec::new(),
             loss_percent,
-            chance: fastrand_like::Rng(seed),
+            rng: lcg::Rng(seed),
             last: None,
-            holdings: 0,
+            acquisitions: 0,
             is_remembered: true,
         }
     }
 
     fn send(&mut self, from: usize, to: usize, message: impl Fn() -> Message) {
-        let copies = if self.loss_percent > 0 && self.chance.below(100) < 5 { 2 } else { 1 };
+        let copies = if self.loss_percent > 0 && self.rng.below(100) < 5 { 2 } else { 1 };
         for _ in 0..copies {
             let is_cut = self.hosts[from].cut_until > self.now || self.hosts[to].cut_until > self.now;
-            let is_lost = from != to && (is_cut || self.chance.below(100) < self.loss_percent);
+            let is_lost = from != to && (is_cut || self.rng.below(100) < self.loss_percent);
             // A few messages take longer than a lease.
-            let delay = if self.loss_percent > 0 && self.chance.below(50) == 0 { 6_000 } else { 100 };
-            let arrives = self.now + if from == to { 0 } else { self.chance.below(delay) };
+            let delay = if self.loss_percent > 0 && self.rng.below(50) == 0 { 6_000 } else { 100 };
+            let arrives = self.now + if from == to { 0 } else { self.rng.below(delay) };
             let incarnation = self.hosts[from].incarnation;
             if !is_lost {
                 self.packets.push(Packet { arrives, from, to, incarnation, message: message() });
@@ -297,17 +319,17 @@ impl Model {
         for Packet { from, to, incarnation, message, .. } in due {
             let host = &mut self.hosts[to];
             let now = host.now(self.now);
-            let asker = (NodeId(from as u64 + 1), Incarnation(incarnation));
+            let sender = (NodeId(from as u64 + 1), Incarnation(incarnation));
             match message {
-                Message::Request(Request::Acquire(ask), round) => {
-                    let answer = host.acceptor.handle_acquire(now, asker, &ask);
-                    let round = round.expect("an ask belongs to a round");
+                Message::Request(Request::Acquire(acquire_request), round) => {
+                    let answer = host.acceptor.handle_acquire(now, sender, &acquire_request);
+                    let round = round.expect("an acquire request belongs to a round");
                     self.send(to, from, || Message::Response(answer.clone(), round));
                 }
                 Message::Request(Request::Release { were_held, lease_ids }, _) => {
-                    for (node, resource) in host.acceptor.handle_release(now, asker, were_held, &lease_ids) {
-                        let freed = || Message::Request(Request::Available { resource: resource.clone() }, None);
-                        self.send(to, node.0 as usize - 1, freed);
+                    for (node, resource) in host.acceptor.handle_release(now, sender, were_held, &lease_ids) {
+                        let available = || Message::Request(Request::Available { resource: resource.clone() }, None);
+                        self.send(to, node.0 as usize - 1, available);
                     }
                 }
                 Message::Request(Request::Available { resource }, _) => host.holder.resource_available(now, &resource),
@@ -328,7 +350,7 @@ impl Model {
     fn step(&mut self) {
         self.now += STEP_MS;
         self.deliver();
-        let due: Vec<_> = self.news.extract_if(.., |(at, ..)| *at <= self.now).collect();
+        let due: Vec<_> = self.voter_changes.extract_if(.., |(at, ..)| *at <= self.now).collect();
         for (_, index, voters) in due {
             let host = &mut self.hosts[index];
             let now = host.now(self.now);
@@ -370,7 +392,7 @@ impl Model {
         let held =
             held.flat_map(|(index, host)| host.holder.held(host.now(self.now)).into_iter().map(move |h| (index, h.1)));
         let held: Vec<(usize, Fence)> = held.collect();
-        assert!(held.len() <= 1, "at {} all of these hold: {held:?}", self.now);
+        assert!(held.len() <= 1, "at {} several nodes hold the lease: {held:?}", self.now);
         if let Some((index, fence)) = held.first().copied()
             && self.last != Some((index, fence))
         {
@@ -378,7 +400,7 @@ impl Model {
                 assert!(fence > former, "at {} {fence:?} follows {former:?}", self.now);
             }
             self.last = Some((index, fence));
-            self.holdings += 1;
+            self.acquisitions += 1;
         }
     }
 
@@ -397,14 +419,14 @@ impl Model {
         }
         self.voters = Arc::new(Voters { version: self.voters.version + 1, nodes });
         for index in 0..self.hosts.len() {
-            let at = self.now + self.chance.below(4_000);
-            self.news.push((at, index, Arc::clone(&self.voters)));
+            let at = self.now + self.rng.below(4_000);
+            self.voter_changes.push((at, index, Arc::clone(&self.voters)));
         }
         // Fences aren't compared across a change of voters.
         self.is_remembered = false;
     }
 
-    fn suffer(&mut self, fault: Fault) {
+    fn inject(&mut self, fault: Fault) {
         let (now, count) = (self.now, self.hosts.len());
         match fault {
             Fault::RestartVoter(index) => {
@@ -417,7 +439,7 @@ impl Model {
                 self.is_remembered &= forgetful <= self.voters.nodes.len().saturating_sub(self.voters.majority());
             }
             Fault::RestartHolder(index) => {
-                let seed = self.chance.below(1 << 30);
+                let seed = self.rng.below(1 << 30);
                 let host = &mut self.hosts[index % count];
                 host.incarnation += 1;
                 host.holder = Holder::new(LEASE, Arc::clone(&host.voters), seed);
@@ -451,7 +473,7 @@ proptest! {
     /// At most one node holds the resource, fences grow while a majority remembers, and a node acquires the resource
     /// soon after all faults have ended.
     #[test]
-    fn at_most_one_holds_whatever_goes_wrong(
+    fn at_most_one_node_holds_the_lease_under_any_faults(
         count in prop::sample::select(vec![1_usize, 3, 4, 5]),
         seed in any::<u64>(),
         rates in prop::collection::vec(-100..=100_i64, 5),
@@ -464,35 +486,35 @@ proptest! {
             while model.now < until {
                 model.step();
             }
-            model.suffer(fault);
+            model.inject(fault);
         }
         model.loss_percent = 0;
         for host in &mut model.hosts {
             host.paused_until = 0;
             host.cut_until = 0;
         }
-        let (healed, before) = (model.now, model.holdings);
+        let (healed, before) = (model.now, model.acquisitions);
         let holds = |model: &Model| model.hosts.iter().any(|host| !host.holder.held(host.now(model.now)).is_empty());
         while !holds(&model) || model.now < healed + 12_000 {
             model.step();
             // Restarted voters wait, then the rest of an old lease must pass.
-            prop_assert!(model.now < healed + 20_000, "nobody holds, {} tenures before", before);
+            prop_assert!(model.now < healed + 20_000, "no node holds the lease, after {} acquisitions", before);
         }
         // All nodes request the resource, so that another one acquires it soon after a release.
         let holder = model.hosts.iter().position(|host| !host.holder.held(host.now(model.now)).is_empty()).unwrap();
-        let (left, holdings) = (model.now, model.holdings);
+        let (left, acquisitions) = (model.now, model.acquisitions);
         model.hosts[holder].holder.release("r");
-        while model.holdings == holdings {
+        while model.acquisitions == acquisitions {
             model.step();
             // That takes less time than the end of an unreleased lease, however often the nodes compete.
-            prop_assert!(model.now < left + 3_500, "nobody follows");
+            prop_assert!(model.now < left + 3_500, "no node acquires the released lease");
         }
     }
 }
 
 /// Renewals of many leases share one request to each voter, whenever they were acquired.
 #[test]
-fn renewals_travel_together() {
+fn renewals_are_batched() {
     let group = Arc::new(voters(0, &[1, 2, 3]));
     let mut holder = Holder::new(LEASE, group, 7);
     let mut rounds = Vec::new();
@@ -514,8 +536,8 @@ fn renewals_travel_together() {
     holder.handle_timeout(at(2000), 5);
     let mut sizes = Vec::new();
     while let Some(output) = holder.next_output() {
-        if let Output::Send { request: Request::Acquire(ask), .. } = output {
-            sizes.push(ask.lease_ids.len());
+        if let Output::Send { request: Request::Acquire(acquire_request), .. } = output {
+            sizes.push(acquire_request.lease_ids.len());
         }
     }
     assert_eq!(sizes, [3, 3, 3]);

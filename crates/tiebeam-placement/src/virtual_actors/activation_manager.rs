@@ -553,7 +553,7 @@ impl<P: PendingMessage> ActivationManager<P> {
         assert_eq!(activations.sum::<usize>(), self.activations, "actors in shards, and as counted");
         for (shard, state) in &self.shards {
             if let Shard::Held(HeldShard { slots, handover: Handover::Draining(_), .. }) = state {
-                assert!(!slots.is_empty(), "shard {shard} is handed over and holds nobody");
+                assert!(!slots.is_empty(), "shard {shard} is draining but has no actors");
             }
         }
     }

@@ -120,11 +120,11 @@ impl<A: Actor> VirtualRef<A> {
         }
         let (until, body) = (tiebeam_world::now() + timeout, Bytes::from(body));
         let at = (self.kind, shard_of(&self.key));
-        let virtuals = self.node.virtual_actors();
-        let mut owner_hint = lock(&virtuals.last_owners).get(&at).copied();
+        let hosts = self.node.virtual_actors();
+        let mut owner_hint = lock(&hosts.last_owners).get(&at).copied();
         let mut pause = RETRY_DELAY.0;
         loop {
-            let ring = virtuals.ring(&*self.node, self.kind);
+            let ring = hosts.ring(&*self.node, self.kind);
             let hinted_owner = owner_hint.take().filter(|node| ring.gateway(*node).is_some());
             let host = hinted_owner.or_else(|| ring.owner(self.kind, at.1)).ok_or(VirtualError::NoHost(self.kind))?;
             if tiebeam_world::now() >= until {
@@ -147,11 +147,11 @@ impl<A: Actor> VirtualRef<A> {
             };
             match self.classify(sent, host)? {
                 Attempt::Answered(answer) => {
-                    lock(&virtuals.last_owners).insert(at, host);
+                    lock(&hosts.last_owners).insert(at, host);
                     return Ok(answer);
                 }
                 Attempt::Elsewhere(node) => {
-                    lock(&virtuals.last_owners).remove(&at);
+                    lock(&hosts.last_owners).remove(&at);
                     owner_hint = node;
                 }
             }

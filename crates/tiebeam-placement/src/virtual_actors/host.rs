@@ -119,9 +119,9 @@ pub(super) async fn open(
     rules: Rules,
     start: Start,
 ) -> Result<(), HostError> {
-    let virtuals = node.virtual_actors();
+    let virtual_actors = node.virtual_actors();
     let gateway = {
-        let mut gateway = virtuals.gateway.lock().await;
+        let mut gateway = virtual_actors.gateway.lock().await;
         match gateway.as_ref().filter(|gateway| node.system().is_alive(gateway.pid())) {
             Some(gateway) => gateway.clone(),
             None => {
@@ -136,7 +136,7 @@ pub(super) async fn open(
     let (wake, became_empty, tasks) = (Notify::new(), Notify::new(), Mutex::default());
     let host = Arc::new(KindHost { kind, start, state: Mutex::new(state), wake, became_empty, tasks });
     {
-        let mut hosts = write_lock(&virtuals.hosts);
+        let mut hosts = write_lock(&virtual_actors.hosts);
         if hosts.contains_key(kind) {
             return Err(HostError::Hosted(kind));
         }
@@ -148,7 +148,7 @@ pub(super) async fn open(
         Ok(events)
     });
     let events = events.inspect_err(|_| {
-        write_lock(&virtuals.hosts).remove(kind);
+        write_lock(&virtual_actors.hosts).remove(kind);
     })?;
     let tasks = [
         spawn(node.runtime(), "cluster.virtual", watch_hosts(Arc::clone(node), Arc::clone(&host), events)).into_guard(),
@@ -181,8 +181,7 @@ pub(super) async fn close(node: &Arc<dyn VirtualActorsContext>, kind: &str) -> b
     true
 }
 
-/// Ends all actors and releases their shards, as far as this is possible in a short time.
-/// Shuts down all virtual actors of a node that leaves.
+/// Shuts down all virtual actors of a node that leaves and releases their shards. Waits for at most 2 s.
 pub fn close_all(node: &Arc<dyn VirtualActorsContext>) -> BoxFuture<'_, ()> {
     Box::pin(async move {
         let kinds: Vec<&'static str> = {
@@ -222,7 +221,7 @@ impl KindHost {
                     Output::Release(shard) => drop(state.claims.remove(&shard)),
                     Output::Start { activation } => self.start_actor(node, &state, activation),
                     Output::Deliver { activation, pid, message } => {
-                        if let Err(message) = hand_to_actor(node, pid, message) {
+                        if let Err(message) = forward_to_actor(node, pid, message) {
                             state.manager.undelivered(&activation, pid, message);
                         }
                     }
@@ -291,7 +290,7 @@ impl KindHost {
 }
 
 /// Puts a message into an actor's mailbox. Returns it if the actor has ended.
-fn hand_to_actor(
+fn forward_to_actor(
     node: &Arc<dyn VirtualActorsContext>,
     pid: Pid,
     message: IncomingMessage,
@@ -302,11 +301,11 @@ fn hand_to_actor(
         return Ok(());
     }
     let (system, body) = (&node.system(), message.body.clone());
-    let handed = match message.mode {
+    let forwarded = match message.mode {
         Mode::Cast => system.forward_cast(pid, message.tag, body).map(|()| None),
         Mode::Call => system.forward_call(pid, message.tag, body, message.deadline.since(now)).map(Some),
     };
-    match handed {
+    match forwarded {
         Ok(None) => (message.answer)(Ok(Bytes::new())),
         Ok(Some(answer)) => {
             let answered = async move { (message.answer)(answer.await.map_err(Refusal::Call)) };
@@ -336,7 +335,7 @@ async fn maintain_claim(node: Arc<dyn VirtualActorsContext>, host: Arc<KindHost>
     let leases: Arc<dyn LeasesContext> = Arc::<dyn VirtualActorsContext>::clone(&node);
     let is_current = |state: &HostState| state.claims.get(&shard).is_some_and(|(current, _)| *current == serial);
     let (mut changes, first) = loop {
-        let placed = host.apply(&node, |state| {
+        let claimed = host.apply(&node, |state| {
             if !is_current(state) {
                 return None;
             }
@@ -346,7 +345,7 @@ async fn maintain_claim(node: Arc<dyn VirtualActorsContext>, host: Arc<KindHost>
                 watch
             }))
         });
-        match placed {
+        match claimed {
             None => return,
             Some(Ok(watch)) => break watch,
             Some(Err(LeaseError::Left)) => return,
@@ -360,7 +359,7 @@ async fn maintain_claim(node: Arc<dyn VirtualActorsContext>, host: Arc<KindHost>
     loop {
         let is_ended = claim_state == ClaimState::Ended;
         let ring = node.virtual_actors().ring(&*node, host.kind);
-        let goes_on = host.apply_and_wake(&node, |state| {
+        let is_still_claimed = host.apply_and_wake(&node, |state| {
             if !is_current(state) {
                 return false;
             }
@@ -374,13 +373,14 @@ async fn maintain_claim(node: Arc<dyn VirtualActorsContext>, host: Arc<KindHost>
                 ClaimState::Ended => {
                     state.claims.remove(&shard);
                     state.manager.lease_lost(shard);
-                    // Requests the lease again. Otherwise a singleton would stay away until the set of hosts changes.
+                    // Requests the lease again. Otherwise a singleton would not run again until the set of hosts
+                    // changes.
                     state.manager.owners_changed(now, |shard| ring.owner(host.kind, shard));
                 }
             }
             true
         });
-        if is_ended || !goes_on || changes.changed().await.is_err() {
+        if is_ended || !is_still_claimed || changes.changed().await.is_err() {
             return;
         }
         claim_state = *changes.borrow_and_update();

@@ -20,7 +20,7 @@ pub(crate) struct HashRing {
 impl HashRing {
     /// Creates the ring from the gateways of all hosts.
     pub(crate) fn new(hosts: BTreeMap<NodeId, Pid>) -> Self {
-        let of_host = |node: NodeId| (0..POINTS_PER_HOST).map(move |place| (mixed(&[node.0, place]), node));
+        let of_host = |node: NodeId| (0..POINTS_PER_HOST).map(move |point| (mix(&[node.0, point]), node));
         // If two nodes have the same point, the lower id wins on all nodes.
         let points = hosts.keys().rev().flat_map(|node| of_host(*node)).collect();
         Self { hosts, points }
@@ -37,7 +37,7 @@ impl HashRing {
 
     /// Returns the node to which a shard is assigned, or `None` if there is no host.
     pub(crate) fn owner(&self, kind: &str, shard: u16) -> Option<NodeId> {
-        let at = mixed(&[hash(kind.as_bytes()), u64::from(shard)]);
+        let at = mix(&[hash(kind.as_bytes()), u64::from(shard)]);
         let next = self.points.range(at..).next().or_else(|| self.points.first_key_value());
         next.map(|(_, node)| *node)
     }
@@ -49,7 +49,7 @@ pub(crate) fn shard_of(key: &str) -> u16 {
     if key.is_empty() {
         return 0;
     }
-    let shard = mixed(&[hash(key.as_bytes())]) % u64::from(SHARDS);
+    let shard = mix(&[hash(key.as_bytes())]) % u64::from(SHARDS);
     u16::try_from(shard).expect("a remainder is below its divisor")
 }
 
@@ -59,9 +59,9 @@ fn hash(bytes: &[u8]) -> u64 {
 }
 
 /// Distributes the values evenly (finalizer of SplitMix64), because FNV alone maps similar inputs to similar values.
-fn mixed(words: &[u64]) -> u64 {
-    words.iter().fold(0, |mixed: u64, word| {
-        let mut z = mixed.wrapping_add(*word).wrapping_add(0x9E37_79B9_7F4A_7C15);
+fn mix(words: &[u64]) -> u64 {
+    words.iter().fold(0, |mix: u64, word| {
+        let mut z = mix.wrapping_add(*word).wrapping_add(0x9E37_79B9_7F4A_7C15);
         z = (z ^ (z >> 30)).wrapping_mul(0xBF58_476D_1CE4_E5B9);
         z = (z ^ (z >> 27)).wrapping_mul(0x94D0_49BB_1331_11EB);
         z ^ (z >> 31)
@@ -85,7 +85,7 @@ mod tests {
 
     /// If one of these changed, nodes of different versions would look for a key on different nodes.
     #[test]
-    fn places_are_golden() {
+    fn shard_assignment_is_golden() {
         assert_eq!(["", "a", "b", "cart-17"].map(shard_of), [0, 39, 100, 54]);
         let owners: Vec<u64> = owners(&ring(1..=5)).iter().map(|node| node.0).take(12).collect();
         assert_eq!(owners, [2, 4, 5, 3, 1, 4, 4, 5, 3, 2, 3, 2]);
@@ -102,7 +102,7 @@ mod tests {
 
     /// Moving a shard without need stops its actors.
     #[test]
-    fn host_that_goes_takes_nobody_elses_shards_along() {
+    fn removing_a_host_moves_only_its_own_shards() {
         let (before, after) = (owners(&ring(1..=5)), owners(&ring([1, 2, 4, 5])));
         for (before, after) in before.iter().zip(after) {
             assert!(*before == NodeId(3) || *before == after, "{before} lost a shard to {after}");

@@ -31,7 +31,7 @@ enum Step {
         node: usize,
     },
     /// Delivers all pending messages, except one of every `lose`.
-    Carry {
+    Deliver {
         lose: usize,
     },
 }
@@ -39,12 +39,13 @@ enum Step {
 fn step() -> impl Strategy<Value = Step> {
     let (node, name, serial) = (0..3_usize, 0..NAMES.len(), 1..4_u64);
     prop_oneof![
-        3 => (node.clone(), name.clone(), serial.clone()).prop_map(|(node, name, serial)| Step::Register { node, name, serial }),
+        3 => (node.clone(), name.clone(), serial.clone())
+            .prop_map(|(node, name, serial)| Step::Register { node, name, serial }),
         1 => (node.clone(), name).prop_map(|(node, name)| Step::Unregister { node, name }),
         1 => (node.clone(), serial).prop_map(|(node, serial)| Step::End { node, serial }),
         1 => node.clone().prop_map(|node| Step::Cut { node }),
         1 => node.prop_map(|node| Step::Heal { node }),
-        4 => (2..5_usize).prop_map(|lose| Step::Carry { lose }),
+        4 => (2..5_usize).prop_map(|lose| Step::Deliver { lose }),
     ]
 }
 
@@ -90,7 +91,7 @@ impl World {
             }
             Step::Cut { node } => self.cut(node),
             Step::Heal { node } => self.heal(node),
-            Step::Carry { lose } => self.carry(Some(lose)),
+            Step::Deliver { lose } => self.deliver(Some(lose)),
         }
         self.settle();
     }
@@ -120,7 +121,7 @@ impl World {
         }
     }
 
-    fn carry(&mut self, lose: Option<usize>) {
+    fn deliver(&mut self, lose: Option<usize>) {
         let mut count = 0;
         for node in 0..3 {
             let now = self.now();
@@ -137,9 +138,9 @@ impl World {
     }
 
     fn settle(&mut self) {
-        for core in &mut self.nodes {
-            core.check();
-            self.lost.extend(core.lost.drain(..).map(|lost| (lost.key, lost.pid)));
+        for state in &mut self.nodes {
+            state.check();
+            self.lost.extend(state.lost.drain(..).map(|lost| (lost.key, lost.pid)));
         }
     }
 }
@@ -157,20 +158,20 @@ proptest! {
     /// the owner of each name, its own node considers it the owner, and every other actor that had the name was
     /// notified of the loss.
     #[test]
-    fn names_agree_once_all_is_connected(steps in prop::collection::vec(step(), 1..60)) {
+    fn nodes_agree_on_names_once_all_are_connected(steps in prop::collection::vec(step(), 1..60)) {
         let mut world = World::new();
         steps.iter().for_each(|step| world.apply(step));
         (0..3).for_each(|node| world.heal(node));
         for _ in 0..20 {
             world.ms += 2_500;
-            world.carry(None);
+            world.deliver(None);
             world.settle();
         }
         for name in NAMES.map(str::to_owned) {
             let seen: Vec<Option<Pid>> =
-                world.nodes.iter().map(|core| core.entries.get(&name, &()).copied()).collect();
+                world.nodes.iter().map(|state| state.entries.get(&name, &()).copied()).collect();
             prop_assert!(seen.iter().all(|holder| *holder == seen[0]), "{name}: {seen:?}");
-            let owners: Vec<Pid> = world.nodes.iter().filter_map(|core| core.owner(&name)).collect();
+            let owners: Vec<Pid> = world.nodes.iter().filter_map(|state| state.owner(&name)).collect();
             prop_assert_eq!(owners, seen[0].into_iter().collect::<Vec<_>>(), "{}", name);
         }
     }
@@ -178,7 +179,7 @@ proptest! {
 
 /// Only its own node must notify the losing actor, and only once.
 #[test]
-fn conflict_is_lost_by_the_earlier_registration_and_told_once() {
+fn earlier_registration_loses_a_conflict_and_is_notified_once() {
     let mut world = World::new();
     let steps = [
         Step::Cut { node: 0 },
@@ -189,37 +190,38 @@ fn conflict_is_lost_by_the_earlier_registration_and_told_once() {
     steps.iter().for_each(|step| world.apply(step));
     for _ in 0..10 {
         world.ms += 2_500;
-        world.carry(None);
+        world.deliver(None);
         world.settle();
     }
     assert_eq!(world.lost, [("clerk".to_owned(), pid(0, 1))]);
-    let holders: Vec<_> = world.nodes.iter().map(|core| core.entries.get(&"clerk".to_owned(), &()).copied()).collect();
+    let holders: Vec<_> =
+        world.nodes.iter().map(|state| state.entries.get(&"clerk".to_owned(), &()).copied()).collect();
     assert_eq!(holders, [Some(pid(1, 2)); 3]);
 }
 
 /// The entries of an earlier incarnation would otherwise be kept and replicated for ever.
 #[test]
-fn later_start_forgets_what_earlier_ones_left() {
+fn new_incarnation_removes_the_entries_of_earlier_ones() {
     let start = |incarnation| ReplicaId::new(NodeId(9), Incarnation(incarnation));
     let (now, name) = (Instant { nanos: 0 }, "clerk".to_owned());
-    let mut core = RegistryState::<NamesSchema>::new(now, replica(0), Config::default(), 0);
-    let mut guest = RegistryState::<NamesSchema>::new(now, start(1), Config::default(), 0);
-    guest.handle(now, 0, Event::Up(replica(0))).unwrap();
+    let mut state = RegistryState::<NamesSchema>::new(now, replica(0), Config::default(), 0);
+    let mut peer = RegistryState::<NamesSchema>::new(now, start(1), Config::default(), 0);
+    peer.handle(now, 0, Event::Up(replica(0))).unwrap();
     let holder = Pid { node: NodeId(9), incarnation: Incarnation(1), serial: 1 };
-    guest.put(now, 0, holder, &name, holder).unwrap();
-    guest.handle_timeout(Instant { nanos: 1_000_000_000 }, 0);
+    peer.put(now, 0, holder, &name, holder).unwrap();
+    peer.handle_timeout(Instant { nanos: 1_000_000_000 }, 0);
     for event in new_incarnation_events(start(1), Event::Up) {
-        core.handle(now, 0, event).unwrap();
+        state.handle(now, 0, event).unwrap();
     }
-    for (_, bytes) in guest.outbox.drain(..) {
-        let _ = core.handle(now, 0, Event::Received { from: start(1), bytes });
+    for (_, bytes) in peer.outbox.drain(..) {
+        let _ = state.handle(now, 0, Event::Received { from: start(1), bytes });
     }
-    assert_eq!((core.entries.get(&name, &()), core.replicator.stats().held), (Some(&holder), 1));
-    core.handle(now, 0, Event::Down(start(1))).unwrap();
-    assert_eq!((core.entries.get(&name, &()), core.replicator.stats().held), (None, 1), "hidden and held");
+    assert_eq!((state.entries.get(&name, &()), state.replicator.stats().held), (Some(&holder), 1));
+    state.handle(now, 0, Event::Down(start(1))).unwrap();
+    assert_eq!((state.entries.get(&name, &()), state.replicator.stats().held), (None, 1), "hidden and held");
     for event in new_incarnation_events(start(2), Event::Up) {
-        core.handle(now, 0, event).unwrap();
+        state.handle(now, 0, event).unwrap();
     }
-    let stats = core.replicator.stats();
-    assert_eq!((core.entries.get(&name, &()), stats.held, stats.forgotten), (None, 0, 1));
+    let stats = state.replicator.stats();
+    assert_eq!((state.entries.get(&name, &()), stats.held, stats.forgotten), (None, 0, 1));
 }

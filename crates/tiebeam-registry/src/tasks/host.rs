@@ -32,7 +32,7 @@ pub trait TasksContext: GroupsContext {
 #[derive(Default)]
 pub struct TaskHost {
     pub(super) functions: RwLock<BTreeMap<&'static str, Entry>>,
-    pub(super) under_way: Mutex<BTreeMap<NodeId, usize>>,
+    pub(super) in_flight: Mutex<BTreeMap<NodeId, usize>>,
     host: tokio::sync::Mutex<Option<Addr<Host>>>,
 }
 
@@ -56,7 +56,7 @@ impl TaskHost {
 
     /// Counts a task until the guard is dropped.
     pub(super) fn track_task(&self, node: NodeId) -> RunningTaskGuard<'_> {
-        *lock(&self.under_way).entry(node).or_default() += 1;
+        *lock(&self.in_flight).entry(node).or_default() += 1;
         RunningTaskGuard { host: self, node }
     }
 }
@@ -68,11 +68,11 @@ pub(super) struct RunningTaskGuard<'a> {
 
 impl Drop for RunningTaskGuard<'_> {
     fn drop(&mut self) {
-        let mut under_way = lock(&self.host.under_way);
-        if let Some(count) = under_way.get_mut(&self.node) {
+        let mut in_flight = lock(&self.host.in_flight);
+        if let Some(count) = in_flight.get_mut(&self.node) {
             *count -= 1;
             if *count == 0 {
-                under_way.remove(&self.node);
+                in_flight.remove(&self.node);
             }
         }
     }

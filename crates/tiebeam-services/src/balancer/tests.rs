@@ -16,11 +16,11 @@ fn far(id: &str) -> Candidate {
     at(id, u64::from(id.as_bytes()[0]), Proximity::Cluster)
 }
 
-fn weighing(weight: u32, candidate: Candidate) -> Candidate {
+fn with_weight(weight: u32, candidate: Candidate) -> Candidate {
     Candidate { weight, ..candidate }
 }
 
-fn unwell(candidate: Candidate) -> Candidate {
+fn failing(candidate: Candidate) -> Candidate {
     Candidate { is_passing: false, ..candidate }
 }
 
@@ -57,18 +57,18 @@ fn fail(balancer: &mut Balancer, candidates: &[Candidate], times: u32) {
 }
 
 #[test]
-fn turns_go_round_by_weight_and_spread() {
+fn round_robin_is_weighted_and_interleaved() {
     let mut even = balancer(Balance::RoundRobin);
     assert_eq!(ids(&mut even, &[far("a"), far("b"), far("c")], 7, |_| vec![]), "abcabca");
     let mut uneven = balancer(Balance::RoundRobin);
-    let heavy = [weighing(3, far("a")), far("b"), weighing(0, far("z"))];
-    assert_eq!(ids(&mut uneven, &heavy, 8, |_| vec![]), "aabaaaba", "a heavy one's turns are not all in a row");
+    let heavy = [with_weight(3, far("a")), far("b"), with_weight(0, far("z"))];
+    assert_eq!(ids(&mut uneven, &heavy, 8, |_| vec![]), "aabaaaba", "the turns of a heavy instance are interleaved");
 }
 
 #[test]
-fn fewest_calls_under_way_come_first() {
+fn instance_with_the_fewest_calls_in_flight_is_chosen() {
     let mut balancer = balancer(Balance::LeastInFlight);
-    let candidates = [far("a"), weighing(2, far("b"))];
+    let candidates = [far("a"), with_weight(2, far("b"))];
     let picked = ids(&mut balancer, &candidates, 6, |_| vec![]);
     assert_eq!(picked.matches('b').count(), 4, "{picked}: twice the weight, twice the calls");
     let in_flight = candidates.each_ref().map(|candidate| balancer.in_flight(&candidate.name));
@@ -77,7 +77,7 @@ fn fewest_calls_under_way_come_first() {
 
 /// With random selection, a node that reports full load would get as many calls as the others.
 #[test]
-fn of_two_the_less_loaded_is_chosen() {
+fn less_loaded_of_two_instances_is_chosen() {
     let mut balancer = balancer(Balance::PowerOfTwoChoices);
     let candidates = [far("a"), far("b"), far("c")];
     let load: &dyn Fn(NodeId) -> u32 = &|node| if node.0 == u64::from(b'a') { 100 } else { 0 };
@@ -88,14 +88,14 @@ fn of_two_the_less_loaded_is_chosen() {
         counts[index] += 1;
         balancer.ended(request.now, &candidates[index].name, permit, Outcome::Success);
     }
-    assert_eq!(counts[0], 0, "{counts:?}: one that is full loses against each other one");
+    assert_eq!(counts[0], 0, "{counts:?}: a fully loaded instance loses every comparison");
     assert!(counts[1] > 100 && counts[2] > 100, "{counts:?}");
     let alone = balancer.pick(&candidates[..1], &PickRequest { load, ..request(0, b"", 5) });
     assert_eq!(alone.map(|(index, _)| index), Ok(0));
 }
 
 #[test]
-fn key_stays_where_it_is_when_others_come_and_go() {
+fn key_keeps_its_instance_when_another_is_removed() {
     let all = ["a", "b", "c", "d"].map(far);
     let key = |number: usize| number.to_be_bytes().to_vec();
     let mut balancer = balancer(Balance::ByKey);
@@ -105,13 +105,13 @@ fn key_stays_where_it_is_when_others_come_and_go() {
     let moved: Vec<_> = before.chars().zip(without_d.chars()).filter(|(a, b)| a != b).collect();
     assert!(moved.iter().all(|(before, _)| *before == 'd'), "{moved:?}");
     assert!((60..140).contains(&moved.len()), "{}: a fourth of all keys", moved.len());
-    let heavy = [weighing(3, far("a")), far("b")];
+    let heavy = [with_weight(3, far("a")), far("b")];
     let of_a = ids(&mut balancer, &heavy, 400, key).matches('a').count();
     assert!((260..340).contains(&of_a), "{of_a} of 400: three fourths");
 }
 
 #[test]
-fn near_ones_are_used_alone_while_enough_of_them_can_be_called() {
+fn only_near_instances_are_used_while_enough_of_them_can_be_called() {
     let used = |candidates: &[Candidate]| {
         let mut balancer = balancer(Balance::RoundRobin);
         let mut used: Vec<char> = ids(&mut balancer, candidates, 12, |_| vec![]).chars().collect();
@@ -122,13 +122,13 @@ fn near_ones_are_used_alone_while_enough_of_them_can_be_called() {
     let (here, zone, zone_too, far) =
         (at("h", 1, Proximity::Node), at("y", 2, Proximity::Zone), at("z", 3, Proximity::Zone), far("f"));
     assert_eq!(used(&[here.clone(), zone.clone(), far.clone()]), "h");
-    assert_eq!(used(&[unwell(here.clone()), zone.clone(), zone_too.clone(), far.clone()]), "yz");
-    assert_eq!(used(&[zone.clone(), unwell(zone_too.clone()), far.clone()]), "y", "half of them is enough");
+    assert_eq!(used(&[failing(here.clone()), zone.clone(), zone_too.clone(), far.clone()]), "yz");
+    assert_eq!(used(&[zone.clone(), failing(zone_too.clone()), far.clone()]), "y", "half of them is enough");
     let third = at("x", 4, Proximity::Zone);
     assert_eq!(
-        used(&[zone.clone(), unwell(zone_too), unwell(third), far.clone()]),
+        used(&[zone.clone(), failing(zone_too), failing(third), far.clone()]),
         "fy",
-        "a third isn't: others join in"
+        "a third is not enough, so farther instances are added"
     );
     let mut anywhere = Balancer::new(Policy { near_percent_min: None, ..Policy::default() });
     let picked = ids(&mut anywhere, &[here, zone, far], 60, |_| vec![]);
@@ -138,7 +138,7 @@ fn near_ones_are_used_alone_while_enough_of_them_can_be_called() {
 /// A failing instance isn't called, until a single probe finds that it works again. If no instance is left, the error
 /// says how long to wait.
 #[test]
-fn instance_that_fails_is_left_alone_for_a_while() {
+fn failing_instance_is_skipped_until_a_probe_succeeds() {
     let mut balancer = balancer(Balance::RoundRobin);
     let (a, b) = ([far("a")], [far("b")]);
     let both = [far("a"), far("b")];
@@ -156,9 +156,9 @@ fn instance_that_fails_is_left_alone_for_a_while() {
 }
 
 #[test]
-fn who_was_tried_is_left_out_and_nobody_is_said_to_be_left() {
+fn tried_instances_are_excluded_until_none_is_available() {
     let mut balancer = balancer(Balance::RoundRobin);
-    let candidates = [far("a"), unwell(far("b")), far("c")];
+    let candidates = [far("a"), failing(far("b")), far("c")];
     let tried = BTreeSet::from([candidates[0].name.clone()]);
     let (index, _) = balancer.pick(&candidates, &PickRequest { tried: &tried, ..request(0, b"", 0) }).unwrap();
     assert_eq!(candidates[index].name.0, "c");
@@ -170,7 +170,7 @@ fn who_was_tried_is_left_out_and_nobody_is_said_to_be_left() {
 
 /// Restarted actors always have new pids, so that entries of ended ones must not accumulate.
 #[test]
-fn what_is_known_of_those_who_are_gone_is_bounded() {
+fn state_of_removed_instances_is_bounded() {
     let mut balancer = balancer(Balance::RoundRobin);
     for serial in 0..1_000 {
         let mut candidate = far("a");
