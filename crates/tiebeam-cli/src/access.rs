@@ -12,12 +12,13 @@ const NAME_CHARS_MAX: usize = 64;
 
 #[derive(Debug, Subcommand)]
 pub(crate) enum AccessCommand {
-    /// Make a token for somebody, and the line that lets it in. No node has to run.
+    /// Create a token for a user, and print the configuration line that accepts it. No node has to run.
     #[command(after_help = "Example: tiebeam access token ada --role operator")]
     Token {
         /// The user's name, as the audit log will show it.
         name: String,
-        /// The user's role: a viewer reads, an operator also changes keys, topics and workflows, an administrator also changes the cluster.
+        /// The user's role: a viewer reads, an operator also changes keys, topics and workflows, an administrator also
+        /// changes the cluster.
         #[arg(long, default_value_t = AccessRole::Viewer)]
         role: AccessRole,
     },
@@ -37,7 +38,8 @@ pub(crate) fn run(command: &AccessCommand) -> Result<()> {
     let entry = token_entry(*role, &token);
     Ok(writeln!(
         std::io::stdout(),
-        "Give this token to {name}. It can't be shown again:\n\n  {token}\n\nAdd this to the configuration of each node, and send it SIGHUP:\n\n  \
+        "Give this token to {name}. It can't be shown again:\n\n  {token}\n\n\
+         Add this to the configuration of each node, and send it SIGHUP:\n\n  \
          [access.tokens]\n  {name} = \"{entry}\""
     )?)
 }

@@ -1,7 +1,7 @@
 //! `tiebeam dev`: a local cluster whose nodes can be stopped, killed and started again from another terminal.
 //!
-//! The nodes are children of the process that runs `tiebeam dev`. The other commands send requests to that process, so it is the
-//! parent of every node, and no node outlives it.
+//! The nodes are children of the process that runs `tiebeam dev`. The other commands send requests to that process, so
+//! it is the parent of every node, and no node outlives it.
 
 mod control;
 
@@ -21,20 +21,20 @@ use tokio::signal::unix::{Signal, SignalKind, signal};
 
 use self::control::{Control, LINE_TIMEOUT, NodeStatus, Request, Response};
 
-/// Where the cluster is without `--dir`.
+/// The cluster's directory if `--dir` isn't given.
 const DEFAULT_DIR: &str = ".tiebeam/dev";
 
 /// How many cores and edges a new cluster has.
-const NEW: (usize, usize) = (3, 2);
+const DEFAULT_NODE_COUNTS: (usize, usize) = (3, 2);
 
-/// Longest time that a node may take to stop in order; then it is killed.
+/// The longest time that a node may take to stop gracefully before it is killed.
 const STOP_TIMEOUT: Duration = Duration::from_secs(20);
 
 /// How long ports may still be in use at the start: by nodes whose parent was killed a moment ago, and which stop now.
 const PORTS_TIMEOUT: Duration = Duration::from_secs(10);
 
 /// How often to check again for changes that send no notification.
-const LOOK_INTERVAL: Duration = Duration::from_millis(100);
+const POLL_INTERVAL: Duration = Duration::from_millis(100);
 
 /// How many lines of a node's log are printed when it failed.
 const LOG_LINES: usize = 3;
@@ -68,7 +68,7 @@ enum DevCommand {
     /// Start a node that was stopped or killed, or that failed.
     #[command(after_help = "Example: tiebeam dev start core-2")]
     Start { node: String },
-    /// Stop a node in order, and wait until it has.
+    /// Stop a node gracefully, and wait until it has stopped.
     #[command(after_help = "Example: tiebeam dev stop core-2")]
     Stop { node: String },
     /// Kill a node with SIGKILL, as a crash would.
@@ -84,11 +84,11 @@ pub(crate) fn run(args: &DevArgs) -> Result<()> {
         );
     }
     let nodes = match command {
-        DevCommand::Status => control::ask(&args.dir, &Request::Status)?,
-        DevCommand::Start { node } => control::ask(&args.dir, &Request::Start { node: node.clone() })?,
-        DevCommand::Kill { node } => control::ask(&args.dir, &Request::Kill { node: node.clone() })?,
+        DevCommand::Status => control::send_request(&args.dir, &Request::Status)?,
+        DevCommand::Start { node } => control::send_request(&args.dir, &Request::Start { node: node.clone() })?,
+        DevCommand::Kill { node } => control::send_request(&args.dir, &Request::Kill { node: node.clone() })?,
         DevCommand::Stop { node } => {
-            let nodes = control::ask(&args.dir, &Request::Stop { node: node.clone() })?;
+            let nodes = control::send_request(&args.dir, &Request::Stop { node: node.clone() })?;
             wait_until_stopped(&args.dir, node, nodes)?
         }
     };
@@ -103,8 +103,8 @@ fn wait_until_stopped(dir: &Path, name: &str, mut nodes: Vec<NodeStatus>) -> Res
             bail!("node {name} still runs after {STOP_TIMEOUT:?}; hint: tiebeam dev kill {name}");
         }
         #[expect(clippy::disallowed_methods, reason = "a command is a plain thread, outside every runtime")]
-        std::thread::sleep(LOOK_INTERVAL);
-        nodes = control::ask(dir, &Request::Status)?;
+        std::thread::sleep(POLL_INTERVAL);
+        nodes = control::send_request(dir, &Request::Status)?;
     }
     Ok(nodes)
 }
@@ -125,7 +125,7 @@ fn note(text: &str) {
 }
 
 fn start(args: &DevArgs) -> Result<()> {
-    let found = local::laid_out(&args.dir).unwrap_or(NEW);
+    let found = local::laid_out(&args.dir).unwrap_or(DEFAULT_NODE_COUNTS);
     let (cores, edges) = (args.cores.unwrap_or(found.0), args.edges.unwrap_or(found.1));
     let ports = if args.free_ports { Ports::Free } else { Ports::Default };
     std::fs::create_dir_all(&args.dir).with_context(|| format!("directory {} can't be made", args.dir.display()))?;
@@ -139,7 +139,8 @@ fn start(args: &DevArgs) -> Result<()> {
     runtime.block_on(Dev { cluster, states, dir: args.dir.clone() }.run(&control))
 }
 
-/// Returns the section for Kafka's clients: only the first node has it, and only with default ports, which one cluster can use.
+/// Returns the section for Kafka's clients: only the first node has it, and only with default ports, which one cluster
+/// can use.
 fn kafka(node: &str, ports: Ports) -> String {
     if node == "core-1" && ports == Ports::Default { local::KAFKA.to_owned() } else { String::new() }
 }
@@ -209,7 +210,7 @@ impl Dev {
         ));
         loop {
             tokio::select! {
-                _ = signals.child.recv() => self.note_ended()?,
+                _ = signals.child.recv() => self.report_ended()?,
                 stream = accept(listener.as_ref()) => {
                     // Errors and timeouts of a client must not affect the cluster.
                     let _ = tiebeam_node::world::timeout(LINE_TIMEOUT, self.serve(stream)).await;
@@ -233,7 +234,7 @@ impl Dev {
             if !std::mem::replace(&mut noted, true) {
                 note(&format!("{error}; waiting until it is free, {PORTS_TIMEOUT:?} at most"));
             }
-            tiebeam_node::world::sleep(LOOK_INTERVAL).await;
+            tiebeam_node::world::sleep(POLL_INTERVAL).await;
         }
         Ok(())
     }
@@ -245,7 +246,7 @@ impl Dev {
     }
 
     /// Reports the nodes that have ended.
-    fn note_ended(&mut self) -> Result<()> {
+    fn report_ended(&mut self) -> Result<()> {
         for ended in self.cluster.take_ended()? {
             let name = &self.cluster.nodes()[ended.index].name;
             let again = format!("start it again with: tiebeam dev start {name}{}", self.dir_option());
@@ -272,7 +273,7 @@ impl Dev {
         let mut line = String::new();
         stream.read_line(&mut line).await?;
         let response: Response = match serde_json::from_str(&line) {
-            Ok(request) => self.obey(&request).map(|()| self.status()).map_err(|error| format!("{error:#}")),
+            Ok(request) => self.handle_request(&request).map(|()| self.status()).map_err(|error| format!("{error:#}")),
             Err(error) => Err(format!("request can't be read ({error}); is it from another version of tiebeam?")),
         };
         let mut line = serde_json::to_string(&response)?;
@@ -280,8 +281,8 @@ impl Dev {
         Ok(stream.write_all(line.as_bytes()).await?)
     }
 
-    fn obey(&mut self, request: &Request) -> Result<()> {
-        self.note_ended()?;
+    fn handle_request(&mut self, request: &Request) -> Result<()> {
+        self.report_ended()?;
         match request {
             Request::Status => {}
             Request::Start { node } => {
@@ -349,10 +350,11 @@ impl Dev {
         }
     }
 
-    /// Stops the edges, then the cores, which serve the edges until these are gone. A second Ctrl-C kills what still runs.
+    /// Stops the edges, then the cores, which serve the edges until these are gone. A second Ctrl-C kills what still
+    /// runs.
     async fn stop_all(mut self, signals: &mut Signals) -> Result<()> {
         let stopped = tokio::select! {
-            stopped = tiebeam_node::world::timeout(STOP_TIMEOUT, self.stop_in_order(&mut signals.child)) => stopped,
+            stopped = tiebeam_node::world::timeout(STOP_TIMEOUT, self.stop_by_role(&mut signals.child)) => stopped,
             _ = signals.interrupt.recv() => {
                 note("nodes that still run are killed");
                 return Ok(());
@@ -364,7 +366,7 @@ impl Dev {
         })
     }
 
-    async fn stop_in_order(&mut self, child: &mut Signal) -> Result<()> {
+    async fn stop_by_role(&mut self, child: &mut Signal) -> Result<()> {
         for role in [Role::Edge, Role::Core] {
             let of_role = |index: &usize| self.cluster.nodes()[*index].role == role;
             let nodes: Vec<usize> = (0..self.states.len()).filter(of_role).collect();
@@ -385,7 +387,7 @@ async fn accept(listener: Option<&UnixListener>) -> UnixStream {
         match listener.accept().await {
             Ok((stream, _)) => return stream,
             // The error may be temporary, such as a lack of file descriptors.
-            Err(_) => tiebeam_node::world::sleep(LOOK_INTERVAL).await,
+            Err(_) => tiebeam_node::world::sleep(POLL_INTERVAL).await,
         }
     }
 }

@@ -21,7 +21,7 @@ pub(crate) struct Args {
     /// The token that `tiebeam ca token` printed.
     #[arg(long, env = "TIEBEAM_TOKEN", hide_env_values = true, value_parser = TokenParser)]
     token: Token,
-    /// Where a core node lets newcomers in, ADDRESS:PORT or NAME:PORT; without a port 4401.
+    /// The join address of a core node, ADDRESS:PORT or NAME:PORT; the default port is 4401.
     #[arg(long, value_parser = address::with_port(4401))]
     address: HostPort,
     /// Where the node keeps its configuration, its certificate and its data; new, or empty.
@@ -40,22 +40,22 @@ pub(crate) fn join(args: &Args) -> Result<String> {
     let config = args.dir.join("node.toml");
     // Checked first, since a token can be used only once.
     if config.exists() {
-        bail!("directory {} has a node already; hint: say another one with --dir", args.dir.display());
+        bail!("directory {} has a node already; hint: choose another one with --dir", args.dir.display());
     }
     fs::create_dir_all(&args.dir).with_context(|| format!("directory {} can't be made", args.dir.display()))?;
     let dir = args.dir.canonicalize()?;
     let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build()?;
-    let joined = runtime.block_on(ask(&args.address, &args.token))?;
+    let joined = runtime.block_on(request_certificate(&args.address, &args.token))?;
     write(&dir, "node.key", &joined.key, 0o600)?;
     write(&dir, "node.pem", &joined.certificate, 0o644)?;
     write(&dir, "ca.pem", &joined.authority, 0o644)?;
     // Written last, so that a directory with this file is complete. The file contains the cookie.
-    write(&dir, "node.toml", &text(&dir, args, &joined)?, 0o600)?;
+    write(&dir, "node.toml", &config_text(&dir, args, &joined)?, 0o600)?;
     Ok(format!("tiebeam node run --config {}", config.display()))
 }
 
 /// Tries the addresses of a name until one answers. Only that attempt uses up the token.
-async fn ask(address: &HostPort, token: &Token) -> Result<Joined> {
+async fn request_certificate(address: &HostPort, token: &Token) -> Result<Joined> {
     let mut last = None;
     for at in address::resolve(address).await? {
         match tiebeam_node::join::join(at, token).await {
@@ -66,7 +66,8 @@ async fn ask(address: &HostPort, token: &Token) -> Result<Joined> {
     Err(last.expect("a name that is looked up has an address").into())
 }
 
-/// Parses a token. Unlike clap's own errors, this one doesn't print the value, which may be a valid token with a typing error.
+/// Parses a token. Unlike clap's own errors, this one doesn't print the value, which may be a valid token with a typing
+/// error.
 #[derive(Clone)]
 struct TokenParser;
 
@@ -81,7 +82,7 @@ impl TypedValueParser for TokenParser {
     }
 }
 
-fn text(dir: &Path, args: &Args, joined: &Joined) -> Result<String> {
+fn config_text(dir: &Path, args: &Args, joined: &Joined) -> Result<String> {
     let identity = &joined.identity;
     let path = |name: &str| toml::Value::String(dir.join(name).display().to_string());
     let mut text = String::new();

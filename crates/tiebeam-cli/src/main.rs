@@ -39,10 +39,11 @@ enum Command {
     /// Run a node in the foreground.
     #[command(subcommand)]
     Node(node::NodeCommand),
-    /// Start a local cluster as child processes, until Ctrl-C; its data stays. Stop, kill and start its nodes meanwhile.
+    /// Start a local cluster as child processes, until Ctrl-C; its data stays. Stop, kill and start its nodes
+    /// meanwhile.
     #[command(after_help = "Example: tiebeam dev --cores 3 --edges 2 --dir .tiebeam/dev")]
     Dev(dev::DevArgs),
-    /// Stream 336,776 real flights through five nodes, kill some on the way, and check every figure.
+    /// Stream 336,776 real flights through five nodes, kill some meanwhile, and check every result.
     #[command(after_help = "Example: CHAOS_SEED=7 DEMO_EXIT=1 tiebeam demo")]
     #[cfg(feature = "demo")]
     Demo(tiebeam_demo::Args),
@@ -52,12 +53,12 @@ enum Command {
     /// Make tokens with which people and programs on other machines sign in.
     #[command(subcommand)]
     Access(access::AccessCommand),
-    /// See what runs on the nodes, hold it, trace it, end it.
+    /// List, suspend, trace and kill the actors of the nodes.
     Actor(actor::ActorArgs),
     /// Find what is wrong with workflow definitions in Amazon States Language before they run.
     #[command(after_help = "Example: tiebeam audit --strict order.asl.json")]
     Audit(audit::Args),
-    /// Break things in the running cluster, to see that its work goes on.
+    /// Inject faults into the running cluster, to check that its work continues.
     Chaos(chaos::ChaosArgs),
     /// See the cluster: its groups and members.
     Cluster(cluster::ClusterArgs),
@@ -81,7 +82,7 @@ enum Command {
     Qa(qa::QaArgs),
     /// See the cluster's services, and register some of your own.
     Service(service::ServiceArgs),
-    /// Look at what a stopped node has on its disk, or set it aside.
+    /// Inspect the data of a stopped node, or set it aside.
     #[command(subcommand)]
     Storage(StorageCommand),
     #[command(flatten)]
@@ -117,7 +118,7 @@ fn main() -> ExitCode {
     };
     match result {
         Ok(code) => code,
-        Err(error) if has_lost_reader(&error) => ExitCode::SUCCESS,
+        Err(error) if is_broken_pipe(&error) => ExitCode::SUCCESS,
         Err(error) => {
             print_error(&error, error.downcast_ref::<StartError>().and_then(StartError::hint));
             ExitCode::from(FAILED)
@@ -126,7 +127,7 @@ fn main() -> ExitCode {
 }
 
 /// Returns whether a command ended because the reader of its output did, as `head` does after some lines.
-fn has_lost_reader(error: &anyhow::Error) -> bool {
+fn is_broken_pipe(error: &anyhow::Error) -> bool {
     error.downcast_ref::<std::io::Error>().is_some_and(|error| error.kind() == std::io::ErrorKind::BrokenPipe)
 }
 

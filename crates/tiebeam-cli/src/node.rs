@@ -28,8 +28,8 @@ pub(crate) enum NodeCommand {
     /// Run one node until SIGTERM or Ctrl-C.
     #[command(after_help = "Example: tiebeam node run --config configs/core.toml")]
     Run {
-        /// The node's configuration. Without one: what the environment says, if it has TIEBEAM_CLUSTER_CORES, or else a
-        /// single node on loopback, with its data in .tiebeam/single.
+        /// The node's configuration file. Without one, the environment configures the node if it has
+        /// TIEBEAM_CLUSTER_CORES; otherwise a single node runs on loopback, with its data in .tiebeam/single.
         #[arg(long)]
         config: Option<PathBuf>,
         /// Stop when standard input ends: for nodes that must not outlive their parent.
@@ -109,13 +109,14 @@ async fn stop_signal(exit_with_stdin: bool) {
         }
     };
     tokio::select! {
-        _ = terminate.recv() => tracing::info!("told to stop by SIGTERM"),
-        _ = tokio::signal::ctrl_c() => tracing::info!("told to stop by Ctrl-C"),
-        () = stdin => tracing::info!("told to stop: standard input has ended"),
+        _ = terminate.recv() => tracing::info!("stopping: received SIGTERM"),
+        _ = tokio::signal::ctrl_c() => tracing::info!("stopping: received Ctrl-C"),
+        () = stdin => tracing::info!("stopping: standard input has ended"),
     }
 }
 
-/// Waits on a separate thread, since a read of standard input can't be cancelled and would delay the end of the runtime.
+/// Waits on a separate thread, since a read of standard input can't be cancelled and would delay the end of the
+/// runtime.
 async fn end_of_stdin() {
     let (tx, rx) = tokio::sync::oneshot::channel::<()>();
     std::thread::spawn(move || {

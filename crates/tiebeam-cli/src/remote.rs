@@ -1,4 +1,4 @@
-//! Sends requests over the port that nodes have for each other, with an administrator's certificate.
+//! Sends requests over the node-to-node port, with an administrator's certificate.
 
 use std::io::{self, Read};
 use std::path::{Path, PathBuf};
@@ -14,15 +14,16 @@ use tokio::runtime::Runtime;
 use ureq::http::{Request, Response};
 use ureq::{Body, SendBody, Timeout};
 
-/// Which node the commands ask, if that isn't one on this machine. Given before the command, as in `tiebeam --to core-1 kv list`.
+/// Which node the commands ask, if that isn't one on this machine. Given before the command, as in
+/// `tiebeam --to core-1 kv list`.
 #[derive(Debug, clap::Args)]
 pub(crate) struct RemoteArgs {
-    /// Ask this node from any machine, with an administrator's certificate: ADDRESS:PORT or NAME:PORT, where it listens for other
-    /// nodes; without a port 4400. Takes the place of --node.
+    /// Ask this node from any machine, with an administrator's certificate: ADDRESS:PORT or NAME:PORT, where it listens
+    /// for other nodes; without a port 4400. Takes the place of --node.
     #[arg(long, value_name = "ADDRESS", value_parser = address::with_port(NODE_PORT))]
     pub(crate) to: Option<HostPort>,
-    /// The administrator's certificate for --to. Its key and ca.pem are in the same directory; so is the file cookie, unless
-    /// TIEBEAM_CLUSTER_COOKIE has the cluster's cookie.
+    /// The administrator's certificate for --to. Its key and ca.pem are in the same directory; so is the file cookie,
+    /// unless TIEBEAM_CLUSTER_COOKIE has the cluster's cookie.
     #[arg(long, value_name = "FILE", default_value = "ca/admin.pem")]
     identity: PathBuf,
 }

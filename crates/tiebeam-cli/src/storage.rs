@@ -22,8 +22,8 @@ pub(crate) enum StorageCommand {
         #[arg(long)]
         dir: PathBuf,
     },
-    /// Set a stopped node's log and snapshots aside, damaged or not. At its next start the node gets all of it back from the
-    /// other replicas. What has no other replica is lost to it, and stays where it was set aside.
+    /// Set a stopped node's log and snapshots aside, damaged or not. At its next start the node recovers its data from
+    /// the other replicas. Data without another replica isn't recovered, and stays where it was set aside.
     #[command(after_help = "Example: tiebeam storage repair --dir /var/lib/tiebeam")]
     Repair {
         /// The node's data directory.
@@ -64,7 +64,7 @@ pub(crate) fn run(command: &StorageCommand) -> Result<()> {
     Ok(writeln!(std::io::stdout(), "{outcome}")?)
 }
 
-fn is_nodes(dir: &Path) -> Result<()> {
+fn ensure_data_dir(dir: &Path) -> Result<()> {
     if !dir.join("wal").is_dir() {
         bail!("directory {} holds no node's data; hint: it is node.dir in the node's configuration", dir.display());
     }
@@ -72,7 +72,7 @@ fn is_nodes(dir: &Path) -> Result<()> {
 }
 
 fn repair(dir: &Path) -> Result<String> {
-    is_nodes(dir)?;
+    ensure_data_dir(dir)?;
     let aside = match data_dir::set_aside(dir) {
         Err(error) if error.kind() == std::io::ErrorKind::WouldBlock => {
             bail!("data directory {} is in use by another process; hint: stop the node first", dir.display())
@@ -84,7 +84,7 @@ fn repair(dir: &Path) -> Result<String> {
 }
 
 fn open(dir: &Path) -> Result<(Wal, Recovered, SnapshotStore)> {
-    is_nodes(dir)?;
+    ensure_data_dir(dir)?;
     data_dir::verify(dir).map_err(StartError::from)?;
     let disk = Arc::new(ReadOnlyDisk(Arc::new(RealDisk)));
     let (wal, recovered) = Wal::open(Config::new(dir), disk.clone())?;
@@ -102,10 +102,10 @@ fn check(dir: &Path) -> Result<String> {
     }
     let torn = recovered.torn.map_or_else(String::new, |torn| {
         let (path, offset, bytes) = (torn.path.display(), torn.offset, torn.bytes);
-        format!("\n{path} ends with {bytes} bytes from {offset} on that nobody was told about: the node will cut them")
+        format!("\n{path} ends with {bytes} unacknowledged bytes from offset {offset}: the node will truncate them")
     });
     let Recovered { segments, records, .. } = recovered;
-    Ok(format!("{table}\n{records} records in {segments} segments, all sound{torn}"))
+    Ok(format!("{table}\n{records} records in {segments} segments, all intact{torn}"))
 }
 
 fn dump(dir: &Path, group: GroupId, from: Option<u64>, count: u64) -> Result<()> {

@@ -33,7 +33,7 @@ enum ActorCommand {
         #[arg(long)]
         of: Option<String>,
     },
-    /// Print which actors of a node do most, or have most to do.
+    /// Print the actors of a node that handle the most messages, or have the longest queues.
     #[command(after_help = "Example: tiebeam actor top --by queue --count 5")]
     Top {
         /// The name or number of the node; without it the one that is asked.
@@ -45,7 +45,7 @@ enum ActorCommand {
         /// For how many seconds they are watched, at most 10.
         #[arg(long, default_value_t = 1)]
         seconds: u64,
-        /// Whose queue is the longest, or who handles most.
+        /// Sort by queue length or by handled messages.
         #[arg(long, value_enum, default_value_t = By::Handled)]
         by: By,
     },
@@ -56,13 +56,13 @@ enum ActorCommand {
         #[arg(long)]
         of: Option<String>,
     },
-    /// Print all that can be seen of an actor of any node without asking it.
+    /// Print information about an actor of any node, without sending it a message.
     #[command(after_help = "Example: tiebeam actor info n2.i1.42")]
     Info { pid: String },
-    /// Print what an actor says of its state.
+    /// Print the state that an actor reports.
     #[command(after_help = "Example: tiebeam actor state n2.i1.42")]
     State { pid: String },
-    /// Print what an actor hears and handles, until Ctrl-C or its end.
+    /// Print the messages and signals that an actor receives and handles, until Ctrl-C or until it ends.
     #[command(after_help = "Example: tiebeam actor trace n2.i1.42 --events 100")]
     Trace {
         pid: String,
@@ -70,10 +70,10 @@ enum ActorCommand {
         #[arg(long, default_value_t = 10_000)]
         events: u64,
     },
-    /// Have an actor handle nothing until it is resumed.
+    /// Suspend an actor: it handles no messages until it is resumed.
     #[command(after_help = "Example: tiebeam actor suspend n2.i1.42")]
     Suspend { pid: String },
-    /// Let a suspended actor go on.
+    /// Resume a suspended actor.
     #[command(after_help = "Example: tiebeam actor resume n2.i1.42")]
     Resume { pid: String },
     /// End an actor at once; its supervisor decides what follows.
@@ -97,7 +97,7 @@ impl Node {
     fn actor(&self, command: ActorCommand, output: Output) -> Result<()> {
         match command {
             ActorCommand::Tree { of } => {
-                let actors = in_tree(self.actors(of.as_deref())?);
+                let actors = tree_order(self.actors(of.as_deref())?);
                 let row =
                     |(depth, actor): &(usize, ActorView)| row(actor, format!("{}{}", "  ".repeat(*depth), actor.pid));
                 show(output, actors.iter().map(|of| (&of.1, row(of))))
@@ -105,36 +105,37 @@ impl Node {
             ActorCommand::Top { of, count, seconds, by } => {
                 let by = if by == By::Queue { "queue" } else { "handled" };
                 let watched = format!("top={count}&ms={}&by={by}", seconds.saturating_mul(1000));
-                let actors: Vec<ActorView> = self.ask(&format!("/api/actors?{watched}{}", of_node(of.as_deref())))?;
+                let actors: Vec<ActorView> =
+                    self.get_json(&format!("/api/actors?{watched}{}", of_node(of.as_deref())))?;
                 show(output, actors.iter().map(|actor| (actor, row(actor, actor.pid.clone()))))
             }
             ActorCommand::Crashes { of } => {
-                let crashes: Vec<CrashView> = self.ask(&format!("/api/crashes?{}", of_node(of.as_deref())))?;
+                let crashes: Vec<CrashView> = self.get_json(&format!("/api/crashes?{}", of_node(of.as_deref())))?;
                 match output {
-                    Output::Json => crashes.iter().try_for_each(|crash| say(&serde_json::to_string(crash)?)),
-                    Output::Table if crashes.is_empty() => say("no actor has crashed since the node started"),
-                    Output::Table => say(&crash_table(crashes).to_string()),
+                    Output::Json => crashes.iter().try_for_each(|crash| print_line(&serde_json::to_string(crash)?)),
+                    Output::Table if crashes.is_empty() => print_line("no actor has crashed since the node started"),
+                    Output::Table => print_line(&crash_table(crashes).to_string()),
                 }
             }
             ActorCommand::Info { pid } => {
-                let actor: ActorView = self.ask(&path(&pid, ""))?;
+                let actor: ActorView = self.get_json(&path(&pid, ""))?;
                 match output {
-                    Output::Json => say(&serde_json::to_string(&actor)?),
-                    Output::Table => say(&facts(actor).to_string()),
+                    Output::Json => print_line(&serde_json::to_string(&actor)?),
+                    Output::Table => print_line(&details_table(actor).to_string()),
                 }
             }
             ActorCommand::State { pid } => {
-                let said: serde_json::Value = self.ask(&path(&pid, "/state"))?;
-                match (output, said["state"].as_str()) {
-                    (Output::Json, _) => say(&said.to_string()),
-                    (Output::Table, Some(state)) => say(state),
-                    (Output::Table, None) => bail!("{pid} says nothing of its state; hint: write its format_status"),
+                let body: serde_json::Value = self.get_json(&path(&pid, "/state"))?;
+                match (output, body["state"].as_str()) {
+                    (Output::Json, _) => print_line(&body.to_string()),
+                    (Output::Table, Some(state)) => print_line(state),
+                    (Output::Table, None) => bail!("{pid} doesn't report its state; hint: implement its format_status"),
                 }
             }
             ActorCommand::Trace { pid, events } => self.trace(&pid, events, output),
-            ActorCommand::Suspend { pid } => self.order(&pid, "/suspend"),
-            ActorCommand::Resume { pid } => self.order(&pid, "/resume"),
-            ActorCommand::Kill { pid } => self.order(&pid, "/kill"),
+            ActorCommand::Suspend { pid } => self.post_action(&pid, "/suspend"),
+            ActorCommand::Resume { pid } => self.post_action(&pid, "/resume"),
+            ActorCommand::Kill { pid } => self.post_action(&pid, "/kill"),
         }
     }
 
@@ -143,7 +144,7 @@ impl Node {
         let mut all: Vec<ActorView> = Vec::new();
         loop {
             let after = all.last().map(|last| format!("&after={}", last.pid)).unwrap_or_default();
-            let page: Vec<ActorView> = self.ask(&format!("/api/actors?{}{after}", of_node(of)))?;
+            let page: Vec<ActorView> = self.get_json(&format!("/api/actors?{}{after}", of_node(of)))?;
             if page.is_empty() {
                 return Ok(all);
             }
@@ -151,8 +152,8 @@ impl Node {
         }
     }
 
-    fn order(&self, pid: &str, order: &str) -> Result<()> {
-        self.check_response(self.agent.post(self.url(&path(pid, order))).send_empty()).map(drop)
+    fn post_action(&self, pid: &str, action: &str) -> Result<()> {
+        self.check_response(self.agent.post(self.url(&path(pid, action))).send_empty()).map(drop)
     }
 
     fn trace(&self, pid: &str, events: u64, output: Output) -> Result<()> {
@@ -167,12 +168,12 @@ impl Node {
             let Some(data) = line.strip_prefix("data:").map(str::trim_start) else { continue };
             match (kind.as_str(), output) {
                 ("over", _) if data == "0" => return Ok(()),
-                ("over", _) => bail!("{data} events were lost: there were more than can be told"),
+                ("over", _) => bail!("{data} events were lost: they came faster than they could be sent"),
                 ("error", _) => bail!("{data}"),
                 (_, Output::Json) => writeln!(out, "{data}")?,
                 (_, Output::Table) => {
                     let ActorEvent { after_us, event, what } = serde_json::from_str(data)?;
-                    writeln!(out, "{:>12.6} {event:8} {}", after_us as f64 / 1e6, short(&what))?;
+                    writeln!(out, "{:>12.6} {event:8} {}", after_us as f64 / 1e6, strip_paths(&what))?;
                 }
             }
             out.flush()?;
@@ -189,43 +190,43 @@ fn of_node(of: Option<&str>) -> String {
     of.map(|of| format!("&of={}", percent_encode(of))).unwrap_or_default()
 }
 
-fn say(text: &str) -> Result<()> {
+fn print_line(text: &str) -> Result<()> {
     Ok(writeln!(std::io::stdout(), "{text}")?)
 }
 
 /// Prints actors as JSON, or as a table of the given rows.
 fn show<'a>(output: Output, mut actors: impl Iterator<Item = (&'a ActorView, [String; 7])>) -> Result<()> {
     if output == Output::Json {
-        return actors.try_for_each(|(actor, _)| say(&serde_json::to_string(actor)?));
+        return actors.try_for_each(|(actor, _)| print_line(&serde_json::to_string(actor)?));
     }
     let mut table = table(&["actor", "name", "kind", "status", "queue", "handled", "handles"]);
     table.add_rows(actors.map(|(_, row)| row));
-    say(&table.to_string())
+    print_line(&table.to_string())
 }
 
-fn row(actor: &ActorView, place: String) -> [String; 7] {
+fn row(actor: &ActorView, label: String) -> [String; 7] {
     [
-        place,
+        label,
         actor.names.join(" "),
-        short(&actor.kind),
+        strip_paths(&actor.kind),
         actor.status.clone(),
         actor.queue_len.to_string(),
         actor.handled.to_string(),
-        actor.handling.as_deref().map(short).unwrap_or_default(),
+        actor.handling.as_deref().map(strip_paths).unwrap_or_default(),
     ]
 }
 
 fn crash_table(crashes: Vec<CrashView>) -> Table {
     let mut table = table(&["time (UTC)", "actor", "name", "kind", "reason", "handled", "queue"]);
     table.add_rows(crashes.into_iter().map(|crash| {
-        let handled = crash.handling.as_deref().map(short).unwrap_or_default();
+        let handled = crash.handling.as_deref().map(strip_paths).unwrap_or_default();
         let (at, names) = (tiebeam_states::format_timestamp(crash.at_ms), crash.names.join(" "));
-        [at, crash.pid, names, short(&crash.kind), crash.reason, handled, crash.queue_len.to_string()]
+        [at, crash.pid, names, strip_paths(&crash.kind), crash.reason, handled, crash.queue_len.to_string()]
     }));
     table
 }
 
-fn facts(actor: ActorView) -> Table {
+fn details_table(actor: ActorView) -> Table {
     let ties = actor.ties.unwrap_or_default();
     let children = ties.children.into_iter().map(|child| {
         let state = child.pid.unwrap_or_else(|| "doesn't run".to_owned());
@@ -251,12 +252,14 @@ fn facts(actor: ActorView) -> Table {
     table
 }
 
-/// Puts each actor behind the one that started it, with its depth. Actors come in the order of their start, so after their parents.
-fn in_tree(actors: Vec<ActorView>) -> Vec<(usize, ActorView)> {
-    let place: BTreeMap<String, usize> = actors.iter().enumerate().map(|(at, actor)| (actor.pid.clone(), at)).collect();
+/// Puts each actor behind the one that started it, with its depth. Actors come in the order of their start, so after
+/// their parents.
+fn tree_order(actors: Vec<ActorView>) -> Vec<(usize, ActorView)> {
+    let index_of: BTreeMap<String, usize> =
+        actors.iter().enumerate().map(|(at, actor)| (actor.pid.clone(), at)).collect();
     let mut below: BTreeMap<Option<usize>, Vec<usize>> = BTreeMap::new();
     for (at, actor) in actors.iter().enumerate() {
-        let parent = actor.parent.as_ref().and_then(|parent| place.get(parent)).copied();
+        let parent = actor.parent.as_ref().and_then(|parent| index_of.get(parent)).copied();
         below.entry(parent).or_default().push(at);
     }
     let mut left: Vec<Option<ActorView>> = actors.into_iter().map(Some).collect();
@@ -270,7 +273,7 @@ fn in_tree(actors: Vec<ActorView>) -> Vec<(usize, ActorView)> {
 }
 
 /// Leaves out the paths of a type's names: `app::cart::Cart` is `Cart`.
-fn short(kind: &str) -> String {
+fn strip_paths(kind: &str) -> String {
     let mut short = String::new();
     let mut word = 0;
     for letter in kind.chars() {
@@ -292,7 +295,7 @@ mod tests {
 
     #[test]
     fn paths_of_types_are_left_out() {
-        let check = |kind: &str, expected: &str| assert_eq!(short(kind), expected);
+        let check = |kind: &str, expected: &str| assert_eq!(strip_paths(kind), expected);
         check("Cart", "Cart");
         check("app::cart::Cart", "Cart");
         check("tiebeam_actor::DynamicSupervisor<app::Cart, (u8, a::B)>", "DynamicSupervisor<Cart, (u8, B)>");
@@ -301,7 +304,7 @@ mod tests {
 
     /// Fails if an actor is missing, or below another one than its parent.
     #[test]
-    fn actors_stand_below_their_parents() {
+    fn actors_are_listed_below_their_parents() {
         let actor = |pid: &str, parent: &str| ActorView {
             pid: pid.to_owned(),
             parent: (!parent.is_empty()).then(|| parent.to_owned()),
@@ -316,7 +319,7 @@ mod tests {
             ties: None,
         };
         let actors = [("1", ""), ("2", "1"), ("3", "gone"), ("4", "1"), ("5", "2")];
-        let tree = in_tree(actors.map(|(pid, parent)| actor(pid, parent)).into());
+        let tree = tree_order(actors.map(|(pid, parent)| actor(pid, parent)).into());
         let tree: Vec<_> = tree.iter().map(|(depth, actor)| (*depth, actor.pid.as_str())).collect();
         assert_eq!(tree, [(0, "1"), (1, "2"), (2, "5"), (1, "4"), (0, "3")]);
     }

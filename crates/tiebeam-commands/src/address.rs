@@ -29,7 +29,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn port_is_the_default_one_unless_it_is_said() {
+    fn default_port_is_used_unless_one_is_given() {
         assert_eq!(with_port(4400)("core-1").unwrap().to_string(), "core-1:4400");
         assert_eq!(resolved(Some(4000))("[::1]").unwrap().to_string(), "[::1]:4000");
         assert_eq!(resolved(None)("http://127.0.0.1:80/").unwrap().to_string(), "127.0.0.1:80");

@@ -1,4 +1,4 @@
-//! Values that several commands take: lengths of time, and text that may be in a file or come from standard input.
+//! Values that several commands take: durations, and text that may be in a file or come from standard input.
 
 use std::io::Read as _;
 use std::path::Path;
@@ -7,9 +7,9 @@ use std::time::Duration;
 use anyhow::{Context as _, Result, ensure};
 use tiebeam_net::input;
 
-/// Reads a length of time such as `15m`: a number with `s`, `m` or `h` behind it.
+/// Parses a duration such as `15m`: a number followed by `s`, `m` or `h`.
 pub fn duration(text: &str) -> Result<Duration, String> {
-    let bad = || format!("{text:?} is no length of time; expected a number with s, m or h behind it, such as 15m");
+    let bad = || format!("{text:?} is not a duration; expected a number followed by s, m or h, such as 15m");
     let (number, unit) = text.split_at_checked(text.len().saturating_sub(1)).ok_or_else(bad)?;
     let seconds = match unit {
         "s" => 1,
@@ -50,7 +50,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn lengths_of_time_are_read_as_people_write_them() {
+    fn durations_are_parsed_with_their_units() {
         assert_eq!(duration("15m"), Ok(Duration::from_secs(900)));
         assert_eq!(duration("24h"), Ok(Duration::from_secs(86_400)));
         assert_eq!(duration("90s"), Ok(Duration::from_secs(90)));

@@ -56,7 +56,8 @@ struct Report {
     findings: Vec<(Option<Position>, Finding)>,
 }
 
-/// Audits all files, prints the findings, and returns 0 if there are none, 1 if there are some, 2 if a file can't be read.
+/// Audits all files, prints the findings, and returns 0 if there are none, 1 if there are some, 2 if a file can't be
+/// read.
 ///
 /// # Errors
 /// Standard output can't be written.
@@ -133,7 +134,10 @@ fn as_json(reports: &[Report]) -> Json {
             "message": finding.message,
         })
     };
-    let file = |report: &Report| json!({ "file": report.file, "findings": report.findings.iter().map(finding).collect::<Vec<_>>() });
+    let file = |report: &Report| {
+        let findings: Vec<_> = report.findings.iter().map(finding).collect();
+        json!({ "file": report.file, "findings": findings })
+    };
     json!({ "files": reports.iter().map(file).collect::<Vec<_>>() })
 }
 

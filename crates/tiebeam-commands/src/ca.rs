@@ -76,7 +76,7 @@ pub fn run(command: CaCommand) -> Result<()> {
     match command {
         CaCommand::Token { dir, role, name, id, cluster, ttl } => {
             if role == Role::Admin {
-                bail!("an administrator is no node and can't join; hint: tiebeam ca issue --role admin");
+                bail!("an administrator is not a node and can't join; hint: tiebeam ca issue --role admin");
             }
             let identity = Identity { node: NodeId(id), name, role, cluster };
             let token = Tokens::of(&dir).create(&Authority::load(&dir)?, identity, ttl)?;

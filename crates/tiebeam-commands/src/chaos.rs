@@ -1,4 +1,4 @@
-//! `tiebeam chaos`: breaks things in the running cluster, where its configuration allows that.
+//! `tiebeam chaos`: injects faults into the running cluster, where its configuration allows that.
 
 use std::io::Write;
 use std::process::ExitCode;

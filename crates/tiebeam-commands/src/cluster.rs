@@ -1,4 +1,4 @@
-//! `tiebeam cluster`: make a cluster's configuration, see the cluster, change who votes.
+//! `tiebeam cluster`: writes a cluster's configuration, shows the cluster, and changes its voters.
 
 mod init;
 
@@ -14,7 +14,7 @@ use tiebeam_api::{ClusterView, CoreChange};
 use crate::http::{self, Node};
 use crate::output::table;
 
-/// How often `--wait` looks at the groups.
+/// How often `--wait` checks the groups.
 const POLL_INTERVAL: Duration = Duration::from_millis(500);
 
 /// The arguments of `tiebeam cluster`.
@@ -28,33 +28,33 @@ pub struct ClusterArgs {
 
 #[derive(Debug, Subcommand)]
 enum ClusterCommand {
-    /// Write a directory for each node of a new cluster, with its certificate and configuration. Run again with more nodes, it adds
-    /// theirs and leaves what is there as it is.
+    /// Write a directory for each node of a new cluster, with its certificate and configuration. Run again with more
+    /// nodes, it adds theirs and leaves what is there as it is.
     #[command(
         after_help = "Example: tiebeam cluster init --name skies --cores 1=core-1,2=core-2,3=core-3 --edges 4=edge-1"
     )]
     Init(init::Args),
-    /// Print the groups: what each holds, who votes, who leads.
+    /// Print the Raft groups with their contents, voters and leaders.
     #[command(after_help = "Example: tiebeam cluster status")]
     Status,
     /// Print the members: where they are, and whether they are up and ready.
     #[command(after_help = "Example: tiebeam cluster members")]
     Members,
-    /// Have a spare vote: a core node that is up and holds nothing yet.
+    /// Make a spare a voter. A spare is a core node that is up and holds no replicas yet.
     #[command(after_help = "Example: tiebeam cluster add 4 --wait")]
     Add {
         id: u64,
         #[command(flatten)]
         wait: Wait,
     },
-    /// Have a node leave for good. Its number is never accepted again.
+    /// Remove a node permanently. Its id is never accepted again.
     #[command(after_help = "Example: tiebeam cluster remove 3 --wait")]
     Remove {
         id: u64,
         #[command(flatten)]
         wait: Wait,
     },
-    /// Have a spare vote in the place of another node, which leaves for good.
+    /// Replace a voter with a spare. The old node is removed permanently.
     #[command(after_help = "Example: tiebeam cluster replace 3 4 --wait")]
     Replace {
         old: u64,
@@ -62,7 +62,7 @@ enum ClusterCommand {
         #[command(flatten)]
         wait: Wait,
     },
-    /// Have other nodes lead where this node does: before work on it, or to take load off it.
+    /// Transfer this node's leaderships to other nodes, before maintenance or to reduce its load.
     #[command(after_help = "Example: tiebeam cluster step-down --node 10.0.0.1:4000")]
     StepDown,
 }
@@ -86,8 +86,8 @@ pub fn run(args: ClusterArgs) -> Result<ExitCode> {
     let node = args.node.node();
     http::exit_code(match args.command {
         ClusterCommand::Init(args) => init::run(&args).and_then(|nodes| print(&nodes)),
-        ClusterCommand::Status => node.ask("/api/cluster").and_then(|view| print(&groups(&view))),
-        ClusterCommand::Members => node.ask("/api/cluster").and_then(|view| print(&members(&view))),
+        ClusterCommand::Status => node.get_json("/api/cluster").and_then(|view| print(&groups(&view))),
+        ClusterCommand::Members => node.get_json("/api/cluster").and_then(|view| print(&members(&view))),
         ClusterCommand::Add { id, wait } => change(&node, CoreChange::Add(id), wait),
         ClusterCommand::Remove { id, wait } => change(&node, CoreChange::Remove(id), wait),
         ClusterCommand::Replace { old, new, wait } => change(&node, CoreChange::Replace { old, new }, wait),
@@ -99,10 +99,10 @@ pub fn run(args: ClusterArgs) -> Result<ExitCode> {
 
 fn change(node: &Node, change: CoreChange, Wait { wait }: Wait) -> Result<()> {
     if let (true, CoreChange::Remove(old) | CoreChange::Replace { old, .. }) = (wait, change) {
-        let view: ClusterView = node.ask("/api/cluster")?;
+        let view: ClusterView = node.get_json("/api/cluster")?;
         ensure!(
             view.seen_by != old,
-            "node {old} can't tell when it has left, since the others don't talk to it then; hint: ask another node"
+            "node {old} can't observe its own removal, since the others disconnect from it; hint: ask another node"
         );
     }
     let core = |id: u64| node.url(&format!("/api/cores/{id}"));
@@ -118,7 +118,7 @@ fn change(node: &Node, change: CoreChange, Wait { wait }: Wait) -> Result<()> {
 fn until_finished(node: &Node, change: CoreChange) -> Result<()> {
     let mut before = 0;
     loop {
-        let left = unfinished(&node.ask("/api/cluster")?, change);
+        let left = unfinished(&node.get_json("/api/cluster")?, change);
         if left == 0 {
             return Ok(());
         }
@@ -131,8 +131,8 @@ fn until_finished(node: &Node, change: CoreChange) -> Result<()> {
     }
 }
 
-/// Counts the groups in which a change isn't complete. The other groups follow the group of the keys, so that one is checked for
-/// the new core node.
+/// Counts the groups in which a change isn't complete. The other groups follow the group of the keys, so that one is
+/// checked for the new core node.
 fn unfinished(view: &ClusterView, change: CoreChange) -> usize {
     let (comes, leaves) = match change {
         CoreChange::Add(id) => (Some(id), None),

@@ -14,7 +14,7 @@ use crate::http::{self, Node, percent_encode, read};
 pub struct ConfigArgs {
     #[command(flatten)]
     node: http::Address,
-    /// The name of the node for which it holds; without it, for all that have none of their own.
+    /// The node to which the setting applies; without it, all nodes that have no value of their own.
     #[arg(long, global = true)]
     of: Option<String>,
     #[command(subcommand)]
@@ -30,19 +30,20 @@ enum ConfigCommand {
     #[command(after_help = "Example: tiebeam config set limits/rate 10 --of edge-1")]
     Set {
         path: String,
-        /// The value as JSON. Anything that isn't JSON becomes text. So does a number that JSON would write in another way, such as
-        /// 1.10, unless the schema wants a number.
+        /// The value as JSON. Anything that isn't JSON becomes text. So does a number that JSON would write in another
+        /// way, such as 1.10, unless the schema wants a number.
         #[arg(allow_negative_numbers = true)]
         value: String,
     },
-    /// Take a setting away; prints its version.
+    /// Remove a setting; prints its version.
     Unset { path: String },
     /// Print all versions that are kept, the newest first, one JSON object a line.
     Versions { path: String },
-    /// Bring a former version back; prints the new one.
+    /// Restore an earlier version; prints the new version.
     #[command(after_help = "Example: tiebeam config roll-back limits/rate 3")]
     RollBack { path: String, version: u64 },
-    /// Have all at a path and below it fit a part of JSON Schema; without one, take it away.
+    /// Require the settings at and below a path to match a schema, in a subset of JSON Schema; without one, remove the
+    /// schema.
     #[command(after_help = "Example: tiebeam config require limits '{\"type\": \"integer\", \"minimum\": 1}'")]
     Require { path: String, schema: Option<String> },
     /// Print each change below a path, one JSON object a line, until Ctrl-C.
@@ -89,14 +90,14 @@ impl Node {
                 return self.check_response(answer).map(drop);
             }
             ConfigCommand::Set { path, value: text } => {
-                let (value, other) = meanings(&text);
+                let (value, other) = candidate_values(&text);
                 let other =
                     other.map(|other| format!("&or={}", percent_encode(&other.to_string()))).unwrap_or_default();
                 let answer = agent.put(at(&path) + &other).content_type(json).send(value.to_string());
-                let said: Value = read(&mut self.check_response(answer)?)?;
-                writeln!(out, "{}", said["version"])?;
+                let body: Value = read(&mut self.check_response(answer)?)?;
+                writeln!(out, "{}", body["version"])?;
                 // Earlier versions don't return the stored value. They always store the first one.
-                notes(&text, said.get("value").unwrap_or(&value)).iter().for_each(|note| tell(&path, note));
+                notes(&text, body.get("value").unwrap_or(&value)).iter().for_each(|note| print_note(&path, note));
                 return Ok(());
             }
             ConfigCommand::Unset { path } => agent.delete(at(&path)).call(),
@@ -104,8 +105,8 @@ impl Node {
                 agent.post(at(&path) + &format!("&version={version}")).send_empty()
             }
         };
-        let said: Value = read(&mut self.check_response(answer)?)?;
-        Ok(writeln!(out, "{}", said["version"])?)
+        let body: Value = read(&mut self.check_response(answer)?)?;
+        Ok(writeln!(out, "{}", body["version"])?)
     }
 
     fn versions(&self, url: &str) -> Result<Vec<Value>> {
@@ -129,12 +130,12 @@ impl Node {
     }
 }
 
-/// Returns the possible values of `text`. The node stores the first one that the schema allows. Text comes first if a number
-/// would be printed in another way than it was typed.
-fn meanings(text: &str) -> (Value, Option<Value>) {
+/// Returns the possible values of `text`. The node stores the first one that the schema allows. Text comes first if a
+/// number would be printed in another way than it was typed.
+fn candidate_values(text: &str) -> (Value, Option<Value>) {
     let typed = Value::String(text.to_owned());
     match serde_json::from_str(text) {
-        Ok(value @ (Value::Null | Value::Bool(_) | Value::Number(_))) if is_written_so(&value, text) => {
+        Ok(value @ (Value::Null | Value::Bool(_) | Value::Number(_))) if serializes_as(&value, text) => {
             (value, Some(typed))
         }
         Ok(value @ (Value::Null | Value::Bool(_) | Value::Number(_))) => (typed, Some(value)),
@@ -143,8 +144,8 @@ fn meanings(text: &str) -> (Value, Option<Value>) {
     }
 }
 
-/// Returns whether `value` is written as `text` in JSON, to the letter.
-fn is_written_so(value: &Value, text: &str) -> bool {
+/// Returns whether `value` is written as `text` in JSON, exactly.
+fn serializes_as(value: &Value, text: &str) -> bool {
     let written = value.to_string();
     written == text
 }
@@ -174,18 +175,18 @@ fn notes(text: &str, value: &Value) -> Vec<String> {
 /// Returns the numbers in a JSON text as they are written there.
 fn numbers(json: &str) -> Vec<&str> {
     let mut is_escaped = false;
-    let mut is_within = false;
+    let mut is_in_string = false;
     let outside = json.split(|char: char| {
         let is_quote = char == '"' && !is_escaped;
-        is_escaped = is_within && char == '\\' && !is_escaped;
-        is_within ^= is_quote;
-        is_within || !(char.is_ascii_digit() || matches!(char, '+' | '-' | '.' | 'e' | 'E'))
+        is_escaped = is_in_string && char == '\\' && !is_escaped;
+        is_in_string ^= is_quote;
+        is_in_string || !(char.is_ascii_digit() || matches!(char, '+' | '-' | '.' | 'e' | 'E'))
     });
     outside.filter(|part| part.contains(|char: char| char.is_ascii_digit())).collect()
 }
 
 #[expect(clippy::print_stderr, reason = "standard output has the version alone")]
-fn tell(path: &str, note: &str) {
+fn print_note(path: &str, note: &str) {
     eprintln!("note: {path}: {note}");
 }
 
@@ -197,26 +198,26 @@ mod tests {
 
     /// Fails if a value is stored in another way than it was typed, without a note.
     #[test]
-    fn what_is_typed_comes_back_or_is_told() {
+    fn value_is_stored_as_typed_or_with_a_note() {
         let exact =
             ["10", "-5", "1.5", "true", "9007199254740993", "18446744073709551615", "a b", "007", "+49", "1.2.3"];
         let text = ["1.10", "1e3", "1.0e0", "-0", "18446744073709551616", " 10", "0.10"];
         for typed in exact {
-            let (value, _) = meanings(typed);
+            let (value, _) = candidate_values(typed);
             assert_eq!(value.as_str().map_or_else(|| value.to_string(), str::to_owned), typed);
             assert_eq!(notes(typed, &value), [""; 0], "{typed}");
         }
         for typed in text {
-            let (value, other) = meanings(typed);
+            let (value, other) = candidate_values(typed);
             assert_eq!(value, json!(typed));
             assert!(other.is_some_and(|other| other.is_number() && notes(typed, &other).len() == 1), "{typed}");
         }
-        assert_eq!(meanings("10"), (json!(10), Some(json!("10"))));
-        assert_eq!(meanings("true"), (json!(true), Some(json!("true"))));
-        assert_eq!(meanings("\"1.10\""), (json!("1.10"), None));
+        assert_eq!(candidate_values("10"), (json!(10), Some(json!("10"))));
+        assert_eq!(candidate_values("true"), (json!(true), Some(json!("true"))));
+        assert_eq!(candidate_values("\"1.10\""), (json!("1.10"), None));
         let nested = r#"{"a\\": [1.10, "2.20", "\"3.30"], "b": 18446744073709551616, "c5.50": 4.4}"#;
-        let told = notes(nested, &meanings(nested).0);
-        assert_eq!(told[0], r#"1.10 is kept as 1.1; "1.10" stays as it is"#);
-        assert!(told.len() == 2 && told[1].starts_with("18446744073709551616 is kept as 1.844"), "{told:?}");
+        let printed = notes(nested, &candidate_values(nested).0);
+        assert_eq!(printed[0], r#"1.10 is kept as 1.1; "1.10" stays as it is"#);
+        assert!(printed.len() == 2 && printed[1].starts_with("18446744073709551616 is kept as 1.844"), "{printed:?}");
     }
 }

@@ -25,7 +25,7 @@ pub struct Args {
 
 /// Prints the state of the node. The exit status of every failure is 1, the only one that Docker allows.
 pub fn run(args: Args) -> Result<ExitCode> {
-    let health = ask(args.node.node())?;
+    let health = fetch_health(args.node.node())?;
     let is_good = if args.live { health.live } else { health.ready };
     let state = match (args.live, is_good) {
         (false, true) => "ready",
@@ -38,7 +38,7 @@ pub fn run(args: Args) -> Result<ExitCode> {
     Ok(if is_good { ExitCode::SUCCESS } else { ExitCode::from(FAILED) })
 }
 
-fn ask(node: http::Node) -> Result<Health> {
+fn fetch_health(node: http::Node) -> Result<Health> {
     let request = node.agent.get(node.url("/api/health")).config().timeout_global(Some(TIMEOUT)).build();
     let mut answer = request.call().with_context(|| format!("node {} doesn't answer", node.node))?;
     // A node that isn't ready answers with an error status, and the same JSON.

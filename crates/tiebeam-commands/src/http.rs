@@ -1,4 +1,4 @@
-//! Sends requests to a node, over HTTP or over the port that nodes have for each other.
+//! Sends requests to a node, over HTTP or over the node-to-node port.
 
 mod address;
 mod forward_proxy;
@@ -29,11 +29,11 @@ const CONNECT_TIMEOUT: Duration = Duration::from_secs(10);
 /// How long a node may take until its answer begins. Nodes have shorter timeouts and answer with an error.
 pub const ANSWER_TIMEOUT: Duration = Duration::from_secs(60);
 
-/// The node that `tiebeam --to` names, for every request of this process. The option precedes the command, so commands don't have
-/// to handle it.
+/// The node that `tiebeam --to` names, for every request of this process. The option precedes the command, so commands
+/// don't have to handle it.
 static REMOTE: OnceLock<Box<dyn RemoteNode>> = OnceLock::new();
 
-/// A node that is asked over the port that nodes have for each other.
+/// A node that is asked over the node-to-node port.
 pub trait RemoteNode: Send + Sync {
     /// Returns the node's address, for messages.
     fn name(&self) -> &str;
@@ -91,7 +91,7 @@ impl Node {
     }
 
     /// Sends a GET request and decodes the answer.
-    pub(crate) fn ask<T: DeserializeOwned>(&self, path: &str) -> Result<T> {
+    pub(crate) fn get_json<T: DeserializeOwned>(&self, path: &str) -> Result<T> {
         read(&mut self.check_response(self.agent.get(self.url(path)).call())?)
     }
 
@@ -108,15 +108,15 @@ impl Node {
             return Ok(answer);
         }
         let text = answer.body_mut().read_to_string().unwrap_or_default();
-        let said: serde_json::Value = serde_json::from_str(&text).unwrap_or_default();
-        match said["error"].as_str() {
+        let body: serde_json::Value = serde_json::from_str(&text).unwrap_or_default();
+        match body["error"].as_str() {
             Some(reason) => bail!("{reason}"),
             None if !status.is_success() && (kind.is_empty() || is_one_of(&kind, ["text/plain"])) => {
                 bail!("node {} answered {status} {}", self.node, first_line(&text))
             }
             None => bail!(
-                "what answers at {} is no Tiebeam node: it answered {status} with {kind}; hint: name the node's HTTP address with \
-                 --node",
+                "the server at {} is not a Tiebeam node: it answered {status} with {kind}; \
+                 hint: name the node's HTTP address with --node",
                 self.node
             ),
         }
@@ -127,31 +127,31 @@ impl Node {
         let (node, connect, answer) = (&self.node, CONNECT_TIMEOUT.as_secs(), ANSWER_TIMEOUT.as_secs());
         if let Some(proxy) = &self.proxy {
             return format!(
-                "node {node} can't be reached through the proxy {proxy}, which the environment names (http_proxy); hint: add the \
-                 node's host to no_proxy"
+                "node {node} can't be reached through the proxy {proxy}, which the environment names (http_proxy); \
+                 hint: add the node's host to no_proxy"
             );
         }
         match error {
             ureq::Error::Timeout(Timeout::Connect) => {
                 format!(
-                    "node {node} can't be reached within {connect} s; hint: look whether it is up, and at firewalls"
+                    "node {node} can't be reached within {connect} s; hint: check that it is up, and check firewalls"
                 )
             }
             ureq::Error::Timeout(_) => format!(
-                "node {node} accepted the request and didn't answer within {answer} s, so a change may have been made; hint: ask \
-                 its /api/health, or another node"
+                "node {node} accepted the request and didn't answer within {answer} s, so a change may have been made; \
+                 hint: ask its /api/health, or another node"
             ),
             ureq::Error::HostNotFound => {
                 format!("node {node} can't be reached; hint: its name is unknown, name another with --node")
             }
             ureq::Error::Io(error) if error.kind() != io::ErrorKind::ConnectionRefused => {
-                format!("node {node} can't be reached, or it broke off; hint: look whether it is up")
+                format!("node {node} can't be reached, or it closed the connection; hint: check that it is up")
             }
             ureq::Error::Other(_) if REMOTE.get().is_some() => {
-                format!("node {node} can't be asked with --to; hint: look whether it is up, and at --identity")
+                format!("node {node} can't be asked with --to; hint: check that it is up, and check --identity")
             }
             ureq::Error::Protocol(_) => {
-                format!("what answers at {node} doesn't speak HTTP; hint: name the node's HTTP address with --node")
+                format!("the server at {node} doesn't speak HTTP; hint: name the node's HTTP address with --node")
             }
             _ => format!("node {node} can't be reached; hint: name another with --node, or run tiebeam dev"),
         }
@@ -169,7 +169,7 @@ fn first_line(text: &str) -> String {
 
 pub(crate) fn read<T: DeserializeOwned>(answer: &mut Response<Body>) -> Result<T> {
     serde_json::from_reader(answer.body_mut().as_reader())
-        .context("answer can't be read: it is no Tiebeam node's, or of another version; hint: look at --node")
+        .context("answer can't be read: it isn't from a Tiebeam node of this version; hint: check --node")
 }
 
 /// Returns the exit status of a command that sent requests to a node.

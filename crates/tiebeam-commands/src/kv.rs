@@ -34,13 +34,13 @@ enum KvCommand {
     #[command(after_help = "Example: tiebeam kv put config/rate 10 --revision 7")]
     Put {
         key: String,
-        /// What it shall hold; - reads it from standard input.
+        /// The value; - reads it from standard input.
         #[arg(allow_negative_numbers = true)]
         value: String,
         /// Only if the key was last changed at this revision; 0: only if it isn't there.
         #[arg(long)]
         revision: Option<u64>,
-        /// Have it go when this lease ends.
+        /// Delete the key when this lease ends.
         #[arg(long)]
         lease: Option<u64>,
     },
@@ -67,31 +67,31 @@ enum KvCommand {
         #[arg(long)]
         after: Option<u64>,
     },
-    /// Do several things at once, or nothing: JSON from a file or standard input. Ends with 1 if the comparisons didn't hold.
-    #[command(
-        after_help = "Example: echo '{\"compare\": [{\"key\": \"a\", \"revision\": 7}], \"then\": [{\"put\": \"a\", \"value\": \"1\"}, {\"delete\": \
-                      \"b\"}], \"else\": []}' | tiebeam kv txn"
-    )]
+    /// Run a transaction, given as JSON in a file or on standard input. Exits with 1 if the comparisons didn't hold.
+    #[command(after_help = "Example: echo '{\"compare\": [{\"key\": \"a\", \"revision\": 7}], \
+                      \"then\": [{\"put\": \"a\", \"value\": \"1\"}, {\"delete\": \
+                      \"b\"}], \"else\": []}' | tiebeam kv txn")]
     Txn {
-        /// Where it is written; - is standard input.
+        /// The file with the transaction; - is standard input.
         #[arg(default_value = "-")]
         file: PathBuf,
     },
-    /// Leases: what goes with one goes when nobody keeps it.
+    /// Manage leases. Keys attached to a lease are deleted when it expires.
     #[command(subcommand)]
     Lease(LeaseCommand),
-    /// Write all keys that begin so into a file, as they are at one revision, while others write. Without what goes with a lease.
+    /// Write all keys with a prefix to a file, as of one revision, without blocking writers. Keys with a lease are left
+    /// out.
     #[command(after_help = "Example: tiebeam kv backup keys.json --prefix config/")]
     Backup {
         file: PathBuf,
         #[arg(long, default_value = "")]
         prefix: String,
     },
-    /// Put back the keys of a backup, up to 100 at once. Those that the cluster keeps for itself are left out.
+    /// Restore the keys of a backup, up to 100 in each transaction. The cluster's internal keys are left out.
     #[command(after_help = "Example: tiebeam kv restore keys.json")]
     Restore {
         file: PathBuf,
-        /// Also put back those that are there, whatever they hold now.
+        /// Also overwrite keys that exist.
         #[arg(long)]
         replace: bool,
     },
@@ -102,14 +102,14 @@ enum LeaseCommand {
     /// Take a lease, and print its number.
     #[command(after_help = "Example: tiebeam kv lease grant 30s")]
     Grant {
-        /// How long it lasts after it was last kept: a number with s, m or h.
+        /// Its time to live after the last renewal: a number with s, m or h.
         #[arg(value_parser = duration)]
         lasts: Duration,
     },
-    /// Have a lease last for its whole time from now on.
+    /// Renew a lease for its whole time to live.
     #[command(after_help = "Example: tiebeam kv lease keep 4711")]
     Keep { lease: u64 },
-    /// End a lease, and remove what goes with it.
+    /// Revoke a lease, and delete its keys.
     #[command(after_help = "Example: tiebeam kv lease revoke 4711")]
     Revoke { lease: u64 },
 }
@@ -189,7 +189,7 @@ impl Node {
                 out.flush()?;
             }
         }
-        bail!("{} ended the watch; hint: go on with --after and the last revision", self.node);
+        bail!("{} ended the watch; hint: continue with --after and the last revision", self.node);
     }
 
     /// Returns the revision of the commit.
@@ -202,11 +202,11 @@ impl Node {
 
     fn try_txn(&self, json: &[u8]) -> Result<Outcome> {
         let post = self.agent.post(self.url("/api/txn")).content_type("application/json");
-        let mut said: serde_json::Value = read(&mut self.check_response(post.send(json))?)?;
-        if said["held"].as_bool() != Some(true) {
-            return Ok(Outcome::Refused(said["pairs"].take()));
+        let mut body: serde_json::Value = read(&mut self.check_response(post.send(json))?)?;
+        if body["held"].as_bool() != Some(true) {
+            return Ok(Outcome::Refused(body["pairs"].take()));
         }
-        said["revision"].as_u64().map(Outcome::Done).context("the node answered without a revision")
+        body["revision"].as_u64().map(Outcome::Done).context("the node answered without a revision")
     }
 
     /// Returns the lease's number.
@@ -219,8 +219,8 @@ impl Node {
             LeaseCommand::Keep { lease } => self.agent.put(of(lease)).send_empty(),
             LeaseCommand::Revoke { lease } => self.agent.delete(of(lease)).call(),
         };
-        let said: serde_json::Value = read(&mut self.check_response(answer)?)?;
-        said["lease"].as_u64().context("the node answered without a lease")
+        let body: serde_json::Value = read(&mut self.check_response(answer)?)?;
+        body["lease"].as_u64().context("the node answered without a lease")
     }
 
     fn list(&self, prefix: &str, out: &mut impl Write) -> Result<()> {
@@ -260,6 +260,6 @@ fn standard_input() -> Result<Vec<u8>> {
 }
 
 fn revision_of(mut answer: Response<Body>) -> Result<u64> {
-    let said: serde_json::Value = read(&mut answer)?;
-    said["revision"].as_u64().context("the node answered without a revision")
+    let body: serde_json::Value = read(&mut answer)?;
+    body["revision"].as_u64().context("the node answered without a revision")
 }

@@ -1,7 +1,7 @@
 //! The commands of `tiebeam` that ask a running node or only work with files.
 //!
-//! They know nodes only through the admin API, so a change of the node's code doesn't compile them again. `tiebeam-cli` has the commands
-//! that need a node's code.
+//! They know nodes only through the admin API, so a change of the node's code doesn't compile them again. `tiebeam-cli`
+//! has the commands that need a node's code.
 
 pub mod actor;
 pub mod address;

@@ -48,7 +48,7 @@ impl Node {
     fn pipeline(&self, command: &PipelineCommand, output: Output) -> Result<()> {
         match command {
             PipelineCommand::List => {
-                let pipelines: Vec<PipelineView> = self.ask("/api/pipelines")?;
+                let pipelines: Vec<PipelineView> = self.get_json("/api/pipelines")?;
                 let head = ["pipeline", "stages", "workers", "waiting", "failed", "restarts"];
                 show(output, &head, &pipelines, |of| {
                     let sum = |count: fn(&StageView) -> u64| of.stages.iter().map(count).sum::<u64>().to_string();
@@ -93,7 +93,7 @@ impl Node {
     }
 
     fn stages(&self, name: &str) -> Result<Vec<StageView>> {
-        let pipelines: Vec<PipelineView> = self.ask("/api/pipelines")?;
+        let pipelines: Vec<PipelineView> = self.get_json("/api/pipelines")?;
         let named = pipelines.into_iter().find(|pipeline| pipeline.name == name);
         named.map(|pipeline| pipeline.stages).with_context(|| format!("no pipeline {name:?} runs on this node"))
     }

@@ -25,7 +25,7 @@ pub struct QaArgs {
     /// Check this part alone.
     #[arg(long, value_enum)]
     section: Option<Section>,
-    /// Also print what is as it should be.
+    /// Also print the checks that pass.
     #[arg(long)]
     verbose: bool,
 }
@@ -44,7 +44,7 @@ enum Section {
     Keys,
     /// Consumer groups that fall behind, and dead letters.
     Topics,
-    /// Workflows that wait for somebody.
+    /// Workflows that are stuck or have failed.
     Workflows,
     /// Services without a healthy instance.
     Services,
@@ -61,7 +61,7 @@ struct Line<'a> {
     finding: &'a Finding,
 }
 
-/// Ends with status 1 if there is a problem. A warning is none.
+/// Runs `tiebeam qa`. The exit status is 1 if there is a problem; warnings don't count.
 pub fn run(args: QaArgs) -> Result<ExitCode> {
     let QaArgs { node, output, section, verbose } = args;
     let node = node.node();
@@ -108,10 +108,10 @@ fn print(section: Section, findings: &[&Finding]) -> Result<()> {
     let mut out = std::io::stdout().lock();
     let name = section.to_possible_value().map(|value| value.get_name().to_owned()).unwrap_or_default();
     if findings.is_empty() {
-        writeln!(out, "{name:10} {}", word(Severity::Good))?;
+        writeln!(out, "{name:10} {}", severity_label(Severity::Good))?;
     }
     for Finding { severity, what, hint } in findings {
-        writeln!(out, "{name:10} {} {what}", word(*severity))?;
+        writeln!(out, "{name:10} {} {what}", severity_label(*severity))?;
         if !hint.is_empty() {
             writeln!(out, "{:18} hint: {hint}", "")?;
         }
@@ -120,7 +120,7 @@ fn print(section: Section, findings: &[&Finding]) -> Result<()> {
 }
 
 /// Returns the name of a severity, in colour on a terminal unless `NO_COLOR` is set.
-fn word(severity: Severity) -> String {
+fn severity_label(severity: Severity) -> String {
     let (word, colour) = match severity {
         Severity::Good => ("good   ", 32),
         Severity::Warning => ("warning", 33),
@@ -133,15 +133,17 @@ fn word(severity: Severity) -> String {
 impl Node {
     fn check(&self, section: Section) -> Result<Vec<Finding>> {
         Ok(match section {
-            Section::Nodes => checks::nodes(&self.ask("/api/cluster")?),
+            Section::Nodes => checks::nodes(&self.get_json("/api/cluster")?),
             Section::Machine => checks::node_metrics(&self.text("/metrics")?),
-            Section::Groups => checks::groups(&self.ask("/api/cluster")?),
+            Section::Groups => checks::groups(&self.get_json("/api/cluster")?),
             Section::Keys => vec![self.check_keys()?],
-            Section::Topics => checks::topics(&self.ask("/api/cluster")?, &self.ask::<Vec<_>>("/api/groups")?),
-            Section::Workflows => checks::workflows(&self.ask::<Vec<_>>("/api/dead-letters?limit=1000")?),
-            Section::Services => checks::services(&self.ask::<Vec<_>>("/api/services")?),
-            Section::Pipelines => checks::pipelines(&self.ask::<Vec<_>>("/api/pipelines")?),
-            Section::Dashboard => checks::dashboard(&self.text("/")?, &self.ask("/api/chaos")?),
+            Section::Topics => {
+                checks::topics(&self.get_json("/api/cluster")?, &self.get_json::<Vec<_>>("/api/groups")?)
+            }
+            Section::Workflows => checks::workflows(&self.get_json::<Vec<_>>("/api/dead-letters?limit=1000")?),
+            Section::Services => checks::services(&self.get_json::<Vec<_>>("/api/services")?),
+            Section::Pipelines => checks::pipelines(&self.get_json::<Vec<_>>("/api/pipelines")?),
+            Section::Dashboard => checks::dashboard(&self.text("/")?, &self.get_json("/api/chaos")?),
         })
     }
 
@@ -158,7 +160,7 @@ impl Node {
         let lease = lease["lease"].as_u64().unwrap_or_default();
         let key = format!("/api/kv/tiebeam-qa/{lease}");
         self.check_response(self.agent.put(self.url(&format!("{key}?lease={lease}"))).send("qa"))?;
-        let read: serde_json::Value = self.ask(&key)?;
+        let read: serde_json::Value = self.get_json(&key)?;
         self.check_response(self.agent.delete(self.url(&format!("/api/leases/{lease}"))).call())?;
         let took = tiebeam_world::now().since(began);
         Ok(checks::keys(read["value"] == "qa", took))

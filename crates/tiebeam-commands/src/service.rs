@@ -33,10 +33,10 @@ enum ServiceCommand {
     /// Print the services, and how many of their instances pass.
     #[command(after_help = "Example: tiebeam service list")]
     List,
-    /// Print the instances of a service, well or not.
+    /// Print the instances of a service, healthy or not.
     #[command(after_help = "Example: tiebeam service describe web")]
     Describe { service: String },
-    /// Register an instance that is no part of the cluster, until Ctrl-C.
+    /// Register an instance that runs outside the cluster, until Ctrl-C.
     #[command(after_help = "Example: tiebeam service register web web-1 --address 10.0.0.7:80 --check /health")]
     Register(Instance),
 }
@@ -57,10 +57,10 @@ struct Instance {
     /// Its zone; without it that of the node.
     #[arg(long)]
     zone: Option<String>,
-    /// How much it gets of what all get, up to 1000.
+    /// Its weight in load balancing, up to 1000.
     #[arg(long, default_value_t = 1)]
     weight: u32,
-    /// What else is to be known of it, NAME=VALUE.
+    /// Metadata of the instance, NAME=VALUE.
     #[arg(long, value_parser = pair)]
     metadata: Vec<(String, String)>,
     /// How soon it is gone when this command is killed: a number with s, m or h.
@@ -89,12 +89,13 @@ impl Node {
     fn service(&self, command: ServiceCommand, output: Output) -> Result<()> {
         match command {
             ServiceCommand::List => {
-                let services: Vec<ServiceView> = self.ask("/api/services")?;
+                let services: Vec<ServiceView> = self.get_json("/api/services")?;
                 let row = |of: &ServiceView| [of.service.clone(), of.passing.to_string(), of.instances.to_string()];
                 show(output, &["service", "passing", "instances"], &services, row)
             }
             ServiceCommand::Describe { service } => {
-                let instances: Vec<InstanceView> = self.ask(&format!("/api/services/{}", percent_encode(&service)))?;
+                let instances: Vec<InstanceView> =
+                    self.get_json(&format!("/api/services/{}", percent_encode(&service)))?;
                 let head = ["instance", "node", "where", "condition", "reason", "version", "zone", "weight"];
                 show(output, &head, &instances, |of| {
                     let at = of.actor.clone().or_else(|| of.address.clone()).unwrap_or_default();
@@ -122,8 +123,8 @@ impl Node {
         runtime.block_on(async {
             let mut interrupted = std::pin::pin!(tokio::signal::ctrl_c());
             while tiebeam_world::timeout(instance.ttl / 3, &mut interrupted).await.is_err() {
-                // A restarted node has lost the registration, so it is sent again. An unreachable node may return, so errors
-                // don't end the loop.
+                // A restarted node has lost the registration, so it is sent again. An unreachable node may return, so
+                // errors don't end the loop.
                 if self.check_response(self.agent.post(&url).send_empty()).is_err()
                     && let Err(error) = register()
                 {
@@ -149,6 +150,6 @@ impl Instance {
 }
 
 fn pair(text: &str) -> Result<(String, String), String> {
-    let (name, value) = text.split_once('=').ok_or_else(|| format!("{text:?} is no NAME=VALUE"))?;
+    let (name, value) = text.split_once('=').ok_or_else(|| format!("{text:?} is not of the form NAME=VALUE"))?;
     Ok((name.to_owned(), value.to_owned()))
 }

@@ -21,7 +21,7 @@ use crate::output::{Output, show};
 pub enum TopicCommands {
     /// Create and delete topics, write records to them and read them.
     Topic(TopicArgs),
-    /// See how far the consumer groups of topics got, and have them go on elsewhere.
+    /// Show, reset and delete the offsets of consumer groups.
     Group(GroupArgs),
 }
 
@@ -56,7 +56,8 @@ enum TopicCommand {
         #[command(flatten)]
         limits: limit::Limits,
     },
-    /// Set how many records a topic keeps, or add partitions. A limit that isn't named is gone, unless only partitions are added.
+    /// Set how many records a topic keeps, or add partitions. A limit that isn't named is gone, unless only partitions
+    /// are added.
     #[command(after_help = "Example: tiebeam topic alter orders --max-bytes 10GB --max-age 7d")]
     Alter {
         topic: String,
@@ -66,16 +67,15 @@ enum TopicCommand {
         #[command(flatten)]
         limits: limit::Limits,
     },
-    /// Print the partitions of a topic: who leads and holds them, and how many records each has had.
+    /// Print the partitions of a topic with their leaders, replicas and offsets.
     #[command(after_help = "Example: tiebeam topic describe orders")]
     Describe { topic: String },
     /// Delete a topic with all its records and the offsets of its consumers.
     #[command(after_help = "Example: tiebeam topic delete orders")]
     Delete { topic: String },
     /// Write each line of standard input as a record. Done when all are on the disks of a majority of replicas.
-    #[command(
-        after_help = "Example: printf 'ada:one apple\\nbob:two pears\\n' | tiebeam topic produce orders --key-separator :"
-    )]
+    #[command(after_help = "Example: printf 'ada:one apple\\nbob:two pears\\n' | \
+                      tiebeam topic produce orders --key-separator :")]
     Produce(produce::Args),
     /// Print records: their values, one a line, or with --output json all that is known of them.
     #[command(after_help = "Example: tiebeam topic consume orders --from end --follow --output json")]
@@ -94,7 +94,7 @@ impl Node {
     fn topic(&self, command: TopicCommand, output: Output) -> Result<()> {
         match command {
             TopicCommand::List => {
-                let topics: Vec<TopicView> = self.ask("/api/topics")?;
+                let topics: Vec<TopicView> = self.get_json("/api/topics")?;
                 show_topics(output, &topics)
             }
             TopicCommand::Create { topic, partitions, replicas, limits } => {
@@ -111,7 +111,7 @@ impl Node {
                 show_topics(output, &[altered])
             }
             TopicCommand::Describe { topic } => {
-                let details: TopicDetails = self.ask(&topic_path(&topic))?;
+                let details: TopicDetails = self.get_json(&topic_path(&topic))?;
                 let head = ["partition", "leader", "replicas", "start offset", "end offset", "bytes", "error"];
                 show(output, &head, &details.partitions, |of: &TopicPartitionView| {
                     let number = |number: Option<u64>| number.map_or_else(|| "unknown".to_owned(), |n| n.to_string());

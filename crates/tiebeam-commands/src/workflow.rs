@@ -21,7 +21,7 @@ use crate::output::Output;
 pub enum WorkflowCommands {
     /// Deploy, start, inspect and repair workflows.
     Workflow(WorkflowArgs),
-    /// Work off the workflows that are stuck or have failed.
+    /// Retry or resolve the workflows that are stuck or have failed.
     DeadLetter(DeadLetterArgs),
 }
 
@@ -57,13 +57,13 @@ enum WorkflowCommand {
         #[arg(long, requires = "name")]
         version: Option<u32>,
     },
-    /// Remove a definition, so that no further instance starts with it. Those that run go on.
+    /// Remove a definition, so that no further instance starts with it. Running instances continue.
     #[command(after_help = "Example: tiebeam workflow undeploy order")]
     Undeploy { name: String },
     /// Start an instance.
     #[command(after_help = "Example: tiebeam workflow start order --id order-17 --input '{\"seats\": 2}' --wait")]
     Start(instance::StartArgs),
-    /// Print instances, those first that started last.
+    /// Print instances, newest first.
     #[command(after_help = "Example: tiebeam workflow list --definition order --status failed")]
     List(instance::ListArgs),
     /// Print one instance: its status, and its result or error.
@@ -89,7 +89,7 @@ enum WorkflowCommand {
         /// Name of the answer.
         name: String,
     },
-    /// End an instance, or many. What runs is dropped; compensations run.
+    /// Cancel one or many instances. Running tasks are dropped; compensations run.
     #[command(after_help = "Example: tiebeam workflow cancel order-17 --reason 'ordered twice'\n         \
                             tiebeam workflow cancel --definition order --reason 'wrong prices'")]
     Cancel {
@@ -99,7 +99,7 @@ enum WorkflowCommand {
         #[arg(long, default_value = "")]
         reason: String,
     },
-    /// Let a stuck instance go on, or a failed one from before what made it fail. Or many.
+    /// Retry one or many instances: a stuck one where it stopped, a failed one from before its failure.
     #[command(
         after_help = "Example: tiebeam workflow retry order-17\n         tiebeam workflow retry --definition order"
     )]
@@ -110,16 +110,17 @@ enum WorkflowCommand {
     /// Print what would have followed if a task had ended differently. Starts and changes nothing.
     #[command(
         name = "dry-run",
-        after_help = "Example: tiebeam workflow dry-run order-17 --event 8 --error CardExpired\n         tiebeam workflow dry-run order-17 --event 8 --result '{\"price\": 500}'"
+        after_help = "Example: tiebeam workflow dry-run order-17 --event 8 --error CardExpired\n         \
+                      tiebeam workflow dry-run order-17 --event 8 --result '{\"price\": 500}'"
     )]
     DryRun(instance::DryRunArgs),
-    /// Start an instance that goes on where another one was.
+    /// Start an instance that continues from an event of another one.
     #[command(after_help = "Example: tiebeam workflow fork order-17 order-17b --event 8")]
     Fork {
         id: String,
         /// The id of the new instance.
         new_id: String,
-        /// The first event that is to happen anew, as `tiebeam workflow history` numbers them.
+        /// The first event to run again, as `tiebeam workflow history` numbers them.
         #[arg(long, default_value_t = 1)]
         event: u64,
         /// Input of the new instance; only with event 1. JSON, or @FILE for a file with it, or @- for standard input.

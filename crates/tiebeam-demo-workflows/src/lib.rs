@@ -19,10 +19,10 @@ pub const DEFINITION: &str = "demo-order";
 
 const SOURCE: &str = include_str!("order.yaml");
 
-/// The most workflows of one run.
+/// The largest number of workflows of one run.
 pub const COUNT_MAX: u32 = 10_000;
 
-/// The most workflows that a run starts in a second.
+/// The largest number of workflows that a run starts in a second.
 pub const PER_SECOND_MAX: u32 = 200;
 
 /// How many workflows are started at once.
@@ -109,9 +109,10 @@ impl Demo {
         let numbers = source::iter("customers", 0..count).rate(per_second.into(), Duration::from_secs(1));
         let numbers = pipeline.add(numbers);
         let orders =
-            Stage::processor("write order", move || Write { run }).subscribe(&numbers, Subscription::demand(20));
+            Stage::processor("write order", move || WriteOrder { run }).subscribe(&numbers, Subscription::demand(20));
         let orders = pipeline.add(orders);
-        let start = Stage::consumer("start workflow", move || Start { workflows: workflows.clone() }).workers(WORKERS);
+        let start =
+            Stage::consumer("start workflow", move || StartWorkflow { workflows: workflows.clone() }).workers(WORKERS);
         let start = start.attempts_max(ATTEMPTS_MAX).retry_pause(Duration::from_millis(100));
         pipeline.add(start.subscribe(&orders, Subscription::demand(10)));
         let pipeline = pipeline.start(system).await?;
@@ -141,11 +142,11 @@ struct Order {
     input: String,
 }
 
-struct Write {
+struct WriteOrder {
     run: i64,
 }
 
-impl Processor for Write {
+impl Processor for WriteOrder {
     type Input = u32;
     type Event = Order;
 
@@ -158,11 +159,11 @@ impl Processor for Write {
     }
 }
 
-struct Start {
+struct StartWorkflow {
     workflows: Workflows,
 }
 
-impl Consumer for Start {
+impl Consumer for StartWorkflow {
     type Event = Order;
 
     async fn handle(&mut self, order: &Order) -> Result<(), BoxError> {

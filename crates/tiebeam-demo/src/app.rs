@@ -8,8 +8,8 @@
 //!             └──▶ topic inventory (its journal)
 //! ```
 //!
-//! Every part is idempotent: rows carry a producer's sequence, totals commit their state with their offset, workflows are named
-//! by the row's line number, reservations carry an idempotency key.
+//! Every part is idempotent: rows carry a producer's sequence, totals commit their state with their offset, workflows
+//! are named by the row's line number, reservations carry an idempotency key.
 
 mod inventory;
 mod publisher;
@@ -30,7 +30,7 @@ use tiebeam_node::{AppError, Application, BoxProcessor, ConsumerSpec, Handle};
 
 use crate::hourly::Hourly;
 
-pub(crate) use self::rebooking::{fails_for_good, fails_twice};
+pub(crate) use self::rebooking::{fails_permanently, fails_twice};
 pub(crate) use self::report::Report;
 use self::report::ReportState;
 use self::topics::INVENTORY_TOPIC;

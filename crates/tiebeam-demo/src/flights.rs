@@ -1,12 +1,12 @@
 //! Reads the flights that the demo streams: every departure from New York City in 2013, one line each.
 //!
-//! [`reader()`] unpacks the file as it goes and hands out raw rows with their line numbers. [`parse`] makes a [`Flight`] of one
-//! row, or says what is wrong with it. [`compute_reference`] reads the whole file in one plain loop; the demo compares it
-//! with the cluster's results.
+//! [`reader()`] unpacks the file as it goes and hands out raw rows with their line numbers. [`parse`] makes a
+//! [`Flight`] of one row, or says what is wrong with it. [`compute_reference`] reads the whole file in one plain loop;
+//! the demo compares it with the cluster's results.
 //!
-//! A row is a line. Quotes have no special meaning, since the data has none. So a broken row never affects the next ones, as an
-//! opening quote would. Rows are bytes until they are parsed, since rows that aren't UTF-8 are counted too.
-#![allow(dead_code, unused_imports, reason = "a row is read whole and summed up whole; the demo shows some of it")]
+//! A row is a line. Quotes have no special meaning, since the data has none. So a broken row never affects the next
+//! ones, as an opening quote would. Rows are bytes until they are parsed, since rows that aren't UTF-8 are counted too.
+#![allow(dead_code, unused_imports, reason = "all columns are parsed and summed; the demo shows only some")]
 
 mod reader;
 mod reference;

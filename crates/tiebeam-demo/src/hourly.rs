@@ -9,10 +9,11 @@ use tiebeam_node::pipelines::TopicFlow;
 use tiebeam_node::topics::batch::Record;
 use tiebeam_node::{AppError, Application, ConsumerSpec, Handle};
 
-/// The topic whose records are counted. Their timestamps and keys say what they count for.
+/// The topic whose records are counted. They are grouped by key and by the hour of their timestamp.
 pub const SOURCE_TOPIC: &str = "departures";
 
-/// The topic with the counts: the key, and as value the first millisecond of the hour and the count, separated by a comma.
+/// The topic with the counts: the key, and as value the first millisecond of the hour and the count, separated by a
+/// comma.
 pub const COUNTS_TOPIC: &str = "departures-per-hour";
 
 /// By how much records may come after others with a later timestamp. The flights of a day aren't in order.

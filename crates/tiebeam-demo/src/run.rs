@@ -25,15 +25,15 @@ const CORES: usize = 3;
 const EDGES: usize = 2;
 
 /// How often to check the progress.
-const LOOK: Duration = Duration::from_millis(200);
+const POLL_INTERVAL: Duration = Duration::from_millis(200);
 
 /// How long a run may go without progress before it fails.
-const PATIENCE: Duration = Duration::from_secs(120);
+const STALL_TIMEOUT: Duration = Duration::from_secs(120);
 
 /// How many lines of a node's log are printed when it ended.
 const LOG_LINES: usize = 3;
 
-/// What may be asked of the demo.
+/// The arguments of `tiebeam demo`.
 #[derive(Debug, clap::Args)]
 pub struct Args {
     /// The flights to stream: zstd-compressed CSV. Default: those that the binary carries.
@@ -42,14 +42,14 @@ pub struct Args {
     /// Where the five nodes keep their data; emptied first.
     #[arg(long, default_value = ".tiebeam/demo")]
     dir: PathBuf,
-    /// Draws the moments and the order of the kills; the same seed draws the same. Drawn itself if absent.
+    /// The seed for the times and the order of the kills; the same seed gives the same kills. Default: random.
     #[arg(long, env = "CHAOS_SEED")]
     seed: Option<u64>,
     /// What to kill on the way.
     #[arg(long, value_enum, default_value = "one-by-one")]
     chaos: Chaos,
-    /// Instead of kills, start the nodes with this program of another release, replace it by this one, go back, and forward again,
-    /// one node at a time.
+    /// Instead of kills, start the nodes with this program of another release, replace it by this one, go back, and
+    /// forward again, one node at a time.
     #[arg(long, value_name = "PROGRAM", conflicts_with = "chaos")]
     upgrade_from: Option<PathBuf>,
     /// Take another loopback address than 127.0.0.1, so that several runs can go on at once.
@@ -62,8 +62,8 @@ pub struct Args {
 
 /// Runs the demo; returns whether every total was exact.
 ///
-/// Starts nodes with the program that this process runs, which must take `node run --exit-with-stdin --config FILE` and carry
-/// [`applications`](crate::applications).
+/// Starts nodes with the program that this process runs, which must take `node run --exit-with-stdin --config FILE` and
+/// carry [`applications`](crate::applications).
 ///
 /// # Errors
 /// If the flights can't be read, a node can't be started or ends by itself, or nothing moves for two minutes.
@@ -74,7 +74,7 @@ pub fn run(args: &Args) -> Result<bool> {
         .as_ref()
         .map(|file| file.canonicalize().with_context(|| format!("file {} can't be read", file.display())));
     let file = file.transpose()?;
-    empty(&args.dir)?;
+    clear_dir(&args.dir)?;
     let file = file.map_or_else(|| write_flights(&args.dir), Ok)?;
     let ports = if args.free_ports { Ports::Free } else { Ports::Default };
     let nodes = local::lay_out(&args.dir, CORES, EDGES, ports, |name| app::config_sections(name, &file))?;
@@ -85,9 +85,9 @@ pub fn run(args: &Args) -> Result<bool> {
     };
     let mut cluster = LocalCluster::new(&args.dir, nodes, first)?;
 
-    say(&format!("reading {} plainly, to know what must come out", file.display()));
+    print_note(&format!("reading {} to compute the expected results", file.display()));
     let expected = Expected::compute(&file)?;
-    say(&format!("starting {CORES} core and {EDGES} edge nodes in {}, chaos seed {seed}", args.dir.display()));
+    print_note(&format!("starting {CORES} core and {EDGES} edge nodes in {}, chaos seed {seed}", args.dir.display()));
     let start = tiebeam_node::world::now();
     cluster.start_all()?;
     let outcome = stream(&mut cluster, &expected, &mut kills)?;
@@ -96,7 +96,7 @@ pub fn run(args: &Args) -> Result<bool> {
     if args.exit || std::env::var("DEMO_EXIT").is_ok_and(|v| v == "1") {
         return Ok(exact);
     }
-    say(&format!("the dashboard stays at http://{}/ until Ctrl-C", cluster.nodes()[0].http));
+    print_note(&format!("the dashboard stays at http://{}/ until Ctrl-C", cluster.nodes()[0].http));
     wait_for_ctrl_c()?;
     Ok(exact)
 }
@@ -114,9 +114,9 @@ fn stream(cluster: &mut LocalCluster, expected: &Expected, kills: &mut Vec<Plann
     let mut last_step = tiebeam_node::world::now();
     let mut interruption: Option<Interruption> = None;
     loop {
-        check(cluster)?;
+        ensure_nodes_run(cluster)?;
         let now = tiebeam_node::world::now();
-        let moved = progress.merge(watch.look());
+        let moved = progress.merge(watch.progress());
         if !moved.is_empty() {
             last_step = now;
             gaps.record_progress(moved, now);
@@ -130,8 +130,8 @@ fn stream(cluster: &mut LocalCluster, expected: &Expected, kills: &mut Vec<Plann
             bars.finish();
             return Ok(Outcome { report, gaps: gaps.finish() });
         }
-        if now.since(last_step) > PATIENCE {
-            bail!("no progress for {PATIENCE:?}; the nodes' trace lines are in {}", cluster.logs().display());
+        if now.since(last_step) > STALL_TIMEOUT {
+            bail!("no progress for {STALL_TIMEOUT:?}; the nodes' logs are in {}", cluster.logs().display());
         }
         let done = progress.fraction(expected);
         if let Some(last) = &interruption {
@@ -152,7 +152,7 @@ fn stream(cluster: &mut LocalCluster, expected: &Expected, kills: &mut Vec<Plann
 }
 
 /// Returns an error with the last lines of a node's log if the node ended by itself.
-fn check(cluster: &mut LocalCluster) -> Result<()> {
+fn ensure_nodes_run(cluster: &mut LocalCluster) -> Result<()> {
     if let Some(EndedNode { index, status }) = cluster.take_ended()?.first().copied() {
         let (name, log, last) =
             (&cluster.nodes()[index].name, cluster.log(index), cluster.last_lines(index, LOG_LINES));
@@ -162,8 +162,8 @@ fn check(cluster: &mut LocalCluster) -> Result<()> {
 }
 
 /// Sleeps until the next check is due.
-fn pause(looked: Instant) {
-    let left = LOOK.saturating_sub(tiebeam_node::world::now().since(looked));
+fn pause(last_poll: Instant) {
+    let left = POLL_INTERVAL.saturating_sub(tiebeam_node::world::now().since(last_poll));
     #[expect(clippy::disallowed_methods, reason = "the demo's own loop is a plain thread, outside every runtime")]
     std::thread::sleep(left);
 }
@@ -179,14 +179,14 @@ fn write_flights(dir: &Path) -> Result<PathBuf> {
     write().with_context(|| format!("the flights can't be written to {}", dir.display()))
 }
 
-fn empty(dir: &Path) -> Result<()> {
+fn clear_dir(dir: &Path) -> Result<()> {
     // Removes only directories of earlier demos, so that a wrong --dir doesn't delete other files.
     let ours = ["ca", "logs", "flights.csv.zst"].iter().any(|name| dir.join(name).exists());
     if dir.read_dir().map_or(true, |mut entries| entries.next().is_none()) {
         return Ok(());
     }
     if !ours {
-        bail!("directory {} is not empty and no demo's; name another with --dir", dir.display());
+        bail!("directory {} is not empty and not from an earlier demo; name another with --dir", dir.display());
     }
     std::fs::remove_dir_all(dir).with_context(|| format!("directory {} can't be emptied", dir.display()))
 }
@@ -198,7 +198,7 @@ fn wait_for_ctrl_c() -> Result<()> {
 }
 
 #[expect(clippy::print_stderr, reason = "the demo talks to a person")]
-fn say(text: &str) {
+fn print_note(text: &str) {
     eprintln!("{text}");
 }
 
@@ -211,9 +211,9 @@ struct Bars {
 impl Bars {
     fn new(expected: &Expected) -> Self {
         let all = indicatif::MultiProgress::with_draw_target(ProgressDrawTarget::stderr());
-        let plain = &expected.plain;
-        let rows = plain.rows + plain.bad_rows();
-        let lengths = [("published", rows), ("consumed", plain.rows), ("workflows", expected.workflows)];
+        let reference = &expected.reference;
+        let rows = reference.rows + reference.bad_rows();
+        let lengths = [("published", rows), ("consumed", reference.rows), ("workflows", expected.workflows)];
         let style = ProgressStyle::with_template("{prefix:>10} {bar:40} {human_pos:>8} of {human_len} ({elapsed})");
         let style = style.expect("the template is a constant");
         let bar = |(name, length): (&'static str, u64)| {
@@ -232,7 +232,7 @@ impl Bars {
     fn note(&self, text: &str) {
         match self.bars.first() {
             Some(bar) if !bar.is_hidden() => bar.println(text),
-            _ => say(text),
+            _ => print_note(text),
         }
     }
 

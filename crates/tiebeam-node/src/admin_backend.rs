@@ -135,16 +135,16 @@ impl AdminBackend {
     /// Answers requests of other members for this node's status, and all requests of administrators.
     pub(crate) fn serve_on(self: &Arc<Self>, cluster: &Cluster, remote: Remote) {
         let status = Arc::downgrade(self);
-        let handler = move |from: PeerIdentity, ask: Bytes| {
+        let handler = move |from: PeerIdentity, request: Bytes| {
             let (status, remote) = (status.upgrade(), remote.clone());
             async move {
                 let Some(status) = status else { return Err("node is stopping".to_owned()) };
                 match from.role {
                     // The status is sent as JSON, so that nodes of different versions can ignore unknown fields.
-                    _ if ask.is_empty() => {
+                    _ if request.is_empty() => {
                         serde_json::to_vec(&status.status()).map_err(|e| e.to_string()).map(Bytes::from)
                     }
-                    Role::Admin => remote.answer(&from.name, &ask).await,
+                    Role::Admin => remote.answer(&from.name, &request).await,
                     Role::Core | Role::Edge => Err("only an administrator may ask for this".to_owned()),
                 }
             }
@@ -188,7 +188,7 @@ impl AdminBackend {
     }
 
     fn partitions(&self) -> Vec<PartitionStatus> {
-        let led = |p: &&HostedPartition| p.group.leader() == Some(self.node());
+        let is_leader = |p: &&HostedPartition| p.group.leader() == Some(self.node());
         let status = |p: &HostedPartition| {
             let status = p.group.read(Partition::status);
             let consumers = status.consumers.into_iter();
@@ -200,7 +200,7 @@ impl AdminBackend {
                 consumers: consumers.map(|(name, offset)| ConsumerStatus { name, offset: offset.get() }).collect(),
             }
         };
-        self.hosted().partitions.values().filter(led).map(status).collect()
+        self.hosted().partitions.values().filter(is_leader).map(status).collect()
     }
 
     fn workflow_partitions(&self) -> Vec<WorkflowPartition> {
@@ -213,7 +213,7 @@ impl AdminBackend {
         led.map(counts).collect()
     }
 
-    async fn ask(&self, member: Member) -> MemberView {
+    async fn member_view(&self, member: Member) -> MemberView {
         let answer = async {
             if member.node == self.node() {
                 return Some(self.status());
@@ -278,7 +278,8 @@ fn access_rules(config: &Config) -> AccessRules {
     })
 }
 
-/// Returns the names at which browsers may reach this node: `listen.http_names` and the names in its configured addresses.
+/// Returns the names at which browsers may reach this node: `listen.http_names` and the names in its configured
+/// addresses.
 fn host_names(config: &Config) -> Vec<String> {
     let mut names = config.listen.http_names.clone();
     names.extend([config.advertise(), config.cores().remove(&config.id())].into_iter().flatten().filter_map(|at| {
@@ -296,13 +297,17 @@ impl Source for AdminBackend {
         let mut live = true;
         reasons.extend(self.hosted().groups.as_ref().and_then(Groups::blocked));
         reasons.extend(process::open_files_exhausted());
-        let standing = self.handle.cluster.quorum_status();
-        let (reached, of) =
+        let quorum = self.handle.cluster.quorum_status();
+        let (reached, voters) =
             (self.handle.cluster.voters_reached().reached.len(), self.handle.cluster.voters().nodes.len());
-        match standing {
+        match quorum {
             QuorumStatus::Majority => {}
-            QuorumStatus::Unknown => reasons.push(format!("{reached} of {of} core nodes are reached, no majority yet")),
-            QuorumStatus::CutOff { .. } => reasons.push(format!("cut off: {reached} of {of} core nodes are reached")),
+            QuorumStatus::Unknown => {
+                reasons.push(format!("{reached} of {voters} core nodes are reached, no majority yet"))
+            }
+            QuorumStatus::CutOff { .. } => {
+                reasons.push(format!("cut off: {reached} of {voters} core nodes are reached"))
+            }
         }
         for g in self.groups() {
             if let Some(stopped) = g.stopped {
@@ -315,12 +320,12 @@ impl Source for AdminBackend {
         let started = self.hosted().apps_started.clone();
         let waiting = self.apps.iter().map(|app| app.name()).filter(|name| !started.contains(name));
         reasons.extend(waiting.map(|name| format!("application {name} is starting")));
-        let standing = match standing {
+        let quorum = match quorum {
             QuorumStatus::Majority => "majority",
             QuorumStatus::Unknown => "unknown",
             QuorumStatus::CutOff { .. } => "cut off",
         };
-        Health { ready: reasons.is_empty(), live, node: self.node().0, reasons, standing: standing.to_owned() }
+        Health { ready: reasons.is_empty(), live, node: self.node().0, reasons, standing: quorum.to_owned() }
     }
 
     fn host_names(&self) -> Vec<String> {
@@ -434,7 +439,7 @@ impl Source for AdminBackend {
     fn cluster(&self) -> BoxFuture<'_, ClusterView> {
         async move {
             let members = self.handle.cluster.members();
-            let members = futures::future::join_all(members.into_iter().map(|m| self.ask(m))).await;
+            let members = futures::future::join_all(members.into_iter().map(|m| self.member_view(m))).await;
             ClusterView { cluster: self.cluster_name.clone(), seen_by: self.node().0, members }
         }
         .boxed()

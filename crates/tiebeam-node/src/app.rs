@@ -11,10 +11,11 @@ use crate::handle::Handle;
 /// Why an application can't start. The node tries again, with growing pauses.
 pub type AppError = Box<dyn Error + Send + Sync>;
 
-/// An application that runs on nodes, as in OTP. All nodes of a cluster are built with the same applications. A node runs those for
-/// which its configuration has a section.
+/// An application that runs on nodes, as in OTP. All nodes of a cluster are built with the same applications. A node
+/// runs those for which its configuration has a section.
 pub trait Application: Send + Sync + 'static {
-    /// Returns the application's name. The section `[apps.NAME]` configures it, and `/api/apps/NAME` returns its report.
+    /// Returns the application's name. The section `[apps.NAME]` configures it, and `/api/apps/NAME` returns its
+    /// report.
     fn name(&self) -> &'static str;
 
     /// Registers the application's workflows, before any instance runs on this node. Default: none.
@@ -28,8 +29,9 @@ pub trait Application: Send + Sync + 'static {
         Vec::new()
     }
 
-    /// Starts everything else that the application runs on this node, under [`Handle::supervise`], and returns once it is ready.
-    /// `settings` is its section of the configuration. After an error this is called again, so a repeated start must do no harm.
+    /// Starts everything else that the application runs on this node, under [`Handle::supervise`], and returns once it
+    /// is ready. `settings` is its section of the configuration. After an error this is called again, so a repeated
+    /// start must do no harm.
     fn start(&self, handle: Handle, settings: toml::Table) -> BoxFuture<'static, Result<(), AppError>>;
 
     /// Returns the application's report as JSON, if it has one on this node. Default: none.

@@ -34,7 +34,7 @@ const NEXT_GROUP: &str = "groups/next";
 const DELETED_GROUPS: &str = "groups/deleted";
 /// The key of the cluster's [`Layout`], in JSON.
 const LAYOUT: &str = "layout";
-/// How often, and with which pause, a client looks for the layout of a cluster that is only being founded.
+/// How often, and with which pause, a client looks for the layout of a cluster that is still being founded.
 const LAYOUT_ATTEMPTS: u32 = 20;
 const LAYOUT_PAUSE: Duration = Duration::from_millis(500);
 /// How long a topic stays in the cache. Another node may change or delete it meanwhile.
@@ -56,7 +56,7 @@ pub enum CreateTopicError {
     #[error("topic name {0:?} is not valid: 1 to {NAME_BYTES_MAX} letters, digits, dots, hyphens or underscores")]
     Name(String),
     /// The number of partitions is 0 or too large.
-    #[error("topic {topic} can't have {partitions} partitions: allowed are 1 to {PARTITIONS_MAX}")]
+    #[error("topic {topic} can't have {partitions} partitions: the allowed range is 1 to {PARTITIONS_MAX}")]
     Partitions {
         /// The topic.
         topic: String,
@@ -64,7 +64,7 @@ pub enum CreateTopicError {
         partitions: u32,
     },
     /// The topic has more partitions than requested, and partitions can't be removed.
-    #[error("topic {topic} has {partitions} partitions and can't have {asked}: partitions are only added")]
+    #[error("topic {topic} has {partitions} partitions and can't have {asked}: partitions can only be added")]
     Fewer {
         /// The topic.
         topic: String,
@@ -85,8 +85,8 @@ pub enum CreateTopicError {
     },
     /// A core node would hold more groups than it can open.
     #[error(
-        "topic {topic} can't be created: node {node} would hold {groups} partitions and other groups, the most is {GROUPS_MAX}; \
-         hint: delete topics that nobody needs, or ask for fewer partitions or replicas"
+        "topic {topic} can't be created: node {node} would hold {groups} partitions and other groups, \
+         the limit is {GROUPS_MAX}; hint: delete unused topics, or ask for fewer partitions or replicas"
     )]
     Full {
         /// The topic.
@@ -97,7 +97,7 @@ pub enum CreateTopicError {
         groups: usize,
     },
     /// The core nodes have not founded the cluster yet.
-    #[error("cluster is only being founded; hint: try again when its core nodes are up")]
+    #[error("cluster is still being founded; hint: try again when its core nodes are up")]
     Young,
     /// The cluster's layout, which lists the core nodes, can't be decoded.
     #[error("layout of the cluster can't be read")]
@@ -173,7 +173,8 @@ impl Catalog {
         Err(CreateTopicError::Young)
     }
 
-    /// Creates `topic`. Does nothing if it exists with as many partitions and replicas. The nodes open its partitions soon after.
+    /// Creates `topic`. Does nothing if it exists with as many partitions and replicas. The nodes open its partitions
+    /// soon after.
     ///
     /// # Errors
     /// Returns [`CreateTopicError`] with the limit that is exceeded, or with the numbers of the existing topic.
@@ -202,8 +203,8 @@ impl Catalog {
                     return Err(CreateTopicError::Exists { topic: topic.to_owned(), partitions, replication: held });
                 }
                 let (first, next) = self.next_group(topic).await?;
-                let entry = TopicMeta { retention, ..place(layout, topic, partitions, replication, first) };
-                check_room(layout, &self.list().await?, &entry)?;
+                let entry = TopicMeta { retention, ..assign_replicas(layout, topic, partitions, replication, first) };
+                check_capacity(layout, &self.list().await?, &entry)?;
                 let txn = Txn {
                     compare: vec![
                         Compare::changed(key(topic), Revision::default()),
@@ -224,8 +225,9 @@ impl Catalog {
         })
     }
 
-    /// Returns the next unused group id and the revision of its key. Every new partition changes this key. So a transaction that
-    /// compares the revision fails if a topic was created after this call, and [`check_room`] can rely on a list read in between.
+    /// Returns the next unused group id and the revision of its key. Every new partition changes this key. So a
+    /// transaction that compares the revision fails if a topic was created after this call, and [`check_capacity`] can
+    /// rely on a list read in between.
     async fn next_group(&self, topic: &str) -> Result<(u64, Revision), CreateTopicError> {
         match self.kv.get(NEXT_GROUP).await? {
             Some(pair) => Ok((decode(topic, &pair.value)?, pair.revision)),
@@ -236,7 +238,8 @@ impl Catalog {
     /// Adds partitions to `topic` until it has `partitions`. New partitions have as many replicas as the others.
     ///
     /// # Errors
-    /// Fails as [`Catalog::create`] and [`Catalog::delete`] do, or with [`CreateTopicError::Fewer`] if the topic has more partitions.
+    /// Fails as [`Catalog::create`] and [`Catalog::delete`] do, or with [`CreateTopicError::Fewer`] if the topic has
+    /// more partitions.
     pub async fn add_partitions(&self, topic: &str, partitions: u32) -> Result<TopicMeta, CreateTopicError> {
         let layout = self.layout().await?;
         loop {
@@ -260,8 +263,8 @@ impl Catalog {
                 Some(more) => more,
             };
             let (first, next) = self.next_group(topic).await?;
-            let added = place(&layout, topic, more, replicas, first);
-            check_room(&layout, &self.list().await?, &added)?;
+            let added = assign_replicas(&layout, topic, more, replicas, first);
+            check_capacity(&layout, &self.list().await?, &added)?;
             grown.partitions.extend(added.partitions);
             let txn = Txn {
                 compare: vec![Compare::changed(key(topic), pair.revision), Compare::changed(NEXT_GROUP, next)],
@@ -298,14 +301,15 @@ impl Catalog {
         }
     }
 
-    /// Deletes `topic` with its records. Nodes free their disk space soon after, or after their next start if they are down.
+    /// Deletes `topic` with its records. Nodes free their disk space soon after, or after their next start if they are
+    /// down.
     ///
     /// # Errors
     /// Returns [`CreateTopicError::NotFound`], [`CreateTopicError::Kv`] or [`CreateTopicError::Entry`].
     pub async fn delete(&self, topic: &str) -> Result<(), CreateTopicError> {
         loop {
             let Some(pair) = self.kv.get(&key(topic)).await? else {
-                self.forget(topic);
+                self.evict(topic);
                 return Err(CreateTopicError::NotFound(topic.to_owned()));
             };
             let entry = entry(topic, &pair.value)?;
@@ -323,7 +327,7 @@ impl Catalog {
             };
             if let TxnReply::Done(_) = self.kv.txn(&txn).await? {
                 tracing::info!(topic, "topic deleted");
-                self.forget(topic);
+                self.evict(topic);
                 return Ok(());
             }
         }
@@ -347,8 +351,8 @@ impl Catalog {
         }
     }
 
-    /// Returns `topic`, or `None` if it doesn't exist. The result may be a few seconds old, and older while the key store can't be
-    /// reached.
+    /// Returns `topic`, or `None` if it doesn't exist. The result may be a few seconds old, and older while the key
+    /// store can't be reached.
     ///
     /// # Errors
     /// Returns [`CreateTopicError::Kv`] or [`CreateTopicError::Entry`].
@@ -373,7 +377,7 @@ impl Catalog {
 
     async fn read(&self, topic: &str) -> Result<Option<TopicMeta>, CreateTopicError> {
         let Some(pair) = self.kv.get(&key(topic)).await? else {
-            self.forget(topic);
+            self.evict(topic);
             return Ok(None);
         };
         let found = entry(topic, &pair.value)?;
@@ -386,7 +390,7 @@ impl Catalog {
         lock(&self.cache).insert(topic.name.clone(), entry);
     }
 
-    fn forget(&self, topic: &str) {
+    fn evict(&self, topic: &str) {
         lock(&self.cache).remove(topic);
     }
 }
@@ -408,7 +412,7 @@ fn check(topic: &str, partitions: u32, replication: usize, cores: usize) -> Resu
 }
 
 /// Assigns the replicas of new partitions to cores, in a round-robin that continues from topic to topic.
-fn place(layout: &Layout, topic: &str, partitions: u32, replication: usize, first_group: u64) -> TopicMeta {
+fn assign_replicas(layout: &Layout, topic: &str, partitions: u32, replication: usize, first_group: u64) -> TopicMeta {
     let partition = |n: u32| {
         let group = GroupId(first_group + u64::from(n));
         let start = ((group.0 - FIRST_TOPIC_GROUP.0) % layout.cores.len().max(1) as u64) as usize;
@@ -420,7 +424,7 @@ fn place(layout: &Layout, topic: &str, partitions: u32, replication: usize, firs
 }
 
 /// Returns an error if a core would hold more groups than it can open because of `new`.
-fn check_room(layout: &Layout, topics: &[TopicMeta], new: &TopicMeta) -> Result<(), CreateTopicError> {
+fn check_capacity(layout: &Layout, topics: &[TopicMeta], new: &TopicMeta) -> Result<(), CreateTopicError> {
     let mut groups: BTreeMap<NodeId, usize> = BTreeMap::new();
     for partition in topics.iter().chain([new]).flat_map(|topic| &topic.partitions) {
         for node in layout.replica_nodes(partition.group, &partition.replicas) {
@@ -441,7 +445,7 @@ fn check_retention(topic: &str, retention: Retention) -> Result<(), TopicError> 
     match retention.max_bytes {
         Some(bytes) if bytes < RETENTION_BYTES_MIN => {
             let reason = format!(
-                "topic {topic} can't be limited to {bytes} bytes a partition, the least is {RETENTION_BYTES_MIN}"
+                "topic {topic} can't be limited to {bytes} bytes per partition, the minimum is {RETENTION_BYTES_MIN}"
             );
             Err(TopicError::Invalid(reason))
         }
@@ -527,7 +531,7 @@ pub(crate) fn topics(state: &KvState) -> KnownTopics {
     let deleted = state.list(DELETED_GROUPS).find(|pair| pair.key == DELETED_GROUPS);
     let deleted = deleted.map(|pair| codec::decode(VERSION, &pair.value)).transpose();
     let deleted = deleted.unwrap_or_else(|error| {
-        tracing::error!(%error, "list of deleted partitions can't be decoded; they keep their room on the disk");
+        tracing::error!(%error, "list of deleted partitions can't be decoded; their disk space isn't freed");
         None
     });
     KnownTopics { topics: state.list(PREFIX).filter_map(entry).collect(), deleted: deleted.unwrap_or_default() }

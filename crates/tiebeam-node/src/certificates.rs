@@ -1,5 +1,5 @@
-//! Keeps a running node's certificate valid: reloads its files after a change, renews short-lived certificates, and warns before
-//! one expires.
+//! Keeps a running node's certificate valid: reloads its files after a change, renews short-lived certificates, and
+//! warns before one expires.
 
 use std::os::unix::fs::MetadataExt;
 use std::time::Duration;
@@ -11,23 +11,24 @@ use tiebeam_wire::Instant;
 use crate::config::{Config, TlsSection};
 use crate::error::{ReloadError, StartError};
 
-/// How often the files are checked. Changed files are loaded when two consecutive checks find them equal, since three files can't
-/// be replaced at once.
+/// How often the files are checked. Changed files are loaded when two consecutive checks find them equal, since three
+/// files can't be replaced at once.
 const POLL_INTERVAL: Duration = Duration::from_secs(5);
 
 const DAY: Duration = Duration::from_secs(24 * 3600);
-/// The node warns in the last quarter of a certificate's life, but not earlier than this.
+/// The node warns in the last quarter of a certificate's lifetime, but not earlier than this.
 const WARN_MAX: Duration = Duration::from_secs(30 * 24 * 3600);
 
-/// The longest lifetime of a certificate that is renewed automatically. The join server issues certificates for at most a week.
-const SHORT_LIFE: Duration = Duration::from_secs(10 * 24 * 3600);
+/// The longest lifetime of a certificate that is renewed automatically. The join server issues certificates for at most
+/// a week.
+const RENEWABLE_LIFETIME_MAX: Duration = Duration::from_secs(10 * 24 * 3600);
 /// The pause after a failed renewal.
 const RETRY_INTERVAL: Duration = Duration::from_secs(300);
 /// How long one core node may take to issue a certificate.
 const REQUEST_TIMEOUT: Duration = Duration::from_secs(5);
 
-/// Applies what a running node can change: certificate, key, authority, cookies and revocations. Applies nothing if any of it is
-/// invalid.
+/// Applies what a running node can change: certificate, key, authority, cookies and revocations. Applies nothing if any
+/// of it is invalid.
 pub(crate) async fn apply(config: &Config, cluster: &Cluster) -> Result<Credentials, ReloadError> {
     let (current, previous) = config.cookies()?;
     let deny_list = config.deny_list()?;
@@ -56,24 +57,24 @@ async fn load(config: &Config) -> Result<Credentials, ReloadError> {
 }
 
 /// Watches the files and the certificate's expiry. Never returns.
-pub(crate) async fn watch(mut config: tokio::sync::watch::Receiver<Config>, cluster: Cluster, mut shown: Validity) {
+pub(crate) async fn watch(mut config: tokio::sync::watch::Receiver<Config>, cluster: Cluster, mut validity: Validity) {
     let mut files = FileChanges::default();
     let mut expiry = Expiry::default();
     let mut renewal = Renewal::default();
     let now = config.borrow().tls.clone();
     files.observe(stamps(&now).await);
     loop {
-        if expiry.is_due(tiebeam_world::now(), shown, tiebeam_world::wall_clock_ms()) {
-            warn(shown.left(tiebeam_world::wall_clock_ms()));
+        if expiry.is_due(tiebeam_world::now(), validity, tiebeam_world::wall_clock_ms()) {
+            warn_of_expiry(validity.left(tiebeam_world::wall_clock_ms()));
         }
         tiebeam_world::sleep(POLL_INTERVAL).await;
         let latest = config.borrow_and_update().clone();
-        if renewal.is_due(tiebeam_world::now(), shown, tiebeam_world::wall_clock_ms()) {
+        if renewal.is_due(tiebeam_world::now(), validity, tiebeam_world::wall_clock_ms()) {
             match renew(&latest, &cluster).await {
                 Ok(credentials) => {
-                    shown = credentials.validity();
-                    let left = days(shown.left(tiebeam_world::wall_clock_ms()));
-                    tracing::info!(serial = %credentials.serial(), left, "certificate was issued again and is in use");
+                    validity = credentials.validity();
+                    let left = format_remaining(validity.left(tiebeam_world::wall_clock_ms()));
+                    tracing::info!(serial = %credentials.serial(), left, "certificate was renewed and is in use");
                 }
                 Err(error) => {
                     let error = &error as &(dyn std::error::Error + 'static);
@@ -86,8 +87,8 @@ pub(crate) async fn watch(mut config: tokio::sync::watch::Receiver<Config>, clus
         }
         match use_files(&latest, &cluster).await {
             Ok(credentials) => {
-                shown = credentials.validity();
-                let left = days(shown.left(tiebeam_world::wall_clock_ms()));
+                validity = credentials.validity();
+                let left = format_remaining(validity.left(tiebeam_world::wall_clock_ms()));
                 tracing::info!(serial = %credentials.serial(), left, "certificate files changed and are in use");
             }
             Err(error) => {
@@ -104,8 +105,8 @@ async fn use_files(config: &Config, cluster: &Cluster) -> Result<Credentials, Re
     Ok(credentials)
 }
 
-/// Asks the core nodes for a new certificate for the node's current key. Only one file changes, so certificate and key still match
-/// after a crash.
+/// Asks the core nodes for a new certificate for the node's current key. Only one file changes, so certificate and key
+/// still match after a crash.
 async fn renew(config: &Config, cluster: &Cluster) -> Result<Credentials, ReloadError> {
     let request = load(config).await?.request().map_err(|error| ReloadError::Issued(error.to_string()))?;
     let mut last = "there is no core node to ask".to_owned();
@@ -129,8 +130,9 @@ async fn use_certificate(config: &Config, cluster: &Cluster, pem: &[u8]) -> Resu
         if *credentials.identity() != config.identity() {
             return Err(format!("it is for {}", credentials.identity()));
         }
-        // The current certificate may come from a company's authority, while the cluster's own authority issues new ones.
-        credentials.check_authority().map_err(|error| format!("it is of no authority in tls.ca: {error}"))?;
+        // The current certificate may come from a company's authority, while the cluster's own authority issues new
+        // ones.
+        credentials.check_authority().map_err(|error| format!("it isn't signed by an authority in tls.ca: {error}"))?;
         // Write the file before using the certificate, since peers must not see one that a crash could lose.
         let pem = String::from_utf8(pem).map_err(|error| error.to_string())?;
         tiebeam_net::ca::write_certificate(&config.tls.cert, &pem).map_err(|error| error.to_string())?;
@@ -141,15 +143,15 @@ async fn use_certificate(config: &Config, cluster: &Cluster, pem: &[u8]) -> Resu
     Ok(credentials)
 }
 
-fn warn(left: Duration) {
+fn warn_of_expiry(left: Duration) {
     if left.is_zero() {
         tracing::error!("certificate has expired, and peers refuse this node; replace it, no restart is needed");
     } else {
-        tracing::warn!(left = %days(left), "certificate ends soon; replace it, no restart is needed");
+        tracing::warn!(left = %format_remaining(left), "certificate expires soon; replace it, no restart is needed");
     }
 }
 
-fn days(left: Duration) -> String {
+fn format_remaining(left: Duration) -> String {
     match (left.as_secs() / DAY.as_secs(), left.as_secs() / 3600) {
         (0, hours) => format!("{hours} h"),
         (days, _) => format!("{days} d"),
@@ -180,9 +182,9 @@ struct FileChanges {
 impl FileChanges {
     /// Records the state of the files. Returns whether they should be loaded.
     fn observe(&mut self, stamps: FileStamps) -> bool {
-        let quiet = self.last.replace(stamps) == Some(stamps);
+        let is_stable = self.last.replace(stamps) == Some(stamps);
         let used = *self.used.get_or_insert(stamps);
-        let changed = quiet && used != stamps;
+        let changed = is_stable && used != stamps;
         if changed {
             self.used = Some(stamps);
         }
@@ -197,7 +199,8 @@ struct Expiry {
 }
 
 impl Expiry {
-    /// Returns whether to warn now: once a day in the last quarter of the certificate's life, and once an hour on the last day.
+    /// Returns whether to warn now: once a day in the last quarter of the certificate's lifetime, and once an hour on
+    /// the last day.
     fn is_due(&mut self, now: Instant, validity: Validity, wall_ms: i64) -> bool {
         let left = validity.left(wall_ms);
         if left >= WARN_MAX.min(validity.span() / 4) {
@@ -220,10 +223,10 @@ struct Renewal {
 }
 
 impl Renewal {
-    /// Returns whether to renew now. Short-lived certificates are renewed after two thirds of their life, with a retry every five
-    /// minutes. Long-lived ones were issued manually and are replaced manually.
+    /// Returns whether to renew now. Short-lived certificates are renewed after two thirds of their lifetime, with a
+    /// retry every five minutes. Long-lived ones were issued manually and are replaced manually.
     fn is_due(&mut self, now: Instant, validity: Validity, wall_ms: i64) -> bool {
-        let due = validity.span() <= SHORT_LIFE && validity.left(wall_ms) < validity.span() / 3;
+        let due = validity.span() <= RENEWABLE_LIFETIME_MAX && validity.left(wall_ms) < validity.span() / 3;
         let due = due && self.tried.is_none_or(|tried| now.since(tried) >= RETRY_INTERVAL);
         if due {
             self.tried = Some(now);
@@ -241,10 +244,10 @@ mod tests {
     }
 
     #[test]
-    fn files_are_read_once_when_they_are_quiet_again() {
+    fn changed_files_are_read_once_when_they_are_stable() {
         let mut files = FileChanges::default();
-        let looks = [1, 1, 2, 3, 3, 3, 1, 1].map(|n| files.observe(stamp(n)));
-        assert_eq!(looks, [false, false, false, false, true, false, false, true]);
+        let reloads = [1, 1, 2, 3, 3, 3, 1, 1].map(|n| files.observe(stamp(n)));
+        assert_eq!(reloads, [false, false, false, false, true, false, false, true]);
     }
 
     /// Returns the hours at which a certificate with this lifetime causes a warning.
@@ -259,21 +262,21 @@ mod tests {
     }
 
     #[test]
-    fn year_is_warned_of_a_month_ahead_once_a_day() {
+    fn one_year_certificate_causes_daily_warnings_in_its_last_month() {
         let day = 24;
         assert_eq!(warnings(365, 330 * day, 338 * day), [335 * day + 1, 336 * day + 1, 337 * day + 1]);
     }
 
     #[test]
-    fn week_is_warned_of_in_its_last_quarter_and_hourly_in_its_last_day() {
+    fn one_week_certificate_causes_warnings_in_its_last_quarter_and_hourly_on_its_last_day() {
         let warned = warnings(7, 0, 7 * 24 + 3);
         assert_eq!(warned[0], 127, "42 h are a quarter");
         assert_eq!(warned[1..5], [145, 146, 147, 148], "hourly once less than a day is left");
-        assert_eq!(warned.last(), Some(&170), "also when it is over");
+        assert_eq!(warned.last(), Some(&170), "warnings continue after the expiry");
     }
 
     #[test]
-    fn week_is_renewed_after_two_thirds_and_a_year_by_hand() {
+    fn only_short_lived_certificates_are_renewed_after_two_thirds_of_their_lifetime() {
         let hours = |hours: i64| hours * 3_600_000;
         let due = |span: i64, at: i64| {
             let validity = Validity { from_ms: 0, until_ms: hours(span) };
@@ -294,6 +297,6 @@ mod tests {
         let old = Validity { from_ms: 0, until_ms: 1000 };
         assert!(expiry.is_due(at, old, 900));
         assert!(!expiry.is_due(at, Validity { from_ms: 0, until_ms: 100_000 }, 900));
-        assert!(expiry.is_due(at, old, 900), "and the next one is warned of at once");
+        assert!(expiry.is_due(at, old, 900), "the next expiring certificate causes a warning at once");
     }
 }

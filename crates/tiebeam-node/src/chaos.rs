@@ -1,7 +1,7 @@
 //! Chaos mode: injects faults into the running node, to show what applications survive.
 //!
-//! An administrator starts it for the whole cluster ([`ChaosRun`]). Each node that allows it injects faults into itself alone, so
-//! no other node is ever affected.
+//! An administrator starts it for the whole cluster ([`ChaosRun`]). Each node that allows it injects faults into itself
+//! alone, so no other node is ever affected.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
@@ -16,13 +16,13 @@ use tiebeam_wire::NodeId;
 use crate::handle::Handle;
 use crate::retry::Retry;
 
-/// How often the node looks whether chaos mode was started.
-const LOOK_INTERVAL: Duration = Duration::from_millis(500);
+/// How often the node checks whether chaos mode was started.
+const POLL_INTERVAL: Duration = Duration::from_millis(500);
 
-/// How many actors are looked at for one fault. The next fault looks at those that started after them.
+/// The number of candidate actors for one fault. The next fault considers those that started after them.
 const ACTORS_MAX: usize = 1_000;
 
-/// The most actors between an actor and the root supervisor.
+/// The largest number of actors between an actor and the root supervisor.
 const DEPTH_MAX: usize = 64;
 
 /// The faults that were injected into this node.
@@ -56,7 +56,7 @@ pub(crate) async fn run(handle: Handle, faults: Arc<Faults>) {
     let mut injector = Injector { handle, faults, after: 0 };
     loop {
         let Some(level) = active_level(&settings) else {
-            tiebeam_world::sleep(LOOK_INTERVAL).await;
+            tiebeam_world::sleep(POLL_INTERVAL).await;
             continue;
         };
         tiebeam_world::sleep(pause(level, tiebeam_world::random())).await;
@@ -83,8 +83,8 @@ fn active_level(settings: &SettingsMirror) -> Option<ChaosLevel> {
     run.filter(|run| run.is_active(tiebeam_world::wall_clock_ms())).map(|run| run.level)
 }
 
-/// Returns three to five quarters of the level's interval. Faults at a fixed rate would always meet the same moment of other
-/// periodic work.
+/// Returns three to five quarters of the level's interval. Faults at a fixed rate would always meet the same moment of
+/// other periodic work.
 fn pause(level: ChaosLevel, random: u64) -> Duration {
     let interval_ms = level.interval_ms();
     Duration::from_millis(interval_ms * 3 / 4 + random % (interval_ms / 2))
@@ -93,7 +93,7 @@ fn pause(level: ChaosLevel, random: u64) -> Duration {
 struct Injector {
     handle: Handle,
     faults: Arc<Faults>,
-    /// The serial number of the last actor that was looked at.
+    /// The serial number of the last actor that was a candidate.
     after: u64,
 }
 
@@ -137,7 +137,7 @@ impl Injector {
         true
     }
 
-    /// Kills an actor below the root supervisor. Others would be gone for good, since nobody starts them again.
+    /// Kills an actor below the root supervisor. Others would be lost permanently, since no supervisor restarts them.
     fn kill_actor(&mut self, random: u64) {
         let system = &self.handle.system;
         let after = Pid { node: system.node(), incarnation: system.incarnation(), serial: self.after };
@@ -176,7 +176,7 @@ mod tests {
     }
 
     #[test]
-    fn every_candidate_can_be_chosen_and_none_is_no_panic() {
+    fn every_candidate_can_be_chosen_and_an_empty_list_does_not_panic() {
         assert_eq!(
             (0..3).map(|random| choose(vec!["a", "b", "c"], random)).collect::<Vec<_>>(),
             ["a", "b", "c"].map(Some)

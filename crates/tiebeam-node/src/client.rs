@@ -11,10 +11,12 @@ use tiebeam_workflow::Workflows;
 
 use crate::{handle, topics};
 
-/// A client for programs that aren't nodes. It has the same interface to keys, settings, topics and workflows as a node. Cheap to clone.
+/// A client for programs that aren't nodes. It has the same interface to keys, settings, topics and workflows as a
+/// node. Cheap to clone.
 ///
-/// The client is connected to one node at a time, which forwards its requests. If that node is lost or cut off, the client connects
-/// to the next one and repeats pending requests. They still take effect only once, as described at [`Kv`].
+/// The client is connected to one node at a time, which forwards its requests. If that node is lost or cut off, the
+/// client connects to the next one and repeats pending requests. They still take effect only once, as described at
+/// [`Kv`].
 ///
 /// ```no_run
 /// # async fn example() -> Result<(), Box<dyn std::error::Error>> {
@@ -37,8 +39,8 @@ pub struct Client {
 }
 
 impl Client {
-    /// Makes a client. `nodes` are addresses on which nodes listen for each other. The client connects with its first request.
-    /// `credentials` must be an administrator's, so the client has all rights of an administrator.
+    /// Makes a client. `nodes` are addresses on which nodes listen for each other. The client connects with its first
+    /// request. `credentials` must be an administrator's, so the client has all rights of an administrator.
     ///
     /// Must be called on a tokio runtime.
     ///
@@ -48,7 +50,8 @@ impl Client {
         let name = Arc::from(&*credentials.identity().name);
         let connector = Arc::new(AdminConnector::new(credentials, cookie, nodes)?);
         let client = tiebeam_log::Client::new(Arc::new(ExternalTransport::sharing(Arc::clone(&connector))));
-        // The node that forwards a request chooses the replica, since a client doesn't know the layout. 0 is no node's id.
+        // The node that forwards a request chooses the replica, since a client doesn't know the layout. 0 is no node's
+        // id.
         let replicas = vec![NodeId(0)];
         let workflows = handle::workflows(client.clone(), &replicas);
         let kv = Kv::new(client.clone(), Route { group: GroupId::META, replicas });

@@ -1,8 +1,8 @@
-//! A node's configuration: one TOML file, whose keys `TIEBEAM_SECTION_KEY` variables override. All keys are checked before anything
-//! starts.
+//! A node's configuration: one TOML file, whose keys `TIEBEAM_SECTION_KEY` variables override. All keys are checked
+//! before anything starts.
 //!
-//! The [`Default`] of each section has the values that apply when the file doesn't have these keys. An empty text, path or list
-//! means that there is no value.
+//! The [`Default`] of each section has the values that apply when the file doesn't have these keys. An empty text, path
+//! or list means that there is no value.
 
 mod check;
 mod environment;
@@ -50,7 +50,8 @@ pub struct Config {
     pub chaos: ChaosSection,
     /// `[traces]`
     pub traces: TracesSection,
-    /// `[apps.NAME]`: the settings of applications, which define their own keys. An application without a section doesn't run.
+    /// `[apps.NAME]`: the settings of applications, which define their own keys. An application without a section
+    /// doesn't run.
     pub apps: BTreeMap<String, toml::Table>,
 }
 
@@ -58,11 +59,11 @@ pub struct Config {
 impl fmt::Debug for Config {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let Self { node, listen, tls, cluster, join, kafka, access, chaos, traces, apps } = self;
-        let mut shown = f.debug_struct("Config");
-        shown.field("node", node).field("listen", listen).field("tls", tls).field("cluster", cluster);
-        shown.field("join", join).field("kafka", kafka).field("access", access).field("chaos", chaos);
-        shown.field("traces", traces);
-        shown.field("apps", &apps.keys()).finish()
+        let mut debug = f.debug_struct("Config");
+        debug.field("node", node).field("listen", listen).field("tls", tls).field("cluster", cluster);
+        debug.field("join", join).field("kafka", kafka).field("access", access).field("chaos", chaos);
+        debug.field("traces", traces);
+        debug.field("apps", &apps.keys()).finish()
     }
 }
 
@@ -76,13 +77,14 @@ pub struct NodeSection {
     pub name: String,
     /// `core` or `edge`, as in its certificate.
     pub role: String,
-    /// Location of the node, such as a data centre or rack. Callers of services prefer instances in their own zone. At most 64
-    /// bytes. Default none.
+    /// Location of the node, such as a data centre or rack. Callers of services prefer instances in their own zone. At
+    /// most 64 bytes. Default none.
     pub zone: String,
     /// Data directory. Default `/var/lib/tiebeam`.
     pub dir: PathBuf,
-    /// How long the node continues to serve after it was told to stop, in milliseconds. It first leaves groups, names, presence and
-    /// services, so new callers don't find its actors while pending calls complete. Default 500, at most 60,000.
+    /// How long the node continues to serve after it was told to stop, in milliseconds. It first leaves groups, names,
+    /// presence and services, so new callers don't find its actors while pending calls complete. Default 500, at most
+    /// 60,000.
     pub drain_ms: u64,
 }
 
@@ -99,16 +101,18 @@ impl Default for NodeSection {
 pub struct ListenSection {
     /// UDP address for other nodes. Default 0.0.0.0:4400.
     pub quic: SocketAddr,
-    /// Address at which other nodes reach this one, `ADDRESS:PORT` or `NAME:PORT`, if it differs from the one on which it listens,
-    /// as behind a port mapping. A name is resolved when the node starts. Default none: the address is detected.
+    /// Address at which other nodes reach this one, `ADDRESS:PORT` or `NAME:PORT`, if it differs from the one on which
+    /// it listens, as behind a port mapping. A name is resolved when the node starts. Default none: the address is
+    /// detected.
     pub advertise: String,
-    /// Size of the socket's receive buffer and of its send buffer, in bytes. If the system grants less, packets may be lost under
-    /// load, and the node logs a warning. Default 8,388,608, from 65,536 to 1 GiB.
+    /// Size of the socket's receive buffer and of its send buffer, in bytes. If the system grants less, packets may be
+    /// lost under load, and the node logs a warning. Default 8,388,608, from 65,536 to 1 GiB.
     pub buffer_bytes: usize,
     /// TCP address for the dashboard, `/api` and `/metrics`. Default 127.0.0.1:4000.
     pub http: SocketAddr,
-    /// Names by which browsers on this machine reach that address, beside names without a dot, the machine's own name and the
-    /// node's. Requests for other names are refused, since they may come from another site's page. Default none.
+    /// Names by which browsers on this machine reach that address, beside names without a dot, the machine's own name
+    /// and the node's. Requests for other names are refused, since they may come from another site's page. Default
+    /// none.
     pub http_names: Vec<String>,
 }
 
@@ -131,8 +135,8 @@ pub struct TlsSection {
     pub key: PathBuf,
 }
 
-/// The cluster to which the node belongs. These keys are the same on every node. A node that joins by token receives the whole
-/// section.
+/// The cluster to which the node belongs. These keys are the same on every node. A node that joins by token receives
+/// the whole section.
 #[derive(Clone, PartialEq, Serialize, Deserialize)]
 #[serde(default)]
 pub struct ClusterSection {
@@ -142,37 +146,41 @@ pub struct ClusterSection {
     pub cookie: String,
     /// The previous cookie, which is accepted while nodes change to the new one. Default none.
     pub cookie_previous: String,
-    /// Ids of revoked nodes, which are refused with any certificate. At most 10,000 together with the serial numbers. Default none.
+    /// Ids of revoked nodes, which are refused with any certificate. At most 10,000 together with the serial numbers.
+    /// Default none.
     pub revoked_nodes: Vec<u64>,
     /// Serial numbers of revoked certificates, in hexadecimal as `openssl x509 -serial` prints them. Default none.
     pub revoked_serials: Vec<String>,
-    /// The core nodes that found the cluster, with their addresses: `ID = "ADDRESS:PORT"` or `ID = "NAME:PORT"`. A name is resolved
-    /// again when its node can't be reached. 1 to 9 nodes; an odd number is best. Later these addresses only help to find the
-    /// cluster, while `tiebeam cluster add`, `remove` and `replace` change the voters. A core node that isn't listed is a spare.
+    /// The core nodes that found the cluster, with their addresses: `ID = "ADDRESS:PORT"` or `ID = "NAME:PORT"`. A name
+    /// is resolved again when its node can't be reached. 1 to 9 nodes; an odd number is best. Later these addresses
+    /// only help to find the cluster, while `tiebeam cluster add`, `remove` and `replace` change the voters. A core
+    /// node that isn't listed is a spare.
     pub cores: BTreeMap<String, String>,
-    /// Further addresses at which to find other nodes: `"ADDRESS:PORT"`, `"NAME:PORT"` or `"file:PATH"`. At most 64. Default none.
+    /// Further addresses at which to find other nodes: `"ADDRESS:PORT"`, `"NAME:PORT"` or `"file:PATH"`. At most 64.
+    /// Default none.
     pub seeds: Vec<String>,
-    /// Which part of a split cluster continues: `majority`, the part that reaches a majority of `cores`, or `none`, if no part
-    /// should stop. Default `majority`.
+    /// Which part of a split cluster continues: `majority`, the part that reaches a majority of `cores`, or `none`, if
+    /// no part should stop. Default `majority`.
     pub split: String,
-    /// What happens to the services of a node that is cut off, unless they specify it themselves: with `serve` they continue with
-    /// the data that they have, with `stop` those that a supervisor can restart are stopped until the node is back. Default
-    /// `serve`.
+    /// What happens to the services of a node that is cut off, unless they specify it themselves: with `serve` they
+    /// continue with the data that they have, with `stop` those that a supervisor can restart are stopped until the
+    /// node is back. Default `serve`.
     pub cut_off: String,
-    /// To which nodes an edge node connects: `cores` adds other edges only on demand, `all` is for small clusters whose edges all
-    /// communicate. Default `cores`.
+    /// To which nodes an edge node connects: `cores` adds other edges only on demand, `all` is for small clusters whose
+    /// edges all communicate. Default `cores`.
     pub edges: String,
-    /// Whether a core may relay between two edges that can't reach each other. On an edge this allows the use of a relay, on a core
-    /// it allows relaying. Default true.
+    /// Whether a core may relay between two edges that can't reach each other. On an edge this allows the use of a
+    /// relay, on a core it allows relaying. Default true.
     pub relay: bool,
-    /// Duration of the leases that ensure that an actor runs only once, in milliseconds, from 500 to 60,000. After a node fails,
-    /// such an actor starts elsewhere after this time. Default 4,000.
+    /// Duration of the leases that ensure that an actor runs only once, in milliseconds, from 500 to 60,000. After a
+    /// node fails, such an actor starts elsewhere after this time. Default 4,000.
     pub lease_ms: u64,
-    /// How long a connection may be silent before it counts as lost, in milliseconds, from 500 to 60,000. A keep-alive is sent four
-    /// times as often. Increase it for nodes or networks with pauses, decrease it to detect failed nodes sooner. Default 3,000.
+    /// How long a connection may be silent before it counts as lost, in milliseconds, from 500 to 60,000. A keep-alive
+    /// is sent four times as often. Increase it for nodes or networks with pauses, decrease it to detect failed nodes
+    /// sooner. Default 3,000.
     pub idle_timeout_ms: u64,
-    /// How long a core node may be down before a spare one replaces it, in milliseconds, at most a week. The lost node can't come
-    /// back with its old id. With 0, core nodes are only replaced manually. Default 600,000, ten minutes.
+    /// How long a core node may be down before a spare one replaces it, in milliseconds, at most a week. The lost node
+    /// can't come back with its old id. With 0, core nodes are only replaced manually. Default 600,000, ten minutes.
     pub replace_after_ms: u64,
 }
 
@@ -224,13 +232,13 @@ impl fmt::Debug for ClusterSection {
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 #[serde(default)]
 pub struct JoinSection {
-    /// Directory of the authority, as made by `tiebeam ca init`: `ca.pem`, `ca.key` and `tokens/`. Default none: nodes then need a
-    /// certificate to join.
+    /// Directory of the authority, as made by `tiebeam ca init`: `ca.pem`, `ca.key` and `tokens/`. Default none: nodes
+    /// then need a certificate to join.
     pub authority: PathBuf,
     /// UDP address for joining nodes. Default 0.0.0.0:4401.
     pub listen: SocketAddr,
-    /// Lifetime of the certificates that this node issues, in hours, from 24 to 168. Nodes renew them after two thirds of it.
-    /// Default 168.
+    /// Lifetime of the certificates that this node issues, in hours, from 24 to 168. Nodes renew them after two thirds
+    /// of it. Default 168.
     pub certificate_hours: u32,
 }
 
@@ -247,7 +255,8 @@ pub struct KafkaSection {
     /// TCP address for Kafka's clients. Connections are encrypted if there is a certificate.
     /// Default none: Kafka's clients can't connect.
     pub listen: String,
-    /// Address at which clients reach this node, `HOST:PORT`, if it differs from the one on which it listens. Default none.
+    /// Address at which clients reach this node, `HOST:PORT`, if it differs from the one on which it listens. Default
+    /// none.
     pub advertise: String,
     /// Whether a topic is created when a client first asks for it. Default true.
     pub create_topics: bool,
@@ -255,11 +264,11 @@ pub struct KafkaSection {
     pub partitions: u32,
     /// Whether the node refuses to start if the address is taken. Otherwise it logs a warning. Default true.
     pub required: bool,
-    /// Users that may connect, with their passwords: `NAME = "PASSWORD"`. Each may read and write all topics. Default none: everybody
-    /// who reaches the address may.
+    /// Users that may connect, with their passwords: `NAME = "PASSWORD"`. Each may read and write all topics. Default
+    /// none: everybody who reaches the address may.
     pub users: BTreeMap<String, String>,
-    /// Certificate that Kafka's clients see, in PEM format, with those between it and the authority that they know. Its name is the
-    /// one at which they connect. Default none: connections are not encrypted.
+    /// Certificate that Kafka's clients see, in PEM format, with those between it and the authority that they know. Its
+    /// name is the one at which they connect. Default none: connections are not encrypted.
     pub cert: PathBuf,
     /// Private key of this certificate, in PEM format.
     pub key: PathBuf,
@@ -269,10 +278,10 @@ pub struct KafkaSection {
 impl fmt::Debug for KafkaSection {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let Self { listen, advertise, create_topics, partitions, required, users, cert, key } = self;
-        let mut shown = f.debug_struct("KafkaSection");
-        shown.field("listen", listen).field("advertise", advertise).field("create_topics", create_topics);
-        shown.field("partitions", partitions).field("required", required).field("users", &users.keys());
-        shown.field("cert", cert).field("key", key).finish()
+        let mut debug = f.debug_struct("KafkaSection");
+        debug.field("listen", listen).field("advertise", advertise).field("create_topics", create_topics);
+        debug.field("partitions", partitions).field("required", required).field("users", &users.keys());
+        debug.field("cert", cert).field("key", key).finish()
     }
 }
 
@@ -287,13 +296,14 @@ impl Default for KafkaSection {
 #[derive(Clone, Default, PartialEq, Serialize, Deserialize)]
 #[serde(default)]
 pub struct AccessSection {
-    /// People and programs that may sign in, as `tiebeam access token` prints them: `NAME = "ROLE:HASH"`. The role is `viewer`,
-    /// `operator` or `administrator`. At most 1,000. Default none.
+    /// People and programs that may sign in, as `tiebeam access token` prints them: `NAME = "ROLE:HASH"`. The role is
+    /// `viewer`, `operator` or `administrator`. At most 1,000. Default none.
     pub tokens: BTreeMap<String, String>,
-    /// Networks whose machines may send requests, such as `10.0.0.0/8`. This machine always may. At most 1,000. Default none: all.
+    /// Networks whose machines may send requests, such as `10.0.0.0/8`. This machine always may. At most 1,000. Default
+    /// none: all.
     pub networks: Vec<String>,
-    /// How many requests each address of another machine may send in a minute. Default 0: any number. `/api/analytics` has a
-    /// limit of its own.
+    /// How many requests each address of another machine may send in a minute. Default 0: any number. `/api/analytics`
+    /// has a limit of its own.
     pub requests_per_minute: u32,
 }
 
@@ -301,9 +311,9 @@ pub struct AccessSection {
 impl fmt::Debug for AccessSection {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let Self { tokens, networks, requests_per_minute } = self;
-        let mut shown = f.debug_struct("AccessSection");
-        shown.field("tokens", &tokens.keys()).field("networks", networks);
-        shown.field("requests_per_minute", requests_per_minute).finish()
+        let mut debug = f.debug_struct("AccessSection");
+        debug.field("tokens", &tokens.keys()).field("networks", networks);
+        debug.field("requests_per_minute", requests_per_minute).finish()
     }
 }
 
@@ -319,7 +329,8 @@ pub struct ChaosSection {
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default)]
 pub struct TracesSection {
-    /// Address of a collector that accepts OTLP over HTTP, such as `http://127.0.0.1:4318`. Default none: nothing is recorded.
+    /// Address of a collector that accepts OTLP over HTTP, such as `http://127.0.0.1:4318`. Default none: nothing is
+    /// recorded.
     pub otlp: String,
     /// Of the requests that come without a trace, one in this many is recorded. Default 1: all. At most 1,000,000.
     pub one_in: u32,

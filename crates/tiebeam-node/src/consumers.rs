@@ -33,7 +33,8 @@ impl Consumers {
         lock(&self.state)
     }
 
-    /// Starts a consumer beside the partitions of its topic. [`add_partition`](Self::add_partition) starts it beside later ones.
+    /// Starts a consumer beside the partitions of its topic. [`add_partition`](Self::add_partition) starts it beside
+    /// later ones.
     pub(crate) async fn add(&self, spec: ConsumerSpec) -> Result<(), ChildError> {
         let partitions: Vec<HostedPartition> = {
             let mut state = self.state();
@@ -98,8 +99,8 @@ fn child_id(spec: &ConsumerSpec, partition: &HostedPartition) -> String {
     format!("consumer/{}/{}", spec.name, partition.name)
 }
 
-/// Removes all consumers when the node is dropped. Their processors may own handles of the node, and each handle owns the
-/// consumers, so neither would be freed otherwise.
+/// Removes all consumers when the node is dropped. Their processors may own handles of the node, and each handle owns
+/// the consumers, so neither would be freed otherwise.
 #[derive(Debug)]
 pub(crate) struct ClearOnDrop(pub(crate) Consumers);
 

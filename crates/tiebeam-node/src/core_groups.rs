@@ -26,8 +26,9 @@ pub(crate) struct GroupStorage {
     pub(crate) starts: Starts,
 }
 
-/// Opens the groups that the node already has or founds. Returns them with a future that opens and removes groups as the layout and
-/// the topics change, expires leases, and reconciles the layout. A spare core has no groups until it becomes a voter.
+/// Opens the groups that the node already has or founds. Returns them with a future that opens and removes groups as
+/// the layout and the topics change, expires leases, and reconciles the layout. A spare core has no groups until it
+/// becomes a voter.
 pub(crate) async fn open(
     config: &Config,
     handle: &Handle,

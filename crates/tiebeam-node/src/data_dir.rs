@@ -15,8 +15,9 @@ struct Owner {
     id: u64,
     cluster: String,
     incarnation: u64,
-    /// The checksum of the three fields above. Without it, a flipped bit in the incarnation could make other nodes take this one
-    /// for an earlier start of it. Files of earlier versions have none, and no single flipped bit can remove it from a newer file.
+    /// The checksum of the three fields above. Without it, a flipped bit in the incarnation could make other nodes take
+    /// this one for an earlier start of it. Files of earlier versions have none, and no single flipped bit can remove
+    /// it from a newer file.
     sum: Option<u32>,
 }
 
@@ -64,7 +65,8 @@ pub enum DataDirError {
     },
     /// The directory belongs to another node.
     #[error(
-        "data directory {dir} belongs to node {found_id} of cluster {found_cluster:?}, not to node {id} of cluster {cluster:?}"
+        "data directory {dir} belongs to node {found_id} of cluster {found_cluster:?}, \
+         not to node {id} of cluster {cluster:?}"
     )]
     Foreign {
         /// The directory.
@@ -80,8 +82,8 @@ pub enum DataDirError {
     },
     /// The directory has files but no `node.toml`, so its owner is unknown.
     #[error(
-        "data directory {dir} holds files but no node.toml, so they may be somebody else's: give the node an empty directory, or \
-         the one that it had"
+        "data directory {dir} holds files but no node.toml, so they may belong to another program: \
+         give the node an empty directory, or its previous one"
     )]
     Unclaimed {
         /// The directory.
@@ -126,9 +128,9 @@ pub(crate) fn claim(dir: &Path, id: NodeId, cluster: &str) -> Result<Claim, Data
     Ok(Claim { incarnation: Incarnation(owner.incarnation), _lock: lock })
 }
 
-/// Returns the seconds since 1970, the smallest incarnation of a new start. It exceeds all earlier incarnations even if the
-/// directory was lost, or restored from a backup; other nodes refuse a lower one. While the clock is behind, incarnations grow by
-/// one.
+/// Returns the seconds since 1970, the smallest incarnation of a new start. It exceeds all earlier incarnations even if
+/// the directory was lost, or restored from a backup; other nodes refuse a lower one. While the clock is behind,
+/// incarnations grow by one.
 fn wall_clock_s() -> u64 {
     u64::try_from(tiebeam_world::wall_clock_ms() / 1_000).unwrap_or(0)
 }
@@ -155,8 +157,8 @@ fn owner(dir: &Path, id: NodeId, cluster: &str) -> Result<Owner, DataDirError> {
     Ok(owner)
 }
 
-/// Returns whether an unused directory may have this entry: it comes from an interrupted first start or from [`set_aside`], or it
-/// belongs to the volume.
+/// Returns whether an unused directory may have this entry: it comes from an interrupted first start or from
+/// [`set_aside`], or it belongs to the volume.
 fn may_be_without_owner(name: &std::ffi::OsStr) -> bool {
     let name = name.to_string_lossy();
     let file = name.strip_suffix(NEW_SUFFIX).unwrap_or(&name);
@@ -192,8 +194,8 @@ const VOLUME_ENTRIES: &[&str] = &[
     "..data",
 ];
 
-/// Prefixes of such entries whose names continue with a number: the trash of desktops, files removed while an NFS client had them
-/// open, and the `..2026_01_31_..` of Kubernetes.
+/// Prefixes of such entries whose names continue with a number: the trash of desktops, files removed while an NFS
+/// client had them open, and the `..2026_01_31_..` of Kubernetes.
 const VOLUME_ENTRY_PREFIXES: &[&str] = &[".Trash-", ".nfs", "..20"];
 
 /// Verifies `node.toml` in the data directory of a stopped node, if it exists.
@@ -204,8 +206,8 @@ pub fn verify(dir: &Path) -> Result<(), DataDirError> {
     Owner::read(dir).map(drop)
 }
 
-/// Moves a stopped node's data aside, as [`tiebeam_storage::set_aside`] does, together with a damaged `node.toml`. The next
-/// incarnation then follows from the clock, as in a new directory.
+/// Moves a stopped node's data aside, as [`tiebeam_storage::set_aside`] does, together with a damaged `node.toml`. The
+/// next incarnation then follows from the clock, as in a new directory.
 ///
 /// # Errors
 /// Fails as [`tiebeam_storage::set_aside`] does.
@@ -214,8 +216,9 @@ pub fn set_aside(dir: &Path) -> std::io::Result<Option<PathBuf>> {
     tiebeam_storage::set_aside(dir, damaged, &RealDisk)
 }
 
-/// Replaces a file by writing a new one and renaming it, so that a crash leaves either the old or the new contents. The file is
-/// durable when this returns. Otherwise a node could reuse an incarnation, and others would take it for an earlier start.
+/// Replaces a file by writing a new one and renaming it, so that a crash leaves either the old or the new contents. The
+/// file is durable when this returns. Otherwise a node could reuse an incarnation, and others would take it for an
+/// earlier start.
 pub(crate) fn replace_file(dir: &Path, name: &str, bytes: &[u8]) -> std::io::Result<()> {
     let new = dir.join(format!("{name}{NEW_SUFFIX}"));
     let mut file = fs::File::create(&new)?;
@@ -237,16 +240,16 @@ mod tests {
     use super::*;
 
     #[test]
-    fn each_start_counts() {
+    fn each_start_increments_the_incarnation() {
         let dir = tempfile::tempdir().unwrap();
         let starts: Vec<u64> = (0..3).map(|_| claim(dir.path(), NodeId(1), "c").unwrap().incarnation.0).collect();
         assert_eq!(starts, [starts[0], starts[0] + 1, starts[0] + 2]);
     }
 
-    /// Fails if an incarnation is repeated after the directory was restored from a backup, or after the clock was set back by a
-    /// day.
+    /// Fails if an incarnation is repeated after the directory was restored from a backup, or after the clock was set
+    /// back by a day.
     #[test]
-    fn start_is_later_than_all_before_though_the_directory_or_the_clock_went_back() {
+    fn incarnation_grows_even_if_the_directory_or_the_clock_went_back() {
         let (day, now) = (24 * 3_600, wall_clock_s());
         let owned = |incarnation: u64| {
             let dir = tempfile::tempdir().unwrap();
@@ -271,7 +274,7 @@ mod tests {
     }
 
     #[test]
-    fn directory_with_somebodys_files_is_refused() {
+    fn directory_with_foreign_files_is_refused() {
         let dir = tempfile::tempdir().unwrap();
         fs::write(dir.path().join("thesis.txt"), "").unwrap();
         assert!(matches!(claim(dir.path(), NodeId(1), "c"), Err(DataDirError::Unclaimed { .. })));
@@ -279,7 +282,7 @@ mod tests {
 
     /// Fails if a node refuses a newly created volume.
     #[test]
-    fn fresh_volume_is_taken_whatever_its_file_system_put_there() {
+    fn fresh_volume_with_file_system_entries_is_accepted() {
         for name in [
             "lost+found",
             ".snapshot",
@@ -298,7 +301,7 @@ mod tests {
 
     /// Fails if the usual entries of a volume make a node accept a directory with other files.
     #[test]
-    fn directory_with_somebodys_files_is_refused_on_any_volume() {
+    fn directory_with_foreign_files_is_refused_on_any_volume() {
         for name in ["lost+found.txt", "data", ".ssh", "Trash-0", "wal", ".hidden"] {
             let dir = tempfile::tempdir().unwrap();
             fs::create_dir(dir.path().join("lost+found")).unwrap();
@@ -317,13 +320,13 @@ mod tests {
 
     /// Tests every bit. Fails without the checksum, since a single bit can change one digit into another.
     #[test]
-    fn flipped_bit_is_found_and_named_and_repair_takes_it_away() {
+    fn flipped_bit_is_reported_and_repair_sets_the_file_aside() {
         let dir = tempfile::tempdir().unwrap();
         let count = claim(dir.path(), NodeId(1), "c").unwrap().incarnation;
         let path = dir.path().join(OWNER_FILE);
-        let sound = fs::read(&path).unwrap();
-        for bit in 0..sound.len() * 8 {
-            let mut bytes = sound.clone();
+        let intact = fs::read(&path).unwrap();
+        for bit in 0..intact.len() * 8 {
+            let mut bytes = intact.clone();
             bytes[bit / 8] ^= 1 << (bit % 8);
             fs::write(&path, &bytes).unwrap();
             let error = claim(dir.path(), NodeId(1), "c").unwrap_err();

@@ -15,7 +15,7 @@ use crate::temporary_dir::TemporaryDir;
 const PEERS_MAX: usize = 16;
 
 /// How long a start waits until the socket of a previously stopped node is closed.
-const SOCKET_CLOSED_MAX: Duration = Duration::from_secs(2);
+const SOCKET_CLOSE_TIMEOUT: Duration = Duration::from_secs(2);
 
 /// How long a node that joins tries to connect to the embedded one.
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(10);
@@ -56,8 +56,8 @@ pub enum EmbeddedError {
 impl Node {
     /// Starts a node for this program, which keeps its data in `dir`.
     ///
-    /// The first start creates the directory with everything that a node needs: certificates, a secret, a configuration and free
-    /// addresses on this machine. Keys, topics and workflows are still there at the next start.
+    /// The first start creates the directory with everything that a node needs: certificates, a secret, a configuration
+    /// and free addresses on this machine. Keys, topics and workflows are still there at the next start.
     ///
     /// ```
     /// # #[tokio::main]
@@ -106,8 +106,8 @@ impl Node {
         Ok(node)
     }
 
-    /// Starts a node that joins the embedded node in `dir`, which another process on this machine runs. Both see the same keys,
-    /// topics, workflows and actors. Returns when both are connected.
+    /// Starts a node that joins the embedded node in `dir`, which another process on this machine runs. Both see the
+    /// same keys, topics, workflows and actors. Returns when both are connected.
     ///
     /// # Errors
     /// [`EmbeddedError`], for instance if no node was ever embedded in `dir`, or if it doesn't run.
@@ -121,7 +121,7 @@ impl Node {
             let last = &nodes[peers];
             // If its ports are in use, another process runs this node.
             if last.check_ports().is_ok() {
-                return connected(start(last, Vec::new()).await?, dir).await;
+                return wait_until_connected(start(last, Vec::new()).await?, dir).await;
             }
         }
         Err(EmbeddedError::TooMany { dir: dir.to_owned() })
@@ -134,7 +134,7 @@ async fn start(node: &LocalNode, apps: Vec<Arc<dyn Application>>) -> Result<Node
         match Node::start(config.clone(), apps.clone()).await {
             // If this process has just stopped a node there, its socket may not be closed yet.
             Err(StartError::Http(_) | StartError::Cluster(tiebeam_cluster::StartError::Listen(_)))
-                if tiebeam_world::now().since(began) < SOCKET_CLOSED_MAX =>
+                if tiebeam_world::now().since(began) < SOCKET_CLOSE_TIMEOUT =>
             {
                 tiebeam_world::sleep(Duration::from_millis(20)).await;
             }
@@ -144,7 +144,7 @@ async fn start(node: &LocalNode, apps: Vec<Arc<dyn Application>>) -> Result<Node
 }
 
 /// Waits until `node` is connected, so that calls to actors of other nodes succeed from the beginning.
-async fn connected(node: Node, dir: &Path) -> Result<Node, EmbeddedError> {
+async fn wait_until_connected(node: Node, dir: &Path) -> Result<Node, EmbeddedError> {
     let mut events = node.handle().cluster().subscribe();
     if let Ok(Some(_)) = tiebeam_world::timeout(CONNECT_TIMEOUT, events.next()).await {
         return Ok(node);

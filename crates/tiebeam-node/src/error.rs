@@ -19,7 +19,7 @@ pub enum ReloadError {
     /// A serial number is malformed.
     #[error(transparent)]
     Serial(#[from] tiebeam_net::ParseSerialError),
-    /// Too many are revoked.
+    /// Too many nodes and certificates are revoked.
     #[error(transparent)]
     Denied(#[from] tiebeam_net::DenyListFull),
     /// The newly issued certificate doesn't match this node, or its file can't be written.

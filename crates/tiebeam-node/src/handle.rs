@@ -102,8 +102,8 @@ impl Handle {
         Settings::new(self.kv.clone(), &*self.name)
     }
 
-    /// Returns the counters, sets and maps that all nodes change at once. The first call starts this node's copy, which gets the data of
-    /// other nodes within about a second.
+    /// Returns the counters, sets and maps that all nodes change at once. The first call starts this node's copy, which
+    /// gets the data of other nodes within about a second.
     ///
     /// # Errors
     /// Returns [`ChildError`] if the node is stopping.
@@ -163,8 +163,8 @@ impl Handle {
         self.root.start_child(child).await.map(drop)
     }
 
-    /// Runs a consumer beside the leader of each partition of its topic, as far as this node holds the partitions. Call it on
-    /// all core nodes, since leaders change, and again after each start of a node. An
+    /// Runs a consumer beside the leader of each partition of its topic, as far as this node holds the partitions. Call
+    /// it on all core nodes, since leaders change, and again after each start of a node. An
     /// [application](crate::Application::consumers) does both by itself.
     ///
     /// # Errors

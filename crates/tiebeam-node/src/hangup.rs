@@ -9,8 +9,8 @@ use crate::config::{Config, ConfigError};
 use crate::node::Node;
 
 impl Node {
-    /// Reloads the configuration at each SIGHUP, and applies what a running node can change ([`Node::reload`]), until this future
-    /// is dropped. If the new configuration can't be used, logs an error and keeps the previous one.
+    /// Reloads the configuration at each SIGHUP, and applies what a running node can change ([`Node::reload`]), until
+    /// this future is dropped. If the new configuration can't be used, logs an error and keeps the previous one.
     ///
     /// ```no_run
     /// # async fn example() -> Result<(), Box<dyn std::error::Error>> {

@@ -1,4 +1,4 @@
-//! Tells the other members whether this node is ready, and its load.
+//! Reports this node's readiness and load to the other members.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -28,8 +28,8 @@ pub(crate) async fn run(cluster: Cluster, status: Arc<AdminBackend>) {
     }
 }
 
-/// Returns how long the runtime's workers have been busy on average since their start, in nanoseconds. That includes the time spent
-/// on actors.
+/// Returns how long the runtime's workers have been busy on average since their start, in nanoseconds. That includes
+/// the time spent on actors.
 fn busy_nanos() -> u64 {
     let metrics = tokio::runtime::Handle::current().metrics();
     let workers = metrics.num_workers();
@@ -70,7 +70,7 @@ mod tests {
     const SECOND: u64 = 1_000_000_000;
 
     #[test]
-    fn load_follows_the_share_of_time_that_is_worked_and_not_each_moment() {
+    fn load_is_a_moving_average_of_busy_time() {
         let mut load = LoadAverage::new(Instant { nanos: 0 }, 0);
         let mut worked = 0;
         let loads: Vec<u32> = (1..=8)
@@ -82,6 +82,6 @@ mod tests {
             .collect();
         assert_eq!(loads, [30, 51, 65, 75, 53, 37, 26, 18]);
         let now = Instant { nanos: 8 * SECOND };
-        assert_eq!(load.update(now, worked), 18, "no time, no news");
+        assert_eq!(load.update(now, worked), 18, "the load is unchanged if no time has passed");
     }
 }

@@ -18,8 +18,8 @@ use tokio::sync::watch;
 use crate::config::Config;
 use crate::error::StartError;
 
-/// The shortest interval between two certificates for the same node. A node needs one every few days. More requests would only fill
-/// the log.
+/// The shortest interval between two certificates for the same node. A node needs one every few days. More requests
+/// would only fill the log.
 const ISSUE_INTERVAL_MIN: Duration = Duration::from_secs(60);
 /// The largest certificate request, in bytes.
 const REQUEST_BYTES_MAX: usize = 2048;
@@ -82,7 +82,7 @@ impl Issuer {
         let certificate = self.authority.sign(identity.clone(), request, valid_for(self.lifetime));
         let certificate = certificate.map_err(|error| error.to_string())?;
         issued.insert(peer.node, now);
-        tracing::info!(peer = %identity, "issued a node's certificate again");
+        tracing::info!(peer = %identity, "renewed a node's certificate");
         Ok(certificate)
     }
 }
@@ -93,7 +93,8 @@ mod tests {
 
     use super::*;
 
-    /// Fails if a new node doesn't receive one of these keys, since it would use the default instead of the cluster's value.
+    /// Fails if a new node doesn't receive one of these keys, since it would use the default instead of the cluster's
+    /// value.
     #[test]
     fn new_node_receives_all_keys_that_are_the_same_on_every_node() {
         let mut config = Config::default();

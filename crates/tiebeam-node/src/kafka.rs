@@ -12,8 +12,8 @@ pub(crate) struct Listener {
     tls: Option<Tls>,
 }
 
-/// Binds the configured address. Returns `None` if there is no address, or if it can't be bound and the configuration has
-/// `kafka.required = false`.
+/// Binds the configured address. Returns `None` if there is no address, or if it can't be bound and the configuration
+/// has `kafka.required = false`.
 pub(crate) async fn bind(config: &Config) -> Result<Option<Listener>, StartError> {
     let Some(listen) = config.kafka_listen() else { return Ok(None) };
     let has_certificate = !config.kafka.cert.as_os_str().is_empty();
@@ -23,7 +23,10 @@ pub(crate) async fn bind(config: &Config) -> Result<Option<Listener>, StartError
         Err(error) if config.kafka.required => Err(error.into()),
         Err(error) => {
             let why = error.source.to_string();
-            tracing::warn!(address = %listen, why, "Kafka's clients can't connect to this node; hint: set kafka.listen");
+            tracing::warn!(
+                address = %listen, why,
+                "Kafka's clients can't connect to this node; hint: set kafka.listen"
+            );
             Ok(None)
         }
     }

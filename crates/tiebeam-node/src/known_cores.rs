@@ -9,8 +9,8 @@ use tiebeam_wire::Role;
 
 use crate::data_dir::{self, CORES_FILE};
 
-/// Returns the file as a seed, and creates it if it doesn't exist. Wrong addresses in it do no harm, since only the cluster's nodes
-/// have valid certificates.
+/// Returns the file as a seed, and creates it if it doesn't exist. Wrong addresses in it do no harm, since only the
+/// cluster's nodes have valid certificates.
 pub(crate) fn seed(dir: &Path) -> std::io::Result<Seed> {
     let path = dir.join(CORES_FILE);
     std::fs::File::options().append(true).create(true).open(&path)?;

@@ -6,8 +6,8 @@
 //!     every node: HTTP ─▶ applications
 //! ```
 //!
-//! Certificate, cookies and revocations can change while the node runs: by [`Node::reload`], by [`Node::reload_on_hangup`], and
-//! because the node watches the certificate's files.
+//! Certificate, cookies and revocations can change while the node runs: by [`Node::reload`], by
+//! [`Node::reload_on_hangup`], and because the node watches the certificate's files.
 //!
 //! A program can start a node with its own [`Application`]s:
 //!
@@ -22,15 +22,17 @@
 //! # }
 //! ```
 //!
-//! All checks happen before anything runs, so a node never starts partially. Errors are typed, and name the key, file or address
-//! that causes them.
+//! All checks happen before anything runs, so a node never starts partially. Errors are typed, and name the key, file
+//! or address that causes them.
 
 // The files by purpose. Those in a later line build on those in earlier lines:
 //
-// - `config`, `data_dir`, `error`, `process`, `telemetry`: what a node reads at its start, and the process in which it runs
+// - `config`, `data_dir`, `error`, `process`, `telemetry`: what a node reads at its start, and the process in which it
+//   runs
 // - `catalog`, `topics`, `consumers`, `handle`: what applications use
 // - `app`, `pipelines`, `workflow_app`: applications and their parts
-// - `core_groups`, `partitions`, `certificates`, `status`, `chaos` and others: what a node runs in the background
+// - `core_groups`, `partitions`, `certificates`, `admin_backend`, `chaos` and others: what a node runs in the
+//   background
 // - `node`: starts and stops all of that
 // - `embedded`, `hangup`: more ways to start and to reload a node
 

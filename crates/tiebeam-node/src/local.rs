@@ -20,7 +20,8 @@ pub use self::cluster::{EndedNode, LocalCluster};
 /// The cluster's name.
 const CLUSTER: &str = "local";
 
-/// Lets Kafka's clients on this machine connect at their default address. If the port is taken, the node starts without it.
+/// Lets Kafka's clients on this machine connect at their default address. If the port is taken, the node starts without
+/// it.
 pub const KAFKA: &str = "[kafka]\nlisten = \"127.0.0.1:9092\"\nrequired = false\n\n";
 
 /// The number of loopback addresses to try when searching for free ports.
@@ -31,8 +32,8 @@ const HOSTS_TRIED_MAX: u32 = 100;
 pub enum Ports {
     /// Uses 127.0.0.1, with ports from 4000 for HTTP and from 4400 for QUIC, in order of node.
     Default,
-    /// Uses the same ports at an unused loopback address. At 127.0.0.1, an outgoing connection of any program could take a node's
-    /// port while the node is stopped.
+    /// Uses the same ports at an unused loopback address. At 127.0.0.1, an outgoing connection of any program could
+    /// take a node's port while the node is stopped.
     Free,
 }
 
@@ -115,11 +116,11 @@ pub enum LocalError {
     },
 }
 
-/// Prepares `cores` and `edges` in `dir`, cores first, without starting them. `apps` returns the `[apps.*]` sections of the
-/// configuration of the node with this name.
+/// Prepares `cores` and `edges` in `dir`, cores first, without starting them. `apps` returns the `[apps.*]` sections of
+/// the configuration of the node with this name.
 ///
-/// Nodes that already exist in the directory keep their addresses, certificates and data, whether they run or not. `ports` applies
-/// only to new nodes.
+/// Nodes that already exist in the directory keep their addresses, certificates and data, whether they run or not.
+/// `ports` applies only to new nodes.
 ///
 /// # Errors
 /// Returns [`LocalError`]. Files that were already written are used the next time.
@@ -139,7 +140,7 @@ pub fn lay_out(
     let names = (1..=cores).map(|n| (Role::Core, n)).chain((1..=edges).map(|n| (Role::Edge, n)));
     let names: Vec<(NodeId, Role, String)> =
         (1..).map(NodeId).zip(names).map(|(id, (role, n))| (id, role, format!("{role}-{n}"))).collect();
-    let found = names.iter().map(|(id, _, name)| find(&dir, *id, name)).collect::<Result<Vec<_>, _>>()?;
+    let found = names.iter().map(|(id, _, name)| existing_addresses(&dir, *id, name)).collect::<Result<Vec<_>, _>>()?;
     let node = |((id, role, name), (http, quic)): ((NodeId, Role, String), Addresses)| LocalNode {
         id,
         role,
@@ -183,8 +184,9 @@ impl LocalNode {
 /// The HTTP address and the QUIC address of a node.
 type Addresses = (SocketAddr, SocketAddr);
 
-/// Returns the addresses of an existing node. A configuration that can't be read counts as missing, and will be replaced.
-fn find(dir: &Path, id: NodeId, name: &str) -> Result<Option<Addresses>, LocalError> {
+/// Returns the addresses of an existing node. A configuration that can't be read counts as missing, and will be
+/// replaced.
+fn existing_addresses(dir: &Path, id: NodeId, name: &str) -> Result<Option<Addresses>, LocalError> {
     let text = fs::read_to_string(dir.join(format!("{name}.toml"))).unwrap_or_default();
     let table = text.parse::<Table>().unwrap_or_default();
     let value = |section: &str, key: &str| table.get(section).and_then(|section| section.get(key));
@@ -204,27 +206,27 @@ fn file_error(path: &Path) -> impl Fn(io::Error) -> LocalError {
 fn addresses(ports: Ports, found: &[Option<Addresses>]) -> Result<Vec<Addresses>, LocalError> {
     // All nodes of a cluster use the same host.
     if let Some(IpAddr::V4(host)) = found.iter().flatten().next().map(|(http, _)| http.ip()) {
-        return free(host, found);
+        return free_addresses(host, found);
     }
     if ports == Ports::Default {
-        return free(Ipv4Addr::LOCALHOST, found);
+        return free_addresses(Ipv4Addr::LOCALHOST, found);
     }
     let host = || {
         let [a, b, ..] = tiebeam_world::random().to_le_bytes();
         Ipv4Addr::new(127, a.clamp(1, 254), b, 1)
     };
-    let mut addresses = free(host(), found);
+    let mut addresses = free_addresses(host(), found);
     for _ in 1..HOSTS_TRIED_MAX {
         if addresses.is_ok() {
             break;
         }
-        addresses = free(host(), found);
+        addresses = free_addresses(host(), found);
     }
     addresses
 }
 
 /// Returns the addresses of all nodes at `host`, or an error if that of a new node is in use.
-fn free(host: Ipv4Addr, found: &[Option<Addresses>]) -> Result<Vec<Addresses>, LocalError> {
+fn free_addresses(host: Ipv4Addr, found: &[Option<Addresses>]) -> Result<Vec<Addresses>, LocalError> {
     let new = |index: usize| {
         let index = u16::try_from(index).expect("a few nodes at most");
         let addresses = (SocketAddr::from((host, 4000 + index)), SocketAddr::from((host, 4400 + index)));

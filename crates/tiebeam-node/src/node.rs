@@ -46,7 +46,8 @@ pub struct Node {
     _tasks: Vec<TaskGuard>,
     _claim: Claim,
     _consumers: ClearOnDrop,
-    /// The data directory of an in-memory node. This is the last field, so that the directory is removed after everything else.
+    /// The data directory of an in-memory node. This is the last field, so that the directory is removed after
+    /// everything else.
     pub(crate) temporary: Option<TemporaryDir>,
 }
 
@@ -79,8 +80,8 @@ fn send_traces(config: &Config) -> Option<TaskGuard> {
 impl Node {
     /// Starts a node with `config`, and with those of `apps` for which the configuration has a section.
     ///
-    /// Returns once the node listens and its own groups are open. Applications start in the background, and are retried if they
-    /// fail.
+    /// Returns once the node listens and its own groups are open. Applications start in the background, and are retried
+    /// if they fail.
     ///
     /// # Errors
     /// Returns [`StartError`] with the cause. Nothing is left running then.
@@ -96,7 +97,7 @@ impl Node {
         }
         let credentials = certificates::credentials(&config)?;
         tiebeam_metrics::PROGRAM.install();
-        // These checks leave no trace, so they come before the first write.
+        // These checks have no lasting effect, so they come before the first write.
         let connections_max = process::http_connections_max(process::raise_open_files_max());
         let http = Bound::bind(config.listen.http).await?.connections_max(connections_max);
         let kafka = crate::kafka::bind(&config).await?;
@@ -138,7 +139,7 @@ impl Node {
             apps.into_iter().filter(|app| config.apps.contains_key(app.name())).collect();
         let status = AdminBackend::new(config, handle.clone(), apps.clone());
 
-        let mut tasks = vec![tiebeam_world::spawn("node.root", root_watch(system, root.pid())).into_guard()];
+        let mut tasks = vec![tiebeam_world::spawn("node.root", exit_when_root_ends(system, root.pid())).into_guard()];
         tasks.extend(send_traces(config));
         let running = tokio::sync::watch::Sender::new(config.clone());
         let watch = certificates::watch(running.subscribe(), cluster.clone(), validity);
@@ -205,8 +206,8 @@ impl Node {
         self.status.kafka()
     }
 
-    /// Applies the certificate, key, authority, cookies, revocations and access rules of `config`, without closing connections. Everything else
-    /// needs a restart; a warning is logged if it differs.
+    /// Applies the certificate, key, authority, cookies, revocations and access rules of `config`, without closing
+    /// connections. Everything else needs a restart; a warning is logged if it differs.
     ///
     /// # Errors
     /// Returns [`ReloadError`]. Nothing has changed then.
@@ -228,8 +229,9 @@ impl Node {
     }
 
     /// Stops the node gracefully. It first leaves groups, names, presence and services, and continues to serve for
-    /// [`NodeSection::drain_ms`](crate::config::NodeSection::drain_ms). Then it stops the children of the root supervisor in
-    /// reverse order of their start, the replicated groups, and the connections. The other nodes are informed.
+    /// [`NodeSection::drain_ms`](crate::config::NodeSection::drain_ms). Then it stops the children of the root
+    /// supervisor in reverse order of their start, the replicated groups, and the connections. The other nodes are
+    /// informed.
     pub fn stop(self) -> BoxFuture<'static, ()> {
         Box::pin(self.stop_all())
     }
@@ -292,9 +294,9 @@ async fn start_app(app: Arc<dyn Application>, handle: Handle, settings: toml::Ta
     status.set_app_started(app.name());
 }
 
-/// Ends the process when the root supervisor gives up. A node that works only partially is worse than none, and a service manager
-/// can restart it.
-async fn root_watch(system: System, root: tiebeam_actor::Pid) {
+/// Ends the process when the root supervisor gives up. A node that works only partially is worse than none, and a
+/// service manager can restart it.
+async fn exit_when_root_ends(system: System, root: tiebeam_actor::Pid) {
     let reason = system.wait(root).await;
     tracing::error!(?reason, "root supervisor gave up; ending the process");
     std::process::exit(70);

@@ -53,8 +53,8 @@ impl Partitions {
         }
     }
 
-    /// Returns the configuration for a group that this node should open; none if it isn't assigned to this node or already open. A
-    /// node that didn't found the group joins it later.
+    /// Returns the configuration for a group that this node should open; none if it isn't assigned to this node or
+    /// already open. A node that didn't found the group joins it later.
     fn config(&self, layout: &Layout, group: GroupId, founders: &[NodeId], config: GroupConfig) -> Option<GroupConfig> {
         let me = self.handle.cluster.node();
         let is_wanted = !self.open.contains(&group) && layout.replica_nodes(group, founders).contains(&me);

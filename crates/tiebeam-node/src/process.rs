@@ -13,8 +13,8 @@ use crate::telemetry;
 /// The number of clock ticks in a second, which is the same on all Linux systems.
 const TICKS: f64 = 100.0;
 
-/// The divisor for the share of file descriptors that HTTP connections may take. The rest is for the log, snapshots and other
-/// nodes.
+/// The divisor for the share of file descriptors that HTTP connections may take. The rest is for the log, snapshots and
+/// other nodes.
 const HTTP_SHARE: u64 = 4;
 /// The smallest limit of HTTP connections, however few file descriptors the process may have.
 const HTTP_CONNECTIONS_MIN: usize = 8;
@@ -34,7 +34,7 @@ pub(crate) struct DiskSpace {
 }
 
 impl DiskSpace {
-    /// Returns `None` if the system doesn't say.
+    /// Returns `None` if the system doesn't report it.
     pub(crate) fn of(dir: &Path) -> Option<Self> {
         let disk = rustix::fs::statvfs(dir).ok()?;
         let bytes = |blocks: u64| blocks.saturating_mul(disk.f_frsize);
@@ -79,15 +79,16 @@ pub(crate) fn measure(dir: &Path, scrape: &mut Scrape) {
     }
 }
 
-/// Makes the system use memory pages of 4 KiB instead of 2 MiB for this process. The allocator spreads small objects over many
-/// pages, so with large ones an idle node takes 60 MiB more. For programs that mainly run a node. Call it first in `main`.
+/// Makes the system use memory pages of 4 KiB instead of 2 MiB for this process. The allocator spreads small objects
+/// over many pages, so with large ones an idle node takes 60 MiB more. For programs that mainly run a node. Call it
+/// first in `main`.
 pub fn disable_huge_pages() {
     // Systems without large pages, or without this option, work as well.
     let _ = rustix::thread::disable_transparent_huge_pages(true);
 }
 
-/// Raises the soft limit of open files to the hard limit, and returns it. The usual soft limit exists only for programs that use
-/// `select`.
+/// Raises the soft limit of open files to the hard limit, and returns it. The usual soft limit exists only for programs
+/// that use `select`.
 pub(crate) fn raise_open_files_max() -> u64 {
     let Rlimit { current, maximum } = getrlimit(Resource::Nofile);
     if current != maximum
@@ -103,8 +104,8 @@ fn open_files_max() -> u64 {
     getrlimit(Resource::Nofile).current.unwrap_or(u64::MAX)
 }
 
-/// Returns how much memory the process may use, in bytes. That is the machine's memory, or the limit of a control group, as in a
-/// container.
+/// Returns how much memory the process may use, in bytes. That is the machine's memory, or the limit of a control
+/// group, as in a container.
 pub(crate) fn memory_bytes_max() -> u64 {
     let read = |path: &Path| std::fs::read_to_string(path).unwrap_or_default();
     let total = read("/proc/meminfo".as_ref());
@@ -144,11 +145,12 @@ pub(crate) fn open_files_exhausted() -> Option<String> {
     let error = File::open("/dev/null").err()?;
     match Errno::from_io_error(&error)? {
         Errno::MFILE => Some(format!(
-            "no room for open files: the process has all {} that it may have; hint: raise its limit (ulimit -n, LimitNOFILE)",
+            "too many open files: the process has reached its limit of {}; \
+             hint: raise its limit (ulimit -n, LimitNOFILE)",
             open_files_max()
         )),
         Errno::NFILE => {
-            Some("no room for open files: the machine has as many as it may; hint: raise fs.file-max".to_owned())
+            Some("too many open files: the machine has reached its limit; hint: raise fs.file-max".to_owned())
         }
         _ => None,
     }

@@ -5,8 +5,8 @@ use tiebeam_resilience::Backoff;
 /// The pauses between attempts.
 const BACKOFF: Backoff = Backoff { first: Duration::from_millis(100), max: Duration::from_secs(5) };
 
-/// Waits between the attempts of background work that is repeated until it succeeds, such as the start of an application. Each
-/// pause is longer than the one before, up to 5 s.
+/// Waits between the attempts of background work that is repeated until it succeeds, such as the start of an
+/// application. Each pause is longer than the one before, up to 5 s.
 #[derive(Debug, Default)]
 pub(crate) struct Retry {
     /// The number of attempts that have failed in a row.

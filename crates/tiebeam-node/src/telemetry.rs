@@ -1,7 +1,7 @@
 //! Writes log lines to standard error.
 //!
-//! The reader of these lines may disconnect, fall behind, or run out of disk space. The node then continues: it drops and counts
-//! the lines that can't be written, and reports their number when it can write again.
+//! The reader of these lines may disconnect, fall behind, or run out of disk space. The node then continues: it drops
+//! and counts the lines that can't be written, and reports their number when it can write again.
 
 use std::io::{self, Write};
 use std::os::fd::AsFd;
@@ -13,9 +13,9 @@ use rustix::io::retry_on_intr;
 use tiebeam_world::lock;
 use tracing_subscriber::EnvFilter;
 
-/// The filter if `TIEBEAM_TRACE` is not set. openraft logs every step of every group at `info`, and reports requests to a stopping
-/// replica as errors. `tiebeam_log` logs everything that an operator needs.
-const DEFAULT: &str = "info,openraft=off,chitchat=warn,quinn=warn";
+/// The filter if `TIEBEAM_TRACE` is not set. openraft logs every step of every group at `info`, and reports requests to
+/// a stopping replica as errors. `tiebeam_log` logs everything that an operator needs.
+const DEFAULT_FILTER: &str = "info,openraft=off,chitchat=warn,quinn=warn";
 
 /// The largest write to a pipe that is ready. Larger ones could block (pipe(7), `PIPE_BUF`).
 const PIECE_BYTES_MAX: usize = 4096;
@@ -29,12 +29,12 @@ const LINES_BEFORE_WAITING: u32 = 100;
 /// The writer that [`install`] uses.
 static LINES: Lines = Lines::new();
 
-/// Installs the log output to standard error. `TIEBEAM_TRACE` sets the filter, for example `info,tiebeam_log=debug`. Colours are
-/// used only on a terminal, and not if `NO_COLOR` is set. Further calls have no effect.
+/// Installs the log output to standard error. `TIEBEAM_TRACE` sets the filter, for example `info,tiebeam_log=debug`.
+/// Colours are used only on a terminal, and not if `NO_COLOR` is set. Further calls have no effect.
 ///
 /// Lines that can't be written are dropped, and counted as `tiebeam_node_dropped_log_lines_total`.
 pub fn install() {
-    let filter = EnvFilter::try_from_env("TIEBEAM_TRACE").unwrap_or_else(|_| EnvFilter::new(DEFAULT));
+    let filter = EnvFilter::try_from_env("TIEBEAM_TRACE").unwrap_or_else(|_| EnvFilter::new(DEFAULT_FILTER));
     let colours = io::IsTerminal::is_terminal(&io::stderr()) && std::env::var_os("NO_COLOR").is_none();
     let builder = tracing_subscriber::fmt().with_env_filter(filter).with_writer(|| StandardError).with_ansi(colours);
     // A test or the program may have installed its own subscriber.
@@ -60,8 +60,8 @@ impl Write for StandardError {
     }
 }
 
-/// Writes complete lines or drops them. It never fails, and waits at most [`WRITE_TIMEOUT`] for the reader of a pipe, socket or
-/// terminal.
+/// Writes complete lines or drops them. It never fails, and waits at most [`WRITE_TIMEOUT`] for the reader of a pipe,
+/// socket or terminal.
 struct Lines {
     dropped: AtomicU64,
     state: Mutex<State>,
@@ -136,16 +136,16 @@ mod tests {
     #[test]
     fn lines_that_are_not_read_are_dropped_and_counted() {
         let lines = Lines::new();
-        let (mut reader, mut writer) = io::pipe().expect("there are files left");
+        let (mut reader, mut writer) = io::pipe().expect("a file descriptor is available");
         let line = [&[b'x'; 999][..], b"\n"].concat();
         // More than fits into a pipe.
         (0..200).for_each(|_| lines.write(&mut writer, &line));
         let dropped = lines.dropped.load(Ordering::Relaxed);
         assert!((1..200).contains(&dropped), "{dropped}");
 
-        let mut taken = vec![0; (200 - usize::try_from(dropped).expect("it is small")) * line.len()];
-        reader.read_exact(&mut taken).expect("they were written");
-        assert!(taken.chunks(line.len()).all(|taken| taken == line));
+        let mut received = vec![0; (200 - usize::try_from(dropped).expect("it is small")) * line.len()];
+        reader.read_exact(&mut received).expect("they were written");
+        assert!(received.chunks(line.len()).all(|received| received == line));
         lines.write(&mut writer, b"next\n");
         drop(writer);
         let mut rest = String::new();
@@ -158,7 +158,7 @@ mod tests {
     #[test]
     fn lines_without_a_reader_are_dropped() {
         let lines = Lines::new();
-        let (reader, mut writer) = io::pipe().expect("there are files left");
+        let (reader, mut writer) = io::pipe().expect("a file descriptor is available");
         drop(reader);
         (0..3).for_each(|_| lines.write(&mut writer, b"line\n"));
         let mut full = std::fs::File::options().write(true).open("/dev/full").expect("every Linux has it");

@@ -20,8 +20,8 @@ pub struct WorkflowApp {
 }
 
 impl WorkflowApp {
-    /// Creates an application whose workflow has the same name. The function gets the node that runs it, the workflow and its input.
-    /// [`Registry::register`] says what it may do.
+    /// Creates an application whose workflow has the same name. The function gets the node that runs it, the workflow
+    /// and its input. [`Registry::register`] says what it may do.
     pub fn new<C, F>(name: &'static str, code: C) -> Self
     where
         C: Fn(Handle, Wf, Bytes) -> F + Send + Sync + 'static,

@@ -35,7 +35,7 @@ impl RetentionSource for RetentionSettings {
             match kv.table::<Setting>().list("").await {
                 Ok(settings) => Some(rules(settings)),
                 Err(error) => {
-                    tracing::debug!(%error, "settings can't be read, so no finished workflow is forgotten now");
+                    tracing::debug!(%error, "settings can't be read, so no finished workflow is deleted now");
                     None
                 }
             }
@@ -55,7 +55,7 @@ fn rules(settings: Vec<Setting>) -> RetentionRules {
             }
             Err(error) => {
                 // Keep all workflows, since deleted ones can't be restored.
-                tracing::warn!(path, %error, "setting is no rule for finished workflows, so they are kept");
+                tracing::warn!(path, %error, "retention setting is not valid, so finished workflows are kept");
                 Retention::default()
             }
         };
@@ -75,7 +75,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn rules_are_read_by_definition_and_mistakes_keep_everything() {
+    fn rules_are_read_by_definition_and_invalid_rules_keep_everything() {
         let setting = |path: &str, value| Setting {
             path: path.to_owned(),
             node: None,

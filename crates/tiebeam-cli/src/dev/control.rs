@@ -1,6 +1,8 @@
-//! The control socket of `tiebeam dev`: a Unix socket in the cluster's directory, to which commands in other terminals connect.
+//! The control socket of `tiebeam dev`: a Unix socket in the cluster's directory, to which commands in other terminals
+//! connect.
 //!
-//! One request for each connection, a line of JSON each way. Only the user who started the cluster can write to the socket.
+//! One request for each connection, a line of JSON each way. Only the user who started the cluster can write to the
+//! socket.
 
 use std::fs::{File, TryLockError};
 use std::io::{BufRead as _, BufReader, Write as _};
@@ -67,7 +69,7 @@ impl Control {
     /// Listens for commands.
     pub(super) fn listen(&self) -> std::io::Result<UnixListener> {
         let path = socket(&self.dir);
-        // An existing socket is the rest of a killed process, since this process holds the lock.
+        // An existing socket was left by a killed process, since this process holds the lock.
         let _ = std::fs::remove_file(&path);
         let listener = UnixListener::bind(path)?;
         listener.set_nonblocking(true)?;
@@ -82,7 +84,7 @@ impl Drop for Control {
 }
 
 /// Sends a request to the cluster that runs in `dir`; returns its nodes.
-pub(super) fn ask(dir: &Path, request: &Request) -> Result<Vec<NodeStatus>> {
+pub(super) fn send_request(dir: &Path, request: &Request) -> Result<Vec<NodeStatus>> {
     let connected = File::open(dir).and_then(|dir| UnixStream::connect(socket(&dir)));
     let stream = connected.with_context(|| {
         let dir = dir.display();
@@ -98,7 +100,8 @@ pub(super) fn ask(dir: &Path, request: &Request) -> Result<Vec<NodeStatus>> {
     response.map_err(|reason| anyhow!(reason))
 }
 
-/// Returns the path of the socket through the open directory's file descriptor, since a socket's path is limited to 107 bytes.
+/// Returns the path of the socket through the open directory's file descriptor, since a socket's path is limited to 107
+/// bytes.
 fn socket(dir: &File) -> PathBuf {
     PathBuf::from(format!("/proc/self/fd/{}/{SOCKET}", dir.as_raw_fd()))
 }

@@ -1,4 +1,4 @@
-//! People and programs on other machines who sign in with a token.
+//! Tests token authentication of clients on other machines.
 
 use std::io::{Read, Write};
 use std::net::{SocketAddr, TcpStream};
@@ -8,12 +8,13 @@ use tiebeam_node::wire::Role;
 use crate::site::Site;
 
 /// Sends a request as a reverse proxy does, which counts as another machine.
-fn ask(http: SocketAddr, request: &str, headers: &str, body: &str) -> String {
+fn http_request(http: SocketAddr, request: &str, headers: &str, body: &str) -> String {
     let mut stream = TcpStream::connect(http).unwrap();
     let (length, from) = (body.len(), "X-Forwarded-For: 203.0.113.9");
     write!(
         stream,
-        "{request} HTTP/1.1\r\nHost: {http}\r\nConnection: close\r\n{from}\r\nContent-Length: {length}\r\n{headers}\r\n{body}"
+        "{request} HTTP/1.1\r\nHost: {http}\r\nConnection: close\r\n{from}\r\n\
+         Content-Length: {length}\r\n{headers}\r\n{body}"
     )
     .unwrap();
     let mut answer = String::new();
@@ -23,47 +24,50 @@ fn ask(http: SocketAddr, request: &str, headers: &str, body: &str) -> String {
 
 /// Fails if a printed token doesn't work, allows more than its role, or still works after it was revoked.
 #[test]
-fn token_lets_its_owner_in_until_it_is_revoked() {
+fn token_grants_access_until_it_is_revoked() {
     let site = Site::new();
     let file = site.node(1, Role::Core);
-    let said = file.does(&["access", "token", "ada", "--role", "viewer"]);
-    let token = said.split_whitespace().find(|word| word.starts_with("tiebeam-")).unwrap();
-    let line = said.lines().find(|line| line.trim().starts_with("ada = ")).unwrap().trim();
+    let printed = file.run_ok(&["access", "token", "ada", "--role", "viewer"]);
+    let token = printed.split_whitespace().find(|word| word.starts_with("tiebeam-")).unwrap();
+    let line = printed.lines().find(|line| line.trim().starts_with("ada = ")).unwrap().trim();
     let node = site.start(&format!("{}\n[access.tokens]\n{line}\n", file.text()));
-    file.does(&["kv", "put", "a", "1"]);
+    file.run_ok(&["kv", "put", "a", "1"]);
 
     let bearer = format!("Authorization: Bearer {token}\r\n");
-    let answer = ask(file.http, "GET /api/kv/a", &bearer, "");
+    let answer = http_request(file.http, "GET /api/kv/a", &bearer, "");
     assert!(answer.starts_with("HTTP/1.1 200") && answer.contains("\"value\":\"1\""), "{answer}");
-    let answer = ask(file.http, "PUT /api/kv/a", &bearer, "2");
+    let answer = http_request(file.http, "PUT /api/kv/a", &bearer, "2");
     assert!(answer.starts_with("HTTP/1.1 403") && answer.contains("ada is a viewer"), "{answer}");
 
-    let answer = ask(file.http, "GET /keys?prefix=a", "Accept: text/html\r\n", "");
+    let answer = http_request(file.http, "GET /keys?prefix=a", "Accept: text/html\r\n", "");
     assert!(answer.starts_with("HTTP/1.1 401") && answer.contains("value=\"keys?prefix=a\""), "{answer}");
     let form = "Content-Type: application/x-www-form-urlencoded\r\n";
-    let answer = ask(file.http, "POST /sign-in", form, "token=wrong&to=keys");
+    let answer = http_request(file.http, "POST /sign-in", form, "token=wrong&to=keys");
     assert!(answer.starts_with("HTTP/1.1 401") && answer.contains("token is wrong"), "{answer}");
-    let answer = ask(file.http, "POST /sign-in", form, &format!("token={token}&to=keys"));
+    let answer = http_request(file.http, "POST /sign-in", form, &format!("token={token}&to=keys"));
     assert!(answer.starts_with("HTTP/1.1 303") && answer.contains("location: keys\r\n"), "{answer}");
     let cookie = answer.lines().find_map(|line| line.strip_prefix("set-cookie: ")).unwrap();
     assert!(cookie.contains("HttpOnly") && cookie.contains("SameSite=Lax"), "{cookie}");
     let cookie = format!("Cookie: {}\r\n", cookie.split(';').next().unwrap());
-    let answer = ask(file.http, "GET /keys", &cookie, "");
+    let answer = http_request(file.http, "GET /keys", &cookie, "");
     assert!(answer.starts_with("HTTP/1.1 200") && answer.contains("<b>ada</b>, viewer"), "{answer}");
 
     site.write(&file.text());
-    node.hang_up();
+    node.send_sighup();
     node.until("configuration read again");
-    assert!(ask(file.http, "GET /api/kv/a", &bearer, "").starts_with("HTTP/1.1 403"));
+    assert!(http_request(file.http, "GET /api/kv/a", &bearer, "").starts_with("HTTP/1.1 403"));
 }
 
 /// Fails if a node starts with an invalid access rule, or if the error contains a token.
 #[test]
-fn rules_that_are_no_rules_are_refused() {
+fn invalid_access_rules_are_refused() {
     let site = Site::new();
     let text = site.node(1, Role::Core).text();
-    let said = site.refused(&format!("{text}\n[access.tokens]\nada = \"my secret\"\n"));
-    assert!(said.contains("access.tokens") && said.contains("token of ada") && !said.contains("my secret"), "{said}");
-    let said = site.refused(&format!("{text}\n[access]\nnetworks = [\"10.0.0.0/99\"]\n"));
-    assert!(said.contains("access.networks is \"10.0.0.0/99\""), "{said}");
+    let printed = site.refused(&format!("{text}\n[access.tokens]\nada = \"my secret\"\n"));
+    assert!(
+        printed.contains("access.tokens") && printed.contains("token of ada") && !printed.contains("my secret"),
+        "{printed}"
+    );
+    let printed = site.refused(&format!("{text}\n[access]\nnetworks = [\"10.0.0.0/99\"]\n"));
+    assert!(printed.contains("access.networks is \"10.0.0.0/99\""), "{printed}");
 }

@@ -1,4 +1,4 @@
-//! The actors of a real node from a terminal.
+//! Tests `tiebeam actor` against a real node.
 
 use std::io::{BufRead, BufReader};
 use std::process::{Command, Output, Stdio};
@@ -9,7 +9,7 @@ use tiebeam_node::wire::Role;
 use crate::site::{EXE, Site};
 
 #[test]
-fn actors_are_seen_held_traced_and_ended() {
+fn actors_are_listed_suspended_traced_and_killed() {
     let site = Site::new();
     let file = site.node(1, Role::Core);
     let _node = site.start(&file.text());
@@ -18,24 +18,24 @@ fn actors_are_seen_held_traced_and_ended() {
         command.arg("actor").args(arguments).env("TIEBEAM_NODE", file.http.to_string());
         command
     };
-    let said = |arguments: &[&str]| {
+    let run_command = |arguments: &[&str]| {
         let Output { status, stdout, stderr } = command(arguments).output().unwrap();
         (status.code().unwrap(), String::from_utf8(stdout).unwrap() + &String::from_utf8(stderr).unwrap())
     };
-    let (_, actors) = said(&["tree", "--output", "json"]);
+    let (_, actors) = run_command(&["tree", "--output", "json"]);
     let actors: Vec<ActorView> = actors.lines().map(|line| serde_json::from_str(line).unwrap()).collect();
     let engine = actors.iter().find(|actor| actor.kind.ends_with("::Engine")).unwrap();
     let (pid, root) = (&*engine.pid, engine.parent.as_deref().unwrap());
-    let (_, tree) = said(&["tree", "--of", "core-1"]);
+    let (_, tree) = run_command(&["tree", "--of", "core-1"]);
     let line = |start: &str| tree.lines().any(|line| line.starts_with(start));
     assert!(line(&format!("| {root} ")) && line(&format!("|   {pid} ")), "{tree}");
-    assert!(said(&["top", "--count", "1", "--by", "queue"]).1.lines().count() == 3, "a head and one actor");
+    assert!(run_command(&["top", "--count", "1", "--by", "queue"]).1.lines().count() == 3, "a header and one actor");
 
-    assert_eq!(said(&["suspend", pid]), (0, String::new()));
-    assert!(said(&["info", pid]).1.contains("suspended"));
-    assert_eq!(said(&["resume", pid]), (0, String::new()));
-    let nothing = format!("error: {pid} says nothing of its state; hint: write its format_status\n");
-    assert_eq!(said(&["state", pid]), (1, nothing));
+    assert_eq!(run_command(&["suspend", pid]), (0, String::new()));
+    assert!(run_command(&["info", pid]).1.contains("suspended"));
+    assert_eq!(run_command(&["resume", pid]), (0, String::new()));
+    let nothing = format!("error: {pid} doesn't report its state; hint: implement its format_status\n");
+    assert_eq!(run_command(&["state", pid]), (1, nothing));
 
     let mut trace = command(&["trace", pid]).stdout(Stdio::piped()).spawn().unwrap();
     let mut lines = BufReader::new(trace.stdout.take().unwrap()).lines().map(Result::unwrap);
@@ -43,15 +43,15 @@ fn actors_are_seen_held_traced_and_ended() {
         let first = scope.spawn(|| lines.next().unwrap());
         // A suspension is a signal, which appears in the trace as soon as that has begun.
         while !first.is_finished() {
-            assert_eq!(said(&["resume", pid]), (0, String::new()));
+            assert_eq!(run_command(&["resume", pid]), (0, String::new()));
         }
         assert!(first.join().unwrap().contains("signal"));
     });
-    assert_eq!(said(&["kill", pid]), (0, String::new()));
+    assert_eq!(run_command(&["kill", pid]), (0, String::new()));
     assert!(lines.last().unwrap().ends_with("ended    killed"));
     assert!(trace.wait().unwrap().success());
-    assert_eq!(said(&["kill", pid]), (1, format!("error: there is no actor <{pid}>\n")));
+    assert_eq!(run_command(&["kill", pid]), (1, format!("error: there is no actor <{pid}>\n")));
     let no_pid = "error: \"engine\" is not a pid: expected node, incarnation and serial, as in n1.i3.42\n";
-    assert_eq!(said(&["info", "engine"]), (1, no_pid.to_owned()));
-    assert_eq!(said(&["tree", "--of", "core-9"]), (1, "error: there is no node \"core-9\"\n".to_owned()));
+    assert_eq!(run_command(&["info", "engine"]), (1, no_pid.to_owned()));
+    assert_eq!(run_command(&["tree", "--of", "core-9"]), (1, "error: there is no node \"core-9\"\n".to_owned()));
 }

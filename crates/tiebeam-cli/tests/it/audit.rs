@@ -1,4 +1,4 @@
-//! `tiebeam audit` as people call it.
+//! Tests `tiebeam audit`.
 
 use std::path::Path;
 use std::process::{Command, Output};
@@ -64,9 +64,9 @@ fn sarif_has_what_its_schema_requires() {
         (Some("2.1.0"), Some("tiebeam audit"))
     );
     let result = &run["results"][0];
-    let place = &result["locations"][0]["physicalLocation"];
-    assert_eq!(place["artifactLocation"]["uri"], "a%20b.json");
-    assert_eq!(place["region"], serde_json::json!({ "startLine": 6, "startColumn": 66 }));
+    let location = &result["locations"][0]["physicalLocation"];
+    assert_eq!(location["artifactLocation"]["uri"], "a%20b.json");
+    assert_eq!(location["region"], serde_json::json!({ "startLine": 6, "startColumn": 66 }));
     assert!(result["message"]["text"].is_string());
     let rule = usize::try_from(result["ruleIndex"].as_u64().unwrap()).unwrap();
     assert_eq!(run["tool"]["driver"]["rules"][rule]["id"], result["ruleId"]);

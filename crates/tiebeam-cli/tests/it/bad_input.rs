@@ -1,4 +1,4 @@
-//! A node that can't start says why in one line and leaves nothing behind.
+//! A node that can't start reports the reason in one line and leaves no files behind.
 
 use std::net::TcpListener;
 
@@ -8,15 +8,15 @@ use tiebeam_node::wire::Role;
 use crate::site::{NodeFile, Site};
 
 /// Starts core 1 on its configuration after `change`; expects the one line and an untouched data directory.
-fn refused(change: impl FnOnce(&Site, &mut NodeFile) -> Option<String>, expected: &Expect) {
+fn assert_start_refused(change: impl FnOnce(&Site, &mut NodeFile) -> Option<String>, expected: &Expect) {
     let site = Site::new();
     let mut node = site.node(1, Role::Core);
     let text = change(&site, &mut node).unwrap_or_else(|| node.text());
-    let had = std::fs::exists(&node.dir).unwrap_or(false);
+    let existed = std::fs::exists(&node.dir).unwrap_or(false);
     let error = site.refused(&text);
     expected.assert_eq(&error.replace(&node.quic.to_string(), "QUIC").replace(&node.http.to_string(), "HTTP"));
     assert_eq!(error.lines().count(), 1, "{error}");
-    assert_eq!(std::fs::exists(&node.dir).unwrap_or(false), had, "the node left something behind");
+    assert_eq!(std::fs::exists(&node.dir).unwrap_or(false), existed, "the node left something behind");
 }
 
 fn replaced(from: &str, to: &str) -> impl FnOnce(&Site, &mut NodeFile) -> Option<String> {
@@ -29,7 +29,7 @@ fn replaced(from: &str, to: &str) -> impl FnOnce(&Site, &mut NodeFile) -> Option
 
 #[test]
 fn unknown_key_is_refused_and_the_nearest_is_named() {
-    refused(
+    assert_start_refused(
         replaced("cookie =", "cokie ="),
         &expect![[r#"
             error: configuration DIR/node.toml has unknown key "cluster.cokie"; did you mean "cluster.cookie"?
@@ -39,7 +39,7 @@ fn unknown_key_is_refused_and_the_nearest_is_named() {
 
 #[test]
 fn wrong_value_is_refused() {
-    refused(
+    assert_start_refused(
         replaced("id = 1", "id = \"one\""),
         &expect![[r#"
             error: configuration DIR/node.toml is not valid: node.id: invalid type: string "one", expected u64
@@ -49,7 +49,7 @@ fn wrong_value_is_refused() {
 
 #[test]
 fn missing_key_is_refused() {
-    refused(
+    assert_start_refused(
         replaced("id = 1", ""),
         &expect![[r#"
             error: configuration key node.id is missing, empty or 0
@@ -59,7 +59,7 @@ fn missing_key_is_refused() {
 
 #[test]
 fn section_of_an_unknown_application_is_refused() {
-    refused(
+    assert_start_refused(
         replaced("[tls]", "[apps.nope]\n[tls]"),
         &expect![[r#"
             error: configuration has section [apps.nope], but this program has no application "nope"
@@ -74,7 +74,7 @@ fn certificate_of_another_node_is_refused() {
         (node.cert, node.key) = (other.cert, other.key);
         None
     };
-    refused(
+    assert_start_refused(
         change,
         &expect![[r#"
             error: certificate is for n2 (core core-2, cluster tests), but the configuration is for n1 (core core-1, cluster tests); hint: give the node the certificate that was issued for it, or correct its section [node]
@@ -90,7 +90,7 @@ fn core_with_the_certificate_of_an_edge_is_refused() {
         (node.cert, node.key) = (edge.cert, edge.key);
         None
     };
-    refused(
+    assert_start_refused(
         change,
         &expect![[r#"
             error: certificate is for n1 (edge edge-1, cluster tests), but the configuration is for n1 (core core-1, cluster tests); hint: give the node the certificate that was issued for it, or correct its section [node]
@@ -104,7 +104,7 @@ fn key_of_another_certificate_is_refused() {
         node.key = site.node(2, Role::Core).key;
         None
     };
-    refused(
+    assert_start_refused(
         change,
         &expect![[r#"
             error: certificate, key and authority can't be used together: keys may not be consistent: KeyMismatch; hint: tls.key is the key that was issued together with tls.cert, both by tls.ca
@@ -119,7 +119,7 @@ fn http_port_in_use_is_refused() {
         other = Some(TcpListener::bind(node.http).unwrap());
         None
     };
-    refused(
+    assert_start_refused(
         change,
         &expect![[r#"
             error: http address HTTP can't be used: Address already in use (os error 98); hint: stop what uses the address, or set listen.http
@@ -132,7 +132,8 @@ fn http_port_in_use_is_refused() {
 fn quic_port_in_use_is_refused() {
     let site = Site::new();
     let node = site.node(1, Role::Core);
-    // Another process holds the port. Processes that other tests start at the same time could inherit a socket of this one.
+    // Another process holds the port. Processes that other tests start at the same time could inherit a socket of this
+    // one.
     let other = Site::new();
     let holder = other.start(&NodeFile { quic: node.quic, ..other.node(1, Role::Core) }.text());
     let error = site.refused(&node.text()).replace(&node.quic.to_string(), "QUIC");
@@ -151,7 +152,7 @@ fn unwritable_directory_is_refused() {
         node.dir = site.path("ca/ca.pem/data");
         None
     };
-    refused(
+    assert_start_refused(
         change,
         &expect![[r#"
             error: data directory DIR/ca/ca.pem/data can't be written: Not a directory (os error 20); hint: let the node's user write there, or set node.dir
@@ -174,7 +175,7 @@ fn directory_of_another_node_is_refused() {
 }
 
 #[test]
-fn directory_in_use_is_refused_and_its_node_goes_on() {
+fn directory_in_use_is_refused_and_its_node_keeps_running() {
     let site = Site::new();
     let (node, other) = (site.node(1, Role::Core), site.node(1, Role::Core));
     let running = site.start(&node.text());

@@ -10,7 +10,7 @@ use crate::site::{NodeFile, Site};
 const WORKFLOWS: u64 = 40;
 
 fn status(node: &NodeFile) -> serde_json::Value {
-    serde_json::from_str(&node.does(&["chaos", "status", "--output", "json"])).unwrap()
+    serde_json::from_str(&node.run_ok(&["chaos", "status", "--output", "json"])).unwrap()
 }
 
 /// Starts workflows as the form of the page does.
@@ -32,7 +32,7 @@ fn workflows_complete_while_their_engines_are_killed() {
     let site = Site::new();
     let file = site.node(1, Role::Core);
     let node = site.start(&(file.text() + "\n[chaos]\nallowed = true\n"));
-    file.does(&["chaos", "start", "--level", "aggressive", "--lasts", "5m"]);
+    file.run_ok(&["chaos", "start", "--level", "aggressive", "--lasts", "5m"]);
     start_workflows(&file);
     node.until("chaos mode kills");
     let mut seen = status(&file);
@@ -41,28 +41,31 @@ fn workflows_complete_while_their_engines_are_killed() {
         seen = status(&file);
     }
     assert_eq!((&seen["completed"], &seen["success_rate"]), (&WORKFLOWS.into(), &100.0.into()));
-    let (code, said) = file.tiebeam(&["qa", "--section", "dashboard"]);
+    let (code, printed) = file.tiebeam(&["qa", "--section", "dashboard"]);
     assert!(
-        code == 0 && said.contains("chaos mode is on: aggressive") && said.contains("tiebeam chaos stop"),
-        "{said}"
+        code == 0 && printed.contains("chaos mode is on: aggressive") && printed.contains("tiebeam chaos stop"),
+        "{printed}"
     );
-    assert!(file.does(&["chaos", "stop"]).contains("chaos mode is off"));
-    assert!(file.does(&["config", "versions", "tiebeam/chaos"]).contains("this machine"));
+    assert!(file.run_ok(&["chaos", "stop"]).contains("chaos mode is off"));
+    assert!(file.run_ok(&["config", "versions", "tiebeam/chaos"]).contains("this machine"));
 }
 
 /// Fails if a node gets faults whose configuration doesn't allow them, or if a healthy node has a problem.
 #[test]
-fn nodes_are_spared_unless_they_allow_chaos_mode() {
+fn nodes_get_no_faults_unless_they_allow_chaos_mode() {
     let site = Site::new();
     let file = site.node(1, Role::Core);
     let _node = site.start(&file.text());
-    file.does(&["kv", "put", "a", "1"]);
-    let (code, said) = file.tiebeam(&["chaos", "start"]);
-    assert!(code == 1 && said.contains("no node of this cluster allows chaos mode") && said.contains("hint"), "{said}");
+    file.run_ok(&["kv", "put", "a", "1"]);
+    let (code, printed) = file.tiebeam(&["chaos", "start"]);
+    assert!(
+        code == 1 && printed.contains("no node of this cluster allows chaos mode") && printed.contains("hint"),
+        "{printed}"
+    );
     // After its start, a node reports groups without a leader for a moment.
-    let mut looks = std::iter::repeat_with(|| file.tiebeam(&["qa", "--verbose"])).take(100);
-    let (_, said) = looks.find(|(code, _)| *code == 0).expect("a healthy node has no problem for long");
-    assert!(said.contains("a key was written, read and deleted") && !said.contains("problem "), "{said}");
-    let (code, said) = file.tiebeam(&["qa", "--section", "disks"]);
-    assert!(code == 2 && said.contains("machine"), "{said}");
+    let mut attempts = std::iter::repeat_with(|| file.tiebeam(&["qa", "--verbose"])).take(100);
+    let (_, printed) = attempts.find(|(code, _)| *code == 0).expect("a healthy node has no problem for long");
+    assert!(printed.contains("a key was written, read and deleted") && !printed.contains("problem "), "{printed}");
+    let (code, printed) = file.tiebeam(&["qa", "--section", "disks"]);
+    assert!(code == 2 && printed.contains("machine"), "{printed}");
 }

@@ -1,4 +1,4 @@
-//! A program that is no node.
+//! Tests the client for programs that aren't nodes.
 
 use std::time::Duration;
 
@@ -9,23 +9,23 @@ use tiebeam_node::{AdminConnectorError, Client, Cookie, Credentials};
 
 use crate::site::{CLUSTER, COOKIE, Site};
 
-/// Would fail if a program waited for ever for an unreachable address, had to know the leader, or lost its access when its node
-/// stops.
+/// Fails if a program waited for ever for an unreachable address, had to know the leader, or lost its access when its
+/// node stops.
 #[tokio::test]
-async fn program_outside_has_keys_though_the_node_dies_that_it_talks_to() {
+async fn external_client_fails_over_when_its_node_dies() {
     let site = Site::new();
     let mut files = [1, 2, 3].map(|id| site.node(id, Role::Core));
     let cores: std::collections::BTreeMap<_, _> = files.iter().map(|file| (file.id, file.quic)).collect();
     files.iter_mut().for_each(|file| file.cores.clone_from(&cores));
     let mut nodes = files.each_ref().map(|file| Some(site.start(&file.text())));
     // Receives packets and never answers.
-    let off = std::net::UdpSocket::bind("127.0.0.1:0").unwrap();
+    let silent = std::net::UdpSocket::bind("127.0.0.1:0").unwrap();
     let client = |id, role, name: &str| {
         let identity = Identity { node: NodeId(id), name: name.to_owned(), role, cluster: CLUSTER.to_owned() };
         site.authority.issue(identity).unwrap().write(&site.path("ca")).unwrap();
         let file = |ending: &str| site.path(&format!("ca/{name}.{ending}"));
         let credentials = Credentials::load(&site.path("ca/ca.pem"), &file("pem"), &file("key")).unwrap();
-        let nodes = vec![off.local_addr().unwrap(), files[0].quic, files[1].quic];
+        let nodes = vec![silent.local_addr().unwrap(), files[0].quic, files[1].quic];
         Client::new(credentials, Cookie::new(COOKIE).unwrap(), nodes)
     };
     assert!(matches!(client(9, Role::Edge, "eve"), Err(AdminConnectorError::Role(_))));
@@ -34,7 +34,7 @@ async fn program_outside_has_keys_though_the_node_dies_that_it_talks_to() {
     let kv = client.kv();
     let mut watch = kv.watch(Keys::Prefix("a".to_owned()), None).await.unwrap();
     let first = kv.put("a", "1").await.unwrap();
-    assert_eq!(files[2].does(&["kv", "get", "a"]), "1");
+    assert_eq!(files[2].run_ok(&["kv", "get", "a"]), "1");
 
     nodes[0] = None;
     let second = kv.put("a", "2").await.unwrap();

@@ -1,4 +1,4 @@
-//! Settings from a terminal, through a real node.
+//! Tests `tiebeam config` against a real node.
 
 use std::process::{Command, Output};
 
@@ -7,72 +7,72 @@ use tiebeam_node::wire::Role;
 use crate::site::{EXE, Site};
 
 #[test]
-fn settings_are_set_checked_and_brought_back() {
+fn settings_are_set_validated_and_rolled_back() {
     let site = Site::new();
     let file = site.node(1, Role::Core);
     let _node = site.start(&file.text());
-    let said = |arguments: &[&str]| {
+    let run_command = |arguments: &[&str]| {
         let mut command = Command::new(EXE);
         command.arg("config").args(arguments).env("TIEBEAM_NODE", file.http.to_string()).env("USER", "ann");
         let Output { status, stdout, stderr } = command.output().unwrap();
         (status.code().unwrap(), String::from_utf8(stdout).unwrap() + &String::from_utf8(stderr).unwrap())
     };
     let done = |text: &str| (0, format!("{text}\n"));
-    assert_eq!(said(&["require", "limits", r#"{"type":"integer","minimum":1}"#]), (0, String::new()));
-    assert_eq!(said(&["set", "limits/rate", "10"]), done("1"));
-    assert_eq!(said(&["set", "limits/rate", "20"]), done("2"));
-    assert_eq!(said(&["set", "limits/rate", "30", "--of", "core-1"]), done("1"));
-    let (code, refused) = said(&["set", "limits/rate", "many"]);
+    assert_eq!(run_command(&["require", "limits", r#"{"type":"integer","minimum":1}"#]), (0, String::new()));
+    assert_eq!(run_command(&["set", "limits/rate", "10"]), done("1"));
+    assert_eq!(run_command(&["set", "limits/rate", "20"]), done("2"));
+    assert_eq!(run_command(&["set", "limits/rate", "30", "--of", "core-1"]), done("1"));
+    let (code, refused) = run_command(&["set", "limits/rate", "many"]);
     assert!(code == 1 && refused.contains(r#"limits/rate can't be "many""#), "{refused}");
-    assert_eq!(said(&["roll-back", "limits/rate", "1"]), done("3"));
-    assert_eq!(said(&["get", "limits/rate"]), done("10"));
-    assert_eq!(said(&["get", "limits/rate", "--of", "core-1"]), done("30"));
-    let (_, versions) = said(&["versions", "limits/rate"]);
+    assert_eq!(run_command(&["roll-back", "limits/rate", "1"]), done("3"));
+    assert_eq!(run_command(&["get", "limits/rate"]), done("10"));
+    assert_eq!(run_command(&["get", "limits/rate", "--of", "core-1"]), done("30"));
+    let (_, versions) = run_command(&["versions", "limits/rate"]);
     assert!(versions.lines().count() == 3 && versions.contains(r#""by":"ann""#), "{versions}");
-    assert_eq!(said(&["unset", "limits/rate"]), done("4"));
-    assert_eq!(said(&["get", "limits/rate"]), (1, "error: there is no setting \"limits/rate\"\n".to_owned()));
+    assert_eq!(run_command(&["unset", "limits/rate"]), done("4"));
+    assert_eq!(run_command(&["get", "limits/rate"]), (1, "error: there is no setting \"limits/rate\"\n".to_owned()));
 }
 
 /// Fails if a version becomes a number, or a number becomes text against its schema, without a note.
 #[test]
-fn what_is_typed_comes_back() {
+fn values_are_stored_as_typed_or_with_a_note() {
     let site = Site::new();
     let file = site.node(1, Role::Core);
     let _node = site.start(&file.text());
-    let said = |arguments: &[&str]| {
+    let run_command = |arguments: &[&str]| {
         let command =
             Command::new(EXE).arg("config").args(arguments).env("TIEBEAM_NODE", file.http.to_string()).output();
         let Output { stdout, stderr, .. } = command.unwrap();
         (String::from_utf8(stdout).unwrap(), String::from_utf8(stderr).unwrap())
     };
-    let kept = |path: &str, typed: &str| {
-        let (version, note) = said(&["set", path, typed]);
+    let set_and_get = |path: &str, typed: &str| {
+        let (version, note) = run_command(&["set", path, typed]);
         assert!(version.trim().parse::<u64>().is_ok(), "{typed}: {note}");
-        (said(&["get", path]).0.trim_end().to_owned(), note)
+        (run_command(&["get", path]).0.trim_end().to_owned(), note)
     };
     for typed in ["-5", "9007199254740993", "true"] {
-        assert_eq!(kept("app/any", typed), (typed.to_owned(), String::new()));
+        assert_eq!(set_and_get("app/any", typed), (typed.to_owned(), String::new()));
     }
-    let (version, note) = kept("app/any", "1.10");
+    let (version, note) = set_and_get("app/any", "1.10");
     assert_eq!(version, r#""1.10""#);
     assert_eq!(note, "note: app/any: 1.10 is kept as text; the number is written 1.1\n");
-    said(&["require", "app/version", r#"{"type":"string"}"#]);
+    run_command(&["require", "app/version", r#"{"type":"string"}"#]);
     assert_eq!(
-        kept("app/version", "2"),
+        set_and_get("app/version", "2"),
         (r#""2""#.to_owned(), "note: app/version: 2 is kept as text, which the schema wants\n".to_owned())
     );
-    said(&["require", "app/rate", r#"{"type":"number"}"#]);
-    let (rate, note) = kept("app/rate", "1.10");
+    run_command(&["require", "app/rate", r#"{"type":"number"}"#]);
+    let (rate, note) = set_and_get("app/rate", "1.10");
     assert!(rate == "1.1" && note.contains("1.10 is kept as the number 1.1, which the schema wants"), "{rate} {note}");
 }
 
 #[test]
-fn cluster_is_seen_and_a_leader_that_is_alone_stays() {
+fn cluster_is_listed_and_a_sole_leader_does_not_step_down() {
     let site = Site::new();
     let file = site.node(1, Role::Core);
     let node = site.start(&file.text());
     node.until("group founded group=g1");
-    let said = |arguments: &[&str]| {
+    let run_command = |arguments: &[&str]| {
         let output = Command::new(EXE)
             .arg("cluster")
             .args(arguments)
@@ -82,8 +82,8 @@ fn cluster_is_seen_and_a_leader_that_is_alone_stays() {
         assert!(output.status.success());
         String::from_utf8(output.stdout).unwrap()
     };
-    assert_eq!(said(&["step-down"]), "");
-    assert!(said(&["members"]).contains("| 1  | core-1 | core |"), "{}", said(&["members"]));
-    let status = said(&["status"]);
+    assert_eq!(run_command(&["step-down"]), "");
+    assert!(run_command(&["members"]).contains("| 1  | core-1 | core |"), "{}", run_command(&["members"]));
+    let status = run_command(&["status"]);
     assert!(status.contains("| meta") && status.contains("workflow/15"), "{status}");
 }

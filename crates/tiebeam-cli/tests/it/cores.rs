@@ -6,7 +6,7 @@ use tiebeam_node::wire::Role;
 
 use crate::site::{NodeFile, Site};
 
-/// Would fail if the new core had no vote or lacked keys. In the end only it and another one run.
+/// Fails if the new core had no vote or lacked keys. In the end only it and another one run.
 #[test]
 fn lost_core_is_replaced_and_then_another_one_can_be_lost() {
     let site = Site::new();
@@ -14,22 +14,22 @@ fn lost_core_is_replaced_and_then_another_one_can_be_lost() {
     let founders: BTreeMap<_, _> = files[..3].iter().map(|file| (file.id, file.quic)).collect();
     files.iter_mut().for_each(|file| file.cores.clone_from(&founders));
     let [first, second, third, fourth] = files.each_ref().map(|file| site.start(&file.text()));
-    files[0].does(&["kv", "put", "a", "kept"]);
+    files[0].run_ok(&["kv", "put", "a", "kept"]);
     // All groups must exist, since a group whose first member is lost before that is never founded.
-    files[0].until_cluster_says(|groups| groups.len() > 16 && !groups.iter().any(|group| group.contains("none")));
+    files[0].until_cluster_status(|groups| groups.len() > 16 && !groups.iter().any(|group| group.contains("none")));
 
     drop(third);
     let (code, refused) = files[1].tiebeam(&["cluster", "replace", "2", "4", "--wait"]);
     assert!(code == 1 && refused.contains("hint: ask another node"), "{refused}");
-    files[1].does(&["cluster", "replace", "3", "4", "--wait"]);
+    files[1].run_ok(&["cluster", "replace", "3", "4", "--wait"]);
     // Checked without a further wait, since --wait has waited for the change.
-    let groups = files[1].does(&["cluster", "status"]);
+    let groups = files[1].run_ok(&["cluster", "status"]);
     assert!(groups.lines().skip(2).all(|group| group.contains("| 1 2 4 ")), "{groups}");
     drop((first, fourth));
     let _fourth = site.start(&files[3].text());
-    assert_eq!(files[3].does(&["kv", "get", "a"]), "kept");
-    files[1].does(&["kv", "put", "a", "changed"]);
-    files[1].until_cluster_says(|groups| !groups.iter().any(|group| group.contains("none")));
+    assert_eq!(files[3].run_ok(&["kv", "get", "a"]), "kept");
+    files[1].run_ok(&["kv", "put", "a", "changed"]);
+    files[1].until_cluster_status(|groups| !groups.iter().any(|group| group.contains("none")));
 
     let (_, again) = files[1].tiebeam(&["cluster", "add", "3"]);
     assert!(again.contains("was removed, and node ids are never reused"), "{again}");
@@ -37,26 +37,26 @@ fn lost_core_is_replaced_and_then_another_one_can_be_lost() {
     second.until("revoked");
 }
 
-/// Would fail if a core that stays down were not replaced, or if one that returns late were.
+/// Fails if a core that stays down were not replaced, or if one that returns late were.
 #[test]
-fn spare_takes_the_place_of_a_core_that_is_lost() {
+fn spare_replaces_a_lost_core() {
     let site = Site::new();
     let mut files = [1, 2, 3, 4].map(|id| site.node(id, Role::Core));
     let founders: BTreeMap<_, _> = files[..3].iter().map(|file| (file.id, file.quic)).collect();
     files.iter_mut().for_each(|file| file.cores.clone_from(&founders));
     let soon = |file: &NodeFile| file.text().replace("[cluster]\n", "[cluster]\nreplace_after_ms = 2000\n");
     let [_first, second, third, _fourth] = files.each_ref().map(|file| site.start(&soon(file)));
-    files[0].does(&["kv", "put", "a", "kept"]);
+    files[0].run_ok(&["kv", "put", "a", "kept"]);
     drop(third);
-    files[1].until_cluster_says(|groups| groups.iter().all(|group| group.contains("| 1 2 4 ")));
+    files[1].until_cluster_status(|groups| groups.iter().all(|group| group.contains("| 1 2 4 ")));
     drop(second);
-    assert_eq!(files[3].does(&["kv", "get", "a"]), "kept");
+    assert_eq!(files[3].run_ok(&["kv", "get", "a"]), "kept");
 }
 
-/// Would fail if a node only tried the cores in its configuration, since all of them may have been replaced.
+/// Fails if a node only tried the cores in its configuration, since all of them may have been replaced.
 #[test]
-#[expect(clippy::disallowed_methods, reason = "real processes live in real time")]
-fn node_finds_the_others_though_nobody_is_left_whom_its_file_names() {
+#[expect(clippy::disallowed_methods, reason = "the test waits for real processes")]
+fn node_finds_the_cluster_when_all_configured_cores_are_gone() {
     let site = Site::new();
     let [first, mut other, mut edge] =
         [(1, Role::Core), (2, Role::Core), (3, Role::Edge)].map(|(id, role)| site.node(id, role));
@@ -65,8 +65,8 @@ fn node_finds_the_others_though_nobody_is_left_whom_its_file_names() {
     let founder = site.start(&first.text());
     let _other = site.start(&other.text());
     let before = site.start(&edge.text());
-    let noted = edge.dir.join("cores");
-    while !std::fs::read_to_string(&noted).unwrap().contains(&other.quic.to_string()) {
+    let known_cores = edge.dir.join("cores");
+    while !std::fs::read_to_string(&known_cores).unwrap().contains(&other.quic.to_string()) {
         std::thread::sleep(std::time::Duration::from_millis(20));
     }
     drop((founder, before));

@@ -17,7 +17,7 @@ fn send(http: SocketAddr, request: &str, headers: &str, body: &str) -> TcpStream
     stream
 }
 
-fn ask(http: SocketAddr, request: &str, headers: &str, body: &str) -> String {
+fn http_request(http: SocketAddr, request: &str, headers: &str, body: &str) -> String {
     let mut answer = String::new();
     send(http, request, &format!("Connection: close\r\n{headers}"), body).read_to_string(&mut answer).unwrap();
     answer
@@ -29,22 +29,22 @@ fn submit(node: &NodeFile, path: &str, fields: &str) -> String {
         "Origin: http://{}\r\nSec-Fetch-Site: same-origin\r\nContent-Type: application/x-www-form-urlencoded\r\n",
         node.http
     );
-    ask(node.http, &format!("POST {path}"), &headers, fields)
+    http_request(node.http, &format!("POST {path}"), &headers, fields)
 }
 
 /// Fails if a page of a new cluster can't be shown, or if visitors from elsewhere see more than the first one.
 #[test]
-fn pages_are_shown_to_those_who_may_use_the_cluster() {
+fn pages_are_shown_only_to_authorized_users() {
     let site = Site::new();
     let node = site.node(1, Role::Core);
     let _running = site.start(&node.text());
-    node.does(&["kv", "put", "a", "1"]);
+    node.run_ok(&["kv", "put", "a", "1"]);
     let link = "Sec-Fetch-Site: cross-site\r\nSec-Fetch-Mode: navigate\r\nAccept: text/html\r\n";
     let visitor = "X-Forwarded-For: 203.0.113.9\r\nAccept: text/html\r\n";
     for page in PAGES {
-        let answer = ask(node.http, &format!("GET {page}"), link, "");
+        let answer = http_request(node.http, &format!("GET {page}"), link, "");
         assert!(answer.starts_with("HTTP/1.1 200") && answer.contains("frame-ancestors 'none'"), "{page}: {answer}");
-        let answer = ask(node.http, &format!("GET {page}"), visitor, "");
+        let answer = http_request(node.http, &format!("GET {page}"), visitor, "");
         let expected = if page == "/" { "HTTP/1.1 200" } else { "HTTP/1.1 403" };
         assert!(answer.starts_with(expected) && answer.contains("<!DOCTYPE html>"), "{page}: {answer}");
     }
@@ -58,25 +58,25 @@ fn pages_are_shown_to_those_who_may_use_the_cluster() {
         ("/definition?name=x", "404"),
         ("/setting?path=x", "404"),
     ] {
-        let answer = ask(node.http, &format!("GET {page}"), "", "");
+        let answer = http_request(node.http, &format!("GET {page}"), "", "");
         assert!(answer.starts_with(&format!("HTTP/1.1 {error}")), "{page}: {answer}");
     }
 }
 
 /// Fails if a form changes something for a page of another site, or if it doesn't for its own.
 #[test]
-fn forms_change_the_cluster_for_its_own_pages_alone() {
+fn forms_are_accepted_only_from_the_same_origin() {
     let site = Site::new();
     let node = site.node(1, Role::Core);
     let _running = site.start(&node.text());
-    node.does(&["kv", "put", "shop/a", "1"]);
-    node.does(&["kv", "put", "shop/a", "2"]);
+    node.run_ok(&["kv", "put", "shop/a", "1"]);
+    node.run_ok(&["kv", "put", "shop/a", "2"]);
     let revision = |answer: &str| answer.split("revision=").nth(1).unwrap().split('"').next().unwrap().to_owned();
-    let revision = revision(&ask(node.http, "GET /key?name=shop/a", "", ""));
+    let revision = revision(&http_request(node.http, "GET /key?name=shop/a", "", ""));
     let delete = format!("/key?name=shop/a&do=delete&revision={revision}");
     for foreign in ["Origin: http://other.example\r\n", "Sec-Fetch-Site: cross-site\r\nSec-Fetch-Mode: navigate\r\n"] {
         for path in [delete.as_str(), "/workflow?id=a&do=cancel", "/step-down"] {
-            let answer = ask(node.http, &format!("POST {path}"), foreign, "");
+            let answer = http_request(node.http, &format!("POST {path}"), foreign, "");
             assert!(answer.starts_with("HTTP/1.1 403"), "{path} with {foreign}: {answer}");
         }
     }
@@ -96,7 +96,7 @@ fn stream_of_a_page_has_only_what_changed() {
     let site = Site::new();
     let node = site.node(1, Role::Core);
     let _running = site.start(&node.text());
-    node.does(&["kv", "put", "a", "first"]);
+    node.run_ok(&["kv", "put", "a", "first"]);
     let stream = send(node.http, "GET /events/key?name=a", "", "");
     let mut events = BufReader::new(stream).lines().map(Result::unwrap).filter_map(|line| {
         let event: serde_json::Value = serde_json::from_str(line.strip_prefix("data: ")?).unwrap();
@@ -105,8 +105,8 @@ fn stream_of_a_page_has_only_what_changed() {
     });
     let first = events.next().unwrap();
     assert_eq!(first.iter().map(|(id, _)| id.as_str()).collect::<Vec<_>>(), ["actions", "value"]);
-    node.does(&["kv", "put", "b", "1"]);
-    node.does(&["kv", "delete", "a"]);
+    node.run_ok(&["kv", "put", "b", "1"]);
+    node.run_ok(&["kv", "delete", "a"]);
     let gone = events.next().unwrap();
     assert!(gone.len() == 1 && gone[0].0 == "error" && gone[0].1.contains("there is no key"), "{gone:?}");
 }

@@ -7,8 +7,8 @@ use tempfile::TempDir;
 
 use crate::site::{EXE, Process};
 
-/// Longest wait for a process to end. Nothing depends on it but how long a failure takes.
-const PATIENCE: Duration = Duration::from_secs(60);
+/// Longest wait for a process to end. It only affects how long a failing test takes.
+const TIMEOUT: Duration = Duration::from_secs(60);
 
 /// A local cluster of one core and one edge, in a directory whose path is longer than a Unix socket's may be.
 struct Dev {
@@ -56,18 +56,18 @@ fn signal(name: &str, pid: u32) {
 }
 
 /// Waits until a process has ended, also if another one collects its status.
-#[expect(clippy::disallowed_methods, reason = "real processes live in real time")]
+#[expect(clippy::disallowed_methods, reason = "the test waits for real processes")]
 fn until_ended(pid: u32) {
     let began = std::time::Instant::now();
     while std::fs::read(format!("/proc/{pid}/cmdline")).is_ok_and(|command| !command.is_empty()) {
-        assert!(began.elapsed() < PATIENCE, "process {pid} still runs");
+        assert!(began.elapsed() < TIMEOUT, "process {pid} still runs");
         std::thread::sleep(Duration::from_millis(50));
     }
 }
 
-/// Would fail if the end of one node ended the others.
+/// Fails if the end of one node ended the others.
 #[test]
-fn other_nodes_go_on_when_one_dies_and_it_can_be_started_again() {
+fn other_nodes_keep_running_when_one_dies_and_it_can_be_restarted() {
     let dev = Dev::start();
     let core = dev.pid("core-1");
     for (name, status) in [("-KILL", "signal: 9 (SIGKILL)"), ("-TERM", "")] {
@@ -103,7 +103,7 @@ fn nodes_are_stopped_and_killed_from_another_terminal() {
 }
 
 #[test]
-fn ctrl_c_stops_all_nodes_in_order() {
+fn ctrl_c_stops_all_nodes_gracefully() {
     let mut dev = Dev::start();
     let nodes = ["edge-1", "core-1"].map(|node| dev.pid(node));
     let logs = ["edge-1", "core-1"].map(|node| format!("{}/logs/{node}.log", dev.dir));
@@ -118,16 +118,16 @@ fn ctrl_c_stops_all_nodes_in_order() {
     }
 }
 
-#[expect(clippy::disallowed_methods, reason = "real processes live in real time")]
+#[expect(clippy::disallowed_methods, reason = "the test waits for real processes")]
 fn until_logged(log: &str, text: &str) {
     let began = std::time::Instant::now();
     while !std::fs::read_to_string(log).unwrap().contains(text) {
-        assert!(began.elapsed() < PATIENCE, "{log} doesn't say {text:?}");
+        assert!(began.elapsed() < TIMEOUT, "{log} doesn't contain {text:?}");
         std::thread::sleep(Duration::from_millis(50));
     }
 }
 
-/// Would fail if a node kept running after its parent was killed.
+/// Fails if a node kept running after its parent was killed.
 #[test]
 fn no_process_is_left_when_tiebeam_dev_is_killed_and_it_starts_again_at_once() {
     let mut dev = Dev::start();

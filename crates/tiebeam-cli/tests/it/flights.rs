@@ -5,7 +5,8 @@ use std::process::Command;
 
 use crate::site::{EXE, Process};
 
-/// Rows of the file that are published, and cancelled flights among them, as `zstdcat | head -40001 | cut -d, -f4` counts.
+/// Rows of the file that are published, and cancelled flights among them, as `zstdcat | head -40001 | cut -d, -f4`
+/// counts.
 const ROWS: usize = 40_000;
 const CANCELLED: usize = 695;
 
@@ -41,8 +42,9 @@ fn broken_flights(dir: &Path) -> (PathBuf, [(&'static str, usize); 5]) {
     (path, counts.map(|reason| (reason, broken.iter().filter(|(why, _)| *why == reason).count())))
 }
 
-/// Runs the demo with `chaos`. Compares the table with numbers that are counted here, not only with the demo's own expectations.
-fn exact_with(chaos: &str, kills: usize) {
+/// Runs the demo with `chaos`. Compares the table with numbers that are counted here, not only with the demo's own
+/// expectations.
+fn assert_exact_with_chaos(chaos: &str, kills: usize) {
     let dir = tempfile::tempdir().unwrap();
     let (file, broken) = broken_flights(dir.path());
     let output = Command::new(EXE)
@@ -55,38 +57,38 @@ fn exact_with(chaos: &str, kills: usize) {
     let table = String::from_utf8(output.stdout).unwrap();
     let error = String::from_utf8(output.stderr).unwrap();
     assert_eq!(output.status.code(), Some(0), "{error}\n{table}");
-    let figure = |name: &str| {
+    let count_of = |name: &str| {
         let line = table.lines().find(|line| line.trim_start().starts_with(name));
         let cells =
             line.and_then(|line| line.trim_start().strip_prefix(name)).unwrap_or_else(|| panic!("{name}: {table}"));
         cells.split_whitespace().next().unwrap().parse::<usize>().unwrap()
     };
-    assert_eq!(figure("rows"), ROWS);
-    assert_eq!(figure("cancelled flights"), CANCELLED);
-    assert_eq!(figure("workflows completed + compensated"), CANCELLED);
-    assert_eq!(figure("broken rows"), 6);
+    assert_eq!(count_of("rows"), ROWS);
+    assert_eq!(count_of("cancelled flights"), CANCELLED);
+    assert_eq!(count_of("workflows completed + compensated"), CANCELLED);
+    assert_eq!(count_of("broken rows"), 6);
     for (reason, count) in broken {
-        assert_eq!(figure(reason), count, "{reason}");
+        assert_eq!(count_of(reason), count, "{reason}");
     }
     assert_eq!(error.matches("with SIGKILL").count(), kills, "{error}");
-    assert!(table.contains("exact: every figure is equal"), "{table}");
+    assert!(table.contains("exact: every result is equal"), "{table}");
 }
 
 #[test]
 fn broken_rows_are_dead_letters_and_all_others_exact_though_nodes_are_killed() {
-    exact_with("one-by-one", 3);
+    assert_exact_with_chaos("one-by-one", 3);
 }
 
 #[test]
-fn run_goes_on_after_all_nodes_were_killed_at_once() {
-    exact_with("all-at-once", 1);
+fn run_continues_after_all_nodes_were_killed_at_once() {
+    assert_exact_with_chaos("all-at-once", 1);
 }
 
-/// Would fail if the demo needed files beside the binary, which installations don't have.
+/// Fails if the demo needed files beside the binary, which installations don't have.
 #[test]
 fn demo_needs_no_file_beside_the_binary() {
     let dir = tempfile::tempdir().unwrap();
     let mut command = Command::new(EXE);
     let demo = Process::run(command.args(["demo", "--exit", "--free-ports", "--chaos", "none"]).current_dir(&dir));
-    demo.until("/.tiebeam/demo/flights.csv.zst plainly");
+    demo.until("/.tiebeam/demo/flights.csv.zst to compute the expected results");
 }

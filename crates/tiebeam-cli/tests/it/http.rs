@@ -10,7 +10,7 @@ use tiebeam_node::wire::Role;
 use crate::site::{EXE, NodeFile, Process, Site};
 
 /// Sends a request without a body; returns the whole answer.
-fn ask(http: SocketAddr, request: &str, headers: &str) -> String {
+fn http_request(http: SocketAddr, request: &str, headers: &str) -> String {
     let mut stream = TcpStream::connect(http).unwrap();
     write!(stream, "{request} HTTP/1.1\r\nHost: {http}\r\nConnection: close\r\n{headers}\r\n").unwrap();
     let mut answer = String::new();
@@ -18,7 +18,7 @@ fn ask(http: SocketAddr, request: &str, headers: &str) -> String {
     answer
 }
 
-/// A node as a child of `bash`, which has done `first`.
+/// Starts a node from `bash`, after the shell command `first`.
 fn start_after(site: &Site, file: &NodeFile, first: &str) -> Process {
     let config = site.write(&file.text());
     let script = format!("{first} && exec \"$0\" node run --exit-with-stdin --config \"$1\"");
@@ -37,29 +37,29 @@ fn other_sites_and_visitors_of_a_reverse_proxy_change_nothing() {
         ["Origin: http://other.example\r\n", "Sec-Fetch-Site: cross-site\r\n", "X-Forwarded-For: 203.0.113.9\r\n"]
     {
         for request in ["POST /api/hand-over", "DELETE /api/kv/a", "GET /api/watch"] {
-            let answer = ask(file.http, request, headers);
+            let answer = http_request(file.http, request, headers);
             assert!(
                 answer.starts_with("HTTP/1.1 403") && answer.contains("hint"),
                 "{request} with {headers}: {answer}"
             );
         }
     }
-    assert!(ask(file.http, "POST /api/hand-over", "").starts_with("HTTP/1.1 204"));
-    assert!(ask(file.http, "GET /", "X-Forwarded-For: 203.0.113.9\r\n").starts_with("HTTP/1.1 200"));
+    assert!(http_request(file.http, "POST /api/hand-over", "").starts_with("HTTP/1.1 204"));
+    assert!(http_request(file.http, "GET /", "X-Forwarded-For: 203.0.113.9\r\n").starts_with("HTTP/1.1 200"));
 }
 
 /// Fails if clients with idle connections can use up the node's file descriptors, or block other clients.
 #[test]
-fn idle_clients_leave_the_node_its_files() {
+fn idle_clients_do_not_exhaust_file_descriptors() {
     let site = Site::new();
     let file = site.node(1, Role::Core);
     let node = start_after(&site, &file, "ulimit -Sn 100 && ulimit -Hn 200");
     let idle: Vec<_> = (0..300).map(|_| TcpStream::connect(file.http).unwrap()).collect();
     let large = "x".repeat(100_000);
     for key in ["a", "b", "c"] {
-        file.does(&["kv", "put", key, &large]);
+        file.run_ok(&["kv", "put", key, &large]);
     }
-    let metrics = ask(file.http, "GET /metrics", "");
+    let metrics = http_request(file.http, "GET /metrics", "");
     assert!(
         metrics.contains("process_max_fds 200") && metrics.contains("tiebeam_admin_connections_max 50"),
         "{metrics}"
@@ -69,7 +69,7 @@ fn idle_clients_leave_the_node_its_files() {
 
 /// Fails if a node ends or blocks when the reader of its log output ends.
 #[test]
-fn node_lives_without_a_reader_of_its_log() {
+fn node_keeps_running_without_a_reader_of_its_log() {
     let site = Site::new();
     let file = site.node(1, Role::Core);
     let config = site.write(&file.text());
@@ -79,8 +79,8 @@ fn node_lives_without_a_reader_of_its_log() {
     let mut lines = BufReader::new(node.stderr.take().unwrap()).lines();
     assert!(lines.any(|line| line.unwrap().contains("node started")));
     drop(lines);
-    file.does(&["kv", "put", "a", "1"]);
-    let metrics = ask(file.http, "GET /metrics", "");
+    file.run_ok(&["kv", "put", "a", "1"]);
+    let metrics = http_request(file.http, "GET /metrics", "");
     let dropped = metrics.lines().find_map(|line| line.strip_prefix("tiebeam_node_dropped_log_lines_total "));
     assert!(dropped.unwrap().parse::<u64>().unwrap() > 0);
     drop(node.stdin.take());
@@ -120,9 +120,9 @@ fn full_disk_is_the_reason_why_a_node_is_not_ready() {
         })
         .collect();
     node.until("disk is full");
-    let health = ask(file.http, "GET /api/health", "");
+    let health = http_request(file.http, "GET /api/health", "");
     assert!(health.starts_with("HTTP/1.1 503") && health.contains("disk is full"), "{health}");
-    let live = ask(file.http, "GET /api/live", "");
+    let live = http_request(file.http, "GET /api/live", "");
     assert!(live.starts_with("HTTP/1.1 200") && live.contains("\"live\":true"), "{live}");
     drop(puts);
 }
@@ -134,26 +134,27 @@ fn run(arguments: &[&str], environment: &[(&str, &str)]) -> (i32, String) {
     (status.code().unwrap(), String::from_utf8(stdout).unwrap() + &String::from_utf8(stderr).unwrap())
 }
 
-/// Fails if commands for a node on this machine went through a company's proxy, or if a URL weren't as good as an address.
+/// Fails if commands for a node on this machine went through a company's proxy, or if a URL weren't as good as an
+/// address.
 #[test]
 fn commands_reach_a_node_on_this_machine_whatever_proxy_there_is() {
     let site = Site::new();
     let file = site.node(1, Role::Core);
     let _node = site.start(&file.text());
-    file.does(&["kv", "put", "a", "1"]);
+    file.run_ok(&["kv", "put", "a", "1"]);
     let url = format!("http://{}/", file.http);
     let get = ["kv", "get", "a", "--node", &url];
     assert_eq!(
         run(&get, &[("http_proxy", "http://127.0.0.1:1"), ("all_proxy", "http://127.0.0.1:1")]),
         (0, "1".to_owned())
     );
-    let (code, said) = run(&["kv", "get", "a", "--node", "192.0.2.1:4000"], &[("http_proxy", "http://127.0.0.1:1")]);
-    assert!(code == 3 && said.contains("through the proxy 127.0.0.1:1"), "{said}");
+    let (code, printed) = run(&["kv", "get", "a", "--node", "192.0.2.1:4000"], &[("http_proxy", "http://127.0.0.1:1")]);
+    assert!(code == 3 && printed.contains("through the proxy 127.0.0.1:1"), "{printed}");
 }
 
-/// Fails if a wrong port or a slip in an address looked like a node that is down.
+/// Fails if a wrong port or a typing error in an address looked like a node that is down.
 #[test]
-fn commands_tell_what_is_wrong_with_an_address() {
+fn commands_report_what_is_wrong_with_an_address() {
     let web = TcpListener::bind("127.0.0.1:0").unwrap();
     let address = web.local_addr().unwrap().to_string();
     std::thread::spawn(move || {
@@ -168,21 +169,21 @@ fn commands_tell_what_is_wrong_with_an_address() {
             stream.write_all(answer.as_bytes()).unwrap();
         }
     });
-    let (code, said) = run(&["cluster", "step-down", "--node", &address], &[]);
-    assert!(code == 1 && said.contains("is no Tiebeam node"), "{said}");
-    let (code, said) = run(&["cluster", "status", "--node", &address], &[]);
-    assert!(code == 3 && said.contains("doesn't speak HTTP"), "{said}");
-    let (code, said) = run(&["cluster", "status", "--node", "htp://127.0.0.1:4000"], &[]);
-    assert!(code == 2 && said.contains("htp:// is unknown"), "{said}");
+    let (code, printed) = run(&["cluster", "step-down", "--node", &address], &[]);
+    assert!(code == 1 && printed.contains("is not a Tiebeam node"), "{printed}");
+    let (code, printed) = run(&["cluster", "status", "--node", &address], &[]);
+    assert!(code == 3 && printed.contains("doesn't speak HTTP"), "{printed}");
+    let (code, printed) = run(&["cluster", "status", "--node", "htp://127.0.0.1:4000"], &[]);
+    assert!(code == 2 && printed.contains("htp:// is unknown"), "{printed}");
 }
 
 /// Fails if `tiebeam kv list | head -1` ended with a panic.
 #[test]
-fn commands_end_quietly_when_nobody_reads_on() {
+fn commands_exit_quietly_on_a_broken_pipe() {
     let site = Site::new();
     let file = site.node(1, Role::Core);
     let _node = site.start(&file.text());
-    file.does(&["kv", "put", "a", "1"]);
+    file.run_ok(&["kv", "put", "a", "1"]);
     for arguments in [["kv", "list"], ["cluster", "status"], ["actor", "tree"]] {
         let (reader, writer) = std::io::pipe().unwrap();
         drop(reader);

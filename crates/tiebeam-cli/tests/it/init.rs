@@ -14,9 +14,10 @@ fn init(dir: &Path, arguments: &[&str]) -> (bool, String) {
     (output.status.success(), text)
 }
 
-/// Fails if what is written weren't all that a node needs, if a second run replaced a node's key, or if others could read it.
+/// Fails if the written files aren't enough to start a node, if a second run replaces a node's key, or if other users
+/// can read it.
 #[test]
-fn nodes_start_on_what_is_written_and_more_can_be_added() {
+fn nodes_start_from_the_written_directories_and_more_can_be_added() {
     let dir = tempfile::tempdir().unwrap();
     let (core, edge) = (format!("1={}:4400", host()), format!("4={}:4400", host()));
     let (done, text) = init(dir.path(), &["--cores", &core]);

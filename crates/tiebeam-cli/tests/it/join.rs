@@ -11,10 +11,11 @@ use crate::site::{CLUSTER, EXE, NodeFile, Process, Site};
 /// Starts a core node that accepts new nodes.
 fn host(site: &Site) -> (Process, NodeFile, SocketAddr) {
     let core = site.node(1, Role::Core);
-    let desk = SocketAddr::new(core.quic.ip(), 4401);
-    let join = format!("[join]\nlisten = \"{desk}\"\nauthority = {:?}\ncertificate_hours = 24\n", site.path("ca"));
+    let join_address = SocketAddr::new(core.quic.ip(), 4401);
+    let join =
+        format!("[join]\nlisten = \"{join_address}\"\nauthority = {:?}\ncertificate_hours = 24\n", site.path("ca"));
     let process = site.start(&(core.text() + &join));
-    (process, core, desk)
+    (process, core, join_address)
 }
 
 fn run(args: &[&str]) -> Output {
@@ -34,15 +35,15 @@ fn text(bytes: &[u8]) -> String {
 #[test]
 fn token_and_address_are_enough_to_become_a_member() {
     let site = Site::new();
-    let (host, core, desk) = host(&site);
+    let (host, core, join_address) = host(&site);
     let made = token(&site, &["--role", "edge", "--ttl", "15m"]);
     assert!(made.status.success(), "{}", text(&made.stderr));
     let token = text(&made.stdout);
     // Without the port, which is the usual one.
-    let (dir, desk) = (site.path("edge-7"), desk.ip().to_string());
+    let (dir, join_address) = (site.path("edge-7"), join_address.ip().to_string());
     let http = SocketAddr::new(core.quic.ip(), 4007).to_string();
     let join = |dir: &str| {
-        let args = ["node", "join", "--token", token.trim(), "--address", &desk, "--dir", dir];
+        let args = ["node", "join", "--token", token.trim(), "--address", &join_address, "--dir", dir];
         // On every interface, as by default, but not at a port that another test may have.
         run(&[&args[..], &["--quic", "0.0.0.0:0", "--http", &http]].concat())
     };
@@ -63,9 +64,9 @@ fn token_and_address_are_enough_to_become_a_member() {
     assert!(line.contains("WARN") && line.contains("unknown, used or expired"), "{line}");
 }
 
-/// The certificate's life is almost over when the node starts, so it has another one issued.
+/// The certificate has almost expired when the node starts, so the node renews it.
 #[test]
-fn certificate_is_issued_again_before_it_ends() {
+fn certificate_is_renewed_before_it_expires() {
     let site = Site::new();
     let (host, core, _) = host(&site);
     let edge = NodeFile { cores: core.cores, ..site.node(7, Role::Edge) };
@@ -79,15 +80,15 @@ fn certificate_is_issued_again_before_it_ends() {
     issued.write(&site.path("certs")).unwrap();
     let before = std::fs::read(&edge.cert).unwrap();
     let node = site.start(&edge.text());
-    node.until("certificate was issued again and is in use");
-    assert!(host.until("issued a node's certificate again").contains("n7 (edge"));
+    node.until("certificate was renewed and is in use");
+    assert!(host.until("renewed a node's certificate").contains("n7 (edge"));
     // The node keeps its connection for the renewal.
     assert!(host.until("peer has a new certificate").contains("n7 (edge"));
     assert_ne!(std::fs::read(&edge.cert).unwrap(), before);
 }
 
 #[test]
-fn token_that_makes_no_sense_is_refused() {
+fn invalid_tokens_and_token_options_are_refused() {
     let site = Site::new();
     let refused = |more: &[&str], code: i32, reason: &str| {
         let output = token(&site, more);
@@ -95,10 +96,10 @@ fn token_that_makes_no_sense_is_refused() {
         assert_eq!(output.status.code(), Some(code), "{error}");
         assert!(error.contains(reason), "{error}");
     };
-    refused(&["--role", "admin"], 1, "an administrator is no node");
+    refused(&["--role", "admin"], 1, "an administrator is not a node");
     refused(&["--role", "edge", "--ttl", "25h"], 1, "at most 86400s");
     refused(&["--role", "edge", "--ttl", "0s"], 1, "more than 0");
-    refused(&["--role", "edge", "--ttl", "soon"], 2, "is no length of time");
+    refused(&["--role", "edge", "--ttl", "soon"], 2, "is not a duration");
     let joined = run(&["node", "join", "--token", "tiebeam1-00", "--address", "127.0.0.1:1", "--dir", "x"]);
     let error = text(&joined.stderr);
     assert!(joined.status.code() == Some(2) && error.contains("token is not of the form"), "{error}");

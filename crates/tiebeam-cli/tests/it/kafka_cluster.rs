@@ -8,8 +8,8 @@ use tiebeam_node::wire::Role;
 
 use crate::site::{NodeFile, Process, Site};
 
-/// Fails if a record is lost or doubled, or if a group stops consuming, when its members or its coordinator are killed: see the
-/// steps in the script.
+/// Fails if a record is lost or doubled, or if a group stops consuming, when its members or its coordinator are killed:
+/// see the steps in the script.
 #[test]
 fn groups_and_records_outlive_their_brokers() {
     let repository = PathBuf::from(env!("CARGO_MANIFEST_DIR")).join("../..");
@@ -30,7 +30,7 @@ fn groups_and_records_outlive_their_brokers() {
     let output =
         Command::new(tools.join("bin/python")).arg(repository.join("scripts/kafka-cluster.py")).args(brokers).output();
     let output = output.unwrap();
-    let said = String::from_utf8_lossy(&output.stdout).into_owned() + &String::from_utf8_lossy(&output.stderr);
-    eprintln!("{said}");
-    assert!(output.status.success(), "{said}");
+    let printed = String::from_utf8_lossy(&output.stdout).into_owned() + &String::from_utf8_lossy(&output.stderr);
+    eprintln!("{printed}");
+    assert!(output.status.success(), "{printed}");
 }

@@ -1,4 +1,4 @@
-//! Keys from a terminal, through a real node.
+//! Tests `tiebeam kv` against a real node.
 
 use std::io::{BufRead, BufReader};
 use std::process::{Command, Output, Stdio};
@@ -17,42 +17,42 @@ fn keys_are_put_read_watched_and_removed() {
         command.arg("kv").args(arguments).env("TIEBEAM_NODE", file.http.to_string());
         command
     };
-    let said = |arguments: &[&str]| {
+    let run_command = |arguments: &[&str]| {
         let Output { status, stdout, stderr } = kv(arguments).output().unwrap();
         (status.code().unwrap(), String::from_utf8(stdout).unwrap() + &String::from_utf8(stderr).unwrap())
     };
-    let (code, revision) = said(&["put", "a/ü ?", "first"]);
+    let (code, revision) = run_command(&["put", "a/ü ?", "first"]);
     assert_eq!(code, 0, "{revision}");
     let revision = revision.trim();
-    assert_eq!(said(&["get", "a/ü ?"]), (0, "first".to_owned()));
-    let (code, conflict) = said(&["put", "a/ü ?", "second", "--revision", "0"]);
+    assert_eq!(run_command(&["get", "a/ü ?"]), (0, "first".to_owned()));
+    let (code, conflict) = run_command(&["put", "a/ü ?", "second", "--revision", "0"]);
     assert_eq!((code, conflict), (1, format!("error: key \"a/ü ?\" was last changed at revision {revision}\n")));
 
     let mut watch = kv(&["watch", "a/", "--after", revision]).stdout(Stdio::piped()).spawn().unwrap();
-    assert_eq!(said(&["put", "a/ü ?", "second", "--revision", revision]).0, 0);
+    assert_eq!(run_command(&["put", "a/ü ?", "second", "--revision", revision]).0, 0);
     let mut change = String::new();
     BufReader::new(watch.stdout.take().unwrap()).read_line(&mut change).unwrap();
     assert!(change.contains(r#""key":"a/ü ?","value":"second""#), "{change}");
     watch.kill().unwrap();
     watch.wait().unwrap();
 
-    let (_, listed) = said(&["list", "a/"]);
+    let (_, listed) = run_command(&["list", "a/"]);
     assert!(listed.lines().count() == 1 && listed.contains(r#""value":"second""#), "{listed}");
-    assert_eq!(said(&["delete", "a/ü ?"]).0, 0);
-    assert_eq!(said(&["get", "a/ü ?"]), (1, "error: there is no key \"a/ü ?\"\n".to_owned()));
-    let (code, own) = said(&["put", "topics/x", "garbage"]);
+    assert_eq!(run_command(&["delete", "a/ü ?"]).0, 0);
+    assert_eq!(run_command(&["get", "a/ü ?"]), (1, "error: there is no key \"a/ü ?\"\n".to_owned()));
+    let (code, own) = run_command(&["put", "topics/x", "garbage"]);
     assert!(code == 1 && own.contains("is the cluster's own"), "{own}");
-    let (code, away) = said(&["get", "a", "--node", "127.0.0.1:1"]);
+    let (code, away) = run_command(&["get", "a", "--node", "127.0.0.1:1"]);
     assert!(code == 3 && away.starts_with("error: node 127.0.0.1:1 can't be reached; hint:"), "{away}");
 }
 
-/// Would fail if half a transaction were done, a key outlived its lease, or a backup lost or changed what it holds.
+/// Fails if half a transaction were done, a key outlived its lease, or a backup lost or changed what it holds.
 #[test]
-fn keys_are_changed_together_go_with_leases_and_come_back_from_a_backup() {
+fn keys_support_transactions_leases_and_backups() {
     let site = Site::new();
     let file = site.node(1, Role::Core);
     let _node = site.start(&file.text());
-    let said = |arguments: &[&str]| {
+    let run_command = |arguments: &[&str]| {
         let mut command = Command::new(EXE);
         command.arg("kv").args(arguments).env("TIEBEAM_NODE", file.http.to_string());
         let Output { status, stdout, stderr } = command.output().unwrap();
@@ -61,36 +61,36 @@ fn keys_are_changed_together_go_with_leases_and_come_back_from_a_backup() {
     let txn = |json: &str| {
         let path = site.path("txn.json");
         std::fs::write(&path, json).unwrap();
-        said(&["txn", path.to_str().unwrap()])
+        run_command(&["txn", path.to_str().unwrap()])
     };
     let both = r#"{"compare":[{"key":"a","created":0}],"then":[{"put":"a","value":"1"},{"put":"b","hex":"00ff"}]}"#;
     assert_eq!(txn(both).0, 0);
     let (code, again) = txn(both);
     assert!(code == 1 && again.contains("comparisons didn't hold") && again.contains(r#""value":"1""#), "{again}");
 
-    let (_, lease) = said(&["lease", "grant", "1h"]);
-    assert_eq!(said(&["put", "c", "3", "--lease", lease.trim()]).0, 0);
-    assert_eq!(said(&["lease", "keep", lease.trim()]), (0, lease.clone()));
+    let (_, lease) = run_command(&["lease", "grant", "1h"]);
+    assert_eq!(run_command(&["put", "c", "3", "--lease", lease.trim()]).0, 0);
+    assert_eq!(run_command(&["lease", "keep", lease.trim()]), (0, lease.clone()));
     let backup = site.path("keys.json");
     let backup = backup.to_str().unwrap();
-    let (code, copied) = said(&["backup", backup]);
+    let (code, copied) = run_command(&["backup", backup]);
     assert!(code == 0 && copied.starts_with("2 keys as of revision"), "{copied}");
-    assert_eq!(said(&["lease", "revoke", lease.trim()]).0, 0);
-    assert_eq!(said(&["get", "c"]).0, 1);
-    assert!(said(&["lease", "keep", lease.trim()]).1.contains("has ended or never existed"));
+    assert_eq!(run_command(&["lease", "revoke", lease.trim()]).0, 0);
+    assert_eq!(run_command(&["get", "c"]).0, 1);
+    assert!(run_command(&["lease", "keep", lease.trim()]).1.contains("has ended or never existed"));
 
-    assert_eq!(said(&["delete", "a"]).0, 0);
-    let (code, held) = said(&["restore", backup]);
-    assert!(code == 1 && held.contains("0 of 2 keys were put back before; hint: --replace"), "{held}");
-    assert_eq!(said(&["restore", backup, "--replace"]), (0, "2 keys put back\n".to_owned()));
-    assert_eq!(said(&["get", "a"]), (0, "1".to_owned()));
-    assert!(said(&["list", "b"]).1.contains(r#""hex":"00ff""#));
+    assert_eq!(run_command(&["delete", "a"]).0, 0);
+    let (code, held) = run_command(&["restore", backup]);
+    assert!(code == 1 && held.contains("0 of 2 keys were restored before; hint: --replace"), "{held}");
+    assert_eq!(run_command(&["restore", backup, "--replace"]), (0, "2 keys restored\n".to_owned()));
+    assert_eq!(run_command(&["get", "a"]), (0, "1".to_owned()));
+    assert!(run_command(&["list", "b"]).1.contains(r#""hex":"00ff""#));
 }
 
-/// Fails if a cluster's backup can't be restored into a new one: for a key that the cluster writes itself, for the size of a part
-/// or of a value, or for a character in a key.
+/// Fails if a cluster's backup can't be restored into a new one: for a key that the cluster writes itself, for the size
+/// of a part or of a value, or for a character in a key.
 #[test]
-fn cluster_that_has_lived_is_restored_into_a_new_one() {
+fn backup_of_a_used_cluster_is_restored_into_a_new_one() {
     let site = Site::new();
     let file = site.node(1, Role::Core);
     let node = site.start(&file.text());

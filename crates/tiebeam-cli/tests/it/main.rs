@@ -1,5 +1,5 @@
 //! Runs the binary as users do: real processes on loopback, with their answers and their log output.
-#![allow(clippy::unwrap_used, reason = "a test that can't go on should stop there")]
+#![allow(clippy::unwrap_used, reason = "a test should panic at its first failure")]
 
 mod access;
 mod actor;

@@ -10,8 +10,8 @@ use crate::site::{EXE, Process};
 
 const SCRIPT: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/../../scripts/partition.sh");
 
-/// Longest wait for a node to notice something. Nothing depends on it but how long a failure takes.
-const PATIENCE: Duration = Duration::from_secs(60);
+/// Longest wait for a node to notice something. It only affects how long a failing test takes.
+const TIMEOUT: Duration = Duration::from_secs(60);
 
 /// Three core nodes under `tiebeam dev`.
 struct Cluster {
@@ -20,7 +20,7 @@ struct Cluster {
 }
 
 impl Cluster {
-    /// Returns none, and says why, where the network can't be changed.
+    /// Returns `None` and prints the reason if the network can't be changed on this machine.
     fn start() -> Option<Self> {
         let probe = "ip link set lo up && iptables -w -N probe";
         let probed = Command::new("unshare").args(["--net", "sh", "-c", probe]).stderr(Stdio::null()).status();
@@ -40,7 +40,7 @@ impl Cluster {
         Some(cluster)
     }
 
-    /// Runs a program where the nodes are.
+    /// Runs a program in the network namespace of the nodes.
     fn run(&self, program: &str, arguments: &[&str]) -> (bool, String) {
         let mut command = Command::new("nsenter");
         command.args(["--net", "--target", &self.dev.id().to_string(), program]).args(arguments);
@@ -55,21 +55,21 @@ impl Cluster {
         text
     }
 
-    /// Asks core node `core` for something.
-    fn ask(&self, core: usize, arguments: &[&str]) -> (bool, String) {
+    /// Runs a command against core node `core`.
+    fn run_on_core(&self, core: usize, arguments: &[&str]) -> (bool, String) {
         let node = format!("127.0.0.1:{}", 3999 + core);
         self.run(EXE, &[arguments, &["--node", &node]].concat())
     }
 
-    #[expect(clippy::disallowed_methods, reason = "real processes live in real time")]
+    #[expect(clippy::disallowed_methods, reason = "the test waits for real processes")]
     fn until_health(&self, core: usize, expected: &str) {
         let began = std::time::Instant::now();
         loop {
-            let (_, health) = self.ask(core, &["node", "health"]);
+            let (_, health) = self.run_on_core(core, &["node", "health"]);
             if health.contains(expected) {
                 return;
             }
-            assert!(began.elapsed() < PATIENCE, "core-{core} doesn't say {expected:?}, but {health}");
+            assert!(began.elapsed() < TIMEOUT, "core-{core} doesn't report {expected:?}, but {health}");
             std::thread::sleep(Duration::from_millis(200));
         }
     }
@@ -79,26 +79,27 @@ impl Cluster {
     }
 }
 
-/// Fails if the majority stopped, if the minority didn't notice, if an acknowledged write were lost, or if a rule stayed behind.
+/// Fails if the majority stopped, if the minority didn't notice, if an acknowledged write were lost, or if a rule
+/// stayed behind.
 #[test]
-fn majority_goes_on_in_a_split_and_the_minority_catches_up_afterwards() {
+fn majority_continues_in_a_split_and_the_minority_catches_up_afterwards() {
     let Some(cluster) = Cluster::start() else { return };
     assert!(cluster.run("iptables", &["-w", "-A", "INPUT", "-p", "tcp", "--dport", "9", "-j", "DROP"]).0);
     let rules = cluster.rules();
-    assert!(cluster.ask(3, &["kv", "put", "before", "1"]).0);
+    assert!(cluster.run_on_core(3, &["kv", "put", "before", "1"]).0);
 
-    let said = cluster.partition(&["split", "core-1,core-2", "/", "core-3"]);
-    assert!(said.contains("core-1,core-2 and core-3 don't reach each other"), "{said}");
+    let printed = cluster.partition(&["split", "core-1,core-2", "/", "core-3"]);
+    assert!(printed.contains("core-1,core-2 and core-3 don't reach each other"), "{printed}");
     assert_eq!(cluster.partition(&["status"]).trim(), "split core-1,core-2 / core-3");
     cluster.until_health(3, "cut off");
     cluster.until_health(1, "is ready");
-    let (done, said) = cluster.ask(1, &["kv", "put", "during", "2"]);
-    assert!(done, "{said}");
+    let (done, printed) = cluster.run_on_core(1, &["kv", "put", "during", "2"]);
+    assert!(done, "{printed}");
 
     cluster.partition(&["heal"]);
     cluster.until_health(3, "is ready");
     for (key, value) in [("before", "1"), ("during", "2")] {
-        assert_eq!(cluster.ask(3, &["kv", "get", key]), (true, value.to_owned()));
+        assert_eq!(cluster.run_on_core(3, &["kv", "get", key]), (true, value.to_owned()));
     }
     assert_eq!(cluster.rules(), rules);
     assert_eq!(cluster.partition(&["status"]).trim(), "no faults");

@@ -1,4 +1,4 @@
-//! A node's HTTP on an administrator's machine.
+//! Tests `tiebeam proxy`, which serves a node's HTTP API on an administrator's machine.
 
 use std::io::{BufRead, BufReader};
 use std::process::{Child, Command, Stdio};
@@ -18,10 +18,10 @@ impl Drop for Proxy {
     }
 }
 
-/// Fails if an administrator with a certificate can do less than a program on the node's machine, streams included, or if the
-/// proxy works without a certificate.
+/// Fails if an administrator with a certificate can do less than a program on the node's machine, streams included, or
+/// if the proxy works without a certificate.
 #[test]
-fn administrators_do_from_afar_what_others_do_on_the_machine() {
+fn proxy_gives_administrators_the_same_access_as_local_clients() {
     let site = Site::new();
     let file = site.node(1, Role::Core);
     let node = site.start(&file.text());
@@ -40,23 +40,23 @@ fn administrators_do_from_afar_what_others_do_on_the_machine() {
         command
     };
     let mut child = proxy("ada", COOKIE).spawn().unwrap();
-    let mut said = String::new();
-    BufReader::new(child.stdout.take().unwrap()).read_line(&mut said).unwrap();
+    let mut printed = String::new();
+    BufReader::new(child.stdout.take().unwrap()).read_line(&mut printed).unwrap();
     let _proxy = Proxy(child);
-    let address = said.strip_prefix("http://").and_then(|rest| rest.split_once('/')).unwrap().0.parse().unwrap();
+    let address = printed.strip_prefix("http://").and_then(|rest| rest.split_once('/')).unwrap().0.parse().unwrap();
     node.until("admin connected");
 
-    let far = crate::site::NodeFile { http: address, ..file.clone() };
-    assert_eq!(far.does(&["cluster", "members"]), file.does(&["cluster", "members"]));
+    let proxied = crate::site::NodeFile { http: address, ..file.clone() };
+    assert_eq!(proxied.run_ok(&["cluster", "members"]), file.run_ok(&["cluster", "members"]));
     let large = "x".repeat(100_000);
-    far.does(&["kv", "put", "a", &large]);
-    assert_eq!(file.does(&["kv", "get", "a"]), large);
+    proxied.run_ok(&["kv", "put", "a", &large]);
+    assert_eq!(file.run_ok(&["kv", "get", "a"]), large);
     let mut watch = Command::new(EXE);
     watch.args(["kv", "watch", "b", "--after", "0", "--node", &address.to_string()]).stdout(Stdio::piped());
     let mut watch = Proxy(watch.spawn().unwrap());
     let mut changes = BufReader::new(watch.0.stdout.take().unwrap()).lines();
     for value in ["1", "2"] {
-        file.does(&["kv", "put", "b", value]);
+        file.run_ok(&["kv", "put", "b", value]);
         assert!(changes.next().unwrap().unwrap().contains(&format!(r#""key":"b","value":"{value}""#)));
     }
 

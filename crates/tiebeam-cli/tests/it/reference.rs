@@ -27,14 +27,14 @@ fn code(cell: &str) -> String {
     cell.split('`').nth(1).unwrap_or_default().to_owned()
 }
 
-/// Would fail if a key of the configuration were missing in `configuration.md`, or had another default there.
+/// Fails if a key of the configuration were missing in `configuration.md`, or had another default there.
 #[test]
 fn configuration_has_every_key_and_its_default() {
     let toml::Value::Table(sections) = toml::Value::try_from(Config::default()).unwrap() else { panic!("no table") };
     let mut keys = BTreeMap::from([("apps.NAME".to_owned(), String::new())]);
     for (section, values) in sections.iter().filter(|(section, _)| *section != "apps") {
         let values = values.as_table().unwrap();
-        keys.extend(values.iter().map(|(key, value)| (format!("{section}.{key}"), written(value))));
+        keys.extend(values.iter().map(|(key, value)| (format!("{section}.{key}"), format_default(value))));
     }
     let page: BTreeMap<String, String> = rows("configuration.md")
         .iter()
@@ -45,7 +45,7 @@ fn configuration_has_every_key_and_its_default() {
 }
 
 /// Writes a default as the page does; nothing for a key that has none.
-fn written(value: &toml::Value) -> String {
+fn format_default(value: &toml::Value) -> String {
     match value {
         toml::Value::String(text) => text.clone(),
         toml::Value::Array(values) if values.is_empty() => String::new(),
@@ -55,24 +55,24 @@ fn written(value: &toml::Value) -> String {
     }
 }
 
-/// Would fail if a command, an argument or an option were missing in `command-line.md`, or were no longer there.
+/// Fails if a command, an argument or an option were missing in `command-line.md`, or were no longer there.
 #[test]
 fn command_line_has_every_command_with_its_options() {
     let mut commands = BTreeSet::new();
-    gather(&mut Vec::new(), &mut commands);
+    collect_commands(&mut Vec::new(), &mut commands);
     let page: BTreeSet<String> =
         rows("command-line.md").iter().map(|row| code(&row[0])).filter(|row| row.starts_with("tiebeam ")).collect();
     let missing: Vec<_> = commands.difference(&page).map(|command| format!("| `{command}` | ... |")).collect();
     let wrong: Vec<_> = page.difference(&commands).collect();
     assert!(
         missing.is_empty() && wrong.is_empty(),
-        "docs/reference/command-line.md lacks these rows:\n{}\nand has these, which are no commands: {wrong:#?}",
+        "docs/reference/command-line.md lacks these rows:\n{}\nand has these, which are not commands: {wrong:#?}",
         missing.join("\n")
     );
 }
 
 /// Adds the command at `path` as the page writes it, and all commands below it, as `--help` shows them.
-fn gather(path: &mut Vec<String>, commands: &mut BTreeSet<String>) {
+fn collect_commands(path: &mut Vec<String>, commands: &mut BTreeSet<String>) {
     let output = Command::new(EXE).args(&*path).arg("--help").output().unwrap();
     let help = String::from_utf8(output.stdout).unwrap();
     let usage = help.lines().find_map(|line| line.strip_prefix("Usage: ")).unwrap();
@@ -99,15 +99,15 @@ fn gather(path: &mut Vec<String>, commands: &mut BTreeSet<String>) {
     let below = section("Commands:").into_iter().filter(|line| line.starts_with("  ") && !line.starts_with("   "));
     for command in below.filter_map(|line| line.split_whitespace().next()).filter(|command| *command != "help") {
         path.push(command.to_owned());
-        gather(path, commands);
+        collect_commands(path, commands);
         path.pop();
     }
 }
 
-/// Would fail if a route of the HTTP server were missing in `http.md`, or had other methods there.
+/// Fails if a route of the HTTP server were missing in `http.md`, or had other methods there.
 #[test]
 fn http_has_every_route_with_its_methods() {
-    let source = text_of(&repository().join("crates/tiebeam-admin/src"));
+    let source = read_sources(&repository().join("crates/tiebeam-admin/src"));
     let routes = source.split(".route(").skip(1).filter_map(|route| {
         let path = route.trim_start().strip_prefix('"')?.split('"').next()?.to_owned();
         // A route ends where the parentheses that it began with are closed.
@@ -131,12 +131,12 @@ fn http_has_every_route_with_its_methods() {
 }
 
 /// Returns all Rust source below a folder, without its tests.
-fn text_of(folder: &Path) -> String {
+fn read_sources(folder: &Path) -> String {
     let mut text = String::new();
     for entry in std::fs::read_dir(folder).unwrap() {
         let path = entry.unwrap().path();
         if path.is_dir() {
-            text += &text_of(&path);
+            text += &read_sources(&path);
         } else if path.extension().is_some_and(|extension| extension == "rs") {
             text += std::fs::read_to_string(path).unwrap().split("#[cfg(test)]").next().unwrap_or_default();
         }
@@ -144,7 +144,7 @@ fn text_of(folder: &Path) -> String {
     text
 }
 
-/// Would fail if a limit in `limits.md` were not the one that holds.
+/// Fails if a limit in `limits.md` were not the one that holds.
 #[test]
 fn limits_are_those_of_the_code() {
     let text = std::fs::read_to_string(repository().join("docs/reference/limits.md")).unwrap();
@@ -157,8 +157,8 @@ fn limits_are_those_of_the_code() {
     for row in rows {
         let [what, limit, constant] = *row else { panic!("{row:?} has other columns") };
         let constant = code(constant);
-        let found = value(&constant).unwrap_or_else(|| panic!("{constant} ({what}) is not to be found or read"));
-        assert_eq!(amount(limit), found, "{what}: {constant}");
+        let found = value(&constant).unwrap_or_else(|| panic!("{constant} ({what}) can't be found or evaluated"));
+        assert_eq!(parse_limit(limit), found, "{what}: {constant}");
     }
 }
 
@@ -172,29 +172,29 @@ fn value(path: &str) -> Option<u64> {
         let line = line.trim();
         let (before, rest) = line.split_once(&format!("{name}: "))?;
         match before.ends_with("const ") {
-            true => evaluated(rest.split_once(" = ")?.1.trim_end_matches(';')),
-            false => evaluated(rest.trim_end_matches(',')).filter(|_| before.is_empty()),
+            true => evaluate(rest.split_once(" = ")?.1.trim_end_matches(';')),
+            false => evaluate(rest.trim_end_matches(',')).filter(|_| before.is_empty()),
         }
     })
 }
 
 /// Computes an expression of integers, and durations in milliseconds.
-fn evaluated(expression: &str) -> Option<u64> {
+fn evaluate(expression: &str) -> Option<u64> {
     for (constructor, milliseconds) in
         [("Duration::from_millis(", 1), ("Duration::from_secs(", 1_000), ("Duration::from_hours(", 3_600_000)]
     {
         if let Some(inner) = expression.strip_prefix(constructor) {
-            return Some(evaluated(inner.strip_suffix(')')?)? * milliseconds);
+            return Some(evaluate(inner.strip_suffix(')')?)? * milliseconds);
         }
     }
     if let Some((number, bits)) = expression.split_once(" << ") {
-        return Some(evaluated(number)? << evaluated(bits)?);
+        return Some(evaluate(number)? << evaluate(bits)?);
     }
     expression.split(" * ").map(|factor| factor.replace('_', "").parse::<u64>().ok()).product()
 }
 
 /// Reads a limit as the page writes it: `1,024`, `16 MiB`, `5 s`.
-fn amount(limit: &str) -> u64 {
+fn parse_limit(limit: &str) -> u64 {
     let (number, unit) = limit.split_once(' ').unwrap_or((limit, ""));
     let factor = match unit {
         "" | "bytes" | "ms" => 1,
@@ -203,7 +203,7 @@ fn amount(limit: &str) -> u64 {
         "GiB" => 1 << 30,
         "s" => 1_000,
         "h" => 3_600_000,
-        other => panic!("{limit}: {other} is no unit"),
+        other => panic!("{limit}: {other} is not a unit"),
     };
     number.replace(',', "").parse::<u64>().unwrap() * factor
 }

@@ -9,10 +9,10 @@ use tiebeam_node::wire::{Incarnation, NodeId, Role};
 
 use crate::site::{COOKIE, NodeFile, Process, Site};
 
-/// Waits until both sides have logged `reason`, one that it refused and one that it was refused; then looks whether the
-/// host knows nobody but itself.
-fn stays_out(host: (&Process, &NodeFile), stranger: &Process, reason: &str) {
-    let lines = [host.0.until(reason), stranger.until(reason)];
+/// Waits until both sides have logged `reason`, one as the refusing side and one as the refused side. Then checks that
+/// the host has no other members.
+fn assert_refused(host: (&Process, &NodeFile), outsider: &Process, reason: &str) {
+    let lines = [host.0.until(reason), outsider.until(reason)];
     for text in ["refused a peer", "refused by a peer"] {
         assert_eq!(lines.iter().filter(|line| line.contains(text) && line.contains(" WARN ")).count(), 1, "{lines:#?}");
     }
@@ -25,7 +25,7 @@ fn members(node: &NodeFile) -> Vec<u64> {
     view.members.iter().map(|member| member.id).collect()
 }
 
-/// Core 2 of `site`, which takes `host` for a core of its cluster and dials it.
+/// Core 2 of `site`, which lists `host` as a core of its cluster and dials it.
 fn core_that_dials(site: &Site, host: &NodeFile) -> NodeFile {
     let mut node = site.node(2, Role::Core);
     node.cores.insert(host.id, host.quic);
@@ -34,7 +34,7 @@ fn core_that_dials(site: &Site, host: &NodeFile) -> NodeFile {
 
 /// Checks the helper itself: the other tests would also pass if no node could ever join.
 #[test]
-fn node_of_the_cluster_is_let_in() {
+fn node_of_the_cluster_is_admitted() {
     let site = Site::new();
     let one = site.node(1, Role::Core);
     let host = site.start(&one.text());
@@ -48,8 +48,8 @@ fn node_of_another_authority_is_refused() {
     let (ours, theirs) = (Site::new(), Site::new());
     let one = ours.node(1, Role::Core);
     let host = ours.start(&one.text());
-    let stranger = theirs.start(&core_that_dials(&theirs, &one).text());
-    stays_out((&host, &one), &stranger, "wrong authority");
+    let outsider = theirs.start(&core_that_dials(&theirs, &one).text());
+    assert_refused((&host, &one), &outsider, "wrong authority");
 }
 
 #[test]
@@ -58,20 +58,20 @@ fn node_with_another_cookie_is_refused() {
     let one = site.node(1, Role::Core);
     let host = site.start(&one.text());
     let two = NodeFile { cookie: "another secret than theirs".to_owned(), ..core_that_dials(&site, &one) };
-    let stranger = site.start(&two.text());
-    stays_out((&host, &one), &stranger, "wrong cookie");
+    let outsider = site.start(&two.text());
+    assert_refused((&host, &one), &outsider, "wrong cookie");
 }
 
-/// Core 3 listens where core 2 is expected: its certificate is good, and another's.
+/// Core 3 listens where core 2 is expected: its certificate is valid, but belongs to another node.
 #[test]
 fn node_whose_certificate_names_another_node_is_refused() {
     let site = Site::new();
     let impostor = site.node(3, Role::Core);
-    let stranger = site.start(&impostor.text());
+    let outsider = site.start(&impostor.text());
     let mut one = site.node(1, Role::Core);
     one.cores.insert(2, impostor.quic);
     let host = site.start(&one.text());
-    stays_out((&host, &one), &stranger, "node id mismatch");
+    assert_refused((&host, &one), &outsider, "node id mismatch");
 }
 
 /// An edge with a modified program requests a vote.
@@ -83,7 +83,7 @@ async fn edge_that_asks_to_vote_is_refused() {
     let log = LogText::default();
     let writer = log.clone();
     let subscriber = tracing_subscriber::fmt().with_writer(move || writer.clone()).with_ansi(false).finish();
-    let _said = tracing::subscriber::set_default(subscriber);
+    let _subscriber = tracing::subscriber::set_default(subscriber);
 
     let credentials = Credentials::load(&edge.ca, &edge.cert, &edge.key).unwrap();
     let config = Config::new(edge.quic, Incarnation(1), credentials, Cookie::new(COOKIE.as_bytes()).unwrap());

@@ -16,8 +16,8 @@ use tiebeam_node::{Config, Credentials};
 
 use crate::site::{EXE, Process, host};
 
-/// Longest wait until a cluster has its stored data. Nothing depends on it but how long a failure takes.
-const PATIENCE: Duration = Duration::from_secs(300);
+/// Longest wait until a cluster has its stored data. It only affects how long a failing test takes.
+const TIMEOUT: Duration = Duration::from_secs(300);
 
 /// Longest wait for one answer; another node may have it.
 const ANSWER_TIMEOUT: Duration = Duration::from_secs(10);
@@ -31,22 +31,22 @@ fn releases() -> Vec<PathBuf> {
 }
 
 /// Nodes that run on the data of a release.
-struct Stored {
+struct ReleasedCluster {
     nodes: Vec<(Config, Process)>,
     _dir: TempDir,
 }
 
-impl Stored {
+impl ReleasedCluster {
     /// Unpacks a directory and starts all nodes that it holds, at a host of their own.
     fn start(archive: &Path) -> Self {
         let dir = tempfile::tempdir().unwrap();
         unpack(archive, dir.path());
-        let cluster = only(&dir.path().join(".tiebeam"));
+        let cluster = only_entry(&dir.path().join(".tiebeam"));
         let host = host().to_string();
         let mut nodes = Vec::new();
         for file in files(&cluster).into_iter().filter(|path| path.extension().is_some_and(|ending| ending == "toml")) {
             let text = std::fs::read_to_string(&file).unwrap();
-            std::fs::write(&file, moved(&text, dir.path(), &host)).unwrap();
+            std::fs::write(&file, relocate_config(&text, dir.path(), &host)).unwrap();
             let config = Config::load(&file, []).unwrap();
             renew_if_expired(&config, &cluster);
             nodes.push((config, Process::start(&file)));
@@ -54,31 +54,31 @@ impl Stored {
         Self { nodes, _dir: dir }
     }
 
-    fn ask<T: DeserializeOwned>(&self, path: &str) -> Option<T> {
-        self.ask_each(path).next()
+    fn get_json<T: DeserializeOwned>(&self, path: &str) -> Option<T> {
+        self.get_json_from_each(path).next()
     }
 
     /// The answers of the nodes that answer.
-    fn ask_each<T: DeserializeOwned>(&self, path: &str) -> impl Iterator<Item = T> {
-        self.nodes.iter().filter_map(move |(config, _)| ask(config.listen.http, path))
+    fn get_json_from_each<T: DeserializeOwned>(&self, path: &str) -> impl Iterator<Item = T> {
+        self.nodes.iter().filter_map(move |(config, _)| get_json(config.listen.http, path))
     }
 
     /// Repeats a request until the answer is the stored data.
-    #[expect(clippy::disallowed_methods, reason = "real processes live in real time")]
-    fn until_equal<T: PartialEq + std::fmt::Debug>(&self, stored: &T, mut look: impl FnMut(&Self) -> Option<T>) {
+    #[expect(clippy::disallowed_methods, reason = "the test waits for real processes")]
+    fn until_equal<T: PartialEq + std::fmt::Debug>(&self, stored: &T, mut fetch: impl FnMut(&Self) -> Option<T>) {
         let began = std::time::Instant::now();
         loop {
-            let found = look(self);
+            let found = fetch(self);
             if found.as_ref() == Some(stored) {
                 return;
             }
-            assert!(began.elapsed() < PATIENCE, "stored: {stored:?}\nfound: {found:?}");
+            assert!(began.elapsed() < TIMEOUT, "stored: {stored:?}\nfound: {found:?}");
             std::thread::sleep(Duration::from_millis(200));
         }
     }
 }
 
-fn ask<T: DeserializeOwned>(address: SocketAddr, path: &str) -> Option<T> {
+fn get_json<T: DeserializeOwned>(address: SocketAddr, path: &str) -> Option<T> {
     let agent = ureq::Agent::config_builder().proxy(None).timeout_global(Some(ANSWER_TIMEOUT)).build();
     let mut answer = ureq::Agent::from(agent).get(format!("http://{address}{path}")).call().ok()?;
     serde_json::from_slice(&answer.body_mut().with_config().limit(u64::MAX).read_to_vec().ok()?).ok()
@@ -97,13 +97,13 @@ fn files(dir: &Path) -> Vec<PathBuf> {
     files
 }
 
-fn only(dir: &Path) -> PathBuf {
-    let [only] = files(dir).try_into().unwrap();
-    only
+fn only_entry(dir: &Path) -> PathBuf {
+    let [entry] = files(dir).try_into().unwrap();
+    entry
 }
 
 /// Configurations name files by absolute path and addresses by host: those of the machine on which they were made.
-fn moved(text: &str, dir: &Path, host: &str) -> String {
+fn relocate_config(text: &str, dir: &Path, host: &str) -> String {
     let quoted = text.split('"').enumerate().map(|(index, part)| {
         if index % 2 == 0 {
             return part.to_owned();
@@ -149,14 +149,14 @@ fn keys_of_released_versions_are_read_with_values_and_revisions() {
         let stored: Vec<Pair> =
             serde_json::Deserializer::from_slice(&lines).into_iter().collect::<Result<_, _>>().unwrap();
         assert!(!stored.is_empty());
-        let node = Stored::start(&release.join("single.tar.zst"));
-        node.until_equal(&stored, |node| Some(node.ask::<Page>("/api/kv")?.pairs));
+        let node = ReleasedCluster::start(&release.join("single.tar.zst"));
+        node.until_equal(&stored, |node| Some(node.get_json::<Page>("/api/kv")?.pairs));
     }
 }
 
 /// What a cluster holds, added up over its groups.
 #[derive(Debug, Default, PartialEq, Deserialize)]
-struct Held {
+struct ClusterTotals {
     records: u64,
     read: u64,
     completed: u64,
@@ -164,16 +164,17 @@ struct Held {
 }
 
 #[test]
-fn records_offsets_and_workflows_of_released_versions_are_there() {
+fn records_offsets_and_workflows_of_released_versions_are_read() {
     for release in releases() {
-        let stored: Held = serde_json::from_slice(&std::fs::read(release.join("cluster.json")).unwrap()).unwrap();
-        let nodes = Stored::start(&release.join("cluster.tar.zst"));
+        let stored: ClusterTotals =
+            serde_json::from_slice(&std::fs::read(release.join("cluster.json")).unwrap()).unwrap();
+        let nodes = ReleasedCluster::start(&release.join("cluster.tar.zst"));
         assert_eq!(nodes.nodes.len(), 5);
-        // Only the leader of a partition reports it, and leaders change while the nodes start. So the results of several requests
-        // are combined.
+        // Only the leader of a partition reports it, and leaders change while the nodes start. So the results of
+        // several requests are combined.
         let (mut partitions, mut workflows) = (BTreeMap::new(), BTreeMap::new());
         nodes.until_equal(&stored, |nodes| {
-            let views = nodes.ask_each::<ClusterView>("/api/cluster");
+            let views = nodes.get_json_from_each::<ClusterView>("/api/cluster");
             for status in views.flat_map(|view| view.members).filter_map(|member| member.status) {
                 for partition in status.partitions {
                     let read: u64 = partition.consumers.iter().map(|consumer| consumer.offset).sum();
@@ -186,7 +187,7 @@ fn records_offsets_and_workflows_of_released_versions_are_there() {
                     *seen = (completed.max(seen.0), compensated.max(seen.1));
                 }
             }
-            Some(Held {
+            Some(ClusterTotals {
                 records: partitions.values().map(|(records, _)| records).sum(),
                 read: partitions.values().map(|(_, read)| read).sum(),
                 completed: workflows.values().map(|(completed, _)| completed).sum(),
@@ -198,19 +199,19 @@ fn records_offsets_and_workflows_of_released_versions_are_there() {
 
 /// A command as its help lists it.
 #[derive(Debug, Deserialize)]
-struct Offered {
+struct ReleasedCommand {
     flags: BTreeSet<String>,
     /// Placeholders in the line `Usage:`, required ones in `<>`.
     arguments: Vec<String>,
 }
 
 #[test]
-fn commands_and_flags_of_released_versions_are_there() {
+fn commands_and_flags_of_released_versions_still_exist() {
     let mut broken = Vec::new();
     for release in releases() {
         let text = std::fs::read(release.join("commands.json")).unwrap();
-        let commands: BTreeMap<String, Offered> = serde_json::from_slice(&text).unwrap();
-        for (command, offered) in commands {
+        let commands: BTreeMap<String, ReleasedCommand> = serde_json::from_slice(&text).unwrap();
+        for (command, released) in commands {
             let output = Command::new(EXE).args(command.split_whitespace()).arg("--help").output().unwrap();
             let help = String::from_utf8(output.stdout).unwrap();
             if !output.status.success() {
@@ -218,9 +219,9 @@ fn commands_and_flags_of_released_versions_are_there() {
                 continue;
             }
             let found = flags(&help);
-            broken.extend(offered.flags.difference(&found).map(|flag| format!("{command} {flag} is gone")));
+            broken.extend(released.flags.difference(&found).map(|flag| format!("{command} {flag} is gone")));
             let (required, was) =
-                (required(&help), offered.arguments.iter().filter(|name| name.starts_with('<')).count());
+                (required(&help), released.arguments.iter().filter(|name| name.starts_with('<')).count());
             if required > was {
                 broken.push(format!("{command} needs {required} arguments, not {was}"));
             }

@@ -21,7 +21,7 @@ fn site_with_administrator() -> (Site, NodeFile) {
 }
 
 /// Runs `tiebeam --to NODE COMMAND..`; returns its status, what it printed and its errors.
-fn ask(site: &Site, to: &str, command: &[&str]) -> (i32, String, String) {
+fn run_remote(site: &Site, to: &str, command: &[&str]) -> (i32, String, String) {
     let mut tiebeam = to_node(site, to);
     let output = tiebeam.args(command).output().unwrap();
     let [out, error] = [output.stdout, output.stderr].map(|bytes| String::from_utf8(bytes).unwrap());
@@ -36,37 +36,38 @@ fn to_node(site: &Site, to: &str) -> Command {
     tiebeam
 }
 
-/// Fails if a command asked the node's HTTP address, if an answer were cut, or if a change left no trace in the node's log.
+/// Fails if a command asked the node's HTTP address, if an answer were cut, or if a change left no trace in the node's
+/// log.
 #[test]
 fn commands_reach_a_node_without_its_http_address() {
     let (site, file) = site_with_administrator();
     let node = site.start(&file.text());
     let to = file.quic.to_string();
-    let ask = |command: &[&str]| {
-        let (code, out, error) = ask(&site, &to, command);
+    let run_remote = |command: &[&str]| {
+        let (code, out, error) = run_remote(&site, &to, command);
         assert_eq!(code, 0, "{command:?}: {error}");
         out
     };
     // From then on both answers say that it is ready.
     let is_ready = |_| file.tiebeam(&["node", "health"]).0 == 0;
     assert!((0..2_000).any(is_ready), "the node doesn't get ready");
-    assert_eq!(ask(&["cluster", "members"]), file.does(&["cluster", "members"]));
-    assert!(ask(&["node", "health"]).starts_with("node 1 is ready"));
+    assert_eq!(run_remote(&["cluster", "members"]), file.run_ok(&["cluster", "members"]));
+    assert!(run_remote(&["node", "health"]).starts_with("node 1 is ready"));
     let large = "x".repeat(100_000);
-    ask(&["kv", "put", "a", &large]);
+    run_remote(&["kv", "put", "a", &large]);
     assert!(
         node.until("administrator's change").contains("administrator=\"ada\" method=PUT path=/api/kv/a status=200")
     );
-    assert_eq!(ask(&["kv", "get", "a"]), large);
-    ask(&["config", "set", "rate", "10"]);
-    assert_eq!(ask(&["config", "get", "rate"]), file.does(&["config", "get", "rate"]));
+    assert_eq!(run_remote(&["kv", "get", "a"]), large);
+    run_remote(&["config", "set", "rate", "10"]);
+    assert_eq!(run_remote(&["config", "get", "rate"]), file.run_ok(&["config", "get", "rate"]));
 
     let mut watch = to_node(&site, &to).args(["kv", "watch", "b"]).stdout(Stdio::piped()).spawn().unwrap();
     let mut changes = BufReader::new(watch.stdout.take().unwrap()).lines();
     // Writes until the watch has begun and reports a change.
     let seen = std::thread::spawn(move || changes.next().unwrap().unwrap());
     while !seen.is_finished() {
-        ask(&["kv", "put", "b", "1"]);
+        run_remote(&["kv", "put", "b", "1"]);
     }
     assert!(seen.join().unwrap().contains(r#""key":"b","value":"1""#));
     watch.kill().unwrap();
@@ -75,21 +76,21 @@ fn commands_reach_a_node_without_its_http_address() {
 
 /// Fails if an error doesn't name its cause, or if an unreachable node has the exit status of a refusal.
 #[test]
-fn errors_say_what_is_missing() {
+fn errors_name_what_is_missing() {
     let (site, file) = site_with_administrator();
     let to = file.quic.to_string();
-    let (code, _, error) = ask(&site, &to, &["kv", "get", "a"]);
+    let (code, _, error) = run_remote(&site, &to, &["kv", "get", "a"]);
     assert!(code == 3 && error.contains(&format!("node {to} can't be asked with --to")), "{code} {error}");
-    let (code, _, error) = ask(&site, "no-such-host.invalid", &["kv", "get", "a"]);
+    let (code, _, error) = run_remote(&site, "no-such-host.invalid", &["kv", "get", "a"]);
     assert!(code == 3 && error.contains("no-such-host.invalid"), "{code} {error}");
-    let (code, _, error) = ask(&site, &to, &["audit", "file"]);
+    let (code, _, error) = run_remote(&site, &to, &["audit", "file"]);
     assert!(code == 2 && error.contains("--to is for commands that ask a running node"), "{code} {error}");
 
     std::fs::remove_file(site.path("ca/cookie")).unwrap();
-    let (code, _, error) = ask(&site, &to, &["kv", "get", "a"]);
+    let (code, _, error) = run_remote(&site, &to, &["kv", "get", "a"]);
     assert!(code == 1 && error.contains("neither in TIEBEAM_CLUSTER_COOKIE nor in"), "{code} {error}");
     std::fs::remove_file(site.path("ca/ada.key")).unwrap();
-    let (code, _, error) = ask(&site, &to, &["kv", "get", "a"]);
+    let (code, _, error) = run_remote(&site, &to, &["kv", "get", "a"]);
     assert!(code == 1 && error.contains("hint: name it with --identity"), "{code} {error}");
 }
 

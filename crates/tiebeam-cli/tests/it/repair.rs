@@ -1,4 +1,4 @@
-//! A node whose disk is damaged, or gone, comes back from the others.
+//! A node whose disk is damaged or lost recovers from the other nodes.
 
 use std::fs;
 use std::path::{Path, PathBuf};
@@ -7,53 +7,53 @@ use tiebeam_node::wire::Role;
 
 use crate::site::{NodeFile, Process, Site};
 
-/// The bytes at the end of a log that was closed in order. Without them, the log counts as one after a loss of power.
+/// The bytes at the end of a log that was closed cleanly. Without them, the log is treated as after a power loss.
 const CLOSED_BYTES: usize = 33;
 
-/// The files in `dir` that hold anything, in all its directories. Where other nodes were is no data: it is only looked for them
-/// there.
+/// Returns the non-empty files below `dir`, recursively. The file `cores` is left out, since it only has hints where to
+/// find other nodes.
 fn files(dir: &Path) -> Vec<PathBuf> {
     let entries = fs::read_dir(dir).unwrap().map(|entry| entry.unwrap().path());
     let all = entries.flat_map(|path| if path.is_dir() { files(&path) } else { vec![path] });
-    // The node goes on without these two: it logs that `starts` is damaged, and its replicas rejoin their groups.
+    // The node can run without these two: it logs that `starts` is damaged, and its replicas rejoin their groups.
     let is_needed = |path: &PathBuf| !["cores", "starts"].iter().any(|name| path.ends_with(name));
     all.filter(|path| path.metadata().unwrap().len() > 0 && is_needed(path)).collect()
 }
 
-/// Flips a bit in several places of each file of a stopped node, one after the other; `storage check` is to name the file each
-/// time. The last one stays, in the log.
+/// Flips a bit at several positions in each file of a stopped node, one after the other, and checks that
+/// `storage check` names the file each time. The last flipped bit, which is in the log, is not undone.
 fn damage(node: &NodeFile) {
     let mut files = files(&node.dir);
     files.sort_by_key(|path| path.extension().is_some_and(|extension| extension == "wal"));
     assert!(files.len() >= 2, "{files:?}");
     for path in &files {
-        let sound = fs::read(path).unwrap();
+        let intact = fs::read(path).unwrap();
         for part in 0..6 {
-            let mut bytes = sound.clone();
-            bytes[(sound.len() - CLOSED_BYTES) * part / 6] ^= 1;
+            let mut bytes = intact.clone();
+            bytes[(intact.len() - CLOSED_BYTES) * part / 6] ^= 1;
             fs::write(path, bytes).unwrap();
-            let (code, said) = node.tiebeam(&["storage", "check", "--dir", node.dir.to_str().unwrap()]);
-            assert!(code == 1 && said.contains(path.to_str().unwrap()), "{} part {part}: {said}", path.display());
-            assert!(said.contains("hint: tiebeam storage repair"), "{said}");
+            let (code, printed) = node.tiebeam(&["storage", "check", "--dir", node.dir.to_str().unwrap()]);
+            assert!(code == 1 && printed.contains(path.to_str().unwrap()), "{} part {part}: {printed}", path.display());
+            assert!(printed.contains("hint: tiebeam storage repair"), "{printed}");
         }
         if path != files.last().unwrap() {
-            fs::write(path, sound).unwrap();
+            fs::write(path, intact).unwrap();
         }
     }
 }
 
-/// Would fail if damaged data were served, or if a node without its data didn't get it back from the others. In the end only the
-/// two repaired nodes run.
+/// Fails if damaged data were served, or if a node without its data didn't get it back from the others. In the end only
+/// the two repaired nodes run.
 #[test]
-fn damaged_node_and_lost_node_come_back_from_the_others() {
+fn damaged_node_and_lost_node_recover_from_the_others() {
     let site = Site::new();
     let mut files = [1, 2, 3].map(|id| site.node(id, Role::Core));
-    let seats = files.iter().map(|file| (file.id, file.quic)).collect::<std::collections::BTreeMap<_, _>>();
-    files.iter_mut().for_each(|file| file.cores.clone_from(&seats));
+    let voters = files.iter().map(|file| (file.id, file.quic)).collect::<std::collections::BTreeMap<_, _>>();
+    files.iter_mut().for_each(|file| file.cores.clone_from(&voters));
     let [mut second, mut third] = [&files[1], &files[2]].map(|file| site.start(&file.text()));
     let first = site.start(&files[0].text());
-    files[0].does(&["kv", "put", "a", "kept"]);
-    // The keys' group, and 16 of workflows.
+    files[0].run_ok(&["kv", "put", "a", "kept"]);
+    // One group for the key store, and 16 for workflows.
     let votes = |node: &Process| (0..17).for_each(|_| drop(node.until("replica votes")));
 
     second.stop();
@@ -61,8 +61,8 @@ fn damaged_node_and_lost_node_come_back_from_the_others() {
     let refused = site.refused(&files[1].text());
     assert!(refused.contains("is corrupt at byte") && refused.contains("hint: tiebeam storage repair"), "{refused}");
     let dir = files[1].dir.to_str().unwrap();
-    let (code, said) = files[1].tiebeam(&["storage", "repair", "--dir", dir]);
-    assert!(code == 0 && said.contains("damaged-1"), "{said}");
+    let (code, printed) = files[1].tiebeam(&["storage", "repair", "--dir", dir]);
+    assert!(code == 0 && printed.contains("damaged-1"), "{printed}");
     second = site.start(&files[1].text());
     votes(&second);
 
@@ -72,6 +72,6 @@ fn damaged_node_and_lost_node_come_back_from_the_others() {
     votes(&third);
 
     drop(first);
-    assert_eq!(files[1].does(&["kv", "get", "a"]), "kept");
-    files[2].does(&["kv", "put", "a", "changed"]);
+    assert_eq!(files[1].run_ok(&["kv", "get", "a"]), "kept");
+    files[2].run_ok(&["kv", "put", "a", "changed"]);
 }

@@ -9,25 +9,25 @@ use tiebeam_node::wire::{NodeId, Role};
 use crate::site::{CLUSTER, NodeFile, Process, Site};
 
 /// Two cores that are connected.
-struct Two {
+struct TwoCores {
     site: Site,
     files: [NodeFile; 2],
     nodes: [Process; 2],
 }
 
-impl Two {
+impl TwoCores {
     fn start() -> Self {
         let site = Site::new();
         let mut files = [1, 2].map(|id| site.node(id, Role::Core));
-        let seats = files.iter().map(|file| (file.id, file.quic)).collect::<std::collections::BTreeMap<_, _>>();
-        files.iter_mut().for_each(|file| file.cores.clone_from(&seats));
+        let voters = files.iter().map(|file| (file.id, file.quic)).collect::<std::collections::BTreeMap<_, _>>();
+        files.iter_mut().for_each(|file| file.cores.clone_from(&voters));
         let nodes = files.each_ref().map(|file| site.start(&file.text()));
         nodes[0].until("node up");
         nodes[1].until("node up");
         Self { site, files, nodes }
     }
 
-    /// Writes a new certificate, good for `span`, over the old one of the first node.
+    /// Writes a new certificate, valid for `span`, over the old one of the first node.
     fn issue(&self, id: u64, span: Duration) {
         let file = &self.files[0];
         let identity =
@@ -39,10 +39,10 @@ impl Two {
 const DAY: Duration = Duration::from_secs(24 * 3600);
 
 #[test]
-fn certificate_is_replaced_without_a_restart_and_its_end_is_warned_of() {
-    let two = Two::start();
+fn certificate_is_replaced_without_a_restart() {
+    let two = TwoCores::start();
     two.issue(1, DAY * 7);
-    two.nodes[0].hang_up();
+    two.nodes[0].send_sighup();
     two.nodes[0].until("configuration read again");
     let line = two.nodes[1].until("peer has a new certificate");
     assert!(line.contains("n1 (core core-1"), "{line}");
@@ -53,24 +53,24 @@ fn certificate_is_replaced_without_a_restart_and_its_end_is_warned_of() {
 }
 
 #[test]
-fn certificate_that_ends_soon_is_said_at_the_start() {
+fn certificate_that_expires_soon_is_logged_at_startup() {
     let site = Site::new();
     let file = site.node(1, Role::Core);
     let identity = Identity { node: NodeId(1), name: file.name.clone(), role: file.role, cluster: CLUSTER.to_owned() };
-    // A quarter of its life is more than the rest: it began an hour ago.
+    // Less than a quarter of its lifetime is left, since it became valid an hour ago.
     let issued = site.authority.issue_valid(identity, valid_for(Duration::from_secs(600))).unwrap();
     issued.write(&site.path("certs")).unwrap();
     let node = Process::start(&site.write(&file.text()));
-    let line = node.until("certificate ends soon");
+    let line = node.until("certificate expires soon");
     assert!(line.contains(" WARN ") && line.contains("left=\"0 h\"") || line.contains("left=0 h"), "{line}");
 }
 
 /// A certificate of another node, half a file, a wrong key: each is refused with its reason, and peers stay.
 #[test]
 fn bad_files_are_refused_and_the_good_ones_stay() {
-    let two = Two::start();
+    let two = TwoCores::start();
     let refused = |reason: &str| {
-        two.nodes[0].hang_up();
+        two.nodes[0].send_sighup();
         let line = two.nodes[0].until("configuration can't be used; the previous one stays in effect");
         assert!(line.contains(" ERROR ") && line.contains(reason), "{line}");
     };
@@ -92,30 +92,30 @@ fn bad_files_are_refused_and_the_good_ones_stay() {
 
 #[test]
 fn node_is_revoked_by_configuration() {
-    let two = Two::start();
+    let two = TwoCores::start();
     let text = two.files[0].text();
     two.site.write(&text.replace("cores = {", "revoked_nodes = [2]\ncores = {"));
-    two.nodes[0].hang_up();
+    two.nodes[0].send_sighup();
     let line = two.nodes[0].until("closed the connection to a peer");
     assert!(line.contains("n2 (core core-2") && line.contains("revoked"), "{line}");
     two.nodes[0].until("node down");
-    // It may not hear why: QUIC hides that if the refusal overtakes the handshake (RFC 9000, 10.2.3).
+    // It may not receive the reason: QUIC hides that if the refusal overtakes the handshake (RFC 9000, 10.2.3).
     two.nodes[1].until("refused by a peer");
     // With the corrected file, the node is connected again at its next attempt.
     two.site.write(&text);
-    two.nodes[0].hang_up();
+    two.nodes[0].send_sighup();
     two.nodes[0].until("node up");
 }
 
 #[test]
 fn cookie_is_changed_node_by_node_without_a_restart() {
-    let two = Two::start();
+    let two = TwoCores::start();
     let new = "another secret than before";
     for i in [0, 1] {
         let text = NodeFile { cookie: new.to_owned(), ..two.files[i].clone() }.text();
         let former = format!("cookie_previous = \"{}\"\ncores = {{", two.files[i].cookie);
         two.site.write(&text.replace("cores = {", &former));
-        two.nodes[i].hang_up();
+        two.nodes[i].send_sighup();
         two.nodes[i].until("configuration read again");
     }
     let cores = two.files[0].cores.clone();

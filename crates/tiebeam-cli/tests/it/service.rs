@@ -1,4 +1,4 @@
-//! Instances that are no part of the cluster, from a terminal.
+//! Tests the registration of external service instances with `tiebeam service`.
 
 use std::io::{BufRead, BufReader};
 use std::net::TcpListener;
@@ -21,18 +21,18 @@ fn instance_is_registered_for_as_long_as_the_command_runs() {
     let mut command = Command::new(EXE);
     command.args(register).env("TIEBEAM_NODE", file.http.to_string()).stdout(Stdio::piped());
     let mut registered = command.spawn().unwrap();
-    let mut said = String::new();
-    BufReader::new(registered.stdout.take().unwrap()).read_line(&mut said).unwrap();
-    assert_eq!(said, "web-1 of web is registered; Ctrl-C ends it\n");
+    let mut printed = String::new();
+    BufReader::new(registered.stdout.take().unwrap()).read_line(&mut printed).unwrap();
+    assert_eq!(printed, "web-1 of web is registered; Ctrl-C ends it\n");
 
     // The node checks it by a connection.
     drop(server.accept().unwrap());
-    let mut seen = file.does(&["service", "describe", "web", "--output", "json"]);
+    let mut seen = file.run_ok(&["service", "describe", "web", "--output", "json"]);
     while !seen.contains("passing") {
-        seen = file.does(&["service", "describe", "web", "--output", "json"]);
+        seen = file.run_ok(&["service", "describe", "web", "--output", "json"]);
     }
     assert!(seen.contains(&format!(r#""address":"{address}""#)) && seen.contains(r#""metadata":{"a":"b"}"#), "{seen}");
-    assert!(file.does(&["service", "list"]).contains("| web     | 1       | 1         |"));
+    assert!(file.run_ok(&["service", "list"]).contains("| web     | 1       | 1         |"));
 
     let interrupt = Command::new("kill").args(["-INT", &registered.id().to_string()]).status().unwrap();
     assert!(interrupt.success() && registered.wait().unwrap().success());
@@ -41,6 +41,6 @@ fn instance_is_registered_for_as_long_as_the_command_runs() {
         (1, "error: service \"web\" has no instance\n".to_owned())
     );
     let bad = ["service", "register", "web", "web-1", "--address", &address, "--check", "ping"];
-    let (code, said) = file.tiebeam(&bad);
-    assert!(code == 1 && said.contains("check is \"ping\", expected tcp or a path"), "{said}");
+    let (code, printed) = file.tiebeam(&bad);
+    assert!(code == 1 && printed.contains("check is \"ping\", expected tcp or a path"), "{printed}");
 }

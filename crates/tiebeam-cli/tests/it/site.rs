@@ -19,8 +19,8 @@ pub(crate) const CLUSTER: &str = "tests";
 pub(crate) const COOKIE: &str = "a secret of the tests";
 pub(crate) const EXE: &str = env!("CARGO_BIN_EXE_tiebeam");
 
-/// Longest wait for a line. Nothing depends on it but how long a failure takes.
-const PATIENCE: Duration = Duration::from_secs(60);
+/// Longest wait for a line. It only affects how long a failing test takes.
+const TIMEOUT: Duration = Duration::from_secs(60);
 
 /// A directory with an authority of its own.
 pub(crate) struct Site {
@@ -35,8 +35,8 @@ impl Site {
         Self { dir, authority }
     }
 
-    /// Issues a certificate and writes it down; returns what a node with it is configured with. The node is its cluster's
-    /// only core, or knows of none.
+    /// Issues a certificate, writes its files, and returns the configuration of a node that uses it. A core node is its
+    /// cluster's only core, and an edge node knows no cores.
     pub(crate) fn node(&self, id: u64, role: Role) -> NodeFile {
         let name = format!("{role}-{id}");
         let cluster = CLUSTER.to_owned();
@@ -63,7 +63,7 @@ impl Site {
         self.dir.path().join(name)
     }
 
-    /// Writes a node's configuration file; returns where.
+    /// Writes a node's configuration file; returns its path.
     pub(crate) fn write(&self, text: &str) -> PathBuf {
         let id = text.lines().find_map(|line| line.strip_prefix("id = ")?.parse::<u64>().ok());
         let other = id.filter(|id| *id > 1).map(|id| format!("-{id}")).unwrap_or_default();
@@ -80,7 +80,7 @@ impl Site {
         ready
     }
 
-    /// Starts a node that must not start; returns how it ended and all that it wrote.
+    /// Starts a node that must fail with status 1, and returns its error output.
     pub(crate) fn refused(&self, text: &str) -> String {
         let config = self.write(text);
         // Without standard input a node that starts nevertheless ends by itself, and with success.
@@ -130,32 +130,32 @@ impl NodeFile {
         (status.code().unwrap(), String::from_utf8(stdout).unwrap() + &String::from_utf8(stderr).unwrap())
     }
 
-    /// Waits until the lines of `cluster status` are as they should.
-    #[expect(clippy::disallowed_methods, reason = "real processes live in real time")]
-    pub(crate) fn until_cluster_says(&self, is_so: impl Fn(&[&str]) -> bool) {
+    /// Waits until the rows of `cluster status` satisfy `condition`.
+    #[expect(clippy::disallowed_methods, reason = "the test waits for real processes")]
+    pub(crate) fn until_cluster_status(&self, condition: impl Fn(&[&str]) -> bool) {
         let began = std::time::Instant::now();
         loop {
-            let said = self.does(&["cluster", "status"]);
-            let groups: Vec<&str> = said.lines().skip(2).collect();
-            if !groups.is_empty() && is_so(&groups) {
+            let printed = self.run_ok(&["cluster", "status"]);
+            let groups: Vec<&str> = printed.lines().skip(2).collect();
+            if !groups.is_empty() && condition(&groups) {
                 return;
             }
-            assert!(began.elapsed() < PATIENCE, "cluster doesn't become as it should:\n{said}");
+            assert!(began.elapsed() < TIMEOUT, "cluster doesn't reach the expected state:\n{printed}");
             std::thread::sleep(Duration::from_millis(200));
         }
     }
 
-    /// Runs a command until it is done: where a machine is busy, a leader takes its time.
-    pub(crate) fn does(&self, arguments: &[&str]) -> String {
-        let mut said = String::new();
+    /// Runs a command and returns its output. Tries up to four times, since an election can be slow on a busy machine.
+    pub(crate) fn run_ok(&self, arguments: &[&str]) -> String {
+        let mut printed = String::new();
         for _ in 0..4 {
             let code;
-            (code, said) = self.tiebeam(arguments);
+            (code, printed) = self.tiebeam(arguments);
             if code == 0 {
-                return said;
+                return printed;
             }
         }
-        panic!("{arguments:?} is not done: {said}");
+        panic!("{arguments:?} failed: {printed}");
     }
 }
 
@@ -171,7 +171,7 @@ pub(crate) fn host() -> Ipv4Addr {
 pub(crate) struct Process {
     child: Child,
     lines: mpsc::Receiver<String>,
-    kept: RefCell<Vec<String>>,
+    unmatched: RefCell<Vec<String>>,
     _stdin: Option<ChildStdin>,
 }
 
@@ -198,21 +198,21 @@ impl Process {
         let stderr = BufReader::new(child.stderr.take().unwrap());
         std::thread::spawn(move || stderr.lines().map_while(Result::ok).try_for_each(|line| tx.send(line)));
         let stdin = child.stdin.take();
-        Self { child, lines, kept: RefCell::default(), _stdin: stdin }
+        Self { child, lines, unmatched: RefCell::default(), _stdin: stdin }
     }
 
-    /// Waits for a trace line that contains `text`, and returns it; each line is returned once. Other lines are kept for later
-    /// calls, since the order of lines can differ from that of the calls.
+    /// Waits for a log line that contains `text`, and returns it; each line is returned once. Other lines are kept for
+    /// later calls, since the order of lines can differ from that of the calls.
     pub(crate) fn until(&self, text: &str) -> String {
-        let mut kept = self.kept.borrow_mut();
-        if let Some(found) = kept.iter().position(|line| line.contains(text)) {
-            return kept.remove(found);
+        let mut unmatched = self.unmatched.borrow_mut();
+        if let Some(found) = unmatched.iter().position(|line| line.contains(text)) {
+            return unmatched.remove(found);
         }
         loop {
-            match self.lines.recv_timeout(PATIENCE) {
+            match self.lines.recv_timeout(TIMEOUT) {
                 Ok(line) if line.contains(text) => return line,
-                Ok(line) => kept.push(line),
-                Err(error) => panic!("no line has {text:?} ({error}); there were:\n{}", kept.join("\n")),
+                Ok(line) => unmatched.push(line),
+                Err(error) => panic!("no line has {text:?} ({error}); there were:\n{}", unmatched.join("\n")),
             }
         }
     }
@@ -226,8 +226,8 @@ impl Process {
         self.child.wait().unwrap()
     }
 
-    /// Tells the node to read its configuration again.
-    pub(crate) fn hang_up(&self) {
+    /// Sends SIGHUP, which makes the node reload its configuration.
+    pub(crate) fn send_sighup(&self) {
         let killed = Command::new("kill").args(["-HUP", &self.child.id().to_string()]).status().unwrap();
         assert!(killed.success());
     }

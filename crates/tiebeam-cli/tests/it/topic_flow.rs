@@ -9,7 +9,7 @@ use tiebeam_node::topics::{ReadOptions, Start, Topics};
 use tiebeam_node::wire::Role;
 
 use crate::site::{NodeFile, Process, Site};
-use crate::topics_groups::program;
+use crate::topics_groups::topics_client;
 
 const PARTITIONS: u32 = 4;
 const FLIGHTS: usize = 30_000;
@@ -92,7 +92,7 @@ async fn flights_per_hour_and_carrier_are_exact_though_workers_and_nodes_are_kil
     let mut running: Vec<Option<Process>> = nodes.iter().map(|node| Some(start(node))).collect();
     running.iter().flatten().for_each(|node| drop(node.until("node started")));
     // The client is connected to the node that stays.
-    let topics = program(&site, "airline", &nodes[0]);
+    let topics = topics_client(&site, "airline", &nodes[0]);
     for topic in [SOURCE_TOPIC, COUNTS_TOPIC] {
         topics.create(topic, PARTITIONS).await.unwrap();
     }

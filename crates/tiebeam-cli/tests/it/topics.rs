@@ -1,4 +1,4 @@
-//! Topics from a terminal and over HTTP, through real nodes.
+//! Tests topics from the command line and over HTTP, against real nodes.
 
 use std::io::{BufRead, BufReader, Write};
 use std::process::{Command, Output, Stdio};
@@ -30,21 +30,21 @@ fn core_and_edge(site: &Site) -> ([NodeFile; 2], [Process; 2]) {
     ([core, edge], nodes)
 }
 
-/// Fails if a record is lost or changed between two terminals, or can only be read where it lies.
+/// Fails if a record is lost or changed between two terminals, or can only be read on a node that stores it.
 #[test]
 fn lines_written_through_one_node_are_read_through_another() {
     let site = Site::new();
     let ([core, edge], _nodes) = core_and_edge(&site);
-    let created = core.does(&["topic", "create", "orders", "--partitions", "3", "--output", "json"]);
+    let created = core.run_ok(&["topic", "create", "orders", "--partitions", "3", "--output", "json"]);
     assert!(created.starts_with(r#"{"topic":"orders","partitions":3,"replicas":1,"#), "{created}");
     let lines = b"ada:one:apple\nbob:\xff\n\xc3\xbc:\nada:two\n";
     let produce = ["produce", "orders", "--key-separator", ":", "--header", "from=shop"];
     assert_eq!(topic_with(&edge, &produce, lines), (0, "4 records written to orders\n".to_owned()));
 
     for file in [&core, &edge] {
-        let (code, said) = topic(file, &["consume", "orders", "--output", "json"]);
-        assert_eq!(code, 0, "{said}");
-        let records: Vec<serde_json::Value> = said.lines().map(|line| serde_json::from_str(line).unwrap()).collect();
+        let (code, printed) = topic(file, &["consume", "orders", "--output", "json"]);
+        assert_eq!(code, 0, "{printed}");
+        let records: Vec<serde_json::Value> = printed.lines().map(|line| serde_json::from_str(line).unwrap()).collect();
         let of = |key: &str| records.iter().filter(|record| record["key"] == key).collect::<Vec<_>>();
         let values: Vec<_> = of("ada").iter().map(|record| record["value"].clone()).collect();
         assert_eq!(values, ["one:apple", "two"], "order of a key");
@@ -59,12 +59,12 @@ fn lines_written_through_one_node_are_read_through_another() {
     assert_eq!(ends.map(|partition| partition["end_offset"].as_u64().unwrap()).sum::<u64>(), 4);
 }
 
-/// Fails if a reader that waits doesn't hear of a record, or if places in a topic mean something else than they say.
+/// Fails if a waiting reader misses a record, or if `--from` starts at the wrong position.
 #[test]
 fn records_are_followed_and_read_from_an_offset() {
     let site = Site::new();
     let ([core, edge], _nodes) = core_and_edge(&site);
-    core.does(&["topic", "create", "log"]);
+    core.run_ok(&["topic", "create", "log"]);
     let numbers: String = (0..2_500).map(|n| format!("{n}\n")).collect();
     assert_eq!(topic_with(&core, &["produce", "log"], numbers.as_bytes()).0, 0);
     assert_eq!(topic(&core, &["consume", "log"]), (0, numbers.clone()), "all, in order, over several pages");
@@ -83,13 +83,14 @@ fn records_are_followed_and_read_from_an_offset() {
     follow.wait().unwrap();
 }
 
-/// Fails if a topic that is created anew shows records of the one before, or if a deleted one comes back with its node.
+/// Fails if a topic that is created again shows the records of the deleted one, or if a deleted one comes back with its
+/// node.
 #[test]
 fn deleted_topic_is_gone_with_its_records() {
     let site = Site::new();
     let file = site.node(1, Role::Core);
     let node = site.start(&file.text());
-    file.does(&["topic", "create", "orders", "--partitions", "2"]);
+    file.run_ok(&["topic", "create", "orders", "--partitions", "2"]);
     assert_eq!(topic_with(&file, &["produce", "orders"], b"old\n").0, 0);
     assert_eq!(topic(&file, &["delete", "orders"]), (0, "topic orders is deleted\n".to_owned()));
     for _ in 0..2 {
@@ -99,26 +100,26 @@ fn deleted_topic_is_gone_with_its_records() {
     for command in ["consume", "describe", "delete"] {
         assert_eq!(topic(&file, &[command, "orders"]), (1, missing.to_owned()), "{command}");
     }
-    file.does(&["topic", "create", "orders"]);
+    file.run_ok(&["topic", "create", "orders"]);
     assert_eq!(topic(&file, &["consume", "orders"]), (0, String::new()));
     assert_eq!(topic_with(&file, &["produce", "orders"], b"new\n").0, 0);
     assert!(node.stop().success());
 
     let _node = site.start(&file.text());
-    assert_eq!(file.does(&["topic", "consume", "orders"]), "new\n");
-    assert_eq!(file.does(&["topic", "list", "--output", "json"]).lines().count(), 1);
+    assert_eq!(file.run_ok(&["topic", "consume", "orders"]), "new\n");
+    assert_eq!(file.run_ok(&["topic", "list", "--output", "json"]).lines().count(), 1);
 }
 
 /// Fails if an invalid argument is reported late, without a clear reason, or after a part of the work.
 #[test]
-fn requests_that_make_no_sense_are_refused_with_the_reason() {
+fn invalid_requests_are_refused_with_the_reason() {
     let site = Site::new();
     let file = site.node(1, Role::Core);
     let _node = site.start(&file.text());
-    file.does(&["topic", "create", "orders", "--partitions", "2"]);
+    file.run_ok(&["topic", "create", "orders", "--partitions", "2"]);
     for (arguments, reason) in [
         (&["create", "or/ders"][..], "topic name \"or/ders\" is not valid"),
-        (&["create", "a", "--partitions", "65"], "topic a can't have 65 partitions: allowed are 1 to 64"),
+        (&["create", "a", "--partitions", "65"], "topic a can't have 65 partitions: the allowed range is 1 to 64"),
         (&["create", "a", "--replicas", "2"], "topic a can't have 2 replicas: the cluster has 1 core node"),
         (&["create", "orders", "--partitions", "3"], "topic orders exists with 2 partitions"),
         (&["consume", "orders", "--from", "start"], "\"start\" is no place in a topic, expected beginning, end"),
@@ -127,13 +128,13 @@ fn requests_that_make_no_sense_are_refused_with_the_reason() {
         (&["produce", "nothing"], "there is no topic \"nothing\"; hint: tiebeam topic create nothing"),
         (&["produce", "orders", "--key-separator", "|"], "line 1 has no key separator \"|\""),
     ] {
-        let (code, said) = topic_with(&file, arguments, b"line\n");
-        assert!(code == 1 && said.starts_with("error: ") && said.contains(reason), "{arguments:?}: {said}");
+        let (code, printed) = topic_with(&file, arguments, b"line\n");
+        assert!(code == 1 && printed.starts_with("error: ") && printed.contains(reason), "{arguments:?}: {printed}");
     }
-    // Lines go as they come, so the first one may be there already; the answer says so.
+    // Lines are sent as they are read, so the first one may be stored already. The error then reports that.
     let large = [&b"small\n"[..], &vec![b'x'; 1_100_000], b"\n"].concat();
-    let (code, said) = topic_with(&file, &["produce", "orders"], &large);
-    assert!(code == 1 && said.contains("can't be published to orders: record takes 1100"), "{said}");
-    let kept = if said.contains("lines from 2 on are not acknowledged") { "small\n" } else { "" };
-    assert_eq!(topic(&file, &["consume", "orders"]), (0, kept.to_owned()), "{said}");
+    let (code, printed) = topic_with(&file, &["produce", "orders"], &large);
+    assert!(code == 1 && printed.contains("can't be published to orders: record takes 1100"), "{printed}");
+    let kept = if printed.contains("lines from 2 on are not acknowledged") { "small\n" } else { "" };
+    assert_eq!(topic(&file, &["consume", "orders"]), (0, kept.to_owned()), "{printed}");
 }

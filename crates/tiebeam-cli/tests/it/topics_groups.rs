@@ -1,4 +1,4 @@
-//! Consumer groups of programs that are no nodes, against real nodes.
+//! Tests consumer groups of external clients against real nodes.
 
 use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex};
@@ -15,11 +15,11 @@ use tiebeam_node::{Client, Cookie, Credentials};
 
 use crate::site::{CLUSTER, COOKIE, NodeFile, Site};
 
-/// Longest wait for a record. Nothing depends on it but how long a failure takes.
-const PATIENCE: Duration = Duration::from_secs(60);
+/// Longest wait for a record. It only affects how long a failing test takes.
+const TIMEOUT: Duration = Duration::from_secs(60);
 
-/// The topics of a cluster, as a program has them that is no node.
-pub(crate) fn program(site: &Site, name: &str, node: &NodeFile) -> Topics {
+/// Returns the topics of a cluster through an external client.
+pub(crate) fn topics_client(site: &Site, name: &str, node: &NodeFile) -> Topics {
     let identity = Identity { node: NodeId(0), name: name.to_owned(), role: Role::Admin, cluster: CLUSTER.to_owned() };
     site.authority.issue(identity).unwrap().write(&site.path("ca")).unwrap();
     let file = |ending: &str| site.path(&format!("ca/{name}.{ending}"));
@@ -27,7 +27,7 @@ pub(crate) fn program(site: &Site, name: &str, node: &NodeFile) -> Topics {
     Client::new(credentials, Cookie::new(COOKIE).unwrap(), vec![node.quic]).unwrap().topics().clone()
 }
 
-/// Values that handlers took, in order.
+/// The values that handlers received, in order.
 #[derive(Clone, Default)]
 struct Seen(Arc<Mutex<Vec<String>>>);
 
@@ -42,19 +42,19 @@ impl Seen {
         self.0.lock().unwrap().clone()
     }
 
-    /// Waits until the seen values are as wanted.
-    async fn until(&self, is_so: impl Fn(&[String]) -> bool) {
-        let look = async {
-            while !is_so(&self.values()) {
+    /// Waits until the received values satisfy `condition`.
+    async fn until(&self, condition: impl Fn(&[String]) -> bool) {
+        let poll = async {
+            while !condition(&self.values()) {
                 tiebeam_node::world::sleep(Duration::from_millis(20)).await;
             }
         };
-        let seen = tiebeam_node::world::timeout(PATIENCE, look).await;
+        let seen = tiebeam_node::world::timeout(TIMEOUT, poll).await;
         assert!(seen.is_ok(), "seen: {:?}", self.values());
     }
 }
 
-fn quick() -> ConsumeOptions {
+fn fast_retries() -> ConsumeOptions {
     ConsumeOptions { retries: vec![Duration::from_millis(20); 2], ..ConsumeOptions::default() }
 }
 
@@ -71,14 +71,14 @@ fn check_attempts(attempts: &[String]) {
     assert!(one < bad, "{attempts:?}");
 }
 
-/// Fails if a bad record blocks those behind it, is lost, or goes without a word of what was wrong; and if a group that is put
-/// back doesn't get its records again.
+/// Fails if a bad record blocks later ones, is lost, or is dead-lettered without its error; or if a group that is reset
+/// doesn't get its records again.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn bad_record_is_tried_again_and_set_aside_while_others_go_on() {
+async fn bad_record_is_retried_and_dead_lettered_without_blocking_others() {
     let site = Site::new();
     let file = site.node(1, Role::Core);
     let _node = site.start(&file.text());
-    let topics = program(&site, "shop", &file);
+    let topics = topics_client(&site, "shop", &file);
     topics.create("orders", 1).await.unwrap();
     for value in ["bad", "one", "worse", "two", "once"] {
         topics.publish("orders", Record::new(value).with_header("from", "test")).await.unwrap();
@@ -98,7 +98,7 @@ async fn bad_record_is_tried_again_and_set_aside_while_others_go_on() {
             }
         }
     };
-    let billing = topics.consume_with("orders", "billing", quick(), handler).await.unwrap();
+    let billing = topics.consume_with("orders", "billing", fast_retries(), handler).await.unwrap();
     seen.until(|seen| seen.len() == 10).await;
     check_attempts(&seen.values());
 
@@ -114,7 +114,7 @@ async fn bad_record_is_tried_again_and_set_aside_while_others_go_on() {
             tiebeam_node::world::sleep(Duration::from_millis(20)).await;
         }
     };
-    let letters = tiebeam_node::world::timeout(PATIENCE, read).await.expect("both are set aside");
+    let letters = tiebeam_node::world::timeout(TIMEOUT, read).await.expect("both are dead-lettered");
     let about = |letter: &Record| {
         let header = |name| String::from_utf8(letter.header(name).unwrap().to_vec()).unwrap();
         let value = String::from_utf8(letter.value.clone().unwrap().to_vec()).unwrap();
@@ -122,25 +122,25 @@ async fn bad_record_is_tried_again_and_set_aside_while_others_go_on() {
         (value, (header(ORIGIN_OFFSET_HEADER), header(ATTEMPTS_HEADER), header(ERROR_HEADER)))
     };
     let letters: BTreeMap<String, _> = letters.iter().map(|(_, letter)| about(letter)).collect();
-    let said = |offset: &str, error: &str| (offset.to_owned(), "3".to_owned(), error.to_owned());
-    assert_eq!(letters["bad"], said("0", "no such article"));
-    assert_eq!(letters["worse"], said("2", "handler panicked: out of paper"));
+    let letter = |offset: &str, error: &str| (offset.to_owned(), "3".to_owned(), error.to_owned());
+    assert_eq!(letters["bad"], letter("0", "no such article"));
+    assert_eq!(letters["worse"], letter("2", "handler panicked: out of paper"));
 
-    let (code, said) = file.tiebeam(&["group", "reset", "orders", "billing", "--to", "beginning"]);
-    assert!(code == 1 && said.contains("group billing has members: shop; hint: stop them first"), "{said}");
+    let (code, printed) = file.tiebeam(&["group", "reset", "orders", "billing", "--to", "beginning"]);
+    assert!(code == 1 && printed.contains("group billing has members: shop; hint: stop them first"), "{printed}");
     billing.stop().await;
-    let described = file.does(&["group", "list", "--output", "json"]);
+    let described = file.run_ok(&["group", "list", "--output", "json"]);
     assert!(described.contains(r#""group":"billing","members":[],"lag":0"#), "{described}");
 
-    let reset = file.does(&["group", "reset", "orders", "billing", "--to", "3", "--output", "json"]);
+    let reset = file.run_ok(&["group", "reset", "orders", "billing", "--to", "3", "--output", "json"]);
     assert!(reset.contains(r#""offset":3,"end_offset":5,"lag":2"#), "{reset}");
     let again = Seen::default();
     let billing = consume(&topics, "orders", "billing", &again).await;
     again.until(|seen| seen == ["two", "once"]).await;
     billing.stop().await;
-    file.does(&["group", "delete", "orders", "billing"]);
-    let (code, said) = file.tiebeam(&["group", "describe", "orders", "billing"]);
-    assert_eq!((code, said.as_str()), (1, "error: topic orders has no group \"billing\"\n"));
+    file.run_ok(&["group", "delete", "orders", "billing"]);
+    let (code, printed) = file.tiebeam(&["group", "describe", "orders", "billing"]);
+    assert_eq!((code, printed.as_str()), (1, "error: topic orders has no group \"billing\"\n"));
 }
 
 async fn consume(topics: &Topics, topic: &str, group: &str, seen: &Seen) -> Consumption {
@@ -149,17 +149,17 @@ async fn consume(topics: &Topics, topic: &str, group: &str, seen: &Seen) -> Cons
         seen.add(&record);
         std::future::ready(Ok(()))
     };
-    topics.consume_with(topic, group, quick(), handler).await.unwrap()
+    topics.consume_with(topic, group, fast_retries(), handler).await.unwrap()
 }
 
-/// Fails if members of a group both get a record, if a group takes records from another, or if the partitions of a member that is
-/// gone stay without one.
+/// Fails if members of a group both get a record, if a group takes records from another, or if the partitions of a
+/// member that is gone stay without one.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn members_share_partitions_and_take_over() {
     let site = Site::new();
     let file = site.node(1, Role::Core);
     let _node = site.start(&file.text());
-    let (shop, office) = (program(&site, "shop", &file), program(&site, "office", &file));
+    let (shop, office) = (topics_client(&site, "shop", &file), topics_client(&site, "office", &file));
     shop.create("orders", 4).await.unwrap();
     let publish = async |numbers: std::ops::Range<u32>| {
         let record = |number: u32| (Some(number % 4), Record::new(number.to_string()));
@@ -189,7 +189,7 @@ async fn members_share_partitions_and_take_over() {
             tiebeam_node::world::sleep(Duration::from_millis(20)).await;
         }
     };
-    tiebeam_node::world::timeout(PATIENCE, total).await.expect("all are handled");
+    tiebeam_node::world::timeout(TIMEOUT, total).await.expect("all are handled");
     assert_eq!(all(&[&one, &two]), (0..next).collect::<Vec<_>>(), "each once, though partitions moved");
 
     let before = two.values().len();

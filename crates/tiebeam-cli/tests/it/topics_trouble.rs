@@ -1,4 +1,4 @@
-//! Consumers of one topic that are slow, hang or die, and a record that nobody can handle.
+//! Consumers of one topic that are slow, hang or die, and a poison record.
 
 use std::collections::BTreeSet;
 use std::future::pending;
@@ -11,10 +11,10 @@ use tiebeam_node::topics::{ReadOptions, Start, Topics};
 use tiebeam_node::wire::Role;
 
 use crate::site::Site;
-use crate::topics_groups::program;
+use crate::topics_groups::topics_client;
 
-/// Longest wait for all of it. Nothing depends on it but how long a failure takes.
-const PATIENCE: Duration = Duration::from_secs(120);
+/// Longest wait for all of it. It only affects how long a failing test takes.
+const TIMEOUT: Duration = Duration::from_secs(120);
 
 const RECORDS: usize = 4_000;
 const VALUE_BYTES: usize = 64 * 1024;
@@ -22,8 +22,8 @@ const VALUE_BYTES: usize = 64 * 1024;
 /// The record that can't be handled.
 const POISON: usize = 1_234;
 
-/// Less than the slow and the stuck consumer would hold if all their records came to them: each may hold 8 MiB of a partition, and
-/// the allocator of this process a multiple of that.
+/// Less than the slow and the stuck consumer would use if they buffered all their records. Each may buffer 8 MiB of a
+/// partition, and the allocator of this process may keep a multiple of that.
 const MEMORY_BYTES_MAX: usize = RECORDS * VALUE_BYTES * 5 / 4;
 
 /// Numbers of the records that a group has handled.
@@ -31,7 +31,7 @@ const MEMORY_BYTES_MAX: usize = RECORDS * VALUE_BYTES * 5 / 4;
 struct Handled(Arc<Mutex<BTreeSet<usize>>>);
 
 impl Handled {
-    /// Returns how many there are with this one.
+    /// Adds a record, and returns the new number of handled records.
     fn add(&self, record: &Delivery) -> usize {
         let mut handled = self.0.lock().unwrap();
         handled.insert(number(record));
@@ -43,12 +43,12 @@ impl Handled {
     }
 
     async fn until(&self, count: usize) {
-        let look = async {
+        let poll = async {
             while self.count() < count {
                 tiebeam_node::world::sleep(Duration::from_millis(20)).await;
             }
         };
-        let seen = tiebeam_node::world::timeout(PATIENCE, look).await;
+        let seen = tiebeam_node::world::timeout(TIMEOUT, poll).await;
         assert!(seen.is_ok(), "{} of {count} handled", self.count());
     }
 }
@@ -69,14 +69,14 @@ async fn publish(topics: &Topics) {
     }
 }
 
-/// Returns what this process holds in memory. The node is another one.
+/// Returns the resident memory of this process. The node runs in another process.
 fn resident_bytes() -> usize {
     let status = std::fs::read_to_string("/proc/self/status").unwrap();
     let line = status.lines().find_map(|line| line.strip_prefix("VmRSS:")).unwrap();
     line.trim().trim_end_matches(" kB").parse::<usize>().unwrap() * 1024
 }
 
-/// Waits until a group has set a record aside; returns all that it has.
+/// Waits until a group has dead-lettered a record, and returns all its dead letters.
 async fn dead_letters(topics: &Topics, group: &str) -> Vec<(u32, Record)> {
     let letters = dead_letter_topic("orders", group);
     let read = async {
@@ -90,18 +90,18 @@ async fn dead_letters(topics: &Topics, group: &str) -> Vec<(u32, Record)> {
             tiebeam_node::world::sleep(Duration::from_millis(20)).await;
         }
     };
-    tiebeam_node::world::timeout(PATIENCE, read).await.expect("the record is set aside")
+    tiebeam_node::world::timeout(TIMEOUT, read).await.expect("the record is dead-lettered")
 }
 
-/// Handles all records by members that die one after the other: each with a record in its hands, after 500 more than the one
-/// before.
+/// Handles all records with members that die one after the other. Each handles 500 records and dies while it processes
+/// the next one.
 async fn consume_and_die(topics: &Topics, dying: &Handled) {
-    for life in 1.. {
+    for generation in 1.. {
         let dies = dying.clone();
         let member = topics.consume_with("orders", "dying", ConsumeOptions::default(), move |record| {
             let dies = dies.clone();
             async move {
-                if dies.count() >= 500 * life && dies.count() < RECORDS - 1 {
+                if dies.count() >= 500 * generation && dies.count() < RECORDS - 1 {
                     pending::<()>().await;
                 }
                 dies.add(&record);
@@ -109,7 +109,7 @@ async fn consume_and_die(topics: &Topics, dying: &Handled) {
             }
         });
         let member = member.await.unwrap();
-        dying.until((500 * life).min(RECORDS)).await;
+        dying.until((500 * generation).min(RECORDS)).await;
         drop(member);
         if dying.count() == RECORDS {
             break;
@@ -117,14 +117,14 @@ async fn consume_and_die(topics: &Topics, dying: &Handled) {
     }
 }
 
-/// Fails if one of them holds up the others, if a record goes with the consumer that dies, or if what waits for one that is slow
-/// piles up in memory.
+/// Fails if one consumer blocks the others, if a record is lost with a consumer that dies, or if the backlog of a slow
+/// consumer accumulates in memory.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn consumers_in_trouble_leave_the_others_alone() {
+async fn slow_stuck_and_dying_consumers_do_not_affect_the_others() {
     let site = Site::new();
     let file = site.node(1, Role::Core);
     let _node = site.start(&file.text());
-    let topics = program(&site, "shop", &file);
+    let topics = topics_client(&site, "shop", &file);
     topics.create("orders", 2).await.unwrap();
     publish(&topics).await;
     let before = resident_bytes();

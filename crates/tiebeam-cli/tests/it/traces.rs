@@ -65,7 +65,7 @@ fn request_to_an_edge_is_one_trace_with_the_core_that_handles_it() {
     let edge = NodeFile { cores: core.cores.clone(), ..site.node(2, Role::Edge) };
     let traces = format!("\n[traces]\notlp = \"http://{collector}\"\n");
     let _nodes = [&core, &edge].map(|node| site.start(&(node.text() + &traces)));
-    edge.does(&["kv", "put", "b", "1"]);
+    edge.run_ok(&["kv", "put", "b", "1"]);
     put_key(&edge);
 
     let mut spans = BTreeMap::new();

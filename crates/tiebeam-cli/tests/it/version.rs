@@ -4,7 +4,7 @@ use std::process::Command;
 
 use crate::site::EXE;
 
-/// Would fail if two builds of one version could not be told apart. Without git, or its history, the version stands alone.
+/// Fails if two builds of one version can't be distinguished. Without git or its history, only the version is printed.
 #[test]
 fn version_names_the_commit_where_it_is_known() {
     let output = Command::new(EXE).arg("--version").output().unwrap();
@@ -17,7 +17,7 @@ fn version_names_the_commit_where_it_is_known() {
     assert_eq!(String::from_utf8(output.stdout).unwrap(), expected);
 }
 
-/// Would fail if a command is missing in the completions.
+/// Fails if a command is missing in the completions.
 #[test]
 fn completions_know_the_commands() {
     let output = Command::new(EXE).args(["completions", "bash"]).output().unwrap();

@@ -44,7 +44,7 @@ impl FromStr for NodeAddress {
         }
         let number = |port: &str| {
             let port = port.parse().ok().filter(|port| *port > 0);
-            port.ok_or_else(|| "its port is no number from 1 to 65535".to_owned())
+            port.ok_or_else(|| "its port is not a number from 1 to 65535".to_owned())
         };
         let port = port.map(number).transpose()?;
         Ok(Self { host: host.to_owned(), port, path: path.trim_end_matches('/').to_owned() })
@@ -82,7 +82,7 @@ mod tests {
 
     /// Fails if a typing error is only reported as an unreachable node.
     #[test]
-    fn slips_are_named() {
+    fn typing_errors_are_reported() {
         for (text, reason) in [
             ("https://127.0.0.1:4000", "without TLS"),
             ("htp://127.0.0.1:4000", "htp:// is unknown"),

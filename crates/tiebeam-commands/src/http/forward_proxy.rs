@@ -12,7 +12,7 @@ pub(super) fn of_environment(node: &NodeAddress) -> Option<Proxy> {
         |names: [&str; 2]| names.into_iter().find_map(|name| std::env::var(name).ok().filter(|text| !text.is_empty()));
     let proxy = variable(["http_proxy", "HTTP_PROXY"]).or_else(|| variable(["all_proxy", "ALL_PROXY"]))?;
     let exceptions = variable(["no_proxy", "NO_PROXY"]).unwrap_or_default();
-    if is_excepted(&node.host, &exceptions) || is_here(node) {
+    if is_excepted(&node.host, &exceptions) || is_local(node) {
         return None;
     }
     // Other kinds of proxies aren't supported. The node may be reachable without one.
@@ -20,7 +20,7 @@ pub(super) fn of_environment(node: &NodeAddress) -> Option<Proxy> {
 }
 
 /// Returns whether the node's host is this machine, by its name or because all its addresses are loopback ones.
-fn is_here(node: &NodeAddress) -> bool {
+fn is_local(node: &NodeAddress) -> bool {
     let host = node.host.to_ascii_lowercase();
     if host == "localhost" || host.ends_with(".localhost") {
         return true;
@@ -29,7 +29,8 @@ fn is_here(node: &NodeAddress) -> bool {
     addresses.is_ok_and(|mut found| found.len() > 0 && found.all(|at| at.ip().to_canonical().is_loopback()))
 }
 
-/// Returns whether one of `exceptions` is the host: `*`, a name with all names below it, an address, or a network as 10.0.0.0/8.
+/// Returns whether one of `exceptions` is the host: `*`, a name with all names below it, an address, or a network as
+/// 10.0.0.0/8.
 fn is_excepted(host: &str, exceptions: &str) -> bool {
     let host = host.trim_end_matches('.').to_ascii_lowercase();
     exceptions.split([',', ' ']).filter(|exception| !exception.is_empty()).any(|exception| {
@@ -89,8 +90,8 @@ mod tests {
     }
 
     #[test]
-    fn nodes_on_this_machine_are_known() {
-        let here = |text: &str| is_here(&text.parse().expect("it is an address"));
+    fn nodes_on_this_machine_are_recognized() {
+        let here = |text: &str| is_local(&text.parse().expect("it is an address"));
         assert!(["127.0.0.1:4000", "127.8.9.1:1", "[::1]:4000", "localhost:4000"].map(here) == [true; 4]);
         assert!(!here("10.0.0.1:4000"));
     }

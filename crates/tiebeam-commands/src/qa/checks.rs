@@ -6,10 +6,10 @@ use std::time::Duration;
 use serde::Serialize;
 use tiebeam_api::{ChaosView, ClusterView, GroupView, PipelineView, ServiceView, WorkflowView};
 
-/// The load of a node from which on there is a warning.
+/// The load of a node at which a warning is reported.
 const LOAD_PERCENT_MAX: u32 = 90;
 
-/// The lag of a consumer group from which on there is a warning.
+/// The lag of a consumer group at which a warning is reported.
 const LAG_MAX: u64 = 10_000;
 
 /// How long four changes and a read of a key may take, each of which waits for the disks of a majority.
@@ -22,7 +22,7 @@ const CERTIFICATE_LEFT_MIN: f64 = 0.2;
 #[serde(rename_all = "lowercase")]
 pub(super) enum Severity {
     Good,
-    /// The cluster works, but somebody should look.
+    /// The cluster works, but needs attention.
     Warning,
     /// Something doesn't work.
     Problem,
@@ -101,8 +101,10 @@ pub(super) fn node_metrics(metrics: &str) -> Vec<Finding> {
     };
     let mut findings = Vec::new();
     if value("tiebeam_storage_full").is_some_and(|full| full > 0.0) {
-        findings
-            .push(Finding::problem("the node can't write to its disk", "free space in node.dir; it goes on by itself"));
+        findings.push(Finding::problem(
+            "the node can't write to its disk",
+            "free space in node.dir; it then continues by itself",
+        ));
     }
     if let (Some(open), Some(max)) = (value("process_open_fds"), value("process_max_fds"))
         && open > max * 0.8
@@ -159,7 +161,7 @@ pub(super) fn topics(view: &ClusterView, groups: &[GroupView]) -> Vec<Finding> {
     for group in groups {
         let (name, topic, lag) = (&group.group, &group.topic, group.lag);
         if lag > 0 && group.members.is_empty() {
-            let hint = format!("start its consumers, or forget it: tiebeam group delete {topic} {name}");
+            let hint = format!("start its consumers, or delete it: tiebeam group delete {topic} {name}");
             findings.push(Finding::warning(
                 format!("group {name} of {topic} has {lag} records to read, and no members"),
                 hint,
@@ -182,7 +184,7 @@ pub(super) fn topics(view: &ClusterView, groups: &[GroupView]) -> Vec<Finding> {
 }
 
 pub(super) fn workflows(dead_letters: &[WorkflowView]) -> Vec<Finding> {
-    let Some(newest) = dead_letters.first() else { return vec![Finding::good("no workflow waits for somebody")] };
+    let Some(newest) = dead_letters.first() else { return vec![Finding::good("no workflow is stuck or has failed")] };
     let what = format!(
         "{} workflows are stuck or have failed, the newest is {}: {}",
         dead_letters.len(),
@@ -238,7 +240,8 @@ mod tests {
     }
 
     fn member(id: u64, more: serde_json::Value) -> serde_json::Value {
-        let mut member = json!({ "id": id, "name": format!("core-{id}"), "role": "core", "address": "10.0.0.1:4400", "incarnation": 1,
+        let mut member = json!({ "id": id, "name": format!("core-{id}"), "role": "core",
+            "address": "10.0.0.1:4400", "incarnation": 1,
                                  "up": true, "status": null, "version": "1", "ready": true, "duty": "votes" });
         member.as_object_mut().unwrap().extend(more.as_object().unwrap().clone());
         member
@@ -250,7 +253,7 @@ mod tests {
 
     /// Fails if a node that is down isn't a problem, or if a healthy cluster has one.
     #[test]
-    fn nodes_are_judged_by_what_they_report() {
+    fn node_findings_follow_from_their_reports() {
         let all = |more: [serde_json::Value; 3]| view((1..).zip(more).map(|(id, more)| member(id, more)).collect());
         assert_eq!(
             found(&nodes(&all([json!({}), json!({}), json!({})]))),
@@ -259,7 +262,8 @@ mod tests {
         let view = all([
             json!({ "up": false }),
             json!({ "ready": false, "unready_why": "disk is full" }),
-            json!({ "version": "2", "status": { "id": 3, "name": "core-3", "role": "core", "incarnation": 1, "uptime_ms": 1, "processes": 1,
+            json!({ "version": "2", "status": { "id": 3, "name": "core-3", "role": "core",
+                "incarnation": 1, "uptime_ms": 1, "processes": 1,
                     "groups": [], "partitions": [], "workflows": [], "disk_bytes": 100, "disk_free_bytes": 9 } }),
         ]);
         let findings = nodes(&view);
@@ -277,7 +281,8 @@ mod tests {
 
     #[test]
     fn metrics_of_the_machine_are_read() {
-        let metrics = "# HELP process_open_fds x\nprocess_open_fds 90\nprocess_max_fds 100\ntiebeam_net_certificate_left_ratio 0.1\ntiebeam_storage_full 0\n";
+        let metrics = "# HELP process_open_fds x\nprocess_open_fds 90\nprocess_max_fds 100\n\
+                       tiebeam_net_certificate_left_ratio 0.1\ntiebeam_storage_full 0\n";
         let severities: Vec<_> = node_metrics(metrics).iter().map(|finding| finding.severity).collect();
         assert_eq!(severities, [Severity::Warning, Severity::Problem]);
         assert_eq!(node_metrics("process_open_fds 9\nprocess_max_fds 100\n")[0].severity, Severity::Good);
@@ -286,8 +291,10 @@ mod tests {
     #[test]
     fn group_without_a_leader_is_a_problem() {
         let status = |leader: Option<u64>| {
-            let group = json!({ "group": 1, "name": "meta", "members": [1, 2], "term": 1, "leader": leader, "applied": 1, "stopped": null });
-            json!({ "status": { "id": 1, "name": "core-1", "role": "core", "incarnation": 1, "uptime_ms": 1, "processes": 1, "groups": [group],
+            let group = json!({ "group": 1, "name": "meta", "members": [1, 2], "term": 1, "leader": leader,
+                "applied": 1, "stopped": null });
+            json!({ "status": { "id": 1, "name": "core-1", "role": "core", "incarnation": 1, "uptime_ms": 1,
+                "processes": 1, "groups": [group],
                                 "partitions": [], "workflows": [] } })
         };
         let judged = |leader| groups(&view(json!([member(1, status(leader)), member(2, json!({}))])));

@@ -21,7 +21,8 @@ pub(super) struct Args {
     /// Where to begin: beginning, end, an offset, or several as PARTITION:OFFSET,..
     #[arg(long, default_value = "beginning")]
     from: String,
-    /// Go on with new records until Ctrl-C. Without it the command ends with what was there when it began.
+    /// Keep printing new records until Ctrl-C. Without it the command prints only the records that existed when it
+    /// began.
     #[arg(long, short)]
     follow: bool,
     /// End after this many records.
@@ -61,7 +62,7 @@ impl Node {
     fn page(&self, args: &Args, from: &str, limit: u64, wait_ms: u64) -> Result<RecordsPage> {
         let partition = args.partition.map(|partition| format!("&partition={partition}")).unwrap_or_default();
         let (topic, from) = (super::topic_path(&args.topic), percent_encode(from));
-        self.ask(&format!("{topic}/records?from={from}&limit={limit}&wait_ms={wait_ms}{partition}"))
+        self.get_json(&format!("{topic}/records?from={from}&limit={limit}&wait_ms={wait_ms}{partition}"))
     }
 }
 
@@ -72,7 +73,7 @@ fn offsets(cursor: &str) -> Result<BTreeMap<u32, u64>> {
         Some((partition.parse().ok()?, offset.parse().ok()?))
     };
     let offsets: Option<_> = cursor.split(',').map(offset).collect();
-    offsets.with_context(|| format!("the node answered {cursor:?}, which is no place in a topic"))
+    offsets.with_context(|| format!("the node answered {cursor:?}, which is not a position in a topic"))
 }
 
 /// Returns whether any partition has records left before `end`.

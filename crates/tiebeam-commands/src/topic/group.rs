@@ -33,7 +33,7 @@ enum GroupCommand {
     /// Print how far a group got in each partition.
     #[command(after_help = "Example: tiebeam group describe orders billing")]
     Describe { topic: String, group: String },
-    /// Have a group go on elsewhere, forwards or back. It must have no members.
+    /// Move the offsets of a group forwards or back. It must have no members.
     #[command(after_help = "Example: tiebeam group reset orders billing --to beginning")]
     Reset {
         topic: String,
@@ -45,7 +45,7 @@ enum GroupCommand {
         #[arg(long)]
         partition: Option<u32>,
     },
-    /// Forget a group and its offsets. It must have no members.
+    /// Delete a group and its offsets. It must have no members.
     #[command(after_help = "Example: tiebeam group delete orders billing")]
     Delete { topic: String, group: String },
 }
@@ -57,12 +57,12 @@ pub(super) fn run(args: Args) -> Result<()> {
     match command {
         GroupCommand::List { topic } => {
             let path = topic.map_or_else(|| "/api/groups".to_owned(), |topic| format!("{}/groups", topic_path(&topic)));
-            let groups: Vec<GroupView> = node.ask(&path)?;
+            let groups: Vec<GroupView> = node.get_json(&path)?;
             show(output, &["group", "topic", "members", "lag"], &groups, |of: &GroupView| {
                 [of.group.clone(), of.topic.clone(), of.members.len().to_string(), of.lag.to_string()]
             })
         }
-        GroupCommand::Describe { topic, group } => describe(output, &node.ask(&path(&topic, &group))?),
+        GroupCommand::Describe { topic, group } => describe(output, &node.get_json(&path(&topic, &group))?),
         GroupCommand::Reset { topic, group, to, partition } => {
             let reset = serde_json::to_vec(&GroupReset { to, partition })?;
             let put = node.agent.put(node.url(&path(&topic, &group))).content_type("application/json");
@@ -70,7 +70,7 @@ pub(super) fn run(args: Args) -> Result<()> {
         }
         GroupCommand::Delete { topic, group } => {
             node.check_response(node.agent.delete(node.url(&path(&topic, &group))).call())?;
-            Ok(writeln!(std::io::stdout(), "group {group} of {topic} is forgotten")?)
+            Ok(writeln!(std::io::stdout(), "group {group} of {topic} is deleted")?)
         }
     }
 }

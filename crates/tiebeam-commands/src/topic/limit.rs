@@ -18,13 +18,17 @@ const MILLISECONDS: [(&str, u64); 5] = [("ms", 1), ("s", 1_000), ("m", 60_000), 
 
 #[derive(Clone, Copy, Debug, clap::Args)]
 pub(super) struct Limits {
-    /// Size of a partition beyond which its oldest records go, at least 1MiB: a number with KB, MB, GB, KiB, MiB or GiB.
+    /// Size of a partition beyond which its oldest records are removed, at least 1MiB: a number with KB, MB, GB, KiB,
+    /// MiB or GiB.
     #[arg(long, value_parser = |text: &str| read(text, &BYTES, "size; expected a number with a unit, such as 10GB"))]
     max_bytes: Option<u64>,
-    /// Age beyond which records go: a number with s, m, h or d.
-    #[arg(long, value_parser = |text: &str| read(text, &MILLISECONDS, "length of time; expected a number with a unit, such as 7d"))]
+    /// Age beyond which records are removed: a number with s, m, h or d.
+    #[arg(
+        long,
+        value_parser = |text: &str| read(text, &MILLISECONDS, "duration; expected a number with a unit, such as 7d")
+    )]
     max_age: Option<u64>,
-    /// Keep the last record of each key and let those before it go.
+    /// Keep only the last record of each key.
     #[arg(long, conflicts_with_all = ["max_bytes", "max_age"])]
     compact: bool,
 }
@@ -42,10 +46,10 @@ fn read(text: &str, units: &[(&str, u64)], expected: &str) -> Result<u64, String
         let (_, unit) = units.iter().find(|(name, _)| *name == unit)?;
         number.parse::<u64>().ok()?.checked_mul(*unit)
     };
-    read().ok_or_else(|| format!("{text:?} is no {expected}"))
+    read().ok_or_else(|| format!("{text:?} is not a {expected}"))
 }
 
-/// Writes limits in the largest units that say them exactly.
+/// Formats limits in the largest units that represent them exactly.
 pub(super) fn text(limits: &RetentionView) -> String {
     let exact = |value: u64, units: &[(&str, u64)]| {
         let fitting = units.iter().filter(|(_, unit)| value >= *unit && value.is_multiple_of(*unit));
@@ -64,7 +68,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn limits_are_read_and_written_as_people_do() {
+    fn limits_are_parsed_and_formatted_with_units() {
         let bytes = |text| read(text, &BYTES, "size");
         assert_eq!(["10GB", "1MiB", "7B"].map(bytes), [Ok(10_000_000_000), Ok(1 << 20), Ok(7)],);
         for bad in ["", "GB", "10", "-1GB", "1.5GB", "10 GB", "10gb", "99999999999999GB"] {

@@ -15,7 +15,7 @@ const RECORDS_MAX: usize = 10_000;
 /// About how many bytes of lines one request has at most; a single line may be larger.
 const BYTES_MAX: usize = 1024 * 1024;
 
-/// Lines that are read ahead while a request is under way.
+/// Lines that are read ahead while a request is in flight.
 const LINES_AHEAD: usize = 2 * RECORDS_MAX;
 
 #[derive(Debug, clap::Args)]
@@ -45,7 +45,7 @@ impl Node {
         let (mut written, mut left) = (0, None);
         let mut out = std::io::stdout().lock();
         loop {
-            let (records, error) = gather(&lines, &mut left, args, written);
+            let (records, error) = next_batch(&lines, &mut left, args, written);
             if !records.is_empty() {
                 let before = || format!("lines from {} on are not acknowledged", written + 1);
                 let body = serde_json::to_vec(&NewRecords { records })?;
@@ -97,9 +97,9 @@ fn lines() -> Receiver<std::io::Result<Vec<u8>>> {
     lines
 }
 
-/// Waits for a line, and takes the available lines after it up to the limits of a request. Returns no records at the end of the
-/// input. An error belongs to the line after the records.
-fn gather(
+/// Waits for a line, and takes the available lines after it up to the limits of a request. Returns no records at the
+/// end of the input. An error belongs to the line after the records.
+fn next_batch(
     lines: &Receiver<std::io::Result<Vec<u8>>>,
     left: &mut Option<NewRecord>,
     args: &Args,
@@ -152,6 +152,6 @@ impl Args {
 }
 
 fn header(text: &str) -> Result<(String, String), String> {
-    let (name, value) = text.split_once('=').ok_or_else(|| format!("{text:?} is no NAME=VALUE"))?;
+    let (name, value) = text.split_once('=').ok_or_else(|| format!("{text:?} is not of the form NAME=VALUE"))?;
     Ok((name.to_owned(), value.to_owned()))
 }

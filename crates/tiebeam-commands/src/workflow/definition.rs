@@ -38,7 +38,7 @@ fn name_of(file: &Path) -> Option<String> {
 }
 
 pub(super) fn list(node: &Node, output: Output) -> Result<()> {
-    let definitions: Vec<DefinitionView> = node.ask("/api/definitions")?;
+    let definitions: Vec<DefinitionView> = node.get_json("/api/definitions")?;
     show(output, &["definition", "version", "deployed"], &definitions, |of| {
         [of.name.clone(), of.version.to_string(), time(of.deployed_ms)]
     })
@@ -52,7 +52,7 @@ pub(super) fn remove(node: &Node, name: &str) -> Result<()> {
 /// Prints the text as it was deployed, or all that is known of it as JSON.
 pub(super) fn print(node: &Node, output: Output, name: &str, version: Option<u32>) -> Result<()> {
     let version = version.map(|version| format!("?version={version}")).unwrap_or_default();
-    let definition: DefinitionView = node.ask(&format!("/api/definitions/{}{version}", encode_segment(name)))?;
+    let definition: DefinitionView = node.get_json(&format!("/api/definitions/{}{version}", encode_segment(name)))?;
     let mut out = std::io::stdout().lock();
     match output {
         Output::Table => out.write_all(definition.source.as_bytes())?,

@@ -17,7 +17,7 @@ use crate::output::{self, Output, time};
 const WAIT_MS: u64 = 30_000;
 
 /// The pause before the next request.
-const LOOK_PAUSE: Duration = Duration::from_millis(200);
+const POLL_INTERVAL: Duration = Duration::from_millis(200);
 
 /// Longest details of an event in a table, in characters. JSON has them whole.
 const DETAILS_CHARS_MAX: usize = 120;
@@ -90,14 +90,15 @@ pub(super) fn show_started(output: Output, started: StartedView) -> Result<()> {
     })
 }
 
-#[expect(clippy::disallowed_methods, reason = "a command that waits for a node lives in real time")]
+#[expect(clippy::disallowed_methods, reason = "a command is a plain thread, outside every runtime")]
 fn until_ended(node: &Node, id: &str) -> Result<WorkflowView> {
     loop {
-        let instance: WorkflowView = node.ask(&format!("/api/workflows/{}?wait_ms={WAIT_MS}", encode_segment(id)))?;
+        let instance: WorkflowView =
+            node.get_json(&format!("/api/workflows/{}?wait_ms={WAIT_MS}", encode_segment(id)))?;
         if !matches!(&*instance.status, "running" | "compensating") {
             return Ok(instance);
         }
-        std::thread::sleep(LOOK_PAUSE);
+        std::thread::sleep(POLL_INTERVAL);
     }
 }
 
@@ -106,7 +107,8 @@ pub(super) fn list(node: &Node, output: Output, args: &ListArgs) -> Result<()> {
         value.as_ref().map(|value| format!("&{name}={}", encode_segment(value))).unwrap_or_default()
     };
     let (definition, status) = (filter("definition", &args.definition), filter("status", &args.status));
-    let instances: Vec<WorkflowView> = node.ask(&format!("/api/workflows?limit={}{definition}{status}", args.limit))?;
+    let instances: Vec<WorkflowView> =
+        node.get_json(&format!("/api/workflows?limit={}{definition}{status}", args.limit))?;
     print_instances(output, &instances)
 }
 
@@ -119,7 +121,7 @@ pub(super) fn print_instances(output: Output, instances: &[WorkflowView]) -> Res
 }
 
 pub(super) fn show(node: &Node, output: Output, id: &str) -> Result<()> {
-    show_instance(output, node.ask(&format!("/api/workflows/{}", encode_segment(id)))?)
+    show_instance(output, node.get_json(&format!("/api/workflows/{}", encode_segment(id)))?)
 }
 
 fn show_instance(output: Output, instance: WorkflowView) -> Result<()> {
@@ -155,8 +157,8 @@ pub(super) fn history(node: &Node, output: Output, id: &str) -> Result<()> {
     let mut events: Vec<WorkflowEvent> = Vec::new();
     loop {
         let after = events.len();
-        let page: Vec<WorkflowEvent> =
-            node.ask(&format!("/api/workflows/{}/history?limit={HISTORY_PAGE}&after={after}", encode_segment(id)))?;
+        let page: Vec<WorkflowEvent> = node
+            .get_json(&format!("/api/workflows/{}/history?limit={HISTORY_PAGE}&after={after}", encode_segment(id)))?;
         let is_last = page.len() < HISTORY_PAGE;
         events.extend(page);
         if is_last {
@@ -190,7 +192,7 @@ pub(super) fn dry_run(node: &Node, output: Output, args: &DryRunArgs) -> Result<
         None => format!("result={}", encode_segment(&text_or_file(result)?)),
     };
     let run: DryRunView =
-        node.ask(&format!("/api/workflows/{}/dry-run?event={event}&{outcome}", encode_segment(id)))?;
+        node.get_json(&format!("/api/workflows/{}/dry-run?event={event}&{outcome}", encode_segment(id)))?;
     let mut out = std::io::stdout();
     if output == Output::Json {
         return Ok(writeln!(out, "{}", serde_json::to_string(&run)?)?);
@@ -198,7 +200,7 @@ pub(super) fn dry_run(node: &Node, output: Output, args: &DryRunArgs) -> Result<
     show_events(output, &run.history[usize::try_from(run.recorded)?.min(run.history.len())..])?;
     writeln!(out, "{id} would be {}", run.status)?;
     if !run.unknown.is_empty() {
-        writeln!(out, "nobody knows how these tasks would end: {}", run.unknown.join(", "))?;
+        writeln!(out, "the outcomes of these tasks are unknown: {}", run.unknown.join(", "))?;
     }
     if !run.assumed.is_empty() {
         writeln!(out, "recorded outcomes were used although the input differs: {}", run.assumed.join(", "))?;
@@ -212,13 +214,13 @@ fn show_events(output: Output, events: &[WorkflowEvent]) -> Result<()> {
         let details = if of.details.as_object().is_some_and(|details| details.is_empty()) {
             String::new()
         } else {
-            cut(&of.details.to_string())
+            truncate(&of.details.to_string())
         };
         [of.number.to_string(), time(of.at_ms), node, of.event.clone(), of.name.clone(), details]
     })
 }
 
-fn cut(text: &str) -> String {
+fn truncate(text: &str) -> String {
     match text.char_indices().nth(DETAILS_CHARS_MAX) {
         Some((end, _)) => format!("{}…", &text[..end]),
         None => text.to_owned(),

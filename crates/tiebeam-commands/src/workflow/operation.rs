@@ -1,4 +1,4 @@
-//! Signals, cancels and retries instances, and works off dead letters.
+//! Signals, cancels and retries instances, and resolves dead letters.
 
 use std::io::Write as _;
 
@@ -39,15 +39,14 @@ pub(super) enum DeadLetterCommand {
     /// Print one of them: its status and its error.
     #[command(after_help = "Example: tiebeam dead-letter show order-17")]
     Show { id: String },
-    /// Let one go on, or many: a stuck one where it stopped, a failed one from before what made it fail.
-    #[command(
-        after_help = "Example: tiebeam dead-letter retry order-17\n         tiebeam dead-letter retry --definition order"
-    )]
+    /// Retry one or many: a stuck one where it stopped, a failed one from before its failure.
+    #[command(after_help = "Example: tiebeam dead-letter retry order-17\n         \
+                      tiebeam dead-letter retry --definition order")]
     Retry {
         #[command(flatten)]
         selection: Selection,
     },
-    /// Start one anew with another input, and mark the old one as resolved.
+    /// Start a new instance with another input, and mark the old one as resolved.
     #[command(after_help = "Example: tiebeam dead-letter replace order-17 order-17b --input '{\"seats\": 1}'")]
     Replace {
         id: String,
@@ -72,7 +71,7 @@ pub(super) fn dead_letter(node: &Node, output: Output, command: DeadLetterComman
     match command {
         DeadLetterCommand::List { definition, limit } => {
             let filter = definition.map(|name| format!("&definition={}", encode_segment(&name))).unwrap_or_default();
-            let instances: Vec<WorkflowView> = node.ask(&format!("/api/dead-letters?limit={limit}{filter}"))?;
+            let instances: Vec<WorkflowView> = node.get_json(&format!("/api/dead-letters?limit={limit}{filter}"))?;
             print_instances(output, &instances)
         }
         DeadLetterCommand::Show { id } => show(node, output, &id),
@@ -102,7 +101,7 @@ pub(super) fn fork(node: &Node, output: Output, id: &str, new_id: &str, event: u
 /// Prints an answer of the workflow's code unchanged.
 pub(super) fn query(node: &Node, id: &str, name: &str) -> Result<()> {
     let answer: AnswerView =
-        node.ask(&format!("/api/workflows/{}/answers/{}", encode_segment(id), encode_segment(name)))?;
+        node.get_json(&format!("/api/workflows/{}/answers/{}", encode_segment(id), encode_segment(name)))?;
     Ok(writeln!(std::io::stdout(), "{}", answer.value.or(answer.hex).unwrap_or_default())?)
 }
 

@@ -18,7 +18,7 @@ pub(super) struct Selection {
     /// The instance.
     #[arg(required_unless_present_any = ["all", "definition", "status"])]
     id: Option<String>,
-    /// Every instance that it can be done with.
+    /// All instances to which the action applies.
     #[arg(long, conflicts_with = "id")]
     all: bool,
     /// Only instances of this definition.
@@ -33,8 +33,8 @@ pub(super) struct Selection {
 }
 
 impl Selection {
-    /// Applies `action` to the instance, or to all selected instances in `list`, a path such as `/api/dead-letters`. `status` is
-    /// the default filter.
+    /// Applies `action` to the instance, or to all selected instances in `list`, a path such as `/api/dead-letters`.
+    /// `status` is the default filter.
     pub(super) fn act(
         self,
         node: &Node,
@@ -52,11 +52,11 @@ impl Selection {
         };
         let selected =
             filter("definition", self.definition.as_deref()) + &filter("status", self.status.as_deref().or(status));
-        let (mut done, mut refused, mut place) = (0, Vec::new(), String::new());
+        let (mut done, mut refused, mut cursor) = (0, Vec::new(), String::new());
         loop {
-            let page = format!("{list}?limit={PAGE}{selected}{place}");
+            let page = format!("{list}?limit={PAGE}{selected}{cursor}");
             let next = if self.dry_run {
-                let instances: Vec<WorkflowView> = node.ask(&page)?;
+                let instances: Vec<WorkflowView> = node.get_json(&page)?;
                 print_instances(output, &instances)?;
                 instances.last().map(|last| PlaceView { before_ms: last.started_ms, before: last.id.clone() })
             } else {
@@ -67,7 +67,7 @@ impl Selection {
                 outcome.next
             };
             let Some(PlaceView { before_ms, before }) = next else { break };
-            place = format!("&before_ms={before_ms}&before={}", encode_segment(&before));
+            cursor = format!("&before_ms={before_ms}&before={}", encode_segment(&before));
         }
         if !self.dry_run {
             writeln!(std::io::stdout(), "{done}")?;

@@ -1,7 +1,7 @@
 //! The service that reserves seats, on an edge node. Its journal is a topic, so its state survives the node.
 //!
-//! A change is on the disks of a majority before it is answered. Opening the producer fences an earlier inventory that still runs
-//! elsewhere, so only one at a time can write the journal and reserve seats.
+//! A change is on the disks of a majority before it is answered. Opening the producer fences an earlier inventory that
+//! still runs elsewhere, so only one at a time can write the journal and reserve seats.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -28,7 +28,7 @@ const VERSION: u8 = 1;
 /// How long one call waits for its answer.
 const CALL_TIMEOUT: Duration = Duration::from_secs(5);
 /// Pauses between failed calls.
-const AGAIN: Backoff = Backoff { first: Duration::from_millis(50), max: Duration::from_secs(1) };
+const RETRY_BACKOFF: Backoff = Backoff { first: Duration::from_millis(50), max: Duration::from_secs(1) };
 
 /// Reserves a seat. The same key always gets the same one.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -141,14 +141,15 @@ impl Actor for Inventory {
 
     async fn init(handle: Handle, ctx: &mut Ctx<Self>) -> Result<Self, ExitReason> {
         let failed = |e: AppError| ExitReason::Other(e.to_string());
-        // Opens the producer first: nobody else can write the journal then, so its length doesn't change during the replay.
+        // Opens the producer first: nobody else can write the journal then, so its length doesn't change during the
+        // replay.
         let journal = handle.producer(INVENTORY_TOPIC, NAME, ProducerConfig::default()).await;
         let journal = journal.map_err(|e| failed(e.into()))?;
         let length = journal.appended(0).await.map_err(|e| failed(e.into()))?;
         let seats = replay(&handle, length).await.map_err(failed)?;
         let offered = handle.cluster().services().register(InstanceSpec::new(NAME, NAME), &ctx.addr());
         offered.map_err(|e| failed(e.into()))?;
-        tracing::info!(records = length, held = seats.held(), "inventory is back from its journal");
+        tracing::info!(records = length, held = seats.held(), "inventory restored from its journal");
         Ok(Self { journal, seats, repeated: 0, next: Vec::new(), writing: None })
     }
 
@@ -283,7 +284,7 @@ impl Client {
         M: Clone + Send + 'static,
         Mode: 'static,
     {
-        let mut vain = 0;
+        let mut failures = 0;
         loop {
             match self.0.call(message.clone(), CALL_TIMEOUT).await {
                 Ok(answer) => return Ok(answer),
@@ -292,8 +293,8 @@ impl Client {
                 }
                 Err(error) => tracing::debug!(%error, "inventory gave no answer, calling again"),
             }
-            tiebeam_node::world::sleep(AGAIN.delay(vain, tiebeam_node::world::random())).await;
-            vain = vain.saturating_add(1);
+            tiebeam_node::world::sleep(RETRY_BACKOFF.delay(failures, tiebeam_node::world::random())).await;
+            failures = failures.saturating_add(1);
         }
     }
 }

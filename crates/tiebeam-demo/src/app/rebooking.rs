@@ -1,4 +1,4 @@
-//! The workflow: for a cancelled flight find another one, reserve a seat on it, tell the passenger.
+//! The workflow: for a cancelled flight find another one, reserve a seat on it, notify the passenger.
 
 use std::time::Duration;
 
@@ -15,8 +15,8 @@ const NAME: &str = "rebooking";
 /// Version of the workflow's input.
 const VERSION: u8 = 1;
 
-/// Short pauses, since the failures of steps are simulated. An attempt itself waits for the inventory during a failover, so only
-/// simulated failures count as attempts.
+/// Short pauses, since the failures of steps are simulated. An attempt itself waits for the inventory during a
+/// failover, so only simulated failures count as attempts.
 const RETRY: Retry = Retry {
     backoff: Backoff { first: Duration::from_millis(20), max: Duration::from_millis(500) },
     attempts: 8,
@@ -34,13 +34,13 @@ struct Cancelled {
     day: u8,
 }
 
-/// Returns whether the reservation for this line fails twice before it goes well.
+/// Returns whether the reservation for this line fails twice before it succeeds.
 pub(crate) const fn fails_twice(line: u64) -> bool {
     line.is_multiple_of(7)
 }
 
 /// Returns whether notifying the passenger of this line always fails.
-pub(crate) const fn fails_for_good(line: u64) -> bool {
+pub(crate) const fn fails_permanently(line: u64) -> bool {
     line.is_multiple_of(50)
 }
 
@@ -87,13 +87,13 @@ async fn rebook(wf: Wf, input: Bytes, inventory: inventory::Client) -> Result<By
         })
         .await?;
 
-    let told = |_| async {
-        match fails_for_good(line) {
+    let notify = |_| async {
+        match fails_permanently(line) {
             true => Err(StepError::Permanent("passenger can't be reached".to_owned())),
             false => Ok(()),
         }
     };
-    wf.run("notify", RETRY, told).await?;
+    wf.run("notify", RETRY, notify).await?;
     Ok(Bytes::from(seat))
 }
 

@@ -17,9 +17,9 @@ use super::topics::{DEAD_TOPIC, FLIGHTS_TOPIC, header};
 use super::totals::{CONSUMER, Totals};
 
 const NAME: &str = "reporter";
-const PAUSE: Duration = Duration::from_millis(500);
+const REPORT_INTERVAL: Duration = Duration::from_millis(500);
 /// The timeout of a query. Longer than a failover takes.
-const PATIENCE: Duration = Duration::from_secs(10);
+const QUERY_TIMEOUT: Duration = Duration::from_secs(10);
 
 #[derive(Clone)]
 pub(super) struct Args {
@@ -36,11 +36,11 @@ impl Actor for Reporter {
         ctx.spawn_task(async move {
             let (inventory, mut dead) = (inventory::Client::new(&args.handle), DeadLetters::default());
             loop {
-                match look(&args, &inventory, &mut dead).await {
+                match build_report(&args, &inventory, &mut dead).await {
                     Ok(report) => args.reports.set_report(report),
                     Err(error) => tracing::debug!(error = &*error, "report can't be made now"),
                 }
-                tiebeam_node::world::sleep(PAUSE).await;
+                tiebeam_node::world::sleep(REPORT_INTERVAL).await;
             }
         });
         Ok(Self)
@@ -61,7 +61,7 @@ struct DeadLetters {
 }
 
 impl DeadLetters {
-    async fn read_on(&mut self, handle: &Handle) -> Result<(), AppError> {
+    async fn read_new_records(&mut self, handle: &Handle) -> Result<(), AppError> {
         if self.reader.is_none() {
             let topic = topic(handle, DEAD_TOPIC).await?;
             self.reader = topic.partitions.first().map(|p| handle.reader(p));
@@ -87,7 +87,7 @@ async fn topic(handle: &Handle, name: &str) -> Result<TopicMeta, AppError> {
     Ok(handle.catalog().find(name).await?.ok_or_else(|| format!("there is no topic {name}"))?)
 }
 
-async fn look(args: &Args, inventory: &inventory::Client, dead: &mut DeadLetters) -> Result<Report, AppError> {
+async fn build_report(args: &Args, inventory: &inventory::Client, dead: &mut DeadLetters) -> Result<Report, AppError> {
     let Args { handle, reports } = args;
     // Read first, since the numbers that are read after it can only be higher.
     let published = reports.is_published();
@@ -95,7 +95,7 @@ async fn look(args: &Args, inventory: &inventory::Client, dead: &mut DeadLetters
     let mut behind = 0;
     for partition in &topic(handle, FLIGHTS_TOPIC).await?.partitions {
         let ask = async |query: Query| {
-            let bytes = handle.client().query(&partition.route(), &query.encode(), PATIENCE).await?;
+            let bytes = handle.client().query(&partition.route(), &query.encode(), QUERY_TIMEOUT).await?;
             Ok::<_, AppError>(QueryReply::decode(&bytes)?)
         };
         let QueryReply::Status(status) = ask(Query::Status).await? else { return Err("no status".into()) };
@@ -108,7 +108,7 @@ async fn look(args: &Args, inventory: &inventory::Client, dead: &mut DeadLetters
             report.totals.merge(&Totals::from_state(&consumer.state)?);
         }
     }
-    dead.read_on(handle).await?;
+    dead.read_new_records(handle).await?;
     report.dead.clone_from(&dead.reasons);
     let counts = handle.workflows().counts().await?;
     report.workflows = tiebeam_node::api_counts(counts);

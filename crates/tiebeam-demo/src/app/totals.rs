@@ -95,8 +95,8 @@ impl Processor for TotalsProcessor {
                 cancelled.push(rebooking::instance(line_of(record).ok_or("record has no line number")?, &flight));
             }
         }
-        // Workflows start before the commit, with ids from the line numbers. If these records are processed again, none starts
-        // twice.
+        // Workflows start before the commit, with ids from the line numbers. If these records are processed again, none
+        // starts twice.
         for started in self.workflows.start_many(cancelled).await {
             started?;
         }

@@ -11,7 +11,7 @@ use super::{COLUMNS, ROW_BYTES_MAX};
 #[derive(Debug, thiserror::Error)]
 #[non_exhaustive]
 pub(crate) enum ReadError {
-    /// The file is missing, unreadable, or not whole as zstd.
+    /// The file is missing, unreadable, or not a complete zstd stream.
     #[error("cannot read {} after row {row}", path.display())]
     Io {
         /// The file.
@@ -157,9 +157,9 @@ mod tests {
         }
     }
 
-    /// Catches a reader that takes a file cut short for a short file: the demo would be exact on half of the rows.
+    /// Catches a reader that mistakes a truncated file for a complete one: the demo would be exact on half of the rows.
     #[test]
-    fn file_cut_short_is_an_error_that_names_the_last_row() {
+    fn truncated_file_is_an_error_that_names_the_last_row() {
         let whole = std::fs::read(super::super::reference::tests::data("flights.csv.zst")).unwrap();
         let dir = tempfile::tempdir().unwrap();
         let path = dir.path().join("half.csv.zst");
@@ -167,7 +167,7 @@ mod tests {
         let mut rows = reader(&path).unwrap();
         let read = rows.by_ref().take_while(Result::is_ok).count();
         assert!(read > 1000, "{read}");
-        assert!(rows.next().is_none(), "an error is the last thing");
+        assert!(rows.next().is_none(), "no item follows an error");
         let Some(Err(ReadError::Io { row, .. })) = reader(&path).unwrap().nth(read) else {
             unreachable!("row {read} was an error a moment ago");
         };

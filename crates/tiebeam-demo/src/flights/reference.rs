@@ -100,7 +100,7 @@ pub(crate) mod tests {
 
     use super::*;
 
-    /// Returns where `file` of the test data lies.
+    /// Returns the path of `file` in the test data.
     pub(crate) fn data(file: &str) -> PathBuf {
         Path::new(env!("CARGO_MANIFEST_DIR")).join("data").join(file)
     }
@@ -112,10 +112,10 @@ pub(crate) mod tests {
         text.lines().filter(|line| line.starts_with('|')).map(cells).collect()
     }
 
-    /// Every fact and every carrier of the description, compared as the text that stands there: the table is the
-    /// oracle, so that neither can drift alone.
+    /// Compares every total and every carrier with the tables in the data's README, so that neither can change without
+    /// the other.
     #[test]
-    fn file_holds_what_its_description_says() {
+    fn file_matches_the_totals_in_its_readme() {
         let found = compute_reference(&data("flights.csv.zst")).unwrap();
         assert_eq!(found.bad_rows(), 0);
         let described = described();
@@ -145,7 +145,7 @@ pub(crate) mod tests {
         assert_eq!(found.origins.values().sum::<u64>(), found.rows);
     }
 
-    /// Catches a broken row that takes its neighbours along, as an opening quote would in a CSV reader.
+    /// Catches a broken row that also corrupts its neighbours, as an opening quote would in a CSV reader.
     #[test]
     fn bad_rows_are_counted_by_reason_and_leave_the_others_alone() {
         let good = "2013,1,1,517,515,2,830,819,11,UA,1545,N14228,EWR,IAH,227,1400,5,15,2013-01-01T10:00:00Z";

@@ -2,7 +2,7 @@ use std::ops::RangeInclusive;
 
 use super::{COLUMNS, ROW_BYTES_MAX};
 
-/// One flight; what the row spells in text is borrowed from it.
+/// One flight. Its text fields are borrowed from the row.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct Flight<'a> {
     /// Month of departure, 1 to 12.
@@ -23,7 +23,7 @@ pub(crate) struct Flight<'a> {
     pub(crate) dest: &'a str,
     /// Miles between the two.
     pub(crate) distance: u64,
-    /// Scheduled hour of departure as the row spells it, `2013-01-01T10:00:00Z`.
+    /// Scheduled hour of departure as written in the row, `2013-01-01T10:00:00Z`.
     pub(crate) time_hour: &'a str,
     /// It has no departure time.
     pub(crate) cancelled: bool,
@@ -51,19 +51,19 @@ pub(crate) enum BadRow {
     /// A column that every flight has is empty.
     #[error("column {column} is missing")]
     Missing {
-        /// Which one.
+        /// The column's name.
         column: &'static str,
     },
-    /// A number is something else.
+    /// A numeric column holds something other than a number.
     #[error("column {column} is not a number")]
     NotANumber {
-        /// Which one.
+        /// The column's name.
         column: &'static str,
     },
-    /// A number that no flight has.
+    /// A number is outside its column's range.
     #[error("column {column} is not within {min} to {max}")]
     OutOfRange {
-        /// Which one.
+        /// The column's name.
         column: &'static str,
         /// The smallest that is accepted.
         min: i64,
@@ -73,7 +73,7 @@ pub(crate) enum BadRow {
 }
 
 impl BadRow {
-    /// Returns the reason without its particulars: a short text from a fixed list, to count by.
+    /// Returns the reason without details: a short text from a fixed list, by which rows are counted.
     #[must_use]
     pub(crate) fn reason(&self) -> &'static str {
         match self {
@@ -89,7 +89,7 @@ impl BadRow {
 
 /// Minutes by which a flight may be early or late: a day early, a week late.
 const DELAY_MIN: RangeInclusive<i64> = -1_440..=10_080;
-/// A time of day as the file spells it: hours times 100, plus minutes; 2400 is midnight at a day's end.
+/// A time of day as written in the file: hours times 100, plus minutes; 2400 is midnight at a day's end.
 const TIME_OF_DAY: RangeInclusive<i64> = 0..=2_400;
 
 /// Reads one row as a flight. Every number is checked, those that [`Flight`] leaves out too: a row with a broken column
@@ -254,7 +254,7 @@ mod tests {
     }
 
     #[test]
-    fn message_says_what_and_which() {
+    fn message_names_the_fault_and_the_column() {
         let message = |column, value| with(column, value).unwrap_err().to_string();
         assert_eq!(message("day", "32"), "column day is not within 1 to 31");
         assert_eq!(message("day", "first"), "column day is not a number");

@@ -8,12 +8,13 @@ use tiebeam_node::wire::Instant;
 use super::watch::Watch;
 use crate::app;
 
-/// Which kills a run sees.
+/// Which nodes are killed during a run.
 #[derive(Clone, Copy, Debug, clap::ValueEnum)]
 pub(crate) enum Chaos {
     /// None.
     None,
-    /// The leader of the metadata group, a core that leads partitions, and the edge with the inventory, in a drawn order.
+    /// The leader of the metadata group, a core that leads partitions, and the edge with the inventory, in a drawn
+    /// order.
     OneByOne,
     /// All five nodes at once, in mid-run.
     AllAtOnce,
@@ -36,7 +37,7 @@ pub(crate) struct PlannedInterruption {
     pub(crate) at: f64,
     victim: Victim,
     /// How long the nodes stay down, in milliseconds.
-    away_ms: u64,
+    downtime_ms: u64,
     draw: u64,
 }
 
@@ -47,7 +48,7 @@ impl Chaos {
         let mut kill = |victim, from: f64, to: f64| PlannedInterruption {
             at: rng.f64().mul_add(to - from, from),
             victim,
-            away_ms: rng.u64(200..2_500),
+            downtime_ms: rng.u64(200..2_500),
             draw: rng.u64(..),
         };
         match self {
@@ -68,7 +69,7 @@ pub(crate) fn upgrades(nodes: usize, old: &Path, new: &Path) -> Vec<PlannedInter
     let steps = [new, old, new].into_iter().flat_map(|program| (0..nodes).map(move |node| (node, program)));
     let replace = |(step, (node, program)): (u32, (usize, &Path))| {
         let at = 0.9 * f64::from(step) / (3.0 * nodes as f64);
-        PlannedInterruption { at, victim: Victim::Replaced(node, program.to_owned()), away_ms: 0, draw: 0 }
+        PlannedInterruption { at, victim: Victim::Replaced(node, program.to_owned()), downtime_ms: 0, draw: 0 }
     };
     (0..).zip(steps).map(replace).collect()
 }
@@ -78,17 +79,17 @@ pub(crate) fn upgrades(nodes: usize, old: &Path, new: &Path) -> Vec<PlannedInter
 pub(crate) struct Interruption {
     /// Describes the interruption for the output.
     pub(crate) what: String,
-    /// When.
+    /// The time at which it began.
     pub(crate) at: Instant,
     /// The indexes of the killed nodes.
     victims: Vec<usize>,
-    away: Duration,
+    downtime: Duration,
 }
 
 impl Interruption {
     /// Restarts the killed nodes if it is time by `now`. Returns whether it was.
     pub(crate) fn restart_if_due(&self, cluster: &mut LocalCluster, now: Instant) -> Result<bool> {
-        let due = now.since(self.at) >= self.away;
+        let due = now.since(self.at) >= self.downtime;
         if due {
             self.victims.iter().try_for_each(|i| cluster.start(*i))?;
         }
@@ -103,7 +104,7 @@ impl PlannedInterruption {
         if let Victim::Replaced(node, program) = &self.victim {
             cluster.replace(*node, program)?;
             let what = format!("replaced the program of {} by {}", cluster.nodes()[*node].name, program.display());
-            return Ok(Some(Interruption { what, at, victims: Vec::new(), away: Duration::ZERO }));
+            return Ok(Some(Interruption { what, at, victims: Vec::new(), downtime: Duration::ZERO }));
         }
         let victims = match self.victim {
             Victim::All => (0..cluster.nodes().len()).collect(),
@@ -119,7 +120,7 @@ impl PlannedInterruption {
         };
         let what = format!("killed {who} with SIGKILL");
         cluster.kill(&victims)?;
-        Ok(Some(Interruption { what, at, victims, away: Duration::from_millis(self.away_ms) }))
+        Ok(Some(Interruption { what, at, victims, downtime: Duration::from_millis(self.downtime_ms) }))
     }
 
     fn find(&self, cluster: &LocalCluster, watch: &Watch) -> Option<usize> {
@@ -144,13 +145,13 @@ mod tests {
     use super::*;
 
     #[test]
-    fn same_seed_draws_the_same_kills() {
+    fn same_seed_gives_the_same_kills() {
         assert_eq!(Chaos::OneByOne.plan(3), Chaos::OneByOne.plan(3));
         assert_ne!(Chaos::OneByOne.plan(3), Chaos::OneByOne.plan(4));
     }
 
     #[test]
-    fn kills_come_in_order_and_strike_each_victim() {
+    fn kills_are_ordered_and_hit_each_victim_once() {
         for seed in 0..100 {
             let plan = Chaos::OneByOne.plan(seed);
             assert!(plan.is_sorted_by(|a, b| a.at < b.at), "{plan:?}");

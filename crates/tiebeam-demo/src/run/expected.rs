@@ -8,10 +8,10 @@ use crate::flights::{self, Reference};
 /// The expected results.
 #[derive(Debug)]
 pub(super) struct Expected {
-    pub(super) plain: Reference,
+    pub(super) reference: Reference,
     /// The number of workflows, one for each cancelled flight.
     pub(super) workflows: u64,
-    /// The number of workflows whose last step fails for good.
+    /// The number of workflows whose last step fails permanently.
     pub(super) compensated: u64,
     /// The number of simulated failures that are retried.
     pub(super) retries: u64,
@@ -19,16 +19,16 @@ pub(super) struct Expected {
 
 impl Expected {
     pub(super) fn compute(file: &Path) -> Result<Self> {
-        let plain = flights::compute_reference(file)?;
+        let reference = flights::compute_reference(file)?;
         let (mut workflows, mut compensated, mut retries) = (0, 0, 0);
         for row in flights::reader(file)? {
             let (line, raw) = row?;
             if flights::parse(&raw).is_ok_and(|flight| flight.cancelled) {
                 workflows += 1;
-                compensated += u64::from(app::fails_for_good(line));
+                compensated += u64::from(app::fails_permanently(line));
                 retries += if app::fails_twice(line) { 2 } else { 0 };
             }
         }
-        Ok(Self { plain, workflows, compensated, retries })
+        Ok(Self { reference, workflows, compensated, retries })
     }
 }

@@ -12,7 +12,8 @@ pub(crate) struct Gap {
     pub(crate) kill: String,
     /// The longest time without any progress.
     pub(crate) whole: Duration,
-    /// The longest time without progress of a single part that continued afterwards. A part that is finished has no gap.
+    /// The longest time without progress of a single part that continued afterwards. A part that is finished has no
+    /// gap.
     pub(crate) part: Duration,
 }
 
@@ -59,7 +60,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn gap_is_put_down_to_the_kill_before_it_and_ends_with_a_step() {
+    fn gap_is_attributed_to_the_preceding_kill_and_ends_with_progress() {
         let at = |ms: u64| Instant { nanos: ms * 1_000_000 };
         let (one, two) = (Part::Ended(1), Part::Ended(2));
         let mut gaps = Gaps::default();

@@ -9,8 +9,8 @@ use crate::app::{CarrierTotals, Report};
 /// Prints the results beside the expected ones. Returns whether all are equal.
 #[expect(clippy::print_stdout, reason = "the table is the demo's answer")]
 pub(crate) fn print(report: &Report, expected: &Expected, gaps: &[Gap], took: Duration, seed: u64) -> bool {
-    let rows = figures(report, expected);
-    let mut table = plain(&["figure", "found", "plain reading", ""]);
+    let rows = comparisons(report, expected);
+    let mut table = new_table(&["figure", "found", "plain reading", ""]);
     for row in &rows {
         table.add_row([
             row.name.clone(),
@@ -24,7 +24,7 @@ pub(crate) fn print(report: &Report, expected: &Expected, gaps: &[Gap], took: Du
     let (carriers, carriers_exact) = carriers(report, expected);
     println!("{carriers}\n");
 
-    let mut table = plain(&["how it went", ""]);
+    let mut table = new_table(&["how it went", ""]);
     table.add_row(["time".to_owned(), format!("{:.1} s", took.as_secs_f64())]);
     table.add_row(["chaos seed".to_owned(), seed.to_string()]);
     for Gap { kill, whole, part } in gaps {
@@ -38,30 +38,30 @@ pub(crate) fn print(report: &Report, expected: &Expected, gaps: &[Gap], took: Du
     table.add_row(["inventory calls suppressed as duplicates".to_owned(), report.calls_repeated.to_string()]);
     println!("{table}\n");
 
-    let exact = carriers_exact && rows.iter().all(Figure::exact);
-    println!("{}", if exact { "exact: every figure is equal" } else { "NOT EXACT: see the rows marked with !" });
+    let exact = carriers_exact && rows.iter().all(Comparison::exact);
+    println!("{}", if exact { "exact: every result is equal" } else { "NOT EXACT: see the rows marked with !" });
     exact
 }
 
-struct Figure {
+struct Comparison {
     name: String,
     found: i64,
     expected: i64,
 }
 
-impl Figure {
+impl Comparison {
     const fn exact(&self) -> bool {
         self.found == self.expected
     }
 }
 
-fn figures(report: &Report, expected: &Expected) -> Vec<Figure> {
-    let plain = &expected.plain;
+fn comparisons(report: &Report, expected: &Expected) -> Vec<Comparison> {
+    let reference = &expected.reference;
     let ended = report.workflows.completed + report.workflows.compensated;
     let completed = expected.workflows - expected.compensated;
     let counts = [
-        ("rows", report.totals.rows(), plain.rows),
-        ("cancelled flights", report.totals.cancelled(), plain.cancelled),
+        ("rows", report.totals.rows(), reference.rows),
+        ("cancelled flights", report.totals.cancelled(), reference.cancelled),
         ("workflows started", report.workflows.started, expected.workflows),
         ("workflows completed + compensated", ended, expected.workflows),
         ("workflows completed", report.workflows.completed, completed),
@@ -69,60 +69,61 @@ fn figures(report: &Report, expected: &Expected) -> Vec<Figure> {
         ("steps tried again", report.workflows.retries, expected.retries),
         ("seats held, as the inventory counts", report.seats_held, completed),
         ("seats ever reserved", report.seats_reserved, expected.workflows),
-        ("broken rows", report.dead.values().sum(), plain.bad_rows()),
+        ("broken rows", report.dead.values().sum(), reference.bad_rows()),
     ];
     let signed = |n: u64| i64::try_from(n).unwrap_or(i64::MAX);
-    let mut figures: Vec<Figure> = counts
+    let mut comparisons: Vec<Comparison> = counts
         .into_iter()
-        .map(|(name, found, expected)| Figure {
+        .map(|(name, found, expected)| Comparison {
             name: name.to_owned(),
             found: signed(found),
             expected: signed(expected),
         })
         .collect();
-    let delay = Figure {
+    let delay = Comparison {
         name: "sum of dep_delay, minutes".to_owned(),
         found: report.totals.delay_sum(),
-        expected: plain.delay_sum(),
+        expected: reference.delay_sum(),
     };
-    figures.insert(2, delay);
+    comparisons.insert(2, delay);
     let reasons: std::collections::BTreeSet<&str> =
-        plain.bad.keys().copied().chain(report.dead.keys().map(String::as_str)).collect();
-    figures.extend(reasons.into_iter().map(|reason| Figure {
+        reference.bad.keys().copied().chain(report.dead.keys().map(String::as_str)).collect();
+    comparisons.extend(reasons.into_iter().map(|reason| Comparison {
         name: format!("  {reason}"),
         found: signed(report.dead.get(reason).copied().unwrap_or(0)),
-        expected: signed(plain.bad.get(reason).copied().unwrap_or(0)),
+        expected: signed(reference.bad.get(reason).copied().unwrap_or(0)),
     }));
-    figures
+    comparisons
 }
 
 fn carriers(report: &Report, expected: &Expected) -> (Table, bool) {
     let heads = ["carrier", "rows", "plainly", "cancelled", "plainly", "dep_delay, min", "plainly", ""];
-    let mut table = plain(&heads);
+    let mut table = new_table(&heads);
     let mut all = true;
     let names: std::collections::BTreeSet<&String> =
-        expected.plain.carriers.keys().chain(report.totals.carriers.keys()).collect();
+        expected.reference.carriers.keys().chain(report.totals.carriers.keys()).collect();
     for name in names {
         let found = report.totals.carriers.get(name).copied().unwrap_or_default();
-        let plain = expected.plain.carriers.get(name).copied().unwrap_or_default();
-        let plain = CarrierTotals { rows: plain.rows, cancelled: plain.cancelled, delay_sum: plain.delay_sum };
-        all &= found == plain;
+        let reference = expected.reference.carriers.get(name).copied().unwrap_or_default();
+        let reference =
+            CarrierTotals { rows: reference.rows, cancelled: reference.cancelled, delay_sum: reference.delay_sum };
+        all &= found == reference;
         let cells = [
             name.clone(),
             found.rows.to_string(),
-            plain.rows.to_string(),
+            reference.rows.to_string(),
             found.cancelled.to_string(),
-            plain.cancelled.to_string(),
+            reference.cancelled.to_string(),
             found.delay_sum.to_string(),
-            plain.delay_sum.to_string(),
-            mark(found == plain).to_owned(),
+            reference.delay_sum.to_string(),
+            mark(found == reference).to_owned(),
         ];
         table.add_row(cells);
     }
     (table, all)
 }
 
-fn plain(heads: &[&str]) -> Table {
+fn new_table(heads: &[&str]) -> Table {
     let mut table = Table::new();
     table.load_preset(presets::UTF8_HORIZONTAL_ONLY).set_header(heads.to_vec());
     table.remove_style(TableComponent::HorizontalLines).remove_style(TableComponent::MiddleIntersections);

@@ -39,13 +39,14 @@ impl Watch {
         self.get(self.reporter?, "/api/apps/flights")
     }
 
-    /// Returns whether every node is ready. The next interruption waits for that, since a single core of three has no quorum.
+    /// Returns whether every node is ready. The next interruption waits for that, since a single core of three has no
+    /// quorum.
     pub(crate) fn all_ready(&self, cluster: &LocalCluster) -> bool {
         cluster.nodes().iter().all(|n| self.agent.get(format!("http://{}/api/health", n.http)).call().is_ok())
     }
 
     /// Returns the progress that the cluster reports now.
-    pub(crate) fn look(&self) -> Progress {
+    pub(crate) fn progress(&self) -> Progress {
         let mut seen = BTreeMap::new();
         let Some(view) = self.view() else { return Progress { seen } };
         for p in view.partitions() {
@@ -83,10 +84,10 @@ pub(crate) struct Progress {
 }
 
 impl Progress {
-    /// Adds the progress in `look`. Returns the parts that advanced.
-    pub(crate) fn merge(&mut self, look: Self) -> Vec<Part> {
+    /// Adds the progress in `latest`. Returns the parts that advanced.
+    pub(crate) fn merge(&mut self, latest: Self) -> Vec<Part> {
         let mut moved = Vec::new();
-        for (part, value) in look.seen {
+        for (part, value) in latest.seen {
             let held = self.seen.entry(part.clone()).or_default();
             if value > *held {
                 *held = value;
@@ -118,8 +119,8 @@ impl Progress {
     pub(crate) fn fraction(&self, expected: &Expected) -> f64 {
         #[expect(clippy::cast_precision_loss, reason = "counts are far below 2^52")]
         let part = |done: u64, all: u64| if all == 0 { 1.0 } else { (done as f64 / all as f64).min(1.0) };
-        let rows = expected.plain.rows + expected.plain.bad_rows();
-        let parts = part(self.published(), rows) + part(self.consumed(), expected.plain.rows);
+        let rows = expected.reference.rows + expected.reference.bad_rows();
+        let parts = part(self.published(), rows) + part(self.consumed(), expected.reference.rows);
         (parts + part(self.ended(), expected.workflows)) / 3.0
     }
 }

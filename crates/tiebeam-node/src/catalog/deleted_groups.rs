@@ -3,9 +3,9 @@ use tiebeam_wire::GroupId;
 
 /// The groups of deleted topics.
 ///
-/// A node that is down when a topic is deleted must free its disk space later. It can't remove all groups that are missing from the
-/// catalog, because its own copy of the catalog may be outdated after a start, and lack new topics. So deleted groups are recorded.
-/// They form a few ranges, because group ids are assigned in order and never reused.
+/// A node that is down when a topic is deleted must free its disk space later. It can't remove all groups that are
+/// missing from the catalog, because its own copy of the catalog may be outdated after a start, and lack new topics. So
+/// deleted groups are recorded. They form a few ranges, because group ids are assigned in order and never reused.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) struct DeletedGroups {
     /// The first id of each range and the id after its last, in order. Adjacent ranges are merged.
@@ -43,7 +43,7 @@ mod tests {
 
     /// The key store contains these bytes, so a change of the format needs a new version.
     #[test]
-    fn bytes_are_golden() {
+    fn encoding_matches_golden_bytes() {
         let mut deleted = DeletedGroups::default();
         [7, 9, 8, 20].into_iter().map(GroupId).for_each(|group| deleted.insert(group));
         assert_eq!(codec::encode(1, &deleted), [1, 2, 7, 10, 20, 21]);

@@ -33,7 +33,7 @@ impl Config {
         let is_content = |path: &Path| path.to_string_lossy().contains("-----BEGIN");
         for (key, path) in [("tls.ca", &tls.ca), ("tls.cert", &tls.cert), ("tls.key", &tls.key)] {
             if is_content(path) {
-                return bad(key, "(secret)", "expected the path of a file, not its content");
+                return invalid_value(key, "(secret)", "expected the path of a file, not its content");
             }
         }
         let is_empty = |path: &Path| path.as_os_str().is_empty();
@@ -56,22 +56,24 @@ impl Config {
             if name.len() > NAME_BYTES_MAX
                 || !name.bytes().all(|b| b.is_ascii_lowercase() || b.is_ascii_digit() || b == b'-')
             {
-                return bad(key, name, "a name has 1 to 16 lower-case letters, digits or hyphens");
+                return invalid_value(key, name, "a name has 1 to 16 lower-case letters, digits or hyphens");
             }
         }
         if self.node.zone.len() > ZONE_BYTES_MAX {
-            return bad("node.zone", &self.node.zone, "a zone has at most 64 bytes");
+            return invalid_value("node.zone", &self.node.zone, "a zone has at most 64 bytes");
         }
         for (key, cookie) in
             [("cluster.cookie", &self.cluster.cookie), ("cluster.cookie_previous", &self.cluster.cookie_previous)]
         {
             if (1..tiebeam_net::COOKIE_BYTES_MIN).contains(&cookie.len()) {
-                return bad(key, "(secret)", "a cookie has at least 16 bytes");
+                return invalid_value(key, "(secret)", "a cookie has at least 16 bytes");
             }
         }
         match self.deny_list() {
             Ok(_) => Ok(()),
-            Err(error) => bad("cluster.revoked_serials", &self.cluster.revoked_serials.join(", "), &error.to_string()),
+            Err(error) => {
+                invalid_value("cluster.revoked_serials", &self.cluster.revoked_serials.join(", "), &error.to_string())
+            }
         }
     }
 
@@ -90,7 +92,11 @@ impl Config {
         ];
         for (key, value, range) in ranges {
             if !range.contains(&value) {
-                return bad(key, &value.to_string(), &format!("expected {} to {}", range.start(), range.end()));
+                return invalid_value(
+                    key,
+                    &value.to_string(),
+                    &format!("expected {} to {}", range.start(), range.end()),
+                );
             }
         }
         Ok(())
@@ -106,12 +112,12 @@ impl Config {
         for (key, value, [one, other]) in choices {
             if ![one, other].contains(&&**value) {
                 let nearest = most_similar(&value.to_lowercase(), [one, other].into_iter().map(str::to_owned));
-                return bad(key, value, &format!("expected {one} or {other}; did you mean {nearest:?}?"));
+                return invalid_value(key, value, &format!("expected {one} or {other}; did you mean {nearest:?}?"));
             }
         }
         if self.role() != Role::Core && !self.join.authority.as_os_str().is_empty() {
             let authority = self.join.authority.display().to_string();
-            return bad("join.authority", &authority, "only a core node issues certificates");
+            return invalid_value("join.authority", &authority, "only a core node issues certificates");
         }
         Ok(())
     }
@@ -119,11 +125,13 @@ impl Config {
     fn check_access(&self) -> Result<(), ConfigError> {
         match self.access_rules() {
             Ok(_) => Ok(()),
-            Err(AccessRuleError::Network { network }) => {
-                bad("access.networks", &network, "expected an address, or one with a length such as 10.0.0.0/8")
-            }
+            Err(AccessRuleError::Network { network }) => invalid_value(
+                "access.networks",
+                &network,
+                "expected an address, or one with a length such as 10.0.0.0/8",
+            ),
             // The value isn't repeated, since it may be the token itself.
-            Err(error) => bad("access.tokens", "(secret)", &error.to_string()),
+            Err(error) => invalid_value("access.tokens", "(secret)", &error.to_string()),
         }
     }
 
@@ -132,50 +140,56 @@ impl Config {
         if let Err(error) = kafka.advertise.parse::<Advertised>()
             && !kafka.advertise.is_empty()
         {
-            return bad("kafka.advertise", &kafka.advertise, &error.to_string());
+            return invalid_value("kafka.advertise", &kafka.advertise, &error.to_string());
         }
         for (key, path, other) in [("kafka.cert", &kafka.cert, &kafka.key), ("kafka.key", &kafka.key, &kafka.cert)] {
             if path.as_os_str().is_empty() && !other.as_os_str().is_empty() {
-                return bad(key, "", "a certificate and its key are set together");
+                return invalid_value(key, "", "a certificate and its key are set together");
             }
         }
         if let Err(error) = tiebeam_http::otlp::endpoint(&self.traces.otlp)
             && !self.traces.otlp.is_empty()
         {
-            return bad("traces.otlp", &self.traces.otlp, &error);
+            return invalid_value("traces.otlp", &self.traces.otlp, &error);
         }
         if cluster.seeds.len() > SEEDS_MAX {
-            return bad("cluster.seeds", &cluster.seeds.join(", "), "expected at most 64 seeds");
+            return invalid_value("cluster.seeds", &cluster.seeds.join(", "), "expected at most 64 seeds");
         }
         if let Some(error) = cluster.seeds.iter().find_map(|seed| seed.parse::<Seed>().err()) {
-            return bad("cluster.seeds", &error.seed, error.why);
+            return invalid_value("cluster.seeds", &error.seed, error.why);
         }
         let advertise = Some(("listen.advertise", &listen.advertise)).filter(|(_, at)| !at.is_empty());
         for (key, at) in cluster.cores.values().map(|at| ("cluster.cores", at)).chain(advertise) {
             match at.parse() {
                 Ok(Seed::Address(_) | Seed::Name { .. }) => {}
-                Ok(Seed::File(_)) => return bad(key, at, "a node is at ADDRESS:PORT or NAME:PORT"),
-                Err(error) => return bad(key, at, &format!("a node is at ADDRESS:PORT or NAME:PORT: {}", error.why)),
+                Ok(Seed::File(_)) => return invalid_value(key, at, "a node is at ADDRESS:PORT or NAME:PORT"),
+                Err(error) => {
+                    return invalid_value(key, at, &format!("a node is at ADDRESS:PORT or NAME:PORT: {}", error.why));
+                }
             }
         }
         let cores = self.cores();
         if cores.len() != cluster.cores.len() || cores.len() > 9 {
             let keys: Vec<_> = cluster.cores.keys().cloned().collect();
-            return bad("cluster.cores", &keys.join(", "), "expected 1 to 9 core nodes as ID = \"ADDRESS:PORT\"");
+            return invalid_value(
+                "cluster.cores",
+                &keys.join(", "),
+                "expected 1 to 9 core nodes as ID = \"ADDRESS:PORT\"",
+            );
         }
         let others = || cores.iter().filter(|(id, _)| **id != self.id()).map(|(_, at)| at);
         let is_v6 = |at: &Seed| matches!(at, Seed::Address(at) if at.is_ipv6());
         if listen.quic.is_ipv4() && others().next().is_some() && others().all(is_v6) {
             let reason = "no core node can be reached from there: all have IPv6 addresses; expected \"[::]\"";
-            return bad("listen.quic", &listen.quic.to_string(), reason);
+            return invalid_value("listen.quic", &listen.quic.to_string(), reason);
         }
         if self.role() == Role::Edge && cores.contains_key(&self.id()) {
-            return bad("node.role", "edge", "this node's id is listed in cluster.cores");
+            return invalid_value("node.role", "edge", "this node's id is listed in cluster.cores");
         }
         Ok(())
     }
 }
 
-fn bad(key: &'static str, value: &str, reason: &str) -> Result<(), ConfigError> {
+fn invalid_value(key: &'static str, value: &str, reason: &str) -> Result<(), ConfigError> {
     Err(ConfigError::Value { key, value: value.to_owned(), reason: reason.to_owned() })
 }

@@ -3,7 +3,7 @@
 use super::known_keys::{known_keys, most_similar};
 
 /// Variables that other parts of the program use.
-const OTHERS: [&str; 3] = ["TIEBEAM_NODE", "TIEBEAM_TOKEN", "TIEBEAM_TRACE"];
+const NON_CONFIG_VARIABLES: [&str; 3] = ["TIEBEAM_NODE", "TIEBEAM_TOKEN", "TIEBEAM_TRACE"];
 
 /// An unknown variable.
 #[derive(Debug, PartialEq, Eq)]
@@ -21,12 +21,12 @@ pub(super) fn variable_name(section: &str, key: &str) -> String {
 /// Returns the variables among `names` that begin like those of this program but are unknown.
 pub(super) fn unknown_variables<'a>(names: impl Iterator<Item = &'a str>) -> Vec<Variable> {
     let variables: Vec<String> = known_keys().map(|(section, key, _)| variable_name(section, key)).collect();
-    let is_ours = |name: &str| name.get(..8).is_some_and(|start| start.eq_ignore_ascii_case("TIEBEAM_"));
+    let has_prefix = |name: &str| name.get(..8).is_some_and(|start| start.eq_ignore_ascii_case("TIEBEAM_"));
     let is_known = |name: &str| {
-        let known = variables.iter().map(|known| &**known).chain(OTHERS);
+        let known = variables.iter().map(|known| &**known).chain(NON_CONFIG_VARIABLES);
         known.into_iter().any(|known| known.eq_ignore_ascii_case(name))
     };
-    let unknown = names.filter(|name| is_ours(name) && !is_known(name) && !is_of_kubernetes(name));
+    let unknown = names.filter(|name| has_prefix(name) && !is_known(name) && !is_set_by_kubernetes(name));
     let with_nearest = |name: &str| {
         let nearest = most_similar(&name.to_ascii_uppercase(), variables.iter().cloned());
         Variable { name: name.to_owned(), nearest }
@@ -36,7 +36,7 @@ pub(super) fn unknown_variables<'a>(names: impl Iterator<Item = &'a str>) -> Vec
 
 /// Returns whether Kubernetes sets this variable in each pod because of a Service whose name begins with `tiebeam`:
 /// `TIEBEAM_SERVICE_HOST`, `TIEBEAM_CORE_SERVICE_PORT_QUIC`, `TIEBEAM_PORT`, `TIEBEAM_PORT_4400_UDP_ADDR`.
-fn is_of_kubernetes(name: &str) -> bool {
+fn is_set_by_kubernetes(name: &str) -> bool {
     let parts: Vec<&str> = name.split('_').skip(1).collect();
     let is_number = |part: &str| !part.is_empty() && part.bytes().all(|byte| byte.is_ascii_digit());
     (0..parts.len()).any(|at| match parts[at..] {
@@ -58,7 +58,7 @@ mod tests {
             unknown_variables(["TIEBEAM_CLUSTER_NAM", "TIEBEAM_CLUSTER_NAME", "tiebeam_node_id", "PATH"].into_iter());
         let (name, nearest) = ("TIEBEAM_CLUSTER_NAM".to_owned(), "TIEBEAM_CLUSTER_NAME".to_owned());
         assert_eq!(found, [Variable { name, nearest }]);
-        assert_eq!(unknown_variables(OTHERS.into_iter()), []);
+        assert_eq!(unknown_variables(NON_CONFIG_VARIABLES.into_iter()), []);
     }
 
     #[test]

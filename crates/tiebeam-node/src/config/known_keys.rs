@@ -6,7 +6,8 @@ use toml::{Table, Value};
 
 use super::Config;
 
-/// All keys by section, each with a value of its type. Derived from the default configuration, so that it is always complete.
+/// All keys by section, each with a value of its type. Derived from the default configuration, so that it is always
+/// complete.
 static KNOWN: LazyLock<Table> = LazyLock::new(|| {
     let mut config = Config::default();
     // An empty list doesn't show the type of its items.

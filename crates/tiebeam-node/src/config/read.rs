@@ -11,7 +11,7 @@ use super::Config;
 use super::environment::{self, Variable};
 use super::known_keys::{known_keys, most_similar};
 
-/// Where Kafka's clients look for a node on their machine; also has the port that they expect elsewhere.
+/// The default address of Kafka's clients. Its port is also the default for other hosts.
 const KAFKA_LISTEN: SocketAddr = SocketAddr::new(IpAddr::V4(Ipv4Addr::LOCALHOST), 9092);
 
 /// Keys whose values must not appear in errors.
@@ -67,8 +67,8 @@ pub enum ConfigError {
 }
 
 impl Config {
-    /// Reads the configuration as the command `tiebeam` does: from the file at `path`, if given, and from the environment, where
-    /// `TIEBEAM_SECTION_KEY` variables override keys of the file.
+    /// Reads the configuration as the command `tiebeam` does: from the file at `path`, if given, and from the
+    /// environment, where `TIEBEAM_SECTION_KEY` variables override keys of the file.
     ///
     /// # Errors
     /// Fails as [`Config::load`] does.
@@ -76,7 +76,10 @@ impl Config {
         let text = |text: OsString| text.to_string_lossy().into_owned();
         let environment: Vec<_> = std::env::vars_os().map(|(name, value)| (text(name), text(value))).collect();
         for Variable { name, nearest } in environment::unknown_variables(environment.iter().map(|(name, _)| &**name)) {
-            tracing::warn!(%name, "environment variable names no configuration key and is ignored; did you mean {nearest}?");
+            tracing::warn!(
+                %name,
+                "environment variable names no configuration key and is ignored; did you mean {nearest}?"
+            );
         }
         match path {
             Some(path) => Self::load(path, environment),
@@ -84,8 +87,9 @@ impl Config {
         }
     }
 
-    /// Reads and checks the file at `path`. `overrides` are the names and values of `TIEBEAM_SECTION_KEY` variables, which replace
-    /// keys of the file. In a variable, a list is separated by commas, and a table is a list of `KEY=VALUE`.
+    /// Reads and checks the file at `path`. `overrides` are the names and values of `TIEBEAM_SECTION_KEY` variables,
+    /// which replace keys of the file. In a variable, a list is separated by commas, and a table is a list of
+    /// `KEY=VALUE`.
     ///
     /// # Errors
     /// Returns [`ConfigError`] with the file, the key and what is expected.
@@ -115,7 +119,7 @@ impl Config {
         let mut config: Self = serde_path_to_error::deserialize(table).map_err(|error| {
             let key = error.path().to_string();
             if SECRET_KEYS.iter().any(|secret| key.starts_with(secret)) {
-                return invalid(format!("{key}: expected a text in quotation marks"));
+                return invalid(format!("{key}: expected a string in quotation marks"));
             }
             invalid(format!("{}: {}", if key == "." { "file" } else { &key }, error.inner().message()))
         })?;
@@ -126,8 +130,9 @@ impl Config {
 }
 
 impl Config {
-    /// Earlier versions didn't trim white space around values. Their nodes still prove the untrimmed cookie during an upgrade, so
-    /// it stays accepted. Their data may be in a directory with the untrimmed name, so that one stays in use.
+    /// Earlier versions didn't trim white space around values. Their nodes still prove the untrimmed cookie during an
+    /// upgrade, so it stays accepted. Their data may be in a directory with the untrimmed name, so that one stays in
+    /// use.
     fn keep_untrimmed(&mut self, cookie: Option<String>, dir: Option<String>) -> Result<(), ConfigError> {
         if let Some(cookie) = cookie.filter(|typed| *typed != self.cluster.cookie)
             && self.cluster.cookie_previous.is_empty()
@@ -138,8 +143,8 @@ impl Config {
             return Ok(());
         };
         if self.node.dir.exists() {
-            let reason = "there is a directory with this name and one with white space around it: move away the one that \
-                          isn't the node's";
+            let reason = "there is a directory with this name and one with white space around it: \
+                          move away the one that isn't the node's";
             let value = dir.display().to_string();
             return Err(ConfigError::Value { key: "node.dir", value, reason: reason.to_owned() });
         }
@@ -210,7 +215,8 @@ fn override_key(table: &mut Table, name: &str, value: &str) {
     }
 }
 
-/// Parses a text as a value of the same type as `like`. If that fails, the text is kept, and the later error names the key.
+/// Parses a text as a value of the same type as `like`. If that fails, the text is kept, and the later error names the
+/// key.
 fn value_of(text: &str, like: &Value) -> Value {
     let items = || input::items(text);
     let read = match like {

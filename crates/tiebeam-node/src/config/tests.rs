@@ -6,7 +6,7 @@ use toml::{Table, Value};
 use super::known_keys::known_keys;
 use super::*;
 
-const GOOD: &str = r#"
+const VALID: &str = r#"
     [node]
     id = 1
     name = "core-1"
@@ -80,49 +80,49 @@ fn environment_alone_can_set_all_keys() {
         let table: Table = whole.parse().unwrap();
         let keys =
             table.iter().flat_map(|(section, keys)| keys.as_table().unwrap().iter().map(move |key| (section, key)));
-        let said = keys.map(|(section, (key, value))| (format!("TIEBEAM_{section}_{key}").to_uppercase(), text(value)));
-        assert_eq!(Config::parse(Path::new("environment"), "", said).unwrap(), parse(&whole, &[]).unwrap(), "{name}");
+        let vars = keys.map(|(section, (key, value))| (format!("TIEBEAM_{section}_{key}").to_uppercase(), text(value)));
+        assert_eq!(Config::parse(Path::new("environment"), "", vars).unwrap(), parse(&whole, &[]).unwrap(), "{name}");
     }
 }
 
 #[test]
-fn running_node_can_change_secrets_and_revocations_alone() {
-    let old = parse(GOOD, &[]).unwrap();
-    let becomes = |from: &str, to: &str| old.can_reload_as(&parse(&GOOD.replace(from, to), &[]).unwrap());
-    assert!(becomes("ca.pem", "other.pem") && becomes("0123456789abcdef", "another cookie of 16"));
-    assert!(becomes("cores = {", "revoked_nodes = [7]\ncores = {"));
-    assert!(!becomes("[listen]", "[listen]\nhttp = \"127.0.0.1:1\""));
-    assert!(!becomes("name = \"test\"", "name = \"other\""));
+fn running_node_can_change_only_secrets_and_revocations() {
+    let old = parse(VALID, &[]).unwrap();
+    let can_reload = |from: &str, to: &str| old.can_reload_as(&parse(&VALID.replace(from, to), &[]).unwrap());
+    assert!(can_reload("ca.pem", "other.pem") && can_reload("0123456789abcdef", "another cookie of 16"));
+    assert!(can_reload("cores = {", "revoked_nodes = [7]\ncores = {"));
+    assert!(!can_reload("[listen]", "[listen]\nhttp = \"127.0.0.1:1\""));
+    assert!(!can_reload("name = \"test\"", "name = \"other\""));
 }
 
 #[test]
 fn unknown_key_names_the_nearest() {
-    let error = parse(&GOOD.replace("cookie =", "cokie ="), &[]).unwrap_err();
+    let error = parse(&VALID.replace("cookie =", "cokie ="), &[]).unwrap_err();
     assert_eq!(error, "configuration node.toml has unknown key \"cluster.cokie\"; did you mean \"cluster.cookie\"?");
 }
 
 #[test]
 fn unknown_section_is_refused() {
-    let error = parse(&format!("{GOOD}\n[listn]\nquic = \"x\""), &[]).unwrap_err();
+    let error = parse(&format!("{VALID}\n[listn]\nquic = \"x\""), &[]).unwrap_err();
     assert!(error.contains("did you mean \"listen.quic\""), "{error}");
 }
 
 #[test]
 fn environment_overrides_the_file() {
-    let config = parse(GOOD, &[("TIEBEAM_LISTEN_HTTP", "127.0.0.1:9"), ("TIEBEAM_NODE", "other")]).unwrap();
+    let config = parse(VALID, &[("TIEBEAM_LISTEN_HTTP", "127.0.0.1:9"), ("TIEBEAM_NODE", "other")]).unwrap();
     assert_eq!(config.listen.http.port(), 9);
     let values = [("TIEBEAM_CLUSTER_RELAY", "false"), ("TIEBEAM_CLUSTER_COOKIE", "1234567890123456")];
-    let cluster = parse(GOOD, &values).unwrap().cluster;
+    let cluster = parse(VALID, &values).unwrap().cluster;
     assert_eq!((cluster.relay, &*cluster.cookie), (false, "1234567890123456"));
-    let error = parse(GOOD, &[("TIEBEAM_NODE_ID", "one")]).unwrap_err();
+    let error = parse(VALID, &[("TIEBEAM_NODE_ID", "one")]).unwrap_err();
     assert!(error.contains("node.id"), "{error}");
 }
 
 #[test]
-fn places_of_cores_are_addresses_or_names() {
+fn cores_are_given_by_address_or_name() {
     let shown = |config: Config| config.cores().iter().map(|(id, at)| format!("{id} {at}")).collect::<Vec<_>>();
-    let said = |text| parse(GOOD, &[("TIEBEAM_CLUSTER_CORES", text)]);
-    let two = said("1=core-1.core:4400, 2=10.0.0.2:4400").unwrap();
+    let with_cores = |text| parse(VALID, &[("TIEBEAM_CLUSTER_CORES", text)]);
+    let two = with_cores("1=core-1.core:4400, 2=10.0.0.2:4400").unwrap();
     assert_eq!(shown(two), ["n1 dns:core-1.core:4400", "n2 10.0.0.2:4400"]);
     for (text, expected) in [
         ("1=core-1:x", "cluster.cores is \"core-1:x\": a node is at ADDRESS:PORT or NAME:PORT"),
@@ -131,7 +131,7 @@ fn places_of_cores_are_addresses_or_names() {
         // Otherwise one of the two would be ignored.
         ("1=a:1,1=b:1", "cluster.cores: invalid type: string \"1=a:1,1=b:1\", expected a map"),
     ] {
-        let error = said(text).unwrap_err();
+        let error = with_cores(text).unwrap_err();
         assert!(error.contains(expected), "{error}");
     }
 }
@@ -159,10 +159,10 @@ fn values_out_of_range_are_named() {
         ("[listen]", "[kafka]\npartitions = 65\n[listen]", "kafka.partitions is \"65\": expected 1 to 64"),
         ("[listen]", "[kafka]\nlisten = \"here:x\"\n[listen]", "kafka.listen is \"here:x\""),
         ("[listen]", "[kafka]\nadvertise = \"here\"\n[listen]", "kafka.advertise is \"here\""),
-        ("[listen]", "[kafka]\nusers = { ada = 5 }\n[listen]", "kafka.users.ada: expected a text"),
+        ("[listen]", "[kafka]\nusers = { ada = 5 }\n[listen]", "kafka.users.ada: expected a string"),
     ];
     for (from, to, key) in cases {
-        let error = parse(&GOOD.replace(from, to), &[]).unwrap_err();
+        let error = parse(&VALID.replace(from, to), &[]).unwrap_err();
         assert!(error.contains(key), "{to}: {error}");
     }
 }
@@ -176,28 +176,28 @@ fn errors_never_repeat_a_secret() {
         ("cookie = \"0123456789abcdef\"", "cookie = \"0123456789abcdef", "line 13, column"),
         ("cookie = \"0123456789abcdef\"", "cookie = 0123456789abcdef", ", key cookie: "),
         ("cookie = \"0123456789abcdef\"", "cookie \"0123456789abcdef\"", "line 13, column"),
-        ("cookie = \"0123456789abcdef\"", "cookie = [\"0123456789abcdef\"]", "cluster.cookie: expected a text"),
+        ("cookie = \"0123456789abcdef\"", "cookie = [\"0123456789abcdef\"]", "cluster.cookie: expected a string"),
         ("cookie = \"0123456789abcdef\"", "cookie = \"0123456789abcdef\"\ncookie = \"0123456789abcdef\"", "line 14"),
         ("key = \"key.pem\"", "key = \"-----BEGIN PRIVATE KEY-----0123456789abcdef\"", "tls.key is \"(secret)\""),
     ] {
-        let text = GOOD.replace(from, to);
-        assert_ne!(text, GOOD);
+        let text = VALID.replace(from, to);
+        assert_ne!(text, VALID);
         let error = parse(&text, &[]).unwrap_err();
         assert!(error.contains(expected) && !error.contains(secret), "{to}: {error}");
     }
-    let error = parse(&GOOD.replace("\"0123456789abcdef\"", "123456789012345678"), &[]).unwrap_err();
-    assert!(error.contains("cluster.cookie: expected a text") && !error.contains("12345"), "{error}");
-    let mut config = parse(&format!("{GOOD}[apps.shop]\npassword = \"{secret}\""), &[]).unwrap();
+    let error = parse(&VALID.replace("\"0123456789abcdef\"", "123456789012345678"), &[]).unwrap_err();
+    assert!(error.contains("cluster.cookie: expected a string") && !error.contains("12345"), "{error}");
+    let mut config = parse(&format!("{VALID}[apps.shop]\npassword = \"{secret}\""), &[]).unwrap();
     config.cluster.cookie_previous = secret.to_owned();
     config.kafka.users.insert("ada".to_owned(), secret.to_owned());
     let shown = format!("{config:?}");
     assert!(shown.contains("\"shop\"") && shown.contains("127.0.0.1:4400") && !shown.contains(secret), "{shown}");
 }
 
-/// Kafka's clients can connect only where that was asked for, and a port need not be named.
+/// Kafka's clients can connect only if an address is configured. Its port is optional.
 #[test]
 fn address_for_kafka_has_a_default_port_and_no_default() {
-    let listen = |value: &str| parse(GOOD, &[("TIEBEAM_KAFKA_LISTEN", value)]).unwrap().kafka_listen();
+    let listen = |value: &str| parse(VALID, &[("TIEBEAM_KAFKA_LISTEN", value)]).unwrap().kafka_listen();
     assert_eq!(listen(""), None);
     assert_eq!(listen("127.0.0.1"), "127.0.0.1:9092".parse().ok());
     assert_eq!(listen("0.0.0.0:19092"), "0.0.0.0:19092".parse().ok());
@@ -214,32 +214,33 @@ fn white_space_around_a_value_is_ignored() {
         ("TIEBEAM_CLUSTER_CORES", "1 = 127.0.0.1:4400\n"),
         ("TIEBEAM_CLUSTER_REVOKED_SERIALS", "0A\n0B\n"),
     ];
-    let mut expected = parse(GOOD, &[]).unwrap();
+    let mut expected = parse(VALID, &[]).unwrap();
     expected.cluster.revoked_serials = vec!["0A".to_owned(), "0B".to_owned()];
-    assert_eq!(parse(GOOD, &typed).unwrap(), expected);
+    assert_eq!(parse(VALID, &typed).unwrap(), expected);
     // Nodes of earlier versions prove the untrimmed cookie.
-    let cluster = parse(GOOD, &[("TIEBEAM_CLUSTER_COOKIE", "another cookie of 16\n")]).unwrap().cluster;
+    let cluster = parse(VALID, &[("TIEBEAM_CLUSTER_COOKIE", "another cookie of 16\n")]).unwrap().cluster;
     assert_eq!((&*cluster.cookie, &*cluster.cookie_previous), ("another cookie of 16", "another cookie of 16\n"));
 }
 
-/// Fails if a node starts with an empty directory beside its data, which an earlier version wrote to the untrimmed path.
+/// Fails if a node starts with an empty directory beside its data, which an earlier version wrote to the untrimmed
+/// path.
 #[test]
 fn directory_with_white_space_in_its_name_is_found_again() {
     let site = tempfile::tempdir().unwrap();
     let (clean, typed) = (site.path().join("data"), site.path().join("data\n"));
-    let said = || parse(GOOD, &[("TIEBEAM_NODE_DIR", typed.to_str().unwrap())]);
-    assert_eq!(said().unwrap().node.dir, clean);
+    let load = || parse(VALID, &[("TIEBEAM_NODE_DIR", typed.to_str().unwrap())]);
+    assert_eq!(load().unwrap().node.dir, clean);
     std::fs::create_dir(&typed).unwrap();
-    assert_eq!(said().unwrap().node.dir, typed);
+    assert_eq!(load().unwrap().node.dir, typed);
     std::fs::create_dir(&clean).unwrap();
-    let error = said().unwrap_err();
+    let error = load().unwrap_err();
     assert!(error.contains("node.dir") && error.contains("move away the one"), "{error}");
 }
 
 #[test]
 fn misspelt_choice_names_the_nearest() {
     for typed in ["Core", "cor", "CORE"] {
-        let error = parse(&GOOD.replace("role = \"core\"", &format!("role = \"{typed}\"")), &[]).unwrap_err();
+        let error = parse(&VALID.replace("role = \"core\"", &format!("role = \"{typed}\"")), &[]).unwrap_err();
         assert!(error.contains("expected core or edge; did you mean \"core\"?"), "{error}");
     }
 }
@@ -247,24 +248,24 @@ fn misspelt_choice_names_the_nearest() {
 #[test]
 fn listen_addresses_are_accepted_in_all_usual_forms() {
     let listen =
-        |typed: &str| parse(GOOD, &[("TIEBEAM_LISTEN_QUIC", typed)]).map(|config| config.listen.quic.to_string());
+        |typed: &str| parse(VALID, &[("TIEBEAM_LISTEN_QUIC", typed)]).map(|config| config.listen.quic.to_string());
     assert_eq!(listen("[::]").as_deref(), Ok("[::]:4400"));
     assert_eq!(listen("http://127.0.0.1:5000/").as_deref(), Ok("127.0.0.1:5000"));
     assert!(["127.0.0.1:4400", "[::1]:4400"].contains(&&*listen("localhost").unwrap()));
     assert!(listen(":4400").unwrap_err().contains("listen.quic is \":4400\": the host is missing"));
-    let v6 = |listen| parse(GOOD, &[("TIEBEAM_CLUSTER_CORES", "1=[::1],2=[::2]"), ("TIEBEAM_LISTEN_QUIC", listen)]);
+    let v6 = |listen| parse(VALID, &[("TIEBEAM_CLUSTER_CORES", "1=[::1],2=[::2]"), ("TIEBEAM_LISTEN_QUIC", listen)]);
     assert!(v6("[::]").is_ok() && v6("0.0.0.0").unwrap_err().contains("all have IPv6 addresses"));
-    let at = parse(GOOD, &[("TIEBEAM_LISTEN_QUIC", "[::]:5000"), ("TIEBEAM_LISTEN_ADVERTISE", "core-1")]).unwrap();
+    let at = parse(VALID, &[("TIEBEAM_LISTEN_QUIC", "[::]:5000"), ("TIEBEAM_LISTEN_ADVERTISE", "core-1")]).unwrap();
     assert_eq!(at.advertise().unwrap().to_string(), "dns:core-1:5000");
 }
 
 #[test]
-fn file_is_read_as_editors_save_it() {
+fn file_with_byte_order_mark_crlf_or_utf16_is_read() {
     let dir = tempfile::tempdir().unwrap();
     let path = dir.path().join("node.toml");
-    let expected = parse(GOOD, &[]).unwrap();
-    let utf16 = std::iter::once(0xfeff).chain(GOOD.encode_utf16()).flat_map(u16::to_le_bytes).collect();
-    for saved in [format!("\u{feff}{}", GOOD.replace('\n', "\r\n")).into_bytes(), utf16] {
+    let expected = parse(VALID, &[]).unwrap();
+    let utf16 = std::iter::once(0xfeff).chain(VALID.encode_utf16()).flat_map(u16::to_le_bytes).collect();
+    for saved in [format!("\u{feff}{}", VALID.replace('\n', "\r\n")).into_bytes(), utf16] {
         std::fs::write(&path, saved).unwrap();
         assert_eq!(Config::load(&path, []).unwrap(), expected);
     }

@@ -15,8 +15,8 @@ const LAST_LINES_BYTES_MAX: u64 = 16 * 1024;
 
 /// The prepared nodes of a local cluster, as child processes. Dropping it kills the nodes that still run.
 ///
-/// A node also stops by itself when this process ends for any reason, because its standard input closes. Signals from a terminal,
-/// as for Ctrl-C, don't reach the nodes.
+/// A node also stops by itself when this process ends for any reason, because its standard input closes. Signals from a
+/// terminal, as for Ctrl-C, don't reach the nodes.
 #[derive(Debug)]
 pub struct LocalCluster {
     nodes: Vec<LocalNode>,
@@ -37,8 +37,8 @@ pub struct EndedNode {
 }
 
 impl LocalCluster {
-    /// Takes the nodes that [`lay_out`](super::lay_out) returned for `dir`, without starting them. `program` must run a node when
-    /// it is called as `PROGRAM node run --exit-with-stdin --config FILE`, as the command `tiebeam` does.
+    /// Takes the nodes that [`lay_out`](super::lay_out) returned for `dir`, without starting them. `program` must run a
+    /// node when it is called as `PROGRAM node run --exit-with-stdin --config FILE`, as the command `tiebeam` does.
     ///
     /// # Errors
     /// Returns [`LocalError::File`] if the directory for log files can't be created.
@@ -118,8 +118,8 @@ impl LocalCluster {
         }
     }
 
-    /// Stops node `index` gracefully, and starts it again with `program`, for example with that of another release. Takes as long
-    /// as the node takes to stop.
+    /// Stops node `index` gracefully, and starts it again with `program`, for example with that of another release.
+    /// Takes as long as the node takes to stop.
     ///
     /// # Errors
     /// Fails as [`start`](Self::start) does. The node doesn't run then.

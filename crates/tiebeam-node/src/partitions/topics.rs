@@ -14,10 +14,10 @@ use crate::error::StartError;
 use crate::topics::HostedPartition;
 
 impl Partitions {
-    /// Opens the topic partitions that the layout assigns to this node, and removes those of deleted topics. Returns whether all of
-    /// that succeeded.
+    /// Opens the topic partitions that the layout assigns to this node, and removes those of deleted topics. Returns
+    /// whether all of that succeeded.
     pub(super) async fn open_topics(&mut self, layout: &Layout, known: KnownTopics) -> bool {
-        let mut all = self.remove_deleted(&known.deleted).await;
+        let mut all_succeeded = self.remove_deleted(&known.deleted).await;
         for topic in known.topics {
             for (number, partition) in topic.partitions.iter().enumerate() {
                 let PartitionMeta { group, replicas } = partition;
@@ -28,17 +28,17 @@ impl Partitions {
                     Ok(()) => drop(self.open.insert(*group)),
                     Err(error) => {
                         tracing::error!(partition = %name, %error, "partition can't be opened, trying again");
-                        all = false;
+                        all_succeeded = false;
                     }
                 }
             }
         }
-        all
+        all_succeeded
     }
 
     /// Removes the partitions of deleted topics with their records. Returns whether none is left.
     async fn remove_deleted(&mut self, deleted: &DeletedGroups) -> bool {
-        let mut all = true;
+        let mut all_succeeded = true;
         for group in self.groups.stored().into_iter().filter(|group| deleted.contains(*group)) {
             self.fetch.remove(group);
             self.status.remove_partition(group);
@@ -50,11 +50,11 @@ impl Partitions {
                 }
                 Err(error) => {
                     tracing::error!(%group, %error, "partition of a deleted topic can't be removed, trying again");
-                    all = false;
+                    all_succeeded = false;
                 }
             }
         }
-        all
+        all_succeeded
     }
 
     async fn open_topic(

@@ -34,7 +34,8 @@ impl Partitions {
     ) -> Result<(), StartError> {
         for partition in 0..PARTITIONS {
             let id = tiebeam_layout::workflow_group(partition);
-            // Workflows pause while their partition has no leader, so elections are fast. Idle partitions quiesce nevertheless.
+            // Workflows pause while their partition has no leader, so elections are fast. Idle partitions quiesce
+            // nevertheless.
             let timing = GroupConfig { rest_after: GroupConfig::default().rest_after, ..GroupConfig::fast() };
             let Some(config) = self.config(layout, id, &[], timing).filter(|_| filter(id)) else {
                 continue;

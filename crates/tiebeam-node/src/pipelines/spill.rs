@@ -33,8 +33,8 @@ const ANSWER_TIMEOUT: Duration = Duration::from_secs(10);
 
 /// Stores events of a pipeline's input in a topic while its buffer in memory is full.
 ///
-/// Events are removed from the topic after they are read back. If the process ends, they are lost like all other events of the
-/// pipeline.
+/// Events are removed from the topic after they are read back. If the process ends, they are lost like all other events
+/// of the pipeline.
 ///
 /// ```no_run
 /// # use tiebeam_node::Handle;
@@ -62,8 +62,8 @@ struct Reading {
 }
 
 impl<T: Serialize + DeserializeOwned + Send + Sync + 'static> TopicSpill<T> {
-    /// Uses `topic` for one input of one pipeline, and creates it with one replica if it doesn't exist. Deletes the events of an
-    /// earlier process.
+    /// Uses `topic` for one input of one pipeline, and creates it with one replica if it doesn't exist. Deletes the
+    /// events of an earlier process.
     ///
     /// # Errors
     /// Returns an error if the topic can't be created or doesn't answer.

@@ -1,8 +1,8 @@
 //! Flows from topic to topic that process each record exactly once, even if nodes fail.
 //!
-//! A flow runs beside the leader of each partition of its source, as a `Processor`. It commits its state, its offset and the
-//! number of records that it has written together. After a crash it reads some records again, computes the same results, and
-//! skips those that the target already has.
+//! A flow runs beside the leader of each partition of its source, as a `Processor`. It commits its state, its offset
+//! and the number of records that it has written together. After a crash it reads some records again, computes the same
+//! results, and skips those that the target already has.
 
 mod operators;
 mod writer;
@@ -23,8 +23,8 @@ use crate::handle::Handle;
 
 /// Computes the records of one topic from those of another one. Each record counts exactly once, even if nodes fail.
 ///
-/// It runs beside the leaders of the source's partitions. Records with the same key are in the same partition, so a flow
-/// sees them in order. To group records by something else, first write them to another topic with that as the key.
+/// It runs beside the leaders of the source's partitions. Records with the same key are in the same partition, so a
+/// flow sees them in order. To group records by something else, first write them to another topic with that as the key.
 ///
 /// ```
 /// use std::time::Duration;
@@ -50,9 +50,9 @@ use crate::handle::Handle;
 ///
 /// # Requirements for functions
 ///
-/// Functions must return the same results for the same events, since records may be read again. So they can't use clocks,
-/// random numbers or external services. If a function panics, the flow logs an error and its partition waits until the code is
-/// corrected.
+/// Functions must return the same results for the same events, since records may be read again. So they can't use
+/// clocks, random numbers or external services. If a function panics, the flow logs an error and its partition waits
+/// until the code is corrected.
 ///
 /// The state of a flow for a partition is limited to [1 MiB](tiebeam_topics::partition::STATE_BYTES_MAX). To change its
 /// functions so that their state has another type, give the flow a new name; it then begins with the first record.
@@ -69,11 +69,11 @@ impl TopicFlow<Record> {
         Self { topic: topic.into(), name: name.into(), create: Arc::new(|| Box::new(Source)) }
     }
 
-    /// Writes the records to `topic`, each to the partition of its key. Records without a key go to the partition with the same
-    /// number as their source's. A record without a timestamp gets that of its source record.
+    /// Writes the records to `topic`, each to the partition of its key. Records without a key go to the partition with
+    /// the same number as their source's. A record without a timestamp gets that of its source record.
     ///
-    /// Return the result from [`Application::consumers`](crate::Application::consumers) on all core nodes, or pass it to
-    /// [`Handle::run_consumer`] on each of them. The topic must exist before the first record.
+    /// Return the result from [`Application::consumers`](crate::Application::consumers) on all core nodes, or pass it
+    /// to [`Handle::run_consumer`] on each of them. The topic must exist before the first record.
     #[must_use]
     pub fn write_to(self, handle: &Handle, topic: impl Into<String>) -> ConsumerSpec {
         let Self { topic: source, name, create } = self;
@@ -149,8 +149,8 @@ impl<T: Send + 'static> TopicFlow<T> {
     }
 
     /// Computes one value from all events with the same key and in the same window of time. Emits it when the window is
-    /// complete, which is when an event of the same partition is later than its end. `of` returns the time of an event in
-    /// milliseconds, and its key.
+    /// complete, which is when an event of the same partition is later than its end. `of` returns the time of an event
+    /// in milliseconds, and its key.
     #[must_use]
     pub fn reduce_by_window<K, S>(
         self,

@@ -1,7 +1,7 @@
 //! Records members of consumer groups that assign partitions among themselves, as Kafka's clients do.
 //!
-//! Their keys are beside those of other members. So operators see them, and nobody resets or deletes the offsets of a group that is
-//! in use.
+//! Their keys are beside those of other members. So operators see them, and nobody resets or deletes the offsets of a
+//! group that is in use.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;

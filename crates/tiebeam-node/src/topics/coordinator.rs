@@ -5,9 +5,10 @@
 //! lock groups/TOPIC/GROUP/PARTITION   held by the member that consumes the partition
 //! ```
 //!
-//! Every member reads the same list of members and computes the same assignment, so the group needs no leader. A new owner of a
-//! partition waits for its lock until the previous one has finished. If a member pauses for longer than its lease, another member
-//! may take over its partitions. The partition's log then refuses the offsets that the paused member commits.
+//! Every member reads the same list of members and computes the same assignment, so the group needs no leader. A new
+//! owner of a partition waits for its lock until the previous one has finished. If a member pauses for longer than its
+//! lease, another member may take over its partitions. The partition's log then refuses the offsets that the paused
+//! member commits.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -47,7 +48,8 @@ impl Coordinator for KvCoordinator {
             let path = format!("{topic}/{group}");
             let mut membership = Membership { kv: self.kv.clone(), name: self.name.clone(), path, partitions };
             let lease = membership.enter().await.map_err(|error| JoinError(Box::new(error)))?;
-            // Each partition is assigned and revoked at most once before it is released, so these channels never fill up.
+            // Each partition is assigned and revoked at most once before it is released, so these channels never fill
+            // up.
             let (assign, assignments) = mpsc::channel(2 * partitions as usize + 2);
             let (released, releases) = mpsc::channel(partitions as usize + 1);
             tiebeam_world::spawn("topics.coordinator", async move { membership.run(lease, assign, releases).await });
@@ -90,7 +92,7 @@ struct Membership {
 /// A partition that the member has locked.
 enum Held {
     Assigned(HeldLock),
-    /// The member was told to stop, and still processes its last records.
+    /// The partition was revoked, and the member still processes its last records.
     Revoked(HeldLock),
 }
 
@@ -172,7 +174,7 @@ impl Membership {
             };
             failures = 0;
             let members: Vec<String> = members.into_iter().map(|pair| pair.key).collect();
-            share.want(share_of(&me, &members, self.partitions)).await;
+            share.reassign(share_of(&me, &members, self.partitions)).await;
             loop {
                 let is_settled = tokio::select! {
                     changed = changes.next() => {
@@ -182,7 +184,7 @@ impl Membership {
                         break;
                     }
                     Some((partition, locked)) = share.waiting.next(), if !share.waiting.is_empty() => {
-                        match share.take(partition, locked).await {
+                        match share.on_lock_result(partition, locked).await {
                             Ok(is_settled) => is_settled,
                             Err(ended) => return ended,
                         }
@@ -228,7 +230,7 @@ impl<'a> Share<'a> {
     }
 
     /// Changes the assignment: revokes partitions that the member loses, and requests the locks of new ones.
-    async fn want(&mut self, wanted: BTreeSet<u32>) {
+    async fn reassign(&mut self, wanted: BTreeSet<u32>) {
         self.wanted = wanted;
         for partition in 0..self.membership.partitions {
             match (self.wanted.contains(&partition), self.held.remove(&partition)) {
@@ -247,7 +249,7 @@ impl<'a> Share<'a> {
     }
 
     /// Handles the result of a request for a lock. Returns `false` if the assignment must be computed again.
-    async fn take(&mut self, partition: u32, locked: Result<HeldLock, KvError>) -> Result<bool, Ended> {
+    async fn on_lock_result(&mut self, partition: u32, locked: Result<HeldLock, KvError>) -> Result<bool, Ended> {
         self.awaited.remove(&partition);
         match locked {
             Ok(lock) if self.wanted.contains(&partition) => {
@@ -262,7 +264,10 @@ impl<'a> Share<'a> {
             }
             Err(KvError::LeaseEnded | KvError::Refused(_)) => Err(Ended::LeaseLost),
             Err(error) => {
-                tracing::debug!(group = self.membership.path, partition, %error, "partition isn't locked, trying again");
+                tracing::debug!(
+                    group = self.membership.path, partition, %error,
+                    "partition isn't locked, trying again"
+                );
                 Ok(false)
             }
         }
@@ -292,8 +297,8 @@ async fn unlock(lock: HeldLock) {
     }
 }
 
-/// Returns the partitions of the member `me`. The shares of two members differ by at most one partition. Each partition has its own
-/// order of preferred members (rendezvous hashing), so few partitions move when a member joins or leaves.
+/// Returns the partitions of the member `me`. The shares of two members differ by at most one partition. Each partition
+/// has its own order of preferred members (rendezvous hashing), so few partitions move when a member joins or leaves.
 fn share_of(me: &str, members: &[String], partitions: u32) -> BTreeSet<u32> {
     let count = members.len().max(1);
     let (least, more) = (partitions as usize / count, partitions as usize % count);
@@ -320,7 +325,7 @@ mod tests {
 
     /// Fails if a partition has no member or two, or if the shares differ by more than one.
     #[test]
-    fn partitions_are_shared_out_evenly_and_each_once() {
+    fn partitions_are_assigned_evenly_and_exactly_once() {
         for count in 1..9 {
             let members: Vec<String> = (0..count).map(|n| format!("member-{n}")).collect();
             for partitions in [0, 1, 5, 8, 64] {

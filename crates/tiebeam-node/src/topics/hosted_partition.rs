@@ -11,7 +11,8 @@ pub(crate) struct HostedPartition {
     pub(crate) group: Group<Partition>,
 }
 
-/// Reports the size of the partitions that `node` leads. Followers are left out, so that each partition is counted once.
+/// Reports the size of the partitions that `node` leads. Followers are left out, so that each partition is counted
+/// once.
 pub(crate) fn measure<'a>(hosted: impl Iterator<Item = &'a HostedPartition>, node: NodeId, scrape: &mut Scrape) {
     let led = hosted.filter(|partition| partition.group.leader() == Some(node));
     let rows = led.map(|partition| {

@@ -17,8 +17,8 @@ const CHECK_INTERVAL: Duration = Duration::from_secs(1);
 /// How long the limits of all topics are cached.
 const LIMITS_CACHED_FOR: Duration = Duration::from_secs(8);
 
-/// Removes records from the partitions that `node` leads. Never returns. The leader decides by its own clock and writes the
-/// decision to the log, so that all replicas remove the same records.
+/// Removes records from the partitions that `node` leads. Never returns. The leader decides by its own clock and writes
+/// the decision to the log, so that all replicas remove the same records.
 pub(crate) async fn enforce(node: NodeId, catalog: Catalog, replicas: FetchServer) {
     let mut known = None;
     loop {
@@ -62,6 +62,6 @@ async fn trim(group: &Group<Partition>, retention: Retention) {
     match group.propose(Command::Trim { before }.encode()).await {
         Ok(_) => tracing::debug!(group = %group.id(), %before, "old records removed"),
         // The next check tries again, on this node or on a new leader.
-        Err(error) => tracing::debug!(group = %group.id(), %error, "old records stay for now"),
+        Err(error) => tracing::debug!(group = %group.id(), %error, "old records can't be removed yet"),
     }
 }

@@ -14,7 +14,7 @@ const KEYS: usize = 20;
 const RECORDS: usize = 4_000;
 
 /// How long the test waits for the compaction before it fails.
-const PATIENCE: Duration = Duration::from_secs(60);
+const TIMEOUT: Duration = Duration::from_secs(60);
 
 /// Returns the offset, key and value of all remaining records.
 async fn read(topics: &Topics) -> Vec<(u64, String, String)> {
@@ -31,9 +31,10 @@ async fn read(topics: &Topics) -> Vec<(u64, String, String)> {
     }
 }
 
-/// Fails if the last value of a key is lost, if a record gets another offset, or if removed records return after a restart.
+/// Fails if the last value of a key is lost, if a record gets another offset, or if removed records return after a
+/// restart.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn last_record_of_each_key_stays_where_it_was() {
+async fn last_record_of_each_key_keeps_its_offset() {
     let (node, dir) = site::start().await;
     let topics = node.handle().topics();
     let retention = Retention { compact: true, ..Retention::default() };
@@ -53,7 +54,7 @@ async fn last_record_of_each_key_stays_where_it_was() {
             tiebeam_node::world::sleep(Duration::from_millis(200)).await;
         }
     };
-    let found = tiebeam_node::world::timeout(PATIENCE, compacted).await.expect("records go");
+    let found = tiebeam_node::world::timeout(TIMEOUT, compacted).await.expect("superseded records are removed");
     assert!(found.iter().all(|(offset, key, value)| {
         let number: usize = value.parse().unwrap();
         *offset == number as u64 && *key == format!("key {}", number % KEYS)

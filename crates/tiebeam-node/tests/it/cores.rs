@@ -35,7 +35,8 @@ async fn read(handle: &Handle, count: usize) -> Vec<String> {
     found
 }
 
-/// Replaces the only founding node. Fails if any data remains only there, or if the node leaves before the other one has all data.
+/// Replaces the only founding node. Fails if any data remains only there, or if the node leaves before the other one
+/// has all data.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn all_data_moves_to_the_replacement_before_the_old_node_leaves() {
     let dir = tempfile::tempdir().unwrap();

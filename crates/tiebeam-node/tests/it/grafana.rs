@@ -14,7 +14,7 @@ const SKIPPED: &str =
     "SKIPPED: no Prometheus, so the dashboard's queries don't run (scripts/setup-tests.sh fetches it)";
 
 /// How long Prometheus may take to start and to read the node twice.
-const PATIENCE: Duration = Duration::from_secs(60);
+const TIMEOUT: Duration = Duration::from_secs(60);
 
 /// Ends the process when it is dropped.
 struct Prometheus {
@@ -33,17 +33,17 @@ impl Prometheus {
         let mut command = Command::new(tool("prometheus"));
         command.args(["--config.file=prometheus.yml", "--web.listen-address=127.0.0.1:0"]).current_dir(dir);
         let mut process = command.stdout(Stdio::null()).stderr(Stdio::piped()).spawn().ok()?;
-        let (told, address) = std::sync::mpsc::channel();
+        let (sender, address) = std::sync::mpsc::channel();
         let output = BufReader::new(process.stderr.take().unwrap());
         // Read all output, because Prometheus ends when its pipe is closed.
         std::thread::spawn(move || {
             for line in output.lines().map_while(Result::ok) {
                 if let Some((_, address)) = line.split_once("msg=\"Listening on\" address=") {
-                    let _ = told.send(address.to_owned());
+                    let _ = sender.send(address.to_owned());
                 }
             }
         });
-        let address = address.recv_timeout(PATIENCE).expect("Prometheus tells its address");
+        let address = address.recv_timeout(TIMEOUT).expect("Prometheus logs its address");
         Some(Self { process, url: format!("http://{address}") })
     }
 
@@ -101,13 +101,13 @@ async fn every_panel_of_the_dashboard_shows_what_the_node_reports() {
     let Some(prometheus) = Prometheus::start(&node.http().to_string(), dir.path()) else {
         return eprintln!("{SKIPPED}");
     };
-    let has_read_twice = async {
+    let scraped_twice = async {
         // Prometheus computes a rate only from two or more values.
         while prometheus.query("rate(tiebeam_kv_revision[1m])").unwrap_or_default().trim().is_empty() {
             tiebeam_world::sleep(Duration::from_millis(100)).await;
         }
     };
-    tiebeam_world::timeout(PATIENCE, has_read_twice).await.expect("Prometheus reads the node");
+    tiebeam_world::timeout(TIMEOUT, scraped_twice).await.expect("Prometheus reads the node");
     let text = metrics::get(node.http());
     let reported: BTreeSet<&str> = text.lines().filter_map(|line| line.split(['{', ' ']).next()).collect();
     let mut shown = 0;

@@ -27,9 +27,9 @@ async fn clients_of_kafka_work_with_topics() {
         clients.env("WITH_TLS", with_tls).env("TLS_CERT", certificate).output().unwrap()
     };
     let output = tiebeam_node::world::blocking(run).await.unwrap();
-    let said = String::from_utf8_lossy(&output.stdout).into_owned();
-    eprintln!("{said}");
-    assert!(output.status.success(), "{said}{}", String::from_utf8_lossy(&output.stderr));
+    let stdout_text = String::from_utf8_lossy(&output.stdout).into_owned();
+    eprintln!("{stdout_text}");
+    assert!(output.status.success(), "{stdout_text}{}", String::from_utf8_lossy(&output.stderr));
     node.stop().await;
     guarded.stop().await;
     encrypted.stop().await;

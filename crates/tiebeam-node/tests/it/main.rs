@@ -1,6 +1,6 @@
 //! Tests nodes that run inside the test's process.
-#![allow(clippy::unwrap_used, reason = "a test that can't go on should stop there")]
-#![allow(clippy::print_stderr, reason = "what is skipped is said")]
+#![allow(clippy::unwrap_used, reason = "a test should panic at its first failure")]
+#![allow(clippy::print_stderr, reason = "tests print a note when they are skipped")]
 
 mod compaction;
 mod cores;

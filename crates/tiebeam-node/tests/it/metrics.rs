@@ -12,9 +12,10 @@ use tiebeam_node::metrics::{counter, gauge, histogram};
 
 use crate::site;
 
-const SKIPPED: &str = "SKIPPED: no promtool, so nobody else reads the figures (scripts/setup-tests.sh fetches it)";
+const SKIPPED: &str = "SKIPPED: no promtool, so metrics aren't checked with it (scripts/setup-tests.sh fetches it)";
 
-/// Fails if Prometheus can't parse the metrics, if the documentation lists other ones, or if metrics of the program are missing.
+/// Fails if Prometheus can't parse the metrics, if the documentation lists other ones, or if metrics of the program are
+/// missing.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn prometheus_accepts_all_metrics_and_the_documentation_lists_them() {
     let (node, _dir) = site::start().await;
@@ -57,9 +58,9 @@ fn alerts_use_existing_metrics() {
     let text = std::fs::read_to_string(&rules).unwrap();
     let words =
         text.split(|c: char| !c.is_ascii_alphanumeric() && c != '_').filter(|word| word.starts_with("tiebeam_"));
-    for figure in words {
-        let figure = figure.strip_suffix("_bucket").unwrap_or(figure);
-        assert!(documented.contains(figure), "{figure}");
+    for metric in words {
+        let metric = metric.strip_suffix("_bucket").unwrap_or(metric);
+        assert!(documented.contains(metric), "{metric}");
     }
     promtool(&["check", "rules", rules.to_str().unwrap()], "");
 }
@@ -92,6 +93,6 @@ fn promtool(arguments: &[&str], text: &str) {
     let Ok(mut child) = command else { return eprintln!("{SKIPPED}") };
     child.stdin.take().unwrap().write_all(text.as_bytes()).unwrap();
     let output = child.wait_with_output().unwrap();
-    let said = [output.stdout, output.stderr].map(|said| String::from_utf8(said).unwrap()).concat();
-    assert!(output.status.success(), "{said}\nof\n{text}");
+    let printed = [output.stdout, output.stderr].map(|bytes| String::from_utf8(bytes).unwrap()).concat();
+    assert!(output.status.success(), "{printed}\nof\n{text}");
 }

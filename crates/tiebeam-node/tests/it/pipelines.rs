@@ -70,7 +70,7 @@ async fn pipeline_moves_records_from_topic_to_topic() {
 
 /// Fails if events between nodes are lost, or if the sender ends before the receiver has handled them.
 #[tokio::test(flavor = "multi_thread")]
-async fn pipeline_goes_on_on_another_node() {
+async fn pipeline_continues_on_another_node() {
     let dir = tempfile::tempdir().unwrap();
     let first = Node::embedded(dir.path()).await.unwrap();
     let second = Node::join_embedded(dir.path()).await.unwrap();

@@ -5,11 +5,11 @@ use std::time::Duration;
 use tiebeam_node::Node;
 use tiebeam_node::shared_data::{SHARED_ENTRY_BYTES_MAX, SharedData, SharedDataError};
 
-/// Waits until `is_so` holds, after each change.
-async fn until(data: &SharedData, is_so: impl Fn() -> bool) {
+/// Waits until `condition` holds, and checks it after each change.
+async fn until(data: &SharedData, condition: impl Fn() -> bool) {
     let mut changes = data.changes();
     let waits = async {
-        while !is_so() {
+        while !condition() {
             changes.next().await.expect("the node runs");
         }
     };
@@ -18,7 +18,7 @@ async fn until(data: &SharedData, is_so: impl Fn() -> bool) {
 
 /// Fails if a node loses or repeats the changes of another one, or if data is lost when the node that wrote it stops.
 #[tokio::test(flavor = "multi_thread")]
-async fn nodes_agree_on_what_they_change_at_once() {
+async fn concurrent_changes_converge_on_all_nodes() {
     let dir = tempfile::tempdir().unwrap();
     let first = Node::embedded(dir.path()).await.unwrap();
     let one = first.handle().shared_data().await.unwrap();
@@ -54,7 +54,7 @@ async fn nodes_agree_on_what_they_change_at_once() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn entry_that_is_too_large_is_refused_and_the_largest_one_is_taken() {
+async fn oversized_entry_is_refused_and_the_largest_one_is_accepted() {
     let node = Node::in_memory().await.unwrap();
     let files = node.handle().shared_data().await.unwrap().map("files");
     let refused = files.put("a", vec![0; SHARED_ENTRY_BYTES_MAX]).unwrap_err();

@@ -23,7 +23,8 @@ pub(super) struct Endpoint {
 }
 
 impl Endpoint {
-    /// Starts an endpoint. `answer` is given the request and how many there were with its path, and returns status and body.
+    /// Starts an endpoint. `answer` is given the request and how many there were with its path, and returns status and
+    /// body.
     pub(super) fn start(answer: impl Fn(&Request, usize) -> (u16, String) + Send + 'static) -> Self {
         let listener = TcpListener::bind("127.0.0.1:0").unwrap();
         let (address, requests) = (listener.local_addr().unwrap(), Arc::<Mutex<Vec<Request>>>::default());

@@ -103,7 +103,7 @@ def changed_and_deleted_machines():
     sfn.delete_state_machine(stateMachineArn=machine)
     refused("StateMachineDoesNotExist", sfn.start_execution, stateMachineArn=machine)
     refused("StateMachineDoesNotExist", sfn.describe_state_machine, stateMachineArn=machine)
-    # What runs goes on, and what has ended can be read.
+    # Running executions continue, and finished ones can still be read.
     assert ended(second)["output"] == '{"given":2}'
     assert events(first)[-1] == "ExecutionSucceeded"
     sfn.delete_state_machine(stateMachineArn=machine)
@@ -118,19 +118,19 @@ def activities():
     machine = create("order", Pack=task)
 
     # A worker that asks before there is a task gets it once it is there.
-    taken = {}
-    worker = threading.Thread(target=lambda: taken.update(sfn.get_activity_task(activityArn=activity, workerName="Ada")))
+    claimed = {}
+    worker = threading.Thread(target=lambda: claimed.update(sfn.get_activity_task(activityArn=activity, workerName="Ada")))
     worker.start()
     execution = start(machine, "o1", {"box": 7})
     worker.join()
-    assert json.loads(taken["input"]) == {"box": 7}, taken
+    assert json.loads(claimed["input"]) == {"box": 7}, claimed
     for _ in range(6):
-        sfn.send_task_heartbeat(taskToken=taken["taskToken"])
+        sfn.send_task_heartbeat(taskToken=claimed["taskToken"])
         time.sleep(0.5)
-    refused("InvalidOutput", sfn.send_task_success, taskToken=taken["taskToken"], output="{")
-    sfn.send_task_success(taskToken=taken["taskToken"], output='{"packed":true}')
+    refused("InvalidOutput", sfn.send_task_success, taskToken=claimed["taskToken"], output="{")
+    sfn.send_task_success(taskToken=claimed["taskToken"], output='{"packed":true}')
     assert ended(execution)["output"] == '{"packed":true}'
-    refused("TaskTimedOut", sfn.send_task_success, taskToken=taken["taskToken"], output="1")
+    refused("TaskTimedOut", sfn.send_task_success, taskToken=claimed["taskToken"], output="1")
     refused("InvalidToken", sfn.send_task_heartbeat, taskToken="made up")
     seen = events(execution)
     assert seen[2:5] == ["ActivityScheduled", "ActivityStarted", "ActivitySucceeded"], seen
@@ -150,16 +150,16 @@ def activities():
 def command_line():
     aws = [sys.executable, "-m", "awscli", "--endpoint-url", URL, "--output", "json", "stepfunctions"]
 
-    def said(*arguments):
+    def run_aws(*arguments):
         return json.loads(subprocess.run([*aws, *arguments], env=ENVIRONMENT, check=True, capture_output=True).stdout)
 
-    names = [machine["name"] for machine in said("list-state-machines")["stateMachines"]]
+    names = [machine["name"] for machine in run_aws("list-state-machines")["stateMachines"]]
     assert names == ["greet", "order", "wait"], names
-    arn = said("list-state-machines", "--max-items", "1")["stateMachines"][0]["stateMachineArn"]
-    started = said("start-execution", "--state-machine-arn", arn, "--name", "typed", "--input", "{}")
+    arn = run_aws("list-state-machines", "--max-items", "1")["stateMachines"][0]["stateMachineArn"]
+    started = run_aws("start-execution", "--state-machine-arn", arn, "--name", "typed", "--input", "{}")
     ended(started["executionArn"])
-    assert said("describe-execution", "--execution-arn", started["executionArn"])["status"] == "SUCCEEDED"
-    assert len(said("get-execution-history", "--execution-arn", started["executionArn"])["events"]) == 4
+    assert run_aws("describe-execution", "--execution-arn", started["executionArn"])["status"] == "SUCCEEDED"
+    assert len(run_aws("get-execution-history", "--execution-arn", started["executionArn"])["events"]) == 4
 
 
 machines_and_executions()

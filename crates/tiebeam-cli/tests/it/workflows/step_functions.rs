@@ -68,7 +68,8 @@ fn state_machine_is_created_run_and_read_through_the_api_of_aws() {
 
 const SKIPPED: &str = "SKIPPED: no SDK of AWS, so only our own requests are tested (scripts/setup-tests.sh fetches it)";
 
-/// Fails if the SDK or the command line of AWS can't create, run, page through and stop executions, or be a worker of activities.
+/// Fails if the SDK or the command line of AWS can't create, run, page through and stop executions, or be a worker of
+/// activities.
 #[test]
 fn sdk_and_command_line_of_aws_work_with_a_node() {
     let here = Path::new(env!("CARGO_MANIFEST_DIR"));
@@ -81,6 +82,6 @@ fn sdk_and_command_line_of_aws_work_with_a_node() {
     let _running = site.start(&node.text());
     let script = here.join("tests/it/workflows/step_functions.py");
     let output = Command::new(python).arg(script).arg(format!("http://{}/step-functions", node.http)).output().unwrap();
-    let said = [output.stdout, output.stderr].map(|said| String::from_utf8(said).unwrap()).concat();
-    assert!(output.status.success() && said.contains("all done"), "{said}");
+    let printed = [output.stdout, output.stderr].map(|bytes| String::from_utf8(bytes).unwrap()).concat();
+    assert!(output.status.success() && printed.contains("all done"), "{printed}");
 }

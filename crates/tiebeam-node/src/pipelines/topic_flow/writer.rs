@@ -112,8 +112,8 @@ impl Processor for ExactlyOnce {
             output.write(to, record, &mut self.written).await?;
         }
         output.producer.flush().await?;
-        // If the target has new partitions, they are used from the next commit on. Records that are read again before that
-        // commit must go to the same partitions as before.
+        // If the target has new partitions, they are used from the next commit on. Records that are read again before
+        // that commit must go to the same partitions as before.
         self.written.partitions = output.producer.partitions();
         Ok(())
     }

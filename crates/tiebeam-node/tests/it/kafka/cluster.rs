@@ -22,7 +22,7 @@ async fn start(dir: &std::path::Path) -> [Node; 3] {
 
 /// Fails if a consumer doesn't find an acknowledged record because the replica that answers hasn't applied it yet.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn acknowledged_record_is_there_whichever_broker_is_asked() {
+async fn acknowledged_record_can_be_fetched_from_every_broker() {
     let dir = tempfile::tempdir().unwrap();
     let nodes = Box::pin(start(dir.path())).await;
     let topics = nodes[0].handle().topics();
@@ -34,8 +34,8 @@ async fn acknowledged_record_is_there_whichever_broker_is_asked() {
     }
     while clients[1].call(MetadataRequest::default().with_topics(None), 12).await.brokers.len() < 3 {}
     for number in 0..60 {
-        let kept = clients[1].produce("orders", batch(&["value"])).await;
-        assert_eq!((kept.error_code, kept.base_offset), (0, number));
+        let produced = clients[1].produce("orders", batch(&["value"])).await;
+        assert_eq!((produced.error_code, produced.base_offset), (0, number));
         for client in &mut clients {
             let found = client.fetch("orders", number, 0).await;
             assert_eq!((found.error_code, found.high_watermark), (0, number + 1));

@@ -37,7 +37,7 @@ fn join(member: &StrBytes) -> JoinGroupRequest {
 }
 
 /// Joins with the member id that the first attempt returns.
-async fn joined(client: &mut Client) -> JoinGroupResponse {
+async fn join_with_member_id(client: &mut Client) -> JoinGroupResponse {
     let first = client.call(join(&StrBytes::default()), 9).await;
     assert_eq!(first.error_code, ResponseError::MemberIdRequired.code());
     client.call(join(&first.member_id), 9).await
@@ -73,17 +73,17 @@ async fn connect(address: SocketAddr) -> Client {
     client
 }
 
-/// Fails if the offsets of Kafka's consumers aren't stored with those of other consumers, since no command could show or change
-/// them then.
+/// Fails if the offsets of Kafka's consumers aren't stored with those of other consumers, since no command could show
+/// or change them then.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn offsets_are_those_of_the_group_that_commands_show() {
+async fn kafka_offsets_are_shared_with_native_consumer_groups() {
     let (node, _dir) = site::start().await;
     let topics = node.handle().topics();
     create(&node, "orders").await;
     let mut client = connect(node.kafka().unwrap()).await;
     client.produce("orders", batch(&["a", "b", "c"])).await;
     assert_eq!(committed(&mut client).await, (-1, String::new()));
-    let member = joined(&mut client).await;
+    let member = join_with_member_id(&mut client).await;
     assert_eq!((member.error_code, member.generation_id, member.members.len()), (0, 1, 1));
     let share = SyncGroupRequestAssignment::default().with_member_id(member.member_id.clone());
     let sync = SyncGroupRequest::default()
@@ -118,11 +118,11 @@ async fn offsets_are_those_of_the_group_that_commands_show() {
 
 /// Fails if a member that crashes while it joins blocks the others until its session expires.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn member_that_goes_while_it_joins_is_not_waited_for() {
+async fn member_that_disconnects_while_joining_does_not_block_the_rebalance() {
     let (node, _dir) = site::start().await;
     let address = node.kafka().unwrap();
     let (mut first, mut second) = (connect(address).await, connect(address).await);
-    let member = joined(&mut first).await;
+    let member = join_with_member_id(&mut first).await;
     // The second member waits until the first one joins again.
     let id = second.call(join(&StrBytes::default()), 9).await.member_id;
     second.send(&join(&id), 9).await;

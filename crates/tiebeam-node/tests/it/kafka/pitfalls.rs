@@ -14,10 +14,11 @@ use crate::site;
 
 /// Fails if a client that is newer than the listener can't connect, or if librdkafka before 2.9 doesn't compress.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn versions_are_told_to_every_client() {
+async fn api_versions_are_returned_to_every_client() {
     let (node, _dir) = site::start().await;
     let mut client = Client::connect(node.kafka().unwrap()).await;
-    // The request has the header of version 3, and the response that of version 0, as KIP-511 requires for unknown versions.
+    // The request has the header of version 3, and the response that of version 0, as KIP-511 requires for unknown
+    // versions.
     client.stream.write_all(b"\0\0\0\x0c\0\x12\0\x63\0\0\0\x07\xff\xff\0\x01").await.unwrap();
     let (correlation, answer) = client.receive::<ApiVersionsRequest>(0).await;
     assert_eq!((correlation, answer.error_code), (7, ResponseError::UnsupportedVersion.code()));
@@ -29,7 +30,8 @@ async fn versions_are_told_to_every_client() {
     node.stop().await;
 }
 
-/// Fails if the listener truncates a batch or omits it because it is larger than the requested size. Consumers hang then.
+/// Fails if the listener truncates a batch or omits it because it is larger than the requested size. Consumers hang
+/// then.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn fetch_returns_the_whole_batch_that_holds_the_offset() {
     let (node, _dir) = site::start().await;
@@ -48,8 +50,8 @@ async fn fetch_returns_the_whole_batch_that_holds_the_offset() {
     node.stop().await;
 }
 
-/// Fails if a fetch without records returns at once, since consumers would repeat it in a loop, or if it doesn't return with the next
-/// record.
+/// Fails if a fetch without records returns at once, since consumers would repeat it in a loop, or if it doesn't return
+/// with the next record.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn fetch_waits_for_the_next_record() {
     let (node, _dir) = site::start().await;
@@ -65,7 +67,8 @@ async fn fetch_waits_for_the_next_record() {
     node.stop().await;
 }
 
-/// Fails if responses don't have the order of their requests, or if a request with `acks=0` gets one. Clients rely on both.
+/// Fails if responses don't have the order of their requests, or if a request with `acks=0` gets one. Clients rely on
+/// both.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn answers_come_in_the_order_of_requests() {
     let (node, _dir) = site::start().await;
@@ -77,8 +80,8 @@ async fn answers_come_in_the_order_of_requests() {
         client.send(&fetch("orders", 0, 0), 12).await,
         client.send(&produce("orders", batch(&["b"]), 1), 9).await,
     ];
-    let (first, kept) = client.receive::<ProduceRequest>(9).await;
-    assert_eq!((first, kept.responses[0].partition_responses[0].base_offset), (sent[0], 1));
+    let (first, produced) = client.receive::<ProduceRequest>(9).await;
+    assert_eq!((first, produced.responses[0].partition_responses[0].base_offset), (sent[0], 1));
     assert_eq!(client.receive::<FetchRequest>(12).await.0, sent[1]);
     assert_eq!(client.receive::<ProduceRequest>(9).await.0, sent[2]);
     node.stop().await;
@@ -98,7 +101,8 @@ async fn topic_that_a_client_asks_for_is_created() {
     let answer = client.call(asked("orders", true), 12).await;
     assert_eq!((answer.topics[0].error_code, answer.topics[0].partitions.len()), (0, 3));
     let [broker] = &answer.brokers[..] else { panic!("{:?}", answer.brokers) };
-    // The address must be numeric, because some clients resolve `localhost` to an IPv6 address, where no broker listens.
+    // The address must be numeric, because some clients resolve `localhost` to an IPv6 address, where no broker
+    // listens.
     assert_eq!((&*broker.host, broker.port), ("127.0.0.1", i32::from(node.kafka().unwrap().port())));
     assert!(answer.topics[0].partitions.iter().all(|partition| partition.leader_id == broker.node_id));
     let answer = client.call(asked("or/ders", true), 12).await;

@@ -44,10 +44,13 @@ async fn records_are_the_same_for_both_kinds_of_clients() {
     let codecs = [Compression::None, Compression::Gzip, Compression::Snappy, Compression::Lz4, Compression::Zstd];
     let mut expected = Vec::new();
     for (number, codec) in (0..).zip(codecs) {
-        let kept = client.produce("orders", encode(&sent, codec)).await;
-        assert_eq!((kept.error_code, kept.base_offset), (0, 3 * number), "{codec:?}");
+        let produced = client.produce("orders", encode(&sent, codec)).await;
+        assert_eq!((produced.error_code, produced.base_offset), (0, 3 * number), "{codec:?}");
         expected.extend(
-            sent.iter().cloned().map(of_kafka).map(|said| (said.0 + 3 * number, said.1, said.2, said.3, said.4)),
+            sent.iter()
+                .cloned()
+                .map(of_kafka)
+                .map(|fields| (fields.0 + 3 * number, fields.1, fields.2, fields.3, fields.4)),
         );
     }
     let own =
@@ -67,7 +70,7 @@ async fn records_are_the_same_for_both_kinds_of_clients() {
 
 /// Fails if a repeated batch is stored twice, or if a batch can be lost without an error for its producer.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn idempotent_batch_is_kept_once() {
+async fn idempotent_batch_is_stored_once() {
     let (node, _dir) = site::start().await;
     create(&node, "orders").await;
     let mut client = Client::connect(node.kafka().unwrap()).await;
@@ -92,15 +95,19 @@ async fn idempotent_batch_is_kept_once() {
     };
     let code = |code: ResponseError| code.code();
     let mut send = async |sequence, epoch| {
-        let kept = client.produce("orders", from(sequence, epoch)).await;
-        (kept.error_code, kept.base_offset)
+        let produced = client.produce("orders", from(sequence, epoch)).await;
+        (produced.error_code, produced.base_offset)
     };
     assert_eq!(send(0, 0).await, (0, 0));
     assert_eq!(send(2, 0).await, (0, 2));
     assert_eq!(send(0, 0).await, (0, 0), "the first answer was lost");
     assert_eq!(send(6, 0).await, (code(ResponseError::OutOfOrderSequenceNumber), -1));
-    assert_eq!(send(0, 1).await, (0, 4), "the next epoch begins anew");
-    assert_eq!(send(4, 0).await, (code(ResponseError::InvalidProducerEpoch), -1), "and ends the one before");
+    assert_eq!(send(0, 1).await, (0, 4), "a new epoch restarts the sequence");
+    assert_eq!(
+        send(4, 0).await,
+        (code(ResponseError::InvalidProducerEpoch), -1),
+        "the new epoch fences the previous one"
+    );
     node.stop().await;
 }
 

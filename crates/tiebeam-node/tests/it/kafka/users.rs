@@ -9,7 +9,7 @@ use crate::site;
 
 /// Fails if a client can read topics without the configured password.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn only_users_are_answered() {
+async fn only_authenticated_users_are_served() {
     let (node, _dir) = site::start_with("users = { ada = \"secret\" }").await;
     let plain = SaslHandshakeRequest::default().with_mechanism(StrBytes::from_static_str("PLAIN"));
     for (password, code) in [("secret", 0), ("wrong", ResponseError::SaslAuthenticationFailed.code())] {
