@@ -1,23 +1,23 @@
 use std::fmt;
 
-/// One breach of one rule.
+/// One violation of one rule.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub struct Finding {
     /// The file, relative to the root of the repository.
     pub path: String,
-    /// The line, from 1; nothing if the breach is the file's as a whole.
+    /// The line, from 1; `None` if it concerns the whole file.
     pub line: Option<usize>,
     /// What is wrong and what to do instead.
     pub message: String,
 }
 
 impl Finding {
-    /// Reports a breach by the file as a whole.
+    /// Reports a violation by the file as a whole.
     pub(crate) fn file(path: &str, message: impl Into<String>) -> Self {
         Self { path: path.to_owned(), line: None, message: message.into() }
     }
 
-    /// Reports a breach in one line, counted from 1.
+    /// Reports a violation in one line, counted from 1.
     pub(crate) fn line(path: &str, line: usize, message: impl Into<String>) -> Self {
         Self { path: path.to_owned(), line: Some(line), message: message.into() }
     }

@@ -1,5 +1,5 @@
 //! Checks of the project that are longer than one line of make: `cargo xtask tidy`, `cargo xtask policy`.
-#![expect(clippy::print_stdout, clippy::print_stderr, reason = "a command talks to its terminal")]
+#![expect(clippy::print_stdout, clippy::print_stderr, reason = "a command prints its results")]
 
 use std::path::Path;
 use std::process::{Command, ExitCode, Stdio};
@@ -37,7 +37,7 @@ fn main() -> ExitCode {
     }
 }
 
-/// Prints the findings and says whether there were none.
+/// Prints the findings and returns whether there were none.
 fn report(check: &str, findings: &[Finding]) -> bool {
     for finding in findings {
         eprintln!("{finding}");
@@ -50,22 +50,22 @@ fn report(check: &str, findings: &[Finding]) -> bool {
 }
 
 /// Checks the dependencies by our own reading of `deny.toml`, which needs nothing installed, and by cargo-deny too
-/// where that is at hand.
+/// if it is installed.
 fn check_policy(root: &Path) -> anyhow::Result<bool> {
     let text = std::fs::read_to_string(root.join(policy::FILE)).context("cannot read deny.toml")?;
     let policy = policy::Policy::parse(&text)?;
-    let mut in_order = report("policy", &policy.check(&policy::packages(root)?));
+    let mut passed = report("policy", &policy.check(&policy::packages(root)?));
     if !deny(root, &["--version"], Stdio::null())?.success() {
         println!("policy: cargo-deny is not installed, so advisories were not checked");
-        return Ok(in_order);
+        return Ok(passed);
     }
-    in_order &= deny(root, &["--locked", "check", "bans", "licenses", "sources"], Stdio::inherit())?.success();
+    passed &= deny(root, &["--locked", "check", "bans", "licenses", "sources"], Stdio::inherit())?.success();
     if deny(root, &["fetch", "db"], Stdio::null())?.success() {
-        in_order &= deny(root, &["--locked", "check", "advisories"], Stdio::inherit())?.success();
+        passed &= deny(root, &["--locked", "check", "advisories"], Stdio::inherit())?.success();
     } else {
         println!("policy: the advisory database can't be reached, so advisories were not checked");
     }
-    Ok(in_order)
+    Ok(passed)
 }
 
 fn deny(root: &Path, arguments: &[&str], output: Stdio) -> anyhow::Result<std::process::ExitStatus> {

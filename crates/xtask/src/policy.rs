@@ -1,7 +1,7 @@
 //! What the dependencies must satisfy: licences, bans, sources and duplicates, as `deny.toml` states them.
 //!
-//! The file is cargo-deny's, and this reads the part of it that needs no database: whoever has cargo-deny and whoever
-//! has not check the same rules. Keys that neither reads are refused, so that a misspelt one doesn't switch a rule off.
+//! The file has the format of cargo-deny. This module checks the part that needs no database, so the same rules hold
+//! where cargo-deny isn't installed. Unknown keys are refused, so that a misspelt one doesn't disable a rule.
 
 mod licence;
 
@@ -15,7 +15,7 @@ use toml::{Table, Value};
 
 use crate::Finding;
 
-/// Where the policy lies, and what the findings point at.
+/// The path of the policy, to which findings refer.
 pub const FILE: &str = "deny.toml";
 
 /// What sources a package may come from, as cargo spells them.
@@ -27,7 +27,7 @@ pub struct Policy {
     licences: BTreeSet<String>,
     /// Package and the reason it is refused.
     bans: BTreeMap<String, String>,
-    /// Packages and versions that may stand beside another version of themselves.
+    /// Packages and versions that may be built beside another version of themselves.
     duplicates: BTreeSet<(String, String)>,
 }
 
@@ -40,7 +40,7 @@ pub struct Package {
     pub version: String,
     /// Its licence as an SPDX expression, if it states one.
     pub licence: Option<String>,
-    /// Where it comes from; nothing for a crate of ours.
+    /// Its source; `None` for a crate of this workspace.
     pub source: Option<String>,
 }
 
@@ -48,7 +48,7 @@ impl Policy {
     /// Reads the policy from the text of `deny.toml`.
     ///
     /// # Errors
-    /// If it is no TOML, lacks a section or holds an unknown key.
+    /// If it is not TOML, lacks a section or holds an unknown key.
     pub fn parse(text: &str) -> anyhow::Result<Self> {
         let table: Table = text.parse().context("deny.toml is not TOML")?;
         let known = [
@@ -206,7 +206,7 @@ mod tests {
     }
 
     #[test]
-    fn packages_within_the_policy_are_in_order() {
+    fn packages_within_the_policy_are_accepted() {
         let ours = Package { source: None, ..package("tiebeam-wire", "0.0.0", "") };
         assert_found(&[explained().as_slice(), &[ours]].concat(), &[]);
     }

@@ -1,6 +1,7 @@
 //! The rules of the project, each in a module that states it.
 
 mod adr;
+mod coined_words;
 mod cycles;
 mod layers;
 mod leftovers;
@@ -21,7 +22,7 @@ pub fn check(tree: &Tree) -> Vec<Finding> {
         layers::check,
         cycles::check,
         names::check,
-        names::check_types,
+        coined_words::check,
         packages::check,
         leftovers::check,
         lengths::check,

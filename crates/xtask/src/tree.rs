@@ -88,9 +88,9 @@ impl Tree {
         self.files.keys().map(String::as_str)
     }
 
-    /// Says whether there is a file or a folder at `path`; the empty path is the root.
+    /// Returns whether there is a file or a folder at `path`; the empty path is the root.
     #[must_use]
-    pub fn holds(&self, path: &str) -> bool {
+    pub fn contains(&self, path: &str) -> bool {
         path.is_empty() || self.files.contains_key(path) || self.folders.contains(path)
     }
 }
@@ -137,6 +137,6 @@ mod tests {
         assert_eq!(tree.paths().collect::<Vec<_>>(), [".ci/run", "crates/a/src/lib.rs", "data/raw.bin"]);
         assert_eq!(tree.texts().map(|(path, _)| path).collect::<Vec<_>>(), [".ci/run", "crates/a/src/lib.rs"]);
         assert_eq!(tree.text("crates/a/src/lib.rs"), Some("//! A."));
-        assert!(tree.holds("crates/a") && tree.holds("") && !tree.holds("crates/b"));
+        assert!(tree.contains("crates/a") && tree.contains("") && !tree.contains("crates/b"));
     }
 }

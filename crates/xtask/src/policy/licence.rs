@@ -1,6 +1,6 @@
 use std::collections::BTreeSet;
 
-/// Says whether the licences in `allowed` suffice for the SPDX `expression`: one side of an `OR`, both of an `AND`.
+/// Returns whether the licences in `allowed` suffice for the SPDX `expression`: one side of an `OR`, both of an `AND`.
 ///
 /// `A WITH B` is a licence of its own and must be allowed as such. A slash is the old spelling of `OR`. What is no
 /// expression is not satisfied.

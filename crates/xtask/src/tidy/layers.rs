@@ -11,7 +11,7 @@ use crate::{Finding, Tree};
 
 /// Any crate may use the simulator in its tests; none may depend on it.
 const SIMULATOR: &str = "tiebeam-sim";
-/// The one crate below the engines that may know the runtime (ADR 0018).
+/// The one crate of the two lowest layers that may use the runtime (ADR 0018).
 const WORLD: &str = "tiebeam-world";
 /// The highest layer without input and output.
 const PURE_LAYER_MAX: u64 = 1;
@@ -43,7 +43,7 @@ const OUTSIDE: [&str; 24] = [
     "tokio",
     "uuid",
 ];
-/// Parts of std that do.
+/// Modules and types of std that do the same.
 const OUTSIDE_STD: [&str; 9] = [
     "std::env",
     "std::fs",
@@ -55,7 +55,7 @@ const OUTSIDE_STD: [&str; 9] = [
     "std::time::Instant",
     "std::time::SystemTime",
 ];
-/// Libraries that one crate wraps, so that replacing one is that crate's business alone.
+/// Libraries that one crate wraps, so that replacing one changes only that crate.
 const WRAPPERS: [(&str, &str); 7] = [
     ("axum", "tiebeam-admin"),
     ("bincode", "tiebeam-wire"),
@@ -65,7 +65,7 @@ const WRAPPERS: [(&str, &str); 7] = [
     ("quinn", "tiebeam-net"),
     ("rustls", "tiebeam-net"),
 ];
-/// Crates that may know a wrapped library all the same: the HTTP client and the listener for Kafka's clients are
+/// Crates that may use a wrapped library all the same: the HTTP client and the listener for Kafka's clients are
 /// configured with types of rustls.
 const WRAPPER_EXCEPTIONS: [(&str, &str); 2] = [("rustls", "tiebeam-kafka"), ("rustls", "tiebeam-http")];
 
@@ -76,19 +76,19 @@ pub(super) fn check(tree: &Tree) -> Vec<Finding> {
     let mut findings = Vec::new();
     for (name, this) in &crates {
         findings.extend(this.dependencies.iter().filter_map(|(section, dependency)| {
-            let message = arrow(name, this, *section, dependency, &crates)?;
+            let message = dependency_violation(name, this, *section, dependency, &crates)?;
             Some(Finding::file(this.path, message))
         }));
         if this.layer <= PURE_LAYER_MAX && name != WORLD {
-            findings.extend(outside_packages(this, &crates, &locked));
-            findings.extend(outside_std(tree, name, this.layer));
+            findings.extend(check_pure_dependencies(this, &crates, &locked));
+            findings.extend(check_pure_imports(tree, name, this.layer));
         }
     }
     findings
 }
 
-/// Says what is wrong with one arrow, if anything is.
-fn arrow(
+/// Returns the rule that one dependency breaks, if any.
+fn dependency_violation(
     name: &str,
     this: &Crate<'_>,
     section: Section,
@@ -98,7 +98,7 @@ fn arrow(
     if let Some((_, home)) = WRAPPERS.iter().find(|(library, home)| *library == dependency && *home != name)
         && !WRAPPER_EXCEPTIONS.contains(&(dependency, name))
     {
-        return Some(format!("depends on {dependency}, which only {home} may know"));
+        return Some(format!("depends on {dependency}, which only {home} may use"));
     }
     let Some(other) = crates.get(dependency) else {
         return dependency.starts_with("tiebeam-").then(|| format!("depends on {dependency}, which is not in crates/"));
@@ -106,7 +106,7 @@ fn arrow(
     if dependency == SIMULATOR {
         return (section != Section::Dev).then(|| format!("builds on {SIMULATOR}, which only tests may use"));
     }
-    // A crate's own tests may open its feature `testkit`; that is no arrow.
+    // A crate's own tests may open its feature `testkit`; that is not a dependency on another crate.
     if dependency == name && section == Section::Dev {
         return None;
     }
@@ -116,7 +116,7 @@ fn arrow(
 }
 
 /// Walks the locked dependencies of a pure crate, its tests' excepted.
-fn outside_packages(
+fn check_pure_dependencies(
     this: &Crate<'_>,
     crates: &BTreeMap<String, Crate<'_>>,
     locked: &BTreeMap<String, Vec<String>>,
@@ -154,11 +154,11 @@ fn locked(tree: &Tree) -> BTreeMap<String, Vec<String>> {
     found
 }
 
-fn outside_std(tree: &Tree, name: &str, layer: u64) -> Vec<Finding> {
+fn check_pure_imports(tree: &Tree, name: &str, layer: u64) -> Vec<Finding> {
     let folder = format!("crates/{name}/src/");
     let mut findings = Vec::new();
     for (path, text) in tree.sources().filter(|(path, _)| path.starts_with(&folder)) {
-        // What doesn't parse is the compiler's to report, and `lengths` says so too.
+        // The rule `lengths` reports files that don't parse.
         let Ok(file) = syn::parse_file(text) else { continue };
         let mut paths = Paths::default();
         paths.visit_file(&file);
@@ -173,7 +173,7 @@ fn outside_std(tree: &Tree, name: &str, layer: u64) -> Vec<Finding> {
     findings
 }
 
-/// Collects every path a file spells, imports unfolded.
+/// Collects every path in a file; grouped imports are expanded.
 #[derive(Default)]
 struct Paths {
     found: Vec<(String, Span)>,
@@ -218,7 +218,7 @@ mod tests {
     }
 
     #[test]
-    fn arrow_along_or_up_is_reported_in_every_section() {
+    fn dependency_on_the_same_or_a_higher_layer_is_reported_in_every_section() {
         for section in ["dependencies", "dev-dependencies", "build-dependencies", "target.'cfg(unix)'.dependencies"] {
             let along = manifest(2, &format!("[{section}]\ntiebeam-net.workspace = true\n"));
             assert_found(
@@ -253,7 +253,7 @@ mod tests {
     }
 
     #[test]
-    fn arrow_down_is_in_order_and_an_unknown_one_is_not() {
+    fn dependency_on_a_lower_layer_is_accepted_and_an_unknown_one_is_not() {
         let down = manifest(3, "[dependencies]\ntiebeam-net.workspace = true\ntiebeam-gone.workspace = true\n");
         assert_found(
             check,
@@ -287,7 +287,7 @@ mod tests {
     }
 
     #[test]
-    fn pure_layer_that_uses_the_outside_of_std_is_reported() {
+    fn pure_layer_that_uses_io_of_std_is_reported() {
         let source = "//! std::fs in prose is fine.\nuse std::{fmt, time::{Duration, Instant as Clock}};\n\
                       fn f() {\n    std::fs::read(\"a\");\n}\n";
         assert_found(
@@ -306,7 +306,7 @@ mod tests {
         assert_found(
             check,
             &[("crates/tiebeam-kv/Cargo.toml", &beyond)],
-            &["crates/tiebeam-kv/Cargo.toml: depends on openraft, which only tiebeam-log may know"],
+            &["crates/tiebeam-kv/Cargo.toml: depends on openraft, which only tiebeam-log may use"],
         );
         let home = manifest(4, "[dependencies]\nopenraft.workspace = true\n");
         assert_found(check, &[("crates/tiebeam-log/Cargo.toml", &home)], &[]);

@@ -1,4 +1,4 @@
-//! Nothing half done stays: no stray notes, no debugging macros, no tests that are switched off or expect a panic.
+//! The code has no unfinished work: no stray notes, no debugging macros, no tests that are disabled or expect a panic.
 
 use proc_macro2::{Delimiter, Group, TokenStream, TokenTree};
 
@@ -13,21 +13,21 @@ const ATTRIBUTES: [&str; 2] = ["ignore", "should_panic"];
 /// Checks every source for leftovers, and scripts and manifests for stray notes.
 pub(super) fn check(tree: &Tree) -> Vec<Finding> {
     let mut findings = Vec::new();
-    // Prose may speak of notes; code may not leave them.
+    // Documentation may mention such notes.
     for (path, text) in tree.texts().filter(|(path, _)| !path.ends_with(".md")) {
         for (number, line) in (1..).zip(text.lines()) {
-            findings.extend(note(line).map(|message| Finding::line(path, number, message)));
+            findings.extend(note_violation(line).map(|message| Finding::line(path, number, message)));
         }
     }
     for (path, text) in tree.sources() {
-        // What is no Rust at all is the compiler's to report, and `lengths` says so too.
+        // The rule `lengths` reports files that don't parse.
         let Ok(tokens) = text.parse::<TokenStream>() else { continue };
         scan(&tokens, &mut |line, message| findings.push(Finding::line(path, line, message)));
     }
     findings
 }
 
-fn note(line: &str) -> Option<String> {
+fn note_violation(line: &str) -> Option<String> {
     if words(line, URGENT_NOTE).next().is_some() {
         return Some(format!("{URGENT_NOTE}: do it now, or open an issue and write {NOTE}(#number)"));
     }
@@ -57,7 +57,7 @@ fn scan(tokens: &TokenStream, report: &mut impl FnMut(usize, String)) {
                 report(name.span().start().line, format!("{name}! is a leftover"));
             }
             [TokenTree::Punct(mark), TokenTree::Group(group)] if mark.as_char() == '#' => {
-                if let Some(name) = switched_off(group) {
+                if let Some(name) = forbidden_attribute(group) {
                     report(group.span_open().start().line, message_for(&name));
                 }
             }
@@ -78,8 +78,8 @@ fn message_for(attribute: &str) -> String {
     }
 }
 
-/// Returns the attribute if it is one of ours, directly or under a condition.
-fn switched_off(group: &Group) -> Option<String> {
+/// Returns the name of the attribute if it is forbidden, also inside `cfg_attr`.
+fn forbidden_attribute(group: &Group) -> Option<String> {
     if group.delimiter() != Delimiter::Bracket {
         return None;
     }
@@ -120,7 +120,7 @@ mod tests {
 
     /// Catches a scan of text instead of tokens, and one that doesn't look into macros.
     #[test]
-    fn debugging_macros_are_reported_wherever_they_hide() {
+    fn debugging_macros_are_reported_inside_other_macros_too() {
         let source = "fn f() {\n    vec![dbg!(1)];\n    std::todo!();\n    unimplemented!()\n}\n\
                       // dbg!(1)\nconst A: &str = \"todo!()\";\nfn dbg() -> bool { dbg() != true }\n";
         assert_found(

@@ -1,7 +1,7 @@
 //! Files stay below a thousand lines and functions fit on a screen.
 //!
-//! A function beyond the limit must stand in `ratchet.txt` with its exact length: it may shrink, with the file, and
-//! never grow; nor may a new one be added without somebody reading that line in review.
+//! A function beyond the limit must be listed in `ratchet.txt` with its exact length. So it can't grow, and no
+//! long function can be added, without a change of that file.
 
 use std::collections::BTreeMap;
 
@@ -13,7 +13,7 @@ const FILE_LINES_MAX: usize = 1_000;
 const FUNCTION_LINES_MAX: usize = 70;
 /// Lines of `path function lines`; `#` begins a comment.
 const RATCHET: &str = "crates/xtask/ratchet.txt";
-/// What people don't write by hand.
+/// Extensions of generated files.
 const GENERATED: [&str; 4] = [".lock", ".csv", ".json", ".jsonl"];
 
 /// Checks the lengths of files and functions.
@@ -36,7 +36,7 @@ pub(super) fn check(tree: &Tree) -> Vec<Finding> {
         }
         for Function { name, line, lines } in functions.found {
             let allowed = ratchet.remove(&(path.to_owned(), name.clone()));
-            findings.extend(verdict(&name, lines, allowed).map(|message| Finding::line(path, line, message)));
+            findings.extend(violation(&name, lines, allowed).map(|message| Finding::line(path, line, message)));
         }
     }
     for (path, name) in ratchet.into_keys() {
@@ -45,7 +45,7 @@ pub(super) fn check(tree: &Tree) -> Vec<Finding> {
     findings
 }
 
-fn verdict(name: &str, lines: usize, allowed: Option<usize>) -> Option<String> {
+fn violation(name: &str, lines: usize, allowed: Option<usize>) -> Option<String> {
     match allowed {
         None if lines <= FUNCTION_LINES_MAX => None,
         None => Some(format!("function {name} has {lines} lines, the limit is {FUNCTION_LINES_MAX}")),
@@ -143,7 +143,7 @@ mod tests {
     use super::*;
     use crate::tidy::assert_found;
 
-    /// Spells a method of exactly `lines` lines, with prose and an attribute that must not count.
+    /// Returns a method of exactly `lines` lines, with prose and an attribute that must not count.
     fn method(lines: usize) -> String {
         let body = "        let _ = 1;\n".repeat(lines - 2);
         format!("impl<T> Group<T> {{\n    /// Prose.\n    #[must_use]\n    pub fn run(&self) {{\n{body}    }}\n}}\n")

@@ -1,4 +1,4 @@
-//! Links inside the repository lead somewhere.
+//! Relative links in Markdown files have an existing target.
 
 use crate::{Finding, Tree};
 
@@ -7,19 +7,19 @@ pub(super) fn check(tree: &Tree) -> Vec<Finding> {
     let mut findings = Vec::new();
     for (path, text) in tree.texts().filter(|(path, _)| path.ends_with(".md")) {
         for (line, link) in links(text) {
-            findings.extend(fault(tree, path, text, link).map(|message| Finding::line(path, line, message)));
+            findings.extend(violation(tree, path, text, link).map(|message| Finding::line(path, line, message)));
         }
     }
     findings
 }
 
-fn fault(tree: &Tree, path: &str, text: &str, link: &str) -> Option<String> {
+fn violation(tree: &Tree, path: &str, text: &str, link: &str) -> Option<String> {
     if link.contains("://") || link.starts_with("mailto:") {
         return None;
     }
     let (file, heading) = link.split_once('#').unwrap_or((link, ""));
     let target = if file.is_empty() { Some(path.to_owned()) } else { resolve(path, file) };
-    let Some(target) = target.filter(|target| tree.holds(target)) else {
+    let Some(target) = target.filter(|target| tree.contains(target)) else {
         return Some(format!("link to {link} leads nowhere"));
     };
     let text = if file.is_empty() { Some(text) } else { tree.text(&target) };
@@ -93,7 +93,7 @@ mod tests {
     }
 
     #[test]
-    fn live_links_code_and_other_hosts_are_in_order() {
+    fn live_links_code_and_other_hosts_are_accepted() {
         let text = "# Two words, `code`\n[a](adr/0001-a.md#why) [b](adr) [c](adr/) [d](../README.md) [e](#two-words-code)\n\
                     [f](https://example.org/x) `[g](gone.md)`\n```text\n[h](gone.md)\n# no\n```\n";
         assert_found(check, &[("README.md", ""), ("docs/a.md", text), ("docs/adr/0001-a.md", "## Why\n")], &[]);

@@ -1,4 +1,4 @@
-//! Nothing in the repository knows the machine it was written on, nor where that machine got its packages.
+//! No file contains a path of a developer's machine, or the host of a package registry.
 
 use crate::{Finding, Tree};
 
@@ -11,7 +11,7 @@ const FOLDERS: [&str; 6] = [
     concat!("/ho", "me/"),
     concat!("/Us", "ers/"),
 ];
-/// Parts of a host name that give a package registry or its mirror away.
+/// Parts of a host name that indicate a package registry or its mirror.
 const HOSTS: [&str; 5] = ["registry", "mirror", "artifactory", "nexus", "index.crates"];
 /// The one source a locked package may name.
 const CRATES_IO: &str = "registry+https://github.com/rust-lang/crates.io-index";
@@ -21,13 +21,13 @@ pub(super) fn check(tree: &Tree) -> Vec<Finding> {
     let mut findings = Vec::new();
     for (path, text) in tree.texts() {
         for (number, line) in (1..).zip(text.lines()) {
-            findings.extend(fault(path, line).map(|message| Finding::line(path, number, message)));
+            findings.extend(violation(path, line).map(|message| Finding::line(path, number, message)));
         }
     }
     findings
 }
 
-fn fault(path: &str, line: &str) -> Option<String> {
+fn violation(path: &str, line: &str) -> Option<String> {
     let names = |folder: &&&str| line.match_indices(**folder).any(|(start, _)| begins_path(&line[..start]));
     if let Some(folder) = FOLDERS.iter().find(names) {
         return Some(format!("names {folder}, a path of one machine"));
@@ -41,7 +41,7 @@ fn fault(path: &str, line: &str) -> Option<String> {
     Some(format!("names {host}, the host of a package registry"))
 }
 
-/// Says whether a slash after `before` begins an absolute path: `a/work/b` is a path of ours.
+/// Returns whether a slash after `before` begins an absolute path: `a/work/b` is a relative path.
 fn begins_path(before: &str) -> bool {
     !before.ends_with(|c: char| c.is_alphanumeric() || matches!(c, '.' | '_' | '-' | '}' | ')' | '$' | '*'))
 }

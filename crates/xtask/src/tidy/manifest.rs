@@ -1,4 +1,4 @@
-//! Every crate lies in a folder of its own name, states its layer and takes the lints of the workspace.
+//! Every crate is in a folder of its own name, states its layer and takes the lints of the workspace.
 
 use std::collections::BTreeMap;
 
@@ -6,7 +6,7 @@ use toml::{Table, Value};
 
 use crate::{Finding, Tree};
 
-/// Checks what every manifest below `crates/` must say.
+/// Checks the required keys of every manifest below `crates/`.
 pub(super) fn check(tree: &Tree) -> Vec<Finding> {
     let mut findings = Vec::new();
     for path in tree.paths().filter(|path| folder(path).is_some()) {
@@ -16,7 +16,7 @@ pub(super) fn check(tree: &Tree) -> Vec<Finding> {
         };
         let name = at(&manifest, &["package", "name"]).and_then(Value::as_str).unwrap_or_default();
         if Some(name) != folder(path) {
-            findings.push(Finding::file(path, format!("crate `{name}` lies in a folder of another name")));
+            findings.push(Finding::file(path, format!("crate `{name}` is in a folder of another name")));
         }
         if layer(&manifest).is_none() {
             findings.push(Finding::file(path, "states no layer: add `layer = N` to [package.metadata.tiebeam]"));
@@ -31,7 +31,7 @@ pub(super) fn check(tree: &Tree) -> Vec<Finding> {
 
 /// A crate as its manifest states it.
 pub(super) struct Crate<'a> {
-    /// Where the manifest lies.
+    /// The path of the manifest.
     pub(super) path: &'a str,
     /// Its layer; `u64::MAX` if it states none, which [`check`] reports.
     pub(super) layer: u64,
@@ -93,7 +93,7 @@ fn package(name: &str, entry: &Value, workspace: &Table) -> String {
     renamed(entry).or_else(|| inherited.and_then(renamed)).unwrap_or_else(|| name.to_owned())
 }
 
-/// Returns what stands at a path of keys.
+/// Returns the value at a path of keys.
 pub(super) fn at<'a>(table: &'a Table, path: &[&str]) -> Option<&'a Value> {
     let (last, parents) = path.split_last()?;
     parents.iter().try_fold(table, |table, key| table.get(*key)?.as_table())?.get(*last)
@@ -111,7 +111,7 @@ mod tests {
             check,
             &[("crates/tiebeam-a/Cargo.toml", manifest)],
             &[
-                "crates/tiebeam-a/Cargo.toml: crate `tiebeam-b` lies in a folder of another name",
+                "crates/tiebeam-a/Cargo.toml: crate `tiebeam-b` is in a folder of another name",
                 "crates/tiebeam-a/Cargo.toml: states no layer: add `layer = N` to [package.metadata.tiebeam]",
                 "crates/tiebeam-a/Cargo.toml: does not take the lints of the workspace: add `[lints] workspace = true`",
             ],
@@ -119,12 +119,12 @@ mod tests {
     }
 
     #[test]
-    fn manifest_with_all_is_in_order() {
+    fn manifest_with_all_is_accepted() {
         let manifest = "[package]\nname = \"a\"\nmetadata.tiebeam.layer = 0\n[lints]\nworkspace = true\n[dependencies]\nb = \"1\"\n";
         assert_found(check, &[("crates/a/Cargo.toml", manifest)], &[]);
     }
 
-    /// Catches an arrow that hides behind a rename or a target table.
+    /// Catches a dependency that is hidden by a rename or a target table.
     #[test]
     fn dependencies_are_found_in_every_table_and_under_any_name() {
         let tree = Tree::of(&[

@@ -20,7 +20,7 @@ pub(super) fn check(tree: &Tree) -> Vec<Finding> {
             findings.push(Finding::file(this.path, "has no description, which a registry asks for"));
         }
         let folder = this.path.trim_end_matches("Cargo.toml");
-        let missing = LICENCES.iter().filter(|licence| !tree.holds(&format!("{folder}{licence}")));
+        let missing = LICENCES.iter().filter(|licence| !tree.contains(&format!("{folder}{licence}")));
         findings.extend(missing.map(|licence| {
             Finding::file(this.path, format!("has no {licence} beside it: link it to ../../{licence}"))
         }));
