@@ -99,7 +99,7 @@ struct Inner {
     backpressure: Backpressure,
     offers: Offers,
     scheduler: Scheduler,
-    blocking: Semaphore,
+    blocking: Arc<Semaphore>,
     loss_log: LossLog,
     crash_log: CrashLog,
 }
@@ -124,7 +124,7 @@ impl System {
     #[must_use]
     pub fn with_config(node: NodeId, incarnation: Incarnation, config: SystemConfig) -> Self {
         let inner = Inner {
-            blocking: Semaphore::new(config.blocking_max.max(1) as usize),
+            blocking: Arc::new(Semaphore::new(config.blocking_max.max(1) as usize)),
             root: Pid { node, incarnation, serial: 0 },
             config,
             serials: AtomicU64::new(1),
@@ -266,7 +266,8 @@ impl System {
     }
 
     /// Runs a closure that blocks or computes for a long time on a separate thread, and waits for its result. At most
-    /// [`SystemConfig::blocking_max`] closures run at once; further ones wait.
+    /// [`SystemConfig::blocking_max`] closures run at once; further ones wait. A closure that has started runs to its
+    /// end and counts towards the limit, also if the returned future is dropped.
     ///
     /// # Errors
     /// [`ExitReason::Panic`] if the closure panicked.
@@ -274,7 +275,11 @@ impl System {
         &self,
         work: impl FnOnce() -> T + Send + 'static,
     ) -> Result<T, ExitReason> {
-        let _permit = self.inner.blocking.acquire().await.expect("the semaphore is never closed");
+        let permit = Arc::clone(&self.inner.blocking).acquire_owned().await.expect("the semaphore is never closed");
+        let work = move || {
+            let _permit = permit;
+            work()
+        };
         tiebeam_world::blocking(work).await.map_err(|error| match error {
             tiebeam_world::TaskError::Panicked(text) => ExitReason::Panic(text),
             tiebeam_world::TaskError::Aborted => ExitReason::Killed,

@@ -2,10 +2,12 @@
 
 use std::time::Duration;
 
+use futures::FutureExt;
 use tiebeam_actor::{
     Actor, CallError, CodeChange, Ctx, ExitReason, ExportedState, Handler, Info, Pid, ProcessStatus, ProcessTree,
-    TraceKind, TraceLimits,
+    System, SystemConfig, TraceKind, TraceLimits,
 };
+use tiebeam_wire::{Incarnation, NodeId};
 
 use crate::probe::{Note, ProbeHandle, Recorded, child, probe, settle, system};
 
@@ -363,4 +365,17 @@ async fn blocking_runs_on_another_thread_and_returns_panics() {
     assert_eq!(system.blocking(|| 7).await, Ok(7));
     let failed: Result<(), _> = system.blocking(|| panic!("no disk")).await;
     assert_eq!(failed, Err(ExitReason::Panic("no disk".into())));
+}
+
+#[tokio::test]
+async fn blocking_closure_counts_towards_the_limit_after_its_caller_is_cancelled() {
+    let config = SystemConfig { blocking_max: 1, ..SystemConfig::default() };
+    let system = System::with_config(NodeId(1), Incarnation(1), config);
+    let (release, released) = std::sync::mpsc::channel::<()>();
+    assert!(system.blocking(move || released.recv()).now_or_never().is_none());
+
+    let mut second = std::pin::pin!(system.blocking(|| 7));
+    assert!(tiebeam_world::timeout(Duration::from_millis(100), &mut second).await.is_err());
+    release.send(()).unwrap();
+    assert_eq!(second.await, Ok(7));
 }
