@@ -183,10 +183,13 @@ impl Endpoint {
     /// # Errors
     /// [`DenyListFull`]; then nothing has changed.
     pub fn revoke(&self, denied: DenyListEntry) -> Result<(), DenyListFull> {
-        let mut list = DenyList::clone(&self.local.denied.borrow());
-        list.insert(denied)?;
-        self.deny(list);
-        Ok(())
+        let mut result = Ok(());
+        // Insert under the lock, so that concurrent revocations don't overwrite each other.
+        self.local.denied.send_if_modified(|list| {
+            result = Arc::make_mut(list).insert(denied);
+            result.is_ok()
+        });
+        result
     }
 
     /// Replaces the deny list.

@@ -214,3 +214,18 @@ async fn unspecified_address_is_not_advertised() {
     config.listen = "0.0.0.0:0".parse().unwrap();
     assert!(matches!(Endpoint::bind(config), Err(BindError::Advertise(_))));
 }
+
+#[tokio::test]
+async fn concurrent_revocations_are_all_kept() {
+    let endpoint = &endpoint(&Authority::ephemeral("skies").unwrap(), 1, |_| {});
+    let start = &std::sync::Barrier::new(4);
+    std::thread::scope(|scope| {
+        for thread in 0..4 {
+            scope.spawn(move || {
+                start.wait();
+                (0..1_000).for_each(|n| endpoint.revoke(DenyListEntry::Node(NodeId(1_000 * thread + n))).unwrap());
+            });
+        }
+    });
+    assert_eq!(endpoint.local.denied.borrow().len(), 4_000);
+}

@@ -316,7 +316,7 @@ impl Connection {
     }
 
     pub(crate) fn datagrams_received(&self) -> u64 {
-        lock(&self.inner().state).proto.stats().udp_rx.datagrams
+        self.inner().with_state(|state| state.proto.stats().udp_rx.datagrams)
     }
 
     /// Returns the peer's certificates.
