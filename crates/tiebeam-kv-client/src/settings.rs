@@ -204,6 +204,9 @@ impl Settings {
     ///
     /// # Errors
     /// Fails as [`Settings::set`] does. [`SettingsError::Refused`] describes the first value.
+    ///
+    /// # Panics
+    /// If `values` is empty.
     pub fn set_first_valid<'a>(
         &'a self,
         node: Option<&'a str>,

@@ -16,9 +16,9 @@ async fn order(node: Handle, wf: Wf, customer: Bytes) -> Result<Bytes, WorkflowE
     let (kv, released_in) = (node.kv(), node.kv().clone());
     let release = move |reservation: String| {
         let kv = released_in.clone();
-        async move { kv.delete(Keys::One(format!("seats/{reservation}"))).await.map(drop).map_err(try_again) }
+        async move { kv.delete(Keys::One(format!("reservations/{reservation}"))).await.map(drop).map_err(try_again) }
     };
-    let reserve = async |reservation: String| kv.put(&format!("seats/{reservation}"), customer.clone()).await;
+    let reserve = async |reservation: String| kv.put(&format!("reservations/{reservation}"), customer.clone()).await;
     wf.step("reserve")
         .compensate(release)
         .run(|call| async { reserve(call.key).await.map(drop).map_err(try_again) })
@@ -35,10 +35,10 @@ pub(crate) async fn main() -> Result<(), Box<dyn std::error::Error>> {
     let node = Node::in_memory_with(vec![Arc::new(WorkflowApp::new("order", order))]).await?;
     let (kv, topics, workflows) = (node.handle().kv(), node.handle().topics(), node.handle().workflows());
 
-    let mut seats = kv.watch(Keys::Prefix("seats/".to_owned()), None).await?;
+    let mut reservations = kv.watch(Keys::Prefix("reservations/".to_owned()), None).await?;
     workflows.start("order-1", "order", "ada").await?;
     for _ in ["reserved", "released"] {
-        println!("{:?}", seats.next().await?.changes);
+        println!("{:?}", reservations.next().await?.changes);
     }
     let ended = workflows.wait("order-1", Duration::from_secs(10)).await?.ok_or("the workflow is gone")?;
     println!("the order is {:?}", ended.view.status);

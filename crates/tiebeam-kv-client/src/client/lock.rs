@@ -83,7 +83,9 @@ impl Kv {
     async fn lock_queue(&self, name: &str) -> Result<(Revision, Vec<Pair>), KvError> {
         // The revision is read first, so a watch from there sees all changes that happen while the queue is read.
         let revision = self.range(&Keys::One(String::new()), "", 0).await?.revision;
-        let mut waiting = self.list(&queue_prefix(name)).await?;
+        let prefix = queue_prefix(name);
+        let mut waiting = self.list(&prefix).await?;
+        waiting.retain(|pair| is_directly_below(&prefix, &pair.key));
         waiting.sort_unstable_by_key(|pair| pair.created);
         Ok((revision, waiting))
     }
@@ -109,4 +111,9 @@ impl HeldLock {
 
 fn queue_prefix(name: &str) -> String {
     format!("seats/{name}/")
+}
+
+/// Returns whether `key` is `prefix` and one more part. The keys of a lock or barrier `a/b` have the prefix of `a`, too.
+pub(super) fn is_directly_below(prefix: &str, key: &str) -> bool {
+    key.strip_prefix(prefix).is_some_and(|rest| !rest.contains('/'))
 }

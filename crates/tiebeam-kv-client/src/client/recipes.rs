@@ -1,5 +1,6 @@
 //! Counters and barriers, built from transactions and watches alone.
 
+use super::lock::is_directly_below;
 use super::{Kv, KvError, Lease};
 use crate::txn::{Compare, Keys, Op, Revision, Test, Txn, TxnReply};
 
@@ -44,7 +45,7 @@ impl Kv {
             if arrived.iter().any(|pair| pair.key == open) {
                 return self.delete(Keys::One(mine)).await.map(drop);
             }
-            if arrived.len() >= count {
+            if arrived.iter().filter(|pair| is_directly_below(&waiting, &pair.key)).count() >= count {
                 let absent = Compare { key: open.clone(), test: Test::Created(Revision(0)) };
                 // A failed comparison means that another caller has opened the barrier.
                 self.txn(&Txn { compare: vec![absent], ..Txn::of(vec![Op::put(&open, "")]) }).await?;

@@ -72,3 +72,22 @@ async fn snapshot_shows_a_single_revision() {
     }
     drop(writer);
 }
+
+#[tokio::test]
+async fn locks_with_nested_names_are_independent() {
+    let store = Store::start().await;
+    let lease = store.kv.lease(Duration::from_secs(60)).await.unwrap();
+    let _inner = store.kv.campaign("jobs/nightly", "inner", &lease).await.unwrap();
+    assert_eq!(store.kv.holder("jobs").await.unwrap(), None);
+    let outer = store.kv.campaign("jobs", "outer", &lease).await.unwrap();
+    assert_eq!(store.kv.holder("jobs").await.unwrap(), Some(("outer".into(), outer.fence())));
+}
+
+#[tokio::test]
+async fn barrier_does_not_count_the_callers_of_a_nested_one() {
+    let store = Store::start().await;
+    let lease = store.kv.lease(Duration::from_secs(60)).await.unwrap();
+    store.kv.barrier("start/early", 1, &lease).await.unwrap();
+    let alone = tokio::time::timeout(Duration::from_millis(500), store.kv.barrier("start", 2, &lease)).await;
+    assert!(alone.is_err(), "one of two callers has passed");
+}
