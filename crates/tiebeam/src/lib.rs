@@ -63,6 +63,9 @@
 //! actors on different nodes are started, called, linked and monitored in the same way, with a key-value store, topics
 //! and workflows.
 
+// Examples and guides must not teach former names.
+#![doc(test(attr(deny(deprecated), allow(unused))))]
+
 mod protocol;
 #[cfg(feature = "node")]
 pub mod topics;
