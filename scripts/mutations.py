@@ -16,17 +16,17 @@ MUTATIONS = [
     ("acknowledge-before-sync", "the log acknowledges what isn't on the disk", "tiebeam-storage", "power_loss_at_every_operation_keeps_what_was_acknowledged"),
     ("ignore-checksum", "damaged records are read", "tiebeam-storage", "flipped_bit_in_a_closed_log_is_found_and_named"),
     ("replace-newer-snapshot", "an older snapshot replaces a newer one", "tiebeam-storage", "outdated_draft_is_not_committed"),
-    ("vote-without-memory", "a replica votes after it has lost its disk", "tiebeam-log", "replica_that_forgot_votes_for_nobody"),
+    ("vote-without-memory", "a replica votes after it has lost its disk", "tiebeam-log", "replica_that_lost_its_disk_does_not_vote"),
     ("read-without-majority", "a leader answers reads without asking a majority", "tiebeam-log", "leader_that_is_cut_off_answers_no_reads"),
     ("forget-sequence", "a partition forgets what a producer has sent", "tiebeam-topics", "records_are_kept_once_and_in_order_though_answers_are_lost"),
     ("commit-without-state", "a consumer's offset is committed without its state", "tiebeam-topics", "each_record_counts_once_though_two_consumers_run"),
     ("end-leases-early", "keys go before their lease has ended", "tiebeam-kv", "keys_stay_as_long_as_their_lease_is_kept"),
     ("skip-change", "a watch misses a change", "tiebeam-kv", "watch_misses_nothing_while_leaders_change"),
-    ("grant-twice", "a singleton's lease is granted to two nodes", "tiebeam-cluster", "resource_is_one_nodes_at_a_time_and_its_fences_grow"),
+    ("grant-twice", "a singleton's lease is granted to two nodes", "tiebeam-cluster", "resource_has_one_holder_at_a_time_and_its_fences_grow"),
     ("lose-monitor", "an actor's end isn't reported to those who monitor it", "tiebeam-actor", "several_monitors_of_a_pair_fire_each_once"),
     ("start-twice", "a workflow is started again under the same id", "tiebeam-workflow", "outcome_is_exact_although_leaders_die"),
     ("drop-unhandled-events", "a crashed worker of a pipeline loses its events", "tiebeam-pipeline", "crashed_worker_loses_and_repeats_nothing"),
-    ("exceed-demand", "a worker of a pipeline asks for more than it may", "tiebeam-pipeline", "any_graph_does_what_a_plain_computation_does"),
+    ("exceed-demand", "a worker of a pipeline asks for more than it may", "tiebeam-pipeline", "any_graph_matches_a_plain_computation"),
 ]
 
 # A mistake may also make a test wait for ever.

@@ -122,7 +122,7 @@ fn invalid_requests_are_refused_with_the_reason() {
         (&["create", "a", "--partitions", "65"], "topic a can't have 65 partitions: the allowed range is 1 to 64"),
         (&["create", "a", "--replicas", "2"], "topic a can't have 2 replicas: the cluster has 1 core node"),
         (&["create", "orders", "--partitions", "3"], "topic orders exists with 2 partitions"),
-        (&["consume", "orders", "--from", "start"], "\"start\" is no place in a topic, expected beginning, end"),
+        (&["consume", "orders", "--from", "start"], "\"start\" is not a position in a topic, expected beginning, end"),
         (&["consume", "orders", "--partition", "2"], "topic orders has no partition 2: it has 2, counted from 0"),
         (&["produce", "orders", "--partition", "2"], "topic orders has no partition 2: it has 2, counted from 0"),
         (&["produce", "nothing"], "there is no topic \"nothing\"; hint: tiebeam topic create nothing"),

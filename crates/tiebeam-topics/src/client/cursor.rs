@@ -23,7 +23,7 @@ pub enum Start {
 
 /// Text that is not a valid [`Start`].
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
-#[error("{0:?} is no place in a topic, expected beginning, end, an offset, or PARTITION:OFFSET,..")]
+#[error("{0:?} is not a position in a topic, expected beginning, end, an offset, or PARTITION:OFFSET,..")]
 pub struct InvalidStart(pub String);
 
 impl fmt::Display for Cursor {
