@@ -179,16 +179,25 @@ fn write_flights(dir: &Path) -> Result<PathBuf> {
     write().with_context(|| format!("the flights can't be written to {}", dir.display()))
 }
 
+/// Removes the directory of an earlier demo. Refuses any other, so that a wrong `--dir` deletes nothing.
 fn clear_dir(dir: &Path) -> Result<()> {
-    // Removes only directories of earlier demos, so that a wrong --dir doesn't delete other files.
-    let ours = ["ca", "logs", "flights.csv.zst"].iter().any(|name| dir.join(name).exists());
-    if dir.read_dir().map_or(true, |mut entries| entries.next().is_none()) {
+    let entries = dir.read_dir().into_iter().flatten().flatten();
+    let names: Vec<String> = entries.map(|entry| entry.file_name().to_string_lossy().into_owned()).collect();
+    if names.is_empty() {
         return Ok(());
     }
-    if !ours {
+    let is_marked = names.iter().any(|name| name == "cookie" || name == "flights.csv.zst");
+    if !is_marked || !names.iter().all(|name| is_written_by_demo(name)) {
         bail!("directory {} is not empty and not from an earlier demo; name another with --dir", dir.display());
     }
     std::fs::remove_dir_all(dir).with_context(|| format!("directory {} can't be emptied", dir.display()))
+}
+
+/// Returns whether the demo creates a file or directory of this name in its directory.
+fn is_written_by_demo(name: &str) -> bool {
+    let node = name.strip_suffix(".toml").unwrap_or(name).split_once('-');
+    matches!(name, "ca" | "certs" | "cookie" | "flights.csv.zst" | "logs")
+        || matches!(node, Some(("core" | "edge", number)) if number.parse::<u8>().is_ok())
 }
 
 fn wait_for_ctrl_c() -> Result<()> {
@@ -238,5 +247,34 @@ impl Bars {
 
     fn finish(&self) {
         self.bars.iter().for_each(ProgressBar::abandon);
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn directory_with_other_files_is_not_cleared() {
+        for names in [&["logs"][..], &["ca", "notes.txt"], &["cookie", "core-1", "core-dump"]] {
+            let dir = tempfile::tempdir().unwrap();
+            names.iter().for_each(|name| std::fs::write(dir.path().join(name), "").unwrap());
+            assert!(clear_dir(dir.path()).unwrap_err().to_string().contains("not from an earlier demo"));
+            assert_eq!(dir.path().read_dir().unwrap().count(), names.len());
+        }
+    }
+
+    #[test]
+    fn directory_of_an_earlier_demo_is_cleared() {
+        let parent = tempfile::tempdir().unwrap();
+        let dir = parent.path().join("demo");
+        write_flights(&dir).unwrap();
+        let nodes = local::lay_out(&dir, CORES, EDGES, Ports::Free, |_| String::new()).unwrap();
+        for node in &nodes {
+            std::fs::create_dir_all(tiebeam_node::Config::load(&node.config, []).unwrap().node.dir).unwrap();
+        }
+        LocalCluster::new(&dir, nodes, PathBuf::new()).unwrap();
+        clear_dir(&dir).unwrap();
+        assert!(!dir.exists());
     }
 }
