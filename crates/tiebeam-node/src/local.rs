@@ -6,8 +6,9 @@ mod cluster;
 
 use std::collections::BTreeMap;
 use std::fs::{self, File};
-use std::io::{self, Read as _};
+use std::io::{self, Read as _, Write as _};
 use std::net::{IpAddr, Ipv4Addr, SocketAddr, TcpListener, UdpSocket};
+use std::os::unix::fs::OpenOptionsExt as _;
 use std::path::{Path, PathBuf};
 
 use tiebeam_net::ca::{Authority, AuthorityError};
@@ -158,7 +159,7 @@ pub fn lay_out(
         let text = config(&dir, node, &cookie, &voters) + &apps(&node.name);
         // A running node may read its file at any time, so the file is only written if it changes.
         if fs::read_to_string(&node.config).ok().as_ref() != Some(&text) {
-            fs::write(&node.config, text).map_err(file_error(&node.config))?;
+            write_secret(&node.config, &text)?;
         }
     }
     Ok(nodes)
@@ -251,8 +252,14 @@ fn cookie(dir: &Path) -> Result<String, LocalError> {
     let mut secret = [0; 32];
     File::open(entropy).and_then(|mut file| file.read_exact(&mut secret)).map_err(file_error(entropy))?;
     let cookie = hex::encode(secret);
-    fs::write(&path, &cookie).map_err(file_error(&path))?;
+    write_secret(&path, &cookie)?;
     Ok(cookie)
+}
+
+/// Writes a file that contains the cookie. A new file is readable only by its owner.
+fn write_secret(path: &Path, text: &str) -> Result<(), LocalError> {
+    let file = File::options().write(true).create(true).truncate(true).mode(0o600).open(path);
+    file.and_then(|mut file| file.write_all(text.as_bytes())).map_err(file_error(path))
 }
 
 fn issue(authority: &Authority, certs: &Path, node: &LocalNode) -> Result<(), LocalError> {

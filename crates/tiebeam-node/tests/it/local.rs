@@ -1,5 +1,7 @@
 //! Tests the preparation of local clusters.
 
+use std::os::unix::fs::PermissionsExt as _;
+
 use std::net::{TcpListener, UdpSocket};
 
 use tiebeam_node::local::{self, LocalError, Ports};
@@ -32,4 +34,13 @@ fn other_number_of_cores_is_refused_where_edges_have_the_next_ids() {
     let error = lay_out(3).unwrap_err();
     assert!(matches!(error, LocalError::Id { found: 2, id: 4, .. }), "{error:?}");
     assert!(error.to_string().contains("holds node edge-1 with id 2, not 4"), "{error}");
+}
+
+#[test]
+fn only_the_owner_can_read_files_with_the_cookie() {
+    let dir = tempfile::tempdir().unwrap();
+    let nodes = local::lay_out(dir.path(), 1, 0, Ports::Free, |_| String::new()).unwrap();
+    for path in [&dir.path().join("cookie"), &nodes[0].config] {
+        assert_eq!(path.metadata().unwrap().permissions().mode() & 0o077, 0, "{}", path.display());
+    }
 }
