@@ -2,6 +2,7 @@
 //! 7677).
 
 use std::fmt;
+use std::sync::LazyLock;
 
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
@@ -48,6 +49,14 @@ fn random() -> [u8; 16] {
     let mut bytes = [0; 16];
     getrandom::fill(&mut bytes).expect("the system has random numbers");
     bytes
+}
+
+/// Returns the salt for a user that doesn't exist. Like a real salt it is the same in each attempt, so that a client
+/// can't find out which users exist.
+fn mock_salt(name: &str) -> [u8; 16] {
+    static KEY: LazyLock<[u8; 16]> = LazyLock::new(random);
+    let hash = hmac(&*KEY, name.as_bytes());
+    std::array::from_fn(|at| hash[at])
 }
 
 impl Secret {
@@ -101,8 +110,7 @@ impl Exchange {
         let name = attribute(&mut parts, "n")?.replace("=2C", ",").replace("=3D", "=");
         let nonce = format!("{}{nonce}", attribute(&mut parts, "r")?);
         let secret = find(&name).cloned();
-        // A random salt hides that the user doesn't exist.
-        let salt = secret.as_ref().map_or_else(random, |secret| secret.salt);
+        let salt = secret.as_ref().map_or_else(|| mock_salt(&name), |secret| secret.salt);
         let answer = format!("r={nonce},s={},i={ITERATIONS}", STANDARD.encode(salt));
         Ok((Self { secret, nonce, auth_message: format!("{bare},{answer}") }, answer))
     }
@@ -130,6 +138,13 @@ impl Exchange {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn unknown_user_has_the_same_salt_in_each_attempt() {
+        let answer = |user: &str| Exchange::begin_with(&format!("n,,n={user},r=a"), |_| None, "b").unwrap().1;
+        assert_eq!(answer("nobody"), answer("nobody"));
+        assert_ne!(answer("nobody"), answer("other"));
+    }
 
     /// The exchange that RFC 7677 shows.
     #[test]
