@@ -88,7 +88,7 @@ impl ChaosRun {
     #[must_use]
     pub const fn is_active(&self, now_ms: i64) -> bool {
         // The run may come from a node whose clock is ahead.
-        now_ms < self.until_ms && self.until_ms - self.started_ms <= Self::DURATION_MS_MAX
+        now_ms < self.until_ms && self.until_ms.saturating_sub(self.started_ms) <= Self::DURATION_MS_MAX
     }
 }
 

@@ -11,6 +11,8 @@ mod service;
 mod topic;
 mod workflow;
 
+use std::cmp::Reverse;
+
 use serde::{Deserialize, Serialize};
 
 pub use self::actor::{ActorEvent, ActorTies, ActorView, ChildView, CrashView};
@@ -227,15 +229,7 @@ impl ClusterView {
     /// newest term counts.
     #[must_use]
     pub fn groups(&self) -> Vec<&GroupStatus> {
-        let mut newest: std::collections::BTreeMap<u64, &GroupStatus> = std::collections::BTreeMap::new();
-        for (node, group) in self.statuses().flat_map(|s| s.groups.iter().map(move |g| (s.id, g))) {
-            let leads = |g: &GroupStatus| g.leader == Some(node);
-            let best = newest.entry(group.group).or_insert(group);
-            if (group.term, leads(group)) >= (best.term, false) {
-                *best = group;
-            }
-        }
-        newest.into_values().collect()
+        best_views(self.statuses().flat_map(|status| status.groups.iter().map(|group| (status.id, group))))
     }
 
     /// Returns the partitions of all topics, in order of topic and number.
@@ -252,7 +246,7 @@ impl ClusterView {
     pub fn workflows(&self) -> WorkflowCounts {
         let mut all: Vec<_> = self.statuses().flat_map(|s| &s.workflows).collect();
         // A deposed leader that doesn't know of its successor answers as well. It has counted fewer starts.
-        all.sort_by_key(|w| (w.partition, std::cmp::Reverse(w.counts.started)));
+        all.sort_by_key(|w| (w.partition, Reverse(w.counts.started)));
         all.dedup_by_key(|w| w.partition);
         all.into_iter().fold(WorkflowCounts::default(), |sum, w| sum.plus(w.counts))
     }
@@ -260,6 +254,14 @@ impl ClusterView {
     fn statuses(&self) -> impl Iterator<Item = &NodeStatus> {
         self.members.iter().filter_map(|m| m.status.as_ref())
     }
+}
+
+/// Selects one of the views that nodes have of each group: that with the newest term, and within it the leader's.
+fn best_views<'a>(views: impl Iterator<Item = (u64, &'a GroupStatus)>) -> Vec<&'a GroupStatus> {
+    let mut views: Vec<_> = views.collect();
+    views.sort_by_key(|(node, view)| (view.group, Reverse((view.term, view.leader == Some(*node)))));
+    views.dedup_by_key(|(_, view)| view.group);
+    views.into_iter().map(|(_, view)| view).collect()
 }
 
 /// A change of the core nodes that vote and hold replicas.
@@ -300,4 +302,32 @@ pub struct Health {
     /// hasn't reached one since its start.
     #[serde(default)]
     pub standing: String,
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn view(term: u64, leader: u64, applied: u64) -> GroupStatus {
+        let (name, members, holders) = (String::new(), Vec::new(), Vec::new());
+        GroupStatus {
+            group: 1,
+            name,
+            members,
+            holders,
+            term,
+            leader: Some(leader),
+            applied,
+            stopped: None,
+            rests: false,
+        }
+    }
+
+    #[test]
+    fn group_is_shown_as_the_leader_of_the_newest_term_sees_it() {
+        let (deposed, leader, follower) = (view(1, 1, 5), view(2, 2, 9), view(2, 2, 7));
+        assert_eq!(best_views([(1, &deposed), (2, &leader), (3, &follower)].into_iter()), [&leader]);
+        assert_eq!(best_views([(3, &follower), (2, &leader), (1, &deposed)].into_iter()), [&leader]);
+        assert_eq!(best_views([(1, &deposed), (3, &follower)].into_iter()), [&follower]);
+    }
 }

@@ -24,7 +24,7 @@ fn render(address: &Address, settings: &[Setting]) -> Result<View, PageError> {
     let skipped = address.number("skip")?.unwrap_or(0);
     let found: Vec<_> =
         settings.iter().filter(|setting| setting.value.is_some() && setting.path.contains(search)).collect();
-    let next = skipped + ROWS_MAX;
+    let next = ROWS_MAX.saturating_add(skipped);
     let first = (skipped > 0).then(|| address.with(&[("skip", "")]));
     let next = (next < found.len()).then(|| address.with(&[("skip", &next.to_string())]));
     let filter = html! {

@@ -227,8 +227,8 @@ fn events_table(
     }
     let after = address.number("after")?.unwrap_or(0);
     let start_ms = events.first().map_or(0, |event| event.at_ms);
-    let next =
-        (after + EVENTS_MAX < events.len()).then(|| address.with(&[("after", &(after + EVENTS_MAX).to_string())]));
+    let end = EVENTS_MAX.saturating_add(after);
+    let next = (end < events.len()).then(|| address.with(&[("after", &end.to_string())]));
     let first = (after > 0).then(|| address.with(&[("after", "")]));
     let nodes = Nodes(members);
     Ok(html! {
