@@ -108,14 +108,12 @@ impl Leases {
     /// Each [`LeaseError`] describes why the resource isn't held.
     pub async fn acquire(&self, resource: &str, timeout: Duration) -> Result<Lease, LeaseError> {
         let mut claim = Claim::new(&self.node, resource)?;
-        let held = tiebeam_world::timeout(timeout, claim.held()).await;
-        match held {
-            Ok(Some(fence)) => Ok(Lease { claim, fence }),
-            Ok(None) => Err(LeaseError::Left),
-            Err(_) => {
-                let ClaimState::Pending { holder } = claim.state() else { return Err(LeaseError::Left) };
-                Err(LeaseError::Timeout { resource: resource.to_owned(), holder })
-            }
+        // The state decides, because the lease may be granted just after the timeout.
+        let _ = tiebeam_world::timeout(timeout, claim.held()).await;
+        match claim.state() {
+            ClaimState::Held(fence) => Ok(Lease { claim, fence }),
+            ClaimState::Pending { holder } => Err(LeaseError::Timeout { resource: resource.to_owned(), holder }),
+            ClaimState::Ended => Err(LeaseError::Left),
         }
     }
 
