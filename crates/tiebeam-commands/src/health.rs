@@ -31,7 +31,7 @@ pub fn run(args: Args) -> Result<ExitCode> {
         (false, true) => "ready",
         (false, false) => "not ready",
         (true, true) => "live",
-        (true, false) => "needs a restart",
+        (true, false) => "not live and needs a restart",
     };
     let reasons = if health.reasons.is_empty() { String::new() } else { format!(": {}", health.reasons.join("; ")) };
     writeln!(std::io::stdout(), "node {} is {state}{reasons}", health.node)?;

@@ -28,7 +28,7 @@ struct State {
 #[non_exhaustive]
 pub enum AdminConnectorError {
     /// The certificate belongs to a node, not to an administrator.
-    #[error("certificate of {0} is no administrator's; hint: tiebeam ca issue --role admin")]
+    #[error("certificate of {0} is not an administrator's; hint: tiebeam ca issue --role admin")]
     Role(Identity),
     /// No socket could be bound.
     #[error(transparent)]

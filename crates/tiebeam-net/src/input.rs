@@ -40,7 +40,7 @@ pub enum ReadError {
         path: PathBuf,
     },
     /// The file isn't text.
-    #[error("file {} is no text: {cause}", path.display())]
+    #[error("file {} is not text: {cause}", path.display())]
     Text {
         /// The file.
         path: PathBuf,

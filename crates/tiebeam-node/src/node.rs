@@ -217,7 +217,7 @@ impl Node {
             let serial = credentials.serial();
             if !self.config.borrow().can_reload_as(&config) {
                 tracing::warn!(
-                    "configuration has changes that need a restart; only secrets and revocations were applied"
+                    "configuration has changes that need a restart; only secrets, revocations and access rules were applied"
                 );
             }
             self.status.set_access(&config);

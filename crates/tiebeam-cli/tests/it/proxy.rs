@@ -65,6 +65,6 @@ fn proxy_gives_administrators_the_same_access_as_local_clients() {
         assert_eq!(output.status.code(), Some(1));
         String::from_utf8(output.stderr).unwrap()
     };
-    assert!(refused("eve", COOKIE).contains("is no administrator's"));
+    assert!(refused("eve", COOKIE).contains("is not an administrator's"));
     assert!(refused("ada", "another secret than that").contains("doesn't let this administrator in"));
 }

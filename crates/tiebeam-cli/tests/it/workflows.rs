@@ -142,7 +142,7 @@ fn bad_input_is_refused_with_the_reason() {
     refused(&["workflow", "start", "good"], "no definition \"good\" is deployed");
     node.run_ok(&["workflow", "deploy", &good]);
     refused(&["workflow", "start", "good", "--version", "2"], "no definition \"good\" of version 2 is deployed");
-    refused(&["workflow", "start", "good", "--input", "{"], "is no JSON");
+    refused(&["workflow", "start", "good", "--input", "{"], "is not JSON");
     refused(&["workflow", "show", "nobody"], "there is no workflow \"nobody\"");
     refused(&["workflow", "history", "nobody"], "there is no workflow \"nobody\"");
     refused(&["workflow", "list", "--status", "done"], "there is no status \"done\"; there are running, ");

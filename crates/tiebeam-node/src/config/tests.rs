@@ -271,5 +271,5 @@ fn file_with_byte_order_mark_crlf_or_utf16_is_read() {
     }
     std::fs::write(&path, b"# Z\xfcrich").unwrap();
     let error = Config::load(&path, []).unwrap_err().to_string();
-    assert!(error.contains("node.toml is no text: line 1, column 4 is not in UTF-8"), "{error}");
+    assert!(error.contains("node.toml is not text: line 1, column 4 is not in UTF-8"), "{error}");
 }

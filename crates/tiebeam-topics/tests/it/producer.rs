@@ -10,7 +10,7 @@ use crate::cluster::{Cluster, number, record, small_batches, with_timeout};
 
 const SINGLE_NODE: NodeId = NodeId(1);
 
-/// Would fail if the partition did not recognise a batch that was sent again: two of three answers never arrive.
+/// Would fail if the partition did not recognise a batch that was sent again: every third answer is lost.
 #[tokio::test]
 async fn records_are_kept_once_and_in_order_though_answers_are_lost() {
     let cluster = Cluster::start(1, 1).await;

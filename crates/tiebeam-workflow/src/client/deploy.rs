@@ -65,7 +65,7 @@ pub enum StartDeployedError {
         version: Option<u32>,
     },
     /// The input isn't JSON.
-    #[error("input of instance {id} is no JSON: {reason}")]
+    #[error("input of instance {id} is not JSON: {reason}")]
     Input {
         /// Which instance.
         id: String,
