@@ -7,7 +7,7 @@
 //! ```no_run
 //! use futures::FutureExt;
 //! use serde::{Deserialize, Serialize};
-//! use tiebeam_kv::{Kv, table::{Row, TableError}};
+//! use tiebeam_kv_client::{Kv, table::{Row, TableError}};
 //!
 //! #[derive(Serialize, Deserialize)]
 //! struct Account { id: String, city: String, cents: i64 }
