@@ -24,7 +24,7 @@ pub(crate) use state::ProcessState;
 use crate::message::EncodedMessage;
 use crate::panic::contain_panic;
 use crate::process::Process;
-use crate::raw::actor_cell::{ActorWork, Turn, TurnOutcome};
+use crate::raw::actor_cell::{NonMessageWork, Turn, TurnOutcome};
 use crate::raw::envelope::{Contents, Envelope, Message};
 use crate::raw::transfer::{self, Transfer};
 use crate::signal::{Inspection, Signal};
@@ -433,7 +433,7 @@ impl<A: Actor> Turn<'_, A> {
 
 struct HandleInfo(Info);
 
-impl<A: Actor> ActorWork<A> for HandleInfo {
+impl<A: Actor> NonMessageWork<A> for HandleInfo {
     fn run<'a>(self, actor: &'a mut A, ctx: &'a mut Ctx<A>) -> impl Future<Output = ()> + Send + 'a {
         actor.info(self.0, ctx)
     }
@@ -441,7 +441,7 @@ impl<A: Actor> ActorWork<A> for HandleInfo {
 
 struct Hibernate;
 
-impl<A: Actor> ActorWork<A> for Hibernate {
+impl<A: Actor> NonMessageWork<A> for Hibernate {
     async fn run<'a>(self, actor: &'a mut A, _: &'a mut Ctx<A>) {
         actor.hibernate();
     }
@@ -449,7 +449,7 @@ impl<A: Actor> ActorWork<A> for Hibernate {
 
 struct Terminate(ExitReason);
 
-impl<A: Actor> ActorWork<A> for Terminate {
+impl<A: Actor> NonMessageWork<A> for Terminate {
     async fn run<'a>(self, actor: &'a mut A, ctx: &'a mut Ctx<A>) {
         actor.terminate(&self.0, ctx).await;
     }

@@ -24,8 +24,8 @@ pub use self::topic::{
     RecordView, RecordsPage, RetentionView, TopicChange, TopicDetails, TopicPartitionView, TopicView,
 };
 pub use self::workflow::{
-    AnswerView, BulkView, DefinitionView, DeployedView, DryRunView, PlaceView, RefusedView, StartedView, WorkflowEvent,
-    WorkflowView,
+    AnswerView, BulkView, DefinitionView, DeployedView, DryRunView, PlaceView, RefusedInstanceView, StartedView,
+    WorkflowEvent, WorkflowView,
 };
 
 /// One replica of a group, as its node sees it.

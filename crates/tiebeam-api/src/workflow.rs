@@ -114,14 +114,14 @@ pub struct BulkView {
     /// The number of instances to which the action was applied.
     pub done: u64,
     /// The instances for which it was refused.
-    pub refused: Vec<RefusedView>,
+    pub refused: Vec<RefusedInstanceView>,
     /// Where the next page begins; none after the last.
     pub next: Option<PlaceView>,
 }
 
 /// An instance for which an action was refused.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub struct RefusedView {
+pub struct RefusedInstanceView {
     /// The instance's id.
     pub id: String,
     /// The reason.

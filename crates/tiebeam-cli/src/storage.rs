@@ -8,7 +8,7 @@ use anyhow::{Context, Result, bail};
 use clap::Subcommand;
 use comfy_table::{Table, presets};
 use serde::Serialize;
-use tiebeam_node::storage::disk::{ReadOnlyDisk, RealDisk};
+use tiebeam_node::storage::disk::{DryRunDisk, RealDisk};
 use tiebeam_node::storage::{Config, Recovered, SnapshotStore, Wal};
 use tiebeam_node::wire::GroupId;
 use tiebeam_node::{StartError, data_dir};
@@ -86,7 +86,7 @@ fn repair(dir: &Path) -> Result<String> {
 fn open(dir: &Path) -> Result<(Wal, Recovered, SnapshotStore)> {
     ensure_data_dir(dir)?;
     data_dir::verify(dir).map_err(StartError::from)?;
-    let disk = Arc::new(ReadOnlyDisk(Arc::new(RealDisk)));
+    let disk = Arc::new(DryRunDisk(Arc::new(RealDisk)));
     let (wal, recovered) = Wal::open(Config::new(dir), disk.clone())?;
     Ok((wal, recovered, SnapshotStore::open(dir, disk)?))
 }

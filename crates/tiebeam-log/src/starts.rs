@@ -85,7 +85,7 @@ impl Starts {
     ///
     /// # Errors
     /// Returns the error of the disk.
-    pub fn open(dir: impl AsRef<Path>, disk: Arc<dyn Disk>, start: Incarnation) -> io::Result<Self> {
+    pub fn load(dir: impl AsRef<Path>, disk: Arc<dyn Disk>, start: Incarnation) -> io::Result<Self> {
         let dir = dir.as_ref().to_owned();
         let record = match read(&dir.join(STARTS_FILE), &*disk) {
             Ok(bytes) => decode(&bytes).unwrap_or_else(|reason| {
@@ -293,7 +293,7 @@ mod tests {
     async fn replicas_are_outdated_until_they_have_rejoined() {
         let disk = Arc::new(MemDisk::new());
         disk.create_dir("/node".as_ref()).expect("the disk works");
-        let open = |start| Starts::open("/node", disk.clone(), Incarnation(start)).expect("the disk works");
+        let open = |start| Starts::load("/node", disk.clone(), Incarnation(start)).expect("the disk works");
         let held = [GroupId(1), GroupId(2)];
         let starts = open(5);
         starts.record_start(0, &held).await.expect("there is room");
@@ -310,7 +310,7 @@ mod tests {
     async fn damaged_record_counts_as_none() {
         let disk = Arc::new(MemDisk::new());
         disk.create_dir("/node".as_ref()).expect("the disk works");
-        let open = || Starts::open("/node", disk.clone(), Incarnation(5)).expect("the disk works");
+        let open = || Starts::load("/node", disk.clone(), Incarnation(5)).expect("the disk works");
         open().record_start(0, &[]).await.expect("there is room");
         assert_eq!(open().record.lock().await.start, 5);
         let file = disk.open("/node/starts".as_ref()).expect("it was written");

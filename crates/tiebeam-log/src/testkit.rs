@@ -173,7 +173,7 @@ impl<S: StateMachine + Default> Cluster<S> {
         };
         let snapshots = SnapshotStore::open(dir, disk.clone()).unwrap();
         self.starts += 1;
-        let starts = Starts::open(dir, disk, Incarnation(self.starts)).unwrap();
+        let starts = Starts::load(dir, disk, Incarnation(self.starts)).unwrap();
         let groups = Groups::start_verified(id, Arc::new(wal), snapshots, self.mesh.of(id, Role::Core), starts);
         self.mesh.heal(id);
         let group = groups.open(GROUP, &NODES, self.config.clone(), S::default).await.unwrap();

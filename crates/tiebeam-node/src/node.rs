@@ -111,7 +111,7 @@ impl Node {
         tracing::info!(?recovered, "storage open");
         let snapshots = SnapshotStore::open(&config.node.dir, disk.clone())?;
         let unwritable = |source| DataDirError::Unwritable { dir: config.node.dir.clone(), source };
-        let starts = Starts::open(&config.node.dir, disk, incarnation).map_err(unwritable)?;
+        let starts = Starts::load(&config.node.dir, disk, incarnation).map_err(unwritable)?;
         let storage = GroupStorage { wal, snapshots, starts };
 
         let system = System::new(config.id(), incarnation);

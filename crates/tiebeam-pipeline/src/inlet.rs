@@ -8,7 +8,7 @@ use crate::batch::Batch;
 use crate::delivery_queue::{Delivery, DeliveryQueue};
 use crate::dispatcher::{Subscriber, SubscriptionId};
 use crate::outlet::Outlet;
-use crate::subscription::{Demand, Subscription, UpstreamEnd};
+use crate::subscription::{Demand, OnUpstreamEnd, Subscription};
 use crate::wake::Wake;
 
 /// The events that one worker is to handle, and where they come from. Outlives the worker, so that a crash loses
@@ -67,7 +67,7 @@ impl<T: Send + Sync + 'static> Inlet<T> {
         let demand = subscription.demand;
         let mut state = lock(&self.state);
         state.links.push(Link { id, worker, outlet: Arc::clone(outlet), demand, handled: 0 });
-        state.stays_open |= subscription.upstream_end == UpstreamEnd::Continue;
+        state.stays_open |= subscription.upstream_end == OnUpstreamEnd::Continue;
         self.update_has_ended(&state);
         drop(state);
         let subscriber = Subscriber { id, worker, workers, selector: subscription.selector.clone() };

@@ -7,7 +7,7 @@ use crate::dispatcher::Selector;
 pub struct Subscription<T> {
     pub(crate) demand: Demand,
     pub(crate) selector: Option<Selector<T>>,
-    pub(crate) upstream_end: UpstreamEnd,
+    pub(crate) upstream_end: OnUpstreamEnd,
 }
 
 /// How a worker asks for events.
@@ -21,7 +21,7 @@ pub(crate) enum Demand {
 
 /// What a stage does when all stages that it subscribes to have ended.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub(crate) enum UpstreamEnd {
+pub(crate) enum OnUpstreamEnd {
     /// It ends, too.
     #[default]
     End,
@@ -61,14 +61,14 @@ impl<T> Subscription<T> {
     #[must_use]
     pub fn demand_between(min: usize, max: usize) -> Self {
         assert!(min < max, "the minimum demand {min} must be below the maximum {max}");
-        Self { demand: Demand::Automatic { max, min }, selector: None, upstream_end: UpstreamEnd::End }
+        Self { demand: Demand::Automatic { max, min }, selector: None, upstream_end: OnUpstreamEnd::End }
     }
 
     /// Asks for nothing by itself: events come when the program calls
     /// [`RunningPipeline::ask`](crate::RunningPipeline::ask).
     #[must_use]
     pub fn manual() -> Self {
-        Self { demand: Demand::Manual, selector: None, upstream_end: UpstreamEnd::End }
+        Self { demand: Demand::Manual, selector: None, upstream_end: OnUpstreamEnd::End }
     }
 
     /// Takes only events for which `selects` returns `true`. The other stage must have the dispatcher
@@ -83,7 +83,7 @@ impl<T> Subscription<T> {
     /// [new subscriptions](crate::RunningPipeline::add) until the pipeline is stopped.
     #[must_use]
     pub const fn temporary(mut self) -> Self {
-        self.upstream_end = UpstreamEnd::Continue;
+        self.upstream_end = OnUpstreamEnd::Continue;
         self
     }
 }

@@ -6,7 +6,7 @@
 //!
 //! `syscall` is needed for two reasons. Older versions of the crate `getrandom`, which ring uses, call it by number.
 //! And the standard library waits with `futex`. When a tokio runtime is idle, it waits there until its next timer is
-//! due. On a simulated thread it doesn't wait; instead the time of the timer is recorded, and [`take_idle`] returns it.
+//! due. On a simulated thread it doesn't wait; instead the time of the timer is recorded, and [`take_wake_deadline_nanos`] returns it.
 //! So the simulation knows when the node must run next.
 //!
 //! Only the wait of a parking runtime is simulated ([`parks`]). A wait for another thread is real. The functions
@@ -67,11 +67,11 @@ pub fn unparked() {
 
 /// Returns when the parked runtime would have woken, in nanoseconds of its monotonic clock. `None` if no runtime has
 /// parked since the last call.
-pub fn take_idle() -> Option<u64> {
+pub fn take_wake_deadline_nanos() -> Option<u64> {
     IDLE.take()
 }
 
-/// Returns whether a runtime has parked since the last [`take_idle`].
+/// Returns whether a runtime has parked since the last [`take_wake_deadline_nanos`].
 #[must_use]
 pub fn is_idle() -> bool {
     IDLE.get().is_some()

@@ -115,9 +115,9 @@ impl SimNode {
     pub(crate) fn run(&mut self, now: u64) {
         let Some(running) = &self.running else { return };
         interpose::set_clocks(self.clock.monotonic(now), self.clock.wall(now));
-        interpose::take_idle();
+        interpose::take_wake_deadline_nanos();
         let idle_until = running.runtime.block_on(poll_fn(|cx| {
-            if let Some(until) = interpose::take_idle() {
+            if let Some(until) = interpose::take_wake_deadline_nanos() {
                 return Poll::Ready(until);
             }
             ROOT.with_borrow_mut(|root| match root {

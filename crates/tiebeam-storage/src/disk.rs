@@ -2,7 +2,7 @@
 //! power, flip a bit or fill the disk at any point. [`RealDisk`] is the real file system, and [`crate::fault::MemDisk`]
 //! the one for tests.
 
-mod read_only;
+mod dry_run;
 mod real;
 
 use std::fmt::Debug;
@@ -10,10 +10,10 @@ use std::io;
 use std::path::Path;
 use std::sync::Arc;
 
-pub use read_only::ReadOnlyDisk;
-/// The former name of [`ReadOnlyDisk`]. A type alias could not be called as a constructor.
+pub use dry_run::DryRunDisk;
+/// The former name of [`DryRunDisk`]. A type alias could not be called as a constructor.
 #[doc(hidden)]
-pub use read_only::ReadOnlyDisk as LookOnly;
+pub use dry_run::DryRunDisk as LookOnly;
 pub use real::RealDisk;
 use rustix::io::Errno;
 

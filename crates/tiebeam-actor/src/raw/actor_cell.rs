@@ -269,7 +269,7 @@ impl<A: Actor> Turn<'_, A> {
     }
 
     /// Starts other work of the actor than handling a message.
-    pub(crate) fn begin<T: ActorWork<A> + Send>(&mut self, work: T) {
+    pub(crate) fn begin<T: NonMessageWork<A> + Send>(&mut self, work: T) {
         let (actor, ctx) = self.actor_and_ctx();
         // SAFETY: as above.
         let (actor, ctx) = unsafe { (&mut *actor, &mut *ctx) };
@@ -319,6 +319,6 @@ pub(crate) trait Initialize<A: Actor>: Send + 'static {
 }
 
 /// Work of an actor other than handling a message.
-pub(crate) trait ActorWork<A: Actor> {
+pub(crate) trait NonMessageWork<A: Actor> {
     fn run<'a>(self, actor: &'a mut A, ctx: &'a mut Ctx<A>) -> impl Future<Output = ()> + Send + 'a;
 }

@@ -8,7 +8,7 @@ use axum::response::{IntoResponse, Response};
 use axum::routing::post;
 use axum::{Json, Router};
 use serde::Deserialize;
-use tiebeam_api::{BulkView, PlaceView, RefusedView};
+use tiebeam_api::{BulkView, PlaceView, RefusedInstanceView};
 use tiebeam_workflow::{BulkAction, BulkOutcome, ForkError, HistoryError, InstanceFilter, OperateError};
 
 use super::{ListQuery, started_view, unavailable};
@@ -140,7 +140,8 @@ async fn apply_bulk_action(
     };
     match shared.source.workflows().bulk(&filter, &action, limit).await {
         Ok(BulkOutcome { done, refused, next, .. }) => {
-            let refused = refused.into_iter().map(|(id, error)| RefusedView { id, error: error.to_string() }).collect();
+            let refused =
+                refused.into_iter().map(|(id, error)| RefusedInstanceView { id, error: error.to_string() }).collect();
             let next = next.map(|(before_ms, before)| PlaceView { before_ms, before });
             Json(BulkView { done, refused, next }).into_response()
         }

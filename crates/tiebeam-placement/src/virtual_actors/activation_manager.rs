@@ -534,7 +534,7 @@ impl<P: PendingMessage> ActivationManager<P> {
     }
 
     /// Returns whether no shard is held or requested.
-    pub(crate) fn is_empty(&self) -> bool {
+    pub(crate) fn has_no_shards(&self) -> bool {
         self.shards.is_empty()
     }
 

@@ -171,7 +171,7 @@ pub(super) async fn close(node: &Arc<dyn VirtualActorsContext>, kind: &str) -> b
     loop {
         // Register for the notification before the check, so that none is missed.
         let became_empty = host.became_empty.notified();
-        if lock(&host.state).manager.is_empty() {
+        if lock(&host.state).manager.has_no_shards() {
             break;
         }
         became_empty.await;
@@ -236,7 +236,7 @@ impl KindHost {
                     Output::Kill(pid) => node.system().exit(pid, ExitReason::Kill),
                 }
             }
-            if state.manager.is_empty() {
+            if state.manager.has_no_shards() {
                 self.became_empty.notify_waiters();
             }
             result

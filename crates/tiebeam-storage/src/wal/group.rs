@@ -101,7 +101,7 @@ impl GroupState {
     }
 
     /// Removes the entries after `after` from the memory view. Returns by how many bytes the cache shrank.
-    pub(crate) fn truncate(&mut self, after: u64) -> u64 {
+    pub(crate) fn truncate_and_count_freed_bytes(&mut self, after: u64) -> u64 {
         assert!(self.purged <= after, "purged {} > kept {after}", self.purged);
         assert!(after <= self.last, "kept {after} > last {}", self.last);
         let gone = (self.last - after).min(self.recent.len() as u64);

@@ -89,7 +89,7 @@ impl GroupLog {
             if after >= state.last {
                 return Ok(Change::Barrier);
             }
-            self.shrink_cache(state.truncate(after));
+            self.shrink_cache(state.truncate_and_count_freed_bytes(after));
             state.cuts_pending += 1;
             Ok(Change::Truncate { after })
         })

@@ -76,7 +76,7 @@ async fn run_code(args: InstanceArgs) -> Exit {
     };
     let listen = async {
         while inbox.changed().await.is_ok() {
-            run.receive(inbox.borrow_and_update().clone());
+            run.replace_inbox(inbox.borrow_and_update().clone());
         }
         std::future::pending::<Exit>().await
     };

@@ -151,7 +151,7 @@ impl Run {
     }
 
     /// Replaces the inbox by its latest version.
-    pub(crate) fn receive(&self, inbox: Inbox) {
+    pub(crate) fn replace_inbox(&self, inbox: Inbox) {
         let mut state = self.state();
         state.inbox = inbox;
         state.handle_cancel_request();

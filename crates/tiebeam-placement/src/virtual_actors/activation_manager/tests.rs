@@ -116,7 +116,7 @@ fn shard_is_released_when_its_last_actor_has_ended() {
     assert_eq!(drain_outputs(&mut manager), ["kill 2"]);
     manager.ended(at(6200), &activation("b"), pid(2));
     assert_eq!(drain_outputs(&mut manager), ["release 3"]);
-    assert!(manager.is_empty());
+    assert!(manager.has_no_shards());
 }
 
 #[test]
@@ -362,7 +362,7 @@ proptest! {
             }
             world.apply_outputs(&mut manager);
         }
-        prop_assert!(manager.is_empty() && world.claimed.is_empty());
+        prop_assert!(manager.has_no_shards() && world.claimed.is_empty());
         prop_assert_eq!(world.settled.len(), world.sent as usize, "a message was neither delivered nor refused");
         prop_assert!(world.settled.values().all(|times| *times == 1), "a message was delivered or refused twice");
     }

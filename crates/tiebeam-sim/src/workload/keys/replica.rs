@@ -67,7 +67,7 @@ async fn open(
     let (wal, driver, _) = Wal::open_driven(Config::new(DIR), disk.clone(), move || notify.notify_one())?;
     drop(tiebeam_world::spawn("sim.disk", write(driver, due)));
     let snapshots = SnapshotStore::open(DIR, disk.clone())?;
-    let starts = Starts::open(DIR, disk, node_ctx.cluster.incarnation())?;
+    let starts = Starts::load(DIR, disk, node_ctx.cluster.incarnation())?;
     let is_stored = wal.groups().contains(&GroupId::META);
     let cluster = Arc::new(node_ctx.cluster.clone());
     let groups = Groups::start_verified(node_ctx.node(), Arc::new(wal), snapshots, cluster, starts);

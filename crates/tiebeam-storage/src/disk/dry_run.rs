@@ -9,19 +9,19 @@ use super::{Disk, DiskFile, DiskLock};
 /// A log that is opened on it can be read, in the state in which its node would find it. Locks are real, so no node can
 /// change the data meanwhile.
 #[derive(Clone, Debug)]
-pub struct ReadOnlyDisk(pub Arc<dyn Disk>);
+pub struct DryRunDisk(pub Arc<dyn Disk>);
 
-impl Disk for ReadOnlyDisk {
+impl Disk for DryRunDisk {
     fn create_dir(&self, _: &Path) -> io::Result<()> {
         Ok(())
     }
 
     fn create(&self, _: &Path) -> io::Result<Arc<dyn DiskFile>> {
-        Ok(Arc::new(ReadOnlyFile(None)))
+        Ok(Arc::new(DryRunFile(None)))
     }
 
     fn open(&self, path: &Path) -> io::Result<Arc<dyn DiskFile>> {
-        Ok(Arc::new(ReadOnlyFile(Some(self.0.open(path)?))))
+        Ok(Arc::new(DryRunFile(Some(self.0.open(path)?))))
     }
 
     fn rename(&self, _: &Path, _: &Path) -> io::Result<()> {
@@ -51,9 +51,9 @@ impl Disk for ReadOnlyDisk {
 
 /// An existing file, or none if it would have been created.
 #[derive(Debug)]
-struct ReadOnlyFile(Option<Arc<dyn DiskFile>>);
+struct DryRunFile(Option<Arc<dyn DiskFile>>);
 
-impl DiskFile for ReadOnlyFile {
+impl DiskFile for DryRunFile {
     fn write_at(&self, _: &[u8], _: u64) -> io::Result<()> {
         Ok(())
     }
