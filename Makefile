@@ -1,17 +1,17 @@
-# The tasks of developers. `verify` never writes, `fix` does. A task is one line of cargo; what needs more is Rust in
+# Tasks for developers. `verify` never writes, `fix` does. Tasks that need more than a line of cargo are in
 # crates/xtask or a script.
 #
 #   CARGO_TARGET_DIR   where cargo builds, target/ if unset
 #   SCENARIOS=10000    how many random scenarios of each kind `oracle` compares with OTP
 #   SEEDS=200          how many seeds `sim` and `power` run; `sim` from FROM=1 on, and SEED=n runs that one alone
 #   TIME=60            seconds for each target of `fuzz`; FUZZ="net_hello .." takes these alone
-#   DEMO_EXIT=1        the demo exits when it is done; status 0 only if every figure is exact
+#   DEMO_EXIT=1        the demo exits when it is done; status 0 only if every total is exact
 #   BINARY=FILE        a static binary for `image` and `testbed-up`, which otherwise build one
 #   GB=10              gigabytes that `retention` writes
 #   NODES=5            how many nodes `testbed-up` starts, 5 to 15
 
 .DEFAULT_GOAL := help
-.PHONY: help verify fix test mutations sim power oracle loom sanitize fuzz demo dashboard api-test bench-actor crowd bench-net rolling histories bench-kv large-store kafka-conformance bench-topics retention bench-pipeline bench-workflow bench-peers doc \
+.PHONY: help verify fix build-tests test mutations sim power oracle loom sanitize fuzz demo dashboard api-test bench-actor crowd bench-net rolling histories bench-kv large-store kafka-conformance bench-topics retention bench-pipeline bench-workflow bench-peers doc \
 	image prometheus-image testbed-up testbed-down testbed-check chaos
 TARGET := $(or $(CARGO_TARGET_DIR),target)
 SCENARIOS ?= 10000
@@ -30,16 +30,21 @@ help: ## list these targets
 verify: ## check format, lints, project rules, docs and dependencies; writes nothing but build output
 	cargo fmt --all --check
 	cargo clippy --workspace --all-targets --features $(FEATURES) --locked -- -D warnings
-	cargo run -q --locked -p xtask -- tidy
+	@# With --bin instead of -p, xtask shares its compiled dependencies with the tests.
+	cargo run -q --locked --bin xtask -- tidy
 	RUSTDOCFLAGS="-D warnings" cargo doc --workspace --features $(FEATURES) --no-deps --locked
-	cargo run -q --locked -p xtask -- policy
-	cargo package --workspace --no-verify --allow-dirty --locked -q
+	cargo run -q --locked --bin xtask -- policy
+	@# Without lock files, which nobody who installs a library reads, and which take a minute to resolve.
+	cargo package --workspace --no-verify --allow-dirty --exclude-lockfile -q
 	cargo update --workspace --locked -q --manifest-path testbed/Cargo.toml
 	cargo update --workspace --locked -q --manifest-path testbed/fuzz/Cargo.toml
 
 fix: ## format, and fix what clippy can fix
 	cargo clippy --workspace --all-targets --features $(FEATURES) --fix --allow-dirty --allow-staged
 	cargo fmt --all
+
+build-tests: ## compile the tests without running them
+	cargo test --workspace --features $(FEATURES) --locked --no-run
 
 test: ## install what the tests need, then run them all
 	scripts/setup-tests.sh
@@ -49,7 +54,7 @@ sim: ## run SEEDS seeds of a cluster on virtual time with crashes, splits, loss 
 	cargo build --release -q --locked -p tiebeam-sim
 	$(TARGET)/release/tiebeam-sim $(if $(SEED),--seed $(SEED),--seeds $(SEEDS) --from $(FROM)) $(ARGS)
 
-power: ## take the power away at every write of SEEDS random workloads, and recover what the disk may hold then
+power: ## simulate a power loss at every write of SEEDS random workloads, and check the recovery
 	POWER_SEEDS=$(SEEDS) cargo test --release --locked -p tiebeam-storage --test it power -- --nocapture
 
 workflow-cases: ## run the recorded executions of AWS Step Functions; table of passed and total, each miss with its reason
@@ -128,7 +133,7 @@ rolling: ## restart five nodes one after the other under load; ARGS="--deaths 50
 	cargo build --release --locked --manifest-path testbed/rolling/Cargo.toml --target-dir $(TARGET)
 	$(TARGET)/release/rolling $(ARGS)
 
-histories: ## make trouble for the nodes that keep keys, and check what callers saw; ARGS="--minutes 60"
+histories: ## inject faults into the key store, and check that it is linearizable; ARGS="--minutes 60"
 	cargo build --release --locked --manifest-path testbed/histories/Cargo.toml --target-dir $(TARGET)
 	$(TARGET)/release/histories $(ARGS)
 
