@@ -71,7 +71,7 @@ loom: ## test the lock-free types of tiebeam-actor with all interleavings of the
 	cargo test -p tiebeam-actor --locked --test loom
 
 sanitize: ## run the actors' tests under AddressSanitizer and ThreadSanitizer, where a nightly compiler is there
-	scripts/sanitize.sh $(TARGET)/sanitize
+	scripts/sanitize.sh $(TARGET)/sanitize $(ARGS)
 
 mutations: ## let the program make one deliberate mistake after the other, and show that a test notices each
 	scripts/mutations.py
