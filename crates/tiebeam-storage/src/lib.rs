@@ -18,8 +18,8 @@
 //!
 //! # Invariants
 //! - A write is acknowledged only after it is durable. Acknowledged data is found again, or opening fails.
-//! - A batch is on the disk completely, or recovery removes all of it. What survives a power loss is a prefix of what
-//!   was written.
+//! - A batch is on the disk completely, or recovery removes all of it. After a power loss, the log is a prefix of the
+//!   written batches.
 //! - A batch is written only after the previous one was synced. A valid record of a later batch therefore proves that
 //!   earlier damage is corruption and not a torn tail. Corruption is reported and never repaired here.
 //! - After a failed write or sync the log stops for good, without a retry. The exception is a write that certainly
