@@ -1,11 +1,13 @@
 //! Injected bugs, with which `make mutations` checks that the tests detect them.
 
-/// Returns whether the environment variable `TIEBEAM_MUTATION` enables the injected bug `name`. In release builds this
-/// is always `false`, at no cost.
+/// Returns whether the environment variable `TIEBEAM_MUTATION` enables the injected bug `name`.
+///
+/// Only debug builds with the feature `testkit` read the variable, and only the tests of this workspace enable that
+/// feature. In all other builds the result is always `false`, at no cost.
 #[must_use]
 #[inline]
 pub fn mutation(name: &str) -> bool {
-    cfg!(debug_assertions) && selected() == Some(name)
+    cfg!(all(feature = "testkit", debug_assertions)) && selected() == Some(name)
 }
 
 fn selected() -> Option<&'static str> {
