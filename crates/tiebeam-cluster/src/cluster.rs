@@ -1,12 +1,13 @@
 //! The handle of a node in its cluster.
 
 pub(crate) mod events;
+mod version;
 mod voters;
 
 use std::collections::BTreeMap;
 use std::fmt;
 use std::net::SocketAddr;
-use std::sync::atomic::{AtomicU64, AtomicUsize};
+use std::sync::atomic::{AtomicU32, AtomicU64, AtomicUsize};
 use std::sync::{Arc, Mutex, RwLock};
 use std::time::Duration;
 
@@ -33,8 +34,8 @@ use tiebeam_registry::rpc::{Rpc, RpcContext};
 use tiebeam_registry::tasks::RemoteTasks;
 use tiebeam_registry::watch::{MonitorHandle, WatchError};
 use tiebeam_services::Services;
-use tiebeam_wire::{Incarnation, NodeId, Role};
-use tiebeam_world::{lock, write_lock};
+use tiebeam_wire::{ClusterVersion, Incarnation, NodeId, Role};
+use tiebeam_world::{ClusterClock, lock, write_lock};
 use tokio::runtime::Handle;
 use tokio::sync::{Notify, mpsc, watch};
 
@@ -323,6 +324,12 @@ impl Cluster {
             member.with_info(info)
         };
         members.into_values().map(with_info).collect()
+    }
+
+    /// Returns the clock for decisions by wall-clock time, which doesn't trust this node's clock alone.
+    #[must_use]
+    pub fn clock(&self) -> ClusterClock {
+        self.node.clock.clone()
     }
 
     /// Returns the address at which `node` listens, if this node knows it.
@@ -627,6 +634,8 @@ impl Node {
             voters,
             quorum,
             info,
+            cluster_version: AtomicU32::new(ClusterVersion::V2.0),
+            clock: ClusterClock::default(),
             node_monitors: AtomicUsize::new(0),
             leases,
             virtual_actors: VirtualActorHosts::default(),

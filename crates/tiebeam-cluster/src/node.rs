@@ -3,7 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::SocketAddr;
 use std::ops::Deref;
-use std::sync::atomic::{AtomicU64, AtomicUsize};
+use std::sync::atomic::{AtomicU32, AtomicU64, AtomicUsize};
 use std::sync::{Arc, Mutex, MutexGuard, RwLock, RwLockReadGuard, RwLockWriteGuard};
 
 use bytes::Bytes;
@@ -16,7 +16,7 @@ use tiebeam_placement::voters::VotersCell;
 use tiebeam_registry::context::MembershipVersion;
 use tiebeam_registry::request::{PeerIdentity, RequestHandler};
 use tiebeam_wire::{Incarnation, Instant, NodeId, Role};
-use tiebeam_world::{TaskGuard, lock, read_lock, write_lock};
+use tiebeam_world::{ClusterClock, TaskGuard, lock, read_lock, write_lock};
 use tokio::runtime::Handle;
 use tokio::sync::{Notify, mpsc, watch};
 
@@ -98,6 +98,9 @@ pub(crate) struct Node {
     pub(crate) voters: VotersCell,
     pub(crate) quorum: QuorumState,
     pub(crate) info: LocalNodeInfo,
+    /// The number of the [`ClusterVersion`](tiebeam_wire::ClusterVersion).
+    pub(crate) cluster_version: AtomicU32,
+    pub(crate) clock: ClusterClock,
     /// The number of actors that monitor nodes.
     pub(crate) node_monitors: AtomicUsize,
     pub(crate) leases: LeaseManager,

@@ -6,8 +6,9 @@ use tiebeam_kv_client::message::{
     Command, CommandReply, Query, QueryReply, RequestId, SEQUENCE_WINDOW, VERSION, decode, encode,
 };
 use tiebeam_kv_client::{Change, Changes, Compare, Keys, LeaseId, Op, Pair, Revision, Test, Txn, TxnReply};
-use tiebeam_log::{RestoreError, StateMachine};
+use tiebeam_log::{RestoreError, StateMachine, UnknownCommand};
 use tiebeam_metrics::Scrape;
+use tiebeam_wire::ClusterVersion;
 use tiebeam_wire::codec;
 
 use crate::history::History;
@@ -275,24 +276,31 @@ impl KvState {
 
 impl StateMachine for KvState {
     fn apply(&mut self, index: u64, command: &Bytes) -> Bytes {
-        let reply = match decode::<Command<'_>>(command) {
-            Ok(Command::OpenSession) => CommandReply::SessionOpened(self.sessions.open(index)),
-            Ok(Command::Txn { id, txn }) => self.commit_once(index, id, &txn),
-            Ok(Command::GrantLease(ttl)) => match self.leases.grant(LeaseId(index), ttl) {
+        self.try_apply(index, command).unwrap_or_else(|unknown| encode(&CommandReply::Refused(unknown.0.to_string())))
+    }
+
+    fn try_apply(&mut self, index: u64, command: &Bytes) -> Result<Bytes, UnknownCommand> {
+        let reply = match decode::<Command<'_>>(command)? {
+            Command::OpenSession => CommandReply::SessionOpened(self.sessions.open(index)),
+            Command::Txn { id, txn } => self.commit_once(index, id, &txn),
+            Command::GrantLease(ttl) => match self.leases.grant(LeaseId(index), ttl) {
                 Ok(()) => CommandReply::LeaseGranted(LeaseId(index)),
                 Err(reason) => CommandReply::Refused(reason),
             },
-            Ok(Command::RevokeLeases(leases)) => {
+            Command::RevokeLeases(leases) => {
                 self.revoke_leases(&leases);
                 CommandReply::Done
             }
-            Ok(Command::Compact(revision)) => {
+            Command::Compact(revision) => {
                 self.history.compact(revision);
                 CommandReply::Done
             }
-            Err(error) => CommandReply::Refused(error.to_string()),
         };
-        encode(&reply)
+        Ok(encode(&reply))
+    }
+
+    fn admit(&self, command: &Bytes, _: ClusterVersion) -> Result<(), Bytes> {
+        decode::<Command<'_>>(command).map(drop).map_err(|error| encode(&CommandReply::Refused(error.to_string())))
     }
 
     fn query(&self, request: &[u8]) -> Bytes {

@@ -10,8 +10,8 @@ use bytes::Bytes;
 use futures::FutureExt;
 use futures::future::BoxFuture;
 use tiebeam_resilience::Backoff;
-use tiebeam_wire::{GroupId, NodeId, codec};
-use tiebeam_world::lock;
+use tiebeam_wire::{ClusterVersion, GroupId, NodeId, codec};
+use tiebeam_world::{ClusterClock, lock};
 
 use crate::message::{COMMAND_BYTES_MAX, GroupReply, Kind, WIRE_VERSION, envelope, open_envelope};
 use crate::transport::{Channel, Transport};
@@ -185,6 +185,19 @@ impl Client {
                 }
             }
         })
+    }
+
+    /// Returns the cluster's version as far as it is known here; the real one may be higher. A command that came with a
+    /// later version must not be proposed.
+    #[must_use]
+    pub fn cluster_version(&self) -> ClusterVersion {
+        self.transport.cluster_version()
+    }
+
+    /// Returns the clock for the times in commands, and for decisions by wall-clock time.
+    #[must_use]
+    pub fn clock(&self) -> ClusterClock {
+        self.transport.clock()
     }
 
     /// Returns how many attempts of this client and its clones had no outcome and were repeated.

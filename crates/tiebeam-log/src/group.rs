@@ -17,7 +17,8 @@ use std::sync::Arc;
 use bytes::Bytes;
 use openraft::EntryPayload;
 use openraft::ReadPolicy;
-use tiebeam_wire::{GroupId, NodeId};
+use tiebeam_wire::{ClusterVersion, GroupId, NodeId};
+use tiebeam_world::ClusterClock;
 
 pub use self::batching::{BatchedReply, BatchingGuard};
 pub(crate) use self::error::ChangeError;
@@ -193,6 +194,19 @@ impl<S: StateMachine> Group<S> {
         let (store, applied) = (self.replica.store(), self.applied());
         let replaced = store.replace(commands.into_iter().filter(|(index, _)| *index < applied).collect()).await;
         replaced.map_err(|source| CommandsError::Io { group: self.replica.id, source })
+    }
+
+    /// Returns the cluster's version as far as it is known here; the real one may be higher. A command that came with a
+    /// later version must not be proposed.
+    #[must_use]
+    pub fn cluster_version(&self) -> ClusterVersion {
+        self.replica.parts.transport.cluster_version()
+    }
+
+    /// Returns the clock for the times in commands, and for decisions by wall-clock time.
+    #[must_use]
+    pub fn clock(&self) -> ClusterClock {
+        self.replica.parts.transport.clock()
     }
 
     /// Returns the group's id.

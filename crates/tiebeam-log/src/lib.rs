@@ -13,6 +13,7 @@
 //! | a group is idle for [`GroupConfig::rest_after`] | its replicas stop their timers and send no heartbeats until the next request |
 //! | a Raft core panics | the replica is rebuilt from its log, at most 3 times a minute |
 //! | the disk of a replica fails | the replica stops for good and reports the reason in its status |
+//! | a replica meets an [`UnknownCommand`] | the same; it applies no later entry |
 //! | a disk is full, or the process has too many open files | the replica takes no entries and transfers leadership; it continues when there is room; [`Groups::blocked`] returns the reason |
 //! | a snapshot can't be written | the log keeps its entries, and the replica tries again |
 //! | a replica finds its disk empty | it doesn't vote; if the group exists already, the replica rejoins as a new member |
@@ -65,7 +66,7 @@ pub use group::{
 pub use groups::{Groups, Misplaced};
 pub use message::COMMAND_BYTES_MAX;
 pub use starts::{STARTS_FILE, Starts};
-pub use state_machine::{NeededLog, RestoreError, StateMachine};
+pub use state_machine::{NeededLog, RestoreError, StateMachine, UnknownCommand};
 pub use transport::{
     Asker, Channel, ExternalTransport, Handler, LossHandler, Transport, TransportError, forward_requests,
 };

@@ -1,6 +1,7 @@
 use std::any::Any;
 
 use bytes::Bytes;
+use tiebeam_wire::ClusterVersion;
 
 /// The applied entries that a state machine still reads from the log.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -24,9 +25,30 @@ pub enum NeededLog {
 pub trait StateMachine: Send + Sync + 'static {
     /// Applies the committed `command` at `index` of the log and returns the reply for its proposer.
     ///
-    /// Called once for each index, in order. If a command can't be decoded or isn't allowed, return an error as the
-    /// reply. Don't panic, because every replica would panic.
+    /// Called once for each index, in order. If a command isn't allowed, return an error as the reply. Don't panic,
+    /// because every replica would panic.
     fn apply(&mut self, index: u64, command: &Bytes) -> Bytes;
+
+    /// Applies `command` unless this program doesn't know it. Replicas call this method; the default calls
+    /// [`StateMachine::apply`]. Implement it, and [`StateMachine::admit`], if a later program may add commands.
+    ///
+    /// # Errors
+    /// [`UnknownCommand`], with the state unchanged. The replica then stops, because it would differ from those that
+    /// know the command if it went on.
+    fn try_apply(&mut self, index: u64, command: &Bytes) -> Result<Bytes, UnknownCommand> {
+        Ok(self.apply(index, command))
+    }
+
+    /// Checks on the leader whether the `command` of a [`Client`](crate::Client) may enter the log of a cluster that
+    /// has `version`. Default: every command may.
+    ///
+    /// # Errors
+    /// The reply for the client. Refuse at least what [`StateMachine::try_apply`] doesn't know, or one such command
+    /// stops all replicas.
+    fn admit(&self, command: &Bytes, version: ClusterVersion) -> Result<(), Bytes> {
+        let _ = (command, version);
+        Ok(())
+    }
 
     /// Answers the read `request` from the applied state, on the leader. Must not change replicated state.
     fn query(&self, request: &[u8]) -> Bytes;
@@ -73,7 +95,8 @@ pub(crate) type Frozen = Box<dyn FnOnce() -> Vec<u8> + Send>;
 /// A [`StateMachine`] of any type. Replicas hold it as a trait object, so that openraft is compiled once and not for
 /// each type.
 pub(crate) trait AnyStateMachine: Any + Send + Sync {
-    fn apply(&mut self, index: u64, command: &Bytes) -> Bytes;
+    fn try_apply(&mut self, index: u64, command: &Bytes) -> Result<Bytes, UnknownCommand>;
+    fn admit(&self, command: &Bytes, version: ClusterVersion) -> Result<(), Bytes>;
     fn query(&self, request: &[u8]) -> Bytes;
     fn peek(&self, request: &[u8]) -> Option<Bytes>;
     fn peek_version(&self) -> Option<u64>;
@@ -83,8 +106,12 @@ pub(crate) trait AnyStateMachine: Any + Send + Sync {
 }
 
 impl<S: StateMachine> AnyStateMachine for S {
-    fn apply(&mut self, index: u64, command: &Bytes) -> Bytes {
-        StateMachine::apply(self, index, command)
+    fn try_apply(&mut self, index: u64, command: &Bytes) -> Result<Bytes, UnknownCommand> {
+        StateMachine::try_apply(self, index, command)
+    }
+
+    fn admit(&self, command: &Bytes, version: ClusterVersion) -> Result<(), Bytes> {
+        StateMachine::admit(self, command, version)
     }
 
     fn query(&self, request: &[u8]) -> Bytes {
@@ -111,6 +138,11 @@ impl<S: StateMachine> AnyStateMachine for S {
         StateMachine::restore(self, snapshot)
     }
 }
+
+/// A committed command that this program can't decode. A later program has probably written it.
+#[derive(Debug, thiserror::Error)]
+#[error("command is unknown to this program")]
+pub struct UnknownCommand(#[from] pub tiebeam_wire::codec::DecodeError);
 
 /// A snapshot that can't be read.
 #[derive(Debug, thiserror::Error)]

@@ -3,7 +3,7 @@
 
 use std::any::Any;
 use std::io;
-use std::sync::{Arc, Mutex, PoisonError, RwLock, RwLockReadGuard, RwLockWriteGuard};
+use std::sync::{Arc, Mutex, OnceLock, PoisonError, RwLock, RwLockReadGuard, RwLockWriteGuard};
 use std::time::Duration;
 
 use bytes::Bytes;
@@ -23,7 +23,7 @@ use crate::snapshot_candidates::SnapshotCandidate;
 use crate::state_machine::{AnyStateMachine, Frozen};
 use crate::store::{Store, from_disk};
 use crate::type_config::{LogId, RaftTypes, Reply, SnapshotMeta, StoredMembership};
-use crate::{NeededLog, StateMachine};
+use crate::{NeededLog, StateMachine, UnknownCommand};
 
 /// The state of a group, shared by the group's handle and its Raft core.
 pub(crate) struct SharedState {
@@ -34,11 +34,21 @@ pub(crate) struct SharedState {
     answer_changes: watch::Sender<(Option<u64>, u64)>,
     /// The progress of snapshots and checkpoints.
     pub(crate) snapshots: Arc<SnapshotProgress>,
+    /// Why no further entry is applied, after an unknown command.
+    pub(crate) halted: OnceLock<String>,
 }
 
 impl SharedState {
     fn restore(&self, data: &[u8]) -> io::Result<()> {
         self.write().restore(data).map_err(|e| io::Error::new(io::ErrorKind::InvalidData, e))
+    }
+
+    /// Records that the entry at `index` can't be applied, and returns the error that stops the Raft core.
+    fn halt(&self, index: u64, unknown: &UnknownCommand) -> io::Error {
+        let reason = self.halted.get_or_init(|| {
+            format!("entry {index} can't be applied: {}; hint: run a newer program on this node", error_chain(unknown))
+        });
+        io::Error::new(io::ErrorKind::InvalidData, reason.as_str())
     }
 }
 
@@ -52,6 +62,7 @@ impl SharedState {
             applied: watch::Sender::new(0),
             answer_changes: watch::Sender::default(),
             snapshots: Arc::default(),
+            halted: OnceLock::new(),
         }
     }
 
@@ -190,7 +201,8 @@ impl RaftStateMachine<RaftTypes> for StateMachineAdapter {
                 EntryPayload::Normal(command) => {
                     self.shared.snapshots.count_applied(command.0.len());
                     let mut state = self.shared.write();
-                    (state.apply(log_id.index(), &command.0), state.peek_version())
+                    let reply = state.try_apply(log_id.index(), &command.0);
+                    (reply.map_err(|unknown| self.shared.halt(log_id.index(), &unknown))?, state.peek_version())
                 }
                 EntryPayload::Blank => (Bytes::new(), None),
                 ref membership @ EntryPayload::Membership(_) => {

@@ -15,8 +15,8 @@ use futures::FutureExt;
 use futures::future::BoxFuture;
 use tiebeam_storage::disk::{Disk, RealDisk};
 use tiebeam_storage::{Config, OpenError, SnapshotStore, Wal};
-use tiebeam_wire::{GroupId, Incarnation, NodeId, Role};
-use tiebeam_world::TaskGuard;
+use tiebeam_wire::{ClusterVersion, GroupId, Incarnation, NodeId, Role};
+use tiebeam_world::{ClusterClock, TaskGuard};
 
 use crate::{
     Asker, Channel, Client, Group, GroupConfig, Groups, Handler, LossHandler, Route, Starts, StateMachine, Transport,
@@ -40,6 +40,9 @@ struct State {
     losses: HashMap<NodeId, LossHandler>,
     /// The disconnected nodes.
     disconnected: HashSet<NodeId>,
+    /// None stands for the newest.
+    version: Option<ClusterVersion>,
+    clocks: HashMap<NodeId, ClusterClock>,
 }
 
 struct NodeTransport {
@@ -72,6 +75,17 @@ impl Mesh {
             lost(node);
             losses.get(&node).inspect(|lost| lost(*other));
         }
+    }
+
+    /// Sets the cluster version that all nodes see, which is the newest at first.
+    pub fn set_cluster_version(&self, version: ClusterVersion) {
+        self.state.lock().unwrap().version = Some(version);
+    }
+
+    /// Returns the clock of `node`, with which a test sets the time that the node sees.
+    #[must_use]
+    pub fn clock(&self, node: NodeId) -> ClusterClock {
+        self.state.lock().unwrap().clocks.entry(node).or_default().clone()
     }
 
     /// Reconnects `node` after [`Mesh::cut_off`].
@@ -108,6 +122,14 @@ impl Transport for NodeTransport {
 
     fn on_loss(&self, lost: LossHandler) {
         self.mesh.state.lock().unwrap().losses.insert(self.node, lost);
+    }
+
+    fn cluster_version(&self) -> ClusterVersion {
+        self.mesh.state.lock().unwrap().version.unwrap_or(ClusterVersion::NEWEST)
+    }
+
+    fn clock(&self) -> ClusterClock {
+        self.mesh.clock(self.node)
     }
 }
 

@@ -8,7 +8,8 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use futures::future::BoxFuture;
-use tiebeam_wire::{NodeId, Role};
+use tiebeam_wire::{ClusterVersion, NodeId, Role};
+use tiebeam_world::ClusterClock;
 
 pub use self::external::{ExternalTransport, forward_requests};
 
@@ -73,4 +74,14 @@ pub trait Transport: Send + Sync + 'static {
 
     /// Calls `lost` whenever the connection to a node is lost.
     fn on_loss(&self, lost: LossHandler);
+
+    /// Returns the version of the cluster behind this transport, as far as it is known. Default: the newest.
+    fn cluster_version(&self) -> ClusterVersion {
+        ClusterVersion::NEWEST
+    }
+
+    /// Returns the clock of the cluster behind this transport. Default: this machine's own.
+    fn clock(&self) -> ClusterClock {
+        ClusterClock::default()
+    }
 }

@@ -35,7 +35,8 @@ mod producers;
 mod snapshot;
 
 use bytes::Bytes;
-use tiebeam_log::{Founding, GroupConfig, NeededLog, RestoreError, Snapshots, StateMachine};
+use tiebeam_log::{Founding, GroupConfig, NeededLog, RestoreError, Snapshots, StateMachine, UnknownCommand};
+use tiebeam_wire::ClusterVersion;
 use tiebeam_wire::codec::DecodeError;
 use tiebeam_world::error_chain;
 
@@ -229,17 +230,22 @@ impl Partition {
 
 impl StateMachine for Partition {
     fn apply(&mut self, index: u64, command: &Bytes) -> Bytes {
+        self.try_apply(index, command).unwrap_or_default()
+    }
+
+    fn try_apply(&mut self, index: u64, command: &Bytes) -> Result<Bytes, UnknownCommand> {
         if let Some(batch) = appended_batch(command) {
             let reply = self.append(index, batch);
             self.count_reply(&reply);
-            return command::encode(&reply);
+            return Ok(command::encode(&reply));
         }
-        match command::decode(command) {
-            Ok(command) => self.command(command),
-            // This version doesn't know the command. The sender can't decode an empty reply, so it never mistakes it
-            // for a result.
-            Err(_) => Bytes::new(),
-        }
+        Ok(self.command(command::decode(command)?))
+    }
+
+    fn admit(&self, command: &Bytes, _: ClusterVersion) -> Result<(), Bytes> {
+        let is_known = appended_batch(command).is_some() || command::decode::<Command>(command).is_ok();
+        // The sender can't decode an empty reply, so it never mistakes it for a result.
+        if is_known { Ok(()) } else { Err(Bytes::new()) }
     }
 
     fn query(&self, request: &[u8]) -> Bytes {

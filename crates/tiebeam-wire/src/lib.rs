@@ -4,6 +4,7 @@
 //! protocols or file formats contain it.
 
 pub mod checksum;
+mod cluster_version;
 pub mod codec;
 mod group_id;
 mod instant;
@@ -11,6 +12,7 @@ mod node_id;
 mod trace_context;
 pub mod varint;
 
+pub use cluster_version::{ClusterVersion, UpgradeNeeded};
 pub use group_id::GroupId;
 pub use instant::Instant;
 pub use node_id::{Incarnation, NodeId, ParseRoleError, Role};

@@ -22,7 +22,9 @@ mod snapshot;
 use std::collections::{BTreeMap, BTreeSet};
 
 use bytes::Bytes;
-use tiebeam_log::{RestoreError, StateMachine};
+use tiebeam_log::{RestoreError, StateMachine, UnknownCommand};
+use tiebeam_wire::ClusterVersion;
+use tiebeam_wire::codec::DecodeError;
 
 use self::archive::Archive;
 pub(crate) use self::awaited::AwaitedTasks;
@@ -83,12 +85,18 @@ impl ChangeCounter {
 }
 
 impl StateMachine for Partition {
-    fn apply(&mut self, _index: u64, command: &Bytes) -> Bytes {
-        let reply = match Command::decode(command) {
-            Ok(command) => self.execute(command),
-            Err(error) => Reply::Refused(Refusal::Undecodable(error.to_string())),
-        };
-        reply.encode()
+    fn apply(&mut self, index: u64, command: &Bytes) -> Bytes {
+        let refuse = |unknown: UnknownCommand| Reply::Refused(Refusal::Undecodable(unknown.0.to_string())).encode();
+        self.try_apply(index, command).unwrap_or_else(refuse)
+    }
+
+    fn try_apply(&mut self, _index: u64, command: &Bytes) -> Result<Bytes, UnknownCommand> {
+        Ok(self.execute(Command::decode(command)?).encode())
+    }
+
+    fn admit(&self, command: &Bytes, _: ClusterVersion) -> Result<(), Bytes> {
+        let refuse = |error: DecodeError| Reply::Refused(Refusal::Undecodable(error.to_string())).encode();
+        Command::decode(command).map(drop).map_err(refuse)
     }
 
     fn query(&self, request: &[u8]) -> Bytes {

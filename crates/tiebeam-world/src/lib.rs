@@ -7,6 +7,7 @@
 //! This is the only crate below `tiebeam-actor`, `tiebeam-net` and `tiebeam-storage` that depends on tokio. These
 //! crates don't depend on each other, and all of them need it (ADR 0018).
 
+mod cluster_clock;
 mod deprecated;
 mod error_text;
 mod locks;
@@ -26,6 +27,7 @@ use futures::future::BoxFuture;
 use tiebeam_wire::Instant;
 use tokio::task::{AbortHandle, JoinHandle};
 
+pub use self::cluster_clock::{CLOCK_SKEW_MAX, ClusterClock};
 #[allow(deprecated, reason = "programs may still use these names")]
 pub use self::deprecated::{block_here, clock, give_way, give_way_if_busy, give_way_if_due, moved};
 pub use self::error_text::{error_chain, panic_message};
@@ -54,8 +56,8 @@ pub fn std_now() -> std::time::Instant {
     tokio::time::Instant::now().into_std()
 }
 
-/// Returns the wall-clock time in milliseconds since 1970. Use it only for display and for timestamps in records, never
-/// for decisions.
+/// Returns the wall-clock time in milliseconds since 1970. Use it only for display and for timestamps in records;
+/// decisions use a [`ClusterClock`].
 #[must_use]
 #[expect(clippy::disallowed_methods, reason = "the one place that reads the wall clock")]
 pub fn wall_clock_ms() -> i64 {

@@ -293,7 +293,9 @@ impl Replica {
             let stop = match fatal {
                 // Only `stop` does that, and publishes it itself.
                 Fatal::Stopped => return,
-                Fatal::StorageError(error) => Some(format!("storage failed: {error}")),
+                Fatal::StorageError(error) => {
+                    Some(self.shared.halted.get().cloned().unwrap_or_else(|| format!("storage failed: {error}")))
+                }
                 Fatal::Panicked if record_panic_and_check_limit(&mut panics, tiebeam_world::now()) => {
                     Some("panicked too often".to_owned())
                 }
@@ -362,7 +364,10 @@ async fn start(id: GroupId, parts: &Parts, shared: &Arc<SharedState>, may_campai
         NetworkFactory { group: id, transport: Arc::clone(&parts.transport), reads: Arc::clone(&parts.reads) };
     let store = Store::new(parts.wal.group(id), parts.config.append_bytes_max);
     let raft = openraft::Raft::new(parts.node.0, config, network, store, machine).await;
-    raft.map_err(|e| OpenError::Raft { group: id, reason: e.to_string() })
+    raft.map_err(|e| OpenError::Raft {
+        group: id,
+        reason: shared.halted.get().cloned().unwrap_or_else(|| e.to_string()),
+    })
 }
 
 /// Records a panic at `now`; returns whether there were too many recently.

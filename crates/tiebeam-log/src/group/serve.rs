@@ -108,6 +108,16 @@ impl Replica {
     }
 
     async fn propose_or_batch(&self, command: Bytes) -> GroupReply {
+        let admitted = self.shared.read().admit(&command, self.parts.transport.cluster_version());
+        if let Err(refusal) = admitted {
+            // Only the leader refuses, because another replica may have an older program.
+            let leader = self.leadership().leader;
+            return if leader == Some(self.parts.node) {
+                GroupReply::Done(refusal)
+            } else {
+                GroupReply::NotLeader(leader)
+            };
+        }
         match self.proposal_batcher.try_batch(command) {
             Ok(reply) => reply.await.map_or_else(GroupReply::Unavailable, GroupReply::Done),
             Err(command) => reply_of(self.propose(command).await),

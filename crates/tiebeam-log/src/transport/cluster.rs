@@ -7,7 +7,8 @@ use bytes::Bytes;
 use futures::FutureExt;
 use futures::future::BoxFuture;
 use tiebeam_cluster::{Cluster, MemberEvent, RequestError, Service};
-use tiebeam_wire::NodeId;
+use tiebeam_wire::{ClusterVersion, NodeId};
+use tiebeam_world::ClusterClock;
 
 use super::{Asker, Channel, Handler, LossHandler, Transport, TransportError};
 
@@ -56,5 +57,13 @@ impl Transport for Cluster {
             }
         };
         drop(tiebeam_world::spawn("log.losses", follow));
+    }
+
+    fn cluster_version(&self) -> ClusterVersion {
+        self.version()
+    }
+
+    fn clock(&self) -> ClusterClock {
+        Self::clock(self)
     }
 }
