@@ -10,6 +10,7 @@ mod group_id;
 mod instant;
 mod node_id;
 mod trace_context;
+pub mod value;
 pub mod varint;
 
 pub use cluster_version::{ClusterVersion, UpgradeNeeded};
