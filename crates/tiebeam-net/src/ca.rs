@@ -13,7 +13,7 @@ use rcgen::{
     ExtendedKeyUsagePurpose, IsCa, Issuer, KeyPair, KeyUsagePurpose, PKCS_ED25519, SerialNumber,
 };
 use ring::rand::{SecureRandom, SystemRandom};
-use rustls_pki_types::PrivateKeyDer;
+use rustls_pki_types::{PrivateKeyDer, PrivatePkcs8KeyDer};
 use sha2::{Digest, Sha256};
 use time::OffsetDateTime;
 
@@ -28,6 +28,9 @@ pub const AUTHORITY_DAYS: u32 = 3650;
 pub const CERTIFICATE_DAYS: u32 = 365;
 
 const DAY: Duration = Duration::from_secs(24 * 3600);
+
+/// The DER of an Ed25519 private key up to its 32 secret bytes (RFC 8410, section 10.3).
+const ED25519_PKCS8_PREFIX: &[u8] = b"\x30\x2e\x02\x01\x00\x30\x05\x06\x03\x2b\x65\x70\x04\x22\x04\x20";
 
 /// Describes why an authority could not be created, read or used.
 #[derive(Debug, thiserror::Error)]
@@ -120,7 +123,7 @@ impl Authority {
 
     fn generate(cluster: &str) -> Result<(Self, String), AuthorityError> {
         crate::identity::check_name("cluster name", cluster)?;
-        let key = KeyPair::generate_for(&PKCS_ED25519)?;
+        let key = generate_key()?;
         let mut params = CertificateParams::new(Vec::new())?;
         params.distinguished_name = distinguished_name(&authority_name(cluster));
         params.is_ca = IsCa::Ca(BasicConstraints::Constrained(0));
@@ -163,7 +166,7 @@ impl Authority {
     /// As [`Authority::issue`]; also if a certificate can't express these times.
     pub fn issue_valid(&self, identity: Identity, validity: Validity) -> Result<Issued, AuthorityError> {
         let params = self.params(&identity, validity)?;
-        let key = KeyPair::generate_for(&PKCS_ED25519)?;
+        let key = generate_key()?;
         let certificate = params.signed_by(&key, &self.issuer)?.pem();
         Ok(Issued { identity, certificate, key: key.serialize_pem() })
     }
@@ -238,9 +241,18 @@ impl Issued {
     }
 }
 
+/// Generates an Ed25519 key in version 1 of PKCS#8 (RFC 8410, section 7). `rcgen` would write version 2, which also
+/// holds the public key, and which OpenSSL 3.0 and many other programs can't read.
+fn generate_key() -> Result<KeyPair, AuthorityError> {
+    let mut secret = [0; 32];
+    SystemRandom::new().fill(&mut secret).map_err(|_| AuthorityError::Entropy)?;
+    let der = PrivatePkcs8KeyDer::from([ED25519_PKCS8_PREFIX, &secret].concat());
+    Ok(KeyPair::from_pkcs8_der_and_sign_algo(&der, &PKCS_ED25519)?)
+}
+
 /// Creates a private key. Returns it in PEM, with a signing request in DER.
 pub(crate) fn request() -> Result<(String, Vec<u8>), AuthorityError> {
-    let key = KeyPair::generate_for(&PKCS_ED25519)?.serialize_pem();
+    let key = generate_key()?.serialize_pem();
     let request = request_for(&key)?;
     Ok((key, request))
 }
@@ -369,6 +381,16 @@ mod tests {
         for private in [key, dir.path().join("ca.key")] {
             let mode = std::fs::metadata(&private).unwrap().permissions().mode();
             assert_eq!(mode & 0o777, 0o600, "{}", private.display());
+        }
+    }
+
+    /// Fails if a key had another form than the example of RFC 8410, the only one that OpenSSL 3.0 reads.
+    #[test]
+    fn keys_are_written_in_version_1_of_pkcs8() {
+        let (authority, authority_key) = Authority::generate("skies").unwrap();
+        for key in [authority_key, authority.issue(ada()).unwrap().key, request().unwrap().0] {
+            let lines: Vec<&str> = key.lines().collect();
+            assert_eq!((lines.len(), lines[1].len(), &lines[1][..21]), (3, 64, "MC4CAQAwBQYDK2VwBCIEI"));
         }
     }
 
