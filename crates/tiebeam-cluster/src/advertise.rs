@@ -44,15 +44,27 @@ pub(crate) async fn advertised_address(config: &Config) -> Result<Option<SocketA
     if !others.is_empty() {
         ip = retry(|| outgoing_ip(listen, others.clone())).await;
         if ip.is_none() {
-            tracing::warn!("no seed or peer can be resolved, assuming that they are on other machines");
+            let hint = ipv6_hint(listen);
+            tracing::warn!(
+                "no seed or peer can be resolved and reached, assuming that they are on other machines{hint}"
+            );
         }
     }
     if ip.is_none() {
         own.extend(OUTSIDE_ADDRESSES.map(|ip| Seed::Address(SocketAddr::new(ip, 1))));
         ip = outgoing_ip(listen, own).await;
     }
-    let ip = ip.ok_or_else(|| StartError::Advertise("there is no network route to another node".to_owned()))?;
+    let no_route = || format!("there is no network route from {listen} to another node{}", ipv6_hint(listen));
+    let ip = ip.ok_or_else(|| StartError::Advertise(no_route()))?;
     Ok(Some(SocketAddr::new(ip, listen.port())))
+}
+
+/// Returns the end of a message about nodes that can't be reached: a hint if this node can't send over IPv6.
+fn ipv6_hint(listen: SocketAddr) -> String {
+    if listen.is_ipv6() {
+        return String::new();
+    }
+    format!("; hint: if the nodes have only IPv6 addresses, set listen.quic to \"[::]:{}\"", listen.port())
 }
 
 async fn retry<T, F: Future<Output = Option<T>>>(attempt: impl Fn() -> F) -> Option<T> {
@@ -88,4 +100,17 @@ fn source_ip(listen: SocketAddr, other: SocketAddr) -> Option<IpAddr> {
     let socket = UdpSocket::bind((from, 0)).ok()?;
     socket.connect(other).ok()?;
     Some(socket.local_addr().ok()?.ip())
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    /// An operator of machines with IPv6 alone must learn why a node doesn't start.
+    #[test]
+    fn missing_route_of_an_ipv4_node_names_the_setting_for_ipv6() {
+        let hint = |listen: &str| ipv6_hint(listen.parse().unwrap());
+        assert!(hint("0.0.0.0:4400").ends_with("only IPv6 addresses, set listen.quic to \"[::]:4400\""));
+        assert_eq!(hint("[::]:4400"), "");
+    }
 }

@@ -182,11 +182,14 @@ impl<'a> NewCluster<'a> {
     fn config(&self, identity: &Identity, port: u16, dir: &Path) -> String {
         let path = |name: &str| Value::String(dir.join(name).display().to_string());
         let Identity { node, name, role, cluster } = identity;
+        // A socket of IPv4 can't send to an IPv6 address, which is written in brackets.
+        let has_ipv6 = self.args.cores.iter().any(|node| node.at.to_string().starts_with('['));
+        let any = if has_ipv6 { "[::]" } else { "0.0.0.0" };
         let cores = self.args.cores.iter().map(|node| format!("{} = \"{}\"", node.id, node.at));
         format!(
             "# Written by tiebeam cluster init; configs/core.toml explains every key.\n\
              [node]\nid = {}\nname = \"{name}\"\nrole = \"{role}\"\ndir = {}\n\n\
-             [listen]\nquic = \"0.0.0.0:{port}\"\n\n\
+             [listen]\nquic = \"{any}:{port}\"\n\n\
              [tls]\nca = {}\ncert = {}\nkey = {}\n\n\
              [cluster]\nname = \"{cluster}\"\ncookie = \"{}\"\ncores = {{ {} }}\n",
             node.0,
