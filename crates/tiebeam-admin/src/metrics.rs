@@ -29,7 +29,12 @@ fn groups(scrape: &mut Scrape, status: &NodeStatus) {
     let leads = |group: &GroupStatus| u64::from(group.leader == Some(status.id));
     scrape.gauges("tiebeam_log_leader", "1 if this node leads the group.", ["group"], rows(&leads));
     let knows = |group: &GroupStatus| u64::from(group.leader.is_some());
-    scrape.gauges("tiebeam_log_has_leader", "1 if the replica knows who leads the group.", ["group"], rows(&knows));
+    scrape.gauges(
+        "tiebeam_log_has_leader",
+        "1 if this node reaches the leader and a majority of the group.",
+        ["group"],
+        rows(&knows),
+    );
     scrape.gauges("tiebeam_log_term", "Newest term that the replica knows.", ["group"], rows(&|group| group.term));
     let applied = "Entries applied by the replica, those before its start included.";
     scrape.gauges("tiebeam_log_applied_entries", applied, ["group"], rows(&|group| group.applied));

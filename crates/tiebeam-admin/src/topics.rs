@@ -117,7 +117,9 @@ fn details(topic: TopicStatus) -> TopicDetails {
             Ok(extent) => (Some(extent), String::new()),
             Err(error) => (None, error),
         };
-        let (leader, replicas) = (found.leader.map(|node| node.0), found.replicas.iter().map(|node| node.0).collect());
+        // A leader that didn't answer may be dead.
+        let leader = found.leader.filter(|_| extent.is_some()).map(|node| node.0);
+        let replicas = found.replicas.iter().map(|node| node.0).collect();
         TopicPartitionView {
             partition,
             leader,

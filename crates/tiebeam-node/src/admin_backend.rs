@@ -187,6 +187,24 @@ impl AdminBackend {
         hosted.groups.iter().flat_map(Groups::status).map(status).collect()
     }
 
+    /// Returns the groups, without the leaders that can't commit anything as far as this node can tell.
+    ///
+    /// A replica remembers its leader until another one is elected, which never happens without a majority, and a
+    /// quiesced replica expects no heartbeats. So the connections decide. Readiness doesn't use this: a node must keep
+    /// serving its other groups when one of them has lost its majority.
+    fn groups_with_working_leaders(&self) -> Vec<GroupStatus> {
+        let members = self.handle.cluster.members().into_iter();
+        let live: BTreeSet<u64> = members.filter(|member| member.live).map(|member| member.node.0).collect();
+        let mut groups = self.groups();
+        for group in &mut groups {
+            let has_majority =
+                2 * group.members.iter().filter(|voter| live.contains(voter)).count() > group.members.len();
+            group.leader =
+                group.leader.filter(|leader| has_majority && live.contains(leader) && group.stopped.is_none());
+        }
+        groups
+    }
+
     fn partitions(&self) -> Vec<PartitionStatus> {
         let is_leader = |p: &&HostedPartition| p.group.leader() == Some(self.node());
         let status = |p: &HostedPartition| {
@@ -345,7 +363,7 @@ impl Source for AdminBackend {
             incarnation: self.handle.cluster.incarnation().0,
             uptime_ms: u64::try_from(tiebeam_world::now().since(self.started).as_millis()).unwrap_or(u64::MAX),
             processes: self.handle.system.process_count(),
-            groups: self.groups(),
+            groups: self.groups_with_working_leaders(),
             partitions: self.partitions(),
             workflows: self.workflow_partitions(),
             chaos: self.allows_chaos.then(|| self.faults.counts()),

@@ -37,6 +37,25 @@ fn lost_core_is_replaced_and_then_another_one_can_be_lost() {
     second.until("revoked");
 }
 
+/// Fails if the last replica of a group named the leader that it remembers, be it a dead node or itself. The alert about
+/// groups without a leader could never fire then.
+#[test]
+fn groups_without_a_majority_have_no_leader() {
+    let site = Site::new();
+    let mut files = [1, 2, 3].map(|id| site.node(id, Role::Core));
+    let founders: BTreeMap<_, _> = files.iter().map(|file| (file.id, file.quic)).collect();
+    files.iter_mut().for_each(|file| file.cores.clone_from(&founders));
+    let [_first, second, third] = files.each_ref().map(|file| site.start(&file.text()));
+    files[0].until_cluster_status(|groups| groups.len() > 16 && !groups.iter().any(|group| group.contains("none")));
+    drop((second, third));
+    files[0].until_cluster_status(|groups| groups.iter().all(|group| group.contains("none")));
+    let agent = ureq::Agent::from(ureq::Agent::config_builder().proxy(None).build());
+    let mut answer = agent.get(format!("http://{}/metrics", files[0].http)).call().unwrap();
+    let metrics = answer.body_mut().read_to_string().unwrap();
+    let gauges: Vec<&str> = metrics.lines().filter(|line| line.starts_with("tiebeam_log_has_leader{")).collect();
+    assert!(gauges.len() > 16 && gauges.iter().all(|gauge| gauge.ends_with(" 0")), "{gauges:?}");
+}
+
 /// Fails if a core that stays down were not replaced, or if one that returns late were.
 #[test]
 fn spare_replaces_a_lost_core() {
