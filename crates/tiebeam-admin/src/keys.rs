@@ -46,6 +46,8 @@ struct PairView {
 struct PageView {
     revision: u64,
     pairs: Vec<PairView>,
+    /// Whether more keys follow, which a request with the last key as `after` returns.
+    more: bool,
 }
 
 #[derive(Debug, Deserialize)]
@@ -89,8 +91,15 @@ pub(crate) async fn get(State(shared): State<ServerState>, Path(key): Path<Strin
 pub(crate) async fn list(State(shared): State<ServerState>, Query(range): Query<RangeQuery>) -> Response {
     let KeyAccess { kv, .. } = shared.source.keys();
     let RangeQuery { prefix, after, limit } = range;
-    match kv.range(&Keys::Prefix(prefix), &after, limit).await {
-        Ok(page) => page_view(page).into_response(),
+    let keys = Keys::Prefix(prefix);
+    let page = match kv.range(&keys, &after, limit).await {
+        Ok(page) => page,
+        Err(error) => return error_response(&error),
+    };
+    // The store also ends a page by its size, so the number of pairs doesn't tell whether it is the last one.
+    let last = page.pairs.last().map_or(&after, |pair| &pair.key);
+    match kv.range(&keys, last, 1).await {
+        Ok(next) => Json(PageView { more: !next.pairs.is_empty(), ..page_view(page) }).into_response(),
         Err(error) => error_response(&error),
     }
 }
@@ -102,14 +111,14 @@ pub(crate) async fn snapshot(State(shared): State<ServerState>, Query(range): Qu
     match kv.snapshot(&Keys::Prefix(range.prefix)).await {
         Ok(mut page) => {
             page.pairs.retain(|pair| !reserved_prefixes.iter().any(|prefix| pair.key.starts_with(prefix)));
-            page_view(page).into_response()
+            Json(page_view(page)).into_response()
         }
         Err(error) => error_response(&error),
     }
 }
 
-fn page_view(page: Page) -> Json<PageView> {
-    Json(PageView { revision: page.revision.0, pairs: page.pairs.into_iter().map(pair_view).collect() })
+fn page_view(page: Page) -> PageView {
+    PageView { revision: page.revision.0, pairs: page.pairs.into_iter().map(pair_view).collect(), more: false }
 }
 
 pub(crate) async fn put(

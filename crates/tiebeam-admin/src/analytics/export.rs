@@ -115,23 +115,29 @@ fn to_json_object(instance: &InstanceDetails) -> serde_json::Value {
 fn csv_row(instance: &InstanceDetails, text: &mut String) {
     let view = &instance.view;
     let fields = [
-        view.id.clone(),
-        view.definition.clone(),
+        as_text(&view.id),
+        as_text(&view.definition),
         instance.version.to_string(),
         view.status.as_str().to_owned(),
         time(instance.started_ms).unwrap_or_default(),
         time(instance.finished_ms).unwrap_or_default(),
         duration_ms(instance).map_or_else(String::new, |ms| ms.to_string()),
         view.attempts.to_string(),
-        view.error.clone(),
-        instance.resolution.clone().unwrap_or_default(),
+        as_text(&view.error),
+        as_text(instance.resolution.as_deref().unwrap_or_default()),
     ];
-    let quoted = fields.map(|field| match field.contains([',', '"', '\n', '\r']) {
+    let quoted = fields.map(|field| match field.contains([',', ';', '\t', '"', '\n', '\r']) {
         true => format!("\"{}\"", field.replace('"', "\"\"")),
         false => field,
     });
     text.push_str(&quoted.join(","));
     text.push_str("\r\n");
+}
+
+/// Puts an apostrophe before text that a spreadsheet would run as a formula (OWASP, "CSV Injection").
+fn as_text(text: &str) -> String {
+    let is_formula = text.starts_with(['\t', '\r']) || text.trim_start().starts_with(['=', '+', '-', '@']);
+    if is_formula { format!("'{text}") } else { text.to_owned() }
 }
 
 #[cfg(test)]
@@ -140,6 +146,15 @@ mod tests {
 
     use super::*;
     use crate::dashboard::tests::instance;
+
+    /// Fails if a caller or an endpoint could choose a formula that runs when somebody opens the export.
+    #[test]
+    fn text_of_users_is_no_formula() {
+        let mut one = instance("-1", Status::Completed, 1_766_320_265_123);
+        (one.view.error, one.resolution) = (" =1+1".to_owned(), Some("@a;=2".to_owned()));
+        let row = format_page(Format::Csv, &[one], false, true);
+        assert!(row.starts_with("'-1,order,") && row.ends_with(",' =1+1,\"'@a;=2\"\r\n"), "{row}");
+    }
 
     /// Fails if pages don't make one document, or if a comma or a quote in a value shifts the other columns.
     #[test]
