@@ -36,7 +36,7 @@ const LOG_LINES: usize = 3;
 /// The arguments of `tiebeam demo`.
 #[derive(Debug, clap::Args)]
 pub struct Args {
-    /// The flights to stream: zstd-compressed CSV. Default: those that the binary carries.
+    /// The flights to stream: CSV, plain or compressed with zstd. Default: those that the binary carries.
     #[arg(long)]
     file: Option<PathBuf>,
     /// Where the five nodes keep their data; emptied first.

@@ -29,17 +29,24 @@ pub(crate) enum ReadError {
     },
 }
 
-/// Opens the zstd-packed file at `path` and checks its header.
+/// Opens the CSV file at `path`, plain or compressed with zstd, and checks its header.
 ///
 /// # Errors
 /// [`ReadError::Io`] if it can't be opened or unpacked, [`ReadError::Header`] if it holds something else.
 pub(crate) fn reader(path: &Path) -> Result<Reader, ReadError> {
-    let open = || -> io::Result<Input> { Ok(Box::new(BufReader::new(Decoder::new(File::open(path)?)?))) };
-    let input = open().map_err(|source| ReadError::Io { path: path.to_owned(), row: 0, source })?;
+    let input = open(path).map_err(|source| ReadError::Io { path: path.to_owned(), row: 0, source })?;
     Reader::new(path, input)
 }
 
 type Input = Box<dyn BufRead + Send>;
+
+/// Recognizes compression by the content, so that the file's name doesn't matter.
+fn open(path: &Path) -> io::Result<Input> {
+    let mut file = BufReader::new(File::open(path)?);
+    // The magic numbers of a frame and of a skippable frame (RFC 8878, sections 3.1.1 and 3.1.2).
+    let is_zstd = matches!(file.fill_buf()?, [0x28, 0xb5, 0x2f, 0xfd, ..] | [0x50..=0x5f, 0x2a, 0x4d, 0x18, ..]);
+    if is_zstd { Ok(Box::new(BufReader::new(Decoder::with_buffer(file)?))) } else { Ok(Box::new(file)) }
+}
 
 /// Yields `(line, row)` in file order: `line` is 1 for the first row after the header, `row` its bytes without the line
 /// end, at most `ROW_BYTES_MAX + 1` of them. An error is the last thing it yields.
@@ -54,7 +61,9 @@ impl Reader {
     fn new(path: &Path, input: Input) -> Result<Self, ReadError> {
         let mut reader = Self { path: path.to_owned(), input, line: 0, failed: false };
         let header = reader.read_line().map_err(|source| reader.io_error(source))?;
-        if header.as_deref() != Some(COLUMNS.join(",").as_bytes()) {
+        let header = header.unwrap_or_default();
+        // Spreadsheets begin a file with a byte-order mark.
+        if header.strip_prefix("\u{feff}".as_bytes()).unwrap_or(&header) != COLUMNS.join(",").as_bytes() {
             return Err(ReadError::Header { path: reader.path });
         }
         Ok(reader)
@@ -146,6 +155,17 @@ mod tests {
             assert_eq!(rows.len(), 2, "{bytes} bytes");
             assert_eq!(rows[0].1.len(), kept, "{bytes} bytes");
             assert_eq!(rows[1], (2, b"next".to_vec()), "{bytes} bytes");
+        }
+    }
+
+    #[test]
+    fn plain_and_compressed_files_have_the_same_rows() {
+        let dir = tempfile::tempdir().unwrap();
+        let path = dir.path().join("flights");
+        let text = format!("\u{feff}{}\r\na,b\r\n", COLUMNS.join(","));
+        for bytes in [zstd::encode_all(text.as_bytes(), 0).unwrap(), text.into_bytes()] {
+            std::fs::write(&path, bytes).unwrap();
+            assert_eq!(reader(&path).unwrap().map(Result::unwrap).collect::<Vec<_>>(), [(1, b"a,b".to_vec())]);
         }
     }
 
