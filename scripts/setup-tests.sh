@@ -9,16 +9,28 @@ as_root() {
     command -v sudo >/dev/null && sudo -n true 2>/dev/null && echo "sudo -n"
 }
 
-install_erlang() {
-    command -v apt-get >/dev/null || { say "no apt-get here, so erlang-base is not installed"; return 1; }
+# Installs packages of Debian, if this user may.
+install_packages() {
+    command -v apt-get >/dev/null || { say "no apt-get here to install $*"; return 1; }
     local root
-    root=$(as_root) || { say "neither root nor sudo without a password, so erlang-base is not installed"; return 1; }
-    export DEBIAN_FRONTEND=noninteractive
-    local get="$root ${root:+env DEBIAN_FRONTEND=noninteractive }apt-get -qq -o DPkg::Lock::Timeout=60"
+    root=$(as_root) || { say "neither root nor sudo without a password to install $*"; return 1; }
+    local get="$root env DEBIAN_FRONTEND=noninteractive apt-get -qq -o DPkg::Lock::Timeout=60"
     # The package lists may be empty or outdated, so update them after a failure.
-    $get install -y --no-install-recommends erlang-base >/dev/null 2>&1 ||
-        { $get update >/dev/null 2>&1 && $get install -y --no-install-recommends erlang-base >/dev/null 2>&1; } ||
-        { say "apt-get can't install erlang-base"; return 1; }
+    $get install -y --no-install-recommends "$@" >/dev/null 2>&1 ||
+        { $get update >/dev/null 2>&1 && $get install -y --no-install-recommends "$@" >/dev/null 2>&1; } ||
+        { say "apt-get can't install $*"; return 1; }
+}
+
+# Installs Python unless it can make virtual environments already. Debian has that part in a package of its own.
+ensure_python() {
+    python3 -c 'import ensurepip, venv' >/dev/null 2>&1 || install_packages python3 python3-venv ca-certificates
+}
+
+# Installs what the tests need to cut the network between nodes. Only root can run these tests.
+ensure_network_tools() {
+    [ "$(id -u)" = 0 ] || return 1
+    { command -v iptables && command -v ip && command -v unshare; } >/dev/null || install_packages iptables iproute2 util-linux || return 1
+    unshare --net true 2>/dev/null
 }
 
 # Fetches Prometheus and its tool alone: the whole package would start a server.
@@ -39,7 +51,7 @@ fetch_prometheus() {
 # Installs clients of Kafka from PyPI where nothing else sees them.
 install_kafka_clients() {
     local dir=target/tools/kafka-clients
-    command -v python3 >/dev/null || { say "python3 is missing"; return 1; }
+    ensure_python || return 1
     python3 -m venv "$dir" >/dev/null 2>&1 || { say "python3 can't make a virtual environment"; return 1; }
     "$dir/bin/pip" install -q --disable-pip-version-check \
         'confluent-kafka>=2.6,<3' 'kafka-python>=2.1,<4' 'aiokafka>=0.12,<1' \
@@ -47,18 +59,9 @@ install_kafka_clients() {
     touch "$dir/complete"
 }
 
-# Installs Debian's command-line client of Kafka, which is older than the others.
-install_kcat() {
-    local root get
-    command -v apt-get >/dev/null && root=$(as_root) || return 1
-    get="$root apt-get -qq -o DPkg::Lock::Timeout=60"
-    $get install -y --no-install-recommends kcat >/dev/null 2>&1 ||
-        { $get update >/dev/null 2>&1 && $get install -y --no-install-recommends kcat >/dev/null 2>&1; }
-}
-
 # Installs the SDK and the command line of AWS, which only the tests of the Step Functions API use, in a directory of their own.
 fetch_aws_sdk() {
-    command -v python3 >/dev/null || { say "no python3"; return 1; }
+    ensure_python || return 1
     mkdir -p target/tools
     if python3 -m venv target/tools/aws >/dev/null 2>&1 &&
         target/tools/aws/bin/pip install -q --disable-pip-version-check boto3 awscli >/dev/null 2>&1; then
@@ -72,7 +75,7 @@ fetch_aws_sdk() {
 command -v cargo >/dev/null || { say "cargo is missing: install Rust 1.95 or newer" >&2; exit 1; }
 command -v cc >/dev/null || { say "no C compiler: install gcc, ring and zstd are built with it" >&2; exit 1; }
 
-if command -v erl >/dev/null || install_erlang; then
+if command -v erl >/dev/null || install_packages erlang-base; then
     say "erl is there"
 else
     say "SKIPPED: the comparison with real OTP, which needs erl (tests/oracle of tiebeam-actor); the rest runs"
@@ -88,7 +91,7 @@ if [ -e target/tools/kafka-clients/complete ] || install_kafka_clients; then
 else
     say "SKIPPED: whether Kafka's own clients work with topics, which needs python3 and PyPI; the rest runs"
 fi
-if command -v kcat >/dev/null || install_kcat; then
+if command -v kcat >/dev/null || install_packages kcat; then
     say "kcat is there"
 else
     say "SKIPPED: whether kcat works with topics, which needs Debian's kcat; the rest runs"
@@ -97,4 +100,9 @@ if [ -x target/tools/aws/bin/python3 ] || fetch_aws_sdk; then
     say "the SDK of AWS is there"
 else
     say "SKIPPED: whether the SDK and the command line of AWS work with a node, which needs boto3 and awscli; the rest runs"
+fi
+if ensure_network_tools; then
+    say "iptables and ip are there"
+else
+    say "SKIPPED: faults of the network, which need root with the right to make network namespaces, ip and iptables; the rest runs"
 fi
