@@ -13,8 +13,9 @@ use std::process::ExitCode;
 
 use anyhow::Result;
 use clap::error::ErrorKind;
-use clap::{CommandFactory, Parser, Subcommand};
+use clap::{CommandFactory, FromArgMatches, Parser, Subcommand};
 use tiebeam_commands::exit::{FAILED, print_error};
+use tiebeam_commands::global::GlobalArgs;
 use tiebeam_commands::{actor, audit, ca, chaos, cluster, config, http, kv, pipeline, qa, service, topic, workflow};
 use tiebeam_node::StartError;
 
@@ -30,6 +31,8 @@ static ALLOCATOR: mimalloc::MiMalloc = mimalloc::MiMalloc;
 struct Cli {
     #[command(flatten)]
     remote: remote::RemoteArgs,
+    #[command(flatten)]
+    _global: GlobalArgs,
     #[command(subcommand)]
     command: Command,
 }
@@ -75,7 +78,7 @@ enum Command {
     /// See the pipelines that run on a node.
     Pipeline(pipeline::PipelineArgs),
     /// Serve a node's dashboard and all commands on this machine, as an administrator with a certificate.
-    #[command(after_help = "Example: TIEBEAM_CLUSTER_COOKIE=... tiebeam proxy --to 10.0.0.1:4400 --dir ca --name ada")]
+    #[command(after_help = "Example: tiebeam proxy --to 10.0.0.1:4400 --dir ca --name ada")]
     Proxy(proxy::Args),
     /// Check each part of the running cluster, and say what to do.
     #[command(after_help = "Example: tiebeam qa --section topics --verbose")]
@@ -107,10 +110,15 @@ impl Command {
 }
 
 fn main() -> ExitCode {
-    let Cli { remote, command } = Cli::parse();
+    let mut root = Cli::command();
+    let matches = root.get_matches_mut();
+    if let Some(option) = GlobalArgs::unused(&root, &matches) {
+        root.error(ErrorKind::ArgumentConflict, format!("this command has no option --{option}")).exit();
+    }
+    let Cli { remote, command, .. } = Cli::from_arg_matches(&matches).unwrap_or_else(|error| error.exit());
     if remote.to.is_some() && !command.asks_node() {
         let reason = "--to is for commands that ask a running node, and this one doesn't";
-        Cli::command().error(ErrorKind::ArgumentConflict, reason).exit();
+        root.error(ErrorKind::ArgumentConflict, reason).exit();
     }
     let result = match remote.apply() {
         Ok(()) => run(command),

@@ -12,6 +12,8 @@ use tiebeam_node::input::{self, HostPort};
 use tiebeam_node::{AdminConnector, Cookie, Credentials, Proxy};
 use tokio::net::TcpListener;
 
+use crate::remote;
+
 /// The arguments of `tiebeam proxy`.
 #[derive(Debug, clap::Args)]
 pub(crate) struct Args {
@@ -22,11 +24,11 @@ pub(crate) struct Args {
     #[arg(long, default_value = "ca")]
     dir: PathBuf,
     /// The name in the certificate.
-    #[arg(long)]
+    #[arg(long, default_value = "admin")]
     name: String,
-    /// The cluster's cookie.
+    /// The cluster's cookie; without it, the content of the file cookie in --dir.
     #[arg(long, env = "TIEBEAM_CLUSTER_COOKIE", hide_env_values = true)]
-    cookie: Secret,
+    cookie: Option<Secret>,
     /// Where the node's HTTP is served on this machine.
     #[arg(long, default_value = "127.0.0.1:4000", value_parser = address::resolved(Some(4000)))]
     listen: SocketAddr,
@@ -51,8 +53,13 @@ impl From<&str> for Secret {
 /// Serves until Ctrl-C.
 pub(crate) fn run(args: &Args) -> Result<()> {
     let file = |ending: &str| args.dir.join(format!("{}.{ending}", args.name));
-    let credentials = Credentials::load(&args.dir.join("ca.pem"), &file("pem"), &file("key"))?;
-    let cookie = Cookie::new(args.cookie.0.as_bytes())?;
+    let credentials = Credentials::load(&args.dir.join("ca.pem"), &file("pem"), &file("key"))
+        .context("proxy needs an administrator's certificate; hint: name it with --dir and --name")?;
+    let cookie = match &args.cookie {
+        // An empty environment variable counts as missing.
+        Some(Secret(cookie)) if !cookie.is_empty() => Cookie::new(cookie.as_bytes())?,
+        _ => Cookie::new(remote::cookie(&args.dir)?)?,
+    };
     let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build()?;
     runtime.block_on(async {
         let proxy = Proxy::new(AdminConnector::new(credentials, cookie, address::resolve(&args.to).await?)?);

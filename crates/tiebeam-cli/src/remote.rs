@@ -68,7 +68,7 @@ impl RemoteNode {
 }
 
 /// Returns the cluster's cookie, from the environment or from the file beside the certificate.
-fn cookie(dir: &Path) -> Result<String> {
+pub(crate) fn cookie(dir: &Path) -> Result<String> {
     let text = match std::env::var("TIEBEAM_CLUSTER_COOKIE") {
         Ok(text) if !text.trim().is_empty() => text,
         _ => {

@@ -10,7 +10,7 @@ use comfy_table::Table;
 use tiebeam_api::{ActorEvent, ActorView, CrashView};
 
 use crate::http::{self, Node, percent_encode};
-use crate::output::{Output, table};
+use crate::output::{Output, cells, stdout, table};
 
 /// The arguments of `tiebeam actor`.
 #[derive(Debug, Args)]
@@ -159,7 +159,7 @@ impl Node {
     fn trace(&self, pid: &str, events: u64, output: Output) -> Result<()> {
         let answer =
             self.check_response(self.agent.get(self.url(&path(pid, &format!("/trace?events={events}")))).call())?;
-        let (mut out, mut kind) = (std::io::stdout().lock(), String::new());
+        let (mut out, mut kind) = (stdout(), String::new());
         for line in BufReader::new(answer.into_body().into_reader()).lines() {
             let line = line?;
             if let Some(event) = line.strip_prefix("event:") {
@@ -191,7 +191,7 @@ fn of_node(of: Option<&str>) -> String {
 }
 
 fn print_line(text: &str) -> Result<()> {
-    Ok(writeln!(std::io::stdout(), "{text}")?)
+    Ok(writeln!(stdout(), "{text}")?)
 }
 
 /// Prints actors as JSON, or as a table of the given rows.
@@ -200,7 +200,7 @@ fn show<'a>(output: Output, mut actors: impl Iterator<Item = (&'a ActorView, [St
         return actors.try_for_each(|(actor, _)| print_line(&serde_json::to_string(actor)?));
     }
     let mut table = table(&["actor", "name", "kind", "status", "queue", "handled", "handles"]);
-    table.add_rows(actors.map(|(_, row)| row));
+    table.add_rows(actors.map(|(_, row)| cells(row)));
     print_line(&table.to_string())
 }
 
@@ -221,7 +221,7 @@ fn crash_table(crashes: Vec<CrashView>) -> Table {
     table.add_rows(crashes.into_iter().map(|crash| {
         let handled = crash.handling.as_deref().map(strip_paths).unwrap_or_default();
         let (at, names) = (tiebeam_states::format_timestamp(crash.at_ms), crash.names.join(" "));
-        [at, crash.pid, names, strip_paths(&crash.kind), crash.reason, handled, crash.queue_len.to_string()]
+        cells([at, crash.pid, names, strip_paths(&crash.kind), crash.reason, handled, crash.queue_len.to_string()])
     }));
     table
 }
@@ -233,22 +233,25 @@ fn details_table(actor: ActorView) -> Table {
         format!("{} ({}, {})", child.id, state, child.restart)
     });
     let mut table = table(&["", &actor.pid]);
-    table.add_rows([
-        ["names", &actor.names.join(" ")],
-        ["kind", &actor.kind],
-        ["parent", actor.parent.as_deref().unwrap_or("none")],
-        ["status", &actor.status],
-        ["handles", actor.handling.as_deref().unwrap_or("nothing")],
-        ["messages that wait", &actor.queue_len.to_string()],
-        ["messages handled", &actor.handled.to_string()],
-        ["messages refused", &actor.refused.to_string()],
-        ["messages dropped", &actor.dropped.to_string()],
-        ["traps exits", if ties.traps_exit { "yes" } else { "no" }],
-        ["linked to", &ties.links.join("\n")],
-        ["monitors", &ties.monitors.join("\n")],
-        ["monitored by", &ties.monitored_by.join("\n")],
-        ["children", &children.collect::<Vec<_>>().join("\n")],
-    ]);
+    table.add_rows(
+        [
+            ["names", &actor.names.join(" ")],
+            ["kind", &actor.kind],
+            ["parent", actor.parent.as_deref().unwrap_or("none")],
+            ["status", &actor.status],
+            ["handles", actor.handling.as_deref().unwrap_or("nothing")],
+            ["messages that wait", &actor.queue_len.to_string()],
+            ["messages handled", &actor.handled.to_string()],
+            ["messages refused", &actor.refused.to_string()],
+            ["messages dropped", &actor.dropped.to_string()],
+            ["traps exits", if ties.traps_exit { "yes" } else { "no" }],
+            ["linked to", &ties.links.join("\n")],
+            ["monitors", &ties.monitors.join("\n")],
+            ["monitored by", &ties.monitored_by.join("\n")],
+            ["children", &children.collect::<Vec<_>>().join("\n")],
+        ]
+        .map(cells),
+    );
     table
 }
 

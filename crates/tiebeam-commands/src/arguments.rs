@@ -35,14 +35,25 @@ pub fn read_file(path: &Path) -> Result<Vec<u8>> {
 }
 
 /// Returns the text of an argument: the argument itself, the content of a file for @FILE, or standard input for @-.
+/// An empty file is an error, because it is what a failed export leaves behind.
 pub fn text_or_file(value: &str) -> Result<String> {
     match value.strip_prefix('@') {
         Some(file) => {
             let bytes = read_file(Path::new(file))?;
-            input::text(&bytes).with_context(|| format!("{file} can't be read"))
+            let name = if file == "-" { "standard input" } else { file };
+            let text = input::text(&bytes).with_context(|| format!("{name} can't be read"))?;
+            ensure!(!input::value(&text).is_empty(), "{name} is empty, expected JSON; hint: write {{}} for no data");
+            Ok(text)
         }
         None => Ok(value.to_owned()),
     }
+}
+
+/// Returns the input of a workflow like [`text_or_file`]. An empty argument, as from a variable that isn't set, is an
+/// error too: a node would take it for `{}`.
+pub(crate) fn workflow_input(value: &str) -> Result<String> {
+    ensure!(!input::value(value).is_empty(), "--input is empty, expected JSON; hint: write {{}} for no data");
+    text_or_file(value)
 }
 
 #[cfg(test)]

@@ -12,8 +12,9 @@ use tiebeam_states::definition::{Location, Severity};
 use tiebeam_states::source::{Document, Position};
 
 use crate::arguments::read_file;
+use crate::output::{printable, stdout};
 
-/// Exit status if something was found.
+/// Exit status if an error was found.
 const FOUND: u8 = 1;
 /// Exit status if a file can't be read. The same as for invalid arguments.
 const USAGE: u8 = 2;
@@ -37,6 +38,9 @@ pub struct Args {
     /// How to print what is found.
     #[arg(long, value_enum, default_value_t)]
     format: Format,
+    /// Exit with 1 for warnings and notes too, not only for errors.
+    #[arg(long)]
+    fail_on_warnings: bool,
 }
 
 #[derive(Clone, Copy, Debug, Default, ValueEnum)]
@@ -56,8 +60,8 @@ struct Report {
     findings: Vec<(Option<Position>, Finding)>,
 }
 
-/// Audits all files, prints the findings, and returns 0 if there are none, 1 if there are some, 2 if a file can't be
-/// read.
+/// Audits all files, prints the findings, and returns 1 if there is an error among them, 2 if a file can't be
+/// read, and otherwise 0.
 ///
 /// # Errors
 /// Standard output can't be written.
@@ -78,14 +82,15 @@ pub fn run(args: &Args) -> anyhow::Result<ExitCode> {
             }
         }
     }
-    let mut output = std::io::stdout().lock();
+    let mut output = stdout();
     match args.format {
-        Format::Text => output.write_all(text(&reports).as_bytes())?,
+        Format::Text => output.write_all(printable(&text(&reports)).as_bytes())?,
         Format::Json => writeln!(output, "{:#}", as_json(&reports))?,
         Format::Sarif => writeln!(output, "{:#}", sarif(&reports))?,
     }
-    let clean = reports.iter().all(|report| report.findings.is_empty());
-    Ok(if clean { ExitCode::SUCCESS } else { ExitCode::from(FOUND) })
+    let mut findings = reports.iter().flat_map(|report| &report.findings);
+    let fails = findings.any(|(_, finding)| args.fail_on_warnings || matches!(finding.severity, Severity::Error));
+    Ok(if fails { ExitCode::from(FOUND) } else { ExitCode::SUCCESS })
 }
 
 fn report(path: &Path, bytes: &[u8], strictness: Strictness) -> Report {

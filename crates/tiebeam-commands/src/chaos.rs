@@ -10,7 +10,7 @@ use tiebeam_api::{ChaosCounts, ChaosLevel, ChaosView};
 
 use crate::arguments::duration;
 use crate::http::{self, Node};
-use crate::output::{Output, table};
+use crate::output::{Output, cells, stdout, table};
 
 /// The arguments of `tiebeam chaos`.
 #[derive(Debug, Args)]
@@ -61,7 +61,7 @@ impl Node {
             ChaosCommand::Status => self.agent.get(url).call(),
         };
         let view: ChaosView = http::read(&mut self.check_response(answer)?)?;
-        let mut out = std::io::stdout().lock();
+        let mut out = stdout();
         if output == Output::Json {
             return Ok(writeln!(out, "{}", serde_json::to_string(&view)?)?);
         }
@@ -74,7 +74,7 @@ impl Node {
                     [actors, engines, connections].map(|count| count.to_string())
                 },
             );
-            nodes.add_row([node.node.clone()].into_iter().chain(faults));
+            nodes.add_row(cells([node.node.clone()].into_iter().chain(faults)));
         }
         Ok(writeln!(out, "{nodes}")?)
     }

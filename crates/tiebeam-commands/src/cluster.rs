@@ -6,13 +6,13 @@ use std::io::{IsTerminal as _, Write};
 use std::process::ExitCode;
 use std::time::Duration;
 
-use anyhow::{Result, ensure};
+use anyhow::{Result, anyhow, ensure};
 use clap::{Args, Subcommand};
 use comfy_table::Table;
 use tiebeam_api::{ClusterView, CoreChange};
 
 use crate::http::{self, Node};
-use crate::output::table;
+use crate::output::{Output, show, stdout};
 
 /// How often `--wait` checks the groups.
 const POLL_INTERVAL: Duration = Duration::from_millis(500);
@@ -22,6 +22,9 @@ const POLL_INTERVAL: Duration = Duration::from_millis(500);
 pub struct ClusterArgs {
     #[command(flatten)]
     node: http::Address,
+    /// A table for people, or JSON, one object a line.
+    #[arg(long, global = true, value_enum, default_value_t = Output::Table)]
+    output: Output,
     #[command(subcommand)]
     command: ClusterCommand,
 }
@@ -83,11 +86,12 @@ impl ClusterArgs {
 
 /// Runs `tiebeam cluster`.
 pub fn run(args: ClusterArgs) -> Result<ExitCode> {
-    let node = args.node.node();
+    let (node, output) = (args.node.node(), args.output);
     http::exit_code(match args.command {
+        ClusterCommand::Init(_) if output == Output::Json => Err(anyhow!("cluster init has no output in JSON")),
         ClusterCommand::Init(args) => init::run(&args).and_then(|nodes| print(&nodes)),
-        ClusterCommand::Status => node.get_json("/api/cluster").and_then(|view| print(&groups(&view))),
-        ClusterCommand::Members => node.get_json("/api/cluster").and_then(|view| print(&members(&view))),
+        ClusterCommand::Status => node.get_json("/api/cluster").and_then(|view| show_groups(output, &view)),
+        ClusterCommand::Members => node.get_json("/api/cluster").and_then(|view| show_members(output, &view)),
         ClusterCommand::Add { id, wait } => change(&node, CoreChange::Add(id), wait),
         ClusterCommand::Remove { id, wait } => change(&node, CoreChange::Remove(id), wait),
         ClusterCommand::Replace { old, new, wait } => change(&node, CoreChange::Replace { old, new }, wait),
@@ -149,15 +153,14 @@ fn unfinished(view: &ClusterView, change: CoreChange) -> usize {
 }
 
 fn print(table: &Table) -> Result<()> {
-    Ok(writeln!(std::io::stdout(), "{table}")?)
+    Ok(writeln!(stdout(), "{table}")?)
 }
 
-fn groups(view: &ClusterView) -> Table {
-    let mut table = table(&["group", "holds", "voters", "leader", "term", "entries", "stopped"]);
-    for group in view.groups() {
+fn show_groups(output: Output, view: &ClusterView) -> Result<()> {
+    show(output, &["group", "holds", "voters", "leader", "term", "entries", "stopped"], &view.groups(), |group| {
         let ids = |nodes: &[u64]| nodes.iter().map(u64::to_string).collect::<Vec<_>>().join(" ");
         let to = group.moves_to().map_or_else(String::new, |holders| format!(" -> {}", ids(holders)));
-        table.add_row([
+        [
             group.group.to_string(),
             group.name.clone(),
             ids(&group.members) + &to,
@@ -165,30 +168,32 @@ fn groups(view: &ClusterView) -> Table {
             group.term.to_string(),
             group.applied.to_string(),
             group.stopped.clone().unwrap_or_default(),
-        ]);
-    }
-    table
+        ]
+    })
 }
 
-fn members(view: &ClusterView) -> Table {
-    let mut table = table(&["id", "name", "role", "duty", "address", "up", "ready", "version", "zone"]);
-    for member in &view.members {
-        let ready = match member.ready {
-            Some(true) => "yes".to_owned(),
-            Some(false) => format!("no: {}", member.unready_why),
-            None => "unknown".to_owned(),
-        };
-        table.add_row([
-            member.id.to_string(),
-            member.name.clone(),
-            member.role.clone(),
-            member.duty.clone(),
-            member.address.clone(),
-            if member.up { "yes" } else { "no" }.to_owned(),
-            ready,
-            member.version.clone(),
-            member.zone.clone(),
-        ]);
-    }
-    table
+fn show_members(output: Output, view: &ClusterView) -> Result<()> {
+    show(
+        output,
+        &["id", "name", "role", "duty", "address", "up", "ready", "version", "zone"],
+        &view.members,
+        |member| {
+            let ready = match member.ready {
+                Some(true) => "yes".to_owned(),
+                Some(false) => format!("no: {}", member.unready_why),
+                None => "unknown".to_owned(),
+            };
+            [
+                member.id.to_string(),
+                member.name.clone(),
+                member.role.clone(),
+                member.duty.clone(),
+                member.address.clone(),
+                if member.up { "yes" } else { "no" }.to_owned(),
+                ready,
+                member.version.clone(),
+                member.zone.clone(),
+            ]
+        },
+    )
 }

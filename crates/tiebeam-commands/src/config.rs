@@ -1,13 +1,17 @@
 //! `tiebeam config`: reads and changes the cluster's settings.
 
-use std::io::{BufRead, BufReader, Write};
+use std::io::Write;
 use std::process::ExitCode;
 
-use anyhow::{Context, Result};
+use anyhow::{Context, Result, bail};
 use clap::{Args, Subcommand};
 use serde_json::{Number, Value};
 
-use crate::http::{self, Node, percent_encode, read};
+use crate::http::{self, Event, Node, events, percent_encode, read};
+use crate::output::{Output, number, printable, show, stdout, time};
+
+/// The prefix of the keys that hold the current versions of all settings.
+const ROWS_PREFIX: &str = "tables/settings/rows/";
 
 /// The arguments of `tiebeam config`.
 #[derive(Debug, Args)]
@@ -17,12 +21,21 @@ pub struct ConfigArgs {
     /// The node to which the setting applies; without it, all nodes that have no value of their own.
     #[arg(long, global = true)]
     of: Option<String>,
+    /// A table for people, or JSON, one object a line. Without it, versions prints JSON; get and watch always do.
+    #[arg(long, global = true, value_enum)]
+    output: Option<Output>,
     #[command(subcommand)]
     command: ConfigCommand,
 }
 
 #[derive(Debug, Subcommand)]
 enum ConfigCommand {
+    /// Print the settings at and below a path; with --of, only the values that this node has of its own.
+    #[command(after_help = "Example: tiebeam config list limits")]
+    List {
+        #[arg(default_value = "")]
+        path: String,
+    },
     /// Print a setting, as JSON.
     #[command(after_help = "Example: tiebeam config get limits/rate")]
     Get { path: String },
@@ -56,17 +69,20 @@ enum ConfigCommand {
 /// Runs `tiebeam config`.
 pub fn run(args: ConfigArgs) -> Result<ExitCode> {
     let node = args.node.node();
-    http::exit_code(node.config(args.command, args.of.as_deref()))
+    http::exit_code(node.config(args.command, args.of.as_deref(), args.output))
 }
 
 impl Node {
-    fn config(&self, command: ConfigCommand, of: Option<&str>) -> Result<()> {
-        let mut out = std::io::stdout().lock();
+    fn config(&self, command: ConfigCommand, node: Option<&str>, output: Option<Output>) -> Result<()> {
+        let mut out = stdout();
         let by = std::env::var("USER").unwrap_or_default();
-        let of = of.map(|of| format!("&node={}", percent_encode(of))).unwrap_or_default();
+        let of = node.map(|of| format!("&node={}", percent_encode(of))).unwrap_or_default();
         let at = |path: &str| self.url(&format!("/api/config/{}?by={}{of}", percent_encode(path), percent_encode(&by)));
         let (agent, json) = (&self.agent, "application/json");
         let answer = match command {
+            ConfigCommand::List { path } => {
+                return show_settings(output.unwrap_or(Output::Table), &self.settings(&path, node)?);
+            }
             ConfigCommand::Get { path } => {
                 let value = self
                     .versions(&at(&path))?
@@ -78,7 +94,7 @@ impl Node {
                 return Ok(writeln!(out, "{value}")?);
             }
             ConfigCommand::Versions { path } => {
-                return Ok(self.versions(&at(&path))?.iter().try_for_each(|version| writeln!(out, "{version}"))?);
+                return show_settings(output.unwrap_or(Output::Json), &self.versions(&at(&path))?);
             }
             ConfigCommand::Watch { path } => return self.watch_config(&path, &mut out),
             ConfigCommand::Require { path, schema } => {
@@ -95,7 +111,7 @@ impl Node {
                     other.map(|other| format!("&or={}", percent_encode(&other.to_string()))).unwrap_or_default();
                 let answer = agent.put(at(&path) + &other).content_type(json).send(value.to_string());
                 let body: Value = read(&mut self.check_response(answer)?)?;
-                writeln!(out, "{}", body["version"])?;
+                print_version(output, &body)?;
                 // Earlier versions don't return the stored value. They always store the first one.
                 notes(&text, body.get("value").unwrap_or(&value)).iter().for_each(|note| print_note(&path, note));
                 return Ok(());
@@ -106,7 +122,25 @@ impl Node {
             }
         };
         let body: Value = read(&mut self.check_response(answer)?)?;
-        Ok(writeln!(out, "{}", body["version"])?)
+        print_version(output, &body)
+    }
+
+    /// Returns the settings at and below `path` that have a value, in order of path.
+    fn settings(&self, path: &str, node: Option<&str>) -> Result<Vec<Value>> {
+        let path = path.trim_end_matches('/');
+        let mut settings = Vec::new();
+        self.for_each_pair(ROWS_PREFIX, |pair| {
+            let setting: Value = serde_json::from_str(pair["value"].as_str().unwrap_or_default())
+                .with_context(|| format!("key {} doesn't hold a setting", pair["key"]))?;
+            let rest = setting["path"].as_str().and_then(|at| at.strip_prefix(path));
+            let is_below = rest.is_some_and(|rest| path.is_empty() || rest.is_empty() || rest.starts_with('/'));
+            if is_below && !setting["value"].is_null() && node.is_none_or(|node| setting["node"] == node) {
+                settings.push(setting);
+            }
+            Ok(())
+        })?;
+        settings.sort_by(|a, b| a["path"].as_str().cmp(&b["path"].as_str()));
+        Ok(settings)
     }
 
     fn versions(&self, url: &str) -> Result<Vec<Value>> {
@@ -114,11 +148,14 @@ impl Node {
     }
 
     fn watch_config(&self, path: &str, out: &mut impl Write) -> Result<()> {
-        let url = self.url("/api/watch?prefix=tables/settings/rows/");
-        let answer = self.check_response(self.agent.get(url).call())?;
-        for line in BufReader::new(answer.into_body().into_reader()).lines() {
-            let line = line?;
-            let Some(Ok(change)) = line.strip_prefix("data:").map(serde_json::from_str::<Value>) else { continue };
+        let url = self.url(&format!("/api/watch?prefix={ROWS_PREFIX}"));
+        for event in events(self.check_response(self.agent.get(url).call())?) {
+            let change: Value = match event? {
+                Event::Data(change) => {
+                    serde_json::from_str(&change).context("the node sent a change that isn't JSON")?
+                }
+                Event::Error(reason) => bail!("{} ended the watch: {reason}", self.node),
+            };
             let row = change["value"].as_str().unwrap_or_default();
             let setting: Value = serde_json::from_str(row).unwrap_or_default();
             if setting["path"].as_str().is_some_and(|at| at.starts_with(path)) {
@@ -126,8 +163,20 @@ impl Node {
                 out.flush()?;
             }
         }
-        anyhow::bail!("{} ended the watch", self.node)
+        bail!("{} ended the watch", self.node)
     }
+}
+
+fn show_settings(output: Output, settings: &[Value]) -> Result<()> {
+    show(output, &["path", "node", "value", "version", "changed", "by"], settings, |setting| {
+        let text = |field: &str| setting[field].as_str().unwrap_or_default().to_owned();
+        let changed = time(setting["at_ms"].as_i64().unwrap_or_default());
+        [text("path"), text("node"), setting["value"].to_string(), setting["version"].to_string(), changed, text("by")]
+    })
+}
+
+fn print_version(output: Option<Output>, answer: &Value) -> Result<()> {
+    number(output, "version", answer["version"].as_u64().context("the node answered without a version")?)
 }
 
 /// Returns the possible values of `text`. The node stores the first one that the schema allows. Text comes first if a
@@ -187,7 +236,7 @@ fn numbers(json: &str) -> Vec<&str> {
 
 #[expect(clippy::print_stderr, reason = "standard output has the version alone")]
 fn print_note(path: &str, note: &str) {
-    eprintln!("note: {path}: {note}");
+    eprintln!("note: {path}: {}", printable(note));
 }
 
 #[cfg(test)]

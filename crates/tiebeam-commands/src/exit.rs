@@ -2,6 +2,8 @@
 
 use std::io::Write;
 
+use crate::output::printable;
+
 /// Exit status of a command that failed, or that found a problem.
 pub const FAILED: u8 = 1;
 
@@ -9,5 +11,5 @@ pub const FAILED: u8 = 1;
 pub fn print_error(error: &anyhow::Error, hint: Option<&str>) {
     let hint = hint.map(|hint| format!("; hint: {hint}")).unwrap_or_default();
     // An error can't be reported anywhere else.
-    let _ = writeln!(std::io::stderr(), "error: {error:#}{hint}");
+    let _ = writeln!(std::io::stderr(), "error: {}", printable(&format!("{error:#}{hint}")));
 }

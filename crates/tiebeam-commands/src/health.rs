@@ -9,6 +9,7 @@ use tiebeam_api::Health;
 
 use crate::exit::FAILED;
 use crate::http;
+use crate::output::stdout;
 
 /// How long the node may take to answer. A slower node counts as not ready.
 const TIMEOUT: Duration = Duration::from_secs(5);
@@ -34,7 +35,7 @@ pub fn run(args: Args) -> Result<ExitCode> {
         (true, false) => "not live and needs a restart",
     };
     let reasons = if health.reasons.is_empty() { String::new() } else { format!(": {}", health.reasons.join("; ")) };
-    writeln!(std::io::stdout(), "node {} is {state}{reasons}", health.node)?;
+    writeln!(stdout(), "node {} is {state}{reasons}", health.node)?;
     Ok(if is_good { ExitCode::SUCCESS } else { ExitCode::from(FAILED) })
 }
 

@@ -1,6 +1,7 @@
 //! Sends requests to a node, over HTTP or over the node-to-node port.
 
 mod address;
+mod events;
 mod forward_proxy;
 
 use std::io;
@@ -16,7 +17,8 @@ use ureq::http::{Request, Response, header};
 use ureq::middleware::MiddlewareNext;
 use ureq::{Agent, Body, SendBody, Timeout};
 
-use self::address::NodeAddress;
+pub(crate) use self::address::NodeAddress;
+pub(crate) use self::events::{Event, events};
 
 use crate::exit::print_error;
 

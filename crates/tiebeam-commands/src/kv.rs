@@ -2,7 +2,7 @@
 
 mod copy;
 
-use std::io::{BufRead, BufReader, IsTerminal, Read, Write};
+use std::io::{Read, Write};
 use std::path::PathBuf;
 use std::process::ExitCode;
 use std::time::Duration;
@@ -10,24 +10,30 @@ use std::time::Duration;
 use anyhow::{Context, Result, bail};
 use clap::{Args, Subcommand};
 use serde::{Deserialize, Serialize};
+use serde_json::{Value, json};
+use tiebeam_net::input;
 use ureq::Body;
 use ureq::http::Response;
 
 use crate::arguments::duration;
-use crate::http::{self, Node, percent_encode, read};
+use crate::http::{self, Event, Node, events, percent_encode, read};
+use crate::output::{Output, number, show, stdout};
 
 /// The arguments of `tiebeam kv`.
 #[derive(Debug, Args)]
 pub struct KvArgs {
     #[command(flatten)]
     node: http::Address,
+    /// A table for people, or JSON, one object a line. Without it, list prints JSON; watch always does.
+    #[arg(long, global = true, value_enum)]
+    output: Option<Output>,
     #[command(subcommand)]
     command: KvCommand,
 }
 
 #[derive(Debug, Subcommand)]
 enum KvCommand {
-    /// Print what a key holds, byte for byte; on a terminal with a line end.
+    /// Print what a key holds, byte for byte; on a terminal with a line end, and control characters as escapes.
     #[command(after_help = "Example: tiebeam kv get config/rate")]
     Get { key: String },
     /// Set a key; prints the revision of the change.
@@ -128,26 +134,19 @@ enum Outcome {
     /// It was committed at this revision.
     Done(u64),
     /// A comparison failed. Has the existing compared keys as JSON.
-    Refused(serde_json::Value),
+    Refused(Value),
 }
 
 /// Runs `tiebeam kv`.
 pub fn run(args: KvArgs) -> Result<ExitCode> {
     let node = args.node.node();
-    http::exit_code(node.run(args.command))
+    http::exit_code(node.run(args.command, args.output))
 }
 
 impl Node {
-    fn run(&self, command: KvCommand) -> Result<()> {
-        let mut out = std::io::stdout().lock();
+    fn run(&self, command: KvCommand, output: Option<Output>) -> Result<()> {
         match command {
-            KvCommand::Get { key } => {
-                let pair: Pair = read(&mut self.check_response(self.agent.get(self.key(&key, None)).call())?)?;
-                out.write_all(&pair.bytes()?)?;
-                if out.is_terminal() {
-                    writeln!(out)?;
-                }
-            }
+            KvCommand::Get { key } => self.print_value(&key, output),
             KvCommand::Put { key, value, revision, lease } => {
                 let bytes = if value == "-" { standard_input()? } else { value.into_bytes() };
                 let mut url = self.key(&key, revision);
@@ -156,38 +155,54 @@ impl Node {
                     url += &format!("lease={lease}");
                 }
                 let answer = self.check_response(self.agent.put(url).send(&bytes[..]))?;
-                writeln!(out, "{}", revision_of(answer)?)?;
+                number(output, "revision", revision_of(answer)?)
             }
             KvCommand::Delete { key, revision } => {
                 let answer = self.check_response(self.agent.delete(self.key(&key, revision)).call())?;
-                writeln!(out, "{}", revision_of(answer)?)?;
+                number(output, "revision", revision_of(answer)?)
             }
-            KvCommand::List { prefix } => self.list(&prefix, &mut out)?,
-            KvCommand::Watch { prefix, after } => self.watch(&prefix, after, &mut out)?,
+            KvCommand::List { prefix } => self.list(&prefix, output),
+            KvCommand::Watch { prefix, after } => self.watch(&prefix, after),
             KvCommand::Txn { file } => {
-                let text = if file.as_os_str() == "-" {
+                let text = input::text(&if file.as_os_str() == "-" {
                     standard_input()?
                 } else {
                     std::fs::read(&file).with_context(|| format!("can't read {}", file.display()))?
-                };
-                writeln!(out, "{}", self.txn(&text)?)?;
+                });
+                number(output, "revision", self.txn(text.context("transaction can't be read")?.as_bytes())?)
             }
-            KvCommand::Lease(command) => writeln!(out, "{}", self.lease(&command)?)?,
-            KvCommand::Backup { file, prefix } => writeln!(out, "{}", copy::backup(self, &file, &prefix)?)?,
-            KvCommand::Restore { file, replace } => writeln!(out, "{}", copy::restore(self, &file, replace)?)?,
+            KvCommand::Lease(command) => number(output, "lease", self.lease(&command)?),
+            KvCommand::Backup { file, prefix } => print_summary(output, &copy::backup(self, &file, &prefix)?),
+            KvCommand::Restore { file, replace } => print_summary(output, &copy::restore(self, &file, replace)?),
+        }
+    }
+
+    fn print_value(&self, key: &str, output: Option<Output>) -> Result<()> {
+        let pair: Value = read(&mut self.check_response(self.agent.get(self.key(key, None)).call())?)?;
+        let mut out = stdout();
+        if output == Some(Output::Json) {
+            return Ok(writeln!(out, "{pair}")?);
+        }
+        out.write_all(&Pair::deserialize(pair).context("the node answered without a key")?.bytes()?)?;
+        if out.is_terminal() {
+            writeln!(out)?;
         }
         Ok(())
     }
 
-    fn watch(&self, prefix: &str, after: Option<u64>, out: &mut impl Write) -> Result<()> {
+    fn watch(&self, prefix: &str, after: Option<u64>) -> Result<()> {
         let after = after.map(|after| format!("&after={after}")).unwrap_or_default();
         let url = self.url(&format!("/api/watch?prefix={}{after}", percent_encode(prefix)));
-        let answer = self.check_response(self.agent.get(url).call())?;
-        for line in BufReader::new(answer.into_body().into_reader()).lines() {
-            if let Some(data) = line?.strip_prefix("data:") {
-                writeln!(out, "{}", data.trim_start())?;
-                out.flush()?;
+        let mut out = stdout();
+        for event in events(self.check_response(self.agent.get(url).call())?) {
+            match event? {
+                Event::Data(change) => writeln!(out, "{change}")?,
+                Event::Error(reason) => bail!(
+                    "{} ended the watch: {reason}; hint: read the keys with tiebeam kv list, and watch from now on",
+                    self.node
+                ),
             }
+            out.flush()?;
         }
         bail!("{} ended the watch; hint: continue with --after and the last revision", self.node);
     }
@@ -202,7 +217,7 @@ impl Node {
 
     fn try_txn(&self, json: &[u8]) -> Result<Outcome> {
         let post = self.agent.post(self.url("/api/txn")).content_type("application/json");
-        let mut body: serde_json::Value = read(&mut self.check_response(post.send(json))?)?;
+        let mut body: Value = read(&mut self.check_response(post.send(json))?)?;
         if body["held"].as_bool() != Some(true) {
             return Ok(Outcome::Refused(body["pairs"].take()));
         }
@@ -219,19 +234,40 @@ impl Node {
             LeaseCommand::Keep { lease } => self.agent.put(of(lease)).send_empty(),
             LeaseCommand::Revoke { lease } => self.agent.delete(of(lease)).call(),
         };
-        let body: serde_json::Value = read(&mut self.check_response(answer)?)?;
+        let body: Value = read(&mut self.check_response(answer)?)?;
         body["lease"].as_u64().context("the node answered without a lease")
     }
 
-    fn list(&self, prefix: &str, out: &mut impl Write) -> Result<()> {
+    fn list(&self, prefix: &str, output: Option<Output>) -> Result<()> {
+        if output != Some(Output::Table) {
+            let mut out = stdout();
+            return self.for_each_pair(prefix, |pair| Ok(writeln!(out, "{pair}")?));
+        }
+        let mut pairs = Vec::new();
+        self.for_each_pair(prefix, |pair| {
+            pairs.push(pair.clone());
+            Ok(())
+        })?;
+        show(Output::Table, &["key", "revision", "value", "hex"], &pairs, |pair| {
+            let text = |field: &str| pair[field].as_str().unwrap_or_default().to_owned();
+            [text("key"), pair["revision"].to_string(), text("value"), text("hex")]
+        })
+    }
+
+    /// Visits all pairs with a prefix in order of key, a page at a time.
+    pub(crate) fn for_each_pair(&self, prefix: &str, mut visit: impl FnMut(&Value) -> Result<()>) -> Result<()> {
         let mut after = String::new();
         loop {
             let (prefix, from) = (percent_encode(prefix), percent_encode(&after));
             let url = self.url(&format!("/api/kv?prefix={prefix}&after={from}"));
-            let page: serde_json::Value = read(&mut self.check_response(self.agent.get(url).call())?)?;
+            let page: Value = read(&mut self.check_response(self.agent.get(url).call())?)?;
             let pairs = page["pairs"].as_array().context("the node answered without pairs")?;
             let Some(last) = pairs.last() else { return Ok(()) };
-            pairs.iter().try_for_each(|pair| writeln!(out, "{pair}"))?;
+            pairs.iter().try_for_each(&mut visit)?;
+            // Earlier versions don't say whether more follow.
+            if page["more"] == false {
+                return Ok(());
+            }
             last["key"].as_str().context("the node answered a pair without a key")?.clone_into(&mut after);
         }
     }
@@ -253,6 +289,14 @@ impl Pair {
     }
 }
 
+fn print_summary(output: Option<Output>, summary: &str) -> Result<()> {
+    match output {
+        Some(Output::Json) => writeln!(stdout(), "{}", json!({ "summary": summary }))?,
+        Some(Output::Table) | None => writeln!(stdout(), "{summary}")?,
+    }
+    Ok(())
+}
+
 fn standard_input() -> Result<Vec<u8>> {
     let mut bytes = Vec::new();
     std::io::stdin().read_to_end(&mut bytes).context("can't read standard input")?;
@@ -260,6 +304,6 @@ fn standard_input() -> Result<Vec<u8>> {
 }
 
 fn revision_of(mut answer: Response<Body>) -> Result<u64> {
-    let body: serde_json::Value = read(&mut answer)?;
+    let body: Value = read(&mut answer)?;
     body["revision"].as_u64().context("the node answered without a revision")
 }

@@ -12,6 +12,7 @@ pub mod chaos;
 pub mod cluster;
 pub mod config;
 pub mod exit;
+pub mod global;
 pub mod health;
 pub mod http;
 pub mod kv;

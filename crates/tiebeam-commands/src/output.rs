@@ -1,11 +1,15 @@
 //! Prints the results of commands.
 
+mod terminal;
+
 use std::io::Write;
 
 use anyhow::Result;
 use clap::ValueEnum;
 use comfy_table::{Table, presets};
 use serde::Serialize;
+
+pub use self::terminal::{Stdout, printable, stdout};
 
 /// How results are printed.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, ValueEnum)]
@@ -22,12 +26,12 @@ pub fn show<T: Serialize, const N: usize>(
     of: &[T],
     row: impl Fn(&T) -> [String; N],
 ) -> Result<()> {
-    let mut out = std::io::stdout().lock();
+    let mut out = stdout();
     match output {
         Output::Json => of.iter().try_for_each(|one| Ok(writeln!(out, "{}", serde_json::to_string(one)?)?)),
         Output::Table => {
             let mut table = table(head);
-            table.add_rows(of.iter().map(row));
+            table.add_rows(of.iter().map(row).map(cells));
             Ok(writeln!(out, "{table}")?)
         }
     }
@@ -36,8 +40,22 @@ pub fn show<T: Serialize, const N: usize>(
 /// Starts a table with these column heads.
 pub fn table(head: &[&str]) -> Table {
     let mut table = Table::new();
-    table.load_preset(presets::ASCII_MARKDOWN).set_header(head);
+    table.load_preset(presets::ASCII_MARKDOWN).set_header(cells(head));
     table
+}
+
+/// Makes the cells of a row [`printable`]. Tables are for people, also when they pass through a pipe or a file.
+pub fn cells(row: impl IntoIterator<Item = impl AsRef<str>>) -> Vec<String> {
+    row.into_iter().map(|cell| printable(cell.as_ref())).collect()
+}
+
+/// Prints a number alone, or as a JSON object in which it has this name.
+pub(crate) fn number(output: Option<Output>, name: &str, number: u64) -> Result<()> {
+    match output {
+        Some(Output::Json) => writeln!(stdout(), "{}", serde_json::json!({ name: number }))?,
+        Some(Output::Table) | None => writeln!(stdout(), "{number}")?,
+    }
+    Ok(())
 }
 
 /// Formats a time in milliseconds since 1970. Returns an empty text if it is 0, which means unknown.

@@ -12,7 +12,7 @@ use serde::Serialize;
 use self::checks::{Finding, Severity};
 use crate::exit::FAILED;
 use crate::http::{self, Node};
-use crate::output::Output;
+use crate::output::{Output, printable, stdout};
 
 /// The arguments of `tiebeam qa`.
 #[derive(Debug, Args)]
@@ -20,7 +20,7 @@ pub struct QaArgs {
     #[command(flatten)]
     node: http::Address,
     /// Lines for people, or JSON, one object a line.
-    #[arg(long, value_enum, default_value_t = Output::Table)]
+    #[arg(long, global = true, value_enum, default_value_t = Output::Table)]
     output: Output,
     /// Check this part alone.
     #[arg(long, value_enum)]
@@ -97,7 +97,7 @@ pub fn run(args: QaArgs) -> Result<ExitCode> {
 }
 
 fn print_json(section: Section, findings: &[&Finding]) -> Result<()> {
-    let mut out = std::io::stdout().lock();
+    let mut out = stdout();
     for finding in findings {
         writeln!(out, "{}", serde_json::to_string(&Line { section, finding })?)?;
     }
@@ -111,9 +111,9 @@ fn print(section: Section, findings: &[&Finding]) -> Result<()> {
         writeln!(out, "{name:10} {}", severity_label(Severity::Good))?;
     }
     for Finding { severity, what, hint } in findings {
-        writeln!(out, "{name:10} {} {what}", severity_label(*severity))?;
+        writeln!(out, "{name:10} {} {}", severity_label(*severity), printable(what))?;
         if !hint.is_empty() {
-            writeln!(out, "{:18} hint: {hint}", "")?;
+            writeln!(out, "{:18} hint: {}", "", printable(hint))?;
         }
     }
     Ok(())

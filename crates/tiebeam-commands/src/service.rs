@@ -14,7 +14,7 @@ use tiebeam_api::{InstanceView, ServiceView};
 use crate::arguments::duration;
 use crate::exit::print_error;
 use crate::http::{self, Node, percent_encode};
-use crate::output::{Output, show};
+use crate::output::{Output, show, stdout};
 
 /// The arguments of `tiebeam service`.
 #[derive(Debug, Args)]
@@ -118,7 +118,7 @@ impl Node {
             self.check_response(put.content_type("application/json").send(body)).map(drop)
         };
         register()?;
-        writeln!(std::io::stdout(), "{} of {} is registered; Ctrl-C ends it", instance.id, instance.service)?;
+        writeln!(stdout(), "{} of {} is registered; Ctrl-C ends it", instance.id, instance.service)?;
         let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build()?;
         runtime.block_on(async {
             let mut interrupted = std::pin::pin!(tokio::signal::ctrl_c());

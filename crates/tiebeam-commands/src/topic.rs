@@ -3,6 +3,7 @@
 mod consume;
 mod group;
 mod limit;
+mod lines;
 mod produce;
 
 use std::io::Write;
@@ -14,7 +15,7 @@ use tiebeam_api::{NewTopic, RetentionView, TopicChange, TopicDetails, TopicParti
 
 pub use self::group::Args as GroupArgs;
 use crate::http::{self, Node, encode_segment, read};
-use crate::output::{Output, show};
+use crate::output::{Output, show, stdout};
 
 /// The commands about topics.
 #[derive(Debug, Subcommand)]
@@ -123,7 +124,7 @@ impl Node {
             }
             TopicCommand::Delete { topic } => {
                 self.check_response(self.agent.delete(self.topic_url(&topic)).call())?;
-                Ok(writeln!(std::io::stdout(), "topic {topic} is deleted")?)
+                Ok(writeln!(stdout(), "topic {topic} is deleted")?)
             }
             TopicCommand::Produce(args) => self.produce(&args, output),
             TopicCommand::Consume(args) => self.consume(&args, output),

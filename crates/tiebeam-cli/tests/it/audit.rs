@@ -38,7 +38,8 @@ fn findings_name_file_line_and_column() {
     let right = expect![[r#"
         right.json:4:5: warning: /States/Decide: The choice 'Decide' has no 'Default': the execution fails if no rule holds [choice-without-default]
     "#]];
-    assert_printed(&audit(dir.path(), &["right.json"]), 1, &right);
+    assert_printed(&audit(dir.path(), &["right.json"]), 0, &right);
+    assert_printed(&audit(dir.path(), &["--fail-on-warnings", "right.json"]), 1, &right);
 }
 
 #[test]

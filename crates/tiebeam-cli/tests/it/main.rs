@@ -8,6 +8,7 @@ mod bad_input;
 mod chaos;
 mod client;
 mod config;
+mod conventions;
 mod cores;
 mod cut_off;
 mod dashboard;

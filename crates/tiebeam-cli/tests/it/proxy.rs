@@ -60,6 +60,15 @@ fn proxy_gives_administrators_the_same_access_as_local_clients() {
         assert!(changes.next().unwrap().unwrap().contains(&format!(r#""key":"b","value":"{value}""#)));
     }
 
+    // The names that `cluster init` writes are the defaults.
+    issue(0, Role::Admin, "admin");
+    std::fs::write(site.path("ca/cookie"), COOKIE).unwrap();
+    let mut plain = Command::new(EXE);
+    plain.args(["proxy", "--listen", "127.0.0.1:0", "--to", &to]).current_dir(site.dir.path());
+    let mut plain = Proxy(plain.env_remove("TIEBEAM_CLUSTER_COOKIE").stdout(Stdio::piped()).spawn().unwrap());
+    let printed = BufReader::new(plain.0.stdout.take().unwrap()).lines().next().unwrap().unwrap();
+    assert!(printed.ends_with("Ctrl-C ends it"), "{printed}");
+
     let refused = |name, cookie| {
         let output = proxy(name, cookie).stderr(Stdio::piped()).output().unwrap();
         assert_eq!(output.status.code(), Some(1));

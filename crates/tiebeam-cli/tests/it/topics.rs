@@ -30,6 +30,24 @@ fn core_and_edge(site: &Site) -> ([NodeFile; 2], [Process; 2]) {
     ([core, edge], nodes)
 }
 
+/// Fails if what an editor adds to a file became part of a key or a value.
+#[test]
+fn lines_saved_on_windows_become_the_same_records() {
+    let site = Site::new();
+    let file = site.node(1, Role::Core);
+    let _node = site.start(&file.text());
+    file.run_ok(&["topic", "create", "orders"]);
+    let windows = "\u{feff}ada:pear\r\n\r\n";
+    for saved in [windows.into(), windows.encode_utf16().flat_map(u16::to_le_bytes).collect::<Vec<_>>()] {
+        let written = topic_with(&file, &["produce", "orders", "--key-separator", ":"], &saved);
+        assert_eq!(written, (0, "1 records written to orders\n".to_owned()));
+    }
+    let (_, records) = topic(&file, &["consume", "orders", "--output", "json"]);
+    assert_eq!(records.matches(r#""key":"ada","value":"pear""#).count(), 2, "{records}");
+    assert_eq!(topic_with(&file, &["produce", "orders", "--raw"], b"a\r\n\n").0, 0);
+    assert_eq!(topic(&file, &["consume", "orders", "--from", "2"]), (0, "a\r\n\n".to_owned()));
+}
+
 /// Fails if a record is lost or changed between two terminals, or can only be read on a node that stores it.
 #[test]
 fn lines_written_through_one_node_are_read_through_another() {

@@ -7,7 +7,7 @@ use anyhow::{Context, Result};
 use tiebeam_api::{Data, RecordView, RecordsPage};
 
 use crate::http::{Node, percent_encode};
-use crate::output::Output;
+use crate::output::{Output, stdout};
 
 /// How long the node waits for records before it answers that there are none.
 const WAIT_MS: u64 = 10_000;
@@ -39,7 +39,7 @@ impl Node {
             true => None,
             false => Some(offsets(&self.page(args, "end", 0, 0)?.next)?),
         };
-        let mut out = std::io::BufWriter::new(std::io::stdout().lock());
+        let mut out = std::io::BufWriter::new(stdout());
         let mut left = args.count.unwrap_or(u64::MAX);
         let mut next = self.page(args, &args.from, 0, 0)?.next;
         while left > 0 && end.as_ref().is_none_or(|end| is_before(&next, end)) {

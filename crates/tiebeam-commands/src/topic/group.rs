@@ -8,7 +8,7 @@ use tiebeam_api::{GroupPartitionView, GroupReset, GroupView};
 
 use super::topic_path;
 use crate::http::{self, encode_segment, read};
-use crate::output::{Output, show};
+use crate::output::{Output, show, stdout};
 
 /// The arguments of `tiebeam group`.
 #[derive(Debug, clap::Args)]
@@ -70,17 +70,17 @@ pub(super) fn run(args: Args) -> Result<()> {
         }
         GroupCommand::Delete { topic, group } => {
             node.check_response(node.agent.delete(node.url(&path(&topic, &group))).call())?;
-            Ok(writeln!(std::io::stdout(), "group {group} of {topic} is deleted")?)
+            Ok(writeln!(stdout(), "group {group} of {topic} is deleted")?)
         }
     }
 }
 
 fn describe(output: Output, group: &GroupView) -> Result<()> {
     if output == Output::Json {
-        return Ok(writeln!(std::io::stdout(), "{}", serde_json::to_string(group)?)?);
+        return Ok(writeln!(stdout(), "{}", serde_json::to_string(group)?)?);
     }
     if !group.members.is_empty() {
-        writeln!(std::io::stdout(), "members: {}", group.members.join(", "))?;
+        writeln!(stdout(), "members: {}", group.members.join(", "))?;
     }
     show(output, &["partition", "offset", "end offset", "lag"], &group.partitions, |of: &GroupPartitionView| {
         [u64::from(of.partition), of.offset, of.end_offset, of.lag].map(|number| number.to_string())

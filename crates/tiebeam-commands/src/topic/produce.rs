@@ -1,11 +1,12 @@
 //! Writes lines of standard input to a topic.
 
-use std::io::{BufRead, Write};
+use std::io::Write;
 use std::sync::mpsc::{Receiver, sync_channel};
 
 use anyhow::{Context, Result, bail};
 use tiebeam_api::{Data, HeaderView, NewRecord, NewRecords, RecordPosition};
 
+use super::lines::{Format, read_lines};
 use crate::http::{Node, read};
 use crate::output::Output;
 
@@ -33,6 +34,10 @@ pub(super) struct Args {
     /// The partition that gets all records; without it that of their key, or without a key each in turn.
     #[arg(long)]
     partition: Option<u32>,
+    /// Keep every byte but the line feeds. Without it, a byte-order mark, a CR before a line feed and empty lines at the
+    /// end are dropped, and UTF-16 becomes UTF-8.
+    #[arg(long)]
+    raw: bool,
 }
 
 impl Node {
@@ -41,7 +46,7 @@ impl Node {
             bail!("key separator is empty; hint: --key-separator :");
         }
         let url = format!("{}/records", self.topic_url(&args.topic));
-        let lines = lines();
+        let lines = lines(if args.raw { Format::Raw } else { Format::Text });
         let (mut written, mut left) = (0, None);
         let mut out = std::io::stdout().lock();
         loop {
@@ -74,20 +79,10 @@ impl Node {
 }
 
 /// Reads standard input on a separate thread, so that a request contains the available lines and doesn't wait for more.
-fn lines() -> Receiver<std::io::Result<Vec<u8>>> {
+fn lines(format: Format) -> Receiver<std::io::Result<Vec<u8>>> {
     let (sender, lines) = sync_channel(LINES_AHEAD);
     std::thread::spawn(move || {
-        let mut input = std::io::stdin().lock();
-        loop {
-            let mut line = Vec::new();
-            let line = match input.read_until(b'\n', &mut line) {
-                Ok(0) => return,
-                Ok(_) => {
-                    line.pop_if(|last| *last == b'\n');
-                    Ok(line)
-                }
-                Err(error) => Err(error),
-            };
+        for line in read_lines(std::io::stdin().lock(), format) {
             let is_over = line.is_err();
             if sender.send(line).is_err() || is_over {
                 return;

@@ -10,7 +10,7 @@ use tiebeam_workflow::parse_definition;
 
 use crate::arguments::read_file;
 use crate::http::{Node, encode_segment, read};
-use crate::output::{Output, show, time};
+use crate::output::{Output, show, stdout, time};
 
 /// Validates a definition and deploys it. The check is local, so that errors can name the file.
 pub(super) fn deploy(node: &Node, output: Output, file: &Path, name: Option<String>) -> Result<()> {
@@ -53,7 +53,7 @@ pub(super) fn remove(node: &Node, name: &str) -> Result<()> {
 pub(super) fn print(node: &Node, output: Output, name: &str, version: Option<u32>) -> Result<()> {
     let version = version.map(|version| format!("?version={version}")).unwrap_or_default();
     let definition: DefinitionView = node.get_json(&format!("/api/definitions/{}{version}", encode_segment(name)))?;
-    let mut out = std::io::stdout().lock();
+    let mut out = stdout();
     match output {
         Output::Table => out.write_all(definition.source.as_bytes())?,
         Output::Json => writeln!(out, "{}", serde_json::to_string(&definition)?)?,

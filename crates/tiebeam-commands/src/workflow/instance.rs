@@ -9,9 +9,9 @@ use anyhow::Result;
 use clap::Args;
 use tiebeam_api::{DryRunView, StartedView, WorkflowEvent, WorkflowView};
 
-use crate::arguments::text_or_file;
+use crate::arguments::{text_or_file, workflow_input};
 use crate::http::{self, Node, encode_segment, read};
-use crate::output::{self, Output, time};
+use crate::output::{self, Output, stdout, time};
 
 /// How long the node waits for the end of an instance before it answers.
 const WAIT_MS: u64 = 30_000;
@@ -69,7 +69,8 @@ pub(super) fn start(node: &Node, output: Output, args: StartArgs) -> Result<Exit
 fn start_and_show(node: &Node, output: Output, args: StartArgs) -> Result<bool> {
     let StartArgs { definition, id, input, version, code, wait } = args;
     let id = id.unwrap_or_else(|| format!("{definition}-{:016x}", RandomState::new().hash_one(&definition)));
-    let input = text_or_file(&input)?;
+    // A workflow in code may take no bytes at all.
+    let input = if code { text_or_file(&input) } else { workflow_input(&input) }?;
     let what = if code { "code" } else { "definition" };
     let version = version.map(|version| format!("&version={version}")).unwrap_or_default();
     let url =
@@ -193,7 +194,7 @@ pub(super) fn dry_run(node: &Node, output: Output, args: &DryRunArgs) -> Result<
     };
     let run: DryRunView =
         node.get_json(&format!("/api/workflows/{}/dry-run?event={event}&{outcome}", encode_segment(id)))?;
-    let mut out = std::io::stdout();
+    let mut out = stdout();
     if output == Output::Json {
         return Ok(writeln!(out, "{}", serde_json::to_string(&run)?)?);
     }

@@ -8,9 +8,9 @@ use tiebeam_api::{AnswerView, StartedView, WorkflowView};
 
 use super::instance::{print_instances, show, show_started};
 use super::selection::Selection;
-use crate::arguments::text_or_file;
+use crate::arguments::{text_or_file, workflow_input};
 use crate::http::{self, Node, encode_segment, read};
-use crate::output::Output;
+use crate::output::{Output, stdout};
 
 /// Stuck and failed instances that aren't resolved.
 #[derive(Debug, Args)]
@@ -91,7 +91,7 @@ pub(super) fn dead_letter(node: &Node, output: Output, command: DeadLetterComman
 }
 
 pub(super) fn fork(node: &Node, output: Output, id: &str, new_id: &str, event: u64, input: Option<&str>) -> Result<()> {
-    let input = input.map(text_or_file).transpose()?.unwrap_or_default();
+    let input = input.map(workflow_input).transpose()?.unwrap_or_default();
     let url =
         node.url(&format!("/api/workflows/{}/fork?to={}&event={event}", encode_segment(id), encode_segment(new_id)));
     let started: StartedView = read(&mut node.check_response(node.agent.post(url).send(input.as_str()))?)?;
@@ -102,7 +102,7 @@ pub(super) fn fork(node: &Node, output: Output, id: &str, new_id: &str, event: u
 pub(super) fn query(node: &Node, id: &str, name: &str) -> Result<()> {
     let answer: AnswerView =
         node.get_json(&format!("/api/workflows/{}/answers/{}", encode_segment(id), encode_segment(name)))?;
-    Ok(writeln!(std::io::stdout(), "{}", answer.value.or(answer.hex).unwrap_or_default())?)
+    Ok(writeln!(stdout(), "{}", answer.value.or(answer.hex).unwrap_or_default())?)
 }
 
 pub(super) fn signal(node: &Node, id: &str, name: &str, payload: &str) -> Result<()> {

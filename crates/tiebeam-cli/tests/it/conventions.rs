@@ -1,0 +1,105 @@
+//! Tests what all commands have in common: global options, formats of output, and where errors go.
+
+use std::process::Command;
+
+use serde_json::{Value, json};
+use tiebeam_node::wire::Role;
+
+use crate::site::{EXE, NodeFile, Process, Site};
+
+fn single_node(site: &Site) -> (NodeFile, Process) {
+    let file = site.node(1, Role::Core);
+    let node = site.start(&file.text());
+    (file, node)
+}
+
+fn json_lines(file: &NodeFile, arguments: &[&str], field: &str) -> Vec<Value> {
+    file.run_ok(arguments).lines().map(|line| serde_json::from_str::<Value>(line).unwrap()[field].take()).collect()
+}
+
+fn agent() -> ureq::Agent {
+    ureq::Agent::config_builder().proxy(None).build().into()
+}
+
+#[test]
+fn node_and_output_work_before_and_after_the_command() {
+    let site = Site::new();
+    let (file, _node) = single_node(&site);
+    file.run_ok(&["kv", "put", "a", "1"]);
+    // The environment names an address at which no node listens.
+    let elsewhere = NodeFile { http: (file.http.ip(), 1).into(), ..file.clone() };
+    let at = file.http.to_string();
+    for arguments in
+        [["--node", &at, "--output", "json", "kv", "get", "a"], ["kv", "get", "a", "--node", &at, "--output", "json"]]
+    {
+        assert_eq!(json_lines(&elsewhere, &arguments, "value"), ["1"]);
+    }
+    assert_eq!(json_lines(&file, &["kv", "list", "a", "--output", "json"], "key"), ["a"]);
+    assert!(file.run_ok(&["kv", "list", "a", "--output", "table"]).starts_with("| key "));
+    assert_eq!(json_lines(&file, &["--output", "json", "cluster", "members"], "name"), ["core-1"]);
+    let (code, refused) = file.tiebeam(&["--node", &at, "completions", "bash"]);
+    assert!(code == 2 && refused.contains("this command has no option --node"), "{refused}");
+}
+
+#[test]
+fn settings_are_listed_by_path_and_node() {
+    let site = Site::new();
+    let (file, _node) = single_node(&site);
+    for (path, value) in [("limits/rate", "1"), ("limits-old", "2"), ("gone", "3")] {
+        file.run_ok(&["config", "set", path, value]);
+    }
+    file.run_ok(&["config", "set", "limits/rate", "4", "--of", "core-1"]);
+    file.run_ok(&["config", "unset", "gone"]);
+    let list = |more: &[&str]| json_lines(&file, &[&["config", "list", "--output", "json"], more].concat(), "value");
+    assert_eq!(list(&[]), [2, 1, 4]);
+    assert_eq!(list(&["limits"]), [1, 4]);
+    assert_eq!(list(&["--of", "core-1"]), [4]);
+}
+
+/// Fails if a page that ends at the limit on its size looked like the last one, or if an error were among the changes
+/// that a script reads.
+#[test]
+fn page_says_that_more_follow_and_watch_reports_compaction_as_an_error() {
+    let site = Site::new();
+    let (file, _node) = single_node(&site);
+    file.run_ok(&["kv", "put", "a", "1"]);
+    let url = |path: &str| format!("http://{}/api/kv{path}", file.http);
+    // More than the 32 MiB of changes that are kept.
+    for number in 0..42 {
+        agent().put(url(&format!("/k{}", number % 7))).send("x".repeat(1_000_000)).unwrap();
+    }
+    let more = |query: &str| {
+        let mut answer = agent().get(url(query)).call().unwrap();
+        serde_json::from_reader::<_, Value>(answer.body_mut().as_reader()).unwrap()["more"].take()
+    };
+    let queries = ["?prefix=k", "?prefix=k&after=k4&limit=1", "?prefix=k&after=k5&limit=1", "?prefix=none"];
+    assert_eq!(queries.map(more), [true, true, false, false]);
+
+    let watch = ["kv", "watch", "a", "--after", "0", "--node", &file.http.to_string()];
+    let output = Command::new(EXE).args(watch).output().unwrap();
+    let error = String::from_utf8(output.stderr).unwrap();
+    assert!(output.status.code() == Some(1) && error.contains("were compacted"), "{error}");
+    assert_eq!(output.stdout, b"");
+}
+
+#[test]
+fn empty_input_starts_no_workflow_and_errors_do_not_control_the_terminal() {
+    let site = Site::new();
+    let (file, _node) = single_node(&site);
+    let write = |name: &str, text: &str| {
+        std::fs::write(site.path(name), text).unwrap();
+        site.path(name).display().to_string()
+    };
+    let fails = json!({ "StartAt": "A", "States": { "A": { "Type": "Fail", "ErrorPath": "$.error" } } });
+    file.run_ok(&["workflow", "deploy", &write("fails.json", &fails.to_string())]);
+    for empty in [format!("@{}", write("empty.json", "\n")), String::new()] {
+        let (code, refused) = file.tiebeam(&["workflow", "start", "fails", "--id", "one", "--input", &empty]);
+        assert!(code == 1 && refused.contains("is empty, expected JSON"), "{refused}");
+    }
+    let start = ["workflow", "start", "fails", "--id", "one", "--input", r#"{"error": "\u001b[2J"}"#];
+    file.run_ok(&start);
+    let (_, ended) = file.tiebeam(&[&start[..], &["--wait"]].concat());
+    for table in [ended, file.run_ok(&["workflow", "list"]), file.run_ok(&["dead-letter", "list"])] {
+        assert!(table.contains(r"\u001b[2J") && !table.contains('\x1b'), "{table:?}");
+    }
+}

@@ -1,0 +1,35 @@
+//! Options that work before a command as well as after it.
+
+use clap::parser::ValueSource;
+use clap::{ArgMatches, Args, Command};
+
+use crate::http::NodeAddress;
+use crate::output::Output;
+
+/// The options before the command. Clap passes each value on to the command's global option of the same name and type,
+/// so nothing reads these fields.
+#[derive(Debug, Args)]
+pub struct GlobalArgs {
+    /// HTTP address of a node: ADDRESS:PORT, NAME:PORT, or a URL. Default: TIEBEAM_NODE, then 127.0.0.1:4000.
+    #[arg(long)]
+    node: Option<NodeAddress>,
+    /// A table for people, or JSON, one object a line.
+    #[arg(long, value_enum)]
+    output: Option<Output>,
+}
+
+impl GlobalArgs {
+    /// Returns the name of an option that was given before a command that doesn't have it.
+    pub fn unused(root: &Command, matches: &ArgMatches) -> Option<&'static str> {
+        let is_given = |name: &&str| matches.value_source(name) == Some(ValueSource::CommandLine);
+        ["node", "output"].into_iter().filter(is_given).find(|name| !subcommand_has(root, matches, name))
+    }
+}
+
+fn subcommand_has(parent: &Command, matches: &ArgMatches, option: &str) -> bool {
+    let Some((name, matches)) = matches.subcommand() else { return false };
+    parent.find_subcommand(name).is_some_and(|command| {
+        command.get_arguments().any(|arg| arg.is_global_set() && arg.get_id() == option)
+            || subcommand_has(command, matches, option)
+    })
+}
