@@ -57,7 +57,8 @@ sim: ## run SEEDS seeds of a cluster on virtual time with crashes, splits, loss 
 power: ## simulate a power loss at every write of SEEDS random workloads, and check the recovery
 	POWER_SEEDS=$(SEEDS) cargo test --release --locked -p tiebeam-storage --test it power -- --nocapture
 
-workflow-cases: ## run the recorded executions of AWS Step Functions; table of passed and total, each miss with its reason
+workflow-cases: ## run the recorded executions of AWS Step Functions in the folder ASL_CASES; table of passed and total, each miss with its reason
+	@test -n "$$ASL_CASES" || { echo "ASL_CASES must name the folder with the recorded cases"; exit 1; }
 	@cargo test --locked -q -p tiebeam-states --test it -- --nocapture --test-threads 1 recorded reference > $(TARGET)/workflow-cases.txt \
 		|| { cat $(TARGET)/workflow-cases.txt; exit 1; }
 	@echo '| file                   | total | passed | the others, by reason |'
@@ -70,13 +71,13 @@ oracle: ## run SCENARIOS random scenarios of each kind on real OTP and on Tiebea
 loom: ## test the lock-free types of tiebeam-actor with all interleavings of their threads
 	cargo test -p tiebeam-actor --locked --test loom
 
-sanitize: ## run the actors' tests under AddressSanitizer and ThreadSanitizer, where a nightly compiler is there
+sanitize: ## run the actors' tests under AddressSanitizer and ThreadSanitizer and with at most 1 GB of memory
 	scripts/sanitize.sh $(TARGET)/sanitize $(ARGS)
 
 mutations: ## let the program make one deliberate mistake after the other, and show that a test notices each
 	scripts/mutations.py
 
-fuzz: ## hand arbitrary bytes to every decoder, each for TIME seconds, where a nightly compiler is there
+fuzz: ## hand arbitrary bytes to every decoder, each for TIME seconds and with at most 1 GB of memory
 	scripts/fuzz.sh $(abspath $(TARGET))/fuzz $(TIME) $(FUZZ)
 
 demo: ## build, start five nodes, stream the flights, kill nodes on the way, print a table that is exact

@@ -16,7 +16,7 @@ use indexmap::IndexMap;
 pub use self::choice::{Comparison, Condition, Rule, Test};
 pub use self::map::{Batcher, Map, Reader, ReaderConfig, Writer};
 pub use self::problem::{Location, Problem, ProblemCode, Severity, Step};
-pub use self::resource::Resource;
+pub use self::resource::{Resource, redacted_url};
 pub use self::template::{Operand, OperandValue, QueryLanguage, Source, Template};
 use crate::value::Value;
 

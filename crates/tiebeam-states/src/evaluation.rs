@@ -7,10 +7,12 @@ use crate::definition::{Comparison, Condition, Operand, OperandValue, Selector, 
 use crate::failure::{Failure, names};
 use crate::intrinsic::CallError;
 use crate::jsonata;
-use crate::path::{Path, Scope};
+use crate::limits::{PAYLOAD_BYTES_MAX, VALUE_BYTES_MAX};
+use crate::path::{Path, PathError, Scope};
 use crate::random::Random;
 use crate::timestamp;
-use crate::value::{Fields, Value, whole};
+use crate::value::{FIELD_BYTES, Fields, Value, whole};
+use crate::work::Work;
 
 /// The values that the expressions of one state can read.
 pub(crate) struct ExpressionScope<'a> {
@@ -26,6 +28,9 @@ pub(crate) struct ExpressionScope<'a> {
     pub(crate) error: Option<&'a Value>,
     pub(crate) now_ms: i64,
     pub(crate) random: &'a mut Random,
+    pub(crate) work: Work,
+    /// An upper bound of the memory that the results have taken.
+    pub(crate) created_bytes: usize,
 }
 
 impl ExpressionScope<'_> {
@@ -35,15 +40,33 @@ impl ExpressionScope<'_> {
         let missing = |path: &str| {
             let message =
                 format!("The JSONPath '{path}' specified for the field '{field}' could not be found in the input");
-            Failure::runtime(format!("{message} '{input}'"))
+            Failure::runtime(format!("{message} '{}'", quoted(input)))
         };
-        match source {
-            Source::Path(path) => path.find(scope).map_err(|_| missing(path.text())),
-            Source::Call(call) => call.evaluate(scope, self.random).map_err(|error| match error {
-                CallError::Path { path, .. } => missing(&path),
-                refused => Failure::new(names::INTRINSIC_FAILURE, refused.to_string()),
-            }),
-        }
+        let failed = |path: &str, error| {
+            if error == PathError::TooManySteps { invalid_path(path, &error) } else { missing(path) }
+        };
+        let before = self.work.bytes();
+        let value = match source {
+            Source::Path(path) => path.find_counted(scope, &mut self.work).map_err(|error| failed(path.text(), error)),
+            Source::Call(call) => {
+                call.evaluate_counted(scope, self.random, &mut self.work).map_err(|error| match error {
+                    CallError::Path { path, error } => failed(&path, error),
+                    refused => Failure::new(names::INTRINSIC_FAILURE, refused.to_string()),
+                })
+            }
+        }?;
+        Ok(self.created(value, before))
+    }
+
+    fn count_work(&mut self, bytes: usize) -> Result<(), Failure> {
+        self.work.add(bytes).map_err(|error| Failure::runtime(error.to_string()))
+    }
+
+    /// Counts the memory of a result. What it shares with older values took no work, and what was only temporary isn't
+    /// in its size.
+    fn created(&mut self, value: Value, work_before: usize) -> Value {
+        self.created_bytes += value.expanded_bytes().min(self.work.bytes() - work_before);
+        value
     }
 
     /// Applies `InputPath` or `OutputPath`.
@@ -53,7 +76,10 @@ impl ExpressionScope<'_> {
             Selector::Nothing => Ok(Value::empty_object()),
             Selector::Source(Source::Path(path)) => {
                 let scope = Scope { input, context: self.context, variables: self.variables };
-                path.find(scope).map_err(|error| Failure::runtime(format!("Invalid path '{}' : {error}", path.text())))
+                let before = self.work.bytes();
+                let found =
+                    path.find_counted(scope, &mut self.work).map_err(|error| invalid_path(path.text(), &error))?;
+                Ok(self.created(found, before))
             }
             Selector::Source(call) => self.source(call, input, "InputPath"),
         }
@@ -61,7 +87,9 @@ impl ExpressionScope<'_> {
 
     /// Fills in a template. `input` is `$` of JSONPath, `field` the name that messages begin with.
     pub(crate) fn template(&mut self, template: &Template, input: &Value, field: &str) -> Result<Value, Failure> {
-        Ok(match template {
+        self.count_work(FIELD_BYTES + field.len())?;
+        self.created_bytes += FIELD_BYTES;
+        let value = match template {
             Template::Literal(value) => value.clone(),
             Template::Source { field, source } => self.source(source, input, field)?,
             Template::Jsonata(expression) => self.jsonata(expression, field)?,
@@ -77,7 +105,13 @@ impl ExpressionScope<'_> {
                 }
                 fields.into()
             }
-        })
+        };
+        if value.expanded_bytes() > VALUE_BYTES_MAX {
+            let cause =
+                format!("The field '{field}' has a size exceeding the maximum of {VALUE_BYTES_MAX} bytes in memory.");
+            return Err(Failure::new(names::DATA_LIMIT_EXCEEDED, cause));
+        }
+        Ok(value)
     }
 
     pub(crate) fn jsonata(&mut self, expression: &jsonata::Expression, field: &str) -> Result<Value, Failure> {
@@ -91,8 +125,9 @@ impl ExpressionScope<'_> {
         let mut variables = self.variables.clone();
         variables.insert("states".into(), states.into());
         let environment = jsonata::Environment { now_ms: self.now_ms, random: self.random };
-        match expression.evaluate(None, &variables, environment) {
-            Ok(Some(value)) => Ok(value),
+        let before = self.work.bytes();
+        match expression.evaluate_counted(None, &variables, environment, &mut self.work) {
+            Ok(Some(value)) => Ok(self.created(value, before)),
             Ok(None) => {
                 Err(Failure::evaluation(format!("{} returned nothing (undefined).", error_prefix()), Some(field)))
             }
@@ -122,8 +157,9 @@ impl ExpressionScope<'_> {
         };
         number.ok_or_else(|| match &operand.value {
             OperandValue::Source(source) => Failure::runtime(format!(
-                "The {} field refers to value \"{value}\" which is not a valid integer: {}",
+                "The {} field refers to value \"{}\" which is not a valid integer: {}",
                 operand.field,
+                quoted(&value),
                 source.text()
             )),
             _ => unexpected(operand, "number", &value),
@@ -164,7 +200,10 @@ impl ExpressionScope<'_> {
     fn test(&mut self, variable: &Source, test: &Test, input: &Value) -> Result<bool, Failure> {
         let scope = Scope { input, context: self.context, variables: self.variables };
         let found = match variable {
-            Source::Path(path) => path.find(scope).ok().filter(|found| !is_empty_search(path, found)),
+            Source::Path(path) => match path.find_counted(scope, &mut self.work) {
+                Err(error @ PathError::TooManySteps) => return Err(invalid_path(path.text(), &error)),
+                found => found.ok().filter(|found| !is_empty_search(path, found)),
+            },
             Source::Call(_) => Some(self.source(variable, input, "Variable")?),
         };
         let found = match (found, test) {
@@ -177,6 +216,7 @@ impl ExpressionScope<'_> {
                 return Err(Failure::runtime(cause));
             }
         };
+        self.count_work(found.as_str().map_or(0, str::len))?;
         match test {
             Test::Is { kind, expected } => {
                 let is = match *kind {
@@ -191,6 +231,7 @@ impl ExpressionScope<'_> {
             Test::Compare { kind, comparison, operand } => {
                 let other = self.operand(operand, input)?;
                 if *comparison == Comparison::Matches {
+                    self.count_work(other.as_str().map_or(0, str::len) * size_of::<String>())?;
                     let texts = found.as_str().zip(other.as_str());
                     return Ok(texts.is_some_and(|(text, pattern)| matches(text, pattern)));
                 }
@@ -213,6 +254,15 @@ impl ExpressionScope<'_> {
             }
         }
     }
+}
+
+/// Returns the JSON of a value for a message, shortened if it is longer than a payload.
+pub(crate) fn quoted(value: &Value) -> String {
+    value.abbreviated(PAYLOAD_BYTES_MAX)
+}
+
+fn invalid_path(path: &str, error: &PathError) -> Failure {
+    Failure::runtime(format!("Invalid path '{path}' : {error}"))
 }
 
 /// Returns whether a path with several possible results has found none.
@@ -260,7 +310,7 @@ pub(crate) fn unexpected(operand: &Operand, wanted: &str, value: &Value) -> Fail
 }
 
 fn unexpected_in(operand: &Operand, field: &str, wanted: &str, value: &Value) -> Failure {
-    let found = value.kind();
+    let (found, value) = (value.kind(), quoted(value));
     match &operand.value {
         OperandValue::Jsonata(expression) => Failure::evaluation(
             format!(
@@ -283,7 +333,8 @@ pub(crate) fn wait_seconds(operand: &Operand, value: &Value) -> Result<u64, Fail
             return seconds.ok_or_else(|| unexpected(operand, "non-negative integer", value));
         }
     };
-    let fault = |what: &str| Failure::runtime(format!("The {} parameter {what}: {path} == {value}", operand.field));
+    let fault =
+        |what: &str| Failure::runtime(format!("The {} parameter {what}: {path} == {}", operand.field, quoted(value)));
     let seconds = match value {
         Value::Number(number) if !number.is_f64() || number.as_f64().and_then(whole).is_some() => value.as_i64(),
         Value::String(text) => text.parse().ok(),
@@ -295,7 +346,7 @@ pub(crate) fn wait_seconds(operand: &Operand, value: &Value) -> Result<u64, Fail
 
 /// Reads until when to wait, in milliseconds since 1970.
 pub(crate) fn wait_timestamp(operand: &Operand, value: &Value) -> Result<i64, Failure> {
-    let text = value.as_str().map_or_else(|| value.to_string(), str::to_owned);
+    let text = value.as_str().map_or_else(|| quoted(value), |text| text.chars().take(PAYLOAD_BYTES_MAX).collect());
     timestamp::parse(&text).ok_or_else(|| match &operand.value {
         OperandValue::Source(source) => Failure::runtime(format!(
             "The {} parameter does not reference a valid ISO-8601 extended offset date-time format string: \

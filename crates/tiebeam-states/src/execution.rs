@@ -25,7 +25,7 @@ use crate::definition::StateMachine;
 pub use crate::deprecated::execution::*;
 use crate::failure::Failure;
 use crate::history::{HistoryEvent, HistoryKind};
-use crate::limits::{EVENTS_MAX, PAYLOAD_BYTES_MAX};
+use crate::limits::{EVENTS_MAX, EXECUTION_BYTES_MAX, PAYLOAD_BYTES_MAX};
 use crate::random::Random;
 use crate::value::{Fields, Value};
 
@@ -62,6 +62,8 @@ pub struct Execution {
     last_id: u64,
     /// How many states were entered.
     entries: u64,
+    /// An upper bound of the memory of all values and branches that states have created.
+    created_bytes: usize,
     branches: BTreeMap<BranchId, Branch>,
     /// Branches that are about to enter a state.
     ready: VecDeque<BranchId>,
@@ -101,6 +103,7 @@ impl Execution {
             event_count: 0,
             last_id: 0,
             entries: 0,
+            created_bytes: 0,
             branches: BTreeMap::new(),
             ready: VecDeque::new(),
             tasks: BTreeMap::new(),
@@ -153,7 +156,7 @@ impl Execution {
         self.input = input.clone();
         let role_arn = Arc::clone(&self.identity.role_arn);
         self.record(0, HistoryKind::ExecutionStarted { input: input.clone(), role_arn });
-        if input.encoded_len() > PAYLOAD_BYTES_MAX {
+        if input.is_longer_than(PAYLOAD_BYTES_MAX) {
             return self.end_failed(0, Failure::too_large("input", "execution"));
         }
         if let Some(seconds) = self.machine.timeout_seconds {
@@ -188,6 +191,7 @@ impl Execution {
         let Some((id, purpose)) = self.timers.remove(&timer) else { return };
         match purpose {
             Purpose::Wait => self.complete(id, None),
+            Purpose::Retry if self.is_full() => self.end_full(id),
             Purpose::Retry => self.run_state(id),
             Purpose::TaskTimeout | Purpose::TaskHeartbeat => self.task_timed_out(id, purpose),
         }
@@ -215,6 +219,16 @@ impl Execution {
     /// Returns whether the history is full. One slot is reserved for the event that reports this.
     const fn is_full(&self) -> bool {
         self.event_count >= EVENTS_MAX - 1
+    }
+
+    /// Counts memory that a state has taken or is about to take.
+    fn count_created(&mut self, bytes: usize) -> Result<(), Failure> {
+        self.created_bytes = self.created_bytes.saturating_add(bytes);
+        if self.created_bytes > EXECUTION_BYTES_MAX {
+            let cause = format!("The states of the execution created more than {EXECUTION_BYTES_MAX} bytes of data.");
+            return Err(Failure::runtime(cause));
+        }
+        Ok(())
     }
 
     fn set_timer(&mut self, id: BranchId, purpose: Purpose, at_ms: i64) -> TimerId {

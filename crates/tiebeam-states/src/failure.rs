@@ -25,6 +25,8 @@ pub mod names {
     pub const ITEM_READER_FAILED: &str = "States.ItemReaderFailed";
     /// No rule of a choice holds, and there is no default.
     pub const NO_CHOICE_MATCHED: &str = "States.NoChoiceMatched";
+    /// A task may not call its resource.
+    pub const PERMISSIONS: &str = "States.Permissions";
     /// A JSONata expression failed.
     pub const QUERY_EVALUATION_ERROR: &str = "States.QueryEvaluationError";
     /// A result can't be inserted at the `ResultPath`.

@@ -7,10 +7,14 @@ use std::sync::Arc;
 pub use self::functions::Function;
 pub(crate) use self::functions::{partition, range};
 use crate::cursor::{Cursor, SyntaxError};
-use crate::limits::{EXPRESSION_BYTES_MAX, INTRINSIC_NESTING_MAX};
+use crate::limits::{EXPRESSION_BYTES_MAX, INTRINSIC_NESTING_MAX, VALUE_BYTES_MAX};
 use crate::path::{Path, PathError, Scope};
 use crate::random::Random;
 use crate::value::Value;
+use crate::work::{STEP_BYTES, Work};
+
+/// An upper bound of the memory that a parsed call takes for each byte of its text, without its paths.
+const MEMORY_BYTES_PER_BYTE: usize = 48;
 
 /// A call of an intrinsic function.
 #[derive(Clone, Debug, PartialEq)]
@@ -66,11 +70,17 @@ impl Call {
     /// # Errors
     /// If the text isn't a call, the function is unknown, or the number of arguments is wrong.
     pub fn parse(text: &str) -> Result<Self, SyntaxError> {
+        Self::parse_counted(text, &mut 0)
+    }
+
+    /// Parses a call, and adds the memory that this takes to `bytes`.
+    pub(crate) fn parse_counted(text: &str, bytes: &mut usize) -> Result<Self, SyntaxError> {
         let mut cursor = Cursor::new(text);
         if text.len() > EXPRESSION_BYTES_MAX {
             return Err(cursor.error(format!("call has more than {EXPRESSION_BYTES_MAX} bytes")));
         }
-        let call = parse_call(&mut cursor, 1)?;
+        *bytes += text.len() * MEMORY_BYTES_PER_BYTE;
+        let call = parse_call(&mut cursor, 1, bytes)?;
         cursor.skip_whitespace();
         match cursor.peek() {
             None => Ok(call),
@@ -99,14 +109,34 @@ impl Call {
     /// # Errors
     /// [`CallError`]
     pub fn evaluate(&self, scope: Scope<'_>, random: &mut Random) -> Result<Value, CallError> {
-        if let (Function::Format, Some(Argument::Text(template))) = (self.function, self.arguments.first()) {
-            let rest = self.arguments[1..].iter().map(|argument| argument.evaluate(scope, random));
-            let rest = rest.collect::<Result<Vec<_>, _>>()?;
-            return functions::format(template, &rest).map_err(|message| self.refused(message));
+        self.evaluate_counted(scope, random, &mut Work::default())
+    }
+
+    /// Calls the function, and adds the work of that to `work`.
+    pub(crate) fn evaluate_counted(
+        &self,
+        scope: Scope<'_>,
+        random: &mut Random,
+        work: &mut Work,
+    ) -> Result<Value, CallError> {
+        let mut arguments = Vec::with_capacity(self.arguments.len());
+        for argument in &self.arguments {
+            let value = match argument {
+                // `States.Format` reads the escapes of its template itself.
+                Argument::Text(template) if self.function == Function::Format && arguments.is_empty() => {
+                    Arc::clone(template).into()
+                }
+                other => other.evaluate(scope, random, work)?,
+            };
+            work.add(STEP_BYTES + self.function.work(&value)).map_err(|error| self.refused(error.to_string()))?;
+            arguments.push(value);
         }
-        let arguments = self.arguments.iter().map(|argument| argument.evaluate(scope, random));
-        let arguments = arguments.collect::<Result<Vec<_>, _>>()?;
-        self.function.call(&arguments, random).map_err(|message| self.refused(message))
+        let result = self.function.call(&arguments, random, work).map_err(|message| self.refused(message))?;
+        if result.expanded_bytes() > VALUE_BYTES_MAX {
+            return Err(self.refused(format!("the result takes more than {VALUE_BYTES_MAX} bytes")));
+        }
+        work.add(self.text.len() + result.shallow_bytes()).map_err(|error| self.refused(error.to_string()))?;
+        Ok(result)
     }
 
     fn refused(&self, message: String) -> CallError {
@@ -115,19 +145,19 @@ impl Call {
 }
 
 impl Argument {
-    fn evaluate(&self, scope: Scope<'_>, random: &mut Random) -> Result<Value, CallError> {
+    fn evaluate(&self, scope: Scope<'_>, random: &mut Random, work: &mut Work) -> Result<Value, CallError> {
         match self {
             Self::Path(path) => {
-                path.find(scope).map_err(|error| CallError::Path { path: path.text().to_owned(), error })
+                path.find_counted(scope, work).map_err(|error| CallError::Path { path: path.text().to_owned(), error })
             }
-            Self::Call(call) => call.evaluate(scope, random),
+            Self::Call(call) => call.evaluate_counted(scope, random, work),
             Self::Literal(value) => Ok(value.clone()),
             Self::Text(text) => Ok(functions::unescape(text).into()),
         }
     }
 }
 
-fn parse_call(cursor: &mut Cursor<'_>, nesting: usize) -> Result<Call, SyntaxError> {
+fn parse_call(cursor: &mut Cursor<'_>, nesting: usize, bytes: &mut usize) -> Result<Call, SyntaxError> {
     if nesting > INTRINSIC_NESTING_MAX {
         return Err(cursor.error(format!("more than {INTRINSIC_NESTING_MAX} nested functions")));
     }
@@ -148,7 +178,7 @@ fn parse_call(cursor: &mut Cursor<'_>, nesting: usize) -> Result<Call, SyntaxErr
             cursor.expect(",")?;
             cursor.skip_whitespace();
         }
-        arguments.push(parse_argument(cursor, nesting)?);
+        arguments.push(parse_argument(cursor, nesting, bytes)?);
     }
     let counts = function.argument_counts();
     if !counts.contains(&arguments.len()) {
@@ -162,7 +192,7 @@ fn parse_call(cursor: &mut Cursor<'_>, nesting: usize) -> Result<Call, SyntaxErr
     Ok(Call { text: cursor.since(start).into(), function, arguments })
 }
 
-fn parse_argument(cursor: &mut Cursor<'_>, nesting: usize) -> Result<Argument, SyntaxError> {
+fn parse_argument(cursor: &mut Cursor<'_>, nesting: usize, bytes: &mut usize) -> Result<Argument, SyntaxError> {
     match cursor.peek() {
         Some('\'') => {
             cursor.next();
@@ -181,10 +211,10 @@ fn parse_argument(cursor: &mut Cursor<'_>, nesting: usize) -> Result<Argument, S
         }
         Some('$') => {
             let text = path_text(cursor);
-            let path = Path::parse(text.trim_end());
+            let path = Path::parse_counted(text.trim_end(), bytes);
             path.map(Argument::Path).map_err(|error| SyntaxError { at: cursor.error("").at, ..error })
         }
-        Some('S') => parse_call(cursor, nesting + 1).map(Argument::Call),
+        Some('S') => parse_call(cursor, nesting + 1, bytes).map(Argument::Call),
         _ => {
             let word = cursor.take_while(|next| next.is_alphanumeric() || "+-.".contains(next));
             let literal = Value::parse(word).ok();

@@ -4,7 +4,8 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use crate::definition::ReaderConfig;
-use crate::value::{Fields, Value};
+use crate::limits::VALUE_BYTES_MAX;
+use crate::value::{FIELD_BYTES, Fields, Value};
 
 /// An item, with its key if it comes from an object.
 pub(crate) type Item = (Option<Arc<str>>, Value);
@@ -38,7 +39,12 @@ fn rows(text: &str, config: &ReaderConfig) -> Result<Value, String> {
     if headers.iter().collect::<BTreeSet<_>>().len() < headers.len() {
         return Err("CSV headers cannot contain duplicates.".to_owned());
     }
-    let items = rows.map(|row| {
+    // Each row has a field for every header, so short rows would take far more memory than their text.
+    let fields_max = text.len().max(VALUE_BYTES_MAX / FIELD_BYTES);
+    let items = rows.enumerate().map(|(number, row)| {
+        if (number + 1).saturating_mul(headers.len()) > fields_max {
+            return Err(format!("The rows of the file have more than {fields_max} fields."));
+        }
         let row = row.map_err(|error| error.to_string())?;
         // Missing fields are empty, those beyond the headers are left out.
         let field = |(at, header): (usize, &Arc<str>)| (Arc::clone(header), row.get(at).unwrap_or_default().into());

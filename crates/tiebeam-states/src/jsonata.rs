@@ -31,7 +31,8 @@ pub use self::error::Error;
 pub use self::evaluator::Environment;
 use self::evaluator::Evaluator;
 use self::resolve::Resolved;
-use crate::value::{Fields, Value};
+use crate::value::{FIELD_BYTES, Fields, Value};
+use crate::work::Work;
 
 /// A parsed expression.
 #[derive(Clone, Debug)]
@@ -53,7 +54,12 @@ impl Expression {
     /// # Errors
     /// [`Error`] if the text isn't a valid expression.
     pub fn parse(text: &str) -> Result<Self, Error> {
-        let tree = resolve::resolve(syntax::parse(text)?)?;
+        Self::parse_counted(text, &mut 0)
+    }
+
+    /// Parses an expression, and adds the memory that this takes to `bytes`.
+    pub(crate) fn parse_counted(text: &str, bytes: &mut usize) -> Result<Self, Error> {
+        let tree = resolve::resolve(syntax::parse(text, bytes)?)?;
         Ok(Self { text: text.into(), tree: Arc::new(tree) })
     }
 
@@ -74,7 +80,20 @@ impl Expression {
         variables: &Fields,
         environment: Environment<'_>,
     ) -> Result<Option<Value>, Error> {
-        let mut evaluator = Evaluator::new(environment, &self.tree.labels, builtins::find, variables);
+        self.evaluate_counted(input, variables, environment, &mut Work::default())
+    }
+
+    /// Evaluates the expression, and adds the work of that to `work`.
+    pub(crate) fn evaluate_counted(
+        &self,
+        input: Option<&Value>,
+        variables: &Fields,
+        environment: Environment<'_>,
+        work: &mut Work,
+    ) -> Result<Option<Value>, Error> {
+        work.add(variables.keys().map(|name| FIELD_BYTES + name.len()).sum()).map_err(Error::too_much_work)?;
+        let environment = Environment { now_ms: environment.now_ms, random: environment.random };
+        let mut evaluator = Evaluator::new(environment, &self.tree.labels, builtins::find, variables, work);
         let context = match input {
             None => Data::Undefined,
             // An array is a single input, not a sequence of inputs.

@@ -58,3 +58,33 @@ pub const JSONATA_STEPS_MAX: u64 = 500_000;
 /// Maximum number of bytes that one evaluation of a JSONata expression allocates for texts, arrays and objects. If
 /// exceeded: `States.QueryEvaluationError`.
 pub const JSONATA_MEMORY_BYTES_MAX: usize = 32 * 1024 * 1024;
+
+/// Largest value that an expression or a field returns, in bytes of memory with every shared part counted each time it
+/// appears: 24 for each value, and the bytes of its texts and keys. If exceeded: the state fails.
+pub const VALUE_BYTES_MAX: usize = 32 * 1024 * 1024;
+
+/// Largest input of a branch, an iteration or a compensation, and largest `Credentials`, in bytes of JSON text. It
+/// leaves room for a full batch with its `BatchInput`. If exceeded: `States.DataLimitExceeded`.
+pub const BRANCH_INPUT_BYTES_MAX: usize = 1024 * 1024;
+
+/// Maximum number of bytes that the expressions of a state copy, compare or search for its input, for its choice or for
+/// its output. A step of an expression counts as 64 bytes. If exceeded: the state fails.
+pub const WORK_BYTES_MAX: usize = 256 * 1024 * 1024;
+
+/// Maximum number of bytes of all values, branches and iterations that the states of one execution create; its history
+/// keeps them. If exceeded: `States.Runtime`.
+pub const EXECUTION_BYTES_MAX: usize = 512 * 1024 * 1024;
+
+/// Maximum number of bytes of memory that the parsed expressions of one definition take, with their regular
+/// expressions. If exceeded: the definition is refused.
+pub const EXPRESSIONS_MEMORY_BYTES_MAX: usize = 64 * 1024 * 1024;
+
+/// Maximum number of bytes that the aliases of a YAML document repeat, counted as for [`VALUE_BYTES_MAX`]. If exceeded:
+/// the document is refused.
+pub const ALIAS_BYTES_MAX: usize = 16 * 1024 * 1024;
+
+/// Maximum number of segments and filters within each other that a JSONPath follows. If exceeded: the state fails.
+pub const PATH_DEPTH_MAX: usize = 250;
+
+/// Longest picture of a number in JSONata, in bytes. If exceeded: `States.QueryEvaluationError`.
+pub const JSONATA_PICTURE_BYTES_MAX: usize = 1024;

@@ -11,8 +11,9 @@ use std::sync::Arc;
 
 use self::filter::Filter;
 use crate::cursor::SyntaxError;
-use crate::limits::PATH_VISITS_MAX;
+use crate::limits::{PATH_DEPTH_MAX, PATH_VISITS_MAX, VALUE_BYTES_MAX};
 use crate::value::{Fields, Value};
+use crate::work::{STEP_BYTES, Work};
 
 /// A parsed path.
 #[derive(Clone, Debug, PartialEq)]
@@ -71,8 +72,9 @@ pub enum PathError {
         /// What is there.
         found: &'static str,
     },
-    /// The path would visit more nodes than [`PATH_VISITS_MAX`].
-    #[error("the path visits more than {PATH_VISITS_MAX} values")]
+    /// The path would visit more nodes than [`PATH_VISITS_MAX`], or exceed the limit of its depth, its work or its
+    /// result.
+    #[error("the path visits more than {PATH_VISITS_MAX} values, or is too deep, or reads or finds too many bytes")]
     TooManySteps,
 }
 
@@ -93,7 +95,12 @@ impl Path {
     /// # Errors
     /// If the text isn't a valid path.
     pub fn parse(text: &str) -> Result<Self, SyntaxError> {
-        parser::parse(text)
+        Self::parse_counted(text, &mut 0)
+    }
+
+    /// Parses a path, and adds the memory that this takes to `bytes`.
+    pub(crate) fn parse_counted(text: &str, bytes: &mut usize) -> Result<Self, SyntaxError> {
+        parser::parse(text, bytes)
     }
 
     /// The path as it was written.
@@ -119,6 +126,11 @@ impl Path {
     /// # Errors
     /// [`PathError`] if the path can only find one value and that is missing.
     pub fn find(&self, scope: Scope<'_>) -> Result<Value, PathError> {
+        self.find_counted(scope, &mut Work::default())
+    }
+
+    /// Returns the value that the path selects, and adds the work of that to `work`.
+    pub(crate) fn find_counted(&self, scope: Scope<'_>, work: &mut Work) -> Result<Value, PathError> {
         let root = match &self.root {
             Root::Input => scope.input,
             Root::Context => scope.context,
@@ -127,22 +139,24 @@ impl Path {
                 None => return Err(PathError::NoResults(self.text.to_string())),
             },
         };
-        self.find_in(root)
+        self.find_in(root, &mut Budget { visits: 0, depth: 0, work })
     }
 
-    fn find_in(&self, root: &Value) -> Result<Value, PathError> {
+    fn find_in(&self, root: &Value, budget: &mut Budget<'_>) -> Result<Value, PathError> {
+        budget.count_work(STEP_BYTES + self.text.len())?;
         let length = self.segments.last() == Some(&Segment::Length);
         let segments = &self.segments[..self.segments.len() - usize::from(length)];
         let found = if segments.iter().all(|segment| matches!(segment, Segment::Name(_) | Segment::Index(_))) {
             find_one(segments, root)?.clone()
         } else {
-            let mut search = Search { root, steps: 0, found: Vec::new() };
+            let mut search = Search { root, budget, found: Vec::new() };
             search.visit(segments, root)?;
             Value::from(search.found)
         };
         if !length {
-            return Ok(found);
+            return if found.expanded_bytes() > VALUE_BYTES_MAX { Err(PathError::TooManySteps) } else { Ok(found) };
         }
+        budget.count_work(found.as_str().map_or(0, str::len))?;
         Ok(match &found {
             Value::Array(items) => items.len().into(),
             Value::Object(fields) => fields.len().into(),
@@ -156,7 +170,17 @@ impl Path {
     /// # Errors
     /// If something on the way is neither an object nor an existing index of an array.
     pub fn put(&self, root: Value, value: Value) -> Result<Value, PathError> {
+        if self.segments.len() > PATH_DEPTH_MAX {
+            return Err(PathError::TooManySteps);
+        }
         put(&self.segments, 0, root, value)
+    }
+
+    /// Returns the bytes of the arrays and objects that [`Path::put`] copies or makes.
+    pub(crate) fn put_bytes(&self, root: &Value) -> usize {
+        let depth = self.segments.len().min(PATH_DEPTH_MAX);
+        let parents = (0..depth).map_while(|done| find_one(&self.segments[..done], root).ok());
+        parents.map(Value::shallow_bytes).sum::<usize>() + depth * STEP_BYTES
     }
 }
 
@@ -228,23 +252,63 @@ fn normalized(segments: &[Segment]) -> String {
     text
 }
 
+/// What a path and the paths in its filters have used together.
+struct Budget<'w> {
+    visits: usize,
+    depth: usize,
+    work: &'w mut Work,
+}
+
+impl Budget<'_> {
+    fn count_work(&mut self, bytes: usize) -> Result<(), PathError> {
+        self.work.add(bytes).map_err(|_| PathError::TooManySteps)
+    }
+
+    fn count_visits(&mut self, visits: usize) -> Result<(), PathError> {
+        self.visits += visits;
+        if self.visits > PATH_VISITS_MAX {
+            return Err(PathError::TooManySteps);
+        }
+        self.count_work(visits * STEP_BYTES)
+    }
+
+    /// Counts a visit and a level of recursion. The caller must call [`Budget::ascend`] afterwards.
+    fn descend(&mut self) -> Result<(), PathError> {
+        self.depth += 1;
+        if self.depth > PATH_DEPTH_MAX { Err(PathError::TooManySteps) } else { self.count_visits(1) }
+    }
+
+    const fn ascend(&mut self) {
+        self.depth -= 1;
+    }
+}
+
 /// Collects what a path with several possible results finds.
-struct Search<'a> {
+struct Search<'a, 'w> {
     root: &'a Value,
-    steps: usize,
+    budget: &'a mut Budget<'w>,
     found: Vec<Value>,
 }
 
-impl Search<'_> {
+impl Search<'_, '_> {
     fn visit(&mut self, segments: &[Segment], value: &Value) -> Result<(), PathError> {
-        self.steps += 1;
-        if self.steps > PATH_VISITS_MAX {
-            return Err(PathError::TooManySteps);
-        }
+        self.budget.descend()?;
+        let visited = self.follow(segments, value);
+        self.budget.ascend();
+        visited
+    }
+
+    fn follow(&mut self, segments: &[Segment], value: &Value) -> Result<(), PathError> {
         let Some((segment, rest)) = segments.split_first() else {
             self.found.push(value.clone());
             return Ok(());
         };
+        self.budget.count_work(match segment {
+            Segment::Name(name) => name.len(),
+            Segment::Names(names) => names.iter().map(|name| STEP_BYTES + name.len()).sum(),
+            Segment::Indexes(indexes) => indexes.len() * size_of::<i64>(),
+            _ => 0,
+        })?;
         match (segment, value) {
             (Segment::Name(name), Value::Object(fields)) => self.visit_all(rest, fields.get(name)),
             (Segment::Names(names), Value::Object(fields)) => {
@@ -266,14 +330,14 @@ impl Search<'_> {
             (Segment::All, Value::Object(fields)) => self.visit_all(rest, fields.values()),
             (Segment::Filter(filter), Value::Array(items)) => {
                 for item in items.iter() {
-                    if filter.accepts(item, self.root, &mut self.steps)? {
+                    if filter.accepts(item, self.root, self.budget)? {
                         self.visit(rest, item)?;
                     }
                 }
                 Ok(())
             }
             (Segment::Filter(filter), Value::Object(_)) => {
-                if filter.accepts(value, self.root, &mut self.steps)? {
+                if filter.accepts(value, self.root, self.budget)? {
                     self.visit(rest, value)
                 } else {
                     Ok(())

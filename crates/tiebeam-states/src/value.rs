@@ -1,5 +1,7 @@
 //! JSON values whose copies are cheap and whose objects keep the order of their keys.
 
+mod size;
+
 use std::fmt;
 use std::ops::Deref;
 use std::sync::Arc;
@@ -9,6 +11,8 @@ use serde::de::{self, Deserialize, Deserializer, MapAccess, SeqAccess, Visitor};
 use serde::ser::{Serialize, Serializer};
 use serde_json::Number;
 
+use self::size::fields_bytes;
+pub(crate) use self::size::{FIELD_BYTES, ITEM_BYTES, items_bytes};
 use crate::limits::NESTING_MAX;
 
 /// A JSON value.
@@ -49,6 +53,8 @@ struct Nested<T> {
     /// The number of levels of arrays and objects, including this one. It is stored, so that a loop that nests values
     /// ends before the stack is too small to drop them.
     levels: usize,
+    /// See [`Value::expanded_bytes`].
+    bytes: usize,
 }
 
 impl<T: PartialEq> PartialEq for Nested<T> {
@@ -97,14 +103,14 @@ impl Deref for Object {
 impl From<Vec<Value>> for Array {
     fn from(items: Vec<Value>) -> Self {
         let levels = 1 + items.iter().map(Value::levels).max().unwrap_or(0);
-        Self(Arc::new(Nested { items, levels }))
+        Self(Arc::new(Nested { bytes: items_bytes(&items), items, levels }))
     }
 }
 
 impl From<Fields> for Object {
     fn from(items: Fields) -> Self {
         let levels = 1 + items.values().map(Value::levels).max().unwrap_or(0);
-        Self(Arc::new(Nested { items, levels }))
+        Self(Arc::new(Nested { bytes: fields_bytes(&items), items, levels }))
     }
 }
 

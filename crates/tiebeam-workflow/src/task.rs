@@ -95,6 +95,7 @@ fn unsupported(resource: &Resource) -> Option<String> {
     let pattern = resource.strip_prefix(START_EXECUTION_PREFIX);
     let starts = pattern.is_some_and(|pattern| ["", ".sync", ".sync:2", ".waitForTaskToken"].contains(&pattern));
     (!is_url && !starts && ![HTTP_INVOKE, HTTP_INVOKE_WITH_TOKEN].contains(&resource)).then(|| {
+        let resource = tiebeam_states::definition::redacted_url(resource);
         format!(
             "resource {resource:?} can't be called; use the URL of an HTTP endpoint, {HTTP_INVOKE}, \
              {START_EXECUTION_PREFIX}.sync:2, an activity, or {SIGNAL_PREFIX}NAME"

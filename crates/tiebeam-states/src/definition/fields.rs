@@ -2,29 +2,53 @@
 
 use std::sync::Arc;
 
-use super::problem::{Location, Problem, ProblemCode, Severity};
+use super::problem::{Location, Problem, ProblemCode, Severity, Step};
 use crate::cursor::SyntaxError;
-use crate::limits::PROBLEMS_MAX;
+use crate::limits::{DEFINITION_BYTES_MAX, EXPRESSIONS_MEMORY_BYTES_MAX, PROBLEMS_MAX};
 use crate::value::{self, Value};
 
 /// The problems of a definition.
 #[derive(Debug, Default)]
-pub(super) struct Problems(pub(super) Vec<Problem>);
+pub(super) struct Problems {
+    pub(super) found: Vec<Problem>,
+    /// The length of all messages and locations, which quote the definition.
+    text_bytes: usize,
+    /// The memory of the expressions that were parsed.
+    expression_bytes: usize,
+}
 
 impl Problems {
     pub(super) fn add(&mut self, code: ProblemCode, location: &Location, message: impl Into<String>) {
-        if self.0.len() == PROBLEMS_MAX {
+        if self.found.len() == PROBLEMS_MAX || self.text_bytes > DEFINITION_BYTES_MAX {
             return;
         }
-        let location = location.clone();
-        self.0.push(Problem { code, severity: Severity::Error, location, message: message.into() });
+        let (location, message) = (location.clone(), message.into());
+        let names = location.0.iter().map(|step| if let Step::Field(name) = step { name.len() } else { 0 });
+        self.text_bytes += message.len() + names.sum::<usize>();
+        self.found.push(Problem { code, severity: Severity::Error, location, message });
+    }
+
+    /// Returns whether another expression may be parsed. If not, the definition already has a problem.
+    pub(super) const fn may_parse(&self) -> bool {
+        self.expression_bytes <= EXPRESSIONS_MEMORY_BYTES_MAX
+    }
+
+    /// Counts the memory of a parsed expression.
+    pub(super) fn count_expression(&mut self, bytes: usize, location: &Location) {
+        self.expression_bytes += bytes;
+        if !self.may_parse() {
+            let message = format!(
+                "The expressions of the definition take more than {EXPRESSIONS_MEMORY_BYTES_MAX} bytes of memory"
+            );
+            self.schema(location, message);
+        }
     }
 
     /// Returns a suggestion for the misspelt `name`, as the end of a message. Only the first problems get one, because
     /// finding it takes a comparison with all known names.
     pub(super) fn hint<'k>(&self, name: &str, known: impl IntoIterator<Item = &'k str>) -> String {
         const HINTED_MAX: usize = 20;
-        let similar = if self.0.len() < HINTED_MAX { similar(name, known) } else { None };
+        let similar = if self.found.len() < HINTED_MAX { similar(name, known) } else { None };
         similar.map(|similar| format!("; did you mean '{similar}'?")).unwrap_or_default()
     }
 
@@ -151,7 +175,14 @@ fn article(value: &Value) -> &'static str {
 /// Returns the name in `known` that is most similar to `name`, if one is similar enough.
 fn similar<'k>(name: &str, known: impl IntoIterator<Item = &'k str>) -> Option<&'k str> {
     const SIMILARITY_MIN: f64 = 0.7;
-    let rated = known.into_iter().map(|known| (strsim::normalized_damerau_levenshtein(name, known), known));
+    // A comparison takes time and memory for each pair of characters.
+    const NAME_BYTES_MAX: usize = 128;
+    const NAMES_MAX: usize = 1_000;
+    if name.len() > NAME_BYTES_MAX {
+        return None;
+    }
+    let known = known.into_iter().take(NAMES_MAX).filter(|known| known.len() <= NAME_BYTES_MAX);
+    let rated = known.map(|known| (strsim::normalized_damerau_levenshtein(name, known), known));
     let best = rated.max_by(|(a, _), (b, _)| a.total_cmp(b));
     best.filter(|(similarity, _)| *similarity >= SIMILARITY_MIN).map(|(_, known)| known)
 }

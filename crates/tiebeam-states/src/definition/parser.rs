@@ -12,7 +12,7 @@ use super::problem::{Location, Problem, ProblemCode, Severity};
 use super::resource::Resource;
 use super::template::{Operand, QueryLanguage, Source, Template};
 use super::{Catcher, Flow, Retrier, Selector, State, StateKind, StateMachine, Task, Wait};
-use crate::limits::STATE_NAME_CHARS_MAX;
+use crate::limits::{STATE_NAME_CHARS_MAX, VALUE_BYTES_MAX};
 use crate::value::Value;
 
 /// The longest time that a field in seconds can hold: 100,000,000 seconds are three years.
@@ -27,13 +27,18 @@ impl StateMachine {
         let mut problems = Problems::default();
         let machine = machine(definition, &mut problems);
         match machine {
-            Some(machine) if problems.0.iter().all(|problem| problem.severity < Severity::Error) => Ok(machine),
-            _ => Err(problems.0),
+            Some(machine) if problems.found.iter().all(|problem| problem.severity < Severity::Error) => Ok(machine),
+            _ => Err(problems.found),
         }
     }
 }
 
 fn machine(definition: &Value, problems: &mut Problems) -> Option<StateMachine> {
+    if definition.expanded_bytes() > VALUE_BYTES_MAX {
+        let message = format!("The definition takes more than {VALUE_BYTES_MAX} bytes of memory");
+        problems.schema(&Location::default(), message);
+        return None;
+    }
     let fields = Fields::new(definition, &Location::default(), problems)?;
     let known = ["States", "StartAt", "QueryLanguage", "TimeoutSeconds", "Version", "Comment"];
     fields.refuse_others(&known, "a state machine", problems);

@@ -52,6 +52,12 @@ impl Resource {
         }
     }
 
+    /// The name for messages, lists and logs: a URL without its user, password, query and fragment.
+    #[must_use]
+    pub fn redacted_name(&self) -> String {
+        redacted_url(self.name())
+    }
+
     /// Whether the task ends only when its outcome is reported with its token.
     #[must_use]
     pub fn waits_for_token(&self) -> bool {
@@ -76,6 +82,23 @@ impl Resource {
             )
         })
     }
+}
+
+/// Returns a URL without its user, password, query and fragment, even if it is malformed. A text without `://` stays as
+/// it is.
+#[must_use]
+pub fn redacted_url(url: &str) -> String {
+    let Some((scheme, rest)) = url.split_once("://") else { return url.to_owned() };
+    let authority = rest.split(['/', '?', '#']).next().unwrap_or_default();
+    let host = authority.rsplit('@').next().unwrap_or_default();
+    let port = host.rsplit(']').next().and_then(|host| host.split_once(':')).map(|(_, port)| port);
+    let rest = if port.is_some_and(|port| port.parse::<u16>().is_err()) {
+        // What looks like a port is the beginning of a password with a character that should have been escaped.
+        rest.rsplit('@').next().unwrap_or_default()
+    } else {
+        &rest[authority.len() - host.len()..]
+    };
+    format!("{scheme}://{}", rest.split(['?', '#']).next().unwrap_or_default())
 }
 
 /// Length of the version that the pattern `.sync:2` ends with.

@@ -39,8 +39,16 @@ impl Source {
     }
 
     pub(super) fn parse(text: &str, location: &Location, problems: &mut Problems) -> Option<Self> {
-        let parsed =
-            if Call::is_call(text) { Call::parse(text).map(Self::Call) } else { Path::parse(text).map(Self::Path) };
+        if !problems.may_parse() {
+            return None;
+        }
+        let mut bytes = 0;
+        let parsed = if Call::is_call(text) {
+            Call::parse_counted(text, &mut bytes).map(Self::Call)
+        } else {
+            Path::parse_counted(text, &mut bytes).map(Self::Path)
+        };
+        problems.count_expression(bytes, location);
         parsed.map_err(|error| problems.syntax(location, text, &error)).ok()
     }
 
@@ -150,7 +158,13 @@ fn jsonata(text: &str, location: &Location, problems: &mut Problems) -> Option<E
         return None;
     }
     let inner = text[2..text.len() - 2].trim();
-    Expression::parse(inner)
+    if !problems.may_parse() {
+        return None;
+    }
+    let mut bytes = 0;
+    let parsed = Expression::parse_counted(inner, &mut bytes);
+    problems.count_expression(bytes, location);
+    parsed
         .map_err(|error| {
             let at = error.at.map(|at| format!(" at character {}", at + 1)).unwrap_or_default();
             let message = format!("The JSONata expression '{inner}' is not valid: {error}{at}");

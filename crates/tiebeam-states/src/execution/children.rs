@@ -7,20 +7,32 @@ use super::branch::{Branch, BranchId, Children, MapRun, Pending, Tolerance};
 use super::states::AttemptValues;
 use super::{Execution, Output, TaskId, TaskRequest};
 use crate::definition::{Flow, Map, Operand, OperandValue, QueryLanguage, Reader, Resource, State};
-use crate::evaluation::unexpected;
+use crate::evaluation::{quoted, unexpected};
 use crate::failure::{Failure, names};
 use crate::history::HistoryKind;
 use crate::items::{self, Item};
-use crate::limits::PAYLOAD_BYTES_MAX;
-use crate::value::{Fields, Value};
+use crate::limits::{BRANCH_INPUT_BYTES_MAX, PAYLOAD_BYTES_MAX};
+use crate::value::{FIELD_BYTES, Fields, Value};
 
 /// Maximum number of iterations at once if the definition sets no limit.
 const INLINE_CONCURRENCY_MAX: usize = 40;
 /// The same for a distributed map.
 const DISTRIBUTED_CONCURRENCY_MAX: usize = 1_000;
 
+/// The memory of a branch without its variables, in bytes.
+const BRANCH_BYTES: usize = 2048;
+/// The memory of an item that waits for its iteration, with the place of its result, in bytes.
+const WAITING_ITEM_BYTES: usize = 256;
+
 impl Execution {
-    pub(super) fn start_parallel(&mut self, id: BranchId, branches: &[Arc<Flow>], input: Value) {
+    pub(super) fn start_parallel(
+        &mut self,
+        id: BranchId,
+        state: &State,
+        branches: &[Arc<Flow>],
+        input: Value,
+    ) -> Result<(), Failure> {
+        self.admit_children(id, &state.name, branches.len(), &input)?;
         self.record_next_event(id, HistoryKind::ParallelStateStarted);
         let mut running = BTreeMap::new();
         for (index, flow) in branches.iter().enumerate() {
@@ -28,6 +40,16 @@ impl Execution {
         }
         let results = vec![None; branches.len()];
         self.set_pending(id, Pending::Children(Box::new(Children { running, results, failed: 0, map: None })));
+        Ok(())
+    }
+
+    /// Checks the input of `count` new branches of a state, and counts their memory.
+    fn admit_children(&mut self, id: BranchId, state: &str, count: usize, input: &Value) -> Result<(), Failure> {
+        if input.is_longer_than(BRANCH_INPUT_BYTES_MAX) {
+            return Err(Failure::too_large("input", state));
+        }
+        let variables = self.branches.get(&id).map_or(0, |branch| branch.variables.len());
+        self.count_created(count.saturating_mul(BRANCH_BYTES + variables * FIELD_BYTES))
     }
 
     fn spawn_child(
@@ -170,6 +192,7 @@ impl Execution {
             items = items::batches(items, items_max, bytes_max, input.as_ref());
         }
         let (total, limit) = (items.len(), run.concurrency_max);
+        self.count_created(total * WAITING_ITEM_BYTES)?;
         run.waiting = items.into_iter().rev().collect();
         children.results = vec![None; total];
         self.set_pending(id, Pending::Children(children));
@@ -230,7 +253,7 @@ impl Execution {
                 Err(unexpected(operand, "array", &other))
             }
             (other, None) if state.language == QueryLanguage::Jsonata => {
-                Err(Failure::evaluation(format!("Map state input must be an array but was: {other}"), None))
+                Err(Failure::evaluation(format!("Map state input must be an array but was: {}", quoted(&other)), None))
             }
             (_, operand) => {
                 let path = match operand {
@@ -271,6 +294,7 @@ impl Execution {
             }
             None => item,
         };
+        self.admit_children(id, &name, 1, &item)?;
         let started = if map.distributed {
             previous_event
         } else {

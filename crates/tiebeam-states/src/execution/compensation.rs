@@ -12,7 +12,9 @@ use crate::definition::{Compensation, State, StateKind, Task};
 use crate::evaluation::ExpressionScope;
 use crate::failure::Failure;
 use crate::history::{CompensationEvent, HistoryKind};
+use crate::limits::BRANCH_INPUT_BYTES_MAX;
 use crate::value::{Fields, Value};
+use crate::work::Work;
 
 /// A task that can be undone.
 #[derive(Debug)]
@@ -159,16 +161,21 @@ impl Execution {
             error: None,
             now_ms: self.now_ms,
             random: &mut self.random,
+            work: Work::default(),
+            created_bytes: 0,
         };
         let template = compensation.parameters.as_ref();
         let evaluated =
             template.map_or_else(|| Ok(input.clone()), |template| scope.template(template, &input, "Compensate"));
         let input = match evaluated {
+            Ok(input) if input.is_longer_than(BRANCH_INPUT_BYTES_MAX) => {
+                return self.undo_failed(Failure::too_large("input", &state), true);
+            }
             Ok(input) => input,
             // A retry would fail in the same way.
             Err(failure) => return self.undo_failed(failure, true),
         };
-        let resource = compensation.resource.name().into();
+        let resource = compensation.resource.redacted_name().into();
         self.record_compensation_event(&state, CompensationEvent::Started { resource, input: input.clone() });
         let task = TaskId(self.next_id());
         let timer = compensation.timeout_seconds.map(|seconds| {

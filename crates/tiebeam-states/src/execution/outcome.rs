@@ -57,6 +57,7 @@ impl Execution {
                     None => result.clone(),
                 };
                 let assigned = assigned(scope, templates.1, &result)?;
+                scope.created_bytes += result_path_bytes(state.result_path.as_ref(), scope.input);
                 let placed = apply_result_path(state.result_path.as_ref(), scope.input, result)?;
                 Ok((scope.select(&state.output_path, &placed)?, assigned))
             }
@@ -72,7 +73,7 @@ impl Execution {
         assigned: Fields,
         next: Option<&Arc<str>>,
     ) -> Result<(), Failure> {
-        if output.levels() > NESTING_MAX || output.encoded_len() > PAYLOAD_BYTES_MAX {
+        if output.levels() > NESTING_MAX || output.is_longer_than(PAYLOAD_BYTES_MAX) {
             return Err(Failure::too_large("result", &state.name));
         }
         let Some(branch) = self.branches.get_mut(&id) else { return Ok(()) };
@@ -193,6 +194,7 @@ impl Execution {
                 (QueryLanguage::Jsonata, Some(output)) => scope.template(output, scope.input, "Output")?,
                 (QueryLanguage::Jsonata, None) => error.clone(),
                 (QueryLanguage::JsonPath, _) => {
+                    scope.created_bytes += result_path_bytes(catcher.result_path.as_ref(), scope.input);
                     apply_result_path(catcher.result_path.as_ref(), scope.input, error.clone())?
                 }
             };
@@ -212,6 +214,11 @@ fn assigned(
         Value::Object(fields) => Ok(fields.into_fields()),
         _ => Ok(Fields::new()),
     }
+}
+
+/// Returns the memory that [`apply_result_path`] takes.
+fn result_path_bytes(path: Option<&Source>, input: &Value) -> usize {
+    if let Some(Source::Path(path)) = path { path.put_bytes(input) } else { 0 }
 }
 
 /// Inserts a result into the input at `ResultPath`.

@@ -10,6 +10,7 @@ use crate::failure::{Failure, names};
 use crate::history::HistoryKind;
 use crate::timestamp;
 use crate::value::{Fields, Value};
+use crate::work::Work;
 
 /// The values of an attempt that expressions can read besides the input of the state.
 #[derive(Clone, Copy, Default)]
@@ -45,12 +46,17 @@ impl Execution {
         }
     }
 
+    /// Fails the execution, since its history has no room for the next state or attempt of a branch.
+    pub(super) fn end_full(&mut self, id: BranchId) {
+        let previous_event = self.branches.get(&id).map_or(0, |branch| branch.previous_event);
+        let cause =
+            format!("The execution reached the maximum number of history events ({}).", crate::limits::EVENTS_MAX);
+        self.end_failed(previous_event, Failure::runtime(cause));
+    }
+
     pub(super) fn enter(&mut self, id: BranchId) {
         if self.is_full() {
-            let previous_event = self.branches.get(&id).map_or(0, |branch| branch.previous_event);
-            let cause =
-                format!("The execution reached the maximum number of history events ({}).", crate::limits::EVENTS_MAX);
-            return self.end_failed(previous_event, Failure::runtime(cause));
+            return self.end_full(id);
         }
         let Some(branch) = self.branches.get_mut(&id) else { return };
         let state = branch.state();
@@ -101,14 +107,18 @@ impl Execution {
             }
             StateKind::Choice { rules, default } => {
                 let input = self.effective_input(id, state, None)?;
-                for (at, rule) in rules.iter().enumerate() {
-                    let field = format!("Choices[{at}]/Condition");
-                    if self
-                        .evaluate(id, AttemptValues::default(), |scope| scope.holds(&rule.condition, &input, &field))?
-                    {
-                        let (output, assign) = (rule.output.as_ref(), rule.assign.as_ref());
-                        return self.leave(id, None, AttemptValues::default(), (output, assign), Some(&rule.next));
+                // All rules share one limit of work.
+                let chosen = self.evaluate(id, AttemptValues::default(), |scope| {
+                    for (at, rule) in rules.iter().enumerate() {
+                        if scope.holds(&rule.condition, &input, &format!("Choices[{at}]/Condition"))? {
+                            return Ok(Some(rule));
+                        }
                     }
+                    Ok(None)
+                })?;
+                if let Some(rule) = chosen {
+                    let (output, assign) = (rule.output.as_ref(), rule.assign.as_ref());
+                    return self.leave(id, None, AttemptValues::default(), (output, assign), Some(&rule.next));
                 }
                 let Some(default) = default else {
                     let name = &state.name;
@@ -129,7 +139,7 @@ impl Execution {
             StateKind::Task(task) => self.start_task(id, state, task)?,
             StateKind::Parallel { branches } => {
                 let input = self.effective_input(id, state, None)?;
-                self.start_parallel(id, branches, input);
+                self.start_parallel(id, state, branches, input)?;
             }
             StateKind::Map(map) => self.start_map(id, state, map)?,
         }
@@ -196,8 +206,15 @@ impl Execution {
             error: values.error,
             now_ms: self.now_ms,
             random: &mut self.random,
+            work: Work::default(),
+            created_bytes: 0,
         };
-        evaluate(&mut scope)
+        let result = evaluate(&mut scope);
+        let cause_bytes =
+            result.as_ref().err().and_then(|failure| failure.cause.as_ref()).map_or(0, |cause| cause.len());
+        let created_bytes = scope.created_bytes + cause_bytes;
+        self.count_created(created_bytes)?;
+        result
     }
 
     /// The context object of a branch.

@@ -9,7 +9,7 @@ use crate::definition::{Operand, OperandValue, Resource, Selector, State, StateK
 use crate::evaluation::unexpected;
 use crate::failure::{Failure, names};
 use crate::history::{HistoryKind, TaskEvent, TaskTarget};
-use crate::limits::PAYLOAD_BYTES_MAX;
+use crate::limits::{BRANCH_INPUT_BYTES_MAX, PAYLOAD_BYTES_MAX};
 use crate::value::Value;
 
 /// Returns the target of a task as it appears in histories.
@@ -20,7 +20,9 @@ fn target(resource: &Resource) -> TaskTarget {
         Resource::Service { service, action, .. } => {
             TaskTarget::Service { resource_type: Arc::clone(service), resource: Arc::clone(action) }
         }
-        Resource::Other(name) => TaskTarget::Service { resource_type: "custom".into(), resource: Arc::clone(name) },
+        Resource::Other(_) => {
+            TaskTarget::Service { resource_type: "custom".into(), resource: resource.redacted_name().into() }
+        }
     }
 }
 
@@ -30,7 +32,7 @@ impl Execution {
         let token: Arc<str> = format!("{}/{}", self.identity.id, self.random.uuid()).into();
         let visible_token = Some(&*token).filter(|_| task.resource.waits_for_token() || task.resource.waits_for_job());
         let input = self.effective_input(id, state, visible_token)?;
-        if input.encoded_len() > PAYLOAD_BYTES_MAX {
+        if input.is_longer_than(PAYLOAD_BYTES_MAX) {
             return Err(Failure::too_large("input", &state.name));
         }
         let timeout_seconds = self.positive_seconds(id, task.timeout_seconds.as_ref())?;
@@ -41,9 +43,12 @@ impl Execution {
             })?),
             None => None,
         };
+        if credentials.as_ref().is_some_and(|credentials| credentials.is_longer_than(BRANCH_INPUT_BYTES_MAX)) {
+            return Err(Failure::too_large("input", &state.name));
+        }
         let target = target(&task.resource);
         let scheduled = TaskEvent::Scheduled {
-            resource: task.resource.name().into(),
+            resource: task.resource.redacted_name().into(),
             input: input.clone(),
             region: Arc::clone(&self.identity.region),
             timeout_seconds,

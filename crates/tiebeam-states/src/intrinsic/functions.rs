@@ -1,15 +1,18 @@
 //! The implementations of the intrinsic functions.
 
+use std::collections::BTreeSet;
 use std::ops::RangeInclusive;
 
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD as BASE64;
 
 use super::Argument;
+use crate::distinct::Distinct;
 use crate::hash;
-use crate::limits::{INTRINSIC_ITEMS_MAX, INTRINSIC_TEXT_BYTES_MAX, NESTING_MAX, PAYLOAD_BYTES_MAX};
+use crate::limits::{INTRINSIC_ITEMS_MAX, INTRINSIC_TEXT_BYTES_MAX, NESTING_MAX, PAYLOAD_BYTES_MAX, VALUE_BYTES_MAX};
 use crate::random::Random;
-use crate::value::{Fields, Value};
+use crate::value::{Fields, ITEM_BYTES, Value};
+use crate::work::Work;
 
 /// An intrinsic function.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -93,7 +96,18 @@ impl Function {
         arguments.iter().skip(numbers).position(text).map(|position| position + numbers + 1)
     }
 
-    pub(super) fn call(self, arguments: &[Value], random: &mut Random) -> Result<Value, String> {
+    /// Returns an upper bound of the bytes that the function reads or allocates for one of its arguments.
+    pub(super) fn work(self, argument: &Value) -> usize {
+        match self {
+            Self::Array | Self::ArrayGetItem | Self::ArrayLength => 0,
+            Self::ArrayPartition => 4 * argument.shallow_bytes(),
+            Self::JsonMerge => argument.shallow_bytes(),
+            Self::StringToJson => ITEM_BYTES * argument.shallow_bytes(),
+            _ => argument.expanded_bytes(),
+        }
+    }
+
+    pub(super) fn call(self, arguments: &[Value], random: &mut Random, work: &mut Work) -> Result<Value, String> {
         let argument = |at: usize| arguments.get(at).unwrap_or(&Value::Null);
         let array = |at: usize| argument(at).as_array().ok_or_else(|| type_error(at, "an array", argument(at)));
         let text = |at: usize| argument(at).as_str().ok_or_else(|| type_error(at, "a text", argument(at)));
@@ -109,7 +123,7 @@ impl Function {
             Self::ArrayLength => array(0)?.len().into(),
             Self::ArrayPartition => partition(array(0)?, integer(1)?)?,
             Self::ArrayRange => range(integer(0)?, integer(1)?, integer(2)?)?.into(),
-            Self::ArrayUnique => unique(array(0)?)?,
+            Self::ArrayUnique => unique(array(0)?, work)?,
             Self::Base64Decode => {
                 let bytes = BASE64.decode(check_length(text(0)?)?).map_err(|error| format!("no Base64: {error}"))?;
                 String::from_utf8(bytes).map_err(|_| "the decoded bytes are no UTF-8".to_owned())?.into()
@@ -119,7 +133,7 @@ impl Function {
             Self::Hash => {
                 let data = match argument(0) {
                     Value::String(text) => text.to_string(),
-                    other => other.to_string(),
+                    other => json_text(other)?,
                 };
                 hash::hex(check_length(&data)?, text(1)?)
                     .ok_or("the algorithms are MD5, SHA-1, SHA-256, SHA-384, SHA-512")?
@@ -134,7 +148,7 @@ impl Function {
                 }
                 _ => return Err("it merges two objects; the third argument is false".to_owned()),
             },
-            Self::JsonToString => argument(0).to_string().into(),
+            Self::JsonToString => json_text(argument(0))?.into(),
             Self::MathAdd => integer(0)?.checked_add(integer(1)?).ok_or("the sum is out of range")?.into(),
             Self::MathRandom => {
                 let (from, to) = (integer(0)?, integer(1)?);
@@ -157,13 +171,11 @@ impl Function {
 }
 
 fn type_error(at: usize, wanted: &str, found: &Value) -> String {
-    format!("argument {} must be {wanted}, not {} {}", at + 1, found.kind(), short(found))
+    format!("argument {} must be {wanted}, not {} {}", at + 1, found.kind(), found.abbreviated(40))
 }
 
-/// The beginning of a value's text, for messages.
-fn short(value: &Value) -> String {
-    let text = value.to_string();
-    if text.chars().count() > 40 { text.chars().take(40).chain(['…']).collect() } else { text }
+fn json_text(value: &Value) -> Result<String, String> {
+    value.text_within(VALUE_BYTES_MAX).map_err(|_| format!("the text has more than {VALUE_BYTES_MAX} bytes"))
 }
 
 fn parse(text: &str) -> Result<Value, String> {
@@ -205,12 +217,11 @@ pub(crate) fn range(from: i64, to: i64, step: i64) -> Result<Vec<Value>, String>
     Err(format!("the range has more than {INTRINSIC_ITEMS_MAX} items"))
 }
 
-fn unique(items: &[Value]) -> Result<Value, String> {
-    // Each item is compared with all that are kept.
+fn unique(items: &[Value], work: &mut Work) -> Result<Value, String> {
     const UNIQUE_MAX: usize = 10_000;
-    let mut kept: Vec<Value> = Vec::new();
+    let (mut kept, mut seen) = (Vec::new(), Distinct::default());
     for item in items {
-        if !kept.contains(item) {
+        if seen.insert(item, work).map_err(|error| error.to_string())? {
             kept.push(item.clone());
         }
         if kept.len() > UNIQUE_MAX {
@@ -222,7 +233,9 @@ fn unique(items: &[Value]) -> Result<Value, String> {
 
 /// Splits at each character of `delimiters` and omits empty parts.
 fn split(text: &str, delimiters: &str) -> Result<Value, String> {
-    let parts = text.split(|next| delimiters.contains(next)).filter(|part| !part.is_empty());
+    let mut known = BTreeSet::new();
+    known.extend(delimiters.chars());
+    let parts = text.split(|next: char| known.contains(&next)).filter(|part| !part.is_empty());
     let parts: Vec<Value> = parts.map(Value::from).take(INTRINSIC_ITEMS_MAX + 1).collect();
     if parts.len() > INTRINSIC_ITEMS_MAX {
         return Err(format!("the text has more than {INTRINSIC_ITEMS_MAX} parts"));
@@ -248,7 +261,7 @@ pub(super) fn unescape(text: &str) -> String {
 }
 
 /// Puts `values` where `template` has `{}`.
-pub(super) fn format(template: &str, values: &[Value]) -> Result<Value, String> {
+fn format(template: &str, values: &[Value]) -> Result<Value, String> {
     let (mut text, mut used) = (String::new(), 0);
     let mut rest = template.chars().peekable();
     while let Some(next) = rest.next() {

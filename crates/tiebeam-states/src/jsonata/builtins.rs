@@ -11,18 +11,35 @@ mod texts;
 use std::collections::BTreeMap;
 use std::sync::LazyLock;
 
-use super::function::{Implementation, Native};
+use super::function::{Implementation, Native, Reads};
 use super::signature::Signature;
 
 /// Finds a built-in function by its name, without `$`.
 pub(super) fn find(name: &str) -> Option<&'static Native> {
     static TABLE: LazyLock<BTreeMap<&'static str, Native>> = LazyLock::new(|| {
         let native = |&(name, signature, arity, implementation): &Entry| {
-            (name, Native { name, signature: Signature::parse_shared(signature), arity, implementation })
+            (
+                name,
+                Native {
+                    name,
+                    signature: Signature::parse_shared(signature),
+                    arity,
+                    implementation,
+                    reads: reads(name),
+                },
+            )
         };
         FUNCTIONS.iter().map(native).collect()
     });
     TABLE.get(name)
+}
+
+fn reads(name: &str) -> Reads {
+    match name {
+        "clone" | "count" | "exists" | "lookup" | "type" | "string" | "boolean" | "not" => Reads::Nothing,
+        "formatNumber" | "keys" | "spread" => Reads::Everything,
+        _ => Reads::FirstLevel,
+    }
 }
 
 /// Name, signature, how many arguments it takes from functions that call it, and its implementation.

@@ -6,10 +6,11 @@ use std::sync::Arc;
 use super::data::Data;
 use super::error::Error;
 use super::evaluator::{Evaluator, FrameId};
-use super::function::{Function, Native};
+use super::function::{Function, Native, Reads};
 use super::node::{Node, NodeKind, Transform};
+use super::signature::Signature;
 use super::text::display;
-use crate::value::{Array, Fields, Value};
+use crate::value::{Array, FIELD_BYTES, Fields, Value};
 
 /// The result of a function's body.
 enum Tail {
@@ -95,7 +96,7 @@ impl Evaluator<'_> {
         loop {
             self.count_steps(1)?;
             match self.apply_once(&call.function, call.arguments, context, &call.name)? {
-                Tail::Value(value) => return Ok(value),
+                Tail::Value(value) => return self.check(value),
                 Tail::Call(next) => call = next,
             }
         }
@@ -132,11 +133,12 @@ impl Evaluator<'_> {
         context: &Data,
         name: &str,
     ) -> Result<Tail, Error> {
-        let Function::Lambda { lambda, parameters, partial, input, frame } = function else {
+        let Function::Lambda { lambda, parameters, partial, input, frame, .. } = function else {
             return Ok(Tail::Value(Data::Undefined));
         };
+        self.count_work(parameters.iter().map(|name| FIELD_BYTES + name.len()).sum())?;
         let arguments = match &lambda.signature {
-            Some(signature) if !partial => signature.fit(arguments, context, name)?,
+            Some(signature) if !partial => self.fit(signature, arguments, context, name)?,
             _ => arguments,
         };
         let mut given = arguments.into_iter();
@@ -146,25 +148,64 @@ impl Evaluator<'_> {
 
     fn apply_native(&mut self, native: &Native, arguments: Vec<Data>, context: &Data) -> Result<Tail, Error> {
         let arguments = match &native.signature {
-            Some(signature) => signature.fit(arguments, context, native.name)?,
+            Some(signature) => self.fit(signature, arguments, context, native.name)?,
             None => arguments,
         };
+        self.run_native(native, arguments)
+    }
+
+    fn run_native(&mut self, native: &Native, arguments: Vec<Data>) -> Result<Tail, Error> {
+        for argument in &arguments {
+            self.count_work(match native.reads {
+                Reads::Nothing => 0,
+                Reads::FirstLevel => argument.shallow_bytes(),
+                Reads::Everything => argument.expanded_bytes(),
+            })?;
+        }
         (native.implementation)(self, arguments).map(Tail::Value)
+    }
+
+    /// Fits arguments to a signature, and counts the work of that.
+    fn fit(
+        &mut self,
+        signature: &Signature,
+        arguments: Vec<Data>,
+        context: &Data,
+        name: &str,
+    ) -> Result<Vec<Data>, Error> {
+        self.count_work(signature.regex.search_work(arguments.len()))?;
+        if signature.parameters.iter().any(|parameter| parameter.letter == 'a' && parameter.items.is_some()) {
+            self.count_work(arguments.iter().map(Data::items_bytes).sum())?;
+        }
+        if arguments.len() < signature.parameters.len() {
+            let from_context = signature.parameters.iter().filter(|parameter| parameter.context.is_some()).count();
+            self.count_work(from_context * context.clone_bytes())?;
+        }
+        signature.fit(arguments, context, name)
+    }
+
+    /// Counts the work of copying the arguments that a partial function holds.
+    fn count_bound(&mut self, bound: &[Option<Data>]) -> Result<(), Error> {
+        self.count_work(bound.len() * FIELD_BYTES + bound.iter().flatten().map(Data::clone_bytes).sum::<usize>())
     }
 
     fn apply_other(&mut self, function: &Function, arguments: Vec<Data>, name: &str) -> Result<Tail, Error> {
         match function {
             // `apply_once` has handled these variants.
             Function::Lambda { .. } | Function::Native(_) => Ok(Tail::Value(Data::Undefined)),
-            Function::Partial(native, bound) => {
+            Function::Partial(native, bound, _) => {
+                self.count_bound(bound)?;
                 let mut given = arguments.into_iter();
                 let all = bound.iter().map(|argument| argument.clone().or_else(|| given.next()).unwrap_or_default());
-                (native.implementation)(self, all.collect()).map(Tail::Value)
+                self.run_native(native, all.collect())
             }
             Function::Pattern(pattern) => {
                 let text = arguments.first().and_then(Data::as_text).unwrap_or_default();
                 self.count_steps(text.len())?;
-                let found = pattern.matches(text).next().map(|found| {
+                self.count_work(pattern.search_work(text))?;
+                let found = pattern.matches(text).next();
+                self.count_work(found.as_ref().map_or(0, |found| pattern.match_work(found, text)))?;
+                let found = found.map(|found| {
                     Value::object([
                         ("match", Value::from(found.text)),
                         ("start", found.start.into()),
@@ -176,10 +217,16 @@ impl Evaluator<'_> {
             }
             Function::Transform(transform, frame) => {
                 let input = arguments.into_iter().next().unwrap_or_default();
-                self.transform(transform, input, *frame).map(Tail::Value)
+                self.descend(0)?;
+                let transformed = self.transform(transform, input, *frame);
+                self.ascend();
+                transformed.map(Tail::Value)
             }
-            Function::Chain(first, second) => {
-                let between = self.apply(first, arguments, &Data::Undefined, name)?;
+            Function::Chain(first, second, _) => {
+                self.descend(0)?;
+                let between = self.apply(first, arguments, &Data::Undefined, name);
+                self.ascend();
+                let between = between?;
                 Ok(Tail::Call(Call { function: Arc::clone(second), arguments: vec![between], name: name.into() }))
             }
         }
@@ -187,13 +234,22 @@ impl Evaluator<'_> {
 
     /// Evaluates the body of a function up to the call that is its result.
     fn tail(&mut self, node: &Node, input: &Data, frame: FrameId) -> Result<Tail, Error> {
+        // Blocks and conditions aren't counted as levels of the evaluation here, but they take stack.
+        self.descend_tail(node.at)?;
+        let result = self.tail_kind(node, input, frame);
+        self.ascend_tail();
+        result
+    }
+
+    fn tail_kind(&mut self, node: &Node, input: &Data, frame: FrameId) -> Result<Tail, Error> {
         let plain = node.predicates.is_empty() && node.group.is_none() && !node.keep_array;
         match &node.kind {
             NodeKind::Call(procedure, arguments) if plain => {
                 self.prepare(procedure, arguments, None, input, frame).map(Tail::Call)
             }
             NodeKind::Condition(condition, then, otherwise) if plain => {
-                if self.evaluate(condition, input, frame)?.truth() == Some(true) {
+                let condition = self.evaluate(condition, input, frame)?;
+                if self.is_true(&condition)? {
                     return self.tail(then, input, frame);
                 }
                 otherwise.as_ref().map_or(Ok(Tail::Value(Data::Undefined)), |node| self.tail(node, input, frame))
@@ -223,8 +279,11 @@ impl Evaluator<'_> {
             given.push(argument.as_ref().map(|node| self.evaluate(node, input, frame)).transpose()?);
         }
         let function = self.function(procedure, ("T1007", "T1008", "partially apply"), input, frame)?;
+        self.count_bound(&given)?;
+        let levels = 1 + given.iter().flatten().map(Data::levels).fold(function.levels(), usize::max);
         let partial = match &*function {
             Function::Lambda { lambda, parameters, input, frame, .. } => {
+                self.count_work(parameters.iter().map(|name| FIELD_BYTES + name.len()).sum())?;
                 given.resize(parameters.len(), Some(Data::Undefined));
                 let (mut bound, mut open) = (BTreeMap::new(), Vec::new());
                 for (name, argument) in parameters.iter().zip(given) {
@@ -233,17 +292,18 @@ impl Evaluator<'_> {
                         None => open.push(Arc::clone(name)),
                     }
                 }
-                let (lambda, input) = (Arc::clone(lambda), input.clone());
+                let (lambda, input) = (Arc::clone(lambda), self.copy(input)?);
                 self.scope(*frame, bound, |this, frame| {
                     let frame = this.pin(frame);
-                    Ok(Function::Lambda { lambda, parameters: open, partial: true, input, frame })
+                    Ok(Function::Lambda { lambda, parameters: open, partial: true, input, frame, levels })
                 })?
             }
-            Function::Native(native) => Function::Partial(native, given),
-            Function::Partial(native, bound) => {
+            Function::Native(native) => Function::Partial(native, given, levels),
+            Function::Partial(native, bound, _) => {
+                self.count_bound(bound)?;
                 let mut given = given.into_iter();
                 let rest = bound.iter().map(|argument| argument.clone().or_else(|| given.next().flatten()));
-                Function::Partial(native, rest.collect())
+                Function::Partial(native, rest.collect(), levels)
             }
             _ => return Err(Error::new("T1008", "Attempted to partially apply a non-function")),
         };
@@ -264,7 +324,10 @@ impl Evaluator<'_> {
             ));
         };
         match left {
-            Data::Function(first) => Ok(Data::Function(Arc::new(Function::Chain(first, function)))),
+            Data::Function(first) => {
+                let levels = 1 + first.levels().max(function.levels());
+                Ok(Data::Function(Arc::new(Function::Chain(first, function, levels))))
+            }
             other => self.apply(&function, vec![other], &Data::Undefined, ""),
         }
     }
@@ -272,11 +335,13 @@ impl Evaluator<'_> {
     /// Copies `input` with changes: objects that the pattern finds get the fields of the update and lose the deleted.
     fn transform(&mut self, transform: &Transform, input: Data, frame: FrameId) -> Result<Data, Error> {
         let Some(root) = input.into_json()? else { return Ok(Data::Undefined) };
-        let found = self.evaluate(&transform.pattern, &Data::Json(root.clone()), frame)?.into_values()?;
+        let found = self.evaluate(&transform.pattern, &Data::Json(root.clone()), frame)?;
+        let found = self.values(found)?;
         let mut changes = Vec::new();
         for object in found {
             let context = Data::Json(object.clone());
             let update = self.evaluate(&transform.update, &context, frame)?;
+            self.count_work(object.shallow_bytes() + update.shallow_bytes())?;
             let update = match &update {
                 Data::Undefined => None,
                 Data::Json(Value::Object(fields)) => Some(fields.clone()),
@@ -291,6 +356,7 @@ impl Evaluator<'_> {
             let mut deleted = Vec::new();
             if let Some(delete) = &transform.delete {
                 let names = self.evaluate(delete, &context, frame)?;
+                self.count_work(names.expanded_bytes())?;
                 for name in names.clone().into_values()? {
                     let Value::String(name) = name else {
                         let message = "The delete clause of the transform expression must evaluate to a string or array \
@@ -306,7 +372,9 @@ impl Evaluator<'_> {
                 fields.extend(update.iter().map(|(name, value)| (Arc::clone(name), value.clone())));
             }
             for name in &deleted {
-                fields.shift_remove(name);
+                if fields.shift_remove(name).is_some() {
+                    self.count_work(fields.len() * size_of::<Value>())?;
+                }
             }
             self.count_bytes(fields.len() * size_of::<Value>())?;
             changes.push((before, Value::from(fields)));
@@ -317,6 +385,13 @@ impl Evaluator<'_> {
     /// Copies `value`, with the objects that are the same as those of `changes` replaced.
     fn replace(&mut self, value: &Value, changes: &[(crate::value::Object, Value)]) -> Result<Value, Error> {
         self.count_steps(1 + changes.len())?;
+        self.descend(0)?;
+        let replaced = self.replace_within(value, changes);
+        self.ascend();
+        replaced
+    }
+
+    fn replace_within(&mut self, value: &Value, changes: &[(crate::value::Object, Value)]) -> Result<Value, Error> {
         match value {
             Value::Object(object) => {
                 let changed = changes.iter().rfind(|(before, _)| before.is_same(object)).map(|(_, after)| after);
@@ -324,6 +399,7 @@ impl Evaluator<'_> {
                     Some(Value::Object(after)) => after,
                     _ => object,
                 };
+                self.count_work(object.keys().map(|name| name.len()).sum())?;
                 let fields = object.iter().map(|(name, value)| Ok((Arc::clone(name), self.replace(value, changes)?)));
                 let fields = fields.collect::<Result<Fields, Error>>()?;
                 self.build(fields)

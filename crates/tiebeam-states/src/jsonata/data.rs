@@ -5,7 +5,7 @@ use std::sync::Arc;
 
 use super::error::Error;
 use super::function::Function;
-use crate::value::{Array, Value};
+use crate::value::{Array, FIELD_BYTES, ITEM_BYTES, Value, items_bytes};
 
 /// A value during evaluation.
 #[derive(Clone, Debug, Default)]
@@ -123,30 +123,93 @@ impl Data {
         }
     }
 
-    /// Returns whether the value counts as true, or `None` if it is undefined.
-    pub(super) fn truth(&self) -> Option<bool> {
+    /// Returns the bytes that a clone of this value allocates.
+    pub(super) fn clone_bytes(&self) -> usize {
+        match self {
+            Self::Sequence(sequence) => sequence.items.len() * ITEM_BYTES,
+            Self::Tuples(tuples) => tuples.iter().map(Tuple::clone_bytes).sum(),
+            _ => 0,
+        }
+    }
+
+    /// Returns the bytes of a copy of the first level: of the items, the fields or the text.
+    pub(super) fn shallow_bytes(&self) -> usize {
+        match self {
+            Self::Json(value) => value.shallow_bytes(),
+            Self::Constructed(items) => items.len() * ITEM_BYTES,
+            other => other.clone_bytes(),
+        }
+    }
+
+    /// Returns the bytes of a copy of the items, if this is an array.
+    pub(super) fn items_bytes(&self) -> usize {
+        if self.is_array() { self.shallow_bytes() } else { 0 }
+    }
+
+    /// See [`Value::expanded_bytes`].
+    pub(super) fn expanded_bytes(&self) -> usize {
+        match self {
+            Self::Undefined | Self::Function(_) => 0,
+            Self::Json(value) => value.expanded_bytes(),
+            Self::Constructed(items) => Value::Array(items.clone()).expanded_bytes(),
+            Self::Sequence(sequence) => items_bytes(&sequence.items),
+            Self::Tuples(tuples) => {
+                tuples.iter().map(|tuple| tuple.value.expanded_bytes()).fold(0, usize::saturating_add)
+            }
+        }
+    }
+
+    /// Returns the number of arrays, objects or functions within each other.
+    pub(super) fn levels(&self) -> usize {
+        match self {
+            Self::Undefined => 0,
+            Self::Json(value) => value.levels(),
+            Self::Constructed(items) => Value::Array(items.clone()).levels(),
+            Self::Sequence(sequence) => 1 + sequence.items.iter().map(Value::levels).max().unwrap_or(0),
+            Self::Tuples(tuples) => {
+                let parts = tuples.iter().flat_map(|tuple| tuple.bindings.values().chain([&tuple.value]));
+                1 + parts.map(Self::levels).max().unwrap_or(0)
+            }
+            Self::Function(function) => function.levels(),
+        }
+    }
+
+    /// Returns whether the value counts as true, or `None` if it is undefined. Counts the items of arrays that this
+    /// takes in `visits`.
+    pub(super) fn truth(&self, visits: &mut usize) -> Option<bool> {
         match self {
             Self::Undefined => None,
-            Self::Json(value) => Some(is_true(value)),
-            Self::Sequence(sequence) => Some(any_true(&sequence.items)),
-            Self::Constructed(items) => Some(any_true(items)),
-            Self::Tuples(tuples) => Some(tuples.iter().any(|tuple| tuple.value.truth() == Some(true))),
+            Self::Json(value) => Some(is_true(value, visits)),
+            Self::Sequence(sequence) => Some(any_true(&sequence.items, visits)),
+            Self::Constructed(items) => Some(any_true(items, visits)),
+            Self::Tuples(tuples) => Some(tuples.iter().any(|tuple| tuple.value.truth(visits) == Some(true))),
             Self::Function(_) => Some(false),
         }
     }
 }
 
-fn any_true(items: &[Value]) -> bool {
-    items.iter().any(is_true)
+impl Tuple {
+    /// Returns the bytes that a clone of this tuple takes.
+    pub(super) fn clone_bytes(&self) -> usize {
+        let bindings: usize = self.bindings.values().map(|value| FIELD_BYTES + value.clone_bytes()).sum();
+        FIELD_BYTES + self.value.clone_bytes() + bindings
+    }
 }
 
-fn is_true(value: &Value) -> bool {
+fn any_true(items: &[Value], visits: &mut usize) -> bool {
+    items.iter().any(|item| {
+        *visits += 1;
+        is_true(item, visits)
+    })
+}
+
+fn is_true(value: &Value, visits: &mut usize) -> bool {
     match value {
         Value::Null => false,
         Value::Bool(value) => *value,
         Value::Number(number) => number.as_f64() != Some(0.0),
         Value::String(text) => !text.is_empty(),
-        Value::Array(items) => any_true(items),
+        Value::Array(items) => any_true(items, visits),
         Value::Object(fields) => !fields.is_empty(),
     }
 }

@@ -3,6 +3,10 @@
 use std::fmt;
 
 use crate::value::Value;
+use crate::work::TooMuchWork;
+
+/// Longest message, in bytes. Expressions choose messages, and histories keep them.
+const MESSAGE_BYTES_MAX: usize = 32 * 1024;
 
 /// Why an expression can't be parsed or evaluated.
 ///
@@ -19,7 +23,12 @@ pub struct Error {
 
 impl Error {
     pub(crate) fn new(code: &'static str, message: impl Into<String>) -> Self {
-        Self { code, message: message.into(), at: None }
+        let message = message.into();
+        Self { code, message: message[..message.floor_char_boundary(MESSAGE_BYTES_MAX)].to_owned(), at: None }
+    }
+
+    pub(crate) fn too_much_work(error: TooMuchWork) -> Self {
+        Self::new("U1001", error.to_string())
     }
 
     pub(crate) fn at(self, at: usize) -> Self {
@@ -38,6 +47,5 @@ impl std::error::Error for Error {}
 /// The beginning of a value's text.
 pub(super) fn short(value: &Value) -> String {
     const CHARS_MAX: usize = 100;
-    let text = value.to_string();
-    if text.chars().count() > CHARS_MAX { text.chars().take(CHARS_MAX).chain(['…']).collect() } else { text }
+    value.abbreviated(CHARS_MAX)
 }

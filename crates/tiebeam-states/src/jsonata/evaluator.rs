@@ -3,19 +3,28 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use super::data::Data;
+use super::data::{Data, Tuple};
 use super::error::Error;
 use super::function::{Function, Native};
 use super::node::AncestorId;
-use crate::limits::{JSONATA_EVALUATION_DEPTH_MAX, JSONATA_MEMORY_BYTES_MAX, JSONATA_STEPS_MAX, NESTING_MAX};
+use crate::limits::{
+    JSONATA_EVALUATION_DEPTH_MAX, JSONATA_MEMORY_BYTES_MAX, JSONATA_STEPS_MAX, NESTING_MAX, VALUE_BYTES_MAX,
+};
 use crate::random::Random;
-use crate::value::{Fields, Value};
+use crate::value::{Fields, ITEM_BYTES, Value};
+use crate::work::{STEP_BYTES, Work};
 
 /// Names a frame of variables.
 pub(super) type FrameId = usize;
 
 /// The size of a frame that counts towards the memory limit, in bytes.
 const FRAME_BYTES: usize = 128;
+
+/// Maximum number of levels of any result. `$states` wraps values that have all the levels that a payload may have.
+const LEVELS_MAX: usize = 2 * NESTING_MAX;
+
+/// Maximum number of blocks, conditions and calls within each other that end the bodies of running functions.
+const TAIL_DEPTH_MAX: usize = 2 * JSONATA_EVALUATION_DEPTH_MAX;
 
 /// The time and the random numbers of an evaluation.
 #[derive(Debug)]
@@ -39,6 +48,7 @@ struct Frame {
 #[derive(Debug)]
 pub(super) struct Evaluator<'e> {
     pub(super) environment: Environment<'e>,
+    pub(super) work: &'e mut Work,
     labels: &'e [Arc<str>],
     /// Finds a built-in function by its name, without `$`.
     find_native: fn(&str) -> Option<&'static Native>,
@@ -46,6 +56,7 @@ pub(super) struct Evaluator<'e> {
     /// Functions may refer to the frames before this index, so they aren't removed.
     pinned: usize,
     depth: usize,
+    tail_depth: usize,
     steps: u64,
     bytes: usize,
 }
@@ -56,10 +67,11 @@ impl<'e> Evaluator<'e> {
         labels: &'e [Arc<str>],
         find_native: fn(&str) -> Option<&'static Native>,
         variables: &Fields,
+        work: &'e mut Work,
     ) -> Self {
         let bindings = variables.iter().map(|(name, value)| (Arc::clone(name), Data::Json(value.clone()))).collect();
         let frames = vec![Frame { parent: None, bindings }];
-        Self { environment, labels, find_native, frames, pinned: 1, depth: 0, steps: 0, bytes: 0 }
+        Self { environment, work, labels, find_native, frames, pinned: 1, depth: 0, tail_depth: 0, steps: 0, bytes: 0 }
     }
 
     /// Counts `steps` of work.
@@ -69,7 +81,70 @@ impl<'e> Evaluator<'e> {
             let message = format!("Evaluation took more than {JSONATA_STEPS_MAX} steps: check for an infinite loop");
             return Err(Error::new("U1001", message));
         }
-        Ok(())
+        self.count_work(steps * STEP_BYTES)
+    }
+
+    /// Counts `bytes` that are about to be copied, compared or searched.
+    pub(super) fn count_work(&mut self, bytes: usize) -> Result<(), Error> {
+        self.work.add(bytes).map_err(Error::too_much_work)
+    }
+
+    /// Checks the size and the depth of a result. Every result passes here, so nothing that visits all parts of one
+    /// value takes more than [`VALUE_BYTES_MAX`], however many of them are shared.
+    pub(super) fn check(&mut self, result: Data) -> Result<Data, Error> {
+        self.count_work(result.clone_bytes())?;
+        if result.expanded_bytes() > VALUE_BYTES_MAX {
+            return Err(too_large());
+        }
+        if result.levels() > LEVELS_MAX {
+            return Err(Error::new("U1001", format!("Result has more than {LEVELS_MAX} levels")));
+        }
+        Ok(result)
+    }
+
+    /// Returns whether a value counts as true, or `None` if it is undefined.
+    pub(super) fn truth(&mut self, data: &Data) -> Result<Option<bool>, Error> {
+        let mut visits = 0;
+        let truth = data.truth(&mut visits);
+        self.count_work(visits * ITEM_BYTES)?;
+        Ok(truth)
+    }
+
+    pub(super) fn is_true(&mut self, data: &Data) -> Result<bool, Error> {
+        Ok(self.truth(data)? == Some(true))
+    }
+
+    /// Returns the items of an array, or the value itself as the only item.
+    pub(super) fn values(&mut self, data: Data) -> Result<Vec<Value>, Error> {
+        self.count_work(data.items_bytes())?;
+        data.into_values()
+    }
+
+    /// Returns a clone of a value.
+    pub(super) fn copy(&mut self, data: &Data) -> Result<Data, Error> {
+        self.count_work(data.clone_bytes())?;
+        Ok(data.clone())
+    }
+
+    /// Runs `body` with the variables of `tuple`.
+    pub(super) fn tuple_scope<T>(
+        &mut self,
+        parent: FrameId,
+        tuple: &Tuple,
+        body: impl FnOnce(&mut Self, FrameId) -> Result<T, Error>,
+    ) -> Result<T, Error> {
+        self.count_work(tuple.clone_bytes())?;
+        self.scope(parent, tuple.bindings.clone(), body)
+    }
+
+    /// Fails if a list that is being collected has more items than any result may have.
+    pub(super) fn check_length(&self, items: usize) -> Result<(), Error> {
+        if items > VALUE_BYTES_MAX / ITEM_BYTES { Err(too_large()) } else { Ok(()) }
+    }
+
+    /// Returns how many more bytes of memory the evaluation may take.
+    pub(super) const fn bytes_left(&self) -> usize {
+        JSONATA_MEMORY_BYTES_MAX.saturating_sub(self.bytes)
     }
 
     /// Counts `bytes` of memory before they are used.
@@ -81,7 +156,7 @@ impl<'e> Evaluator<'e> {
                 format!("Evaluation took more than {JSONATA_MEMORY_BYTES_MAX} bytes of memory"),
             ));
         }
-        Ok(())
+        self.count_work(bytes)
     }
 
     /// Makes an array or an object, and checks its size and depth.
@@ -150,7 +225,25 @@ impl<'e> Evaluator<'e> {
         Ok(())
     }
 
+    /// Counts one more level of a function's body. The caller must call [`Evaluator::ascend_tail`] afterwards.
+    pub(super) fn descend_tail(&mut self, at: usize) -> Result<(), Error> {
+        if self.tail_depth == TAIL_DEPTH_MAX {
+            let message = format!("More than {TAIL_DEPTH_MAX} parts within each other: check for endless recursion");
+            return Err(Error::new("U1001", message).at(at));
+        }
+        self.tail_depth += 1;
+        self.count_work(STEP_BYTES)
+    }
+
+    pub(super) const fn ascend_tail(&mut self) {
+        self.tail_depth -= 1;
+    }
+
     pub(super) const fn ascend(&mut self) {
         self.depth -= 1;
     }
+}
+
+fn too_large() -> Error {
+    Error::new("U1001", format!("Result takes more than {VALUE_BYTES_MAX} bytes of memory"))
 }

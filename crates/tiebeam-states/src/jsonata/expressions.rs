@@ -10,7 +10,7 @@ use super::function::Function;
 use super::node::{Node, NodeKind};
 use super::operators::finite;
 use super::text::display;
-use crate::value::Value;
+use crate::value::{FIELD_BYTES, Value};
 
 impl Evaluator<'_> {
     /// Evaluates `node` with `input` as its context.
@@ -24,7 +24,9 @@ impl Evaluator<'_> {
         let result = self.evaluate_kind(node, input, frame);
         self.ascend();
         match result {
-            Ok(result) if node.predicates.is_empty() && node.group.is_none() => Ok(settle(result, node.keep_array)),
+            Ok(result) if node.predicates.is_empty() && node.group.is_none() => {
+                self.check(settle(result, node.keep_array))
+            }
             Ok(result) => self.refine(node, result, frame),
             Err(error) => Err(error.at(node.at)),
         }
@@ -32,6 +34,7 @@ impl Evaluator<'_> {
 
     /// Applies the filters and the grouping that follow a part.
     fn refine(&mut self, node: &Node, mut result: Data, frame: FrameId) -> Result<Data, Error> {
+        result = self.check(result)?;
         for predicate in &node.predicates {
             result = self.filter(predicate, result, frame)?;
         }
@@ -40,7 +43,7 @@ impl Evaluator<'_> {
         {
             result = self.group(pairs, result, frame)?;
         }
-        Ok(settle(result, node.keep_array))
+        self.check(settle(result, node.keep_array))
     }
 
     fn evaluate_kind(&mut self, node: &Node, input: &Data, frame: FrameId) -> Result<Data, Error> {
@@ -60,13 +63,18 @@ impl Evaluator<'_> {
             NodeKind::Condition(condition, then, otherwise) => {
                 self.condition(condition, then, otherwise.as_deref(), input, frame)
             }
-            _ => Ok(self.leaf(node, input, frame)),
+            _ => self.leaf(node, input, frame),
         }
     }
 
     /// Evaluates a part that has no parts itself.
-    fn leaf(&mut self, node: &Node, input: &Data, frame: FrameId) -> Data {
-        match &node.kind {
+    fn leaf(&mut self, node: &Node, input: &Data, frame: FrameId) -> Result<Data, Error> {
+        self.count_work(match &node.kind {
+            NodeKind::Variable(name) => name.len(),
+            NodeKind::Lambda(lambda) => (1 + lambda.parameters.len()) * FIELD_BYTES + input.clone_bytes(),
+            _ => 0,
+        })?;
+        Ok(match &node.kind {
             NodeKind::Variable(name) => self.variable(name, input, frame),
             NodeKind::Literal(value) => Data::Json(value.clone()),
             NodeKind::Text(text) => Data::Json(Value::String(Arc::clone(text))),
@@ -78,17 +86,19 @@ impl Evaluator<'_> {
                 partial: false,
                 input: input.clone(),
                 frame: self.pin(frame),
+                levels: 1 + input.levels(),
             })),
             NodeKind::Transform(transform) => {
                 Data::Function(Arc::new(Function::Transform(Arc::clone(transform), self.pin(frame))))
             }
             // Sorting is a step of a path, which evaluates it.
             _ => Data::Undefined,
-        }
+        })
     }
 
     fn assign(&mut self, name: &Arc<str>, value: &Node, input: &Data, frame: FrameId) -> Result<Data, Error> {
         let value = self.evaluate(value, input, frame)?;
+        self.count_work(name.len())?;
         self.bind(Arc::clone(name), value.clone(), frame);
         Ok(value)
     }
@@ -101,7 +111,8 @@ impl Evaluator<'_> {
         input: &Data,
         frame: FrameId,
     ) -> Result<Data, Error> {
-        if self.evaluate(condition, input, frame)?.truth() == Some(true) {
+        let condition = self.evaluate(condition, input, frame)?;
+        if self.is_true(&condition)? {
             return self.evaluate(then, input, frame);
         }
         otherwise.map_or(Ok(Data::Undefined), |node| self.evaluate(node, input, frame))
@@ -143,8 +154,9 @@ impl Evaluator<'_> {
             let value = self.evaluate(node, input, frame)?;
             match node.kind {
                 NodeKind::Array(_) => items.extend(value.into_json()?),
-                _ => items.extend(value.into_values()?),
+                _ => items.extend(self.values(value)?),
             }
+            self.check_length(items.len())?;
         }
         let Value::Array(items) = self.build(items)? else { return Ok(Data::Undefined) };
         Ok(if node.constructs { Data::Constructed(items) } else { Data::Json(Value::Array(items)) })
@@ -161,6 +173,7 @@ impl Evaluator<'_> {
     }
 
     fn field_of(&mut self, value: &Value, name: &str) -> Result<Data, Error> {
+        self.count_work(name.len())?;
         match value {
             Value::Object(fields) => Ok(fields.get(name).cloned().map_or(Data::Undefined, Data::Json)),
             Value::Array(items) => self.field_of_all(items, name),
@@ -172,13 +185,15 @@ impl Evaluator<'_> {
         self.count_steps(items.len())?;
         let mut found = Vec::new();
         for item in items {
-            found.extend(self.field_of(item, name)?.into_values()?);
+            let field = self.field_of(item, name)?;
+            found.extend(self.values(field)?);
         }
         self.count_bytes(found.len() * size_of::<Value>())?;
         Ok(Data::sequence(found))
     }
 
     fn wildcard(&mut self, input: &Data) -> Result<Data, Error> {
+        self.count_work(input.items_bytes())?;
         let value = match input {
             Data::Sequence(sequence) if sequence.wraps_input => sequence.items.first().cloned(),
             other => other.clone().into_json()?,
@@ -189,7 +204,8 @@ impl Evaluator<'_> {
             _ => Vec::new(),
         };
         let mut found = Vec::new();
-        values.iter().for_each(|value| flatten(value, &mut found));
+        let visits: usize = values.iter().map(|value| flatten(value, &mut found)).sum();
+        self.count_work(visits * size_of::<Value>())?;
         self.count_steps(found.len())?;
         self.count_bytes(found.len() * size_of::<Value>())?;
         // The result of an array stays an array, even with a single item.
@@ -199,6 +215,7 @@ impl Evaluator<'_> {
 
     fn descendants(&mut self, input: &Data) -> Result<Data, Error> {
         let Some(value) = input.clone().into_json()? else { return Ok(Data::Undefined) };
+        self.count_work(value.expanded_bytes())?;
         let mut found = Vec::new();
         descend(&value, &mut found);
         self.count_steps(found.len())?;
@@ -218,11 +235,13 @@ fn settle(result: Data, keep_array: bool) -> Data {
     }
 }
 
-fn flatten(value: &Value, found: &mut Vec<Value>) {
-    match value {
-        Value::Array(items) => items.iter().for_each(|item| flatten(item, found)),
-        other => found.push(other.clone()),
-    }
+/// Adds all values within arrays to `found`, and returns how many values and arrays it has visited.
+fn flatten(value: &Value, found: &mut Vec<Value>) -> usize {
+    let Value::Array(items) = value else {
+        found.push(value.clone());
+        return 1;
+    };
+    1 + items.iter().map(|item| flatten(item, found)).sum::<usize>()
 }
 
 fn descend(value: &Value, found: &mut Vec<Value>) {

@@ -18,14 +18,15 @@ pub(super) enum Function {
         partial: bool,
         input: Data,
         frame: FrameId,
+        levels: usize,
     },
     Native(&'static Native),
-    /// A built-in function with some arguments given.
-    Partial(&'static Native, Vec<Option<Data>>),
+    /// A built-in function with some arguments given, and its levels.
+    Partial(&'static Native, Vec<Option<Data>>, usize),
     Pattern(Pattern),
     Transform(Arc<Transform>, FrameId),
-    /// Calls the second function with the result of the first.
-    Chain(Arc<Self>, Arc<Self>),
+    /// Calls the second function with the result of the first. The number is its levels.
+    Chain(Arc<Self>, Arc<Self>, usize),
 }
 
 /// The implementation of a built-in function. Its arguments match the signature.
@@ -39,15 +40,34 @@ pub(super) struct Native {
     /// The number of arguments that higher-order functions pass to it.
     pub(super) arity: usize,
     pub(super) implementation: Implementation,
+    pub(super) reads: Reads,
+}
+
+/// How much of its arguments a built-in function reads, which counts as work.
+#[derive(Clone, Copy, Debug)]
+pub(super) enum Reads {
+    /// Nothing that grows with the arguments, or the function counts it itself.
+    Nothing,
+    FirstLevel,
+    Everything,
 }
 
 impl Function {
+    /// Returns the number of functions that this one is made of, each within the next. Calling and dropping it take
+    /// stack for each.
+    pub(super) const fn levels(&self) -> usize {
+        match self {
+            Self::Lambda { levels, .. } | Self::Partial(_, _, levels) | Self::Chain(_, _, levels) => *levels,
+            Self::Native(_) | Self::Pattern(_) | Self::Transform(..) => 1,
+        }
+    }
+
     /// Returns the number of arguments that higher-order functions pass to this function.
     pub(super) fn arity(&self) -> usize {
         match self {
             Self::Lambda { parameters, .. } => parameters.len(),
             Self::Native(native) => native.arity,
-            Self::Partial(_, arguments) => arguments.iter().filter(|argument| argument.is_none()).count(),
+            Self::Partial(_, arguments, _) => arguments.iter().filter(|argument| argument.is_none()).count(),
             Self::Pattern(_) | Self::Transform(..) | Self::Chain(..) => 1,
         }
     }

@@ -25,9 +25,9 @@ impl Evaluator<'_> {
         }
         let left = self.evaluate(left, input, frame)?;
         match operator {
-            "and" if left.truth() != Some(true) => return Ok(false.into()),
-            "or" if left.truth() == Some(true) => return Ok(true.into()),
-            "?:" if left.truth() == Some(true) => return Ok(left),
+            "and" if !self.is_true(&left)? => return Ok(false.into()),
+            "or" if self.is_true(&left)? => return Ok(true.into()),
+            "?:" if self.is_true(&left)? => return Ok(left),
             "??" if !left.is_undefined() => return Ok(left),
             _ => {}
         }
@@ -38,11 +38,14 @@ impl Evaluator<'_> {
     /// Applies an operator to its operands.
     fn operate(&mut self, operator: &str, left: Data, right: Data) -> Result<Data, Error> {
         match operator {
-            "and" | "or" => Ok((right.truth() == Some(true)).into()),
+            "and" | "or" => Ok(self.is_true(&right)?.into()),
             "?:" | "??" => Ok(right),
             "+" | "-" | "*" | "/" | "%" => arithmetic(operator, &left, &right),
             "=" | "!=" => self.equality(operator, left, right),
-            "<" | "<=" | ">" | ">=" => compare(operator, &left, &right),
+            "<" | "<=" | ">" | ">=" => {
+                self.count_work(left.as_text().zip(right.as_text()).map_or(0, |(a, b)| text::order_work(a, b)))?;
+                compare(operator, &left, &right)
+            }
             "&" => self.concatenate(left, right),
             ".." => self.range(&left, &right),
             "in" => self.includes(left, right),
@@ -67,6 +70,7 @@ impl Evaluator<'_> {
         self.count_steps(
             1 + left.as_array().map_or(0, <[Value]>::len).min(right.as_array().map_or(0, <[Value]>::len)),
         )?;
+        self.count_work(left.comparison_bytes(right))?;
         Ok(left == right)
     }
 
@@ -76,12 +80,14 @@ impl Evaluator<'_> {
         }
         let (Some(left), right) = (left.into_json()?, right.into_values()?) else { return Ok(false.into()) };
         self.count_steps(right.len())?;
+        self.count_work(left.search_bytes(&right))?;
         // JavaScript compares arrays and objects by identity, so a copy never equals an item.
         Ok((left.levels() == 0 && right.contains(&left)).into())
     }
 
     fn concatenate(&mut self, left: Data, right: Data) -> Result<Data, Error> {
-        let (left, right) = (text::string(left, false)?, text::string(right, false)?);
+        let (left, right) =
+            (text::string(left, false, self.bytes_left())?, text::string(right, false, self.bytes_left())?);
         let (left, right) = (left.unwrap_or_default(), right.unwrap_or_default());
         self.count_bytes(left.len() + right.len())?;
         Ok([&*left, &*right].concat().into())

@@ -2,7 +2,9 @@
 
 use std::sync::Arc;
 
-use regex_lite::{Regex, RegexBuilder};
+use regex_lite::RegexBuilder;
+
+use crate::regex::SizedRegex;
 
 /// Maximum number of bytes of a compiled pattern.
 const PATTERN_BYTES_MAX: usize = 256 * 1024;
@@ -11,7 +13,9 @@ const PATTERN_BYTES_MAX: usize = 256 * 1024;
 #[derive(Clone, Debug)]
 pub(super) struct Pattern {
     source: Arc<str>,
-    regex: Arc<Regex>,
+    regex: Arc<SizedRegex>,
+    /// Whether a search may read far beyond its match, as `a.*z|a` does, so that the next one reads that again.
+    may_read_ahead: bool,
 }
 
 /// One match: the whole, where it begins and ends, and its groups.
@@ -25,9 +29,30 @@ pub(super) struct Match<'t> {
 impl Pattern {
     pub(super) fn new(source: &str, flags: &str) -> Result<Self, String> {
         let mut builder = RegexBuilder::new(&remove_needless_escapes(source));
-        builder.case_insensitive(flags.contains('i')).multi_line(flags.contains('m')).size_limit(PATTERN_BYTES_MAX);
-        let regex = builder.build().map_err(|error| format!("Unsupported regular expression: {error}"))?;
-        Ok(Self { source: source.into(), regex: Arc::new(regex) })
+        builder.case_insensitive(flags.contains('i')).multi_line(flags.contains('m'));
+        let regex = SizedRegex::new(&mut builder, PATTERN_BYTES_MAX);
+        let regex = regex.map_err(|error| format!("Unsupported regular expression: {error}"))?;
+        let has_choice = ["|", ")?", ")*", ")+", "){"].iter().any(|choice| source.contains(choice));
+        let may_read_ahead = has_choice && source.contains(['*', '+', '{']);
+        Ok(Self { source: source.into(), regex: Arc::new(regex), may_read_ahead })
+    }
+
+    pub(super) fn memory_bytes(&self) -> usize {
+        self.regex.memory_bytes()
+    }
+
+    /// The work of reading `text` once.
+    pub(super) fn search_work(&self, text: &str) -> usize {
+        self.regex.search_work(text.len())
+    }
+
+    /// The work of copying a match in `text`, and of what its search may have read beyond it.
+    pub(super) fn match_work(&self, found: &Match<'_>, text: &str) -> usize {
+        // Most searches end right after their match, so only a part of the worst case counts.
+        const READ_AHEAD_DIVISOR: usize = 32;
+        let ahead = if self.may_read_ahead { self.search_work(&text[found.end..]) / READ_AHEAD_DIVISOR } else { 0 };
+        let groups: usize = found.groups.iter().flatten().map(|group| group.len()).sum();
+        ahead.saturating_add(found.text.len() + groups)
     }
 
     pub(super) fn source(&self) -> &str {

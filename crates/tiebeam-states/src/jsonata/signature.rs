@@ -3,15 +3,16 @@
 
 use std::sync::Arc;
 
-use regex_lite::Regex;
+use regex_lite::RegexBuilder;
 
 use super::error::Error;
+use crate::regex::{COMPILED_BYTES_MAX, SizedRegex};
 
 #[derive(Debug)]
 pub(super) struct Signature {
     pub(super) parameters: Vec<Parameter>,
     /// Matches the letters of all arguments, with a group for each parameter.
-    pub(super) regex: Regex,
+    pub(super) regex: SizedRegex,
 }
 
 #[derive(Debug, Default)]
@@ -47,6 +48,8 @@ impl Signature {
                 '-' | '?' | '+' | '<' => {
                     let Some(last) = parameters.last_mut() else { continue };
                     match letter {
+                        // Each one copies the pattern so far.
+                        '-' if last.context.is_some() => {}
                         '-' => {
                             last.context = Some(last.regex.clone());
                             last.regex.push('?');
@@ -65,7 +68,7 @@ impl Signature {
             parameters.push(Parameter { regex, letter, ..Parameter::default() });
         }
         let regex: String = parameters.iter().map(|parameter| format!("({})", parameter.regex)).collect();
-        let regex = Regex::new(&format!("^{regex}$"));
+        let regex = SizedRegex::new(&mut RegexBuilder::new(&format!("^{regex}$")), COMPILED_BYTES_MAX);
         let regex = regex.map_err(|error| Error::new("S0401", format!("signature {text}: {error}")))?;
         Ok(Self { parameters, regex })
     }

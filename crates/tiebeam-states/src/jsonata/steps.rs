@@ -10,7 +10,7 @@ use super::error::Error;
 use super::evaluator::{Evaluator, FrameId};
 use super::node::{Node, NodeKind, Stage};
 use super::text::{self, display};
-use crate::value::{Fields, Value, whole};
+use crate::value::{FIELD_BYTES, Fields, Value, whole};
 
 impl Evaluator<'_> {
     pub(super) fn path(
@@ -23,6 +23,7 @@ impl Evaluator<'_> {
     ) -> Result<Data, Error> {
         // A path that begins with a variable is absolute: it doesn't visit each item of the context.
         let absolute = matches!(steps.first(), Some(Node { kind: NodeKind::Variable(_), .. }));
+        self.count_work(input.clone_bytes())?;
         let mut contexts = if absolute { vec![input.clone()] } else { input.clone().into_contexts() };
         let mut result = Data::Undefined;
         let mut tuples: Option<Vec<Tuple>> = None;
@@ -51,7 +52,7 @@ impl Evaluator<'_> {
             if node.binds {
                 return Ok(Data::Tuples(tuples));
             }
-            result = join_results(tuples.into_iter().map(|tuple| tuple.value).collect())?;
+            result = self.join(tuples.into_iter().map(|tuple| tuple.value).collect())?;
         }
         if keep_single {
             result = match result {
@@ -68,11 +69,64 @@ impl Evaluator<'_> {
         }
     }
 
+    /// Joins the results of a step for all contexts, unless they are too many.
+    fn join(&mut self, results: Vec<Data>) -> Result<Data, Error> {
+        let bytes: usize =
+            results.iter().filter(|result| !matches!(result, Data::Constructed(_))).map(Data::items_bytes).sum();
+        self.check_length(bytes / size_of::<Value>())?;
+        self.count_work(bytes)?;
+        self.check(join_results(results)?)
+    }
+
+    /// Returns how often the item at `at` is kept, given the result `found` of the predicate.
+    fn accepted(&mut self, found: &Data, at: usize, length: usize) -> Result<usize, Error> {
+        if let Some(index) = found.as_number() {
+            return Ok(usize::from(position(index, length) == Some(at)));
+        }
+        if let Some(items) = found.as_items() {
+            let numbers = items.iter().take_while(|item| item.as_f64().is_some()).count();
+            self.count_work(numbers * size_of::<f64>())?;
+            if numbers == items.len() {
+                return Ok(items
+                    .iter()
+                    .filter_map(Value::as_f64)
+                    .filter(|index| position(*index, length) == Some(at))
+                    .count());
+            }
+        }
+        self.is_true(found).map(usize::from)
+    }
+
+    /// Adds `item` to the items of a group.
+    fn append(&mut self, group: Data, item: Data) -> Result<Data, Error> {
+        // The group owns its items, so they are visited but not copied.
+        self.count_work(item.items_bytes() + group.as_items().map_or(0, <[Value]>::len))?;
+        let group = append(group, item)?;
+        self.check_length(group.as_items().map_or(0, <[Value]>::len))?;
+        Ok(group)
+    }
+
+    /// Joins the tuples of a group into one, each binding with those of the same name.
+    fn reduce(&mut self, tuples: Vec<Tuple>) -> Result<Tuple, Error> {
+        let mut tuples = tuples.into_iter();
+        let Some(mut joined) = tuples.next() else {
+            return Ok(Tuple { value: Data::Undefined, bindings: BTreeMap::new() });
+        };
+        for tuple in tuples {
+            joined.value = self.append(joined.value, tuple.value)?;
+            for (name, value) in tuple.bindings {
+                let before = joined.bindings.remove(&name).unwrap_or_default();
+                joined.bindings.insert(name, self.append(before, value)?);
+            }
+        }
+        Ok(Tuple { value: self.check(joined.value)?, bindings: joined.bindings })
+    }
+
     fn step(&mut self, step: &Node, contexts: Vec<Data>, last: bool, frame: FrameId) -> Result<Data, Error> {
         if let NodeKind::Sort(terms) = &step.kind {
             let items = contexts.into_iter().map(|value| Tuple { value, bindings: BTreeMap::new() }).collect();
             let sorted = self.sort(terms, items, frame)?;
-            let mut result = join_results(sorted.into_iter().map(|tuple| tuple.value).collect())?;
+            let mut result = self.join(sorted.into_iter().map(|tuple| tuple.value).collect())?;
             for stage in &step.stages {
                 if let Stage::Filter(filter) = stage {
                     result = self.filter(filter, result, frame)?;
@@ -95,7 +149,7 @@ impl Evaluator<'_> {
         if last && results.len() == 1 && matches!(results[0], Data::Json(Value::Array(_)) | Data::Constructed(_)) {
             return Ok(results.remove(0));
         }
-        let found = join_results(results)?;
+        let found = self.join(results)?;
         self.count_bytes(found.as_items().map_or(0, <[Value]>::len) * size_of::<Value>())?;
         Ok(found)
     }
@@ -118,8 +172,7 @@ impl Evaluator<'_> {
             }
         } else {
             for tuple in tuples {
-                let found =
-                    self.scope(frame, tuple.bindings.clone(), |this, frame| this.evaluate(step, &tuple.value, frame))?;
+                let found = self.tuple_scope(frame, &tuple, |this, frame| this.evaluate(step, &tuple.value, frame))?;
                 if found.is_undefined() {
                     continue;
                 }
@@ -127,6 +180,7 @@ impl Evaluator<'_> {
                 for (position, inner) in into_tuples(found).into_iter().enumerate() {
                     self.count_steps(1)?;
                     self.count_bytes((tuple.bindings.len() + 1) * 2 * size_of::<Data>())?;
+                    self.count_work(2 * tuple.clone_bytes())?;
                     let mut next = Tuple { value: inner.value, bindings: tuple.bindings.clone() };
                     next.bindings.extend(inner.bindings);
                     if !streamed {
@@ -148,7 +202,10 @@ impl Evaluator<'_> {
         for stage in &step.stages {
             match stage {
                 Stage::Filter(filter) => result = into_tuples(self.filter(filter, Data::Tuples(result), frame)?),
-                Stage::Index(name) => number(&mut result, name),
+                Stage::Index(name) => {
+                    self.count_work(result.len() * (FIELD_BYTES + name.len()))?;
+                    number(&mut result, name);
+                }
             }
         }
         Ok(result)
@@ -163,39 +220,48 @@ impl Evaluator<'_> {
             let length = tuples.len();
             let mut kept = Vec::new();
             for (at, tuple) in tuples.into_iter().enumerate() {
-                let found = self.scope(frame, tuple.bindings.clone(), |this, frame| {
-                    this.evaluate(predicate, &tuple.value, frame)
-                })?;
-                let times = accepted(&found, at, length);
+                let found =
+                    self.tuple_scope(frame, &tuple, |this, frame| this.evaluate(predicate, &tuple.value, frame))?;
+                let times = self.accepted(&found, at, length)?;
+                self.count_work(times.saturating_mul(tuple.clone_bytes()))?;
                 kept.extend(std::iter::repeat_n(tuple, times));
             }
             return Ok(Data::Tuples(kept));
         }
-        let items = input.into_values()?;
         if let NodeKind::Literal(value) = &predicate.kind
             && let Some(index) = value.as_f64()
         {
-            return Ok(match position(index, items.len()).and_then(|at| items.into_iter().nth(at)) {
+            self.count_work(FIELD_BYTES)?;
+            let pick = |items: &[Value]| position(index, items.len()).and_then(|at| items.get(at).cloned());
+            let picked = match input.as_items() {
+                Some(items) => pick(items),
+                None => pick(&input.into_values()?),
+            };
+            return Ok(match picked {
                 Some(array @ Value::Array(_)) => array.into(),
                 item => Data::sequence(item.into_iter().collect()),
             });
         }
+        let items = self.values(input)?;
         let length = items.len();
         let mut kept = Vec::new();
         for (at, item) in items.into_iter().enumerate() {
             let context = Data::Json(item);
-            let times = accepted(&self.evaluate(predicate, &context, frame)?, at, length);
+            let found = self.evaluate(predicate, &context, frame)?;
+            let times = self.accepted(&found, at, length)?;
+            self.check_length(kept.len() + times)?;
             if let (1.., Data::Json(item)) = (times, context) {
                 kept.extend(std::iter::repeat_n(item, times));
             }
         }
         self.count_bytes(kept.len() * size_of::<Value>())?;
-        Ok(Data::sequence(kept))
+        self.check(Data::sequence(kept))
     }
 
     /// Makes an object: for each key, the value of all items that have it.
     pub(super) fn group(&mut self, pairs: &[(Node, Node)], input: Data, frame: FrameId) -> Result<Data, Error> {
         let bound = matches!(input, Data::Tuples(_));
+        self.count_work(input.items_bytes())?;
         let mut items = match input {
             // An object that is written as a literal is made once, whatever the context.
             Data::Sequence(sequence) if sequence.wraps_input => sequence.items.into_iter().map(Data::Json).collect(),
@@ -211,9 +277,7 @@ impl Evaluator<'_> {
                 let key = match &item {
                     Data::Tuples(tuples) if bound => {
                         let tuple = &tuples[0];
-                        self.scope(frame, tuple.bindings.clone(), |this, frame| {
-                            this.evaluate(key, &tuple.value, frame)
-                        })?
+                        self.tuple_scope(frame, tuple, |this, frame| this.evaluate(key, &tuple.value, frame))?
                     }
                     other => self.evaluate(key, other, frame)?,
                 };
@@ -226,13 +290,14 @@ impl Evaluator<'_> {
                         return Err(Error::new("T1003", message));
                     }
                 };
+                self.count_work(key.len() + item.clone_bytes())?;
                 match groups.get_mut(&key) {
                     None => drop(groups.insert(key, (at, item.clone()))),
                     Some((other, _)) if *other != at => {
                         let message = format!("Multiple key definitions evaluate to same key: {key:?}");
                         return Err(Error::new("D1009", message));
                     }
-                    Some((_, data)) => *data = append(std::mem::take(data), item.clone())?,
+                    Some((_, data)) => *data = self.append(std::mem::take(data), item.clone())?,
                 }
             }
         }
@@ -240,11 +305,14 @@ impl Evaluator<'_> {
         for (key, (at, data)) in groups {
             let value = match data {
                 Data::Tuples(tuples) if bound => {
-                    let tuple = reduce(tuples)?;
+                    let tuple = self.reduce(tuples)?;
                     let value = &pairs[at].1;
                     self.scope(frame, tuple.bindings, |this, frame| this.evaluate(value, &tuple.value, frame))?
                 }
-                other => self.evaluate(&pairs[at].1, &other, frame)?,
+                other => {
+                    let items = self.check(other)?;
+                    self.evaluate(&pairs[at].1, &items, frame)?
+                }
             };
             if let Some(value) = value.into_json()? {
                 self.count_bytes(key.len())?;
@@ -257,14 +325,15 @@ impl Evaluator<'_> {
     fn sort(&mut self, terms: &[(bool, Node)], items: Vec<Tuple>, frame: FrameId) -> Result<Vec<Tuple>, Error> {
         let mut keyed = Vec::with_capacity(items.len());
         for item in items {
-            let keys = terms.iter().map(|(_, term)| {
-                self.scope(frame, item.bindings.clone(), |this, frame| this.evaluate(term, &item.value, frame))
-            });
+            let keys = terms
+                .iter()
+                .map(|(_, term)| self.tuple_scope(frame, &item, |this, frame| this.evaluate(term, &item.value, frame)));
             keyed.push((keys.collect::<Result<Vec<_>, _>>()?, item));
         }
         let sorted = merge_sort(keyed, &mut |(left, _), (right, _)| {
             self.count_steps(1)?;
             for ((descending, _), (left, right)) in terms.iter().zip(left.iter().zip(right)) {
+                self.count_work(1 + left.as_text().zip(right.as_text()).map_or(0, |(a, b)| text::order_work(a, b)))?;
                 let order = match (left, right) {
                     (Data::Undefined, Data::Undefined) => continue,
                     (Data::Undefined, _) => return Ok(true),
@@ -321,35 +390,6 @@ fn position(index: f64, length: usize) -> Option<usize> {
     let index = whole(index.floor())?;
     let length = i64::try_from(length).ok()?;
     usize::try_from(if index < 0 { length + index } else { index }).ok()
-}
-
-/// Returns how often the item at `at` is kept, given the result `found` of the predicate.
-fn accepted(found: &Data, at: usize, length: usize) -> usize {
-    if let Some(index) = found.as_number() {
-        return usize::from(position(index, length) == Some(at));
-    }
-    match found.as_items() {
-        Some(items) if items.iter().all(|item| item.as_f64().is_some()) => {
-            items.iter().filter_map(Value::as_f64).filter(|index| position(*index, length) == Some(at)).count()
-        }
-        _ => usize::from(found.truth() == Some(true)),
-    }
-}
-
-/// Joins the tuples of a group into one, each binding with those of the same name.
-fn reduce(tuples: Vec<Tuple>) -> Result<Tuple, Error> {
-    let mut tuples = tuples.into_iter();
-    let Some(mut joined) = tuples.next() else {
-        return Ok(Tuple { value: Data::Undefined, bindings: BTreeMap::new() });
-    };
-    for tuple in tuples {
-        joined.value = append(joined.value, tuple.value)?;
-        for (name, value) in tuple.bindings {
-            let before = joined.bindings.remove(&name).unwrap_or_default();
-            joined.bindings.insert(name, append(before, value)?);
-        }
-    }
-    Ok(joined)
 }
 
 /// Sorts stably with a comparison that can fail. It is defined by users and may not be a valid order, for which the

@@ -4,9 +4,10 @@ use std::sync::Arc;
 
 use super::error::Error;
 use super::lexer::{Lexer, Token};
+use super::node::Node;
 use super::pattern::Pattern;
 use super::signature::Signature;
-use crate::limits::{EXPRESSION_BYTES_MAX, JSONATA_NESTING_MAX};
+use crate::limits::{EXPRESSION_BYTES_MAX, EXPRESSIONS_MEMORY_BYTES_MAX, JSONATA_NESTING_MAX};
 use crate::value::Value;
 
 /// A part of an expression as it was written.
@@ -50,11 +51,13 @@ pub(super) enum TermKind {
     Transform(Box<Term>, Box<Term>, Option<Box<Term>>),
 }
 
-pub(super) fn parse(text: &str) -> Result<Term, Error> {
+/// Parses an expression, and adds the memory of its resolved tree to `bytes`.
+pub(super) fn parse(text: &str, bytes: &mut usize) -> Result<Term, Error> {
     if text.len() > EXPRESSION_BYTES_MAX {
         return Err(Error::new("S0500", format!("expression has more than {EXPRESSION_BYTES_MAX} bytes")));
     }
-    let mut parser = Parser { lexer: Lexer::new(text), token: Token::End, at: 0, nesting: 0 };
+    let mut parser = Parser { lexer: Lexer::new(text), token: Token::End, at: 0, nesting: 0, bytes };
+    parser.count_bytes(2 * text.len())?;
     parser.advance(false)?;
     let term = parser.expression(0)?;
     match parser.token {
@@ -86,6 +89,7 @@ struct Parser<'a> {
     token: Token,
     at: usize,
     nesting: usize,
+    bytes: &'a mut usize,
 }
 
 impl Parser<'_> {
@@ -99,6 +103,18 @@ impl Parser<'_> {
 
     fn advance(&mut self, after_operand: bool) -> Result<(), Error> {
         (self.token, self.at) = self.lexer.next(after_operand)?;
+        self.count_bytes(match &self.token {
+            Token::Pattern(pattern) => pattern.memory_bytes(),
+            _ => size_of::<Node>(),
+        })
+    }
+
+    fn count_bytes(&mut self, bytes: usize) -> Result<(), Error> {
+        *self.bytes += bytes;
+        if *self.bytes > EXPRESSIONS_MEMORY_BYTES_MAX {
+            let message = format!("expression takes more than {EXPRESSIONS_MEMORY_BYTES_MAX} bytes of memory");
+            return Err(self.fail("S0500", message));
+        }
         Ok(())
     }
 
@@ -344,7 +360,9 @@ impl Parser<'_> {
             text.push_str(&self.token.to_text());
         }
         self.expect(">", false)?;
-        Signature::parse(&text).map_err(|error| error.at(start))
+        let signature = Signature::parse(&text).map_err(|error| error.at(start))?;
+        self.count_bytes(signature.regex.memory_bytes())?;
+        Ok(signature)
     }
 }
 

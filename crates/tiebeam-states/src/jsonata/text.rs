@@ -5,6 +5,7 @@ use std::sync::Arc;
 
 use super::data::Data;
 use super::error::{Error, short};
+use crate::limits::JSONATA_MEMORY_BYTES_MAX;
 use crate::value::Value;
 
 /// Orders texts by their UTF-16, as JavaScript does.
@@ -12,19 +13,29 @@ pub(super) fn order(left: &str, right: &str) -> Ordering {
     left.encode_utf16().cmp(right.encode_utf16())
 }
 
+/// Returns an upper bound of the bytes that [`order`] reads.
+pub(super) fn order_work(left: &str, right: &str) -> usize {
+    left.len().min(right.len())
+}
+
 /// Converts a value to text: a string as it is, any other value as JSON. Returns `None` for an undefined value.
-pub(super) fn string(data: Data, pretty: bool) -> Result<Option<Arc<str>>, Error> {
+///
+/// Fails if the JSON has more than `bytes_max` bytes.
+pub(super) fn string(data: Data, pretty: bool, bytes_max: usize) -> Result<Option<Arc<str>>, Error> {
     if matches!(data, Data::Function(_)) {
         return Ok(Some("".into()));
     }
-    Ok(data.into_json()?.map(|value| match value {
-        Value::String(text) => text,
-        other => {
+    match data.into_json()? {
+        None => Ok(None),
+        Some(Value::String(text)) => Ok(Some(text)),
+        Some(other) => {
             let mut text = String::new();
-            write(&other, pretty.then_some(0), &mut text);
-            text.into()
+            write(&other, pretty.then_some(0), &mut text, bytes_max).ok_or_else(|| {
+                Error::new("U1001", format!("Evaluation took more than {JSONATA_MEMORY_BYTES_MAX} bytes of memory"))
+            })?;
+            Ok(Some(text.into()))
         }
-    }))
+    }
 }
 
 /// A value for error messages, shortened.
@@ -36,8 +47,10 @@ pub(super) fn display(data: &Data) -> String {
     }
 }
 
-/// Writes JSON; `indent` is that of the line it begins in, if there are to be lines.
-fn write(value: &Value, indent: Option<usize>, text: &mut String) {
+/// Writes JSON; `indent` is that of the line it begins in, if there are to be lines. Returns `None` once `text`
+/// would exceed `bytes_max`.
+fn write(value: &Value, indent: Option<usize>, text: &mut String, bytes_max: usize) -> Option<()> {
+    let room = bytes_max.checked_sub(text.len())?;
     let mut list = |open: char, close: char, items: &mut dyn Iterator<Item = (Option<&Arc<str>>, &Value)>| {
         let within = indent.map(|indent| indent + 2);
         let line = |indent: Option<usize>, text: &mut String| {
@@ -53,26 +66,28 @@ fn write(value: &Value, indent: Option<usize>, text: &mut String) {
             empty = false;
             line(within, text);
             if let Some(key) = key {
-                text.push_str(&Value::String(Arc::clone(key)).to_string());
+                write(&Value::String(Arc::clone(key)), None, text, bytes_max)?;
                 text.push_str(if indent.is_some() { ": " } else { ":" });
             }
-            write(item, within, text);
+            write(item, within, text, bytes_max)?;
         }
         if !empty {
             line(indent, text);
         }
         text.push(close);
+        Some(())
     };
     match value {
-        Value::Array(items) => list('[', ']', &mut items.iter().map(|item| (None, item))),
-        Value::Object(fields) => list('{', '}', &mut fields.iter().map(|(key, item)| (Some(key), item))),
+        Value::Array(items) => list('[', ']', &mut items.iter().map(|item| (None, item)))?,
+        Value::Object(fields) => list('{', '}', &mut fields.iter().map(|(key, item)| (Some(key), item)))?,
         Value::Number(found) if found.is_f64() => {
             let exact = found.as_f64().unwrap_or_default();
             // JavaScript's `toPrecision(15)` hides the rounding errors of binary fractions.
             text.push_str(&number(format!("{exact:.14e}").parse().unwrap_or(exact)));
         }
-        other => text.push_str(&other.to_string()),
+        other => text.push_str(&other.text_within(room).ok()?),
     }
+    Some(())
 }
 
 /// A number as JavaScript writes it.

@@ -2,10 +2,8 @@
 
 use std::cmp::Ordering;
 
-use regex_lite::Regex;
-
-use super::{Path, PathError};
-use crate::limits::PATH_VISITS_MAX;
+use super::{Budget, Path, PathError};
+use crate::regex::SizedRegex;
 use crate::value::Value;
 
 #[derive(Clone, Debug, PartialEq)]
@@ -42,7 +40,7 @@ pub(super) enum Operand {
 
 /// A pattern; equal to another if both are spelled alike.
 #[derive(Clone, Debug)]
-pub(super) struct Pattern(Regex);
+pub(super) struct Pattern(SizedRegex);
 
 impl PartialEq for Pattern {
     fn eq(&self, other: &Self) -> bool {
@@ -51,30 +49,37 @@ impl PartialEq for Pattern {
 }
 
 impl Operand {
-    pub(super) const fn pattern(regex: Regex) -> Self {
+    pub(super) const fn pattern(regex: SizedRegex) -> Self {
         Self::Pattern(Pattern(regex))
     }
 
-    fn value(&self, item: &Value, root: &Value) -> Option<Value> {
-        match self {
-            Self::Item(path) => path.find_in(item).ok(),
-            Self::Root(path) => path.find_in(root).ok(),
-            Self::Literal(value) => Some(value.clone()),
-            Self::Pattern(_) => None,
+    fn value(&self, item: &Value, root: &Value, budget: &mut Budget<'_>) -> Result<Option<Value>, PathError> {
+        let found = match self {
+            Self::Item(path) => path.find_in(item, budget),
+            Self::Root(path) => path.find_in(root, budget),
+            Self::Literal(value) => Ok(value.clone()),
+            Self::Pattern(_) => return Ok(None),
+        };
+        match found {
+            Err(PathError::TooManySteps) => Err(PathError::TooManySteps),
+            found => Ok(found.ok()),
         }
     }
 }
 
 impl Filter {
-    pub(super) fn accepts(&self, item: &Value, root: &Value, steps: &mut usize) -> Result<bool, PathError> {
-        *steps += 1;
-        if *steps > PATH_VISITS_MAX {
-            return Err(PathError::TooManySteps);
-        }
+    pub(super) fn accepts(&self, item: &Value, root: &Value, budget: &mut Budget<'_>) -> Result<bool, PathError> {
+        budget.descend()?;
+        let accepted = self.test(item, root, budget);
+        budget.ascend();
+        accepted
+    }
+
+    fn test(&self, item: &Value, root: &Value, budget: &mut Budget<'_>) -> Result<bool, PathError> {
         match self {
             Self::Any(filters) => {
                 for filter in filters {
-                    if filter.accepts(item, root, steps)? {
+                    if filter.accepts(item, root, budget)? {
                         return Ok(true);
                     }
                 }
@@ -82,22 +87,26 @@ impl Filter {
             }
             Self::All(filters) => {
                 for filter in filters {
-                    if !filter.accepts(item, root, steps)? {
+                    if !filter.accepts(item, root, budget)? {
                         return Ok(false);
                     }
                 }
                 Ok(true)
             }
-            Self::Not(filter) => Ok(!filter.accepts(item, root, steps)?),
-            Self::Exists(operand) => Ok(operand.value(item, root).is_some()),
+            Self::Not(filter) => Ok(!filter.accepts(item, root, budget)?),
+            Self::Exists(operand) => Ok(operand.value(item, root, budget)?.is_some()),
             Self::Compare(left, operator, right) => {
-                let left = left.value(item, root);
+                let left = left.value(item, root, budget)?;
                 if let (Some(Value::String(text)), Operand::Pattern(pattern)) = (&left, right) {
+                    budget.count_work(pattern.0.search_work(text.len()))?;
                     return Ok(pattern.0.is_match(text));
                 }
-                let right = right.value(item, root);
+                let right = right.value(item, root, budget)?;
                 // Comparing with a list visits its items.
-                *steps += right.as_ref().and_then(Value::as_array).map_or(0, <[Value]>::len);
+                budget.count_visits(right.as_ref().and_then(Value::as_array).map_or(0, <[Value]>::len))?;
+                if let (Some(left), Some(right)) = (&left, &right) {
+                    budget.count_work(operator.work(left, right))?;
+                }
                 Ok(operator.holds(left.as_ref(), right.as_ref()))
             }
         }
@@ -105,6 +114,15 @@ impl Filter {
 }
 
 impl Operator {
+    /// Returns an upper bound of the bytes that the comparison reads.
+    fn work(self, left: &Value, right: &Value) -> usize {
+        match self {
+            Self::Equal | Self::NotEqual => left.comparison_bytes(right),
+            Self::In | Self::NotIn => left.search_bytes(right.as_array().unwrap_or_default()),
+            _ => left.as_str().zip(right.as_str()).map_or(0, |(left, right)| left.len().min(right.len())),
+        }
+    }
+
     fn holds(self, left: Option<&Value>, right: Option<&Value>) -> bool {
         let order = || match (left?, right?) {
             (Value::Number(a), Value::Number(b)) => a.as_f64()?.partial_cmp(&b.as_f64()?),

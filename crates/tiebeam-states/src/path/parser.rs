@@ -1,19 +1,27 @@
 //! Parses JSONPath expressions.
 
+use regex_lite::RegexBuilder;
+
 use super::filter::{Filter, Operand, Operator};
 use super::{Path, Root, Segment};
 use crate::cursor::{Cursor, SyntaxError};
-use crate::limits::EXPRESSION_BYTES_MAX;
+use crate::limits::{EXPRESSION_BYTES_MAX, EXPRESSIONS_MEMORY_BYTES_MAX};
+use crate::regex::{COMPILED_BYTES_MAX, SizedRegex};
 use crate::value::Value;
 
 /// Maximum number of nested parentheses and filters.
 const NESTING_MAX: usize = 20;
 
-pub(super) fn parse(text: &str) -> Result<Path, SyntaxError> {
-    let mut parser = Parser { cursor: Cursor::new(text), nesting: 0 };
+/// An upper bound of the memory that a parsed path takes for each byte of its text, without its patterns.
+const MEMORY_BYTES_PER_BYTE: usize = 48;
+
+/// Parses a path, and adds its memory to `bytes`.
+pub(super) fn parse(text: &str, bytes: &mut usize) -> Result<Path, SyntaxError> {
+    let mut parser = Parser { cursor: Cursor::new(text), nesting: 0, bytes };
     if text.len() > EXPRESSION_BYTES_MAX {
         return Err(parser.cursor.error(format!("path has more than {EXPRESSION_BYTES_MAX} bytes")));
     }
+    *parser.bytes += text.len() * MEMORY_BYTES_PER_BYTE;
     let root = parser.root()?;
     let segments = parser.segments()?;
     match parser.cursor.peek() {
@@ -25,6 +33,7 @@ pub(super) fn parse(text: &str) -> Result<Path, SyntaxError> {
 struct Parser<'a> {
     cursor: Cursor<'a>,
     nesting: usize,
+    bytes: &'a mut usize,
 }
 
 impl Parser<'_> {
@@ -42,6 +51,7 @@ impl Parser<'_> {
     fn segments(&mut self) -> Result<Vec<Segment>, SyntaxError> {
         let mut segments = Vec::new();
         loop {
+            let follows_length = segments.last() == Some(&Segment::Length);
             if self.cursor.eat("..") {
                 segments.push(Segment::Descend);
                 if self.cursor.peek() != Some('[') {
@@ -54,7 +64,7 @@ impl Parser<'_> {
             } else {
                 return Ok(segments);
             }
-            if segments.len() > 1 && segments[..segments.len() - 1].contains(&Segment::Length) {
+            if follows_length {
                 return Err(self.cursor.error("nothing may follow `length()`"));
             }
         }
@@ -221,8 +231,14 @@ impl Parser<'_> {
                 let pattern = self.pattern()?;
                 let flags = self.cursor.take_while(char::is_alphabetic);
                 let spelled = if flags.contains('i') { format!("(?i){pattern}") } else { pattern };
-                let regex = regex_lite::Regex::new(&spelled);
-                regex.map(Operand::pattern).map_err(|error| self.cursor.error(error.to_string()))
+                let regex = SizedRegex::new(&mut RegexBuilder::new(&spelled), COMPILED_BYTES_MAX);
+                let regex = regex.map_err(|error| self.cursor.error(error))?;
+                *self.bytes += regex.memory_bytes();
+                if *self.bytes > EXPRESSIONS_MEMORY_BYTES_MAX {
+                    let message = format!("the patterns take more than {EXPRESSIONS_MEMORY_BYTES_MAX} bytes of memory");
+                    return Err(self.cursor.error(message));
+                }
+                Ok(Operand::pattern(regex))
             }
             _ => self.literal().map(Operand::Literal),
         }

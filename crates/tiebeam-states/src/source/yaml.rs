@@ -7,14 +7,14 @@ use saphyr_parser::{Event, Marker, Parser, ScalarStyle, ScanError, Span};
 
 use super::{Document, DocumentError, Position, Positions};
 use crate::definition::Step;
-use crate::limits::NESTING_MAX;
+use crate::limits::{ALIAS_BYTES_MAX, NESTING_MAX};
 use crate::value::{Fields, Value};
 
 /// Maximum number of values of a document, with all aliases expanded.
 const VALUES_MAX: usize = 500_000;
 
 pub(super) fn read(text: &str) -> Result<Document, DocumentError> {
-    let mut reader = Reader { events: Parser::new_from_str(text), anchors: BTreeMap::new(), values: 0 };
+    let mut reader = Reader { events: Parser::new_from_str(text), anchors: BTreeMap::new(), values: 0, alias_bytes: 0 };
     let (first, span) = reader.next()?;
     let node = match first {
         Event::StreamEnd | Event::DocumentEnd => {
@@ -32,7 +32,6 @@ fn position(marker: Marker) -> Position {
     Position { line: marker.line(), column: marker.col() + 1 }
 }
 
-#[derive(Clone)]
 struct Node {
     value: Value,
     positions: Positions,
@@ -42,8 +41,10 @@ struct Node {
 
 struct Reader<'a, I: Iterator<Item = Result<(Event<'a>, Span), ScanError>>> {
     events: I,
-    anchors: BTreeMap<usize, Node>,
+    /// The value of each anchor, and the number of values in it.
+    anchors: BTreeMap<usize, (Value, usize)>,
     values: usize,
+    alias_bytes: usize,
 }
 
 impl<'a, I: Iterator<Item = Result<(Event<'a>, Span), ScanError>>> Reader<'a, I> {
@@ -72,7 +73,11 @@ impl<'a, I: Iterator<Item = Result<(Event<'a>, Span), ScanError>>> Reader<'a, I>
         }
         let (node, anchor) = match event {
             Event::Alias(anchor) => match self.anchors.get(&anchor) {
-                Some(node) => (Node { positions: Positions { position: at, children: Vec::new() }, ..node.clone() }, 0),
+                Some((value, values)) => {
+                    self.alias_bytes += value.expanded_bytes();
+                    let positions = Positions { position: at, children: Vec::new() };
+                    (Node { value: value.clone(), positions, values: *values }, 0)
+                }
                 None => return fail("an alias refers to a value that contains it".to_owned()),
             },
             Event::Scalar(text, style, anchor, tag) => {
@@ -88,8 +93,11 @@ impl<'a, I: Iterator<Item = Result<(Event<'a>, Span), ScanError>>> Reader<'a, I>
         if self.values.max(node.values) > VALUES_MAX || node.value.levels() > NESTING_MAX {
             return fail(format!("the document has more than {VALUES_MAX} values or {NESTING_MAX} levels"));
         }
+        if self.alias_bytes > ALIAS_BYTES_MAX {
+            return fail(format!("the aliases of the document repeat values of more than {ALIAS_BYTES_MAX} bytes"));
+        }
         if anchor > 0 {
-            self.anchors.insert(anchor, node.clone());
+            self.anchors.insert(anchor, (node.value.clone(), node.values));
         }
         Ok(node)
     }

@@ -1,6 +1,7 @@
 //! Runs recorded cases, and compares the failures with the known differences.
 
 use std::collections::BTreeMap;
+use std::io::Write;
 use std::path::{Path, PathBuf};
 
 use tiebeam_states::value::Value;
@@ -12,9 +13,13 @@ use tiebeam_states::value::Value;
 /// or if one of these passes.
 #[expect(clippy::print_stdout, reason = "the table of all files")]
 pub(crate) fn check(file: &str, mut run: impl FnMut(&Value) -> Result<(), String>) {
+    let cases = read(file);
+    if folder().is_none() {
+        return;
+    }
     let known = known(file);
     let (mut total, mut passed, mut unexpected) = (0, 0, Vec::new());
-    for case in read(file).iter().filter(|case| case.get("id").is_some()) {
+    for case in cases.iter().filter(|case| case.get("id").is_some()) {
         let id = case.get("id").and_then(Value::as_str).unwrap();
         total += 1;
         let found = run(case);
@@ -44,13 +49,21 @@ fn by_reason(known: &BTreeMap<String, String>) -> BTreeMap<&str, usize> {
     counts
 }
 
+/// Returns the lines of `file`. Without a folder of cases there are none, and the test says that it is skipped.
 pub(crate) fn read(file: &str) -> Vec<Value> {
-    let text = std::fs::read_to_string(folder().join(file)).unwrap();
+    let Some(path) = folder().map(|folder| folder.join(file)) else {
+        // The test runner hides what `eprintln!` writes in a test that passes.
+        writeln!(std::io::stderr(), "SKIPPED: the cases of {file}, since ASL_CASES names no folder").unwrap();
+        return Vec::new();
+    };
+    let text = std::fs::read_to_string(&path).unwrap_or_else(|error| panic!("ASL_CASES: {}: {error}", path.display()));
     text.lines().map(|line| Value::parse(line).unwrap()).collect()
 }
 
-fn folder() -> PathBuf {
-    Path::new(env!("CARGO_MANIFEST_DIR")).join("../../testbed/asl-cases")
+/// The folder that `ASL_CASES` names. A relative path begins at the root of the repository.
+fn folder() -> Option<PathBuf> {
+    let folder = std::env::var_os("ASL_CASES").filter(|folder| !folder.is_empty())?;
+    Some(Path::new(env!("CARGO_MANIFEST_DIR")).join("../..").join(folder))
 }
 
 fn known(file: &str) -> BTreeMap<String, String> {

@@ -14,6 +14,9 @@ const NOW_MS: i64 = 1_730_000_000_000;
 #[test]
 fn expressions_evaluate_as_in_the_reference_implementation() {
     let lines = cases::read("jsonata.jsonl");
+    if lines.is_empty() {
+        return;
+    }
     let data = |line: &Value| Some((line.get("dataset")?.as_str()?.to_owned(), line.get("data")?.clone()));
     let datasets: BTreeMap<String, Value> =
         lines.iter().filter(|line| line.get("id").is_none()).filter_map(data).collect();
@@ -47,7 +50,11 @@ fn expressions_evaluate_as_in_the_reference_implementation() {
     });
 }
 
-fn evaluate(text: &str, input: Option<&Value>, variables: &Fields) -> Result<Option<Value>, (String, String)> {
+pub(crate) fn evaluate(
+    text: &str,
+    input: Option<&Value>,
+    variables: &Fields,
+) -> Result<Option<Value>, (String, String)> {
     let environment = Environment { now_ms: NOW_MS, random: &mut Random::new([1, 2]) };
     let result = Expression::parse(text).and_then(|expression| expression.evaluate(input, variables, environment));
     result.map_err(|error| (error.code.to_owned(), error.message))

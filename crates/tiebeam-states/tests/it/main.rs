@@ -1,13 +1,17 @@
-//! Recorded executions and conformance data, see `testbed/asl-cases/README.md`.
+//! Tests of the interpreter. Those with recorded executions and conformance data of other projects read the folder that
+//! `ASL_CASES` names, and are skipped without it.
 
 #![expect(clippy::unwrap_used, reason = "a failed unwrap is a failed test")]
 
+mod bounds;
 mod cases;
 mod compensation;
+mod expressions;
 mod histories;
 mod jsonata;
 mod limits;
 mod masks;
+mod states;
 mod stub;
 mod test_state;
 mod validation;

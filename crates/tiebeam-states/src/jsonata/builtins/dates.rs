@@ -10,6 +10,7 @@ use super::integers::{self, Case, Form, IntegerPicture};
 use crate::jsonata::data::Data;
 use crate::jsonata::error::Error;
 use crate::jsonata::evaluator::Evaluator;
+use crate::regex::{COMPILED_BYTES_MAX, SizedRegex};
 use crate::timestamp::{self, DAY_MS, DateTime, days_since_1970};
 use crate::value::whole;
 
@@ -247,7 +248,13 @@ fn format_offset(marker: &Marker, offset: i64) -> Result<String, Error> {
     Ok(format!("{zone}{sign}{text}"))
 }
 
-fn format(millis: i64, picture: Option<&str>, timezone: Option<&str>) -> Result<String, Error> {
+fn format(
+    evaluator: &mut Evaluator<'_>,
+    millis: i64,
+    picture: Option<&str>,
+    timezone: Option<&str>,
+) -> Result<String, Error> {
+    integers::count_picture(evaluator, picture.unwrap_or_default())?;
     if !(-MILLIS_MAX..=MILLIS_MAX).contains(&millis) {
         return Err(Error::new("D1001", format!("Number out of range: {millis}")));
     }
@@ -320,7 +327,7 @@ fn read_marker(marker: &Marker, text: &str) -> Option<i64> {
 
 /// Parses a time with a picture string. Missing leading components are taken from `now`. Returns `None` if the text
 /// doesn't match.
-fn parse(text: &str, picture: &str, now: i64) -> Result<Option<i64>, Error> {
+fn parse(evaluator: &mut Evaluator<'_>, text: &str, picture: &str) -> Result<Option<i64>, Error> {
     let parts = parse_picture(picture)?;
     let mut regex = "^".to_owned();
     for part in &parts {
@@ -330,8 +337,10 @@ fn parse(text: &str, picture: &str, now: i64) -> Result<Option<i64>, Error> {
         }
     }
     regex.push('$');
-    let regex = RegexBuilder::new(&regex).case_insensitive(true).build();
+    evaluator.count_work(regex.len() * 64)?;
+    let regex = SizedRegex::new(RegexBuilder::new(&regex).case_insensitive(true), COMPILED_BYTES_MAX);
     let regex = regex.map_err(|error| Error::new("D3132", format!("date/time picture string: {error}")))?;
+    evaluator.count_work((regex.memory_bytes() / 8).saturating_add(regex.search_work(text.len()) / 8))?;
     let Some(found) = regex.captures(text) else { return Ok(None) };
     let markers = parts.iter().filter_map(|part| if let Part::Marker(marker) = part { Some(marker) } else { None });
     let mut read: BTreeMap<char, i64> = BTreeMap::new();
@@ -351,7 +360,7 @@ fn parse(text: &str, picture: &str, now: i64) -> Result<Option<i64>, Error> {
     }
     let half_days = has("h") && !has("H");
     let order = format!("{}{}", if by_day_of_year { "Yd" } else { "YMD" }, if half_days { "Phmsf" } else { "Hmsf" });
-    let now = DateTime::from_millis(now);
+    let now = DateTime::from_millis(evaluator.environment.now_ms);
     let (mut started, mut ended) = (false, false);
     for part in order.chars() {
         match read.entry(part) {
@@ -370,7 +379,7 @@ fn parse(text: &str, picture: &str, now: i64) -> Result<Option<i64>, Error> {
     let (month, day) = if by_day_of_year { (1, get('d')) } else { (get('M'), get('D')) };
     let hour = if half_days { get('h') % 12 + 12 * get('P') } else { get('H') };
     let within = |value: i64| value.abs() <= 1_000_000;
-    if ![get('Y'), month, day, hour, get('m'), get('s'), get('f')].into_iter().all(within) {
+    if ![get('Y'), month, day, hour, get('m'), get('s'), get('f'), get('Z'), get('z')].into_iter().all(within) {
         return Ok(None);
     }
     // JavaScript's dates carry over: month 13 is the next January.
@@ -385,7 +394,8 @@ pub(super) fn to_millis(evaluator: &mut Evaluator<'_>, arguments: Vec<Data>) -> 
     let Some(text) = arguments.text() else { return Ok(Data::Undefined) };
     if let Some(picture) = arguments.text() {
         evaluator.count_steps(text.len() * picture.len())?;
-        let millis = parse(&text, &picture, evaluator.environment.now_ms)?;
+        integers::count_picture(evaluator, &picture)?;
+        let millis = parse(evaluator, &text, &picture)?;
         return Ok(millis.map_or(Data::Undefined, Data::from));
     }
     timestamp::parse_partial(&text).map(Data::from).ok_or_else(|| {
@@ -394,16 +404,17 @@ pub(super) fn to_millis(evaluator: &mut Evaluator<'_>, arguments: Vec<Data>) -> 
     })
 }
 
-pub(super) fn from_millis(_: &mut Evaluator<'_>, arguments: Vec<Data>) -> Result<Data, Error> {
+pub(super) fn from_millis(evaluator: &mut Evaluator<'_>, arguments: Vec<Data>) -> Result<Data, Error> {
     let mut arguments = Arguments::new(arguments);
     let Some(millis) = arguments.number() else { return Ok(Data::Undefined) };
     let millis = whole(millis.trunc()).ok_or_else(|| Error::new("D1001", format!("Number out of range: {millis}")))?;
-    format(millis, arguments.text().as_deref(), arguments.text().as_deref()).map(Data::from)
+    format(evaluator, millis, arguments.text().as_deref(), arguments.text().as_deref()).map(Data::from)
 }
 
 pub(super) fn now(evaluator: &mut Evaluator<'_>, arguments: Vec<Data>) -> Result<Data, Error> {
     let mut arguments = Arguments::new(arguments);
-    format(evaluator.environment.now_ms, arguments.text().as_deref(), arguments.text().as_deref()).map(Data::from)
+    let now_ms = evaluator.environment.now_ms;
+    format(evaluator, now_ms, arguments.text().as_deref(), arguments.text().as_deref()).map(Data::from)
 }
 
 pub(super) fn millis(evaluator: &mut Evaluator<'_>, _: Vec<Data>) -> Result<Data, Error> {

@@ -4,6 +4,7 @@ use super::arguments::Arguments;
 use crate::jsonata::data::Data;
 use crate::jsonata::error::Error;
 use crate::jsonata::evaluator::Evaluator;
+use crate::limits::JSONATA_PICTURE_BYTES_MAX;
 use crate::value::whole;
 
 const CARDINALS: [&str; 20] = [
@@ -118,6 +119,7 @@ pub(super) struct IntegerPicture {
 
 impl IntegerPicture {
     pub(super) fn parse(picture: &str) -> Result<Self, Error> {
+        check_length(picture)?;
         let (primary, modifier) = picture.rsplit_once(';').unwrap_or((picture, ""));
         let ordinal = modifier.starts_with('o');
         let (form, case) = match primary {
@@ -237,6 +239,20 @@ impl IntegerPicture {
     }
 }
 
+/// Refuses a picture of a number that is longer than [`JSONATA_PICTURE_BYTES_MAX`].
+pub(super) fn check_length(picture: &str) -> Result<(), Error> {
+    if picture.len() > JSONATA_PICTURE_BYTES_MAX {
+        return Err(Error::new("U1001", format!("The picture has more than {JSONATA_PICTURE_BYTES_MAX} bytes")));
+    }
+    Ok(())
+}
+
+/// Counts the work of a picture: each digit is compared with all separators, and a marker of a date writes up to some
+/// hundred bytes.
+pub(super) fn count_picture(evaluator: &mut Evaluator<'_>, picture: &str) -> Result<(), Error> {
+    evaluator.count_work(picture.len() * picture.len().clamp(128, JSONATA_PICTURE_BYTES_MAX))
+}
+
 /// Returns the interval at which the separator positions repeat, or 0 if they are irregular.
 pub(super) fn repeating(positions: &[usize]) -> usize {
     const fn divisor(a: usize, b: usize) -> usize {
@@ -352,15 +368,18 @@ fn read_words(text: &str) -> Option<i64> {
     segments.into_iter().try_fold(0_i64, i64::checked_add)
 }
 
-pub(super) fn format_integer(_: &mut Evaluator<'_>, arguments: Vec<Data>) -> Result<Data, Error> {
+pub(super) fn format_integer(evaluator: &mut Evaluator<'_>, arguments: Vec<Data>) -> Result<Data, Error> {
     let mut arguments = Arguments::new(arguments);
     let (Some(number), Some(picture)) = (arguments.number(), arguments.text()) else { return Ok(Data::Undefined) };
     let number = whole(number.floor()).ok_or_else(|| Error::new("D1001", "Number out of range"))?;
+    count_picture(evaluator, &picture)?;
     IntegerPicture::parse(&picture)?.format(number).map(Data::from)
 }
 
-pub(super) fn parse_integer(_: &mut Evaluator<'_>, arguments: Vec<Data>) -> Result<Data, Error> {
+pub(super) fn parse_integer(evaluator: &mut Evaluator<'_>, arguments: Vec<Data>) -> Result<Data, Error> {
     let mut arguments = Arguments::new(arguments);
     let (Some(text), Some(picture)) = (arguments.text(), arguments.text()) else { return Ok(Data::Undefined) };
+    count_picture(evaluator, &picture)?;
+    evaluator.count_work(text.len().saturating_mul(picture.len().max(64)))?;
     Ok(IntegerPicture::parse(&picture)?.read(&text).map_or(Data::Undefined, Data::from))
 }

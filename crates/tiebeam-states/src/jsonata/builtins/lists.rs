@@ -3,6 +3,7 @@
 use std::sync::Arc;
 
 use super::arguments::Arguments;
+use crate::distinct::Distinct;
 use crate::intrinsic;
 use crate::jsonata::data::{self, Data};
 use crate::jsonata::error::Error;
@@ -13,15 +14,19 @@ use crate::jsonata::text;
 use crate::value::{Fields, Value, whole};
 
 pub(super) fn count(_: &mut Evaluator<'_>, arguments: Vec<Data>) -> Result<Data, Error> {
-    Ok(Arguments::new(arguments).items()?.map_or(0, |items| items.len()).into())
+    let list = Arguments::new(arguments).next();
+    Ok(match list.as_items() {
+        Some(items) => items.len().into(),
+        None => list.into_values()?.len().into(),
+    })
 }
 
-pub(super) fn boolean(_: &mut Evaluator<'_>, arguments: Vec<Data>) -> Result<Data, Error> {
-    Ok(Arguments::new(arguments).next().truth().map_or(Data::Undefined, Data::from))
+pub(super) fn boolean(evaluator: &mut Evaluator<'_>, arguments: Vec<Data>) -> Result<Data, Error> {
+    Ok(evaluator.truth(&Arguments::new(arguments).next())?.map_or(Data::Undefined, Data::from))
 }
 
-pub(super) fn not(_: &mut Evaluator<'_>, arguments: Vec<Data>) -> Result<Data, Error> {
-    Ok(Arguments::new(arguments).next().truth().map_or(Data::Undefined, |truth| (!truth).into()))
+pub(super) fn not(evaluator: &mut Evaluator<'_>, arguments: Vec<Data>) -> Result<Data, Error> {
+    Ok(evaluator.truth(&Arguments::new(arguments).next())?.map_or(Data::Undefined, |truth| (!truth).into()))
 }
 
 pub(super) fn exists(_: &mut Evaluator<'_>, arguments: Vec<Data>) -> Result<Data, Error> {
@@ -39,7 +44,7 @@ fn function(data: Data) -> Option<Arc<Function>> {
 fn visit(
     evaluator: &mut Evaluator<'_>,
     arguments: Vec<Data>,
-    mut take: impl FnMut(Value, Data) -> Result<(), Error>,
+    mut take: impl FnMut(&mut Evaluator<'_>, Value, Data) -> Result<(), Error>,
 ) -> Result<bool, Error> {
     let mut arguments = Arguments::new(arguments);
     let (Some(items), function) = (arguments.items()?, function(arguments.next())) else { return Ok(false) };
@@ -52,14 +57,14 @@ fn visit(
             Some(function) => evaluator.apply_fitting(function, vec![item.clone().into(), at.into(), whole.clone()])?,
             None => true.into(),
         };
-        take(item, result)?;
+        take(evaluator, item, result)?;
     }
     Ok(true)
 }
 
 pub(super) fn map(evaluator: &mut Evaluator<'_>, arguments: Vec<Data>) -> Result<Data, Error> {
     let mut mapped = Vec::new();
-    let given = visit(evaluator, arguments, |_, result| {
+    let given = visit(evaluator, arguments, |_, _, result| {
         mapped.extend(result.into_json()?);
         Ok(())
     })?;
@@ -69,8 +74,8 @@ pub(super) fn map(evaluator: &mut Evaluator<'_>, arguments: Vec<Data>) -> Result
 
 pub(super) fn filter(evaluator: &mut Evaluator<'_>, arguments: Vec<Data>) -> Result<Data, Error> {
     let mut kept = Vec::new();
-    let given = visit(evaluator, arguments, |item, result| {
-        kept.extend((result.truth() == Some(true)).then_some(item));
+    let given = visit(evaluator, arguments, |evaluator, item, result| {
+        kept.extend(evaluator.is_true(&result)?.then_some(item));
         Ok(())
     })?;
     Ok(if given { Data::sequence(kept) } else { Data::Undefined })
@@ -78,8 +83,8 @@ pub(super) fn filter(evaluator: &mut Evaluator<'_>, arguments: Vec<Data>) -> Res
 
 pub(super) fn single(evaluator: &mut Evaluator<'_>, arguments: Vec<Data>) -> Result<Data, Error> {
     let mut found = None;
-    let given = visit(evaluator, arguments, |item, result| {
-        if result.truth() == Some(true) && found.replace(item).is_some() {
+    let given = visit(evaluator, arguments, |evaluator, item, result| {
+        if evaluator.is_true(&result)? && found.replace(item).is_some() {
             let message = "The $single() function expected exactly 1 matching result.  Instead it matched more.";
             return Err(Error::new("D3138", message));
         }
@@ -129,7 +134,7 @@ pub(super) fn zip(evaluator: &mut Evaluator<'_>, arguments: Vec<Data>) -> Result
 fn visit_fields(
     evaluator: &mut Evaluator<'_>,
     arguments: Vec<Data>,
-    mut take: impl FnMut(Arc<str>, Value, Data) -> Result<(), Error>,
+    mut take: impl FnMut(&mut Evaluator<'_>, Arc<str>, Value, Data) -> Result<(), Error>,
 ) -> Result<(), Error> {
     let mut arguments = Arguments::new(arguments);
     let object = arguments.next();
@@ -139,14 +144,14 @@ fn visit_fields(
     for (key, value) in fields.iter() {
         let given = vec![value.clone().into(), Arc::clone(key).into(), object.clone()];
         let result = evaluator.apply_fitting(&function, given)?;
-        take(Arc::clone(key), value.clone(), result)?;
+        take(evaluator, Arc::clone(key), value.clone(), result)?;
     }
     Ok(())
 }
 
 pub(super) fn each(evaluator: &mut Evaluator<'_>, arguments: Vec<Data>) -> Result<Data, Error> {
     let mut results = Vec::new();
-    visit_fields(evaluator, arguments, |_, _, result| {
+    visit_fields(evaluator, arguments, |_, _, _, result| {
         results.extend(result.into_json()?);
         Ok(())
     })?;
@@ -155,8 +160,8 @@ pub(super) fn each(evaluator: &mut Evaluator<'_>, arguments: Vec<Data>) -> Resul
 
 pub(super) fn sift(evaluator: &mut Evaluator<'_>, arguments: Vec<Data>) -> Result<Data, Error> {
     let mut kept = Fields::new();
-    visit_fields(evaluator, arguments, |key, value, result| {
-        if result.truth() == Some(true) {
+    visit_fields(evaluator, arguments, |evaluator, key, value, result| {
+        if evaluator.is_true(&result)? {
             kept.insert(key, value);
         }
         Ok(())
@@ -195,6 +200,12 @@ pub(super) fn append(evaluator: &mut Evaluator<'_>, arguments: Vec<Data>) -> Res
 }
 
 pub(super) fn spread(evaluator: &mut Evaluator<'_>, arguments: Vec<Data>) -> Result<Data, Error> {
+    fn count(value: &Value) -> usize {
+        match value {
+            Value::Array(items) => items.iter().map(count).sum(),
+            other => other.as_object().map_or(0, Fields::len),
+        }
+    }
     fn collect(value: &Value, found: &mut Vec<Value>) {
         match value {
             Value::Object(fields) => {
@@ -210,7 +221,11 @@ pub(super) fn spread(evaluator: &mut Evaluator<'_>, arguments: Vec<Data>) -> Res
     };
     let mut found = Vec::new();
     match &value {
-        Some(value @ (Value::Object(_) | Value::Array(_))) => collect(value, &mut found),
+        Some(value @ (Value::Object(_) | Value::Array(_))) => {
+            // Each field becomes an object with a table of its own.
+            evaluator.count_work(count(value).saturating_mul(4 * size_of::<Fields>()))?;
+            collect(value, &mut found);
+        }
         _ => return Ok(value.map_or(Data::Undefined, Data::Json)),
     }
     evaluator.count_bytes(found.len() * size_of::<Fields>())?;
@@ -223,6 +238,7 @@ pub(super) fn merge(evaluator: &mut Evaluator<'_>, arguments: Vec<Data>) -> Resu
     for item in items {
         if let Value::Object(fields) = item {
             evaluator.count_steps(fields.len())?;
+            evaluator.count_work(fields.keys().map(|key| key.len()).sum())?;
             merged.extend(fields.into_fields());
         }
     }
@@ -241,9 +257,9 @@ pub(super) fn error(_: &mut Evaluator<'_>, arguments: Vec<Data>) -> Result<Data,
     Err(Error::new("D3137", &*message.unwrap_or_else(|| "$error() function evaluated".into())))
 }
 
-pub(super) fn assert(_: &mut Evaluator<'_>, arguments: Vec<Data>) -> Result<Data, Error> {
+pub(super) fn assert(evaluator: &mut Evaluator<'_>, arguments: Vec<Data>) -> Result<Data, Error> {
     let mut arguments = Arguments::new(arguments);
-    if arguments.next().truth() == Some(true) {
+    if evaluator.is_true(&arguments.next())? {
         return Ok(Data::Undefined);
     }
     Err(Error::new("D3141", &*arguments.text().unwrap_or_else(|| "$assert() statement failed".into())))
@@ -264,7 +280,7 @@ pub(super) fn sort(evaluator: &mut Evaluator<'_>, arguments: Vec<Data>) -> Resul
     let sorted = match function(arguments.next()) {
         Some(function) => merge_sort(items, &mut |left, right| {
             let after = evaluator.apply_fitting(&function, vec![left.clone().into(), right.clone().into()])?;
-            Ok(after.truth() == Some(true))
+            evaluator.is_true(&after)
         })?,
         None => {
             let numbers = items.iter().all(|item| item.as_f64().is_some());
@@ -275,6 +291,7 @@ pub(super) fn sort(evaluator: &mut Evaluator<'_>, arguments: Vec<Data>) -> Resul
             }
             merge_sort(items, &mut |left, right| {
                 evaluator.count_steps(1)?;
+                evaluator.count_work(left.as_str().zip(right.as_str()).map_or(0, |(a, b)| text::order_work(a, b)))?;
                 Ok(match (left.as_f64(), right.as_f64(), left.as_str(), right.as_str()) {
                     (Some(left), Some(right), ..) => left > right,
                     (.., Some(left), Some(right)) => text::order(left, right).is_gt(),
@@ -301,10 +318,10 @@ pub(super) fn distinct(evaluator: &mut Evaluator<'_>, arguments: Vec<Data>) -> R
         return Ok(list);
     }
     let sequence = matches!(list, Data::Sequence(_));
-    let mut kept: Vec<Value> = Vec::new();
+    let (mut kept, mut seen) = (Vec::new(), Distinct::default());
     for item in list.into_values()? {
         evaluator.count_steps(kept.len())?;
-        if !kept.contains(&item) {
+        if seen.insert(&item, evaluator.work).map_err(Error::too_much_work)? {
             kept.push(item);
         }
     }
@@ -323,6 +340,7 @@ pub(super) fn partition(evaluator: &mut Evaluator<'_>, arguments: Vec<Data>) -> 
     let mut arguments = Arguments::new(arguments);
     let Some(items) = arguments.items()? else { return Ok(Data::Undefined) };
     let size = integer(arguments.number())?;
+    evaluator.count_work(4 * items.len() * size_of::<Value>())?;
     let chunks = intrinsic::partition(&items, size).map_err(|message| Error::new("D3137", message))?;
     evaluator.build(chunks).map(Data::Json)
 }

@@ -83,7 +83,7 @@ pub(super) fn round(_: &mut Evaluator<'_>, arguments: Vec<Data>) -> Result<Data,
 
 /// Rounds to `places` after the point, halves to the even digit.
 pub(super) fn rounded(number: f64, places: i64) -> f64 {
-    shifted(shifted(number, places).round_ties_even(), -places) + 0.0
+    shifted(shifted(number, places).round_ties_even(), places.saturating_neg()) + 0.0
 }
 
 /// Moves the decimal point in the number's text, where a multiplication would add an error of its own.

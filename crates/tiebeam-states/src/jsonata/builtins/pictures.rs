@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use super::arguments::Arguments;
-use super::integers::repeating;
+use super::integers::{check_length, count_picture, repeating};
 use super::numbers::rounded;
 use crate::jsonata::data::Data;
 use crate::jsonata::error::Error;
@@ -261,9 +261,11 @@ fn exponent_rules(chars: &[char], exponent: Option<&[char]>, symbols: &Symbols) 
     [(both, "D3092", rule), (wrong, "D3093", "must have an exponent of one or more digits")]
 }
 
-pub(super) fn format_number(_: &mut Evaluator<'_>, arguments: Vec<Data>) -> Result<Data, Error> {
+pub(super) fn format_number(evaluator: &mut Evaluator<'_>, arguments: Vec<Data>) -> Result<Data, Error> {
     let mut arguments = Arguments::new(arguments);
     let (Some(number), Some(picture)) = (arguments.number(), arguments.text()) else { return Ok(Data::Undefined) };
+    check_length(&picture)?;
+    count_picture(evaluator, &picture)?;
     let options = arguments.next();
     let options = if let Data::Json(Value::Object(fields)) = &options { Some(&**fields) } else { None };
     let symbols = Symbols::new(options);

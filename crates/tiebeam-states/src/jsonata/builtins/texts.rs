@@ -19,7 +19,8 @@ use crate::value::{Value, whole};
 
 pub(super) fn string(evaluator: &mut Evaluator<'_>, arguments: Vec<Data>) -> Result<Data, Error> {
     let mut arguments = Arguments::new(arguments);
-    let text = text::string(arguments.next(), arguments.next().truth() == Some(true))?;
+    let (value, pretty) = (arguments.next(), evaluator.is_true(&arguments.next())?);
+    let text = text::string(value, pretty, evaluator.bytes_left())?;
     evaluator.count_bytes(text.as_ref().map_or(0, |text| text.len()))?;
     Ok(text.map_or(Data::Undefined, Data::from))
 }
@@ -121,7 +122,9 @@ fn found<'t>(
     let Function::Pattern(pattern) = function else { return Ok(Vec::new()) };
     let mut found = Vec::new();
     evaluator.count_steps(text.len())?;
+    evaluator.count_work(pattern.search_work(text))?;
     for one in pattern.matches(text).take(limit) {
+        evaluator.count_work(pattern.match_work(&one, text))?;
         if one.start == one.end && one.end < text.len() {
             return Err(Error::new("D1004", "Regular expression matches zero length string"));
         }
@@ -148,7 +151,13 @@ pub(super) fn contains(evaluator: &mut Evaluator<'_>, arguments: Vec<Data>) -> R
     evaluator.count_steps(text.len() / 16)?;
     Ok(match needle(arguments.next())? {
         Needle::Text(part) => text.contains(&*part),
-        Needle::Pattern(function) => matches!(&*function, Function::Pattern(pattern) if pattern.is_match(&text)),
+        Needle::Pattern(function) => match &*function {
+            Function::Pattern(pattern) => {
+                evaluator.count_work(pattern.search_work(&text))?;
+                pattern.is_match(&text)
+            }
+            _ => false,
+        },
     }
     .into())
 }
@@ -245,7 +254,11 @@ pub(super) fn replace(evaluator: &mut Evaluator<'_>, arguments: Vec<Data>) -> Re
                         let replaced = evaluator.apply_fitting(replacer, vec![given.into()])?;
                         result.push_str(replaced.as_text().ok_or_else(|| non_string_replacement_error(&replaced))?);
                     }
-                    other => substitute(other.as_text().unwrap_or_default(), &one, &mut result),
+                    other => {
+                        let template = other.as_text().unwrap_or_default();
+                        evaluator.count_work(template.len())?;
+                        substitute(template, &one, &mut result, before + evaluator.bytes_left());
+                    }
                 }
                 evaluator.count_bytes(result.len() - before + one.start - start)?;
                 start = one.end;
@@ -262,9 +275,14 @@ fn non_string_replacement_error(found: &Data) -> Error {
 }
 
 /// Writes a replacement: `$0` is the match, `$1` its first group, `$$` a dollar sign.
-fn substitute(template: &str, found: &Match<'_>, result: &mut String) {
+///
+/// Stops once `result` has more than `bytes_max` bytes, which the caller then refuses.
+fn substitute(template: &str, found: &Match<'_>, result: &mut String, bytes_max: usize) {
     let mut rest = template;
     while let Some((before, after)) = rest.split_once('$') {
+        if result.len() > bytes_max {
+            return;
+        }
         result.push_str(before);
         rest = after;
         if let Some(after) = rest.strip_prefix('$') {
@@ -333,7 +351,12 @@ pub(super) fn encode_url(evaluator: &mut Evaluator<'_>, arguments: Vec<Data>) ->
 /// Decodes all escapes but those of the characters in `kept`.
 fn decode(arguments: Vec<Data>, kept: &str, name: &str) -> Result<Data, Error> {
     let Some(text) = Arguments::new(arguments).text() else { return Ok(Data::Undefined) };
-    let malformed = || Error::new("D3140", format!("Malformed URL passed to ${name}(): {:?}", &*text));
+    let malformed = || {
+        Error::new(
+            "D3140",
+            format!("Malformed URL passed to ${name}(): {:?}", &text[..text.floor_char_boundary(PAYLOAD_BYTES_MAX)]),
+        )
+    };
     let mut bytes = Vec::with_capacity(text.len());
     let mut rest = text.bytes();
     while let Some(next) = rest.next() {
