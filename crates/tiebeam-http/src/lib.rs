@@ -4,4 +4,4 @@ mod client;
 pub mod otlp;
 mod tasks;
 
-pub use self::tasks::HttpTasks;
+pub use self::tasks::{AllowedHosts, HttpTasks, InvalidHost};

@@ -6,10 +6,18 @@
 //! | `arn:aws:states:::http:invoke`, also with `.waitForTaskToken` | defined by the input's fields `ApiEndpoint`, `Method`, `Headers`, `QueryParameters` and `RequestBody` | an object with `ResponseBody`, `Headers`, `StatusCode` and `StatusText` |
 //!
 //! If the status isn't 2xx, the task fails with the `Error` and `Cause` in the response's body, or else with an error
-//! such as `States.Http.StatusCode.404`.
+//! such as `States.Http.StatusCode.404`. Redirects aren't followed.
+//!
+//! Every request has the header `Via`. Nodes and `tiebeam proxy` never give such a request the rights of their machine.
 
+mod content;
+mod endpoint;
+mod hosts;
 mod request;
+mod resolver;
 mod response;
+#[cfg(test)]
+mod tests;
 
 use std::sync::OnceLock;
 use std::time::Duration;
@@ -20,7 +28,10 @@ use tiebeam_states::failure::names;
 use tiebeam_states::value::Value;
 use tiebeam_workflow::{TaskCall, TaskError, TaskRunner};
 
-use crate::client::{HttpClient, client};
+use self::endpoint::Endpoint;
+pub use self::hosts::{AllowedHosts, InvalidHost};
+use self::resolver::Resolver;
+use crate::client::{HttpClient, client_with_resolver};
 
 /// How long a request may take if its task has no `TimeoutSeconds`.
 const DEFAULT_TIMEOUT: Duration = Duration::from_secs(60);
@@ -29,18 +40,28 @@ const DEFAULT_TIMEOUT: Duration = Duration::from_secs(60);
 #[derive(Debug, Default)]
 pub struct HttpTasks {
     /// Created for the first task, since it reads the machine's certificate authorities.
-    client: OnceLock<HttpClient>,
+    client: OnceLock<HttpClient<Resolver>>,
+    hosts: AllowedHosts,
+}
+
+impl HttpTasks {
+    /// Creates a runner whose tasks may call only `hosts`. Other tasks fail with `States.Permissions`.
+    #[must_use]
+    pub const fn new(hosts: AllowedHosts) -> Self {
+        Self { client: OnceLock::new(), hosts }
+    }
 }
 
 impl TaskRunner for HttpTasks {
     fn run(&self, task: TaskCall) -> BoxFuture<'static, Result<Value, TaskError>> {
-        let client = self.client.get_or_init(client).clone();
+        let client = self.client.get_or_init(|| client_with_resolver(Resolver)).clone();
+        let hosts = self.hosts.clone();
         let timeout = task.timeout_seconds.map_or(DEFAULT_TIMEOUT, Duration::from_secs);
         // If the task waits for a token, its timeout is for the whole task, which may continue for days after the
         // request.
         let timeout = if task.resource.waits_for_token() { timeout.min(DEFAULT_TIMEOUT) } else { timeout };
         async move {
-            match tiebeam_world::timeout(timeout, send(client, task)).await {
+            match tiebeam_world::timeout(timeout, send(client, &hosts, task)).await {
                 Ok(result) => result,
                 Err(_) => Err(TaskError::new(names::TIMEOUT, format!("no response within {} s", timeout.as_secs()))),
             }
@@ -49,9 +70,11 @@ impl TaskRunner for HttpTasks {
     }
 }
 
-async fn send(client: HttpClient, task: TaskCall) -> Result<Value, TaskError> {
+async fn send(client: HttpClient<Resolver>, hosts: &AllowedHosts, task: TaskCall) -> Result<Value, TaskError> {
     let request = request::build(&task)?;
-    let endpoint = request.uri().to_string();
+    let endpoint = Endpoint(request.uri().clone());
+    let refused = |reason| TaskError::new(names::PERMISSIONS, format!("tasks may not call {endpoint}: {reason}"));
+    hosts.check(request.uri()).map_err(refused)?;
     let response = client.request(request).await;
     let response =
         response.map_err(|error| response::no_response_error(&format!("{endpoint} gave no response"), &error))?;

@@ -2,13 +2,25 @@
 
 use http_body_util::Full;
 use hyper::body::Bytes;
-use hyper::header::{ACCEPT, CONTENT_TYPE, HeaderName, HeaderValue, USER_AGENT};
+use hyper::header::{ACCEPT, CONTENT_TYPE, HeaderMap, HeaderName, HeaderValue, USER_AGENT, VIA};
 use hyper::{Method, Request, Uri};
 use percent_encoding::{AsciiSet, CONTROLS, NON_ALPHANUMERIC, utf8_percent_encode};
 use tiebeam_states::definition::Resource;
 use tiebeam_states::failure::names;
 use tiebeam_states::value::Value;
 use tiebeam_workflow::{HTTP_INVOKE, HTTP_INVOKE_WITH_TOKEN, TaskCall, TaskError};
+
+use super::content;
+
+/// Headers that belong to the connection, and that a task therefore can't set. With a wrong length, the body would be
+/// read as a second request, which has no `Via`.
+const CONNECTION_HEADERS: [&str; 5] = ["connection", "content-length", "te", "transfer-encoding", "upgrade"];
+
+/// Maximum number of headers that a task sets.
+const HEADERS_MAX: usize = 1_000;
+
+/// Longest query or form, in bytes. An array repeats its name, so the input of a task doesn't bound it.
+const FORM_BYTES_MAX: usize = 1024 * 1024;
 
 /// Fields that an `http:invoke` may have.
 const FIELDS: [&str; 5] = ["ApiEndpoint", "Method", "Headers", "QueryParameters", "RequestBody"];
@@ -23,6 +35,8 @@ pub(super) fn build(task: &TaskCall) -> Result<Request<Full<Bytes>>, TaskError> 
     let request = if is_http_invoke(&task.resource) { http_invoke(&task.input) } else { post(task) };
     let mut request = request.map_err(|cause| TaskError::new(names::TASK_FAILED, cause))?;
     let headers = request.headers_mut();
+    // The node sends this for a user, so no node may take it for a request of its own machine.
+    headers.append(VIA, HeaderValue::from_static("1.1 tiebeam"));
     headers.entry(USER_AGENT).or_insert(HeaderValue::from_static(concat!("tiebeam/", env!("CARGO_PKG_VERSION"))));
     headers.entry(ACCEPT).or_insert(HeaderValue::from_static("application/json, */*;q=0.5"));
     for (name, value) in [
@@ -41,7 +55,7 @@ fn post(task: &TaskCall) -> Result<Request<Full<Bytes>>, String> {
     let url = task.resource.name();
     let mut request = Request::new(Full::new(task.input.to_string().into()));
     *request.method_mut() = Method::POST;
-    *request.uri_mut() = url.parse().map_err(|error| format!("resource {url:?} is not a URL: {error}"))?;
+    *request.uri_mut() = url.parse().map_err(|error| format!("the resource is not a URL: {error}"))?;
     request.headers_mut().insert(CONTENT_TYPE, HeaderValue::from_static("application/json"));
     Ok(request)
 }
@@ -54,41 +68,81 @@ fn http_invoke(input: &Value) -> Result<Request<Full<Bytes>>, String> {
     }
     let text = |name: &str| {
         let value = input.get(name).ok_or_else(|| format!("http:invoke needs the field {name:?}"))?;
-        value.as_str().ok_or_else(|| format!("{name} of http:invoke must be a string, but is {value}"))
+        value.as_str().ok_or_else(|| format!("{name} of http:invoke must be a string, but is of type {}", value.kind()))
     };
     let (endpoint, method) = (text("ApiEndpoint")?, text("Method")?);
     let method = Method::try_from(method).map_err(|_| format!("{method:?} is not an HTTP method"))?;
-    let body = input.get("RequestBody").map_or_else(Bytes::new, |body| body.to_string().into());
-    let has_body = !body.is_empty();
-    let mut request = Request::new(Full::new(body));
+    if method == Method::CONNECT {
+        return Err("http:invoke can't open a tunnel with CONNECT".to_owned());
+    }
+    let mut headers = headers(input.get("Headers"))?;
+    let body = input.get("RequestBody").map(|value| body(value, &mut headers)).transpose()?;
+    let mut request = Request::new(Full::new(body.unwrap_or_default()));
     *request.method_mut() = method;
     *request.uri_mut() = with_query(endpoint, input.get("QueryParameters"))?;
-    if has_body {
-        request.headers_mut().insert(CONTENT_TYPE, HeaderValue::from_static("application/json"));
-    }
-    for (name, value) in input.get("Headers").and_then(Value::as_object).into_iter().flatten() {
-        let parsed = HeaderName::try_from(&**name).map_err(|_| format!("{name:?} is not a valid header name"))?;
-        let value =
-            HeaderValue::try_from(plain_text(value)).map_err(|_| format!("header {name} can't have this value"))?;
-        request.headers_mut().insert(parsed, value);
-    }
+    *request.headers_mut() = headers;
     Ok(request)
 }
 
-fn with_query(endpoint: &str, parameters: Option<&Value>) -> Result<Uri, String> {
-    let mut url = endpoint.to_owned();
-    for (name, value) in parameters.and_then(Value::as_object).into_iter().flatten() {
-        // An array repeats the parameter for each of its values.
-        let values = value.as_array().unwrap_or_else(|| std::slice::from_ref(value));
-        for value in values {
-            let separator = if url.contains('?') { '&' } else { '?' };
-            url.push_str(&format!("{separator}{}={}", encoded(name), encoded(&plain_text(value))));
+fn headers(given: Option<&Value>) -> Result<HeaderMap, String> {
+    let mut headers = HeaderMap::new();
+    for (name, value) in given.and_then(Value::as_object).into_iter().flatten() {
+        let parsed = HeaderName::try_from(&**name).map_err(|_| format!("{name:?} is not a valid header name"))?;
+        let value =
+            HeaderValue::try_from(plain_text(value)).map_err(|_| format!("header {name} can't have this value"))?;
+        if headers.len() == HEADERS_MAX {
+            return Err(format!("http:invoke has more than {HEADERS_MAX} headers"));
+        }
+        if !CONNECTION_HEADERS.contains(&parsed.as_str()) {
+            headers.insert(parsed, value);
         }
     }
-    let uri: Uri = url.parse().map_err(|error| format!("ApiEndpoint {endpoint:?} is not a URL: {error}"))?;
+    Ok(headers)
+}
+
+/// Returns the bytes of `RequestBody` as `headers` describe them, and adds a `Content-Type` if there is none.
+fn body(value: &Value, headers: &mut HeaderMap) -> Result<Bytes, String> {
+    let is_plain = value.as_str().is_some_and(|text| Value::parse(text).is_err());
+    let default = if is_plain { "text/plain; charset=utf-8" } else { "application/json" };
+    headers.entry(CONTENT_TYPE).or_insert(HeaderValue::from_static(default));
+    let media_type = content::media_type(headers).unwrap_or_default();
+    let text = match value {
+        Value::Object(_) if media_type == "application/x-www-form-urlencoded" => form(value)?,
+        // Only with its quotation marks is this text the JSON that the header announces.
+        _ if is_plain && (media_type == "application/json" || media_type.ends_with("+json")) => value.to_string(),
+        _ => plain_text(value),
+    };
+    content::encode(headers, &text).map(Bytes::from).map_err(|error| format!("RequestBody {error}"))
+}
+
+/// Writes the fields of an object as `name=value&..`.
+fn form(parameters: &Value) -> Result<String, String> {
+    let mut text = String::new();
+    for (name, value) in parameters.as_object().into_iter().flatten() {
+        // An array repeats the parameter for each of its values.
+        for value in value.as_array().unwrap_or_else(|| std::slice::from_ref(value)) {
+            let separator = if text.is_empty() { "" } else { "&" };
+            text.push_str(&format!("{separator}{}={}", encoded(name), encoded(&plain_text(value))));
+            if text.len() > FORM_BYTES_MAX {
+                return Err(format!("the parameters of http:invoke have more than {FORM_BYTES_MAX} bytes"));
+            }
+        }
+    }
+    Ok(text)
+}
+
+/// The messages don't quote the endpoint: in a malformed URL, nobody can tell which part is secret.
+fn with_query(endpoint: &str, parameters: Option<&Value>) -> Result<Uri, String> {
+    let mut url = endpoint.split('#').next().unwrap_or_default().to_owned();
+    let query = parameters.map(form).transpose()?.unwrap_or_default();
+    if !query.is_empty() {
+        url.push(if url.contains('?') { '&' } else { '?' });
+        url.push_str(&query);
+    }
+    let uri: Uri = url.parse().map_err(|error| format!("ApiEndpoint is not a URL: {error}"))?;
     match uri.scheme_str() {
         Some("http" | "https") => Ok(uri),
-        _ => Err(format!("ApiEndpoint {endpoint:?} doesn't begin with http:// or https://")),
+        _ => Err("ApiEndpoint doesn't begin with http:// or https://".to_owned()),
     }
 }
 

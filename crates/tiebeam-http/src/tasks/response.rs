@@ -13,6 +13,8 @@ use tiebeam_workflow::TaskError;
 use tiebeam_workflow::limits::STEP_BYTES_MAX;
 use tiebeam_world::error_chain;
 
+use super::content::{self, ContentError};
+use super::endpoint::Endpoint;
 use super::request::is_http_invoke;
 
 /// The name that AWS Step Functions gives to the error if there was no complete response.
@@ -29,7 +31,7 @@ pub(super) fn no_response_error(what: &str, error: &dyn Error) -> TaskError {
 /// Reads a response, and returns the result of the task or its error.
 pub(super) async fn read(
     response: Response<Incoming>,
-    endpoint: &str,
+    endpoint: &Endpoint,
     resource: &Resource,
 ) -> Result<Value, TaskError> {
     let (head, body) = response.into_parts();
@@ -40,7 +42,15 @@ pub(super) async fn read(
         }
         no_response_error(&format!("{endpoint} broke off its response"), &*error)
     })?;
-    let text = String::from_utf8_lossy(&body.to_bytes()).into_owned();
+    let text = match content::decode(&head.headers, &body.to_bytes()) {
+        Ok(text) => text,
+        // The status decides about retries, so it counts more than a body that can't be read.
+        Err(error) if !head.status.is_success() => format!("(the body {error})"),
+        Err(error) => {
+            let name = if error == ContentError::TooLarge { names::DATA_LIMIT_EXCEEDED } else { names::TASK_FAILED };
+            return Err(TaskError::new(name, format!("the response of {endpoint} {error}")));
+        }
+    };
     // A body that isn't JSON becomes a text, and an empty one becomes null.
     let body = if text.is_empty() { Value::Null } else { Value::parse(&text).unwrap_or_else(|_| Value::from(&*text)) };
     if !head.status.is_success() {
@@ -49,22 +59,28 @@ pub(super) async fn read(
     Ok(if is_http_invoke(resource) { http_invoke_result(head.status, &head.headers, body) } else { body })
 }
 
-fn failure(status: StatusCode, endpoint: &str, body: &Value, text: &str) -> TaskError {
+fn failure(status: StatusCode, endpoint: &Endpoint, body: &Value, text: &str) -> TaskError {
     if let Some(error) = body.get("Error").and_then(Value::as_str) {
         let cause = body.get("Cause").and_then(Value::as_str).unwrap_or_default();
         return TaskError::new(error, cause);
     }
-    let quoted: String = text.chars().take(QUOTED_CHARS_MAX).collect();
+    let quoted: String = endpoint.redact(text).chars().take(QUOTED_CHARS_MAX).collect();
     let cause =
         format!("{endpoint} answered {status}{}{}", if quoted.is_empty() { "" } else { ": " }, quoted.trim_end());
     TaskError::new(format!("{}{}", names::HTTP_STATUS_PREFIX, status.as_u16()), cause)
+}
+
+/// Reads the value of a header as UTF-8, or else as ISO-8859-1, which HTTP used to prescribe.
+fn header_text(bytes: &[u8]) -> Value {
+    std::str::from_utf8(bytes)
+        .map_or_else(|_| bytes.iter().copied().map(char::from).collect::<String>().into(), Value::from)
 }
 
 /// Returns the result of `http:invoke`, which includes status and headers.
 fn http_invoke_result(status: StatusCode, headers: &HeaderMap, body: Value) -> Value {
     let mut shown = Fields::new();
     for name in headers.keys() {
-        let values = headers.get_all(name).iter().map(|value| Value::from(&*String::from_utf8_lossy(value.as_bytes())));
+        let values = headers.get_all(name).iter().map(|value| header_text(value.as_bytes()));
         shown.insert(name.as_str().into(), values.collect::<Vec<_>>().into());
     }
     Value::object([
