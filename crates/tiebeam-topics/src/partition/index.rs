@@ -107,7 +107,8 @@ impl Index {
     pub(super) fn trim(&mut self, before: Offset) {
         let ends = self.chunks.iter().skip(1).map(|chunk| chunk.base_offset).chain([self.end]);
         let count = ends.take_while(|end| *end <= before).count();
-        self.chunks.drain(..count);
+        // An index without chunks still has an end, which was counted.
+        self.chunks.drain(..count.min(self.chunks.len()));
     }
 
     /// The offset before which all records exceed `retention` at `now_ms`; `None` if they all stay.
