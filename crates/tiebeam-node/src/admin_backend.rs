@@ -425,7 +425,7 @@ impl Source for AdminBackend {
     }
 
     fn keys(&self) -> KeyAccess {
-        KeyAccess { kv: self.handle.kv.clone(), reserved_prefixes: &["topics/", "groups/", "layout"] }
+        KeyAccess { kv: self.handle.kv.clone(), reserved_prefixes: &["topics/", "groups/", "kafka/", "layout"] }
     }
 
     fn actors(&self) -> Inspect {

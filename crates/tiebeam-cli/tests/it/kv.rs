@@ -42,6 +42,8 @@ fn keys_are_put_read_watched_and_removed() {
     assert_eq!(run_command(&["get", "a/ü ?"]), (1, "error: there is no key \"a/ü ?\"\n".to_owned()));
     let (code, own) = run_command(&["put", "topics/x", "garbage"]);
     assert!(code == 1 && own.contains("is the cluster's own"), "{own}");
+    let (code, own) = run_command(&["put", "kafka/transactions/x", "garbage"]);
+    assert!(code == 1 && own.contains("is the cluster's own"), "{own}");
     let (code, away) = run_command(&["get", "a", "--node", "127.0.0.1:1"]);
     assert!(code == 3 && away.starts_with("error: node 127.0.0.1:1 can't be reached; hint:"), "{away}");
 }

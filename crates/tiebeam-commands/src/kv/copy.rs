@@ -24,7 +24,7 @@ const KEYS_MAX: usize = 100;
 const TEXT_BYTES: usize = 1024 * 1024;
 /// The prefixes of keys that only the cluster writes. They are not restored, since a new cluster has its own. Backups
 /// of earlier versions contain them.
-const RESERVED_PREFIXES: [&str; 3] = ["topics/", "groups/", "layout"];
+const RESERVED_PREFIXES: [&str; 4] = ["topics/", "groups/", "kafka/", "layout"];
 
 /// Writes a backup, completely or not at all.
 pub(super) fn backup(node: &Node, file: &Path, prefix: &str) -> Result<String> {
