@@ -16,11 +16,12 @@ use kafka_protocol::protocol::{Decodable, Encodable, HeaderVersion, StrBytes};
 use crate::broker::Broker;
 use crate::produce::init_producer;
 use crate::sasl::{MECHANISMS, Session};
+use crate::shape;
 
 /// The supported requests, each with its first and last version.
 ///
 /// Newer versions of produce and fetch name topics by numbers that Tiebeam's topics don't have.
-const SERVED: [(ApiKey, i16, i16); 30] = [
+pub(crate) const SERVED: [(ApiKey, i16, i16); 30] = [
     // The versions 0 to 2 are not served. Without them, librdkafka before 2.9 doesn't compress (KAFKA-18659).
     (ApiKey::Produce, 0, 11),
     (ApiKey::Fetch, 4, 12),
@@ -60,6 +61,15 @@ const FAILURE_PAUSE: Duration = Duration::from_millis(500);
 /// The oldest version of produce that is answered.
 const PRODUCE_MIN: i16 = 3;
 
+/// The largest answer in bytes, which is also the most that librdkafka accepts. A larger one ends its connection.
+const RESPONSE_BYTES_MAX: usize = 100_000_000;
+
+/// About how much memory an entry of a list takes while its request is handled, in bytes.
+const ENTRY_BYTES: usize = 4 * 1024;
+
+/// Requests with at most this many entries never wait for that memory, so that large ones can't delay heartbeats.
+const FREE_ENTRIES_MAX: usize = 64;
+
 /// A request that ends its connection, since its client would not understand an answer.
 #[derive(Debug, thiserror::Error)]
 pub(crate) enum ApiError {
@@ -85,7 +95,9 @@ pub(crate) struct Request {
     pub(crate) version: i16,
     pub(crate) client: String,
     correlation: i32,
-    body: Bytes,
+    pub(crate) body: Bytes,
+    /// How many entries its lists have.
+    entries: usize,
     is_supported: bool,
 }
 
@@ -105,15 +117,19 @@ impl Request {
             // A newer client learns from this answer which versions the listener supports.
             let (client, body) = (String::new(), Bytes::new());
             return match key {
-                ApiKey::ApiVersions => Ok(Self { key, version: 0, client, correlation, body, is_supported }),
+                ApiKey::ApiVersions => {
+                    Ok(Self { key, version: 0, client, correlation, body, entries: 0, is_supported })
+                }
                 _ => Err(unsupported),
             };
         }
+        let entries = shape::check(key, version, &frame);
+        let entries = entries.map_err(|error| ApiError::Unreadable { key, version, reason: error.to_string() })?;
         let mut body = frame;
         let header = RequestHeader::decode(&mut body, key.request_header_version(version));
         let header = header.map_err(|error| ApiError::Unreadable { key, version, reason: error.to_string() })?;
         let client = header.client_id.map(|client| client.to_string()).unwrap_or_default();
-        Ok(Self { key, version, client, correlation, body, is_supported })
+        Ok(Self { key, version, client, correlation, body, entries, is_supported })
     }
 
     /// Returns whether the request may wait for long, so that it must end when its client disconnects.
@@ -121,7 +137,7 @@ impl Request {
         matches!(self.key, ApiKey::Fetch | ApiKey::JoinGroup | ApiKey::SyncGroup)
     }
 
-    fn decode<T: Decodable>(&self) -> Result<T, ApiError> {
+    pub(crate) fn decode<T: Decodable>(&self) -> Result<T, ApiError> {
         let Self { key, version, .. } = *self;
         T::decode(&mut self.body.clone(), version).map_err(|error| ApiError::Unreadable {
             key,
@@ -132,16 +148,19 @@ impl Request {
 
     fn encode<T: Encodable + HeaderVersion>(&self, answer: &T) -> Result<Option<Bytes>, ApiError> {
         let Self { key, version, correlation, .. } = *self;
-        let mut bytes = BytesMut::new();
+        let unwritable = |reason| ApiError::Unwritable { key, version, reason };
+        let size = answer.compute_size(version).map_err(|error| unwritable(error.to_string()))?;
+        if size > RESPONSE_BYTES_MAX {
+            return Err(unwritable(format!("it has {size} bytes, the limit is {RESPONSE_BYTES_MAX}")));
+        }
+        let mut bytes = BytesMut::with_capacity(size + 16);
         let write = |bytes: &mut BytesMut| {
-            let size = answer.compute_size(version)?;
-            bytes.reserve(size + 16);
             bytes.put_u32(0);
             let header = ResponseHeader::default().with_correlation_id(correlation);
             header.encode(bytes, T::header_version(version))?;
             answer.encode(bytes, version)
         };
-        write(&mut bytes).map_err(|error| ApiError::Unwritable { key, version, reason: error.to_string() })?;
+        write(&mut bytes).map_err(|error| unwritable(error.to_string()))?;
         let length = (bytes.len() - 4) as u32;
         bytes[..4].copy_from_slice(&length.to_be_bytes());
         Ok(Some(bytes.freeze()))
@@ -192,7 +211,12 @@ impl Broker {
     }
 
     async fn answer_one(&self, request: &Request, host: &str) -> Result<Option<Bytes>, ApiError> {
-        let Request { version, .. } = *request;
+        let Request { version, entries, .. } = *request;
+        // A long poll would keep the memory from others while it waits.
+        let _memory = match entries > FREE_ENTRIES_MAX && !request.is_long_poll() {
+            true => Some(self.entry_memory.acquire(entries * ENTRY_BYTES).await),
+            false => None,
+        };
         match request.key {
             ApiKey::ApiVersions => request.encode(&api_versions(request.is_supported)),
             ApiKey::Produce => {

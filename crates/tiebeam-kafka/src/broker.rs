@@ -3,6 +3,7 @@
 use tiebeam_cluster::Cluster;
 use tiebeam_kv_client::Kv;
 use tiebeam_topics::Topics;
+use tiebeam_world::ClusterClock;
 use tokio::sync::Semaphore;
 
 use crate::brokers::{Advertised, Brokers};
@@ -10,9 +11,10 @@ use crate::config::KafkaConfig;
 use crate::coordinator::Coordinator;
 use crate::frames::MemoryLimit;
 use crate::metrics::Counters;
+use crate::produce::AppendLocks;
 use crate::producers::Producers;
 use crate::sasl::Users;
-use crate::transactions::TransactionLocks;
+use crate::transactions::{Sequences, TransactionLocks};
 
 /// Memory for the requests of all connections together, in bytes. A client with a further request waits until there is
 /// room.
@@ -20,6 +22,12 @@ const REQUEST_MEMORY_BYTES_MAX: usize = 64 * 1024 * 1024;
 
 /// Memory for the records of all answers together, in bytes, while they are read.
 const FETCH_MEMORY_BYTES_MAX: usize = 64 * 1024 * 1024;
+
+/// Memory for handling the entries of large requests, of all connections together, in bytes.
+const ENTRY_MEMORY_BYTES_MAX: usize = 256 * 1024 * 1024;
+
+/// Memory for the decompressed records of all requests together, in bytes, until they are stored.
+const UNPACK_MEMORY_BYTES_MAX: usize = 256 * 1024 * 1024;
 
 /// The most fetches that wait for a record at another node. Each takes one of the few requests that a node may have in
 /// flight to another. Further fetches poll instead.
@@ -29,6 +37,7 @@ const REMOTE_WAITS_MAX: usize = 256;
 pub(crate) struct Broker {
     pub(crate) topics: Topics,
     pub(crate) kv: Kv,
+    pub(crate) clock: ClusterClock,
     pub(crate) brokers: Brokers,
     pub(crate) config: KafkaConfig,
     pub(crate) users: Users,
@@ -37,9 +46,13 @@ pub(crate) struct Broker {
     pub(crate) counters: Counters,
     pub(crate) request_memory: MemoryLimit,
     pub(crate) fetch_memory: MemoryLimit,
+    pub(crate) entry_memory: MemoryLimit,
+    pub(crate) unpack_memory: MemoryLimit,
     /// Each fetch that waits at another node takes a permit.
     pub(crate) remote_waits: Semaphore,
     pub(crate) transaction_locks: TransactionLocks,
+    pub(crate) sequences: Sequences,
+    pub(crate) append_locks: AppendLocks,
 }
 
 impl Broker {
@@ -48,6 +61,7 @@ impl Broker {
         Self {
             topics,
             kv,
+            clock: cluster.clock(),
             brokers: Brokers::new(cluster, advertised),
             users: Users::new(&config.users),
             config,
@@ -56,8 +70,12 @@ impl Broker {
             counters: Counters::default(),
             request_memory: MemoryLimit::new(REQUEST_MEMORY_BYTES_MAX),
             fetch_memory: MemoryLimit::new(FETCH_MEMORY_BYTES_MAX),
+            entry_memory: MemoryLimit::new(ENTRY_MEMORY_BYTES_MAX),
+            unpack_memory: MemoryLimit::new(UNPACK_MEMORY_BYTES_MAX),
             remote_waits: Semaphore::new(REMOTE_WAITS_MAX),
             transaction_locks: TransactionLocks::default(),
+            sequences: Sequences::default(),
+            append_locks: AppendLocks::default(),
         }
     }
 }

@@ -2,6 +2,7 @@
 //!
 //! Batches are never cut: a consumer gets the one that holds its offset whole, and skips the earlier records.
 
+use std::collections::HashSet;
 use std::sync::atomic::Ordering;
 use std::time::Duration;
 
@@ -62,12 +63,16 @@ impl Broker {
         let bytes_max = usize::try_from(request.max_bytes).unwrap_or(0).clamp(1, ANSWER_BYTES_MAX);
         let bytes_min = usize::try_from(request.min_bytes).unwrap_or(0).min(bytes_max);
         let mut topics = Vec::with_capacity(request.topics.len());
-        let mut wanted = Vec::new();
+        let (mut wanted, mut seen) = (Vec::new(), HashSet::new());
         for FetchTopic { topic, partitions, .. } in request.topics {
             for partition in &partitions {
                 let FetchPartition { partition: index, fetch_offset: offset, partition_max_bytes, .. } = *partition;
                 let bytes_max = usize::try_from(partition_max_bytes).unwrap_or(0).clamp(1, bytes_max);
-                let partition = self.partition(&topic, index).await;
+                // Repeating a partition must not multiply the reads that wait at the same time.
+                let partition = match seen.insert((topic.clone(), index)) {
+                    true => self.partition(&topic, index).await,
+                    false => Err(ResponseError::InvalidRequest),
+                };
                 wanted.push(PartitionFetch { partition, offset, bytes_max, found: Fetched::default() });
             }
             topics.push((topic, partitions));

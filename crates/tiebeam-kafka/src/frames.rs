@@ -13,6 +13,9 @@ const KIB: usize = 1024;
 /// How long a client may pause within a request, since the request takes memory meanwhile.
 const PAUSE_MAX: Duration = Duration::from_secs(30);
 
+/// After a larger request, the connection gets a new buffer. It would otherwise keep the memory while it is idle.
+const KEPT_BUFFER_BYTES_MAX: usize = 256 * KIB;
+
 /// A limit of memory that all connections share.
 #[derive(Clone, Debug)]
 pub(crate) struct MemoryLimit {
@@ -93,7 +96,11 @@ impl<R: AsyncRead + Unpin> Frames<R> {
                 self.begun = Some((length, memory));
             }
             if let Some((length, memory)) = self.begun.take_if(|(length, _)| *length <= self.buffer.len()) {
-                return Ok(Some(Frame { bytes: self.buffer.split_to(length).freeze(), _memory: memory }));
+                let bytes = self.buffer.split_to(length).freeze();
+                if length > KEPT_BUFFER_BYTES_MAX {
+                    self.buffer = BytesMut::from(&self.buffer[..]);
+                }
+                return Ok(Some(Frame { bytes, _memory: memory }));
             }
             let read = self.stream.read_buf(&mut self.buffer);
             let read = match self.begun {

@@ -9,6 +9,7 @@ mod offsets;
 
 use std::time::Duration;
 
+use bytes::Bytes;
 use kafka_protocol::ResponseError;
 use kafka_protocol::messages::join_group_response::JoinGroupResponseMember;
 use kafka_protocol::messages::leave_group_response::MemberResponse;
@@ -25,6 +26,8 @@ use crate::broker::Broker;
 use crate::error_code::code;
 
 pub(crate) use self::members::announce;
+#[cfg(any(test, feature = "testkit"))]
+pub(crate) use self::members::subscribed;
 pub(crate) use self::offset_metadata::delete as delete_offset_metadata;
 
 /// The range of session timeouts.
@@ -34,6 +37,12 @@ const SESSION_TIMEOUT_MAX: Duration = Duration::from_mins(30);
 /// The longest id of a member and the longest name of a client that are kept. Longer ones are cut.
 const NAME_CHARS_MAX: usize = 128;
 
+/// The most assignment strategies of a member.
+const PROTOCOLS_MAX: usize = 32;
+
+/// The most bytes in the names and metadata of a member's assignment strategies together.
+const PROTOCOLS_BYTES_MAX: usize = 1024 * 1024;
+
 /// From this version on, a new member gets an id and joins a second time with it.
 const MUST_KNOW_ID: i16 = 4;
 
@@ -42,7 +51,7 @@ const LEAVE_MANY: i16 = 3;
 
 impl Broker {
     /// Refuses groups with an invalid name, or with another broker as coordinator.
-    fn check_group(&self, group: &str) -> Result<(), ResponseError> {
+    pub(crate) fn check_group(&self, group: &str) -> Result<(), ResponseError> {
         match (1..=NAME_BYTES_MAX).contains(&group.len()) {
             true => self.check_coordinator(group),
             false => Err(ResponseError::InvalidGroupId),
@@ -86,6 +95,19 @@ impl Broker {
 
     fn check_join(&self, group: &str, request: &JoinGroupRequest) -> Result<(), ResponseError> {
         self.check_group(group)?;
+        let bytes: usize = request.protocols.iter().map(|protocol| protocol.name.len() + protocol.metadata.len()).sum();
+        if request.protocols.len() > PROTOCOLS_MAX || bytes > PROTOCOLS_BYTES_MAX {
+            let protocols = request.protocols.len();
+            tracing::warn!(
+                group,
+                protocols,
+                bytes,
+                protocols_max = PROTOCOLS_MAX,
+                bytes_max = PROTOCOLS_BYTES_MAX,
+                "member refused: its assignment strategies exceed a limit"
+            );
+            return Err(ResponseError::InvalidRequest);
+        }
         let session = milliseconds(request.session_timeout_ms);
         match (SESSION_TIMEOUT_MIN..=SESSION_TIMEOUT_MAX).contains(&session) {
             true => Ok(()),
@@ -103,7 +125,7 @@ impl Broker {
         };
         let protocol = (request.protocol_type.as_deref(), request.protocol_name.as_deref());
         let assignments =
-            request.assignments.iter().map(|assigned| (assigned.member_id.to_string(), assigned.assignment.clone()));
+            request.assignments.iter().map(|assigned| (assigned.member_id.to_string(), detached(&assigned.assignment)));
         let synced = match self.check_group(&group) {
             Ok(()) => self.coordinator.sync(&group, caller, protocol, assignments.collect()).await,
             Err(code) => Err(code),
@@ -148,6 +170,11 @@ impl Broker {
     }
 }
 
+/// Copies bytes that a group keeps. A slice would keep the memory of the whole request.
+fn detached(bytes: &[u8]) -> Bytes {
+    Bytes::copy_from_slice(bytes)
+}
+
 fn milliseconds(ms: i32) -> Duration {
     Duration::from_millis(u64::try_from(ms).unwrap_or(0))
 }
@@ -155,7 +182,8 @@ fn milliseconds(ms: i32) -> Duration {
 fn join(request: JoinGroupRequest, version: i16, client: &str, host: &str) -> Join {
     let client: String = client.chars().take(NAME_CHARS_MAX).collect();
     let session_timeout = milliseconds(request.session_timeout_ms);
-    let protocols = request.protocols.into_iter().map(|protocol| (protocol.name.to_string(), protocol.metadata));
+    let protocols =
+        request.protocols.into_iter().map(|protocol| (protocol.name.to_string(), detached(&protocol.metadata)));
     Join {
         member: request.member_id.to_string(),
         instance: request.group_instance_id.map(|instance| instance.to_string()),

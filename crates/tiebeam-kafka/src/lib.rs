@@ -15,6 +15,7 @@
 //! - Each record of a producer with `enable.idempotence` is stored once.
 //! - Records of a transaction become visible when it is committed, together with the offsets of its group, or never.
 //! - Partitions store the offsets of groups, as for Tiebeam's own groups.
+//! - Every length and count in a request is checked before memory is taken for it.
 //! - Every request that can't be served gets an error code of Kafka's, and the log says why.
 //!
 //! # What it does not do
@@ -40,6 +41,9 @@ mod producers;
 mod records;
 mod sasl;
 mod server;
+mod shape;
+#[cfg(any(test, feature = "testkit"))]
+pub mod testkit;
 mod tls;
 mod transactions;
 
@@ -48,3 +52,5 @@ pub use self::config::KafkaConfig;
 pub use self::connection::REQUEST_BYTES_MAX;
 pub use self::server::{Bound, CONNECTIONS_MAX, ListenError, Server};
 pub use self::tls::{Tls, TlsError};
+pub use self::transactions::deletable_before;
+pub use self::transactions::staged::TOPIC as TRANSACTIONS_TOPIC;

@@ -1,6 +1,6 @@
 //! Lists brokers and topics, and finds coordinators.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, HashSet};
 
 use kafka_protocol::ResponseError;
 use kafka_protocol::messages::describe_cluster_response::DescribeClusterBroker;
@@ -56,7 +56,10 @@ impl Broker {
                     Vec::new()
                 }
             },
-            Some(asked) => {
+            Some(mut asked) => {
+                // Repeating the name of a topic must not multiply the answer.
+                let mut seen = HashSet::new();
+                asked.retain(|topic| seen.insert((topic.name.clone(), topic.topic_id)));
                 let mut topics = Vec::with_capacity(asked.len());
                 for asked in asked {
                     let described = match &asked.name {

@@ -1,5 +1,8 @@
 //! Appends the records of Kafka's producers.
 
+mod locks;
+
+use std::collections::HashMap;
 use std::sync::atomic::Ordering;
 use std::time::Duration;
 
@@ -18,21 +21,29 @@ use tiebeam_topics::Offset;
 use tiebeam_topics::batch::RecordBatch;
 use tiebeam_topics::catalog::{PartitionMeta, Retention};
 use tiebeam_topics::partition::AppendReply;
+use tokio::sync::OwnedSemaphorePermit;
 
+pub(crate) use self::locks::AppendLocks;
 use crate::broker::Broker;
-use crate::records::{self, InvalidRecords, Kind};
+use crate::frames::shrink;
+use crate::records::{self, InvalidRecords, Kind, UNCOMPRESSED_BYTES_MAX};
+use crate::transactions::staged::check_not_internal;
 
 /// The longest time to wait for a partition. Longer timeouts of producers are lowered to it.
 const TIMEOUT_MAX: Duration = Duration::from_secs(60);
 
-/// Records of more bytes are unpacked on a thread of their own, so that they don't hold up other connections.
+/// Compressed records, and records of more bytes, are unpacked on a thread of their own, so that they don't hold up
+/// other connections.
 const INLINE_BYTES_MAX: usize = 64 * 1024;
+
+/// The most refused records of a partition that an answer lists.
+const REJECTED_MAX: usize = 1_000;
 
 /// Why records were not stored, or possibly not.
 pub(crate) struct Failure {
     code: ResponseError,
     reason: Option<String>,
-    /// The numbers of the records that the partition doesn't take; the others can be sent again. Empty if the failure
+    /// The numbers of the records that the partition doesn't take, at most [`REJECTED_MAX`]. Empty if the failure
     /// concerns all records.
     rejected: Vec<i32>,
 }
@@ -61,11 +72,19 @@ impl Broker {
         let wants_answer = request.acks != 0;
         let timeout = Duration::from_millis(u64::from(request.timeout_ms.unsigned_abs())).min(TIMEOUT_MAX);
         let transaction = request.transactional_id;
+        let mut mentions: HashMap<_, usize> = HashMap::new();
+        for topic in &request.topic_data {
+            for data in &topic.partition_data {
+                *mentions.entry((topic.name.clone(), data.index)).or_default() += 1;
+            }
+        }
         let topics = request.topic_data.into_iter().map(async |topic: TopicProduceData| {
             let TopicProduceData { name, partition_data, .. } = topic;
             let partitions = partition_data.into_iter().map(async |data: PartitionProduceData| {
                 let records = data.records.unwrap_or_default();
                 let appended = match &transaction {
+                    // Their order would be undefined, and each would have the limits of a partition to itself.
+                    _ if mentions[&(name.clone(), data.index)] > 1 => Err(ResponseError::InvalidRequest.into()),
                     Some(id) => {
                         self.append_in_transaction(id, (&name, data.index), records, timeout).await.map(|()| None)
                     }
@@ -109,7 +128,7 @@ impl Broker {
         }
     }
 
-    /// Returns the offset of the first record; nothing if the partition stored it before and has forgotten the offset.
+    /// Returns the offset of the first record, as [`Broker::append_batches`] does.
     async fn append(
         &self,
         topic: &str,
@@ -117,19 +136,14 @@ impl Broker {
         records: Bytes,
         timeout: Duration,
     ) -> Result<Option<Offset>, Failure> {
+        check_not_internal(topic)?;
         let (partition, retention) = self.partition_and_retention(topic, partition).await?;
-        let batches = unpacked(records, Kind::Plain).await?;
-        check_keys(&batches, retention)?;
-        let mut first = None;
-        for (number, batch) in batches.into_iter().enumerate() {
-            let (count, bytes) = (u64::from(batch.records_count()), batch.bytes().len() as u64);
-            let base_offset = self.append_batch(&partition, batch, timeout).await?;
-            if number == 0 {
-                first = base_offset;
-            }
-            self.counters.produced_records.fetch_add(count, Ordering::Relaxed);
-            self.counters.produced_bytes.fetch_add(bytes, Ordering::Relaxed);
-        }
+        let (batches, _memory) = self.unpack(records, Kind::Plain, retention).await?;
+        let count = batches.iter().map(|batch| u64::from(batch.records_count())).sum();
+        let bytes = size(&batches) as u64;
+        let first = self.append_batches(&partition, batches, timeout).await?;
+        self.counters.produced_records.fetch_add(count, Ordering::Relaxed);
+        self.counters.produced_bytes.fetch_add(bytes, Ordering::Relaxed);
         Ok(first)
     }
 
@@ -141,16 +155,70 @@ impl Broker {
         records: Bytes,
         timeout: Duration,
     ) -> Result<(), Failure> {
+        check_not_internal(topic)?;
         let (_, retention) = self.partition_and_retention(topic, partition).await?;
-        let batches = unpacked(records, Kind::Transaction).await?;
-        check_keys(&batches, retention)?;
-        for batch in batches {
-            self.stage_batch(id, (topic, partition), batch, timeout).await?;
-        }
-        Ok(())
+        let (batches, _memory) = self.unpack(records, Kind::Transaction, retention).await?;
+        self.stage_batches(id, (topic, partition), batches, timeout).await.map_err(|code| match code {
+            // Not all producers retry a batch after the code of a coordinator.
+            ResponseError::CoordinatorNotAvailable => ResponseError::RequestTimedOut.into(),
+            code => code.into(),
+        })
     }
 
-    pub(crate) async fn append_batch(
+    /// Reads the batches that a producer sent. Returns them with the permit for their memory if they were compressed.
+    async fn unpack(
+        &self,
+        records: Bytes,
+        kind: Kind,
+        retention: Retention,
+    ) -> Result<(Vec<RecordBatch>, Option<OwnedSemaphorePermit>), Failure> {
+        let mut memory = match records::is_compressed(&records) {
+            // The records exist twice for a moment: decompressed, and in their new batches.
+            true => Some(self.unpack_memory.acquire(2 * UNCOMPRESSED_BYTES_MAX).await),
+            false => None,
+        };
+        let is_quick = memory.is_none() && records.len() <= INLINE_BYTES_MAX;
+        let read = move || {
+            let batches = records::read_batches(records, kind)?;
+            check_keys(&batches, retention)?;
+            if let Some(memory) = &mut memory {
+                shrink(memory, size(&batches));
+            }
+            Ok((batches, memory))
+        };
+        match is_quick {
+            true => read(),
+            false => tiebeam_world::blocking(read).await.map_err(|_| ResponseError::UnknownServerError)?,
+        }
+    }
+
+    /// Appends batches in order, and returns the offset of the first record if all others follow it directly.
+    ///
+    /// Returns nothing if a record that didn't come through this broker got in between, or if the partition stored a
+    /// batch before and has forgotten its offset.
+    pub(crate) async fn append_batches(
+        &self,
+        partition: &PartitionMeta,
+        batches: Vec<RecordBatch>,
+        timeout: Duration,
+    ) -> Result<Option<Offset>, Failure> {
+        let (lock, is_single) = (self.append_locks.of(partition.group), batches.len() == 1);
+        let guards = async {
+            match is_single {
+                true => (Some(lock.read().await), None),
+                false => (None, Some(lock.write().await)),
+            }
+        };
+        let _guards = tiebeam_world::timeout(timeout, guards).await.map_err(|_| ResponseError::RequestTimedOut)?;
+        let mut appended = Vec::with_capacity(batches.len());
+        for batch in batches {
+            let records = batch.records_count();
+            appended.push((self.append_batch(partition, batch, timeout).await?, records));
+        }
+        Ok(first_if_consecutive(&appended))
+    }
+
+    async fn append_batch(
         &self,
         partition: &PartitionMeta,
         batch: RecordBatch,
@@ -181,7 +249,8 @@ fn check_keys(batches: &[RecordBatch], retention: Retention) -> Result<(), Failu
         return Ok(());
     }
     let records = batches.iter().flat_map(RecordBatch::records);
-    let rejected: Vec<i32> = (0..).zip(records).filter(|(_, record)| record.key.is_none()).map(|(n, _)| n).collect();
+    let keyless = (0..).zip(records).filter(|(_, record)| record.key.is_none());
+    let rejected: Vec<i32> = keyless.map(|(number, _)| number).take(REJECTED_MAX).collect();
     if rejected.is_empty() {
         return Ok(());
     }
@@ -189,13 +258,17 @@ fn check_keys(batches: &[RecordBatch], retention: Retention) -> Result<(), Failu
     Err(Failure { code: ResponseError::InvalidRecord, reason: Some(reason), rejected })
 }
 
-/// Reads the batches that a producer sent.
-async fn unpacked(records: Bytes, kind: Kind) -> Result<Vec<RecordBatch>, Failure> {
-    if records.len() <= INLINE_BYTES_MAX {
-        return Ok(records::read_batches(records, kind)?);
-    }
-    let read = tiebeam_world::blocking(move || records::read_batches(records, kind)).await;
-    Ok(read.map_err(|_| ResponseError::UnknownServerError)??)
+fn size(batches: &[RecordBatch]) -> usize {
+    batches.iter().map(|batch| batch.bytes().len()).sum()
+}
+
+/// Returns the first offset of batches with these offsets and record counts, if each begins where the one before ends.
+fn first_if_consecutive(appended: &[(Option<Offset>, u32)]) -> Option<Offset> {
+    let first = appended.first()?.0?;
+    let follow = |next: Offset, (base, records): &(Option<Offset>, u32)| {
+        (*base == Some(next)).then(|| next.advance(u64::from(*records)))
+    };
+    appended.iter().try_fold(first, follow).map(|_| first)
 }
 
 /// Assigns an id to an idempotent producer.
@@ -227,5 +300,19 @@ fn append_result(reply: Result<AppendReply, String>) -> Result<Option<Offset>, F
             tracing::debug!(reason, "partition doesn't answer a Kafka client");
             Err(ResponseError::RequestTimedOut.into())
         }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    /// Fails if a producer that counts on from the first offset would arrive at the record of another one.
+    #[test]
+    fn offset_is_reported_only_for_consecutive_batches() {
+        let at = Offset::new;
+        assert_eq!(first_if_consecutive(&[(at(5), 2), (at(7), 3), (at(10), 1)]), at(5));
+        assert_eq!(first_if_consecutive(&[(at(5), 2), (at(7), 3), (at(11), 1)]), None);
+        assert_eq!(first_if_consecutive(&[(at(5), 2), (None, 3)]), None);
     }
 }

@@ -9,11 +9,12 @@ use bytes::{Buf, Bytes};
 use kafka_protocol::ResponseError;
 use tiebeam_topics::batch::{
     BATCH_BYTES_MAX, BATCH_HEADER_BYTES, BATCH_RECORDS_MAX, BatchBuilder, BatchError, ProducerStamp, PushError,
-    RecordBatch, SEQUENCE_MODULUS, read_records,
+    RecordBatch, SEQUENCE_MODULUS, iter_records,
 };
 use tiebeam_wire::checksum;
 use tiebeam_world::error_chain;
 
+pub(crate) use self::compression::UNCOMPRESSED_BYTES_MAX;
 use self::compression::decompress;
 use crate::transactions::staged::STAGED_BATCH_BYTES_MAX;
 
@@ -23,7 +24,7 @@ const MAGIC: u8 = 2;
 const COMPRESSION: u16 = 0b111;
 const TRANSACTION: u16 = 1 << 4;
 /// The checksum covers the batch from this byte on.
-const CHECKED: usize = 21;
+pub(crate) const CHECKED: usize = 21;
 
 /// Which kinds of batches a request may contain.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -86,9 +87,26 @@ impl Header {
     }
 }
 
+/// Returns whether one of the batches that a producer sent is compressed.
+pub(crate) fn is_compressed(mut records: &[u8]) -> bool {
+    while let Some(length) = first_length(records) {
+        if Header::read(records).attributes & COMPRESSION != 0 {
+            return true;
+        }
+        records = &records[length..];
+    }
+    false
+}
+
+/// Returns the size of the first batch in bytes; `None` if it is incomplete.
+fn first_length(records: &[u8]) -> Option<usize> {
+    let length = usize::try_from(records.get(8..12)?.get_i32()).ok()?.saturating_add(12);
+    (BATCH_HEADER_BYTES..=records.len()).contains(&length).then_some(length)
+}
+
 /// Reads all batches that a producer sent for a partition; at least one.
 pub(crate) fn read_batches(mut records: Bytes, kind: Kind) -> Result<Vec<RecordBatch>, InvalidRecords> {
-    let mut batches = Vec::new();
+    let (mut batches, mut room) = (Vec::new(), UNCOMPRESSED_BYTES_MAX);
     while !records.is_empty() {
         let short = || InvalidRecords::new(ResponseError::CorruptMessage, "records end before their batch does");
         if records.len() < BATCH_HEADER_BYTES {
@@ -102,9 +120,7 @@ pub(crate) fn read_batches(mut records: Bytes, kind: Kind) -> Result<Vec<RecordB
         if header.magic != MAGIC {
             return Err(old_format(header.magic));
         }
-        let length = usize::try_from((&records[8..12]).get_i32()).ok().map(|length| length.saturating_add(12));
-        let length = length.filter(|length| (BATCH_HEADER_BYTES..=records.len()).contains(length)).ok_or_else(short)?;
-        let batch = records.split_to(length);
+        let batch = records.split_to(first_length(&records).ok_or_else(short)?);
         if header.attributes == 0 && kind == Kind::Plain && batch.len() <= BATCH_BYTES_MAX {
             match RecordBatch::decode(batch.clone()) {
                 Ok(batch) => {
@@ -119,7 +135,7 @@ pub(crate) fn read_batches(mut records: Bytes, kind: Kind) -> Result<Vec<RecordB
                 Err(error) => return Err(InvalidRecords::new(ResponseError::InvalidRecord, error_chain(&error))),
             }
         }
-        unpack(&header, &batch, kind, &mut batches)?;
+        unpack(&header, &batch, kind, &mut room, &mut batches)?;
     }
     match batches.is_empty() {
         true => Err(InvalidRecords::new(ResponseError::InvalidRecord, "there are no records")),
@@ -132,8 +148,14 @@ fn old_format(magic: u8) -> InvalidRecords {
     InvalidRecords::new(ResponseError::UnsupportedForMessageFormat, reason)
 }
 
-/// Repacks the records of a batch that can't be stored unchanged.
-fn unpack(header: &Header, batch: &Bytes, kind: Kind, batches: &mut Vec<RecordBatch>) -> Result<(), InvalidRecords> {
+/// Repacks the records of a batch that can't be stored unchanged. They use up `room`, in bytes.
+fn unpack(
+    header: &Header,
+    batch: &Bytes,
+    kind: Kind,
+    room: &mut usize,
+    batches: &mut Vec<RecordBatch>,
+) -> Result<(), InvalidRecords> {
     let computed = checksum::crc32c(&batch[CHECKED..]);
     if computed != header.checksum {
         let reason = format!("batch has checksum {:08x}, its bytes give {computed:08x}", header.checksum);
@@ -147,16 +169,21 @@ fn unpack(header: &Header, batch: &Bytes, kind: Kind, batches: &mut Vec<RecordBa
         let reason = format!("batch has attributes {:#06x}, only compression is supported", header.attributes);
         return Err(InvalidRecords::new(ResponseError::InvalidRecord, reason));
     }
+    if header.producer_id >= 0 && (header.producer_epoch < 0 || header.base_sequence < 0) {
+        let Header { producer_id: id, producer_epoch: epoch, base_sequence: sequence, .. } = *header;
+        return Err(InvalidRecords::new(ResponseError::InvalidRecord, BatchError::Producer { id, epoch, sequence }));
+    }
     let invalid = |error: &BatchError| InvalidRecords::new(ResponseError::InvalidRecord, error_chain(error));
-    let records = decompress(header.attributes & COMPRESSION, batch.slice(BATCH_HEADER_BYTES..))?;
+    let records = decompress(header.attributes & COMPRESSION, batch.slice(BATCH_HEADER_BYTES..), *room)?;
+    *room = room.saturating_sub(records.len());
     let count = u32::try_from(header.count).ok().filter(|count| *count > 0);
     let count = count.ok_or_else(|| {
         InvalidRecords::new(ResponseError::InvalidRecord, format!("batch has {} records", header.count))
     })?;
-    let records = read_records(&records, count, header.base_timestamp_ms).map_err(|error| invalid(&error))?;
     let mut stamp = header.stamp();
     let mut builder = kind.builder();
-    for record in records {
+    for record in iter_records(&records, count, header.base_timestamp_ms) {
+        let record = record.map_err(|error| invalid(&error))?;
         let mut pushed = builder.push(&record);
         if pushed == Err(PushError::Full) {
             finish(std::mem::replace(&mut builder, kind.builder()), &mut stamp, batches);

@@ -9,6 +9,8 @@
 //!
 //! # Contract
 //!
+//! - A record or offset that the commit could not keep is refused when it arrives.
+//! - Staged records stay until their transaction has ended, whatever the retention of their topic.
 //! - The decision to commit or abort is stored first, with the offsets of the staged records. A node that finds it
 //!   unfinished executes all of it again, since partitions recognise repeated batches.
 //! - The coordinator of an id finishes decided transactions, and aborts those that take too long.
@@ -17,6 +19,8 @@
 mod entry;
 mod finish;
 mod locks;
+mod retention;
+mod sequences;
 pub(crate) mod staged;
 
 use std::time::Duration;
@@ -34,13 +38,16 @@ use kafka_protocol::messages::{
     TxnOffsetCommitResponse,
 };
 use tiebeam_kafka_groups::Caller;
-use tiebeam_topics::batch::{ProducerStamp, RecordBatch};
+use tiebeam_topics::Offset;
+use tiebeam_topics::catalog::PartitionMeta;
 use tiebeam_topics::partition::NAME_BYTES_MAX;
 use tiebeam_world::now;
 
 use self::entry::{Entry, State};
 pub(crate) use self::finish::end_abandoned;
 pub(crate) use self::locks::TransactionLocks;
+pub use self::retention::deletable_before;
+pub(crate) use self::sequences::Sequences;
 use self::staged::{Staged, StagedContent};
 use crate::broker::Broker;
 use crate::error_code::code;
@@ -80,7 +87,11 @@ impl Broker {
         if let Some(before) = entry::load(&self.kv, id).await?
             && matches!(before.state, State::Committing { .. })
         {
-            self.finish(id, before).await?;
+            match self.finish(id, before).await {
+                // The predecessor's epoch has ended in both cases.
+                Ok(()) | Err(ResponseError::ProducerFenced) => {}
+                Err(code) => return Err(code),
+            }
         }
         let new_id = (tiebeam_world::random() >> 1).cast_signed();
         entry::change(&self.kv, id, |before| {
@@ -125,6 +136,9 @@ impl Broker {
     /// Begins a transaction unless one is open, and adds the group whose offsets belong to it.
     async fn open(&self, id: &str, (producer, epoch): (i64, i16), group: Option<&str>) -> Result<(), ResponseError> {
         self.check_transaction(id)?;
+        if group.is_some_and(|group| !(1..=NAME_BYTES_MAX).contains(&group.len())) {
+            return Err(ResponseError::InvalidGroupId);
+        }
         let before = entry::load(&self.kv, id).await?.ok_or(ResponseError::InvalidProducerIdMapping)?;
         before.check(producer, epoch)?;
         let has_group = group.is_none_or(|group| before.groups.contains(group));
@@ -139,7 +153,7 @@ impl Broker {
             match entry.state {
                 State::Open { .. } => {}
                 State::Idle => {
-                    let until_ms = tiebeam_world::wall_clock_ms().saturating_add(i64::from(entry.timeout_ms));
+                    let until_ms = self.clock.now_ms().saturating_add(i64::from(entry.timeout_ms));
                     entry.state = State::Open { from: extent.end, until_ms };
                 }
                 State::Committing { .. } | State::Aborting { .. } => return Err(ResponseError::ConcurrentTransactions),
@@ -150,17 +164,36 @@ impl Broker {
         changed.await.map(drop)
     }
 
-    /// Stages a batch of a transaction. Its producer is checked when the transaction ends.
-    pub(crate) async fn stage_batch(
+    /// Returns the open transaction of a producer, with the offset at which its staged records begin. No commit would
+    /// find what is staged outside of one.
+    async fn open_transaction(
         &self,
         id: &str,
-        (topic, partition): (&str, i32),
-        batch: RecordBatch,
-        timeout: Duration,
-    ) -> Result<(), ResponseError> {
-        let ProducerStamp { id: producer, epoch, .. } = batch.producer().ok_or(ResponseError::InvalidTxnState)?;
-        let staged = Staged { topic: topic.to_owned(), partition, content: StagedContent::Records(batch) };
-        self.stage(&self.staging_partition(id).await?, (producer, epoch), staged, timeout).await
+        (producer, epoch): (i64, i16),
+    ) -> Result<(Entry, Offset), ResponseError> {
+        let is_name = (1..=NAME_BYTES_MAX).contains(&id.len());
+        let entry = if is_name { entry::load(&self.kv, id).await? } else { None };
+        let entry = entry.filter(|entry| entry.producer == producer).ok_or(ResponseError::InvalidProducerIdMapping)?;
+        match entry.state {
+            // Only the coordinator of the transaction answers with `ProducerFenced` (KIP-588).
+            _ if entry.epoch != epoch => Err(ResponseError::InvalidProducerEpoch),
+            State::Open { from, .. } => Ok((entry, from)),
+            State::Idle | State::Committing { .. } | State::Aborting { .. } => Err(ResponseError::InvalidTxnState),
+        }
+    }
+
+    /// Returns the partition in which a producer may stage offsets of `group`.
+    async fn staging_for_offsets(
+        &self,
+        id: &str,
+        producer: (i64, i16),
+        group: &str,
+    ) -> Result<PartitionMeta, ResponseError> {
+        match self.open_transaction(id, producer).await?.0.groups.contains(group) {
+            true => self.staging_partition(id).await,
+            // Consumers would not learn that the group's offsets are about to change.
+            false => Err(ResponseError::InvalidTxnState),
+        }
     }
 
     /// Stages offsets of a group, which are committed with the transaction. Clients send this request to the group's
@@ -175,7 +208,7 @@ impl Broker {
             instance: request.group_instance_id.as_deref(),
             generation: request.generation_id,
         };
-        let allowed = self.check_coordinator(&group).and_then(|()| {
+        let allowed = self.check_group(&group).and_then(|()| {
             // Producers before Kafka 2.5 don't name a group member.
             let is_member = caller.generation >= 0 || !caller.member.is_empty();
             let allowed =
@@ -183,20 +216,24 @@ impl Broker {
             allowed.map_or(Ok(()), |found| found.unwrap_or(Err(ResponseError::UnknownMemberId)))
         });
         let producer = (request.producer_id.0, request.producer_epoch);
+        let staging = match allowed {
+            Ok(()) => self.staging_for_offsets(&request.transactional_id, producer, &group).await,
+            Err(code) => Err(code),
+        };
         let mut topics = Vec::with_capacity(request.topics.len());
         for topic in request.topics {
             let mut partitions = Vec::with_capacity(topic.partitions.len());
             for at in topic.partitions {
                 let text = at.committed_metadata.as_deref().unwrap_or_default().to_owned();
-                let content = StagedContent::Offset { group: group.clone(), offset: at.committed_offset, text };
-                let staged = Staged { topic: topic.name.to_string(), partition: at.partition_index, content };
-                let kept = match allowed {
-                    Ok(()) => match self.staging_partition(&request.transactional_id).await {
-                        Ok(staging) => self.stage(&staging, producer, staged, APPEND_TIMEOUT).await,
-                        Err(code) => Err(code),
-                    },
-                    Err(code) => Err(code),
+                let (partition, offset) = (at.partition_index, at.committed_offset);
+                let kept = async {
+                    let staging = staging.as_ref().map_err(|code| *code)?;
+                    self.check_offset(&group, (&topic.name, partition), offset, &text).await?;
+                    let content = StagedContent::Offset { group: group.clone(), offset, text };
+                    let staged = Staged { topic: topic.name.to_string(), partition, content };
+                    self.stage(staging, producer, staged, APPEND_TIMEOUT).await
                 };
+                let kept = kept.await;
                 let result = TxnOffsetCommitResponsePartition::default().with_partition_index(at.partition_index);
                 partitions.push(result.with_error_code(code(kept)));
             }
@@ -216,6 +253,12 @@ impl Broker {
         self.check_transaction(id)?;
         let staging = self.staging_partition(id).await?;
         let to = self.topics.extent(&staging).await.map_err(|_| ResponseError::CoordinatorNotAvailable)?.end;
+        if is_commit && let Some(entry) = entry::load(&self.kv, id).await? {
+            entry.check(producer, epoch)?;
+            if let State::Open { from, .. } = entry.state {
+                self.check_complete(id, &staging, &entry, (from, to)).await?;
+            }
+        }
         let decided = entry::change(&self.kv, id, |found| {
             let mut entry = found.ok_or(ResponseError::InvalidProducerIdMapping)?;
             entry.check(producer, epoch)?;

@@ -6,6 +6,7 @@ mod coordinator;
 mod fetch_service;
 mod hosted_partition;
 mod retention;
+mod staged;
 
 use std::sync::Arc;
 

@@ -382,18 +382,29 @@ impl RecordBatch {
 /// # Errors
 /// [`BatchError::Record`] or [`BatchError::Trailing`].
 pub fn read_records(bytes: &Bytes, count: u32, base_timestamp_ms: i64) -> Result<Vec<Record>, BatchError> {
-    let mut cursor = Cursor::new(bytes, 0);
-    let mut records = Vec::new();
-    for number in 0..count {
-        let error = |source| BatchError::Record { number, source };
-        let raw = RawRecord::read(&mut cursor, number..number + 1).map_err(error)?;
-        raw.timestamp_ms(base_timestamp_ms).map_err(error)?;
-        records.push(raw.into_record(bytes, Offset::ZERO, base_timestamp_ms));
-    }
-    match cursor.left() {
-        0 => Ok(records),
-        left => Err(BatchError::Trailing(left)),
-    }
+    iter_records(bytes, count, base_timestamp_ms).collect()
+}
+
+/// Reads records as [`read_records`] does, but one at a time: a decoded record can take many times the memory of its
+/// bytes. An error is the last item.
+pub fn iter_records(
+    bytes: &Bytes,
+    count: u32,
+    base_timestamp_ms: i64,
+) -> impl Iterator<Item = Result<Record, BatchError>> + '_ {
+    let (mut cursor, mut next) = (Cursor::new(bytes, 0), Some(0));
+    std::iter::from_fn(move || {
+        let number = next.take()?;
+        if number == count {
+            return (cursor.left() > 0).then(|| Err(BatchError::Trailing(cursor.left())));
+        }
+        let record = RawRecord::read(&mut cursor, number..number + 1).and_then(|raw| {
+            raw.timestamp_ms(base_timestamp_ms)?;
+            Ok(raw.into_record(bytes, Offset::ZERO, base_timestamp_ms))
+        });
+        next = record.is_ok().then_some(number + 1);
+        Some(record.map_err(|source| BatchError::Record { number, source }))
+    })
 }
 
 /// Writes the fields before the checksum of the batch that `bytes` begin with.

@@ -3,6 +3,7 @@
 mod cursor;
 mod groups;
 mod metrics;
+mod offset_check;
 mod partition;
 mod publish;
 mod read;

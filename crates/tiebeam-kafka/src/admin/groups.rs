@@ -1,7 +1,7 @@
 //! Shows and deletes groups: those with members, which their coordinator knows, and those with offsets, which
 //! partitions know.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, HashSet};
 
 use futures::future::join_all;
 use kafka_protocol::ResponseError;
@@ -60,7 +60,12 @@ impl Broker {
 
     pub(crate) async fn describe_groups(&self, request: DescribeGroupsRequest) -> DescribeGroupsResponse {
         let mut described = Vec::with_capacity(request.groups.len());
+        // Repeating the name of a group must not multiply the answer.
+        let mut seen = HashSet::new();
         for id in request.groups {
+            if !seen.insert(id.clone()) {
+                continue;
+            }
             let group = match self.check_coordinator(&id) {
                 Err(code) => DescribedGroup::default().with_error_code(code.code()),
                 Ok(()) => match self.coordinator.with_group(&id, |group| describe(group)) {

@@ -18,10 +18,12 @@ use kafka_protocol::messages::{
 use kafka_protocol::protocol::StrBytes;
 use tiebeam_topics::Offset;
 use tiebeam_topics::catalog::{NewTopic, Retention, TopicError, TopicMeta};
+use tiebeam_topics::partition::Extent;
 
 use super::configs::apply;
 use crate::broker::Broker;
 use crate::error_code::code_of;
+use crate::transactions::staged::check_not_internal;
 
 /// How long a partition may take to delete records.
 const DELETE_TIMEOUT: Duration = Duration::from_secs(30);
@@ -123,6 +125,7 @@ impl Broker {
             let reason = "the cluster decides which nodes keep a partition; hint: leave the assignment out";
             return Err((ResponseError::InvalidReplicaAssignment, reason.to_owned()));
         }
+        check_not_internal(&name).map_err(|code| (code, "open transactions would lose their records".to_owned()))?;
         let found = self.topics.find(&name).await.map_err(|error| (code_of(&error), error.to_string()))?;
         let partitions = u32::try_from(count).unwrap_or(0);
         if partitions as usize <= found.partitions.len() {
@@ -158,13 +161,19 @@ impl Broker {
     }
 
     async fn delete_before(&self, topic: &str, partition: i32, before: i64) -> Result<Offset, ResponseError> {
+        check_not_internal(topic)?;
         let partition = self.partition(topic, partition).await?;
-        let end = self.topics.extent(&partition).await.map_err(|_| ResponseError::NotLeaderOrFollower)?.end;
+        let Extent { start, end, .. } =
+            self.topics.extent(&partition).await.map_err(|_| ResponseError::NotLeaderOrFollower)?;
         let before = match before {
             END => Some(end),
             before => u64::try_from(before).ok().and_then(Offset::new).filter(|before| *before <= end),
         };
         let before = before.ok_or(ResponseError::OffsetOutOfRange)?;
+        // Replicas of earlier releases stop at a deletion in an empty partition.
+        if before <= start {
+            return Ok(start);
+        }
         self.topics.delete_records(&partition, before, DELETE_TIMEOUT).await.map_err(|_| ResponseError::RequestTimedOut)
     }
 }

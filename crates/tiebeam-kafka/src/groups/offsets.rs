@@ -1,5 +1,6 @@
 //! Commits and reads the offsets of groups. Partitions store them, as for Tiebeam's own consumers.
 
+use std::collections::HashSet;
 use std::time::Duration;
 
 use futures::future::join_all;
@@ -16,6 +17,7 @@ use kafka_protocol::messages::{
 };
 use kafka_protocol::protocol::StrBytes;
 use tiebeam_kafka_groups::Caller;
+use tiebeam_topics::catalog::PartitionMeta;
 use tiebeam_topics::{CommitError, Offset};
 use tiebeam_world::now;
 
@@ -71,6 +73,31 @@ impl Broker {
         OffsetCommitResponse::default().with_topics(join_all(topics).await)
     }
 
+    /// Refuses an offset that [`Broker::commit`] would refuse now. Changes nothing.
+    pub(crate) async fn check_offset(
+        &self,
+        group: &str,
+        at: (&str, i32),
+        offset: i64,
+        text: &str,
+    ) -> Result<(), ResponseError> {
+        let (partition, to) = self.parse_offset(at, offset, text).await?;
+        self.topics.check_offset(&partition, group, to).await.map_err(|error| refusal(group, at, offset, &error))
+    }
+
+    async fn parse_offset(
+        &self,
+        (topic, partition): (&str, i32),
+        offset: i64,
+        text: &str,
+    ) -> Result<(PartitionMeta, Offset), ResponseError> {
+        if text.len() > METADATA_BYTES_MAX {
+            return Err(ResponseError::OffsetMetadataTooLarge);
+        }
+        let at = self.partition(topic, partition).await?;
+        Ok((at, u64::try_from(offset).ok().and_then(Offset::new).ok_or(ResponseError::OffsetOutOfRange)?))
+    }
+
     pub(crate) async fn commit(
         &self,
         group: &str,
@@ -78,21 +105,11 @@ impl Broker {
         offset: i64,
         text: &str,
     ) -> Result<(), ResponseError> {
-        if text.len() > METADATA_BYTES_MAX {
-            return Err(ResponseError::OffsetMetadataTooLarge);
-        }
-        let at = self.partition(topic, partition).await?;
-        let to = u64::try_from(offset).ok().and_then(Offset::new).ok_or(ResponseError::OffsetOutOfRange)?;
+        let (at, to) = self.parse_offset((topic, partition), offset, text).await?;
         let known = self.coordinator.cached_offset(group, at.group);
         let committed = self.topics.commit_offset(&at, group, known, to, COMMIT_TIMEOUT).await;
         self.coordinator.cache_offset(group, at.group, committed.is_ok().then_some(to));
-        committed.map_err(|error| {
-            tracing::warn!(group, topic, partition, offset, %error, "offset of a Kafka client is not committed");
-            match error {
-                CommitError::Unavailable(_) => ResponseError::CoordinatorNotAvailable,
-                _ => ResponseError::OffsetOutOfRange,
-            }
-        })?;
+        committed.map_err(|error| refusal(group, (topic, partition), offset, &error))?;
         if !text.is_empty() {
             let written = offset_metadata::write(&self.kv, group, (topic, partition), to, text).await;
             written.map_err(|_| ResponseError::CoordinatorNotAvailable)?;
@@ -102,17 +119,22 @@ impl Broker {
 
     pub(crate) async fn fetch_offsets(&self, request: OffsetFetchRequest, version: i16) -> OffsetFetchResponse {
         if version >= MANY_GROUPS {
-            let groups = request.groups.into_iter().map(async |asked| {
+            // One group at a time and each only once, since a few bytes ask for all offsets of a group.
+            let (mut groups, mut seen) = (Vec::new(), HashSet::new());
+            for asked in request.groups {
+                if !seen.insert(asked.group_id.clone()) {
+                    continue;
+                }
                 let topics = asked.topics.map(|topics| {
                     topics.into_iter().map(|topic| (topic.name, topic.partition_indexes)).collect::<Vec<_>>()
                 });
                 let answer = OffsetFetchResponseGroup::default().with_group_id(asked.group_id.clone());
-                match self.requested_offsets(&asked.group_id, topics, request.require_stable).await {
+                groups.push(match self.requested_offsets(&asked.group_id, topics, request.require_stable).await {
                     Ok(offsets) => answer.with_topics(offsets.into_iter().map(topics_of_group).collect()),
                     Err(code) => answer.with_error_code(code.code()),
-                }
-            });
-            return OffsetFetchResponse::default().with_groups(join_all(groups).await);
+                });
+            }
+            return OffsetFetchResponse::default().with_groups(groups);
         }
         let topics = request
             .topics
@@ -138,8 +160,11 @@ impl Broker {
         topics: Option<Vec<(TopicName, Vec<i32>)>>,
         requires_stable: bool,
     ) -> Result<Offsets, ResponseError> {
+        self.check_group(group)?;
+        // Transactions come first. One that ends between the two reads would otherwise make an old offset look stable.
+        let is_unstable = requires_stable && self.has_pending_offsets(group).await?;
         let mut offsets = self.offsets_of(group, topics).await?;
-        if requires_stable && self.has_pending_offsets(group).await? {
+        if is_unstable {
             let pending = offsets.iter_mut().flat_map(|(_, partitions)| partitions);
             pending.for_each(|(_, offset)| *offset = Err(ResponseError::UnstableOffsetCommit));
         }
@@ -152,7 +177,6 @@ impl Broker {
         group: &GroupId,
         topics: Option<Vec<(TopicName, Vec<i32>)>>,
     ) -> Result<Offsets, ResponseError> {
-        self.check_group(group)?;
         let is_everything = topics.is_none();
         let topics = match topics {
             Some(topics) => topics,
@@ -202,6 +226,15 @@ impl Broker {
         })?;
         self.coordinator.cache_offset(group, at.group, offset);
         Ok(offset)
+    }
+}
+
+/// Logs why an offset is not committed, and returns the error code for it.
+fn refusal(group: &str, (topic, partition): (&str, i32), offset: i64, error: &CommitError) -> ResponseError {
+    tracing::warn!(group, topic, partition, offset, %error, "offset of a Kafka client is not committed");
+    match error {
+        CommitError::Unavailable(_) => ResponseError::CoordinatorNotAvailable,
+        _ => ResponseError::OffsetOutOfRange,
     }
 }
 

@@ -105,3 +105,41 @@ fn transactions_old_formats_and_damage_are_refused_with_their_code() {
     let old = Bytes::from_static(b"\0\0\0\0\0\0\0\0\0\0\0\x16crc!\x01\0\0\0\0\0\0\0\0\0\xff\xff\xff\xff\0\0\0\0");
     assert_eq!(read_batches(old).unwrap_err().code, ResponseError::UnsupportedForMessageFormat);
 }
+
+/// Fails if a request could take any amount of memory with many batches that are each within the limit.
+#[test]
+fn batches_for_a_partition_share_the_limit() {
+    let value = Bytes::from(vec![0; 1_000_000]);
+    for compression in [Compression::Snappy, Compression::Zstd] {
+        let one = encode(&[record(0, Some(value.clone()), -1)], compression);
+        let fitting = UNCOMPRESSED_BYTES_MAX / value.len();
+        assert_eq!(read_batches(one.repeat(fitting).into()).unwrap().len(), fitting);
+        assert_eq!(read_batches(one.repeat(fitting + 1).into()).unwrap_err().code, ResponseError::MessageTooLarge);
+    }
+}
+
+#[test]
+fn compression_is_found_in_any_batch() {
+    let [plain, gzip] = [Compression::None, Compression::Gzip].map(|codec| encode(&[record(0, None, -1)], codec));
+    assert!(!is_compressed(&plain.repeat(2)));
+    assert!(is_compressed(&[plain, gzip].concat()));
+}
+
+/// Such a batch could be staged, but never be read again for its commit.
+#[test]
+fn producer_without_an_epoch_is_refused() {
+    let sent = encode(&[Record { producer_epoch: -1, ..record(0, None, 7) }], Compression::None);
+    assert_eq!(super::read_batches(sent, Kind::Transaction).unwrap_err().code, ResponseError::InvalidRecord);
+}
+
+#[test]
+fn no_changed_byte_panics_a_decoder() {
+    for codec in [Compression::None, Compression::Gzip, Compression::Snappy, Compression::Lz4, Compression::Zstd] {
+        let good = encode(&[record(0, Some(Bytes::from_static(b"value")), 7)], codec);
+        for (at, byte) in (0..good.len()).flat_map(|at| [(at, 0x7f), (at, 0xff)]) {
+            let mut changed = good.to_vec();
+            changed[at] = byte;
+            crate::testkit::decode_records(&changed);
+        }
+    }
+}

@@ -70,6 +70,14 @@ impl Entry {
         Self { producer, epoch, timeout_ms, state, groups: BTreeSet::new(), progress: BTreeMap::new() }
     }
 
+    /// Returns the state in which the producer is fenced and no transaction is open.
+    pub(super) fn fenced(&self) -> Self {
+        match self.epoch.checked_add(1) {
+            Some(epoch) => Self::new(self.producer, epoch, self.timeout_ms),
+            None => Self::new((tiebeam_world::random() >> 1).cast_signed(), 0, self.timeout_ms),
+        }
+    }
+
     /// Refuses a producer that was replaced by another one.
     pub(super) fn check(&self, producer: i64, epoch: i16) -> Result<(), ResponseError> {
         match (self.producer == producer, self.epoch == epoch) {
@@ -81,6 +89,10 @@ impl Entry {
 }
 
 impl Progress {
+    pub(super) const fn next_sequence(self) -> i32 {
+        self.next
+    }
+
     pub(super) fn order_of(self, base_sequence: i32) -> SequenceOrder {
         // Sequences wrap, so a distance of less than half of their range means a later batch.
         let ahead = (i64::from(base_sequence) - i64::from(self.next)).rem_euclid(SEQUENCE_MODULUS as i64) as u64;

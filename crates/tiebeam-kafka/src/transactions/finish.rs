@@ -9,7 +9,7 @@ use tiebeam_topics::batch::{ProducerStamp, RecordBatch, SEQUENCE_MODULUS};
 
 use super::APPEND_TIMEOUT;
 use super::entry::{self, Entry, Progress, SequenceOrder, State};
-use super::staged::{Staged, StagedContent};
+use super::staged::{ReadError, Staged, StagedContent};
 use crate::broker::Broker;
 
 /// How often a broker looks for abandoned transactions.
@@ -19,7 +19,8 @@ const SCAN_INTERVAL: Duration = Duration::from_secs(3);
 type Partitions<T> = BTreeMap<(String, i32), T>;
 
 impl Broker {
-    /// Executes the decision. All of it may have been done before.
+    /// Executes the decision. All of it may have been done before. Fails with `ProducerFenced` if the producer's epoch
+    /// has ended, since the outcome is unknown then.
     pub(super) async fn finish(&self, id: &str, decided: Entry) -> Result<(), ResponseError> {
         let (from, to, is_commit) = match decided.state {
             State::Committing { from, to } => (from, to, true),
@@ -27,15 +28,23 @@ impl Broker {
             State::Idle | State::Open { .. } => return Ok(()),
         };
         let _lock = self.transaction_locks.of(id).await;
-        if entry::load(&self.kv, id).await?.as_ref() != Some(&decided) {
+        let current = entry::load(&self.kv, id).await?.ok_or(ResponseError::InvalidProducerIdMapping)?;
+        if current != decided {
             // Another task or broker has finished it meanwhile.
-            return Ok(());
+            return check_epoch(&current, &decided);
         }
         let producer = (decided.producer, decided.epoch);
         let mut staged = self.staged(&self.staging_partition(id).await?, producer, from, to);
         let mut progress = decided.progress.clone();
         let mut out_of_order: Partitions<Vec<RecordBatch>> = BTreeMap::new();
-        while let Some(parts) = staged.next().await? {
+        loop {
+            let parts = match staged.next().await {
+                Ok(Some(parts)) => parts,
+                Err(ReadError::Unavailable) => return Err(ResponseError::CoordinatorNotAvailable),
+                Err(ReadError::Lost) if is_commit => return self.give_up(id, &decided).await,
+                // An abort needs only the sequences. Without them, the producer's next batch is refused.
+                Ok(None) | Err(ReadError::Lost) => break,
+            };
             for Staged { topic, partition, content } in parts {
                 match content {
                     StagedContent::Records(batch) => {
@@ -51,22 +60,13 @@ impl Broker {
                         }
                     }
                     StagedContent::Offset { group, offset, text } if is_commit => {
-                        match self.commit(&group, (&topic, partition), offset, &text).await {
-                            // The partition would never accept this offset, so a retry can't help.
-                            Ok(())
-                            | Err(
-                                ResponseError::UnknownTopicOrPartition
-                                | ResponseError::OffsetOutOfRange
-                                | ResponseError::OffsetMetadataTooLarge,
-                            ) => {}
-                            Err(_) => return Err(ResponseError::CoordinatorNotAvailable),
-                        }
+                        self.commit_staged_offset(&group, (&topic, partition), offset, &text).await?;
                     }
                     StagedContent::Offset { .. } => {}
                 }
             }
         }
-        if out_of_order.values().any(|waiting| !waiting.is_empty()) {
+        if is_commit && out_of_order.values().any(|waiting| !waiting.is_empty()) {
             tracing::error!(id, "records of a transaction are missing before others, which are left out");
         }
         let done = entry::change(&self.kv, id, |found| {
@@ -81,6 +81,57 @@ impl Broker {
         done.await.map(drop)
     }
 
+    /// Ends a commit whose staged records are lost, so that its transactional id can be used again.
+    async fn give_up(&self, id: &str, decided: &Entry) -> Result<(), ResponseError> {
+        let fenced = decided.fenced();
+        let current = replace(self, id, decided, &fenced).await?;
+        if current == fenced {
+            tracing::error!(
+                id,
+                "committed transaction may be stored only in part, since its records in kafka.transactions were \
+                 deleted; its producer is fenced; hint: compare the topics that it wrote to"
+            );
+        }
+        check_epoch(&current, decided)
+    }
+
+    async fn commit_staged_offset(
+        &self,
+        group: &str,
+        (topic, partition): (&str, i32),
+        offset: i64,
+        text: &str,
+    ) -> Result<(), ResponseError> {
+        match self.commit(group, (topic, partition), offset, text).await {
+            Ok(()) => Ok(()),
+            Err(ResponseError::UnknownTopicOrPartition) => self.confirm_deleted(topic, partition).await,
+            // The partition would have accepted the offset when it was staged, but a retry can't help now.
+            Err(code @ (ResponseError::OffsetOutOfRange | ResponseError::OffsetMetadataTooLarge)) => {
+                tracing::error!(
+                    group,
+                    topic,
+                    partition,
+                    offset,
+                    ?code,
+                    "offset of a committed transaction is left out"
+                );
+                Ok(())
+            }
+            Err(_) => Err(ResponseError::CoordinatorNotAvailable),
+        }
+    }
+
+    /// Succeeds if a partition is really gone. The cached topic may only lack a partition that was just added.
+    async fn confirm_deleted(&self, topic: &str, partition: i32) -> Result<(), ResponseError> {
+        let topics = self.topics.list().await.map_err(|_| ResponseError::CoordinatorNotAvailable)?;
+        let count = topics.iter().find(|found| found.name == topic).map_or(0, |found| found.partitions.len());
+        if usize::try_from(partition).is_ok_and(|partition| partition < count) {
+            return Err(ResponseError::CoordinatorNotAvailable);
+        }
+        tracing::warn!(topic, partition, "part of a transaction is left out: its topic was deleted");
+        Ok(())
+    }
+
     /// Appends a batch of a committed transaction, unless its partition has it.
     async fn append_committed(
         &self,
@@ -91,17 +142,14 @@ impl Broker {
     ) -> Result<(), ResponseError> {
         let at = match self.partition(topic, partition).await {
             Ok(at) => at,
-            Err(ResponseError::UnknownTopicOrPartition) => {
-                tracing::warn!(topic, partition, "records of a transaction are left out: their topic was deleted");
-                return Ok(());
-            }
+            Err(ResponseError::UnknownTopicOrPartition) => return self.confirm_deleted(topic, partition).await,
             Err(_) => return Err(ResponseError::CoordinatorNotAvailable),
         };
         let records = u64::from(batch.records_count());
         loop {
             let base_sequence = (progress.committed % SEQUENCE_MODULUS) as i32;
             let stamped = batch.clone().with_producer(Some(ProducerStamp { id, epoch, base_sequence }));
-            match self.append_batch(&at, stamped, APPEND_TIMEOUT).await {
+            match self.append_batches(&at, vec![stamped], APPEND_TIMEOUT).await {
                 Ok(_) => {
                     progress.committed += records;
                     return Ok(());
@@ -117,6 +165,11 @@ impl Broker {
             }
         }
     }
+}
+
+/// Refuses if the epoch in which a transaction was decided has ended.
+fn check_epoch(current: &Entry, decided: &Entry) -> Result<(), ResponseError> {
+    current.check(decided.producer, decided.epoch).map_err(|_| ResponseError::ProducerFenced)
 }
 
 /// Takes the next batch in order, and drops repeated ones.
@@ -137,7 +190,9 @@ pub(crate) async fn end_abandoned(broker: Arc<Broker>) {
         for (id, entry) in entries.into_iter().filter(|(id, _)| broker.check_coordinator(id).is_ok()) {
             let ended = match entry.state {
                 State::Idle => continue,
-                State::Open { until_ms, .. } if until_ms > tiebeam_world::wall_clock_ms() => continue,
+                State::Open { until_ms, .. } if broker.clock.verified_now_ms().is_none_or(|now| now < until_ms) => {
+                    continue;
+                }
                 State::Open { .. } => abort_expired(&broker, &id, &entry).await,
                 State::Committing { .. } | State::Aborting { .. } => broker.finish(&id, entry).await,
             };
@@ -151,14 +206,15 @@ pub(crate) async fn end_abandoned(broker: Arc<Broker>) {
 /// Aborts a transaction that exceeded its timeout, and fences its producer.
 async fn abort_expired(broker: &Broker, id: &str, expired: &Entry) -> Result<(), ResponseError> {
     tracing::warn!(id, timeout_ms = expired.timeout_ms, "transaction aborted, since it took too long");
-    let aborted = entry::change(&broker.kv, id, |found| match found {
-        Some(entry) if entry == *expired => {
-            let epoch = entry.epoch.checked_add(1);
-            let producer = if epoch.is_some() { entry.producer } else { (tiebeam_world::random() >> 1).cast_signed() };
-            Ok(Entry::new(producer, epoch.unwrap_or(0), entry.timeout_ms))
-        }
+    replace(broker, id, expired, &expired.fenced()).await.map(drop)
+}
+
+/// Replaces the state of a transactional id unless it has changed. Returns the state afterwards.
+async fn replace(broker: &Broker, id: &str, expected: &Entry, new: &Entry) -> Result<Entry, ResponseError> {
+    let replaced = entry::change(&broker.kv, id, |found| match found {
+        Some(entry) if entry == *expected => Ok(new.clone()),
         Some(entry) => Ok(entry),
         None => Err(ResponseError::InvalidProducerIdMapping),
     });
-    aborted.await.map(drop)
+    replaced.await
 }

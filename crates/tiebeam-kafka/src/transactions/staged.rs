@@ -1,5 +1,6 @@
 //! Stages the records and offsets of open transactions in a topic of their own until they are committed.
 
+use std::cmp::Ordering;
 use std::time::Duration;
 
 use bytes::Bytes;
@@ -8,13 +9,13 @@ use tiebeam_topics::batch::{BATCH_BYTES_MAX, BatchBuilder, Record, RecordBatch};
 use tiebeam_topics::catalog::{NewTopic, PartitionMeta, Retention, TopicError};
 use tiebeam_topics::fetch::FetchClient;
 use tiebeam_topics::partition::AppendReply;
-use tiebeam_topics::{Offset, partition_of};
+use tiebeam_topics::{Offset, Topics, partition_of};
 
 use crate::broker::Broker;
 use crate::error_code::code_of;
 
-/// The topic for staged records and offsets.
-pub(crate) const TOPIC: &str = "kafka.transactions";
+/// The topic in which the records and offsets of transactions wait for their commit.
+pub const TOPIC: &str = "kafka.transactions";
 
 /// The largest batch of a transaction, in bytes. It must fit into a record of the topic.
 pub(crate) const STAGED_BATCH_BYTES_MAX: usize = BATCH_BYTES_MAX - 4 * 1024;
@@ -22,7 +23,7 @@ pub(crate) const STAGED_BATCH_BYTES_MAX: usize = BATCH_BYTES_MAX - 4 * 1024;
 /// The number of partitions of the topic. All transactions of an id use the same one.
 const PARTITIONS: u32 = 4;
 
-/// The retention of staged records, longer than any transaction.
+/// The retention of staged records. Those of a transaction that has not ended stay longer.
 const RETENTION_MS: u64 = 60 * 60 * 1_000;
 
 /// About how many bytes are read at a time.
@@ -52,12 +53,39 @@ pub(super) enum StagedContent {
     },
 }
 
+/// Why the parts of a transaction can't be read.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum ReadError {
+    /// Trying again can help.
+    Unavailable,
+    /// Some were deleted, or can't be decoded.
+    Lost,
+}
+
+impl ReadError {
+    /// Returns the error code for a producer whose transaction is still open.
+    pub(super) const fn before_decision(self) -> ResponseError {
+        match self {
+            Self::Unavailable => ResponseError::CoordinatorNotAvailable,
+            // After this code, clients abort and begin a new epoch.
+            Self::Lost => ResponseError::UnknownProducerId,
+        }
+    }
+}
+
 /// Reads the parts of one producer's transaction.
 pub(super) struct StagedReader {
+    topics: Topics,
+    staging: PartitionMeta,
     reader: FetchClient,
     next: Offset,
     to: Offset,
     producer: String,
+}
+
+/// Refuses a change to the topic for staged records, as Kafka does for its internal topics.
+pub(crate) fn check_not_internal(topic: &str) -> Result<(), ResponseError> {
+    if topic == TOPIC { Err(ResponseError::InvalidTopicException) } else { Ok(()) }
 }
 
 fn producer_name(producer: i64, epoch: i16) -> String {
@@ -65,7 +93,7 @@ fn producer_name(producer: i64, epoch: i16) -> String {
 }
 
 impl Staged {
-    fn into_record(self, producer: i64, epoch: i16) -> Record {
+    fn into_record(self, producer: i64, epoch: i16, timestamp_ms: i64) -> Record {
         let (value, group) = match self.content {
             StagedContent::Records(batch) => (batch.bytes().clone(), None),
             StagedContent::Offset { group, offset, text } => (Bytes::from(format!("{offset} {text}")), Some(group)),
@@ -74,7 +102,7 @@ impl Staged {
             .with_header(PRODUCER, producer_name(producer, epoch))
             .with_header(TARGET_TOPIC, self.topic)
             .with_header(TARGET_PARTITION, self.partition.to_string());
-        let record = Record { timestamp_ms: tiebeam_world::wall_clock_ms(), ..record };
+        let record = Record { timestamp_ms, ..record };
         match group {
             Some(group) => record.with_header(GROUP, group),
             None => record,
@@ -98,29 +126,33 @@ impl Staged {
 
 impl StagedReader {
     /// Returns the next part; nothing after the last one.
-    pub(super) async fn next(&mut self) -> Result<Option<Vec<Staged>>, ResponseError> {
-        if self.next >= self.to {
-            return Ok(None);
+    pub(super) async fn next(&mut self) -> Result<Option<Vec<Staged>>, ReadError> {
+        match self.next.cmp(&self.to) {
+            Ordering::Less => {}
+            Ordering::Equal => return Ok(None),
+            // The transaction would end before it began, so the topic was deleted and created again.
+            Ordering::Greater => return Err(ReadError::Lost),
         }
         let batches = self.reader.fetch(self.next, Duration::from_secs(5)).await.map_err(|error| {
             tracing::warn!(%error, "records of a transaction can't be read yet");
-            ResponseError::CoordinatorNotAvailable
+            ReadError::Unavailable
         })?;
         if self.reader.trimmed().is_some_and(|start| start > self.next) {
-            tracing::error!(
-                offset = %self.next,
-                "records of a transaction are gone: it took longer than they are kept"
-            );
-            return Err(ResponseError::InvalidTxnState);
+            return Err(ReadError::Lost);
         }
+        let Some(end) = batches.last().map(RecordBatch::end_offset) else {
+            // Either the replica lags, or the topic was deleted and created again.
+            let extent = self.topics.extent(&self.staging).await.map_err(|_| ReadError::Unavailable)?;
+            return Err(if extent.end < self.to { ReadError::Lost } else { ReadError::Unavailable });
+        };
         let mut found = Vec::new();
         for record in batches.iter().flat_map(RecordBatch::records) {
             let is_wanted = self.next <= record.offset && record.offset < self.to;
             if is_wanted && record.header(PRODUCER).is_some_and(|name| name == self.producer.as_bytes()) {
-                found.push(Staged::from_record(&record).ok_or(ResponseError::CorruptMessage)?);
+                found.push(Staged::from_record(&record).ok_or(ReadError::Lost)?);
             }
         }
-        self.next = batches.last().map_or(self.next, RecordBatch::end_offset);
+        self.next = end.min(self.to);
         Ok(Some(found))
     }
 }
@@ -152,7 +184,9 @@ impl Broker {
         timeout: Duration,
     ) -> Result<(), ResponseError> {
         let mut batch = BatchBuilder::default();
-        batch.push(&staged.into_record(producer, epoch)).map_err(|_| ResponseError::MessageTooLarge)?;
+        batch
+            .push(&staged.into_record(producer, epoch, self.clock.now_ms()))
+            .map_err(|_| ResponseError::MessageTooLarge)?;
         let batch = batch.build(None).ok_or(ResponseError::UnknownServerError)?;
         match self.topics.append(staging, &batch, timeout).await {
             Ok(AppendReply::Appended { .. }) => Ok(()),
@@ -173,7 +207,8 @@ impl Broker {
         to: Offset,
     ) -> StagedReader {
         let reader = self.topics.reader(staging, READ_BYTES);
-        StagedReader { reader, next: from, to, producer: producer_name(producer, epoch) }
+        let (topics, staging) = (self.topics.clone(), staging.clone());
+        StagedReader { topics, staging, reader, next: from, to, producer: producer_name(producer, epoch) }
     }
 }
 
@@ -189,7 +224,7 @@ mod tests {
         let offset = StagedContent::Offset { group: "g".to_owned(), offset: 300, text: "a text".to_owned() };
         for content in [StagedContent::Records(batch.build(None).unwrap()), offset] {
             let staged = Staged { topic: "orders".to_owned(), partition: 7, content };
-            let record = staged.clone().into_record(255, 3);
+            let record = staged.clone().into_record(255, 3, 0);
             assert_eq!(record.header("producer").unwrap(), "ff/3");
             assert_eq!(Staged::from_record(&record), Some(staged));
         }

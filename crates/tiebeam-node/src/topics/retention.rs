@@ -42,7 +42,7 @@ pub(crate) async fn enforce(node: NodeId, catalog: Catalog, replicas: FetchServe
         for group in led {
             // Topics without limits are missing here. Compacted topics never have limits.
             if let Some(retention) = limits.get(&group.id()) {
-                trim(&group, *retention).await;
+                trim(&catalog, &group, *retention).await;
             }
         }
         known = Some((limits, since));
@@ -56,9 +56,13 @@ pub(super) async fn limits(catalog: &Catalog) -> Result<BTreeMap<GroupId, Retent
     Ok(groups.collect())
 }
 
-async fn trim(group: &Group<Partition>, retention: Retention) {
+async fn trim(catalog: &Catalog, group: &Group<Partition>, retention: Retention) {
     let now_ms = tiebeam_world::wall_clock_ms();
     let Some(before) = group.read(|partition| partition.expired(retention, now_ms)) else { return };
+    let before = super::staged::deletable_before(catalog, group.id(), before).await;
+    if before <= group.read(Partition::start) {
+        return;
+    }
     match group.propose(Command::Trim { before }.encode()).await {
         Ok(_) => tracing::debug!(group = %group.id(), %before, "old records removed"),
         // The next check tries again, on this node or on a new leader.

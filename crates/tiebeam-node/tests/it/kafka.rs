@@ -5,4 +5,5 @@ mod cluster;
 mod groups;
 mod pitfalls;
 mod records;
+mod transactions;
 mod users;

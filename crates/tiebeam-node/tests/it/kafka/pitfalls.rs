@@ -142,7 +142,8 @@ async fn bad_records_are_refused_with_a_reason() {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn connection_that_speaks_another_protocol_is_closed() {
     let (node, _dir) = site::start().await;
-    for bytes in [&b"GET / HTTP/1.1\r\n\r\n"[..], b"\0\0\0\x03abc", b"\0\0\0\x08\x7f\xff\0\0\0\0\0\0"] {
+    let endless_list = b"\0\0\0\x0e\0\x03\0\x01\0\0\0\x01\0\0\x7f\xff\xff\xff";
+    for bytes in [&b"GET / HTTP/1.1\r\n\r\n"[..], endless_list, b"\0\0\0\x03abc", b"\0\0\0\x08\x7f\xff\0\0\0\0\0\0"] {
         let mut client = Client::connect(node.kafka().unwrap()).await;
         client.stream.write_all(bytes).await.unwrap();
         let read = tiebeam_node::world::timeout(Duration::from_secs(10), client.stream.read(&mut [0; 1])).await;

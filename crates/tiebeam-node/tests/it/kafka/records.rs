@@ -1,8 +1,9 @@
 use bytes::Bytes;
 use kafka_protocol::ResponseError;
 use kafka_protocol::indexmap::IndexMap;
+use kafka_protocol::messages::delete_records_request::{DeleteRecordsPartition, DeleteRecordsTopic};
 use kafka_protocol::messages::list_offsets_request::{ListOffsetsPartition, ListOffsetsTopic};
-use kafka_protocol::messages::{InitProducerIdRequest, ListOffsetsRequest, ProducerId};
+use kafka_protocol::messages::{DeleteRecordsRequest, InitProducerIdRequest, ListOffsetsRequest, ProducerId};
 use kafka_protocol::protocol::StrBytes;
 use kafka_protocol::records::{Compression, Record};
 use tiebeam_node::topics::batch::Record as OwnRecord;
@@ -131,5 +132,39 @@ async fn offsets_are_found_by_time() {
         let answer = &answer.topics[0].partitions[0];
         assert_eq!((answer.error_code, answer.offset, answer.timestamp), (0, offset, found), "{timestamp}");
     }
+    node.stop().await;
+}
+
+/// Fails if the batches into which the records of two producers are unpacked could alternate.
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn records_of_a_large_compressed_batch_follow_its_offset() {
+    let (node, _dir) = site::start().await;
+    create(&node, "orders").await;
+    let send = async |key: &'static str| {
+        let mut client = Client::connect(node.kafka().unwrap()).await;
+        let value = Some(Bytes::from(vec![b'x'; 600_000]));
+        let large = |offset| Record { key: Some(Bytes::from(key)), value: value.clone(), ..record(offset, "") };
+        let sent: Vec<Record> = (0..10).map(large).collect();
+        let base_offset = client.produce("orders", encode(&sent, Compression::Zstd)).await.base_offset;
+        for offset in base_offset..base_offset + 10 {
+            let found = decode(client.fetch("orders", offset, 0).await.records).remove(0);
+            assert_eq!((found.offset, found.key), (offset, Some(Bytes::from(key))));
+        }
+    };
+    tokio::join!(send("a"), send("b"), send("c"));
+    node.stop().await;
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn deleting_the_records_of_an_empty_partition_changes_nothing() {
+    let (node, _dir) = site::start().await;
+    create(&node, "orders").await;
+    let mut client = Client::connect(node.kafka().unwrap()).await;
+    let all = DeleteRecordsPartition::default().with_offset(-1);
+    let topic = DeleteRecordsTopic::default().with_name(topic_name("orders")).with_partitions(vec![all]);
+    let answer = client.call(DeleteRecordsRequest::default().with_topics(vec![topic]), 2).await;
+    let deleted = &answer.topics[0].partitions[0];
+    assert_eq!((deleted.error_code, deleted.low_watermark), (0, 0));
+    assert_eq!(client.produce("orders", batch(&["a"])).await.base_offset, 0);
     node.stop().await;
 }

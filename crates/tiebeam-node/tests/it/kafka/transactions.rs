@@ -1,0 +1,217 @@
+use std::time::Duration;
+
+use kafka_protocol::ResponseError;
+use kafka_protocol::messages::add_partitions_to_txn_request::AddPartitionsToTxnTopic;
+use kafka_protocol::messages::offset_fetch_request::OffsetFetchRequestTopic;
+use kafka_protocol::messages::txn_offset_commit_request::{
+    TxnOffsetCommitRequestPartition, TxnOffsetCommitRequestTopic,
+};
+use kafka_protocol::messages::{
+    AddOffsetsToTxnRequest, AddPartitionsToTxnRequest, EndTxnRequest, GroupId, InitProducerIdRequest,
+    OffsetFetchRequest, ProducerId, TransactionalId, TxnOffsetCommitRequest,
+};
+use kafka_protocol::protocol::StrBytes;
+use kafka_protocol::records::{Compression, Record};
+use tiebeam_kafka::TRANSACTIONS_TOPIC;
+use tiebeam_node::Node;
+use tiebeam_node::topics::catalog::Retention;
+use tiebeam_node::world::sleep;
+
+use super::client::{Client, batch, create, decode, encode, produce, record, topic_name};
+use crate::site;
+
+const TOPIC: &str = "orders";
+
+/// A producer with a transactional id. Its methods return error codes.
+struct Producer {
+    client: Client,
+    id: ProducerId,
+    epoch: i16,
+}
+
+fn transactional_id() -> TransactionalId {
+    TransactionalId(StrBytes::from_static_str("transfer"))
+}
+
+fn group() -> GroupId {
+    GroupId(StrBytes::from_static_str("billing"))
+}
+
+impl Producer {
+    async fn start(node: &Node) -> Self {
+        create(node, TOPIC).await;
+        let mut client = Client::connect(node.kafka().unwrap()).await;
+        let request = InitProducerIdRequest::default().with_transactional_id(Some(transactional_id()));
+        let answer = client.call(request.with_transaction_timeout_ms(600_000), 4).await;
+        assert_eq!(answer.error_code, 0);
+        Self { client, id: answer.producer_id, epoch: answer.producer_epoch }
+    }
+
+    async fn begin(&mut self) {
+        let topic = AddPartitionsToTxnTopic::default().with_name(topic_name(TOPIC)).with_partitions(vec![0]);
+        let request = AddPartitionsToTxnRequest::default()
+            .with_v3_and_below_transactional_id(transactional_id())
+            .with_v3_and_below_producer_id(self.id)
+            .with_v3_and_below_producer_epoch(self.epoch)
+            .with_v3_and_below_topics(vec![topic]);
+        let answer = self.client.call(request, 3).await;
+        assert_eq!(answer.results_by_topic_v3_and_below[0].results_by_partition[0].partition_error_code, 0);
+    }
+
+    async fn send(&mut self, sequence: i32, value: &'static str) -> i16 {
+        let (producer_id, producer_epoch) = (self.id.0, self.epoch);
+        let sent = Record { transactional: true, producer_id, producer_epoch, sequence, ..record(0, value) };
+        let request = produce(TOPIC, encode(&[sent], Compression::None), -1);
+        let answer = self.client.call(request.with_transactional_id(Some(transactional_id())), 9).await;
+        answer.responses[0].partition_responses[0].error_code
+    }
+
+    async fn add_group(&mut self) {
+        let request = AddOffsetsToTxnRequest::default().with_transactional_id(transactional_id());
+        let request = request.with_producer_id(self.id).with_producer_epoch(self.epoch).with_group_id(group());
+        assert_eq!(self.client.call(request, 3).await.error_code, 0);
+    }
+
+    async fn send_offset(&mut self, partition: i32, offset: i64, text_bytes: usize) -> i16 {
+        let at = TxnOffsetCommitRequestPartition::default()
+            .with_partition_index(partition)
+            .with_committed_offset(offset)
+            .with_committed_metadata(Some(StrBytes::from_string("m".repeat(text_bytes))));
+        let topic = TxnOffsetCommitRequestTopic::default().with_name(topic_name(TOPIC)).with_partitions(vec![at]);
+        let request = TxnOffsetCommitRequest::default().with_transactional_id(transactional_id());
+        let request = request.with_producer_id(self.id).with_producer_epoch(self.epoch).with_group_id(group());
+        self.client.call(request.with_topics(vec![topic]), 3).await.topics[0].partitions[0].error_code
+    }
+
+    async fn end(&mut self, committed: bool) -> i16 {
+        let request = EndTxnRequest::default().with_transactional_id(transactional_id()).with_committed(committed);
+        self.client.call(request.with_producer_id(self.id).with_producer_epoch(self.epoch), 3).await.error_code
+    }
+
+    async fn stored(&mut self) -> Vec<bytes::Bytes> {
+        decode(self.client.fetch(TOPIC, 0, 0).await.records).into_iter().filter_map(|record| record.value).collect()
+    }
+}
+
+/// Returns the error code and the stable offset of the group.
+async fn stable_offset(client: &mut Client) -> (i16, i64) {
+    let topic = OffsetFetchRequestTopic::default().with_name(topic_name(TOPIC)).with_partition_indexes(vec![0]);
+    let request = OffsetFetchRequest::default().with_group_id(group()).with_topics(Some(vec![topic]));
+    let answer = client.call(request.with_require_stable(true), 7).await;
+    (answer.topics[0].partitions[0].error_code, answer.topics[0].partitions[0].committed_offset)
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn record_that_a_commit_would_drop_is_refused() {
+    let (node, _dir) = site::start().await;
+    let mut producer = Producer::start(&node).await;
+    assert_eq!(producer.send(0, "outside").await, ResponseError::InvalidTxnState.code());
+    producer.begin().await;
+    assert_eq!(producer.send(0, "aborted").await, 0);
+    assert_eq!(producer.end(false).await, 0);
+    producer.begin().await;
+    assert_eq!(producer.send(2, "behind a gap").await, ResponseError::OutOfOrderSequenceNumber.code());
+    for (sequence, value) in [(1, "one"), (2, "two"), (1, "one")] {
+        assert_eq!(producer.send(sequence, value).await, 0);
+    }
+    assert_eq!(producer.end(true).await, 0);
+    assert_eq!(producer.stored().await, ["one", "two"]);
+    Producer::start(&node).await.begin().await;
+    assert_eq!(producer.send(3, "fenced").await, ResponseError::InvalidProducerEpoch.code());
+    let forged = producer.client.produce(TRANSACTIONS_TOPIC, batch(&["forged"])).await;
+    assert_eq!(forged.error_code, ResponseError::InvalidTopicException.code());
+    node.stop().await;
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn offset_that_a_commit_would_drop_is_refused() {
+    let (node, _dir) = site::start().await;
+    let mut producer = Producer::start(&node).await;
+    assert_eq!(producer.client.produce(TOPIC, batch(&["a", "b"])).await.error_code, 0);
+    producer.begin().await;
+    assert_eq!(producer.send_offset(0, 1, 0).await, ResponseError::InvalidTxnState.code());
+    producer.add_group().await;
+    assert_eq!(producer.send_offset(0, 1, 4_097).await, ResponseError::OffsetMetadataTooLarge.code());
+    assert_eq!(producer.send_offset(1, 1, 0).await, ResponseError::UnknownTopicOrPartition.code());
+    assert_eq!(producer.send_offset(0, 3, 0).await, ResponseError::OffsetOutOfRange.code());
+    assert_eq!(producer.send_offset(0, -1, 0).await, ResponseError::OffsetOutOfRange.code());
+    assert_eq!(producer.send_offset(0, 2, 4_096).await, 0);
+    assert_eq!(producer.end(true).await, 0);
+    assert_eq!(stable_offset(&mut producer.client).await, (0, 2));
+    node.stop().await;
+}
+
+/// Fails if a commit that ends while the request is handled makes the offset from before it look stable.
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn stable_offset_is_never_older_than_an_acknowledged_one() {
+    let (node, _dir) = site::start().await;
+    let mut producer = Producer::start(&node).await;
+    let mut consumer = Client::connect(node.kafka().unwrap()).await;
+    assert_eq!(producer.client.produce(TOPIC, batch(&["a"; 50])).await.error_code, 0);
+    for offset in 1..=50 {
+        producer.add_group().await;
+        assert_eq!(producer.send_offset(0, offset, 0).await, 0);
+        let first_stable = async {
+            loop {
+                match stable_offset(&mut consumer).await {
+                    (code, _) if code == ResponseError::UnstableOffsetCommit.code() => {}
+                    stable => return stable,
+                }
+            }
+        };
+        assert_eq!(tokio::join!(producer.end(true), first_stable), (0, (0, offset)));
+    }
+    node.stop().await;
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn staged_records_expire_only_after_their_transaction() {
+    let (node, _dir) = site::start().await;
+    let topics = node.handle().topics();
+    let mut producer = Producer::start(&node).await;
+    producer.begin().await;
+    assert_eq!(producer.send(0, "kept").await, 0);
+    // Retention has run for both topics once it has emptied the second one twice.
+    let brief = Retention { max_age_ms: Some(1), ..Retention::default() };
+    let staging = topics.alter(TRANSACTIONS_TOPIC, brief).await.unwrap();
+    create(&node, "other").await;
+    let other = topics.alter("other", brief).await.unwrap();
+    let until_empty = async |partitions: &[_]| {
+        for partition in partitions {
+            while topics.extent(partition).await.map(|extent| extent.start < extent.end).unwrap() {
+                sleep(Duration::from_millis(100)).await;
+            }
+        }
+    };
+    for _ in 0..2 {
+        topics.publish("other", "old").await.unwrap();
+        until_empty(&other.partitions).await;
+    }
+    assert_eq!(producer.end(true).await, 0);
+    assert_eq!(producer.stored().await, ["kept"]);
+    until_empty(&staging.partitions).await;
+    node.stop().await;
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn commit_without_its_staged_records_is_refused_and_the_id_works_again() {
+    let (node, _dir) = site::start().await;
+    let topics = node.handle().topics();
+    let mut producer = Producer::start(&node).await;
+    producer.begin().await;
+    assert_eq!(producer.send(0, "deleted").await, 0);
+    for partition in topics.find(TRANSACTIONS_TOPIC).await.unwrap().partitions {
+        let end = topics.extent(&partition).await.unwrap().end;
+        if end.get() > 0 {
+            topics.delete_records(&partition, end, Duration::from_secs(30)).await.unwrap();
+        }
+    }
+    assert_eq!(producer.send(1, "rest").await, 0);
+    assert_eq!(producer.end(true).await, ResponseError::UnknownProducerId.code());
+    assert_eq!(producer.end(false).await, 0);
+    let mut producer = Producer::start(&node).await;
+    producer.begin().await;
+    assert_eq!((producer.send(0, "next").await, producer.end(true).await), (0, 0));
+    assert_eq!(producer.stored().await, ["next"]);
+    node.stop().await;
+}
