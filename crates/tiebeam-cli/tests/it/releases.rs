@@ -9,6 +9,7 @@ use std::time::Duration;
 
 use serde::Deserialize;
 use serde::de::DeserializeOwned;
+use serde_json::Value;
 use tempfile::TempDir;
 use tiebeam_api::ClusterView;
 use tiebeam_net::ca::Authority;
@@ -22,11 +23,12 @@ const TIMEOUT: Duration = Duration::from_secs(300);
 /// Longest wait for one answer; another node may have it.
 const ANSWER_TIMEOUT: Duration = Duration::from_secs(10);
 
-fn releases() -> Vec<PathBuf> {
+/// Returns the folders of the releases that have this file.
+fn releases(file: &str) -> Vec<PathBuf> {
     let folder = Path::new(env!("CARGO_MANIFEST_DIR")).join("../../testbed/releases");
     let entries = folder.read_dir().unwrap().map(|entry| entry.unwrap().path());
-    let found: Vec<PathBuf> = entries.filter(|path| path.is_dir()).collect();
-    assert!(!found.is_empty(), "no release in {}", folder.display());
+    let found: Vec<PathBuf> = entries.filter(|path| path.join(file).exists()).collect();
+    assert!(!found.is_empty(), "no release in {} has {file}", folder.display());
     found
 }
 
@@ -78,9 +80,12 @@ impl ReleasedCluster {
     }
 }
 
+fn agent() -> ureq::Agent {
+    ureq::Agent::config_builder().proxy(None).timeout_global(Some(ANSWER_TIMEOUT)).build().into()
+}
+
 fn get_json<T: DeserializeOwned>(address: SocketAddr, path: &str) -> Option<T> {
-    let agent = ureq::Agent::config_builder().proxy(None).timeout_global(Some(ANSWER_TIMEOUT)).build();
-    let mut answer = ureq::Agent::from(agent).get(format!("http://{address}{path}")).call().ok()?;
+    let mut answer = agent().get(format!("http://{address}{path}")).call().ok()?;
     serde_json::from_slice(&answer.body_mut().with_config().limit(u64::MAX).read_to_vec().ok()?).ok()
 }
 
@@ -144,7 +149,7 @@ struct Page {
 
 #[test]
 fn keys_of_released_versions_are_read_with_values_and_revisions() {
-    for release in releases() {
+    for release in releases("single.tar.zst") {
         let lines = zstd::decode_all(std::fs::File::open(release.join("single-keys.jsonl.zst")).unwrap()).unwrap();
         let stored: Vec<Pair> =
             serde_json::Deserializer::from_slice(&lines).into_iter().collect::<Result<_, _>>().unwrap();
@@ -165,7 +170,7 @@ struct ClusterTotals {
 
 #[test]
 fn records_offsets_and_workflows_of_released_versions_are_read() {
-    for release in releases() {
+    for release in releases("cluster.tar.zst") {
         let stored: ClusterTotals =
             serde_json::from_slice(&std::fs::read(release.join("cluster.json")).unwrap()).unwrap();
         let nodes = ReleasedCluster::start(&release.join("cluster.tar.zst"));
@@ -197,6 +202,82 @@ fn records_offsets_and_workflows_of_released_versions_are_read() {
     }
 }
 
+/// What the HTTP API of a release answered.
+#[derive(Deserialize)]
+struct Answers {
+    /// The answers by path.
+    get: BTreeMap<String, Value>,
+    signals: Vec<Signal>,
+}
+
+/// A signal for a waiting workflow, and the result with which it then ends.
+#[derive(Deserialize)]
+struct Signal {
+    id: String,
+    name: String,
+    payload: Value,
+    result: Value,
+}
+
+/// The routes with their methods, and the metrics.
+#[derive(Deserialize)]
+struct Offered {
+    routes: BTreeMap<String, Vec<String>>,
+    metrics: Vec<String>,
+}
+
+#[test]
+fn services_of_released_versions_answer_as_before_and_waiting_workflows_finish() {
+    for release in releases("services.tar.zst") {
+        let text = zstd::decode_all(std::fs::File::open(release.join("services.json.zst")).unwrap()).unwrap();
+        let Answers { get, signals } = serde_json::from_slice(&text).unwrap();
+        assert!(!get.is_empty() && !signals.is_empty());
+        let nodes = ReleasedCluster::start(&release.join("services.tar.zst"));
+        for (path, mut stored) in get {
+            // The revision of the whole store grows when nodes start.
+            if let Some(fields) = stored.as_object_mut() {
+                fields.remove("revision");
+            }
+            nodes.until_equal(&stored, |nodes| Some(without_new_fields(nodes.get_json(&path)?, &stored)));
+        }
+        let core = nodes.nodes[0].0.listen.http;
+        for Signal { id, name, payload, result } in signals {
+            let url = format!("http://{core}/api/workflows/{id}/signals/{name}");
+            nodes.until_equal(&(), |_| agent().post(&url).send(payload.to_string()).ok().map(drop));
+            nodes.until_equal(&result, |nodes| {
+                serde_json::from_str(nodes.get_json::<Value>(&format!("/api/workflows/{id}"))?["result"].as_str()?).ok()
+            });
+        }
+        let offered: Offered = serde_json::from_slice(&std::fs::read(release.join("http.json")).unwrap()).unwrap();
+        nodes.until_equal(&Vec::new(), |_| gone(&offered, core));
+    }
+}
+
+/// Removes the fields that `stored` doesn't have, since later versions may add some.
+fn without_new_fields(mut found: Value, stored: &Value) -> Value {
+    match &mut found {
+        Value::Object(fields) if stored.is_object() => {
+            fields.retain(|name, _| stored.get(name).is_some());
+            fields.iter_mut().for_each(|(name, field)| *field = without_new_fields(field.take(), &stored[name]));
+        }
+        Value::Array(items) => {
+            items.iter_mut().enumerate().for_each(|(at, item)| *item = without_new_fields(item.take(), &stored[at]));
+        }
+        _ => {}
+    }
+    found
+}
+
+/// Returns the routes and metrics that a node doesn't offer.
+fn gone(offered: &Offered, node: SocketAddr) -> Option<Vec<String>> {
+    let description: Value = get_json(node, "/api/openapi.json")?;
+    let metrics = agent().get(format!("http://{node}/metrics")).call().ok()?.body_mut().read_to_string().ok()?;
+    let routes = offered.routes.iter().flat_map(|(path, methods)| methods.iter().map(move |method| (path, method)));
+    let routes = routes.filter(|(path, method)| description["paths"][*path][*method].is_null());
+    let names = offered.metrics.iter().filter(|name| !metrics.contains(&format!("# TYPE {name} ")));
+    Some(routes.map(|(path, method)| format!("{method} {path}")).chain(names.cloned()).collect())
+}
+
 /// A command as its help lists it.
 #[derive(Debug, Deserialize)]
 struct ReleasedCommand {
@@ -208,7 +289,7 @@ struct ReleasedCommand {
 #[test]
 fn commands_and_flags_of_released_versions_still_exist() {
     let mut broken = Vec::new();
-    for release in releases() {
+    for release in releases("commands.json") {
         let text = std::fs::read(release.join("commands.json")).unwrap();
         let commands: BTreeMap<String, ReleasedCommand> = serde_json::from_slice(&text).unwrap();
         for (command, released) in commands {
@@ -218,7 +299,9 @@ fn commands_and_flags_of_released_versions_still_exist() {
                 broken.push(format!("command {command:?} is gone"));
                 continue;
             }
-            let found = flags(&help);
+            let mut found = flags(&help);
+            // The list of 51780a2 took this word from the description of `--dir`. It never was a flag of the command.
+            found.extend((command == "proxy").then(|| "--role".to_owned()));
             broken.extend(released.flags.difference(&found).map(|flag| format!("{command} {flag} is gone")));
             let (required, was) =
                 (required(&help), released.arguments.iter().filter(|name| name.starts_with('<')).count());

@@ -8,6 +8,8 @@ mod examples;
 mod getting_started;
 mod protocols;
 mod release_3d7c3b7;
+mod release_51780a2;
+mod released_programs;
 mod shapes;
 
 use tiebeam::{Incarnation, NodeId, System};

@@ -3,26 +3,7 @@
 //! The programs are the examples of that release. Those whose code has not changed since then run as today's examples,
 //! and are not compiled a second time.
 
-use std::path::Path;
-
-/// Lists the released programs whose code differs from today's examples, and `counter` in any case.
-macro_rules! changed {
-    ($($name:ident $file:literal)*) => {
-        $(
-            #[allow(deprecated, reason = "a released name may have become an alias")]
-            #[allow(clippy::all, clippy::pedantic, reason = "it was written under other lints")]
-            #[path = $file]
-            mod $name;
-
-            #[test]
-            fn $name() {
-                $name::main().unwrap();
-            }
-        )*
-
-        const CHANGED: &[&str] = &[$($file),*];
-    };
-}
+use crate::released_programs::{changed, count_unchanged};
 
 changed! {
     counter "../../../../testbed/releases/3d7c3b7/programs/01_counter.rs"
@@ -58,24 +39,5 @@ mod public_names;
 /// Fails if somebody changes an example to fit a changed library, and older programs no longer compile.
 #[test]
 fn other_programs_are_examples_that_have_not_changed() {
-    let here = Path::new(env!("CARGO_MANIFEST_DIR"));
-    let released = here.join("../../testbed/releases/3d7c3b7/programs");
-    let mut unchanged = 0;
-    for program in released.read_dir().unwrap().map(|entry| entry.unwrap().path()) {
-        let name = program.file_name().unwrap().to_str().unwrap();
-        if name == "public_names.rs" || CHANGED.iter().any(|file| file.ends_with(name)) {
-            continue;
-        }
-        let example = std::fs::read_to_string(here.join("examples").join(name)).unwrap_or_default();
-        let original = std::fs::read_to_string(&program).unwrap();
-        let hint = "name it in changed!{} above, so that the released program still runs";
-        assert!(code(&example).eq(code(&original)), "example {name} has changed: {hint}");
-        unchanged += 1;
-    }
-    assert_eq!(unchanged + CHANGED.len(), 24);
-}
-
-/// Returns the lines of a program without its comments.
-fn code(program: &str) -> impl Iterator<Item = &str> {
-    program.lines().filter(|line| !line.trim_start().starts_with("//"))
+    assert_eq!(count_unchanged("3d7c3b7", CHANGED) + CHANGED.len(), 24);
 }

@@ -1,0 +1,48 @@
+//! Runs the examples of a release, or checks that today's examples still have their code.
+
+use std::path::Path;
+
+/// Lists the released programs whose code differs from today's examples, and `counter` in any case.
+macro_rules! changed {
+    ($($name:ident $file:literal)*) => {
+        $(
+            #[allow(deprecated, reason = "a released name may have become an alias")]
+            #[allow(clippy::all, clippy::pedantic, reason = "it was written under other lints")]
+            #[path = $file]
+            mod $name;
+
+            #[test]
+            fn $name() {
+                $name::main().unwrap();
+            }
+        )*
+
+        const CHANGED: &[&str] = &[$($file),*];
+    };
+}
+
+pub(crate) use changed;
+
+/// Returns how many programs of a release are not in `changed`. Panics if one of them differs from today's example.
+pub(crate) fn count_unchanged(release: &str, changed: &[&str]) -> usize {
+    let here = Path::new(env!("CARGO_MANIFEST_DIR"));
+    let released = here.join("../../testbed/releases").join(release).join("programs");
+    let mut unchanged = 0;
+    for program in released.read_dir().unwrap().map(|entry| entry.unwrap().path()) {
+        let name = program.file_name().unwrap().to_str().unwrap();
+        if name == "public_names.rs" || changed.iter().any(|file| file.ends_with(name)) {
+            continue;
+        }
+        let example = std::fs::read_to_string(here.join("examples").join(name)).unwrap_or_default();
+        let original = std::fs::read_to_string(&program).unwrap();
+        let hint = format!("name it in changed!{{}} of release_{release}.rs, so that the released program still runs");
+        assert!(code(&example).eq(code(&original)), "example {name} has changed: {hint}");
+        unchanged += 1;
+    }
+    unchanged
+}
+
+/// Returns the lines of a program without its comments.
+fn code(program: &str) -> impl Iterator<Item = &str> {
+    program.lines().filter(|line| !line.trim_start().starts_with("//"))
+}
