@@ -60,6 +60,12 @@ groups:
         annotations:
           summary: "The certificate of {{ $labels.instance }} has {{ $value | humanizePercentage }} of its life left"
           todo: Issue a new one; the node takes it without a restart. See docs/operations/certificates.md.
+      - alert: TiebeamClockDisagrees
+        expr: abs(tiebeam_cluster_clock_skew_seconds) > 2 or tiebeam_cluster_clock_verified == 0
+        for: 5m
+        annotations:
+          summary: "The clock of {{ $labels.instance }} doesn't agree with a majority of the cores"
+          todo: Synchronise the clocks. Until a majority agrees, timers and retention on this node may wait.
       - alert: TiebeamMessagesLost
         expr: rate(tiebeam_actor_refused_messages_total[5m]) + rate(tiebeam_actor_dropped_messages_total[5m]) > 1
         for: 5m

@@ -79,6 +79,7 @@ mod settings;
 mod source;
 mod spans;
 mod topics;
+mod upgrade;
 mod workflows;
 
 pub use access::{AccessControl, AccessRole, AccessRuleError, AccessRules, token_entry};

@@ -116,6 +116,7 @@ fn router(shared: ServerState) -> Router {
         .merge(workflows::routes())
         .route("/api/cores/{node}", put(cores::add).delete(cores::remove))
         .route("/api/hand-over", post(transfer_leadership))
+        .merge(crate::upgrade::routes())
         .merge(analytics::routes())
         .merge(chaos::routes())
         .route("/api/audit", get(changes))

@@ -2,7 +2,7 @@
 
 use futures::future::BoxFuture;
 use tiebeam_actor::System;
-use tiebeam_api::{ClusterView, CoreChange, Health, NodeStatus, PipelineView};
+use tiebeam_api::{ClusterView, CoreChange, Health, NodeStatus, PipelineView, StateChecksum, UpgradeView};
 use tiebeam_cluster::{Inspect, Services};
 use tiebeam_kv_client::Kv;
 use tiebeam_metrics::Scrape;
@@ -11,6 +11,8 @@ use tiebeam_wire::NodeId;
 use tiebeam_workflow::Workflows;
 
 use crate::access::AccessControl;
+
+const NO_VERSION: &str = "this node keeps no cluster version";
 
 /// What the admin API needs from the node.
 pub trait Source: Send + Sync + 'static {
@@ -55,6 +57,18 @@ pub trait Source: Send + Sync + 'static {
     fn transfer_leadership(&self) -> BoxFuture<'_, ()>;
     /// Adds, replaces or removes a core node. Returns the reason if that is refused.
     fn change_cores(&self, change: CoreChange) -> BoxFuture<'_, Result<(), String>>;
+    /// Returns the cluster's version and what its nodes support. Default: an error that says that it has none.
+    fn upgrade_status(&self) -> BoxFuture<'_, Result<UpgradeView, String>> {
+        Box::pin(async { Err(NO_VERSION.to_owned()) })
+    }
+    /// Raises the cluster's version to the newest. Returns the reason if that is refused, as it is by default.
+    fn finalize_upgrade(&self) -> BoxFuture<'_, Result<(), String>> {
+        Box::pin(async { Err(NO_VERSION.to_owned()) })
+    }
+    /// Computes the checksums of this node's replicas. Default: none.
+    fn state_checksums(&self) -> BoxFuture<'_, Vec<StateChecksum>> {
+        Box::pin(async { Vec::new() })
+    }
     /// Returns the cluster as this node sees it. Asks the other members, and waits for them for a limited time.
     fn cluster(&self) -> BoxFuture<'_, ClusterView>;
 }

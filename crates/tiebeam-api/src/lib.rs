@@ -9,6 +9,7 @@ mod chaos;
 mod pipeline;
 mod service;
 mod topic;
+mod upgrade;
 mod workflow;
 
 use std::cmp::Reverse;
@@ -23,6 +24,7 @@ pub use self::topic::{
     Data, GroupPartitionView, GroupReset, GroupView, HeaderView, NewRecord, NewRecords, NewTopic, RecordPosition,
     RecordView, RecordsPage, RetentionView, TopicChange, TopicDetails, TopicPartitionView, TopicView,
 };
+pub use self::upgrade::{NodeVersionView, StateChecksum, UpgradeView};
 pub use self::workflow::{
     AnswerView, BulkView, DefinitionView, DeployedView, DryRunView, PlaceView, RefusedInstanceView, StartedView,
     WorkflowEvent, WorkflowView,

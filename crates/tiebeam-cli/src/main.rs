@@ -16,7 +16,9 @@ use clap::error::ErrorKind;
 use clap::{CommandFactory, FromArgMatches, Parser, Subcommand};
 use tiebeam_commands::exit::{FAILED, print_error};
 use tiebeam_commands::global::GlobalArgs;
-use tiebeam_commands::{actor, audit, ca, chaos, cluster, config, http, kv, pipeline, qa, service, topic, workflow};
+use tiebeam_commands::{
+    actor, audit, ca, chaos, cluster, config, http, kv, pipeline, qa, service, topic, upgrade, workflow,
+};
 use tiebeam_node::StartError;
 
 use self::storage::StorageCommand;
@@ -90,6 +92,8 @@ enum Command {
     Storage(StorageCommand),
     #[command(flatten)]
     Topics(topic::TopicCommands),
+    /// Show and raise the cluster's version during an upgrade.
+    Upgrade(upgrade::UpgradeArgs),
     #[command(flatten)]
     Workflows(workflow::WorkflowCommands),
 }
@@ -165,6 +169,7 @@ fn run(command: Command) -> Result<ExitCode> {
         Command::Pipeline(args) => return pipeline::run(args),
         Command::Service(args) => return service::run(args),
         Command::Topics(command) => return topic::run(command),
+        Command::Upgrade(args) => return upgrade::run(args),
         Command::Workflows(command) => return workflow::run(command),
         Command::Ca(command) => ca::run(command)?,
         Command::Storage(command) => storage::run(&command)?,

@@ -47,6 +47,7 @@ mod metrics;
 mod monitor;
 mod node;
 mod node_info;
+pub mod probe;
 mod reach;
 mod registries;
 mod request;

@@ -136,6 +136,9 @@ async fn start_session(node: &Arc<Node>, peer: Peer) -> Result<(), Refusal> {
         peer.close(Reason::StaleIncarnation, &detail);
         return Err(peer.closed().await);
     }
+    if node.close_if_outdated(&peer) {
+        return Err(peer.closed().await);
+    }
     lifecycle::start(node, peer);
     Ok(())
 }

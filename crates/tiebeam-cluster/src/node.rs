@@ -3,19 +3,19 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::SocketAddr;
 use std::ops::Deref;
-use std::sync::atomic::{AtomicU32, AtomicU64, AtomicUsize};
+use std::sync::atomic::{AtomicU32, AtomicU64, AtomicUsize, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard, RwLock, RwLockReadGuard, RwLockWriteGuard};
 
 use bytes::Bytes;
 use tiebeam_actor::System;
 use tiebeam_crdt::ReplicaId;
-use tiebeam_net::{Endpoint, Service};
+use tiebeam_net::{Endpoint, Features, Peer, Reason, Service};
 use tiebeam_placement::leases::LeaseManager;
 use tiebeam_placement::virtual_actors::VirtualActorHosts;
 use tiebeam_placement::voters::VotersCell;
 use tiebeam_registry::context::MembershipVersion;
 use tiebeam_registry::request::{PeerIdentity, RequestHandler};
-use tiebeam_wire::{Incarnation, Instant, NodeId, Role};
+use tiebeam_wire::{ClusterVersion, Incarnation, Instant, NodeId, Role};
 use tiebeam_world::{ClusterClock, TaskGuard, lock, read_lock, write_lock};
 use tokio::runtime::Handle;
 use tokio::sync::{Notify, mpsc, watch};
@@ -98,7 +98,7 @@ pub(crate) struct Node {
     pub(crate) voters: VotersCell,
     pub(crate) quorum: QuorumState,
     pub(crate) info: LocalNodeInfo,
-    /// The number of the [`ClusterVersion`](tiebeam_wire::ClusterVersion).
+    /// The number of the [`ClusterVersion`].
     pub(crate) cluster_version: AtomicU32,
     pub(crate) clock: ClusterClock,
     /// The number of actors that monitor nodes.
@@ -116,6 +116,19 @@ pub(crate) struct Node {
 }
 
 impl Node {
+    /// Closes the connection to a member that would skip commands of the cluster's version. Returns whether it did.
+    pub(crate) fn close_if_outdated(&self, peer: &Peer) -> bool {
+        let version = ClusterVersion(self.cluster_version.load(Ordering::Acquire));
+        let is_outdated =
+            version >= ClusterVersion::V3 && !peer.agreed().features.contains(Features::CLUSTER_VERSION_3);
+        if is_outdated {
+            let detail =
+                format!("cluster has version {version}, which the program of {} lacks; hint: upgrade it", peer.node());
+            peer.close(Reason::VersionMismatch, &detail);
+        }
+        is_outdated
+    }
+
     /// Returns whether this node and one of `role` connect only on demand.
     pub(crate) fn connects_on_demand(&self, role: Role) -> bool {
         self.config.edges == EdgeTopology::CoresOnly && (self.me.role, role) == (Role::Edge, Role::Edge)

@@ -21,4 +21,5 @@ pub mod pipeline;
 pub mod qa;
 pub mod service;
 pub mod topic;
+pub mod upgrade;
 pub mod workflow;

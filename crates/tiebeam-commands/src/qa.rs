@@ -34,7 +34,7 @@ pub struct QaArgs {
 #[derive(Clone, Copy, Debug, PartialEq, Eq, ValueEnum, Serialize)]
 #[serde(rename_all = "lowercase")]
 enum Section {
-    /// Whether all nodes are up and ready, and run one version.
+    /// Whether all nodes are up and ready, run one version, and agree on the time.
     Nodes,
     /// Files, disk and certificate of the node that is asked.
     Machine,
@@ -133,7 +133,12 @@ fn severity_label(severity: Severity) -> String {
 impl Node {
     fn check(&self, section: Section) -> Result<Vec<Finding>> {
         Ok(match section {
-            Section::Nodes => checks::nodes(&self.get_json("/api/cluster")?),
+            Section::Nodes => {
+                let mut findings = checks::nodes(&self.get_json("/api/cluster")?);
+                // Nodes of the previous release don't have this route.
+                findings.extend(self.get_json("/api/upgrade").iter().flat_map(checks::versions_and_clocks));
+                findings
+            }
             Section::Machine => checks::node_metrics(&self.text("/metrics")?),
             Section::Groups => checks::groups(&self.get_json("/api/cluster")?),
             Section::Keys => vec![self.check_keys()?],

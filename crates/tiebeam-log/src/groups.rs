@@ -258,6 +258,18 @@ impl Groups {
         let open = read_lock(&self.inner.open);
         open.values().map(|replica| replica.status()).collect()
     }
+
+    /// Returns for each replica its group, the number of applied entries, and the CRC-32C of its encoded state. This
+    /// takes as long as a snapshot of each. The numbers are reliable for groups that are idle.
+    pub fn checksums(&self) -> BoxFuture<'static, Vec<(GroupId, u64, u32)>> {
+        let replicas: Vec<Arc<Replica>> = read_lock(&self.inner.open).values().cloned().collect();
+        let checksum = |replica: Arc<Replica>| {
+            let (applied, frozen) = (*replica.shared.applied().borrow(), replica.shared.read().freeze());
+            (replica.id, applied, tiebeam_wire::checksum::crc32c(&frozen()))
+        };
+        let all = tiebeam_world::blocking(move || replicas.into_iter().map(checksum).collect());
+        all.map(Result::unwrap_or_default).boxed()
+    }
 }
 
 impl Inner {

@@ -64,9 +64,18 @@ impl Features {
     pub const CHAINS: Self = Self(16);
     /// The node supports requests and messages with a trace context.
     pub const TRACES: Self = Self(32);
+    /// The node's program supports cluster version 3.
+    pub const CLUSTER_VERSION_3: Self = Self(128);
     /// All features that this build supports.
-    pub(crate) const OURS: Self =
-        Self(Self::RENEWAL.0 | Self::REACH.0 | Self::PRESSURE.0 | Self::SHORT.0 | Self::CHAINS.0 | Self::TRACES.0);
+    pub(crate) const OURS: Self = Self(
+        Self::RENEWAL.0
+            | Self::REACH.0
+            | Self::PRESSURE.0
+            | Self::SHORT.0
+            | Self::CHAINS.0
+            | Self::TRACES.0
+            | Self::CLUSTER_VERSION_3.0,
+    );
 
     /// Returns whether these features include all of `wanted`.
     #[must_use]

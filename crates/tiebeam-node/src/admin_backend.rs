@@ -13,8 +13,9 @@ use tiebeam_actor::System;
 use tiebeam_admin::{AccessControl, AccessRules, KeyAccess, Remote, Source};
 use tiebeam_api::{
     ClusterView, ConsumerStatus, CoreChange, GroupStatus, Health, MemberView, NodeStatus, PartitionStatus,
-    PipelineView, WorkflowCounts, WorkflowPartition,
+    PipelineView, StateChecksum, UpgradeView, WorkflowCounts, WorkflowPartition,
 };
+use tiebeam_cluster::probe::Probe;
 use tiebeam_cluster::{Cluster, Inspect, Member, PeerIdentity, QuorumStatus, Readiness, Seed, Service, Services};
 use tiebeam_kv::KvState;
 use tiebeam_layout::VoterStatus;
@@ -30,6 +31,7 @@ use crate::app::Application;
 use crate::chaos::Faults;
 use crate::config::Config;
 use crate::handle::Handle;
+use crate::probes::{ADMINISTRATORS_ONLY, Probes};
 use crate::topics::HostedPartition;
 use crate::{pipelines, process};
 
@@ -51,6 +53,7 @@ pub(crate) struct AdminBackend {
     faults: Arc<Faults>,
     handle: Handle,
     apps: Vec<Arc<dyn Application>>,
+    probes: Arc<Probes>,
     hosted: Mutex<Hosted>,
 }
 
@@ -68,7 +71,12 @@ struct Hosted {
 }
 
 impl AdminBackend {
-    pub(crate) fn new(config: &Config, handle: Handle, apps: Vec<Arc<dyn Application>>) -> Arc<Self> {
+    pub(crate) fn new(
+        config: &Config,
+        handle: Handle,
+        apps: Vec<Arc<dyn Application>>,
+        probes: Arc<Probes>,
+    ) -> Arc<Self> {
         Arc::new(Self {
             name: config.node.name.clone(),
             role: config.node.role.clone(),
@@ -81,8 +89,13 @@ impl AdminBackend {
             faults: Arc::default(),
             handle,
             apps,
+            probes,
             hosted: Mutex::default(),
         })
+    }
+
+    pub(crate) fn probes(&self) -> &Probes {
+        &self.probes
     }
 
     /// Returns the counters of chaos mode; none if it isn't allowed here.
@@ -132,20 +145,23 @@ impl AdminBackend {
         self.hosted().apps_started.insert(name);
     }
 
-    /// Answers requests of other members for this node's status, and all requests of administrators.
+    /// Answers requests of other members for this node's status, probes, and all requests of administrators.
     pub(crate) fn serve_on(self: &Arc<Self>, cluster: &Cluster, remote: Remote) {
         let status = Arc::downgrade(self);
         let handler = move |from: PeerIdentity, request: Bytes| {
             let (status, remote) = (status.upgrade(), remote.clone());
             async move {
                 let Some(status) = status else { return Err("node is stopping".to_owned()) };
+                if let Some(probe) = Probe::decode(&request) {
+                    return Ok(status.probes.answer(from.role, probe).await);
+                }
                 match from.role {
                     // The status is sent as JSON, so that nodes of different versions can ignore unknown fields.
                     _ if request.is_empty() => {
                         serde_json::to_vec(&status.status()).map_err(|e| e.to_string()).map(Bytes::from)
                     }
                     Role::Admin => remote.answer(&from.name, &request).await,
-                    Role::Core | Role::Edge => Err("only an administrator may ask for this".to_owned()),
+                    Role::Core | Role::Edge => Err(ADMINISTRATORS_ONLY.to_owned()),
                 }
             }
             .boxed()
@@ -377,6 +393,7 @@ impl Source for AdminBackend {
         process::measure(&self.dir, scrape);
         self.faults.measure(scrape);
         self.handle.cluster.measure(scrape);
+        self.probes.measure(scrape);
         self.handle.kv.measure(scrape);
         self.handle.topics.measure(scrape);
         tiebeam_pipeline::measure(&self.handle.system, scrape);
@@ -420,6 +437,25 @@ impl Source for AdminBackend {
                 CoreChange::Replace { old, new } => layout.replace(NodeId(old), NodeId(new)).await,
             };
             changed.map_err(|error| error.to_string())
+        }
+        .boxed()
+    }
+
+    fn upgrade_status(&self) -> BoxFuture<'_, Result<UpgradeView, String>> {
+        self.probes.status().map(Ok).boxed()
+    }
+
+    fn finalize_upgrade(&self) -> BoxFuture<'_, Result<(), String>> {
+        self.probes.finalize().boxed()
+    }
+
+    fn state_checksums(&self) -> BoxFuture<'_, Vec<StateChecksum>> {
+        let checksums = self.hosted().groups.as_ref().map(Groups::checksums);
+        async move {
+            let Some(checksums) = checksums else { return Vec::new() };
+            let view =
+                |(group, applied, checksum): (GroupId, _, _)| StateChecksum { group: group.0, applied, checksum };
+            checksums.await.into_iter().map(view).collect()
         }
         .boxed()
     }

@@ -47,6 +47,10 @@ pub(crate) async fn open(
         false => None,
     };
     meta.iter().for_each(|meta| status.set_meta(meta.clone()));
+    // A cluster that has grown from this node has more members than the configuration names.
+    if cores == [node] && groups.status().iter().all(|meta| meta.members.iter().all(|member| *member == node)) {
+        status.probes().start_alone().await;
+    }
 
     let registry = workflows::registry(apps, handle);
     for consumer in apps.iter().flat_map(|app| app.consumers(handle)) {

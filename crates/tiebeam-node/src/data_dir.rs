@@ -3,19 +3,24 @@
 use std::fs::{self, TryLockError};
 use std::io::Write;
 use std::path::{Path, PathBuf};
+use std::sync::Mutex;
 
 use serde::{Deserialize, Serialize};
 use tiebeam_storage::disk::RealDisk;
-use tiebeam_wire::{Incarnation, NodeId, checksum};
+use tiebeam_wire::{ClusterVersion, Incarnation, NodeId, checksum};
+use tiebeam_world::lock;
 
 /// The contents of `node.toml` in the directory, which is updated at each start.
-#[derive(Debug, Deserialize, Serialize)]
+#[derive(Clone, Debug, Deserialize, Serialize)]
 #[serde(deny_unknown_fields)]
 struct Owner {
     id: u64,
     cluster: String,
     incarnation: u64,
-    /// The checksum of the three fields above. Without it, a flipped bit in the incarnation could make other nodes take
+    /// Absent until the cluster's version is raised. Programs that are older than cluster versions refuse a file with
+    /// this field, and so can't skip commands in this directory's log.
+    cluster_version: Option<ClusterVersion>,
+    /// The checksum of the fields above. Without it, a flipped bit in the incarnation could make other nodes take
     /// this one for an earlier start of it. Files of earlier versions have none, and no single flipped bit can remove
     /// it from a newer file.
     sum: Option<u32>,
@@ -23,7 +28,13 @@ struct Owner {
 
 impl Owner {
     fn checksum(&self) -> u32 {
-        checksum::crc32c(format!("{} {} {}", self.id, self.incarnation, self.cluster).as_bytes())
+        let version = self.cluster_version.map(|version| format!(" {version}")).unwrap_or_default();
+        checksum::crc32c(format!("{} {} {}{version}", self.id, self.incarnation, self.cluster).as_bytes())
+    }
+
+    fn write(&self, dir: &Path) -> std::io::Result<()> {
+        let text = toml::to_string(&Self { sum: Some(self.checksum()), ..self.clone() });
+        replace_file(dir, OWNER_FILE, text.expect("plain fields are valid TOML").as_bytes())
     }
 
     /// Reads `node.toml` in `dir`; none if it doesn't exist.
@@ -89,6 +100,17 @@ pub enum DataDirError {
         /// The directory.
         dir: PathBuf,
     },
+    /// The directory was used at a cluster version that this program doesn't support.
+    #[error(
+        "data directory {dir} has cluster version {version}, but this program supports only {}: run a newer program",
+        ClusterVersion::NEWEST
+    )]
+    TooNew {
+        /// The directory.
+        dir: PathBuf,
+        /// Its version.
+        version: ClusterVersion,
+    },
     /// The file `node.toml` is damaged.
     #[error("{path} is damaged: {reason}")]
     Damaged {
@@ -104,7 +126,40 @@ pub enum DataDirError {
 pub(crate) struct Claim {
     /// Numbers the node's starts. It grows with each, and is at least the number of seconds since 1970.
     pub(crate) incarnation: Incarnation,
+    owner: Owner,
+    dir: PathBuf,
     _lock: fs::File,
+}
+
+impl Claim {
+    /// Returns the place where the cluster's version is stored.
+    pub(crate) fn version_file(&self) -> VersionFile {
+        VersionFile { dir: self.dir.clone(), owner: Mutex::new(self.owner.clone()) }
+    }
+}
+
+/// The cluster's version in `node.toml`.
+#[derive(Debug)]
+pub(crate) struct VersionFile {
+    dir: PathBuf,
+    owner: Mutex<Owner>,
+}
+
+impl VersionFile {
+    pub(crate) fn stored(&self) -> ClusterVersion {
+        lock(&self.owner).cluster_version.unwrap_or(ClusterVersion::V2)
+    }
+
+    /// Stores `version` durably, unless the file has it or a higher one.
+    pub(crate) fn store(&self, version: ClusterVersion) -> std::io::Result<()> {
+        let mut owner = lock(&self.owner);
+        if owner.cluster_version < Some(version) {
+            let raised = Owner { cluster_version: Some(version), ..owner.clone() };
+            raised.write(&self.dir)?;
+            *owner = raised;
+        }
+        Ok(())
+    }
 }
 
 /// Claims `dir` for the node and increments its incarnation.
@@ -122,10 +177,8 @@ pub(crate) fn claim(dir: &Path, id: NodeId, cluster: &str) -> Result<Claim, Data
         Err(TryLockError::Error(source)) => return Err(unwritable(source)),
     }
     owner.incarnation = (owner.incarnation + 1).max(wall_clock_s());
-    owner.sum = Some(owner.checksum());
-    let text = toml::to_string(&owner).expect("plain fields are valid TOML");
-    replace_file(dir, OWNER_FILE, text.as_bytes()).map_err(unwritable)?;
-    Ok(Claim { incarnation: Incarnation(owner.incarnation), _lock: lock })
+    owner.write(dir).map_err(unwritable)?;
+    Ok(Claim { incarnation: Incarnation(owner.incarnation), owner, dir: dir.to_owned(), _lock: lock })
 }
 
 /// Returns the seconds since 1970, the smallest incarnation of a new start. It exceeds all earlier incarnations even if
@@ -143,7 +196,13 @@ fn owner(dir: &Path, id: NodeId, cluster: &str) -> Result<Owner, DataDirError> {
         if entries.any(|entry| entry.is_ok_and(|entry| !may_be_without_owner(&entry.file_name()))) {
             return Err(DataDirError::Unclaimed { dir: dir.to_owned() });
         }
-        return Ok(Owner { id: id.0, cluster: cluster.to_owned(), incarnation: wall_clock_s(), sum: None });
+        return Ok(Owner {
+            id: id.0,
+            cluster: cluster.to_owned(),
+            incarnation: wall_clock_s(),
+            cluster_version: None,
+            sum: None,
+        });
     };
     if owner.id != id.0 || owner.cluster != cluster {
         return Err(DataDirError::Foreign {
@@ -154,7 +213,10 @@ fn owner(dir: &Path, id: NodeId, cluster: &str) -> Result<Owner, DataDirError> {
             cluster: cluster.to_owned(),
         });
     }
-    Ok(owner)
+    match owner.cluster_version {
+        Some(version) if version > ClusterVersion::NEWEST => Err(DataDirError::TooNew { dir: dir.to_owned(), version }),
+        _ => Ok(owner),
+    }
 }
 
 /// Returns whether an unused directory may have this entry: it comes from an interrupted first start or from
@@ -238,6 +300,22 @@ const LOCK_FILE: &str = "node.lock";
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn cluster_version_is_stored_only_once_raised_and_a_newer_one_is_refused() {
+        let dir = tempfile::tempdir().unwrap();
+        let open = || claim(dir.path(), NodeId(1), "c").map(|claim| claim.version_file());
+        let text = || fs::read_to_string(dir.path().join(OWNER_FILE)).unwrap();
+        assert_eq!(open().unwrap().stored(), ClusterVersion::V2);
+        assert!(!text().contains("cluster_version"), "the previous release must still read it");
+
+        open().unwrap().store(ClusterVersion::V3).unwrap();
+        assert_eq!(open().unwrap().stored(), ClusterVersion::V3);
+        assert!(text().contains("\ncluster_version = 3\n"));
+
+        open().unwrap().store(ClusterVersion(ClusterVersion::NEWEST.0 + 1)).unwrap();
+        assert!(matches!(open(), Err(DataDirError::TooNew { .. })));
+    }
 
     #[test]
     fn each_start_increments_the_incarnation() {

@@ -58,6 +58,7 @@ pub mod local;
 mod node;
 mod partitions;
 pub mod pipelines;
+mod probes;
 mod process;
 mod retry;
 pub mod telemetry;

@@ -28,6 +28,7 @@ use crate::handle::Handle;
 use crate::health_reporter;
 use crate::issuer;
 use crate::known_cores;
+use crate::probes::Probes;
 use crate::process;
 use crate::retry::Retry;
 use crate::temporary_dir::TemporaryDir;
@@ -137,7 +138,10 @@ impl Node {
         let consumers = ClearOnDrop(handle.consumers.clone());
         let apps: Vec<Arc<dyn Application>> =
             apps.into_iter().filter(|app| config.apps.contains_key(app.name())).collect();
-        let status = AdminBackend::new(config, handle.clone(), apps.clone());
+        let version_file = (config.role() == Role::Core).then(|| claim.version_file());
+        let probes =
+            Probes::new(cluster.clone(), handle.layout.clone(), version_file, !storage.wal.groups().is_empty());
+        let status = AdminBackend::new(config, handle.clone(), apps.clone(), Arc::clone(&probes));
 
         let mut tasks = vec![tiebeam_world::spawn("node.root", exit_when_root_ends(system, root.pid())).into_guard()];
         tasks.extend(send_traces(config));
@@ -156,6 +160,7 @@ impl Node {
         }
         let http = http.serve(status.clone());
         status.serve_on(&cluster, http.remote());
+        tasks.push(tiebeam_world::spawn("node.probes", probes.run()).into_guard());
         if let Some(bound) = kafka {
             status.set_kafka(crate::kafka::serve(bound, config, &handle));
         }

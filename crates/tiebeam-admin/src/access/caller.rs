@@ -40,8 +40,8 @@ impl Caller {
 }
 
 /// Changes below these paths affect the cluster itself, not only its data.
-const ADMINISTRATION: [&str; 6] =
-    ["/api/actors/", "/api/chaos", "/api/cores/", "/api/hand-over", "/chaos", "/step-down"];
+const ADMINISTRATION: [&str; 7] =
+    ["/api/actors/", "/api/chaos", "/api/cores/", "/api/hand-over", "/api/upgrade/", "/chaos", "/step-down"];
 
 /// Returns the weakest role that may send such a request.
 pub(super) fn required_role(method: &Method, path: &str) -> AccessRole {
@@ -88,6 +88,7 @@ mod tests {
             ("DELETE", "/api/topics/orders/groups/billing", AccessRole::Operator),
             ("POST", "/api/actors/n1.i1.1/kill", AccessRole::Administrator),
             ("PUT", "/api/cores/4", AccessRole::Administrator),
+            ("POST", "/api/upgrade/finalize", AccessRole::Administrator),
             ("POST", "/step-down", AccessRole::Administrator),
             ("POST", "/chaos", AccessRole::Administrator),
             ("PUT", "/api/chaos", AccessRole::Administrator),

@@ -14,8 +14,12 @@ impl Cluster {
         ClusterVersion(self.node.cluster_version.load(Ordering::Acquire))
     }
 
-    /// Tells this node that the cluster has reached `version`. A lower one is ignored.
+    /// Tells this node that the cluster has reached `version`. A lower one is ignored. From then on the node has
+    /// no connections to members whose programs don't support it.
     pub fn raise_version(&self, version: ClusterVersion) {
         self.node.cluster_version.fetch_max(version.0, Ordering::AcqRel);
+        for session in self.node.sessions().values() {
+            self.node.close_if_outdated(&session.peer);
+        }
     }
 }

@@ -4,7 +4,7 @@ use std::collections::BTreeSet;
 use std::time::Duration;
 
 use serde::Serialize;
-use tiebeam_api::{ChaosView, ClusterView, GroupView, PipelineView, ServiceView, WorkflowView};
+use tiebeam_api::{ChaosView, ClusterView, GroupView, PipelineView, ServiceView, UpgradeView, WorkflowView};
 
 /// The load of a node at which a warning is reported.
 const LOAD_PERCENT_MAX: u32 = 90;
@@ -57,6 +57,24 @@ impl Finding {
 /// Adds a positive finding if there are no others.
 fn or_good(findings: Vec<Finding>, what: impl Into<String>) -> Vec<Finding> {
     if findings.is_empty() { vec![Finding::good(what)] } else { findings }
+}
+
+pub(super) fn versions_and_clocks(view: &UpgradeView) -> Vec<Finding> {
+    let mut findings = Vec::new();
+    for node in &view.nodes {
+        let skew_ms = node.clock_skew_ms.unwrap_or(0);
+        let skew = Duration::from_millis(skew_ms.unsigned_abs());
+        if skew > tiebeam_world::CLOCK_SKEW_MAX {
+            let direction = if skew_ms > 0 { "ahead of" } else { "behind" };
+            let what = format!("the clock of {} is {} s {direction} the cluster's time", node.name, skew.as_secs());
+            findings.push(Finding::warning(what, "synchronise it"));
+        }
+    }
+    if view.version < view.newest && view.obstacles.is_empty() {
+        let what = format!("all nodes support cluster version {}, but {} is in use", view.newest, view.version);
+        findings.push(Finding::warning(what, "when no node has to go back: tiebeam upgrade finalize"));
+    }
+    findings
 }
 
 pub(super) fn nodes(view: &ClusterView) -> Vec<Finding> {

@@ -1,23 +1,30 @@
 //! Connects programs that aren't nodes to groups. Any node forwards their requests, so these programs need to know
 //! neither the leader nor the replicas of a group.
 
-use std::sync::Arc;
+use std::sync::{Arc, Mutex, OnceLock};
 use std::time::Duration;
 
 use bytes::{Buf, BufMut, Bytes, BytesMut};
 use futures::FutureExt;
 use futures::future::BoxFuture;
+use tiebeam_cluster::probe::{Probe, ProbeAnswer};
 use tiebeam_cluster::{Cluster, Service};
-use tiebeam_net::{AdminConnector, RequestError};
-use tiebeam_wire::NodeId;
+use tiebeam_net::{AdminConnector, Features, Peer, RequestError};
+use tiebeam_wire::{ClusterVersion, Instant, NodeId};
+use tiebeam_world::lock;
 
 use super::{Channel, Handler, LossHandler, Transport, TransportError};
 use crate::Client;
+
+/// How often a program asks whether the cluster's version was raised, until it is the newest.
+const PROBE_INTERVAL: Duration = Duration::from_secs(1);
 
 /// A transport for the [`Client`] of a program that isn't a node of the cluster.
 #[derive(Clone, Debug)]
 pub struct ExternalTransport {
     connector: Arc<AdminConnector>,
+    /// The cluster's version and when it was requested; none before the first request.
+    version: OnceLock<Arc<Mutex<Option<(ClusterVersion, Instant)>>>>,
 }
 
 impl ExternalTransport {
@@ -30,7 +37,28 @@ impl ExternalTransport {
     /// As [`ExternalTransport::new`], but shares the connector with other users.
     #[must_use]
     pub const fn sharing(connector: Arc<AdminConnector>) -> Self {
-        Self { connector }
+        Self { connector, version: OnceLock::new() }
+    }
+
+    fn version(&self) -> &Mutex<Option<(ClusterVersion, Instant)>> {
+        self.version.get_or_init(Arc::default)
+    }
+
+    /// Asks `peer` for the cluster's version, unless that is the newest or was asked for just now.
+    async fn refresh_version(&self, peer: &Peer) {
+        let (known, now) = (*lock(self.version()), tiebeam_world::now());
+        let is_fresh =
+            known.is_some_and(|(version, at)| version == ClusterVersion::NEWEST || now.since(at) < PROBE_INTERVAL);
+        if is_fresh || !peer.agreed().features.contains(Features::CLUSTER_VERSION_3) {
+            return;
+        }
+        let version = self.cluster_version();
+        *lock(self.version()) = Some((version, now));
+        let answer =
+            tiebeam_world::timeout(PROBE_INTERVAL, peer.request(Service::ADMIN, Probe { version }.encode())).await;
+        if let Some(answer) = answer.ok().and_then(Result::ok).and_then(|answer| ProbeAnswer::decode(&answer)) {
+            *lock(self.version()) = Some((answer.version.clamp(version, ClusterVersion::NEWEST), now));
+        }
     }
 
     async fn send(&self, addressed: NodeId, body: Bytes, timeout: Duration) -> Result<Bytes, TransportError> {
@@ -39,6 +67,7 @@ impl ExternalTransport {
         let peer = tiebeam_world::timeout(timeout, self.connector.peer()).await;
         let peer =
             peer.map_err(|_| TransportError::Timeout(addressed))?.map_err(|refusal| refused(refusal.to_string()))?;
+        self.refresh_version(&peer).await;
         let node = peer.node();
         let mut request = BytesMut::with_capacity(8 + body.len());
         request.put_u64_le(addressed.0);
@@ -68,6 +97,8 @@ impl Transport for ExternalTransport {
         body: Bytes,
         timeout: Duration,
     ) -> BoxFuture<'static, Result<Bytes, TransportError>> {
+        // Created before the clone, so that both share it.
+        self.version();
         let transport = self.clone();
         async move {
             match channel {
@@ -83,6 +114,10 @@ impl Transport for ExternalTransport {
 
     /// Does nothing, because a program that isn't a node doesn't learn of lost nodes.
     fn on_loss(&self, _: LossHandler) {}
+
+    fn cluster_version(&self) -> ClusterVersion {
+        lock(self.version()).map_or(ClusterVersion::V2, |(version, _)| version)
+    }
 }
 
 /// Makes this node forward the requests of programs that aren't nodes, through `client`.

@@ -9,3 +9,4 @@ mod membership;
 mod outdated_disk;
 mod quiesce;
 mod snapshot;
+mod unknown_command;

@@ -1,0 +1,147 @@
+//! Asks the cores for their clocks and versions, and answers when others ask.
+
+mod clock;
+mod upgrade;
+mod version;
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+use std::time::Duration;
+
+use bytes::Bytes;
+use futures::future::join_all;
+use tiebeam_cluster::probe::{Probe, ProbeAnswer};
+use tiebeam_cluster::{Cluster, RequestError, Service};
+use tiebeam_layout::LayoutManager;
+use tiebeam_metrics::Scrape;
+use tiebeam_wire::{ClusterVersion, NodeId, Role};
+
+use self::clock::ClockCheck;
+use self::version::Versions;
+use crate::data_dir::VersionFile;
+
+/// How long a node may take to answer. Half of this is the largest error of a comparison of clocks.
+const ANSWER_TIMEOUT: Duration = Duration::from_secs(2);
+/// The pause between two rounds after a change of the members. It doubles up to [`INTERVAL_MAX`].
+const INTERVAL_MIN: Duration = Duration::from_millis(50);
+const INTERVAL_MAX: Duration = Duration::from_secs(5);
+/// How long the only core of a cluster waits for edges on other machines, before it raises the version by itself.
+const EDGES_WAIT: Duration = Duration::from_secs(15);
+
+/// The result of probing one node.
+#[derive(Clone, Copy, Debug)]
+enum Outcome {
+    /// The node answered. Its clock is `ahead_ms` ahead of this node's.
+    Answered { answer: ProbeAnswer, ahead_ms: i64 },
+    /// The node's program is older than probes, so it supports [`ClusterVersion::V2`] alone.
+    Unsupported,
+    /// The node didn't answer.
+    Silent,
+}
+
+/// Keeps the cluster's version and clock of this node up to date.
+pub(crate) struct Probes {
+    cluster: Cluster,
+    layout: LayoutManager,
+    role: Role,
+    versions: Versions,
+    clock: ClockCheck,
+}
+
+impl Probes {
+    /// Starts with the stored version and an unverified clock. `file` is `None` on an edge, which stores nothing.
+    pub(crate) fn new(cluster: Cluster, layout: LayoutManager, file: Option<VersionFile>, has_data: bool) -> Arc<Self> {
+        let role = if file.is_some() { Role::Core } else { Role::Edge };
+        let (versions, clock) = (Versions::new(cluster.clone(), file, has_data), ClockCheck::new(cluster.clock()));
+        Arc::new(Self { cluster, layout, role, versions, clock })
+    }
+
+    /// Tells that this core is the only member of `meta`, so that nobody else has a say. If it listens on loopback, it
+    /// is a single or embedded node, and raises the version before it serves anything.
+    pub(crate) async fn start_alone(&self) {
+        self.cluster.clock().trust_own();
+        if self.versions.is_founding() || self.cluster.local_addr().ip().is_loopback() {
+            self.versions.adopt(ClusterVersion::NEWEST).await;
+        }
+    }
+
+    /// Probes the voters again and again. Never returns.
+    pub(crate) async fn run(self: Arc<Self>) {
+        if self.cluster.voters().nodes.iter().all(|voter| *voter == self.cluster.node()) {
+            // The configuration names only the founder, and the cluster may have grown since.
+            drop(self.layout.changed_from(None).await);
+        }
+        let (mut events, mut interval, started) = (self.cluster.subscribe(), INTERVAL_MIN, tiebeam_world::now());
+        loop {
+            let outcomes = self.probe_all(self.cluster.voters().nodes.iter().copied(), self.cluster.version()).await;
+            self.clock.compare(self.cluster.node(), &outcomes);
+            self.versions.learn(&outcomes).await;
+            let is_only_core = self.layout.layout().cores.iter().eq([&self.cluster.node()]);
+            let has_waited = tiebeam_world::now().since(started) >= EDGES_WAIT;
+            if is_only_core
+                && has_waited
+                && self.cluster.version() < ClusterVersion::NEWEST
+                && let Err(reason) = self.finalize().await
+            {
+                tracing::debug!(reason, "cluster version stays");
+            }
+            interval = match tiebeam_world::timeout(interval, events.next()).await {
+                Ok(Some(_)) => INTERVAL_MIN,
+                Ok(None) => return std::future::pending().await,
+                Err(_) => (interval * 2).min(INTERVAL_MAX),
+            };
+        }
+    }
+
+    /// Answers the probe of a node or program with role `from`.
+    pub(crate) async fn answer(&self, from: Role, probe: Probe) -> Bytes {
+        if from == Role::Core {
+            self.versions.adopt(probe.version).await;
+        }
+        self.own_answer().encode()
+    }
+
+    /// Writes the metrics of version and clock.
+    pub(crate) fn measure(&self, scrape: &mut Scrape) {
+        scrape.gauge("tiebeam_cluster_version", "The cluster version that this node uses.", self.cluster.version().0);
+        self.clock.measure(scrape);
+    }
+
+    fn own_answer(&self) -> ProbeAnswer {
+        ProbeAnswer {
+            wall_clock_ms: tiebeam_world::wall_clock_ms(),
+            version: self.cluster.version(),
+            supported: ClusterVersion::NEWEST,
+            is_founding: self.versions.is_founding(),
+        }
+    }
+
+    async fn probe_all(
+        &self,
+        nodes: impl Iterator<Item = NodeId>,
+        version: ClusterVersion,
+    ) -> BTreeMap<NodeId, Outcome> {
+        let probes = nodes.map(|node| async move { (node, self.probe(node, version).await) });
+        join_all(probes).await.into_iter().collect()
+    }
+
+    async fn probe(&self, node: NodeId, version: ClusterVersion) -> Outcome {
+        if node == self.cluster.node() {
+            return Outcome::Answered { answer: self.own_answer(), ahead_ms: 0 };
+        }
+        let sent = tiebeam_world::now();
+        let answer = match self.cluster.request(node, Service::ADMIN, Probe { version }.encode(), ANSWER_TIMEOUT).await
+        {
+            Ok(answer) => ProbeAnswer::decode(&answer),
+            Err(RequestError::Failed(reason)) if reason.contains(ADMINISTRATORS_ONLY) => None,
+            Err(_) => return Outcome::Silent,
+        };
+        let Some(answer) = answer else { return Outcome::Unsupported };
+        let way_back_ms = i64::try_from(tiebeam_world::now().since(sent).as_millis() / 2).unwrap_or(0);
+        let ahead_ms = answer.wall_clock_ms.saturating_add(way_back_ms).saturating_sub(tiebeam_world::wall_clock_ms());
+        Outcome::Answered { answer, ahead_ms }
+    }
+}
+
+/// A node's answer to a request of a member that it doesn't know. Programs that are older than probes say the same.
+pub(crate) const ADMINISTRATORS_ONLY: &str = "only an administrator may ask for this";

@@ -1,0 +1,160 @@
+//! Finds the time of the majority of the voters, and warns if this node's clock differs.
+
+use std::collections::BTreeMap;
+use std::sync::Mutex;
+use std::time::Duration;
+
+use tiebeam_metrics::Scrape;
+use tiebeam_wire::NodeId;
+use tiebeam_world::{CLOCK_SKEW_MAX, ClusterClock, lock};
+
+use super::Outcome;
+
+/// While voters are missing, the clocks of a majority must lie within this many milliseconds. Otherwise nobody can tell
+/// which of them is wrong.
+const SPREAD_MS_MAX: i64 = 60_000;
+
+/// The result of one comparison.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+enum Verdict {
+    /// Too few voters answered.
+    NoMajority,
+    /// Enough voters answered, but their clocks are far apart.
+    Contradictory,
+    /// The majority's time is this many milliseconds ahead of this node's clock.
+    Ahead(i64),
+}
+
+impl Verdict {
+    fn is_alarming(self) -> bool {
+        match self {
+            Self::NoMajority => false,
+            Self::Contradictory => true,
+            Self::Ahead(ms) => Duration::from_millis(ms.unsigned_abs()) > CLOCK_SKEW_MAX,
+        }
+    }
+}
+
+/// Sets the node's [`ClusterClock`] from the answers to probes.
+pub(super) struct ClockCheck {
+    clock: ClusterClock,
+    /// The last verdict of a majority.
+    last: Mutex<Verdict>,
+}
+
+impl ClockCheck {
+    pub(super) fn new(clock: ClusterClock) -> Self {
+        clock.set_unverified();
+        Self { clock, last: Mutex::new(Verdict::NoMajority) }
+    }
+
+    /// Takes the outcomes of probing all voters. Without a result, the time that was last agreed on keeps running.
+    pub(super) fn compare(&self, me: NodeId, outcomes: &BTreeMap<NodeId, Outcome>) {
+        // Older programs can't tell their time, so they abstain.
+        let voters = outcomes.values().filter(|outcome| !matches!(outcome, Outcome::Unsupported)).count();
+        let ahead_ms = outcomes.values().filter_map(|outcome| match outcome {
+            Outcome::Answered { ahead_ms, .. } => Some(*ahead_ms),
+            Outcome::Unsupported | Outcome::Silent => None,
+        });
+        let is_alone = !outcomes.is_empty() && (voters == 0 || voters == 1 && outcomes.contains_key(&me));
+        let verdict = if is_alone { Verdict::Ahead(0) } else { majority_time(ahead_ms.collect(), voters) };
+        match verdict {
+            Verdict::NoMajority => return,
+            Verdict::Contradictory => {}
+            Verdict::Ahead(_) if is_alone => self.clock.trust_own(),
+            Verdict::Ahead(ms) => self.clock.set_agreed(tiebeam_world::wall_clock_ms().saturating_add(ms)),
+        }
+        let before = std::mem::replace(&mut *lock(&self.last), verdict);
+        if verdict.is_alarming() != before.is_alarming() || before == Verdict::Contradictory && verdict != before {
+            log(verdict);
+        }
+    }
+
+    pub(super) fn measure(&self, scrape: &mut Scrape) {
+        let now_ms = self.clock.verified_now_ms();
+        let help = "1 if this node knows the time of a majority of the voters. If not, it deletes nothing by age and fires no timers.";
+        scrape.gauge("tiebeam_cluster_clock_verified", help, u32::from(now_ms.is_some()));
+        let skew_ms = match *lock(&self.last) {
+            Verdict::Ahead(ms) => -ms,
+            Verdict::NoMajority | Verdict::Contradictory => 0,
+        };
+        let help = "By how much this node's clock is ahead of the time of a majority of the voters.";
+        scrape.gauge("tiebeam_cluster_clock_skew_seconds", help, skew_ms as f64 / 1000.0);
+    }
+}
+
+fn log(verdict: Verdict) {
+    match verdict {
+        Verdict::Ahead(ms) if verdict.is_alarming() => tracing::warn!(
+            ahead_seconds = -ms / 1000,
+            "this node's clock disagrees with the majority of the cores; timers and retention use the majority's time; \
+             hint: synchronise the clock"
+        ),
+        Verdict::Contradictory => tracing::warn!(
+            "clocks of the reachable cores contradict each other; timers and retention use the last agreed time, or \
+             wait if there is none; hint: synchronise the clocks"
+        ),
+        Verdict::Ahead(_) | Verdict::NoMajority => tracing::info!("this node's clock agrees with the majority again"),
+    }
+}
+
+/// Returns the latest time that the clocks of a majority of the `voters` have reached. `ahead_ms` has an element for
+/// each voter that answered.
+fn majority_time(mut ahead_ms: Vec<i64>, voters: usize) -> Verdict {
+    let majority = voters / 2 + 1;
+    ahead_ms.sort_unstable_by(|a, b| b.cmp(a));
+    // With all answers of three or more voters, a minority of wrong clocks can't move the median.
+    if voters >= 3 && ahead_ms.len() == voters {
+        return Verdict::Ahead(ahead_ms[majority - 1]);
+    }
+    if ahead_ms.len() < majority {
+        return Verdict::NoMajority;
+    }
+    let close =
+        ahead_ms.windows(majority).find(|clocks| clocks[0].saturating_sub(clocks[majority - 1]) <= SPREAD_MS_MAX);
+    close.map_or(Verdict::Contradictory, |clocks| Verdict::Ahead(clocks[majority - 1]))
+}
+
+#[cfg(test)]
+mod tests {
+    use tiebeam_cluster::probe::ProbeAnswer;
+    use tiebeam_wire::ClusterVersion;
+
+    use super::*;
+
+    const DAY: i64 = 24 * 60 * 60 * 1000;
+
+    #[test]
+    fn minority_of_wrong_clocks_never_decides() {
+        for (ahead_ms, voters, verdict) in [
+            (vec![0, 5, 10 * DAY], 3, Verdict::Ahead(5)),
+            (vec![0, 5, -10 * DAY], 3, Verdict::Ahead(0)),
+            (vec![0, -DAY, -DAY + 3], 3, Verdict::Ahead(-DAY + 3)),
+            (vec![0, 4_000], 3, Verdict::Ahead(0)),
+            (vec![0, DAY], 3, Verdict::Contradictory),
+            (vec![0, -DAY], 2, Verdict::Contradictory),
+            (vec![0], 3, Verdict::NoMajority),
+            (vec![DAY, 2, 1, 0], 5, Verdict::Ahead(0)),
+            (vec![DAY, DAY, 1, 0], 5, Verdict::Contradictory),
+        ] {
+            assert_eq!(majority_time(ahead_ms.clone(), voters), verdict, "{ahead_ms:?} of {voters}");
+        }
+    }
+
+    #[test]
+    fn node_that_is_ten_days_ahead_decides_nothing_until_it_has_the_time_of_the_others() {
+        let (version, clock) = (ClusterVersion::V3, ClusterClock::default());
+        let answer = ProbeAnswer { wall_clock_ms: 0, version, supported: version, is_founding: false };
+        let at = |ahead_ms| Outcome::Answered { answer, ahead_ms };
+        let check = ClockCheck::new(clock.clone());
+        let days_behind = |outcomes: [Outcome; 3]| {
+            check.compare(NodeId(1), &(1..).map(NodeId).zip(outcomes).collect());
+            clock.verified_now_ms().map(|now_ms| (tiebeam_world::wall_clock_ms() - now_ms + DAY / 2) / DAY)
+        };
+        assert_eq!(days_behind([at(0), Outcome::Silent, Outcome::Silent]), None);
+        assert_eq!(days_behind([at(0), at(-10 * DAY), Outcome::Silent]), None);
+        assert_eq!(days_behind([at(0), at(-10 * DAY), Outcome::Unsupported]), None);
+        assert_eq!(days_behind([at(0), at(-10 * DAY), at(-10 * DAY)]), Some(10));
+        assert_eq!(days_behind([at(0), Outcome::Silent, Outcome::Silent]), Some(10));
+    }
+}

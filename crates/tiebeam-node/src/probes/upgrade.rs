@@ -1,0 +1,73 @@
+//! Shows which versions the nodes support, and raises the cluster's version on request.
+
+use std::collections::BTreeMap;
+
+use tiebeam_api::{NodeVersionView, UpgradeView};
+use tiebeam_wire::{ClusterVersion, NodeId, Role};
+
+use super::{Outcome, Probes};
+
+impl Probes {
+    /// Asks all cores of the layout and all members that are up.
+    pub(crate) async fn status(&self) -> UpgradeView {
+        let (layout, members) = (self.layout.layout(), self.cluster.members());
+        let cores = layout.cores.iter().chain(&layout.voters).chain(&layout.leaving).map(|core| (*core, Role::Core));
+        let up = members.iter().filter(|member| member.live).map(|member| (member.node, member.role));
+        let roles: BTreeMap<NodeId, Role> = cores.chain(up).collect();
+        let outcomes = self.probe_all(roles.keys().copied(), self.cluster.version()).await;
+        let own_skew_ms = tiebeam_world::wall_clock_ms().saturating_sub(self.cluster.clock().now_ms());
+        let view = |(node, outcome): (NodeId, Outcome)| {
+            let (version, supported, clock_skew_ms) = match outcome {
+                Outcome::Answered { answer, ahead_ms } => {
+                    (Some(answer.version.0), Some(answer.supported.0), Some(ahead_ms.saturating_add(own_skew_ms)))
+                }
+                Outcome::Unsupported => (Some(ClusterVersion::V2.0), Some(ClusterVersion::V2.0), None),
+                Outcome::Silent => (None, None, None),
+            };
+            let name = members.iter().find(|member| member.node == node).map(|member| member.name.clone());
+            let (id, name, role) = (node.0, name.unwrap_or_default(), roles[&node].to_string());
+            NodeVersionView { id, name, role, version, supported, clock_skew_ms }
+        };
+        let nodes: Vec<NodeVersionView> = outcomes.into_iter().map(view).collect();
+        let obstacles = nodes.iter().filter_map(obstacle).collect();
+        UpgradeView { version: self.cluster.version().0, newest: ClusterVersion::NEWEST.0, nodes, obstacles }
+    }
+
+    /// Raises the version to the newest, if all nodes support it. Succeeds once all of them use it, and all cores have
+    /// stored it. Returns the reason otherwise; it may be called again.
+    pub(crate) async fn finalize(&self) -> Result<(), String> {
+        let newest = ClusterVersion::NEWEST;
+        if self.role != Role::Core {
+            return Err("an edge can't raise the cluster version; hint: ask a core with --node".to_owned());
+        }
+        // Until the stored layout is known, this node may not know all cores.
+        let known = tiebeam_world::timeout(super::ANSWER_TIMEOUT * 5, self.layout.changed_from(None)).await;
+        known.map_err(|_| "cluster version can't be raised, because this node reaches no replica of meta")?;
+        let before = self.status().await;
+        if !before.obstacles.is_empty() {
+            let obstacles = before.obstacles.join("; ");
+            return Err(format!(
+                "cluster version can't be raised to {newest}: {obstacles}; hint: upgrade and start these nodes, or \
+                 remove them with `tiebeam cluster remove`"
+            ));
+        }
+        self.versions.adopt(newest).await;
+        // These probes carry the new version, which each node adopts before it answers.
+        let after = self.status().await.nodes;
+        let behind: Vec<u64> = after.iter().filter(|node| node.version < Some(newest.0)).map(|node| node.id).collect();
+        match behind.is_empty() {
+            true => Ok(()),
+            false => Err(format!("nodes {behind:?} have not confirmed version {newest}; hint: run the command again")),
+        }
+    }
+}
+
+fn obstacle(NodeVersionView { id, role, supported, .. }: &NodeVersionView) -> Option<String> {
+    match *supported {
+        None => Some(format!("{role} {id} doesn't answer")),
+        Some(supported) if supported < ClusterVersion::NEWEST.0 => {
+            Some(format!("the program of {role} {id} supports only version {supported}"))
+        }
+        Some(_) => None,
+    }
+}

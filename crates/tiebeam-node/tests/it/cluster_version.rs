@@ -1,0 +1,96 @@
+//! The cluster's version in new clusters, and in those whose data is older than versions.
+
+use std::path::Path;
+use std::time::Duration;
+
+use tiebeam_node::local::{self, LocalNode, Ports};
+use tiebeam_node::wire::ClusterVersion;
+use tiebeam_node::{Config, Node};
+use tokio::io::{AsyncReadExt, AsyncWriteExt};
+
+fn config(node: &LocalNode) -> Config {
+    let mut config = Config::load(&node.config, []).unwrap();
+    config.node.drain_ms = 0;
+    config
+}
+
+async fn start(nodes: &[LocalNode]) -> Vec<Node> {
+    let mut started = Vec::new();
+    for node in nodes {
+        started.push(Node::start(config(node), Vec::new()).await.unwrap());
+    }
+    started
+}
+
+/// Makes a data directory look like one of a program without cluster versions.
+fn forget_version(dir: &Path) {
+    let text = std::fs::read_to_string(dir.join("node.toml")).unwrap();
+    let kept = text.lines().filter(|line| !line.starts_with("cluster_version") && !line.starts_with("sum"));
+    std::fs::write(dir.join("node.toml"), kept.collect::<Vec<_>>().join("\n")).unwrap();
+}
+
+fn versions(nodes: &[Node]) -> Vec<u32> {
+    nodes.iter().map(|node| node.handle().cluster().version().0).collect()
+}
+
+async fn until(what: &str, holds: impl Fn() -> bool) {
+    let wait = async {
+        while !holds() {
+            tiebeam_node::world::sleep(Duration::from_millis(20)).await;
+        }
+    };
+    tiebeam_node::world::timeout(Duration::from_secs(60), wait).await.expect(what);
+}
+
+async fn finalize(node: &Node) -> String {
+    let mut stream = tokio::net::TcpStream::connect(node.http()).await.unwrap();
+    let request = "POST /api/upgrade/finalize HTTP/1.1\r\nhost: localhost\r\nconnection: close\r\n\r\n";
+    stream.write_all(request.as_bytes()).await.unwrap();
+    let mut answer = String::new();
+    stream.read_to_string(&mut answer).await.unwrap();
+    answer
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn embedded_node_raises_the_version_of_old_data_before_it_serves() {
+    let dir = tempfile::tempdir().unwrap();
+    let node = Node::embedded(dir.path()).await.unwrap();
+    assert_eq!(node.handle().cluster().version(), ClusterVersion::NEWEST);
+    node.handle().kv().put("key", "value").await.unwrap();
+    node.stop().await;
+
+    forget_version(&config(&local::lay_out(dir.path(), 1, 0, Ports::Free, |_| String::new()).unwrap()[0]).node.dir);
+    let node = Node::embedded(dir.path()).await.unwrap();
+    assert_eq!(node.handle().cluster().version(), ClusterVersion::NEWEST);
+    node.stop().await;
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn new_cluster_has_the_newest_version_and_an_old_one_gets_it_only_when_all_cores_confirm() {
+    let dir = tempfile::tempdir().unwrap();
+    let laid_out = local::lay_out(dir.path(), 3, 1, Ports::Free, |_| String::new()).unwrap();
+    let nodes = start(&laid_out).await;
+    until("all nodes have the newest version", || versions(&nodes) == [3; 4]).await;
+    nodes[0].handle().kv().put("key", "value").await.unwrap();
+    for (node, laid_out) in nodes.into_iter().zip(&laid_out) {
+        node.stop().await;
+        forget_version(&config(laid_out).node.dir);
+    }
+
+    let mut nodes = start(&laid_out[..2]).await;
+    nodes[0].handle().kv().put("key", "other").await.unwrap();
+    let refused = finalize(&nodes[0]).await;
+    assert!(refused.starts_with("HTTP/1.1 409") && refused.contains("core 3 doesn't answer"), "{refused}");
+
+    nodes.extend(start(&laid_out[2..]).await);
+    until("all nodes are up", || nodes[0].handle().cluster().members().iter().filter(|m| m.live).count() == 4).await;
+    until("clocks are compared", || nodes.iter().all(|n| n.handle().cluster().clock().verified_now_ms().is_some()))
+        .await;
+    assert_eq!(versions(&nodes), [2; 4]);
+    let raised = finalize(&nodes[0]).await;
+    assert!(raised.starts_with("HTTP/1.1 204"), "{raised}");
+    assert_eq!(versions(&nodes), [3; 4]);
+    for node in nodes {
+        node.stop().await;
+    }
+}
