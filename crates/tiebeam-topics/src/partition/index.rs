@@ -221,6 +221,13 @@ mod tests {
 
     use super::*;
 
+    #[test]
+    fn trimming_an_empty_index_changes_nothing() {
+        let mut index = Index::default();
+        index.trim(Offset::ZERO);
+        assert_eq!(index, Index::default());
+    }
+
     proptest! {
         /// Compares with a plain list of batches. Uses more than two chunks, so that lookups at chunk boundaries are
         /// covered.
