@@ -48,7 +48,7 @@ pub(crate) async fn open(
     };
     meta.iter().for_each(|meta| status.set_meta(meta.clone()));
     // A cluster that has grown from this node has more members than the configuration names.
-    if cores == [node] && groups.status().iter().all(|meta| meta.members.iter().all(|member| *member == node)) {
+    if cores == [node] && (!held.contains(&GroupId::META) || stored_members(&groups).await == [node]) {
         status.probes().start_alone().await;
     }
 
@@ -92,6 +92,20 @@ pub(crate) async fn open(
         futures::future::join4(Box::pin(core), leave, retention, compaction).await;
     };
     Ok((groups, tasks))
+}
+
+/// Returns the voters of `meta`, which must be the only open group. Raft reports them a moment after its start. Returns
+/// none if the group was never founded.
+async fn stored_members(groups: &Groups) -> Vec<NodeId> {
+    let reported = async {
+        loop {
+            match groups.status().pop().filter(|meta| !meta.members.is_empty()) {
+                Some(meta) => return meta.members,
+                None => tiebeam_world::sleep(Duration::from_millis(2)).await,
+            }
+        }
+    };
+    tiebeam_world::timeout(Duration::from_secs(5), reported).await.unwrap_or_default()
 }
 
 async fn open_meta(groups: &Groups, members: &[NodeId], is_founder: bool) -> Result<Group<KvState>, OpenError> {

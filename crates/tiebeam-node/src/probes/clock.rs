@@ -5,7 +5,7 @@ use std::sync::Mutex;
 use std::time::Duration;
 
 use tiebeam_metrics::Scrape;
-use tiebeam_wire::NodeId;
+use tiebeam_wire::{Instant, NodeId};
 use tiebeam_world::{CLOCK_SKEW_MAX, ClusterClock, lock};
 
 use super::Outcome;
@@ -13,6 +13,9 @@ use super::Outcome;
 /// While voters are missing, the clocks of a majority must lie within this many milliseconds. Otherwise nobody can tell
 /// which of them is wrong.
 const SPREAD_MS_MAX: i64 = 60_000;
+
+/// How long a node that has started waits for silent voters, if it has a quorum only with older programs.
+const PATIENCE: Duration = Duration::from_secs(10);
 
 /// The result of one comparison.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -38,6 +41,7 @@ impl Verdict {
 /// Sets the node's [`ClusterClock`] from the answers to probes.
 pub(super) struct ClockCheck {
     clock: ClusterClock,
+    started: Instant,
     /// The last verdict of a majority.
     last: Mutex<Verdict>,
 }
@@ -45,19 +49,26 @@ pub(super) struct ClockCheck {
 impl ClockCheck {
     pub(super) fn new(clock: ClusterClock) -> Self {
         clock.set_unverified();
-        Self { clock, last: Mutex::new(Verdict::NoMajority) }
+        Self { clock, started: tiebeam_world::now(), last: Mutex::new(Verdict::NoMajority) }
     }
 
     /// Takes the outcomes of probing all voters. Without a result, the time that was last agreed on keeps running.
     pub(super) fn compare(&self, me: NodeId, outcomes: &BTreeMap<NodeId, Outcome>) {
-        // Older programs can't tell their time, so they abstain.
-        let voters = outcomes.values().filter(|outcome| !matches!(outcome, Outcome::Unsupported)).count();
         let ahead_ms = outcomes.values().filter_map(|outcome| match outcome {
             Outcome::Answered { ahead_ms, .. } => Some(*ahead_ms),
             Outcome::Unsupported | Outcome::Silent => None,
         });
+        let ahead_ms: Vec<i64> = ahead_ms.collect();
+        // Older programs can't tell their time, so they abstain.
+        let older = outcomes.values().filter(|outcome| matches!(outcome, Outcome::Unsupported)).count();
+        let mut voters = outcomes.len() - older;
+        let is_overdue = self.clock.verified_now_ms().is_none() && tiebeam_world::now().since(self.started) >= PATIENCE;
+        // With their help the cluster has a quorum and must work, even if the voters that are down never return.
+        if is_overdue && older > 0 && ahead_ms.len() + older > outcomes.len() / 2 {
+            voters = ahead_ms.len();
+        }
         let is_alone = !outcomes.is_empty() && (voters == 0 || voters == 1 && outcomes.contains_key(&me));
-        let verdict = if is_alone { Verdict::Ahead(0) } else { majority_time(ahead_ms.collect(), voters) };
+        let verdict = if is_alone { Verdict::Ahead(0) } else { majority_time(ahead_ms, voters) };
         match verdict {
             Verdict::NoMajority => return,
             Verdict::Contradictory => {}
@@ -139,6 +150,19 @@ mod tests {
         ] {
             assert_eq!(majority_time(ahead_ms.clone(), voters), verdict, "{ahead_ms:?} of {voters}");
         }
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn quorum_with_an_older_program_does_not_wait_for_ever_for_a_core_that_is_down() {
+        let (version, clock) = (ClusterVersion::V2, ClusterClock::default());
+        let answer = ProbeAnswer { wall_clock_ms: 0, version, supported: version, is_founding: false };
+        let outcomes = [Outcome::Answered { answer, ahead_ms: 0 }, Outcome::Unsupported, Outcome::Silent];
+        let (check, outcomes) = (ClockCheck::new(clock.clone()), (1..).map(NodeId).zip(outcomes).collect());
+        check.compare(NodeId(1), &outcomes);
+        assert_eq!(clock.verified_now_ms(), None);
+        tiebeam_world::sleep(PATIENCE).await;
+        check.compare(NodeId(1), &outcomes);
+        assert!(clock.verified_now_ms().is_some());
     }
 
     #[test]

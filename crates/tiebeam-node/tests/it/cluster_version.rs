@@ -4,7 +4,7 @@ use std::path::Path;
 use std::time::Duration;
 
 use tiebeam_node::local::{self, LocalNode, Ports};
-use tiebeam_node::wire::ClusterVersion;
+use tiebeam_node::wire::{ClusterVersion, NodeId};
 use tiebeam_node::{Config, Node};
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 
@@ -43,8 +43,12 @@ async fn until(what: &str, holds: impl Fn() -> bool) {
 }
 
 async fn finalize(node: &Node) -> String {
+    ask(node, "POST /api/upgrade/finalize").await
+}
+
+async fn ask(node: &Node, request: &str) -> String {
     let mut stream = tokio::net::TcpStream::connect(node.http()).await.unwrap();
-    let request = "POST /api/upgrade/finalize HTTP/1.1\r\nhost: localhost\r\nconnection: close\r\n\r\n";
+    let request = format!("{request} HTTP/1.1\r\nhost: localhost\r\nconnection: close\r\n\r\n");
     stream.write_all(request.as_bytes()).await.unwrap();
     let mut answer = String::new();
     stream.read_to_string(&mut answer).await.unwrap();
@@ -93,4 +97,35 @@ async fn new_cluster_has_the_newest_version_and_an_old_one_gets_it_only_when_all
     for node in nodes {
         node.stop().await;
     }
+}
+
+/// The founder's configuration names no other core. If it took itself for a single node, it would lock out the cores
+/// that still have the old program.
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn founder_of_a_cluster_that_has_grown_does_not_raise_the_version_by_itself() {
+    let dir = tempfile::tempdir().unwrap();
+    let mut configs: Vec<Config> =
+        local::lay_out(dir.path(), 2, 0, Ports::Free, |_| String::new()).unwrap().iter().map(config).collect();
+    let mut nodes = Vec::new();
+    for config in &mut configs {
+        config.cluster.cores.retain(|id, _| id == "1");
+        nodes.push(Node::start(config.clone(), Vec::new()).await.unwrap());
+    }
+    let founder = nodes[0].handle().clone();
+    until("both are up", || founder.cluster().members().iter().filter(|member| member.live).count() == 2).await;
+    founder.layout().add(NodeId(2)).await.unwrap();
+    while !ask(&nodes[0], "GET /api/cluster").await.contains(r#""name":"meta","members":[1,2]"#) {
+        tiebeam_node::world::sleep(Duration::from_millis(100)).await;
+    }
+    founder.kv().put("key", "value").await.unwrap();
+    drop(founder);
+    for node in nodes {
+        node.stop().await;
+    }
+
+    forget_version(&configs[0].node.dir);
+    let founder = Node::start(configs.remove(0), Vec::new()).await.unwrap();
+    assert_eq!(founder.handle().cluster().version(), ClusterVersion::V2);
+    assert_eq!(founder.handle().cluster().clock().verified_now_ms(), None);
+    founder.stop().await;
 }
