@@ -4,7 +4,7 @@
 //! |---|---|
 //! | a program on this machine, or an administrator with a certificate ([`Remote`](crate::Remote)) | everything |
 //! | somebody with a token | what its role allows ([`AccessRole`]) |
-//! | anyone else who reaches the HTTP address, also through a reverse proxy | the dashboard's first page, health, metrics, the cluster's state |
+//! | anyone else who reaches the HTTP address, also through a reverse proxy or a task of a workflow | the dashboard's first page, health, metrics, the cluster's state |
 //! | a page of another site, in a browser of any of the above | health, and links to pages |
 //!
 //! Browsers send requests on behalf of any page that they show, so a request from this machine isn't trusted if it

@@ -46,6 +46,8 @@ pub struct Config {
     pub kafka: KafkaSection,
     /// `[access]`
     pub access: AccessSection,
+    /// `[tasks]`
+    pub tasks: TasksSection,
     /// `[chaos]`
     pub chaos: ChaosSection,
     /// `[traces]`
@@ -58,11 +60,11 @@ pub struct Config {
 /// Hides the settings of applications, which may be secret.
 impl fmt::Debug for Config {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let Self { node, listen, tls, cluster, join, kafka, access, chaos, traces, apps } = self;
+        let Self { node, listen, tls, cluster, join, kafka, access, tasks, chaos, traces, apps } = self;
         let mut debug = f.debug_struct("Config");
         debug.field("node", node).field("listen", listen).field("tls", tls).field("cluster", cluster);
         debug.field("join", join).field("kafka", kafka).field("access", access).field("chaos", chaos);
-        debug.field("traces", traces);
+        debug.field("tasks", tasks).field("traces", traces);
         debug.field("apps", &apps.keys()).finish()
     }
 }
@@ -315,6 +317,15 @@ impl fmt::Debug for AccessSection {
         debug.field("tokens", &tokens.keys()).field("networks", networks);
         debug.field("requests_per_minute", requests_per_minute).finish()
     }
+}
+
+/// The HTTP requests that tasks of workflows send from this node.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(default)]
+pub struct TasksSection {
+    /// Hosts that tasks may call: names, `*.DOMAIN` or addresses, each with an optional `:PORT`. Default none: all
+    /// except link-local addresses.
+    pub hosts: Vec<String>,
 }
 
 /// Chaos mode, which injects faults into the running cluster.

@@ -52,7 +52,7 @@ pub(crate) async fn open(
         status.probes().start_alone().await;
     }
 
-    let registry = workflows::registry(apps, handle);
+    let registry = workflows::registry(config, apps, handle)?;
     for consumer in apps.iter().flat_map(|app| app.consumers(handle)) {
         handle.run_consumer(consumer).await.map_err(StartError::from)?;
     }

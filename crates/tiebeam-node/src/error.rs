@@ -96,6 +96,9 @@ pub enum StartError {
     /// The certificate for Kafka's clients can't be used.
     #[error(transparent)]
     KafkaCertificate(#[from] tiebeam_kafka::TlsError),
+    /// The list of the hosts that tasks may call can't be read.
+    #[error("tasks.hosts can't be used")]
+    TaskHosts(#[from] tiebeam_http::InvalidHost),
 }
 
 impl StartError {

@@ -73,7 +73,7 @@ pub use catalog::{Catalog, CreateTopicError};
 pub use client::Client;
 pub use config::{
     AccessSection, ChaosSection, ClusterSection, Config, ConfigError, JoinSection, KafkaSection, ListenSection,
-    NAME_BYTES_MAX, NodeSection, TlsSection, TracesSection,
+    NAME_BYTES_MAX, NodeSection, TasksSection, TlsSection, TracesSection,
 };
 pub use consumers::{BoxProcessor, ConsumerSpec};
 pub use data_dir::DataDirError;

@@ -9,6 +9,7 @@ use axum::http::{HeaderMap, HeaderName, Method, Version};
 use crate::rate_limit;
 
 /// Headers with which reverse proxies identify their clients. Headers that begin with `x-forwarded` count as well.
+/// Nodes add `via` to the requests of tasks, which would otherwise give every operator the rights of the machine.
 const FORWARDING_HEADERS: [&str; 11] = [
     "forwarded",
     "via",
@@ -53,8 +54,9 @@ pub(super) fn check_local(request: &Request) -> Result<(), String> {
     }
     if let Some(header) = forwarding_header(request.headers()) {
         return Err(format!(
-            "only programs on this machine may do this, and header {header} shows that a reverse proxy sent this request; hint: \
-             send it to the node directly, or from other machines use tiebeam proxy"
+            "only programs on this machine may do this, and header {header} shows that a reverse proxy or a task \
+             sent this request; hint: send it to the node directly or with a token, or from other machines use \
+             tiebeam proxy"
         ));
     }
     if request.version() < Version::HTTP_11 {

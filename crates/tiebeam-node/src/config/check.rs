@@ -152,6 +152,10 @@ impl Config {
         {
             return invalid_value("traces.otlp", &self.traces.otlp, &error);
         }
+        if let Err(error) = tiebeam_http::AllowedHosts::new(&self.tasks.hosts) {
+            let reason = "expected a name, *.DOMAIN or an address, each with an optional :PORT";
+            return invalid_value("tasks.hosts", &error.entry, reason);
+        }
         if cluster.seeds.len() > SEEDS_MAX {
             return invalid_value("cluster.seeds", &cluster.seeds.join(", "), "expected at most 64 seeds");
         }

@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use tiebeam_http::HttpTasks;
+use tiebeam_http::{AllowedHosts, HttpTasks};
 use tiebeam_layout::Layout;
 use tiebeam_log::GroupConfig;
 use tiebeam_wire::GroupId;
@@ -11,18 +11,23 @@ use tiebeam_workflow::{EngineArgs, Registry};
 
 use super::Partitions;
 use crate::app::Application;
+use crate::config::Config;
 use crate::error::StartError;
 use crate::handle::Handle;
 use crate::workflows_retention::RetentionSettings;
 
 /// Returns the workflows of the node's applications, which can run on this node.
-pub(crate) fn registry(apps: &[Arc<dyn Application>], handle: &Handle) -> Registry {
+pub(crate) fn registry(
+    config: &Config,
+    apps: &[Arc<dyn Application>],
+    handle: &Handle,
+) -> Result<Registry, StartError> {
     let mut registry = Registry::new();
-    registry.set_task_runner(Arc::new(HttpTasks::default()));
+    registry.set_task_runner(Arc::new(HttpTasks::new(AllowedHosts::new(&config.tasks.hosts)?)));
     registry.set_workflows(handle.workflows.clone());
     registry.set_retention(Arc::new(RetentionSettings { kv: handle.kv.clone() }));
     apps.iter().for_each(|app| app.workflows(handle, &mut registry));
-    registry
+    Ok(registry)
 }
 
 impl Partitions {
