@@ -41,7 +41,8 @@ fn seconds(run: &Run) -> i64 {
 
 #[test]
 fn paths_shape_the_input_and_the_output() {
-    let states = r#"{"A":{"Type":"Pass","InputPath":"$.order","ResultPath":"$.bill.line","OutputPath":"$.bill","End":true,
+    let states = r#"{"A":{"Type":"Pass","InputPath":"$.order","ResultPath":"$.bill.line","OutputPath":"$.bill",
+            "End":true,
         "Parameters":{"text.$":"States.Format('{} x {}', $.count, $.item)","state.$":"$$.State.Name"}}}"#;
     let done = run("JSONPath", states, r#"{"order":{"item":"tea","count":2}}"#, "[]");
     assert_eq!(result(&done), r#"{"line":{"text":"2 x tea","state":"A"}}"#);
@@ -52,7 +53,8 @@ fn paths_shape_the_input_and_the_output() {
 #[test]
 fn the_first_rule_that_holds_is_chosen() {
     let states = r#"{"A":{"Type":"Choice","Choices":[
-            {"And":[{"Variable":"$.n","NumericGreaterThan":5},{"Not":{"Variable":"$.s","StringMatches":"x*z"}}],"Next":"B"},
+            {"And":[{"Variable":"$.n","NumericGreaterThan":5},{"Not":{"Variable":"$.s","StringMatches":"x*z"}}],
+            "Next":"B"},
             {"Variable":"$.n","NumericGreaterThanEqualsPath":"$.least","Next":"C"}]},
         "B":{"Type":"Pass","Result":"B","End":true},"C":{"Type":"Fail","Error":"C"}}"#;
     for (n, s, expected) in [(6, "a", r#""B""#), (6, "xyz", "C"), (2, "a", "C"), (1, "a", "States.NoChoiceMatched")] {
@@ -62,7 +64,8 @@ fn the_first_rule_that_holds_is_chosen() {
 
 #[test]
 fn tasks_are_retried_with_backoff_and_then_caught() {
-    let states = r#"{"A":{"Type":"Task","Resource":"work","ResultSelector":{"got.$":"$.n"},"End":true,"TimeoutSeconds":30,
+    let states = r#"{"A":{"Type":"Task","Resource":"work","ResultSelector":{"got.$":"$.n"},"End":true,
+            "TimeoutSeconds":30,
             "Retry":[{"ErrorEquals":["Busy"],"IntervalSeconds":2,"BackoffRate":3,"MaxAttempts":2}],
             "Catch":[{"ErrorEquals":["States.ALL"],"ResultPath":"$.failure","Next":"B"}]},
         "B":{"Type":"Succeed","InputPath":"$.failure.Error"}}"#;
@@ -79,7 +82,8 @@ fn tasks_are_retried_with_backoff_and_then_caught() {
 fn maps_keep_the_order_of_items_and_their_concurrency() {
     let states = r#"{"A":{"Type":"Map","ItemsPath":"$.waits","MaxConcurrency":2,"End":true,
         "ItemSelector":{"at.$":"$$.Map.Item.Index","wait.$":"$$.Map.Item.Value"},
-        "ItemProcessor":{"StartAt":"B","States":{"B":{"Type":"Wait","SecondsPath":"$.wait","OutputPath":"$.at","End":true}}}}}"#;
+        "ItemProcessor":{"StartAt":"B","States":{"B":{"Type":"Wait","SecondsPath":"$.wait","OutputPath":"$.at",
+            "End":true}}}}}"#;
     let done = run("JSONPath", states, r#"{"waits":[5,3,4]}"#, "[]");
     assert_eq!((&*result(&done), seconds(&done)), ("[0,1,2]", 7));
 }
