@@ -137,6 +137,11 @@ fn router(shared: ServerState) -> Router {
 }
 
 impl Server {
+    /// Stops like dropping the server, and waits until its port is free.
+    pub async fn stop(self) {
+        self._http.stop().await;
+    }
+
     /// Returns the address on which the server listens.
     #[must_use]
     pub const fn address(&self) -> SocketAddr {

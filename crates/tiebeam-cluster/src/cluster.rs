@@ -567,9 +567,10 @@ impl Cluster {
                 // missing.
                 tracing::info!(node = %node.me.node, "stopping while connections are still being closed");
             }
+            node.endpoint.release_port();
             reach::clear(node);
             node.version.send_modify(|version| version.stopped = true);
-            // Handlers may hold this cluster, which would then keep its socket for ever.
+            // Handlers may hold this cluster, which would then never be dropped.
             write_lock(&node.handlers).clear();
         })
     }

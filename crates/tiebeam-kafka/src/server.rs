@@ -106,6 +106,13 @@ impl Server {
         self.address
     }
 
+    /// Stops like dropping the server, and waits until its port is free.
+    pub async fn stop(self) {
+        for task in self._tasks {
+            task.stop().await;
+        }
+    }
+
     /// Writes the metrics of the listener.
     pub fn measure(&self, scrape: &mut Scrape) {
         let connections = CONNECTIONS_MAX - self.connections.available_permits();

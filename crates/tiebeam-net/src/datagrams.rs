@@ -75,6 +75,9 @@ impl Socket for SimulatedSocket {
         Poll::Ready(Ok(()))
     }
 
+    /// A simulated network has no ports to free.
+    fn close(&self) {}
+
     /// Sending never waits, since a datagram that doesn't fit is lost.
     fn poll_writable(&self, _: &mut Context<'_>) -> Poll<io::Result<()>> {
         Poll::Ready(Ok(()))

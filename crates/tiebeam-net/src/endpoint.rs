@@ -318,6 +318,12 @@ impl Endpoint {
     pub async fn idle(&self) {
         self.quic.wait_idle().await;
     }
+
+    /// Closes the socket at once, although clones of this endpoint and its peers may still exist. Call
+    /// [`Endpoint::close`] and [`Endpoint::idle`] first, or peers aren't notified.
+    pub fn release_port(&self) {
+        self.quic.release_port();
+    }
 }
 
 /// An incoming connection that isn't authenticated yet.

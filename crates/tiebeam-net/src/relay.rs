@@ -113,6 +113,10 @@ impl SocketWithRelay {
 }
 
 impl Socket for SocketWithRelay {
+    fn close(&self) {
+        self.socket.close();
+    }
+
     fn local_addr(&self) -> io::Result<SocketAddr> {
         self.socket.local_addr()
     }

@@ -133,8 +133,11 @@ impl AdminBackend {
     }
 
     /// Closes the connections of Kafka's clients.
-    pub(crate) fn stop_kafka(&self) {
-        drop(self.hosted().kafka.take());
+    pub(crate) async fn stop_kafka(&self) {
+        let kafka = self.hosted().kafka.take();
+        if let Some(kafka) = kafka {
+            kafka.stop().await;
+        }
     }
 
     pub(crate) fn kafka(&self) -> Option<SocketAddr> {

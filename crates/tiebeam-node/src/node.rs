@@ -236,7 +236,7 @@ impl Node {
     /// Stops the node gracefully. It first leaves groups, names, presence and services, and continues to serve for
     /// [`NodeSection::drain_ms`](crate::config::NodeSection::drain_ms). Then it stops the children of the root
     /// supervisor in reverse order of their start, the replicated groups, and the connections. The other nodes are
-    /// informed.
+    /// informed. Afterwards the ports and the data directory are free, even if handles of the node still exist.
     pub fn stop(self) -> BoxFuture<'static, ()> {
         Box::pin(self.stop_all())
     }
@@ -247,15 +247,14 @@ impl Node {
         tracing::info!(?drain, "node is draining");
         self.handle.cluster.drain();
         tiebeam_world::sleep(drain).await;
-        self.status.stop_kafka();
+        self.status.stop_kafka().await;
         // An error means that the root supervisor has already ended.
         let _ = self.handle.root.stop(ExitReason::Shutdown).await;
         if let Some(groups) = self.groups {
             groups.transfer_leadership().await;
             groups.stop().await;
         }
-        // Its listener is closed while the cluster shuts down, so this process can start the node again.
-        drop(self.http);
+        self.http.stop().await;
         self.handle.cluster.shutdown().await;
         tracing::info!("node stopped");
     }

@@ -177,6 +177,16 @@ impl<T> Future for Task<T> {
 #[derive(Debug)]
 pub struct TaskGuard(AbortHandle);
 
+impl TaskGuard {
+    /// Aborts the task and waits until its future has been dropped, with all that it owns.
+    pub async fn stop(self) {
+        self.0.abort();
+        while !self.0.is_finished() {
+            tokio::task::yield_now().await;
+        }
+    }
+}
+
 impl Drop for TaskGuard {
     fn drop(&mut self) {
         self.0.abort();

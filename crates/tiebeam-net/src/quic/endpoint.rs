@@ -213,6 +213,10 @@ impl Endpoint {
         self.shared.incoming.notify_waiters();
     }
 
+    pub(crate) fn release_port(&self) {
+        self.shared.socket.close();
+    }
+
     /// Waits until all connections are forgotten.
     pub(crate) async fn wait_idle(&self) {
         loop {

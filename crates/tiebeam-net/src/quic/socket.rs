@@ -4,12 +4,14 @@ mod refusals;
 use std::fmt;
 use std::io::{self, IoSliceMut};
 use std::net::SocketAddr;
-use std::sync::Arc;
+use std::pin::pin;
+use std::sync::{Arc, RwLock};
 use std::task::{Context, Poll};
 
 use futures::FutureExt;
 use futures::future::BoxFuture;
 use quinn_udp::{RecvMeta, Transmit, UdpSocketState};
+use tiebeam_world::{read_lock, write_lock};
 
 use notifier::{Readiness, ReadinessNotifier};
 
@@ -63,6 +65,9 @@ pub(crate) trait Socket: Send + Sync + fmt::Debug + 'static {
     fn may_fragment(&self) -> bool {
         false
     }
+
+    /// Frees the port. Afterwards nothing is received, and sent datagrams are lost.
+    fn close(&self);
 }
 
 /// How many errors of earlier datagrams may precede a successful send: several may arrive in the meantime.
@@ -71,8 +76,16 @@ const REPORTS_MAX: usize = 4;
 /// The system's UDP socket.
 #[derive(Debug)]
 pub(crate) struct UdpSocket {
-    socket: Arc<std::net::UdpSocket>,
+    address: SocketAddr,
     state: UdpSocketState,
+    /// `None` after [`Socket::close`]. Handles of a stopped node may keep this value alive for any time.
+    open: RwLock<Option<OpenSocket>>,
+}
+
+/// Everything that refers to the socket's file descriptor.
+#[derive(Debug)]
+struct OpenSocket {
+    socket: Arc<std::net::UdpSocket>,
     readable: ReadinessNotifier,
     writable: ReadinessNotifier,
     failed: ReadinessNotifier,
@@ -87,30 +100,40 @@ impl UdpSocket {
         let notifier = |readiness| ReadinessNotifier::new(&socket, readiness);
         let (readable, writable, failed) =
             (notifier(Readiness::Readable)?, notifier(Readiness::Writable)?, notifier(Readiness::Failed)?);
-        Ok(Self { socket, state, readable, writable, failed })
+        let address = socket.local_addr()?;
+        Ok(Self { address, state, open: RwLock::new(Some(OpenSocket { socket, readable, writable, failed })) })
+    }
+
+    /// Polls the socket. A closed one is never ready.
+    fn poll_open<T>(&self, poll: impl FnOnce(&OpenSocket) -> Poll<T>) -> Poll<T> {
+        read_lock(&self.open).as_ref().map_or(Poll::Pending, poll)
     }
 }
 
 impl Socket for UdpSocket {
     fn local_addr(&self) -> io::Result<SocketAddr> {
-        self.socket.local_addr()
+        Ok(self.address)
     }
 
     fn send(&self, transmit: &Transmit<'_>) -> io::Result<()> {
+        let open = read_lock(&self.open);
+        let Some(OpenSocket { socket, .. }) = &*open else { return Ok(()) };
         // An error may belong to an earlier datagram, possibly to another destination, and is returned instead of
         // sending this one (ip(7), `IP_RECVERR`). Each error is returned once, and its type doesn't tell which
         // datagram it belongs to. A persistent error occurs again.
         for _ in 0..REPORTS_MAX {
-            match self.state.try_send((&*self.socket).into(), transmit) {
+            match self.state.try_send((&**socket).into(), transmit) {
                 Err(error) if error.kind() != io::ErrorKind::WouldBlock => {}
                 sent => return sent,
             }
         }
-        self.state.try_send((&*self.socket).into(), transmit)
+        self.state.try_send((&**socket).into(), transmit)
     }
 
     fn receive(&self, buffers: &mut [IoSliceMut<'_>], metas: &mut [RecvMeta]) -> io::Result<usize> {
-        self.state.recv((&*self.socket).into(), buffers, metas)
+        let open = read_lock(&self.open);
+        let Some(OpenSocket { socket, .. }) = &*open else { return Err(io::ErrorKind::WouldBlock.into()) };
+        self.state.recv((&**socket).into(), buffers, metas)
     }
 
     fn receive_now(&self, buffers: &mut [IoSliceMut<'_>], metas: &mut [RecvMeta]) -> io::Result<usize> {
@@ -118,20 +141,26 @@ impl Socket for UdpSocket {
     }
 
     fn arm(&self) {
-        self.readable.arm();
+        if let Some(open) = &*read_lock(&self.open) {
+            open.readable.arm();
+        }
     }
 
     fn poll_readable(&self, cx: &mut Context<'_>) -> Poll<io::Result<()>> {
-        self.readable.poll_fired(cx)
+        self.poll_open(|open| open.readable.poll_fired(cx))
     }
 
     fn poll_writable(&self, cx: &mut Context<'_>) -> Poll<io::Result<()>> {
-        self.writable.arm();
-        self.writable.poll_fired(cx)
+        self.poll_open(|open| {
+            open.writable.arm();
+            open.writable.poll_fired(cx)
+        })
     }
 
     fn refused(&self) -> BoxFuture<'_, SocketAddr> {
-        refusals::next(&self.socket, &self.failed).boxed()
+        // The future has no state of its own, so each poll can use a new one and needn't keep the lock.
+        std::future::poll_fn(|cx| self.poll_open(|open| pin!(refusals::next(&open.socket, &open.failed)).poll(cx)))
+            .boxed()
     }
 
     fn segments_max(&self) -> usize {
@@ -140,6 +169,10 @@ impl Socket for UdpSocket {
 
     fn may_fragment(&self) -> bool {
         self.state.may_fragment()
+    }
+
+    fn close(&self) {
+        *write_lock(&self.open) = None;
     }
 }
 
@@ -193,7 +226,7 @@ mod tests {
         let dead = SocketAddr::from(([10, 99, 0, 2], 4400));
         sender.send(&transmit(dead, b"is anybody there")).unwrap();
         // The error is reported after address resolution has failed.
-        std::future::poll_fn(|cx| sender.failed.poll_fired(cx)).await.unwrap();
+        std::future::poll_fn(|cx| sender.poll_open(|open| open.failed.poll_fired(cx))).await.unwrap();
         let sent = sender.send(&transmit(healthy.local_addr().unwrap(), b"hello"));
         assert!(sent.is_ok(), "{sent:?}");
         let mut buffer = [0; 16];

@@ -21,6 +21,19 @@ async fn embedded_node_keeps_its_data_and_its_directory() {
     node.stop().await;
 }
 
+/// Fails if a handle that outlives its node keeps a port or the directory.
+#[tokio::test(flavor = "multi_thread")]
+async fn stop_frees_ports_and_directory_although_handles_live() {
+    let dir = tempfile::tempdir().unwrap();
+    let node = Node::embedded(dir.path()).await.unwrap();
+    let (handle, http) = (node.handle().clone(), node.http());
+    node.stop().await;
+    drop(std::net::UdpSocket::bind(handle.cluster().local_addr()).unwrap());
+    drop(std::net::TcpListener::bind(http).unwrap());
+    Node::embedded(dir.path()).await.unwrap().stop().await;
+    drop(handle);
+}
+
 /// Fails if a joining node forms its own cluster.
 #[tokio::test(flavor = "multi_thread")]
 async fn node_that_joins_sees_the_same_keys() {
