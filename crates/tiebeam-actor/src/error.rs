@@ -21,12 +21,13 @@ pub enum CallError {
     /// The mailbox stayed full. The message was not handled.
     #[error("mailbox is full")]
     Overloaded,
-    /// The actor does not handle this message, or one side could not decode what the other one sent. Calls from another
-    /// node fail with this error if the actor's [`MessageTable`](crate::MessageTable) lacks the message.
+    /// The actor does not handle this message, or the message could not be encoded or decoded. Calls from another node
+    /// fail with this error if the actor's [`MessageTable`](crate::MessageTable) lacks the message, or has other types
+    /// for it or its reply. The message was not handled.
     #[error("actor does not handle this message, or it could not be decoded")]
     Incompatible,
-    /// The actor dropped the [`ReplyTo`](crate::ReplyTo) without a reply, or its reply is too large to be sent to
-    /// another node.
+    /// The actor dropped the [`ReplyTo`](crate::ReplyTo) without a reply, or its reply from another node is too large
+    /// or could not be encoded or decoded. The message may have been handled.
     #[error("actor dropped the call without a reply")]
     Unanswered,
 }

@@ -12,13 +12,14 @@ use std::sync::{Arc, RwLock};
 use serde::Serialize;
 use serde::de::DeserializeOwned;
 use tiebeam_wire::TraceContext;
-use tiebeam_wire::codec::{self, DecodeError};
+use tiebeam_wire::codec::DecodeError;
+use tiebeam_wire::message::{EncodeError, Format, Schema};
 use tiebeam_world::{read_lock, write_lock};
 
 use crate::actor::{DeferredReply, Dispatch, ImmediateReply};
 use crate::raw::body::Body;
 use crate::raw::envelope::{Envelope, Payload};
-use crate::remote::CODEC_VERSION;
+use crate::raw::transfer;
 use crate::remote::runtime_calls::RESERVED_TAGS_MIN;
 use crate::{Actor, CallError, Ctx, Deferred, Handler, ReplyTo};
 
@@ -123,7 +124,7 @@ impl<A: Actor, F: FnOnce(&mut A) + Send + 'static> Payload<A> for StateAccess<F>
 }
 
 /// Decodes a message from another node.
-pub(crate) type Decode<A> = fn(&[u8], ReplyTo<()>) -> Result<Envelope<A>, DecodeError>;
+pub(crate) type Decode<A> = fn(&[u8], Schemas, ReplyTo<()>) -> Result<Envelope<A>, DecodeError>;
 
 /// A message from another node. The receiver decodes it in its own turn, so that decoding doesn't block the lane.
 pub(crate) struct EncodedMessage<A: Actor> {
@@ -138,6 +139,9 @@ pub(crate) struct EncodedMessage<A: Actor> {
 ///
 /// As in `MessageTable::new().call::<Reserve>(1).cast::<Note>(2).call_deferred::<Audit>(3)`. Tags are part of the wire
 /// format. Never reuse a tag for another type, and give a type a new tag when it changes.
+///
+/// A message is refused with [`CallError::Incompatible`] if the sender has other types for it or its reply. Nodes
+/// compare the names and the order of fields and variants, and the types of scalars, but not the names of types.
 pub struct MessageTable<A: Actor> {
     by_tag: BTreeMap<u32, Entry<A>>,
     by_type: TypeIdMap<u32>,
@@ -147,15 +151,49 @@ pub struct MessageTable<A: Actor> {
 pub(crate) struct Entry<A: Actor> {
     pub(crate) tag: u32,
     pub(crate) name: &'static str,
+    pub(crate) schemas: Schemas,
     pub(crate) decode: Decode<A>,
-    /// Encodes the message. Returns `None` if it has another type.
-    pub(crate) encode: Encode,
+    encode: Encode,
     /// Decodes the reply.
     pub(crate) decode_reply: DecodeReply,
 }
 
-pub(crate) type Encode = fn(&dyn Any) -> Option<Vec<u8>>;
-pub(crate) type DecodeReply = fn(&[u8]) -> Result<Box<dyn Any + Send>, DecodeError>;
+/// The schemas of a message and of its reply.
+#[derive(Clone, Copy)]
+pub(crate) struct Schemas {
+    pub(crate) message: Schema,
+    pub(crate) reply: Schema,
+}
+
+/// Encodes messages of one type, whatever actor receives them.
+#[derive(Clone, Copy)]
+pub(crate) struct Encoder {
+    pub(crate) tag: u32,
+    pub(crate) schema: Schema,
+    name: &'static str,
+    encode: Encode,
+}
+
+impl<A: Actor> Entry<A> {
+    pub(crate) const fn encoder(&self) -> Encoder {
+        Encoder { tag: self.tag, schema: self.schemas.message, name: self.name, encode: self.encode }
+    }
+}
+
+impl Encoder {
+    /// Encodes the message, or logs why that is impossible.
+    #[inline]
+    pub(crate) fn encode(&self, format: Format, message: &dyn Any) -> Option<Vec<u8>> {
+        let encoded = (self.encode)(self.schema, format, message)?;
+        encoded
+            .inspect_err(|error| tracing::warn!(name = self.name, %error, "could not send a message to another node"))
+            .ok()
+    }
+}
+
+/// Encodes a message. Returns `None` if it has another type.
+type Encode = fn(Schema, Format, &dyn Any) -> Option<Result<Vec<u8>, EncodeError>>;
+pub(crate) type DecodeReply = fn(Schema, &[u8]) -> Result<Box<dyn Any + Send>, DecodeError>;
 
 impl<A: Actor> MessageTable<A> {
     /// Creates an empty table: the actor accepts no messages from other nodes.
@@ -206,12 +244,29 @@ impl<A: Actor> MessageTable<A> {
         self.add::<M, ImmediateReply>(tag)
     }
 
-    /// Returns the tag and the encoding of a message for actors of type `A`. Returns `None` if their table doesn't
+    /// Turns off the comparison of types for the messages added so far, and always encodes them by position. For a
+    /// protocol that stays compatible by other means, for example by adding variants only at the end of its enums.
+    #[must_use]
+    pub fn unchecked(mut self) -> Self {
+        for entry in self.by_tag.values_mut() {
+            entry.schemas = Schemas { message: Schema::STABLE, reply: Schema::STABLE };
+        }
+        self
+    }
+
+    /// Returns the tag and the plain encoding of a message for actors of type `A`. Returns `None` if their table doesn't
     /// contain the type. For code that sends one message to many actors.
     #[must_use]
     pub fn encode<M: Send + 'static>(message: &M) -> Option<(u32, Vec<u8>)> {
-        let entry = table_of::<A>().entry_of::<M>()?;
-        Some((entry.tag, (entry.encode)(message)?))
+        Self::encode_as(Format::Plain, message)
+    }
+
+    /// Encodes like [`MessageTable::encode`], in the format that [`System::format_for`](crate::System::format_for)
+    /// returns for the receivers. Also returns `None` if that format can't represent the message.
+    #[must_use]
+    pub fn encode_as<M: Send + 'static>(format: Format, message: &M) -> Option<(u32, Vec<u8>)> {
+        let encoder = table_of::<A>().entry_of::<M>()?.encoder();
+        Some((encoder.tag, encoder.encode(format, message)?))
     }
 
     /// Decodes the reply of an actor of type `A` to a message of type `M`. Returns `None` if the actor's table doesn't
@@ -224,7 +279,7 @@ impl<A: Actor> MessageTable<A> {
         Mode: 'static,
     {
         let entry = table_of::<A>().entry_of::<M>()?;
-        (entry.decode_reply)(answer).ok()?.downcast().ok().map(|answer| *answer)
+        (entry.decode_reply)(entry.schemas.reply, answer).ok()?.downcast().ok().map(|answer| *answer)
     }
 
     fn add<M, Mode>(mut self, tag: u32) -> Self
@@ -239,12 +294,14 @@ impl<A: Actor> MessageTable<A> {
             tag < RESERVED_TAGS_MIN,
             "tag {tag} of {name} is reserved: the runtime uses all tags from {RESERVED_TAGS_MIN} on"
         );
+        let reply = schema_of::<A::Answer>();
         let entry = Entry {
             tag,
             name,
+            schemas: Schemas { message: schema_of::<M>().with_reply(reply), reply },
             decode: decode::<A, M, Mode>,
-            encode: |message| message.downcast_ref::<M>().map(|message| codec::encode(CODEC_VERSION, message)),
-            decode_reply: |body| Ok(Box::new(codec::decode::<A::Answer>(CODEC_VERSION, body)?)),
+            encode: |schema, format, message| message.downcast_ref::<M>().map(|message| schema.encode(format, message)),
+            decode_reply: |schema, body| Ok(Box::new(schema.decode::<A::Answer>(body)?)),
         };
         let previous = self.by_tag.insert(tag, entry);
         assert!(previous.is_none(), "tag {tag} of {name} is already in the table of {}", std::any::type_name::<A>());
@@ -329,16 +386,22 @@ fn find_table<A: Actor>(id: TypeId) -> AnyTable {
     })
 }
 
-fn decode<A, M, Mode>(body: &[u8], reply_to: ReplyTo<()>) -> Result<Envelope<A>, DecodeError>
+/// Returns the schema of a message or a reply.
+pub(crate) fn schema_of<T: DeserializeOwned + 'static>() -> Schema {
+    // Addresses decode only within a transfer, so the fingerprint would depend on who asks first.
+    transfer::leave(Schema::of::<T>)
+}
+
+fn decode<A, M, Mode>(body: &[u8], schemas: Schemas, reply_to: ReplyTo<()>) -> Result<Envelope<A>, DecodeError>
 where
     A: Dispatch<M, Mode>,
     M: DeserializeOwned + Send + 'static,
     Mode: 'static,
     A::Answer: Serialize,
 {
-    match codec::decode::<M>(CODEC_VERSION, body) {
+    match schemas.message.decode::<M>(body) {
         Ok(message) => {
-            let reply_to = reply_to.with_encoder(|reply: &A::Answer| codec::encode(CODEC_VERSION, reply));
+            let reply_to = reply_to.with_encoding::<A::Answer>(schemas.reply, Format::of(body));
             Ok(Envelope::message(CallMessage::<A, M, Mode> { message, reply_to }))
         }
         Err(error) => {

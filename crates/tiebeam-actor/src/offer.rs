@@ -9,9 +9,9 @@ use std::sync::Arc;
 use bytes::Bytes;
 use futures::future::BoxFuture;
 use serde::de::DeserializeOwned;
-use tiebeam_wire::{NodeId, codec};
+use tiebeam_wire::NodeId;
+use tiebeam_wire::message::Schema;
 
-use crate::remote::CODEC_VERSION;
 use crate::remote::runtime_calls::SpawnRefusal;
 use crate::{Actor, ChildError, DynamicSupervisor, ExitReason, System};
 
@@ -179,7 +179,7 @@ impl System {
 }
 
 fn decode<T: DeserializeOwned>(bytes: &[u8]) -> Result<T, SpawnRefusal> {
-    codec::decode(CODEC_VERSION, bytes).map_err(|_| SpawnRefusal::Incompatible)
+    Schema::UNKNOWN.decode(bytes).map_err(|_| SpawnRefusal::Incompatible)
 }
 
 impl<A, Q> Clone for Offer<A, Q> {

@@ -7,11 +7,10 @@ use std::time::Duration;
 
 use serde::de::{DeserializeOwned, Error};
 use serde::{Deserialize, Deserializer, Serialize, Serializer};
-use tiebeam_wire::codec;
 
+use crate::message::schema_of;
 use crate::process::RemoteCaller;
-use crate::raw::transfer::{self, Transfer};
-use crate::remote::CODEC_VERSION;
+use crate::raw::transfer::{self, MovedCall, Transfer};
 use crate::{Actor, Addr, CallError, Pid, Ref, ReplyTo};
 
 /// How long a reply path from another node may be used. Its caller usually stops waiting much earlier.
@@ -53,7 +52,7 @@ impl<'de, R: Serialize + DeserializeOwned + Send + 'static> Deserialize<'de> for
             let system = transfer.system;
             let deadline = tiebeam_world::now() + REPLY_TIME_MAX;
             let caller = RemoteCaller { callee: system.sender().serial, caller, call, deadline };
-            ReplyTo::remote(system, Some(caller)).with_encoder(|reply: &R| codec::encode(CODEC_VERSION, reply))
+            ReplyTo::remote(system, Some(caller)).with_encoding::<R>(schema_of::<R>(), transfer.format)
         };
         transfer::with(|transfer| transfer.map(remote))
             .ok_or_else(|| D::Error::custom("a reply path can only be decoded in a message between actors"))
@@ -64,20 +63,26 @@ impl<R: Serialize + DeserializeOwned + Send + 'static> ReplyTo<R> {
     /// Registers a call to which the receiver of the message replies instead of this value.
     fn move_to(&self, transfer: &Transfer<'_>) -> Option<(Pid, Ref)> {
         let node = transfer.to?;
-        let (moved, system) = (self.take_shared()?, transfer.system.clone());
+        let path = std::ptr::from_ref(self).addr();
+        let Some(moved) = self.take_shared() else {
+            // A message that turns out to need the self-describing format is encoded twice.
+            let call = transfer.moved_calls.borrow().iter().find(|moved| moved.path == path)?.call;
+            return Some((transfer.system.root(), call));
+        };
+        let system = transfer.system.clone();
         let call = transfer.system.expect_reply_from(
             node,
             Box::new(move |_, result| {
                 let decode = |body: bytes::Bytes| {
-                    transfer::enter(&Transfer::received(&system), || codec::decode::<R>(CODEC_VERSION, &body))
+                    transfer::enter(&Transfer::received(&system, &body), || schema_of::<R>().decode::<R>(&body))
                 };
-                match result.and_then(|body| decode(body).map_err(|_| CallError::Incompatible)) {
+                match result.and_then(|body| decode(body).map_err(|_| CallError::Unanswered)) {
                     Ok(reply) => moved.send(reply),
                     Err(error) => moved.refuse(error),
                 }
             }),
         )?;
-        transfer.moved_calls.borrow_mut().push(call.serial);
+        transfer.moved_calls.borrow_mut().push(MovedCall { path, call });
         Some((transfer.system.root(), call))
     }
 }

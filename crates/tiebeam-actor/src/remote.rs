@@ -13,12 +13,13 @@ use std::pin::Pin;
 
 use bytes::Bytes;
 use serde::{Deserialize, Serialize};
+use tiebeam_wire::message::{self, Format};
 use tiebeam_wire::{NodeId, TraceContext};
 use tiebeam_world::spans;
 
 use crate::{CallError, ExitReason, NoConnection, Pid, Ref};
 
-/// The version byte of messages, replies and [`RemoteSignal`]s in `tiebeam_wire::codec`.
+/// The version byte of the runtime's own calls and of [`RemoteSignal`]s in `tiebeam_wire::codec`.
 pub(crate) const CODEC_VERSION: u8 = 1;
 
 /// Sends signals to other nodes. `tiebeam-cluster` implements it.
@@ -31,6 +32,23 @@ pub trait Router: Send + Sync {
     /// [`System::node_down`](crate::System::node_down) reports the lost connection, and no later signal of that
     /// connection is delivered.
     fn route(&self, to: NodeId, signal: RemoteSignal) -> Result<Option<RoomFuture>, NoConnection>;
+
+    /// Queues a signal like [`Router::route`], but its message may have the [`Format::Checked`]. If `to` may not read
+    /// that, call [`RemoteSignal::remove_fingerprint`] first, as the default does.
+    ///
+    /// # Errors
+    /// As [`Router::route`].
+    fn route_checked(&self, to: NodeId, mut signal: RemoteSignal) -> Result<Option<RoomFuture>, NoConnection> {
+        if self.format_for(to) == Format::Plain {
+            signal.remove_fingerprint();
+        }
+        self.route(to, signal)
+    }
+
+    /// Returns the best format of messages that a node is known to read.
+    fn format_for(&self, _to: NodeId) -> Format {
+        Format::Plain
+    }
 
     /// Sends the queued signals. Code outside of actors calls it after each [`Router::route`]. The scheduler's workers
     /// call it when they are idle, and after the first turn that ends more than 50 us after the first queued signal, so
@@ -255,6 +273,15 @@ impl RemoteSignal {
         if let Self::TracedMessage(message) = self {
             let TracedMessage { from, to, tag, body, reply, deadline_ms, .. } = (**message).clone();
             *self = Self::Message { from, to, tag, body, reply, deadline_ms };
+        }
+    }
+
+    /// Turns a message into its plain form, if it has one, for a node that doesn't read [`Format::Checked`].
+    pub fn remove_fingerprint(&mut self) {
+        match self {
+            Self::Message { body, .. } => message::remove_fingerprint(body),
+            Self::TracedMessage(traced) => message::remove_fingerprint(&mut traced.body),
+            _ => {}
         }
     }
 

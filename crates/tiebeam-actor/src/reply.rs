@@ -1,6 +1,8 @@
 use std::fmt;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
+use serde::Serialize;
+use tiebeam_wire::message::{EncodeError, Format, Schema};
 use tiebeam_world::lock;
 
 use crate::process::{Process, RemoteCaller};
@@ -42,11 +44,23 @@ impl<R> ReplyPath<R> {
 struct RemoteReply<R> {
     system: System,
     caller: RemoteCaller,
+    schema: Schema,
+    format: Format,
     encode: Encode<R>,
 }
 
+impl<R> RemoteReply<R> {
+    fn send(self, reply: &R) {
+        let encoded = (self.encode)(self.schema, self.format, reply).map_err(|error| {
+            tracing::warn!(reply = std::any::type_name::<R>(), %error, "could not send a reply to another node");
+            CallError::Unanswered
+        });
+        self.system.answer(self.caller, encoded.map(Into::into));
+    }
+}
+
 /// Encodes a reply for another node.
-type Encode<R> = fn(&R) -> Vec<u8>;
+type Encode<R> = fn(Schema, Format, &R) -> Result<Vec<u8>, EncodeError>;
 
 impl<R: Send + 'static> ReplyTo<R> {
     /// Sends the reply. If the caller no longer waits, the reply is discarded.
@@ -55,7 +69,7 @@ impl<R: Send + 'static> ReplyTo<R> {
         match self.take_path() {
             ReplyPath::None => {}
             ReplyPath::Local(caller) => caller.send(Ok(reply)),
-            ReplyPath::Remote(remote) => remote.system.answer(remote.caller, Ok((remote.encode)(&reply).into())),
+            ReplyPath::Remote(remote) => remote.send(&reply),
         }
     }
 
@@ -131,7 +145,14 @@ impl<R: Send + 'static> ReplyTo<R> {
 impl ReplyTo<()> {
     pub(crate) fn remote(system: &System, caller: Option<RemoteCaller>) -> Self {
         let path = caller.map_or(ReplyPath::None, |caller| {
-            ReplyPath::Remote(Box::new(RemoteReply { system: system.clone(), caller, encode: |()| Vec::new() }))
+            let (system, schema, format) = (system.clone(), Schema::STABLE, Format::Plain);
+            ReplyPath::Remote(Box::new(RemoteReply {
+                system,
+                caller,
+                schema,
+                format,
+                encode: |_, _, ()| Ok(Vec::new()),
+            }))
         });
         Self { path: Mutex::new(path), callee: None }
     }
@@ -144,11 +165,11 @@ impl ReplyTo<()> {
         }
     }
 
-    pub(crate) fn with_encoder<R: Send + 'static>(mut self, encode: Encode<R>) -> ReplyTo<R> {
+    pub(crate) fn with_encoding<R: Serialize + Send + 'static>(mut self, schema: Schema, format: Format) -> ReplyTo<R> {
         let path = match self.take_path() {
             ReplyPath::Remote(remote) => {
                 let RemoteReply { system, caller, .. } = *remote;
-                ReplyPath::Remote(Box::new(RemoteReply { system, caller, encode }))
+                ReplyPath::Remote(Box::new(RemoteReply { system, caller, schema, format, encode: Schema::encode::<R> }))
             }
             ReplyPath::None | ReplyPath::Local(_) => ReplyPath::None,
         };

@@ -303,7 +303,9 @@ impl<A: Actor> Turn<'_, A> {
         // Decoding runs user code, which may panic.
         let EncodedMessage { entry, body, reply_to, trace } = encoded;
         let decoded = catch_unwind(AssertUnwindSafe(|| {
-            transfer::enter(&Transfer::received(&self.cell.system), || (entry.decode)(&body, reply_to))
+            transfer::enter(&Transfer::received(&self.cell.system, &body), || {
+                (entry.decode)(&body, entry.schemas, reply_to)
+            })
         }));
         match decoded.map(|decoded| decoded.map(Envelope::open)) {
             Ok(Ok(Contents::Message(message))) => match trace {

@@ -2,10 +2,12 @@
 //! order.
 
 use std::sync::Weak;
+use std::sync::atomic::Ordering;
 
 use tiebeam_actor::{NoConnection, Pid, Polled, RemoteSignal, RoomFuture, Router};
 use tiebeam_net::{Features, LANES};
-use tiebeam_wire::NodeId;
+use tiebeam_wire::message::Format;
+use tiebeam_wire::{ClusterVersion, NodeId};
 
 use crate::mesh::on_demand;
 use crate::node::Node;
@@ -25,10 +27,16 @@ impl Router for LaneRouter {
         let Some(session) = sessions.get(&to) else {
             // Whether that node knows trace contexts is known only when it is connected.
             signal.remove_trace();
+            if format_of_all(&node) == Format::Plain {
+                signal.remove_fingerprint();
+            }
             return on_demand::queue_signal(&node, to, lane, &signal).map(|()| None);
         };
         if !session.peer.agreed().features.contains(Features::TRACES) {
             signal.remove_trace();
+        }
+        if !session.peer.agreed().features.contains(Features::CHECKED_MESSAGES) {
+            signal.remove_fingerprint();
         }
         let is_pressure = matches!(signal, RemoteSignal::Full { .. } | RemoteSignal::Room { .. });
         if is_pressure && !session.peer.agreed().features.contains(Features::PRESSURE) {
@@ -45,6 +53,20 @@ impl Router for LaneRouter {
                 tracing::debug!(%to, %error, "signal not sent");
                 Err(NoConnection)
             }
+        }
+    }
+
+    fn route_checked(&self, to: NodeId, signal: RemoteSignal) -> Result<Option<RoomFuture>, NoConnection> {
+        self.route(to, signal)
+    }
+
+    fn format_for(&self, to: NodeId) -> Format {
+        let Some(node) = self.node.upgrade() else { return Format::Plain };
+        let features = node.sessions().get(&to).map(|session| session.peer.agreed().features);
+        match features {
+            Some(features) if features.contains(Features::CHECKED_MESSAGES) => Format::Checked,
+            Some(_) => Format::Plain,
+            None => format_of_all(&node),
         }
     }
 
@@ -68,6 +90,11 @@ impl Router for LaneRouter {
             Some(tiebeam_net::Polled::Quiet) | None => Polled::Quiet,
         }
     }
+}
+
+/// Returns the format that every node of the cluster reads, also those that are not connected.
+fn format_of_all(node: &Node) -> Format {
+    if node.cluster_version.load(Ordering::Acquire) >= ClusterVersion::V3.0 { Format::Checked } else { Format::Plain }
 }
 
 /// How many bytes may wait in a lane before senders wait. Distributed Erlang suspends senders from 1 MiB on, for all

@@ -64,6 +64,8 @@ impl Features {
     pub const CHAINS: Self = Self(16);
     /// The node supports requests and messages with a trace context.
     pub const TRACES: Self = Self(32);
+    /// The node reads messages in [`Format::Checked`](tiebeam_wire::message::Format::Checked).
+    pub const CHECKED_MESSAGES: Self = Self(64);
     /// The node's program supports cluster version 3.
     pub const CLUSTER_VERSION_3: Self = Self(128);
     /// All features that this build supports.
@@ -74,6 +76,7 @@ impl Features {
             | Self::SHORT.0
             | Self::CHAINS.0
             | Self::TRACES.0
+            | Self::CHECKED_MESSAGES.0
             | Self::CLUSTER_VERSION_3.0,
     );
 

@@ -114,7 +114,7 @@ pub enum VirtualError {
     /// The actor ended before it responded.
     #[error("virtual actor ended: {0}")]
     Exit(ExitReason),
-    /// The actor dropped the call.
+    /// The actor dropped the call, or its response is too large or can't be encoded or decoded.
     #[error("virtual actor dropped the call without an answer")]
     Unanswered,
     /// The actor doesn't start.
@@ -123,7 +123,8 @@ pub enum VirtualError {
     /// Too many messages wait at the host, or it runs its maximum number of actors.
     #[error("too many virtual actors or waiting messages")]
     Overloaded,
-    /// The actor's table doesn't contain the message, or one side can't decode what the other sent.
+    /// The actor's table doesn't contain the message, or the host has other types for it or its response. The message
+    /// was not handled.
     #[error("message is unknown to the actor, or can't be decoded")]
     Incompatible,
     /// The key is too long.

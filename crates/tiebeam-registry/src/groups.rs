@@ -231,7 +231,8 @@ impl<A: Actor> Group<A> {
             .map(|(pid, _)| ReplicaId::new(pid.node, pid.incarnation))
             .collect();
         if !nodes.is_empty() {
-            sent.nodes = MessageTable::<A>::encode(&message).map_or(0, |(tag, body)| {
+            let format = system.format_for(nodes.iter().map(|to| to.node));
+            sent.nodes = MessageTable::<A>::encode_as(format, &message).map_or(0, |(tag, body)| {
                 let (scope, group) = self.topic();
                 let frame = Multicast::Broadcast { from: system.sender(), scope, group, tag, body: body.into() };
                 self.node.multicast(nodes.iter().copied().collect(), system.sender(), &frame)

@@ -12,7 +12,8 @@ use serde::Serialize;
 use serde::de::DeserializeOwned;
 use tiebeam_actor::{Addr, Handler, Pid};
 use tiebeam_crdt::ReplicaId;
-use tiebeam_wire::codec::{self, DecodeError};
+use tiebeam_wire::codec::DecodeError;
+use tiebeam_wire::message::Schema;
 use tiebeam_world::{TaskGuard, lock, read_lock, write_lock};
 use tokio::sync::Notify;
 
@@ -25,8 +26,6 @@ use crate::replicated::{ClusterRegistryError, check_name};
 pub const SCOPE: &str = "tiebeam.pubsub";
 /// The maximum number of subscriptions of a node.
 pub const SUBSCRIPTIONS_MAX: usize = 65_536;
-/// The version byte of a published message.
-const MESSAGE_VERSION: u8 = 1;
 
 /// A type that can be published. Implemented for all types that meet the bounds.
 pub trait Message: Clone + Send + Serialize + DeserializeOwned + 'static {}
@@ -120,9 +119,13 @@ impl<M: Message> Topic<M> {
         let mut published = Published::default();
         if !others.is_empty() {
             let (from, topic) = (node.system().sender(), self.name.clone());
-            let body = codec::encode(MESSAGE_VERSION, message).into();
-            published.nodes =
-                node.multicast(others.iter().copied().collect(), from, &Multicast::Publish { from, topic, body });
+            match Schema::of::<M>().encode(node.system().format_for(others.iter().map(|to| to.node)), message) {
+                Ok(body) => {
+                    let publish = Multicast::Publish { from, topic, body: body.into() };
+                    published.nodes = node.multicast(others.iter().copied().collect(), from, &publish);
+                }
+                Err(error) => tracing::warn!(topic, %error, "could not publish a message to other nodes"),
+            }
             published.missed_nodes = others.len() - published.nodes;
         }
         let (here, missed_here) = node.subscriptions().publish_here(&self.name, message);
@@ -167,7 +170,7 @@ impl<M: Message> Topic<M> {
     ) -> Result<Subscription, SubscribeError> {
         check_name("topic", &self.name)?;
         let offer = move |message: &dyn Any| message.downcast_ref::<M>().is_some_and(&offer);
-        let decode = |body: &[u8]| Ok(Box::new(codec::decode::<M>(MESSAGE_VERSION, body)?) as Box<dyn Any>);
+        let decode = |body: &[u8]| Ok(Box::new(Schema::of::<M>().decode::<M>(body)?) as Box<dyn Any>);
         let sink = SubscriptionSink { message: TypeId::of::<M>(), decode, offer: Box::new(offer), _end: None };
         let id = self.node.subscriptions().subscribe(&self.node, &self.name, sink, actor)?;
         Ok(Subscription { node: Arc::clone(&self.node), topic: self.name.clone(), id })

@@ -14,6 +14,7 @@ use futures::future::{BoxFuture, join_all};
 use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
 use tiebeam_net::Service;
+use tiebeam_wire::message::{Format, Schema};
 use tiebeam_wire::{NodeId, codec};
 use tiebeam_world::{read_lock, write_lock};
 use tokio::sync::Semaphore;
@@ -28,8 +29,8 @@ pub(crate) const VERSION: u8 = 1;
 
 /// Identifies a function that takes a `Q` and returns an `R`. Usually a constant that caller and callee share.
 ///
-/// Only the name is sent, and arguments contain no type information. So a function whose types change needs a new
-/// name; otherwise arguments may be misread.
+/// Give a function a new name when its types change. Otherwise the receiver matches fields by name, and the call fails
+/// with [`RpcError::Incompatible`] if a value doesn't fit.
 pub struct Function<Q, R> {
     name: &'static str,
     types: PhantomData<fn(Q) -> R>,
@@ -144,13 +145,13 @@ impl Rpc {
         R: Serialize + Send + 'static,
         F: Future<Output = R> + Send + 'static,
     {
-        let run = Arc::new(run);
+        let (run, name) = (Arc::new(run), function.name);
         let entry: Entry = Arc::new(move |caller, body| {
             let run = Arc::clone(&run);
             async move {
-                let argument = codec::decode::<Q>(VERSION, &body).map_err(|_| Refusal::Incompatible)?;
+                let argument = Schema::UNKNOWN.decode::<Q>(&body).map_err(|_| Refusal::Incompatible)?;
                 let answer = run(caller, argument).await;
-                Ok(Bytes::from(codec::encode(VERSION, &answer)))
+                encode_value(name, Format::of(&body), &answer).ok_or(Refusal::Incompatible)
             }
             .boxed()
         });
@@ -179,7 +180,7 @@ impl Rpc {
         Q: Serialize,
         R: DeserializeOwned,
     {
-        let request = self.encode_request(function, argument, Mode::Call);
+        let request = encode_request(function.name, self.format_for(node), argument, Mode::Call);
         self.send_and_decode(node, function, request, timeout).await
     }
 
@@ -196,9 +197,12 @@ impl Rpc {
         Q: Serialize,
         R: DeserializeOwned,
     {
-        let request = self.encode_request(function, argument, Mode::Call);
+        let (mut plain, mut checked) = (None, None);
         let calls = nodes.into_iter().map(|node| {
-            let request = request.clone();
+            let format = self.format_for(node);
+            let request = if format == Format::Plain { &mut plain } else { &mut checked };
+            let request =
+                request.get_or_insert_with(|| encode_request(function.name, format, argument, Mode::Call)).clone();
             async move { (node, self.send_and_decode(node, function, request, timeout).await) }
         });
         join_all(calls).await
@@ -219,34 +223,33 @@ impl Rpc {
     where
         Q: Serialize,
     {
-        let request = self.encode_request(function, argument, Mode::Cast);
+        let request = encode_request(function.name, self.format_for(node), argument, Mode::Cast);
         self.send(node, function, request, timeout).await.map(drop)
     }
 
-    fn encode_request<Q: Serialize, R>(&self, function: &Function<Q, R>, argument: &Q, mode: Mode) -> Bytes {
-        let body = codec::encode(VERSION, argument).into();
-        codec::encode(VERSION, &Request { function: function.name.to_owned(), mode, body }).into()
+    fn format_for(&self, node: NodeId) -> Format {
+        self.node.system().format_for([node])
     }
 
     async fn send_and_decode<Q, R: DeserializeOwned>(
         &self,
         node: NodeId,
         function: &Function<Q, R>,
-        request: Bytes,
+        request: Result<Bytes, RpcError>,
         timeout: Duration,
     ) -> Result<R, RpcError> {
         let answer = self.send(node, function, request, timeout).await?;
-        codec::decode(VERSION, &answer).map_err(|_| RpcError::Incompatible(function.name.to_owned()))
+        Schema::UNKNOWN.decode(&answer).map_err(|_| RpcError::Incompatible(function.name.to_owned()))
     }
 
     async fn send<Q, R>(
         &self,
         node: NodeId,
         function: &Function<Q, R>,
-        request: Bytes,
+        request: Result<Bytes, RpcError>,
         timeout: Duration,
     ) -> Result<Bytes, RpcError> {
-        let answer = Arc::clone(&self.node).request(node, Service::RPC, request, timeout).await;
+        let answer = Arc::clone(&self.node).request(node, Service::RPC, request?, timeout).await;
         let answer = answer.map_err(|error| RpcError::from_request(error, node, function.name))?;
         let answer = codec::decode::<Result<Bytes, Refusal>>(VERSION, &answer);
         let answer = answer.map_err(|_| RpcError::Incompatible(function.name.to_owned()))?;
@@ -326,6 +329,17 @@ pub(crate) enum Refusal {
     Incompatible,
     Overloaded,
     Panicked(String),
+}
+
+fn encode_request<Q: Serialize>(function: &str, format: Format, argument: &Q, mode: Mode) -> Result<Bytes, RpcError> {
+    let body = encode_value(function, format, argument).ok_or_else(|| RpcError::Incompatible(function.to_owned()))?;
+    Ok(codec::encode(VERSION, &Request { function: function.to_owned(), mode, body }).into())
+}
+
+/// Encodes the argument or the result of a function, or logs why that is impossible.
+pub(crate) fn encode_value<T: Serialize>(function: &str, format: Format, value: &T) -> Option<Bytes> {
+    let encoded = Schema::UNKNOWN.encode(format, value).map(Bytes::from);
+    encoded.inspect_err(|error| tracing::warn!(function, %error, "could not send an argument or a result")).ok()
 }
 
 /// Serves calls of other nodes from now on.

@@ -15,14 +15,15 @@ use futures::{FutureExt, Stream, StreamExt};
 use serde::Serialize;
 use serde::de::DeserializeOwned;
 use tiebeam_actor::{CALL_TIMEOUT, CallError, ExitReason, Pid};
-use tiebeam_wire::{NodeId, Role, codec};
+use tiebeam_wire::message::{Format, Schema};
+use tiebeam_wire::{NodeId, Role};
 use tiebeam_world::{lock, write_lock};
 
 use self::host::{Entry, Failure, Host, Run};
 pub use self::host::{TaskHost, TasksContext};
 use crate::groups::{self, Groups};
 use crate::replicated::ClusterRegistryError;
-use crate::rpc::{Function, VERSION};
+use crate::rpc::{Function, encode_value};
 
 /// The scope of the process groups that list the nodes that offer a task.
 pub const SCOPE: &str = "tiebeam.tasks";
@@ -132,10 +133,11 @@ impl RemoteTasks {
     {
         let node = &self.node;
         let host = TaskHost::start(node).await.map_err(OfferError::Start)?;
+        let name = function.name();
         let entry: Entry = Arc::new(move |body| {
-            let argument = codec::decode::<Q>(VERSION, &body).ok()?;
-            let work = run(argument);
-            Some(async move { codec::encode(VERSION, &work.await).into() }.boxed())
+            let argument = Schema::UNKNOWN.decode::<Q>(&body).ok()?;
+            let (work, format) = (run(argument), Format::of(&body));
+            Some(work.map(move |result| encode_value(name, format, &result)).boxed())
         });
         let functions = &node.tasks().functions;
         let former = write_lock(functions).insert(function.name(), entry);
@@ -168,13 +170,14 @@ impl RemoteTasks {
         let pid = self.choose(on, function.name())?;
         let _in_flight = node.tasks().track_task(pid.node);
         let timeout_ms = u32::try_from(timeout.as_millis()).unwrap_or(u32::MAX);
-        let body = codec::encode(VERSION, argument).into();
+        let body = encode_value(function.name(), node.system().format_for([pid.node]), argument);
+        let body = body.ok_or_else(|| RemoteTaskError::Incompatible(function.name().to_owned()))?;
         let host = node.system().addr::<Host>(pid);
         let run = Run { function: function.name().to_owned(), body, timeout_ms };
         let answer = host.call(run).timeout(timeout.saturating_add(GRACE)).await;
         let answer = answer.map_err(|error| from_call_error(error, pid.node, function.name()))?;
         let bytes = answer.map_err(|failure| from_failure(failure, pid.node, function.name()))?;
-        codec::decode(VERSION, &bytes).map_err(|_| RemoteTaskError::Incompatible(function.name().to_owned()))
+        Schema::UNKNOWN.decode(&bytes).map_err(|_| RemoteTaskError::Incompatible(function.name().to_owned()))
     }
 
     /// Runs one task for each item, several concurrently. `on` selects the node of each task when it starts.

@@ -239,7 +239,7 @@ impl Actor for ReplicaActor {
     }
 
     fn table() -> MessageTable<Self> {
-        MessageTable::new().cast::<Frame>(1)
+        MessageTable::new().cast::<Frame>(1).unchecked()
     }
 }
 

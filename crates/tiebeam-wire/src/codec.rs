@@ -6,11 +6,13 @@
 //! and can replace it.
 
 mod reader;
+mod writer;
 
 use serde::Serialize;
 use serde::de::DeserializeOwned;
 
 use self::reader::Reader;
+pub(crate) use self::writer::Writer;
 
 /// The largest value that [`decode`] accepts, in bytes; the same as the largest frame.
 pub const VALUE_BYTES_MAX: usize = 16 * 1024 * 1024;
@@ -48,6 +50,12 @@ pub enum DecodeError {
     /// The body is not a value of the requested type.
     #[error("value can't be decoded")]
     Body(#[source] bincode::error::DecodeError),
+    /// The fingerprint of a [`message`](crate::message) is not that of the requested type.
+    #[error("sender uses another type for this message or its reply; hint: give a changed message a new tag")]
+    OtherType,
+    /// A [`message`](crate::message) that describes itself is not a value of the requested type.
+    #[error("{0}")]
+    Described(Box<crate::value::DecodeError>),
 }
 
 /// Encodes `value` after its `version` byte.

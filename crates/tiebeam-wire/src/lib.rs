@@ -8,6 +8,7 @@ mod cluster_version;
 pub mod codec;
 mod group_id;
 mod instant;
+pub mod message;
 mod node_id;
 mod trace_context;
 pub mod value;

@@ -3,10 +3,11 @@
 use std::any::Any;
 
 use bytes::Bytes;
+use tiebeam_wire::message::Format;
 use tiebeam_wire::{Instant, NodeId};
 
-use crate::message::{Encode, table_of};
-use crate::raw::transfer::{self, Transfer};
+use crate::message::{Encoder, table_of};
+use crate::raw::transfer::{self, MovedCall, Transfer};
 use crate::remote::RemoteSignal;
 use crate::system::RemoteRoom;
 use crate::{Actor, CallError, Dest, RoomFuture, System};
@@ -19,7 +20,7 @@ pub(super) fn cast<A: Actor, M: Send + 'static>(
     message: &M,
 ) -> Result<Option<RoomFuture>, CallError> {
     let entry = table_of::<A>().entry_of::<M>().ok_or(CallError::Incompatible)?;
-    cast_any(system, node, to, (entry.tag, entry.encode), message)
+    cast_any(system, node, to, entry.encoder(), message)
 }
 
 /// Sends a cast of any type. Separate, so that it is compiled once and not for each type.
@@ -27,13 +28,14 @@ fn cast_any(
     system: &System,
     node: NodeId,
     to: Dest,
-    (tag, encode): (u32, Encode),
+    encoder: Encoder,
     message: &dyn Any,
 ) -> Result<Option<RoomFuture>, CallError> {
-    let mut encoded = Encoded::new(system, node, encode, message)?;
+    let mut encoded = Encoded::new(system, node, encoder, message)?;
     let (from, body) = (system.sender(), std::mem::take(&mut encoded.body));
-    let room =
-        system.route(node, RemoteSignal::message(from, to, tag, body, None)).map_err(|_| CallError::NoConnection)?;
+    let room = system
+        .route(node, RemoteSignal::message(from, to, encoder.tag, body, None))
+        .map_err(|_| CallError::NoConnection)?;
     encoded.sent();
     Ok(room)
 }
@@ -42,15 +44,20 @@ fn cast_any(
 struct Encoded<'a> {
     system: &'a System,
     body: Bytes,
-    moved_calls: Vec<u64>,
+    moved_calls: Vec<MovedCall>,
 }
 
 impl<'a> Encoded<'a> {
     #[inline]
-    fn new(system: &'a System, node: NodeId, encode: Encode, message: &dyn Any) -> Result<Self, CallError> {
+    fn new(system: &'a System, node: NodeId, encoder: Encoder, message: &dyn Any) -> Result<Self, CallError> {
         let transfer = Transfer::to(system, node);
-        let body = transfer::enter(&transfer, || encode(message)).ok_or(CallError::Incompatible)?.into();
-        Ok(Self { system, body, moved_calls: transfer.moved_calls.into_inner() })
+        // Asking the router takes a lock. It can turn a positional message into a plain one later, under the lock that
+        // it needs anyway.
+        let format = if encoder.schema.is_positional() { Format::Checked } else { system.format_for([node]) };
+        let body = transfer::enter(&transfer, || encoder.encode(format, message));
+        let mut encoded = Self { system, body: Bytes::new(), moved_calls: transfer.moved_calls.into_inner() };
+        encoded.body = body.ok_or(CallError::Incompatible)?.into();
+        Ok(encoded)
     }
 
     fn sent(mut self) {
@@ -62,7 +69,8 @@ impl Drop for Encoded<'_> {
     #[inline]
     fn drop(&mut self) {
         if !self.moved_calls.is_empty() {
-            self.system.fail_calls(&self.moved_calls, &CallError::NoConnection);
+            let serials: Vec<u64> = self.moved_calls.iter().map(|moved| moved.call.serial).collect();
+            self.system.fail_calls(&serials, &CallError::NoConnection);
         }
     }
 }
@@ -74,9 +82,9 @@ pub(super) async fn call<A: Actor, M: Send + 'static, R: Send + 'static>(
     message: M,
     deadline: Instant,
 ) -> Result<R, CallError> {
-    let (mut encoded, tag, decode_reply) = {
+    let (mut encoded, tag, reply_schema, decode_reply) = {
         let entry = table_of::<A>().entry_of::<M>().ok_or(CallError::Incompatible)?;
-        (Encoded::new(system, node, entry.encode, &message)?, entry.tag, entry.decode_reply)
+        (Encoded::new(system, node, entry.encoder(), &message)?, entry.tag, entry.schemas.reply, entry.decode_reply)
     };
     drop(message);
     if system.room_at(node, &to) != RemoteRoom::Available {
@@ -94,9 +102,10 @@ pub(super) async fn call<A: Actor, M: Send + 'static, R: Send + 'static>(
     let answer = tiebeam_world::timeout(left, &mut pending.answer).await.map_err(|_| CallError::Timeout)?;
     let body = answer.unwrap_or(Err(CallError::NoConnection))?;
     let reply: Box<dyn Any + Send> =
-        transfer::enter(&Transfer::received(system), || decode_reply(&body)).map_err(|error| {
+        transfer::enter(&Transfer::received(system, &body), || decode_reply(reply_schema, &body)).map_err(|error| {
             tracing::warn!(%node, tag, %error, "could not decode a reply from another node");
-            CallError::Incompatible
+            // Not `Incompatible`, which promises that the handler didn't run.
+            CallError::Unanswered
         })?;
-    reply.downcast::<R>().map(|reply| *reply).map_err(|_| CallError::Incompatible)
+    reply.downcast::<R>().map(|reply| *reply).map_err(|_| CallError::Unanswered)
 }

@@ -15,6 +15,7 @@ use futures::TryFutureExt;
 use serde::Serialize;
 use tiebeam_wire::NodeId;
 use tiebeam_wire::codec::{self, VALUE_BYTES_MAX};
+use tiebeam_wire::message::Schema;
 use tokio::sync::oneshot;
 
 use crate::process::Process;
@@ -50,7 +51,10 @@ async fn spawn_on<A: Actor, Q: Serialize>(
     attach_to: Option<(Arc<dyn Process>, Attachment)>,
 ) -> Result<(Addr<A>, Ref), SpawnError> {
     let offer = offer.name();
-    let args = Bytes::from(codec::encode(CODEC_VERSION, &args));
+    let args = Schema::UNKNOWN.encode(system.format_for([node]), &args).map(Bytes::from).map_err(|error| {
+        tracing::warn!(%node, offer, %error, "could not send the arguments of an actor");
+        SpawnError::Incompatible { node, offer }
+    })?;
     let (process, attachment) = attach_to.unzip();
     let pid = process.as_ref().map_or_else(|| system.sender(), |process| process.pid());
     let (is_linked, is_monitored) = (attachment == Some(Attachment::Link), attachment == Some(Attachment::Monitor));

@@ -7,8 +7,9 @@ use std::cell::{Cell, RefCell};
 use std::ptr::NonNull;
 
 use tiebeam_wire::NodeId;
+use tiebeam_wire::message::Format;
 
-use crate::System;
+use crate::{Ref, System};
 
 thread_local! {
     static CURRENT: Cell<Option<NonNull<Transfer<'static>>>> = const { Cell::new(None) };
@@ -19,34 +20,52 @@ pub(crate) struct Transfer<'a> {
     pub(crate) system: &'a System,
     /// The node that receives the message. `None` if this node received it.
     pub(crate) to: Option<NodeId>,
-    /// The calls whose replies that node must send, by the serials of their references.
-    pub(crate) moved_calls: RefCell<Vec<u64>>,
+    /// The format of a received message, in which its reply paths must be answered.
+    pub(crate) format: Format,
+    /// The calls whose replies that node must send.
+    pub(crate) moved_calls: RefCell<Vec<MovedCall>>,
+}
+
+/// A reply path that was moved into a message.
+pub(crate) struct MovedCall {
+    /// The address of the [`ReplyTo`](crate::ReplyTo), which identifies it if the message is encoded a second time.
+    pub(crate) path: usize,
+    pub(crate) call: Ref,
 }
 
 impl<'a> Transfer<'a> {
     /// A message that is encoded for another node.
     pub(crate) const fn to(system: &'a System, node: NodeId) -> Self {
-        Self { system, to: Some(node), moved_calls: RefCell::new(Vec::new()) }
+        Self { system, to: Some(node), format: Format::Plain, moved_calls: RefCell::new(Vec::new()) }
     }
 
     /// A message that another node has sent.
-    pub(crate) const fn received(system: &'a System) -> Self {
-        Self { system, to: None, moved_calls: RefCell::new(Vec::new()) }
+    pub(crate) const fn received(system: &'a System, body: &[u8]) -> Self {
+        Self { system, to: None, format: Format::of(body), moved_calls: RefCell::new(Vec::new()) }
     }
 }
 
 /// Runs `code`, which encodes or decodes the message, and restores the previous state afterwards, even after a panic.
 #[inline]
 pub(crate) fn enter<T>(transfer: &Transfer<'_>, code: impl FnOnce() -> T) -> T {
-    struct Restore(Option<NonNull<Transfer<'static>>>);
-    impl Drop for Restore {
-        fn drop(&mut self) {
-            CURRENT.set(self.0);
-        }
-    }
     let transfer = NonNull::from(transfer).cast::<Transfer<'static>>();
     let _restore = Restore(CURRENT.replace(Some(transfer)));
     code()
+}
+
+/// Runs `code` as if no message were being encoded or decoded.
+pub(crate) fn leave<T>(code: impl FnOnce() -> T) -> T {
+    let _restore = Restore(CURRENT.replace(None));
+    code()
+}
+
+struct Restore(Option<NonNull<Transfer<'static>>>);
+
+impl Drop for Restore {
+    #[inline]
+    fn drop(&mut self) {
+        CURRENT.set(self.0);
+    }
 }
 
 /// Passes the current transfer to `access`; `None` if no message is being encoded or decoded.

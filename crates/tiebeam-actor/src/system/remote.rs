@@ -8,6 +8,7 @@ use std::sync::{Arc, MutexGuard};
 use std::time::Duration;
 
 use bytes::Bytes;
+use tiebeam_wire::message::Format;
 use tiebeam_wire::{Incarnation, NodeId, TraceContext};
 use tiebeam_world::{lock, read_lock, write_lock};
 use tokio::sync::oneshot;
@@ -79,6 +80,16 @@ impl System {
     /// Installs the router that sends signals to other nodes. Without a router, sending fails with [`NoConnection`].
     pub fn install_router(&self, router: Arc<dyn Router>) {
         *write_lock(&self.inner.router) = Some(router);
+    }
+
+    /// Returns the best format of messages that all of `nodes` are known to read. They may include this node.
+    #[must_use]
+    pub fn format_for(&self, nodes: impl IntoIterator<Item = NodeId>) -> Format {
+        let router = read_lock(&self.inner.router);
+        let is_checked = |node| {
+            node == self.node() || router.as_ref().is_some_and(|router| router.format_for(node) == Format::Checked)
+        };
+        if nodes.into_iter().all(is_checked) { Format::Checked } else { Format::Plain }
     }
 
     /// Receives a signal that node `from` sent. Never waits. Call it in the order in which the signals arrived.
@@ -181,7 +192,7 @@ impl System {
         let router = read_lock(&self.inner.router);
         let router = router.as_ref().ok_or(NoConnection)?;
         let bytes = signal.body_bytes();
-        let room = router.route(to, signal)?;
+        let room = router.route_checked(to, signal)?;
         // A worker flushes the signals of several processes together.
         match self.inner.scheduler.note_unflushed_bytes(bytes) {
             Flush::Now => router.flush(),

@@ -9,6 +9,7 @@ mod host;
 mod inspect;
 mod leases;
 mod membership;
+mod message_types;
 mod names;
 mod presence;
 mod pubsub;

@@ -10,6 +10,7 @@ use futures::FutureExt;
 use futures::future::BoxFuture;
 use tiebeam_actor::{Actor, CallError, Dispatch, MessageTable};
 use tiebeam_registry::replicated::NAME_BYTES_MAX;
+use tiebeam_wire::message::Format;
 use tiebeam_wire::{Instant, NodeId};
 use tiebeam_world::lock;
 use tokio::sync::oneshot;
@@ -77,11 +78,18 @@ where
     type IntoFuture = BoxFuture<'a, Self::Output>;
 
     fn into_future(self) -> Self::IntoFuture {
-        let (to, encoded) = (self.to, MessageTable::<A>::encode(&self.message));
-        let timeout = self.timeout;
+        let (to, encode, timeout) = (self.to, encoder::<A, M>(self.message), self.timeout);
         async move {
-            let answer = to.send(Mode::Call, encoded, timeout).await?;
-            MessageTable::<A>::decode_answer::<M, Of>(&answer).ok_or(VirtualError::Incompatible)
+            let answer = to.send(Mode::Call, encode, timeout).await?;
+            MessageTable::<A>::decode_answer::<M, Of>(&answer).ok_or_else(|| {
+                tracing::warn!(
+                    kind = to.kind,
+                    reply = std::any::type_name::<A::Answer>(),
+                    "could not decode a response"
+                );
+                // Not `Incompatible`, which promises that the handler didn't run.
+                VirtualError::Unanswered
+            })
         }
         .boxed()
     }
@@ -97,20 +105,15 @@ where
     type IntoFuture = BoxFuture<'a, Self::Output>;
 
     fn into_future(self) -> Self::IntoFuture {
-        let (to, encoded, timeout) = (self.to, MessageTable::<A>::encode(&self.message), self.timeout);
-        async move { to.send(Mode::Cast, encoded, timeout).await.map(drop) }.boxed()
+        let (to, encode, timeout) = (self.to, encoder::<A, M>(self.message), self.timeout);
+        async move { to.send(Mode::Cast, encode, timeout).await.map(drop) }.boxed()
     }
 }
 
 impl<A: Actor> VirtualRef<A> {
     /// Sends a message to the actor's host, and repeats that while no host accepts it.
-    async fn send(
-        &self,
-        mode: Mode,
-        encoded: Option<(u32, Vec<u8>)>,
-        timeout: Duration,
-    ) -> Result<Bytes, VirtualError> {
-        let (tag, body) = encoded.ok_or(VirtualError::Incompatible)?;
+    async fn send(&self, mode: Mode, mut encode: Encode, timeout: Duration) -> Result<Bytes, VirtualError> {
+        let (tag, checked) = encode(Format::Checked).ok_or(VirtualError::Incompatible)?;
         let size = self.key.len();
         if size > NAME_BYTES_MAX {
             return Err(VirtualError::KeyTooLong { size, limit: NAME_BYTES_MAX });
@@ -118,7 +121,7 @@ impl<A: Actor> VirtualRef<A> {
         if self.node.voters().now().nodes.is_empty() {
             return Err(VirtualError::NoVoters);
         }
-        let (until, body) = (tiebeam_world::now() + timeout, Bytes::from(body));
+        let (until, checked) = (tiebeam_world::now() + timeout, Bytes::from(checked));
         let at = (self.kind, shard_of(&self.key));
         let hosts = self.node.virtual_actors();
         let mut owner_hint = lock(&hosts.last_owners).get(&at).copied();
@@ -130,6 +133,10 @@ impl<A: Actor> VirtualRef<A> {
             if tiebeam_world::now() >= until {
                 return Err(VirtualError::NotTaken);
             }
+            let body = match self.node.system().format_for([host]) {
+                Format::Checked => checked.clone(),
+                Format::Plain => encode(Format::Plain).ok_or(VirtualError::Incompatible)?.1.into(),
+            };
             let sent = match ring.gateway(host).filter(|_| host != self.node.me().node) {
                 Some(gateway) => {
                     let deliver = Deliver {
@@ -137,13 +144,13 @@ impl<A: Actor> VirtualRef<A> {
                         key: self.key.clone(),
                         mode,
                         tag,
-                        body: body.clone(),
+                        body,
                         timeout_ms: millis(until),
                     };
                     let gateway = self.node.system().addr::<Gateway>(gateway);
                     gateway.call(deliver).timeout(until.since(tiebeam_world::now())).await
                 }
-                None => self.send_local(mode, tag, body.clone(), until).await,
+                None => self.send_local(mode, tag, body, until).await,
             };
             match self.classify(sent, host)? {
                 Attempt::Answered(answer) => {
@@ -198,6 +205,13 @@ impl<A: Actor> VirtualRef<A> {
             Err(_) => Err(CallError::Timeout),
         }
     }
+}
+
+/// Returns the tag and the bytes of a message. The format depends on the host, which may change between attempts.
+type Encode = Box<dyn FnMut(Format) -> Option<(u32, Vec<u8>)> + Send>;
+
+fn encoder<A: Actor, M: Send + 'static>(message: M) -> Encode {
+    Box::new(move |format| MessageTable::<A>::encode_as(format, &message))
 }
 
 enum Attempt {

@@ -60,7 +60,7 @@ impl Actor for Gateway {
     }
 
     fn table() -> MessageTable<Self> {
-        MessageTable::new().call_deferred::<Deliver>(1)
+        MessageTable::new().call_deferred::<Deliver>(1).unchecked()
     }
 }
 

@@ -19,8 +19,9 @@ use super::TASKS_MAX;
 use crate::context::spawn;
 use crate::groups::GroupsContext;
 
-/// Decodes the argument and returns the future that runs the function, or `None` if decoding fails.
-pub(crate) type Entry = Arc<dyn Fn(Bytes) -> Option<BoxFuture<'static, Bytes>> + Send + Sync>;
+/// Decodes the argument and returns the future that runs the function, or `None` if decoding fails. The future returns
+/// `None` if the result can't be encoded.
+pub(crate) type Entry = Arc<dyn Fn(Bytes) -> Option<BoxFuture<'static, Option<Bytes>>> + Send + Sync>;
 
 /// A node that runs tasks for others.
 pub trait TasksContext: GroupsContext {
@@ -112,7 +113,7 @@ impl Actor for Host {
     }
 
     fn table() -> MessageTable<Self> {
-        MessageTable::new().call_deferred::<Run>(1)
+        MessageTable::new().call_deferred::<Run>(1).unchecked()
     }
 }
 
@@ -128,7 +129,7 @@ impl Deferred<Run> for Host {
         // Decode within the task as well: this runs the user's code, which may panic.
         let work = async move {
             match entry(body) {
-                Some(work) => Ok(work.await),
+                Some(work) => work.await.ok_or(Failure::Incompatible),
                 None => Err(Failure::Incompatible),
             }
         };
