@@ -61,8 +61,13 @@ fn partitions(scrape: &mut Scrape, partitions: &[PartitionStatus]) {
 
 fn workflows(scrape: &mut Scrape, status: &NodeStatus) {
     let w = status.workflows.iter().fold(WorkflowCounts::default(), |sum, w| sum.plus(w.counts));
-    let states =
-        [("running", w.running), ("completed", w.completed), ("compensated", w.compensated), ("stuck", w.stuck)];
+    let states = [
+        ("running", w.running),
+        ("completed", w.completed),
+        ("compensated", w.compensated),
+        ("failed", w.failed),
+        ("stuck", w.stuck),
+    ];
     let help = "Workflow instances in groups led by this node.";
     scrape.gauges("tiebeam_workflow_instances", help, ["state"], states.map(|(state, count)| ([state], count)));
     let retries = "Attempts of steps that were tried again, in groups led by this node.";
