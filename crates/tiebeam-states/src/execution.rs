@@ -135,6 +135,14 @@ impl Execution {
     ///
     /// If the time goes backwards, the latest time counts.
     pub fn handle(&mut self, now_ms: i64, event: Event) -> Vec<Output> {
+        self.receive(now_ms, event);
+        while self.step() {}
+        self.take_outputs()
+    }
+
+    /// Begins to handle an event like [`Execution::handle`], but enters no state yet. Call [`Execution::step`] until it
+    /// returns false before the next event. This lets a caller pause between states.
+    pub fn receive(&mut self, now_ms: i64, event: Event) {
         self.now_ms = self.now_ms.max(now_ms);
         match (self.phase, event) {
             (Phase::Waiting, Event::Started { input }) => self.start(input),
@@ -142,11 +150,21 @@ impl Execution {
             (Phase::Compensating, event) => self.handle_while_compensating(event),
             _ => {}
         }
-        while self.phase == Phase::Running
+    }
+
+    /// Enters the next state. Returns false if there is none until the next event.
+    pub fn step(&mut self) -> bool {
+        if self.phase == Phase::Running
             && let Some(id) = self.ready.pop_front()
         {
             self.enter(id);
+            return true;
         }
+        false
+    }
+
+    /// Returns the actions to take that have come up since the last call.
+    pub fn take_outputs(&mut self) -> Vec<Output> {
         std::mem::take(&mut self.outputs)
     }
 

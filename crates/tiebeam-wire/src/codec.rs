@@ -108,6 +108,19 @@ pub fn decode_any_size<T: DeserializeOwned>(version: u8, bytes: &[u8]) -> Result
     decode_exact(body(version, bytes)?)
 }
 
+/// Encodes like [`encode`], for users' types, which this format may not support.
+///
+/// # Errors
+/// If `value`'s own `Serialize` fails, or if it doesn't know its length in advance, as with `#[serde(flatten)]`.
+pub fn try_encode<T: Serialize + ?Sized>(version: u8, value: &T) -> Result<Vec<u8>, crate::value::EncodeError> {
+    let mut bytes = Vec::with_capacity(SMALL_BYTES + 1);
+    bytes.push(version);
+    match bincode::serde::encode_into_std_write(value, &mut bytes, bincode::config::standard()) {
+        Ok(_) => Ok(bytes),
+        Err(error) => Err(crate::value::EncodeError::Serialize { reason: error.to_string() }),
+    }
+}
+
 /// Checks the version byte and returns the bytes after it.
 fn body(version: u8, bytes: &[u8]) -> Result<&[u8], DecodeError> {
     match bytes.split_first() {

@@ -4,7 +4,8 @@ use std::time::Duration;
 
 use bytes::Bytes;
 
-use crate::client::{OperateError, StartDeployedError, StartError, Started, Workflows};
+use crate::client::{OperateError, StartDeployedError, StartError, Started, Workflows, WorkflowsError};
+use crate::failure::Failure;
 use crate::query::{InstanceDetails, Status};
 
 /// How long one request waits for the end of a child, before it is repeated.
@@ -47,8 +48,9 @@ impl ChildWorkflow {
         &self.input
     }
 
-    /// Starts the child as `id` unless it exists, and repeats that until the outcome is known.
-    pub(crate) async fn start(&self, workflows: &Workflows, id: &str) -> Result<Started, ChildError> {
+    /// Starts the child as `id` unless it exists, and repeats that until the outcome is known. The recorded start of a
+    /// deployed child is not before `earliest_ms`.
+    pub(crate) async fn start(&self, workflows: &Workflows, id: &str, earliest_ms: i64) -> Result<Started, ChildError> {
         loop {
             let reason: String = match self.origin {
                 Origin::Code => match workflows.start(id, &self.name, self.input.clone()).await {
@@ -57,7 +59,7 @@ impl ChildWorkflow {
                     Err(error) => error.to_string(),
                 },
                 Origin::Deployed { version } => {
-                    match workflows.start_deployed(id, &self.name, version, self.input.clone()).await {
+                    match workflows.start_version(id, &self.name, version, self.input.clone(), earliest_ms).await {
                         Ok((started, _)) => return Ok(started),
                         Err(StartDeployedError::Workflows(error)) => error.to_string(),
                         Err(error @ StartDeployedError::NotDeployed { .. }) => {
@@ -80,6 +82,26 @@ pub(crate) enum ChildError {
     NotDeployed(String),
     #[error("{0}")]
     Refused(String),
+}
+
+/// Reads a child, as often as it takes. Returns `None` if it was removed.
+pub(crate) async fn details(workflows: &Workflows, id: &str) -> Option<InstanceDetails> {
+    until_answered(id, || workflows.details(id)).await
+}
+
+/// Reads why a child didn't complete, as often as it takes.
+pub(crate) async fn failure(workflows: &Workflows, child: &InstanceDetails) -> Failure {
+    until_answered(&child.view.id, || workflows.failure(child)).await.unwrap_or_default()
+}
+
+async fn until_answered<T, F: Future<Output = Result<T, WorkflowsError>>>(id: &str, read: impl Fn() -> F) -> T {
+    loop {
+        match read().await {
+            Ok(answer) => return answer,
+            Err(error) => tracing::debug!(child = id, %error, "child can't be read, trying again"),
+        }
+        tiebeam_world::sleep(RETRY_DELAY).await;
+    }
 }
 
 /// Waits until a child has ended. `started` is the result of its start. Returns `None` if the child was removed.

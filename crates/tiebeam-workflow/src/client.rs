@@ -2,6 +2,7 @@
 
 mod bulk;
 mod deploy;
+mod failure;
 mod fork;
 mod inspect;
 mod operate;
@@ -237,7 +238,7 @@ impl Workflows {
         let mut results = Vec::with_capacity(items.len());
         for chunk in chunks(items) {
             let ids: Vec<(usize, String)> = chunk.iter().map(|(at, new)| (*at, new.id.clone())).collect();
-            let at_ms = tiebeam_world::wall_clock_ms();
+            let at_ms = self.client.clock().now_ms();
             let commands = chunk.into_iter().map(|(_, NewInstance { id, definition, input })| {
                 Command::StartInstance(StartInstance { id, definition, version: 0, input, at_ms })
             });

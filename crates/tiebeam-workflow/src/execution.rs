@@ -4,6 +4,7 @@
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
+use std::time::Duration;
 
 use tiebeam_states::definition::StateMachine;
 use tiebeam_states::execution::{Event as Input, Execution, Identity, Outcome, Output, TaskId, TaskRequest, TimerId};
@@ -12,6 +13,7 @@ use tiebeam_states::value::Value;
 
 use crate::event::{Event, StepId};
 use crate::partition::Start;
+use crate::task::START_EXECUTION_PREFIX;
 
 /// An execution and the tasks and timers that it waits for.
 #[derive(Debug)]
@@ -30,6 +32,51 @@ pub(crate) struct ExecutionState {
     last_ms: i64,
     /// The reason that a request to cancel gave, if compensations run because of it.
     cancelled: Option<String>,
+    /// When tasks that start a child were first attempted, by the entry into their state and whether they compensate.
+    first_attempts_ms: BTreeMap<(u64, bool), i64>,
+}
+
+/// What the interpreter has to do for one event. It owns the interpreter meanwhile, so that any thread can run it.
+#[derive(Debug)]
+pub(crate) struct Work {
+    execution: Execution,
+    /// The event and its time, until the interpreter has received it.
+    input: Option<(i64, Input)>,
+    is_done: bool,
+}
+
+/// An amount of work. It counts steps too, because time stands still in a simulation.
+#[derive(Clone, Copy, Debug)]
+pub(crate) struct Budget {
+    pub(crate) time: Duration,
+    pub(crate) steps: u32,
+}
+
+impl Budget {
+    pub(crate) const fn is_spent(self) -> bool {
+        self.steps == 0 || self.time.is_zero()
+    }
+}
+
+impl Work {
+    /// Works until all is done or the budget is spent, and returns the rest of the budget. A state that was entered is
+    /// not interrupted.
+    pub(crate) fn run(&mut self, budget: Budget) -> Budget {
+        let (began, mut left) = (tiebeam_world::now(), budget);
+        while !self.is_done && !left.is_spent() {
+            match self.input.take() {
+                Some((at_ms, input)) => self.execution.receive(at_ms, input),
+                None => self.is_done = !self.execution.step(),
+            }
+            left.time = budget.time.saturating_sub(tiebeam_world::now().since(began));
+            left.steps -= 1;
+        }
+        left
+    }
+
+    pub(crate) const fn is_done(&self) -> bool {
+        self.is_done
+    }
 }
 
 /// The journal has an event that this execution never waited for. Another version of the interpreter has written it, or
@@ -66,6 +113,7 @@ impl ExecutionState {
             outcome: None,
             last_ms: 0,
             cancelled: None,
+            first_attempts_ms: BTreeMap::new(),
         })
     }
 
@@ -74,6 +122,20 @@ impl ExecutionState {
     /// # Errors
     /// [`Mismatch`]; then the execution is unchanged.
     pub(crate) fn apply(&mut self, at_ms: i64, event: &Event) -> Result<Vec<HistoryEvent>, Mismatch> {
+        let Some(mut work) = self.begin(at_ms, event)? else { return Ok(Vec::new()) };
+        while !work.is_done() {
+            work.run(Budget { time: Duration::MAX, steps: u32::MAX });
+        }
+        let history = self.collect(&mut work);
+        self.finish(work);
+        Ok(history)
+    }
+
+    /// Begins to apply an event. The returned work must be run, collected and finished before any other call.
+    ///
+    /// # Errors
+    /// As [`ExecutionState::apply`].
+    pub(crate) fn begin(&mut self, at_ms: i64, event: &Event) -> Result<Option<Work>, Mismatch> {
         let input = match event {
             Event::ExecutionStarted { seed } => {
                 let identity = Identity { seed: *seed, ..self.identity.clone() };
@@ -108,24 +170,33 @@ impl ExecutionState {
                 self.cancelled = Some(reason.clone());
                 Input::Stopped { error: None, cause: Some((&**reason).into()) }
             }
-            // It may have been stuck before it began.
-            Event::Resumed if self.execution.is_none() => return Ok(Vec::new()),
+            // It may have been stuck or cancelled before it began.
+            Event::Resumed | Event::Cancelled { .. } if self.execution.is_none() => return Ok(None),
             Event::Resumed => Input::Resumed,
             Event::Cancelled { reason } => Input::Stopped { error: None, cause: Some((&**reason).into()) },
             Event::Retried { .. } => {
                 self.postpone_deadlines(at_ms);
-                return Ok(Vec::new());
+                return Ok(None);
             }
             // These events record what the engine did. They don't change the execution.
-            _ => return Ok(Vec::new()),
+            _ => return Ok(None),
         };
         let execution =
-            self.execution.as_mut().ok_or_else(|| Mismatch { what: "an event before the start".to_owned() })?;
+            self.execution.take().ok_or_else(|| Mismatch { what: "an event before the start".to_owned() })?;
         self.last_ms = self.last_ms.max(at_ms);
         // The heartbeat timeout starts when the worker sent the heartbeat, not when it was recorded.
         let at_ms = if let Event::TaskHeartbeat { at_ms, .. } = event { *at_ms } else { at_ms };
-        let outputs = execution.handle(at_ms, input);
-        Ok(outputs.into_iter().filter_map(|output| self.apply_output(output)).collect())
+        Ok(Some(Work { execution, input: Some((at_ms, input)), is_done: false }))
+    }
+
+    /// Takes over what `work` has produced so far. Returns the resulting events of the history.
+    pub(crate) fn collect(&mut self, work: &mut Work) -> Vec<HistoryEvent> {
+        work.execution.take_outputs().into_iter().filter_map(|output| self.apply_output(output)).collect()
+    }
+
+    /// Takes the interpreter back from `work`, which is done and collected.
+    pub(crate) fn finish(&mut self, work: Work) {
+        self.execution = Some(work.execution);
     }
 
     /// Postpones the deadlines of tasks by the time that has passed since the last event that counts. Otherwise a task
@@ -152,7 +223,12 @@ impl ExecutionState {
     fn apply_output(&mut self, output: Output) -> Option<HistoryEvent> {
         match output {
             Output::History(event) => return Some(event),
-            Output::StartTask(request) => drop(self.tasks.insert(request.id, *request)),
+            Output::StartTask(request) => {
+                if request.resource.name().starts_with(START_EXECUTION_PREFIX) {
+                    self.first_attempts_ms.entry((request.entry, request.is_compensation)).or_insert(self.last_ms);
+                }
+                self.tasks.insert(request.id, *request);
+            }
             Output::CancelTask(task) => drop(self.tasks.remove(&task)),
             Output::SetTimer { timer, at_ms } => drop(self.timers.insert(timer, at_ms)),
             Output::CancelTimer(timer) => drop(self.timers.remove(&timer)),
@@ -169,6 +245,12 @@ impl ExecutionState {
     /// Tasks without an outcome.
     pub(crate) const fn tasks(&self) -> &BTreeMap<TaskId, TaskRequest> {
         &self.tasks
+    }
+
+    /// When the first attempt of a task that starts a child was scheduled, in milliseconds since 1970. Every replay
+    /// gives the same time.
+    pub(crate) fn first_attempt_ms(&self, task: &TaskRequest) -> i64 {
+        self.first_attempts_ms.get(&(task.entry, task.is_compensation)).copied().unwrap_or(0)
     }
 
     /// The timer that is due first, with its time in milliseconds since 1970.

@@ -2,16 +2,22 @@
 
 use std::collections::HashMap;
 use std::sync::Arc;
+use std::time::Duration;
 
+use tiebeam_states::execution::Outcome;
 use tiebeam_states::history::HistoryEvent;
 use tiebeam_states::value::{Fields, Value};
 
 use crate::client::WorkflowsError;
 use crate::definition::parse_definition;
 use crate::event::{Event, RecordedEvent, effective};
-use crate::execution::ExecutionState;
+use crate::execution::{Budget, ExecutionState};
+use crate::failure::Failure;
 use crate::partition::Start;
 use crate::query::InstanceDetails;
+
+/// How much of an execution is replayed to find its error and cause.
+const FAILURE_REPLAY: Budget = Budget { time: Duration::from_secs(5), steps: u32::MAX };
 
 /// An entry in the history of an instance.
 #[derive(Clone, Debug, PartialEq)]
@@ -148,6 +154,35 @@ pub(crate) fn needs_compensation(
         replay.apply(recorded.at_ms, &recorded.event).map_err(|mismatch| mismatch.to_string())?;
     }
     Ok(replay.needs_compensation() || replay.compensating_step().is_some())
+}
+
+/// Returns the error and the cause with which an execution failed, which its journal has only as one truncated text.
+/// Returns `None` if it ended otherwise, or if the replay takes too long.
+pub(crate) fn failure(
+    source: &str,
+    details: &InstanceDetails,
+    journal: &[RecordedEvent],
+) -> Result<Option<Failure>, String> {
+    let (mut replay, mut left) = (execution(source, details)?, FAILURE_REPLAY);
+    for recorded in effective(journal) {
+        let work = replay.begin(recorded.at_ms, &recorded.event).map_err(|mismatch| mismatch.to_string())?;
+        let Some(mut work) = work else { continue };
+        left = work.run(left);
+        if !work.is_done() {
+            return Ok(None);
+        }
+        replay.collect(&mut work);
+        replay.finish(work);
+    }
+    let outcome = match replay.outcome() {
+        Some(Outcome::Compensated(outcome)) => Some(&**outcome),
+        outcome => outcome,
+    };
+    Ok(match outcome {
+        Some(Outcome::Failed { error, cause }) => Some(Failure::new(error.as_deref(), cause.as_deref())),
+        Some(Outcome::Aborted) => replay.cancel_reason().map(Failure::from_reason),
+        _ => None,
+    })
 }
 
 /// Returns the entries that an event of the journal adds to the history.

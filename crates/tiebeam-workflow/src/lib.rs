@@ -25,8 +25,10 @@ mod dry_run;
 mod engine;
 mod event;
 mod execution;
+mod failure;
 mod history;
 pub mod limits;
+mod pacer;
 mod partition;
 mod proposer;
 mod query;
@@ -35,6 +37,7 @@ mod replica;
 mod retention;
 mod retry;
 mod task;
+mod timer;
 mod waiting_parents;
 mod wf;
 
@@ -48,6 +51,7 @@ pub use definition::{DefinitionProblem, parse_definition};
 pub use dry_run::{DryRun, DryRunError, TaskOutcome};
 pub use engine::{Config, Engine, EngineArgs};
 pub use event::{Event, RecordedEvent, StepId};
+pub use failure::Failure;
 pub use history::{HistoryEntry, HistoryError};
 pub use partition::Partition;
 pub use query::{

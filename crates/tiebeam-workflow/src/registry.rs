@@ -5,6 +5,7 @@ use std::sync::Arc;
 use bytes::Bytes;
 
 use crate::client::Workflows;
+use crate::pacer::SlowThreads;
 use crate::retention::RetentionSource;
 use crate::retry::WorkflowError;
 use crate::task::TaskRunner;
@@ -19,6 +20,8 @@ pub struct Registry {
     task_runner: Option<Arc<dyn TaskRunner>>,
     workflows: Option<Workflows>,
     retention: Option<Arc<dyn RetentionSource>>,
+    /// This is here because all engines of a node share its registry.
+    slow_threads: SlowThreads,
 }
 
 impl fmt::Debug for Registry {
@@ -72,6 +75,10 @@ impl Registry {
 
     pub(crate) const fn retention(&self) -> Option<&Arc<dyn RetentionSource>> {
         self.retention.as_ref()
+    }
+
+    pub(crate) const fn slow_threads(&self) -> &SlowThreads {
+        &self.slow_threads
     }
 
     /// Returns the registered names, in order.

@@ -2,6 +2,8 @@
 
 use bytes::Bytes;
 use tiebeam_log::{BatchingGuard, Group, Term};
+use tiebeam_wire::ClusterVersion;
+use tiebeam_world::ClusterClock;
 
 use crate::partition::Partition;
 use crate::proposer::{OutcomeUnknown, Proposer};
@@ -25,6 +27,12 @@ pub(crate) trait Replica: Clone + Send + Sync + 'static {
 
     /// Makes `proposer` batch the proposals of other nodes and clients, until the guard is dropped.
     fn batch_proposals(&self, proposer: Proposer) -> Self::BatchingGuard;
+
+    /// Returns the clock on which the cores agree.
+    fn clock(&self) -> ClusterClock;
+
+    /// Returns the current version of the cluster.
+    fn cluster_version(&self) -> ClusterVersion;
 
     /// Waits until more than `count` entries are applied.
     fn applied_past(&self, count: u64) -> impl Future<Output = u64> + Send;
@@ -51,6 +59,14 @@ impl Replica for Group<Partition> {
 
     fn batch_proposals(&self, proposer: Proposer) -> BatchingGuard {
         Self::batch_proposals(self, move |command| proposer.propose_encoded(command))
+    }
+
+    fn clock(&self) -> ClusterClock {
+        Self::clock(self)
+    }
+
+    fn cluster_version(&self) -> ClusterVersion {
+        Self::cluster_version(self)
     }
 
     async fn applied_past(&self, count: u64) -> u64 {

@@ -2,6 +2,7 @@
 
 mod child;
 mod drive;
+mod result;
 mod run;
 mod state;
 mod step;
@@ -14,8 +15,8 @@ use serde::Serialize;
 use serde::de::DeserializeOwned;
 
 pub(crate) use self::drive::{Exit, RunFuture, drive};
-pub(crate) use self::run::{Record, Run};
-pub(crate) use self::step::RESULT_VERSION;
+pub(crate) use self::result::RESULT_VERSION;
+pub(crate) use self::run::{Record, Run, VersionSource};
 pub use self::step::{Step, StepCall};
 pub(crate) use self::wait::query_result_step;
 use crate::retry::{Retry, StepError, WorkflowError};

@@ -107,7 +107,7 @@ impl Workflows {
         }
         let invalid = |problems| DeployError::Invalid { name: name.to_owned(), problems };
         parse_definition(source).map_err(invalid)?;
-        let at_ms = tiebeam_world::wall_clock_ms();
+        let at_ms = self.client.clock().now_ms();
         let command = Command::Deploy { name: name.to_owned(), source: source.to_owned(), at_ms };
         match self.propose(partition_of(name), &command).await? {
             Reply::Deployed { version, is_new } => Ok(Deployed { version, is_new }),
@@ -125,7 +125,7 @@ impl Workflows {
     /// [`WorkflowsError`]; trying again is safe.
     pub async fn undeploy(&self, name: &str) -> Result<bool, WorkflowsError> {
         let partition = partition_of(name);
-        let command = Command::RemoveDefinition { name: name.to_owned(), at_ms: tiebeam_world::wall_clock_ms() };
+        let command = Command::RemoveDefinition { name: name.to_owned(), at_ms: self.client.clock().now_ms() };
         match self.propose(partition, &command).await? {
             Reply::DefinitionRemoved => Ok(true),
             Reply::NotDeployed => Ok(false),
@@ -185,15 +185,17 @@ impl Workflows {
         version: Option<u32>,
         input: impl Into<Bytes>,
     ) -> Result<(Started, u32), StartDeployedError> {
-        self.start_version(id, name, version, input.into()).await
+        self.start_version(id, name, version, input.into(), 0).await
     }
 
-    fn start_version<'a>(
+    /// As [`Workflows::start_deployed`]; the recorded time of the start is at least `earliest_ms`.
+    pub(crate) fn start_version<'a>(
         &'a self,
         id: &'a str,
         name: &'a str,
         version: Option<u32>,
         input: Bytes,
+        earliest_ms: i64,
     ) -> BoxFuture<'a, Result<(Started, u32), StartDeployedError>> {
         Box::pin(async move {
             let bad_input = |reason| StartDeployedError::Input { id: id.to_owned(), reason };
@@ -204,7 +206,7 @@ impl Workflows {
                 definition = self.definition(name, Some(older)).await?.ok_or_else(not_deployed)?;
             }
             let (partition, version) = (partition_of(id), definition.version);
-            let at_ms = tiebeam_world::wall_clock_ms();
+            let at_ms = self.client.clock().now_ms().max(earliest_ms);
             let start = Command::StartInstance(StartInstance {
                 id: id.to_owned(),
                 definition: name.to_owned(),

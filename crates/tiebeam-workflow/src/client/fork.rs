@@ -84,7 +84,7 @@ impl Workflows {
                 definition: details.view.definition.clone(),
                 version: details.version,
                 input: input.unwrap_or(details.input),
-                at_ms: tiebeam_world::wall_clock_ms(),
+                at_ms: self.client.clock().now_ms(),
             };
             let command = if kept.is_empty() {
                 Command::StartInstance(start)

@@ -10,7 +10,6 @@ mod reports;
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
-use std::time::Duration;
 
 use tiebeam_states::execution::{Outcome, TaskId};
 use tiebeam_states::failure::names;
@@ -19,20 +18,29 @@ use tokio::sync::{mpsc, watch};
 
 use self::calls::RunningTask;
 use super::instance::InstanceArgs;
-use crate::command::{Append, Command, Message, Reply, Sleep};
+use crate::command::{Append, Command, Message, Refusal, Reply, Sleep};
 use crate::definition::parse_definition;
 use crate::event::{Event, StepId};
 use crate::execution::{ExecutionState, parse};
-use crate::limits::{CAUSE_BYTES_MAX, ERROR_BYTES_MAX, STEP_BYTES_MAX, truncate_error, truncate_to};
+use crate::limits::{CAUSE_BYTES_MAX, ERROR_BYTES_MAX, JOURNAL_BYTES_MAX, STEP_BYTES_MAX, truncate_error, truncate_to};
+use crate::pacer::Pacer;
 use crate::partition::{AwaitedTasks, Inbox, Received};
 use crate::proposer::Proposer;
 use crate::registry::Registry;
 use crate::task::{TaskError, signal_name};
+use crate::timer::InstanceClock;
 use crate::waiting_parents::{WaitingParentGuard, WaitingParents};
 use crate::wf::Exit;
 
 /// The maximum number of outcomes that wait to be recorded. Further tasks wait until there is room.
 const OUTCOMES_MAX: usize = 64;
+
+/// The largest definition that is parsed on a thread of the runtime, in bytes.
+const PARSED_INLINE_BYTES_MAX: usize = 64 * 1024;
+
+/// The largest record that is proposed, in bytes. A larger one may not fit into a log entry, and would then be proposed
+/// forever, ahead of the records of all other instances.
+const RECORD_BYTES_MAX: usize = JOURNAL_BYTES_MAX + JOURNAL_BYTES_MAX / 2;
 
 type TaskOutcome = (TaskId, Result<Value, TaskError>);
 
@@ -43,14 +51,17 @@ struct Runner {
     registry: Arc<Registry>,
     proposer: Proposer,
     execution: ExecutionState,
+    pacer: Pacer,
     /// The length of the journal.
     position: u32,
     /// The events that the execution has handled but the journal doesn't have yet, and when they happened.
     unwritten: Vec<Event>,
     at_ms: i64,
-    /// When the instance's last sleep ended. The clock of this node may be behind that time.
-    woken_ms: i64,
+    clock: InstanceClock,
     inbox: watch::Receiver<Inbox>,
+    /// The number of the last message that was in the inbox before it was last searched. The inbox changes at any time,
+    /// so a later message may not have been handled, and must keep the instance awake.
+    seen: u64,
     /// Tasks that end when a worker reports their outcome.
     awaited: AwaitedTasks,
     /// The state whose task is being undone, according to the journal.
@@ -66,16 +77,26 @@ struct Runner {
     outcomes: (mpsc::Sender<TaskOutcome>, mpsc::Receiver<TaskOutcome>),
 }
 
+/// Why an execution can't continue in this run.
+enum Halt {
+    /// The instance is stuck for this reason.
+    Stuck(String),
+    /// A request to cancel arrived during long work. The unwritten events are dropped, and the next run begins with the
+    /// request.
+    Interrupted,
+}
+
 /// Runs an instance from its journal until it ends or sleeps. `source` is the text of its definition.
-pub(super) async fn run(args: InstanceArgs, source: &str) -> Exit {
+pub(super) async fn run(args: InstanceArgs, source: String) -> Exit {
     let (id, term, node, proposer) = (args.id.clone(), args.term, args.node, args.proposer.clone());
-    let position = args.load.journal.position();
-    match Runner::load(args, source) {
+    let (position, clock) = (args.load.journal.position(), args.clock.clone());
+    match Runner::load(args, source).await {
         Ok(runner) => runner.run().await,
-        Err(reason) => {
+        Err(Halt::Interrupted) => interrupted(),
+        Err(Halt::Stuck(reason)) => {
             tracing::warn!(instance = id, reason, "workflow is stuck");
             let events = vec![Event::Stuck { reason: truncate_error(reason) }];
-            let at_ms = tiebeam_world::wall_clock_ms();
+            let at_ms = clock.now_ms();
             let append = Append { id, position, term, node, at_ms, events, received: Vec::new(), sleep: None };
             match proposer.propose(Command::Append(append)).await {
                 Ok(Reply::Recorded { .. } | Reply::Ended { .. }) => Exit::Ended,
@@ -86,30 +107,40 @@ pub(super) async fn run(args: InstanceArgs, source: &str) -> Exit {
     }
 }
 
+fn interrupted() -> Exit {
+    Exit::MustReload("cancelled during long work".to_owned())
+}
+
 impl Runner {
-    /// Restores the execution from its journal. An error is the reason why the instance can't continue.
-    fn load(args: InstanceArgs, source: &str) -> Result<Self, String> {
-        let InstanceArgs { id, term, node, load, inbox, registry, proposer, waiting } = args;
-        let machine = parse_definition(source).map_err(|problems| {
+    /// Restores the execution from its journal.
+    async fn load(args: InstanceArgs, source: String) -> Result<Self, Halt> {
+        let InstanceArgs { id, term, node, load, inbox, registry, proposer, waiting, clock, is_reload, .. } = args;
+        let parsed = if source.len() <= PARSED_INLINE_BYTES_MAX {
+            parse_definition(&source)
+        } else {
+            let parsed = tiebeam_world::blocking(move || parse_definition(&source)).await;
+            parsed.map_err(|error| Halt::Stuck(error.to_string()))?
+        };
+        let machine = parsed.map_err(|problems| {
             let first = problems.first().map_or_else(String::new, ToString::to_string);
-            format!("definition {} can't be run by this version of Tiebeam: {first}", load.start.definition)
+            let name = &load.start.definition;
+            Halt::Stuck(format!("definition {name} can't be run by this version of Tiebeam: {first}"))
         })?;
-        let mut execution = ExecutionState::new(Arc::new(machine), &id, &load.start)?;
-        for recorded in load.journal.effective() {
-            execution.apply(recorded.at_ms, &recorded.event).map_err(|mismatch| mismatch.to_string())?;
-        }
+        let execution = ExecutionState::new(Arc::new(machine), &id, &load.start).map_err(Halt::Stuck)?;
         let mut runner = Self {
             id,
             term,
             node,
+            pacer: Pacer::new(registry.slow_threads().clone()),
             registry,
             proposer,
             execution,
             position: load.journal.position(),
             unwritten: Vec::new(),
             at_ms: 0,
-            woken_ms: load.woken_ms,
+            clock: InstanceClock::new(clock, load.woken_ms),
             inbox,
+            seen: 0,
             awaited: load.awaited,
             compensating_step: compensating_step(load.journal.events()),
             handled_messages: Vec::new(),
@@ -119,16 +150,26 @@ impl Runner {
             waiting_guard: None,
             outcomes: mpsc::channel(OUTCOMES_MAX),
         };
+        for recorded in load.journal.effective() {
+            runner.interpret(recorded.at_ms, &recorded.event, |_| false).await?;
+        }
+        // Any other event could lead into the long work again that the request has interrupted.
+        if is_reload && let Some((number, event)) = runner.cancel_request() {
+            runner.apply_message(number, event).await?;
+            if runner.unwritten.last().is_some_and(Event::is_end) {
+                return Ok(runner);
+            }
+        }
         if !runner.execution.has_started() {
             let seed = [tiebeam_world::random(), tiebeam_world::random()];
-            runner.apply_event(0, Event::ExecutionStarted { seed })?;
+            runner.apply_event(0, Event::ExecutionStarted { seed }).await?;
         }
         let restarted = runner.calls().count();
         if restarted > 0 && runner.unwritten.is_empty() {
             let count = u32::try_from(restarted).unwrap_or(u32::MAX);
-            runner.apply_event(0, Event::TasksRestarted { count })?;
+            runner.apply_event(0, Event::TasksRestarted { count }).await?;
         }
-        runner.catch_up()?;
+        runner.catch_up().await?;
         Ok(runner)
     }
 
@@ -138,13 +179,27 @@ impl Runner {
                 if let Some(exit) = self.write().await {
                     return exit;
                 }
+                self.pacer.renew();
             }
             self.reconcile_tasks();
-            if let Err(reason) = self.wait().await {
-                tracing::warn!(instance = self.id, reason, "workflow is stuck");
-                self.unwritten = vec![Event::Stuck { reason: truncate_error(reason) }];
+            match self.wait().await {
+                Ok(()) => {}
+                Err(Halt::Stuck(reason)) => self.set_stuck(reason),
+                Err(Halt::Interrupted) => {
+                    // The next run doesn't know these children.
+                    self.cancel_children(|_| true);
+                    return interrupted();
+                }
             }
         }
+    }
+
+    /// Replaces the unwritten events by the one that makes the instance stuck.
+    fn set_stuck(&mut self, reason: String) {
+        tracing::warn!(instance = self.id, reason, "workflow is stuck");
+        self.unwritten = vec![Event::Stuck { reason: truncate_error(reason) }];
+        // The messages whose events are dropped must stay in the inbox.
+        self.received.clear();
     }
 
     /// Returns whether the execution waits only for timers and messages.
@@ -152,59 +207,97 @@ impl Runner {
         self.execution.outcome().is_none() && self.calls().next().is_none()
     }
 
-    fn now_ms(&self) -> i64 {
-        tiebeam_world::wall_clock_ms().max(self.woken_ms)
-    }
-
     /// Passes due timers to the execution, and the messages that it waits for.
-    fn catch_up(&mut self) -> Result<(), String> {
+    async fn catch_up(&mut self) -> Result<(), Halt> {
+        self.seen = self.inbox.borrow().last_number();
         while self.execution.outcome().is_none() {
-            let due = self.execution.next_timer().filter(|(at_ms, _)| *at_ms <= self.now_ms());
+            let due = self.execution.next_timer().filter(|(at_ms, _)| self.clock.is_due(*at_ms));
             if let Some(event) = self.next_report(due.map(|(at_ms, _)| at_ms)) {
-                self.apply_event(0, event)?;
+                self.apply_event(0, event).await?;
             } else if let Some((at_ms, timer)) = due {
-                self.apply_event(at_ms, Event::TimerFired { timer: timer.0 })?;
+                self.apply_event(at_ms, Event::TimerFired { timer: timer.0 }).await?;
             } else {
                 break;
             }
         }
         while let Some((number, event)) = self.next_message() {
-            self.handled_messages.push(number);
-            self.received.push(number);
-            self.apply_event(0, event)?;
+            self.apply_message(number, event).await?;
         }
         Ok(())
     }
 
     /// Returns the first message that the execution waits for, as an event.
     fn next_message(&self) -> Option<(u64, Event)> {
+        self.find_message(|message| match message {
+            Message::Cancel { reason } => self.cancel_event(reason),
+            Message::Signal { name, payload } => {
+                let mut tasks = self.execution.tasks().values();
+                let task = tasks.find(|task| signal_name(task.resource.name()) == Some(name))?;
+                Some(task_outcome_event(task.id, Ok(signal_value(payload))))
+            }
+            Message::TakeTask { .. } | Message::ReportTask { .. } => None,
+        })
+    }
+
+    /// Returns the first request to cancel, as an event.
+    fn cancel_request(&self) -> Option<(u64, Event)> {
+        self.find_message(|message| match message {
+            Message::Cancel { reason } => self.cancel_event(reason),
+            _ => None,
+        })
+    }
+
+    fn find_message(&self, to_event: impl Fn(&Message) -> Option<Event>) -> Option<(u64, Event)> {
         if self.execution.outcome().is_some() {
             return None;
         }
         let inbox = self.inbox.borrow();
-        let new = inbox.messages().iter().filter(|received| !self.handled_messages.contains(&received.number));
-        let mut wanted = new.filter_map(|Received { number, message }| match message {
-            Message::Cancel { reason } if self.execution.needs_compensation() => {
-                Some((*number, Event::CancelRequested { reason: reason.clone() }))
-            }
-            Message::Cancel { reason } => Some((*number, Event::Cancelled { reason: reason.clone() })),
-            Message::Signal { name, payload } => {
-                let mut tasks = self.execution.tasks().values();
-                let task = tasks.find(|task| signal_name(task.resource.name()) == Some(name))?;
-                Some((*number, task_outcome_event(task.id, Ok(signal_value(payload)))))
-            }
-            Message::TakeTask { .. } | Message::ReportTask { .. } => None,
-        });
-        wanted.next()
+        let mut new = inbox.messages().iter().filter(|received| !self.handled_messages.contains(&received.number));
+        new.find_map(|Received { number, message }| Some((*number, to_event(message)?)))
+    }
+
+    /// Returns the event that cancels the execution, or `None` if its compensations run, which can't be cancelled.
+    fn cancel_event(&self, reason: &str) -> Option<Event> {
+        let reason = reason.to_owned();
+        if self.execution.compensating_step().is_some() {
+            None
+        } else if self.execution.needs_compensation() {
+            Some(Event::CancelRequested { reason })
+        } else {
+            Some(Event::Cancelled { reason })
+        }
+    }
+
+    async fn apply_message(&mut self, number: u64, event: Event) -> Result<(), Halt> {
+        self.handled_messages.push(number);
+        self.received.push(number);
+        self.apply_event(0, event).await
     }
 
     /// Passes an event to the execution. Its time is the current one, but at least `earliest_ms`.
-    fn apply_event(&mut self, earliest_ms: i64, event: Event) -> Result<(), String> {
+    async fn apply_event(&mut self, earliest_ms: i64, event: Event) -> Result<(), Halt> {
         if self.unwritten.is_empty() {
-            self.at_ms = self.now_ms().max(earliest_ms);
+            self.at_ms = self.clock.now_ms().max(earliest_ms);
         }
-        self.execution.apply(self.at_ms, &event).map_err(|mismatch| mismatch.to_string())?;
+        let is_ending = matches!(event, Event::Cancelled { .. } | Event::CancelRequested { .. })
+            || self.execution.compensating_step().is_some();
+        self.interpret(self.at_ms, &event, |runner| !is_ending && runner.cancel_request().is_some()).await?;
         self.buffer_event(event);
+        Ok(())
+    }
+
+    /// Lets the interpreter handle an event. If that takes long, asks `must_stop` from time to time.
+    async fn interpret(&mut self, at_ms: i64, event: &Event, must_stop: impl Fn(&Self) -> bool) -> Result<(), Halt> {
+        let work = self.execution.begin(at_ms, event).map_err(|mismatch| Halt::Stuck(mismatch.to_string()))?;
+        let Some(mut work) = work else { return Ok(()) };
+        while !work.is_done() {
+            if self.pacer.is_slow() && must_stop(self) {
+                return Err(Halt::Interrupted);
+            }
+            work = self.pacer.advance(work).await.map_err(Halt::Stuck)?;
+            self.execution.collect(&mut work);
+        }
+        self.execution.finish(work);
         Ok(())
     }
 
@@ -219,6 +312,9 @@ impl Runner {
         if !self.unwritten.last().is_some_and(Event::is_end) {
             self.record_status_events();
         }
+        if self.unwritten.iter().map(Event::approximate_bytes).sum::<usize>() > RECORD_BYTES_MAX {
+            self.set_stuck(Refusal::JournalFull { limit: JOURNAL_BYTES_MAX as u64 }.to_string());
+        }
         let mut events = std::mem::take(&mut self.unwritten);
         if !events.last().is_some_and(Event::is_end) {
             events.extend(self.end_event());
@@ -227,7 +323,7 @@ impl Runner {
         let ends = events.last().is_some_and(Event::is_end);
         let sleep = (!ends && self.is_idle()).then(|| Sleep {
             until_ms: self.execution.next_timer().map_or(i64::MAX, |(at_ms, _)| at_ms),
-            seen: self.inbox.borrow().last_number(),
+            seen: self.seen,
         });
         let after = self.position + u32::try_from(events.len()).expect("few events happen at once");
         let append = Append {
@@ -249,8 +345,7 @@ impl Runner {
             Ok(Reply::Ended { .. }) => Some(Exit::Ended),
             Ok(Reply::Refused(refusal)) if !is_stuck => {
                 // The events can't be recorded, so the execution must not continue.
-                tracing::warn!(instance = self.id, %refusal, "workflow is stuck");
-                self.unwritten = vec![Event::Stuck { reason: truncate_error(refusal.to_string()) }];
+                self.set_stuck(refusal.to_string());
                 None
             }
             Ok(other) => Some(Exit::MustReload(format!("record at {} was answered with {other:?}", self.position))),
@@ -268,33 +363,28 @@ impl Runner {
     }
 
     /// Waits for the next outcome, timer or message, and passes all that have arrived to the execution.
-    async fn wait(&mut self) -> Result<(), String> {
+    async fn wait(&mut self) -> Result<(), Halt> {
         let timer = self.execution.next_timer();
         let due = async {
             match timer {
-                Some((at_ms, _)) => tiebeam_world::sleep(time_until(at_ms)).await,
+                Some((at_ms, _)) => self.clock.sleep_until(at_ms).await,
                 None => std::future::pending().await,
             }
         };
-        tokio::select! {
-            outcome = self.outcomes.1.recv() => self.task_ended(outcome)?,
-            () = due => {
-                // The timer is due now, even if the wall clock is slightly behind.
-                self.woken_ms = self.woken_ms.max(timer.map_or(0, |(at_ms, _)| at_ms));
-            }
-            Ok(()) = self.inbox.changed() => {}
+        let (outcome, is_due) = tokio::select! {
+            outcome = self.outcomes.1.recv() => (outcome, false),
+            () = due => (None, true),
+            Ok(()) = self.inbox.changed() => (None, false),
+        };
+        if let Some((at_ms, _)) = timer.filter(|_| is_due) {
+            self.clock.advance_to(at_ms);
         }
+        self.task_ended(outcome).await?;
         while let Ok(outcome) = self.outcomes.1.try_recv() {
-            self.task_ended(Some(outcome))?;
+            self.task_ended(Some(outcome)).await?;
         }
-        self.catch_up()
+        self.catch_up().await
     }
-}
-
-/// Returns the time until `at_ms` of the wall clock.
-pub(super) fn time_until(at_ms: i64) -> Duration {
-    let left = at_ms.saturating_sub(tiebeam_world::wall_clock_ms());
-    Duration::from_millis(u64::try_from(left).unwrap_or(0))
 }
 
 /// Makes an event that fits into the journal.

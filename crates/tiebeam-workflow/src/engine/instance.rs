@@ -3,6 +3,7 @@
 use std::sync::Arc;
 
 use tiebeam_actor::{Actor, Ctx, ExitReason, Handler};
+use tiebeam_world::ClusterClock;
 use tokio::sync::watch;
 
 use super::execution;
@@ -11,7 +12,7 @@ use crate::partition::{Inbox, LoadedInstance};
 use crate::proposer::Proposer;
 use crate::registry::Registry;
 use crate::waiting_parents::WaitingParents;
-use crate::wf::{Exit, Record, Run, RunFuture, Wf, drive};
+use crate::wf::{Exit, Record, Run, RunFuture, VersionSource, Wf, drive};
 
 pub(super) struct InstanceArgs {
     pub(super) id: String,
@@ -24,6 +25,10 @@ pub(super) struct InstanceArgs {
     pub(super) registry: Arc<Registry>,
     pub(super) proposer: Proposer,
     pub(super) waiting: WaitingParents,
+    pub(super) clock: ClusterClock,
+    pub(super) version: VersionSource,
+    /// Whether an earlier run in this term stopped before the instance ended or slept.
+    pub(super) is_reload: bool,
 }
 
 /// Runs one instance in a separate task, so that exit signals reach this actor while the code waits.
@@ -59,18 +64,19 @@ impl Handler<Ended> for InstanceActor {
 /// Runs an instance from its journal until it ends or sleeps.
 pub(super) async fn run(mut args: InstanceArgs) -> Exit {
     match args.load.source.take() {
-        Some(source) => execution::run(args, &source).await,
+        Some(source) => Box::pin(execution::run(args, source)).await,
         None => run_code(args).await,
     }
 }
 
 async fn run_code(args: InstanceArgs) -> Exit {
-    let InstanceArgs { id, term, node, load, mut inbox, registry, proposer, waiting } = args;
-    let run = Arc::new(Run::new(id.clone(), term, &load, registry.workflows().cloned(), waiting));
+    let InstanceArgs { id, term, node, load, mut inbox, registry, proposer, waiting, clock, version, .. } = args;
+    let run =
+        Arc::new(Run::new(id.clone(), term, &load, registry.workflows().cloned(), waiting, clock.clone(), version));
     let wf = Wf::new(Arc::clone(&run));
     let code = code(&registry, &load, wf, &run);
     let write = move |Record { position, events, received, sleep }| {
-        let at_ms = tiebeam_world::wall_clock_ms();
+        let at_ms = clock.now_ms();
         let append = Append { id: id.clone(), position, term, node, at_ms, events, received, sleep };
         proposer.propose(Command::Append(append))
     };

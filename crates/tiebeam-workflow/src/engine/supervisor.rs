@@ -2,19 +2,20 @@
 
 use std::collections::BTreeMap;
 use std::fmt;
+use std::sync::Arc;
 use std::time::Duration;
 
 use tiebeam_actor::{Actor, Ctx, ExitReason, Handler, Info, Pid, TimerId};
 use tokio::sync::watch;
 
 use super::Shared;
-use super::execution::time_until;
 use super::instance::{InstanceActor, InstanceArgs};
 use crate::command::Command;
 use crate::limits::BATCH_COMMANDS_MAX;
 use crate::partition::{Inbox, Partition};
 use crate::proposer::Proposer;
 use crate::replica::Replica;
+use crate::timer::{UNVERIFIED_PAUSE, time_between};
 use crate::waiting_parents::WaitingParents;
 
 pub(super) struct InstanceSupervisorArgs<R> {
@@ -217,9 +218,16 @@ impl<R: Replica> InstanceSupervisor<R> {
         if self.alarm_ms.is_some_and(|alarm_ms| alarm_ms <= next_ms) {
             return;
         }
-        let pause = time_until(next_ms).min(ALARM_PAUSE_MAX);
+        let Some(now_ms) = self.shared.replica.clock().verified_now_ms() else {
+            // No instance is woken by this node's clock alone. The timer only leads here again.
+            if self.alarm.is_none() {
+                self.alarm = Some(ctx.send_after(UNVERIFIED_PAUSE, ALARM));
+            }
+            return;
+        };
+        let pause = time_between(now_ms, next_ms).min(ALARM_PAUSE_MAX);
         let pause_ms = i64::try_from(pause.as_millis()).unwrap_or(i64::MAX);
-        self.alarm_ms = Some(next_ms.min(tiebeam_world::wall_clock_ms().saturating_add(pause_ms)));
+        self.alarm_ms = Some(next_ms.min(now_ms.saturating_add(pause_ms)));
         if let Some(timer) = self.alarm.take() {
             ctx.cancel_timer(timer);
         }
@@ -229,8 +237,8 @@ impl<R: Replica> InstanceSupervisor<R> {
     /// Makes the partition wake all instances whose time has come.
     fn wake_sleeping(&mut self, ctx: &mut Ctx<Self>) {
         self.alarm = None;
-        let now_ms = tiebeam_world::wall_clock_ms();
-        let until_ms = self.alarm_ms.map_or(now_ms, |alarm_ms| alarm_ms.max(now_ms));
+        // The time of the alarm was verified when it was set.
+        let until_ms = self.alarm_ms.max(self.shared.replica.clock().verified_now_ms()).unwrap_or(i64::MIN);
         if self.shared.replica.read(Partition::next_wake_ms).is_none_or(|next_ms| next_ms > until_ms) {
             self.alarm_ms = None;
             return self.set_alarm(ctx);
@@ -249,6 +257,11 @@ impl<R: Replica> InstanceSupervisor<R> {
     /// Makes the partition remove finished instances that the rules don't keep, now and periodically.
     fn remove_expired(&self, ctx: &mut Ctx<Self>) {
         let Some(retention) = self.shared.registry.retention().cloned() else { return };
+        let clock = self.shared.replica.clock();
+        if clock.verified_now_ms().is_none() {
+            ctx.send_after(UNVERIFIED_PAUSE, RETENTION);
+            return;
+        }
         ctx.send_after(RETENTION_INTERVAL, RETENTION);
         if !self.shared.replica.read(Partition::has_finished) {
             // The rules are read only if there are finished instances, because reading them would wake an idle cluster.
@@ -257,8 +270,7 @@ impl<R: Replica> InstanceSupervisor<R> {
         let (replica, proposer) = (self.shared.replica.clone(), self.proposer.clone());
         ctx.spawn_task(async move {
             let Some(rules) = retention.rules().await.filter(|rules| !rules.keeps_everything()) else { return };
-            loop {
-                let now_ms = tiebeam_world::wall_clock_ms();
+            while let Some(now_ms) = clock.verified_now_ms() {
                 let ids = replica.read(|partition| partition.expired(&rules, now_ms, BATCH_COMMANDS_MAX));
                 // An error means that the term is over.
                 if ids.is_empty() || proposer.propose(Command::Forget { ids }).await.is_err() {
@@ -273,6 +285,7 @@ impl<R: Replica> InstanceSupervisor<R> {
         let load = |partition: &Partition| partition.load(&slot.id).filter(|_| partition.is_queued(slot.queue_number));
         let Some(load) = self.shared.replica.read(load) else { return };
         let (sender, inbox) = watch::channel(load.inbox.clone());
+        let replica = self.shared.replica.clone();
         let args = InstanceArgs {
             id: slot.id.clone(),
             term: self.term,
@@ -282,6 +295,9 @@ impl<R: Replica> InstanceSupervisor<R> {
             registry: self.shared.registry.clone(),
             proposer: self.proposer.clone(),
             waiting: self.waiting.clone(),
+            clock: replica.clock(),
+            version: Arc::new(move || replica.cluster_version()),
+            is_reload: slot.reloads > 0,
         };
         match ctx.spawn_link::<InstanceActor>(args).await {
             Ok(addr) => drop(self.running.insert(addr.pid(), Running { slot, inbox: sender })),

@@ -1,10 +1,13 @@
 //! Tests the engine with a log in memory and injected faults.
 
+mod clocks;
 mod compensations;
 mod executions;
 mod faults;
+mod long_work;
 mod memory;
 mod reports;
+mod results;
 mod waits;
 
 use std::collections::BTreeMap;
@@ -386,7 +389,7 @@ async fn changed_code_makes_the_instance_stuck_and_names_the_mismatch() {
                 wf.run("charge", Retry::default(), |_| ok("text".to_owned())).await?;
                 Ok(Bytes::new())
             }),
-            "recorded result of charge#1 doesn't fit the code: value can't be decoded",
+            "recorded result of charge#1 doesn't fit the code: value doesn't fit the type: invalid type: integer `1`, expected string",
         ),
     ];
     for (new, reason) in expected {

@@ -259,7 +259,7 @@ fn torn_snapshots_are_refused_and_leave_the_state_alone() {
         assert!(partition.restore(&snapshot[..end]).is_err(), "cut at {end}");
     }
     let long = [snapshot.as_slice(), &[0]].concat();
-    assert!(matches!(partition.restore(&long), Err(RestoreError(codec::DecodeError::Trailing { left: 1 }))));
+    assert!(matches!(partition.restore(&long), Err(RestoreError(DecodeError::Trailing { left: 1 }))));
     assert_eq!(partition, before);
 }
 

@@ -3,11 +3,14 @@
 use std::time::Duration;
 
 use bytes::Bytes;
+use tiebeam_world::CLOCK_SKEW_MAX;
 
 use super::Wf;
 use crate::child::{self, ChildWorkflow};
+use crate::client::Started;
 use crate::query::Status;
 use crate::retry::{Retry, StepError, WorkflowError};
+use crate::timer::time_between;
 
 /// The maximum duration of a child: 136 years, which means no limit.
 const CHILD_TIMEOUT: Duration = Duration::from_secs(u32::MAX as u64);
@@ -31,7 +34,16 @@ impl Wf {
             let none = || failed("this node has nothing that starts workflows".to_owned());
             let workflows = run.workflows().ok_or_else(none)?;
             let _waits = run.begin_waiting_for_child();
-            let started = child.start(workflows, &call.key).await.map_err(|error| failed(error.to_string()))?;
+            let started = child.start(workflows, &call.key, run.instance_started_ms).await;
+            let started = started.map_err(|error| failed(error.to_string()))?;
+            // An instance with this id may have existed before, and have been removed earlier than its child. The two
+            // times come from two clocks, each of which may be off.
+            if matches!(started, Started::Before(_))
+                && let Some(existing) = child::details(workflows, &call.key).await
+                && time_between(existing.started_ms, run.instance_started_ms) > 2 * CLOCK_SKEW_MAX
+            {
+                return Err(failed(format!("workflow {} exists already, and is older than its parent", call.key)));
+            }
             let ended = child::wait_for_end(workflows, &call.key, started).await;
             let view = ended.ok_or_else(|| failed(format!("workflow {} was forgotten", call.key)))?.view;
             match view.status {

@@ -2,11 +2,12 @@
 
 use std::fmt;
 use std::future::poll_fn;
-use std::sync::{Mutex, MutexGuard};
+use std::sync::{Arc, Mutex, MutexGuard};
 use std::task::Poll;
 
 use bytes::Bytes;
-use tiebeam_world::lock;
+use tiebeam_wire::ClusterVersion;
+use tiebeam_world::{ClusterClock, lock};
 
 use super::state::{Claim, Compensate, Outcome, State, StepDeclaration};
 use crate::client::Workflows;
@@ -15,11 +16,15 @@ use crate::event::{Event, StepId};
 use crate::limits::{RESULT_BYTES_MAX, truncate_error};
 use crate::partition::{Inbox, LoadedInstance};
 use crate::retry::{StepError, WorkflowError};
+use crate::timer::InstanceClock;
 use crate::waiting_parents::WaitingParents;
 
 /// The shortest wait for which an instance is removed from memory. For shorter waits, loading it again costs more than
 /// keeping it.
 const SLEEP_MIN_MS: i64 = 1_000;
+
+/// Returns the current version of the cluster, which may be raised during a run.
+pub(crate) type VersionSource = Arc<dyn Fn() -> ClusterVersion + Send + Sync>;
 
 /// The events and other changes that are written to the journal at once.
 #[derive(Debug)]
@@ -37,8 +42,10 @@ pub(crate) struct Record {
 pub(crate) struct Run {
     id: String,
     term: u64,
-    /// When the instance's last sleep ended. The clock of this node may be behind that time.
-    woken_ms: i64,
+    /// When the instance was started, in milliseconds since 1970; 0 if unknown.
+    pub(super) instance_started_ms: i64,
+    pub(super) clock: InstanceClock,
+    pub(super) version: VersionSource,
     workflows: Option<Workflows>,
     waiting: WaitingParents,
     state: Mutex<State>,
@@ -79,6 +86,8 @@ impl Run {
         load: &LoadedInstance,
         workflows: Option<Workflows>,
         waiting: WaitingParents,
+        clock: ClusterClock,
+        version: VersionSource,
     ) -> Self {
         let mut state = State { inbox: load.inbox.clone(), ..State::default() };
         for recorded in load.journal.effective() {
@@ -88,7 +97,8 @@ impl Run {
         state.durable = load.journal.position();
         state.pushed = state.durable;
         state.handle_cancel_request();
-        Self { id, term, woken_ms: load.woken_ms, workflows, waiting, state: Mutex::new(state) }
+        let (instance_started_ms, clock) = (load.start.at_ms, InstanceClock::new(clock, load.woken_ms));
+        Self { id, term, instance_started_ms, clock, version, workflows, waiting, state: Mutex::new(state) }
     }
 
     /// Returns the client that starts other workflows, if this node has one.
@@ -139,15 +149,11 @@ impl Run {
         AttemptGuard(self)
     }
 
-    pub(super) fn now_ms(&self) -> i64 {
-        tiebeam_world::wall_clock_ms().max(self.woken_ms)
-    }
-
     /// Returns when a step was first started according to the journal, or the current time if the journal doesn't have
     /// the step yet.
     pub(super) fn started_ms(&self, step: &StepId) -> i64 {
         let recorded = self.state().steps.get(step).map_or(0, |step_state| step_state.started_ms);
-        if recorded == 0 { self.now_ms() } else { recorded }
+        if recorded == 0 { self.clock.now_ms() } else { recorded }
     }
 
     /// Replaces the inbox by its latest version.
@@ -303,7 +309,7 @@ impl Run {
     /// Takes the next record: events in order, up to about `bytes_max` bytes, or only the time until which the code
     /// waits. Returns `None` if there is nothing to record.
     pub(super) fn next_record(&self, bytes_max: usize) -> Option<Record> {
-        let now_ms = self.now_ms();
+        let now_ms = self.clock.now_ms();
         let mut state = self.state();
         let mut bytes = 0;
         let fits = |event: &&Event| {

@@ -4,16 +4,13 @@ use std::sync::Arc;
 use bytes::Bytes;
 use serde::Serialize;
 use serde::de::DeserializeOwned;
-use tiebeam_wire::codec;
 
+use super::result;
 use super::run::Run;
 use super::state::{Claim, Compensate, StepDeclaration, StepKind, Undo};
 use crate::event::StepId;
 use crate::limits::STEP_BYTES_MAX;
 use crate::retry::{Retry, StepError, WorkflowError};
-
-/// Version of encoded step results.
-pub(crate) const RESULT_VERSION: u8 = 1;
 
 /// One attempt of a step.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -97,7 +94,7 @@ impl Step {
     /// Runs the step and returns its result. If the result is recorded already, returns it without running `work`.
     ///
     /// The result is at most [`STEP_BYTES_MAX`] bytes encoded; a larger one makes the instance stuck. So does a
-    /// panic.
+    /// panic. It is recorded with the names of its fields, so its type may change as far as serde can still read it.
     ///
     /// Dropping the future stops the attempt in progress; the step then counts as one whose outcome is unknown.
     ///
@@ -112,7 +109,7 @@ impl Step {
         let declared = StepDeclaration { kind: StepKind::Work, compensation: self.compensation, args: self.args };
         let (step, claim) = self.run.claim(self.name, declared);
         match claim {
-            Claim::Completed(result) => match codec::decode(RESULT_VERSION, &result) {
+            Claim::Completed(recorded) => match result::decode(&recorded) {
                 Ok(value) => Ok(value),
                 Err(error) => {
                     let reason = format!("recorded result of {step} doesn't fit the code: {error}");
@@ -142,7 +139,7 @@ async fn attempts<T, W, F>(
     mut work: W,
 ) -> Result<T, WorkflowError>
 where
-    T: Serialize,
+    T: Serialize + DeserializeOwned,
     W: FnMut(StepCall) -> F,
     F: Future<Output = Result<T, StepError>>,
 {
@@ -167,8 +164,16 @@ where
     }
 }
 
-async fn complete<T: Serialize>(run: &Run, step: StepId, attempt: u32, value: T) -> Result<T, WorkflowError> {
-    let result = codec::encode(RESULT_VERSION, &value);
+async fn complete<T: Serialize + DeserializeOwned>(
+    run: &Run,
+    step: StepId,
+    attempt: u32,
+    value: T,
+) -> Result<T, WorkflowError> {
+    let result = match result::encode(&value, (run.version)()) {
+        Ok(result) => result,
+        Err(error) => return run.halt(format!("result of {step} can't be recorded: {error}")).await,
+    };
     if result.len() > STEP_BYTES_MAX {
         let size = result.len();
         return run.halt(format!("result of {step} has {size} bytes, more than the limit of {STEP_BYTES_MAX}")).await;

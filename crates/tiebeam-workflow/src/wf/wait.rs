@@ -8,9 +8,9 @@ use bytes::Bytes;
 use tiebeam_wire::codec;
 
 use super::Wf;
+use super::result::RESULT_VERSION;
 use super::run::Run;
 use super::state::{Claim, StepDeclaration, StepKind, Wait};
-use super::step::RESULT_VERSION;
 use crate::event::StepId;
 
 /// Registers a wait until it is dropped.
@@ -60,8 +60,7 @@ impl Wf {
         let until_ms = run.started_ms(&step).saturating_add_unsigned(millis);
         let waiting = Waiting::new(run, step.clone(), Wait::Until(until_ms));
         run.wait_until_caught_up(ticket).await;
-        let left = u64::try_from(until_ms.saturating_sub(run.now_ms())).unwrap_or(0);
-        tiebeam_world::sleep(Duration::from_millis(left)).await;
+        run.clock.sleep_until(until_ms).await;
         drop(waiting);
         run.record_completion(step, 1, codec::encode(RESULT_VERSION, &Bytes::new()).into());
     }

@@ -123,3 +123,40 @@ async fn instance_is_forked_from_an_event_of_its_history() {
     };
     assert_eq!((ended.status, ended.result.as_ref()), (Status::Completed, b"13".as_ref()), "{}", ended.error);
 }
+
+/// Fails if the second parent succeeds with the result of the first one's child.
+#[tokio::test]
+async fn name_of_a_child_that_has_ended_is_refused() {
+    let cluster = Cluster::start(Registry::new()).await;
+    let workflows = cluster.workflows();
+    workflows.deploy("add", r#"{"StartAt":"S","States":{"S":{"Type":"Succeed"}}}"#).await.unwrap();
+    workflows.deploy("parent", &PARENT.replace(r#""Input":"#, r#""Name":"once","Input":"#)).await.unwrap();
+    let mut errors = Vec::new();
+    for id in ["monday", "tuesday"] {
+        workflows.start_deployed(id, "parent", None, r#"{"n":6}"#).await.unwrap();
+        errors.push(workflows.wait(id, WAIT).await.unwrap().unwrap().view.error);
+    }
+    let exists = "StepFunctions.ExecutionAlreadyExistsException: execution add:once has ended already; each run needs \
+                  a Name of its own";
+    assert_eq!(errors, ["", exists]);
+}
+
+/// Fails if a task takes the child that its own first attempt started for that of another task.
+#[tokio::test]
+async fn named_child_is_found_again_when_its_parent_is_retried() {
+    let cluster = Cluster::start(Registry::new()).await;
+    let workflows = cluster.workflows();
+    workflows.deploy("add", r#"{"StartAt":"F","States":{"F":{"Type":"Fail","Cause":"a: b"}}}"#).await.unwrap();
+    workflows.deploy("parent", &PARENT.replace(r#""Input":"#, r#""Name":"once","Input":"#)).await.unwrap();
+    workflows.start_deployed("p", "parent", None, r#"{"n":6}"#).await.unwrap();
+    let first = workflows.wait("p", WAIT).await.unwrap().unwrap().view;
+    assert!(first.error.ends_with(r#""Error":"","Cause":"a: b"}"#), "{}", first.error);
+    workflows.retry("p").await.unwrap();
+    let second = loop {
+        let view = workflows.status("p").await.unwrap().unwrap();
+        if view.status == Status::Failed {
+            break view;
+        }
+    };
+    assert!(second.error.starts_with("States.TaskFailed: {"), "{}", second.error);
+}

@@ -4,4 +4,5 @@
 
 mod children;
 mod cluster;
+mod failures;
 mod takeover;

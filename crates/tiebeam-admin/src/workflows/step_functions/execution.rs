@@ -2,8 +2,8 @@
 
 use serde_json::{Value, json};
 use tiebeam_workflow::{
-    HistoryError, InstanceDetails, InstanceFilter, InstanceView, OperateError, StartDeployedError, Started, Status,
-    Workflows,
+    Failure, HistoryError, InstanceDetails, InstanceFilter, InstanceView, OperateError, StartDeployedError, Started,
+    Status, Workflows,
 };
 
 use super::machine::{self, missing};
@@ -91,25 +91,13 @@ pub(super) async fn describe(workflows: &Workflows, parameters: &Value) -> Resul
     let mut shown = summary(&details);
     let text = |bytes: &[u8]| String::from_utf8_lossy(bytes).into_owned();
     shown["input"] = text(&details.input).into();
-    match details.view.status {
-        Status::Completed => shown["output"] = text(&details.view.result).into(),
-        Status::Failed | Status::Compensated | Status::Cancelled => {
-            let (error, cause) = error_and_cause(&details.view.error);
-            (shown["error"], shown["cause"]) = (error.into(), cause.into());
-        }
-        Status::Running | Status::Compensating | Status::Stuck => {}
+    if details.view.status == Status::Completed {
+        shown["output"] = text(&details.view.result).into();
+    }
+    if let Some(Failure { error, cause }) = workflows.failure(&details).await.map_err(Fault::unavailable)? {
+        (shown["error"], shown["cause"]) = (error.into(), cause.into());
     }
     Ok(shown)
-}
-
-/// Splits a text into the name of an error and its cause. Names have no blanks, so a text without a name is only a
-/// cause.
-fn error_and_cause(text: &str) -> (Option<&str>, Option<&str>) {
-    match text.split_once(": ") {
-        Some((error, cause)) if !error.contains(' ') => (Some(error), Some(cause)),
-        _ if text.contains(' ') => (None, Some(text)),
-        _ => (Some(text).filter(|text| !text.is_empty()), None),
-    }
 }
 
 /// The definition that an execution runs.
@@ -192,10 +180,11 @@ pub(super) async fn history(workflows: &Workflows, parameters: &Value) -> Result
 
 pub(super) async fn stop(workflows: &Workflows, parameters: &Value) -> Result<Value, Fault> {
     let id = id(parameters)?;
-    let reason: Vec<&str> = ["error", "cause"].iter().filter_map(|name| parameters[name].as_str()).collect();
-    match workflows.cancel(id, &reason.join(": ")).await {
-        // Stopping an ended execution does nothing.
-        Ok(()) | Err(OperateError::Status { .. }) => Ok(json!({ "stopDate": now() })),
+    let why = Failure::new(parameters["error"].as_str(), parameters["cause"].as_str());
+    match workflows.stop(id, &why).await {
+        Ok(()) => Ok(json!({ "stopDate": now() })),
+        Err(OperateError::Status { status, .. }) if status.is_finished() => Ok(json!({ "stopDate": now() })),
+        Err(error @ OperateError::Status { .. }) => Err(Fault::new("ValidationException", error)),
         Err(error) => Err(fault(id, error)),
     }
 }

@@ -10,7 +10,7 @@ use tiebeam_states::value::Value;
 use tiebeam_world::TaskGuard;
 
 use super::children::Child;
-use super::{Runner, TaskOutcome, task_outcome_event};
+use super::{Halt, Runner, TaskOutcome, task_outcome_event};
 use crate::event::Event;
 use crate::task::{TaskCall, TaskError, activity_name, signal_name};
 
@@ -47,8 +47,13 @@ impl Runner {
     /// Cancels the child workflows that the execution no longer waits for. If the node dies at this moment, they may
     /// continue.
     pub(super) fn cancel_unneeded_children(&self) {
+        self.cancel_children(|task| !self.execution.tasks().contains_key(task));
+    }
+
+    /// Cancels the child workflows of the tasks that `is_abandoned` selects.
+    pub(super) fn cancel_children(&self, is_abandoned: impl Fn(&TaskId) -> bool) {
         let Some(workflows) = self.registry.workflows() else { return };
-        let abandoned = self.running.iter().filter(|(task, _)| !self.execution.tasks().contains_key(task));
+        let abandoned = self.running.iter().filter(|(task, _)| is_abandoned(task));
         for child in abandoned.filter_map(|(_, running)| running.child.clone()) {
             let (workflows, reason) = (workflows.clone(), format!("workflow {} doesn't wait for it any more", self.id));
             tiebeam_world::spawn("workflow.cancel", async move {
@@ -65,7 +70,7 @@ impl Runner {
         let waits_for = child.as_ref().and_then(|child| child.as_ref().ok()).filter(|child| child.is_awaited());
         let waits_for = waits_for.map(|child| child.id.clone());
         let work = match child {
-            Some(child) => self.start_child(child),
+            Some(child) => self.start_child(child, self.execution.first_attempt_ms(request)),
             None => self.call(request),
         };
         let task = async move {
@@ -75,10 +80,10 @@ impl Runner {
         RunningTask { _guard: tiebeam_world::spawn("workflow.task", task).into_guard(), child: waits_for }
     }
 
-    fn start_child(&self, child: Result<Child, TaskError>) -> Work {
+    fn start_child(&self, child: Result<Child, TaskError>, first_attempt_ms: i64) -> Work {
         let none = || TaskError::new(names::TASK_FAILED, "this node has nothing that starts workflows");
         match child.and_then(|child| Ok((child, self.registry.workflows().cloned().ok_or_else(none)?))) {
-            Ok((child, workflows)) => child.run(workflows).boxed(),
+            Ok((child, workflows)) => child.run(workflows, first_attempt_ms).boxed(),
             Err(error) => ready(Err(error)).boxed(),
         }
     }
@@ -91,7 +96,7 @@ impl Runner {
         self.registry.task_runner().map_or_else(|| ready(Err(none())).boxed(), |runner| runner.run(call))
     }
 
-    pub(super) fn task_ended(&mut self, outcome: Option<TaskOutcome>) -> Result<(), String> {
+    pub(super) async fn task_ended(&mut self, outcome: Option<TaskOutcome>) -> Result<(), Halt> {
         let Some((id, outcome)) = outcome else { return Ok(()) };
         self.running.remove(&id);
         // The execution may have ended in the meantime, or may no longer wait for the task.
@@ -102,6 +107,6 @@ impl Runner {
             }
             event => event,
         };
-        self.apply_event(0, event)
+        self.apply_event(0, event).await
     }
 }

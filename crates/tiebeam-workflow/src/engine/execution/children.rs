@@ -8,6 +8,8 @@ use tiebeam_states::value::{Fields, Value};
 use crate::child::{self, ChildError, ChildWorkflow};
 use crate::client::{Started, Workflows};
 use crate::execution::parse;
+use crate::failure::Failure;
+use crate::limits::CAUSE_BYTES_MAX;
 use crate::query::{InstanceDetails, Status};
 use crate::task::{AWS_ARN_PREFIX, START_EXECUTION_PREFIX, TaskError};
 
@@ -78,41 +80,67 @@ impl Child {
         self.end != Completion::Start
     }
 
-    /// Starts the child and, if the task requires it, waits for its end.
-    pub(super) async fn run(self, workflows: Workflows) -> Result<Value, TaskError> {
-        let started = self.workflow.start(&workflows, &self.id).await.map_err(|error| match error {
+    /// Starts the child and, if the task requires it, waits for its end. `first_attempt_ms` is when the task was first
+    /// scheduled.
+    pub(super) async fn run(self, workflows: Workflows, first_attempt_ms: i64) -> Result<Value, TaskError> {
+        let started = self.workflow.start(&workflows, &self.id, first_attempt_ms).await;
+        let started = started.map_err(|error| match error {
             ChildError::NotDeployed(why) => aws_error("StateMachineDoesNotExist", why),
             ChildError::Refused(why) => aws_error("Validation", why),
         })?;
         let forgotten = || TaskError::new(names::TASK_FAILED, format!("execution {} was forgotten", self.id));
-        if self.is_named && started != Started::Now {
-            let is_other = |existing: InstanceDetails| existing.has_history && existing.input != *self.workflow.input();
-            if workflows.details(&self.id).await.ok().flatten().is_some_and(is_other) {
-                return Err(aws_error("ExecutionAlreadyExists", format!("execution {} has another input", self.id)));
+        if self.is_named
+            && let Started::Before(status) = started
+        {
+            let existing = child::details(&workflows, &self.id).await.ok_or_else(forgotten)?;
+            let exists = |why: &str| aws_error("ExecutionAlreadyExists", format!("execution {} {why}", self.id));
+            if existing.has_history && existing.input != *self.workflow.input() {
+                return Err(exists("has another input"));
+            }
+            // A child that an earlier attempt of this task started, perhaps on another node, is never older than the
+            // task. As in AWS, any other child is accepted only while it runs.
+            if status.is_finished() && existing.started_ms < first_attempt_ms {
+                return Err(exists("has ended already; each run needs a Name of its own"));
             }
         }
         if !self.is_awaited() {
-            let started = workflows.details(&self.id).await.ok().flatten().ok_or_else(forgotten)?;
+            let started = child::details(&workflows, &self.id).await.ok_or_else(forgotten)?;
             return Ok(Value::object([
                 ("ExecutionArn", arn("execution", &self.id)),
                 ("StartDate", format_timestamp(started.started_ms).into()),
             ]));
         }
         let ended = child::wait_for_end(&workflows, &self.id, started).await.ok_or_else(forgotten)?;
-        let description = describe(&ended, self.end);
+        let mut description = describe(&ended, self.end);
         if ended.view.status == Status::Completed {
-            return Ok(description);
+            return Ok(description.into());
         }
-        Err(TaskError::new(names::TASK_FAILED, description.to_string()))
+        let Failure { error, cause } = child::failure(&workflows, &ended).await;
+        for (name, text) in [("Error", error), ("Cause", cause)] {
+            description.insert(name.into(), text.unwrap_or_default().into());
+        }
+        Err(TaskError::new(names::TASK_FAILED, to_cause(description)))
     }
+}
+
+/// Returns the description of a failed child as JSON text that fits into a cause. Parents parse it, so it loses whole
+/// fields and is not truncated.
+fn to_cause(mut description: Fields) -> String {
+    let text = |description: &Fields| Value::from(description.clone()).to_string();
+    for name in ["Input", "Cause"] {
+        if text(&description).len() > CAUSE_BYTES_MAX {
+            description.shift_remove(name);
+        }
+    }
+    text(&description)
 }
 
 fn arn(kind: &str, name: &str) -> Value {
     format!("{AWS_ARN_PREFIX}{kind}:{name}").into()
 }
 
-/// Returns the ended execution in the form in which AWS returns it to the parent.
-fn describe(ended: &InstanceDetails, end: Completion) -> Value {
+/// Returns the ended execution in the form in which AWS returns it to the parent, without error and cause.
+fn describe(ended: &InstanceDetails, end: Completion) -> Fields {
     let view = &ended.view;
     let payload = |bytes: &[u8]| match (end, parse(bytes)) {
         (Completion::Value, Ok(value)) => value,
@@ -131,12 +159,8 @@ fn describe(ended: &InstanceDetails, end: Completion) -> Value {
             add("Output", payload(&view.result));
             add("Status", "SUCCEEDED".into());
         }
-        status => {
-            let (error, cause) = view.error.split_once(": ").unwrap_or((&view.error, ""));
-            add("Error", error.into());
-            add("Cause", cause.into());
-            add("Status", if status == Status::Cancelled { "ABORTED" } else { "FAILED" }.into());
-        }
+        Status::Cancelled => add("Status", "ABORTED".into()),
+        _ => add("Status", "FAILED".into()),
     }
-    description.into()
+    description
 }

@@ -24,7 +24,7 @@ impl Runner {
     /// task is called only after that.
     pub(super) fn record_status_events(&mut self) {
         if self.unwritten.is_empty() {
-            self.at_ms = self.now_ms();
+            self.at_ms = self.clock.now_ms();
         }
         let (now, term) = (self.execution.compensating_step(), self.term);
         if now != self.compensating_step {

@@ -6,7 +6,8 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use tiebeam_log::StateMachine;
-use tiebeam_world::lock;
+use tiebeam_wire::ClusterVersion;
+use tiebeam_world::{ClusterClock, lock};
 use tokio::sync::watch;
 
 use crate::command::{Append, Command, Message, Reply};
@@ -44,6 +45,8 @@ pub(super) struct MemoryLog {
     applied: Arc<watch::Sender<u64>>,
     /// The term in which this replica believes that it leads. The log accepts writes of every such replica.
     leads: Arc<watch::Sender<Option<u64>>>,
+    pub(super) clock: ClusterClock,
+    pub(super) version: ClusterVersion,
 }
 
 impl MemoryLog {
@@ -59,6 +62,8 @@ impl MemoryLog {
             log: Arc::new(Mutex::new(log)),
             applied: Arc::new(watch::channel(0).0),
             leads: Arc::new(watch::channel(None).0),
+            clock: ClusterClock::default(),
+            version: ClusterVersion::NEWEST,
         }
     }
 
@@ -210,6 +215,14 @@ impl Replica for MemoryLog {
     }
 
     fn batch_proposals(&self, _: Proposer) {}
+
+    fn clock(&self) -> ClusterClock {
+        self.clock.clone()
+    }
+
+    fn cluster_version(&self) -> ClusterVersion {
+        self.version
+    }
 
     async fn applied_past(&self, count: u64) -> u64 {
         let mut applied = self.applied.subscribe();

@@ -143,3 +143,31 @@ async fn abandoned_task_is_no_longer_offered_to_workers() {
     assert!(recorded(&log).ends_with("TimerFired TaskDropped"), "{}", recorded(&log));
     log.until(|p| p.counts().completed == 1).await;
 }
+
+/// The report arrives while the other branch works through a list. Fails if the instance falls asleep with the report
+/// in its inbox.
+#[tokio::test(start_paused = true)]
+async fn report_that_arrives_while_the_execution_works_is_handled() {
+    let source = r#"{"StartAt":"P","States":{"P":{"Type":"Parallel","End":true,"OutputPath":"$[1]","Branches":[
+        {"StartAt":"L","States":{"L":{"Type":"Task","Resource":"signal:list","Next":"M"},"M":{"Type":"Map","End":true,
+            "ItemProcessor":{"StartAt":"K","States":{"K":{"Type":"Pass","End":true}}}}}},
+        {"StartAt":"A","States":{"A":{"Type":"Task","Resource":"arn:aws:states:local:0:activity:pack",
+            "End":true}}}]}}}"#;
+    // With this, the test runs between the slices of the execution's work.
+    tiebeam_world::run_blocking_inline();
+    for turns in 0..12 {
+        let log = MemoryLog::new();
+        log.start_definition("i", source, "");
+        log.lead(1);
+        let _engine = engine(&log, Registry::new(), Config::default()).await;
+        let token = take_task(&log).await;
+        tiebeam_world::sleep(Duration::from_secs(1)).await;
+        log.signal("i", "list", &format!("{:?}", vec![0; 5_000]));
+        for _ in 0..turns {
+            tokio::task::yield_now().await;
+        }
+        assert_eq!(report(&log, &token, done("7")), Reply::Sent);
+        log.until(|p| p.counts().running == 0).await;
+        assert_eq!(log.result("i"), "Completed 7");
+    }
+}

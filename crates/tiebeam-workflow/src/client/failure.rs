@@ -1,0 +1,93 @@
+//! Stops instances with an error and a cause, and reads both back.
+
+use std::time::Duration;
+
+use futures::future::BoxFuture;
+
+use super::{OperateError, Workflows, WorkflowsError};
+use crate::event::{Event, effective};
+use crate::failure::Failure;
+use crate::history::{self, HistoryError};
+use crate::query::{InstanceDetails, Status};
+
+/// How long [`Workflows::stop`] waits for the end of the instance.
+const STOP_WAIT: Duration = Duration::from_secs(5);
+
+impl Workflows {
+    /// Ends an instance, even a stuck one. Does nothing if it has finished.
+    ///
+    /// As [`Workflows::cancel`], but also waits a few seconds for the end. If the instance hasn't ended by then, for
+    /// example because its compensations run, the request is durable.
+    ///
+    /// # Errors
+    /// [`OperateError::Status`] if the instance is stuck and has something to compensate: an operator must retry or
+    /// resolve it. Otherwise as [`Workflows::cancel`].
+    pub fn stop<'a>(&'a self, id: &'a str, why: &'a Failure) -> BoxFuture<'a, Result<(), OperateError>> {
+        Box::pin(async move {
+            let reason = why.to_reason();
+            let status = match self.cancel(id, &reason).await {
+                // The instance may become stuck before it handles the request.
+                Ok(()) => self.wait_existing(id, STOP_WAIT).await?.map(|details| details.view.status),
+                Err(OperateError::Status { status, .. }) => Some(status),
+                Err(error) => return Err(error),
+            };
+            if status != Some(Status::Stuck) {
+                return Ok(());
+            }
+            if self.may_need_compensation(id).await? {
+                let what = "stopped without leaving its compensations undone; retry or resolve it";
+                return Err(OperateError::Status { id: id.to_owned(), status: Status::Stuck, what });
+            }
+            match self.resolve(id, &reason).await {
+                Err(OperateError::Status { status, .. }) if status.is_finished() => Ok(()),
+                Err(OperateError::Status { .. }) => self.cancel(id, &reason).await,
+                resolved => resolved,
+            }
+        })
+    }
+
+    async fn may_need_compensation(&self, id: &str) -> Result<bool, WorkflowsError> {
+        let Some(details) = self.details(id).await? else { return Ok(false) };
+        let journal: Vec<_> = effective(&self.recorded_events(id).await?).into_iter().cloned().collect();
+        if details.version == 0 {
+            return Ok(journal.iter().any(|of| matches!(of.event, Event::StepStarted { compensable: true, .. })));
+        }
+        if !journal.iter().any(|of| matches!(of.event, Event::ExecutionStarted { .. })) {
+            return Ok(false);
+        }
+        match self.replay(details, journal, history::needs_compensation).await {
+            Err(HistoryError::Workflows(error)) => Err(error),
+            replayed => Ok(replayed.unwrap_or(true)),
+        }
+    }
+
+    /// Returns the error and the cause with which an instance ended, or `None` if it completed or hasn't finished.
+    ///
+    /// Both are exact while the history of the instance is kept. After that, and for code, they are the parts of
+    /// [`InstanceView::error`](crate::InstanceView::error) before and after its first colon.
+    ///
+    /// # Errors
+    /// [`WorkflowsError`]
+    pub fn failure<'a>(
+        &'a self,
+        details: &'a InstanceDetails,
+    ) -> BoxFuture<'a, Result<Option<Failure>, WorkflowsError>> {
+        Box::pin(async move {
+            let view = &details.view;
+            match view.status {
+                Status::Failed | Status::Compensated => {}
+                Status::Cancelled => return Ok(Some(Failure::from_reason(&view.error))),
+                Status::Running | Status::Compensating | Status::Stuck | Status::Completed => return Ok(None),
+            }
+            if details.version > 0 && details.has_history {
+                let journal = self.recorded_events(&view.id).await?;
+                match self.replay(details.clone(), journal, history::failure).await {
+                    Ok(Some(failure)) => return Ok(Some(failure)),
+                    Err(HistoryError::Workflows(error)) => return Err(error),
+                    Ok(None) | Err(_) => {}
+                }
+            }
+            Ok(Some(Failure::from_text(&view.error)))
+        })
+    }
+}

@@ -1,0 +1,114 @@
+//! Encodes the results of steps for the journal.
+//!
+//! There are two formats, which differ in their first byte: the self-describing one of [`value`], and the positional
+//! one of [`codec`], which is the only one that nodes read before cluster version 3.
+
+use serde::Serialize;
+use serde::de::DeserializeOwned;
+use tiebeam_wire::{ClusterVersion, codec, value};
+
+use crate::limits::STEP_BYTES_MAX;
+
+/// Version of results in the positional format.
+pub(crate) const RESULT_VERSION: u8 = 1;
+
+/// Encodes a result in the format of the cluster's version, unless only the other format can restore it.
+///
+/// The positional format can't restore `serde_json::Value`, tagged enums or skipped fields. A node of an earlier
+/// release can't continue after such a result in either format, so the self-describing one does no harm. That one in
+/// turn reads `Some(None)` as `None`, and is larger.
+///
+/// # Errors
+/// Why the value can't be encoded at all.
+pub(super) fn encode<T: Serialize + DeserializeOwned>(result: &T, version: ClusterVersion) -> Result<Vec<u8>, String> {
+    let positional = codec::try_encode(RESULT_VERSION, result).ok();
+    // This ignores the order of bytes, because the order of a hash map changes when it is decoded.
+    let digest = |bytes: &[u8]| (bytes.len(), bytes.iter().copied().map(u64::from).sum::<u64>());
+    let expected = positional.as_deref().map(digest);
+    let restores = |bytes: &[u8]| {
+        let is_same = |read: T| codec::try_encode(RESULT_VERSION, &read).ok().as_deref().map(digest) == expected;
+        bytes.len() <= STEP_BYTES_MAX && decode::<T>(bytes).is_ok_and(is_same)
+    };
+    let positional = match positional {
+        Some(bytes) if version < ClusterVersion::V3 && restores(&bytes) => return Ok(bytes),
+        other => other,
+    };
+    match (value::encode(result), positional) {
+        (Ok(described), _) if restores(&described) => Ok(described),
+        (_, Some(positional)) if restores(&positional) => Ok(positional),
+        (Ok(described), _) if described.len() <= STEP_BYTES_MAX => Ok(described),
+        (_, Some(positional)) => Ok(positional),
+        (described, None) => described.map_err(|error| error.to_string()),
+    }
+}
+
+/// Decodes a result in either format.
+///
+/// # Errors
+/// Why the bytes are no `T`.
+pub(super) fn decode<T: DeserializeOwned>(bytes: &[u8]) -> Result<T, String> {
+    if value::is_marked(bytes) {
+        value::decode(bytes).map_err(|error| error.to_string())
+    } else {
+        codec::decode(RESULT_VERSION, bytes).map_err(|error| error.to_string())
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use std::collections::BTreeMap;
+    use std::fmt::Debug;
+
+    use serde::Deserialize;
+
+    use super::*;
+
+    #[derive(Debug, PartialEq, Serialize, Deserialize)]
+    #[serde(tag = "type")]
+    enum Tagged {
+        Card { last4: String },
+    }
+
+    #[derive(Debug, PartialEq, Serialize, Deserialize)]
+    struct Skips {
+        #[serde(default, skip_serializing_if = "Option::is_none")]
+        note: Option<String>,
+        cents: u32,
+    }
+
+    #[derive(Debug, PartialEq, Serialize, Deserialize)]
+    struct Flat {
+        cents: u32,
+        #[serde(flatten)]
+        rest: BTreeMap<String, String>,
+    }
+
+    fn assert_restored<T: Serialize + DeserializeOwned + PartialEq + Debug>(result: &T) {
+        for version in [ClusterVersion::V2, ClusterVersion::V3] {
+            let bytes = encode(result, version).unwrap();
+            assert!(bytes.len() <= STEP_BYTES_MAX);
+            assert_eq!(decode::<T>(&bytes).as_ref(), Ok(result));
+        }
+    }
+
+    #[test]
+    fn bytes_are_golden_at_each_cluster_version() {
+        assert_eq!(encode(&100_u32, ClusterVersion::V2).unwrap(), [1, 100]);
+        assert_eq!(encode(&100_u32, ClusterVersion::V3).unwrap(), [0xd9, 0xd9, 0xf7, 0x18, 100]);
+        assert_eq!(decode::<u32>(&[1, 100]), Ok(100));
+    }
+
+    #[test]
+    fn ordinary_serde_types_are_restored() {
+        assert_restored(&Tagged::Card { last4: "4242".to_owned() });
+        assert_restored(&Skips { note: None, cents: 5 });
+        assert_restored(&Flat { cents: 5, rest: BTreeMap::from([("a".to_owned(), "b".to_owned())]) });
+    }
+
+    #[test]
+    fn results_that_only_the_positional_format_restores_are_kept_in_it() {
+        assert_restored(&Some(None::<u8>));
+        assert_restored(&Some(()));
+        assert_restored(&vec![200_u8; STEP_BYTES_MAX - 100]);
+    }
+}
