@@ -7,8 +7,10 @@
 //! ```
 
 mod deleted_groups;
+mod removal;
 
 use std::collections::{BTreeMap, HashMap};
+use std::fmt;
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
@@ -19,6 +21,7 @@ use tiebeam_layout::{FIRST_TOPIC_GROUP, Layout, LayoutManager};
 use tiebeam_log::GROUPS_MAX;
 use tiebeam_topics::catalog::TOPIC_NAME_BYTES_MAX as NAME_BYTES_MAX;
 use tiebeam_topics::catalog::{CatalogError, NewTopic, PartitionMeta, Retention, TopicAdmin, TopicError, TopicMeta};
+use tiebeam_topics::fetch::FetchTransport;
 use tiebeam_wire::codec::{self, DecodeError};
 use tiebeam_wire::{GroupId, Instant, NodeId};
 use tiebeam_world::lock;
@@ -115,6 +118,17 @@ pub enum CreateTopicError {
         /// The number of replicas of each partition.
         replication: usize,
     },
+    /// The topic is deleted, but a node still runs one of its partitions.
+    #[error(
+        "topic {topic} is deleted, but node {node} hasn't stopped its partitions yet and may acknowledge records that \
+         it then drops; hint: see the log of that node"
+    )]
+    NotStopped {
+        /// The topic.
+        topic: String,
+        /// The node.
+        node: NodeId,
+    },
     /// The key store can't be reached. The topic may have been created or not.
     #[error("catalogue of topics can't be reached")]
     Kv(#[from] KvError),
@@ -130,23 +144,31 @@ pub enum CreateTopicError {
 }
 
 /// Creates, changes and finds topics, on any node and in any client. Cheap to clone; clones share a cache.
-#[derive(Clone, Debug)]
+#[derive(Clone)]
 pub struct Catalog {
     kv: Kv,
+    /// Reaches the replicas of partitions.
+    transport: Arc<dyn FetchTransport>,
     /// `None` in a client, which reads the layout from the key store when it needs it.
     layout: Option<LayoutManager>,
     /// The topics that were looked up, and when.
     cache: Arc<Mutex<HashMap<String, (TopicMeta, Instant)>>>,
 }
 
+impl fmt::Debug for Catalog {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_struct("Catalog").field("kv", &self.kv).field("cache", &self.cache).finish_non_exhaustive()
+    }
+}
+
 impl Catalog {
-    pub(crate) fn new(kv: Kv, layout: LayoutManager) -> Self {
-        Self { kv, layout: Some(layout), cache: Arc::default() }
+    pub(crate) fn new(kv: Kv, layout: LayoutManager, transport: Arc<dyn FetchTransport>) -> Self {
+        Self { kv, transport, layout: Some(layout), cache: Arc::default() }
     }
 
     /// Makes the catalog of a client.
-    pub(crate) fn of_client(kv: Kv) -> Self {
-        Self { kv, layout: None, cache: Arc::default() }
+    pub(crate) fn of_client(kv: Kv, transport: Arc<dyn FetchTransport>) -> Self {
+        Self { kv, transport, layout: None, cache: Arc::default() }
     }
 
     pub(crate) const fn kv(&self) -> &Kv {
@@ -238,7 +260,7 @@ impl Catalog {
     /// Adds partitions to `topic` until it has `partitions`. New partitions have as many replicas as the others.
     ///
     /// # Errors
-    /// Fails as [`Catalog::create`] and [`Catalog::delete`] do, or with [`CreateTopicError::Fewer`] if the topic has
+    /// Fails as [`Catalog::create`] and [`Catalog::alter`] do, or with [`CreateTopicError::Fewer`] if the topic has
     /// more partitions.
     pub async fn add_partitions(&self, topic: &str, partitions: u32) -> Result<TopicMeta, CreateTopicError> {
         let layout = self.layout().await?;
@@ -285,7 +307,7 @@ impl Catalog {
     /// Sets which records each partition of `topic` keeps.
     ///
     /// # Errors
-    /// Fails as [`Catalog::delete`] does.
+    /// Returns [`CreateTopicError::NotFound`], [`CreateTopicError::Kv`] or [`CreateTopicError::Entry`].
     pub async fn alter(&self, topic: &str, retention: Retention) -> Result<TopicMeta, CreateTopicError> {
         loop {
             let Some(pair) = self.kv.get(&key(topic)).await? else {
@@ -301,12 +323,20 @@ impl Catalog {
         }
     }
 
-    /// Deletes `topic` with its records. Nodes free their disk space soon after, or after their next start if they are
-    /// down.
+    /// Deletes `topic` with its records, and waits until the nodes have removed its partitions. Nodes that can't be
+    /// reached do that when they are back.
     ///
     /// # Errors
-    /// Returns [`CreateTopicError::NotFound`], [`CreateTopicError::Kv`] or [`CreateTopicError::Entry`].
+    /// Fails as [`Catalog::alter`] does, or with [`CreateTopicError::NotStopped`].
     pub async fn delete(&self, topic: &str) -> Result<(), CreateTopicError> {
+        let layout = self.layout().await?;
+        let deleted = self.delete_entry(topic).await?;
+        let stopped = removal::wait_until_stopped(&*self.transport, &layout, &deleted).boxed().await;
+        stopped.map_err(|node| CreateTopicError::NotStopped { topic: topic.to_owned(), node })
+    }
+
+    /// Deletes `topic` from the key store, and returns what it was.
+    async fn delete_entry(&self, topic: &str) -> Result<TopicMeta, CreateTopicError> {
         loop {
             let Some(pair) = self.kv.get(&key(topic)).await? else {
                 self.evict(topic);
@@ -328,7 +358,7 @@ impl Catalog {
             if let TxnReply::Done(_) = self.kv.txn(&txn).await? {
                 tracing::info!(topic, "topic deleted");
                 self.evict(topic);
-                return Ok(());
+                return Ok(entry);
             }
         }
     }
@@ -388,6 +418,12 @@ impl Catalog {
     fn cache(&self, topic: &TopicMeta) {
         let entry = (topic.clone(), tiebeam_world::now());
         lock(&self.cache).insert(topic.name.clone(), entry);
+    }
+
+    /// Removes deleted topics from the cache.
+    pub(crate) fn evict_deleted(&self, deleted: &DeletedGroups) {
+        let is_deleted = |topic: &TopicMeta| topic.partitions.iter().any(|partition| deleted.contains(partition.group));
+        lock(&self.cache).retain(|_, (topic, _)| !is_deleted(topic));
     }
 
     fn evict(&self, topic: &str) {
@@ -497,6 +533,7 @@ impl From<CreateTopicError> for TopicError {
             CreateTopicError::NotFound(topic) => Self::NotFound(topic),
             CreateTopicError::Exists { .. } => Self::Exists(error.to_string()),
             CreateTopicError::Kv(_)
+            | CreateTopicError::NotStopped { .. }
             | CreateTopicError::Entry { .. }
             | CreateTopicError::Young
             | CreateTopicError::Layout(_) => Self::Unavailable(Box::new(error)),
@@ -508,6 +545,10 @@ impl From<CreateTopicError> for TopicError {
 impl tiebeam_topics::catalog::Catalog for Catalog {
     fn topic<'a>(&'a self, name: &'a str) -> BoxFuture<'a, Result<Option<TopicMeta>, CatalogError>> {
         async move { self.find(name).await.map_err(|error| CatalogError(Box::new(error))) }.boxed()
+    }
+
+    fn latest_topic<'a>(&'a self, name: &'a str) -> BoxFuture<'a, Result<Option<TopicMeta>, CatalogError>> {
+        async move { self.read(name).await.map_err(|error| CatalogError(Box::new(error))) }.boxed()
     }
 }
 
@@ -528,13 +569,18 @@ pub(crate) fn topics(state: &KvState) -> KnownTopics {
             None
         }
     };
+    KnownTopics { topics: state.list(PREFIX).filter_map(entry).collect(), deleted: deleted_groups(state) }
+}
+
+/// Reads the groups of deleted topics from the applied state of a replica of the key store.
+pub(crate) fn deleted_groups(state: &KvState) -> DeletedGroups {
     let deleted = state.list(DELETED_GROUPS).find(|pair| pair.key == DELETED_GROUPS);
     let deleted = deleted.map(|pair| codec::decode(VERSION, &pair.value)).transpose();
     let deleted = deleted.unwrap_or_else(|error| {
         tracing::error!(%error, "list of deleted partitions can't be decoded; their disk space isn't freed");
         None
     });
-    KnownTopics { topics: state.list(PREFIX).filter_map(entry).collect(), deleted: deleted.unwrap_or_default() }
+    deleted.unwrap_or_default()
 }
 
 /// Returns the revision up to which no topic has changed since `revision`, or `None` if one may have changed.

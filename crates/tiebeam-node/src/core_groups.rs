@@ -58,7 +58,7 @@ pub(crate) async fn open(
     }
     let fetch = FetchServer::default();
     let retention = topics::enforce(node, handle.catalog.clone(), fetch.clone());
-    let compaction = topics::compact(handle.catalog.clone(), fetch.clone());
+    let compaction = topics::compact(handle.catalog.clone(), fetch.clone(), groups.clone(), handle.cluster.clone());
     topics::serve(&handle.cluster, fetch.clone());
     let mut partitions = Partitions {
         handle: handle.clone(),

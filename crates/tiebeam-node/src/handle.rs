@@ -64,7 +64,7 @@ impl Handle {
         tiebeam_log::forward_requests(&cluster, client.clone());
         // The client finds the replicas through the layout.
         let workflows = workflows(client.clone(), &[]);
-        let catalog = Catalog::new(kv.clone(), layout.clone());
+        let catalog = Catalog::new(kv.clone(), layout.clone(), Arc::new(cluster.clone()));
         let topics = crate::topics::of_node(name, &client, &cluster, &catalog);
         crate::topics::serve(&cluster, FetchServer::default());
         let (name, consumers) = (Arc::from(name), Consumers::new(root.clone()));

@@ -43,7 +43,7 @@ impl Partitions {
             if let Err(error) = &workflows {
                 tracing::error!(%error, "workflow partitions can't be opened on this node, trying again");
             }
-            if self.open_topics(&layout, topics).await && workflows.is_ok() {
+            if self.open_topics(&layout, topics, &meta).await && workflows.is_ok() {
                 retry = Retry::default();
                 let changed = self.handle.layout.changed_from(Some(&layout));
                 select(pin!(changed), pin!(until_topics_change(&meta, revision))).await;

@@ -36,6 +36,7 @@ pub(crate) fn of_client(name: &str, kv: Kv, client: Client, connector: Arc<Admin
     // Several programs may use the same certificate at once, so a producer named after it would fence the others.
     let producer = format!("{}{:016x}", partition::TEMPORARY_PREFIX, tiebeam_world::random());
     let coordinator = Arc::new(KvCoordinator::new(kv.clone(), name));
-    let (transport, catalog) = (Arc::new(ClientTransport { connector }), Arc::new(Catalog::of_client(kv)));
+    let transport = Arc::new(ClientTransport { connector });
+    let catalog = Arc::new(Catalog::of_client(kv, transport.clone()));
     Topics::new(client, transport, catalog, coordinator, producer)
 }

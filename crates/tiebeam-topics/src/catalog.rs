@@ -91,6 +91,12 @@ impl PartitionMeta {
 pub trait Catalog: Send + Sync + 'static {
     /// Looks up the topic `name`; `None` if there is none.
     fn topic<'a>(&'a self, name: &'a str) -> BoxFuture<'a, Result<Option<TopicMeta>, CatalogError>>;
+
+    /// As [`Catalog::topic`], but reflects every change that was acknowledged before. A catalog with a cache must
+    /// implement this.
+    fn latest_topic<'a>(&'a self, name: &'a str) -> BoxFuture<'a, Result<Option<TopicMeta>, CatalogError>> {
+        self.topic(name)
+    }
 }
 
 /// A topic to be created.

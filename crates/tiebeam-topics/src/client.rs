@@ -115,7 +115,8 @@ impl Topics {
         self.inner.admin.add_partitions(topic, partitions).await
     }
 
-    /// Deletes a topic with all its records and the offsets of its consumers.
+    /// Deletes a topic with all its records and the offsets of its consumers. When this returns, no node that can be
+    /// reached acknowledges records for it any longer.
     ///
     /// # Errors
     /// [`TopicError`].
@@ -123,7 +124,7 @@ impl Topics {
         self.inner.admin.delete(topic).await
     }
 
-    /// Looks a topic up.
+    /// Looks a topic up. The result may be a few seconds old.
     ///
     /// # Errors
     /// [`TopicError::NotFound`], [`TopicError::Unavailable`].
@@ -131,6 +132,17 @@ impl Topics {
         let found = self.inner.admin.topic(topic).await.map_err(|error| TopicError::Unavailable(error.0))?;
         found.ok_or_else(|| TopicError::NotFound(topic.to_owned()))
     }
+
+    /// As [`Topics::find`], but reflects every change that was acknowledged before. Use it to compute new settings from
+    /// the present ones.
+    ///
+    /// # Errors
+    /// [`TopicError::NotFound`], [`TopicError::Unavailable`].
+    pub async fn find_latest(&self, topic: &str) -> Result<TopicMeta, TopicError> {
+        let found = self.inner.admin.latest_topic(topic).await.map_err(|error| TopicError::Unavailable(error.0))?;
+        found.ok_or_else(|| TopicError::NotFound(topic.to_owned()))
+    }
+
     /// Writes the metrics of this client and its clones.
     pub fn measure(&self, scrape: &mut Scrape) {
         self.inner.counters.measure(scrape);

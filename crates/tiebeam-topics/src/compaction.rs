@@ -6,7 +6,10 @@
 //! # Contract
 //!
 //! - The last record of each key stays, and so do all records without a key.
-//! - A record without a value deletes its key. It is deleted too, a day after it was written.
+//! - A record without a value deletes its key. It is deleted too, at the earliest a day after its first compaction,
+//!   whatever its timestamp. Readers that have seen the key's value need that time to see its deletion.
+//! - Such a record stays until every replica has it. A replica that lags behind gets compacted batches, so it would
+//!   otherwise keep the key's value for ever.
 //! - The last batch of a partition is never touched.
 
 use std::collections::HashMap;
@@ -48,6 +51,21 @@ pub struct Compaction {
     clean: Offset,
     /// The number of records that remain before `clean`.
     kept: u64,
+    /// Records without a value before this offset may be deleted.
+    tombstones_expired: Offset,
+    /// An earlier value of `clean`, and the time of its run. It becomes `tombstones_expired` a day later.
+    tombstones_waiting: Option<(Offset, i64)>,
+}
+
+/// Which records a run may touch.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct Bounds {
+    /// The end of the partition at a moment after which the topic was still compacted. Later records neither go nor
+    /// replace others.
+    pub end: Offset,
+    /// The offset before which every replica has all records; see [`replicated_end`](crate::fetch::replicated_end).
+    /// Only needed if [`Compaction::has_old_tombstones`].
+    pub replicated: Offset,
 }
 
 /// The result of a run.
@@ -83,7 +101,13 @@ impl Compaction {
         group.read(Partition::last_batch).since(self.clean) >= self.kept.max(NEW_RECORDS_MIN)
     }
 
-    /// Compacts the log of `group` on this node. Dropping the future stops after a part of the log.
+    /// Returns whether records without a value may be old enough to be deleted at `now_ms`.
+    #[must_use]
+    pub fn has_old_tombstones(&self, now_ms: i64) -> bool {
+        self.tombstones_waiting.is_some_and(|(_, since_ms)| now_ms.saturating_sub(since_ms) > TOMBSTONE_RETENTION_MS)
+    }
+
+    /// As [`Compaction::run_within`], for all records, and for a group whose replicas are never a day behind.
     ///
     /// # Errors
     /// [`FetchError`] if the log can't be read or written.
@@ -92,13 +116,27 @@ impl Compaction {
         group: &'a Group<Partition>,
         now_ms: i64,
     ) -> BoxFuture<'a, Result<Compacted, FetchError>> {
+        self.run_within(group, Bounds { end: Offset::MAX, replicated: Offset::MAX }, now_ms)
+    }
+
+    /// Compacts the log of `group` on this node. Dropping the future stops after a part of the log.
+    ///
+    /// # Errors
+    /// [`FetchError`] if the log can't be read or written.
+    pub fn run_within<'a>(
+        &'a mut self,
+        group: &'a Group<Partition>,
+        bounds: Bounds,
+        now_ms: i64,
+    ) -> BoxFuture<'a, Result<Compacted, FetchError>> {
         Box::pin(async move {
+            self.expire_tombstones(bounds.replicated, now_ms);
             let (start, last_batch, to) =
-                group.read(|partition| (partition.start(), partition.last_batch(), partition.end()));
+                group.read(|partition| (partition.start(), partition.last_batch(), partition.end().min(bounds.end)));
             let (mut next, mut last) = (self.clean.max(start), LastWrites::default());
             while next < to && last.0.len() < KEYS_PER_RUN_MAX {
                 let batches = read_indexed(group, next, BYTES_AT_ONCE).await?;
-                for (_, batch) in &batches {
+                for (_, batch) in batches.iter().filter(|(_, batch)| batch.base_offset() < to) {
                     batch.records().for_each(|record| last.track(&record));
                     next = batch.end_offset();
                 }
@@ -106,11 +144,9 @@ impl Compaction {
                     break;
                 }
             }
-            let (end, clean) = (next.min(last_batch), self.clean);
-            let is_expired_tombstone = |record: &Record| {
-                let age = now_ms.saturating_sub(record.timestamp_ms);
-                record.value.is_none() && record.key.is_some() && record.offset < clean && age > TOMBSTONE_RETENTION_MS
-            };
+            let (end, expired) = (next.min(last_batch), self.tombstones_expired);
+            let is_expired_tombstone =
+                |record: &Record| record.value.is_none() && record.key.is_some() && record.offset < expired;
             let (mut next, mut compacted, mut changed, mut bytes) = (start, Compacted::default(), Vec::new(), 0);
             while next < end {
                 let batches = read_indexed(group, next, BYTES_AT_ONCE).await?;
@@ -133,9 +169,17 @@ impl Compaction {
                 }
             }
             replace(group, &mut changed).await?;
-            *self = Self { clean: end, kept: compacted.records - compacted.removed };
+            (self.clean, self.kept) = (end, compacted.records - compacted.removed);
+            self.tombstones_waiting.get_or_insert((end, now_ms));
             Ok(compacted)
         })
+    }
+
+    fn expire_tombstones(&mut self, replicated: Offset, now_ms: i64) {
+        let is_old = self.has_old_tombstones(now_ms);
+        if let Some((before, _)) = self.tombstones_waiting.take_if(|(before, _)| is_old && *before <= replicated) {
+            self.tombstones_expired = before;
+        }
     }
 }
 

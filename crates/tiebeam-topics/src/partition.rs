@@ -16,6 +16,7 @@
 //! | commit of a consumer that read from its offset | its offset and its state change together |
 //! | commit of a consumer that read from elsewhere | conflict, with the offset; nothing changes |
 //! | trim | records before an offset are deleted, in whole chunks of the index |
+//! | arrival | records before an offset age from the given time at the latest |
 //! | delete records | no record before an offset is served any longer |
 //!
 //! Every command may come twice; the second time changes nothing.
@@ -41,8 +42,8 @@ use tiebeam_wire::codec::DecodeError;
 use tiebeam_world::error_chain;
 
 pub use self::command::{
-    AppendReply, Command, CommitReply, Counters, Extent, OpenReply, Opened, Query, QueryReply, Status, TrimReply,
-    append,
+    AppendReply, Arrival, Command, CommitReply, Counters, Extent, OpenReply, Opened, Query, QueryReply, Status,
+    TrimReply, append,
 };
 pub(crate) use self::command::{appended_batch, decode_reply};
 use self::consumers::Consumers;
@@ -95,6 +96,13 @@ impl Partition {
     #[must_use]
     pub fn expired(&self, retention: Retention, now_ms: i64) -> Option<Offset> {
         self.index.expired(retention, now_ms)
+    }
+
+    /// Returns whether records have timestamps far beyond `now_ms`. They would keep all later records from expiring,
+    /// until an [`Arrival`] covers them.
+    #[must_use]
+    pub fn lacks_arrival(&self, now_ms: i64) -> bool {
+        self.index.lacks_arrival(now_ms)
     }
 
     /// Returns the range of records, and the offset of each consumer.
@@ -239,11 +247,17 @@ impl StateMachine for Partition {
             self.count_reply(&reply);
             return Ok(command::encode(&reply));
         }
+        if let Some(Arrival { before, at_ms }) = Arrival::decode(command) {
+            self.index.mark_arrival(before, at_ms);
+            return Ok(command::encode(&TrimReply { start: self.start() }));
+        }
         Ok(self.command(command::decode(command)?))
     }
 
-    fn admit(&self, command: &Bytes, _: ClusterVersion) -> Result<(), Bytes> {
-        let is_known = appended_batch(command).is_some() || command::decode::<Command>(command).is_ok();
+    fn admit(&self, command: &Bytes, version: ClusterVersion) -> Result<(), Bytes> {
+        let is_known = appended_batch(command).is_some()
+            || command::decode::<Command>(command).is_ok()
+            || (version >= ClusterVersion::V3 && Arrival::decode(command).is_some());
         // The sender can't decode an empty reply, so it never mistakes it for a result.
         if is_known { Ok(()) } else { Err(Bytes::new()) }
     }
@@ -253,7 +267,9 @@ impl StateMachine for Partition {
             Ok(Query::Status) => command::encode(&QueryReply::Status(self.status())),
             Ok(Query::Extent) => command::encode(&QueryReply::Extent(self.extent())),
             Ok(Query::Since { timestamp_ms }) => {
-                command::encode(&QueryReply::Since(self.index.first_since(timestamp_ms)))
+                // The first chunk may begin with records that were deleted.
+                let from = self.index.first_since(timestamp_ms).map(|from| from.max(self.start()));
+                command::encode(&QueryReply::Since(from))
             }
             Ok(Query::Producer { producer }) => {
                 command::encode(&QueryReply::Producer { appended: self.appended_by(&producer) })

@@ -200,7 +200,8 @@ impl Broker {
                 "only topics have settings that can be changed here; those of nodes are in their configuration";
             return Err((ResponseError::InvalidRequest, reason.to_owned()));
         }
-        let topic = self.topics.find(&resource.resource_name).await;
+        // Cached settings would undo a recent change of another limit.
+        let topic = self.topics.find_latest(&resource.resource_name).await;
         let mut retention = topic.map_err(|error| (code_of(&error), error.to_string()))?.retention;
         let before = retention;
         for config in &resource.configs {

@@ -3,9 +3,13 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-use tiebeam_topics::compaction::Compaction;
-use tiebeam_topics::fetch::FetchServer;
-use tiebeam_wire::GroupId;
+use tiebeam_cluster::Cluster;
+use tiebeam_log::{Group, Groups};
+use tiebeam_topics::Offset;
+use tiebeam_topics::compaction::{Bounds, Compaction};
+use tiebeam_topics::fetch::{FetchServer, replicated_end};
+use tiebeam_topics::partition::Partition;
+use tiebeam_wire::{GroupId, NodeId};
 
 use super::retention::limits;
 use crate::catalog::Catalog;
@@ -14,23 +18,32 @@ use crate::catalog::Catalog;
 const CHECK_INTERVAL: Duration = Duration::from_secs(10);
 
 /// Compacts the replicas of this node, one after the other. Never returns.
-pub(crate) async fn compact(catalog: Catalog, replicas: FetchServer) {
+pub(crate) async fn compact(catalog: Catalog, replicas: FetchServer, groups: Groups, cluster: Cluster) {
     let mut compactions: BTreeMap<GroupId, Compaction> = BTreeMap::new();
     loop {
         tiebeam_world::sleep(CHECK_INTERVAL).await;
-        let groups = replicas.groups();
-        if groups.is_empty() {
+        // The ends are read before the settings. A topic may stop being compacted during the runs, and must keep all
+        // records that it gets from then on.
+        let with_end = |group: Group<Partition>| (group.read(Partition::end), group);
+        let held: Vec<(Offset, Group<Partition>)> = replicas.groups().into_iter().map(with_end).collect();
+        if held.is_empty() {
             continue;
         }
         // The key store may be unavailable for a moment, so try again later.
         let Ok(limits) = limits(&catalog).await else { continue };
-        compactions.retain(|group, _| limits.get(group).is_some_and(|retention| retention.compact));
-        for group in groups.iter().filter(|group| limits.get(&group.id()).is_some_and(|retention| retention.compact)) {
-            let compaction = compactions.entry(group.id()).or_default();
-            if !compaction.is_due(group) {
+        let is_compacted = |group: GroupId| limits.get(&group).is_some_and(|retention| retention.compact);
+        compactions.retain(|group, _| is_compacted(*group));
+        for (end, group) in held {
+            if !is_compacted(group.id()) {
                 continue;
             }
-            match compaction.run(group, tiebeam_world::wall_clock_ms()).await {
+            let compaction = compactions.entry(group.id()).or_default();
+            let Some(now_ms) = group.clock().verified_now_ms().filter(|_| compaction.is_due(&group)) else { continue };
+            let replicated = match compaction.has_old_tombstones(now_ms) {
+                true => replicated_end(&cluster, &replica_nodes(&groups, group.id()), group.id()).await,
+                false => Offset::ZERO,
+            };
+            match compaction.run_within(&group, Bounds { end, replicated }, now_ms).await {
                 Ok(compacted) => tracing::info!(group = %group.id(), ?compacted, "partition compacted"),
                 Err(error) => {
                     let error = &error as &dyn std::error::Error;
@@ -39,4 +52,13 @@ pub(crate) async fn compact(catalog: Catalog, replicas: FetchServer) {
             }
         }
     }
+}
+
+/// Returns the nodes that vote in `group` or are to vote in it.
+fn replica_nodes(groups: &Groups, group: GroupId) -> Vec<NodeId> {
+    let status = groups.status().into_iter().find(|status| status.group == group);
+    let mut nodes = status.map(|status| [status.members, status.holders].concat()).unwrap_or_default();
+    nodes.sort_unstable();
+    nodes.dedup();
+    nodes
 }

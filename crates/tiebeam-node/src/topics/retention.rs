@@ -1,13 +1,18 @@
 //! Removes records that exceed the limits of their topic.
+//!
+//! Cached limits only select candidates. The limits are read again after the candidates are known, so a record is
+//! removed only if it exceeded a limit while that limit was in force.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
 
+use bytes::Bytes;
 use tiebeam_log::Group;
+use tiebeam_topics::Offset;
 use tiebeam_topics::catalog::Retention;
 use tiebeam_topics::fetch::FetchServer;
-use tiebeam_topics::partition::{Command, Partition};
-use tiebeam_wire::{GroupId, NodeId};
+use tiebeam_topics::partition::{Arrival, Command, Partition};
+use tiebeam_wire::{ClusterVersion, GroupId, Instant, NodeId};
 
 use crate::catalog::Catalog;
 
@@ -17,35 +22,30 @@ const CHECK_INTERVAL: Duration = Duration::from_secs(1);
 /// How long the limits of all topics are cached.
 const LIMITS_CACHED_FOR: Duration = Duration::from_secs(8);
 
-/// Removes records from the partitions that `node` leads. Never returns. The leader decides by its own clock and writes
-/// the decision to the log, so that all replicas remove the same records.
+/// How long a partition without a quorum may hold up the others.
+const PROPOSE_TIMEOUT: Duration = Duration::from_secs(5);
+
+/// The limits of partitions, as they were last read.
+#[derive(Default)]
+struct CachedLimits {
+    /// Topics without limits are missing here. Compacted topics never have limits.
+    by_group: BTreeMap<GroupId, Retention>,
+    read_at: Option<Instant>,
+}
+
+/// Removes records from the partitions that `node` leads. Never returns. The leader decides by the cluster's clock and
+/// writes the decision to the log, so that all replicas remove the same records.
 pub(crate) async fn enforce(node: NodeId, catalog: Catalog, replicas: FetchServer) {
-    let mut known = None;
+    let mut cached = CachedLimits::default();
     loop {
         tiebeam_world::sleep(CHECK_INTERVAL).await;
         let led: Vec<Group<Partition>> =
             replicas.groups().into_iter().filter(|group| group.leader() == Some(node)).collect();
-        if led.is_empty() {
-            continue;
+        if !led.is_empty()
+            && let Err(error) = check(&led, &catalog, &mut cached).await
+        {
+            tracing::debug!(%error, "limits of topics can't be read, trying again");
         }
-        let now = tiebeam_world::now();
-        let (limits, since) = match known.take() {
-            Some((limits, since)) if now.since(since) < LIMITS_CACHED_FOR => (limits, since),
-            _ => match limits(&catalog).await {
-                Ok(limits) => (limits, now),
-                Err(error) => {
-                    tracing::debug!(%error, "limits of topics can't be read, trying again");
-                    continue;
-                }
-            },
-        };
-        for group in led {
-            // Topics without limits are missing here. Compacted topics never have limits.
-            if let Some(retention) = limits.get(&group.id()) {
-                trim(&catalog, &group, *retention).await;
-            }
-        }
-        known = Some((limits, since));
     }
 }
 
@@ -56,16 +56,68 @@ pub(super) async fn limits(catalog: &Catalog) -> Result<BTreeMap<GroupId, Retent
     Ok(groups.collect())
 }
 
-async fn trim(catalog: &Catalog, group: &Group<Partition>, retention: Retention) {
-    let now_ms = tiebeam_world::wall_clock_ms();
-    let Some(before) = group.read(|partition| partition.expired(retention, now_ms)) else { return };
-    let before = super::staged::deletable_before(catalog, group.id(), before).await;
-    if before <= group.read(Partition::start) {
-        return;
+impl CachedLimits {
+    async fn refresh(&mut self, catalog: &Catalog) -> Result<(), crate::CreateTopicError> {
+        *self = Self { by_group: limits(catalog).await?, read_at: Some(tiebeam_world::now()) };
+        Ok(())
     }
-    match group.propose(Command::Trim { before }.encode()).await {
-        Ok(_) => tracing::debug!(group = %group.id(), %before, "old records removed"),
-        // The next check tries again, on this node or on a new leader.
-        Err(error) => tracing::debug!(group = %group.id(), %error, "old records can't be removed yet"),
+}
+
+async fn check(
+    led: &[Group<Partition>],
+    catalog: &Catalog,
+    cached: &mut CachedLimits,
+) -> Result<(), crate::CreateTopicError> {
+    if cached.read_at.is_none_or(|read_at| tiebeam_world::now().since(read_at) >= LIMITS_CACHED_FOR) {
+        cached.refresh(catalog).await?;
     }
+    let mut candidates = Vec::new();
+    for group in led {
+        let Some(retention) = cached.by_group.get(&group.id()).copied() else { continue };
+        if retention.max_age_ms.is_some()
+            && let Some(arrival) = missing_arrival(group)
+        {
+            propose(group, arrival.encode()).await;
+        }
+        candidates.extend(expired(group, retention).map(|before| (group, retention, before)));
+    }
+    if !candidates.is_empty() {
+        cached.refresh(catalog).await?;
+    }
+    for (group, retention, before) in candidates {
+        if cached.by_group.get(&group.id()) != Some(&retention) {
+            continue;
+        }
+        let before = super::staged::deletable_before(catalog, group.id(), before).await;
+        if before > group.read(Partition::start) {
+            tracing::debug!(group = %group.id(), %before, "removing old records");
+            propose(group, Command::Trim { before }.encode()).await;
+        }
+    }
+    Ok(())
+}
+
+/// Returns the offset before which all records exceed `retention`. No record is too old while the time is unverified.
+fn expired(group: &Group<Partition>, retention: Retention) -> Option<Offset> {
+    let now_ms = group.clock().verified_now_ms().unwrap_or(i64::MIN);
+    group.read(|partition| partition.expired(retention, now_ms))
+}
+
+/// Returns the command that lets records from the future age, if the partition has such records.
+fn missing_arrival(group: &Group<Partition>) -> Option<Arrival> {
+    // The end is read first, so that no record before it is newer than the time.
+    let before = group.read(Partition::end);
+    let at_ms = group.clock().verified_now_ms()?;
+    let is_allowed = group.cluster_version() >= ClusterVersion::V3;
+    (is_allowed && group.read(|partition| partition.lacks_arrival(at_ms))).then_some(Arrival { before, at_ms })
+}
+
+/// After a failure the next check tries again, on this node or on a new leader.
+async fn propose(group: &Group<Partition>, command: Bytes) {
+    let error = match tiebeam_world::timeout(PROPOSE_TIMEOUT, group.propose(command)).await {
+        Ok(Ok(_)) => return,
+        Ok(Err(error)) => error.to_string(),
+        Err(elapsed) => elapsed.to_string(),
+    };
+    tracing::debug!(group = %group.id(), error, "limits of a partition can't be enforced yet");
 }

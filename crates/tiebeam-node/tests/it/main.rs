@@ -12,5 +12,6 @@ mod kafka_clients;
 mod local;
 mod metrics;
 mod pipelines;
+mod retention;
 mod shared_data;
 mod site;

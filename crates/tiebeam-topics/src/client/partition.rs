@@ -11,7 +11,7 @@ use crate::batch::{BATCH_BYTES_MAX, RecordBatch};
 use crate::catalog::PartitionMeta;
 use crate::fetch::FetchClient;
 use crate::partition::{
-    AppendReply, Command, CommitReply, OpenReply, Query, QueryReply, TrimReply, append, decode_reply,
+    AppendReply, Command, CommitReply, Extent, OpenReply, Query, QueryReply, TrimReply, append, decode_reply,
 };
 
 /// How long a partition may take to find the offset of a time.
@@ -74,7 +74,8 @@ impl Topics {
         self.propose(partition, Command::OpenProducer { producer, nonce }.encode(), timeout).await
     }
 
-    /// Finds the first record at or after a time; returns its offset and timestamp, or `None` if there is none.
+    /// Finds the first record at or after a time, among those that are not deleted; returns its offset and timestamp,
+    /// or `None` if there is none.
     ///
     /// # Errors
     /// A human-readable message, if the partition can't be read.
@@ -92,17 +93,22 @@ impl Topics {
             Err(error) => return Err(format!("answer can't be decoded, perhaps of another version: {error}")),
         };
         let mut reader = self.reader(partition, BATCH_BYTES_MAX as u32);
-        let mut next = from;
-        loop {
+        // A leader of an earlier release may name a deleted record. The end saves waiting for records that don't exist.
+        let Extent { start, end, .. } = self.extent(partition).await?;
+        let mut next = from.max(start);
+        while next < end {
             let batches = reader.fetch(next, SEEK_TIMEOUT).await.map_err(|error| error.to_string())?;
-            let Some(last) = batches.last() else { return Ok(None) };
-            next = last.end_offset();
-            let batch = batches.iter().find(|batch| batch.max_timestamp_ms() >= timestamp_ms);
-            let record = batch.and_then(|batch| batch.records().find(|record| record.timestamp_ms >= timestamp_ms));
-            if let Some(record) = record {
+            let last = batches.last().ok_or_else(|| format!("record {next} didn't come within {SEEK_TIMEOUT:?}"))?;
+            // The first batch may begin with records that were deleted.
+            let first = reader.trimmed().map_or(next, |start| start.max(next));
+            let candidates = batches.iter().filter(|batch| batch.max_timestamp_ms() >= timestamp_ms);
+            let mut records = candidates.flat_map(RecordBatch::records);
+            if let Some(record) = records.find(|record| record.offset >= first && record.timestamp_ms >= timestamp_ms) {
                 return Ok(Some((record.offset, record.timestamp_ms)));
             }
+            next = last.end_offset();
         }
+        Ok(None)
     }
 
     /// Moves a group to an offset of a partition. This takes one proposal if `expected` is its present offset, else

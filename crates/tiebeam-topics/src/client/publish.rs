@@ -13,6 +13,9 @@ use crate::producer::{OpenError, Producer, ProducerConfig, ProducerError, SendEr
 /// How long publishing waits for acknowledgements. Longer than a failover takes.
 const PUBLISH_TIMEOUT: Duration = Duration::from_secs(30);
 
+/// How often a publisher that waits for acknowledgements checks that the topic still exists.
+const DELETION_CHECK_INTERVAL: Duration = Duration::from_secs(1);
+
 /// The most topics whose producer is kept for further records. Beyond that, idle producers are dropped.
 const PRODUCERS_MAX: usize = 256;
 
@@ -56,6 +59,13 @@ pub enum PublishError {
         /// How long the client waited.
         waited: Duration,
     },
+    /// The topic was deleted, and another one has its name now. That one has none of the records; trying again
+    /// publishes to it.
+    #[error("topic {topic} was deleted and created again, so the records were not published; hint: try again")]
+    Recreated {
+        /// The topic.
+        topic: String,
+    },
     /// A partition refused the producer. Records may be kept or not; trying again opens a new producer.
     #[error("topic {topic} takes no records of this producer")]
     Refused {
@@ -94,7 +104,7 @@ impl Topics {
         Box::pin(async move {
             let meta = self.find(topic).await?;
             let config = ProducerConfig { batch_bytes_max: BATCH_BYTES_MAX, ..ProducerConfig::default() };
-            let now = tiebeam_world::wall_clock_ms();
+            let now = self.inner.client.clock().now_ms();
             for (number, (partition, record)) in records.iter_mut().enumerate() {
                 if record.timestamp_ms <= 0 {
                     record.timestamp_ms = now;
@@ -117,6 +127,13 @@ impl Topics {
                 }
                 Ok::<_, SendError>(try_join_all(receipts).await?)
             };
+            let sent = async {
+                tokio::select! {
+                    biased;
+                    sent = sent => sent.map_err(|error| to_publish_error(topic, error)),
+                    error = self.wait_until_deleted(producer.topic()) => Err(error),
+                }
+            };
             match tiebeam_world::timeout(PUBLISH_TIMEOUT, sent).await {
                 Ok(Ok(positions)) => {
                     self.inner.counters.add_published(topic, positions.len());
@@ -124,11 +141,27 @@ impl Topics {
                 }
                 Ok(Err(error)) => {
                     self.drop_producer(topic, &producer);
-                    Err(to_publish_error(topic, error))
+                    Err(error)
                 }
                 Err(_) => Err(PublishError::Timeout { topic: topic.to_owned(), waited: PUBLISH_TIMEOUT }),
             }
         })
+    }
+
+    /// Returns an error as soon as `topic` turns out to be deleted. It may have come from a cache, and the partitions
+    /// of a deleted topic never answer.
+    async fn wait_until_deleted(&self, topic: &TopicMeta) -> PublishError {
+        loop {
+            tiebeam_world::sleep(DELETION_CHECK_INTERVAL).await;
+            match self.find_latest(&topic.name).await {
+                Err(error @ TopicError::NotFound(_)) => return error.into(),
+                Ok(latest) if latest.partitions.first() != topic.partitions.first() => {
+                    return PublishError::Recreated { topic: topic.name.clone() };
+                }
+                // Publishing must continue while the catalog can't be read.
+                Ok(_) | Err(_) => {}
+            }
+        }
     }
 
     /// Returns the producer of a topic; makes one if there is none, or if the topic was deleted and created anew.

@@ -1,7 +1,7 @@
 //! The commands, queries and replies of a partition, as bytes in its log and between nodes.
 //!
-//! Two forms share the log. `[1][body]` is a [`Command`] through the codec. `[2][batch]` is an append with the batch as
-//! the producer sent it, so replicas and readers never encode it again.
+//! Three forms share the log. `[1][body]` is a [`Command`] through the codec. `[2][batch]` is an append with the batch
+//! as the producer sent it, so replicas and readers never encode it again. `[3][body]` is an [`Arrival`].
 
 use bytes::{BufMut, Bytes, BytesMut};
 use serde::de::DeserializeOwned;
@@ -17,6 +17,9 @@ pub(super) const VERSION: u8 = 1;
 
 /// First byte of an append. Differs from every version that [`Command`] will have.
 const APPEND: u8 = 2;
+
+/// First byte of an [`Arrival`].
+const ARRIVAL: u8 = 3;
 
 /// Changes a partition, other than by [`append`]. The order of the variants is part of the log's format.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -71,6 +74,29 @@ impl Command {
     #[must_use]
     pub fn encode(&self) -> Bytes {
         encode(self)
+    }
+}
+
+/// Records by when records had arrived, so that they expire although their timestamps lie in the future. Needs cluster
+/// version 3. Answered by [`TrimReply`].
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Arrival {
+    /// The offset after the last of these records.
+    pub before: Offset,
+    /// A time at which the partition had them all, in milliseconds since 1970.
+    pub at_ms: i64,
+}
+
+impl Arrival {
+    /// The command as it is proposed.
+    #[must_use]
+    pub fn encode(&self) -> Bytes {
+        codec::encode(ARRIVAL, self).into()
+    }
+
+    /// Reads `command`; `None` if it is another command.
+    pub(super) fn decode(command: &[u8]) -> Option<Self> {
+        codec::decode(ARRIVAL, command).ok()
     }
 }
 

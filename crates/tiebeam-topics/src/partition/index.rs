@@ -16,6 +16,10 @@ const CHUNK_BATCHES: u32 = 256;
 /// size.
 const CHUNK_BYTES: u64 = 1024 * 1024;
 
+/// How far a timestamp may lie ahead before its chunk needs a time of arrival. Smaller differences only delay the
+/// deletion by as much, and are not worth an entry in the log.
+const TIMESTAMP_AHEAD_MS_MAX: i64 = 10_000;
+
 /// Where a batch is in the log.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct BatchLocation {
@@ -45,6 +49,9 @@ pub(super) struct Chunk {
     bytes: u64,
     /// The largest timestamp of a record, in milliseconds since 1970; -1 if none has one.
     max_timestamp_ms: i64,
+    /// A time by which all its records had arrived, if one was recorded. Snapshots store it apart from the chunk.
+    #[serde(skip)]
+    pub(super) arrived_ms: Option<i64>,
 }
 
 /// How many records a topic keeps in each partition.
@@ -52,7 +59,8 @@ pub(super) struct Chunk {
 pub struct Retention {
     /// Bytes of batches beyond which the oldest records are deleted, exact to about 1 MiB; `None`: no limit.
     pub max_bytes: Option<u64>,
-    /// Age in milliseconds beyond which records are deleted; `None`: no limit. Records without a timestamp have no age.
+    /// Age in milliseconds beyond which records are deleted; `None`: no limit. Records without a timestamp have no age,
+    /// and those with a timestamp from the future age from their arrival.
     pub max_age_ms: Option<u64>,
     /// Whether only the last record of each key stays, whatever its age. Such a topic has no limits.
     #[serde(skip)]
@@ -105,10 +113,29 @@ impl Index {
 
     /// Removes the records before `before`, in whole chunks.
     pub(super) fn trim(&mut self, before: Offset) {
+        let count = self.count_chunks_before(before);
+        self.chunks.drain(..count);
+    }
+
+    /// Records that the records before `before` had arrived by `at_ms`, in whole chunks. An earlier record of the time
+    /// stays.
+    pub(super) fn mark_arrival(&mut self, before: Offset, at_ms: i64) {
+        let count = self.count_chunks_before(before);
+        for chunk in &mut self.chunks[..count] {
+            chunk.arrived_ms.get_or_insert(at_ms);
+        }
+    }
+
+    /// Returns whether a chunk has a timestamp from the future, and no time of arrival by which it could expire.
+    pub(super) fn lacks_arrival(&self, now_ms: i64) -> bool {
+        let latest_ms = now_ms.saturating_add(TIMESTAMP_AHEAD_MS_MAX);
+        self.chunks.iter().any(|chunk| chunk.arrived_ms.is_none() && chunk.max_timestamp_ms > latest_ms)
+    }
+
+    fn count_chunks_before(&self, before: Offset) -> usize {
         let ends = self.chunks.iter().skip(1).map(|chunk| chunk.base_offset).chain([self.end]);
-        let count = ends.take_while(|end| *end <= before).count();
-        // An index without chunks still has an end, which was counted.
-        self.chunks.drain(..count.min(self.chunks.len()));
+        // An index without chunks still has an end, which must not count.
+        ends.take_while(|end| *end <= before).count().min(self.chunks.len())
     }
 
     /// The offset before which all records exceed `retention` at `now_ms`; `None` if they all stay.
@@ -118,7 +145,8 @@ impl Index {
         let mut expired = None;
         for (number, chunk) in self.chunks.iter().enumerate() {
             let next = self.chunks.get(number + 1);
-            let is_old = chunk.max_timestamp_ms >= 0 && oldest_ms.is_some_and(|oldest| chunk.max_timestamp_ms < oldest);
+            let newest_ms = chunk.max_timestamp_ms.min(chunk.arrived_ms.unwrap_or(i64::MAX));
+            let is_old = chunk.max_timestamp_ms >= 0 && oldest_ms.is_some_and(|oldest| newest_ms < oldest);
             // The newest records stay regardless of the limit, since readers might never see them otherwise.
             let is_over_size = next.is_some() && retention.max_bytes.is_some_and(|max| bytes > max);
             if !is_old && !is_over_size {
@@ -139,9 +167,15 @@ impl Index {
         assert!(self.end == Offset::ZERO || self.last_index < index, "entry {index} after {}", self.last_index);
         assert!(records > 0, "entry {index} without records");
         if self.chunks.last().is_none_or(|chunk| chunk.batches == CHUNK_BATCHES || chunk.bytes >= CHUNK_BYTES) {
-            let (batches, steps, bytes) = (0, Vec::new(), 0);
-            let chunk = Chunk { base_offset: self.end, base_index: index, batches, steps, bytes, max_timestamp_ms: -1 };
-            self.chunks.push(chunk);
+            self.chunks.push(Chunk {
+                base_offset: self.end,
+                base_index: index,
+                batches: 0,
+                steps: Vec::new(),
+                bytes: 0,
+                max_timestamp_ms: -1,
+                arrived_ms: None,
+            });
             self.last_index = index;
         }
         let chunk = self.chunks.last_mut().expect("a chunk was added above if there was none");
@@ -150,6 +184,7 @@ impl Index {
         chunk.batches += 1;
         chunk.bytes += bytes;
         chunk.max_timestamp_ms = chunk.max_timestamp_ms.max(max_timestamp_ms);
+        chunk.arrived_ms = None;
         self.last_index = index;
         self.end = self.end.advance(u64::from(records));
     }

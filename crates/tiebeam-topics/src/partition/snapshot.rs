@@ -20,6 +20,10 @@ const FORMAT: u8 = 2;
 /// there is such an offset, so that earlier versions can read all other snapshots.
 const FORMAT_WITH_DELETED: u8 = 3;
 
+/// The version with that offset, and with one more frame after each chunk: its time of arrival. It is only used if a
+/// chunk has such a time, which takes a command of cluster version 3.
+const FORMAT_WITH_ARRIVALS: u8 = 4;
+
 #[derive(Serialize, Deserialize)]
 struct Head {
     counters: Counters,
@@ -43,13 +47,24 @@ pub(super) fn write(partition: &Partition) -> Vec<u8> {
         producers: producers.count(),
         consumers: consumers.parts().len() as u32,
     };
-    let has_deleted = *deleted_before > Offset::ZERO;
-    let mut bytes = vec![if has_deleted { FORMAT_WITH_DELETED } else { FORMAT }];
+    let format = if index.chunks().iter().any(|chunk| chunk.arrived_ms.is_some()) {
+        FORMAT_WITH_ARRIVALS
+    } else if *deleted_before > Offset::ZERO {
+        FORMAT_WITH_DELETED
+    } else {
+        FORMAT
+    };
+    let mut bytes = vec![format];
     put(&mut bytes, &head);
-    if has_deleted {
+    if format != FORMAT {
         put(&mut bytes, deleted_before);
     }
-    index.chunks().iter().for_each(|chunk| put(&mut bytes, chunk));
+    for chunk in index.chunks() {
+        put(&mut bytes, chunk);
+        if format == FORMAT_WITH_ARRIVALS {
+            put(&mut bytes, &chunk.arrived_ms);
+        }
+    }
     parts.for_each(|producer| put(&mut bytes, &producer));
     consumers.parts().for_each(|consumer| put(&mut bytes, &consumer));
     bytes
@@ -57,15 +72,22 @@ pub(super) fn write(partition: &Partition) -> Vec<u8> {
 
 pub(super) fn read(bytes: &[u8]) -> Result<Partition, DecodeError> {
     let (format, mut rest) = bytes.split_first().ok_or(DecodeError::Empty)?;
-    if ![FORMAT, FORMAT_WITH_DELETED].contains(format) {
-        return Err(DecodeError::Version { found: *format, expected: FORMAT_WITH_DELETED });
+    if ![FORMAT, FORMAT_WITH_DELETED, FORMAT_WITH_ARRIVALS].contains(format) {
+        return Err(DecodeError::Version { found: *format, expected: FORMAT_WITH_ARRIVALS });
     }
     let head: Head = take(&mut rest)?;
     let deleted_before = if *format == FORMAT { Offset::ZERO } else { take(&mut rest)? };
     if deleted_before > head.end {
         return Err(DecodeError::Empty);
     }
-    let chunks: Vec<Chunk> = take_all(&mut rest, head.chunks)?;
+    let mut chunks = Vec::new();
+    for _ in 0..head.chunks {
+        let mut chunk: Chunk = take(&mut rest)?;
+        if *format == FORMAT_WITH_ARRIVALS {
+            chunk.arrived_ms = take(&mut rest)?;
+        }
+        chunks.push(chunk);
+    }
     let producers: Vec<(i64, Producer)> = take_all(&mut rest, head.producers)?;
     let consumers: Vec<(String, ConsumerState)> = take_all(&mut rest, head.consumers)?;
     if !rest.is_empty() {

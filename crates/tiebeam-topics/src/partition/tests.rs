@@ -221,6 +221,60 @@ fn state_larger_than_a_codec_value_survives_a_snapshot() {
     assert!(restored == partition);
 }
 
+fn batch_at(timestamp_ms: i64) -> Bytes {
+    let mut builder = BatchBuilder::default();
+    builder.push(&Record { timestamp_ms, ..Record::default() }).unwrap();
+    append(&builder.build(None).unwrap())
+}
+
+/// Fails if a record from the future never expires, or if a record expires by an arrival that was before its own.
+#[test]
+fn record_from_the_future_ages_from_its_arrival() {
+    let retention = Retention { max_age_ms: Some(100), ..Retention::default() };
+    let mut partition = Partition::default();
+    let _: AppendReply = apply(&mut partition, 1, &batch_at(1_000_000));
+    assert_eq!([1_000, 999_000].map(|now_ms| partition.lacks_arrival(now_ms)), [true, false]);
+    let first = Arrival { before: offset(1), at_ms: 1_000 }.encode();
+    let _: TrimReply = apply(&mut partition, 2, &first);
+    let _: TrimReply = apply(&mut partition, 3, &Arrival { before: offset(1), at_ms: 1_050 }.encode());
+    assert!(!partition.lacks_arrival(1_000));
+    assert_eq!([1_100, 1_101].map(|now_ms| partition.expired(retention, now_ms)), [None, Some(offset(1))]);
+
+    let _: AppendReply = apply(&mut partition, 4, &batch_at(1_090));
+    let _: TrimReply = apply(&mut partition, 5, &first);
+    assert_eq!((partition.expired(retention, 1_101), partition.lacks_arrival(1_101)), (None, true));
+}
+
+/// Stored in logs and snapshots: a change of the format needs a new version.
+#[test]
+fn arrival_is_golden_and_needs_cluster_version_3() {
+    let arrival = Arrival { before: offset(1), at_ms: 5 }.encode();
+    assert_eq!(arrival[..], [3, 1, 10]);
+    let mut partition = Partition::default();
+    let admitted = [ClusterVersion::V2, ClusterVersion::V3].map(|version| partition.admit(&arrival, version).is_ok());
+    assert_eq!(admitted, [false, true]);
+
+    let _: AppendReply = apply(&mut partition, 1, &batch_at(9));
+    assert_eq!(partition.snapshot()[0], 2);
+    let _: TrimReply = apply(&mut partition, 2, &arrival);
+    let head = [12, 0, 0, 0, 1, 1, 1, 68, 0, 0, 1, 1, 0, 1, 0, 0];
+    let (deleted_before, arrived) = ([2, 0, 0, 0, 1, 0], [3, 0, 0, 0, 1, 1, 10]);
+    let chunk = [9, 0, 0, 0, 1, 0, 1, 1, 2, 0, 1, 68, 18];
+    let golden = [&[4][..], &head, &deleted_before, &chunk, &arrived].concat();
+    assert_eq!(partition.snapshot(), golden);
+    let mut restored = Partition::default();
+    restored.restore(&golden).unwrap();
+    assert_eq!(restored, partition);
+}
+
+#[test]
+fn search_by_time_begins_after_deleted_records() {
+    let mut partition = partition_with(10);
+    let _: TrimReply = apply(&mut partition, 2, &Command::DeleteRecords { before: offset(5) }.encode());
+    let found = QueryReply::decode(&partition.query(&Query::Since { timestamp_ms: 0 }.encode())).unwrap();
+    assert_eq!(found, QueryReply::Since(Some(offset(5))));
+}
+
 #[test]
 fn queries_are_answered() {
     let mut partition = partition_with(3);
