@@ -13,13 +13,10 @@ use tiebeam_topics::catalog::{NewTopic, PartitionMeta, Retention};
 use tiebeam_topics::fetch::FetchClient;
 use tiebeam_topics::partition::TEMPORARY_PREFIX;
 use tiebeam_topics::producer::{Producer, ProducerConfig};
-use tiebeam_wire::codec;
+use tiebeam_wire::value;
 use tokio::sync::Mutex;
 
 use crate::handle::Handle;
-
-/// The format version of the events in the topic.
-const VERSION: u8 = 1;
 
 /// The limits of a batch. All records of a batch are in memory when it is read, so they are low.
 const BATCH_RECORDS_MAX: u32 = 1_000;
@@ -109,7 +106,7 @@ impl<T: Serialize + DeserializeOwned + Send + Sync + 'static> TopicSpill<T> {
         let (mut events, mut read) = (Vec::new(), *next);
         for batch in batches {
             for record in batch.records().filter(|record| record.offset >= read) {
-                events.push(codec::decode::<T>(VERSION, record.value.as_deref().unwrap_or_default())?);
+                events.push(value::decode::<T>(record.value.as_deref().unwrap_or_default())?);
             }
             read = batch.end_offset();
             *bytes += batch.bytes().len() as u64;
@@ -124,8 +121,8 @@ impl<T: Serialize + DeserializeOwned + Send + Sync + 'static> TopicSpill<T> {
 
 impl<T: Serialize + DeserializeOwned + Send + Sync + 'static> Spill<T> for TopicSpill<T> {
     fn write<'a>(&'a self, event: &'a T) -> BoxFuture<'a, Result<(), BoxError>> {
-        let record = Record::new(codec::encode(VERSION, event));
-        async move { Ok(self.producer.send_to(0, record).await?) }.boxed()
+        // Only this process reads the events, so their format doesn't depend on the cluster's version.
+        async move { Ok(self.producer.send_to(0, Record::new(value::encode(event)?)).await?) }.boxed()
     }
 
     fn read(&self, max: usize) -> BoxFuture<'_, Result<Vec<T>, BoxError>> {

@@ -5,6 +5,7 @@
 //! results, and skips those that the target already has.
 
 mod operators;
+mod state_format;
 mod writer;
 
 use std::fmt;
@@ -56,6 +57,9 @@ use crate::handle::Handle;
 ///
 /// The state of a flow for a partition is limited to [1 MiB](tiebeam_topics::partition::STATE_BYTES_MAX). To change its
 /// functions so that their state has another type, give the flow a new name; it then begins with the first record.
+///
+/// From cluster version 3 on, the state is stored in a [self-describing format](tiebeam_wire::value), so it may have
+/// types such as `serde_json::Value` and tagged enums. Before that, a flow with such a type logs an error and waits.
 pub struct TopicFlow<T> {
     topic: String,
     name: String,

@@ -9,10 +9,8 @@ use serde::de::DeserializeOwned;
 use tiebeam_pipeline::flow::{Window, WindowResult, Windows};
 use tiebeam_topics::batch::Record;
 use tiebeam_topics::consumer::ProcessError;
-use tiebeam_wire::codec;
 
-/// The format version of each saved state.
-const VERSION: u8 = 1;
+use super::state_format::{self, StateFormat};
 
 pub(super) type BoxOperator<T> = Box<dyn Operator<T>>;
 
@@ -21,7 +19,7 @@ pub(super) trait Operator<T>: Send {
     fn apply(&mut self, record: Record, emit: &mut dyn FnMut(T));
 
     /// Appends the state of each function that has one, in their order.
-    fn save(&self, states: &mut Vec<Vec<u8>>);
+    fn save(&self, format: StateFormat, states: &mut Vec<Vec<u8>>) -> Result<(), ProcessError>;
 
     /// Restores the states that [`save`](Self::save) appended.
     fn load(&mut self, states: &mut dyn Iterator<Item = Vec<u8>>) -> Result<(), ProcessError>;
@@ -35,7 +33,9 @@ impl Operator<Record> for Source {
         emit(record);
     }
 
-    fn save(&self, _: &mut Vec<Vec<u8>>) {}
+    fn save(&self, _: StateFormat, _: &mut Vec<Vec<u8>>) -> Result<(), ProcessError> {
+        Ok(())
+    }
 
     fn load(&mut self, _: &mut dyn Iterator<Item = Vec<u8>>) -> Result<(), ProcessError> {
         Ok(())
@@ -56,8 +56,8 @@ where
         self.before.apply(record, &mut |event| (self.f)(event, emit));
     }
 
-    fn save(&self, states: &mut Vec<Vec<u8>>) {
-        self.before.save(states);
+    fn save(&self, format: StateFormat, states: &mut Vec<Vec<u8>>) -> Result<(), ProcessError> {
+        self.before.save(format, states)
     }
 
     fn load(&mut self, states: &mut dyn Iterator<Item = Vec<u8>>) -> Result<(), ProcessError> {
@@ -98,9 +98,10 @@ where
         });
     }
 
-    fn save(&self, states: &mut Vec<Vec<u8>>) {
-        self.before.save(states);
-        states.push(codec::encode(VERSION, &self.values));
+    fn save(&self, format: StateFormat, states: &mut Vec<Vec<u8>>) -> Result<(), ProcessError> {
+        self.before.save(format, states)?;
+        states.push(format.encode(&self.values)?);
+        Ok(())
     }
 
     fn load(&mut self, states: &mut dyn Iterator<Item = Vec<u8>>) -> Result<(), ProcessError> {
@@ -143,9 +144,10 @@ where
         before.apply(record, &mut |event| windows.add(event, &mut |result| emit(result)));
     }
 
-    fn save(&self, states: &mut Vec<Vec<u8>>) {
-        self.before.save(states);
-        states.push(codec::encode(VERSION, self.windows.open()));
+    fn save(&self, format: StateFormat, states: &mut Vec<Vec<u8>>) -> Result<(), ProcessError> {
+        self.before.save(format, states)?;
+        states.push(format.encode(self.windows.open())?);
+        Ok(())
     }
 
     fn load(&mut self, states: &mut dyn Iterator<Item = Vec<u8>>) -> Result<(), ProcessError> {
@@ -157,5 +159,5 @@ where
 
 fn decode<S: DeserializeOwned>(states: &mut dyn Iterator<Item = Vec<u8>>) -> Result<S, ProcessError> {
     let state = states.next().ok_or("flow had fewer functions with a state; hint: give the changed flow a new name")?;
-    Ok(codec::decode(VERSION, &state)?)
+    state_format::decode(&state)
 }

@@ -5,11 +5,13 @@ use bytes::Bytes;
 use serde::{Deserialize, Serialize};
 use tiebeam_topics::batch::Record;
 use tiebeam_topics::consumer::{ProcessError, Processor, TopicPartition};
+use tiebeam_topics::partition::STATE_BYTES_MAX;
 use tiebeam_topics::partition_of;
 use tiebeam_topics::producer::{Producer, ProducerConfig};
-use tiebeam_wire::{GroupId, codec};
+use tiebeam_wire::{ClusterVersion, GroupId, codec};
 
-use super::operators::BoxOperator;
+use super::operators::{BoxOperator, Operator};
+use super::state_format::StateFormat;
 use crate::handle::Handle;
 
 /// The format version of [`Committed`].
@@ -24,6 +26,8 @@ pub(super) struct ExactlyOnce {
     written: Written,
     /// `None` until there are records.
     output: Option<Output>,
+    /// The encoded [`Committed`] after the last records. Encoding can fail, which [`Processor::state`] can't report.
+    state: Bytes,
 }
 
 /// How many records the flow has written for this partition of its source. After a crash it skips as many.
@@ -50,7 +54,7 @@ struct Output {
 
 impl ExactlyOnce {
     pub(super) fn new(handle: Handle, flow: Arc<str>, target: Arc<str>, operator: BoxOperator<Record>) -> Self {
-        Self { handle, flow, target, operator, written: Written::default(), output: None }
+        Self { handle, flow, target, operator, written: Written::default(), output: None, state: Bytes::new() }
     }
 }
 
@@ -81,8 +85,9 @@ impl Output {
     }
 }
 
-impl Processor for ExactlyOnce {
-    async fn process(&mut self, partition: &TopicPartition, records: &[Record]) -> Result<(), ProcessError> {
+impl ExactlyOnce {
+    /// Applies the functions to `records`, and writes the results.
+    async fn write_results(&mut self, partition: &TopicPartition, records: &[Record]) -> Result<(), ProcessError> {
         let mut made = Vec::new();
         for record in records {
             let timestamp_ms = record.timestamp_ms;
@@ -117,16 +122,22 @@ impl Processor for ExactlyOnce {
         self.written.partitions = output.producer.partitions();
         Ok(())
     }
+}
+
+impl Processor for ExactlyOnce {
+    async fn process(&mut self, partition: &TopicPartition, records: &[Record]) -> Result<(), ProcessError> {
+        self.write_results(partition, records).await?;
+        self.state = encode_state(&*self.operator, &self.written, self.handle.cluster().version())?;
+        Ok(())
+    }
 
     fn state(&self) -> Bytes {
-        let mut states = Vec::new();
-        self.operator.save(&mut states);
-        codec::encode(VERSION, &Committed { written: self.written.clone(), states }).into()
+        self.state.clone()
     }
 
     fn restore(&mut self, state: &Bytes) -> Result<(), ProcessError> {
         let Committed { written, states } = codec::decode(VERSION, state)?;
-        self.written = written;
+        (self.written, self.state) = (written, state.clone());
         let mut states = states.into_iter();
         self.operator.load(&mut states)?;
         match states.next() {
@@ -136,9 +147,75 @@ impl Processor for ExactlyOnce {
     }
 }
 
+/// Encodes a [`Committed`] that all nodes of a cluster with `version` can read.
+fn encode_state<T>(
+    operator: &dyn Operator<T>,
+    written: &Written,
+    version: ClusterVersion,
+) -> Result<Bytes, ProcessError> {
+    let encode = |format| {
+        let mut states = Vec::new();
+        operator.save(format, &mut states)?;
+        Ok::<Bytes, ProcessError>(codec::encode(VERSION, &Committed { written: written.clone(), states }).into())
+    };
+    if let Err(needed) = version.require(ClusterVersion::V3, "the type of this flow's state") {
+        return encode(StateFormat::Compact).map_err(|_| needed.into());
+    }
+    let state = encode(StateFormat::SelfDescribing)?;
+    if state.len() <= STATE_BYTES_MAX {
+        return Ok(state);
+    }
+    // The names of fields take room. A state that was within the limit without them must not stop its flow.
+    Ok(encode(StateFormat::Compact).unwrap_or(state))
+}
+
 #[cfg(test)]
 mod tests {
+    use serde::de::DeserializeOwned;
+    use serde_json::json;
+    use tiebeam_wire::value;
+
+    use super::super::operators::{ByKey, Source};
     use super::*;
+
+    /// Returns an operator that keeps `initial` for its only key.
+    fn keeping<S: Clone + Serialize + DeserializeOwned + Send + 'static>(initial: S) -> BoxOperator<(u8, S)> {
+        let source: BoxOperator<Record> = Box::new(Source);
+        Box::new(ByKey::new(source, |_: &Record| 0_u8, move || initial.clone(), |_: &mut S, _: Record| {}))
+    }
+
+    /// Returns the states that such an operator commits after one record.
+    fn saved<S: Clone + Serialize + DeserializeOwned + Send + 'static>(
+        state: S,
+        version: ClusterVersion,
+    ) -> Result<Vec<Vec<u8>>, ProcessError> {
+        let mut operator = keeping(state);
+        operator.apply(Record::default(), &mut |_| {});
+        let bytes = encode_state(&*operator, &Written::default(), version)?;
+        Ok(codec::decode::<Committed>(VERSION, &bytes)?.states)
+    }
+
+    #[test]
+    fn json_state_is_restored_from_cluster_version_3_on_and_refused_before() {
+        let state = json!({ "total": 7, "tags": ["a"] });
+        let mut restored = keeping(json!(null));
+        restored.load(&mut saved(state.clone(), ClusterVersion::V3).unwrap().into_iter()).unwrap();
+        let mut emitted = Vec::new();
+        restored.apply(Record::default(), &mut |(_, state)| emitted.push(state));
+        assert_eq!(emitted.pop().as_ref(), Some(&state));
+
+        let error = saved(state, ClusterVersion::V2).unwrap_err().to_string();
+        assert!(error.contains("tiebeam upgrade finalize"), "{error}");
+    }
+
+    /// Fails if an earlier release couldn't continue a flow, or if raising the version made a state too large.
+    #[test]
+    fn state_is_compact_before_cluster_version_3_and_if_it_fits_only_so() {
+        let is_described = |count, version| value::is_marked(&saved(vec![100_u32; count], version).unwrap()[0]);
+        assert!(!is_described(1, ClusterVersion::V2));
+        assert!(is_described(1, ClusterVersion::V3));
+        assert!(!is_described(STATE_BYTES_MAX * 3 / 4, ClusterVersion::V3));
+    }
 
     /// Fails if a flow can't continue with the state that an earlier release has committed.
     #[test]
