@@ -153,7 +153,8 @@ impl Topics {
     async fn wait_until_deleted(&self, topic: &TopicMeta) -> PublishError {
         loop {
             tiebeam_world::sleep(DELETION_CHECK_INTERVAL).await;
-            match self.find_latest(&topic.name).await {
+            // The cache expires within seconds, and keeps many waiting publishers from overloading the catalog.
+            match self.find(&topic.name).await {
                 Err(error @ TopicError::NotFound(_)) => return error.into(),
                 Ok(latest) if latest.partitions.first() != topic.partitions.first() => {
                     return PublishError::Recreated { topic: topic.name.clone() };
