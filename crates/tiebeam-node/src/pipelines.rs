@@ -1,6 +1,7 @@
 //! Pipelines on a node: their view in the admin API, and topics as their sources and destinations.
 
 mod spill;
+mod state_format;
 mod topic_flow;
 mod topics;
 

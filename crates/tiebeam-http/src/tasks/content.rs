@@ -47,7 +47,8 @@ impl Charset {
     fn named(name: &str) -> Result<Self, ContentError> {
         const ASCII_FAMILIES: [&str; 8] = ["iso8859", "windows125", "latin", "koi8", "euc", "gb", "big5", "shiftjis"];
         Ok(match &*name.replace(['-', '_'], "") {
-            "utf8" => Self::Utf8,
+            // MySQL's names reach the headers of many services.
+            "utf8" | "utf8mb3" | "utf8mb4" | "" => Self::Utf8,
             "utf16" => Self::Utf16,
             "utf16be" => Self::Utf16Be,
             "utf16le" => Self::Utf16Le,
@@ -180,7 +181,8 @@ mod tests {
 
     #[test]
     fn text_has_the_bytes_of_its_charset() {
-        let cases: [(&str, &str, &[u8]); 6] = [
+        let cases: [(&str, &str, &[u8]); 7] = [
+            ("utf8mb4", "ü", b"\xC3\xBC"),
             ("UTF-8", "ü", b"\xC3\xBC"),
             ("ISO-8859-1", "ü", b"\xFC"),
             ("windows-1252", "€Ÿü", b"\x80\x9F\xFC"),

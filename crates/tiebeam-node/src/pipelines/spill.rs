@@ -13,9 +13,9 @@ use tiebeam_topics::catalog::{NewTopic, PartitionMeta, Retention};
 use tiebeam_topics::fetch::FetchClient;
 use tiebeam_topics::partition::TEMPORARY_PREFIX;
 use tiebeam_topics::producer::{Producer, ProducerConfig};
-use tiebeam_wire::value;
 use tokio::sync::Mutex;
 
+use super::state_format::{self, StateFormat};
 use crate::handle::Handle;
 
 /// The limits of a batch. All records of a batch are in memory when it is read, so they are low.
@@ -106,7 +106,7 @@ impl<T: Serialize + DeserializeOwned + Send + Sync + 'static> TopicSpill<T> {
         let (mut events, mut read) = (Vec::new(), *next);
         for batch in batches {
             for record in batch.records().filter(|record| record.offset >= read) {
-                events.push(value::decode::<T>(record.value.as_deref().unwrap_or_default())?);
+                events.push(state_format::decode::<T>(record.value.as_deref().unwrap_or_default())?);
             }
             read = batch.end_offset();
             *bytes += batch.bytes().len() as u64;
@@ -122,7 +122,8 @@ impl<T: Serialize + DeserializeOwned + Send + Sync + 'static> TopicSpill<T> {
 impl<T: Serialize + DeserializeOwned + Send + Sync + 'static> Spill<T> for TopicSpill<T> {
     fn write<'a>(&'a self, event: &'a T) -> BoxFuture<'a, Result<(), BoxError>> {
         // Only this process reads the events, so their format doesn't depend on the cluster's version.
-        async move { Ok(self.producer.send_to(0, Record::new(value::encode(event)?)).await?) }.boxed()
+        let encoded = StateFormat::SelfDescribing.encode(event);
+        async move { Ok(self.producer.send_to(0, Record::new(encoded?)).await?) }.boxed()
     }
 
     fn read(&self, max: usize) -> BoxFuture<'_, Result<Vec<T>, BoxError>> {

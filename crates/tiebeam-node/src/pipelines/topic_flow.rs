@@ -5,7 +5,6 @@
 //! results, and skips those that the target already has.
 
 mod operators;
-mod state_format;
 mod writer;
 
 use std::fmt;

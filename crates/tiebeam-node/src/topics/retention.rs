@@ -114,7 +114,10 @@ fn missing_arrival(group: &Group<Partition>) -> Option<Arrival> {
 
 /// After a failure the next check tries again, on this node or on a new leader.
 async fn propose(group: &Group<Partition>, command: Bytes) {
-    let error = match tiebeam_world::timeout(PROPOSE_TIMEOUT, group.propose(command)).await {
+    // After a timeout the command may still commit, and the next check would repeat it. Programs of version 2 panic if
+    // they trim an empty partition.
+    let timeout = if group.cluster_version() >= ClusterVersion::V3 { PROPOSE_TIMEOUT } else { Duration::MAX };
+    let error = match tiebeam_world::timeout(timeout, group.propose(command)).await {
         Ok(Ok(_)) => return,
         Ok(Err(error)) => error.to_string(),
         Err(elapsed) => elapsed.to_string(),

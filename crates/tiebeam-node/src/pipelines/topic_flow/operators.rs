@@ -10,7 +10,7 @@ use tiebeam_pipeline::flow::{Window, WindowResult, Windows};
 use tiebeam_topics::batch::Record;
 use tiebeam_topics::consumer::ProcessError;
 
-use super::state_format::{self, StateFormat};
+use crate::pipelines::state_format::{self, StateFormat};
 
 pub(super) type BoxOperator<T> = Box<dyn Operator<T>>;
 

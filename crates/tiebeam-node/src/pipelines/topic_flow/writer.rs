@@ -11,8 +11,8 @@ use tiebeam_topics::producer::{Producer, ProducerConfig};
 use tiebeam_wire::{ClusterVersion, GroupId, codec};
 
 use super::operators::{BoxOperator, Operator};
-use super::state_format::StateFormat;
 use crate::handle::Handle;
+use crate::pipelines::state_format::StateFormat;
 
 /// The format version of [`Committed`].
 const VERSION: u8 = 1;
