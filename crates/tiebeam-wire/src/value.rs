@@ -158,7 +158,7 @@ mod tests {
     }
 
     #[test]
-    fn bytes_of_the_codec_are_told_apart() {
+    fn bytes_of_the_codec_are_not_mistaken_for_a_value() {
         let bytes = crate::codec::encode(1, &7_u8);
         assert!(!is_marked(&bytes) && is_marked(&encode(&7_u8).unwrap()));
         assert!(matches!(decode::<u8>(&bytes), Err(DecodeError::Unmarked)));

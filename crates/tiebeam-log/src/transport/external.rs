@@ -23,9 +23,12 @@ const PROBE_INTERVAL: Duration = Duration::from_secs(1);
 #[derive(Clone, Debug)]
 pub struct ExternalTransport {
     connector: Arc<AdminConnector>,
-    /// The cluster's version and when it was requested; none before the first request.
-    version: OnceLock<Arc<Mutex<Option<(ClusterVersion, Instant)>>>>,
+    /// Created at its first use, because [`ExternalTransport::sharing`] is `const`.
+    version: OnceLock<Arc<KnownVersion>>,
 }
+
+/// The cluster's version and when it was requested; none before the first request.
+type KnownVersion = Mutex<Option<(ClusterVersion, Instant)>>;
 
 impl ExternalTransport {
     /// Makes a transport that sends requests over `connector`.
@@ -40,7 +43,7 @@ impl ExternalTransport {
         Self { connector, version: OnceLock::new() }
     }
 
-    fn version(&self) -> &Mutex<Option<(ClusterVersion, Instant)>> {
+    fn version(&self) -> &KnownVersion {
         self.version.get_or_init(Arc::default)
     }
 

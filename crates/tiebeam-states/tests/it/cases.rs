@@ -53,7 +53,8 @@ fn by_reason(known: &BTreeMap<String, String>) -> BTreeMap<&str, usize> {
 pub(crate) fn read(file: &str) -> Vec<Value> {
     let Some(path) = folder().map(|folder| folder.join(file)) else {
         // The test runner hides what `eprintln!` writes in a test that passes.
-        writeln!(std::io::stderr(), "SKIPPED: the cases of {file}, since ASL_CASES names no folder").unwrap();
+        let notice = format!("SKIPPED: the cases of {file}, since ASL_CASES names no folder\n");
+        std::io::stderr().write_all(notice.as_bytes()).unwrap();
         return Vec::new();
     };
     let text = std::fs::read_to_string(&path).unwrap_or_else(|error| panic!("ASL_CASES: {}: {error}", path.display()));

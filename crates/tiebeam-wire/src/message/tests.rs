@@ -1,5 +1,5 @@
+use core::net::IpAddr;
 use std::fmt::Debug;
-use std::net::IpAddr;
 use std::time::Duration;
 
 use proptest::prelude::*;
