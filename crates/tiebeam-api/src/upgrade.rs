@@ -28,6 +28,8 @@ pub struct NodeVersionView {
     pub supported: Option<u32>,
     /// By how much its clock is ahead of the majority's time, in milliseconds; none if it didn't tell.
     pub clock_skew_ms: Option<i64>,
+    /// Whether it knows no time on which a majority agrees, so that its timers and retention wait.
+    pub waits_for_time: bool,
 }
 
 /// The checksum of one replica's state. Replicas of a group that have applied equally many entries have equal ones.

@@ -29,6 +29,8 @@ pub struct ProbeAnswer {
     pub supported: ClusterVersion,
     /// Whether the node started without data, and has met no core that had any.
     pub is_founding: bool,
+    /// Whether the node knows the time of a majority of the voters.
+    pub is_clock_verified: bool,
 }
 
 impl Probe {
@@ -66,9 +68,9 @@ mod tests {
     #[test]
     fn probe_and_answer_are_golden() {
         let (version, supported) = (ClusterVersion::V2, ClusterVersion::V3);
-        let answer = ProbeAnswer { wall_clock_ms: 5, version, supported, is_founding: true };
+        let answer = ProbeAnswer { wall_clock_ms: 5, version, supported, is_founding: true, is_clock_verified: false };
         assert_eq!(Probe { version }.encode(), [0xf1, 2][..]);
-        assert_eq!(answer.encode(), [0xf1, 10, 2, 3, 1][..]);
+        assert_eq!(answer.encode(), [0xf1, 10, 2, 3, 1, 0][..]);
         assert_eq!(ProbeAnswer::decode(&answer.encode()), Some(answer));
         assert_eq!(Probe::decode(b""), None);
     }

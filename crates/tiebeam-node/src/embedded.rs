@@ -138,7 +138,11 @@ async fn start(node: &LocalNode, apps: Vec<Arc<dyn Application>>) -> Result<Node
             {
                 tiebeam_world::sleep(Duration::from_millis(20)).await;
             }
-            started => return Ok(started?),
+            started => {
+                let node = started?;
+                node.status.probes().raise_if_alone().await;
+                return Ok(node);
+            }
         }
     }
 }

@@ -41,7 +41,7 @@ pub struct Node {
     handle: Handle,
     groups: Option<Groups>,
     http: Server,
-    status: Arc<AdminBackend>,
+    pub(crate) status: Arc<AdminBackend>,
     /// The configuration in use.
     config: tokio::sync::watch::Sender<Config>,
     _tasks: Vec<TaskGuard>,

@@ -6,6 +6,7 @@ mod version;
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
 use bytes::Bytes;
@@ -25,7 +26,7 @@ const ANSWER_TIMEOUT: Duration = Duration::from_secs(2);
 /// The pause between two rounds after a change of the members. It doubles up to [`INTERVAL_MAX`].
 const INTERVAL_MIN: Duration = Duration::from_millis(50);
 const INTERVAL_MAX: Duration = Duration::from_secs(5);
-/// How long the only core of a cluster waits for edges on other machines, before it raises the version by itself.
+/// How long the only core of a cluster waits for its edges, before it raises the version by itself.
 const EDGES_WAIT: Duration = Duration::from_secs(15);
 
 /// The result of probing one node.
@@ -44,6 +45,8 @@ pub(crate) struct Probes {
     cluster: Cluster,
     layout: LayoutManager,
     role: Role,
+    /// Whether this node was the only member of `meta` at its start.
+    is_alone: AtomicBool,
     versions: Versions,
     clock: ClockCheck,
 }
@@ -53,14 +56,21 @@ impl Probes {
     pub(crate) fn new(cluster: Cluster, layout: LayoutManager, file: Option<VersionFile>, has_data: bool) -> Arc<Self> {
         let role = if file.is_some() { Role::Core } else { Role::Edge };
         let (versions, clock) = (Versions::new(cluster.clone(), file, has_data), ClockCheck::new(cluster.clock()));
-        Arc::new(Self { cluster, layout, role, versions, clock })
+        Arc::new(Self { cluster, layout, role, is_alone: AtomicBool::new(false), versions, clock })
     }
 
-    /// Tells that this core is the only member of `meta`, so that nobody else has a say. If it listens on loopback, it
-    /// is a single or embedded node, and raises the version before it serves anything.
+    /// Tells that this core is the only member of `meta`, so that no other core has a say.
     pub(crate) async fn start_alone(&self) {
+        self.is_alone.store(true, Ordering::Relaxed);
         self.cluster.clock().trust_own();
-        if self.versions.is_founding() || self.cluster.local_addr().ip().is_loopback() {
+        if self.versions.is_founding() {
+            self.versions.adopt(ClusterVersion::NEWEST).await;
+        }
+    }
+
+    /// Raises the version without waiting for edges, if this is the only core. For embedded nodes.
+    pub(crate) async fn raise_if_alone(&self) {
+        if self.is_alone.load(Ordering::Relaxed) {
             self.versions.adopt(ClusterVersion::NEWEST).await;
         }
     }
@@ -113,6 +123,7 @@ impl Probes {
             version: self.cluster.version(),
             supported: ClusterVersion::NEWEST,
             is_founding: self.versions.is_founding(),
+            is_clock_verified: self.cluster.clock().verified_now_ms().is_some(),
         }
     }
 

@@ -62,6 +62,15 @@ fn or_good(findings: Vec<Finding>, what: impl Into<String>) -> Vec<Finding> {
 pub(super) fn versions_and_clocks(view: &UpgradeView) -> Vec<Finding> {
     let mut findings = Vec::new();
     for node in &view.nodes {
+        // The members lack a core that the asked node hasn't seen since its start.
+        if node.version.is_none() && node.name.is_empty() {
+            findings.push(Finding::problem(format!("core {} is down, or can't be reached", node.id), "start it"));
+        }
+        if node.waits_for_time && node.role == "core" {
+            let what =
+                format!("{} knows no time on which a majority agrees, so its timers and retention wait", node.name);
+            findings.push(Finding::problem(what, "synchronise the clocks, and start the cores that are down"));
+        }
         let skew_ms = node.clock_skew_ms.unwrap_or(0);
         let skew = Duration::from_millis(skew_ms.unsigned_abs());
         if skew > tiebeam_world::CLOCK_SKEW_MAX {
@@ -319,5 +328,31 @@ mod tests {
         assert_eq!(judged(Some(1))[0].severity, Severity::Good);
         let none = &judged(None)[0];
         assert_eq!((none.severity, &*none.hint), (Severity::Problem, "a majority of core-1, core-2 must be up"));
+    }
+
+    #[test]
+    fn core_without_an_agreed_time_and_core_that_was_never_seen_are_problems() {
+        let core = |id, name: &str, version, clock_skew_ms, waits_for_time| tiebeam_api::NodeVersionView {
+            id,
+            name: name.to_owned(),
+            role: "core".to_owned(),
+            version,
+            supported: version,
+            clock_skew_ms,
+            waits_for_time,
+        };
+        let nodes = vec![
+            core(1, "a", Some(3), Some(0), true),
+            core(2, "", None, None, false),
+            core(3, "c", Some(3), Some(-90_000), false),
+        ];
+        let findings = versions_and_clocks(&UpgradeView { version: 3, newest: 3, nodes, obstacles: Vec::new() });
+        let findings: Vec<_> = findings.iter().map(|finding| (finding.severity, &*finding.what)).collect();
+        let expected = [
+            (Severity::Problem, "a knows no time on which a majority agrees, so its timers and retention wait"),
+            (Severity::Problem, "core 2 is down, or can't be reached"),
+            (Severity::Warning, "the clock of c is 90 s behind the cluster's time"),
+        ];
+        assert_eq!(findings, expected);
     }
 }

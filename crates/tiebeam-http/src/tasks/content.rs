@@ -3,7 +3,7 @@
 use std::io::{Read, Write};
 
 use flate2::Compression;
-use flate2::read::{MultiGzDecoder, ZlibDecoder};
+use flate2::read::{DeflateDecoder, MultiGzDecoder, ZlibDecoder};
 use flate2::write::{GzEncoder, ZlibEncoder};
 use hyper::header::{CONTENT_ENCODING, CONTENT_TYPE, HeaderMap};
 use tiebeam_workflow::limits::STEP_BYTES_MAX;
@@ -48,7 +48,7 @@ impl Charset {
         const ASCII_FAMILIES: [&str; 8] = ["iso8859", "windows125", "latin", "koi8", "euc", "gb", "big5", "shiftjis"];
         Ok(match &*name.replace(['-', '_'], "") {
             // MySQL's names reach the headers of many services.
-            "utf8" | "utf8mb3" | "utf8mb4" | "" => Self::Utf8,
+            "utf8" | "utf8mb3" | "utf8mb4" | "binary" | "" => Self::Utf8,
             "utf16" => Self::Utf16,
             "utf16be" => Self::Utf16Be,
             "utf16le" => Self::Utf16Le,
@@ -78,7 +78,10 @@ fn charset_name(headers: &HeaderMap) -> String {
 fn encodings(headers: &HeaderMap) -> Result<Vec<String>, ContentError> {
     let values = headers.get_all(CONTENT_ENCODING).iter().map(|value| String::from_utf8_lossy(value.as_bytes()));
     let all = values.collect::<Vec<_>>().join(",").to_ascii_lowercase();
-    let names = all.split(',').map(str::trim).filter(|name| !["", "identity"].contains(name));
+    // Some servers put a charset here, or a word for "nothing". Browsers ignore that as well.
+    let changes_bytes =
+        |name: &&str| !["", "identity", "none", "binary"].contains(name) && Charset::named(name).is_err();
+    let names = all.split(',').map(str::trim).filter(changes_bytes);
     let names: Vec<String> = names.map(str::to_owned).collect();
     if names.len() > ENCODINGS_MAX { Err(ContentError::UnknownEncoding(all)) } else { Ok(names) }
 }
@@ -93,7 +96,11 @@ pub(super) fn decode(headers: &HeaderMap, body: &[u8]) -> Result<String, Content
     for encoding in encodings(headers)?.into_iter().rev() {
         bytes = match &*encoding {
             "gzip" | "x-gzip" => decompress(MultiGzDecoder::new(&*bytes), &encoding)?,
-            "deflate" => decompress(ZlibDecoder::new(&*bytes), &encoding)?,
+            "deflate" => match decompress(ZlibDecoder::new(&*bytes), &encoding) {
+                // Some servers leave out the zlib header (RFC 9110, 8.4.1.2).
+                Err(ContentError::Invalid(_)) => decompress(DeflateDecoder::new(&*bytes), &encoding)?,
+                decompressed => decompressed?,
+            },
             _ => return Err(ContentError::UnknownEncoding(encoding)),
         };
     }
@@ -104,7 +111,10 @@ pub(super) fn decode(headers: &HeaderMap, body: &[u8]) -> Result<String, Content
         [0xFF, 0xFE, rest @ ..] => ("utf-16le".to_owned(), rest),
         all => (charset_name(headers), all),
     };
+    let is_json = media_type(headers).is_some_and(|media_type| media_type.ends_with("json"));
     let text = match Charset::named(&name)? {
+        // JSON is UTF-8 (RFC 8259, 8.1), whatever default the server's framework has added to the header.
+        Charset::Latin1 if is_json && std::str::from_utf8(bytes).is_ok() => String::from_utf8(bytes.to_vec()).ok(),
         Charset::OtherAscii if !bytes.is_ascii() => return Err(ContentError::UnknownCharset(name)),
         Charset::Utf8 | Charset::Ascii | Charset::OtherAscii => String::from_utf8(bytes.to_vec()).ok(),
         Charset::Utf16 | Charset::Utf16Be => from_utf16(bytes, u16::from_be_bytes),
@@ -195,6 +205,17 @@ mod tests {
             assert_eq!(decode(&headers(charset, ""), bytes).unwrap(), text, "{charset}");
         }
         assert_eq!(decode(&HeaderMap::new(), b"\xEF\xBB\xBF{}").unwrap(), "{}");
+    }
+
+    #[test]
+    fn common_mistakes_in_headers_are_tolerated() {
+        for (charset, encoding) in [("utf-8", "UTF-8"), ("utf-8", "none"), ("binary", "")] {
+            assert_eq!(decode(&headers(charset, encoding), "ü".as_bytes()).unwrap(), "ü", "{charset} {encoding}");
+        }
+        assert_eq!(decode(&headers("utf-8", "deflate"), b"\x4b\x04\x00").unwrap(), "a");
+        let json = [(CONTENT_TYPE, "application/json; charset=ISO-8859-1".parse().unwrap())].into_iter().collect();
+        assert_eq!(decode(&json, "\"ü\"".as_bytes()).unwrap(), "\"ü\"");
+        assert_eq!(decode(&json, b"\"\xFC\"").unwrap(), "\"ü\"");
     }
 
     #[test]

@@ -155,7 +155,8 @@ mod tests {
     #[tokio::test(start_paused = true)]
     async fn quorum_with_an_older_program_does_not_wait_for_ever_for_a_core_that_is_down() {
         let (version, clock) = (ClusterVersion::V2, ClusterClock::default());
-        let answer = ProbeAnswer { wall_clock_ms: 0, version, supported: version, is_founding: false };
+        let answer =
+            ProbeAnswer { wall_clock_ms: 0, version, supported: version, is_founding: false, is_clock_verified: true };
         let outcomes = [Outcome::Answered { answer, ahead_ms: 0 }, Outcome::Unsupported, Outcome::Silent];
         let (check, outcomes) = (ClockCheck::new(clock.clone()), (1..).map(NodeId).zip(outcomes).collect());
         check.compare(NodeId(1), &outcomes);
@@ -168,7 +169,8 @@ mod tests {
     #[test]
     fn node_that_is_ten_days_ahead_decides_nothing_until_it_has_the_time_of_the_others() {
         let (version, clock) = (ClusterVersion::V3, ClusterClock::default());
-        let answer = ProbeAnswer { wall_clock_ms: 0, version, supported: version, is_founding: false };
+        let answer =
+            ProbeAnswer { wall_clock_ms: 0, version, supported: version, is_founding: false, is_clock_verified: true };
         let at = |ahead_ms| Outcome::Answered { answer, ahead_ms };
         let check = ClockCheck::new(clock.clone());
         let days_behind = |outcomes: [Outcome; 3]| {

@@ -26,7 +26,8 @@ impl Probes {
             };
             let name = members.iter().find(|member| member.node == node).map(|member| member.name.clone());
             let (id, name, role) = (node.0, name.unwrap_or_default(), roles[&node].to_string());
-            NodeVersionView { id, name, role, version, supported, clock_skew_ms }
+            let waits_for_time = matches!(outcome, Outcome::Answered { answer, .. } if !answer.is_clock_verified);
+            NodeVersionView { id, name, role, version, supported, clock_skew_ms, waits_for_time }
         };
         let nodes: Vec<NodeVersionView> = outcomes.into_iter().map(view).collect();
         let obstacles = nodes.iter().filter_map(obstacle).collect();

@@ -56,7 +56,7 @@ async fn ask(node: &Node, request: &str) -> String {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn embedded_node_raises_the_version_of_old_data_before_it_serves() {
+async fn only_an_embedded_node_raises_the_version_of_old_data_at_once() {
     let dir = tempfile::tempdir().unwrap();
     let node = Node::embedded(dir.path()).await.unwrap();
     assert_eq!(node.handle().cluster().version(), ClusterVersion::NEWEST);
@@ -64,6 +64,11 @@ async fn embedded_node_raises_the_version_of_old_data_before_it_serves() {
     node.stop().await;
 
     forget_version(&config(&local::lay_out(dir.path(), 1, 0, Ports::Free, |_| String::new()).unwrap()[0]).node.dir);
+    // A core with a configuration may have edges with the old program, which need time to connect.
+    let node = start(&local::lay_out(dir.path(), 1, 0, Ports::Free, |_| String::new()).unwrap()).await.remove(0);
+    assert_eq!(node.handle().cluster().version(), ClusterVersion::V2);
+    node.stop().await;
+
     let node = Node::embedded(dir.path()).await.unwrap();
     assert_eq!(node.handle().cluster().version(), ClusterVersion::NEWEST);
     node.stop().await;
