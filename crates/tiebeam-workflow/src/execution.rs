@@ -36,7 +36,7 @@ pub(crate) struct ExecutionState {
     first_attempts_ms: BTreeMap<(u64, bool), i64>,
 }
 
-/// What the interpreter has to do for one event. It owns the interpreter meanwhile, so that any thread can run it.
+/// The interpreter's work for one event. It owns the interpreter meanwhile, so that any thread can run it.
 #[derive(Debug)]
 pub(crate) struct Work {
     execution: Execution,

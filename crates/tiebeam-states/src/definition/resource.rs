@@ -93,7 +93,7 @@ pub fn redacted_url(url: &str) -> String {
     let host = authority.rsplit('@').next().unwrap_or_default();
     let port = host.rsplit(']').next().and_then(|host| host.split_once(':')).map(|(_, port)| port);
     let rest = if port.is_some_and(|port| port.parse::<u16>().is_err()) {
-        // What looks like a port is the beginning of a password with a character that should have been escaped.
+        // The text after the colon is no port, so it begins a password with an unescaped character.
         rest.rsplit('@').next().unwrap_or_default()
     } else {
         &rest[authority.len() - host.len()..]
