@@ -25,21 +25,21 @@ use axum::http::{HeaderMap, HeaderValue, StatusCode, header};
 use axum::middleware::Next;
 use axum::response::Response;
 
-pub(crate) use self::audit::{AuditLog, Change};
-pub(crate) use self::caller::Caller;
+pub(crate) use self::audit::AuditLog;
+pub use self::audit::Change;
+pub use self::caller::Caller;
 use self::caller::required_role;
 pub(crate) use self::origin::HostNames;
 use self::origin::{
     check_local, forwarding_header, header_text, is_cross_origin, is_from_loopback, is_top_level_link, without_port,
 };
-use self::rules::Account;
-pub use self::rules::{AccessControl, AccessRole, AccessRuleError, AccessRules, token_entry};
-use crate::dashboard::address::is_page;
+pub use self::rules::{AccessControl, AccessRole, AccessRuleError, AccessRules, Account, token_entry};
 use crate::problem::refused;
 use crate::rate_limit::{self, RateLimits};
+use crate::routes::{Access, RouteAccess};
 
 /// The cookie with which a browser that signed in sends its token.
-pub(crate) const COOKIE: &str = "tiebeam-token";
+pub const COOKIE: &str = "tiebeam-token";
 
 /// The number of wrong tokens that an address may send in a minute. The node ignores further ones, so that tokens can't
 /// be guessed by brute force.
@@ -61,10 +61,16 @@ enum Audience {
 }
 
 impl Audience {
-    fn of(path: &str) -> Self {
+    fn of(request: &Request) -> Self {
+        let path = request.uri().path();
+        match request.extensions().get().map(|route: &RouteAccess| route.access) {
+            Some(Access::Public) => return Self::Readers,
+            Some(Access::Role(_)) => return Self::Trusted,
+            None => {}
+        }
         match path {
             "/api/health" | "/api/live" => Self::Everyone,
-            "/" | "/events" | "/api/cluster" | "/metrics" | "/sign-in" | "/sign-out" => Self::Readers,
+            "/api/cluster" | "/metrics" => Self::Readers,
             _ if path.starts_with("/api/apps/") => Self::Readers,
             _ => Self::Trusted,
         }
@@ -154,7 +160,7 @@ impl Gate {
             )));
         }
         let caller = self.caller(request)?;
-        authorize(&self.names, Audience::of(request.uri().path()), &caller, request).map_err(|refusal| {
+        authorize(&self.names, Audience::of(request), &caller, request).map_err(|refusal| {
             let may_sign_in = caller.role().is_none() && rules.has_accounts() && !is_cross_origin(request.headers());
             let status = if may_sign_in { StatusCode::UNAUTHORIZED } else { refusal.status };
             Refusal { status, ..refusal }
@@ -208,9 +214,13 @@ fn cookie(headers: &HeaderMap) -> Option<&str> {
 
 fn authorize(names: &HostNames, audience: Audience, caller: &Caller, request: &Request) -> Result<(), Refusal> {
     let (headers, path) = (request.headers(), request.uri().path());
+    let route = request.extensions().get::<RouteAccess>();
     if audience == Audience::Trusted {
         let role = caller.role().ok_or_else(|| Refusal::forbidden(check_local(request).err().unwrap_or_default()))?;
-        let required = required_role(request.method(), path);
+        let required = match route {
+            Some(RouteAccess { access: Access::Role(role), .. }) => *role,
+            _ => required_role(request.method(), path),
+        };
         if role < required {
             return Err(Refusal::forbidden(format!(
                 "{} is a {role}, and this needs the role {required}",
@@ -231,7 +241,7 @@ fn authorize(names: &HostNames, audience: Audience, caller: &Caller, request: &R
         }
         _ => {}
     }
-    let is_link = is_page(path) && is_top_level_link(request);
+    let is_link = route.is_some_and(|route| route.is_page) && is_top_level_link(request);
     if audience != Audience::Everyone && !is_link && is_cross_origin(headers) {
         let origin = header_text(headers, "origin").map(|origin| format!(" ({origin})")).unwrap_or_default();
         let reason = format!("pages of other sites{origin} may not use this node; hint: open the node's own address");
@@ -266,6 +276,14 @@ mod tests {
         }
         let mut request = request.body(Body::empty()).expect("the request is valid");
         request.extensions_mut().insert(ConnectInfo::<SocketAddr>(from.parse().expect("the address is valid")));
+        // Routes as the dashboard states them.
+        let (access, is_page) = match path {
+            "/" => (Access::Public, true),
+            "/events" => (Access::Public, false),
+            "/keys" => (Access::Role(AccessRole::Viewer), true),
+            _ => return request,
+        };
+        request.extensions_mut().insert(RouteAccess { access, is_page });
         request
     }
 
@@ -387,7 +405,7 @@ mod tests {
     #[tokio::test]
     async fn other_sites_only_link_to_pages() {
         let link = |dest| [("sec-fetch-site", "cross-site"), ("sec-fetch-mode", "navigate"), ("sec-fetch-dest", dest)];
-        for path in crate::dashboard::address::PAGES {
+        for path in ["/", "/keys"] {
             assert!(is_allowed(LOCAL, "GET", path, &link("document")).await, "{path}");
             for dest in ["iframe", "frame", "embed", "object", "empty"] {
                 assert!(!is_allowed(LOCAL, "GET", path, &link(dest)).await, "{path} as {dest}");

@@ -1,6 +1,6 @@
 //! Statistics of the workflows of the cluster: totals, success rate, durations, and how they change.
 //!
-//! Totals are exact, since each partition counts. Durations and trends come from the newest [`sample::INSTANCES_MAX`]
+//! Totals are exact, since each partition counts. Durations and trends come from the newest 10,000
 //! instances.
 
 mod export;
@@ -15,8 +15,9 @@ use axum::{Json, Router, middleware};
 use serde_json::json;
 use tiebeam_workflow::Counts;
 
-pub(crate) use self::sample::{Analytics, Sample};
-pub(crate) use self::statistics::{Bucket, DAY_MS, DAYS, Durations, HOUR_MS, HOURS, by_definition, trend};
+pub(crate) use self::sample::Analytics;
+pub use self::sample::Sample;
+pub use self::statistics::{Bucket, DAY_MS, DAYS, Durations, HOUR_MS, HOURS, by_definition, trend};
 use crate::problem::refused;
 use crate::rate_limit::{self, RateLimits};
 use crate::server_state::ServerState;

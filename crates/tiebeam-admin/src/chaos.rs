@@ -25,16 +25,20 @@ const DURATION_MS_MIN: i64 = 1_000;
 
 /// Why chaos mode can't be started, stopped or shown.
 #[derive(Debug, thiserror::Error)]
-pub(crate) enum ChaosError {
+pub enum ChaosError {
+    /// No node allows it.
     #[error(
         "no node of this cluster allows chaos mode; hint: set chaos.allowed = true in a node's configuration, or use tiebeam dev \
          --chaos"
     )]
     NotAllowed,
+    /// The duration is out of range.
     #[error("ms is {0}, expected 1000 to 3600000")]
     Duration(i64),
+    /// The key store gave no answer.
     #[error("setting tiebeam/chaos can't be read or written: {0}")]
     Settings(#[from] SettingsError),
+    /// The workflows gave no answer.
     #[error("workflows can't be counted: {0}")]
     Workflows(#[from] WorkflowsError),
 }
@@ -79,7 +83,7 @@ fn to_response(result: Result<ChaosView, ChaosError>) -> Response {
 }
 
 /// Begins a run, or replaces the present one.
-pub(crate) async fn start(
+pub async fn start(
     shared: &ServerState,
     level: ChaosLevel,
     ms: Option<i64>,
@@ -105,7 +109,7 @@ pub(crate) async fn start(
 }
 
 /// Ends the present run, if there is one.
-pub(crate) async fn stop(shared: &ServerState, by: &str) -> Result<ChaosView, ChaosError> {
+pub async fn stop(shared: &ServerState, by: &str) -> Result<ChaosView, ChaosError> {
     // The key store may be out of reach for a while because of the faults.
     for _ in 1..STOP_ATTEMPTS_MAX {
         if end_run(shared, by).await.is_ok() {
@@ -124,7 +128,8 @@ async fn end_run(shared: &ServerState, by: &str) -> Result<(), SettingsError> {
     }
 }
 
-pub(crate) async fn view(shared: &ServerState) -> Result<ChaosView, ChaosError> {
+/// Returns the present or last run, and its effects.
+pub async fn view(shared: &ServerState) -> Result<ChaosView, ChaosError> {
     let workflows = shared.source.workflows();
     let (nodes, run, counts) = futures::join!(nodes(shared), read(shared), workflows.counts());
     Ok(view_of(nodes, run?, &counts?, tiebeam_world::wall_clock_ms()))

@@ -98,7 +98,7 @@ impl Connections {
     }
 
     /// Accepts connections and serves them with `router`. Never returns.
-    pub(crate) async fn serve(self, listener: TcpListener, router: Router) {
+    pub(crate) async fn serve(self, listener: Arc<TcpListener>, router: Router) {
         let mut is_failing = false;
         loop {
             match listener.accept().await {
@@ -307,7 +307,7 @@ mod tests {
             .route("/slow", get(slow))
             .route("/put", axum::routing::put(async |body: Bytes| body));
         let connections = Connections::new(max);
-        let serve = tiebeam_world::spawn("admin.http", connections.clone().serve(listener, router)).into_guard();
+        let serve = tiebeam_world::spawn("admin.http", connections.clone().serve(listener.into(), router)).into_guard();
         (connections, address, serve)
     }
 

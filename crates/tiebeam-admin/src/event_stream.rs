@@ -13,7 +13,7 @@ use futures::Stream;
 const HEARTBEAT_INTERVAL: Duration = Duration::from_secs(10);
 
 /// Sends `events` as they arrive.
-pub(crate) fn answer(events: impl Stream<Item = Result<Event, Infallible>> + Send + 'static) -> Response {
+pub fn answer(events: impl Stream<Item = Result<Event, Infallible>> + Send + 'static) -> Response {
     let heartbeat = KeepAlive::new().interval(HEARTBEAT_INTERVAL).text("heartbeat");
     let mut answer = Sse::new(events).keep_alive(heartbeat).into_response();
     let headers = answer.headers_mut();

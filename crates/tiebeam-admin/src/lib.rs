@@ -1,4 +1,4 @@
-//! Serves the dashboard and the admin API over HTTP.
+//! Serves the admin API over HTTP, and beside it the [`Routes`] of other crates, such as the dashboard.
 //!
 //! Anyone who reaches the address may use the first seven paths. All others are for programs on the node's machine, for
 //! administrators with a certificate, who connect through the cluster's own port ([`Remote`]), and for users who sign
@@ -59,19 +59,19 @@
 
 mod access;
 mod actors;
-mod analytics;
-mod chaos;
+pub mod analytics;
+pub mod chaos;
 mod connections;
 mod cores;
-mod dashboard;
-mod event_stream;
+pub mod event_stream;
 mod explain;
 mod keys;
 mod metrics;
 mod openapi;
-mod problem;
+pub mod problem;
 mod rate_limit;
 mod remote;
+mod routes;
 mod server;
 mod server_state;
 mod services;
@@ -82,8 +82,14 @@ mod topics;
 mod upgrade;
 mod workflows;
 
-pub use access::{AccessControl, AccessRole, AccessRuleError, AccessRules, token_entry};
+pub use access::{
+    AccessControl, AccessRole, AccessRuleError, AccessRules, Account, COOKIE, Caller, Change, token_entry,
+};
 pub use connections::CONNECTIONS_MAX;
+pub use openapi::description as openapi_description;
+pub use rate_limit::address as client_address;
 pub use remote::{AdminClient, AnswerBody, Proxy, ProxyError, Remote};
+pub use routes::{Access, Routes};
 pub use server::{Bound, ServeError, Server};
+pub use server_state::ServerState;
 pub use source::{KeyAccess, Source};

@@ -20,16 +20,6 @@ pub(crate) enum Kind {
 
 use Kind::{Bytes, Events, Integer, Nothing, Text};
 
-impl Kind {
-    pub(crate) const fn is_some(self) -> bool {
-        !matches!(self, Nothing)
-    }
-
-    pub(crate) const fn is_number(self) -> bool {
-        matches!(self, Integer)
-    }
-}
-
 /// A method of a path: tag, path, method, summary, parameters of the query, body, answer.
 pub(crate) type Operation =
     (&'static str, &'static str, &'static str, &'static str, &'static [(&'static str, Kind)], Kind, Kind);
@@ -133,7 +123,9 @@ pub(crate) async fn describe() -> Json<Value> {
     Json(description())
 }
 
-fn description() -> Value {
+/// Returns the description of the admin API in OpenAPI 3.1.
+#[must_use]
+pub fn description() -> Value {
     let mut paths: Map<String, Value> = Map::new();
     for operation in OPERATIONS {
         let (_, path, method, ..) = operation;

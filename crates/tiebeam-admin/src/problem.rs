@@ -10,13 +10,13 @@ use axum::response::{IntoResponse, Response};
 use serde_json::json;
 
 /// The media type of problem details.
-pub(crate) const PROBLEM_JSON: &str = "application/problem+json";
+pub const PROBLEM_JSON: &str = "application/problem+json";
 
 /// The maximum number of bytes of an error. A longer one is replaced by its status.
 const ERROR_BYTES_MAX: usize = 64 * 1024;
 
 /// Answers with the reason why a request failed.
-pub(crate) fn refused(status: StatusCode, reason: &str) -> Response {
+pub fn refused(status: StatusCode, reason: &str) -> Response {
     let title = status.canonical_reason().unwrap_or("Error");
     let problem =
         json!({ "type": "about:blank", "title": title, "status": status.as_u16(), "detail": reason, "error": reason });
@@ -24,13 +24,13 @@ pub(crate) fn refused(status: StatusCode, reason: &str) -> Response {
 }
 
 /// Returns the reason of a failed request; none if the body isn't one of [`refused`].
-pub(crate) fn reason(body: &[u8]) -> Option<String> {
+pub fn reason(body: &[u8]) -> Option<String> {
     let problem: serde_json::Value = serde_json::from_slice(body).ok()?;
     problem["error"].as_str().map(str::to_owned)
 }
 
 /// Reads the body of a failed request.
-pub(crate) async fn read(body: Body) -> Vec<u8> {
+pub async fn read(body: Body) -> Vec<u8> {
     axum::body::to_bytes(body, ERROR_BYTES_MAX).await.map(Vec::from).unwrap_or_default()
 }
 

@@ -82,7 +82,7 @@ impl RateLimits {
 }
 
 /// Returns the address that sent a request; none for an administrator with a certificate.
-pub(crate) fn address(request: &Request) -> Option<IpAddr> {
+pub fn address(request: &Request) -> Option<IpAddr> {
     request.extensions().get::<ConnectInfo<SocketAddr>>().map(|from| from.0.ip().to_canonical())
 }
 

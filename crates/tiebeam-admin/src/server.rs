@@ -9,13 +9,14 @@ use axum::http::{StatusCode, header};
 use axum::response::{IntoResponse, Response};
 use axum::routing::{get, post, put};
 use axum::{Json, Router, middleware};
+use futures::future::BoxFuture;
 use tiebeam_api::{ClusterView, PipelineView};
 use tiebeam_world::TaskGuard;
 use tokio::net::TcpListener;
 
 use crate::access::{self, Change};
 use crate::connections::{CONNECTIONS_MAX, Connections};
-use crate::dashboard::{self, LivePages, Renderers};
+use crate::routes::Routes;
 use crate::server_state::ServerState;
 use crate::source::Source;
 use crate::{
@@ -35,9 +36,11 @@ pub struct ServeError {
 /// The HTTP server of a node. Dropping it stops the server.
 pub struct Server {
     address: SocketAddr,
+    listener: Arc<TcpListener>,
+    connections: Connections,
+    router: Router,
     remote: Remote,
-    _renderers: Renderers,
-    _http: TaskGuard,
+    task: Option<TaskGuard>,
 }
 
 impl fmt::Debug for Server {
@@ -74,20 +77,24 @@ impl Bound {
         self
     }
 
-    /// Starts to serve `source`.
+    /// Starts to serve the admin API of `source` in a task of its own.
     #[must_use]
     pub fn serve(self, source: Arc<dyn Source>) -> Server {
+        self.into_server(source, Routes::default()).spawn()
+    }
+
+    /// Makes a server for the admin API of `source` and for `routes`. It accepts connections while [`Server::run`] runs.
+    #[must_use]
+    pub fn into_server(self, source: Arc<dyn Source>, routes: Routes) -> Server {
         let Self { listener, address, connections_max } = self;
-        let (live, renderers) = LivePages::new();
         let connections = Connections::new(connections_max);
-        let router = router(ServerState::new(source, live, connections.clone()));
+        let router = router(ServerState::new(source, connections.clone()), routes);
         let remote = Remote::new(router.clone());
-        let serve = tiebeam_world::spawn("admin.http", connections.serve(listener, router));
-        Server { address, remote, _renderers: renderers, _http: serve.into_guard() }
+        Server { address, listener: Arc::new(listener), connections, router, remote, task: None }
     }
 }
 
-fn router(shared: ServerState) -> Router {
+fn router(shared: ServerState, routes: Routes) -> Router {
     Router::new()
         .route("/api/kv", get(keys::list))
         .route("/api/kv/{*key}", get(keys::get).put(keys::put).delete(keys::delete))
@@ -120,26 +127,41 @@ fn router(shared: ServerState) -> Router {
         .merge(analytics::routes())
         .merge(chaos::routes())
         .route("/api/audit", get(changes))
-        .merge(dashboard::routes())
         .route("/api/health", get(health))
         .route("/api/live", get(live))
         .route("/api/cluster", get(cluster))
         .route("/api/openapi.json", get(openapi::describe))
         .route("/api/apps/{name}", get(app))
         .route("/metrics", get(prometheus))
-        .layer(DefaultBodyLimit::max(keys::BODY_BYTES_MAX))
         .route_layer(middleware::from_fn_with_state(shared.clone(), explain::explain))
         .route_layer(middleware::from_fn_with_state(shared.gate.clone(), access::check))
-        .route_layer(middleware::from_fn(dashboard::readable_errors))
+        .merge(routes.into_router(shared.gate.clone()))
+        .layer(DefaultBodyLimit::max(keys::BODY_BYTES_MAX))
         .route_layer(middleware::from_fn(spans::record))
         .layer(middleware::from_fn(problem::describe))
         .with_state(shared)
 }
 
 impl Server {
-    /// Stops like dropping the server, and waits until its port is free.
+    /// Accepts connections. The future never ends, and may be dropped and made again: open connections stay, and new
+    /// clients wait meanwhile. The port stays bound until the server and these futures are dropped.
+    #[must_use]
+    pub fn run(&self) -> BoxFuture<'static, ()> {
+        Box::pin(self.connections.clone().serve(Arc::clone(&self.listener), self.router.clone()))
+    }
+
+    /// Runs [`Server::run`] in a task that ends with the server.
+    #[must_use]
+    pub fn spawn(mut self) -> Self {
+        self.task = Some(tiebeam_world::spawn("admin.http", self.run()).into_guard());
+        self
+    }
+
+    /// Stops like dropping the server, and waits until the task of [`Server::spawn`] has freed the port.
     pub async fn stop(self) {
-        self._http.stop().await;
+        if let Some(task) = self.task {
+            task.stop().await;
+        }
     }
 
     /// Returns the address on which the server listens.
@@ -161,7 +183,7 @@ async fn pipelines(State(shared): State<ServerState>) -> Json<Vec<PipelineView>>
 
 /// Returns the newest changes that were made through this node.
 async fn changes(State(shared): State<ServerState>) -> Json<Vec<Change>> {
-    Json(shared.gate.audit.newest())
+    Json(shared.changes())
 }
 
 async fn health(State(shared): State<ServerState>) -> Response {

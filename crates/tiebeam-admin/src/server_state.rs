@@ -1,45 +1,87 @@
 //! The state that all request handlers share.
 
+use std::fmt;
+use std::net::IpAddr;
 use std::sync::Arc;
 
-use tokio::sync::Semaphore;
+use axum::http::StatusCode;
+use tiebeam_workflow::WorkflowsError;
+use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 
-use crate::access::{Gate, HostNames};
-use crate::analytics::Analytics;
+use crate::access::{Change, Gate, HostNames};
+use crate::analytics::{Analytics, Sample};
 use crate::connections::Connections;
-use crate::dashboard::{LivePages, Rates};
 use crate::source::Source;
-use tiebeam_demo_workflows::Demo;
 
 /// The number of streams that one node serves at once. Further requests get 503.
 const WATCHERS_MAX: usize = 64;
 
 /// The node, and what the server itself remembers between requests. Cheap to clone.
 #[derive(Clone)]
-pub(crate) struct ServerState {
+pub struct ServerState {
     pub(crate) source: Arc<dyn Source>,
-    pub(crate) live: LivePages,
     pub(crate) analytics: Analytics,
-    pub(crate) rates: Rates,
-    pub(crate) demo: Demo,
     pub(crate) gate: Gate,
     pub(crate) connections: Connections,
     /// Each stream of events takes a permit.
     pub(crate) watchers: Arc<Semaphore>,
 }
 
+impl fmt::Debug for ServerState {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_struct("ServerState").finish_non_exhaustive()
+    }
+}
+
 impl ServerState {
-    pub(crate) fn new(source: Arc<dyn Source>, live: LivePages, connections: Connections) -> Self {
+    pub(crate) fn new(source: Arc<dyn Source>, connections: Connections) -> Self {
         let gate = Gate::new(HostNames::new(source.host_names()), source.access());
         Self {
             source,
-            live,
             analytics: Analytics::default(),
-            rates: Rates::default(),
-            demo: Demo::default(),
             gate,
             connections,
             watchers: Arc::new(Semaphore::new(WATCHERS_MAX)),
         }
+    }
+
+    /// Returns the node.
+    #[must_use]
+    pub fn source(&self) -> &dyn Source {
+        &*self.source
+    }
+
+    /// Returns whether anybody can sign in.
+    #[must_use]
+    pub fn has_accounts(&self) -> bool {
+        self.gate.has_accounts()
+    }
+
+    /// Checks a token with which somebody signs in from the address `from`.
+    ///
+    /// # Errors
+    /// Returns the status and the reason of the refusal if the token is wrong, or too many from that address were.
+    pub fn check_token(&self, token: &str, from: Option<IpAddr>) -> Result<(), (StatusCode, String)> {
+        self.gate.account(token, from).map(drop)
+    }
+
+    /// Returns the newest changes that were made through this node, the newest first.
+    #[must_use]
+    pub fn changes(&self) -> Vec<Change> {
+        self.gate.audit.newest()
+    }
+
+    /// Returns a permit to hold while a stream of events is sent; none if the node serves too many streams.
+    #[must_use]
+    pub fn stream_permit(&self) -> Option<OwnedSemaphorePermit> {
+        Arc::clone(&self.watchers).try_acquire_owned().ok()
+    }
+
+    /// Returns the newest workflow instances and the totals, as they were at most a few seconds ago.
+    ///
+    /// # Errors
+    /// Returns [`WorkflowsError`] if a partition gives no answer.
+    pub async fn workflow_sample(&self) -> Result<Arc<Sample>, WorkflowsError> {
+        self.analytics.sample(&self.source.workflows()).await
     }
 }

@@ -9,73 +9,48 @@ use axum::extract::Query;
 use axum::http::Uri;
 use percent_encoding::{AsciiSet, NON_ALPHANUMERIC, utf8_percent_encode};
 
-use super::page_error::PageError;
-
-/// The paths of all pages. Each answers GET without changing anything, so other sites may link to them.
-pub(crate) const PAGES: [&str; 21] = [
-    "/",
-    "/actor",
-    "/actors",
-    "/analytics",
-    "/api",
-    "/audit",
-    "/chaos",
-    "/dead-letters",
-    "/definition",
-    "/demo",
-    "/key",
-    "/keys",
-    "/pipelines",
-    "/services",
-    "/setting",
-    "/settings",
-    "/sign-in",
-    "/topic",
-    "/topics",
-    "/workflow",
-    "/workflows",
-];
-
-/// Returns whether the path is that of a page.
-pub(crate) fn is_page(path: &str) -> bool {
-    PAGES.contains(&path)
-}
+use crate::page_error::PageError;
 
 /// A page with its parameters.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub(crate) struct Address {
+pub struct Address {
     page: String,
     query: BTreeMap<String, String>,
 }
 
 impl Address {
     /// Reads the parameters of a request for `page`, which is empty for the first page.
-    pub(super) fn new(page: &str, uri: &Uri) -> Self {
+    pub(crate) fn new(page: &str, uri: &Uri) -> Self {
         let query = Query::try_from_uri(uri).map(|Query(query)| query).unwrap_or_default();
         Self { page: page.to_owned(), query }
     }
 
-    pub(super) fn page(&self) -> &str {
+    /// Reads the page and the parameters of a request.
+    pub(crate) fn of(uri: &Uri) -> Self {
+        Self::new(uri.path().trim_start_matches('/'), uri)
+    }
+
+    pub(crate) fn page(&self) -> &str {
         &self.page
     }
 
     /// Returns a parameter; an empty one counts as missing, since forms send all their fields.
-    pub(super) fn get(&self, name: &str) -> Option<&str> {
+    pub fn get(&self, name: &str) -> Option<&str> {
         self.query.get(name).map(String::as_str).filter(|value| !value.is_empty())
     }
 
     /// Takes a parameter out, so that links to the same page don't have it.
-    pub(super) fn remove(&mut self, name: &str) -> Option<String> {
+    pub(crate) fn remove(&mut self, name: &str) -> Option<String> {
         self.query.remove(name)
     }
 
     /// Returns a required parameter.
-    pub(super) fn require(&self, name: &str) -> Result<&str, PageError> {
+    pub fn require(&self, name: &str) -> Result<&str, PageError> {
         self.get(name).ok_or_else(|| PageError::Invalid(format!("parameter {name} is missing in the address")))
     }
 
     /// Returns a parameter that is a number.
-    pub(super) fn number<T: FromStr>(&self, name: &str) -> Result<Option<T>, PageError> {
+    pub fn number<T: FromStr>(&self, name: &str) -> Result<Option<T>, PageError> {
         let read = |value: &str| {
             value.parse().map_err(|_| PageError::Invalid(format!("parameter {name} is {value:?}, expected a number")))
         };
@@ -83,7 +58,7 @@ impl Address {
     }
 
     /// Links to the same page with some parameters changed; an empty value removes one.
-    pub(super) fn with(&self, changes: &[(&str, &str)]) -> String {
+    pub fn with(&self, changes: &[(&str, &str)]) -> String {
         let mut query = self.query.clone();
         query.extend(changes.iter().map(|(name, value)| ((*name).to_owned(), (*value).to_owned())));
         Self { page: self.page.clone(), query }.to_string()
@@ -98,7 +73,7 @@ impl fmt::Display for Address {
 }
 
 /// Links to a page; empty parameters are left out.
-pub(super) fn link(page: &str, query: &[(&str, &str)]) -> String {
+pub fn link(page: &str, query: &[(&str, &str)]) -> String {
     let mut link = if page.is_empty() { "./".to_owned() } else { page.to_owned() };
     for (number, (name, value)) in query.iter().filter(|(_, value)| !value.is_empty()).enumerate() {
         link.push(if number == 0 { '?' } else { '&' });

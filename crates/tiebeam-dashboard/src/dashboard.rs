@@ -1,43 +1,7 @@
-//! The dashboard's pages. They show the state of the cluster and its failures, and offer actions.
-//!
-//! Each page is rendered on the server from the functions behind the JSON API, and works without scripts. With them,
-//! the browser follows `/events`, which sends the parts of its page that changed.
-//!
-//! To add a page, write a function that returns a [`View`], and add it to [`view`], [`address::PAGES`] and [`routes`].
-
-mod actors;
-pub(crate) mod address;
-mod analytics;
-mod api;
-mod audit;
-mod chaos;
-mod cluster;
-mod dead_letters;
-mod definition;
-mod demo;
-mod dry_run;
-mod elements;
-mod form;
-mod frame;
-mod graph;
-mod keys;
-mod live;
-mod page_error;
-mod pipelines;
-mod rates;
-mod records;
-mod saved_views;
-mod services;
-mod settings;
-mod sign_in;
-mod steps;
-mod timeline;
-mod topics;
-mod view;
-mod workflow;
-mod workflows;
+//! Serves pages, their forms and their changes.
 
 use std::convert::Infallible;
+use std::fmt;
 use std::sync::Arc;
 
 use axum::extract::rejection::FormRejection;
@@ -46,131 +10,170 @@ use axum::http::{StatusCode, Uri, header};
 use axum::middleware::Next;
 use axum::response::sse::Event;
 use axum::response::{IntoResponse, Response};
-use axum::routing::{get, post};
-use axum::{Extension, Form, Router};
+use axum::{Extension, Form};
 use futures::StreamExt as _;
+use futures::future::BoxFuture;
 use maud::html;
 use serde_json::json;
+use tiebeam_admin::problem::{self, PROBLEM_JSON};
+use tiebeam_admin::{Access, AccessRole, Caller, Routes, ServerState, event_stream};
+use tiebeam_demo_workflows::Demo;
 
-use self::address::{Address, is_page};
-use self::form::{Done, Fields, NOTICES};
-use self::live::Part;
-pub(crate) use self::live::{LivePages, Renderers};
-use self::page_error::PageError;
-pub(crate) use self::rates::Rates;
-use self::view::View;
-use crate::access::{AccessRole, Caller};
-use crate::event_stream;
-use crate::problem::{self, PROBLEM_JSON};
-use crate::server_state::ServerState;
+use crate::address::Address;
+use crate::context::Context;
+use crate::form::{Done, Fields};
+use crate::live::{LivePages, Part};
+use crate::page::{Page, Pages};
+use crate::page_error::PageError;
+use crate::rates::Rates;
+use crate::view::View;
+use crate::{frame, pages, sign_in};
 
-pub(crate) fn routes() -> Router<ServerState> {
-    Router::new()
-        .route("/", get(show))
-        .route("/events", get(overview_events))
-        .route("/events/{page}", get(events))
-        .route("/actors", get(show))
-        .route("/actor", get(show))
-        .route("/topics", get(show))
-        .route("/topic", get(show).post(change))
-        .route("/keys", get(show))
-        .route("/key", get(show).post(change))
-        .route("/settings", get(show))
-        .route("/setting", get(show).post(change))
-        .route("/services", get(show))
-        .route("/pipelines", get(show))
-        .route("/workflows", get(show).post(change))
-        .route("/workflow", get(show).post(change))
-        .route("/definition", get(show).post(change))
-        .route("/dead-letters", get(show).post(change))
-        .route("/analytics", get(show))
-        .route("/api", get(show))
-        .route("/demo", get(show).post(change))
-        .route("/chaos", get(show).post(change))
-        .route("/audit", get(show))
-        .route("/sign-in", get(show).post(sign_in::sign_in))
-        .route("/sign-out", post(sign_in::sign_out))
-        .route("/step-down", post(step_down))
+/// The dashboard of a node. Cheap to clone.
+#[derive(Clone)]
+pub struct Dashboard {
+    pages: Arc<Pages>,
+    live: LivePages,
+    rates: Rates,
+    demo: Demo,
 }
 
-async fn view(shared: &ServerState, address: &Address) -> Result<View, PageError> {
-    match address.page() {
-        "" => Ok(cluster::view(shared).await),
-        "actors" => actors::list(shared, address).await,
-        "actor" => actors::detail(shared, address).await,
-        "topics" => topics::list(shared, address).await,
-        "topic" => topics::detail(shared, address).await,
-        "keys" => keys::list(shared, address).await,
-        "key" => keys::detail(shared, address).await,
-        "settings" => settings::list(shared, address).await,
-        "setting" => settings::detail(shared, address).await,
-        "pipelines" => Ok(pipelines::view(shared)),
-        "services" => Ok(services::list(shared, address).await),
-        "workflows" => workflows::list(shared, address).await,
-        "workflow" => workflow::detail(shared, address).await,
-        "definition" => definition::detail(shared, address).await,
-        "dead-letters" => dead_letters::list(shared, address).await,
-        "analytics" => analytics::view(shared).await,
-        "api" => Ok(api::view()),
-        "audit" => audit::list(shared, address),
-        "chaos" => chaos::view(shared).await,
-        "demo" => demo::view(shared).await,
-        "sign-in" => Ok(sign_in::view("", "")),
-        other => Err(PageError::NotFound(format!("there is no page {other:?}"))),
+impl fmt::Debug for Dashboard {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_struct("Dashboard").field("pages", &self.pages).finish_non_exhaustive()
     }
 }
 
-async fn show(State(shared): State<ServerState>, Extension(caller): Extension<Caller>, uri: Uri) -> Response {
-    let mut address = Address::new(uri.path().trim_start_matches('/'), &uri);
-    // `done` selects the notice of this answer. Links on the page must not repeat it.
-    let done = address.remove("done").and_then(|done| NOTICES.iter().find(|(what, _)| *what == done));
-    match Box::pin(view(&shared, &address)).await {
-        Ok(view) => {
-            let notice = done.map(|(_, notice)| *notice);
-            let visitor = sign_in::visitor(&caller, shared.gate.has_accounts());
-            let role = caller.role().map_or("none", AccessRole::as_str);
-            (frame::headers(), frame::document(&address, &view, notice, &visitor, role)).into_response()
+impl Dashboard {
+    /// Makes a dashboard of the pages about nodes and actors, and of `pages`.
+    ///
+    /// # Panics
+    /// Panics if two pages have the same name or shortcut, or two notices the same key.
+    #[must_use]
+    pub fn new(pages: Pages) -> Self {
+        let pages = pages::base().merge(pages);
+        if let Some(duplicate) = pages.duplicate() {
+            panic!("the dashboard's {duplicate} is declared twice");
         }
-        Err(error) => error_page(error.status(), &error.to_string()),
+        Self { pages: Arc::new(pages), live: LivePages::default(), rates: Rates::default(), demo: Demo::default() }
+    }
+
+    /// Returns the routes for [`Bound::into_server`](tiebeam_admin::Bound::into_server).
+    #[must_use]
+    pub fn routes(&self) -> Routes {
+        let mut routes = Routes::default()
+            .get("/events", Access::Public, overview_events)
+            .get("/events/{page}", Access::Role(AccessRole::Viewer), events)
+            .post("/sign-in", Access::Public, sign_in::sign_in)
+            .post("/sign-out", Access::Public, sign_in::sign_out)
+            .post("/step-down", Access::Role(AccessRole::Administrator), step_down);
+        for page in self.pages.iter() {
+            let path = format!("/{}", page.name);
+            routes = routes.page(&path, page.access, show);
+            if let Some((access, _)) = page.form {
+                routes = routes.post(&path, access, submit);
+            }
+        }
+        let dashboard = self.clone();
+        routes.around(move |mut request, next| {
+            request.extensions_mut().insert(dashboard.clone());
+            request.extensions_mut().insert(Arc::clone(&dashboard.pages));
+            readable_errors(Arc::clone(&dashboard.pages), request, next)
+        })
+    }
+
+    /// Renders the pages that browsers show, and sends them the changes. The future never ends. Dropping it ends the
+    /// browsers' streams, which they open again; pages are still served, but update only after the next call.
+    #[must_use]
+    pub fn run(&self) -> BoxFuture<'static, ()> {
+        Box::pin(self.live.run())
+    }
+
+    fn context(&self, server: ServerState) -> Context {
+        Context { server, rates: self.rates.clone(), demo: self.demo.clone() }
+    }
+
+    fn page(&self, name: &str) -> Result<&Page, PageError> {
+        self.pages.get(name).ok_or_else(|| PageError::NotFound(format!("there is no page {name:?}")))
+    }
+
+    async fn view(&self, context: &Context, address: &Address) -> Result<View, PageError> {
+        (self.page(address.page())?.render)(context, address).await
+    }
+
+    /// Returns the parts of a page. An error is a part that has the reason.
+    async fn parts(&self, context: &Context, address: &Address) -> Result<Vec<Part>, Part> {
+        let view = self.view(context, address).await;
+        let error = |error: PageError| html! { p.problem { "These data are old: " (error) } }.into_string();
+        view.map(|view| view.parts).map_err(|reason| Part { id: "error", html: Arc::from(error(reason)) })
+    }
+
+    fn changes(&self, server: ServerState, address: Address) -> Response {
+        let Some(permit) = server.stream_permit() else {
+            return (StatusCode::SERVICE_UNAVAILABLE, "too many watchers of this node\n").into_response();
+        };
+        let (name, dashboard, context) = (address.to_string(), self.clone(), self.context(server));
+        let render = move || {
+            let (dashboard, context, address) = (dashboard.clone(), context.clone(), address.clone());
+            async move { dashboard.parts(&context, &address).await }
+        };
+        let events = self.live.watch(&name, render).map(move |parts| {
+            let _permit = &permit;
+            let parts: Vec<_> = parts.iter().map(|Part { id, html }| json!({ "id": id, "html": &**html })).collect();
+            let message = json!({ "build": *frame::BUILD, "parts": parts });
+            // JSON, since events can't have carriage returns and data may.
+            Ok::<_, Infallible>(Event::default().event("parts").data(message.to_string()))
+        });
+        event_stream::answer(events)
+    }
+}
+
+async fn show(
+    State(server): State<ServerState>,
+    Extension(dashboard): Extension<Dashboard>,
+    Extension(caller): Extension<Caller>,
+    uri: Uri,
+) -> Response {
+    let (context, pages, mut address) = (dashboard.context(server), &dashboard.pages, Address::of(&uri));
+    // `done` selects the notice of this answer. Links on the page must not repeat it.
+    let notice = address.remove("done").and_then(|done| pages.notice(&done));
+    match dashboard.view(&context, &address).await {
+        Ok(view) => {
+            let visitor = sign_in::visitor(&caller, context.server.has_accounts());
+            let role = caller.role().map_or("none", AccessRole::as_str);
+            (frame::headers(), frame::document(pages, &address, &view, notice, &visitor, role)).into_response()
+        }
+        Err(error) => error_page(pages, error.status(), &error.to_string()),
     }
 }
 
 /// Makes the change that a form requests, then redirects to a page. Reloading that page doesn't repeat the change.
-async fn change(
-    State(shared): State<ServerState>,
+async fn submit(
+    State(server): State<ServerState>,
+    Extension(dashboard): Extension<Dashboard>,
     Extension(caller): Extension<Caller>,
     uri: Uri,
     fields: Result<Form<Vec<(String, String)>>, FormRejection>,
 ) -> Response {
-    let address = Address::new(uri.path().trim_start_matches('/'), &uri);
+    let (context, address) = (dashboard.context(server), Address::of(&uri));
     let done = async {
         let Form(fields) = fields.map_err(|error| PageError::Invalid(error.body_text()))?;
         // Local users have no name.
         let by = if matches!(caller, Caller::Local) { "dashboard" } else { caller.name() };
-        let fields = Fields::new(fields, by);
-        match address.page() {
-            "chaos" => chaos::change(&shared, &address, &fields).await,
-            "demo" => demo::change(&shared, &address, &fields).await,
-            "workflows" if address.get("do") == Some("cancel") => workflows::cancel(&shared, &address, &fields).await,
-            "workflows" => saved_views::change(&shared, &address, &fields).await,
-            "dead-letters" => dead_letters::change(&shared, &address, &fields).await,
-            "topic" => records::change(&shared, &address).await,
-            "definition" => definition::change(&shared, &address, &fields).await,
-            "key" => keys::change(&shared, &address, &fields).await,
-            "setting" => settings::change(&shared, &address, &fields).await,
-            "workflow" => workflow::change(&shared, &address, &fields).await,
-            other => Err(PageError::NotFound(format!("page {other:?} has no actions"))),
-        }
+        let Some((_, submit)) = &dashboard.page(address.page())?.form else {
+            return Err(PageError::NotFound(format!("page {:?} has no actions", address.page())));
+        };
+        submit(&context, &address, &Fields::new(fields, by)).await
     };
-    match Box::pin(done).await {
+    match done.await {
         Ok(done) => redirect(&done),
-        Err(error) => error_page(error.status(), &error.to_string()),
+        Err(error) => error_page(&dashboard.pages, error.status(), &error.to_string()),
     }
 }
 
 /// Transfers the leadership of this node's groups to other nodes.
-async fn step_down(State(shared): State<ServerState>) -> Response {
-    shared.source.transfer_leadership().await;
+async fn step_down(State(server): State<ServerState>) -> Response {
+    server.source().transfer_leadership().await;
     redirect(&Done::new("./".to_owned(), "stepped-down"))
 }
 
@@ -180,7 +183,7 @@ fn redirect(Done { to, what }: &Done) -> Response {
     (StatusCode::SEE_OTHER, [(header::LOCATION, format!("{to}{separator}done={what}"))]).into_response()
 }
 
-fn error_page(status: StatusCode, reason: &str) -> Response {
+fn error_page(pages: &Pages, status: StatusCode, reason: &str) -> Response {
     let title = match status {
         StatusCode::FORBIDDEN => "Not allowed",
         StatusCode::NOT_FOUND => "Not found",
@@ -190,71 +193,51 @@ fn error_page(status: StatusCode, reason: &str) -> Response {
     };
     let back = html! { p.problem role="alert" { (reason) } p { a href="./" { "Back to the cluster" } } };
     let view = View::new("none", title).part("reason", back).without_live_updates();
-    (status, frame::headers(), frame::document(&Address::default(), &view, None, &html! {}, "")).into_response()
+    frame::refusal(pages, status, &Address::default(), &view)
 }
 
 /// Sends the changes of the first page, which anyone may see.
-async fn overview_events(State(shared): State<ServerState>, uri: Uri) -> Response {
-    changes(&shared, Address::new("", &uri))
+async fn overview_events(
+    State(server): State<ServerState>,
+    Extension(dashboard): Extension<Dashboard>,
+    uri: Uri,
+) -> Response {
+    dashboard.changes(server, Address::new("", &uri))
 }
 
-/// Sends the changes of any other page.
-async fn events(State(shared): State<ServerState>, Path(page): Path<String>, uri: Uri) -> Response {
-    if !is_page(&format!("/{page}")) {
-        return (StatusCode::NOT_FOUND, format!("there is no page {page:?}\n")).into_response();
+/// Sends the changes of any other page to those who may open it.
+async fn events(
+    State(server): State<ServerState>,
+    Extension(dashboard): Extension<Dashboard>,
+    Extension(caller): Extension<Caller>,
+    Path(name): Path<String>,
+    uri: Uri,
+) -> Response {
+    match dashboard.page(&name).map(|page| page.access) {
+        Err(error) => (error.status(), format!("{error}\n")).into_response(),
+        Ok(Access::Role(role)) if caller.role() < Some(role) => {
+            (StatusCode::FORBIDDEN, format!("page {name:?} needs the role {role}\n")).into_response()
+        }
+        Ok(_) => dashboard.changes(server, Address::new(&name, &uri)),
     }
-    changes(&shared, Address::new(&page, &uri))
-}
-
-fn changes(shared: &ServerState, address: Address) -> Response {
-    let Ok(permit) = Arc::clone(&shared.watchers).try_acquire_owned() else {
-        return (StatusCode::SERVICE_UNAVAILABLE, "too many watchers of this node\n").into_response();
-    };
-    let name = address.to_string();
-    let render_state = shared.clone();
-    let render = move || {
-        let (shared, address) = (render_state.clone(), address.clone());
-        async move { parts(&shared, &address).await }
-    };
-    let events = shared.live.watch(&name, render).map(move |parts| {
-        let _permit = &permit;
-        let parts: Vec<_> = parts.iter().map(|Part { id, html }| json!({ "id": id, "html": &**html })).collect();
-        let message = json!({ "build": *frame::BUILD, "parts": parts });
-        // JSON, since events can't have carriage returns and data may.
-        Ok::<_, Infallible>(Event::default().event("parts").data(message.to_string()))
-    });
-    event_stream::answer(events)
-}
-
-/// Returns the parts of a page. An error is a part that has the reason.
-async fn parts(shared: &ServerState, address: &Address) -> Result<Vec<Part>, Part> {
-    let view = Box::pin(view(shared, address)).await;
-    let error = |error: PageError| html! { p.problem { "These data are old: " (error) } }.into_string();
-    view.map(|view| view.parts).map_err(|reason| Part { id: "error", html: Arc::from(error(reason)) })
 }
 
 /// Answers a browser that can't open a page with a readable page instead of JSON, and with the sign-in form if it has
 /// to sign in.
-pub(crate) async fn readable_errors(request: Request, next: Next) -> Response {
+async fn readable_errors(pages: Arc<Pages>, request: Request, next: Next) -> Response {
+    let address = Address::of(request.uri());
     let accepts = request.headers().get(header::ACCEPT).and_then(|accept| accept.to_str().ok());
-    let is_browser_page = is_page(request.uri().path()) && accepts.is_some_and(|accept| accept.contains("text/html"));
-    let address = Address::new(request.uri().path().trim_start_matches('/'), request.uri());
+    let is_browser_page =
+        pages.get(address.page()).is_some() && accepts.is_some_and(|accept| accept.contains("text/html"));
     let answer = next.run(request).await;
     let is_problem = answer.headers().get(header::CONTENT_TYPE).is_some_and(|of| of == PROBLEM_JSON);
     if !is_browser_page || !is_problem {
         return answer;
     }
     let status = answer.status();
-    let body = problem::read(answer.into_body()).await;
-    let reason = problem::reason(&body).unwrap_or_else(|| status.to_string());
     if status == StatusCode::UNAUTHORIZED {
-        let view = sign_in::view("", &address.to_string());
-        return (status, frame::headers(), frame::document(&address, &view, None, &html! {}, "")).into_response();
+        return frame::refusal(&pages, status, &address, &sign_in::view("", &address.to_string()));
     }
-    error_page(status, &reason)
-}
-
-#[cfg(test)]
-pub(crate) mod tests {
-    pub(crate) use super::workflows::tests::instance;
+    let body = problem::read(answer.into_body()).await;
+    error_page(&pages, status, &problem::reason(&body).unwrap_or_else(|| status.to_string()))
 }

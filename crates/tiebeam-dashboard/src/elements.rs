@@ -3,23 +3,28 @@
 use maud::{Markup, Render, html};
 use tiebeam_api::ClusterView;
 
-use super::address::link;
+use crate::address::link;
 
 /// The maximum number of characters of a value in a table; the value's own page shows all of it.
 const EXCERPT_MAX: usize = 120;
 
 /// The colour of a state. The state is also shown as a word, for colour-blind users.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum Tone {
+pub enum Tone {
+    /// All is well.
     Good,
+    /// Work is under way.
     Busy,
+    /// It may need attention.
     Warning,
+    /// It has failed.
     Bad,
+    /// Neither good nor bad.
     Neutral,
 }
 
 impl Tone {
-    pub(super) const fn class(self) -> &'static str {
+    pub(crate) const fn class(self) -> &'static str {
         match self {
             Self::Good => "good",
             Self::Busy => "busy",
@@ -31,43 +36,43 @@ impl Tone {
 }
 
 /// A state in a word, with a colour.
-pub(super) fn state(tone: Tone, word: &str) -> Markup {
+pub fn state(tone: Tone, word: &str) -> Markup {
     html! { span.state.(tone.class()) { (word) } }
 }
 
 /// Renders the placeholder of an empty list, with a hint what to do.
-pub(super) fn empty(what: &str, hint: impl Render) -> Markup {
+pub fn empty(what: &str, hint: impl Render) -> Markup {
     html! { div.empty { p { (what) } p.soft { (hint) } } }
 }
 
 /// A button that copies the text of the element before it. It needs the script, and is hidden without.
-pub(super) fn copy_button() -> Markup {
+pub(crate) fn copy_button() -> Markup {
     html! { button.copy.scripted type="button" { "Copy" } }
 }
 
 /// A number in a table. Zeros are paler, so that others stand out.
-pub(super) fn count(value: u64) -> Markup {
+pub fn count(value: u64) -> Markup {
     html! { @if value == 0 { span.zero { "0" } } @else { (grouped(value)) } }
 }
 
 /// Renders a number with its name, linked to a page with details.
-pub(super) fn tile(name: &str, value: impl Into<String>, tone: Tone, to: &str) -> Markup {
+pub fn tile(name: &str, value: impl Into<String>, tone: Tone, to: &str) -> Markup {
     filter_tile(name, value, tone, to, None)
 }
 
 /// Renders a number that filters the list below it. `current` is `"true"` for the filter that applies.
-pub(super) fn filter_tile(name: &str, value: impl Into<String>, tone: Tone, to: &str, current: Option<&str>) -> Markup {
+pub(crate) fn filter_tile(name: &str, value: impl Into<String>, tone: Tone, to: &str, current: Option<&str>) -> Markup {
     let value: String = value.into();
     html! { li { a href=(to) aria-current=[current] { b.(tone.class()) { (value) } span { (name) } } } }
 }
 
 /// Renders a dash in place of an unknown value.
-pub(super) fn unknown() -> Markup {
+pub fn unknown() -> Markup {
     html! { span.soft { "–" } }
 }
 
 /// The pager below a list: back to its beginning, and on to the next page.
-pub(super) fn pager(first: Option<String>, next: Option<String>) -> Markup {
+pub fn pager(first: Option<String>, next: Option<String>) -> Markup {
     html! {
         @if first.is_some() || next.is_some() {
             nav.pager aria-label="Pages" {
@@ -79,7 +84,7 @@ pub(super) fn pager(first: Option<String>, next: Option<String>) -> Markup {
 }
 
 /// Formats 1234567 as 1,234,567.
-pub(super) fn grouped(value: u64) -> String {
+pub fn grouped(value: u64) -> String {
     let digits = value.to_string();
     let mut text = String::with_capacity(digits.len() + digits.len() / 3);
     for (i, digit) in digits.chars().enumerate() {
@@ -92,7 +97,7 @@ pub(super) fn grouped(value: u64) -> String {
 }
 
 /// Formats a size with three digits: `1.23 MiB`.
-pub(super) fn size(bytes: u64) -> String {
+pub fn size(bytes: u64) -> String {
     const UNITS: [&str; 5] = ["KiB", "MiB", "GiB", "TiB", "PiB"];
     if bytes < 1024 {
         return format!("{bytes} B");
@@ -108,7 +113,7 @@ pub(super) fn size(bytes: u64) -> String {
 }
 
 /// Formats milliseconds as `250 ms`, `3.2 s`, `4 min 10 s`, `2 h 5 min` or `3 d 4 h`.
-pub(super) fn duration(ms: i64) -> String {
+pub fn duration(ms: i64) -> String {
     let (s, min, h) = (ms / 1000, ms / 60_000, ms / 3_600_000);
     match ms {
         ..1_000 => format!("{} ms", ms.max(0)),
@@ -120,7 +125,7 @@ pub(super) fn duration(ms: i64) -> String {
 }
 
 /// A moment in UTC, to the second; milliseconds since 1970, 0 if unknown.
-pub(super) fn time(at_ms: i64) -> Markup {
+pub fn time(at_ms: i64) -> Markup {
     if at_ms <= 0 {
         return unknown();
     }
@@ -129,7 +134,7 @@ pub(super) fn time(at_ms: i64) -> Markup {
 }
 
 /// The time of day in UTC, to the millisecond.
-pub(super) fn time_of_day(at_ms: i64) -> Markup {
+pub(crate) fn time_of_day(at_ms: i64) -> Markup {
     if at_ms <= 0 {
         return unknown();
     }
@@ -142,7 +147,7 @@ fn seconds(full: &str) -> String {
 }
 
 /// Cuts a text for a table.
-pub(super) fn excerpt(text: &str) -> String {
+pub fn excerpt(text: &str) -> String {
     match text.char_indices().nth(EXCERPT_MAX) {
         Some((end, _)) => format!("{}…", &text[..end]),
         None => text.to_owned(),
@@ -150,7 +155,7 @@ pub(super) fn excerpt(text: &str) -> String {
 }
 
 /// Shows bytes: JSON indented, other text as it is, and the rest as hexadecimal digits.
-pub(super) fn data(bytes: &[u8]) -> Markup {
+pub fn data(bytes: &[u8]) -> Markup {
     let text = match std::str::from_utf8(bytes) {
         Ok("") => return html! { p.soft { "empty" } },
         Ok(text) => pretty(text),
@@ -163,7 +168,7 @@ pub(super) fn data(bytes: &[u8]) -> Markup {
 }
 
 /// Indents JSON; other text stays as it is.
-pub(super) fn pretty(text: &str) -> String {
+pub(crate) fn pretty(text: &str) -> String {
     let is_nested = text.trim_start().starts_with(['{', '[']);
     // Keeps the order of fields, unlike the values of serde_json.
     let json = if is_nested { tiebeam_states::value::Value::parse(text).ok() } else { None };
@@ -172,21 +177,21 @@ pub(super) fn pretty(text: &str) -> String {
 
 /// Names of nodes by id.
 #[derive(Clone, Copy, Debug)]
-pub(super) struct Nodes<'a>(pub(super) &'a ClusterView);
+pub(crate) struct Nodes<'a>(pub(crate) &'a ClusterView);
 
 impl Nodes<'_> {
-    pub(super) fn name(self, id: u64) -> String {
+    pub(crate) fn name(self, id: u64) -> String {
         let member = self.0.members.iter().find(|member| member.id == id);
         member.map_or_else(|| format!("n{id}"), |member| member.name.clone())
     }
 
-    pub(super) fn names(self, ids: &[u64]) -> String {
+    pub(crate) fn names(self, ids: &[u64]) -> String {
         ids.iter().map(|id| self.name(*id)).collect::<Vec<_>>().join(", ")
     }
 }
 
 /// Links to a topic.
-pub(super) fn topic_link(topic: &str) -> Markup {
+pub(crate) fn topic_link(topic: &str) -> Markup {
     html! { a href=(link("topic", &[("name", topic)])) { (topic) } }
 }
 

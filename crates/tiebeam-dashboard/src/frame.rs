@@ -2,15 +2,17 @@
 
 use std::sync::LazyLock;
 
-use axum::http::{HeaderName, HeaderValue, header};
+use axum::http::{HeaderName, HeaderValue, StatusCode, header};
+use axum::response::{IntoResponse, Response};
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
 use maud::{DOCTYPE, Markup, PreEscaped, html};
 use sha2::{Digest, Sha256};
 
-use super::address::Address;
-use super::elements::copy_button;
-use super::view::View;
+use crate::address::{Address, link};
+use crate::elements::copy_button;
+use crate::page::{Entry, Pages};
+use crate::view::View;
 
 const STYLE: &str = include_str!("dashboard.css");
 const SCRIPT: &str = include_str!("dashboard.js");
@@ -20,29 +22,8 @@ const ICON: &str = "data:image/svg+xml,%3Csvg xmlns='http:%2F%2Fwww.w3.org%2F200
                     width='16' height='16' rx='3' fill='%232563a8'%2F%3E%3Cpath d='M3 5h10M8 5v7' stroke='white' \
                     stroke-width='2'%2F%3E%3C%2Fsvg%3E";
 
-/// The pages that begin a group in the navigation: the state of the nodes, data, workflows, and tools.
-const GROUPS: [&str; 3] = ["topics", "workflows", "audit"];
-
-/// The pages in the navigation, with the letter that opens each after `g`.
-const NAVIGATION: [(&str, &str, &str); 14] = [
-    ("", "Cluster", "c"),
-    ("actors", "Actors", "a"),
-    ("services", "Services", "v"),
-    ("topics", "Topics", "t"),
-    ("pipelines", "Pipelines", "p"),
-    ("keys", "Keys", "k"),
-    ("settings", "Settings", "s"),
-    ("workflows", "Workflows", "w"),
-    ("dead-letters", "Dead letters", "d"),
-    ("analytics", "Analytics", "y"),
-    ("audit", "Audit log", "l"),
-    ("api", "HTTP API", "h"),
-    ("demo", "Demo", "o"),
-    ("chaos", "Chaos mode", "x"),
-];
-
 /// The version of style and script. An open page reloads itself when its node serves another version.
-pub(super) static BUILD: LazyLock<String> = LazyLock::new(|| hash(&[STYLE, SCRIPT].concat())[..12].to_owned());
+pub(crate) static BUILD: LazyLock<String> = LazyLock::new(|| hash(&[STYLE, SCRIPT].concat())[..12].to_owned());
 
 /// The content security policy. It allows only this style and this script, so that injected markup has no effect.
 static POLICY: LazyLock<String> = LazyLock::new(|| {
@@ -59,7 +40,7 @@ fn hash(text: &str) -> String {
 }
 
 /// Headers of all pages. Pages have forms that change the cluster, so no other page may frame them.
-pub(super) fn headers() -> [(HeaderName, HeaderValue); 6] {
+pub(crate) fn headers() -> [(HeaderName, HeaderValue); 6] {
     let policy = HeaderValue::from_str(&POLICY).unwrap_or(HeaderValue::from_static("default-src 'none'"));
     [
         (header::CONTENT_SECURITY_POLICY, policy),
@@ -75,7 +56,15 @@ pub(super) fn headers() -> [(HeaderName, HeaderValue); 6] {
 
 /// Renders a whole page. `notice` describes the change before it, `visitor` the user. The style hides forms that `role`
 /// can't use.
-pub(super) fn document(address: &Address, view: &View, notice: Option<&str>, visitor: &Markup, role: &str) -> Markup {
+pub(crate) fn document(
+    pages: &Pages,
+    address: &Address,
+    view: &View,
+    notice: Option<&str>,
+    visitor: &Markup,
+    role: &str,
+) -> Markup {
+    let entries = pages.navigation();
     html! {
         (DOCTYPE)
         html lang="en" {
@@ -92,7 +81,7 @@ pub(super) fn document(address: &Address, view: &View, notice: Option<&str>, vis
                 a.skip href="#main" { "Skip to content" }
                 header {
                     a.brand href="./" { "Tiebeam" }
-                    (navigation(view.section))
+                    (navigation(&entries, view.section))
                     div.live role="status" { span #live {} }
                     div.hints { "Times are in UTC." div.scripted { button type="button" data-open="keys" { "Keyboard shortcuts" } } }
                     (visitor)
@@ -103,20 +92,25 @@ pub(super) fn document(address: &Address, view: &View, notice: Option<&str>, vis
                     div #error data-part role="alert" {}
                     @for part in &view.parts { div #(part.id) data-part { (PreEscaped(&part.html)) } }
                 }
-                (keys())
+                (keys(&entries))
             }
         }
     }
 }
 
-fn navigation(section: &str) -> Markup {
+/// Answers a request that can't be served with a page that doesn't know the user.
+pub(crate) fn refusal(pages: &Pages, status: StatusCode, address: &Address, view: &View) -> Response {
+    (status, headers(), document(pages, address, view, None, &html! {}, "")).into_response()
+}
+
+fn navigation(entries: &[Entry], section: &str) -> Markup {
     html! {
         nav aria-label="Pages" {
             ul {
-                @for (page, name, letter) in NAVIGATION {
-                    @let is_current = page == section;
-                    li.group[GROUPS.contains(&page)] { a href=(if page.is_empty() { "./" } else { page }) data-go=(letter)
-                           aria-current=[is_current.then_some("page")] { (name) } }
+                @for (index, Entry { page, group, title, shortcut }) in entries.iter().enumerate() {
+                    @let begins_group = index > 0 && entries[index - 1].group != *group;
+                    li.group[begins_group] { a href=(link(page, &[])) data-go=[shortcut]
+                           aria-current=[(*page == section).then_some("page")] { (title) } }
                 }
             }
         }
@@ -124,7 +118,7 @@ fn navigation(section: &str) -> Markup {
 }
 
 /// Lists the keyboard shortcuts. They need the script, so only the script shows the list.
-fn keys() -> Markup {
+fn keys(entries: &[Entry]) -> Markup {
     html! {
         dialog #keys aria-labelledby="keys-title" {
             h2 #keys-title { "Keys" }
@@ -133,7 +127,9 @@ fn keys() -> Markup {
                 dt { kbd { "n" } } dd { "next page of a list" }
                 dt { kbd { "j" } " " kbd { "k" } } dd { "next and previous row" }
                 dt { kbd { "Space" } " " kbd { "←" } " " kbd { "→" } } dd { "in a replay: play or pause, step" }
-                @for (_, name, letter) in NAVIGATION { dt { kbd { "g" } " " kbd { (letter) } } dd { (name) } }
+                @for entry in entries {
+                    @if let Some(letter) = entry.shortcut { dt { kbd { "g" } " " kbd { (letter) } } dd { (entry.title) } }
+                }
                 dt { kbd { "?" } } dd { "this list" }
             }
             form method="dialog" { button { "Close" } }
@@ -144,9 +140,10 @@ fn keys() -> Markup {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::pages;
 
     fn page(view: &View) -> String {
-        document(&Address::default(), view, None, &html! {}, "").into_string()
+        document(&pages::base().merge(pages::all()), &Address::default(), view, None, &html! {}, "").into_string()
     }
 
     /// Fails if a page needs to know where a reverse proxy serves it.
@@ -170,6 +167,18 @@ mod tests {
             assert!(POLICY.contains(&format!("{element}-src 'sha256-{}'", hash(content))));
         }
         assert!(!page.contains(" style="), "inline styles are refused by the policy");
+    }
+
+    /// Fails if the order of the groups depends on the order in which pages are added.
+    #[test]
+    fn navigation_is_grouped() {
+        let entries = pages::base().merge(pages::workflows()).merge(pages::keys()).navigation();
+        let html = navigation(&entries, "").into_string();
+        let items = html.split("<li").skip(1).filter_map(|item| {
+            let letter = item.split_once("data-go=\"")?.1.chars().next()?;
+            Some(if item.starts_with(" class=\"group\"") { format!(" {letter}") } else { letter.to_string() })
+        });
+        assert_eq!(items.collect::<String>(), "cav ks wdy lhxo");
     }
 
     #[test]

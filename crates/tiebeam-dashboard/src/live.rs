@@ -5,8 +5,10 @@ use std::collections::HashMap;
 use std::sync::{Arc, Mutex, Weak};
 use std::time::Duration;
 
-use futures::Stream;
-use tiebeam_world::{TaskGuard, lock};
+use futures::channel::mpsc;
+use futures::future::BoxFuture;
+use futures::{Stream, StreamExt as _};
+use tiebeam_world::lock;
 use tokio::sync::watch;
 
 /// The shortest pause between two renderings of a page.
@@ -27,26 +29,28 @@ pub(crate) struct Part {
 
 type Parts = Arc<[Part]>;
 
-/// The pages that browsers show, by address. Holds a weak reference, so streams end when the [`Renderers`] are dropped.
-#[derive(Clone, Debug)]
-pub(crate) struct LivePages(Weak<Mutex<HashMap<String, Page>>>);
+/// The pages that browsers show. Cheap to clone.
+#[derive(Clone, Debug, Default)]
+pub(crate) struct LivePages(Arc<Mutex<Weak<Renderers>>>);
 
-/// Owns the tasks that render pages.
+/// The state of one call of [`LivePages::run`]. Its future owns it, so streams end when that is dropped.
 #[derive(Debug)]
-pub(crate) struct Renderers(
-    #[expect(dead_code, reason = "dropping it stops the renderers")] Arc<Mutex<HashMap<String, Page>>>,
-);
-
-#[derive(Debug)]
-struct Page {
-    parts: watch::Sender<Option<Parts>>,
-    _renderer: TaskGuard,
+struct Renderers {
+    /// The newest parts of each page, by address.
+    pages: Mutex<HashMap<String, watch::Sender<Option<Parts>>>>,
+    start: mpsc::UnboundedSender<BoxFuture<'static, ()>>,
 }
 
 impl LivePages {
-    pub(crate) fn new() -> (Self, Renderers) {
-        let pages = Arc::default();
-        (Self(Arc::downgrade(&pages)), Renderers(pages))
+    /// Renders the pages that are watched from now on. Never ends.
+    pub(crate) fn run(&self) -> impl Future<Output = ()> + use<> {
+        let (start, started) = mpsc::unbounded();
+        let renderers = Arc::new(Renderers { pages: Mutex::default(), start });
+        *lock(&self.0) = Arc::downgrade(&renderers);
+        async move {
+            let _renderers = renderers;
+            started.for_each_concurrent(None, std::convert::identity).await;
+        }
     }
 
     /// Yields all parts of the page at `address`, and then those that change. `render` is used only if nobody else
@@ -56,15 +60,16 @@ impl LivePages {
         R: Fn() -> F + Send + 'static,
         F: Future<Output = Result<Vec<Part>, Part>> + Send + 'static,
     {
-        let parts = self.0.upgrade().map(|pages| {
-            let mut pages = lock(&pages);
-            if !pages.contains_key(address) {
-                let renderer = run(self.clone(), address.to_owned(), render);
-                let renderer = tiebeam_world::spawn("admin.render", renderer).into_guard();
-                let page = Page { parts: watch::Sender::new(None), _renderer: renderer };
-                pages.insert(address.to_owned(), page);
-            }
-            let mut parts = pages[address].parts.subscribe();
+        let renderers = lock(&self.0).upgrade();
+        let parts = renderers.map(|renderers| {
+            let mut pages = lock(&renderers.pages);
+            let page = pages.entry(address.to_owned()).or_insert_with(|| {
+                let renderer = keep_rendering(Arc::downgrade(&renderers), address.to_owned(), render);
+                // This fails only while the renderers stop, which ends the stream.
+                let _ = renderers.start.unbounded_send(Box::pin(renderer));
+                watch::Sender::new(None)
+            });
+            let mut parts = page.subscribe();
             parts.mark_changed();
             parts
         });
@@ -81,17 +86,18 @@ impl LivePages {
             }
         })
     }
+}
 
+impl Renderers {
     /// Publishes new parts. Returns false, and forgets the page, if no browser shows it any more.
     fn publish(&self, address: &str, parts: &Parts) -> bool {
-        let Some(pages) = self.0.upgrade() else { return false };
-        let mut pages = lock(&pages);
+        let mut pages = lock(&self.pages);
         let Some(page) = pages.get(address) else { return false };
-        if page.parts.receiver_count() == 0 {
+        if page.receiver_count() == 0 {
             pages.remove(address);
             return false;
         }
-        page.parts.send_if_modified(|old| {
+        page.send_if_modified(|old| {
             let has_changed = old.as_ref() != Some(parts);
             if has_changed {
                 *old = Some(Arc::clone(parts));
@@ -102,7 +108,7 @@ impl LivePages {
     }
 }
 
-async fn run<F>(pages: LivePages, address: String, render: impl Fn() -> F)
+async fn keep_rendering<F>(renderers: Weak<Renderers>, address: String, render: impl Fn() -> F)
 where
     F: Future<Output = Result<Vec<Part>, Part>>,
 {
@@ -116,7 +122,7 @@ where
             }
             Err(error) => last.iter().cloned().chain([error]).collect(),
         };
-        if !pages.publish(&address, &parts) {
+        if !renderers.upgrade().is_some_and(|renderers| renderers.publish(&address, &parts)) {
             return;
         }
         let pause = tiebeam_world::now().since(began) * PAUSE_FACTOR;
@@ -135,9 +141,15 @@ fn changes(before: &[Part], now: &[Part]) -> Vec<Part> {
 mod tests {
     use std::sync::atomic::{AtomicU32, Ordering};
 
-    use futures::{FutureExt, StreamExt};
+    use futures::FutureExt;
 
     use super::*;
+
+    fn start() -> (LivePages, tiebeam_world::TaskGuard) {
+        let pages = LivePages::default();
+        let renderers = tiebeam_world::spawn("dashboard.render", pages.run()).into_guard();
+        (pages, renderers)
+    }
 
     fn part(id: &'static str, html: &str) -> Part {
         Part { id, html: Arc::from(html) }
@@ -154,7 +166,7 @@ mod tests {
     /// Fails if a page were emptied because the cluster gave no answer for a moment.
     #[tokio::test(start_paused = true)]
     async fn error_is_added_to_the_last_rendered_parts() {
-        let (pages, _renderers) = LivePages::new();
+        let (pages, _renderers) = start();
         let render_count = Arc::new(AtomicU32::new(0));
         let render = move || {
             let render_number = render_count.fetch_add(1, Ordering::Relaxed);
@@ -171,7 +183,7 @@ mod tests {
     #[tokio::test(start_paused = true)]
     async fn pages_are_rendered_once_and_only_while_somebody_watches() {
         let render_count = Arc::new(AtomicU32::new(0));
-        let (pages, renderers) = LivePages::new();
+        let (pages, renderers) = start();
         let watch = |address: &str| {
             let render_count = Arc::clone(&render_count);
             let render = move || {
@@ -199,8 +211,10 @@ mod tests {
 
         let mut last = watch("a");
         assert!(last.next().await.is_some());
-        drop(renderers);
+        renderers.stop().await;
         assert_eq!(last.next().await, None, "the stream ends with the server");
         assert_eq!(watch("a").next().await, None);
+        let _renderers = tiebeam_world::spawn("dashboard.render", pages.run()).into_guard();
+        assert!(watch("a").next().await.is_some(), "pages are rendered again after a restart");
     }
 }

@@ -3,7 +3,8 @@ use tiebeam_world::error_chain;
 
 /// Why a page can't be shown.
 #[derive(Debug, thiserror::Error)]
-pub(super) enum PageError {
+#[non_exhaustive]
+pub enum PageError {
     /// The object that the address names doesn't exist.
     #[error("{0}")]
     NotFound(String),
@@ -20,11 +21,11 @@ pub(super) enum PageError {
 
 impl PageError {
     /// Reports an error of the cluster with its causes. The same request may succeed later.
-    pub(super) fn unavailable(error: &dyn std::error::Error) -> Self {
+    pub fn unavailable(error: &dyn std::error::Error) -> Self {
         Self::Unavailable(error_chain(error))
     }
 
-    pub(super) const fn status(&self) -> StatusCode {
+    pub(crate) const fn status(&self) -> StatusCode {
         match self {
             Self::NotFound(_) => StatusCode::NOT_FOUND,
             Self::Invalid(_) => StatusCode::BAD_REQUEST,

@@ -27,7 +27,7 @@ struct Sample {
 
 impl Rates {
     /// Returns by how much each total grows in a second; none until totals from two moments are known.
-    pub(super) fn update(&self, totals: BTreeMap<String, u64>, now: Instant) -> Option<BTreeMap<String, u64>> {
+    pub(crate) fn update(&self, totals: BTreeMap<String, u64>, now: Instant) -> Option<BTreeMap<String, u64>> {
         let mut last = lock(&self.0);
         let period = last.as_ref().map(|last| now.since(last.at)).filter(|period| *period <= PERIOD_MAX);
         let rates = match (&*last, period) {

@@ -1,25 +1,26 @@
 //! Lets people on other machines sign in with a token. The browser keeps it in a cookie that scripts can't read.
 
-use axum::Form;
+use std::sync::Arc;
+
 use axum::extract::rejection::FormRejection;
 use axum::extract::{FromRequest as _, Request, State};
 use axum::http::{HeaderValue, StatusCode, Uri, header};
 use axum::response::{IntoResponse, Response};
+use axum::{Extension, Form};
 use maud::{Markup, html};
+use tiebeam_admin::{COOKIE, Caller, ServerState, client_address};
 
-use super::address::{Address, is_page};
-use super::form::Fields;
-use super::frame;
-use super::view::View;
-use crate::access::{COOKIE, Caller};
-use crate::rate_limit;
-use crate::server_state::ServerState;
+use crate::address::Address;
+use crate::form::Fields;
+use crate::frame;
+use crate::page::Pages;
+use crate::view::View;
 
 /// How long a browser stays signed in: 12 hours.
 const SIGNED_IN_S: u32 = 43_200;
 
 /// Renders the sign-in page. `to` is the page that the user requested.
-pub(super) fn view(reason: &str, to: &str) -> View {
+pub(crate) fn view(reason: &str, to: &str) -> View {
     let form = html! {
         @if !reason.is_empty() { p.problem role="alert" { (reason) } }
         form.card method="post" action="sign-in" {
@@ -33,7 +34,7 @@ pub(super) fn view(reason: &str, to: &str) -> View {
 }
 
 /// Renders the current user for the navigation.
-pub(super) fn visitor(caller: &Caller, may_sign_in: bool) -> Markup {
+pub(crate) fn visitor(caller: &Caller, may_sign_in: bool) -> Markup {
     html! {
         @match caller {
             Caller::Account(account) => form.visitor method="post" action="sign-out" {
@@ -45,26 +46,27 @@ pub(super) fn visitor(caller: &Caller, may_sign_in: bool) -> Markup {
     }
 }
 
-pub(super) async fn sign_in(State(shared): State<ServerState>, request: Request) -> Response {
+pub(crate) async fn sign_in(
+    State(server): State<ServerState>,
+    Extension(pages): Extension<Arc<Pages>>,
+    request: Request,
+) -> Response {
     let is_encrypted = request.headers().get("x-forwarded-proto").is_some_and(|proto| proto == "https");
-    let from = rate_limit::address(&request);
+    let from = client_address(&request);
     let form: Result<Form<Vec<(String, String)>>, FormRejection> = Form::from_request(request, &()).await;
     let fields = Fields::new(form.map(|Form(fields)| fields).unwrap_or_default(), "");
-    let (token, to) = (fields.get("token").trim(), destination(fields.get("to")));
-    match shared.gate.account(token, from) {
-        Ok(_) => {
+    let (token, to) = (fields.get("token").trim(), destination(&pages, fields.get("to")));
+    match server.check_token(token, from) {
+        Ok(()) => {
             let secure = if is_encrypted { "; Secure" } else { "" };
             // Links of other sites may open pages, so the cookie has to come with them.
             set_cookie(&format!("{token}; Max-Age={SIGNED_IN_S}; HttpOnly; SameSite=Lax{secure}"), &to)
         }
-        Err((status, reason)) => {
-            let page = frame::document(&Address::default(), &view(&reason, &to), None, &html! {}, "");
-            (status, frame::headers(), page).into_response()
-        }
+        Err((status, reason)) => frame::refusal(&pages, status, &Address::default(), &view(&reason, &to)),
     }
 }
 
-pub(super) async fn sign_out() -> Response {
+pub(crate) async fn sign_out() -> Response {
     set_cookie("; Max-Age=0; HttpOnly; SameSite=Lax", "./")
 }
 
@@ -81,10 +83,10 @@ fn location(to: &str) -> HeaderValue {
 
 /// Returns the page to show after the sign-in. Other addresses become the first page, so that no link can lead to
 /// another site.
-fn destination(to: &str) -> String {
-    let uri: Option<Uri> =
-        format!("/{to}").parse().ok().filter(|uri: &Uri| is_page(uri.path()) && uri.path() != "/sign-in");
-    uri.map_or_else(|| "./".to_owned(), |uri| Address::new(uri.path().trim_start_matches('/'), &uri).to_string())
+fn destination(pages: &Pages, to: &str) -> String {
+    let uri = format!("/{to}").parse::<Uri>().ok();
+    let is_page = |name: &str| name != "sign-in" && pages.get(name).is_some();
+    uri.filter(|uri| is_page(&uri.path()[1..])).map_or_else(|| "./".to_owned(), |uri| Address::of(&uri).to_string())
 }
 
 #[cfg(test)]
@@ -94,6 +96,7 @@ mod tests {
     /// Fails if a crafted link to the sign-in page can redirect users to another site.
     #[test]
     fn sign_in_never_redirects_to_another_site() {
+        let destination = |to| destination(&crate::pages::base().merge(crate::pages::all()), to);
         assert_eq!(destination("workflow?id=a&at=3"), "workflow?at=3&id=a");
         for to in [
             "",

@@ -2,39 +2,40 @@ use std::sync::Arc;
 
 use maud::Markup;
 
-use super::live::Part;
+use crate::live::Part;
 
 /// What a page shows at one moment.
 #[derive(Debug)]
-pub(super) struct View {
+pub struct View {
     /// The page in the navigation to which this one belongs.
-    pub(super) section: &'static str,
-    pub(super) title: String,
-    pub(super) parts: Vec<Part>,
+    pub(crate) section: &'static str,
+    pub(crate) title: String,
+    pub(crate) parts: Vec<Part>,
     /// Whether the title is the name of an object, which gets a copy button.
-    pub(super) is_name: bool,
+    pub(crate) is_name: bool,
     /// Whether browsers follow its changes.
-    pub(super) is_live: bool,
+    pub(crate) is_live: bool,
 }
 
 impl View {
-    pub(super) fn new(section: &'static str, title: impl Into<String>) -> Self {
+    /// Makes an empty page. `section` names the page whose entry in the navigation is marked.
+    pub fn new(section: &'static str, title: impl Into<String>) -> Self {
         Self { section, title: title.into(), parts: Vec::new(), is_name: false, is_live: true }
     }
 
     /// Makes a page about one thing, whose name is the title.
-    pub(super) fn of(section: &'static str, name: impl Into<String>) -> Self {
+    pub fn of(section: &'static str, name: impl Into<String>) -> Self {
         Self { is_name: true, ..Self::new(section, name) }
     }
 
     /// Adds a part, which is sent again whenever it changes.
-    pub(super) fn part(mut self, id: &'static str, content: Markup) -> Self {
+    pub fn part(mut self, id: &'static str, content: Markup) -> Self {
         self.parts.push(Part { id, html: Arc::from(content.into_string()) });
         self
     }
 
     /// Marks a page whose content doesn't change, so browsers don't follow it.
-    pub(super) fn without_live_updates(self) -> Self {
+    pub fn without_live_updates(self) -> Self {
         Self { is_live: false, ..self }
     }
 }

@@ -8,6 +8,7 @@ use futures::future::BoxFuture;
 use tiebeam_actor::{ExitReason, SupervisorSpec, System};
 use tiebeam_admin::{Bound, Server};
 use tiebeam_cluster::Cluster;
+use tiebeam_dashboard::Dashboard;
 use tiebeam_http::otlp;
 use tiebeam_log::{Groups, Starts};
 use tiebeam_net::{Credentials, Validity};
@@ -158,7 +159,9 @@ impl Node {
             groups = Some(opened);
             tasks.push(tiebeam_world::spawn("node.partitions", watch).into_guard());
         }
-        let http = http.serve(status.clone());
+        let dashboard = Dashboard::new(tiebeam_dashboard::pages::all());
+        tasks.push(tiebeam_world::spawn("node.dashboard", dashboard.run()).into_guard());
+        let http = http.into_server(status.clone(), dashboard.routes()).spawn();
         status.serve_on(&cluster, http.remote());
         tasks.push(tiebeam_world::spawn("node.probes", probes.run()).into_guard());
         if let Some(bound) = kafka {

@@ -20,16 +20,17 @@ const PATH_CHARS_MAX: usize = 500;
 
 /// A request that changes something.
 #[derive(Clone, Debug, serde::Serialize)]
-pub(crate) struct Change {
+pub struct Change {
     /// When it was answered, in milliseconds since 1970.
-    pub(crate) at_ms: i64,
+    pub at_ms: i64,
     /// The name of the user or program that sent it.
-    pub(crate) by: String,
-    pub(crate) method: String,
+    pub by: String,
+    /// The HTTP method.
+    pub method: String,
     /// The path with its parameters.
-    pub(crate) path: String,
+    pub path: String,
     /// The status of the answer. An error means that nothing was changed.
-    pub(crate) status: u16,
+    pub status: u16,
 }
 
 /// The newest changes. Cheap to clone.

@@ -8,7 +8,7 @@ use super::rules::{AccessRole, Account};
 
 /// The sender of a request.
 #[derive(Clone, Debug)]
-pub(crate) enum Caller {
+pub enum Caller {
     /// A program on this machine.
     Local,
     /// An administrator with a certificate.
@@ -21,7 +21,7 @@ pub(crate) enum Caller {
 
 impl Caller {
     /// Returns the caller's role; none if the caller has only the permissions that everybody has.
-    pub(crate) fn role(&self) -> Option<AccessRole> {
+    pub fn role(&self) -> Option<AccessRole> {
         match self {
             Self::Local | Self::Certificate(_) => Some(AccessRole::Administrator),
             Self::Account(account) => Some(account.role),
@@ -29,7 +29,8 @@ impl Caller {
         }
     }
 
-    pub(crate) fn name(&self) -> &str {
+    /// Returns the name under which the audit log has the caller.
+    pub fn name(&self) -> &str {
         match self {
             Self::Local => "this machine",
             Self::Certificate(name) => name,
@@ -40,8 +41,7 @@ impl Caller {
 }
 
 /// Changes below these paths affect the cluster itself, not only its data.
-const ADMINISTRATION: [&str; 7] =
-    ["/api/actors/", "/api/chaos", "/api/cores/", "/api/hand-over", "/api/upgrade/", "/chaos", "/step-down"];
+const ADMINISTRATION: [&str; 5] = ["/api/actors/", "/api/chaos", "/api/cores/", "/api/hand-over", "/api/upgrade/"];
 
 /// Returns the weakest role that may send such a request.
 pub(super) fn required_role(method: &Method, path: &str) -> AccessRole {
@@ -82,15 +82,12 @@ mod tests {
             ("GET", "/api/kv/a", AccessRole::Viewer),
             ("GET", "/api/actors/n1.i1.1/state", AccessRole::Viewer),
             ("PUT", "/api/kv/a", AccessRole::Operator),
-            ("POST", "/workflow", AccessRole::Operator),
             ("PATCH", "/api/topics/orders", AccessRole::Operator),
             ("DELETE", "/api/topics/orders", AccessRole::Administrator),
             ("DELETE", "/api/topics/orders/groups/billing", AccessRole::Operator),
             ("POST", "/api/actors/n1.i1.1/kill", AccessRole::Administrator),
             ("PUT", "/api/cores/4", AccessRole::Administrator),
             ("POST", "/api/upgrade/finalize", AccessRole::Administrator),
-            ("POST", "/step-down", AccessRole::Administrator),
-            ("POST", "/chaos", AccessRole::Administrator),
             ("PUT", "/api/chaos", AccessRole::Administrator),
         ] {
             assert_eq!(required_role(&method.parse().expect("it is a method"), path), role, "{method} {path}");

@@ -89,9 +89,11 @@ pub fn token_entry(role: AccessRole, token: &str) -> String {
 
 /// A signed-in user.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub(crate) struct Account {
-    pub(crate) name: String,
-    pub(crate) role: AccessRole,
+pub struct Account {
+    /// The name in the configuration.
+    pub name: String,
+    /// What the user may do.
+    pub role: AccessRole,
 }
 
 /// Rules for access to a node's HTTP address from other machines. By default everybody can reach it, and there are no

@@ -145,7 +145,7 @@ mod tests {
     use tiebeam_workflow::Status;
 
     use super::*;
-    use crate::dashboard::tests::instance;
+    use crate::analytics::statistics::tests::instance;
 
     /// Fails if a caller or an endpoint could choose a formula that runs when somebody opens the export.
     #[test]

@@ -21,16 +21,18 @@ const CACHE_FACTOR: u32 = 20;
 
 /// The newest instances, and the totals of all partitions.
 #[derive(Debug)]
-pub(crate) struct Sample {
-    pub(crate) counts: Counts,
+pub struct Sample {
+    /// The totals.
+    pub counts: Counts,
     /// Newest first, without input and result.
-    pub(crate) instances: Vec<InstanceDetails>,
-    pub(crate) read_ms: i64,
+    pub instances: Vec<InstanceDetails>,
+    /// When the sample was read, in milliseconds since 1970.
+    pub read_ms: i64,
 }
 
 impl Sample {
     /// Returns the share of finished instances that completed, in percent; none if none has finished.
-    pub(crate) fn success_rate(&self) -> Option<f64> {
+    pub fn success_rate(&self) -> Option<f64> {
         let finished = self.counts.completed + self.counts.failed + self.counts.compensated;
         #[expect(clippy::cast_precision_loss, reason = "two decimals are shown")]
         let rate = self.counts.completed as f64 * 100.0 / finished.max(1) as f64;
@@ -40,7 +42,7 @@ impl Sample {
 
     /// Returns the time from which on trends are complete: the start of the oldest instance that was read, if there are
     /// older ones.
-    pub(crate) fn complete_since_ms(&self) -> Option<i64> {
+    pub fn complete_since_ms(&self) -> Option<i64> {
         self.instances.last().filter(|_| self.instances.len() >= INSTANCES_MAX).map(|oldest| oldest.started_ms)
     }
 }

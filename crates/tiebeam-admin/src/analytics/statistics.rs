@@ -5,19 +5,23 @@ use std::collections::BTreeMap;
 use serde_json::json;
 use tiebeam_workflow::{InstanceDetails, Status};
 
-pub(crate) const HOUR_MS: i64 = 3_600_000;
-pub(crate) const DAY_MS: i64 = 24 * HOUR_MS;
+/// An hour in milliseconds.
+pub const HOUR_MS: i64 = 3_600_000;
+/// A day in milliseconds.
+pub const DAY_MS: i64 = 24 * HOUR_MS;
 
-/// How many hours and days a trend has.
-pub(crate) const HOURS: usize = 24;
-pub(crate) const DAYS: usize = 30;
+/// How many hours a trend has.
+pub const HOURS: usize = 24;
+/// How many days a trend has.
+pub const DAYS: usize = 30;
 
 /// The durations of completed instances in milliseconds, in ascending order.
 #[derive(Debug, Default)]
-pub(crate) struct Durations(Vec<i64>);
+pub struct Durations(Vec<i64>);
 
 impl Durations {
-    pub(crate) fn of<'a>(instances: impl IntoIterator<Item = &'a InstanceDetails>) -> Self {
+    /// Collects the durations of those instances that completed.
+    pub fn of<'a>(instances: impl IntoIterator<Item = &'a InstanceDetails>) -> Self {
         let completed = instances.into_iter().filter(|one| one.view.status == Status::Completed && one.finished_ms > 0);
         let mut durations: Vec<i64> = completed.map(|one| (one.finished_ms - one.started_ms).max(0)).collect();
         durations.sort_unstable();
@@ -25,7 +29,7 @@ impl Durations {
     }
 
     /// Returns the smallest duration that at least `percent` of all don't exceed; none without any.
-    pub(crate) fn percentile(&self, percent: usize) -> Option<i64> {
+    pub fn percentile(&self, percent: usize) -> Option<i64> {
         let rank = (self.0.len() * percent).div_ceil(100);
         self.0.get(rank.saturating_sub(1)).copied()
     }
@@ -37,14 +41,15 @@ impl Durations {
 
 /// The counts of an hour or a day.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub(crate) struct Bucket {
-    pub(crate) start_ms: i64,
+pub struct Bucket {
+    /// When the period begins, in milliseconds since 1970.
+    pub start_ms: i64,
     /// Instances that started in this period.
-    pub(crate) started: u64,
+    pub started: u64,
     /// Instances that completed in this period.
-    pub(crate) completed: u64,
+    pub completed: u64,
     /// Instances that ended with any other status in this period.
-    pub(crate) failed: u64,
+    pub failed: u64,
 }
 
 impl Bucket {
@@ -55,7 +60,7 @@ impl Bucket {
 }
 
 /// Counts instances by time: `count` buckets of `step_ms`, the last one with `now_ms`.
-pub(crate) fn trend(instances: &[InstanceDetails], now_ms: i64, step_ms: i64, count: usize) -> Vec<Bucket> {
+pub fn trend(instances: &[InstanceDetails], now_ms: i64, step_ms: i64, count: usize) -> Vec<Bucket> {
     let last = now_ms.div_euclid(step_ms);
     let first = last - i64::try_from(count).unwrap_or(i64::MAX) + 1;
     let mut buckets: Vec<Bucket> =
@@ -79,7 +84,7 @@ pub(crate) fn trend(instances: &[InstanceDetails], now_ms: i64, step_ms: i64, co
 }
 
 /// Groups instances by the name of their definition.
-pub(crate) fn by_definition(instances: &[InstanceDetails]) -> BTreeMap<&str, Vec<&InstanceDetails>> {
+pub fn by_definition(instances: &[InstanceDetails]) -> BTreeMap<&str, Vec<&InstanceDetails>> {
     let mut definitions: BTreeMap<&str, Vec<&InstanceDetails>> = BTreeMap::new();
     for instance in instances {
         definitions.entry(&instance.view.definition).or_default().push(instance);
@@ -89,8 +94,25 @@ pub(crate) fn by_definition(instances: &[InstanceDetails]) -> BTreeMap<&str, Vec
 
 #[cfg(test)]
 pub(crate) mod tests {
+    use axum::body::Bytes;
+    use tiebeam_workflow::InstanceView;
+
     use super::*;
-    use crate::dashboard::tests::instance;
+
+    pub(crate) fn instance(id: &str, status: Status, started_ms: i64) -> InstanceDetails {
+        let view = InstanceView {
+            id: id.to_owned(),
+            definition: "order".to_owned(),
+            status,
+            position: 3,
+            attempts: 2,
+            result: Bytes::new(),
+            error: String::new(),
+        };
+        let (input, finished_ms) = (Bytes::new(), if status.is_finished() { started_ms + 1_500 } else { 0 });
+        let (sleeps_until_ms, has_history, resolution) = (None, true, None);
+        InstanceDetails { view, version: 1, input, started_ms, finished_ms, sleeps_until_ms, has_history, resolution }
+    }
 
     pub(crate) fn finished(started_ms: i64, took_ms: i64) -> InstanceDetails {
         InstanceDetails { finished_ms: started_ms + took_ms, ..instance("a", Status::Completed, started_ms) }

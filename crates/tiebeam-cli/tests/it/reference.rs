@@ -4,6 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::path::{Path, PathBuf};
 use std::process::Command;
 
+use tiebeam_dashboard::Dashboard;
 use tiebeam_node::Config;
 
 use crate::site::EXE;
@@ -121,7 +122,10 @@ fn http_has_every_route_with_its_methods() {
         let methods = words.filter_map(|word| word.split_once('(')).map(|(method, _)| method.to_uppercase());
         Some((path, methods.filter(|method| ["GET", "PUT", "PATCH", "POST", "DELETE"].contains(&&**method)).collect()))
     });
-    let routes: BTreeMap<String, BTreeSet<String>> = routes.collect();
+    let mut routes: BTreeMap<String, BTreeSet<String>> = routes.collect();
+    for (method, path, _) in Dashboard::new(tiebeam_dashboard::pages::all()).routes().declared() {
+        routes.entry(path.clone()).or_default().insert(method.to_string());
+    }
     let page: BTreeMap<String, BTreeSet<String>> = rows("http.md")
         .iter()
         .filter(|row| code(&row[0]).starts_with('/') && row.len() == 3)

@@ -9,11 +9,11 @@ use tiebeam_api::{ActorTies, ActorView, ClusterView, CrashView};
 use tiebeam_cluster::Inspect;
 use tiebeam_cluster::inspect::InspectError;
 
-use super::address::{Address, link};
-use super::elements::{Nodes, Tone, copy_button, count, empty, excerpt, grouped, pager, state, time, unknown};
-use super::page_error::PageError;
-use super::view::View;
-use crate::server_state::ServerState;
+use crate::address::{Address, link};
+use crate::context::Context;
+use crate::elements::{Nodes, Tone, copy_button, count, empty, excerpt, grouped, pager, state, time, unknown};
+use crate::page_error::PageError;
+use crate::view::View;
 
 /// The maximum number of children of an actor in the tree. The actor's own page lists more.
 const CHILDREN_MAX: usize = 25;
@@ -36,14 +36,14 @@ const TRACED_MAX: usize = 50;
 /// The maximum number of links, monitors or children of an actor that its page lists.
 const RELATED_ACTORS_MAX: usize = 200;
 
-pub(super) async fn list(shared: &ServerState, address: &Address) -> Result<View, PageError> {
+pub(super) async fn list(context: &Context, address: &Address) -> Result<View, PageError> {
     let name = address.get("node");
     let no_node = || PageError::NotFound(format!("there is no node {:?}", name.unwrap_or_default()));
-    let node = shared.source.member(name).ok_or_else(no_node)?;
-    let inspect = shared.source.actors();
+    let node = context.source().member(name).ok_or_else(no_node)?;
+    let inspect = context.source().actors();
     if address.get("by") == Some("crashes") {
         let crashes = inspect.crashes(node).await.map_err(|error| page_error(&error))?;
-        return Ok(render_crashes(address, &shared.source.cluster().await, node.0, &crashes));
+        return Ok(render_crashes(address, &context.source().cluster().await, node.0, &crashes));
     }
     let rank = match address.get("by") {
         None | Some("tree") => None,
@@ -59,7 +59,7 @@ pub(super) async fn list(shared: &ServerState, address: &Address) -> Result<View
     };
     let mut actors = actors.map_err(|error| page_error(&error))?;
     add_child_ids(&inspect, &mut actors).await;
-    let members = shared.source.cluster().await;
+    let members = context.source().cluster().await;
     Ok(render(address, &members, node.0, &actors, rank.is_none()))
 }
 
@@ -232,9 +232,9 @@ fn actor_link(pid: &str) -> String {
     link("actor", &[("pid", pid)])
 }
 
-pub(super) async fn detail(shared: &ServerState, address: &Address) -> Result<View, PageError> {
+pub(super) async fn detail(context: &Context, address: &Address) -> Result<View, PageError> {
     let pid = parse(address.require("pid")?)?;
-    let inspect = shared.source.actors();
+    let inspect = context.source().actors();
     let actor = inspect.info(pid).await.map_err(|error| page_error(&error))?;
     // Some actors don't report their state, and a busy one may not answer in time.
     let state = inspect.state(pid).await.ok().flatten();

@@ -1,13 +1,13 @@
 //! Statistics of workflows: totals, success rate, durations, and trends as charts.
 
 use maud::{Markup, html};
+use tiebeam_admin::analytics::{Bucket, DAY_MS, DAYS, Durations, HOUR_MS, HOURS, Sample, by_definition, trend};
 
-use super::address::link;
-use super::elements::{Tone, duration, empty, grouped, tile, time, unknown};
-use super::page_error::PageError;
-use super::view::View;
-use crate::analytics::{Bucket, DAY_MS, DAYS, Durations, HOUR_MS, HOURS, Sample, by_definition, trend};
-use crate::server_state::ServerState;
+use crate::address::link;
+use crate::context::Context;
+use crate::elements::{Tone, duration, empty, grouped, tile, time, unknown};
+use crate::page_error::PageError;
+use crate::view::View;
 
 const WIDTH: f64 = 720.0;
 const HEIGHT: f64 = 150.0;
@@ -17,8 +17,8 @@ const FOOTER_HEIGHT: f64 = 20.0;
 /// The maximum number of definitions of the table.
 const DEFINITIONS_MAX: usize = 100;
 
-pub(super) async fn view(shared: &ServerState) -> Result<View, PageError> {
-    let sample = shared.analytics.sample(&shared.source.workflows()).await;
+pub(super) async fn view(context: &Context) -> Result<View, PageError> {
+    let sample = context.server.workflow_sample().await;
     Ok(render(&*sample.map_err(|error| PageError::unavailable(&error))?))
 }
 
@@ -138,7 +138,7 @@ mod tests {
     use tiebeam_workflow::{Counts, Status};
 
     use super::*;
-    use crate::dashboard::tests::instance;
+    use crate::pages::workflows::tests::instance;
 
     #[test]
     fn charts_have_a_bar_for_each_hour_and_each_day() {

@@ -1,45 +1,55 @@
 //! The HTTP API: each request with a form that sends it.
 
-use maud::{Markup, html};
+use std::collections::BTreeMap;
 
-use super::view::View;
-use crate::openapi::{self, Operation};
+use maud::{Markup, html};
+use serde_json::Value;
+
+use crate::view::View;
 
 pub(super) fn view() -> View {
-    let mut groups: Vec<(&str, Vec<&Operation>)> = Vec::new();
-    for operation in openapi::OPERATIONS {
-        match groups.last_mut().filter(|(tag, _)| *tag == operation.0) {
-            Some((_, operations)) => operations.push(operation),
-            None => groups.push((operation.0, vec![operation])),
+    let description = tiebeam_admin::openapi_description();
+    let mut groups: BTreeMap<&str, Vec<Markup>> = BTreeMap::new();
+    for (path, methods) in members(&description["paths"]) {
+        for (method, operation) in members(methods) {
+            groups.entry(text(&operation["tags"][0])).or_default().push(request(path, method, operation));
         }
     }
     let operations = html! {
         p { "Open a request to try it on this cluster. Tools read the same description from " a href="api/openapi.json" { "openapi.json" } "." }
-        @for (tag, operations) in groups {
+        @for (tag, requests) in groups {
             h2 #(tag) { (capitalized(tag)) }
-            @for operation in operations { (request(operation)) }
+            @for request in requests { (request) }
         }
     };
     View::new("api", "HTTP API").part("operations", operations).without_live_updates()
 }
 
-fn request(operation: &Operation) -> Markup {
-    let (_, path, method, summary, query, body, _) = operation;
-    let in_path = path.split('{').skip(1).filter_map(|rest| rest.split('}').next());
+fn request(path: &str, method: &str, operation: &Value) -> Markup {
     html! {
         details.request {
-            summary { b.(method) { (method.to_uppercase()) } " " code { (path) } " " span.soft { (summary) } }
+            summary { b.(method) { (method.to_uppercase()) } " " code { (path) } " " span.soft { (text(&operation["summary"])) } }
             form.scripted data-method=(method.to_uppercase()) data-path=(path) {
                 div.filter {
-                    @for name in in_path { label { (name) input name=(name) required; } }
-                    @for (name, kind) in *query { label { (name) input name=(name) inputmode=[kind.is_number().then_some("numeric")]; } }
-                    button.main[*method == "get"].danger[*method == "delete"] { "Send" }
+                    @for parameter in operation["parameters"].as_array().into_iter().flatten() {
+                        @let (name, is_number) = (text(&parameter["name"]), parameter["schema"]["type"] == "integer");
+                        label { (name) input name=(name) required[parameter["in"] == "path"] inputmode=[is_number.then_some("numeric")]; }
+                    }
+                    button.main[method == "get"].danger[method == "delete"] { "Send" }
                 }
-                @if body.is_some() { label { "Body" textarea {} } }
+                @if operation["requestBody"].is_object() { label { "Body" textarea {} } }
                 pre hidden tabindex="0" role="status" {}
             }
         }
     }
+}
+
+fn members(object: &Value) -> impl Iterator<Item = (&String, &Value)> {
+    object.as_object().into_iter().flatten()
+}
+
+fn text(value: &Value) -> &str {
+    value.as_str().unwrap_or_default()
 }
 
 fn capitalized(word: &str) -> String {
@@ -54,7 +64,8 @@ mod tests {
     #[test]
     fn every_request_has_its_fields() {
         let html = view().parts[0].html.to_string();
-        assert_eq!(html.matches("<form").count(), openapi::OPERATIONS.len());
+        let operations = tiebeam_admin::openapi_description().to_string().matches("\"responses\":{\"2").count();
+        assert_eq!(html.matches("<form").count(), operations);
         assert!(html.contains("data-path=\"/api/kv/{key}\"") && html.contains("name=\"key\" required"), "{html}");
     }
 }

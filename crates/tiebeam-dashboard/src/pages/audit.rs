@@ -1,19 +1,19 @@
 //! The newest changes that were made through this node, and who made them.
 
 use maud::html;
+use tiebeam_admin::Change;
 
-use super::address::Address;
-use super::elements::{Tone, empty, state, time};
-use super::page_error::PageError;
-use super::view::View;
-use crate::access::Change;
-use crate::server_state::ServerState;
+use crate::address::Address;
+use crate::context::Context;
+use crate::elements::{Tone, empty, state, time};
+use crate::page_error::PageError;
+use crate::view::View;
 
 /// The maximum number of changes of a page.
 const ROWS_MAX: usize = 200;
 
-pub(super) fn list(shared: &ServerState, address: &Address) -> Result<View, PageError> {
-    Ok(render(&shared.source.status().name, address.get("search").unwrap_or_default(), &shared.gate.audit.newest()))
+pub(super) fn list(context: &Context, address: &Address) -> Result<View, PageError> {
+    Ok(render(&context.source().status().name, address.get("search").unwrap_or_default(), &context.server.changes()))
 }
 
 fn render(node: &str, search: &str, changes: &[Change]) -> View {

@@ -1,21 +1,21 @@
 //! Chaos mode: the faults that it injects, and how workflows end meanwhile.
 
 use maud::{Markup, html};
+use tiebeam_admin::chaos::{self, ChaosError};
 use tiebeam_api::{ChaosCounts, ChaosLevel, ChaosRun, ChaosView};
 
-use super::address::{Address, link};
-use super::elements::{Tone, count, grouped, state, tile, time, unknown};
-use super::form::{Done, Fields};
-use super::page_error::PageError;
-use super::view::View;
-use crate::chaos::{self, ChaosError};
-use crate::server_state::ServerState;
+use crate::address::{Address, link};
+use crate::context::Context;
+use crate::elements::{Tone, count, grouped, state, tile, time, unknown};
+use crate::form::{Done, Fields};
+use crate::page_error::PageError;
+use crate::view::View;
 
 /// How many minutes the form suggests.
 const MINUTES: [u32; 4] = [1, 2, 10, 60];
 
-pub(super) async fn view(shared: &ServerState) -> Result<View, PageError> {
-    Ok(render(&chaos::view(shared).await.map_err(page_error)?))
+pub(super) async fn view(context: &Context) -> Result<View, PageError> {
+    Ok(render(&chaos::view(&context.server).await.map_err(page_error)?))
 }
 
 fn render(view: &ChaosView) -> View {
@@ -109,15 +109,15 @@ fn nodes(view: &ChaosView) -> Markup {
 }
 
 /// Starts or stops chaos mode.
-pub(super) async fn change(shared: &ServerState, address: &Address, fields: &Fields) -> Result<Done, PageError> {
+pub(super) async fn change(context: &Context, address: &Address, fields: &Fields) -> Result<Done, PageError> {
     let done = match address.require("do")? {
         "start" => {
             let level =
                 fields.get("level").parse::<ChaosLevel>().map_err(|error| PageError::Invalid(format!("{error}")))?;
             let ms = fields.number::<i64>("minutes")?.saturating_mul(60_000);
-            chaos::start(shared, level, Some(ms), fields.by()).await.map(|_| "chaos-started")
+            chaos::start(&context.server, level, Some(ms), fields.by()).await.map(|_| "chaos-started")
         }
-        "stop" => chaos::stop(shared, fields.by()).await.map(|_| "chaos-stopped"),
+        "stop" => chaos::stop(&context.server, fields.by()).await.map(|_| "chaos-stopped"),
         other => return Err(PageError::Invalid(format!("do is {other:?}, expected start or stop"))),
     };
     done.map(|what| Done::new("chaos".to_owned(), what)).map_err(page_error)

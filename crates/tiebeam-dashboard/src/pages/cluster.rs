@@ -5,17 +5,17 @@ use std::collections::{BTreeMap, BTreeSet};
 use maud::{Markup, html};
 use tiebeam_api::{ClusterView, GroupStatus, Health, MemberView};
 
-use super::address::link;
-use super::elements::{Nodes, Tone, grouped, size, state, tile, time, unknown};
-use super::view::View;
-use crate::server_state::ServerState;
+use crate::address::link;
+use crate::context::Context;
+use crate::elements::{Nodes, Tone, grouped, size, state, tile, time, unknown};
+use crate::view::View;
 
 /// The maximum number of reasons and groups that are listed as problems; the tables have all of them.
 const PROBLEMS_MAX: usize = 12;
 
-pub(super) async fn view(shared: &ServerState) -> View {
-    let view = shared.source.cluster().await;
-    render(&view, &shared.source.health())
+pub(super) async fn view(context: &Context) -> View {
+    let view = context.source().cluster().await;
+    render(&view, &context.source().health())
 }
 
 fn render(view: &ClusterView, health: &Health) -> View {

@@ -4,20 +4,20 @@ use maud::{Markup, html};
 use tiebeam_api::ClusterView;
 use tiebeam_workflow::{InstanceDetails, InstanceFilter};
 
-use super::address::Address;
-use super::elements::{empty, grouped, topic_link};
-use super::form::{Done, Fields};
-use super::page_error::PageError;
 use super::topics::DEAD_LETTERS;
-use super::view::View;
 use super::{workflow, workflows};
-use crate::server_state::ServerState;
+use crate::address::Address;
+use crate::context::Context;
+use crate::elements::{empty, grouped, topic_link};
+use crate::form::{Done, Fields};
+use crate::page_error::PageError;
+use crate::view::View;
 
-pub(super) async fn list(shared: &ServerState, address: &Address) -> Result<View, PageError> {
+pub(super) async fn list(context: &Context, address: &Address) -> Result<View, PageError> {
     let filter = InstanceFilter { dead_letters: true, ..workflows::filter(address)? };
-    let found = shared.source.workflows().list(&filter, workflows::ROWS_MAX + 1).await;
+    let found = context.source().workflows().list(&filter, workflows::ROWS_MAX + 1).await;
     let found = found.map_err(|error| PageError::unavailable(&error))?;
-    Ok(render(address, &found, &shared.source.cluster().await))
+    Ok(render(address, &found, &context.source().cluster().await))
 }
 
 fn render(address: &Address, instances: &[InstanceDetails], view: &ClusterView) -> View {
@@ -48,8 +48,8 @@ fn bulk_actions() -> Markup {
 }
 
 /// Retries or resolves the selected workflows, one after the other. Stops at the first error.
-pub(super) async fn change(shared: &ServerState, address: &Address, fields: &Fields) -> Result<Done, PageError> {
-    let workflows = shared.source.workflows();
+pub(super) async fn change(context: &Context, address: &Address, fields: &Fields) -> Result<Done, PageError> {
+    let workflows = context.source().workflows();
     let is_retry = match address.require("do")? {
         "retry" => true,
         "resolve" => false,

@@ -5,21 +5,21 @@ use std::collections::HashMap;
 use maud::{Markup, html};
 use tiebeam_workflow::{Definition, StartDeployedError, parse_definition};
 
-use super::address::{Address, link};
-use super::elements::{copy_button, time};
-use super::form::{Done, Fields};
 use super::graph;
-use super::page_error::PageError;
-use super::view::View;
 use super::workflows::{definition_link, instance_link};
-use crate::server_state::ServerState;
+use crate::address::{Address, link};
+use crate::context::Context;
+use crate::elements::{copy_button, time};
+use crate::form::{Done, Fields};
+use crate::page_error::PageError;
+use crate::view::View;
 
 /// The maximum number of versions before the shown one to which the page links.
 const VERSIONS_MAX: u32 = 10;
 
-pub(super) async fn detail(shared: &ServerState, address: &Address) -> Result<View, PageError> {
+pub(super) async fn detail(context: &Context, address: &Address) -> Result<View, PageError> {
     let (name, version) = (address.require("name")?, address.number("version")?);
-    let workflows = shared.source.workflows();
+    let workflows = context.source().workflows();
     let found = workflows.definition(name, version).await.map_err(|error| PageError::unavailable(&error))?;
     let missing = || PageError::NotFound(format!("no definition {name:?} is deployed, or this version was removed"));
     Ok(render(&found.ok_or_else(missing)?))
@@ -64,7 +64,7 @@ fn start_form(name: &str, version: u32) -> Markup {
 }
 
 /// Starts an instance, or shows the one that has this id.
-pub(super) async fn change(shared: &ServerState, address: &Address, fields: &Fields) -> Result<Done, PageError> {
+pub(super) async fn change(context: &Context, address: &Address, fields: &Fields) -> Result<Done, PageError> {
     let (name, version, id) = (address.require("name")?, address.number("version")?, fields.get("id"));
     if address.require("do")? != "start" {
         return Err(PageError::Invalid("the only action on a definition is start".to_owned()));
@@ -72,7 +72,7 @@ pub(super) async fn change(shared: &ServerState, address: &Address, fields: &Fie
     if id.is_empty() {
         return Err(PageError::Invalid("the instance has no id".to_owned()));
     }
-    let started = shared.source.workflows().start_deployed(id, name, version, fields.get("input").to_owned()).await;
+    let started = context.source().workflows().start_deployed(id, name, version, fields.get("input").to_owned()).await;
     match started {
         Ok((tiebeam_workflow::Started::Now, _)) => Ok(Done::new(instance_link(id), "started")),
         Ok(_) => Ok(Done::new(instance_link(id), "started-before")),

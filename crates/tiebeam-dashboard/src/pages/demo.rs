@@ -1,24 +1,24 @@
 //! Starts workflows of the demonstration, and shows the newest of them.
 
 use maud::{Markup, html};
+use tiebeam_demo_workflows::{COUNT_MAX, DEFINITION, DemoError, PER_SECOND_MAX, Progress};
 use tiebeam_workflow::{InstanceDetails, InstanceFilter};
 
-use super::address::{Address, link};
-use super::elements::{Tone, grouped, tile};
-use super::form::{Done, Fields};
-use super::page_error::PageError;
-use super::view::View;
 use super::workflows;
-use crate::server_state::ServerState;
-use tiebeam_demo_workflows::{COUNT_MAX, DEFINITION, DemoError, PER_SECOND_MAX, Progress};
+use crate::address::{Address, link};
+use crate::context::Context;
+use crate::elements::{Tone, grouped, tile};
+use crate::form::{Done, Fields};
+use crate::page_error::PageError;
+use crate::view::View;
 
 /// The newest workflows that the page shows.
 const SHOWN_MAX: u32 = 15;
 
-pub(super) async fn view(shared: &ServerState) -> Result<View, PageError> {
+pub(super) async fn view(context: &Context) -> Result<View, PageError> {
     let filter = InstanceFilter { definition: Some(DEFINITION.to_owned()), ..InstanceFilter::default() };
-    let newest = shared.source.workflows().list(&filter, SHOWN_MAX).await;
-    let progress = shared.source.system().and_then(|system| shared.demo.progress(&system));
+    let newest = context.source().workflows().list(&filter, SHOWN_MAX).await;
+    let progress = context.source().system().and_then(|system| context.demo.progress(&system));
     Ok(render(progress, &newest.map_err(|error| PageError::unavailable(&error))?))
 }
 
@@ -71,7 +71,7 @@ fn actions(is_running: bool) -> Markup {
 }
 
 /// Starts a run, or stops it.
-pub(super) async fn change(shared: &ServerState, address: &Address, fields: &Fields) -> Result<Done, PageError> {
+pub(super) async fn change(context: &Context, address: &Address, fields: &Fields) -> Result<Done, PageError> {
     let done = |what| Ok(Done::new("demo".to_owned(), what));
     match address.require("do")? {
         "start" => {
@@ -82,15 +82,15 @@ pub(super) async fn change(shared: &ServerState, address: &Address, fields: &Fie
                 }
             }
             let missing = || PageError::Unavailable("this node can't run pipelines".to_owned());
-            let system = shared.source.system().ok_or_else(missing)?;
-            match shared.demo.start(&system, shared.source.workflows(), count, per_second).await {
+            let system = context.source().system().ok_or_else(missing)?;
+            match context.demo.start(&system, context.source().workflows(), count, per_second).await {
                 Ok(()) => done("demo-started"),
                 Err(error @ DemoError::Running) => Err(PageError::Conflict(error.to_string())),
                 Err(error) => Err(PageError::unavailable(&error)),
             }
         }
         "stop" => {
-            shared.demo.stop().await;
+            context.demo.stop().await;
             done("demo-stopped")
         }
         other => Err(PageError::Invalid(format!("do is {other:?}, expected start or stop"))),
@@ -102,7 +102,7 @@ mod tests {
     use tiebeam_workflow::Status;
 
     use super::*;
-    use crate::dashboard::tests::instance;
+    use crate::pages::workflows::tests::instance;
 
     #[test]
     fn page_offers_to_start_or_to_stop() {

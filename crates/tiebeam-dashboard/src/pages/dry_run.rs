@@ -4,11 +4,11 @@ use maud::{Markup, html};
 use tiebeam_states::definition::StateMachine;
 use tiebeam_workflow::{DryRun, DryRunError, HistoryEntry, TaskOutcome, Workflows};
 
-use super::address::Address;
-use super::elements::excerpt;
-use super::page_error::PageError;
 use super::steps::marks;
 use super::{graph, workflows};
+use crate::address::Address;
+use crate::elements::excerpt;
+use crate::page_error::PageError;
 
 /// The maximum number of tasks that can be chosen, and of events that are shown.
 const ROWS_MAX: usize = 200;

@@ -1,15 +1,15 @@
 //! Keys by prefix, like files in folders, and one key with its value.
 
 use maud::{Markup, html};
+use tiebeam_admin::KeyAccess;
 use tiebeam_kv_client::{Compare, Keys, KvError, Op, Pair, Revision, Txn, TxnReply};
 
-use super::address::{Address, link};
-use super::elements::{data, empty, excerpt, pager, size, unknown};
-use super::form::{Done, Fields};
-use super::page_error::PageError;
-use super::view::View;
-use crate::server_state::ServerState;
-use crate::source::KeyAccess;
+use crate::address::{Address, link};
+use crate::context::Context;
+use crate::elements::{data, empty, excerpt, pager, size, unknown};
+use crate::form::{Done, Fields};
+use crate::page_error::PageError;
+use crate::view::View;
 
 /// The maximum number of folders and keys of a page.
 const ROWS_MAX: usize = 100;
@@ -38,8 +38,8 @@ struct Listing {
     next: Option<String>,
 }
 
-pub(super) async fn list(shared: &ServerState, address: &Address) -> Result<View, PageError> {
-    let KeyAccess { kv, .. } = shared.source.keys();
+pub(super) async fn list(context: &Context, address: &Address) -> Result<View, PageError> {
+    let KeyAccess { kv, .. } = context.source().keys();
     let prefix = address.get("prefix").unwrap_or_default();
     let keys = Keys::Prefix(prefix.to_owned());
     let read = |after: String| {
@@ -150,8 +150,8 @@ fn preview(value: &[u8]) -> Markup {
     }
 }
 
-pub(super) async fn detail(shared: &ServerState, address: &Address) -> Result<View, PageError> {
-    let KeyAccess { kv, reserved_prefixes } = shared.source.keys();
+pub(super) async fn detail(context: &Context, address: &Address) -> Result<View, PageError> {
+    let KeyAccess { kv, reserved_prefixes } = context.source().keys();
     let name = address.require("name")?;
     let pair = kv.get(name).await.map_err(|error| page_error(&error))?;
     let pair = pair.ok_or_else(|| PageError::NotFound(format!("there is no key {name:?}")))?;
@@ -189,8 +189,8 @@ fn render_detail(pair: &Pair, is_reserved: bool) -> View {
 }
 
 /// Deletes a key that nobody has changed since the page was shown.
-pub(super) async fn change(shared: &ServerState, address: &Address, _: &Fields) -> Result<Done, PageError> {
-    let KeyAccess { kv, reserved_prefixes } = shared.source.keys();
+pub(super) async fn change(context: &Context, address: &Address, _: &Fields) -> Result<Done, PageError> {
+    let KeyAccess { kv, reserved_prefixes } = context.source().keys();
     let name = address.require("name")?;
     if address.require("do")? != "delete" {
         return Err(PageError::Invalid("the only action on a key is delete".to_owned()));

@@ -3,16 +3,16 @@
 use maud::{Markup, html};
 use tiebeam_api::{PipelineView, StageView};
 
-use super::elements::{Tone, count, duration, empty, state};
 use super::graph;
-use super::view::View;
-use crate::server_state::ServerState;
+use crate::context::Context;
+use crate::elements::{Tone, count, duration, empty, state};
+use crate::view::View;
 
 /// The maximum number of pipelines of the page.
 const PIPELINES_MAX: usize = 100;
 
-pub(super) fn view(shared: &ServerState) -> View {
-    render(&shared.source.status().name, &shared.source.pipelines())
+pub(super) fn view(context: &Context) -> View {
+    render(&context.source().status().name, &context.source().pipelines())
 }
 
 fn render(node: &str, pipelines: &[PipelineView]) -> View {

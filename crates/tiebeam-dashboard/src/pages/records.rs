@@ -8,12 +8,12 @@ use tiebeam_topics::group::{
 };
 use tiebeam_topics::{Cursor, Page, ReadError, ReadOptions, Start, TopicStatus, Topics};
 
-use super::address::{Address, link};
-use super::elements::{data, empty, grouped, pager, time, topic_link, unknown};
-use super::form::Done;
-use super::page_error::PageError;
 use super::topics::topic_error;
-use crate::server_state::ServerState;
+use crate::address::{Address, link};
+use crate::context::Context;
+use crate::elements::{data, empty, grouped, pager, time, topic_link, unknown};
+use crate::form::Done;
+use crate::page_error::PageError;
 
 /// The maximum number of records of a page.
 const RECORDS_MAX: usize = 25;
@@ -163,8 +163,8 @@ fn publish_again(address: &Address, headers: &[Header]) -> Markup {
 }
 
 /// Publishes a dead letter again in the topic that it came from, without the headers about its failure.
-pub(super) async fn change(shared: &ServerState, address: &Address) -> Result<Done, PageError> {
-    let (topics, name) = (shared.source.topics(), address.require("name")?);
+pub(super) async fn change(context: &Context, address: &Address) -> Result<Done, PageError> {
+    let (topics, name) = (context.source().topics(), address.require("name")?);
     if address.require("do")? != "publish" {
         return Err(PageError::Invalid("the only action on a record is publish".to_owned()));
     }

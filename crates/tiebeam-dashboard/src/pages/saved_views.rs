@@ -4,10 +4,10 @@ use maud::{Markup, html};
 use serde::{Deserialize, Serialize};
 use tiebeam_kv_client::table::{Row, TableError};
 
-use super::address::{Address, link};
-use super::form::{Done, Fields};
-use super::page_error::PageError;
-use crate::server_state::ServerState;
+use crate::address::{Address, link};
+use crate::context::Context;
+use crate::form::{Done, Fields};
+use crate::page_error::PageError;
 
 /// The maximum number of saved views.
 const VIEWS_MAX: usize = 50;
@@ -60,8 +60,8 @@ impl SavedView {
 }
 
 /// Returns all views in order of name.
-pub(super) async fn list(shared: &ServerState) -> Result<Vec<SavedView>, TableError> {
-    shared.source.keys().kv.table::<SavedView>().list("").await
+pub(super) async fn list(context: &Context) -> Result<Vec<SavedView>, TableError> {
+    context.source().keys().kv.table::<SavedView>().list("").await
 }
 
 /// Links to the views, with a form that saves the filters of `address` or deletes the view that has them.
@@ -102,8 +102,8 @@ pub(super) fn render(address: &Address, views: &[SavedView]) -> Markup {
 }
 
 /// Saves or deletes a view.
-pub(super) async fn change(shared: &ServerState, address: &Address, fields: &Fields) -> Result<Done, PageError> {
-    let table = shared.source.keys().kv.table::<SavedView>();
+pub(super) async fn change(context: &Context, address: &Address, fields: &Fields) -> Result<Done, PageError> {
+    let table = context.source().keys().kv.table::<SavedView>();
     let unavailable = |error: TableError| PageError::unavailable(&error);
     let name = fields.get("name").trim();
     match address.require("do")? {

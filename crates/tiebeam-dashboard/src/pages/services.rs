@@ -4,10 +4,10 @@ use maud::{Markup, html};
 use tiebeam_api::ClusterView;
 use tiebeam_cluster::services::{Condition, Instance};
 
-use super::address::{Address, link};
-use super::elements::{Nodes, Tone, empty, state, time, unknown};
-use super::view::View;
-use crate::server_state::ServerState;
+use crate::address::{Address, link};
+use crate::context::Context;
+use crate::elements::{Nodes, Tone, empty, state, time, unknown};
+use crate::view::View;
 
 /// The maximum number of instances of a service that are listed; a search finds the others.
 const INSTANCES_MAX: usize = 100;
@@ -15,12 +15,12 @@ const INSTANCES_MAX: usize = 100;
 /// The maximum number of services that are listed; a search finds the others.
 const SERVICES_MAX: usize = 100;
 
-pub(super) async fn list(shared: &ServerState, address: &Address) -> View {
-    let services = shared.source.services();
+pub(super) async fn list(context: &Context, address: &Address) -> View {
+    let services = context.source().services();
     let search = address.get("search").unwrap_or_default();
     let names = services.names().into_iter().filter(|name| name.contains(search));
     let found: Vec<(String, Vec<Instance>)> = names.map(|name| (name.clone(), services.list(&name))).collect();
-    render(search, &shared.source.cluster().await, &found)
+    render(search, &context.source().cluster().await, &found)
 }
 
 fn render(search: &str, members: &ClusterView, services: &[(String, Vec<Instance>)]) -> View {

@@ -4,18 +4,18 @@ use maud::{Markup, html};
 use serde_json::Value;
 use tiebeam_kv_client::settings::{Setting, Settings, SettingsError};
 
-use super::address::{Address, link};
-use super::elements::{data, empty, excerpt, pager, time};
-use super::form::{Done, Fields};
-use super::page_error::PageError;
-use super::view::View;
-use crate::server_state::ServerState;
+use crate::address::{Address, link};
+use crate::context::Context;
+use crate::elements::{data, empty, excerpt, pager, time};
+use crate::form::{Done, Fields};
+use crate::page_error::PageError;
+use crate::view::View;
 
 /// The maximum number of settings of a page.
 const ROWS_MAX: usize = 100;
 
-pub(super) async fn list(shared: &ServerState, address: &Address) -> Result<View, PageError> {
-    let settings = shared.source.keys().kv.table::<Setting>().list("").await;
+pub(super) async fn list(context: &Context, address: &Address) -> Result<View, PageError> {
+    let settings = context.source().keys().kv.table::<Setting>().list("").await;
     render(address, &settings.map_err(|error| PageError::unavailable(&error))?)
 }
 
@@ -67,9 +67,9 @@ fn json(value: Option<&Value>) -> String {
     value.map_or_else(|| "removed".to_owned(), ToString::to_string)
 }
 
-pub(super) async fn detail(shared: &ServerState, address: &Address) -> Result<View, PageError> {
+pub(super) async fn detail(context: &Context, address: &Address) -> Result<View, PageError> {
     let (path, node) = (address.require("path")?, address.get("node"));
-    let settings = Settings::new(shared.source.keys().kv, "");
+    let settings = Settings::new(context.source().keys().kv, "");
     let versions = settings.versions(node, path).await.map_err(|error| page_error(&error))?;
     if versions.is_empty() {
         return Err(PageError::NotFound(format!("there is no setting {path:?}")));
@@ -113,13 +113,13 @@ fn restore_form(action: &str, version: u64) -> Markup {
 }
 
 /// Restores a version.
-pub(super) async fn change(shared: &ServerState, address: &Address, fields: &Fields) -> Result<Done, PageError> {
+pub(super) async fn change(context: &Context, address: &Address, fields: &Fields) -> Result<Done, PageError> {
     let (path, node) = (address.require("path")?, address.get("node"));
     if address.require("do")? != "restore" {
         return Err(PageError::Invalid("the only action on a setting is restore".to_owned()));
     }
     let version = address.number("version")?.ok_or_else(|| PageError::Invalid("version is missing".to_owned()))?;
-    let settings = Settings::new(shared.source.keys().kv, "");
+    let settings = Settings::new(context.source().keys().kv, "");
     settings.roll_back(node, path, version, fields.by()).await.map_err(|error| page_error(&error))?;
     Ok(Done::new(link("setting", &[("path", path), ("node", node.unwrap_or_default())]), "restored"))
 }

@@ -155,7 +155,7 @@ pub(super) fn steps(events: &[HistoryEntry]) -> Vec<Step<'_>> {
 pub(super) mod tests {
     use super::*;
 
-    pub(in crate::dashboard) fn entry(at_ms: i64, event: &str, name: &str) -> HistoryEntry {
+    pub(in crate::pages) fn entry(at_ms: i64, event: &str, name: &str) -> HistoryEntry {
         let details = Value::empty_object();
         HistoryEntry { at_ms, node: 1, term: 1, event: event.to_owned(), name: name.to_owned(), details }
     }

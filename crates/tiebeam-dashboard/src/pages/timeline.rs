@@ -3,8 +3,8 @@
 use maud::{Markup, html};
 use tiebeam_workflow::HistoryEntry;
 
-use super::elements::duration;
 use super::steps::attempts;
+use crate::elements::duration;
 
 /// The maximum number of steps that are drawn; the table below has all events.
 const STEPS_MAX: usize = 60;
@@ -85,7 +85,7 @@ fn round(value: f64) -> f64 {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::dashboard::steps::tests::entry;
+    use crate::pages::steps::tests::entry;
 
     #[test]
     fn attempts_are_bars_and_takeovers_are_lines() {

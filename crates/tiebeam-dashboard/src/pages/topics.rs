@@ -7,12 +7,12 @@ use tiebeam_api::PartitionStatus;
 use tiebeam_topics::catalog::TopicMeta;
 use tiebeam_topics::{GroupStatus, TopicStatus};
 
-use super::address::Address;
-use super::elements::{Nodes, Tone, duration, empty, grouped, pager, size, state, topic_link, unknown};
-use super::page_error::PageError;
 use super::records;
-use super::view::View;
-use crate::server_state::ServerState;
+use crate::address::Address;
+use crate::context::Context;
+use crate::elements::{Nodes, Tone, duration, empty, grouped, pager, size, state, topic_link, unknown};
+use crate::page_error::PageError;
+use crate::view::View;
 
 /// The maximum number of topics of a page.
 const ROWS_MAX: usize = 100;
@@ -20,12 +20,12 @@ const ROWS_MAX: usize = 100;
 /// The suffix of the names of dead-letter topics.
 pub(super) const DEAD_LETTERS: &str = ".dead-letter";
 
-pub(super) async fn list(shared: &ServerState, address: &Address) -> Result<View, PageError> {
-    let topics = shared.source.topics().list().await.map_err(|error| PageError::unavailable(&error))?;
-    let view = shared.source.cluster().await;
+pub(super) async fn list(context: &Context, address: &Address) -> Result<View, PageError> {
+    let topics = context.source().topics().list().await.map_err(|error| PageError::unavailable(&error))?;
+    let view = context.source().cluster().await;
     let reported = reported(&view.partitions());
     let totals = reported.iter().map(|(topic, reported)| ((*topic).to_owned(), reported.records)).collect();
-    let rates = shared.rates.update(totals, tiebeam_world::now()).unwrap_or_default();
+    let rates = context.rates.update(totals, tiebeam_world::now()).unwrap_or_default();
     Ok(render(address, &topics, &reported, &rates))
 }
 
@@ -109,12 +109,12 @@ fn retention(topic: &TopicMeta) -> String {
     if limits.is_empty() { "everything".to_owned() } else { limits.join(", ") }
 }
 
-pub(super) async fn detail(shared: &ServerState, address: &Address) -> Result<View, PageError> {
-    let (topics, name) = (shared.source.topics(), address.require("name")?);
+pub(super) async fn detail(context: &Context, address: &Address) -> Result<View, PageError> {
+    let (topics, name) = (context.source().topics(), address.require("name")?);
     let status = topics.status(name).await.map_err(|error| topic_error(&error))?;
     let groups = topics.groups(name).await.map_err(|error| PageError::unavailable(&error))?;
     let records = records::read(&topics, address, &status).await?;
-    let members = shared.source.cluster().await;
+    let members = context.source().cluster().await;
     Ok(View::of("topics", name)
         .part("groups", groups_table(&groups))
         .part("partitions", partitions(Nodes(&members), &status))

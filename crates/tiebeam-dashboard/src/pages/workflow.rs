@@ -8,15 +8,15 @@ use tiebeam_workflow::{
     HistoryEntry, HistoryError, InstanceDetails, OperateError, Status, Workflows, parse_definition,
 };
 
-use super::address::{Address, link};
-use super::elements::{Nodes, Tone, data, duration, pager, state, time, time_of_day, unknown};
-use super::form::{Done, Fields};
-use super::page_error::PageError;
 use super::steps::{Mark, Step, marks, steps};
-use super::view::View;
 use super::workflows::{definition, instance_link, status};
 use super::{dry_run, graph, timeline};
-use crate::server_state::ServerState;
+use crate::address::{Address, link};
+use crate::context::Context;
+use crate::elements::{Nodes, Tone, data, duration, pager, state, time, time_of_day, unknown};
+use crate::form::{Done, Fields};
+use crate::page_error::PageError;
+use crate::view::View;
 
 /// The maximum number of events of a page of the table.
 const EVENTS_MAX: usize = 200;
@@ -37,11 +37,11 @@ struct Instance {
     machine: Option<StateMachine>,
 }
 
-pub(super) async fn detail(shared: &ServerState, address: &Address) -> Result<View, PageError> {
-    let (workflows, id) = (shared.source.workflows(), address.require("id")?);
+pub(super) async fn detail(context: &Context, address: &Address) -> Result<View, PageError> {
+    let (workflows, id) = (context.source().workflows(), address.require("id")?);
     let instance = read(&workflows, id).await?;
     let dry_run = dry_run::read(&workflows, address, id).await?;
-    render(address, &instance, &dry_run, &shared.source.cluster().await)
+    render(address, &instance, &dry_run, &context.source().cluster().await)
 }
 
 async fn read(workflows: &Workflows, id: &str) -> Result<Instance, PageError> {
@@ -289,14 +289,14 @@ fn event_details(event: &HistoryEntry) -> Markup {
     html! {
         @if text != "{}" {
             @if text.len() < 60 { code { (text) } }
-            @else { details data-key="more" { summary.mono { (super::elements::excerpt(&text)) } (data(text.as_bytes())) } }
+            @else { details data-key="more" { summary.mono { (crate::elements::excerpt(&text)) } (data(text.as_bytes())) } }
         }
     }
 }
 
 /// Makes the change that a form on the page of an instance requests.
-pub(super) async fn change(shared: &ServerState, address: &Address, fields: &Fields) -> Result<Done, PageError> {
-    let (workflows, id) = (shared.source.workflows(), address.require("id")?);
+pub(super) async fn change(context: &Context, address: &Address, fields: &Fields) -> Result<Done, PageError> {
+    let (workflows, id) = (context.source().workflows(), address.require("id")?);
     let (result, done) = match address.require("do")? {
         "signal" if fields.get("name").is_empty() => {
             return Err(PageError::Invalid("the signal has no name".to_owned()));
@@ -327,8 +327,8 @@ mod tests {
     use tiebeam_states::value::Value;
 
     use super::*;
-    use crate::dashboard::steps::tests::entry;
-    use crate::dashboard::workflows::tests::instance;
+    use crate::pages::steps::tests::entry;
+    use crate::pages::workflows::tests::instance;
 
     fn page(status: Status, events: Vec<HistoryEntry>, query: &str) -> String {
         let source = "{\"StartAt\": \"Pay\", \"States\": {\"Pay\": {\"Type\": \"Pass\", \"End\": true}}}";

@@ -4,14 +4,14 @@ use maud::{Markup, html};
 use tiebeam_api::{ClusterView, WorkflowCounts};
 use tiebeam_workflow::{DefinitionSummary, InstanceDetails, InstanceFilter, Status};
 
-use super::address::{Address, link};
-use super::elements::{Tone, duration, empty, excerpt, filter_tile, grouped, pager, state, time};
-use super::form::{Done, Fields};
-use super::page_error::PageError;
 use super::saved_views::{self, SavedView};
-use super::view::View;
 use super::workflow;
-use crate::server_state::ServerState;
+use crate::address::{Address, link};
+use crate::context::Context;
+use crate::elements::{Tone, duration, empty, excerpt, filter_tile, grouped, pager, state, time};
+use crate::form::{Done, Fields};
+use crate::page_error::PageError;
+use crate::view::View;
 
 /// The maximum number of instances of a page.
 pub(super) const ROWS_MAX: u32 = 50;
@@ -30,8 +30,8 @@ const PERIODS: [(&str, &str, i64); 4] = [
     ("30d", "in the last 30 days", 720),
 ];
 
-pub(super) async fn list(shared: &ServerState, address: &Address) -> Result<View, PageError> {
-    let workflows = shared.source.workflows();
+pub(super) async fn list(context: &Context, address: &Address) -> Result<View, PageError> {
+    let workflows = context.source().workflows();
     let filter = filter(address)?;
     let found = match address.get("search") {
         Some(text) => search(&workflows, filter, text).await,
@@ -42,8 +42,8 @@ pub(super) async fn list(shared: &ServerState, address: &Address) -> Result<View
         found.remove_before(tiebeam_world::wall_clock_ms() - hours * 3_600_000);
     }
     let definitions = workflows.definitions().await.map_err(|error| PageError::unavailable(&error))?;
-    let views = saved_views::list(shared).await.map_err(|error| PageError::unavailable(&error))?;
-    Ok(render(address, &found, &definitions, &views, &shared.source.cluster().await))
+    let views = saved_views::list(context).await.map_err(|error| PageError::unavailable(&error))?;
+    Ok(render(address, &found, &definitions, &views, &context.source().cluster().await))
 }
 
 /// Reads the filter of a list from its address.
@@ -156,11 +156,11 @@ fn cancel_selected(address: &Address) -> Markup {
 }
 
 /// Cancels the selected workflows, one after the other. Stops at the first error.
-pub(super) async fn cancel(shared: &ServerState, address: &Address, fields: &Fields) -> Result<Done, PageError> {
+pub(super) async fn cancel(context: &Context, address: &Address, fields: &Fields) -> Result<Done, PageError> {
     if fields.get("id").is_empty() {
         return Err(PageError::Invalid("no workflow is selected".to_owned()));
     }
-    let workflows = shared.source.workflows();
+    let workflows = context.source().workflows();
     for id in fields.all("id") {
         workflows.cancel(id, fields.get("reason")).await.map_err(|error| workflow::page_error(&error))?;
     }

@@ -41,7 +41,7 @@ const RELEASED: &[(&str, &str)] = &[
     ("said", "crates/tiebeam-topics/src/batch.rs"),
     ("said", "crates/tiebeam-topics/src/batch/record.rs"),
     ("said", "crates/tiebeam-topics/src/batch/tests.rs"),
-    ("standing", "crates/tiebeam-admin/src/dashboard/cluster.rs"),
+    ("standing", "crates/tiebeam-dashboard/src/pages/cluster.rs"),
     ("standing", "crates/tiebeam-api/src/lib.rs"),
     ("standing", "crates/tiebeam-cluster/src/lib.rs"),
     ("standing", "crates/tiebeam-node/src/admin_backend.rs"),

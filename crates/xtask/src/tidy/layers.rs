@@ -56,18 +56,18 @@ const OUTSIDE_STD: [&str; 9] = [
     "std::time::SystemTime",
 ];
 /// Libraries that one crate wraps, so that replacing one changes only that crate.
-const WRAPPERS: [(&str, &str); 7] = [
+const WRAPPERS: [(&str, &str); 6] = [
     ("axum", "tiebeam-admin"),
     ("bincode", "tiebeam-wire"),
     ("chitchat", "tiebeam-cluster"),
-    ("maud", "tiebeam-admin"),
     ("openraft", "tiebeam-log"),
     ("quinn", "tiebeam-net"),
     ("rustls", "tiebeam-net"),
 ];
 /// Crates that may use a wrapped library all the same: the HTTP client and the listener for Kafka's clients are
-/// configured with types of rustls.
-const WRAPPER_EXCEPTIONS: [(&str, &str); 2] = [("rustls", "tiebeam-kafka"), ("rustls", "tiebeam-http")];
+/// configured with types of rustls, and the dashboard adds routes to the admin server.
+const WRAPPER_EXCEPTIONS: [(&str, &str); 3] =
+    [("axum", "tiebeam-dashboard"), ("rustls", "tiebeam-kafka"), ("rustls", "tiebeam-http")];
 
 /// Checks every dependency between crates, and what the pure layers use.
 pub(super) fn check(tree: &Tree) -> Vec<Finding> {

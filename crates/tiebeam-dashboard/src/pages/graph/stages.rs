@@ -5,7 +5,7 @@ use tiebeam_api::{PipelineView, StageView};
 
 use super::layers::{Size, compute_layout};
 use super::round;
-use crate::dashboard::elements::grouped;
+use crate::elements::grouped;
 
 /// The maximum number of stages that are drawn.
 const STAGES_MAX: usize = 100;
@@ -13,7 +13,7 @@ const STAGES_MAX: usize = 100;
 const HEIGHT: f64 = 54.0;
 
 /// Draws a pipeline; none if it has too many stages.
-pub(in crate::dashboard) fn draw(pipeline: &PipelineView) -> Option<Markup> {
+pub(in crate::pages) fn draw(pipeline: &PipelineView) -> Option<Markup> {
     let stages = &pipeline.stages;
     if stages.len() > STAGES_MAX {
         return None;

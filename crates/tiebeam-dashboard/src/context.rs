@@ -1,0 +1,28 @@
+//! What the functions of pages work with.
+
+use tiebeam_admin::{ServerState, Source};
+use tiebeam_demo_workflows::Demo;
+
+use crate::rates::Rates;
+
+/// The node whose pages are rendered, and what the dashboard remembers between requests. Cheap to clone.
+#[derive(Clone)]
+pub struct Context {
+    pub(crate) server: ServerState,
+    pub(crate) rates: Rates,
+    pub(crate) demo: Demo,
+}
+
+impl std::fmt::Debug for Context {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        f.debug_struct("Context").finish_non_exhaustive()
+    }
+}
+
+impl Context {
+    /// Returns the node.
+    #[must_use]
+    pub fn source(&self) -> &dyn Source {
+        self.server.source()
+    }
+}
