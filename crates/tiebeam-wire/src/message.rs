@@ -11,10 +11,10 @@
 //! A checked message contains a plain one if that is certain to be readable. Otherwise it contains a value that
 //! describes itself, as `serde_json::Value`, tagged and untagged enums, `flatten` and `skip_serializing_if` require.
 
+mod encoding;
 mod outline;
 mod probe;
 
-use std::any::TypeId;
 use std::collections::BTreeMap;
 use std::fmt::Display;
 use std::sync::{PoisonError, RwLock};
@@ -23,9 +23,10 @@ use bytes::{Buf, Bytes};
 use serde::Serialize;
 use serde::de::DeserializeOwned;
 
+pub use self::encoding::Encoding;
 use self::outline::Outline;
 use crate::codec::{self, DecodeError, VALUE_BYTES_MAX, Writer};
-use crate::value;
+use crate::value::{self, Fields};
 
 /// The first byte of each format.
 const PLAIN: u8 = 1;
@@ -86,8 +87,9 @@ pub fn remove_fingerprint(message: &mut Bytes) {
 }
 
 impl Schema {
-    /// For a sender that can't examine the type, because it only knows its `Serialize`. Checked messages then describe
-    /// themselves, so the receiver matches fields by name and refuses what doesn't fit.
+    /// For a sender that can't examine the type, because it only knows its `Serialize`. That doesn't tell whether the
+    /// positional encoding is readable, so checked messages describe themselves. The receiver refuses a field that its
+    /// struct lacks or has in another place, and a value that doesn't fit.
     pub const UNKNOWN: Self = Self { fingerprint: 0, is_positional: false };
 
     /// For a protocol whose golden bytes keep its types compatible, and whose enums may grow at their end.
@@ -97,13 +99,15 @@ impl Schema {
     ///
     /// The fingerprint covers the names and the order of fields and variants, and the types of scalars.
     #[must_use]
-    pub fn of<T: DeserializeOwned + 'static>() -> Self {
-        Self::cached(TypeId::of::<T>(), probe::find::<T>)
+    pub fn of<T: DeserializeOwned>() -> Self {
+        Self::cached(probe::find::<T>)
     }
 
-    fn cached(id: TypeId, find: probe::Find) -> Self {
+    fn cached(find: probe::Find) -> Self {
         /// The types of the program bound its size.
-        static KNOWN: RwLock<BTreeMap<TypeId, Schema>> = RwLock::new(BTreeMap::new());
+        static KNOWN: RwLock<BTreeMap<usize, Schema>> = RwLock::new(BTreeMap::new());
+        // A `TypeId` would require `'static`. Two functions share an address only if they do the same.
+        let id = find as usize;
         let known = KNOWN.read().unwrap_or_else(PoisonError::into_inner).get(&id).copied();
         known.unwrap_or_else(|| {
             let Outline { text, is_positional, .. } = Outline::new(find);
@@ -154,7 +158,20 @@ impl Schema {
     #[inline]
     pub fn decode<T: DeserializeOwned>(self, bytes: &[u8]) -> Result<T, DecodeError> {
         let content = self.content(bytes)?;
-        if value::is_marked(content) { decode_described(content) } else { codec::decode(PLAIN, content) }
+        if value::is_marked(content) { decode_described(bytes, content) } else { codec::decode(PLAIN, content) }
+    }
+
+    /// Decodes like [`Schema::decode`], and also refuses a message from which `T` drops a field.
+    ///
+    /// serde hides the fields of tagged and untagged enums and of `flatten` from the fingerprint and from the reader.
+    /// So a message that describes itself is encoded again and compared.
+    ///
+    /// # Errors
+    /// As [`Schema::decode`].
+    #[inline]
+    pub fn decode_whole<T: Serialize + DeserializeOwned>(self, bytes: &[u8]) -> Result<T, DecodeError> {
+        let content = self.content(bytes)?;
+        if value::is_marked(content) { decode_compared(bytes, content) } else { codec::decode(PLAIN, content) }
     }
 
     /// Checks the header, if there is one, and returns the bytes after it.
@@ -169,15 +186,30 @@ impl Schema {
     }
 }
 
+/// Returns the fingerprint in a message, or 0 if it has none.
+const fn fingerprint(message: &[u8]) -> u32 {
+    if let [CHECKED, a, b, c, d, ..] = *message { u32::from_le_bytes([a, b, c, d]) } else { 0 }
+}
+
 #[cold]
-fn decode_described<T: DeserializeOwned>(content: &[u8]) -> Result<T, DecodeError> {
+fn decode_described<T: DeserializeOwned>(message: &[u8], content: &[u8]) -> Result<T, DecodeError> {
     if content.len() > VALUE_BYTES_MAX {
         return Err(DecodeError::TooLarge { size: content.len() });
     }
-    value::decode(content).map_err(|error| DecodeError::Described(Box::new(error)))
+    let fields = if fingerprint(message) == 0 { Fields::Exact } else { Fields::Any };
+    value::decode_with(content, fields).map_err(|error| DecodeError::Described(Box::new(error)))
 }
 
-/// Replaces the positional content in `writer` by a value that describes itself, unless that would change the message.
+#[cold]
+fn decode_compared<T: Serialize + DeserializeOwned>(message: &[u8], content: &[u8]) -> Result<T, DecodeError> {
+    let decoded = decode_described(message, content)?;
+    let kept = value::encode(&decoded).map_err(serde::de::Error::custom);
+    let compared = kept.and_then(|kept| value::check_fields_kept(content, &kept));
+    compared.map(|()| decoded).map_err(|error| DecodeError::Described(Box::new(error)))
+}
+
+/// Replaces the positional content in `writer` by a value that describes itself, unless only the former is within the
+/// limits.
 #[cold]
 fn describe(
     writer: Writer,
@@ -189,9 +221,6 @@ fn describe(
     let described = match format {
         Format::Plain => {
             Err(EncodeError::custom("it skips or flattens fields, which the receiver's release can't read"))
-        }
-        Format::Checked if writer.has_empty_some => {
-            Err(EncodeError::custom("it skips or flattens fields, and contains `Some(None)` or `Some(())`"))
         }
         Format::Checked => encode().map_err(EncodeError::custom),
     };

@@ -4,22 +4,47 @@
 //! tagged and untagged enums, `flatten` and `skip_serializing_if`, and a type that has changed either reads the same value
 //! or fails.
 //!
-//! The format is CBOR (RFC 8949) after [`MARKER`]. As in JSON, `None` and `()` are both null, so `Some(None)` and
-//! `Some(())` are read as `None`.
+//! The format is CBOR (RFC 8949) after [`MARKER`], with the structure that JSON would have:
+//!
+//! - Types choose their human-readable form, so an `IpAddr` is text. Within tagged and untagged enums and `flatten`,
+//!   serde can read no other form.
+//! - `None` and `()` are null, and `Some(x)` is `x`. If `x` is null, each `Some` around it is written as the tag 29794,
+//!   so that `Some(None)` differs from `None`.
+//!
+//! `ciborium` can do neither, so only its lower half is used, which reads and writes the headers of items.
 //!
 //! [`codec`]: crate::codec
 
-use serde::Serialize;
+mod reader;
+mod writer;
+
+use std::fmt::Display;
+
 use serde::de::{DeserializeOwned, IgnoredAny};
+use serde::{Deserialize, Serialize};
+
+use self::reader::Reader;
+use self::writer::Writer;
 
 /// The first bytes of every value: the tag for self-described CBOR (RFC 8949, section 3.4.6).
 ///
 /// No format of [`codec`](crate::codec) may use the first of them, 217, as its version.
 pub const MARKER: [u8; 3] = [0xd9, 0xd9, 0xf7];
 
-/// How deep [`encode`] lets lists, maps and structs nest. [`decode`] stops at 256 levels, because a type can need more
-/// levels to read a value than the value has.
+/// How deep lists, maps, structs and variants may nest.
 pub const DEPTH_MAX: usize = 128;
+
+/// The tag of a `Some` whose content is null: "tb" in ASCII. It isn't registered with IANA.
+const SOME_TAG: u64 = 0x7462;
+
+/// Selects which fields a struct accepts.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Fields {
+    /// Those that its `Deserialize` accepts; usually it ignores unknown ones.
+    Any,
+    /// Only its own, in its own order.
+    Exact,
+}
 
 /// Describes why a value could not be encoded. Retrying with the same value never helps.
 #[derive(Debug, thiserror::Error)]
@@ -34,6 +59,9 @@ pub enum EncodeError {
         /// What `Serialize` reported.
         reason: String,
     },
+    /// The value's own `Deserialize` refuses it.
+    #[error("value can't be read back: {0}")]
+    Unreadable(DecodeError),
 }
 
 /// Describes why bytes could not be decoded. Retrying with the same bytes never helps.
@@ -63,6 +91,20 @@ pub enum DecodeError {
     },
 }
 
+impl serde::ser::Error for EncodeError {
+    #[cold]
+    fn custom<T: Display>(reason: T) -> Self {
+        Self::Serialize { reason: reason.to_string() }
+    }
+}
+
+impl serde::de::Error for DecodeError {
+    #[cold]
+    fn custom<T: Display>(reason: T) -> Self {
+        Self::Mismatch { reason: reason.to_string() }
+    }
+}
+
 /// Tells whether `bytes` begin like a result of [`encode`], and so are not a result of [`codec::encode`](crate::codec::encode).
 #[must_use]
 pub fn is_marked(bytes: &[u8]) -> bool {
@@ -76,18 +118,18 @@ pub fn is_marked(bytes: &[u8]) -> bool {
 pub fn encode<T: Serialize + ?Sized>(value: &T) -> Result<Vec<u8>, EncodeError> {
     let mut bytes = Vec::with_capacity(128);
     bytes.extend_from_slice(&MARKER);
-    ciborium::into_writer(value, &mut bytes).map_err(|error| match error {
-        ciborium::ser::Error::Value(reason) => EncodeError::Serialize { reason },
-        ciborium::ser::Error::Io(error) => EncodeError::Serialize { reason: error.to_string() },
-    })?;
-    // Each level takes at least one byte, so a short value can't be too deep.
-    let body = &bytes[MARKER.len()..];
-    if body.len() > DEPTH_MAX {
-        let read = ciborium::de::from_reader_with_recursion_limit::<IgnoredAny, _>(body, DEPTH_MAX);
-        if matches!(read, Err(ciborium::de::Error::RecursionLimitExceeded)) {
-            return Err(EncodeError::TooDeep);
-        }
-    }
+    let mut writer = Writer::new(bytes);
+    value.serialize(&mut writer)?;
+    Ok(writer.bytes)
+}
+
+/// Encodes like [`encode`], and checks that `T` can decode the result. For values that are stored.
+///
+/// # Errors
+/// [`EncodeError`] with the cause.
+pub fn encode_readable<T: Serialize + DeserializeOwned>(value: &T) -> Result<Vec<u8>, EncodeError> {
+    let bytes = encode(value)?;
+    decode::<T>(&bytes).map_err(EncodeError::Unreadable)?;
     Ok(bytes)
 }
 
@@ -96,101 +138,43 @@ pub fn encode<T: Serialize + ?Sized>(value: &T) -> Result<Vec<u8>, EncodeError> 
 /// # Errors
 /// [`DecodeError`] with the cause.
 pub fn decode<T: DeserializeOwned>(bytes: &[u8]) -> Result<T, DecodeError> {
-    let mut body = bytes.strip_prefix(&MARKER).ok_or(DecodeError::Unmarked)?;
-    // A type that asks for `&str` or `&[u8]` gets it only if it fits this buffer, which must also hold one character.
-    let mut buffer = vec![0; body.len().max(8)];
-    let value = ciborium::de::from_reader_with_buffer(&mut body, &mut buffer).map_err(|error| match error {
-        ciborium::de::Error::Io(_) | ciborium::de::Error::Syntax(_) => DecodeError::Malformed,
-        ciborium::de::Error::Semantic(_, reason) => DecodeError::Mismatch { reason },
-        ciborium::de::Error::RecursionLimitExceeded => DecodeError::TooDeep,
-    })?;
-    if !body.is_empty() {
-        return Err(DecodeError::Trailing { left: body.len() });
+    decode_with(bytes, Fields::Any)
+}
+
+pub(crate) fn decode_with<T: DeserializeOwned>(bytes: &[u8], fields: Fields) -> Result<T, DecodeError> {
+    let mut reader = reader(bytes, fields)?;
+    let value = T::deserialize(&mut reader)?;
+    match reader.rest.len() {
+        0 => Ok(value),
+        left => Err(DecodeError::Trailing { left }),
     }
-    Ok(value)
+}
+
+/// Checks that the encoded value `kept` has each field of `original`, at least as often.
+pub(crate) fn check_fields_kept(original: &[u8], kept: &[u8]) -> Result<(), DecodeError> {
+    if original == kept {
+        return Ok(());
+    }
+    let mut kept = sorted_keys(kept)?.into_iter();
+    match sorted_keys(original)?.into_iter().find(|key| !kept.any(|other| other == *key)) {
+        Some(key) => Err(DecodeError::Mismatch { reason: format!("field `{key}` would be lost") }),
+        None => Ok(()),
+    }
+}
+
+/// Returns the text keys of all maps in a value. They are sorted, because the order of a hash map changes.
+fn sorted_keys(bytes: &[u8]) -> Result<Vec<&str>, DecodeError> {
+    let mut reader = reader(bytes, Fields::Any)?;
+    reader.keys = Some(Vec::new());
+    IgnoredAny::deserialize(&mut reader)?;
+    let mut keys = reader.keys.unwrap_or_default();
+    keys.sort_unstable();
+    Ok(keys)
+}
+
+fn reader(bytes: &[u8], fields: Fields) -> Result<Reader<'_>, DecodeError> {
+    Ok(Reader::new(bytes.strip_prefix(&MARKER).ok_or(DecodeError::Unmarked)?, fields))
 }
 
 #[cfg(test)]
-mod tests {
-    use std::collections::BTreeMap;
-
-    use proptest::prelude::*;
-    use serde::Deserialize;
-
-    use super::*;
-
-    #[derive(Debug, PartialEq, Serialize, Deserialize)]
-    #[serde(tag = "type")]
-    enum Payment {
-        Card {
-            #[serde(default, skip_serializing_if = "Option::is_none")]
-            note: Option<String>,
-            #[serde(flatten)]
-            rest: BTreeMap<String, u32>,
-        },
-    }
-
-    #[derive(Debug, PartialEq, Serialize, Deserialize)]
-    struct Nested(Vec<Self>);
-
-    fn nested(depth: usize) -> Nested {
-        (1..depth).fold(Nested(Vec::new()), |inner, _| Nested(vec![inner]))
-    }
-
-    #[test]
-    fn bytes_are_golden() {
-        let bytes = encode(&(7_u64, "tie", Some(300_u32))).unwrap();
-        assert_eq!(bytes, [0xd9, 0xd9, 0xf7, 0x83, 7, 0x63, b't', b'i', b'e', 0x19, 1, 44]);
-    }
-
-    #[test]
-    fn tagged_flattened_and_skipped_fields_round_trip() {
-        let card = Payment::Card { note: None, rest: BTreeMap::from([("cents".to_owned(), 5)]) };
-        assert_eq!(decode::<Payment>(&encode(&card).unwrap()).unwrap(), card);
-    }
-
-    #[test]
-    fn changed_type_reads_the_same_value_or_fails() {
-        let bytes = encode(&300_u32).unwrap();
-        assert_eq!(decode::<i64>(&bytes).unwrap(), 300);
-        assert!(matches!(decode::<u8>(&bytes), Err(DecodeError::Mismatch { .. })));
-        assert!(matches!(decode::<String>(&bytes), Err(DecodeError::Mismatch { .. })));
-    }
-
-    #[test]
-    fn bytes_of_the_codec_are_not_mistaken_for_a_value() {
-        let bytes = crate::codec::encode(1, &7_u8);
-        assert!(!is_marked(&bytes) && is_marked(&encode(&7_u8).unwrap()));
-        assert!(matches!(decode::<u8>(&bytes), Err(DecodeError::Unmarked)));
-    }
-
-    #[test]
-    fn depth_is_limited_in_both_directions() {
-        assert_eq!(decode::<Nested>(&encode(&nested(DEPTH_MAX)).unwrap()).unwrap(), nested(DEPTH_MAX));
-        assert!(matches!(encode(&nested(DEPTH_MAX + 1)), Err(EncodeError::TooDeep)));
-        let bytes = [&MARKER[..], &[0x81; 10_000]].concat();
-        assert!(matches!(decode::<Nested>(&bytes), Err(DecodeError::TooDeep)));
-    }
-
-    #[test]
-    fn false_length_and_trailing_bytes_are_refused() {
-        for kind in [0x5b, 0x7b, 0x9b] {
-            let bytes = [&MARKER[..], &[kind, 0x7f], &[0xff; 7]].concat();
-            assert!(matches!(decode::<IgnoredAny>(&bytes), Err(DecodeError::Malformed)));
-        }
-        let bytes = [&MARKER[..], &[1, 1]].concat();
-        assert!(matches!(decode::<u8>(&bytes), Err(DecodeError::Trailing { left: 1 })));
-    }
-
-    proptest! {
-        #[test]
-        fn encoded_values_round_trip(value: (u128, char, String, Vec<Option<i32>>)) {
-            prop_assert_eq!(decode::<(u128, char, String, Vec<Option<i32>>)>(&encode(&value).unwrap()).unwrap(), value);
-        }
-
-        #[test]
-        fn any_bytes_decode_or_are_refused(bytes: Vec<u8>) {
-            let _ = decode::<(u64, String, Vec<Vec<u8>>)>(&[&MARKER[..], &bytes].concat());
-        }
-    }
-}
+mod tests;

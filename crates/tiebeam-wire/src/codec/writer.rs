@@ -16,10 +16,6 @@ pub(crate) struct Writer {
     pub(crate) bytes: Vec<u8>,
     /// Whether a field was skipped or a length was unknown. Then the bytes can't be read.
     pub(crate) has_gaps: bool,
-    /// Whether the value contains `Some(None)` or `Some(())`, which [`value`](crate::value) reads as `None`.
-    pub(crate) has_empty_some: bool,
-    /// Where the content of the last `Some` begins, unless that content is a struct or a tuple.
-    some_at: Option<usize>,
 }
 
 type Written = Result<(), EncodeError>;
@@ -27,7 +23,7 @@ type Written = Result<(), EncodeError>;
 impl Writer {
     #[inline]
     pub(crate) const fn new(bytes: Vec<u8>) -> Self {
-        Self { bytes, has_gaps: false, has_empty_some: false, some_at: None }
+        Self { bytes, has_gaps: false }
     }
 
     #[inline]
@@ -58,17 +54,6 @@ impl Writer {
         self.has_gaps |= length.is_none();
         self.integer(length.unwrap_or(0) as u64)?;
         Ok(self)
-    }
-
-    #[inline]
-    fn begin_fields(&mut self) -> Result<&mut Self, EncodeError> {
-        self.some_at = None;
-        Ok(self)
-    }
-
-    #[inline]
-    fn note_empty(&mut self) {
-        self.has_empty_some |= self.some_at == Some(self.bytes.len());
     }
 }
 
@@ -122,20 +107,17 @@ impl Serializer for &mut Writer {
 
     #[inline]
     fn serialize_none(self) -> Written {
-        self.note_empty();
         self.put(&[0])
     }
 
     #[inline]
     fn serialize_some<T: Serialize + ?Sized>(self, value: &T) -> Written {
         self.bytes.push(1);
-        self.some_at = Some(self.bytes.len());
         value.serialize(self)
     }
 
     #[inline]
     fn serialize_unit(self) -> Written {
-        self.note_empty();
         Ok(())
     }
 
@@ -175,17 +157,17 @@ impl Serializer for &mut Writer {
 
     #[inline]
     fn serialize_tuple(self, _: usize) -> Result<Self, EncodeError> {
-        self.begin_fields()
+        Ok(self)
     }
 
     #[inline]
     fn serialize_tuple_struct(self, _: &'static str, _: usize) -> Result<Self, EncodeError> {
-        self.begin_fields()
+        Ok(self)
     }
 
     #[inline]
     fn serialize_struct(self, _: &'static str, _: usize) -> Result<Self, EncodeError> {
-        self.begin_fields()
+        Ok(self)
     }
 
     #[inline]

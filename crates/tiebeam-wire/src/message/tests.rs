@@ -1,4 +1,5 @@
 use core::net::IpAddr;
+use std::collections::HashMap;
 use std::fmt::Debug;
 use std::time::Duration;
 
@@ -63,7 +64,7 @@ struct Flat {
 fn round_trip<T: Serialize + DeserializeOwned + PartialEq + Debug + 'static>(message: T) {
     for schema in [Schema::of::<T>(), Schema::UNKNOWN] {
         let bytes = schema.encode(Format::Checked, &message).unwrap();
-        assert_eq!(Schema::of::<T>().decode::<T>(&bytes).unwrap(), message);
+        assert_eq!(Schema::of::<T>().decode_whole::<T>(&bytes).unwrap(), message);
     }
 }
 
@@ -102,8 +103,8 @@ fn ordinary_types_stay_positional() {
 #[test]
 fn empty_some_is_never_turned_into_none() {
     round_trip((Some(None::<u8>), Some(())));
-    let both = (Skips { note: None, cents: 5 }, Some(()));
-    assert!(Schema::UNKNOWN.encode(Format::Checked, &both).is_err());
+    round_trip((Skips { note: None, cents: 5 }, Some(())));
+    round_trip(Some(serde_json::Value::Null));
 }
 
 #[test]
@@ -123,9 +124,50 @@ fn fingerprint_of_a_call_depends_on_message_and_reply() {
 }
 
 #[test]
-fn unknown_type_is_matched_by_name() {
+fn fields_are_compared_without_a_fingerprint() {
+    #[derive(Debug, Deserialize)]
+    struct Renamed {
+        #[serde(rename = "remark")]
+        _remark: Option<String>,
+        #[serde(rename = "cents", alias = "amount")]
+        _cents: u32,
+    }
     let bytes = Schema::UNKNOWN.encode(Format::Checked, &Transfer { from: 1, to: 2 }).unwrap();
-    assert_eq!(Schema::UNKNOWN.decode::<Swapped>(&bytes).unwrap(), Swapped { from: 1, to: 2 });
+    assert!(Schema::UNKNOWN.decode::<Swapped>(&bytes).is_err());
+    let sent = |note| Schema::UNKNOWN.encode(Format::Checked, &Skips { note, cents: 5 }).unwrap();
+    let error = Schema::UNKNOWN.decode::<Renamed>(&sent(Some("a".into()))).unwrap_err().to_string();
+    assert_eq!(error, "value doesn't fit the type: field `note` is unknown or in another place");
+    Schema::UNKNOWN.decode::<Renamed>(&sent(None)).expect("nothing is lost");
+}
+
+#[test]
+fn field_that_the_fingerprint_misses_is_not_dropped() {
+    #[derive(Debug, Serialize, Deserialize)]
+    #[serde(tag = "type")]
+    enum Renamed {
+        Card { digits: Option<String> },
+    }
+    let bytes = Schema::of::<Tagged>().encode(Format::Checked, &Tagged::Card { last4: "4242".into() }).unwrap();
+    let error = Schema::of::<Renamed>().decode_whole::<Renamed>(&bytes).unwrap_err().to_string();
+    assert_eq!(error, "value doesn't fit the type: field `last4` would be lost");
+}
+
+#[test]
+fn order_of_a_hash_map_is_no_difference() {
+    round_trip((0..50).map(|number| (number.to_string(), Untagged::Number(number))).collect::<HashMap<_, _>>());
+}
+
+#[test]
+fn checked_encoding_is_positional_and_both_encodings_read_each_other() {
+    let (transfer, encodings) = (Transfer { from: 7, to: 8 }, [Encoding::checked(), Encoding::DESCRIBED]);
+    let sent = encodings.map(|encoding| encoding.encode(Format::Checked, &transfer).unwrap());
+    assert_eq!(sent[0][HEADER_BYTES..], [1, 7, 8]);
+    for bytes in sent {
+        assert!(encodings.iter().all(|encoding| encoding.decode(&bytes).unwrap() == transfer));
+        assert!(
+            [Encoding::<Swapped>::checked(), Encoding::DESCRIBED].iter().all(|other| other.decode(&bytes).is_err())
+        );
+    }
 }
 
 #[test]
