@@ -301,7 +301,7 @@ impl<A: Actor> MessageTable<A> {
             schemas: Schemas { message: schema_of::<M>().with_reply(reply), reply },
             decode: decode::<A, M, Mode>,
             encode: |schema, format, message| message.downcast_ref::<M>().map(|message| schema.encode(format, message)),
-            decode_reply: |schema, body| Ok(Box::new(schema.decode::<A::Answer>(body)?)),
+            decode_reply: |schema, body| Ok(Box::new(schema.decode_whole::<A::Answer>(body)?)),
         };
         let previous = self.by_tag.insert(tag, entry);
         assert!(previous.is_none(), "tag {tag} of {name} is already in the table of {}", std::any::type_name::<A>());
@@ -395,11 +395,11 @@ pub(crate) fn schema_of<T: DeserializeOwned + 'static>() -> Schema {
 fn decode<A, M, Mode>(body: &[u8], schemas: Schemas, reply_to: ReplyTo<()>) -> Result<Envelope<A>, DecodeError>
 where
     A: Dispatch<M, Mode>,
-    M: DeserializeOwned + Send + 'static,
+    M: Serialize + DeserializeOwned + Send + 'static,
     Mode: 'static,
     A::Answer: Serialize,
 {
-    match schemas.message.decode::<M>(body) {
+    match schemas.message.decode_whole::<M>(body) {
         Ok(message) => {
             let reply_to = reply_to.with_encoding::<A::Answer>(schemas.reply, Format::of(body));
             Ok(Envelope::message(CallMessage::<A, M, Mode> { message, reply_to }))

@@ -8,9 +8,10 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 use futures::future::BoxFuture;
+use serde::Serialize;
 use serde::de::DeserializeOwned;
 use tiebeam_wire::NodeId;
-use tiebeam_wire::message::Schema;
+use tiebeam_wire::message::Encoding;
 
 use crate::remote::runtime_calls::SpawnRefusal;
 use crate::{Actor, ChildError, DynamicSupervisor, ExitReason, System};
@@ -33,7 +34,7 @@ use crate::{Actor, ChildError, DynamicSupervisor, ExitReason, System};
 ///     }
 /// }
 ///
-/// const CART: Offer<Cart, u32> = Offer::new("cart");
+/// const CART: Offer<Cart, u32> = Offer::checked("cart");
 ///
 /// // On the node that is to run carts.
 /// fn offer_carts(system: &System) {
@@ -48,11 +49,12 @@ use crate::{Actor, ChildError, DynamicSupervisor, ExitReason, System};
 /// }
 /// ```
 ///
-/// Requests carry the offer's name but no type information. If `Q` changes, change the name too; otherwise the node may
-/// decode the arguments as the wrong type.
+/// If `Q` changes, change the name too. A node that has another type under the name refuses the request with
+/// [`SpawnError::Incompatible`]; [`Offer::new`] and [`Offer::checked`] say what it compares.
 pub struct Offer<A, Q> {
     name: &'static str,
-    types: PhantomData<fn(Q) -> A>,
+    args: Encoding<Q>,
+    actor: PhantomData<fn() -> A>,
 }
 
 /// Explains why no actor was started on another node. After an error no such actor runs, or it is about to end.
@@ -105,10 +107,21 @@ pub enum SpawnError {
 }
 
 impl<A, Q> Offer<A, Q> {
-    /// Creates an offer with this name.
+    /// Creates an offer whose arguments travel with the names of their fields. The receiver refuses a field that it
+    /// lacks or has in another place, and a value that doesn't fit. It can't see unknown fields within tagged and
+    /// untagged enums and `flatten`, so prefer [`Offer::checked`].
     #[must_use]
     pub const fn new(name: &'static str) -> Self {
-        Self { name, types: PhantomData }
+        Self { name, args: Encoding::DESCRIBED, actor: PhantomData }
+    }
+
+    /// Creates an offer whose arguments are encoded and compared like [messages](crate::MessageTable).
+    #[must_use]
+    pub const fn checked(name: &'static str) -> Self
+    where
+        Q: Serialize + DeserializeOwned,
+    {
+        Self { name, args: Encoding::checked(), actor: PhantomData }
     }
 
     /// Returns the name.
@@ -129,11 +142,11 @@ impl System {
         offer: &Offer<A, Q>,
         args: impl Fn(Q) -> A::Args + Send + Sync + 'static,
     ) {
-        let args = Arc::new(args);
+        let (args, encoding) = (Arc::new(args), offer.args);
         let start = move |system: Self, spawner, body: Bytes| -> BoxFuture<'static, _> {
             let args = Arc::clone(&args);
             Box::pin(async move {
-                let args = args(decode(&body)?);
+                let args = args(decode(encoding, &body)?);
                 let starter = system.starter().requested_by(Some(spawner));
                 starter.spawn::<A>(args).await.map(drop).map_err(SpawnRefusal::Start)
             })
@@ -152,11 +165,11 @@ impl System {
     ) where
         A::Args: Clone + Sync,
     {
-        let (args, name) = (Arc::new(args), Arc::<str>::from(supervisor.into()));
+        let (args, encoding, name) = (Arc::new(args), offer.args, Arc::<str>::from(supervisor.into()));
         let start = move |system: Self, spawner, body: Bytes| -> BoxFuture<'static, _> {
             let (args, name) = (Arc::clone(&args), Arc::clone(&name));
             Box::pin(async move {
-                let args = args(decode(&body)?);
+                let args = args(decode(encoding, &body)?);
                 let Some(supervisor) = system.whereis(&name) else {
                     return Err(SpawnRefusal::Start(ExitReason::Other(format!("no supervisor has the name {name:?}"))));
                 };
@@ -178,8 +191,8 @@ impl System {
     }
 }
 
-fn decode<T: DeserializeOwned>(bytes: &[u8]) -> Result<T, SpawnRefusal> {
-    Schema::UNKNOWN.decode(bytes).map_err(|_| SpawnRefusal::Incompatible)
+fn decode<T: DeserializeOwned>(encoding: Encoding<T>, bytes: &[u8]) -> Result<T, SpawnRefusal> {
+    encoding.decode(bytes).map_err(|_| SpawnRefusal::Incompatible)
 }
 
 impl<A, Q> Clone for Offer<A, Q> {

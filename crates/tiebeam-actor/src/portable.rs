@@ -7,6 +7,7 @@ use std::time::Duration;
 
 use serde::de::{DeserializeOwned, Error};
 use serde::{Deserialize, Deserializer, Serialize, Serializer};
+use tiebeam_wire::{Incarnation, NodeId};
 
 use crate::message::schema_of;
 use crate::process::RemoteCaller;
@@ -15,6 +16,10 @@ use crate::{Actor, Addr, CallError, Pid, Ref, ReplyTo};
 
 /// How long a reply path from another node may be used. Its caller usually stops waiting much earlier.
 const REPLY_TIME_MAX: Duration = Duration::from_secs(24 * 60 * 60);
+
+/// The fields of the [`Pid`] and the [`Ref`] of a reply path. They have no names: the receiver encodes a message that
+/// describes itself again to find lost fields, and a path is empty the second time.
+type Path = [(NodeId, Incarnation, u64); 2];
 
 /// Encodes the pid. The receiver gets an address of the same actor.
 impl<A: Actor> Serialize for Addr<A> {
@@ -39,15 +44,20 @@ impl<'de, A: Actor> Deserialize<'de> for Addr<A> {
 /// Anything else that encodes it, for example a message to a group, gets a path without a receiver.
 impl<R: Serialize + DeserializeOwned + Send + 'static> Serialize for ReplyTo<R> {
     fn serialize<S: Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
-        transfer::with(|transfer| self.move_to(transfer?)).serialize(serializer)
+        let path = |(pid, call): (Pid, Ref)| -> Path {
+            [(pid.node, pid.incarnation, pid.serial), (call.node, call.incarnation, call.serial)]
+        };
+        transfer::with(|transfer| self.move_to(transfer?)).map(path).serialize(serializer)
     }
 }
 
 impl<'de, R: Serialize + DeserializeOwned + Send + 'static> Deserialize<'de> for ReplyTo<R> {
     fn deserialize<D: Deserializer<'de>>(deserializer: D) -> Result<Self, D::Error> {
-        let Some((caller, call)) = Option::<(Pid, Ref)>::deserialize(deserializer)? else {
+        let Some([caller, call]) = Option::<Path>::deserialize(deserializer)? else {
             return Ok(Self::without_caller());
         };
+        let caller = Pid { node: caller.0, incarnation: caller.1, serial: caller.2 };
+        let call = Ref { node: call.0, incarnation: call.1, serial: call.2 };
         let remote = |transfer: &Transfer<'_>| {
             let system = transfer.system;
             let deadline = tiebeam_world::now() + REPLY_TIME_MAX;
@@ -74,7 +84,7 @@ impl<R: Serialize + DeserializeOwned + Send + 'static> ReplyTo<R> {
             node,
             Box::new(move |_, result| {
                 let decode = |body: bytes::Bytes| {
-                    transfer::enter(&Transfer::received(&system, &body), || schema_of::<R>().decode::<R>(&body))
+                    transfer::enter(&Transfer::received(&system, &body), || schema_of::<R>().decode_whole::<R>(&body))
                 };
                 match result.and_then(|body| decode(body).map_err(|_| CallError::Unanswered)) {
                     Ok(reply) => moved.send(reply),

@@ -5,7 +5,7 @@
 //! # use tiebeam_cluster::Cluster;
 //! # use tiebeam_cluster::rpc::{Function, RpcError};
 //! # use tiebeam_wire::NodeId;
-//! const ADD: Function<(u32, u32), u32> = Function::new("math.add");
+//! const ADD: Function<(u32, u32), u32> = Function::checked("math.add");
 //!
 //! # async fn example(cluster: &Cluster) -> Result<(), RpcError> {
 //! cluster.rpc().offer(&ADD, |_caller, (a, b)| async move { a + b });

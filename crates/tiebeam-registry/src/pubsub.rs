@@ -170,7 +170,7 @@ impl<M: Message> Topic<M> {
     ) -> Result<Subscription, SubscribeError> {
         check_name("topic", &self.name)?;
         let offer = move |message: &dyn Any| message.downcast_ref::<M>().is_some_and(&offer);
-        let decode = |body: &[u8]| Ok(Box::new(Schema::of::<M>().decode::<M>(body)?) as Box<dyn Any>);
+        let decode = |body: &[u8]| Ok(Box::new(Schema::of::<M>().decode_whole::<M>(body)?) as Box<dyn Any>);
         let sink = SubscriptionSink { message: TypeId::of::<M>(), decode, offer: Box::new(offer), _end: None };
         let id = self.node.subscriptions().subscribe(&self.node, &self.name, sink, actor)?;
         Ok(Subscription { node: Arc::clone(&self.node), topic: self.name.clone(), id })

@@ -3,7 +3,6 @@
 use std::collections::BTreeMap;
 use std::fmt;
 use std::future::Future;
-use std::marker::PhantomData;
 use std::panic::AssertUnwindSafe;
 use std::sync::{Arc, RwLock, Weak};
 use std::time::Duration;
@@ -14,7 +13,7 @@ use futures::future::{BoxFuture, join_all};
 use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
 use tiebeam_net::Service;
-use tiebeam_wire::message::{Format, Schema};
+use tiebeam_wire::message::{Encoding, Format};
 use tiebeam_wire::{NodeId, codec};
 use tiebeam_world::{read_lock, write_lock};
 use tokio::sync::Semaphore;
@@ -29,11 +28,12 @@ pub(crate) const VERSION: u8 = 1;
 
 /// Identifies a function that takes a `Q` and returns an `R`. Usually a constant that caller and callee share.
 ///
-/// Give a function a new name when its types change. Otherwise the receiver matches fields by name, and the call fails
-/// with [`RpcError::Incompatible`] if a value doesn't fit.
+/// Give a function a new name when its types change. Otherwise calls fail with [`RpcError::Incompatible`];
+/// [`Function::new`] and [`Function::checked`] say what the nodes compare.
 pub struct Function<Q, R> {
     name: &'static str,
-    types: PhantomData<fn(Q) -> R>,
+    pub(crate) argument: Encoding<Q>,
+    pub(crate) result: Encoding<R>,
 }
 
 /// Calls functions of other nodes, and offers functions of this one.
@@ -117,10 +117,23 @@ impl RpcError {
 }
 
 impl<Q, R> Function<Q, R> {
-    /// Creates the identifier of a function.
+    /// Identifies a function whose argument and result travel with the names of their fields. The receiver refuses a
+    /// field that it lacks or has in another place, and a value that doesn't fit. It can't see unknown fields within
+    /// tagged and untagged enums and `flatten`, so prefer [`Function::checked`].
     #[must_use]
     pub const fn new(name: &'static str) -> Self {
-        Self { name, types: PhantomData }
+        Self { name, argument: Encoding::DESCRIBED, result: Encoding::DESCRIBED }
+    }
+
+    /// Identifies a function whose argument and result are encoded and compared like
+    /// [messages to actors](tiebeam_actor::MessageTable). That is faster and stricter than [`Function::new`].
+    #[must_use]
+    pub const fn checked(name: &'static str) -> Self
+    where
+        Q: Serialize + DeserializeOwned,
+        R: Serialize + DeserializeOwned,
+    {
+        Self { name, argument: Encoding::checked(), result: Encoding::checked() }
     }
 
     /// Returns the name.
@@ -145,13 +158,13 @@ impl Rpc {
         R: Serialize + Send + 'static,
         F: Future<Output = R> + Send + 'static,
     {
-        let (run, name) = (Arc::new(run), function.name);
+        let (run, function) = (Arc::new(run), *function);
         let entry: Entry = Arc::new(move |caller, body| {
             let run = Arc::clone(&run);
             async move {
-                let argument = Schema::UNKNOWN.decode::<Q>(&body).map_err(|_| Refusal::Incompatible)?;
+                let argument = decode_value(function.name, function.argument, &body).ok_or(Refusal::Incompatible)?;
                 let answer = run(caller, argument).await;
-                encode_value(name, Format::of(&body), &answer).ok_or(Refusal::Incompatible)
+                encode_value(function.name, function.result, Format::of(&body), &answer).ok_or(Refusal::Incompatible)
             }
             .boxed()
         });
@@ -180,7 +193,7 @@ impl Rpc {
         Q: Serialize,
         R: DeserializeOwned,
     {
-        let request = encode_request(function.name, self.format_for(node), argument, Mode::Call);
+        let request = encode_request(function, self.format_for(node), argument, Mode::Call);
         self.send_and_decode(node, function, request, timeout).await
     }
 
@@ -201,8 +214,7 @@ impl Rpc {
         let calls = nodes.into_iter().map(|node| {
             let format = self.format_for(node);
             let request = if format == Format::Plain { &mut plain } else { &mut checked };
-            let request =
-                request.get_or_insert_with(|| encode_request(function.name, format, argument, Mode::Call)).clone();
+            let request = request.get_or_insert_with(|| encode_request(function, format, argument, Mode::Call)).clone();
             async move { (node, self.send_and_decode(node, function, request, timeout).await) }
         });
         join_all(calls).await
@@ -223,7 +235,7 @@ impl Rpc {
     where
         Q: Serialize,
     {
-        let request = encode_request(function.name, self.format_for(node), argument, Mode::Cast);
+        let request = encode_request(function, self.format_for(node), argument, Mode::Cast);
         self.send(node, function, request, timeout).await.map(drop)
     }
 
@@ -239,7 +251,8 @@ impl Rpc {
         timeout: Duration,
     ) -> Result<R, RpcError> {
         let answer = self.send(node, function, request, timeout).await?;
-        Schema::UNKNOWN.decode(&answer).map_err(|_| RpcError::Incompatible(function.name.to_owned()))
+        decode_value(function.name, function.result, &answer)
+            .ok_or_else(|| RpcError::Incompatible(function.name.to_owned()))
     }
 
     async fn send<Q, R>(
@@ -331,15 +344,32 @@ pub(crate) enum Refusal {
     Panicked(String),
 }
 
-fn encode_request<Q: Serialize>(function: &str, format: Format, argument: &Q, mode: Mode) -> Result<Bytes, RpcError> {
-    let body = encode_value(function, format, argument).ok_or_else(|| RpcError::Incompatible(function.to_owned()))?;
-    Ok(codec::encode(VERSION, &Request { function: function.to_owned(), mode, body }).into())
+fn encode_request<Q: Serialize, R>(
+    function: &Function<Q, R>,
+    format: Format,
+    argument: &Q,
+    mode: Mode,
+) -> Result<Bytes, RpcError> {
+    let body = encode_value(function.name, function.argument, format, argument);
+    let body = body.ok_or_else(|| RpcError::Incompatible(function.name.to_owned()))?;
+    Ok(codec::encode(VERSION, &Request { function: function.name.to_owned(), mode, body }).into())
 }
 
 /// Encodes the argument or the result of a function, or logs why that is impossible.
-pub(crate) fn encode_value<T: Serialize>(function: &str, format: Format, value: &T) -> Option<Bytes> {
-    let encoded = Schema::UNKNOWN.encode(format, value).map(Bytes::from);
+pub(crate) fn encode_value<T: Serialize>(
+    function: &str,
+    encoding: Encoding<T>,
+    format: Format,
+    value: &T,
+) -> Option<Bytes> {
+    let encoded = encoding.encode(format, value).map(Bytes::from);
     encoded.inspect_err(|error| tracing::warn!(function, %error, "could not send an argument or a result")).ok()
+}
+
+/// Decodes the argument or the result of a function, or logs why that is impossible.
+pub(crate) fn decode_value<T: DeserializeOwned>(function: &str, encoding: Encoding<T>, bytes: &[u8]) -> Option<T> {
+    let decoded = encoding.decode(bytes);
+    decoded.inspect_err(|error| tracing::warn!(function, %error, "could not read an argument or a result")).ok()
 }
 
 /// Serves calls of other nodes from now on.

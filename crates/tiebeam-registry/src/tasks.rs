@@ -15,7 +15,7 @@ use futures::{FutureExt, Stream, StreamExt};
 use serde::Serialize;
 use serde::de::DeserializeOwned;
 use tiebeam_actor::{CALL_TIMEOUT, CallError, ExitReason, Pid};
-use tiebeam_wire::message::{Format, Schema};
+use tiebeam_wire::message::Format;
 use tiebeam_wire::{NodeId, Role};
 use tiebeam_world::{lock, write_lock};
 
@@ -23,7 +23,7 @@ use self::host::{Entry, Failure, Host, Run};
 pub use self::host::{TaskHost, TasksContext};
 use crate::groups::{self, Groups};
 use crate::replicated::ClusterRegistryError;
-use crate::rpc::{Function, encode_value};
+use crate::rpc::{Function, decode_value, encode_value};
 
 /// The scope of the process groups that list the nodes that offer a task.
 pub const SCOPE: &str = "tiebeam.tasks";
@@ -133,11 +133,11 @@ impl RemoteTasks {
     {
         let node = &self.node;
         let host = TaskHost::start(node).await.map_err(OfferError::Start)?;
-        let name = function.name();
+        let function = *function;
         let entry: Entry = Arc::new(move |body| {
-            let argument = Schema::UNKNOWN.decode::<Q>(&body).ok()?;
+            let argument = decode_value(function.name(), function.argument, &body)?;
             let (work, format) = (run(argument), Format::of(&body));
-            Some(work.map(move |result| encode_value(name, format, &result)).boxed())
+            Some(work.map(move |result| encode_value(function.name(), function.result, format, &result)).boxed())
         });
         let functions = &node.tasks().functions;
         let former = write_lock(functions).insert(function.name(), entry);
@@ -170,14 +170,15 @@ impl RemoteTasks {
         let pid = self.choose(on, function.name())?;
         let _in_flight = node.tasks().track_task(pid.node);
         let timeout_ms = u32::try_from(timeout.as_millis()).unwrap_or(u32::MAX);
-        let body = encode_value(function.name(), node.system().format_for([pid.node]), argument);
+        let body = encode_value(function.name(), function.argument, node.system().format_for([pid.node]), argument);
         let body = body.ok_or_else(|| RemoteTaskError::Incompatible(function.name().to_owned()))?;
         let host = node.system().addr::<Host>(pid);
         let run = Run { function: function.name().to_owned(), body, timeout_ms };
         let answer = host.call(run).timeout(timeout.saturating_add(GRACE)).await;
         let answer = answer.map_err(|error| from_call_error(error, pid.node, function.name()))?;
         let bytes = answer.map_err(|failure| from_failure(failure, pid.node, function.name()))?;
-        Schema::UNKNOWN.decode(&bytes).map_err(|_| RemoteTaskError::Incompatible(function.name().to_owned()))
+        decode_value(function.name(), function.result, &bytes)
+            .ok_or_else(|| RemoteTaskError::Incompatible(function.name().to_owned()))
     }
 
     /// Runs one task for each item, several concurrently. `on` selects the node of each task when it starts.

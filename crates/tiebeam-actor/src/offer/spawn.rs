@@ -15,7 +15,6 @@ use futures::TryFutureExt;
 use serde::Serialize;
 use tiebeam_wire::NodeId;
 use tiebeam_wire::codec::{self, VALUE_BYTES_MAX};
-use tiebeam_wire::message::Schema;
 use tokio::sync::oneshot;
 
 use crate::process::Process;
@@ -50,8 +49,8 @@ async fn spawn_on<A: Actor, Q: Serialize>(
     args: Q,
     attach_to: Option<(Arc<dyn Process>, Attachment)>,
 ) -> Result<(Addr<A>, Ref), SpawnError> {
-    let offer = offer.name();
-    let args = Schema::UNKNOWN.encode(system.format_for([node]), &args).map(Bytes::from).map_err(|error| {
+    let (offer, encoding) = (offer.name(), offer.args);
+    let args = encoding.encode(system.format_for([node]), &args).map(Bytes::from).map_err(|error| {
         tracing::warn!(%node, offer, %error, "could not send the arguments of an actor");
         SpawnError::Incompatible { node, offer }
     })?;
