@@ -1,6 +1,7 @@
 //! Implements the context traits through which registries, services and virtual actors use their node.
 
 use std::sync::Arc;
+use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use bytes::Bytes;
@@ -23,7 +24,7 @@ use tiebeam_registry::request::{PeerIdentity, RequestError, RequestHandler};
 use tiebeam_registry::rpc::{Functions, RpcContext};
 use tiebeam_registry::tasks::{TaskHost, TasksContext};
 use tiebeam_services::{LocalInstances, ServiceCallMetrics, ServicesContext, ServicesSchema, WhenCutOff};
-use tiebeam_wire::{NodeId, Role};
+use tiebeam_wire::{ClusterVersion, NodeId, Role};
 use tokio::runtime::Handle;
 use tokio::sync::watch;
 
@@ -95,6 +96,10 @@ impl NamesContext for Node {
 impl PresenceContext for Node {
     fn presence(&self) -> &ReplicatedRegistry<PresenceSchema> {
         &self.registries.presence
+    }
+
+    fn cluster_version(&self) -> ClusterVersion {
+        ClusterVersion(self.cluster_version.load(Ordering::Acquire))
     }
 }
 

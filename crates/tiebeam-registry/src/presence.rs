@@ -8,7 +8,9 @@ use bytes::Bytes;
 use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
 use tiebeam_actor::{Actor, Addr, Handler, Pid};
-use tiebeam_wire::codec::{self, DecodeError};
+use tiebeam_wire::ClusterVersion;
+use tiebeam_wire::codec::DecodeError;
+use tiebeam_wire::message::{EncodeError, Format, Schema};
 
 use crate::context::NodeContext;
 use crate::replicated::{ClusterRegistryError, RegistryOperations, RegistrySchema, ReplicatedRegistry, check_name};
@@ -18,12 +20,15 @@ use crate::watch::{ChangeOf, MonitorHandle, RegistryWatch, WatchError};
 pub trait PresenceContext: NodeContext {
     /// Returns the registry of presence.
     fn presence(&self) -> &ReplicatedRegistry<PresenceSchema>;
+
+    /// Returns the cluster's version, which decides the format of metadata. Default: the oldest.
+    fn cluster_version(&self) -> ClusterVersion {
+        ClusterVersion::V2
+    }
 }
 
 /// The maximum size of the encoded metadata of one entry.
 pub const METADATA_BYTES_MAX: usize = 4096;
-/// The version byte of metadata.
-const METADATA_VERSION: u8 = 1;
 
 /// Tracks and lists the actors that are present on all connected nodes.
 #[derive(Clone)]
@@ -90,6 +95,14 @@ pub enum TrackError {
         /// The key.
         key: String,
     },
+    /// The metadata's `Serialize` failed.
+    #[error("metadata under key {key:?} is invalid: {reason}")]
+    Encode {
+        /// The key.
+        key: String,
+        /// Why it can't be encoded.
+        reason: String,
+    },
     /// The registry refused the change.
     #[error(transparent)]
     Share(#[from] ClusterRegistryError),
@@ -118,8 +131,10 @@ impl Presence {
 impl Topic {
     /// Tracks an actor of this node under a key until it ends or is untracked.
     ///
+    /// From cluster version 3 on, `meta` may contain `serde_json::Value`, tagged and untagged enums.
+    ///
     /// # Errors
-    /// [`TrackError::AlreadyTracked`], or a [`ClusterRegistryError`]; then nothing was changed.
+    /// [`TrackError::AlreadyTracked`], [`TrackError::Encode`] or a [`ClusterRegistryError`]; then nothing was changed.
     pub fn track<A: Actor, M: Serialize>(&self, key: &str, actor: &Addr<A>, meta: &M) -> Result<(), TrackError> {
         self.put(key, actor.pid(), meta, |is_tracked| match is_tracked {
             true => Err(TrackError::AlreadyTracked { pid: actor.pid(), key: key.to_owned() }),
@@ -130,7 +145,7 @@ impl Topic {
     /// Replaces the metadata of an actor of this node under a key.
     ///
     /// # Errors
-    /// [`TrackError::NotTracked`], or a [`ClusterRegistryError`]; then nothing was changed.
+    /// [`TrackError::NotTracked`], [`TrackError::Encode`] or a [`ClusterRegistryError`]; then nothing was changed.
     pub fn update<A: Actor, M: Serialize>(&self, key: &str, actor: &Addr<A>, meta: &M) -> Result<(), TrackError> {
         self.put(key, actor.pid(), meta, |is_tracked| match is_tracked {
             true => Ok(()),
@@ -194,7 +209,8 @@ impl Topic {
     ) -> Result<(), TrackError> {
         check_name("topic", &self.name)?;
         check_name("key", key)?;
-        let meta = codec::encode(METADATA_VERSION, meta);
+        let meta = encode_meta(meta, self.node.cluster_version())
+            .map_err(|error| TrackError::Encode { key: key.to_owned(), reason: error.to_string() })?;
         if meta.len() > METADATA_BYTES_MAX {
             let (size, limit) = (meta.len(), METADATA_BYTES_MAX);
             return Err(ClusterRegistryError::TooLarge { what: "metadata", size, limit }.into());
@@ -218,10 +234,10 @@ impl PresenceEntry {
     /// Decodes the metadata as a value of type `M`.
     ///
     /// # Errors
-    /// [`DecodeError`] if that fails. Metadata contains no type information: the node that tracks and the node that
-    /// reads must use the same type.
+    /// [`DecodeError`] if that fails. The node that tracks and the node that reads must use the same type; from cluster
+    /// version 3 on, a field that `M` lacks or has in another place is refused.
     pub fn meta<M: DeserializeOwned>(&self) -> Result<M, DecodeError> {
-        codec::decode(METADATA_VERSION, &self.meta)
+        Schema::UNKNOWN.decode(&self.meta)
     }
 }
 
@@ -291,6 +307,17 @@ impl RegistrySchema for PresenceSchema {
     }
 }
 
+/// Encodes metadata with the names of its fields, unless a node of an earlier release may have to read it, or it fits
+/// the limit only without them. Such a node can't read skipped or flattened fields in either format.
+fn encode_meta<M: Serialize>(meta: &M, version: ClusterVersion) -> Result<Vec<u8>, EncodeError> {
+    let encode = |format| Schema::UNKNOWN.encode(format, meta);
+    if version < ClusterVersion::V3 {
+        return encode(Format::Plain).or_else(|_| encode(Format::Checked));
+    }
+    let described = encode(Format::Checked)?;
+    Ok(if described.len() <= METADATA_BYTES_MAX { described } else { encode(Format::Plain).unwrap_or(described) })
+}
+
 fn to_entry(((key, pid), meta): (&(String, Pid), &Bytes)) -> PresenceEntry {
     PresenceEntry { key: key.clone(), pid: *pid, meta: meta.clone() }
 }
@@ -307,7 +334,7 @@ fn event(change: ChangeOf<PresenceSchema>) -> PresenceEvent {
 
 #[cfg(test)]
 mod tests {
-    use tiebeam_wire::{Incarnation, NodeId};
+    use tiebeam_wire::{Incarnation, NodeId, codec};
 
     use super::*;
 
@@ -317,5 +344,18 @@ mod tests {
         let pid = Pid { node: NodeId(2), incarnation: Incarnation(3), serial: 4 };
         let key = PresenceKey { topic: "t".into(), key: "k".into(), pid };
         assert_eq!(codec::encode(1, &key), [1, 1, b't', 1, b'k', 2, 3, 4]);
+    }
+
+    #[test]
+    fn metadata_is_golden_at_each_cluster_version() {
+        assert_eq!(encode_meta(&("a", 7_u32), ClusterVersion::V2).unwrap(), [1, 1, b'a', 7]);
+        let described = [2, 0, 0, 0, 0, 0xd9, 0xd9, 0xf7, 0x82, 0x61, b'a', 7];
+        assert_eq!(encode_meta(&("a", 7_u32), ClusterVersion::V3).unwrap(), described);
+    }
+
+    #[test]
+    fn raising_the_version_makes_no_metadata_too_large() {
+        let meta = vec![200_u8; METADATA_BYTES_MAX - 4];
+        assert_eq!(encode_meta(&meta, ClusterVersion::V3).unwrap(), codec::encode(1, &meta));
     }
 }

@@ -2,20 +2,24 @@
 
 use std::collections::BTreeMap;
 use std::marker::PhantomData;
+use std::net::SocketAddr;
 use std::sync::{Arc, Mutex};
-use std::time::Duration;
+use std::time::{Duration, SystemTime};
 
 use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
+use serde_json::{Value, json};
 use tiebeam_actor::{
-    Actor, CallError, Ctx, ExitReason, Handler, MessageTable, NoConnection, RemoteSignal, ReplyTo, RoomFuture, Router,
-    System,
+    Actor, CallError, Ctx, ExitReason, Handler, MessageTable, NoConnection, Offer, RemoteSignal, ReplyTo, RoomFuture,
+    Router, SpawnError, System,
 };
-use tiebeam_cluster::rpc::Function;
+use tiebeam_cluster::rpc::{Function, RpcError};
+use tiebeam_cluster::singletons::Singleton;
+use tiebeam_cluster::tasks::{Placement, RemoteTaskError};
 use tiebeam_cluster::virtual_actors::{HostingConfig, Kind, VirtualError};
-use tiebeam_wire::{Incarnation, NodeId, codec};
+use tiebeam_wire::{ClusterVersion, Incarnation, NodeId, codec};
 
-use crate::host::{Host, all_joined, three, until};
+use crate::host::{Host, all_joined, soon, three, until};
 
 const LONG: Duration = Duration::from_secs(25);
 
@@ -93,6 +97,26 @@ enum Untagged {
     Text(String),
 }
 
+#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
+struct Renamed {
+    remark: Option<String>,
+    cents: u32,
+}
+
+#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
+#[serde(tag = "type")]
+enum Tagged<T> {
+    Item { item: T },
+}
+
+/// Types that bincode or a usual CBOR library would change or refuse.
+type Awkward = (Tagged<(SocketAddr, Option<Value>, Option<Option<u8>>, (), SystemTime)>, Value, BTreeMap<u128, i128>);
+
+fn awkward() -> Awkward {
+    let item = (([127, 0, 0, 1], 80).into(), Some(Value::Null), Some(None), (), SystemTime::UNIX_EPOCH);
+    (Tagged::Item { item }, json!({ "a": [1.5] }), BTreeMap::from([(u128::MAX, i128::MIN)]))
+}
+
 /// Has the structure of a `u8`, but is never decoded.
 #[derive(Debug, PartialEq, Serialize, Deserialize)]
 #[serde(try_from = "u8")]
@@ -153,9 +177,108 @@ where
 {
     let replies = send::<M, Same, M, Same>(hosts, name, message.clone()).await;
     assert_eq!(replies, (Ok(message.clone()), Ok(message.clone())));
-    let function = Function::<M, M>::new(name);
-    hosts[1].cluster.rpc().offer(&function, |_, message| async move { message });
-    assert_eq!(hosts[0].cluster.rpc().call(hosts[1].node(), &function, &message, LONG).await, Ok(message));
+    for function in [Function::<M, M>::new(name), Function::checked(name)] {
+        let replies = run(hosts, function, function, &message).await;
+        assert_eq!(replies, (Ok(message.clone()), Ok(message.clone())));
+    }
+}
+
+/// Lets `two` offer a function that returns its argument. Calls it from `one`, and runs it as a task.
+async fn run<M: Data, N: Data>(
+    [one, two, _]: &[Host; 3],
+    offered: Function<M, M>,
+    called: Function<N, N>,
+    argument: &N,
+) -> (Result<N, RpcError>, Result<N, RemoteTaskError>) {
+    two.cluster.rpc().offer(&offered, |_, argument| async move { argument });
+    two.cluster.tasks().offer(&offered, |argument| async move { argument }).await.unwrap();
+    until("the task to be known", || !one.cluster.tasks().offered_by(&called).is_empty()).await;
+    let reply = one.cluster.rpc().call(two.node(), &called, argument, LONG).await;
+    (reply, one.cluster.tasks().run(Placement::Node(two.node()), &called, argument, LONG).await)
+}
+
+/// Asserts that a function, a task and an offer refuse `argument`.
+async fn assert_refused<M: Data, N: Data + Clone>(
+    hosts: &[Host; 3],
+    (offered, called): (Function<M, M>, Function<N, N>),
+    (offer, requested): (Offer<Echo<u8>, M>, Offer<Echo<u8>, N>),
+    argument: N,
+) {
+    let (call, task) = run(hosts, offered, called, &argument).await;
+    assert_eq!(call.err(), Some(RpcError::Incompatible("f".into())));
+    assert_eq!(task.err(), Some(RemoteTaskError::Incompatible("f".into())));
+    hosts[1].system.offer(&offer, drop);
+    let spawned = hosts[0].system.spawn_on(hosts[1].node(), &requested, argument).await;
+    assert_eq!(spawned.err(), Some(SpawnError::Incompatible { node: hosts[1].node(), offer: "f" }));
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn functions_tasks_and_offers_refuse_other_types() {
+    let hosts = hosts().await;
+    let note = Skips { note: Some("a".into()), cents: 5 };
+    macro_rules! refused {
+        ($new:ident, $offered:ty, $argument:expr) => {
+            let functions = (Function::$new("f"), Function::$new("f"));
+            assert_refused::<$offered, _>(&hosts, functions, (Offer::$new("f"), Offer::$new("f")), $argument).await;
+        };
+    }
+    refused!(new, Renamed, note.clone());
+    refused!(new, Transfer, Swapped { from: 1, to: 2 });
+    refused!(checked, Renamed, note.clone());
+    refused!(checked, i64, 100_u32);
+    refused!(checked, Tagged<Renamed>, Tagged::Item { item: note });
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn field_renamed_within_a_tagged_enum_is_incompatible() {
+    let message = Tagged::Item { item: Skips { note: Some("a".into()), cents: 5 } };
+    let replies = send::<Tagged<Renamed>, Same, _, Same>(&hosts().await, "renamed", message).await;
+    assert_eq!(replies, (Err(CallError::Incompatible), Err(VirtualError::Incompatible)));
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn ordinary_types_reach_groups_subscribers_and_singletons() {
+    static RECEIVED: Mutex<Option<Awkward>> = Mutex::new(None);
+    struct Keep;
+    impl Answer<Awkward> for Keep {
+        type Reply = ();
+        fn to(message: Awkward) {
+            *RECEIVED.lock().unwrap() = Some(message);
+        }
+    }
+    let [one, two, _three] = hosts().await;
+
+    let group = |host: &Host| host.cluster.groups().group::<Echo<Awkward, Keep>>("g");
+    group(&two).join(&two.system.spawn(()).await.unwrap()).unwrap();
+    until("the member to be known", || group(&one).broadcast(awkward()).nodes == 1).await;
+    until("the broadcast", || *RECEIVED.lock().unwrap() == Some(awkward())).await;
+
+    let mut subscriber = two.cluster.pubsub().topic::<Awkward>("t").stream(1).unwrap();
+    until("the subscriber to be known", || one.cluster.pubsub().topic("t").publish(&awkward()).nodes == 1).await;
+    assert_eq!(soon("the message", subscriber.next()).await, Some(awkward()));
+
+    let singleton = Singleton::<Echo<Awkward>>::new("s");
+    two.cluster.singletons().host(&singleton, None, drop).await.unwrap();
+    until("the singleton to run", || two.cluster.singletons().is_here(&singleton)).await;
+    assert_eq!(one.cluster.singletons().actor_ref(&singleton).call(awkward()).timeout(LONG).await, Ok(awkward()));
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn ordinary_types_are_metadata_of_presence() {
+    let [one, two, _three] = hosts().await;
+    let actor = one.system.spawn::<Echo<u8>>(()).await.unwrap();
+    let room = |host: &Host| host.cluster.presence().topic("room");
+    room(&one).track("a", &actor, &Transfer { from: 1, to: 2 }).unwrap();
+    room(&one).track("b", &actor, &payment()).unwrap();
+    one.cluster.raise_version(ClusterVersion::V3);
+    room(&one).track("c", &actor, &awkward()).unwrap();
+    room(&one).track("d", &actor, &Transfer { from: 1, to: 2 }).unwrap();
+    until("all entries", || room(&two).list().len() == 4).await;
+    let entries = room(&two).list();
+    assert_eq!(entries[0].meta::<(u32, u32)>().unwrap(), (1, 2), "positional, as earlier releases read it");
+    assert_eq!(entries[1].meta::<Payment>().unwrap(), payment());
+    assert_eq!(entries[2].meta::<Awkward>().unwrap(), awkward());
+    assert!(entries[3].meta::<Swapped>().is_err());
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -164,6 +287,7 @@ async fn types_that_need_names_cross_nodes() {
     assert_echoed(&hosts, "tagged", payment()).await;
     assert_echoed(&hosts, "untagged", vec![Untagged::Number(1), Untagged::Text("a".into())]).await;
     assert_echoed(&hosts, "skips", Skips { note: None, cents: 5 }).await;
+    assert_echoed(&hosts, "awkward", awkward()).await;
 
     // Such a message is encoded twice, but its reply path can be moved only once.
     type Actor = Echo<(ReplyTo<Payment>, Payment), ThroughPath>;
