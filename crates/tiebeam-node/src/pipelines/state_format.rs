@@ -8,21 +8,17 @@ use tiebeam_wire::{codec, value};
 /// The first byte of [`StateFormat::Compact`].
 const COMPACT_VERSION: u8 = 1;
 
-/// The byte by which the self-describing format writes `None` and `()`.
-const CBOR_NULL: u8 = 0xf6;
-
 /// How a state is stored. [`decode`] reads both formats.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum StateFormat {
-    /// With the names of fields and the kinds of values. Needs cluster version 3. A state that this would change is
-    /// stored compactly.
+    /// With the names of fields and the kinds of values. Needs cluster version 3.
     SelfDescribing,
     /// Only the values, in the order of the fields. Not every type can be read from that.
     Compact,
 }
 
 impl StateFormat {
-    /// Encodes `state`. Refuses a type that the compact format can't read back, since its flow could never start again.
+    /// Encodes `state`. Refuses one that can't be read back, since its flow could never start again.
     pub(super) fn encode<S: Serialize + DeserializeOwned>(self, state: &S) -> Result<Vec<u8>, ProcessError> {
         let compact = || {
             let bytes = codec::try_encode(COMPACT_VERSION, state).ok();
@@ -30,20 +26,11 @@ impl StateFormat {
         };
         match self {
             Self::SelfDescribing => {
-                let described = value::encode(state)?;
-                let is_lossy = described.contains(&CBOR_NULL) && loses_options(state, &described);
-                Ok(is_lossy.then(compact).flatten().unwrap_or(described))
+                value::encode_readable(state).or_else(|error| compact().ok_or_else(|| error.into()))
             }
             Self::Compact => compact().ok_or_else(|| "type of the state needs a self-describing format".into()),
         }
     }
-}
-
-/// Returns whether `described` reads back with `None` where `state` has `Some(None)` or `Some(())`. Each such loss
-/// changes a byte of the compact format from 1 to 0. The sum ignores the order, which changes in a hash map.
-fn loses_options<S: Serialize + DeserializeOwned>(state: &S, described: &[u8]) -> bool {
-    let sum = |state: &S| Some(codec::try_encode(COMPACT_VERSION, state).ok()?.into_iter().map(u64::from).sum::<u64>());
-    value::decode::<S>(described).ok().and_then(|read| sum(&read)) != sum(state)
 }
 
 /// Reads what [`StateFormat::encode`] returned.
@@ -62,7 +49,22 @@ mod tests {
         let state = vec![None, Some(None), Some(Some(7_u8))];
         let bytes = StateFormat::SelfDescribing.encode(&state).unwrap();
         assert_eq!(decode::<Vec<Option<Option<u8>>>>(&bytes).unwrap(), state);
-        assert!(value::is_marked(&StateFormat::SelfDescribing.encode(&vec![None, Some(7_u8)]).unwrap()));
+        assert!(value::is_marked(&bytes));
+    }
+
+    #[test]
+    fn state_is_stored_only_if_it_can_be_read_back() {
+        #[derive(Debug, PartialEq, Serialize, serde::Deserialize)]
+        #[serde(untagged)]
+        enum Untagged<T> {
+            Item(T),
+        }
+        let address = Untagged::Item(std::net::IpAddr::from([127, 0, 0, 1]));
+        let bytes = StateFormat::SelfDescribing.encode(&address).unwrap();
+        assert_eq!(decode::<Untagged<_>>(&bytes).unwrap(), address);
+        // serde can't read 128-bit integers within such an enum from any format.
+        let error = StateFormat::SelfDescribing.encode(&Untagged::Item(1_u128)).unwrap_err().to_string();
+        assert!(error.starts_with("value can't be read back"), "{error}");
     }
 
     /// Committed in partitions: a change of a format needs a new version.

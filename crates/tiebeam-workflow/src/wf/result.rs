@@ -16,29 +16,27 @@ pub(crate) const RESULT_VERSION: u8 = 1;
 ///
 /// The positional format can't restore `serde_json::Value`, tagged enums or skipped fields. A node of an earlier
 /// release can't continue after such a result in either format, so the self-describing one does no harm. That one in
-/// turn reads `Some(None)` as `None`, and is larger.
+/// turn is larger.
 ///
 /// # Errors
-/// Why the value can't be encoded at all.
+/// Why the value can't be encoded, or can't be read back.
 pub(super) fn encode<T: Serialize + DeserializeOwned>(result: &T, version: ClusterVersion) -> Result<Vec<u8>, String> {
-    let positional = codec::try_encode(RESULT_VERSION, result).ok();
-    // This ignores the order of bytes, because the order of a hash map changes when it is decoded.
-    let digest = |bytes: &[u8]| (bytes.len(), bytes.iter().copied().map(u64::from).sum::<u64>());
-    let expected = positional.as_deref().map(digest);
-    let restores = |bytes: &[u8]| {
-        let is_same = |read: T| codec::try_encode(RESULT_VERSION, &read).ok().as_deref().map(digest) == expected;
-        bytes.len() <= STEP_BYTES_MAX && decode::<T>(bytes).is_ok_and(is_same)
+    let positional = || {
+        let bytes = codec::try_encode(RESULT_VERSION, result).ok()?;
+        // After a skipped field, the bytes may decode as another value. This ignores the order of bytes, because the
+        // order of a hash map changes when it is decoded.
+        let digest = |bytes: &[u8]| (bytes.len(), bytes.iter().copied().map(u64::from).sum::<u64>());
+        let again = codec::try_encode(RESULT_VERSION, &decode::<T>(&bytes).ok()?).ok()?;
+        (digest(&again) == digest(&bytes)).then_some(bytes)
     };
-    let positional = match positional {
-        Some(bytes) if version < ClusterVersion::V3 && restores(&bytes) => return Ok(bytes),
-        other => other,
-    };
-    match (value::encode(result), positional) {
-        (Ok(described), _) if restores(&described) => Ok(described),
-        (_, Some(positional)) if restores(&positional) => Ok(positional),
-        (Ok(described), _) if described.len() <= STEP_BYTES_MAX => Ok(described),
-        (_, Some(positional)) => Ok(positional),
-        (described, None) => described.map_err(|error| error.to_string()),
+    if version < ClusterVersion::V3
+        && let Some(bytes) = positional()
+    {
+        return Ok(bytes);
+    }
+    match value::encode_readable(result) {
+        Ok(described) if described.len() <= STEP_BYTES_MAX => Ok(described),
+        described => positional().map_or(described, Ok).map_err(|error| error.to_string()),
     }
 }
 
@@ -58,6 +56,7 @@ pub(super) fn decode<T: DeserializeOwned>(bytes: &[u8]) -> Result<T, String> {
 mod tests {
     use std::collections::BTreeMap;
     use std::fmt::Debug;
+    use std::time::Duration;
 
     use serde::Deserialize;
 
@@ -83,6 +82,12 @@ mod tests {
         rest: BTreeMap<String, String>,
     }
 
+    #[derive(Debug, PartialEq, Serialize, Deserialize)]
+    #[serde(tag = "type")]
+    enum Holding<T> {
+        Item { item: T },
+    }
+
     fn assert_restored<T: Serialize + DeserializeOwned + PartialEq + Debug>(result: &T) {
         for version in [ClusterVersion::V2, ClusterVersion::V3] {
             let bytes = encode(result, version).unwrap();
@@ -102,13 +107,27 @@ mod tests {
     fn ordinary_serde_types_are_restored() {
         assert_restored(&Tagged::Card { last4: "4242".to_owned() });
         assert_restored(&Skips { note: None, cents: 5 });
+        assert_restored(&(Some(None::<u8>), Some(()), u128::MAX, BTreeMap::from([((1, 2), Duration::MAX)])));
         assert_restored(&Flat { cents: 5, rest: BTreeMap::from([("a".to_owned(), "b".to_owned())]) });
     }
 
     #[test]
+    fn addresses_and_empty_options_are_restored_within_tagged_enums() {
+        let address = std::net::IpAddr::from([127, 0, 0, 1]);
+        assert_restored(&Holding::Item { item: (address, Some(None::<u8>), Some(()), ()) });
+    }
+
+    /// serde can't read 128-bit integers within a tagged enum from any format.
+    #[test]
+    fn result_that_cannot_be_read_back_is_refused() {
+        for version in [ClusterVersion::V2, ClusterVersion::V3] {
+            let error = encode(&Holding::Item { item: 1_u128 }, version).unwrap_err();
+            assert_eq!(error, "value can't be read back: value doesn't fit the type: u128 is not supported");
+        }
+    }
+
+    #[test]
     fn results_that_only_the_positional_format_restores_are_kept_in_it() {
-        assert_restored(&Some(None::<u8>));
-        assert_restored(&Some(()));
         assert_restored(&vec![200_u8; STEP_BYTES_MAX - 100]);
     }
 }
