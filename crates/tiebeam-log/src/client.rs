@@ -14,7 +14,7 @@ use tiebeam_wire::{ClusterVersion, GroupId, NodeId, codec};
 use tiebeam_world::{ClusterClock, lock};
 
 use crate::message::{COMMAND_BYTES_MAX, GroupReply, Kind, WIRE_VERSION, envelope, open_envelope};
-use crate::transport::{Channel, Transport};
+use crate::transport::{Channel, Transport, TransportError};
 
 /// A group and the nodes that hold it.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -187,11 +187,15 @@ impl Client {
         })
     }
 
-    /// Returns the cluster's version as far as it is known here; the real one may be higher. A command that came with a
-    /// later version must not be proposed.
-    #[must_use]
-    pub fn cluster_version(&self) -> ClusterVersion {
-        self.transport.cluster_version()
+    /// Returns the cluster's version. A command that came with a later version must not be proposed.
+    ///
+    /// A node answers at once with the version that it knows. A program that isn't a node asks one, until the version is
+    /// the newest.
+    ///
+    /// # Errors
+    /// [`TransportError`] if no node answers within `timeout`.
+    pub async fn cluster_version(&self, timeout: Duration) -> Result<ClusterVersion, TransportError> {
+        self.transport.fetch_cluster_version(timeout).await
     }
 
     /// Returns the clock for the times in commands, and for decisions by wall-clock time.

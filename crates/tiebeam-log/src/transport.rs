@@ -80,6 +80,11 @@ pub trait Transport: Send + Sync + 'static {
         ClusterVersion::NEWEST
     }
 
+    /// Returns the cluster's version after asking for it, if this transport doesn't learn it by itself.
+    fn fetch_cluster_version(&self, _timeout: Duration) -> BoxFuture<'_, Result<ClusterVersion, TransportError>> {
+        Box::pin(std::future::ready(Ok(self.cluster_version())))
+    }
+
     /// Returns the clock of the cluster behind this transport. Default: this machine's own.
     fn clock(&self) -> ClusterClock {
         ClusterClock::default()

@@ -1,7 +1,7 @@
 //! Connects programs that aren't nodes to groups. Any node forwards their requests, so these programs need to know
 //! neither the leader nor the replicas of a group.
 
-use std::sync::{Arc, Mutex, OnceLock};
+use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
 use bytes::{Buf, BufMut, Bytes, BytesMut};
@@ -10,25 +10,21 @@ use futures::future::BoxFuture;
 use tiebeam_cluster::probe::{Probe, ProbeAnswer};
 use tiebeam_cluster::{Cluster, Service};
 use tiebeam_net::{AdminConnector, Features, Peer, RequestError};
-use tiebeam_wire::{ClusterVersion, Instant, NodeId};
-use tiebeam_world::lock;
+use tiebeam_wire::{ClusterVersion, NodeId};
 
 use super::{Channel, Handler, LossHandler, Transport, TransportError};
 use crate::Client;
 
-/// How often a program asks whether the cluster's version was raised, until it is the newest.
-const PROBE_INTERVAL: Duration = Duration::from_secs(1);
+/// Stands in errors for whichever node the program is connected to. 0 is no node's id.
+const ANY_NODE: NodeId = NodeId(0);
 
 /// A transport for the [`Client`] of a program that isn't a node of the cluster.
 #[derive(Clone, Debug)]
 pub struct ExternalTransport {
     connector: Arc<AdminConnector>,
-    /// Created at its first use, because [`ExternalTransport::sharing`] is `const`.
-    version: OnceLock<Arc<KnownVersion>>,
+    /// Set once the cluster has the newest version, which never falls.
+    newest: OnceLock<ClusterVersion>,
 }
-
-/// The cluster's version and when it was requested; none before the first request.
-type KnownVersion = Mutex<Option<(ClusterVersion, Instant)>>;
 
 impl ExternalTransport {
     /// Makes a transport that sends requests over `connector`.
@@ -40,54 +36,63 @@ impl ExternalTransport {
     /// As [`ExternalTransport::new`], but shares the connector with other users.
     #[must_use]
     pub const fn sharing(connector: Arc<AdminConnector>) -> Self {
-        Self { connector, version: OnceLock::new() }
+        Self { connector, newest: OnceLock::new() }
     }
 
-    fn version(&self) -> &KnownVersion {
-        self.version.get_or_init(Arc::default)
+    async fn connect(&self, addressed: NodeId, timeout: Duration) -> Result<Peer, TransportError> {
+        let peer = tiebeam_world::timeout(timeout, self.connector.peer()).await;
+        let peer = peer.map_err(|_| TransportError::Timeout(addressed))?;
+        peer.map_err(|refusal| TransportError::Refused { node: addressed, reason: refusal.to_string() })
     }
 
-    /// Asks `peer` for the cluster's version, unless that is the newest or was asked for just now.
-    async fn refresh_version(&self, peer: &Peer) {
-        let (known, now) = (*lock(self.version()), tiebeam_world::now());
-        let is_fresh =
-            known.is_some_and(|(version, at)| version == ClusterVersion::NEWEST || now.since(at) < PROBE_INTERVAL);
-        if is_fresh || !peer.agreed().features.contains(Features::CLUSTER_VERSION_3) {
-            return;
+    async fn ask_for_version(&self, timeout: Duration) -> Result<ClusterVersion, TransportError> {
+        if let Some(newest) = self.newest.get() {
+            return Ok(*newest);
         }
-        let version = self.cluster_version();
-        *lock(self.version()) = Some((version, now));
-        let answer =
-            tiebeam_world::timeout(PROBE_INTERVAL, peer.request(Service::ADMIN, Probe { version }.encode())).await;
-        if let Some(answer) = answer.ok().and_then(Result::ok).and_then(|answer| ProbeAnswer::decode(&answer)) {
-            *lock(self.version()) = Some((answer.version.clamp(version, ClusterVersion::NEWEST), now));
+        let begun = tiebeam_world::now();
+        let peer = self.connect(ANY_NODE, timeout).await?;
+        if !peer.agreed().features.contains(Features::CLUSTER_VERSION_3) {
+            return Ok(ClusterVersion::V2);
         }
+        let left = timeout.saturating_sub(tiebeam_world::now().since(begun));
+        let probe = Probe { version: ClusterVersion::V2 }.encode();
+        let answer = self.exchange(&peer, ANY_NODE, Service::ADMIN, probe, left).await?;
+        let unreadable = || TransportError::Refused { node: peer.node(), reason: "its version can't be read".into() };
+        let version = ProbeAnswer::decode(&answer).ok_or_else(unreadable)?.version;
+        Ok(if version < ClusterVersion::NEWEST { version } else { *self.newest.get_or_init(|| ClusterVersion::NEWEST) })
     }
 
     async fn send(&self, addressed: NodeId, body: Bytes, timeout: Duration) -> Result<Bytes, TransportError> {
         let begun = tiebeam_world::now();
-        let refused = |reason| TransportError::Refused { node: addressed, reason };
-        let peer = tiebeam_world::timeout(timeout, self.connector.peer()).await;
-        let peer =
-            peer.map_err(|_| TransportError::Timeout(addressed))?.map_err(|refusal| refused(refusal.to_string()))?;
-        self.refresh_version(&peer).await;
-        let node = peer.node();
+        let peer = self.connect(addressed, timeout).await?;
         let mut request = BytesMut::with_capacity(8 + body.len());
         request.put_u64_le(addressed.0);
         request.put_slice(&body);
         let left = timeout.saturating_sub(tiebeam_world::now().since(begun));
-        let error = match tiebeam_world::timeout(left, peer.request(Service::PASS, request.freeze())).await {
+        self.exchange(&peer, addressed, Service::PASS, request.freeze(), left).await
+    }
+
+    async fn exchange(
+        &self,
+        peer: &Peer,
+        addressed: NodeId,
+        service: Service,
+        request: Bytes,
+        timeout: Duration,
+    ) -> Result<Bytes, TransportError> {
+        let node = peer.node();
+        let error = match tiebeam_world::timeout(timeout, peer.request(service, request)).await {
             Ok(Ok(answer)) => return Ok(answer),
             // Another node would return the same error, so the connection is kept.
             Ok(Err(error @ (RequestError::TooLarge { .. } | RequestError::Overloaded { .. }))) => {
-                return Err(refused(error.to_string()));
+                return Err(TransportError::Refused { node: addressed, reason: error.to_string() });
             }
             Ok(Err(RequestError::Lost)) => TransportError::Unreachable(node),
             Ok(Err(error)) => TransportError::Refused { node, reason: error.to_string() },
             Err(_) => TransportError::Timeout(node),
         };
         // This node may be disconnected from the rest of the cluster, so the next request uses another one.
-        self.connector.leave(&peer).await;
+        self.connector.leave(peer).await;
         Err(error)
     }
 }
@@ -100,8 +105,6 @@ impl Transport for ExternalTransport {
         body: Bytes,
         timeout: Duration,
     ) -> BoxFuture<'static, Result<Bytes, TransportError>> {
-        // Created before the clone, so that both share it.
-        self.version();
         let transport = self.clone();
         async move {
             match channel {
@@ -119,7 +122,11 @@ impl Transport for ExternalTransport {
     fn on_loss(&self, _: LossHandler) {}
 
     fn cluster_version(&self) -> ClusterVersion {
-        lock(self.version()).map_or(ClusterVersion::V2, |(version, _)| version)
+        self.newest.get().copied().unwrap_or(ClusterVersion::V2)
+    }
+
+    fn fetch_cluster_version(&self, timeout: Duration) -> BoxFuture<'_, Result<ClusterVersion, TransportError>> {
+        self.ask_for_version(timeout).boxed()
     }
 }
 
