@@ -49,7 +49,7 @@ impl<T> Encoding<T> {
         T: DeserializeOwned,
     {
         let decode = self.checked.map_or(Schema::decode::<T> as Decode<T>, |(_, decode)| decode);
-        // Examining a type runs its `Deserialize` with sample data, so it is done only if there is something to compare.
+        // Examining a type runs its `Deserialize` with sample data, so it is done only for a comparison.
         decode(if super::fingerprint(bytes) == 0 { Schema::UNKNOWN } else { Schema::of::<T>() }, bytes)
     }
 }
