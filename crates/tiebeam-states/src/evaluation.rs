@@ -106,12 +106,7 @@ impl ExpressionScope<'_> {
                 fields.into()
             }
         };
-        if value.expanded_bytes() > VALUE_BYTES_MAX {
-            let cause =
-                format!("The field '{field}' has a size exceeding the maximum of {VALUE_BYTES_MAX} bytes in memory.");
-            return Err(Failure::new(names::DATA_LIMIT_EXCEEDED, cause));
-        }
-        Ok(value)
+        check_size(value, field)
     }
 
     pub(crate) fn jsonata(&mut self, expression: &jsonata::Expression, field: &str) -> Result<Value, Failure> {
@@ -140,6 +135,11 @@ impl ExpressionScope<'_> {
 
     /// The value of a single field. `input` is `$` of JSONPath.
     pub(crate) fn operand(&mut self, operand: &Operand, input: &Value) -> Result<Value, Failure> {
+        check_size(self.operand_of_any_size(operand, input)?, operand.field)
+    }
+
+    /// As [`ExpressionScope::operand`], for a caller that limits the parts of the value itself.
+    pub(crate) fn operand_of_any_size(&mut self, operand: &Operand, input: &Value) -> Result<Value, Failure> {
         match &operand.value {
             OperandValue::Literal(value) => Ok(value.clone()),
             OperandValue::Source(source) => self.source(source, input, operand.field),
@@ -363,4 +363,14 @@ pub(crate) fn wait_timestamp(operand: &Operand, value: &Value) -> Result<i64, Fa
             Some(operand.field),
         ),
     })
+}
+
+/// Refuses a value that is too large to visit all its parts.
+fn check_size(value: Value, field: &str) -> Result<Value, Failure> {
+    if value.expanded_bytes() > VALUE_BYTES_MAX {
+        let cause =
+            format!("The field '{field}' has a size exceeding the maximum of {VALUE_BYTES_MAX} bytes in memory.");
+        return Err(Failure::new(names::DATA_LIMIT_EXCEEDED, cause));
+    }
+    Ok(value)
 }

@@ -29,8 +29,9 @@ use std::sync::Arc;
 use self::data::{Data, Sequence};
 pub use self::error::Error;
 pub use self::evaluator::Environment;
-use self::evaluator::Evaluator;
+use self::evaluator::{Evaluator, too_large};
 use self::resolve::Resolved;
+use crate::limits::VALUE_BYTES_MAX;
 use crate::value::{FIELD_BYTES, Fields, Value};
 use crate::work::Work;
 
@@ -80,10 +81,14 @@ impl Expression {
         variables: &Fields,
         environment: Environment<'_>,
     ) -> Result<Option<Value>, Error> {
-        self.evaluate_counted(input, variables, environment, &mut Work::default())
+        match self.evaluate_counted(input, variables, environment, &mut Work::default())? {
+            Some(result) if result.expanded_bytes() > VALUE_BYTES_MAX => Err(too_large()),
+            result => Ok(result),
+        }
     }
 
-    /// Evaluates the expression, and adds the work of that to `work`.
+    /// Evaluates the expression, and adds the work of that to `work`. The result can have any size, because its parts may
+    /// be shared.
     pub(crate) fn evaluate_counted(
         &self,
         input: Option<&Value>,

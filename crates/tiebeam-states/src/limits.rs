@@ -59,8 +59,9 @@ pub const JSONATA_STEPS_MAX: u64 = 500_000;
 /// exceeded: `States.QueryEvaluationError`.
 pub const JSONATA_MEMORY_BYTES_MAX: usize = 32 * 1024 * 1024;
 
-/// Largest value that an expression or a field returns, in bytes of memory with every shared part counted each time it
-/// appears: 24 for each value, and the bytes of its texts and keys. If exceeded: the state fails.
+/// Largest value of a field other than `Items`, in bytes of memory with every shared part counted each time it appears:
+/// 24 for each value, and the bytes of its texts and keys. Values within a JSONata expression may be larger. If
+/// exceeded: the state fails.
 pub const VALUE_BYTES_MAX: usize = 32 * 1024 * 1024;
 
 /// Largest input of a branch, an iteration or a compensation, and largest `Credentials`, in bytes of JSON text. It

@@ -11,7 +11,7 @@ use crate::evaluation::{quoted, unexpected};
 use crate::failure::{Failure, names};
 use crate::history::HistoryKind;
 use crate::items::{self, Item};
-use crate::limits::{BRANCH_INPUT_BYTES_MAX, PAYLOAD_BYTES_MAX};
+use crate::limits::{BRANCH_INPUT_BYTES_MAX, PAYLOAD_BYTES_MAX, WORK_BYTES_MAX};
 use crate::value::{FIELD_BYTES, Fields, Value};
 
 /// Maximum number of iterations at once if the definition sets no limit.
@@ -180,6 +180,10 @@ impl Execution {
     fn start_items(&mut self, id: BranchId, mut children: Box<Children>, mut items: Vec<Item>) -> Result<(), Failure> {
         let Some(run) = &mut children.map else { return Ok(()) };
         if let Some(batcher) = run.map.batcher.clone() {
+            // Making batches reads all items.
+            if items.iter().map(|(_, item)| item.expanded_bytes()).fold(0, usize::saturating_add) > WORK_BYTES_MAX {
+                return Err(Failure::too_large("input", &run.name));
+            }
             let items_max = self.limit(id, batcher.max_items.as_ref(), &run.input)?;
             let bytes_max = self.limit(id, batcher.max_bytes.as_ref(), &run.input)?.min(PAYLOAD_BYTES_MAX);
             let input =
@@ -240,7 +244,10 @@ impl Execution {
         input: &Value,
     ) -> Result<Vec<Item>, Failure> {
         let items = match &map.items {
-            Some(operand) => self.evaluate(id, AttemptValues::default(), |scope| scope.operand(operand, input))?,
+            // The items may share a large part. Each is checked when its iteration starts.
+            Some(operand) => {
+                self.evaluate(id, AttemptValues::default(), |scope| scope.operand_of_any_size(operand, input))?
+            }
             None => input.clone(),
         };
         match (items, &map.items) {

@@ -37,7 +37,8 @@ pub(super) fn find(name: &str) -> Option<&'static Native> {
 fn reads(name: &str) -> Reads {
     match name {
         "clone" | "count" | "exists" | "lookup" | "type" | "string" | "boolean" | "not" => Reads::Nothing,
-        "formatNumber" | "keys" | "spread" => Reads::Everything,
+        "keys" | "spread" => Reads::NestedArrays,
+        "formatNumber" => Reads::Everything,
         _ => Reads::FirstLevel,
     }
 }

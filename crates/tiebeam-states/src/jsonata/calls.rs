@@ -8,6 +8,7 @@ use super::error::Error;
 use super::evaluator::{Evaluator, FrameId};
 use super::function::{Function, Native, Reads};
 use super::node::{Node, NodeKind, Transform};
+use super::pattern::Match;
 use super::signature::Signature;
 use super::text::display;
 use crate::value::{Array, FIELD_BYTES, Fields, Value};
@@ -159,6 +160,7 @@ impl Evaluator<'_> {
             self.count_work(match native.reads {
                 Reads::Nothing => 0,
                 Reads::FirstLevel => argument.shallow_bytes(),
+                Reads::NestedArrays => argument.flattened_bytes(),
                 Reads::Everything => argument.expanded_bytes(),
             })?;
         }
@@ -204,7 +206,7 @@ impl Evaluator<'_> {
                 self.count_steps(text.len())?;
                 self.count_work(pattern.search_work(text))?;
                 let found = pattern.matches(text).next();
-                self.count_work(found.as_ref().map_or(0, |found| pattern.match_work(found, text)))?;
+                self.count_work(found.as_ref().map_or(0, Match::bytes))?;
                 let found = found.map(|found| {
                     Value::object([
                         ("match", Value::from(found.text)),

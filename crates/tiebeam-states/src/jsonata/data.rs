@@ -5,6 +5,7 @@ use std::sync::Arc;
 
 use super::error::Error;
 use super::function::Function;
+use crate::limits::WORK_BYTES_MAX;
 use crate::value::{Array, FIELD_BYTES, ITEM_BYTES, Value, items_bytes};
 
 /// A value during evaluation.
@@ -146,6 +147,20 @@ impl Data {
         if self.is_array() { self.shallow_bytes() } else { 0 }
     }
 
+    /// Returns the bytes of the items of all arrays within arrays, and of the first level of the objects among them.
+    /// Stops counting beyond [`WORK_BYTES_MAX`].
+    pub(super) fn flattened_bytes(&self) -> usize {
+        let mut bytes = 0;
+        match self {
+            Self::Json(value) => count_flattened(std::slice::from_ref(value), &mut bytes),
+            Self::Constructed(_) | Self::Sequence(_) => {
+                count_flattened(self.as_items().unwrap_or_default(), &mut bytes)
+            }
+            other => bytes = other.expanded_bytes(),
+        }
+        bytes
+    }
+
     /// See [`Value::expanded_bytes`].
     pub(super) fn expanded_bytes(&self) -> usize {
         match self {
@@ -175,7 +190,7 @@ impl Data {
     }
 
     /// Returns whether the value counts as true, or `None` if it is undefined. Counts the items of arrays that this
-    /// takes in `visits`.
+    /// takes in `visits`; the result means nothing if they are more work than [`WORK_BYTES_MAX`].
     pub(super) fn truth(&self, visits: &mut usize) -> Option<bool> {
         match self {
             Self::Undefined => None,
@@ -199,8 +214,20 @@ impl Tuple {
 fn any_true(items: &[Value], visits: &mut usize) -> bool {
     items.iter().any(|item| {
         *visits += 1;
-        is_true(item, visits)
+        *visits > WORK_BYTES_MAX / ITEM_BYTES || is_true(item, visits)
     })
+}
+
+fn count_flattened(items: &[Value], bytes: &mut usize) {
+    for item in items {
+        *bytes += ITEM_BYTES;
+        match item {
+            _ if *bytes > WORK_BYTES_MAX => return,
+            Value::Array(inner) => count_flattened(inner, bytes),
+            Value::Object(_) => *bytes += item.shallow_bytes(),
+            _ => {}
+        }
+    }
 }
 
 fn is_true(value: &Value, visits: &mut usize) -> bool {

@@ -89,13 +89,12 @@ impl<'e> Evaluator<'e> {
         self.work.add(bytes).map_err(Error::too_much_work)
     }
 
-    /// Checks the size and the depth of a result. Every result passes here, so nothing that visits all parts of one
-    /// value takes more than [`VALUE_BYTES_MAX`], however many of them are shared.
+    /// Checks the depth of a result. Every result passes here.
+    ///
+    /// Its size is not limited, because shared parts take no memory. So whatever visits all parts of a value must count
+    /// that work before, or end at a limit.
     pub(super) fn check(&mut self, result: Data) -> Result<Data, Error> {
         self.count_work(result.clone_bytes())?;
-        if result.expanded_bytes() > VALUE_BYTES_MAX {
-            return Err(too_large());
-        }
         if result.levels() > LEVELS_MAX {
             return Err(Error::new("U1001", format!("Result has more than {LEVELS_MAX} levels")));
         }
@@ -244,6 +243,6 @@ impl<'e> Evaluator<'e> {
     }
 }
 
-fn too_large() -> Error {
+pub(super) fn too_large() -> Error {
     Error::new("U1001", format!("Result takes more than {VALUE_BYTES_MAX} bytes of memory"))
 }

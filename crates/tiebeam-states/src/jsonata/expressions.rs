@@ -187,6 +187,7 @@ impl Evaluator<'_> {
         for item in items {
             let field = self.field_of(item, name)?;
             found.extend(self.values(field)?);
+            self.check_length(found.len())?;
         }
         self.count_bytes(found.len() * size_of::<Value>())?;
         Ok(Data::sequence(found))
@@ -204,9 +205,9 @@ impl Evaluator<'_> {
             _ => Vec::new(),
         };
         let mut found = Vec::new();
-        let visits: usize = values.iter().map(|value| flatten(value, &mut found)).sum();
-        self.count_work(visits * size_of::<Value>())?;
-        self.count_steps(found.len())?;
+        for value in &values {
+            self.flatten(value, &mut found)?;
+        }
         self.count_bytes(found.len() * size_of::<Value>())?;
         // The result of an array stays an array, even with a single item.
         let plain = values.iter().any(|value| matches!(value, Value::Array(_)));
@@ -215,12 +216,31 @@ impl Evaluator<'_> {
 
     fn descendants(&mut self, input: &Data) -> Result<Data, Error> {
         let Some(value) = input.clone().into_json()? else { return Ok(Data::Undefined) };
-        self.count_work(value.expanded_bytes())?;
         let mut found = Vec::new();
-        descend(&value, &mut found);
-        self.count_steps(found.len())?;
+        self.collect_descendants(&value, &mut found)?;
         self.count_bytes(found.len() * size_of::<Value>())?;
         Ok(if found.len() == 1 { found.remove(0).into() } else { Data::sequence(found) })
+    }
+
+    /// Adds all values within arrays to `found`.
+    fn flatten(&mut self, value: &Value, found: &mut Vec<Value>) -> Result<(), Error> {
+        let Value::Array(items) = value else {
+            found.push(value.clone());
+            return self.count_steps(1);
+        };
+        self.count_work(size_of::<Value>())?;
+        items.iter().try_for_each(|item| self.flatten(item, found))
+    }
+
+    fn collect_descendants(&mut self, value: &Value, found: &mut Vec<Value>) -> Result<(), Error> {
+        if let Value::Array(items) = value {
+            self.count_work(size_of::<Value>())?;
+            return items.iter().try_for_each(|item| self.collect_descendants(item, found));
+        }
+        self.count_steps(1)?;
+        found.push(value.clone());
+        let mut fields = value.as_object().into_iter().flatten();
+        fields.try_for_each(|(_, value)| self.collect_descendants(value, found))
     }
 }
 
@@ -232,26 +252,5 @@ fn settle(result: Data, keep_array: bool) -> Data {
         0 => Data::Undefined,
         1 if !sequence.keep_single => sequence.items.remove(0).into(),
         _ => Data::Sequence(sequence),
-    }
-}
-
-/// Adds all values within arrays to `found`, and returns how many values and arrays it has visited.
-fn flatten(value: &Value, found: &mut Vec<Value>) -> usize {
-    let Value::Array(items) = value else {
-        found.push(value.clone());
-        return 1;
-    };
-    1 + items.iter().map(|item| flatten(item, found)).sum::<usize>()
-}
-
-fn descend(value: &Value, found: &mut Vec<Value>) {
-    match value {
-        Value::Array(items) => items.iter().for_each(|item| descend(item, found)),
-        other => {
-            found.push(other.clone());
-            if let Value::Object(fields) = other {
-                fields.values().for_each(|value| descend(value, found));
-            }
-        }
     }
 }

@@ -49,6 +49,8 @@ pub(super) enum Reads {
     /// Nothing that grows with the arguments, or the function counts it itself.
     Nothing,
     FirstLevel,
+    /// Arrays within arrays, and the first level of the objects in them.
+    NestedArrays,
     Everything,
 }
 

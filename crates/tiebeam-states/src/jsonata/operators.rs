@@ -80,9 +80,12 @@ impl Evaluator<'_> {
         }
         let (Some(left), right) = (left.into_json()?, right.into_values()?) else { return Ok(false.into()) };
         self.count_steps(right.len())?;
-        self.count_work(left.search_bytes(&right))?;
         // JavaScript compares arrays and objects by identity, so a copy never equals an item.
-        Ok((left.levels() == 0 && right.contains(&left)).into())
+        if left.levels() > 0 {
+            return Ok(false.into());
+        }
+        self.count_work(left.search_bytes(&right))?;
+        Ok(right.contains(&left).into())
     }
 
     fn concatenate(&mut self, left: Data, right: Data) -> Result<Data, Error> {

@@ -1,21 +1,37 @@
 //! Regular expressions of JSONata, matched in linear time.
 
+mod partial;
+
 use std::sync::Arc;
 
 use regex_lite::RegexBuilder;
 
+use self::partial::partial_pattern;
 use crate::regex::SizedRegex;
+use crate::work::{TooMuchWork, Work};
 
 /// Maximum number of bytes of a compiled pattern.
 const PATTERN_BYTES_MAX: usize = 256 * 1024;
+
+/// Maximum number of levels of a pattern for partial matches: the library's default, and those that the rewriting adds.
+const PARTIAL_NESTING_MAX: u32 = 60;
 
 /// A compiled pattern. Look-around and back-references are refused, since they can take exponential time.
 #[derive(Clone, Debug)]
 pub(super) struct Pattern {
     source: Arc<str>,
     regex: Arc<SizedRegex>,
-    /// Whether a search may read far beyond its match, as `a.*z|a` does, so that the next one reads that again.
-    may_read_ahead: bool,
+    read_ahead: ReadAhead,
+}
+
+/// How far a search reads beyond its match. `a.*z|a` reads to the end of the line, and the next search reads that again.
+#[derive(Clone, Debug)]
+enum ReadAhead {
+    /// The pattern has no alternative that could fail far behind a match.
+    Short,
+    /// This pattern for partial matches finds out how far.
+    Measured(Arc<SizedRegex>),
+    Unknown,
 }
 
 /// One match: the whole, where it begins and ends, and its groups.
@@ -28,17 +44,33 @@ pub(super) struct Match<'t> {
 
 impl Pattern {
     pub(super) fn new(source: &str, flags: &str) -> Result<Self, String> {
-        let mut builder = RegexBuilder::new(&remove_needless_escapes(source));
-        builder.case_insensitive(flags.contains('i')).multi_line(flags.contains('m'));
-        let regex = SizedRegex::new(&mut builder, PATTERN_BYTES_MAX);
+        let compile = |text: &str, nesting_max: Option<u32>, bytes_max: usize| {
+            let mut builder = RegexBuilder::new(text);
+            builder.case_insensitive(flags.contains('i')).multi_line(flags.contains('m'));
+            if let Some(nesting_max) = nesting_max {
+                builder.nest_limit(nesting_max);
+            }
+            SizedRegex::new(&mut builder, bytes_max).map(Arc::new)
+        };
+        let text = remove_needless_escapes(source);
+        let regex = compile(&text, None, PATTERN_BYTES_MAX);
         let regex = regex.map_err(|error| format!("Unsupported regular expression: {error}"))?;
-        let has_choice = ["|", ")?", ")*", ")+", "){"].iter().any(|choice| source.contains(choice));
-        let may_read_ahead = has_choice && source.contains(['*', '+', '{']);
-        Ok(Self { source: source.into(), regex: Arc::new(regex), may_read_ahead })
+        let read_ahead = if ["|", ")?", ")*", ")+", "){"].iter().any(|choice| text.contains(choice)) {
+            let partial = partial_pattern(&text);
+            let partial =
+                partial.and_then(|text| compile(&text, Some(PARTIAL_NESTING_MAX), 4 * PATTERN_BYTES_MAX).ok());
+            partial.map_or(ReadAhead::Unknown, ReadAhead::Measured)
+        } else {
+            ReadAhead::Short
+        };
+        Ok(Self { source: source.into(), regex, read_ahead })
     }
 
     pub(super) fn memory_bytes(&self) -> usize {
-        self.regex.memory_bytes()
+        match &self.read_ahead {
+            ReadAhead::Measured(partial) => self.regex.memory_bytes() + partial.memory_bytes(),
+            ReadAhead::Short | ReadAhead::Unknown => self.regex.memory_bytes(),
+        }
     }
 
     /// The work of reading `text` once.
@@ -46,13 +78,29 @@ impl Pattern {
         self.regex.search_work(text.len())
     }
 
-    /// The work of copying a match in `text`, and of what its search may have read beyond it.
-    pub(super) fn match_work(&self, found: &Match<'_>, text: &str) -> usize {
-        // Most searches end right after their match, so only a part of the worst case counts.
-        const READ_AHEAD_DIVISOR: usize = 32;
-        let ahead = if self.may_read_ahead { self.search_work(&text[found.end..]) / READ_AHEAD_DIVISOR } else { 0 };
-        let groups: usize = found.groups.iter().flatten().map(|group| group.len()).sum();
-        ahead.saturating_add(found.text.len() + groups)
+    /// Counts what the search in `text` that began at `start` has read beyond the `end` of its match. Without this, the
+    /// work of finding all matches could be quadratic.
+    pub(super) fn count_read_ahead(
+        &self,
+        text: &str,
+        (start, end): (usize, usize),
+        work: &mut Work,
+    ) -> Result<(), TooMuchWork> {
+        let partial = match &self.read_ahead {
+            ReadAhead::Short => return Ok(()),
+            ReadAhead::Unknown => return work.add(self.search_work(&text[end..])),
+            ReadAhead::Measured(partial) => partial,
+        };
+        // Each attempt counts more than the search took for the same bytes, since its pattern is larger.
+        let mut length = end - start + 2;
+        loop {
+            let cut = text.ceil_char_boundary(start + length);
+            work.add(partial.search_work(cut - start))?;
+            if cut == text.len() || partial.find_at(&text[..cut], start).is_some_and(|found| found.end() < cut) {
+                return Ok(());
+            }
+            length *= 2;
+        }
     }
 
     pub(super) fn source(&self) -> &str {
@@ -69,6 +117,13 @@ impl Pattern {
             let groups = captures.iter().skip(1).map(|group| group.map(|group| group.as_str())).collect();
             Some(Match { text: whole.as_str(), start: whole.start(), end: whole.end(), groups })
         })
+    }
+}
+
+impl Match<'_> {
+    /// The bytes of a copy of the match and its groups.
+    pub(super) fn bytes(&self) -> usize {
+        self.text.len() + self.groups.iter().flatten().map(|group| group.len()).sum::<usize>()
     }
 }
 

@@ -23,12 +23,23 @@ fn repeated(item: &str, times: usize) -> String {
 fn jsonata_ends_at_its_limits() {
     let doubled =
         |times: usize, seed: &str| format!("$reduce([1..{times}], function($a, $n){{ {{'l': $a, 'r': $a}} }}, {seed})");
+    let nested =
+        |seed: &str| format!("$reduce([1..60], function($a, $n){{ $map([1, 2], function($x){{ $a }}) }}, {seed})");
     let big = "$big := $pad('', 2000000)";
     for text in [
         format!("$string({})", doubled(40, "$pad('', 1000000)")),
         format!("{} & ''", doubled(60, "1")),
         format!("{}.**", doubled(60, "1")),
         format!("{0} = {0}", doubled(60, "1")),
+        doubled(60, "1"),
+        format!("$distinct([{0}, {0}])", doubled(60, "1")),
+        format!("{{'a': {}}}.*", nested("[]")),
+        format!("$keys({})", nested("1")),
+        format!("$spread({})", nested("1")),
+        format!("$lookup({}, 'a')", nested("1")),
+        "$count($match($pad('', 5000, 'a'), /a.*.?.?.?.?z|a/))".to_owned(),
+        format!("$count($match($pad('', 20000, 'a'), /{}z|a/))", "a".repeat(1_000)),
+        "$toMillis($pad('', 2000000, '1'), $pad('', 60, '[Y]1'))".to_owned(),
         "$reduce([1..60], function($a, $n){ $map([1, 2], function($x){ $a }) }, 0) ? 1 : 2".to_owned(),
         "$reduce([1..50000], function($a, $n){ $map([1, 2], function($x){ $x = 1 ? $a : 0 }) }, 0)".to_owned(),
         "$reduce([0..20000], function($f, $n){ $n = 1 ? $string : $f ~> $string })(1)".to_owned(),
@@ -50,6 +61,38 @@ fn jsonata_ends_at_its_limits() {
         let result = thread.spawn(move || evaluate(&text, None, &Fields::new()).map(drop)).unwrap().join().unwrap();
         assert_eq!(result.map_err(|(code, _)| code), Err("U1001".to_owned()), "{shown}");
     }
+}
+
+/// An order of 25 kB.
+fn order() -> Value {
+    let lines: Vec<String> = (0..1_000).map(|number| format!(r#"{{"sku":{number},"note":"a, b"}}"#)).collect();
+    Value::parse(&format!(r#"{{"currency":"EUR","lines":[{}]}}"#, lines.join(","))).unwrap()
+}
+
+/// Release 51780a2 evaluates these, and the journals of its instances depend on the results.
+#[test]
+fn ordinary_expressions_stay_below_the_limits() {
+    let with_order = "lines.{'line': $, 'order': $$}";
+    for (text, expected) in [
+        (format!("$count({with_order})"), "1000"),
+        (format!("$sum({with_order}[order.currency = 'EUR'].line.sku)"), "499500"),
+        (format!("$keys({with_order})"), r#"["line","order"]"#),
+        (format!("$count({with_order}.*)"), "2000"),
+        (r"$count($split($pad('', 200000, 'tea, milk '), /\s+|,/))".to_owned(), "60001"),
+        (r#"$count($match($pad('', 200000, '"a, b",tea,'), /"[^"]*"|[^,]+/))"#.to_owned(), "36364"),
+    ] {
+        assert_eq!(evaluate(&text, Some(&order()), &Fields::new()).unwrap().unwrap().to_string(), expected, "{text}");
+    }
+}
+
+#[test]
+fn items_of_a_map_may_share_a_large_part() {
+    let definition = r#"{"QueryLanguage":"JSONata","StartAt":"A","States":{"A":{"Type":"Map","End":true,
+        "Items":"{% $states.input.lines.{'line': $, 'order': $states.input} %}","Output":"{% $sum($states.result) %}",
+        "ItemProcessor":{"StartAt":"B","States":{"B":{"Type":"Succeed","Output":"{% $states.input.line.sku %}"}}}}}}"#;
+    let machine = StateMachine::new(&Value::parse(definition).unwrap()).unwrap();
+    let ended = Execution::new(Arc::new(machine), identity(false)).handle(0, Event::Started { input: order() }).pop();
+    assert_eq!(ended, Some(Output::Ended(Outcome::Succeeded(Value::parse("499500").unwrap()))));
 }
 
 #[test]

@@ -340,7 +340,9 @@ fn parse(evaluator: &mut Evaluator<'_>, text: &str, picture: &str) -> Result<Opt
     evaluator.count_work(regex.len() * 64)?;
     let regex = SizedRegex::new(RegexBuilder::new(&regex).case_insensitive(true), COMPILED_BYTES_MAX);
     let regex = regex.map_err(|error| Error::new("D3132", format!("date/time picture string: {error}")))?;
-    evaluator.count_work((regex.memory_bytes() / 8).saturating_add(regex.search_work(text.len()) / 8))?;
+    // The memory also stands for the search in a text of the usual length.
+    evaluator.count_work(regex.memory_bytes() / 4)?;
+    evaluator.count_work(regex.search_work(text.len().saturating_sub(64)))?;
     let Some(found) = regex.captures(text) else { return Ok(None) };
     let markers = parts.iter().filter_map(|part| if let Part::Marker(marker) = part { Some(marker) } else { None });
     let mut read: BTreeMap<char, i64> = BTreeMap::new();

@@ -203,7 +203,7 @@ pub(super) fn spread(evaluator: &mut Evaluator<'_>, arguments: Vec<Data>) -> Res
     fn count(value: &Value) -> usize {
         match value {
             Value::Array(items) => items.iter().map(count).sum(),
-            other => other.as_object().map_or(0, Fields::len),
+            other => other.as_object().map_or(1, Fields::len),
         }
     }
     fn collect(value: &Value, found: &mut Vec<Value>) {

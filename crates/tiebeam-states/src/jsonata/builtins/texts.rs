@@ -124,7 +124,9 @@ fn found<'t>(
     evaluator.count_steps(text.len())?;
     evaluator.count_work(pattern.search_work(text))?;
     for one in pattern.matches(text).take(limit) {
-        evaluator.count_work(pattern.match_work(&one, text))?;
+        let start = found.last().map_or(0, |before: &Match<'_>| before.end);
+        pattern.count_read_ahead(text, (start, one.end), evaluator.work).map_err(Error::too_much_work)?;
+        evaluator.count_work(one.bytes())?;
         if one.start == one.end && one.end < text.len() {
             return Err(Error::new("D1004", "Regular expression matches zero length string"));
         }
