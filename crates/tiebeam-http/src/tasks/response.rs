@@ -46,8 +46,11 @@ pub(super) async fn read(
         Ok(text) => text,
         // The status decides about retries, so it counts more than a body that can't be read.
         Err(error) if !head.status.is_success() => format!("(the body {error})"),
+        // The result of such a task comes with its token.
+        Err(_) if resource.waits_for_token() => String::new(),
         Err(error) => {
-            let name = if error == ContentError::TooLarge { names::DATA_LIMIT_EXCEEDED } else { names::TASK_FAILED };
+            // The request has succeeded, so no retrier may repeat it. AWS Step Functions uses this error too.
+            let name = if error == ContentError::TooLarge { names::DATA_LIMIT_EXCEEDED } else { names::RUNTIME };
             return Err(TaskError::new(name, format!("the response of {endpoint} {error}")));
         }
     };

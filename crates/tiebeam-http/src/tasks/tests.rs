@@ -28,8 +28,17 @@ fn serve(head: &'static str, body: &'static [u8]) -> (String, JoinHandle<(String
 }
 
 async fn invoke(tasks: &HttpTasks, url: &str, more: &str) -> Result<Value, TaskError> {
+    invoke_as(tasks, "", url, more).await
+}
+
+/// Runs a task whose resource ends with `suffix`.
+async fn invoke_as(tasks: &HttpTasks, suffix: &str, url: &str, more: &str) -> Result<Value, TaskError> {
     let input = Value::parse(&format!(r#"{{"Method":"POST","ApiEndpoint":"{url}"{more}}}"#)).unwrap();
-    let resource = Resource::Service { arn: HTTP_INVOKE.into(), service: "http".into(), action: "invoke".into() };
+    let resource = Resource::Service {
+        arn: format!("{HTTP_INVOKE}{suffix}").into(),
+        service: "http".into(),
+        action: format!("invoke{suffix}").into(),
+    };
     tasks
         .run(TaskCall { key: "a/1".into(), state: "A".into(), attempt: 1, resource, input, timeout_seconds: None })
         .await
@@ -68,10 +77,21 @@ async fn response_arrives_as_its_text_or_fails_the_task() {
     let (address, _server) = serve("200 OK\r\ncontent-type: application/json; charset=ISO-8859-1", b"[\"Z\xFCrich\"]");
     let result = invoke(&HttpTasks::default(), &format!("http://{address}/"), "").await.unwrap();
     assert_eq!(result.get("ResponseBody").unwrap().to_string(), r#"["Zürich"]"#);
-    for (head, error) in [("200 OK", names::TASK_FAILED), ("503 Service Unavailable", "States.Http.StatusCode.503")] {
+    for (head, error) in [("200 OK", names::RUNTIME), ("503 Service Unavailable", "States.Http.StatusCode.503")] {
         let (address, _server) = serve(head, b"Z\xFCrich");
         assert_eq!(invoke(&HttpTasks::default(), &format!("http://{address}/"), "").await.unwrap_err().error, error);
     }
+}
+
+/// `States.Runtime` is the only error that no retrier matches.
+#[tokio::test]
+async fn request_that_is_answered_with_an_image_is_not_repeated() {
+    let (tasks, head, image) = (HttpTasks::default(), "201 Created\r\ncontent-type: image/png", b"\x89PNG\r\n");
+    let (address, _server) = serve(head, image);
+    assert_eq!(invoke(&tasks, &format!("http://{address}/"), "").await.unwrap_err().error, names::RUNTIME);
+    let (address, _server) = serve(head, image);
+    let submitted = invoke_as(&tasks, ".waitForTaskToken", &format!("http://{address}/"), "").await.unwrap();
+    assert_eq!(submitted.get("ResponseBody"), Some(&Value::Null));
 }
 
 /// Fails if a task can hide that a node sent its request, or put a second request into its body.
