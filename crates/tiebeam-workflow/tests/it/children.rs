@@ -160,3 +160,17 @@ async fn named_child_is_found_again_when_its_parent_is_retried() {
     };
     assert!(second.error.starts_with("States.TaskFailed: {"), "{}", second.error);
 }
+
+/// Fails if a parent takes the result of an older workflow that has the id of its child.
+#[tokio::test]
+async fn code_does_not_adopt_a_child_that_is_older_than_itself() {
+    let cluster = Cluster::start(registry()).await;
+    let workflows = cluster.workflows();
+    workflows.start("p/a/1", "child", "old").await.unwrap();
+    // A smaller difference could come from the clocks.
+    tiebeam_world::sleep(2 * tiebeam_world::CLOCK_SKEW_MAX + Duration::from_millis(100)).await;
+    workflows.start("p", "sequence", "2").await.unwrap();
+    let ended = workflows.wait("p", WAIT).await.unwrap().unwrap().view;
+    assert_eq!(ended.status, Status::Failed);
+    assert!(ended.error.ends_with("workflow p/a/1 exists already, and is older than its parent"), "{}", ended.error);
+}
