@@ -131,6 +131,12 @@ impl Execution {
         self.timeout == Some(timer) || matches!(purpose, Some(Purpose::TaskTimeout | Purpose::TaskHeartbeat))
     }
 
+    /// Returns the timer of the state machine's `TimeoutSeconds`, while it runs.
+    #[must_use]
+    pub const fn timeout_timer(&self) -> Option<TimerId> {
+        self.timeout
+    }
+
     /// Handles an event that happened at `now_ms`, in milliseconds since 1970, and returns the actions to take.
     ///
     /// If the time goes backwards, the latest time counts.

@@ -15,6 +15,7 @@ use bytes::Bytes;
 use futures::future::BoxFuture;
 use futures::future::{join_all, try_join_all};
 use tiebeam_log::{Client, ClientError, Route};
+use tiebeam_wire::ClusterVersion;
 use tiebeam_wire::checksum::crc32c;
 use tiebeam_wire::codec::DecodeError;
 use tiebeam_world::error_chain;
@@ -263,11 +264,25 @@ impl Workflows {
 
     fn propose<'a>(&'a self, partition: u32, command: &'a Command) -> BoxFuture<'a, Result<Reply, WorkflowsError>> {
         Box::pin(async move {
+            // A leader of an earlier release would let the command into its log.
+            if command.has_long_reason() && !self.takes_long_reasons(partition).await? {
+                return Ok(Reply::Refused(Refusal::ReasonNeedsUpgrade));
+            }
             let route = &self.routes[partition as usize];
             let reply = self.client.propose(route, command.encode(), self.timeout).await;
             let reply = reply.map_err(|source| WorkflowsError::Client { partition, source })?;
             Reply::decode(&reply).map_err(|source| WorkflowsError::Decode { partition, source })
         })
+    }
+
+    /// Returns whether the cluster's version allows long reasons. `partition` is for the error.
+    async fn takes_long_reasons(&self, partition: u32) -> Result<bool, WorkflowsError> {
+        let (group, began) = (self.routes[partition as usize].group, tiebeam_world::now());
+        let version = self.client.cluster_version(self.timeout).await.map_err(|error| {
+            let source = ClientError { group, waited: tiebeam_world::now().since(began), last: error.to_string() };
+            WorkflowsError::Client { partition, source }
+        })?;
+        Ok(version >= ClusterVersion::V3)
     }
 
     /// As [`Workflows::query_partition`], but waits up to about `timeout` until there is an answer. Returns `None` if

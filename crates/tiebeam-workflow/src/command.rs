@@ -5,10 +5,15 @@ use serde::{Deserialize, Serialize};
 use tiebeam_wire::codec::{self, DecodeError};
 
 use crate::event::{Event, RecordedEvent};
+use crate::limits::ERROR_BYTES_MAX;
 use crate::query::Status;
 
 /// Version of commands and replies; tests with golden bytes detect changes of the format.
 pub(crate) const COMMAND_VERSION: u8 = 1;
+
+/// Version of commands with a reason beyond [`ERROR_BYTES_MAX`], which version 1 refuses. The encoding is the same.
+/// Needs cluster version 3.
+pub(crate) const LONG_REASON_VERSION: u8 = 2;
 
 /// A command to a partition. The order of variants and fields is part of the format.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -224,11 +229,35 @@ impl Command {
     /// Encodes the command for the log.
     #[must_use]
     pub fn encode(&self) -> Bytes {
-        codec::encode(COMMAND_VERSION, self).into()
+        codec::encode(if self.has_long_reason() { LONG_REASON_VERSION } else { COMMAND_VERSION }, self).into()
     }
 
     pub(crate) fn decode(bytes: &[u8]) -> Result<Self, DecodeError> {
-        codec::decode(COMMAND_VERSION, bytes)
+        let is_long = bytes.first() == Some(&LONG_REASON_VERSION);
+        codec::decode(if is_long { LONG_REASON_VERSION } else { COMMAND_VERSION }, bytes)
+    }
+
+    /// Returns whether the command needs [`LONG_REASON_VERSION`].
+    pub(crate) fn has_long_reason(&self) -> bool {
+        self.reason_bytes() > ERROR_BYTES_MAX
+    }
+
+    /// Returns the length of the command's longest reason for ending an instance.
+    pub(crate) fn reason_bytes(&self) -> usize {
+        let of_event = |event: &Event| match event {
+            Event::CancelRequested { reason } | Event::Cancelled { reason } => reason.len(),
+            _ => 0,
+        };
+        let longest = match self {
+            Self::Send { message: Message::Cancel { reason }, .. } | Self::Resolve { note: reason, .. } => {
+                Some(reason.len())
+            }
+            Self::Record { events, .. } | Self::Append(Append { events, .. }) => events.iter().map(of_event).max(),
+            Self::Fork(Fork { events, .. }) => events.iter().map(|recorded| of_event(&recorded.event)).max(),
+            Self::Batch(commands) => commands.iter().map(Self::reason_bytes).max(),
+            _ => None,
+        };
+        longest.unwrap_or(0)
     }
 
     /// Returns the approximate size of the command in the log, in bytes.
@@ -433,4 +462,10 @@ pub enum Refusal {
         /// The limit.
         limit: u64,
     },
+    /// The reason for ending an instance is too long for the cluster's version.
+    #[error(
+        "a reason of more than {ERROR_BYTES_MAX} bytes needs cluster version 3; hint: shorten it, or run tiebeam \
+         upgrade finalize"
+    )]
+    ReasonNeedsUpgrade,
 }

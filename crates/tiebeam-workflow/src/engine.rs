@@ -18,6 +18,7 @@
 
 mod execution;
 mod instance;
+mod stuck;
 mod supervisor;
 
 use std::fmt;

@@ -12,8 +12,12 @@ use tiebeam_states::history::HistoryEvent;
 use tiebeam_states::value::Value;
 
 use crate::event::{Event, StepId};
-use crate::partition::Start;
+use crate::failure::Failure;
+use crate::partition::{LoadedInstance, Start};
 use crate::task::START_EXECUTION_PREFIX;
+
+/// The error of an instance that took longer than its state machine allows.
+pub(crate) const TIMED_OUT: &str = "States.Timeout: the workflow took longer than its TimeoutSeconds";
 
 /// An execution and the tasks and timers that it waits for.
 #[derive(Debug)]
@@ -21,12 +25,16 @@ pub(crate) struct ExecutionState {
     machine: Arc<StateMachine>,
     identity: Identity,
     input: Value,
+    /// When the instance was started.
+    started_ms: i64,
     /// None before [`Event::ExecutionStarted`].
     execution: Option<Execution>,
     /// Tasks without an outcome.
     tasks: BTreeMap<TaskId, TaskRequest>,
     /// Timers with the time at which they are due, in milliseconds since 1970.
     timers: BTreeMap<TimerId, i64>,
+    /// The timer of the state machine's `TimeoutSeconds`.
+    timeout: Option<TimerId>,
     outcome: Option<Outcome>,
     /// When the last event happened.
     last_ms: i64,
@@ -107,9 +115,11 @@ impl ExecutionState {
             machine,
             identity,
             input,
+            started_ms: start.at_ms,
             execution: None,
             tasks,
             timers,
+            timeout: None,
             outcome: None,
             last_ms: 0,
             cancelled: None,
@@ -168,12 +178,19 @@ impl ExecutionState {
             Event::TaskHeartbeat { task, .. } => Input::TaskHeartbeat { task: self.find_task(*task)? },
             Event::CancelRequested { reason } => {
                 self.cancelled = Some(reason.clone());
-                Input::Stopped { error: None, cause: Some((&**reason).into()) }
+                stopped(reason)
             }
-            // It may have been stuck or cancelled before it began.
-            Event::Resumed | Event::Cancelled { .. } if self.execution.is_none() => return Ok(None),
+            // It may have been stuck before it began.
+            Event::Resumed if self.execution.is_none() => return Ok(None),
             Event::Resumed => Input::Resumed,
-            Event::Cancelled { reason } => Input::Stopped { error: None, cause: Some((&**reason).into()) },
+            Event::Cancelled { reason } => {
+                self.ensure_started();
+                stopped(reason)
+            }
+            Event::Failed { error } if self.execution.is_none() && error == TIMED_OUT => {
+                let Some(timer) = self.ensure_started().timeout_timer() else { return Ok(None) };
+                Input::TimerFired { timer }
+            }
             Event::Retried { .. } => {
                 self.postpone_deadlines(at_ms);
                 return Ok(None);
@@ -189,8 +206,19 @@ impl ExecutionState {
         Ok(Some(Work { execution, input: Some((at_ms, input)), is_done: false }))
     }
 
+    /// Starts the execution, without entering a state, if the instance ends before its start was recorded. This gives it
+    /// a history.
+    fn ensure_started(&mut self) -> &Execution {
+        self.execution.get_or_insert_with(|| {
+            let mut execution = Execution::new(Arc::clone(&self.machine), self.identity.clone());
+            execution.receive(self.started_ms, Input::Started { input: self.input.clone() });
+            execution
+        })
+    }
+
     /// Takes over what `work` has produced so far. Returns the resulting events of the history.
     pub(crate) fn collect(&mut self, work: &mut Work) -> Vec<HistoryEvent> {
+        self.timeout = work.execution.timeout_timer();
         work.execution.take_outputs().into_iter().filter_map(|output| self.apply_output(output)).collect()
     }
 
@@ -258,6 +286,11 @@ impl ExecutionState {
         self.timers.iter().map(|(timer, at_ms)| (*at_ms, *timer)).min()
     }
 
+    /// The timer of the state machine's `TimeoutSeconds` with its time, while it runs. Also known during work.
+    pub(crate) fn timeout(&self) -> Option<(i64, TimerId)> {
+        self.timeout.and_then(|timer| Some((*self.timers.get(&timer)?, timer)))
+    }
+
     /// The next time that the definition waits for, without deadlines of tasks or of the whole execution.
     pub(crate) fn next_wait(&self) -> Option<(i64, TimerId)> {
         let execution = self.execution.as_ref()?;
@@ -290,6 +323,21 @@ impl ExecutionState {
     pub(crate) const fn outcome(&self) -> Option<&Outcome> {
         self.outcome.as_ref()
     }
+}
+
+/// Returns a time by which the state machine's `TimeoutSeconds` have passed, without a replay. It is later than the
+/// timer if the instance was retried.
+pub(crate) fn latest_deadline_ms(machine: &StateMachine, load: &LoadedInstance) -> Option<i64> {
+    let timeout_ms = i64::try_from(machine.timeout_seconds?).unwrap_or(i64::MAX).saturating_mul(1_000);
+    let starts = load.journal.recorded(0);
+    let starts = starts.filter(|of| matches!(of.event, Event::ExecutionStarted { .. } | Event::Retried { .. }));
+    Some(starts.last().map_or(load.start.at_ms, |start| start.at_ms).saturating_add(timeout_ms))
+}
+
+/// Returns the interpreter's event for a request to cancel.
+fn stopped(reason: &str) -> Input {
+    let Failure { error, cause } = Failure::from_reason(reason);
+    Input::Stopped { error: error.map(Into::into), cause: cause.map(Into::into) }
 }
 
 /// Reads JSON text; empty input counts as an empty object.

@@ -2,8 +2,6 @@
 
 use tiebeam_states::value::Value;
 
-use crate::limits::ERROR_BYTES_MAX;
-
 /// Why an instance failed or was stopped, in the two parts that AWS Step Functions has.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Failure {
@@ -32,8 +30,8 @@ impl Failure {
     }
 
     /// Returns the reason for a request to cancel, from which [`Failure::from_reason`] restores both parts: `error:
-    /// cause`, or JSON if that would be ambiguous.
-    pub(crate) fn to_reason(&self) -> String {
+    /// cause`, or JSON if that would be ambiguous and the JSON has at most `bytes_max` bytes.
+    pub(crate) fn to_reason(&self, bytes_max: usize) -> String {
         let parts = [("Error", &self.error), ("Cause", &self.cause)];
         let given = || parts.iter().filter_map(|(name, text)| Some((*name, text.as_deref()?)));
         let text = given().map(|(_, text)| text).collect::<Vec<_>>().join(": ");
@@ -41,7 +39,7 @@ impl Failure {
             return text;
         }
         let json = Value::object(given().map(|(name, text)| (name, Value::from(text)))).to_string();
-        if json.len() <= ERROR_BYTES_MAX { json } else { text }
+        if json.len() <= bytes_max { json } else { text }
     }
 
     /// Reads the reason of a request to cancel.
@@ -65,8 +63,8 @@ mod tests {
         let texts = ["", "Late", "Out of stock", "a: b", r#"{"Error":"Inner"}"#];
         for (error, cause) in texts.into_iter().flat_map(|error| texts.map(|cause| (error, cause))) {
             let failure = Failure::new(Some(error), Some(cause));
-            assert_eq!(Failure::from_reason(&failure.to_reason()), failure);
+            assert_eq!(Failure::from_reason(&failure.to_reason(100)), failure);
         }
-        assert_eq!(Failure::new(Some("Late"), Some("nobody waits")).to_reason(), "Late: nobody waits");
+        assert_eq!(Failure::new(Some("Late"), Some("nobody waits")).to_reason(100), "Late: nobody waits");
     }
 }

@@ -29,6 +29,11 @@ pub const RESULT_KEPT_BYTES_MAX: usize = 16 * 1024;
 /// Longest error or reason that is recorded, in bytes. If exceeded: it is truncated at a character boundary.
 pub const ERROR_BYTES_MAX: usize = 1024;
 
+/// Longest reason for cancelling or stopping an instance, in bytes: room for the 256 characters of an error and the
+/// 32,768 of a cause that AWS Step Functions takes, as JSON. Before cluster version 3 the limit is [`ERROR_BYTES_MAX`].
+/// If exceeded: the request is refused.
+pub const REASON_BYTES_MAX: usize = 256 * 1024;
+
 /// Largest journal of one instance, in bytes. If exceeded: the instance is stuck.
 pub const JOURNAL_BYTES_MAX: usize = 8 * 1024 * 1024;
 

@@ -28,17 +28,18 @@ use tiebeam_wire::codec::DecodeError;
 
 use self::archive::Archive;
 pub(crate) use self::awaited::AwaitedTasks;
-use self::checks::{check_definition, check_events, check_size};
+use self::checks::{check_definition, check_events, check_size, size_refusal};
 use self::definitions::Definitions;
 pub(crate) use self::inbox::{Inbox, Received};
 use self::instance::Instance;
 pub(crate) use self::instance::{LoadedInstance, Start};
 use self::instances::Instances;
 use self::open_tasks::OpenTasks;
-use crate::command::{Append, Command, Definition, Refusal, Reply, Sleep, StartInstance};
+use crate::command::{Append, Command, Definition, LONG_REASON_VERSION, Refusal, Reply, Sleep, StartInstance};
 use crate::event::Event;
 use crate::limits::{
-    BATCH_COMMANDS_MAX, ID_BYTES_MAX, INPUT_BYTES_MAX, JOURNAL_BYTES_MAX, NAME_BYTES_MAX, UNFINISHED_MAX,
+    BATCH_COMMANDS_MAX, ERROR_BYTES_MAX, ID_BYTES_MAX, INPUT_BYTES_MAX, JOURNAL_BYTES_MAX, NAME_BYTES_MAX,
+    REASON_BYTES_MAX, UNFINISHED_MAX,
 };
 use crate::query::{Answer, Counts, Query, Status};
 
@@ -91,12 +92,21 @@ impl StateMachine for Partition {
     }
 
     fn try_apply(&mut self, _index: u64, command: &Bytes) -> Result<Bytes, UnknownCommand> {
-        Ok(self.execute(Command::decode(command)?).encode())
+        let reason_bytes_max =
+            if command.first() == Some(&LONG_REASON_VERSION) { REASON_BYTES_MAX } else { ERROR_BYTES_MAX };
+        Ok(self.execute_within(Command::decode(command)?, reason_bytes_max).encode())
     }
 
-    fn admit(&self, command: &Bytes, _: ClusterVersion) -> Result<(), Bytes> {
+    fn admit(&self, command: &Bytes, version: ClusterVersion) -> Result<(), Bytes> {
         let refuse = |error: DecodeError| Reply::Refused(Refusal::Undecodable(error.to_string())).encode();
-        Command::decode(command).map(drop).map_err(refuse)
+        let decoded = Command::decode(command).map_err(refuse)?;
+        // The leader encodes commands again when it batches them, so their content counts as well as their version.
+        if version < ClusterVersion::V3 && (decoded.has_long_reason() || command.first() == Some(&LONG_REASON_VERSION))
+        {
+            // Clients of earlier releases know only this refusal.
+            return Err(Reply::Refused(size_refusal("reason", decoded.reason_bytes(), 0, ERROR_BYTES_MAX)).encode());
+        }
+        Ok(())
     }
 
     fn query(&self, request: &[u8]) -> Bytes {
@@ -137,13 +147,21 @@ impl Partition {
 
     /// Carries out one command.
     pub fn execute(&mut self, command: Command) -> Reply {
+        self.execute_within(command, REASON_BYTES_MAX)
+    }
+
+    fn execute_within(&mut self, command: Command, reason_bytes_max: usize) -> Reply {
+        let mut execute = |command: Command| match check_size("reason", command.reason_bytes(), 0, reason_bytes_max) {
+            Ok(()) => self.execute_one(command),
+            Err(refusal) => Reply::Refused(refusal),
+        };
         match command {
             Command::Batch(commands) if commands.len() > BATCH_COMMANDS_MAX => Reply::Refused(Refusal::BatchTooLarge {
                 count: commands.len() as u64,
                 limit: BATCH_COMMANDS_MAX as u64,
             }),
-            Command::Batch(commands) => Reply::Batch(commands.into_iter().map(|c| self.execute_one(c)).collect()),
-            command => self.execute_one(command),
+            Command::Batch(commands) => Reply::Batch(commands.into_iter().map(execute).collect()),
+            command => execute(command),
         }
     }
 
@@ -359,16 +377,32 @@ impl Partition {
 
     /// Returns the data to run an instance, or `None` if it has finished or is stuck.
     pub(crate) fn load(&self, id: &str) -> Option<LoadedInstance> {
-        let instance = self.unfinished.get(id).filter(|i| i.status != Status::Stuck)?;
+        self.unfinished.get(id).filter(|i| i.status != Status::Stuck).map(|instance| self.loaded(&instance))
+    }
+
+    /// Returns the ids of the stuck instances, each with the length of its journal.
+    pub(crate) fn stuck(&self) -> Vec<(String, u32)> {
+        let stuck = self.unfinished.iter().filter(|(_, entry)| entry.status() == Status::Stuck);
+        // With the count, a partition without such instances isn't searched.
+        let stuck = stuck.take(usize::try_from(self.counts.stuck).unwrap_or(usize::MAX));
+        stuck.map(|(id, entry)| (id.clone(), entry.instance().position())).collect()
+    }
+
+    /// Returns the data of an instance if it is stuck.
+    pub(crate) fn load_stuck(&self, id: &str) -> Option<LoadedInstance> {
+        self.unfinished.get(id).filter(|i| i.status == Status::Stuck).map(|instance| self.loaded(&instance))
+    }
+
+    fn loaded(&self, instance: &Instance) -> LoadedInstance {
         let source = self.definitions.source(&instance.start.definition, instance.start.version);
-        Some(LoadedInstance {
+        LoadedInstance {
             start: instance.start.clone(),
             journal: instance.journal.clone(),
             inbox: instance.inbox.clone(),
             awaited: instance.awaited.clone(),
             woken_ms: instance.woken_ms,
             source: source.map(str::to_owned),
-        })
+        }
     }
 
     /// Checks all invariants.

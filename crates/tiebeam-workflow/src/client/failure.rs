@@ -4,10 +4,11 @@ use std::time::Duration;
 
 use futures::future::BoxFuture;
 
-use super::{OperateError, Workflows, WorkflowsError};
+use super::{OperateError, Workflows, WorkflowsError, partition_of};
 use crate::event::{Event, effective};
 use crate::failure::Failure;
 use crate::history::{self, HistoryError};
+use crate::limits::{ERROR_BYTES_MAX, REASON_BYTES_MAX};
 use crate::query::{InstanceDetails, Status};
 
 /// How long [`Workflows::stop`] waits for the end of the instance.
@@ -24,7 +25,10 @@ impl Workflows {
     /// resolve it. Otherwise as [`Workflows::cancel`].
     pub fn stop<'a>(&'a self, id: &'a str, why: &'a Failure) -> BoxFuture<'a, Result<(), OperateError>> {
         Box::pin(async move {
-            let reason = why.to_reason();
+            let mut reason = why.to_reason(REASON_BYTES_MAX);
+            if reason.len() > ERROR_BYTES_MAX && !self.takes_long_reasons(partition_of(id)).await? {
+                reason = why.to_reason(ERROR_BYTES_MAX);
+            }
             let status = match self.cancel(id, &reason).await {
                 // The instance may become stuck before it handles the request.
                 Ok(()) => self.wait_existing(id, STOP_WAIT).await?.map(|details| details.view.status),
@@ -76,7 +80,7 @@ impl Workflows {
             let view = &details.view;
             match view.status {
                 Status::Failed | Status::Compensated => {}
-                Status::Cancelled => return Ok(Some(Failure::from_reason(&view.error))),
+                Status::Cancelled => return Ok(Some(Failure::from_reason(&self.cancel_reason(details).await?))),
                 Status::Running | Status::Compensating | Status::Stuck | Status::Completed => return Ok(None),
             }
             if details.version > 0 && details.has_history {
@@ -88,6 +92,17 @@ impl Workflows {
                 }
             }
             Ok(Some(Failure::from_text(&view.error)))
+        })
+    }
+
+    /// Returns the reason of a cancelled instance. Its status has only the beginning of a long one.
+    async fn cancel_reason(&self, details: &InstanceDetails) -> Result<String, WorkflowsError> {
+        let InstanceDetails { view, has_history, .. } = details;
+        let may_be_truncated = view.error.len() + char::MAX_LEN_UTF8 > ERROR_BYTES_MAX;
+        let last = if may_be_truncated && *has_history { self.recorded_events(&view.id).await?.pop() } else { None };
+        Ok(match last.map(|recorded| recorded.event) {
+            Some(Event::Cancelled { reason }) => reason,
+            _ => view.error.clone(),
         })
     }
 }

@@ -11,7 +11,7 @@ mod reports;
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use tiebeam_states::execution::{Outcome, TaskId};
+use tiebeam_states::execution::{Outcome, TaskId, TimerId};
 use tiebeam_states::failure::names;
 use tiebeam_states::value::Value;
 use tokio::sync::{mpsc, watch};
@@ -21,7 +21,7 @@ use super::instance::InstanceArgs;
 use crate::command::{Append, Command, Message, Refusal, Reply, Sleep};
 use crate::definition::parse_definition;
 use crate::event::{Event, StepId};
-use crate::execution::{ExecutionState, parse};
+use crate::execution::{ExecutionState, TIMED_OUT, latest_deadline_ms, parse};
 use crate::limits::{CAUSE_BYTES_MAX, ERROR_BYTES_MAX, JOURNAL_BYTES_MAX, STEP_BYTES_MAX, truncate_error, truncate_to};
 use crate::pacer::Pacer;
 use crate::partition::{AwaitedTasks, Inbox, Received};
@@ -81,8 +81,8 @@ struct Runner {
 enum Halt {
     /// The instance is stuck for this reason.
     Stuck(String),
-    /// A request to cancel arrived during long work. The unwritten events are dropped, and the next run begins with the
-    /// request.
+    /// A request to cancel arrived during long work, or the execution's time was up. The unwritten events are dropped,
+    /// and the next run begins with the request or the timeout.
     Interrupted,
 }
 
@@ -108,7 +108,7 @@ pub(super) async fn run(args: InstanceArgs, source: String) -> Exit {
 }
 
 fn interrupted() -> Exit {
-    Exit::MustReload("cancelled during long work".to_owned())
+    Exit::MustReload("cancelled or timed out during long work".to_owned())
 }
 
 impl Runner {
@@ -126,6 +126,9 @@ impl Runner {
             let name = &load.start.definition;
             Halt::Stuck(format!("definition {name} can't be run by this version of Tiebeam: {first}"))
         })?;
+        // Any event but its end could lead into the work again at which the last run was interrupted or got stuck.
+        let ends_first = is_reload || matches!(load.journal.events().last(), Some(Event::Resumed));
+        let deadline_ms = ends_first.then(|| latest_deadline_ms(&machine, &load)).flatten();
         let execution = ExecutionState::new(Arc::new(machine), &id, &load.start).map_err(Halt::Stuck)?;
         let mut runner = Self {
             id,
@@ -153,9 +156,8 @@ impl Runner {
         for recorded in load.journal.effective() {
             runner.interpret(recorded.at_ms, &recorded.event, |_| false).await?;
         }
-        // Any other event could lead into the long work again that the request has interrupted.
-        if is_reload && let Some((number, event)) = runner.cancel_request() {
-            runner.apply_message(number, event).await?;
+        if ends_first {
+            runner.cancel_or_time_out(deadline_ms).await?;
             if runner.unwritten.last().is_some_and(Event::is_end) {
                 return Ok(runner);
             }
@@ -171,6 +173,26 @@ impl Runner {
         }
         runner.catch_up().await?;
         Ok(runner)
+    }
+
+    /// Handles a request to cancel, or else the timeout of the execution if it is due. `deadline_ms` stands for the timer
+    /// of an execution whose start isn't recorded.
+    async fn cancel_or_time_out(&mut self, deadline_ms: Option<i64>) -> Result<(), Halt> {
+        if let Some((number, event)) = self.cancel_request() {
+            self.apply_message(number, event).await
+        } else if let Some((at_ms, timer)) = self.due_timeout() {
+            self.apply_event(at_ms, Event::TimerFired { timer: timer.0 }).await
+        } else if let Some(at_ms) =
+            deadline_ms.filter(|at_ms| !self.execution.has_started() && self.clock.is_due(*at_ms))
+        {
+            self.apply_event(at_ms, Event::Failed { error: TIMED_OUT.to_owned() }).await
+        } else {
+            Ok(())
+        }
+    }
+
+    fn due_timeout(&self) -> Option<(i64, TimerId)> {
+        self.execution.timeout().filter(|(at_ms, _)| self.clock.is_due(*at_ms))
     }
 
     async fn run(mut self) -> Exit {
@@ -279,9 +301,11 @@ impl Runner {
         if self.unwritten.is_empty() {
             self.at_ms = self.clock.now_ms().max(earliest_ms);
         }
-        let is_ending = matches!(event, Event::Cancelled { .. } | Event::CancelRequested { .. })
+        let is_ending = matches!(event, Event::Cancelled { .. } | Event::CancelRequested { .. } | Event::Failed { .. })
+            || self.execution.timeout().is_some_and(|(_, timer)| event == Event::TimerFired { timer: timer.0 })
             || self.execution.compensating_step().is_some();
-        self.interpret(self.at_ms, &event, |runner| !is_ending && runner.cancel_request().is_some()).await?;
+        let must_end = |runner: &Self| runner.cancel_request().is_some() || runner.due_timeout().is_some();
+        self.interpret(self.at_ms, &event, |runner| !is_ending && must_end(runner)).await?;
         self.buffer_event(event);
         Ok(())
     }
@@ -428,7 +452,7 @@ fn outcome_to_event(outcome: &Outcome, cancelled: Option<&str>) -> Event {
             let known: Vec<&str> = texts.filter(|text| !text.is_empty()).collect();
             if known.is_empty() { "the workflow failed without an error".to_owned() } else { known.join(": ") }
         }
-        Outcome::TimedOut => format!("{}: the workflow took longer than its TimeoutSeconds", names::TIMEOUT),
+        Outcome::TimedOut => TIMED_OUT.to_owned(),
         Outcome::Aborted => {
             return Event::Cancelled { reason: truncate_error(cancelled.unwrap_or_default().to_owned()) };
         }

@@ -10,6 +10,7 @@ use tokio::sync::watch;
 
 use super::Shared;
 use super::instance::{InstanceActor, InstanceArgs};
+use super::stuck::resume_overdue;
 use crate::command::Command;
 use crate::limits::BATCH_COMMANDS_MAX;
 use crate::partition::{Inbox, Partition};
@@ -99,6 +100,7 @@ impl<R: Replica> Actor for InstanceSupervisor<R> {
             let _batching = batching;
             work.await;
         });
+        ctx.spawn_task(resume_overdue(shared.replica.clone(), proposer.clone()));
         let (replica, addr) = (shared.replica.clone(), ctx.addr());
         ctx.spawn_task(async move {
             let mut seen = 0;

@@ -8,7 +8,7 @@ use tiebeam_wire::codec;
 
 use super::instance::{Instance, Journal, Start};
 use crate::event::Event;
-use crate::limits::{FINISHED_MAX, HISTORIES_BYTES_MAX, RESULT_KEPT_BYTES_MAX};
+use crate::limits::{ERROR_BYTES_MAX, FINISHED_MAX, HISTORIES_BYTES_MAX, RESULT_KEPT_BYTES_MAX};
 use crate::query::Status;
 
 const HISTORY_VERSION: u8 = 1;
@@ -88,7 +88,7 @@ impl From<Instance> for Finished {
                 (Bytes::copy_from_slice(result), String::new())
             }
             Some(Event::Compensated { error } | Event::Failed { error } | Event::Cancelled { reason: error }) => {
-                (Bytes::new(), error.clone())
+                (Bytes::new(), error[..error.floor_char_boundary(ERROR_BYTES_MAX)].to_owned())
             }
             _ => (Bytes::new(), String::new()),
         };

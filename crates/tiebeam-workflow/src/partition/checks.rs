@@ -1,4 +1,5 @@
-//! Checks commands against the limits.
+//! Checks commands against the limits. That of reasons for ending an instance is missing here, because it depends on
+//! the version of the command.
 
 use crate::command::{Message, Refusal, TaskReport};
 use crate::event::Event;
@@ -16,7 +17,11 @@ pub(super) fn check_size(what: &str, size: usize, min: usize, max: usize) -> Res
     if (min..=max).contains(&size) {
         return Ok(());
     }
-    Err(Refusal::Size { what: what.to_owned(), size: size as u64, min: min as u64, max: max as u64 })
+    Err(size_refusal(what, size, min, max))
+}
+
+pub(super) fn size_refusal(what: &str, size: usize, min: usize, max: usize) -> Refusal {
+    Refusal::Size { what: what.to_owned(), size: size as u64, min: min as u64, max: max as u64 }
 }
 
 pub(super) fn check_events(events: &[Event]) -> Result<(), Refusal> {
@@ -33,9 +38,7 @@ pub(super) fn check_events(events: &[Event]) -> Result<(), Refusal> {
             Event::StepFailed { error, .. } | Event::Compensated { error } | Event::Failed { error } => {
                 check_size("error", error.len(), 0, ERROR_BYTES_MAX)?;
             }
-            Event::Stuck { reason } | Event::CancelRequested { reason } | Event::Cancelled { reason } => {
-                check_size("reason", reason.len(), 0, ERROR_BYTES_MAX)?;
-            }
+            Event::Stuck { reason } => check_size("reason", reason.len(), 0, ERROR_BYTES_MAX)?,
             Event::TaskSucceeded { output, .. } => check_size("task output", output.len(), 1, STEP_BYTES_MAX)?,
             Event::TaskFailed { error, cause, .. } => check_size("task error", error.len(), 0, ERROR_BYTES_MAX)
                 .and_then(|()| check_size("task cause", cause.len(), 0, CAUSE_BYTES_MAX))?,
@@ -48,6 +51,8 @@ pub(super) fn check_events(events: &[Event]) -> Result<(), Refusal> {
             Event::TaskSubmitted { output, .. } => check_size("task output", output.len(), 1, STEP_BYTES_MAX)?,
             Event::CompensationStarted { .. }
             | Event::CompensationCompleted { .. }
+            | Event::CancelRequested { .. }
+            | Event::Cancelled { .. }
             | Event::Resumed
             | Event::ExecutionStarted { .. }
             | Event::TimerFired { .. }
@@ -62,11 +67,10 @@ pub(super) fn check_events(events: &[Event]) -> Result<(), Refusal> {
 
 pub(super) fn check_message(message: &Message) -> Result<(), Refusal> {
     match message {
-        Message::Cancel { reason } => check_size("reason", reason.len(), 0, ERROR_BYTES_MAX),
         Message::Signal { name, payload } => check_size("signal name", name.len(), 1, NAME_BYTES_MAX)
             .and_then(|()| check_size("signal payload", payload.len(), 0, STEP_BYTES_MAX)),
         Message::TakeTask { worker, .. } => check_size("worker", worker.len(), 0, NAME_BYTES_MAX),
-        Message::ReportTask { report: TaskReport::Alive, .. } => Ok(()),
+        Message::Cancel { .. } | Message::ReportTask { report: TaskReport::Alive, .. } => Ok(()),
         Message::ReportTask { report: TaskReport::Succeeded { output }, .. } => {
             check_size("task output", output.len(), 1, STEP_BYTES_MAX)
         }

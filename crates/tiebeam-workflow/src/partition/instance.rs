@@ -152,7 +152,7 @@ impl Journal {
     }
 
     /// When the last event was recorded; 0 if unknown.
-    pub(super) fn last_ms(&self) -> i64 {
+    pub(crate) fn last_ms(&self) -> i64 {
         self.stamps.last().map_or(0, |stamp| stamp.at_ms)
     }
 }

@@ -1,11 +1,11 @@
 //! The operations of users on instances: send messages, retry, resolve.
 
-use super::checks::{check_message, check_size};
+use super::checks::check_message;
 use super::instance::Instance;
 use super::{Partition, Start};
 use crate::command::{Message, Refusal, Reply, TaskReport};
 use crate::event::Event;
-use crate::limits::{ERROR_BYTES_MAX, UNFINISHED_MAX};
+use crate::limits::{UNFINISHED_MAX, truncate_error};
 use crate::query::Status;
 
 impl Partition {
@@ -87,9 +87,6 @@ impl Partition {
     }
 
     pub(super) fn resolve(&mut self, id: &str, note: String) -> Reply {
-        if let Err(refusal) = check_size("note", note.len(), 0, ERROR_BYTES_MAX) {
-            return Reply::Refused(refusal);
-        }
         match self.status(id) {
             None => return Reply::Unknown,
             Some(Status::Stuck) => {
@@ -100,7 +97,7 @@ impl Partition {
             Some(Status::Failed) => {}
             Some(status) => return Reply::NotStuck { status },
         }
-        self.archive.resolve(id, note);
+        self.archive.resolve(id, truncate_error(note));
         Reply::Resolved
     }
 

@@ -513,3 +513,20 @@ proptest! {
         partition.check();
     }
 }
+
+/// Logs of earlier releases may have such commands with version 1, which their replicas have refused.
+#[test]
+fn long_reason_needs_the_new_versions_of_command_and_cluster() {
+    let mut partition = Partition::new();
+    partition.execute(Command::Start { id: "i".to_owned(), definition: "d".to_owned(), input: Bytes::new() });
+    let message = Message::Cancel { reason: "x".repeat(ERROR_BYTES_MAX + 1) };
+    let new = Command::Send { id: "i".to_owned(), message_id: 7, message }.encode();
+    assert_eq!(new[..10], [2, 9, 1, b'i', 7, 0, 251, 1, 4, b'x']);
+    let old = Bytes::from([&[1], &new[1..]].concat());
+    let refused = Reply::Refused(size_refusal("reason", ERROR_BYTES_MAX + 1, 0, ERROR_BYTES_MAX)).encode();
+    for command in [&old, &new] {
+        assert_eq!(partition.admit(command, ClusterVersion::V2), Err(refused.clone()));
+    }
+    assert_eq!(partition.admit(&new, ClusterVersion::V3), Ok(()));
+    assert_eq!([partition.apply(1, &old), partition.apply(2, &new)], [refused, Reply::Sent.encode()]);
+}

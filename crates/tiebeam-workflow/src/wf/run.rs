@@ -256,7 +256,7 @@ impl Run {
                 let text = truncate_error(error.to_string());
                 match (self.compensate().await, error) {
                     (true, _) => Event::Compensated { error: text },
-                    (false, WorkflowError::Cancelled(reason)) => Event::Cancelled { reason },
+                    (false, WorkflowError::Cancelled(reason)) => Event::Cancelled { reason: truncate_error(reason) },
                     (false, _) => Event::Failed { error: text },
                 }
             }

@@ -9,6 +9,7 @@ use bytes::Bytes;
 
 use crate::command::Message;
 use crate::event::{Event, RecordedEvent, StepId};
+use crate::limits::truncate_error;
 use crate::limits::{NAME_BYTES_MAX, STEP_BYTES_MAX};
 use crate::partition::{Inbox, Received};
 use crate::retry::{Retry, StepError};
@@ -305,7 +306,9 @@ impl State {
     /// Handles a request to cancel the instance, if the inbox has one.
     pub(super) fn handle_cancel_request(&mut self) {
         let request = self.inbox.messages().iter().find_map(|Received { number, message }| match message {
-            Message::Cancel { reason } if !self.handled_messages.contains(number) => Some((*number, reason.clone())),
+            Message::Cancel { reason } if !self.handled_messages.contains(number) => {
+                Some((*number, truncate_error(reason.clone())))
+            }
             _ => None,
         });
         let Some((number, reason)) = request else { return };

@@ -22,7 +22,7 @@ struct Node {
 
 /// Three nodes, each with a replica and an engine of every partition.
 pub(crate) struct Cluster {
-    mesh: Mesh,
+    pub(crate) mesh: Mesh,
     registry: Arc<Registry>,
     config: Config,
     nodes: BTreeMap<NodeId, Node>,

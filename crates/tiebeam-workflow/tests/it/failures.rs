@@ -3,6 +3,8 @@
 use std::time::Duration;
 
 use bytes::Bytes;
+use tiebeam_states::history::HistoryKind;
+use tiebeam_wire::ClusterVersion;
 use tiebeam_workflow::{Failure, OperateError, Registry, Status};
 
 use crate::cluster::Cluster;
@@ -50,4 +52,30 @@ async fn stop_ends_a_stuck_instance_unless_it_has_compensations() {
 
     let refused = workflows.stop("undo", &why).await;
     assert!(matches!(refused, Err(OperateError::Status { status: Status::Stuck, .. })), "{refused:?}");
+}
+
+const SLEEP: &str = r#"{"StartAt":"W","States":{"W":{"Type":"Wait","Seconds":3600,"End":true}}}"#;
+
+/// The limits of AWS Step Functions, with the characters that take the most bytes.
+#[tokio::test]
+async fn stop_keeps_the_longest_error_and_cause() {
+    let cluster = Cluster::start(Registry::new()).await;
+    let workflows = cluster.workflows();
+    workflows.deploy("sleep", SLEEP).await.unwrap();
+    let cases = [("Late".to_owned(), "a: b".to_owned()), ("\u{1} ".repeat(128), "\u{1}".repeat(32_768))];
+    for (id, (error, cause)) in ["short", "long"].into_iter().zip(cases) {
+        workflows.start_deployed(id, "sleep", None, "{}").await.unwrap();
+        let why = Failure::new(Some(&error), Some(&cause));
+        workflows.stop(id, &why).await.unwrap();
+        let stopped = workflows.wait(id, WAIT).await.unwrap().unwrap();
+        assert!(stopped.view.error.len() <= 1_024);
+        assert_eq!(workflows.failure(&stopped).await.unwrap(), Some(why));
+        let last = workflows.execution_history(id).await.unwrap().pop().unwrap().kind;
+        assert_eq!(last, HistoryKind::ExecutionAborted { error: Some(error.into()), cause: Some(cause.into()) });
+    }
+
+    cluster.mesh.set_cluster_version(ClusterVersion::V2);
+    workflows.start_deployed("old", "sleep", None, "{}").await.unwrap();
+    let refused = workflows.stop("old", &Failure::new(None, Some(&"x ".repeat(600)))).await.unwrap_err();
+    assert!(refused.to_string().contains("tiebeam upgrade finalize"), "{refused}");
 }

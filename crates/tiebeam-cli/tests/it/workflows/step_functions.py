@@ -71,9 +71,12 @@ def machines_and_executions():
     assert events(arns[0]) == ["ExecutionStarted", "PassStateEntered", "PassStateExited", "ExecutionSucceeded"]
 
     waiting = start(create("wait", Wait={"Type": "Wait", "Seconds": 3600, "End": True}), "w", {})
-    sfn.stop_execution(executionArn=waiting, error="Late", cause="nobody waits: really")
+    cause = "nobody waits: really".ljust(32_768, "ü")
+    sfn.stop_execution(executionArn=waiting, error="Late", cause=cause)
     stopped = ended(waiting)
-    assert (stopped["status"], stopped["error"], stopped["cause"]) == ("ABORTED", "Late", "nobody waits: really")
+    assert (stopped["status"], stopped["error"], stopped["cause"]) == ("ABORTED", "Late", cause)
+    aborted = sfn.get_execution_history(executionArn=waiting)["events"][-1]
+    assert aborted["executionAbortedEventDetails"] == {"error": "Late", "cause": cause}
     def listed_as(status):
         pages = sfn.get_paginator("list_executions").paginate(
             stateMachineArn=machines["wait"], statusFilter=status, PaginationConfig={"PageSize": 1}
