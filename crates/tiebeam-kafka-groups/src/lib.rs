@@ -20,6 +20,7 @@
 
 mod member;
 mod rebalance;
+mod size;
 
 use std::collections::BTreeMap;
 use std::time::Duration;

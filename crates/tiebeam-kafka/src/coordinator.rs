@@ -14,6 +14,13 @@ use tokio::sync::{Notify, oneshot};
 /// The most groups of Kafka's clients that one node coordinates; the members of one more are refused.
 pub(crate) const GROUPS_MAX: usize = 10_000;
 
+/// The most bytes of the members of one group, with their metadata and assignments. The group's leader gets all
+/// metadata in one answer.
+const GROUP_BYTES_MAX: usize = 64 * 1024 * 1024;
+
+/// The same for all groups of a node together.
+const GROUPS_BYTES_MAX: usize = 256 * 1024 * 1024;
+
 /// The most offsets that are remembered; beyond that, the node forgets all and looks them up again.
 const COMMITTED_MAX: usize = 100_000;
 
@@ -35,6 +42,8 @@ struct Inner {
 #[derive(Debug, Default)]
 struct State {
     groups: BTreeMap<String, Group>,
+    /// The sum of [`Group::bytes`].
+    bytes: usize,
     waiting: HashMap<Ticket, oneshot::Sender<Answer>>,
     last_ticket: u64,
     /// When [`Coordinator::expire_members`] wakes up next; `None` if there was no deadline.
@@ -51,6 +60,13 @@ struct Waiting {
     answer: oneshot::Receiver<Answer>,
 }
 
+impl Waiting {
+    /// Returns `None` if the group doesn't exist.
+    async fn answer(mut self) -> Option<Answer> {
+        (&mut self.answer).await.ok()
+    }
+}
+
 impl Drop for Waiting {
     fn drop(&mut self) {
         let mut state = self.coordinator.state();
@@ -65,7 +81,9 @@ impl State {
     /// Changes a group, if it exists, and sends the answers that result.
     fn with_group<T>(&mut self, name: &str, change: impl FnOnce(&mut Group) -> T) -> Option<T> {
         let group = self.groups.get_mut(name)?;
+        let others_bytes = self.bytes - group.bytes();
         let result = change(group);
+        self.bytes = others_bytes + if group.is_unused() { 0 } else { group.bytes() };
         for (ticket, answer) in group.take_answers() {
             if let Some(sender) = self.waiting.remove(&ticket) {
                 // An error means that the connection has just ended.
@@ -76,6 +94,27 @@ impl State {
             self.groups.remove(name);
         }
         Some(result)
+    }
+
+    /// Refuses a request that would let a group grow beyond a limit, by the bytes that `growth` returns.
+    fn check_room(&self, name: &str, growth: impl FnOnce(&Group) -> usize) -> Result<(), ResponseError> {
+        let new = Group::default();
+        let group = self.groups.get(name).unwrap_or(&new);
+        let (code, limit, max) = match growth(group) {
+            0 => return Ok(()),
+            _ if !self.groups.contains_key(name) && self.groups.len() >= GROUPS_MAX => {
+                (ResponseError::CoordinatorNotAvailable, "groups of this node", GROUPS_MAX)
+            }
+            bytes if group.bytes() + bytes > GROUP_BYTES_MAX => {
+                (ResponseError::GroupMaxSizeReached, "bytes of a group", GROUP_BYTES_MAX)
+            }
+            bytes if self.bytes + bytes > GROUPS_BYTES_MAX => {
+                (ResponseError::CoordinatorNotAvailable, "bytes of all groups of this node", GROUPS_BYTES_MAX)
+            }
+            _ => return Ok(()),
+        };
+        tracing::warn!(group = name, limit, max, "member or assignment of a Kafka client refused: a limit is reached");
+        Err(code)
     }
 
     fn next_deadline(&self) -> Option<Instant> {
@@ -133,13 +172,13 @@ impl Coordinator {
 
     /// Waits for the next generation of a group.
     pub(crate) async fn join(&self, group: &str, join: Join) -> Result<JoinAnswer, (ResponseError, String)> {
-        let full = |state: &State| !state.groups.contains_key(group) && state.groups.len() >= GROUPS_MAX;
-        if full(&self.state()) {
-            tracing::warn!(group, max = GROUPS_MAX, "group of a Kafka client refused: this node coordinates too many");
-            return Err((ResponseError::CoordinatorNotAvailable, String::new()));
-        }
-        let change = |group: &mut Group, ticket| group.join(now(), ticket, join);
-        match self.submit_and_wait(group, true, change).await {
+        let waiting = {
+            let mut state = self.state();
+            state.check_room(group, |group| group.growth_by_join(&join)).map_err(|code| (code, String::new()))?;
+            state.groups.entry(group.to_owned()).or_default();
+            self.submit(state, group, |group, ticket| group.join(now(), ticket, join))
+        };
+        match waiting.answer().await {
             Some(Answer::Join(joined)) => Ok(*joined),
             Some(Answer::JoinRefused(code, id)) => Err((code, id)),
             Some(Answer::Sync(_)) | None => Err((ResponseError::UnknownMemberId, String::new())),
@@ -154,35 +193,31 @@ impl Coordinator {
         protocol: (Option<&str>, Option<&str>),
         assignments: Vec<(String, Bytes)>,
     ) -> Result<Synced, ResponseError> {
-        let change = |group: &mut Group, ticket| group.sync(now(), ticket, caller, protocol, assignments);
-        match self.submit_and_wait(group, false, change).await {
+        let waiting = {
+            let state = self.state();
+            state.check_room(group, |group| group.growth_by_sync(caller, &assignments))?;
+            self.submit(state, group, |group, ticket| group.sync(now(), ticket, caller, protocol, assignments))
+        };
+        match waiting.answer().await {
             Some(Answer::Sync(answer)) => answer,
             _ => Err(ResponseError::UnknownMemberId),
         }
     }
 
-    async fn submit_and_wait(
+    fn submit(
         &self,
+        mut state: MutexGuard<'_, State>,
         group: &str,
-        create: bool,
         change: impl FnOnce(&mut Group, Ticket),
-    ) -> Option<Answer> {
-        let mut waiting = {
-            let mut state = self.state();
-            if create {
-                state.groups.entry(group.to_owned()).or_default();
-            }
-            state.last_ticket += 1;
-            let (ticket, (sender, answer)) = (Ticket(state.last_ticket), oneshot::channel());
-            state.waiting.insert(ticket, sender);
-            let found = state.with_group(group, |group| change(group, ticket));
-            if found.is_none() {
-                state.waiting.remove(&ticket);
-            }
-            self.notify_change(&state);
-            Waiting { coordinator: self.clone(), group: group.to_owned(), ticket, answer }
-        };
-        (&mut waiting.answer).await.ok()
+    ) -> Waiting {
+        state.last_ticket += 1;
+        let (ticket, (sender, answer)) = (Ticket(state.last_ticket), oneshot::channel());
+        state.waiting.insert(ticket, sender);
+        if state.with_group(group, |group| change(group, ticket)).is_none() {
+            state.waiting.remove(&ticket);
+        }
+        self.notify_change(&state);
+        Waiting { coordinator: self.clone(), group: group.to_owned(), ticket, answer }
     }
 
     /// Queries or changes a group without waiting. Returns `None` if the group has no members here.
@@ -214,5 +249,60 @@ impl Coordinator {
     /// Returns the result of `view` for each group with members, by name.
     pub(crate) fn list<T>(&self, view: impl Fn(&Group) -> T) -> BTreeMap<String, T> {
         self.state().groups.iter().map(|(name, group)| (name.clone(), view(group))).collect()
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use std::time::Duration;
+
+    use futures::FutureExt;
+
+    use super::*;
+
+    const MIB: usize = 1024 * 1024;
+
+    /// A static member, which stays without a connection.
+    fn member(name: &str, metadata: &Bytes) -> Join {
+        Join {
+            instance: Some(name.to_owned()),
+            new_id: name.to_owned(),
+            session_timeout: Duration::from_secs(600),
+            protocols: vec![("range".to_owned(), metadata.clone())],
+            ..Join::default()
+        }
+    }
+
+    #[tokio::test]
+    async fn members_are_refused_when_their_group_or_the_node_is_full() {
+        let (coordinator, metadata) = (Coordinator::default(), Bytes::from(vec![0; MIB]));
+        let refusal = |group: &str, name: &str| {
+            let join = Join { rebalance_timeout: Duration::from_secs(600), ..member(name, &metadata) };
+            coordinator.join(group, join).now_or_never().map(|joined| joined.unwrap_err().0)
+        };
+        let fill = |group: &str| (0..).find_map(|number| Some((number, refusal(group, &format!("m{number}"))?)));
+        for group in ["a", "b", "c", "d"] {
+            assert_eq!(fill(group), Some((63, ResponseError::GroupMaxSizeReached)));
+        }
+        assert_eq!(fill("e"), Some((3, ResponseError::CoordinatorNotAvailable)));
+        assert_eq!(refusal("a", "m7"), None, "a member can return");
+        coordinator.with_group("a", |group| group.leave(now(), "", Some("m7"))).unwrap().unwrap();
+        assert_eq!(refusal("e", "m3"), None, "its room is free again");
+    }
+
+    #[tokio::test]
+    async fn assignment_beyond_the_limit_of_a_group_is_refused() {
+        let coordinator = Coordinator::default();
+        let joined = coordinator.join("g", member("m", &Bytes::new())).await.unwrap();
+        let caller = Caller { member: &joined.member, instance: None, generation: joined.generation };
+        let assign = async |bytes| {
+            let assignments = vec![("m".to_owned(), Bytes::from(vec![0; bytes]))];
+            coordinator.sync("g", caller, (None, None), assignments).await.map(|synced| synced.assignment.len())
+        };
+        assert_eq!(assign(GROUP_BYTES_MAX).await, Err(ResponseError::GroupMaxSizeReached));
+        assert_eq!(assign(MIB).await, Ok(MIB));
+        assert_eq!(coordinator.state().bytes / MIB, 1);
+        coordinator.with_group("g", |group| group.leave(now(), "m", None)).unwrap().unwrap();
+        assert_eq!(coordinator.state().bytes, 0);
     }
 }
