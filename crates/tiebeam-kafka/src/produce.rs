@@ -18,7 +18,7 @@ use kafka_protocol::messages::{
 };
 use kafka_protocol::protocol::StrBytes;
 use tiebeam_topics::Offset;
-use tiebeam_topics::batch::RecordBatch;
+use tiebeam_topics::batch::{ProducerStamp, RecordBatch};
 use tiebeam_topics::catalog::{PartitionMeta, Retention};
 use tiebeam_topics::partition::AppendReply;
 use tokio::sync::OwnedSemaphorePermit;
@@ -194,15 +194,19 @@ impl Broker {
 
     /// Appends batches in order, and returns the offset of the first record if all others follow it directly.
     ///
-    /// Returns nothing if a record that didn't come through this broker got in between, or if the partition stored a
-    /// batch before and has forgotten its offset.
+    /// Returns nothing if the partition stored a batch before and has forgotten its offset, or if the batches took
+    /// several commands and a record that didn't come through this broker got in between.
     pub(crate) async fn append_batches(
         &self,
         partition: &PartitionMeta,
         batches: Vec<RecordBatch>,
         timeout: Duration,
     ) -> Result<Option<Offset>, Failure> {
-        let (lock, is_single) = (self.append_locks.of(partition.group), batches.len() == 1);
+        let lock = self.append_locks.of(partition.group);
+        let count_appendable = async |batches: &[RecordBatch]| {
+            self.topics.count_appendable(batches, timeout).await.map_err(|_| ResponseError::RequestTimedOut)
+        };
+        let is_single = count_appendable(&batches).await? == batches.len();
         let guards = async {
             match is_single {
                 true => (Some(lock.read().await), None),
@@ -210,29 +214,41 @@ impl Broker {
             }
         };
         let _guards = tiebeam_world::timeout(timeout, guards).await.map_err(|_| ResponseError::RequestTimedOut)?;
-        let mut appended = Vec::with_capacity(batches.len());
-        for batch in batches {
-            let records = batch.records_count();
-            appended.push((self.append_batch(partition, batch, timeout).await?, records));
+        let (mut appended, mut rest, mut count_max) = (Vec::new(), &batches[..], usize::MAX);
+        while !rest.is_empty() {
+            let (first, others) = rest.split_at(count_appendable(rest).await?.clamp(1, count_max));
+            match self.append_at_once(partition, first, timeout).await {
+                // An attempt before the cluster's upgrade may have stored some of them.
+                Err(failure) if failure.code == ResponseError::OutOfOrderSequenceNumber && first.len() > 1 => {
+                    count_max = 1;
+                }
+                offset => {
+                    appended.push((offset?, first.iter().map(RecordBatch::records_count).sum()));
+                    rest = others;
+                }
+            }
         }
         Ok(first_if_consecutive(&appended))
     }
 
-    async fn append_batch(
+    async fn append_at_once(
         &self,
         partition: &PartitionMeta,
-        batch: RecordBatch,
+        batches: &[RecordBatch],
         timeout: Duration,
     ) -> Result<Option<Offset>, Failure> {
-        let Some(client) = batch.producer() else {
-            return append_result(self.topics.append(partition, &batch, timeout).await);
+        let Some(client) = batches.first().and_then(RecordBatch::producer) else {
+            return append_result(self.topics.append_all(partition, batches, timeout).await);
         };
         let mut has_reopened = false;
         loop {
-            let stamp = self.producers.translate(&self.topics, partition, client, timeout).await?;
-            let batch = batch.clone().with_producer(Some(stamp));
-            let reply = self.topics.append(partition, &batch, timeout).await;
-            match reply {
+            let ProducerStamp { id, epoch, .. } =
+                self.producers.translate(&self.topics, partition, client, timeout).await?;
+            let stamp = |batch: &RecordBatch| {
+                batch.clone().with_producer(batch.producer().map(|stamp| ProducerStamp { id, epoch, ..stamp }))
+            };
+            let stamped: Vec<RecordBatch> = batches.iter().map(stamp).collect();
+            match self.topics.append_all(partition, &stamped, timeout).await {
                 // The partition may have forgotten an idle producer when it reached its limit.
                 Ok(AppendReply::Fenced { .. }) if !std::mem::replace(&mut has_reopened, true) => {
                     self.producers.forget(partition, client);

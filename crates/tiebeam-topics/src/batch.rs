@@ -81,6 +81,20 @@ pub(crate) fn end_of_batches(mut bytes: &[u8]) -> Option<Offset> {
     end
 }
 
+/// Splits several batches by their headers alone. Returns each with the number of offsets that it takes.
+pub(crate) fn split_batches(mut bytes: Bytes) -> Result<Vec<(u32, Bytes)>, BatchError> {
+    let mut batches = Vec::new();
+    while !bytes.is_empty() {
+        let size = claimed_size(&bytes)?;
+        if size > bytes.len() {
+            return Err(BatchError::Length { claimed: size as i64, size: bytes.len() });
+        }
+        let last_delta = u32::from_be_bytes(array(&bytes, at::LAST_OFFSET_DELTA));
+        batches.push((last_delta.saturating_add(1), bytes.split_to(size)));
+    }
+    Ok(batches)
+}
+
 /// The leader epoch of a batch without one; Kafka's `NO_PARTITION_LEADER_EPOCH`.
 const NO_LEADER_EPOCH: i32 = -1;
 

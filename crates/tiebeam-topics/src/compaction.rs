@@ -10,7 +10,7 @@
 //!   whatever its timestamp. Readers that have seen the key's value need that time to see its deletion.
 //! - Such a record stays until every replica has it. A replica that lags behind gets compacted batches, so it would
 //!   otherwise keep the key's value for ever.
-//! - The last batch of a partition is never touched.
+//! - The last batch of a partition is never touched, nor are those that were appended together with it.
 
 use std::collections::HashMap;
 
@@ -20,9 +20,9 @@ use sha2::{Digest, Sha256};
 use tiebeam_log::Group;
 
 use crate::Offset;
-use crate::batch::Record;
+use crate::batch::{Record, RecordBatch};
 use crate::fetch::{FetchError, read_indexed};
-use crate::partition::{Partition, append};
+use crate::partition::{Partition, append_all};
 
 /// The most keys that are compared at a time, which takes about 50 MB; further ones are compared in the next run.
 pub const KEYS_PER_RUN_MAX: usize = 1_000_000;
@@ -135,12 +135,12 @@ impl Compaction {
                 group.read(|partition| (partition.start(), partition.last_batch(), partition.end().min(bounds.end)));
             let (mut next, mut last) = (self.clean.max(start), LastWrites::default());
             while next < to && last.0.len() < KEYS_PER_RUN_MAX {
-                let batches = read_indexed(group, next, BYTES_AT_ONCE).await?;
-                for (_, batch) in batches.iter().filter(|(_, batch)| batch.base_offset() < to) {
+                let entries = read_indexed(group, next, BYTES_AT_ONCE).await?;
+                for batch in entries.iter().flat_map(|(_, batches)| batches).filter(|batch| batch.base_offset() < to) {
                     batch.records().for_each(|record| last.track(&record));
                     next = batch.end_offset();
                 }
-                if batches.is_empty() {
+                if entries.is_empty() {
                     break;
                 }
             }
@@ -149,19 +149,26 @@ impl Compaction {
                 |record: &Record| record.value.is_none() && record.key.is_some() && record.offset < expired;
             let (mut next, mut compacted, mut changed, mut bytes) = (start, Compacted::default(), Vec::new(), 0);
             while next < end {
-                let batches = read_indexed(group, next, BYTES_AT_ONCE).await?;
-                let Some((_, newest)) = batches.last() else { break };
+                let entries = read_indexed(group, next, BYTES_AT_ONCE).await?;
+                let Some(newest) = entries.last().and_then(|(_, batches)| batches.last()) else { break };
                 next = newest.end_offset();
-                for (index, batch) in batches.into_iter().filter(|(_, batch)| batch.end_offset() <= end) {
-                    compacted.records += u64::from(batch.records_count());
-                    let Some(rest) =
-                        batch.filter_if_changed(|record| !last.is_replaced(record) && !is_expired_tombstone(record))
-                    else {
+                let is_wanted = |batches: &[RecordBatch]| batches.iter().all(|batch| batch.end_offset() <= end);
+                for (index, mut batches) in entries.into_iter().filter(|(_, batches)| is_wanted(batches)) {
+                    let removed_before = compacted.removed;
+                    for batch in &mut batches {
+                        compacted.records += u64::from(batch.records_count());
+                        let stays = |record: &Record| !last.is_replaced(record) && !is_expired_tombstone(record);
+                        if let Some(rest) = batch.filter_if_changed(stays) {
+                            compacted.removed += u64::from(batch.records_count() - rest.records_count());
+                            *batch = rest;
+                        }
+                    }
+                    if compacted.removed == removed_before {
                         continue;
-                    };
-                    compacted.removed += u64::from(batch.records_count() - rest.records_count());
-                    bytes += rest.bytes().len();
-                    changed.push((index, append(&rest)));
+                    }
+                    let command = append_all(&batches);
+                    bytes += command.len();
+                    changed.push((index, command));
                     if bytes >= BYTES_AT_ONCE {
                         replace(group, &mut changed).await?;
                         bytes = 0;

@@ -29,7 +29,7 @@ pub use self::protocol::{FetchReply, FetchRequest};
 pub use self::server::{FetchServer, FetchTransport};
 use crate::Offset;
 use crate::batch::{BatchError, RecordBatch, set_base_offset};
-use crate::partition::{BatchLocation, Partition, appended_batch};
+use crate::partition::{BatchLocation, Partition, appended_batch, appended_batches};
 
 /// The most bytes of one fetch, larger limits are lowered to it; a single batch is at most half of it.
 pub const FETCH_BYTES_MAX: usize = 2 * crate::batch::BATCH_BYTES_MAX;
@@ -114,7 +114,7 @@ pub async fn read_batches(
         let mut next = offset;
         loop {
             let found = read_raw(&group, next, bytes_max)?.into_iter();
-            let batches = found.map(|found| Ok(decode(&group, found)?.1)).collect::<Result<Vec<_>, FetchError>>()?;
+            let batches = found.map(|found| decode(&group, found)).collect::<Result<Vec<_>, FetchError>>()?;
             match skip_empty(batches, offset) {
                 Ok(batches) => return Ok(batches),
                 Err(end) => next = end,
@@ -124,23 +124,28 @@ pub async fn read_batches(
     .await
 }
 
-/// As [`read_batches`], with the Raft index of each batch, and also those without any record.
+/// As [`read_batches`], but returns whole log entries: each Raft index with all its batches, also those without any
+/// record.
 pub(crate) async fn read_indexed(
     group: &Group<Partition>,
     offset: Offset,
     bytes_max: usize,
-) -> Result<Vec<(u64, RecordBatch)>, FetchError> {
+) -> Result<Vec<(u64, Vec<RecordBatch>)>, FetchError> {
     let group = group.clone();
-    blocking(move || read_raw(&group, offset, bytes_max)?.into_iter().map(|found| decode(&group, found)).collect())
-        .await
+    blocking(move || {
+        let found = read_entries(&group, offset, bytes_max)?;
+        let entry = |batches: &[(BatchLocation, Bytes)]| {
+            let decoded = batches.iter().map(|found| decode(&group, found.clone()));
+            Ok((batches[0].0.index, decoded.collect::<Result<_, _>>()?))
+        };
+        found.chunk_by(|(one, _), (next, _)| one.index == next.index).map(entry).collect()
+    })
+    .await
 }
 
-fn decode(
-    group: &Group<Partition>,
-    (location, bytes): (BatchLocation, Bytes),
-) -> Result<(u64, RecordBatch), FetchError> {
+fn decode(group: &Group<Partition>, (location, bytes): (BatchLocation, Bytes)) -> Result<RecordBatch, FetchError> {
     match RecordBatch::decode_stored(bytes) {
-        Ok(batch) => Ok((location.index, batch.with_base_offset(location.base_offset))),
+        Ok(batch) => Ok(batch.with_base_offset(location.base_offset)),
         Err(source) => Err(FetchError::Damaged { group: group.id(), offset: location.base_offset, source }),
     }
 }
@@ -181,7 +186,20 @@ async fn blocking<T: Send + 'static>(
     tiebeam_world::blocking(read).await.map_err(FetchError::Aborted)?
 }
 
+/// Reads batches from the one that holds `offset` on, which may be in the middle of an entry.
 fn read_raw(group: &Group<Partition>, offset: Offset, bytes_max: usize) -> Result<RawBatches, FetchError> {
+    let found = read_entries(group, offset, bytes_max)?.into_iter();
+    let wanted = found.skip_while(|(at, _)| at.base_offset.advance(u64::from(at.records)) <= offset);
+    let mut size = 0;
+    let fits = |(_, batch): &(BatchLocation, Bytes)| {
+        size += batch.len();
+        size == batch.len() || size <= bytes_max.min(FETCH_BYTES_MAX)
+    };
+    Ok(wanted.take_while(fits).collect())
+}
+
+/// Reads the batches of whole entries, from the entry that holds `offset` on.
+fn read_entries(group: &Group<Partition>, offset: Offset, bytes_max: usize) -> Result<RawBatches, FetchError> {
     let bytes_max = bytes_max.min(FETCH_BYTES_MAX);
     let locations = group.read(|partition| partition.locations(offset, FETCH_BATCHES_MAX));
     let Some(first) = locations.first() else { return Ok(Vec::new()) };
@@ -191,13 +209,23 @@ fn read_raw(group: &Group<Partition>, offset: Offset, bytes_max: usize) -> Resul
     // The log also has commits and repeated batches. The index contains neither.
     for (index, command) in commands.items {
         let Some(location) = locations.next_if(|location| location.index == index) else { continue };
-        let mismatch = FetchError::Astray { group: group.id(), index, offset: location.base_offset };
-        let batch = appended_batch(&command).filter(|b| b.len() >= crate::batch::BATCH_HEADER_BYTES).ok_or(mismatch)?;
-        size += batch.len();
+        size += command.len().saturating_sub(1);
         if size > bytes_max && !found.is_empty() {
             return Ok(found);
         }
-        found.push((location, batch));
+        if let Some(batch) = appended_batch(&command).filter(|b| b.len() >= crate::batch::BATCH_HEADER_BYTES) {
+            found.push((location, batch));
+            continue;
+        }
+        let mut base_offset = location.base_offset;
+        let is_indexed = |batches: &Vec<(u32, Bytes)>| {
+            batches.iter().map(|(records, _)| u64::from(*records)).sum::<u64>() == u64::from(location.records)
+        };
+        let batches = appended_batches(&command).and_then(Result::ok).filter(is_indexed);
+        for (records, batch) in batches.ok_or(FetchError::Astray { group: group.id(), index, offset: base_offset })? {
+            found.push((BatchLocation { index, base_offset, records }, batch));
+            base_offset = base_offset.advance(u64::from(records));
+        }
     }
     // The log was read up to `next`, so a remaining location before it means that the index is wrong.
     match locations.peek() {

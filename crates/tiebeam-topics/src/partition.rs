@@ -13,6 +13,7 @@
 //! | append, seen before | duplicate, with the offset if it is one of the last 5 |
 //! | append, ahead of what is expected | out of order; nothing is kept |
 //! | append, older epoch | fenced; nothing is kept |
+//! | append of several batches | as for one batch with all their records |
 //! | commit of a consumer that read from its offset | its offset and its state change together |
 //! | commit of a consumer that read from elsewhere | conflict, with the offset; nothing changes |
 //! | trim | records before an offset are deleted, in whole chunks of the index |
@@ -42,10 +43,10 @@ use tiebeam_wire::codec::DecodeError;
 use tiebeam_world::error_chain;
 
 pub use self::command::{
-    AppendReply, Arrival, Command, CommitReply, Counters, Extent, OpenReply, Opened, Query, QueryReply, Status,
-    TrimReply, append,
+    APPEND_BYTES_MAX, AppendReply, Arrival, Command, CommitReply, Counters, Extent, OpenReply, Opened, Query,
+    QueryReply, Status, TrimReply, append,
 };
-pub(crate) use self::command::{appended_batch, decode_reply};
+pub(crate) use self::command::{append_all, appended_batch, appended_batches, count_appendable, decode_reply};
 use self::consumers::Consumers;
 pub use self::consumers::{CONSUMERS_MAX, ConsumerState, STATE_BYTES_MAX, STATEFUL_CONSUMERS_MAX};
 use self::index::Index;
@@ -54,7 +55,7 @@ pub use self::name::NAME_BYTES_MAX;
 use self::producers::Producers;
 pub use self::producers::{PRODUCERS_MAX, RECENT_BATCHES, TEMPORARY_PREFIX};
 use crate::Offset;
-use crate::batch::RecordBatch;
+use crate::batch::{BatchError, RecordBatch};
 
 /// The former name of [`BatchLocation`].
 #[deprecated = "renamed to `BatchLocation`"]
@@ -124,7 +125,8 @@ impl Partition {
         self.index.last_batch()
     }
 
-    /// Where batches are in the log: the one that holds `from` and those after it, at most `batches_max`.
+    /// Where batches are in the log: the one that holds `from` and those after it, at most `batches_max`. Batches
+    /// that were appended at once count as one.
     #[must_use]
     pub fn locations(&self, from: Offset, batches_max: usize) -> Vec<BatchLocation> {
         self.index.locations(from, batches_max)
@@ -174,26 +176,39 @@ impl Partition {
         self.consumers.check(self.end());
     }
 
-    fn append(&mut self, index: u64, bytes: Bytes) -> AppendReply {
+    fn apply_append(&mut self, index: u64, batches: Result<Vec<Bytes>, BatchError>) -> Bytes {
         // A replica that starts or lags behind may get compacted batches.
-        let batch = match RecordBatch::decode_stored(bytes) {
-            Ok(batch) => batch,
-            Err(error) => return AppendReply::Invalid { reason: error_chain(&error) },
+        let decode = |batches: Vec<Bytes>| batches.into_iter().map(RecordBatch::decode_stored).collect();
+        let reply = match batches.and_then::<Vec<RecordBatch>, _>(decode) {
+            Ok(batches) => self.append(index, &batches),
+            Err(error) => AppendReply::Invalid { reason: error_chain(&error) },
         };
-        if Offset::new(self.end().get() + u64::from(batch.offsets_count())).is_none() {
-            return AppendReply::Invalid { reason: format!("partition is full at offset {}", self.end()) };
-        }
-        if let Some(stamp) = batch.producer() {
-            let kept = self.producers.append(stamp, batch.offsets_count(), self.end());
-            if let Err(refused) = kept {
-                return refused;
-            }
-        }
+        self.count_reply(&reply);
+        command::encode(&reply)
+    }
+
+    /// Appends the batches of one entry. The index and the producer know them as one batch.
+    fn append(&mut self, index: u64, batches: &[RecordBatch]) -> AppendReply {
+        let offsets = batches.iter().try_fold(0_u32, |sum, batch| sum.checked_add(batch.offsets_count()));
+        let (Some(first), Some(offsets), true) = (batches.first(), offsets, count_appendable(batches) == batches.len())
+        else {
+            let reason = format!("batches must have consecutive sequences, and 1 to {APPEND_BYTES_MAX} bytes");
+            return AppendReply::Invalid { reason };
+        };
         let base_offset = self.end();
-        let bytes = batch.bytes().len() as u64;
-        self.index.push(index, batch.offsets_count(), bytes, batch.max_timestamp_ms());
-        self.counters.batches += 1;
-        self.counters.records += u64::from(batch.offsets_count());
+        if Offset::new(base_offset.get() + u64::from(offsets)).is_none() {
+            return AppendReply::Invalid { reason: format!("partition is full at offset {base_offset}") };
+        }
+        if let Some(stamp) = first.producer()
+            && let Err(refused) = self.producers.append(stamp, offsets, base_offset)
+        {
+            return refused;
+        }
+        let bytes = batches.iter().map(|batch| batch.bytes().len() as u64).sum();
+        let max_timestamp_ms = batches.iter().map(RecordBatch::max_timestamp_ms).fold(i64::MIN, i64::max);
+        self.index.push(index, offsets, bytes, max_timestamp_ms);
+        self.counters.batches += batches.len() as u64;
+        self.counters.records += u64::from(offsets);
         self.counters.bytes += bytes;
         AppendReply::Appended { base_offset }
     }
@@ -243,9 +258,11 @@ impl StateMachine for Partition {
 
     fn try_apply(&mut self, index: u64, command: &Bytes) -> Result<Bytes, UnknownCommand> {
         if let Some(batch) = appended_batch(command) {
-            let reply = self.append(index, batch);
-            self.count_reply(&reply);
-            return Ok(command::encode(&reply));
+            return Ok(self.apply_append(index, Ok(vec![batch])));
+        }
+        if let Some(batches) = appended_batches(command) {
+            let batches = batches.map(|batches| batches.into_iter().map(|(_, bytes)| bytes).collect());
+            return Ok(self.apply_append(index, batches));
         }
         if let Some(Arrival { before, at_ms }) = Arrival::decode(command) {
             self.index.mark_arrival(before, at_ms);
@@ -257,7 +274,8 @@ impl StateMachine for Partition {
     fn admit(&self, command: &Bytes, version: ClusterVersion) -> Result<(), Bytes> {
         let is_known = appended_batch(command).is_some()
             || command::decode::<Command>(command).is_ok()
-            || (version >= ClusterVersion::V3 && Arrival::decode(command).is_some());
+            || (version >= ClusterVersion::V3
+                && (command.first() == Some(&command::APPEND_ALL) || Arrival::decode(command).is_some()));
         // The sender can't decode an empty reply, so it never mistakes it for a result.
         if is_known { Ok(()) } else { Err(Bytes::new()) }
     }

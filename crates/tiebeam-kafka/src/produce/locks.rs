@@ -8,13 +8,13 @@ use tokio::sync::RwLock;
 /// The number of locks beyond which unused ones are dropped.
 const KEPT_MAX: usize = 4_096;
 
-/// Keeps the appends of other connections out of records that take several batches. A producer learns only the first
+/// Keeps the appends of other connections out of records that take several commands. A producer learns only the first
 /// offset and counts on from there.
 #[derive(Debug, Default)]
 pub(crate) struct AppendLocks(Mutex<HashMap<GroupId, Arc<RwLock<()>>>>);
 
 impl AppendLocks {
-    /// Returns the lock of a partition. Single batches share it; several batches take it exclusively.
+    /// Returns the lock of a partition. Single commands share it; several commands take it exclusively.
     pub(super) fn of(&self, partition: GroupId) -> Arc<RwLock<()>> {
         let mut locks = lock(&self.0);
         if locks.len() >= KEPT_MAX {

@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use serde::de::DeserializeOwned;
-use tiebeam_wire::NodeId;
+use tiebeam_wire::{ClusterVersion, NodeId};
 
 use super::Topics;
 use crate::Offset;
@@ -11,7 +11,8 @@ use crate::batch::{BATCH_BYTES_MAX, RecordBatch};
 use crate::catalog::PartitionMeta;
 use crate::fetch::FetchClient;
 use crate::partition::{
-    AppendReply, Command, CommitReply, Extent, OpenReply, Query, QueryReply, TrimReply, append, decode_reply,
+    AppendReply, Command, CommitReply, Extent, OpenReply, Query, QueryReply, TrimReply, append, append_all,
+    count_appendable, decode_reply,
 };
 
 /// How long a partition may take to find the offset of a time.
@@ -58,6 +59,40 @@ impl Topics {
         timeout: Duration,
     ) -> Result<AppendReply, String> {
         self.propose(partition, append(batch), timeout).await
+    }
+
+    /// Returns how many of the first `batches` [`Topics::append_all`] takes at once: those that continue the sequence of
+    /// one producer or have none, up to [`APPEND_BYTES_MAX`](crate::partition::APPEND_BYTES_MAX). Before cluster
+    /// version 3 it takes only one.
+    ///
+    /// # Errors
+    /// A human-readable message, if the cluster's version isn't known in time.
+    pub async fn count_appendable(&self, batches: &[RecordBatch], timeout: Duration) -> Result<usize, String> {
+        let count = count_appendable(batches);
+        if count <= 1 {
+            return Ok(count);
+        }
+        let version = self.inner.client.cluster_version(timeout).await.map_err(|error| error.to_string())?;
+        Ok(if version >= ClusterVersion::V3 { count } else { 1 })
+    }
+
+    /// Appends batches as if they were one: all or none, and with consecutive offsets. The reply is
+    /// [`AppendReply::Invalid`] if they are more than [`Topics::count_appendable`] allows.
+    ///
+    /// # Errors
+    /// As [`Topics::append`].
+    pub async fn append_all(
+        &self,
+        partition: &PartitionMeta,
+        batches: &[RecordBatch],
+        timeout: Duration,
+    ) -> Result<AppendReply, String> {
+        let count = self.count_appendable(batches, timeout).await?;
+        if count == 0 || count < batches.len() {
+            let reason = format!("{} batches can't be appended at once, only {count}", batches.len());
+            return Ok(AppendReply::Invalid { reason });
+        }
+        self.propose(partition, append_all(batches), timeout).await
     }
 
     /// Opens a producer of a partition. The same nonce again grants the same epoch.

@@ -1,7 +1,8 @@
 //! The commands, queries and replies of a partition, as bytes in its log and between nodes.
 //!
-//! Three forms share the log. `[1][body]` is a [`Command`] through the codec. `[2][batch]` is an append with the batch
+//! Four forms share the log. `[1][body]` is a [`Command`] through the codec. `[2][batch]` is an append with the batch
 //! as the producer sent it, so replicas and readers never encode it again. `[3][body]` is an [`Arrival`].
+//! `[4][batch][batch]..` appends several batches at once.
 
 use bytes::{BufMut, Bytes, BytesMut};
 use serde::de::DeserializeOwned;
@@ -10,7 +11,7 @@ use tiebeam_wire::codec::{self, DecodeError};
 
 use super::ConsumerState;
 use crate::Offset;
-use crate::batch::RecordBatch;
+use crate::batch::{BatchError, ProducerStamp, RecordBatch, SEQUENCE_MODULUS, split_batches};
 
 /// Version of commands, replies, queries and of the codec's part of a snapshot.
 pub(super) const VERSION: u8 = 1;
@@ -20,6 +21,12 @@ const APPEND: u8 = 2;
 
 /// First byte of an [`Arrival`].
 const ARRIVAL: u8 = 3;
+
+/// First byte of an append of several batches. Needs cluster version 3.
+pub(super) const APPEND_ALL: u8 = 4;
+
+/// The most bytes of batches that are appended at once; nearly all that a log entry may have.
+pub const APPEND_BYTES_MAX: usize = 15 * 1024 * 1024;
 
 /// Changes a partition, other than by [`append`]. The order of the variants is part of the log's format.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -109,9 +116,43 @@ pub fn append(batch: &RecordBatch) -> Bytes {
     command.freeze()
 }
 
-/// The bytes of the batch that `command` appends; `None` if it is another command.
+/// The command that appends `batches` with consecutive offsets, all or none. Needs cluster version 3 if they are
+/// several. Answered by [`AppendReply`].
+pub(crate) fn append_all(batches: &[RecordBatch]) -> Bytes {
+    if let [only] = batches {
+        return append(only);
+    }
+    let mut command = BytesMut::with_capacity(1 + batches.iter().map(|batch| batch.bytes().len()).sum::<usize>());
+    command.put_u8(APPEND_ALL);
+    batches.iter().for_each(|batch| command.put_slice(batch.bytes()));
+    command.freeze()
+}
+
+/// Returns how many of the first `batches` one command can append: they fit into it, and continue the sequence of one
+/// producer or have none.
+pub(crate) fn count_appendable(batches: &[RecordBatch]) -> usize {
+    let Some(first) = batches.first() else { return 0 };
+    let (mut expected, mut bytes) = (first.producer(), 0);
+    let fits = |batch: &&RecordBatch| {
+        let follows = batch.producer() == expected;
+        expected = expected.map(|stamp| {
+            let next = u64::from(stamp.base_sequence.unsigned_abs()) + u64::from(batch.offsets_count());
+            ProducerStamp { base_sequence: (next % SEQUENCE_MODULUS) as i32, ..stamp }
+        });
+        bytes += batch.bytes().len();
+        follows && bytes <= APPEND_BYTES_MAX
+    };
+    batches.iter().take_while(fits).count()
+}
+
+/// Returns the bytes of the one batch that `command` appends; `None` if it is another command.
 pub(crate) fn appended_batch(command: &Bytes) -> Option<Bytes> {
     (command.first() == Some(&APPEND)).then(|| command.slice(1..))
+}
+
+/// Returns the batches that `command` appends at once, as [`split_batches`] does; `None` if it is another command.
+pub(crate) fn appended_batches(command: &Bytes) -> Option<Result<Vec<(u32, Bytes)>, BatchError>> {
+    (command.first() == Some(&APPEND_ALL)).then(|| split_batches(command.slice(1..)))
 }
 
 /// The reply to an append.

@@ -512,3 +512,29 @@ fn snapshot_that_was_cut_is_refused() {
     partition.restore(&snapshot).unwrap();
     assert_eq!(partition, run.partition);
 }
+
+/// Stored in logs: a change of the format needs a new version.
+#[test]
+fn batches_are_appended_at_once_from_cluster_version_3_on() {
+    let part =
+        |records, base_sequence| batch(records, Some(ProducerStamp { id: 0, epoch: 0, base_sequence })).slice(1..);
+    let joined = |parts: &[Bytes]| Bytes::from([&[4][..], &parts.concat()].concat());
+    let parts = [part(2, 0), part(3, 2)];
+    let command = append_all(&parts.clone().map(|part| RecordBatch::decode(part).unwrap()));
+    assert_eq!(command, joined(&parts));
+    let mut partition = partition_with(7);
+    let admitted = [ClusterVersion::V2, ClusterVersion::V3].map(|version| partition.admit(&command, version).is_ok());
+    assert_eq!(admitted, [false, true]);
+
+    let _: OpenReply = apply(&mut partition, 2, &Command::OpenProducer { producer: "p".to_owned(), nonce: 1 }.encode());
+    for invalid in [joined(&[]), joined(&[part(2, 0), part(3, 3)]), command.slice(..command.len() - 1)] {
+        assert!(matches!(apply(&mut partition, 3, &invalid), AppendReply::Invalid { .. }));
+    }
+    let replies: [AppendReply; 2] = [4, 5].map(|index| apply(&mut partition, index, &command));
+    let base_offset = offset(7);
+    assert_eq!(
+        replies,
+        [AppendReply::Appended { base_offset }, AppendReply::Duplicate { base_offset: Some(base_offset) }]
+    );
+    assert_eq!((partition.end(), partition.appended_by("p")), (offset(12), 5));
+}

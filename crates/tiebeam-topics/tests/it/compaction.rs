@@ -1,6 +1,6 @@
 use tiebeam_log::Group;
 use tiebeam_topics::Offset;
-use tiebeam_topics::batch::Record;
+use tiebeam_topics::batch::{BatchBuilder, Record};
 use tiebeam_topics::compaction::{Bounds, Compaction};
 use tiebeam_topics::fetch::{read_batches, replicated_end};
 use tiebeam_topics::partition::Partition;
@@ -69,4 +69,23 @@ async fn records_beyond_the_bound_are_not_compacted() {
     let bounds = Bounds { end: Offset::ZERO.advance(2), replicated: Offset::ZERO };
     Compaction::default().run_within(group, bounds, 0).await.unwrap();
     assert_eq!(stored_offsets(group).await, [1, 2, 3, 4]);
+}
+
+/// Fails if compaction replaces an entry by one of its batches, or if a reader can't begin in the middle of an entry.
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn batches_that_were_appended_at_once_are_compacted_and_read_one_by_one() {
+    let cluster = Cluster::start(1, 1).await;
+    let group = &cluster.nodes[&cluster.leader(0).await].partitions[0];
+    let mut command = vec![4];
+    for keys in [["ada", "bob"], ["eve", "eve"], ["kim", "ada"]] {
+        let mut batch = BatchBuilder::default();
+        keys.into_iter().for_each(|key| batch.push(&Record { key: Some(key.into()), ..Record::new("v") }).unwrap());
+        command.extend_from_slice(batch.build(None).unwrap().bytes());
+    }
+    group.propose(command.into()).await.unwrap();
+    publish(&cluster.producer("p", ProducerConfig::default()).await, "eve", Some("last")).await;
+    Compaction::default().run(group, 0).await.unwrap();
+    assert_eq!(stored_offsets(group).await, [1, 4, 5, 6]);
+    let from_the_middle = read_batches(group, Offset::ZERO.advance(2), 1).await.unwrap();
+    assert_eq!(from_the_middle.iter().map(|batch| batch.base_offset().get()).collect::<Vec<_>>(), [4]);
 }

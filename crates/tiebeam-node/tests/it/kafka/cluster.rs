@@ -1,10 +1,14 @@
 //! Tests a cluster of several brokers, each of which serves the records of all.
 
-use kafka_protocol::messages::MetadataRequest;
+use bytes::Bytes;
+use kafka_protocol::messages::incremental_alter_configs_request::{AlterConfigsResource, AlterableConfig};
+use kafka_protocol::messages::{IncrementalAlterConfigsRequest, MetadataRequest};
+use kafka_protocol::records::{Compression, Record};
 use tiebeam_node::local::{self, Ports};
+use tiebeam_node::topics::catalog::Retention;
 use tiebeam_node::{Config, Node};
 
-use super::client::{Client, batch, decode};
+use super::client::{Client, batch, create, decode, encode, record};
 
 /// Starts a cluster of three nodes, each a broker.
 async fn start(dir: &std::path::Path) -> [Node; 3] {
@@ -42,6 +46,63 @@ async fn acknowledged_record_can_be_fetched_from_every_broker() {
             assert_eq!(decode(found.records)[0].offset, number);
         }
     }
+    for node in nodes {
+        node.stop().await;
+    }
+}
+
+/// Fails if the parts into which brokers unpack large batches can alternate, or if a repetition loses its offset.
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn large_batches_through_different_brokers_get_their_true_offsets() {
+    let dir = tempfile::tempdir().unwrap();
+    let nodes = Box::pin(start(dir.path())).await;
+    create(&nodes[0], "orders").await;
+    let send = async |producer_id: i64| {
+        let mut client = Client::connect(nodes[producer_id as usize].kafka().unwrap()).await;
+        let (key, value) = (Some(Bytes::from(producer_id.to_string())), Some(Bytes::from(vec![b'x'; 600_000])));
+        let large = |offset| Record {
+            key: key.clone(),
+            value: value.clone(),
+            producer_id,
+            producer_epoch: 0,
+            sequence: offset as i32,
+            ..record(offset, "")
+        };
+        let sent = encode(&(0..8).map(large).collect::<Vec<_>>(), Compression::Zstd);
+        let mut offsets = Vec::new();
+        while offsets.len() < 2 {
+            let answer = client.produce("orders", sent.clone()).await;
+            offsets.extend((answer.error_code == 0).then_some(answer.base_offset));
+        }
+        assert!(offsets[0] >= 0 && offsets[0] == offsets[1], "{offsets:?}");
+        for offset in offsets[0]..offsets[0] + 8 {
+            let found = decode(client.fetch("orders", offset, 10_000).await.records).remove(0);
+            assert_eq!((found.offset, &found.key), (offset, &key));
+        }
+    };
+    tokio::join!(send(0), send(1), send(2));
+    for node in nodes {
+        node.stop().await;
+    }
+}
+
+/// Fails if a broker computes the new settings from those that it has cached.
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn change_of_a_setting_keeps_one_that_another_node_has_just_made() {
+    let dir = tempfile::tempdir().unwrap();
+    let nodes = Box::pin(start(dir.path())).await;
+    create(&nodes[0], "orders").await;
+    let mut client = Client::connect(nodes[1].kafka().unwrap()).await;
+    nodes[1].handle().topics().find("orders").await.unwrap();
+    let size = Retention { max_bytes: Some(5_000_000), ..Retention::default() };
+    nodes[0].handle().topics().alter("orders", size).await.unwrap();
+
+    let age = AlterableConfig::default().with_name("retention.ms".into()).with_value(Some("60000".into()));
+    let topic = AlterConfigsResource::default().with_resource_type(2).with_resource_name("orders".into());
+    let request = IncrementalAlterConfigsRequest::default().with_resources(vec![topic.with_configs(vec![age])]);
+    assert_eq!(client.call(request, 1).await.responses[0].error_code, 0);
+    let stored = nodes[2].handle().topics().find_latest("orders").await.unwrap().retention;
+    assert_eq!(stored, Retention { max_age_ms: Some(60_000), ..size });
     for node in nodes {
         node.stop().await;
     }
