@@ -44,6 +44,18 @@ fn nodes_start_from_the_written_directories_and_more_can_be_added() {
     core.until("node up");
 }
 
+/// A node that listens at 0.0.0.0 can't reach a core that has only an IPv6 address.
+#[test]
+fn nodes_listen_on_ipv6_if_a_core_has_such_an_address() {
+    for (cores, listen) in [("1=[::1]:4401,2=core-2", "[::]:4401"), ("1=127.0.0.1:4401", "0.0.0.0:4401")] {
+        let dir = tempfile::tempdir().unwrap();
+        let (done, text) = init(dir.path(), &["--cores", cores]);
+        assert!(done, "{text}");
+        let config = tiebeam_node::Config::load(&dir.path().join("nodes/core-1/node.toml"), []).unwrap();
+        assert_eq!(config.listen.quic.to_string(), listen);
+    }
+}
+
 /// Fails if an invalid argument is only reported when a node doesn't start.
 #[test]
 fn wrong_nodes_are_refused_and_nothing_is_written() {

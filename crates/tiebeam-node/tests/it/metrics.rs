@@ -14,6 +14,18 @@ use crate::site;
 
 const SKIPPED: &str = "SKIPPED: no promtool, so metrics aren't checked with it (scripts/setup-tests.sh fetches it)";
 
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn failed_workflows_are_counted() {
+    let (node, _dir) = site::start().await;
+    let workflows = node.handle().workflows();
+    workflows.deploy("refuse", r#"{"StartAt":"F","States":{"F":{"Type":"Fail"}}}"#).await.unwrap();
+    workflows.start_deployed("order", "refuse", None, "{}").await.unwrap();
+    workflows.wait("order", std::time::Duration::from_secs(60)).await.unwrap().unwrap();
+    let text = get(node.http());
+    assert!(text.lines().any(|line| line == "tiebeam_workflow_instances{state=\"failed\"} 1"), "{text}");
+    node.stop().await;
+}
+
 /// Fails if Prometheus can't parse the metrics, if the documentation lists other ones, or if metrics of the program are
 /// missing.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]

@@ -15,6 +15,7 @@ use kafka_protocol::records::{Compression, Record};
 use tiebeam_kafka::TRANSACTIONS_TOPIC;
 use tiebeam_node::Node;
 use tiebeam_node::topics::catalog::Retention;
+use tiebeam_node::wire::codec;
 use tiebeam_node::world::sleep;
 
 use super::client::{Client, batch, create, decode, encode, produce, record, topic_name};
@@ -209,6 +210,29 @@ async fn commit_without_its_staged_records_is_refused_and_the_id_works_again() {
     assert_eq!(producer.send(1, "rest").await, 0);
     assert_eq!(producer.end(true).await, ResponseError::UnknownProducerId.code());
     assert_eq!(producer.end(false).await, 0);
+    let mut producer = Producer::start(&node).await;
+    producer.begin().await;
+    assert_eq!((producer.send(0, "next").await, producer.end(true).await), (0, 0));
+    assert_eq!(producer.stored().await, ["next"]);
+    node.stop().await;
+}
+
+/// Fails if such a commit is reported as a success, or is tried for ever and so blocks its transactional id.
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn decided_commit_without_its_staged_records_fences_its_producer() {
+    let (node, _dir) = site::start().await;
+    let topics = node.handle().topics();
+    let mut producer = Producer::start(&node).await;
+    producer.begin().await;
+    assert_eq!(producer.send(0, "deleted").await, 0);
+    for partition in topics.find(TRANSACTIONS_TOPIC).await.unwrap().partitions {
+        let end = topics.extent(&partition).await.unwrap().end;
+        topics.delete_records(&partition, end, Duration::from_secs(30)).await.unwrap();
+    }
+    // What a broker leaves that dies after the decision: the state `Committing` from 0 to 1, no groups and no progress.
+    let entry = (producer.id.0, producer.epoch, 600_000_u32, (2_u32, 0_u64, 1_u64), 0_u64, 0_u64);
+    node.handle().kv().put("kafka/transactions/transfer", codec::encode(1, &entry)).await.unwrap();
+    assert_eq!(producer.end(true).await, ResponseError::ProducerFenced.code());
     let mut producer = Producer::start(&node).await;
     producer.begin().await;
     assert_eq!((producer.send(0, "next").await, producer.end(true).await), (0, 0));
