@@ -24,7 +24,8 @@
 //!   earlier damage is corruption and not a torn tail. Corruption is reported and never repaired here.
 //! - After a failed write or sync the log stops for good, without a retry. The exception is a write that certainly
 //!   wrote nothing, because disk space, file handles or memory were exhausted: it is retried until it succeeds.
-//! - Data that can't be decoded is never skipped. If opening fails, the disk is left unchanged.
+//! - Recovery drops only a torn tail. Other data that can't be decoded makes opening fail, which leaves the disk
+//!   unchanged.
 //!
 //! # What it does not do
 //! This crate doesn't know Raft, only indexes and opaque bytes. After a crash it can't distinguish a flipped bit in the
