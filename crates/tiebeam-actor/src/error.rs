@@ -30,13 +30,29 @@ pub enum CallError {
     /// or could not be encoded or decoded. The message may have been handled.
     #[error("actor dropped the call without a reply")]
     Unanswered,
+    /// The message exceeds the limit of 16 MiB between nodes. It was not sent.
+    #[error("message is larger than the limit of 16 MiB between nodes")]
+    TooLarge,
 }
 
 impl CallError {
+    /// Returns whether the same call to the same actor can succeed later. After `NoProc` and `Exit` that actor is
+    /// gone, but a call by name may reach its successor.
+    #[must_use]
+    pub const fn is_retryable(&self) -> bool {
+        matches!(self, Self::Timeout | Self::NoConnection | Self::Overloaded)
+    }
+
+    /// Returns whether the message may have been handled, completely or in part.
+    #[must_use]
+    pub const fn may_have_been_done(&self) -> bool {
+        !self.is_unhandled()
+    }
+
     /// Returns whether the message was certainly not handled, so that a retry can't repeat its effects.
     #[must_use]
     pub const fn is_unhandled(&self) -> bool {
-        matches!(self, Self::NoProc | Self::Overloaded | Self::Incompatible)
+        matches!(self, Self::NoProc | Self::Overloaded | Self::Incompatible | Self::TooLarge)
     }
 }
 

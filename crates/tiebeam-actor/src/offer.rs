@@ -106,6 +106,14 @@ pub enum SpawnError {
     },
 }
 
+impl SpawnError {
+    /// Returns whether the same request can succeed later.
+    #[must_use]
+    pub const fn is_retryable(&self) -> bool {
+        matches!(self, Self::NoConnection(_) | Self::Overloaded(_))
+    }
+}
+
 impl<A, Q> Offer<A, Q> {
     /// Creates an offer whose arguments travel with the names of their fields. The receiver refuses a field that it
     /// lacks or has in another place, and a value that doesn't fit. It can't see unknown fields within tagged and

@@ -96,6 +96,26 @@ pub enum PoolError {
     Call(#[from] CallError),
 }
 
+impl PoolError {
+    /// Returns whether the same request can succeed later.
+    #[must_use]
+    pub const fn is_retryable(&self) -> bool {
+        match self {
+            Self::Call(error) => error.is_retryable(),
+            Self::Overloaded | Self::Timeout(_) => true,
+        }
+    }
+
+    /// Returns whether the operation may have taken effect, completely or in part.
+    #[must_use]
+    pub const fn may_have_been_done(&self) -> bool {
+        match self {
+            Self::Call(error) => error.may_have_been_done(),
+            _ => false,
+        }
+    }
+}
+
 /// A pool of workers of type `W`. Start its supervisor once, with [`child_spec`](Self::child_spec). Clones refer to the
 /// same pool.
 pub struct Pool<W: Actor> {

@@ -65,6 +65,18 @@ pub enum InspectError {
     Request(#[from] RequestError),
 }
 
+impl InspectError {
+    /// Returns whether the same request can succeed later.
+    #[must_use]
+    pub const fn is_retryable(&self) -> bool {
+        match self {
+            Self::Request(error) => error.is_retryable(),
+            Self::TooManyTraces(_) => true,
+            _ => false,
+        }
+    }
+}
+
 /// Yields the messages and signals that an actor of any node handles.
 pub struct RemoteTrace {
     inspect: Inspect,

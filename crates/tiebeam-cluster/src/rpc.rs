@@ -14,7 +14,7 @@
 //! # }
 //! ```
 //!
-//! **Delivery.** A function runs at most once for each call. [`RpcError::may_have_run`] returns whether it may have
+//! **Delivery.** A function runs at most once for each call. [`RpcError::may_have_been_done`] returns whether it may have
 //! run. Calls may overtake each other. When the timeout expires or the caller drops its future, the function is
 //! cancelled at its next await point.
 //!

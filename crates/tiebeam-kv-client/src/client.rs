@@ -37,7 +37,10 @@ const LIST_PAGE_PAIRS: u32 = 500;
 pub enum KvError {
     /// The store could not be reached in time. A transaction may still be applied.
     #[error("key store can't be reached")]
-    Unreachable(#[from] ClientError),
+    Unreachable(#[source] ClientError),
+    /// A read has a key or prefix that is too large to be sent.
+    #[error(transparent)]
+    TooLarge(ClientError),
     /// The transaction exceeds a limit. Nothing was changed.
     #[error("transaction is not valid")]
     Invalid(#[from] InvalidTxn),
@@ -60,6 +63,26 @@ pub enum KvError {
     /// The lease has ended, and the keys attached to it were deleted.
     #[error("lease has ended")]
     LeaseEnded,
+}
+
+impl From<ClientError> for KvError {
+    fn from(error: ClientError) -> Self {
+        if error.is_too_large() { Self::TooLarge(error) } else { Self::Unreachable(error) }
+    }
+}
+
+impl KvError {
+    /// Returns whether the same request can succeed later.
+    #[must_use]
+    pub const fn is_retryable(&self) -> bool {
+        matches!(self, Self::Unreachable(_) | Self::Forgotten)
+    }
+
+    /// Returns whether the operation may have taken effect, completely or in part.
+    #[must_use]
+    pub const fn may_have_been_done(&self) -> bool {
+        matches!(self, Self::Unreachable(_) | Self::Forgotten | Self::Answer(_))
+    }
 }
 
 /// Pairs as they were at one revision.

@@ -76,6 +76,26 @@ pub enum SettingsError {
     Table(#[from] TableError),
 }
 
+impl SettingsError {
+    /// Returns whether the same request can succeed later.
+    #[must_use]
+    pub const fn is_retryable(&self) -> bool {
+        match self {
+            Self::Table(error) => error.is_retryable(),
+            _ => false,
+        }
+    }
+
+    /// Returns whether the operation may have taken effect, completely or in part.
+    #[must_use]
+    pub const fn may_have_been_done(&self) -> bool {
+        match self {
+            Self::Table(error) => error.may_have_been_done(),
+            _ => false,
+        }
+    }
+}
+
 /// One version of a setting.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 pub struct Setting {

@@ -88,6 +88,27 @@ pub enum TableError {
     Overtaken(u32),
 }
 
+impl TableError {
+    /// Returns whether the same request can succeed later.
+    #[must_use]
+    pub const fn is_retryable(&self) -> bool {
+        match self {
+            Self::Kv(error) => error.is_retryable(),
+            Self::Overtaken(_) => true,
+            _ => false,
+        }
+    }
+
+    /// Returns whether the operation may have taken effect, completely or in part.
+    #[must_use]
+    pub const fn may_have_been_done(&self) -> bool {
+        match self {
+            Self::Kv(error) => error.may_have_been_done(),
+            _ => false,
+        }
+    }
+}
+
 /// A table of the key store. Cheap to clone.
 pub struct Table<R> {
     kv: Kv,

@@ -25,9 +25,8 @@ pub struct Route {
     pub replicas: Vec<NodeId>,
 }
 
-/// A request to a group failed until its deadline. A command may still be committed.
+/// A request to a group failed until its deadline, or was too large to be sent.
 #[derive(Debug, thiserror::Error)]
-#[error("group {group} gave no answer within {waited:?}; last: {last}")]
 pub struct ClientError {
     /// The group.
     pub group: GroupId,
@@ -35,6 +34,39 @@ pub struct ClientError {
     pub waited: Duration,
     /// The error of the last attempt.
     pub last: String,
+}
+
+/// How `last` begins if the request was too large. Programs construct [`ClientError`], so it can't gain a field.
+const TOO_LARGE: &str = "request is too large";
+
+impl ClientError {
+    /// Returns whether the request exceeds [`COMMAND_BYTES_MAX`](crate::COMMAND_BYTES_MAX), and so was not sent.
+    #[must_use]
+    pub fn is_too_large(&self) -> bool {
+        self.last.starts_with(TOO_LARGE)
+    }
+
+    /// Returns whether the same request can succeed later.
+    #[must_use]
+    pub fn is_retryable(&self) -> bool {
+        !self.is_too_large()
+    }
+
+    /// Returns whether a command may be committed, now or later.
+    #[must_use]
+    pub fn may_have_been_done(&self) -> bool {
+        !self.is_too_large()
+    }
+}
+
+impl fmt::Display for ClientError {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        let Self { group, waited, last } = self;
+        match self.is_too_large() {
+            true => f.write_str(last),
+            false => write!(f, "group {group} gave no answer within {waited:?}; last: {last}"),
+        }
+    }
 }
 
 /// A group's answer to a command.
@@ -127,10 +159,6 @@ impl Client {
         command: Bytes,
         timeout: Duration,
     ) -> Result<Answer, ClientError> {
-        if command.len() > COMMAND_BYTES_MAX {
-            let last = format!("command has {} bytes, more than the limit of {COMMAND_BYTES_MAX}", command.len());
-            return Err(ClientError { group: route.group, waited: Duration::ZERO, last });
-        }
         self.request_leader(route, Kind::Propose, &command, timeout).await
     }
 
@@ -159,6 +187,7 @@ impl Client {
         timeout: Duration,
     ) -> BoxFuture<'a, Result<Option<Bytes>, ClientError>> {
         Box::pin(async move {
+            check_size(route, request)?;
             let start = tiebeam_world::now();
             let body = envelope(route.group, Kind::Peek, request);
             // A random replica, to spread the load.
@@ -226,6 +255,7 @@ impl Client {
         timeout: Duration,
     ) -> BoxFuture<'a, Result<Answer, ClientError>> {
         async move {
+            check_size(route, body)?;
             let start = tiebeam_world::now();
             let request = envelope(route.group, kind, body);
             let mut to = self.leader_hint(route.group).or_else(|| self.replicas(route).first().copied());
@@ -324,6 +354,15 @@ impl Client {
         *round = round.saturating_add(1);
         next_replica(&self.replicas(route), last)
     }
+}
+
+/// Refuses a request that no attempt could deliver.
+fn check_size(route: &Route, request: &[u8]) -> Result<(), ClientError> {
+    if request.len() <= COMMAND_BYTES_MAX {
+        return Ok(());
+    }
+    let last = format!("{TOO_LARGE}: it has {} bytes, more than the limit of {COMMAND_BYTES_MAX}", request.len());
+    Err(ClientError { group: route.group, waited: Duration::ZERO, last })
 }
 
 /// Returns a random replica.

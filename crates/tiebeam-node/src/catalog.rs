@@ -532,6 +532,9 @@ impl From<CreateTopicError> for TopicError {
         match error {
             CreateTopicError::NotFound(topic) => Self::NotFound(topic),
             CreateTopicError::Exists { .. } => Self::Exists(error.to_string()),
+            CreateTopicError::Kv(error) if !error.is_retryable() && !error.may_have_been_done() => {
+                Self::Invalid(tiebeam_world::error_chain(&error))
+            }
             CreateTopicError::Kv(_)
             | CreateTopicError::NotStopped { .. }
             | CreateTopicError::Entry { .. }

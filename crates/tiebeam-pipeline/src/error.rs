@@ -52,6 +52,14 @@ pub enum PipelineError {
     },
 }
 
+impl PipelineError {
+    /// Returns whether the same pipeline can start later. All other errors are mistakes in its description.
+    #[must_use]
+    pub const fn is_retryable(&self) -> bool {
+        matches!(self, Self::Start { .. })
+    }
+}
+
 /// A pipeline ended before all events were handled.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 #[error(
@@ -66,4 +74,18 @@ pub struct PipelineEnded {
     pub reason: String,
     /// The names of the stages that still had work.
     pub unfinished: Vec<String>,
+}
+
+impl PipelineEnded {
+    /// Returns false: a pipeline that has ended never runs again. A new one may succeed.
+    #[must_use]
+    pub const fn is_retryable(&self) -> bool {
+        false
+    }
+
+    /// Returns true: the pipeline may have handled some of its events.
+    #[must_use]
+    pub const fn may_have_been_done(&self) -> bool {
+        true
+    }
 }

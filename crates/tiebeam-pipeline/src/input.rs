@@ -31,6 +31,14 @@ pub struct Input<T> {
 #[error("pipeline has ended")]
 pub struct InputClosed<T>(pub T);
 
+impl<T> InputClosed<T> {
+    /// Returns false: an input never opens again.
+    #[must_use]
+    pub const fn is_retryable(&self) -> bool {
+        false
+    }
+}
+
 struct Shared<T> {
     buffer: Mutex<Buffer<T>>,
     limit: usize,

@@ -25,7 +25,7 @@
 //!
 //! Events count as handled at the sender once the receiving pipeline has fully handled them. While the other node
 //! can't be reached, they wait. If a connection is lost before the answer, they are sent again, so each event arrives
-//! at least once.
+//! at least once. An event that exceeds the limit of 16 MiB between nodes makes its batch fail.
 
 use std::convert::Infallible;
 use std::sync::{Arc, Mutex};
@@ -182,15 +182,19 @@ impl<T: Event + Clone> BatchConsumer for Forward<T> {
     type Event = T;
 
     async fn handle(&mut self, events: &[T]) -> Result<(), BoxError> {
-        loop {
-            match self.target.call(Deliver(events.to_vec())).timeout(HANDLE_TIMEOUT).await {
-                Ok(()) => return Ok(()),
-                Err(error @ CallError::Incompatible) => return Err(error.into()),
+        let (mut rest, mut count_max) = (events, events.len());
+        while !rest.is_empty() {
+            let (sent, later) = rest.split_at(count_max.min(rest.len()));
+            match self.target.call(Deliver(sent.to_vec())).timeout(HANDLE_TIMEOUT).await {
+                Ok(()) => rest = later,
+                Err(CallError::TooLarge) if sent.len() > 1 => count_max = sent.len() / 2,
+                Err(error @ (CallError::Incompatible | CallError::TooLarge)) => return Err(error.into()),
                 Err(error) => {
                     tracing::debug!(%error, to = ?self.target, "events aren't handled on the other node, trying again");
                     tiebeam_world::sleep(RETRY_PAUSE).await;
                 }
             }
         }
+        Ok(())
     }
 }

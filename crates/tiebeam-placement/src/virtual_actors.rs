@@ -91,6 +91,18 @@ pub enum HostError {
     Watch(#[from] WatchError),
 }
 
+impl HostError {
+    /// Returns whether the same request can succeed later.
+    #[must_use]
+    pub const fn is_retryable(&self) -> bool {
+        match self {
+            Self::Share(error) => error.is_retryable(),
+            Self::Watch(error) => error.is_retryable(),
+            _ => false,
+        }
+    }
+}
+
 /// Describes why a virtual actor gave no response.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 #[non_exhaustive]
@@ -127,6 +139,9 @@ pub enum VirtualError {
     /// was not handled.
     #[error("message is unknown to the actor, or can't be decoded")]
     Incompatible,
+    /// The message exceeds the limit between nodes. It was not sent.
+    #[error("message is larger than the limit of 16 MiB between nodes")]
+    TooLarge,
     /// The key is too long.
     #[error("key has {size} bytes, more than the limit of {limit}")]
     KeyTooLong {
@@ -138,6 +153,15 @@ pub enum VirtualError {
 }
 
 impl VirtualError {
+    /// Returns whether the same request can succeed later.
+    #[must_use]
+    pub const fn is_retryable(&self) -> bool {
+        matches!(
+            self,
+            Self::NoHost(_) | Self::NotTaken | Self::Timeout | Self::NoConnection(_) | Self::Exit(_) | Self::Overloaded
+        )
+    }
+
     /// Returns whether the message may have been handled, completely or in part, so that a retry could repeat its
     /// work.
     #[must_use]
@@ -153,6 +177,7 @@ impl VirtualError {
             CallError::Exit(reason) => Self::Exit(reason),
             CallError::Overloaded => Self::Overloaded,
             CallError::Incompatible => Self::Incompatible,
+            CallError::TooLarge => Self::TooLarge,
             _ => Self::Unanswered,
         }
     }

@@ -32,3 +32,13 @@ pub(crate) mod visible_entries {
     #[expect(deprecated, reason = "the trait is a former name itself")]
     impl<T: crate::visible_entries::RegistryKey> Topic for T {}
 }
+
+#[doc(hidden)]
+impl crate::rpc::RpcError {
+    /// Former name of `may_have_been_done`.
+    #[deprecated(note = "renamed to `may_have_been_done`")]
+    #[must_use]
+    pub const fn may_have_run(&self) -> bool {
+        self.may_have_been_done()
+    }
+}

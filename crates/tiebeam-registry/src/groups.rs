@@ -109,6 +109,17 @@ pub enum LeaveError {
     Share(#[from] ClusterRegistryError),
 }
 
+impl LeaveError {
+    /// Returns whether the same request can succeed later.
+    #[must_use]
+    pub const fn is_retryable(&self) -> bool {
+        match self {
+            Self::Share(error) => error.is_retryable(),
+            _ => false,
+        }
+    }
+}
+
 impl Groups {
     /// Gives access to the groups of a node.
     #[must_use]

@@ -68,6 +68,17 @@ pub enum RegisterNameError {
     Share(#[from] ClusterRegistryError),
 }
 
+impl RegisterNameError {
+    /// Returns whether the same request can succeed later.
+    #[must_use]
+    pub const fn is_retryable(&self) -> bool {
+        match self {
+            Self::Share(error) => error.is_retryable(),
+            Self::Taken { .. } => true,
+        }
+    }
+}
+
 /// Reports a change of a name's owner.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct NameEvent {

@@ -108,6 +108,17 @@ pub enum TrackError {
     Share(#[from] ClusterRegistryError),
 }
 
+impl TrackError {
+    /// Returns whether the same request can succeed later.
+    #[must_use]
+    pub const fn is_retryable(&self) -> bool {
+        match self {
+            Self::Share(error) => error.is_retryable(),
+            _ => false,
+        }
+    }
+}
+
 impl Presence {
     /// Gives access to the presence that a node knows.
     #[must_use]

@@ -74,6 +74,17 @@ pub enum SubscribeError {
     Share(#[from] ClusterRegistryError),
 }
 
+impl SubscribeError {
+    /// Returns whether the same request can succeed later.
+    #[must_use]
+    pub const fn is_retryable(&self) -> bool {
+        match self {
+            Self::Share(error) => error.is_retryable(),
+            Self::TooMany { .. } => true,
+        }
+    }
+}
+
 /// Represents the subscription of an actor, which lasts until the actor ends. Dropping this doesn't end it.
 #[must_use = "without it, only the actor's end ends the subscription"]
 pub struct Subscription {

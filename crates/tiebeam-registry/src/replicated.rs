@@ -103,6 +103,14 @@ pub enum ClusterRegistryError {
     Stopped,
 }
 
+impl ClusterRegistryError {
+    /// Returns whether the same request can succeed later.
+    #[must_use]
+    pub const fn is_retryable(&self) -> bool {
+        matches!(self, Self::Full { .. })
+    }
+}
+
 /// Reports that an actor of this node lost an entry, because the entry of another one replaced it.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct EntryLoss<K> {

@@ -68,6 +68,12 @@ pub enum RequestError {
 }
 
 impl RequestError {
+    /// Returns whether the operation may have taken effect, completely or in part.
+    #[must_use]
+    pub const fn may_have_been_done(&self) -> bool {
+        matches!(self, Self::Unreachable(_) | Self::Timeout(_) | Self::Failed(_) | Self::TooLarge { .. })
+    }
+
     /// Converts the error of a connection.
     #[must_use]
     pub fn from_net(error: tiebeam_net::RequestError, node: NodeId, service: Service) -> Self {

@@ -83,9 +83,15 @@ pub enum RpcError {
 }
 
 impl RpcError {
+    /// Returns whether the same request can succeed later.
+    #[must_use]
+    pub const fn is_retryable(&self) -> bool {
+        matches!(self, Self::NoConnection(_) | Self::Timeout(_) | Self::Overloaded(_))
+    }
+
     /// Returns whether the function may have run, completely or in part, so that a retry could repeat its work.
     #[must_use]
-    pub const fn may_have_run(&self) -> bool {
+    pub const fn may_have_been_done(&self) -> bool {
         match self {
             Self::NoFunction { .. } | Self::Overloaded(_) | Self::Forbidden(_) => false,
             Self::NoConnection(_) | Self::Timeout(_) | Self::Panicked(_) => true,
@@ -181,7 +187,7 @@ impl Rpc {
     /// future cancels the call.
     ///
     /// # Errors
-    /// [`RpcError`]; see [`RpcError::may_have_run`].
+    /// [`RpcError`]; see [`RpcError::may_have_been_done`].
     pub async fn call<Q, R>(
         &self,
         node: NodeId,

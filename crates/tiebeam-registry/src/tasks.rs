@@ -72,6 +72,23 @@ pub enum RemoteTaskError {
     /// Caller and function use different types for the name.
     #[error("argument or result of function {0:?} can't be decoded")]
     Incompatible(String),
+    /// The argument exceeds the limit between nodes. Nothing ran.
+    #[error("argument of function {0:?} is larger than the limit of 16 MiB between nodes")]
+    TooLarge(String),
+}
+
+impl RemoteTaskError {
+    /// Returns whether the same request can succeed later.
+    #[must_use]
+    pub const fn is_retryable(&self) -> bool {
+        matches!(self, Self::NoNode(_) | Self::NoConnection(_) | Self::Timeout(_) | Self::Overloaded(_))
+    }
+
+    /// Returns whether the operation may have taken effect, completely or in part.
+    #[must_use]
+    pub const fn may_have_been_done(&self) -> bool {
+        !matches!(self, Self::NoNode(_) | Self::Overloaded(_) | Self::TooLarge(_))
+    }
 }
 
 /// Describes why a function could not be offered.
@@ -84,6 +101,17 @@ pub enum OfferError {
     /// The registry refused the entry.
     #[error(transparent)]
     Share(#[from] ClusterRegistryError),
+}
+
+impl OfferError {
+    /// Returns whether the same request can succeed later.
+    #[must_use]
+    pub const fn is_retryable(&self) -> bool {
+        match self {
+            Self::Share(error) => error.is_retryable(),
+            _ => false,
+        }
+    }
 }
 
 /// Configures a stream of tasks.
@@ -274,6 +302,7 @@ fn from_call_error(error: CallError, node: NodeId, function: &str) -> RemoteTask
         CallError::Timeout => RemoteTaskError::Timeout(node),
         CallError::Overloaded => RemoteTaskError::Overloaded(node),
         CallError::Incompatible => RemoteTaskError::Incompatible(function.to_owned()),
+        CallError::TooLarge => RemoteTaskError::TooLarge(function.to_owned()),
         CallError::NoProc => RemoteTaskError::NoNode(function.to_owned()),
         CallError::Exit(reason) => RemoteTaskError::Exit(reason),
         // The host ended and dropped the call.

@@ -29,6 +29,14 @@ pub enum WatchError {
     },
 }
 
+impl WatchError {
+    /// Returns whether the same request can succeed later.
+    #[must_use]
+    pub const fn is_retryable(&self) -> bool {
+        matches!(self, Self::TooMany { .. })
+    }
+}
+
 /// Watches a registry until it is dropped.
 pub struct RegistryWatch<S: RegistrySchema> {
     node: Arc<S::Node>,

@@ -107,9 +107,18 @@ pub enum ServiceError {
 }
 
 impl ServiceError {
+    /// Returns whether the same call can succeed later, perhaps at another instance.
+    #[must_use]
+    pub const fn is_retryable(&self) -> bool {
+        match self {
+            Self::Call { error, .. } => error.is_retryable() || matches!(error, CallError::NoProc | CallError::Exit(_)),
+            Self::NoInstance { .. } | Self::Broken { .. } => true,
+        }
+    }
+
     /// Returns whether the call may have been handled, completely or in part.
     #[must_use]
-    pub const fn may_have_run(&self) -> bool {
+    pub const fn may_have_been_done(&self) -> bool {
         match self {
             Self::NoInstance { .. } | Self::Broken { .. } => false,
             Self::Call { may_have_run, .. } => *may_have_run,
@@ -192,7 +201,7 @@ impl<A: Actor> ServiceClient<A> {
             };
             chosen.report(outcome_of(&error));
             let is_over = is_last || deadline <= tiebeam_world::now() || !policy.retries_after(&error);
-            may_have_run |= !was_not_handled(&error);
+            may_have_run |= error.may_have_been_done();
             let (service, (id, pid)) = (self.inner.service.to_string(), name.clone());
             failed = Some(ServiceError::Call { service, id, node: pid.node, error, may_have_run });
             tried.insert(name);
@@ -356,7 +365,7 @@ impl Policy {
         match self.again {
             RetryOn::NotHandled => was_not_handled(error),
             // If one instance doesn't know the message, the others don't either, because they have the same type.
-            RetryOn::AnyFailure => *error != CallError::Incompatible,
+            RetryOn::AnyFailure => !matches!(error, CallError::Incompatible | CallError::TooLarge),
         }
     }
 
@@ -374,9 +383,10 @@ const fn was_not_handled(error: &CallError) -> bool {
     matches!(error, CallError::NoProc | CallError::Overloaded)
 }
 
-/// Converts an error to the result for the breaker. An unknown message says nothing about the instance's health.
+/// Converts an error to the result for the breaker. An unknown or oversized message says nothing about the
+/// instance's health.
 const fn outcome_of(error: &CallError) -> Outcome {
-    if matches!(error, CallError::Incompatible) { Outcome::Ignored } else { Outcome::Failure }
+    if matches!(error, CallError::Incompatible | CallError::TooLarge) { Outcome::Ignored } else { Outcome::Failure }
 }
 
 impl<A: Actor> Clone for ServiceClient<A> {

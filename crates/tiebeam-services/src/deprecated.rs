@@ -67,3 +67,13 @@ impl Services {
         self.register_with_ttl(spec, ttl)
     }
 }
+
+#[doc(hidden)]
+impl crate::ServiceError {
+    /// Former name of `may_have_been_done`.
+    #[deprecated(note = "renamed to `may_have_been_done`")]
+    #[must_use]
+    pub const fn may_have_run(&self) -> bool {
+        self.may_have_been_done()
+    }
+}

@@ -101,6 +101,18 @@ pub enum RegisterError {
     Share(#[from] ClusterRegistryError),
 }
 
+impl RegisterError {
+    /// Returns whether the same request can succeed later.
+    #[must_use]
+    pub const fn is_retryable(&self) -> bool {
+        match self {
+            Self::Share(error) => error.is_retryable(),
+            Self::Taken { .. } | Self::TooMany { .. } => true,
+            _ => false,
+        }
+    }
+}
+
 impl InstanceSpec {
     /// Describes an instance of weight 1 in the zone of its node, without version, address, metadata and checks.
     #[must_use]

@@ -66,6 +66,14 @@ pub enum SharedDataError {
     Stopped,
 }
 
+impl SharedDataError {
+    /// Returns whether the same request can succeed later.
+    #[must_use]
+    pub const fn is_retryable(&self) -> bool {
+        matches!(self, Self::Full { .. })
+    }
+}
+
 /// The shared data of a cluster. Cheap to clone.
 #[derive(Clone)]
 pub struct SharedData {

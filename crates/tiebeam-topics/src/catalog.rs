@@ -148,6 +148,20 @@ pub enum TopicError {
     Unavailable(#[source] Box<dyn Error + Send + Sync>),
 }
 
+impl TopicError {
+    /// Returns whether the same request can succeed later.
+    #[must_use]
+    pub const fn is_retryable(&self) -> bool {
+        matches!(self, Self::Unavailable(_))
+    }
+
+    /// Returns whether the operation may have taken effect, completely or in part.
+    #[must_use]
+    pub const fn may_have_been_done(&self) -> bool {
+        matches!(self, Self::Unavailable(_))
+    }
+}
+
 /// A catalog that could not be read. Trying again can help.
 #[derive(Debug, thiserror::Error)]
 #[error("catalog of topics can't be read")]

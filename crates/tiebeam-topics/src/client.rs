@@ -23,7 +23,7 @@ pub use self::partition::CommitError;
 pub use self::publish::PublishError;
 pub use self::read::{Page, ReadError, ReadOptions};
 pub use self::status::{PartitionStatus, TopicStatus};
-use crate::catalog::{NewTopic, Retention, TopicAdmin, TopicError, TopicMeta};
+use crate::catalog::{NewTopic, Retention, TOPIC_NAME_BYTES_MAX, TopicAdmin, TopicError, TopicMeta};
 use crate::fetch::FetchTransport;
 use crate::group::Coordinator;
 use crate::producer::Producer;
@@ -129,6 +129,7 @@ impl Topics {
     /// # Errors
     /// [`TopicError::NotFound`], [`TopicError::Unavailable`].
     pub async fn find(&self, topic: &str) -> Result<TopicMeta, TopicError> {
+        check_name_length(topic)?;
         let found = self.inner.admin.topic(topic).await.map_err(|error| TopicError::Unavailable(error.0))?;
         found.ok_or_else(|| TopicError::NotFound(topic.to_owned()))
     }
@@ -139,6 +140,7 @@ impl Topics {
     /// # Errors
     /// [`TopicError::NotFound`], [`TopicError::Unavailable`].
     pub async fn find_latest(&self, topic: &str) -> Result<TopicMeta, TopicError> {
+        check_name_length(topic)?;
         let found = self.inner.admin.latest_topic(topic).await.map_err(|error| TopicError::Unavailable(error.0))?;
         found.ok_or_else(|| TopicError::NotFound(topic.to_owned()))
     }
@@ -147,4 +149,9 @@ impl Topics {
     pub fn measure(&self, scrape: &mut Scrape) {
         self.inner.counters.measure(scrape);
     }
+}
+
+/// No topic has a longer name, and the catalog would report a lookup that is too large as unavailable.
+fn check_name_length(topic: &str) -> Result<(), TopicError> {
+    if topic.len() > TOPIC_NAME_BYTES_MAX { Err(TopicError::NotFound(topic.to_owned())) } else { Ok(()) }
 }

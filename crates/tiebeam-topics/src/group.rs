@@ -79,6 +79,18 @@ pub enum ConsumeError {
     },
 }
 
+impl ConsumeError {
+    /// Returns whether the same request can succeed later.
+    #[must_use]
+    pub const fn is_retryable(&self) -> bool {
+        match self {
+            Self::Topic(error) => error.is_retryable(),
+            Self::Join { .. } => true,
+            _ => false,
+        }
+    }
+}
+
 /// A member of a group that handles records until this is dropped or stopped.
 ///
 /// Dropping it ends the handlers at once: another member gets the records in progress after a few seconds.

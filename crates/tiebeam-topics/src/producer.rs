@@ -98,6 +98,14 @@ pub enum OpenError {
     NoPartitions(String),
 }
 
+impl OpenError {
+    /// Returns whether the same request can succeed later.
+    #[must_use]
+    pub const fn is_retryable(&self) -> bool {
+        matches!(self, Self::Catalog { .. })
+    }
+}
+
 /// Why a producer can no longer write to a partition. The error is final for this producer. Records that were sent
 /// since the last [`Producer::flush`] may or may not be stored; a producer that opens the partition again can ask how
 /// many are.
@@ -136,6 +144,20 @@ pub enum ProducerError {
     },
 }
 
+impl ProducerError {
+    /// Returns false: this producer can never write to the partition again. A newly opened one may.
+    #[must_use]
+    pub const fn is_retryable(&self) -> bool {
+        false
+    }
+
+    /// Returns true: records that were sent since the last flush may be stored.
+    #[must_use]
+    pub const fn may_have_been_done(&self) -> bool {
+        true
+    }
+}
+
 /// Why a record was not accepted.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 #[non_exhaustive]
@@ -149,6 +171,14 @@ pub enum SendError {
     /// The producer can no longer write to the record's partition.
     #[error("producer stopped")]
     Stopped(#[from] ProducerError),
+}
+
+impl SendError {
+    /// Returns false: this producer would refuse the record again.
+    #[must_use]
+    pub const fn is_retryable(&self) -> bool {
+        false
+    }
 }
 
 /// The counters of a producer since it was opened.

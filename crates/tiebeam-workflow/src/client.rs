@@ -14,7 +14,7 @@ use std::time::Duration;
 use bytes::Bytes;
 use futures::future::BoxFuture;
 use futures::future::{join_all, try_join_all};
-use tiebeam_log::{Client, ClientError, Route};
+use tiebeam_log::{COMMAND_BYTES_MAX, Client, ClientError, Route};
 use tiebeam_wire::ClusterVersion;
 use tiebeam_wire::checksum::crc32c;
 use tiebeam_wire::codec::DecodeError;
@@ -60,7 +60,7 @@ pub enum Started {
 #[derive(Debug, thiserror::Error)]
 #[non_exhaustive]
 pub enum StartError {
-    /// The partition refused the start, and would refuse it again.
+    /// The partition refused the start. Nothing was changed.
     #[error("start of instance {id} was refused")]
     Refused {
         /// Which instance.
@@ -79,6 +79,23 @@ pub enum StartError {
     },
 }
 
+impl StartError {
+    /// Returns whether the same request can succeed later.
+    #[must_use]
+    pub const fn is_retryable(&self) -> bool {
+        match self {
+            Self::Refused { refusal, .. } => refusal.is_retryable(),
+            Self::Unknown { .. } => true,
+        }
+    }
+
+    /// Returns whether the operation may have taken effect, completely or in part.
+    #[must_use]
+    pub const fn may_have_been_done(&self) -> bool {
+        matches!(self, Self::Unknown { .. })
+    }
+}
+
 /// Describes why a partition gave no answer.
 #[derive(Debug, thiserror::Error)]
 #[non_exhaustive]
@@ -92,6 +109,9 @@ pub enum WorkflowsError {
         #[source]
         source: ClientError,
     },
+    /// A query has an id or a name that is too large to be sent.
+    #[error(transparent)]
+    TooLarge(ClientError),
     /// The partition's answer can't be read.
     #[error("answer of workflow partition {partition} can't be decoded")]
     Decode {
@@ -109,6 +129,24 @@ pub enum WorkflowsError {
         /// The answer as text.
         answer: String,
     },
+}
+
+impl WorkflowsError {
+    /// Returns whether the same request can succeed later.
+    #[must_use]
+    pub const fn is_retryable(&self) -> bool {
+        matches!(self, Self::Client { .. })
+    }
+
+    /// Returns whether the operation may have taken effect, completely or in part.
+    #[must_use]
+    pub const fn may_have_been_done(&self) -> bool {
+        !matches!(self, Self::TooLarge(_))
+    }
+
+    fn from_client(partition: u32, source: ClientError) -> Self {
+        if source.is_too_large() { Self::TooLarge(source) } else { Self::Client { partition, source } }
+    }
 }
 
 /// A client of all workflow partitions. Cheap to clone; works on every member of the cluster.
@@ -136,7 +174,7 @@ impl Workflows {
     /// This is idempotent: an instance with this id is started at most once, however often this is called.
     ///
     /// # Errors
-    /// [`StartError`]; only [`StartError::Unknown`] is worth another try.
+    /// [`StartError`]; [`StartError::is_retryable`] says whether another try can help.
     pub async fn start(&self, id: &str, definition: &str, input: impl Into<Bytes>) -> Result<Started, StartError> {
         let new = NewInstance { id: id.to_owned(), definition: definition.to_owned(), input: input.into() };
         self.start_many(vec![new]).await.pop().expect("one result for each")
@@ -249,6 +287,10 @@ impl Workflows {
                     let each = ids.into_iter().zip(replies);
                     results.extend(each.map(|((at, id), reply)| (at, started(id, reply))));
                 }
+                Ok(Reply::Refused(refusal)) => {
+                    let refused = |(at, id)| (at, Err(StartError::Refused { id, refusal: refusal.clone() }));
+                    results.extend(ids.into_iter().map(refused));
+                }
                 other => {
                     let reason = match other {
                         Ok(reply) => format!("unexpected reply {reply:?}"),
@@ -269,8 +311,14 @@ impl Workflows {
                 return Ok(Reply::Refused(Refusal::ReasonNeedsUpgrade));
             }
             let route = &self.routes[partition as usize];
-            let reply = self.client.propose(route, command.encode(), self.timeout).await;
-            let reply = reply.map_err(|source| WorkflowsError::Client { partition, source })?;
+            let command = command.encode();
+            if command.len() > COMMAND_BYTES_MAX {
+                // The partition would refuse it too, if it could be sent.
+                let (size, max) = (command.len() as u64, COMMAND_BYTES_MAX as u64);
+                return Ok(Reply::Refused(Refusal::Size { what: "request".to_owned(), size, min: 0, max }));
+            }
+            let reply = self.client.propose(route, command, self.timeout).await;
+            let reply = reply.map_err(|source| WorkflowsError::from_client(partition, source))?;
             Reply::decode(&reply).map_err(|source| WorkflowsError::Decode { partition, source })
         })
     }
@@ -294,7 +342,7 @@ impl Workflows {
         timeout: Duration,
     ) -> Result<Option<Answer>, WorkflowsError> {
         let answer = self.client.query_stale(&self.routes[partition as usize], &query.encode(), timeout).await;
-        let answer = answer.map_err(|source| WorkflowsError::Client { partition, source })?;
+        let answer = answer.map_err(|source| WorkflowsError::from_client(partition, source))?;
         let decode = |answer: Bytes| Answer::decode(&answer);
         answer.map(decode).transpose().map_err(|source| WorkflowsError::Decode { partition, source })
     }
@@ -310,7 +358,7 @@ impl Workflows {
                 return Err(WorkflowsError::Unexpected { partition, answer });
             };
             let answer = self.client.query(route, &query.encode(), self.timeout).await;
-            let answer = answer.map_err(|source| WorkflowsError::Client { partition, source })?;
+            let answer = answer.map_err(|source| WorkflowsError::from_client(partition, source))?;
             Answer::decode(&answer).map_err(|source| WorkflowsError::Decode { partition, source })
         })
     }

@@ -469,3 +469,11 @@ pub enum Refusal {
     )]
     ReasonNeedsUpgrade,
 }
+
+impl Refusal {
+    /// Returns whether the same command can succeed later, when the partition or the instance has room again.
+    #[must_use]
+    pub const fn is_retryable(&self) -> bool {
+        matches!(self, Self::Full { .. } | Self::InboxFull { .. })
+    }
+}

@@ -82,6 +82,17 @@ pub enum DryRunError {
     Output(String),
 }
 
+impl DryRunError {
+    /// Returns whether the same request can succeed later.
+    #[must_use]
+    pub const fn is_retryable(&self) -> bool {
+        match self {
+            Self::History(error) => error.is_retryable(),
+            _ => false,
+        }
+    }
+}
+
 impl From<WorkflowsError> for DryRunError {
     fn from(error: WorkflowsError) -> Self {
         Self::History(error.into())

@@ -68,6 +68,17 @@ pub enum HistoryError {
     Workflows(#[from] WorkflowsError),
 }
 
+impl HistoryError {
+    /// Returns whether the same request can succeed later.
+    #[must_use]
+    pub const fn is_retryable(&self) -> bool {
+        match self {
+            Self::Workflows(error) => error.is_retryable(),
+            _ => false,
+        }
+    }
+}
+
 /// The history of an instance of code: its journal.
 pub(crate) fn of_code(journal: &[RecordedEvent]) -> Vec<HistoryEntry> {
     journal.iter().map(of_event).collect()

@@ -3,6 +3,7 @@
 use std::any::Any;
 
 use bytes::Bytes;
+use tiebeam_wire::codec::VALUE_BYTES_MAX;
 use tiebeam_wire::message::Format;
 use tiebeam_wire::{Instant, NodeId};
 
@@ -33,11 +34,19 @@ fn cast_any(
 ) -> Result<Option<RoomFuture>, CallError> {
     let mut encoded = Encoded::new(system, node, encoder, message)?;
     let (from, body) = (system.sender(), std::mem::take(&mut encoded.body));
-    let room = system
-        .route(node, RemoteSignal::message(from, to, encoder.tag, body, None))
-        .map_err(|_| CallError::NoConnection)?;
+    let size = body.len();
+    let room =
+        system.route(node, RemoteSignal::message(from, to, encoder.tag, body, None)).map_err(|_| not_sent(size))?;
     encoded.sent();
     Ok(room)
+}
+
+/// Explains why the router refused a message of `size` bytes. The router itself only says that it did.
+#[cold]
+const fn not_sent(size: usize) -> CallError {
+    /// More than the sender, the receiver and the deadline add to a message.
+    const HEADER_BYTES_MAX: usize = 1024;
+    if size > VALUE_BYTES_MAX - HEADER_BYTES_MAX { CallError::TooLarge } else { CallError::NoConnection }
 }
 
 /// An encoded message. If it is dropped before it was sent, the calls whose reply paths it contains fail.
@@ -96,8 +105,9 @@ pub(super) async fn call<A: Actor, M: Send + 'static, R: Send + 'static>(
     let left = deadline.since(tiebeam_world::now());
     let deadline_ms = u32::try_from(left.as_millis()).unwrap_or(u32::MAX);
     let body = std::mem::take(&mut encoded.body);
+    let size = body.len();
     let signal = RemoteSignal::message(system.sender(), to, tag, body, Some((pending.call, deadline_ms)));
-    system.route(node, signal).map_err(|_| CallError::NoConnection)?;
+    system.route(node, signal).map_err(|_| not_sent(size))?;
     encoded.sent();
     let answer = tiebeam_world::timeout(left, &mut pending.answer).await.map_err(|_| CallError::Timeout)?;
     let body = answer.unwrap_or(Err(CallError::NoConnection))?;

@@ -50,7 +50,7 @@ async fn functions_are_called_by_name_and_fail_like_erpc() {
     }
     assert_eq!(rpc.call(NodeId(9), &ADD, &(3, 4), TIMEOUT).await, Err(RpcError::NoConnection(NodeId(9))));
     assert!(rpc.withdraw(&ADD) && !rpc.withdraw(&ADD));
-    assert!(!rpc.call(NodeId(1), &ADD, &(3, 4), TIMEOUT).await.unwrap_err().may_have_run());
+    assert!(!rpc.call(NodeId(1), &ADD, &(3, 4), TIMEOUT).await.unwrap_err().may_have_been_done());
 }
 
 /// A call to several nodes has one deadline and a result for each node. A missing or hanging node doesn't affect the

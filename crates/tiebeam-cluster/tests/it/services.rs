@@ -167,7 +167,7 @@ async fn only_unhandled_calls_are_retried_on_another_instance() {
     wait_for_instances(&three, &["a n1 Passing", "b n2 Passing"]).await;
     let client = caller(&three, Policy { balance: Balance::RoundRobin, ..Policy::default() });
     let failed = client.call(Forever, Duration::from_millis(200)).await.unwrap_err();
-    assert!(failed.may_have_run(), "{failed}");
+    assert!(failed.may_have_been_done(), "{failed}");
     assert!(handled_a.load(Ordering::SeqCst) + handled_b.load(Ordering::SeqCst) <= 1, "the call is not retried");
     // On a very slow machine the call may end before it is handled. What follows requires a hanging actor, so try
     // again.

@@ -147,7 +147,7 @@ async fn call(node_ctx: NodeContext, caller: ServiceClient<Instance>, records: A
             let is_unhandled =
                 matches!(error, ServiceError::Call { error: CallError::NoProc | CallError::Overloaded, .. });
             records.unhandled += u64::from(is_unhandled);
-            if was_handled && !error.may_have_run() {
+            if was_handled && !error.may_have_been_done() {
                 node_ctx.env.fail(format!("call {call_id} was handled, but its error says that it wasn't: {error}"));
             }
             records.last_failure = records

@@ -5,7 +5,7 @@ use futures::future::BoxFuture;
 use futures::future::join_all;
 
 use super::{Start, TopicStatus, Topics};
-use crate::catalog::{PartitionMeta, TopicError};
+use crate::catalog::{TopicError, TopicMeta};
 use crate::group::{AnnouncedMember, JoinError};
 use crate::partition::{Command, CommitReply, Extent, decode_reply};
 use crate::{Offset, ReadError};
@@ -63,7 +63,29 @@ pub enum GroupError {
     /// The group's members can't be read. Trying again can help.
     #[error("members of the group can't be read")]
     Members(#[from] JoinError),
-    /// A partition refused the change, or gave no answer. Partitions before it are changed.
+    /// A partition gave no answer. It and other partitions may be changed.
+    #[error("partition {partition} of {topic} doesn't answer: {reason}")]
+    Unavailable {
+        /// The topic.
+        topic: String,
+        /// The partition.
+        partition: u32,
+        /// The error of the last attempt.
+        reason: String,
+    },
+    /// Somebody else moved the group at the same time. Partitions before this one are changed.
+    #[error(
+        "partition {partition} of {topic} doesn't change the group: its offset is {offset} by now; hint: try again"
+    )]
+    Conflict {
+        /// The topic.
+        topic: String,
+        /// The partition.
+        partition: u32,
+        /// The group's offset there.
+        offset: Offset,
+    },
+    /// A partition refused the change. Other partitions may be changed.
     #[error("partition {partition} of {topic} doesn't change the group: {reason}")]
     Partition {
         /// The topic.
@@ -73,6 +95,24 @@ pub enum GroupError {
         /// Its error.
         reason: String,
     },
+}
+
+impl GroupError {
+    /// Returns whether the same request can succeed later.
+    #[must_use]
+    pub const fn is_retryable(&self) -> bool {
+        match self {
+            Self::Read(error) => error.is_retryable(),
+            Self::Members(_) | Self::Unavailable { .. } | Self::Conflict { .. } => true,
+            _ => false,
+        }
+    }
+
+    /// Returns whether the operation may have taken effect, completely or in part.
+    #[must_use]
+    pub const fn may_have_been_done(&self) -> bool {
+        self.is_retryable() || matches!(self, Self::Partition { .. })
+    }
 }
 
 impl From<TopicError> for GroupError {
@@ -129,11 +169,11 @@ impl Topics {
             let meta = self.find(topic).await?;
             for (partition, to) in self.cursor(topic, start, partition).await?.0 {
                 let at = &meta.partitions[partition as usize];
-                let failed = |reason| GroupError::Partition { topic: topic.to_owned(), partition, reason };
-                let Extent { start, end, .. } = self.extent(at).await.map_err(failed)?;
+                let unavailable = |reason| GroupError::Unavailable { topic: topic.to_owned(), partition, reason };
+                let Extent { start, end, .. } = self.extent(at).await.map_err(unavailable)?;
                 let expected = found.partitions.get(&partition).map(|now| now.offset);
                 let command = Command::MoveConsumer { consumer: group.to_owned(), expected, to: to.clamp(start, end) };
-                self.propose_group_change(at, &command).await.map_err(failed)?;
+                self.propose_group_change(&meta, partition, &command).await?;
             }
             self.group(topic, group).await
         })
@@ -148,12 +188,9 @@ impl Topics {
             self.require_inactive(topic, group).await?;
             let meta = self.find(topic).await?;
             let command = Command::RemoveConsumer { consumer: group.to_owned() };
-            let removed =
-                join_all(meta.partitions.iter().map(|partition| self.propose_group_change(partition, &command))).await;
-            for (partition, removed) in (0..).zip(removed) {
-                removed.map_err(|reason| GroupError::Partition { topic: topic.to_owned(), partition, reason })?;
-            }
-            Ok(())
+            let partitions = (0..).take(meta.partitions.len());
+            let removed = join_all(partitions.map(|partition| self.propose_group_change(&meta, partition, &command)));
+            removed.await.into_iter().collect()
         })
     }
 
@@ -184,13 +221,24 @@ impl Topics {
         }
     }
 
-    async fn propose_group_change(&self, partition: &PartitionMeta, command: &Command) -> Result<(), String> {
-        let answer = self.inner.client.propose(&partition.route(), command.encode(), ANSWER_TIMEOUT).await;
-        match decode_reply(&answer.map_err(|error| error.to_string())?) {
-            Ok(CommitReply::Committed) => Ok(()),
-            Ok(CommitReply::Conflict { offset }) => Err(format!("its offset is {offset} by now; hint: try again")),
-            Ok(CommitReply::Invalid { reason }) => Err(reason),
-            Err(error) => Err(format!("answer can't be decoded, perhaps of another version: {error}")),
+    async fn propose_group_change(
+        &self,
+        meta: &TopicMeta,
+        partition: u32,
+        command: &Command,
+    ) -> Result<(), GroupError> {
+        let route = meta.partitions[partition as usize].route();
+        let answer = self.inner.client.propose(&route, command.encode(), ANSWER_TIMEOUT).await;
+        let topic = meta.name.clone();
+        match answer.map(|answer| decode_reply(&answer)) {
+            Ok(Ok(CommitReply::Committed)) => Ok(()),
+            Ok(Ok(CommitReply::Conflict { offset })) => Err(GroupError::Conflict { topic, partition, offset }),
+            Ok(Ok(CommitReply::Invalid { reason })) => Err(GroupError::Partition { topic, partition, reason }),
+            Ok(Err(error)) => {
+                let reason = format!("answer can't be decoded, perhaps of another version: {error}");
+                Err(GroupError::Partition { topic, partition, reason })
+            }
+            Err(error) => Err(GroupError::Unavailable { topic, partition, reason: error.to_string() }),
         }
     }
 }

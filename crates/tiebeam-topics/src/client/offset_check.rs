@@ -23,7 +23,7 @@ impl Topics {
         }
         let query = Query::Consumer { consumer: group.to_owned() }.encode();
         let answer = self.inner.client.query(&partition.route(), &query, QUERY_TIMEOUT).await;
-        match QueryReply::decode(&answer.map_err(|error| CommitError::Unavailable(error.to_string()))?) {
+        match QueryReply::decode(&answer?) {
             Ok(QueryReply::Consumer(Some(found))) if !found.state.is_empty() && found.offset != to => {
                 refuse(format!("consumer {group} keeps state that follows from the records before its offset"))
             }

@@ -3,6 +3,7 @@
 use std::time::Duration;
 
 use serde::de::DeserializeOwned;
+use tiebeam_log::ClientError;
 use tiebeam_wire::{ClusterVersion, NodeId};
 
 use super::Topics;
@@ -31,6 +32,26 @@ pub enum CommitError {
     /// There was no answer in time. Trying again can help.
     #[error("partition doesn't answer: {0}")]
     Unavailable(String),
+}
+
+impl From<ClientError> for CommitError {
+    fn from(error: ClientError) -> Self {
+        if error.is_retryable() { Self::Unavailable(error.to_string()) } else { Self::Refused(error.to_string()) }
+    }
+}
+
+impl CommitError {
+    /// Returns whether the same request can succeed later.
+    #[must_use]
+    pub const fn is_retryable(&self) -> bool {
+        matches!(self, Self::Unavailable(_))
+    }
+
+    /// Returns whether the operation may have taken effect, completely or in part.
+    #[must_use]
+    pub const fn may_have_been_done(&self) -> bool {
+        matches!(self, Self::Unavailable(_))
+    }
 }
 
 impl Topics {
@@ -161,7 +182,8 @@ impl Topics {
     ) -> Result<(), CommitError> {
         for _ in 0..ATTEMPTS {
             let command = Command::MoveConsumer { consumer: group.to_owned(), expected, to }.encode();
-            match self.propose(partition, command, timeout).await.map_err(CommitError::Unavailable)? {
+            let answer = self.inner.client.propose(&partition.route(), command, timeout).await?;
+            match decode_reply(&answer).map_err(|error| CommitError::Unavailable(error.to_string()))? {
                 CommitReply::Committed => return Ok(()),
                 // A group that never committed has no offset, though the conflict reports 0.
                 CommitReply::Conflict { offset } if expected == Some(offset) => expected = None,

@@ -77,6 +77,25 @@ pub enum PublishError {
     },
 }
 
+impl PublishError {
+    /// Returns whether the same request can succeed later.
+    #[must_use]
+    pub const fn is_retryable(&self) -> bool {
+        match self {
+            Self::Topic(error) => error.is_retryable(),
+            Self::Refused { source, .. } => !matches!(source, ProducerError::Refused { .. }),
+            Self::Timeout { .. } | Self::Recreated { .. } => true,
+            _ => false,
+        }
+    }
+
+    /// Returns whether records may be stored, so that publishing them again could store them twice.
+    #[must_use]
+    pub const fn may_have_been_done(&self) -> bool {
+        matches!(self, Self::Timeout { .. } | Self::Refused { .. })
+    }
+}
+
 impl Topics {
     /// Publishes a record and waits until it is on the disks of a majority of its partition's replicas; returns its
     /// position.

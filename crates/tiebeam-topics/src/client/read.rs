@@ -73,6 +73,18 @@ pub enum ReadError {
     },
 }
 
+impl ReadError {
+    /// Returns whether the same request can succeed later.
+    #[must_use]
+    pub const fn is_retryable(&self) -> bool {
+        match self {
+            Self::Topic(error) => error.is_retryable(),
+            Self::Unavailable { .. } => true,
+            _ => false,
+        }
+    }
+}
+
 impl Topics {
     /// Returns a cursor that begins at `start`, for all partitions of a topic or for `partition` alone.
     ///

@@ -31,6 +31,14 @@ pub struct FetchFailed {
     pub last: String,
 }
 
+impl FetchFailed {
+    /// Returns true: a replica may answer later.
+    #[must_use]
+    pub const fn is_retryable(&self) -> bool {
+        true
+    }
+}
+
 /// Reads one partition from any node. Asks the leader if it is known, and other replicas if one doesn't answer.
 pub struct FetchClient {
     transport: Arc<dyn FetchTransport>,

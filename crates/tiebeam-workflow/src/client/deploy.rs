@@ -36,7 +36,7 @@ pub enum DeployError {
         /// The problems, at least one.
         problems: Vec<DefinitionProblem>,
     },
-    /// The partition refused the request, and would refuse it again.
+    /// The partition refused the request. Nothing was changed.
     #[error("definition {name} is refused: {refusal}")]
     Refused {
         /// The name.
@@ -47,6 +47,26 @@ pub enum DeployError {
     /// The outcome is unknown: the definition may have been deployed. Trying again is safe.
     #[error(transparent)]
     Workflows(#[from] WorkflowsError),
+}
+
+impl DeployError {
+    /// Returns whether the same request can succeed later.
+    #[must_use]
+    pub const fn is_retryable(&self) -> bool {
+        match self {
+            Self::Workflows(error) => error.is_retryable(),
+            _ => false,
+        }
+    }
+
+    /// Returns whether the operation may have taken effect, completely or in part.
+    #[must_use]
+    pub const fn may_have_been_done(&self) -> bool {
+        match self {
+            Self::Workflows(error) => error.may_have_been_done(),
+            _ => false,
+        }
+    }
 }
 
 /// Describes why an instance of a deployed definition was not started, or why the outcome is unknown.
@@ -72,7 +92,7 @@ pub enum StartDeployedError {
         /// What is wrong with it.
         reason: String,
     },
-    /// The partition refused the request, and would refuse it again.
+    /// The partition refused the request. Nothing was changed.
     #[error("start of instance {id} is refused: {refusal}")]
     Refused {
         /// Which instance.
@@ -83,6 +103,27 @@ pub enum StartDeployedError {
     /// The outcome is unknown: the instance may have been started. Starting it again is safe.
     #[error(transparent)]
     Workflows(#[from] WorkflowsError),
+}
+
+impl StartDeployedError {
+    /// Returns whether the same request can succeed later.
+    #[must_use]
+    pub const fn is_retryable(&self) -> bool {
+        match self {
+            Self::Refused { refusal, .. } => refusal.is_retryable(),
+            Self::Workflows(error) => error.is_retryable(),
+            _ => false,
+        }
+    }
+
+    /// Returns whether the operation may have taken effect, completely or in part.
+    #[must_use]
+    pub const fn may_have_been_done(&self) -> bool {
+        match self {
+            Self::Workflows(error) => error.may_have_been_done(),
+            _ => false,
+        }
+    }
 }
 
 fn join_problems(problems: &[DefinitionProblem]) -> String {

@@ -39,7 +39,7 @@ pub enum ForkError {
         /// The event that was asked for.
         event: u64,
     },
-    /// The partition refused the request, and would refuse it again.
+    /// The partition refused the request. Nothing was changed.
     #[error("start of instance {id} is refused: {refusal}")]
     Refused {
         /// The new instance.
@@ -53,6 +53,28 @@ pub enum ForkError {
     /// The outcome is unknown: the instance may have been started. Trying again is safe.
     #[error(transparent)]
     Workflows(#[from] WorkflowsError),
+}
+
+impl ForkError {
+    /// Returns whether the same request can succeed later.
+    #[must_use]
+    pub const fn is_retryable(&self) -> bool {
+        match self {
+            Self::History(error) => error.is_retryable(),
+            Self::Refused { refusal, .. } => refusal.is_retryable(),
+            Self::Workflows(error) => error.is_retryable(),
+            _ => false,
+        }
+    }
+
+    /// Returns whether the operation may have taken effect, completely or in part.
+    #[must_use]
+    pub const fn may_have_been_done(&self) -> bool {
+        match self {
+            Self::Workflows(error) => error.may_have_been_done(),
+            _ => false,
+        }
+    }
 }
 
 impl Workflows {

@@ -24,7 +24,7 @@ pub enum OperateError {
         /// The requested operation, as in "cancelled".
         what: &'static str,
     },
-    /// The partition refused the request, and would refuse it again.
+    /// The partition refused the request. Nothing was changed.
     #[error("workflow {id:?} can't be {what}: {refusal}")]
     Refused {
         /// Which instance.
@@ -43,6 +43,27 @@ pub enum OperateError {
     /// The outcome is unknown: the operation may have been applied. Trying again is safe.
     #[error(transparent)]
     Workflows(#[from] WorkflowsError),
+}
+
+impl OperateError {
+    /// Returns whether the same request can succeed later.
+    #[must_use]
+    pub const fn is_retryable(&self) -> bool {
+        match self {
+            Self::Refused { refusal, .. } => refusal.is_retryable(),
+            Self::Workflows(error) => error.is_retryable(),
+            _ => false,
+        }
+    }
+
+    /// Returns whether the operation may have taken effect, completely or in part.
+    #[must_use]
+    pub const fn may_have_been_done(&self) -> bool {
+        match self {
+            Self::Workflows(error) => error.may_have_been_done(),
+            _ => false,
+        }
+    }
 }
 
 impl Workflows {
