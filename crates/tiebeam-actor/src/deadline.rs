@@ -44,12 +44,14 @@ impl Deadline {
     }
 
     /// Former name of [`extend`](Self::extend).
+    #[doc(hidden)]
     #[deprecated(note = "use `extend`")]
     pub fn put_off(&self, moment: Instant) {
         self.extend(moment);
     }
 
     /// Former name of [`expires_at`](Self::expires_at).
+    #[doc(hidden)]
     #[deprecated(note = "use `expires_at`")]
     #[must_use]
     pub fn moment(&self) -> Instant {
@@ -57,6 +59,7 @@ impl Deadline {
     }
 
     /// Former name of [`has_passed`](Self::has_passed).
+    #[doc(hidden)]
     #[deprecated(note = "use `has_passed`")]
     #[must_use]
     pub fn is_over(&self) -> bool {

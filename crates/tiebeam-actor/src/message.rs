@@ -264,6 +264,7 @@ impl<A: Actor> MessageTable<A> {
     /// Encodes like [`MessageTable::encode`], in the format that [`System::format_for`](crate::System::format_for)
     /// returns for the receivers. Also returns `None` if that format can't represent the message.
     #[must_use]
+    #[doc(hidden)]
     pub fn encode_as<M: Send + 'static>(format: Format, message: &M) -> Option<(u32, Vec<u8>)> {
         let encoder = table_of::<A>().entry_of::<M>()?.encoder();
         Some((encoder.tag, encoder.encode(format, message)?))

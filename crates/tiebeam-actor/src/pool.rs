@@ -54,6 +54,7 @@ use crate::actor::Dispatch;
 use crate::{Actor, Addr, CallError, ChildSpec, ExitReason, Pid, Starter, SupervisorSpec, System};
 
 /// Former name of [`PoolManager`].
+#[doc(hidden)]
 #[deprecated(note = "use `PoolManager`")]
 pub type Keeper<W> = PoolManager<W>;
 

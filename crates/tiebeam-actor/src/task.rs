@@ -83,6 +83,7 @@ pub struct TimedTask<T> {
 }
 
 /// Former name of [`TimedTask`].
+#[doc(hidden)]
 #[deprecated(note = "use `TimedTask`")]
 pub type Awaiting<T> = TimedTask<T>;
 

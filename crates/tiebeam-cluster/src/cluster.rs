@@ -140,6 +140,7 @@ impl Cluster {
     ///
     /// # Errors
     /// [`StartError`] if the node can't listen; then nothing is left running.
+    #[doc(hidden)]
     pub fn start(config: Config, system: System) -> BoxFuture<'static, Result<Self, StartError>> {
         Box::pin(async move {
             let identity = config.net.credentials.identity().clone();
@@ -239,6 +240,7 @@ impl Cluster {
     ///
     /// # Errors
     /// Each [`RequestError`] says whether the request may have been handled.
+    #[doc(hidden)]
     pub async fn request(
         &self,
         to: NodeId,
@@ -250,6 +252,7 @@ impl Cluster {
     }
 
     /// Installs the handler of `service` and replaces an earlier one.
+    #[doc(hidden)]
     pub fn serve(&self, service: Service, handler: RequestHandler) {
         self.node.serve(service, handler);
     }
@@ -259,6 +262,7 @@ impl Cluster {
     ///
     /// # Errors
     /// [`RotateError`]; then nothing has changed.
+    #[doc(hidden)]
     pub fn rotate(&self, credentials: Credentials) -> Result<(), RotateError> {
         self.node.endpoint.rotate(credentials)?;
         self.redial_now();
@@ -269,6 +273,7 @@ impl Cluster {
     ///
     /// # Errors
     /// As [`Cluster::rotate`], although the credentials in use were valid before.
+    #[doc(hidden)]
     pub fn set_cookies(&self, current: Cookie, previous: Option<Cookie>) -> Result<(), RotateError> {
         self.node.endpoint.set_cookies(current, previous)?;
         self.redial_now();
@@ -279,6 +284,7 @@ impl Cluster {
     ///
     /// # Errors
     /// [`BindError`].
+    #[doc(hidden)]
     pub fn open_join_server(&self, listen: SocketAddr, config: JoinServerConfig) -> Result<JoinServer, BindError> {
         self.node.endpoint.open_join_server(listen, config)
     }
@@ -287,11 +293,13 @@ impl Cluster {
     ///
     /// # Errors
     /// [`DenyListFull`]; then nothing has changed.
+    #[doc(hidden)]
     pub fn revoke(&self, denied: DenyListEntry) -> Result<(), DenyListFull> {
         self.node.endpoint.revoke(denied)
     }
 
     /// Replaces the deny list. The node immediately dials peers that are no longer on it.
+    #[doc(hidden)]
     pub fn deny(&self, mut list: DenyList) {
         for removed in lock(&self.node.forgotten).iter() {
             if let Err(error) = list.insert(DenyListEntry::Node(*removed)) {
@@ -328,6 +336,7 @@ impl Cluster {
 
     /// Returns the clock for decisions by wall-clock time, which doesn't trust this node's clock alone.
     #[must_use]
+    #[doc(hidden)]
     pub fn clock(&self) -> ClusterClock {
         self.node.clock.clone()
     }
@@ -438,6 +447,7 @@ impl Cluster {
     ///
     /// # Errors
     /// [`DenyListFull`]; the registrations are removed anyway.
+    #[doc(hidden)]
     pub fn forget(&self, node: NodeId) -> Result<(), DenyListFull> {
         lock(&self.node.forgotten).insert(node);
         self.node.view().known.remove(&node);
@@ -545,6 +555,7 @@ impl Cluster {
 
     /// Leaves the cluster: stops virtual actors and singletons within 2 s, releases leases, closes all connections,
     /// and waits up to 1 s until peers know. A second call returns at once.
+    #[doc(hidden)]
     pub fn shutdown(&self) -> BoxFuture<'_, ()> {
         Box::pin(async move {
             let node = &self.node;

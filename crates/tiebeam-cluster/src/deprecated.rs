@@ -11,30 +11,39 @@ use crate::{Cluster, EdgeTopology, Readiness};
 /// Former names in the root of the crate.
 pub(crate) mod root {
     /// Former name of `EdgeTopology`.
+    #[doc(hidden)]
     #[deprecated(note = "renamed to `EdgeTopology`")]
     pub type Edges = crate::EdgeTopology;
     /// Former name of `RequestHandler`.
+    #[doc(hidden)]
     #[deprecated(note = "renamed to `RequestHandler`")]
     pub type Handler = crate::RequestHandler;
     /// Former name of `MonitorHandle`.
+    #[doc(hidden)]
     #[deprecated(note = "renamed to `MonitorHandle`")]
     pub type Monitoring = crate::MonitorHandle;
     /// Former name of `NodeInfo`.
+    #[doc(hidden)]
     #[deprecated(note = "renamed to `NodeInfo`")]
     pub type Said = crate::NodeInfo;
     /// Former name of `ClusterRegistryError`.
+    #[doc(hidden)]
     #[deprecated(note = "renamed to `ClusterRegistryError`")]
     pub type ShareError = crate::ClusterRegistryError;
     /// Former name of `QuorumStatus`.
+    #[doc(hidden)]
     #[deprecated(note = "renamed to `QuorumStatus`")]
     pub type Standing = crate::QuorumStatus;
     /// Former name of `QuorumConfig`.
+    #[doc(hidden)]
     #[deprecated(note = "renamed to `QuorumConfig`")]
     pub type StandingConfig = crate::QuorumConfig;
     /// Former name of `QuorumEvents`.
+    #[doc(hidden)]
     #[deprecated(note = "renamed to `QuorumEvents`")]
     pub type StandingEvents = crate::QuorumEvents;
     /// Former name of `NOT_READY_REASON_BYTES_MAX`.
+    #[doc(hidden)]
     #[deprecated(note = "renamed to `NOT_READY_REASON_BYTES_MAX`")]
     pub const WHY_BYTES_MAX: usize = crate::NOT_READY_REASON_BYTES_MAX;
 }
@@ -42,6 +51,7 @@ pub(crate) mod root {
 /// Former names in [`crate::names`].
 pub(crate) mod names {
     /// Former name of `ConflictNotifier`.
+    #[doc(hidden)]
     #[deprecated(note = "renamed to `ConflictNotifier`")]
     pub type Teller = crate::names::ConflictNotifier;
 }
@@ -49,6 +59,7 @@ pub(crate) mod names {
 /// Former names in [`crate::presence`].
 pub(crate) mod presence {
     /// Former name of `PresenceEntry`.
+    #[doc(hidden)]
     #[deprecated(note = "renamed to `PresenceEntry`")]
     pub type Present = crate::presence::PresenceEntry;
 }
@@ -56,21 +67,27 @@ pub(crate) mod presence {
 /// Former names in [`crate::services`].
 pub(crate) mod services {
     /// Former name of `RetryOn`.
+    #[doc(hidden)]
     #[deprecated(note = "renamed to `RetryOn`")]
     pub type Again = crate::services::RetryOn;
     /// Former name of `ServiceClient`.
+    #[doc(hidden)]
     #[deprecated(note = "renamed to `ServiceClient`")]
     pub type Caller<A> = crate::services::ServiceClient<A>;
     /// Former name of `ServiceClientSnapshot`.
+    #[doc(hidden)]
     #[deprecated(note = "renamed to `ServiceClientSnapshot`")]
     pub type CallerSnapshot = crate::services::ServiceClientSnapshot;
     /// Former name of `SelectedInstance`.
+    #[doc(hidden)]
     #[deprecated(note = "renamed to `SelectedInstance`")]
     pub type Chosen = crate::services::SelectedInstance;
     /// Former name of `CheckResult`.
+    #[doc(hidden)]
     #[deprecated(note = "renamed to `CheckResult`")]
     pub type Finding = crate::services::CheckResult;
     /// Former name of `NoTtlRegistration`.
+    #[doc(hidden)]
     #[deprecated(note = "renamed to `NoTtlRegistration`")]
     pub type NoLease = crate::services::NoTtlRegistration;
 }
@@ -82,6 +99,7 @@ pub mod standing {
     pub use crate::quorum::VotersReached;
 
     /// Former name of `quorum::SplitStrategy`.
+    #[doc(hidden)]
     #[deprecated(note = "renamed to `quorum::SplitStrategy`")]
     pub type Strategy = crate::quorum::SplitStrategy;
 }
@@ -89,6 +107,7 @@ pub mod standing {
 /// Former names in [`crate::tasks`].
 pub(crate) mod tasks {
     /// Former name of `Placement`.
+    #[doc(hidden)]
     #[deprecated(note = "renamed to `Placement`")]
     pub type On = crate::tasks::Placement;
 }
@@ -96,6 +115,7 @@ pub(crate) mod tasks {
 /// Former names in [`crate::virtual_actors`].
 pub(crate) mod virtual_actors {
     /// Former name of `HostingConfig`.
+    #[doc(hidden)]
     #[deprecated(note = "renamed to `HostingConfig`")]
     pub type Hosting = crate::virtual_actors::HostingConfig;
 }

@@ -31,7 +31,7 @@ use std::time::Duration;
 use futures::FutureExt;
 use futures::future::BoxFuture;
 use tiebeam_actor::{ExitReason, Pid, Rank, TraceLimits};
-use tiebeam_api::{ActorEvent, ActorView, CrashView};
+pub use tiebeam_api::{ActorEvent, ActorTies, ActorView, ChildView, CrashView};
 use tiebeam_net::Service;
 use tiebeam_registry::request::{PeerIdentity, RequestError};
 use tiebeam_wire::{NodeId, codec};

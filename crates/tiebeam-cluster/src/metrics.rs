@@ -7,6 +7,7 @@ use crate::quorum::QuorumStatus;
 
 impl Cluster {
     /// Writes the metrics of this node, including those of its actors and connections.
+    #[doc(hidden)]
     pub fn measure(&self, scrape: &mut Scrape) {
         let node = self.inner();
         node.system.measure(scrape);

@@ -3,22 +3,27 @@
 use crate::{BreakerOpen, BulkheadFull, BulkheadPermit, Guard, GuardError, InsufficientTokens, Outcome, RateLimiter};
 
 /// Former name of [`BulkheadFull`].
+#[doc(hidden)]
 #[deprecated(note = "use `BulkheadFull`")]
 pub type Crowded = BulkheadFull;
 
 /// Former name of [`BulkheadPermit`].
+#[doc(hidden)]
 #[deprecated(note = "use `BulkheadPermit`")]
 pub type Place = BulkheadPermit;
 
 /// Former name of [`RateLimiter`].
+#[doc(hidden)]
 #[deprecated(note = "use `RateLimiter`")]
 pub type Rate = RateLimiter;
 
 /// Former name of [`BreakerOpen`].
+#[doc(hidden)]
 #[deprecated(note = "use `BreakerOpen`")]
 pub type Refused = BreakerOpen;
 
 /// Former name of [`InsufficientTokens`].
+#[doc(hidden)]
 #[deprecated(note = "use `InsufficientTokens`")]
 pub type Short = InsufficientTokens;
 
@@ -27,6 +32,7 @@ impl Guard {
     ///
     /// # Errors
     /// [`GuardError`].
+    #[doc(hidden)]
     #[deprecated(note = "use `call_classified`")]
     pub async fn call_judged<T, E, F>(
         &self,

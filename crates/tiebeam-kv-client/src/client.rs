@@ -106,12 +106,14 @@ pub struct Kv {
 impl Kv {
     /// Makes a client of the store that the group of `route` holds.
     #[must_use]
+    #[doc(hidden)]
     pub fn new(client: Client, route: Route) -> Self {
         let feed = Arc::new(ChangeFeed::new(client.clone(), route.clone()));
         Self { client, route, session: Arc::default(), feed }
     }
 
     /// Writes the metrics of this handle and its clones.
+    #[doc(hidden)]
     pub fn measure(&self, scrape: &mut Scrape) {
         scrape.gauge("tiebeam_kv_watches", "Watches that follow the shared change feed.", self.feed.subscriber_count());
     }

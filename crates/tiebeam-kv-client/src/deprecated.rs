@@ -8,6 +8,7 @@ use crate::settings::{Settings, SettingsError};
 use crate::{HeldLock, Keys, Kv, KvError, LeaseId, Page, Pair, Revision};
 
 /// The former name of [`HeldLock`].
+#[doc(hidden)]
 #[deprecated = "renamed to `HeldLock`"]
 pub type Seat = HeldLock;
 
@@ -16,6 +17,7 @@ impl Kv {
     ///
     /// # Errors
     /// Fails as [`Kv::snapshot`] does.
+    #[doc(hidden)]
     #[deprecated = "renamed to `snapshot`"]
     pub async fn copy(&self, keys: &Keys) -> Result<Page, KvError> {
         self.snapshot(keys).await
@@ -25,6 +27,7 @@ impl Kv {
     ///
     /// # Errors
     /// As [`Kv::grant_lease`].
+    #[doc(hidden)]
     #[deprecated = "renamed to `grant_lease`"]
     pub async fn grant(&self, ttl: Duration) -> Result<LeaseId, KvError> {
         self.grant_lease(ttl).await
@@ -34,6 +37,7 @@ impl Kv {
     ///
     /// # Errors
     /// As [`Kv::keep_lease_alive`].
+    #[doc(hidden)]
     #[deprecated = "renamed to `keep_lease_alive`"]
     pub async fn keep(&self, id: LeaseId) -> Result<bool, KvError> {
         self.keep_lease_alive(id).await
@@ -43,6 +47,7 @@ impl Kv {
     ///
     /// # Errors
     /// As [`Kv::revoke_lease`].
+    #[doc(hidden)]
     #[deprecated = "renamed to `revoke_lease`"]
     pub async fn revoke(&self, id: LeaseId) -> Result<(), KvError> {
         self.revoke_lease(id).await
@@ -54,6 +59,7 @@ impl HeldLock {
     ///
     /// # Errors
     /// Fails as [`HeldLock::release`] does.
+    #[doc(hidden)]
     #[deprecated = "renamed to `release`"]
     pub async fn leave(self) -> Result<(), KvError> {
         self.release().await

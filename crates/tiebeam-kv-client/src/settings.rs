@@ -175,6 +175,7 @@ pub struct SettingsMirror {
 }
 
 /// The former name of [`SettingsMirror`].
+#[doc(hidden)]
 #[deprecated = "renamed to `SettingsMirror`"]
 pub type Local = SettingsMirror;
 
@@ -322,6 +323,7 @@ impl Settings {
     ///
     /// # Errors
     /// As [`Settings::set_schema`].
+    #[doc(hidden)]
     #[deprecated = "renamed to `set_schema`"]
     pub async fn require(&self, path: &str, schema: Option<Value>) -> Result<(), SettingsError> {
         self.set_schema(path, schema).await

@@ -143,6 +143,7 @@ pub struct TableWatch<R> {
 }
 
 /// The former name of [`TableWatch`].
+#[doc(hidden)]
 #[deprecated = "renamed to `TableWatch`"]
 pub type Changed<R> = TableWatch<R>;
 

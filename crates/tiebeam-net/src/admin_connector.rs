@@ -32,7 +32,11 @@ pub enum AdminConnectorError {
     Role(Identity),
     /// No socket could be bound.
     #[error(transparent)]
-    Bind(#[from] BindError),
+    Bind(
+        #[doc(hidden)]
+        #[from]
+        BindError,
+    ),
 }
 
 impl AdminConnector {

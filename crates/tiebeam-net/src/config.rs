@@ -143,6 +143,7 @@ impl Credentials {
     ///
     /// # Errors
     /// [`AuthorityError::Certificate`] if the key can't sign a request.
+    #[doc(hidden)]
     pub fn request(&self) -> Result<Vec<u8>, AuthorityError> {
         ca::request_of(&self.key)
     }
@@ -154,6 +155,7 @@ impl Credentials {
 
     /// Returns the identity in the certificate.
     #[must_use]
+    #[doc(hidden)]
     pub const fn identity(&self) -> &Identity {
         &self.leaf.identity
     }
@@ -167,12 +169,14 @@ impl Credentials {
 
     /// Returns the serial number of the certificate.
     #[must_use]
+    #[doc(hidden)]
     pub const fn serial(&self) -> &Serial {
         &self.leaf.serial
     }
 
     /// Returns the period in which the certificate is valid.
     #[must_use]
+    #[doc(hidden)]
     pub const fn validity(&self) -> Validity {
         self.leaf.validity
     }

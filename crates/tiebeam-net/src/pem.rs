@@ -18,7 +18,7 @@ const KEYS: [&str; 3] = ["PRIVATE KEY", "RSA PRIVATE KEY", "EC PRIVATE KEY"];
 pub enum PemError {
     /// The bytes are neither text nor DER.
     #[error("{0}")]
-    Text(TextError),
+    Text(#[doc(hidden)] TextError),
     /// The text contains no PEM block.
     #[error("not in PEM: no line is -----BEGIN ...-----")]
     NoBlock,

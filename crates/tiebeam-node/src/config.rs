@@ -423,6 +423,7 @@ impl Config {
 
     /// Returns the address at which other nodes reach this one, if it is configured.
     #[must_use]
+    #[doc(hidden)]
     pub fn advertise(&self) -> Option<Seed> {
         let advertise = Some(&self.listen.advertise).filter(|at| !at.is_empty());
         Seed::parse(advertise?, self.listen.quic.port()).ok()
@@ -430,6 +431,7 @@ impl Config {
 
     /// Returns the addresses at which to find other nodes, beside the core nodes.
     #[must_use]
+    #[doc(hidden)]
     pub fn seeds(&self) -> Vec<Seed> {
         self.cluster.seeds.iter().filter_map(|seed| seed.parse().ok()).collect()
     }
@@ -448,12 +450,14 @@ impl Config {
 
     /// Returns to which nodes an edge node connects.
     #[must_use]
+    #[doc(hidden)]
     pub fn edges(&self) -> EdgeTopology {
         if self.cluster.edges == "all" { EdgeTopology::FullMesh } else { EdgeTopology::CoresOnly }
     }
 
     /// Returns the core nodes with their addresses, in order of id.
     #[must_use]
+    #[doc(hidden)]
     pub fn cores(&self) -> BTreeMap<NodeId, Seed> {
         let parsed =
             self.cluster.cores.iter().filter_map(|(id, at)| Some((NodeId(id.parse().ok()?), at.parse().ok()?)));

@@ -12,16 +12,28 @@ pub enum ReloadError {
     Certificate(#[from] StartError),
     /// The certificate belongs to another node, or isn't valid now.
     #[error(transparent)]
-    Rotate(#[from] tiebeam_net::RotateError),
+    Rotate(
+        #[doc(hidden)]
+        #[from]
+        tiebeam_net::RotateError,
+    ),
     /// The cookie is too short.
     #[error(transparent)]
     Cookie(#[from] tiebeam_net::CookieTooShort),
     /// A serial number is malformed.
     #[error(transparent)]
-    Serial(#[from] tiebeam_net::ParseSerialError),
+    Serial(
+        #[doc(hidden)]
+        #[from]
+        tiebeam_net::ParseSerialError,
+    ),
     /// Too many nodes and certificates are revoked.
     #[error(transparent)]
-    Denied(#[from] tiebeam_net::DenyListFull),
+    Denied(
+        #[doc(hidden)]
+        #[from]
+        tiebeam_net::DenyListFull,
+    ),
     /// The newly issued certificate doesn't match this node, or its file can't be written.
     #[error("renewed certificate can't be used: {0}")]
     Issued(String),
@@ -60,27 +72,52 @@ pub enum StartError {
         /// The directory of the authority.
         path: std::path::PathBuf,
         /// Why it can't be used.
+        #[doc(hidden)]
         #[source]
         source: tiebeam_net::ca::AuthorityError,
     },
     /// The address of section `[join]` can't be used.
     #[error("server for joining nodes can't be started")]
-    Desk(#[source] tiebeam_net::BindError),
+    Desk(
+        #[doc(hidden)]
+        #[source]
+        tiebeam_net::BindError,
+    ),
     /// The data directory can't be used.
     #[error(transparent)]
-    DataDir(#[from] DataDirError),
+    DataDir(
+        #[doc(hidden)]
+        #[from]
+        DataDirError,
+    ),
     /// The write-ahead log can't be opened.
     #[error(transparent)]
-    Wal(#[from] tiebeam_storage::OpenError),
+    Wal(
+        #[doc(hidden)]
+        #[from]
+        tiebeam_storage::OpenError,
+    ),
     /// The snapshots can't be opened.
     #[error("snapshots can't be opened")]
-    Snapshots(#[from] tiebeam_storage::SnapshotError),
+    Snapshots(
+        #[doc(hidden)]
+        #[from]
+        tiebeam_storage::SnapshotError,
+    ),
     /// The node can't join the cluster.
     #[error(transparent)]
-    Cluster(#[from] tiebeam_cluster::StartError),
+    Cluster(
+        #[doc(hidden)]
+        #[from]
+        tiebeam_cluster::StartError,
+    ),
     /// A group can't be opened.
     #[error("group can't be opened")]
-    Group(#[from] tiebeam_log::OpenError),
+    Group(
+        #[doc(hidden)]
+        #[from]
+        tiebeam_log::OpenError,
+    ),
     /// A child can't be started.
     #[error("child of the root supervisor can't be started")]
     Child(#[from] ChildError),
@@ -89,16 +126,32 @@ pub enum StartError {
     Root(ExitReason),
     /// The HTTP address can't be used.
     #[error(transparent)]
-    Http(#[from] tiebeam_admin::ServeError),
+    Http(
+        #[doc(hidden)]
+        #[from]
+        tiebeam_admin::ServeError,
+    ),
     /// The address for Kafka's clients can't be used.
     #[error(transparent)]
-    Kafka(#[from] tiebeam_kafka::ListenError),
+    Kafka(
+        #[doc(hidden)]
+        #[from]
+        tiebeam_kafka::ListenError,
+    ),
     /// The certificate for Kafka's clients can't be used.
     #[error(transparent)]
-    KafkaCertificate(#[from] tiebeam_kafka::TlsError),
+    KafkaCertificate(
+        #[doc(hidden)]
+        #[from]
+        tiebeam_kafka::TlsError,
+    ),
     /// The list of the hosts that tasks may call can't be read.
     #[error("tasks.hosts can't be used")]
-    TaskHosts(#[from] tiebeam_http::InvalidHost),
+    TaskHosts(
+        #[doc(hidden)]
+        #[from]
+        tiebeam_http::InvalidHost,
+    ),
 }
 
 impl StartError {

@@ -113,6 +113,7 @@ impl Handle {
 
     /// Returns the manager of the cluster's layout, which shows and changes the core nodes.
     #[must_use]
+    #[doc(hidden)]
     pub const fn layout(&self) -> &LayoutManager {
         &self.layout
     }
@@ -125,6 +126,7 @@ impl Handle {
 
     /// Returns the catalog of topics, which has the partitions of each topic and the nodes that hold them.
     #[must_use]
+    #[doc(hidden)]
     pub const fn catalog(&self) -> &Catalog {
         &self.catalog
     }
@@ -137,6 +139,7 @@ impl Handle {
 
     /// Returns the client that sends proposals and queries to replicated groups.
     #[must_use]
+    #[doc(hidden)]
     pub const fn client(&self) -> &Client {
         &self.client
     }
@@ -151,6 +154,7 @@ impl Handle {
 
     /// Returns a client that reads `partition` from any replica.
     #[must_use]
+    #[doc(hidden)]
     pub fn reader(&self, partition: &PartitionMeta) -> FetchClient {
         FetchClient::new(Arc::new(self.cluster.clone()), self.client.clone(), partition, FETCH_BYTES)
     }

@@ -78,7 +78,11 @@ pub enum LocalError {
     },
     /// Certificates can't be created.
     #[error("certificate can't be made")]
-    Authority(#[from] AuthorityError),
+    Authority(
+        #[doc(hidden)]
+        #[from]
+        AuthorityError,
+    ),
     /// The directory has a node with this name but another id, since it was prepared with another number of cores.
     #[error(
         "{} holds node {name} with id {found}, not {id}: it was laid out for another number of cores; \

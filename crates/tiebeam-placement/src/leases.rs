@@ -98,6 +98,7 @@ impl LeaseError {
 impl Leases {
     /// Gives access to the leases of a node.
     #[must_use]
+    #[doc(hidden)]
     pub const fn new(node: Arc<dyn LeasesContext>) -> Self {
         Self { node }
     }

@@ -40,6 +40,7 @@ impl<A> Singleton<A> {
 impl Singletons {
     /// Gives access to the singletons that a node hosts and calls.
     #[must_use]
+    #[doc(hidden)]
     pub const fn new(node: Arc<dyn VirtualActorsContext>) -> Self {
         Self { virtual_actors: VirtualActors::new(node) }
     }

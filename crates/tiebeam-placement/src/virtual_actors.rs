@@ -213,6 +213,7 @@ impl HostingConfig {
 impl VirtualActors {
     /// Gives access to the virtual actors that a node hosts and calls.
     #[must_use]
+    #[doc(hidden)]
     pub const fn new(node: Arc<dyn VirtualActorsContext>) -> Self {
         Self { node }
     }

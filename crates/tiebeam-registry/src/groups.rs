@@ -123,6 +123,7 @@ impl LeaveError {
 impl Groups {
     /// Gives access to the groups of a node.
     #[must_use]
+    #[doc(hidden)]
     pub const fn new(node: Arc<dyn GroupsContext>) -> Self {
         Self { node }
     }

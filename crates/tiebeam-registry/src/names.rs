@@ -120,6 +120,7 @@ impl OnConflict {
 impl Names {
     /// Gives access to the names that a node knows.
     #[must_use]
+    #[doc(hidden)]
     pub const fn new(node: Arc<dyn NamesContext>) -> Self {
         Self { node }
     }

@@ -122,6 +122,7 @@ impl TrackError {
 impl Presence {
     /// Gives access to the presence that a node knows.
     #[must_use]
+    #[doc(hidden)]
     pub const fn new(node: Arc<dyn PresenceContext>) -> Self {
         Self { node }
     }

@@ -109,6 +109,7 @@ struct Buffer<M> {
 impl PubSub {
     /// Gives access to the topics of a node.
     #[must_use]
+    #[doc(hidden)]
     pub const fn new(node: Arc<dyn PubSubContext>) -> Self {
         Self { node }
     }

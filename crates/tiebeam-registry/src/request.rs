@@ -76,6 +76,7 @@ impl RequestError {
 
     /// Converts the error of a connection.
     #[must_use]
+    #[doc(hidden)]
     pub fn from_net(error: tiebeam_net::RequestError, node: NodeId, service: Service) -> Self {
         use tiebeam_net::RequestError as Net;
         match error {

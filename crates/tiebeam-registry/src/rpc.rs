@@ -152,6 +152,7 @@ impl<Q, R> Function<Q, R> {
 impl Rpc {
     /// Gives access to the functions that a node offers and calls.
     #[must_use]
+    #[doc(hidden)]
     pub const fn new(node: Arc<dyn RpcContext>) -> Self {
         Self { node }
     }

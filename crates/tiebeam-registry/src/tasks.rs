@@ -141,6 +141,7 @@ impl Default for StreamConfig {
 impl RemoteTasks {
     /// Gives access to the tasks that a node runs and starts.
     #[must_use]
+    #[doc(hidden)]
     pub const fn new(node: Arc<dyn TasksContext>) -> Self {
         Self { node }
     }

@@ -123,6 +123,7 @@ pub struct MonitorHandle(tiebeam_world::Task<()>);
 impl MonitorHandle {
     /// Represents a monitor that runs as a task.
     #[must_use]
+    #[doc(hidden)]
     pub const fn new(task: tiebeam_world::Task<()>) -> Self {
         Self(task)
     }

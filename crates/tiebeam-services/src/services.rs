@@ -64,6 +64,7 @@ pub struct NoTtlRegistration {
 impl Services {
     /// Gives access to the services that a node knows.
     #[must_use]
+    #[doc(hidden)]
     pub const fn new(node: Arc<dyn ServicesContext>) -> Self {
         Self { node }
     }

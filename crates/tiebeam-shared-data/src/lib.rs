@@ -110,6 +110,7 @@ impl SharedData {
     ///
     /// # Errors
     /// [`ChildError`], for instance if the node is stopping.
+    #[doc(hidden)]
     pub async fn start(cluster: &Cluster, system: &System, root: &Addr<Supervisor>) -> Result<Self, ChildError> {
         let replica = Arc::new(Replica::new(cluster, system.clone()));
         let args = (cluster.clone(), Arc::clone(&replica));

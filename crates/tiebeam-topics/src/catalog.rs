@@ -50,6 +50,7 @@ pub struct PartitionMeta {
 impl TopicMeta {
     /// The topic as bytes for a catalog.
     #[must_use]
+    #[doc(hidden)]
     pub fn encode(&self) -> Bytes {
         // Earlier versions can read the oldest encoding, so it is used where possible.
         match self.retention {
@@ -65,6 +66,7 @@ impl TopicMeta {
     ///
     /// # Errors
     /// [`DecodeError`] if the bytes are not a topic of this version.
+    #[doc(hidden)]
     pub fn decode(bytes: &[u8]) -> Result<Self, DecodeError> {
         match bytes.first() {
             Some(&VERSION_WITH_RETENTION) => return codec::decode(VERSION_WITH_RETENTION, bytes),
@@ -82,6 +84,7 @@ impl TopicMeta {
 impl PartitionMeta {
     /// Returns the route to the partition for a client of Raft groups.
     #[must_use]
+    #[doc(hidden)]
     pub fn route(&self) -> Route {
         Route { group: self.group, replicas: self.replicas.clone() }
     }

@@ -57,6 +57,7 @@ impl Topics {
     ///
     /// `producer_name` must belong to this process alone: a second process that publishes under the same name fences
     /// this one.
+    #[doc(hidden)]
     pub fn new(
         client: Client,
         transport: Arc<dyn FetchTransport>,
@@ -146,6 +147,7 @@ impl Topics {
     }
 
     /// Writes the metrics of this client and its clones.
+    #[doc(hidden)]
     pub fn measure(&self, scrape: &mut Scrape) {
         self.inner.counters.measure(scrape);
     }

@@ -223,6 +223,7 @@ impl Producer {
     ///
     /// # Errors
     /// [`OpenError`]; nothing was done then.
+    #[doc(hidden)]
     pub async fn open(
         client: Client,
         catalog: &dyn Catalog,
@@ -240,6 +241,7 @@ impl Producer {
     ///
     /// # Errors
     /// [`OpenError::NoPartitions`].
+    #[doc(hidden)]
     pub fn of(client: Client, topic: TopicMeta, name: &str, config: ProducerConfig) -> Result<Self, OpenError> {
         if topic.partitions.is_empty() {
             return Err(OpenError::NoPartitions(topic.name));

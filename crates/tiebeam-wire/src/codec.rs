@@ -55,7 +55,7 @@ pub enum DecodeError {
     OtherType,
     /// A [`message`](crate::message) that describes itself is not a value of the requested type.
     #[error("{0}")]
-    Described(Box<crate::value::DecodeError>),
+    Described(#[doc(hidden)] Box<crate::value::DecodeError>),
 }
 
 /// Encodes `value` after its `version` byte.

@@ -164,6 +164,7 @@ impl Workflows {
     /// # Panics
     /// If there are not [`PARTITIONS`] routes.
     #[must_use]
+    #[doc(hidden)]
     pub fn new(client: Client, routes: Vec<Route>, timeout: Duration) -> Self {
         assert_eq!(routes.len(), PARTITIONS as usize, "one route per workflow partition");
         Self { client, routes, timeout }
@@ -202,6 +203,7 @@ impl Workflows {
     ///
     /// # Errors
     /// [`WorkflowsError`]; trying again is safe.
+    #[doc(hidden)]
     pub async fn resume(&self, id: &str) -> Result<Reply, WorkflowsError> {
         let partition = partition_of(id);
         let command = Command::Resume { id: id.to_owned() };
@@ -262,6 +264,7 @@ impl Workflows {
     ///
     /// # Errors
     /// [`WorkflowsError`]
+    #[doc(hidden)]
     pub async fn unfinished_journal(&self, id: &str, from: u32, limit: u32) -> Result<Vec<Event>, WorkflowsError> {
         match self.query_partition(partition_of(id), &Query::Journal { id: id.to_owned(), from, limit }).await? {
             Answer::Journal(events) => Ok(events),

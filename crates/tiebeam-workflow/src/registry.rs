@@ -51,6 +51,7 @@ impl Registry {
     }
 
     /// Makes `runner` run the tasks of deployed definitions, in place of an earlier one.
+    #[doc(hidden)]
     pub fn set_task_runner(&mut self, runner: Arc<dyn TaskRunner>) {
         self.task_runner = Some(runner);
     }
@@ -60,6 +61,7 @@ impl Registry {
     }
 
     /// Sets the client through which instances start other workflows.
+    #[doc(hidden)]
     pub fn set_workflows(&mut self, workflows: Workflows) {
         self.workflows = Some(workflows);
     }
@@ -69,6 +71,7 @@ impl Registry {
     }
 
     /// Makes `source` decide how long finished instances are kept. Without one, only the limits of partitions apply.
+    #[doc(hidden)]
     pub fn set_retention(&mut self, source: Arc<dyn RetentionSource>) {
         self.retention = Some(source);
     }

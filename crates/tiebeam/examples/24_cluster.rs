@@ -8,10 +8,10 @@
 
 use std::error::Error;
 
-use tiebeam::node::cluster::{Cluster, MemberEvent};
-use tiebeam::node::local::{self, Ports};
-use tiebeam::node::{Config, Node};
-use tiebeam::{Addr, Ctx, ExitReason, Info, NodeId, Offer, ReplyTo};
+use tiebeam::cluster::{Cluster, MemberEvent};
+use tiebeam::config::Config;
+use tiebeam::config::local::{self, Ports};
+use tiebeam::{Addr, Ctx, ExitReason, Info, Node, NodeId, Offer, ReplyTo};
 
 /// Counts its items.
 struct Cart {
@@ -86,7 +86,7 @@ async fn until_up(cluster: &Cluster, node: NodeId) {
 #[tokio::main]
 pub(crate) async fn main() -> Result<(), Box<dyn Error>> {
     // Creates a certificate authority, and a certificate and a configuration for each node.
-    let dir = std::env::temp_dir().join(format!("tiebeam-example-{}", std::process::id()));
+    let dir = std::env::temp_dir().join(format!("tiebeam-cluster-example-{}", std::process::id()));
     let mut nodes = Vec::new();
     for node in local::lay_out(&dir, 3, 0, Ports::Free, |_| String::new())? {
         nodes.push(Node::start(Config::read(Some(&node.config))?, Vec::new()).await?);

@@ -6,8 +6,7 @@
 
 use std::error::Error;
 
-use tiebeam::ChildSpec;
-use tiebeam::node::Node;
+use tiebeam::{ChildSpec, Node};
 
 struct Stock {
     pears: u64,

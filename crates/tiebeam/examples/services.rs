@@ -6,9 +6,9 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use tiebeam::node::kv::Keys;
-use tiebeam::node::workflow::{Retry, StepError, Wf, WorkflowError};
-use tiebeam::node::{Bytes, Handle, Node, WorkflowApp};
+use tiebeam::kv::{Keys, KvError};
+use tiebeam::workflow::{Retry, StepError, Wf, WorkflowApp, WorkflowError};
+use tiebeam::{Bytes, Handle, Node};
 use tokio::sync::mpsc;
 
 /// Reserves a seat. The payment fails, so the workflow releases the seat again.
@@ -16,18 +16,18 @@ async fn order(node: Handle, wf: Wf, customer: Bytes) -> Result<Bytes, WorkflowE
     let (kv, released_in) = (node.kv(), node.kv().clone());
     let release = move |reservation: String| {
         let kv = released_in.clone();
-        async move { kv.delete(Keys::One(format!("reservations/{reservation}"))).await.map(drop).map_err(try_again) }
+        async move { kv.delete(Keys::One(format!("reservations/{reservation}"))).await.map(drop).map_err(step_error) }
     };
     let reserve = async |reservation: String| kv.put(&format!("reservations/{reservation}"), customer.clone()).await;
     wf.step("reserve")
         .compensate(release)
-        .run(|call| async { reserve(call.key).await.map(drop).map_err(try_again) })
+        .run(|call| async { reserve(call.key).await.map(drop).map_err(step_error) })
         .await?;
     wf.run("pay", Retry::default(), |_| async { Err(StepError::Permanent("the card has expired".to_owned())) }).await
 }
 
-fn try_again(error: tiebeam::node::kv::KvError) -> StepError {
-    StepError::Transient(error.to_string())
+fn step_error(error: KvError) -> StepError {
+    if error.is_retryable() { StepError::Transient(error.to_string()) } else { StepError::Permanent(error.to_string()) }
 }
 
 #[tokio::main]

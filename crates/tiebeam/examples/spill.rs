@@ -8,9 +8,8 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::time::Duration;
 
-use tiebeam::node::Node;
-use tiebeam::node::pipelines::TopicSpill;
-use tiebeam::pipeline::{BoxError, Consumer, Pipeline, Stage, Subscription, input_with_spill};
+use tiebeam::Node;
+use tiebeam::pipeline::{BoxError, Consumer, Pipeline, Stage, Subscription, TopicSpill, input_with_spill};
 
 /// How many events are sent in each millisecond, and how many are handled while the consumer is slow.
 const SENT: u64 = 2;
@@ -34,7 +33,8 @@ impl Consumer for Worker {
     async fn handle(&mut self, (number, _): &Event) -> Result<(), BoxError> {
         assert_eq!(self.0.next.fetch_add(1, Ordering::Relaxed), *number, "an event is missing, or came twice");
         if self.0.is_slow.load(Ordering::Relaxed) && number.is_multiple_of(HANDLED * 10) {
-            tiebeam::node::world::sleep(Duration::from_millis(10)).await;
+            #[expect(clippy::disallowed_methods, reason = "a program needs no simulated clock")]
+            tokio::time::sleep(Duration::from_millis(10)).await;
         }
         Ok(())
     }
@@ -102,7 +102,7 @@ async fn run(seconds: u64, dir: &Path) -> Result<(), BoxError> {
 #[tokio::main]
 pub(crate) async fn main() -> Result<(), BoxError> {
     let seconds = std::env::args().nth(1).and_then(|seconds| seconds.parse().ok()).unwrap_or(1);
-    let dir = std::env::temp_dir().join(format!("tiebeam-spill-{}", std::process::id()));
+    let dir = std::env::temp_dir().join(format!("tiebeam-spill-example-{}", std::process::id()));
     let result = run(seconds, &dir).await;
     std::fs::remove_dir_all(&dir)?;
     result

@@ -7,7 +7,7 @@
 
 use std::error::Error;
 
-use tiebeam::node::Node;
+use tiebeam::Node;
 use tiebeam::topics::{ConsumeOptions, Delivery, Record, dead_letter_topic};
 use tokio::sync::mpsc;
 

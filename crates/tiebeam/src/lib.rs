@@ -59,21 +59,55 @@
 //! `docs/guides/from-erlang.md` and `docs/guides/from-tokio.md` start from what you already know.
 //! `docs/guarantees.md` lists what programs may rely on.
 //!
-//! By default this crate runs the actors of one process. The feature `node` adds `tiebeam::node`: clusters, in which
-//! actors on different nodes are started, called, linked and monitored in the same way, with a key-value store, topics
-//! and workflows.
+//! By default this crate runs the actors and [pipelines](pipeline) of one process. The feature `node` adds clusters, in
+//! which actors on different nodes are started, called, linked and monitored in the same way:
+//!
+//! | Item | Purpose |
+//! |---|---|
+//! | `Node` | starts and stops a node, as its `config` says |
+//! | `Handle` | gives an `Application` on a node access to everything below |
+//! | `Client` | uses keys, topics and workflows from a program that is no node |
+//! | `cluster` | members, names, groups, services, singletons and virtual actors |
+//! | `kv` | replicated keys |
+//! | `topics` | durable streams of records |
+//! | `workflow` | functions and state machines that survive crashes |
+//!
+//! An error of a request says with `is_retryable` whether a retry can help, and with `may_have_been_done` whether it
+//! could repeat an effect; `docs/guides/errors.md` explains both.
 
 // Examples and guides must not teach former names.
 #![doc(test(attr(deny(deprecated), allow(unused))))]
 
+#[cfg(feature = "node")]
+pub mod cluster;
+#[cfg(feature = "node")]
+pub mod config;
+#[cfg(feature = "node")]
+pub mod kv;
+pub mod pipeline;
 mod protocol;
 #[cfg(feature = "node")]
 pub mod topics;
+#[cfg(feature = "node")]
+pub mod workflow;
 
+// `public-items.txt` lists the documented items, and `cargo xtask surface` checks it.
 pub use metrics;
 pub use protocol::{AddrOf, BoxCall, BoxCast};
-#[doc(inline)]
+// Former names, and what connects actors to the network.
+#[doc(hidden)]
 pub use tiebeam_actor::*;
+#[doc(inline)]
+pub use tiebeam_actor::{
+    Actor, Addr, Agent, Alias, AutoShutdown, CALL_TIMEOUT, Call, CallError, CallFuture, Cast, ChildCounts, ChildError,
+    ChildInfo, ChildSpec, ChildState, CodeChange, Crash, Ctx, DEADLINE_EXCEEDED, Deadline, Deferred, DeferredReply,
+    Dispatch, DynamicSpec, DynamicSupervisor, EventManager, ExitReason, ExportedState, Handler, ImmediateReply, Info,
+    Intensity, Machine, MessageTable, MultiCall, NamedAddr, Offer, Overflow, ParsePidError, PartitionSupervisor, Pid,
+    Pool, ProcessInfo, ProcessStatus, ProcessTree, Rank, Ref, RegisterError, Registry, ReplyTo, Restart, Shutdown,
+    SpawnError, Starter, StateMachine, Strategy, Supervisor, SupervisorSpec, System, SystemConfig, TASKS_MAX,
+    TIMERS_MAX, Task, TaskSupervisor, TestCtx, TimerId, Trace, TraceEvent, TraceKind, TraceLimits, agent,
+    event_manager, multi_call, pool, registry, state_machine, task,
+};
 #[doc(inline)]
 pub use tiebeam_guard as guard;
 /// Makes a type an actor whose methods are its messages.
@@ -261,14 +295,22 @@ pub use tiebeam_macros::actor;
 /// Tags belong to the trait. They must differ from all other tags in the tables of the actors that serve the protocol,
 /// so reserve a range for each protocol, for example from 1000. An actor adds them with `#[actor(protocols(Ledger))]`.
 pub use tiebeam_macros::protocol;
-/// Nodes and clusters. Requires the feature `node`.
+// The former path of everything that the feature `node` adds. It also leads to internals that releases exposed.
 #[cfg(feature = "node")]
+#[doc(hidden)]
 pub use tiebeam_node as node;
+#[cfg(feature = "node")]
+#[doc(no_inline)]
+pub use tiebeam_node::Bytes;
+#[cfg(feature = "node")]
 #[doc(inline)]
-pub use tiebeam_pipeline as pipeline;
+pub use tiebeam_node::{
+    AdminConnectorError, AppError, Application, Client, EmbeddedError, Handle, Node, ReloadError, StartError, telemetry,
+};
 #[doc(inline)]
-pub use tiebeam_wire::{Incarnation, NodeId};
-pub use tiebeam_world::spans;
+pub use tiebeam_wire::{Incarnation, Instant, NodeId};
+#[doc(inline)]
+pub use tiebeam_world::{now, spans};
 
 /// Items that the generated code uses. Not part of the API.
 #[doc(hidden)]
@@ -301,6 +343,9 @@ mod pages {
 
     #[doc = include_str!("../../../docs/guides/workflows.md")]
     mod workflows {}
+
+    #[doc = include_str!("../../../docs/guides/errors.md")]
+    mod errors {}
 
     #[doc = include_str!("../../../docs/guides/from-erlang.md")]
     mod from_erlang {}

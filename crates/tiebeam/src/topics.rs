@@ -1,7 +1,7 @@
 //! Topics: a record is published once, stored on several nodes, and handled by each consumer group.
 //!
-//! [`Topics`] is the API, on a node ([`Handle::topics`](crate::node::Handle::topics)) and in an external client
-//! ([`Client::topics`](crate::node::Client::topics)):
+//! [`Topics`] is the API, on a node ([`Handle::topics`](crate::Handle::topics)) and in an external client
+//! ([`Client::topics`](crate::Client::topics)):
 //!
 //! ```no_run
 //! # async fn example(topics: tiebeam::topics::Topics) -> Result<(), Box<dyn std::error::Error>> {
@@ -23,14 +23,19 @@
 //! `docs/guides/topics.md` shows the same from a terminal and over HTTP.
 
 #[doc(inline)]
-pub use tiebeam_node::topics::batch::{Header, Record};
+pub use tiebeam_node::topics::batch::{Header, PushError, Record};
 #[doc(inline)]
-pub use tiebeam_node::topics::catalog::{NewTopic, Retention, TopicError};
+pub use tiebeam_node::topics::catalog::{CatalogError, NewTopic, PartitionMeta, Retention, TopicError, TopicMeta};
+#[doc(inline)]
+pub use tiebeam_node::topics::consumer::{BoxProcessor, ConsumerSpec, ProcessError, Processor, TopicPartition};
 #[doc(inline)]
 pub use tiebeam_node::topics::group::{
-    ConsumeError, ConsumeOptions, Consumption, Delivery, GroupStart, dead_letter_topic,
+    ConsumeError, ConsumeOptions, Consumption, Delivery, GroupStart, JoinError, dead_letter_topic,
 };
 #[doc(inline)]
+pub use tiebeam_node::topics::partition::Extent;
+#[doc(inline)]
 pub use tiebeam_node::topics::{
-    Cursor, GroupError, GroupStatus, Offset, Page, Position, PublishError, ReadError, ReadOptions, Start, Topics,
+    Cursor, GroupError, GroupOffset, GroupStatus, Offset, Page, PartitionStatus, Position, PublishError, ReadError,
+    ReadOptions, Start, TopicStatus, Topics, producer,
 };

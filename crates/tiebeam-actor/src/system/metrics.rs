@@ -7,6 +7,7 @@ use super::System;
 impl System {
     /// Adds the metrics of this node's actors to `scrape`. Visits each actor, which takes some milliseconds for a
     /// hundred thousand of them.
+    #[doc(hidden)]
     pub fn measure(&self, scrape: &mut Scrape) {
         let (counts, waiting) = self.inner.processes.totals();
         let started = self.inner.serials.load(Ordering::Relaxed) - 1;

@@ -78,12 +78,14 @@ impl Drop for PendingCall {
 
 impl System {
     /// Installs the router that sends signals to other nodes. Without a router, sending fails with [`NoConnection`].
+    #[doc(hidden)]
     pub fn install_router(&self, router: Arc<dyn Router>) {
         *write_lock(&self.inner.router) = Some(router);
     }
 
     /// Returns the best format of messages that all of `nodes` are known to read. They may include this node.
     #[must_use]
+    #[doc(hidden)]
     pub fn format_for(&self, nodes: impl IntoIterator<Item = NodeId>) -> Format {
         let router = read_lock(&self.inner.router);
         let is_checked = |node| {
@@ -95,6 +97,7 @@ impl System {
     /// Receives a signal that node `from` sent. Never waits. Call it in the order in which the signals arrived.
     ///
     /// If the receiver has ended, or belongs to another incarnation of this node, the sender is notified with `NoProc`.
+    #[doc(hidden)]
     pub fn deliver(&self, from: NodeId, signal: RemoteSignal) {
         let sender = signal.pair().0;
         if sender.node != from || from == self.node() {
@@ -135,6 +138,7 @@ impl System {
     /// # Errors
     /// Returns [`CallError::NoProc`], [`CallError::Incompatible`] or [`CallError::Overloaded`] at once if the actor did
     /// not receive the call. The future fails like a call from another node.
+    #[doc(hidden)]
     pub fn forward_call(
         &self,
         to: Pid,
@@ -159,6 +163,7 @@ impl System {
     ///
     /// # Errors
     /// Those that [`System::forward_call`] returns at once.
+    #[doc(hidden)]
     pub fn forward_cast(&self, to: Pid, tag: u32, body: Bytes) -> Result<(), CallError> {
         let process = self.process(to).ok_or(CallError::NoProc)?;
         let delivered =
@@ -168,6 +173,7 @@ impl System {
 
     /// Declares the connection to an incarnation of `node` lost. All links, monitors and calls across it end once with
     /// `NoConnection`. Don't deliver signals of that connection afterwards.
+    #[doc(hidden)]
     pub fn node_down(&self, node: NodeId, incarnation: Incarnation) {
         let lost: Vec<_> = {
             let mut calls = self.calls();

@@ -32,7 +32,7 @@ pub enum ConfigError {
     },
     /// The file isn't text, or is too large.
     #[error("configuration can't be read: {0}")]
-    Text(input::ReadError),
+    Text(#[doc(hidden)] input::ReadError),
     /// The file isn't valid TOML, or a value has the wrong type.
     #[error("configuration {path} is not valid: {reason}")]
     Parse {

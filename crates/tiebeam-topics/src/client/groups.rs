@@ -200,6 +200,7 @@ impl Topics {
     /// [`JoinError`]. Trying again can help.
     ///
     /// [`Coordinator::announce`]: crate::group::Coordinator::announce
+    #[doc(hidden)]
     pub async fn announce_members(&self, members: BTreeSet<AnnouncedMember>) -> Result<(), JoinError> {
         self.inner.coordinator.announce(members).await
     }

@@ -15,6 +15,7 @@ impl Topics {
     ///
     /// # Errors
     /// [`CommitError::Refused`] with the reason if it would not, or [`CommitError::Unavailable`].
+    #[doc(hidden)]
     pub async fn check_offset(&self, partition: &PartitionMeta, group: &str, to: Offset) -> Result<(), CommitError> {
         let extent = self.extent(partition).await.map_err(CommitError::Unavailable)?;
         let refuse = |reason| Err(CommitError::Refused(reason));

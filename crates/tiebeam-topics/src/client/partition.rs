@@ -54,6 +54,7 @@ impl CommitError {
     }
 }
 
+#[doc(hidden)]
 impl Topics {
     /// Makes a reader of a partition that asks for about `bytes_max` bytes at a time.
     #[must_use]

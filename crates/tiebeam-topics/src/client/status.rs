@@ -56,6 +56,7 @@ impl Topics {
     ///
     /// # Errors
     /// A human-readable message, if the leader gives no answer within 5 s.
+    #[doc(hidden)]
     pub async fn extent(&self, partition: &PartitionMeta) -> Result<Extent, String> {
         let answer = self.inner.client.query(&partition.route(), &Query::Extent.encode(), STATUS_TIMEOUT).await;
         match QueryReply::decode(&answer.map_err(|error| error.to_string())?) {

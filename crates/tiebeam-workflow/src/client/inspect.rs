@@ -105,6 +105,7 @@ impl Workflows {
     ///
     /// # Errors
     /// [`WorkflowsError`]
+    #[doc(hidden)]
     pub async fn recorded_events(&self, id: &str) -> Result<Vec<RecordedEvent>, WorkflowsError> {
         let mut all = Vec::new();
         loop {
@@ -164,6 +165,7 @@ impl Workflows {
     ///
     /// # Errors
     /// [`HistoryError`]
+    #[doc(hidden)]
     pub fn execution_history<'a>(&'a self, id: &'a str) -> BoxFuture<'a, Result<Vec<HistoryEvent>, HistoryError>> {
         Box::pin(async move {
             let (details, journal) = self.details_and_journal(id).await?;

@@ -3,6 +3,8 @@
 
 mod actors;
 mod between_nodes;
+#[cfg(feature = "node")]
+mod errors;
 mod examples;
 #[cfg(feature = "node")]
 mod getting_started;

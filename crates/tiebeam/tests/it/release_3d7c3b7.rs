@@ -3,7 +3,7 @@
 //! The programs are the examples of that release. Those whose code has not changed since then run as today's examples,
 //! and are not compiled a second time.
 
-use crate::released_programs::{changed, count_unchanged};
+use crate::released_programs::{changed, code, count_unchanged};
 
 changed! {
     counter "../../../../testbed/releases/3d7c3b7/programs/01_counter.rs"
@@ -39,5 +39,9 @@ mod public_names;
 /// Fails if somebody changes an example to fit a changed library, and older programs no longer compile.
 #[test]
 fn other_programs_are_examples_that_have_not_changed() {
-    assert_eq!(count_unchanged("3d7c3b7", CHANGED) + CHANGED.len(), 24);
+    // The next release has the same program and runs it. Two copies in one process would use the same directory.
+    let cluster = code(include_str!("../../../../testbed/releases/3d7c3b7/programs/24_cluster.rs"));
+    assert!(cluster.eq(code(include_str!("../../../../testbed/releases/51780a2/programs/24_cluster.rs"))));
+    let changed = [CHANGED, &["24_cluster.rs"]].concat();
+    assert_eq!(count_unchanged("3d7c3b7", &changed) + changed.len(), 24);
 }

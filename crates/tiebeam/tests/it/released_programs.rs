@@ -4,13 +4,15 @@ use std::path::Path;
 
 /// Lists the released programs whose code differs from today's examples, and `counter` in any case.
 macro_rules! changed {
-    ($($name:ident $file:literal)*) => {
+    ($($(#[$condition:meta])? $name:ident $file:literal)*) => {
         $(
+            $(#[$condition])?
             #[allow(deprecated, reason = "a released name may have become an alias")]
             #[allow(clippy::all, clippy::pedantic, reason = "it was written under other lints")]
             #[path = $file]
             mod $name;
 
+            $(#[$condition])?
             #[test]
             fn $name() {
                 $name::main().unwrap();
@@ -43,6 +45,6 @@ pub(crate) fn count_unchanged(release: &str, changed: &[&str]) -> usize {
 }
 
 /// Returns the lines of a program without its comments.
-fn code(program: &str) -> impl Iterator<Item = &str> {
+pub(crate) fn code(program: &str) -> impl Iterator<Item = &str> {
     program.lines().filter(|line| !line.trim_start().starts_with("//"))
 }

@@ -1,0 +1,39 @@
+//! Clusters: the members, and the ways to find and call actors on them.
+//!
+//! [`Cluster`] is the API ([`Handle::cluster`](crate::Handle::cluster)). It has a method for each module below:
+//!
+//! ```no_run
+//! # async fn example(cluster: tiebeam::cluster::Cluster) -> Result<(), Box<dyn std::error::Error>> {
+//! use std::time::Duration;
+//! use tiebeam::cluster::rpc::Function;
+//!
+//! const DOUBLE: Function<u64, u64> = Function::new("double");
+//!
+//! for member in cluster.members() {
+//!     let doubled = cluster.rpc().call(member.node, &DOUBLE, &21, Duration::from_secs(1)).await?;
+//!     println!("{} says {doubled}", member.node);
+//! }
+//! # Ok(())
+//! # }
+//! ```
+//!
+//! Only [`shared_data`] comes from the node: [`Handle::shared_data`](crate::Handle::shared_data).
+//! `docs/guides/clusters.md` says which of them fits which task.
+
+#[doc(inline)]
+pub use tiebeam_node::cluster::{
+    Cluster, ClusterRegistryError, Member, MemberEvent, MemberEvents, MonitorHandle, NodeEvent, NodeInfo, PeerIdentity,
+    Reach, Readiness, RequestError, Service, WatchError,
+};
+#[doc(inline)]
+pub use tiebeam_node::cluster::{
+    groups, inspect, leases, names, presence, pubsub, quorum, rpc, services, singletons, tasks, virtual_actors,
+};
+#[doc(inline)]
+pub use tiebeam_node::shared_data;
+#[doc(inline)]
+pub use tiebeam_node::wire::{GroupId, Role};
+
+// Causes of errors of keys, topics and workflows.
+#[doc(inline)]
+pub use tiebeam_node::{log::ClientError, wire::codec::DecodeError};

@@ -1,0 +1,25 @@
+//! The configuration of a node, with one type for each section of its file.
+//!
+//! ```no_run
+//! # async fn example() -> Result<(), Box<dyn std::error::Error>> {
+//! use tiebeam::Node;
+//! use tiebeam::config::Config;
+//!
+//! let mut config = Config::read(Some("node.toml".as_ref()))?;
+//! config.node.zone = "eu-west-1a".to_owned();
+//! let node = Node::start(config, Vec::new()).await?;
+//! # Ok(())
+//! # }
+//! ```
+//!
+//! `docs/reference/configuration.md` lists all keys with their defaults.
+
+#[doc(inline)]
+pub use tiebeam_net::{Cookie, CookieTooShort, Credentials, CredentialsError, Identity, IdentityError, PemError};
+#[doc(no_inline)]
+pub use tiebeam_node::toml;
+#[doc(inline)]
+pub use tiebeam_node::{
+    AccessSection, ChaosSection, ClusterSection, Config, ConfigError, JoinSection, KafkaSection, ListenSection,
+    NodeSection, TasksSection, TlsSection, TracesSection, local,
+};

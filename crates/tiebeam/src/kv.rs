@@ -1,0 +1,25 @@
+//! Keys: a replicated, linearizable store with transactions, watches, leases and locks.
+//!
+//! [`Kv`] is the API, on a node ([`Handle::kv`](crate::Handle::kv)) and in an external client
+//! ([`Client::kv`](crate::Client::kv)):
+//!
+//! ```no_run
+//! # async fn example(kv: tiebeam::kv::Kv) -> Result<(), tiebeam::kv::KvError> {
+//! use tiebeam::kv::{Txn, TxnReply};
+//!
+//! let revision = kv.put("rate", "10").await?;
+//! // Writes only if nobody has changed the key since.
+//! let reply = kv.txn(&Txn::put_if("rate", revision, "20")).await?;
+//! assert!(matches!(reply, TxnReply::Done(_)));
+//! # Ok(())
+//! # }
+//! ```
+//!
+//! A [`table`] stores typed rows in keys, and [`settings`] are keys with schemas and versions.
+//! `docs/guides/keys.md` shows all of them.
+
+#[doc(inline)]
+pub use tiebeam_node::kv::{
+    Change, Changes, Compare, HeldLock, InvalidTxn, KEY_BYTES_MAX, Keys, Kv, KvError, LEASE_MAX, LEASE_MIN, Lease,
+    LeaseId, OPS_MAX, Op, Page, Pair, Revision, Test, Txn, TxnReply, VALUE_BYTES_MAX, Watch, settings, table,
+};

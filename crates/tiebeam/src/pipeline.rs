@@ -1,0 +1,34 @@
+//! Pipelines: supervised stages with back-pressure, as `GenStage`, `Flow` and `Broadway` on the BEAM.
+//!
+//! A [`Pipeline`] connects stages: a [`Producer`] emits events, a [`Processor`] takes events and emits others, and a
+//! [`Consumer`] takes events. A [`Flow`] builds the same from closures:
+//!
+//! ```
+//! use tiebeam::System;
+//! use tiebeam::pipeline::{BoxError, Flow, source};
+//!
+//! #[tokio::main]
+//! async fn main() -> Result<(), BoxError> {
+//!     let squares = Flow::from_stage("squares", source::iter("numbers", 1..=10_u64)).map(|n| n * n);
+//!     squares.for_each(|square| println!("{square}")).start(&System::local()).await?.wait().await?;
+//!     Ok(())
+//! }
+//! ```
+//!
+//! A stage emits only what later stages ask for, so memory stays bounded. A worker that crashes is restarted, and gets
+//! its event again. Events are in memory: a producer that reads from a durable source learns through an [`Ack`] which
+//! of them are handled.
+//!
+//! The feature `node` adds stages that read and write topics. `docs/guides/pipelines.md` shows them.
+
+#[cfg(feature = "node")]
+#[doc(inline)]
+pub use tiebeam_node::pipelines::{TopicFlow, TopicSpill, from_topic, to_topic};
+#[doc(hidden)]
+pub use tiebeam_pipeline::measure;
+#[doc(inline)]
+pub use tiebeam_pipeline::{
+    Ack, BatchConsumer, Batching, BoxError, Consumer, Dispatcher, DispatcherKind, Flow, Input, InputClosed, Output,
+    Overflow, Pipeline, PipelineEnded, PipelineError, PipelineInfo, Processor, Producer, RunningPipeline, Spill, Stage,
+    StageInfo, StageKind, StageRef, Subscription, flow, input, input_with_spill, remote, running, source,
+};

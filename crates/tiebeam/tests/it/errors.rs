@@ -1,0 +1,146 @@
+//! A request that is too large fails at once, and its error differs from that of a timeout.
+
+use std::time::Duration;
+
+use tiebeam::cluster::rpc::Function;
+use tiebeam::cluster::tasks::{Placement, RemoteTaskError};
+use tiebeam::kv::KvError;
+use tiebeam::pipeline::{Flow, Pipeline, Subscription, remote, source};
+use tiebeam::topics::{PublishError, TopicError};
+use tiebeam::workflow::{OperateError, Refusal, StartError, WorkflowsError};
+use tiebeam::{CallError, Node, Offer};
+
+/// Returns a text that exceeds the limit of messages between nodes.
+fn oversized() -> String {
+    "x".repeat(17 << 20)
+}
+
+/// Returns what an error says about a retry.
+macro_rules! advice {
+    ($error:expr) => {
+        Advice { is_retryable: $error.is_retryable(), may_have_been_done: $error.may_have_been_done() }
+    };
+}
+
+#[derive(Debug, PartialEq, Eq)]
+struct Advice {
+    is_retryable: bool,
+    may_have_been_done: bool,
+}
+
+const REFUSED: Advice = Advice { is_retryable: false, may_have_been_done: false };
+const UNKNOWN: Advice = Advice { is_retryable: true, may_have_been_done: true };
+
+#[tokio::test(flavor = "multi_thread")]
+async fn oversized_requests_to_keys_topics_and_workflows_are_not_retryable() {
+    let node = Node::in_memory().await.unwrap();
+    let (kv, topics, workflows) = (node.handle().kv(), node.handle().topics(), node.handle().workflows());
+
+    let error = kv.put("a", oversized()).await.unwrap_err();
+    assert!(matches!(error, KvError::Invalid(_)));
+    assert_eq!(advice!(error), REFUSED);
+    for error in [kv.get(&oversized()).await.unwrap_err(), kv.get_stale(&oversized()).await.unwrap_err()] {
+        assert!(matches!(error, KvError::TooLarge(_)));
+        assert_eq!(advice!(error), REFUSED);
+    }
+    assert_eq!(
+        advice!(node.handle().settings().set(None, "a", Some(oversized().into()), "test").await.unwrap_err()),
+        REFUSED
+    );
+
+    topics.create("orders", 1).await.unwrap();
+    let error = topics.publish("orders", oversized()).await.unwrap_err();
+    assert!(matches!(error, PublishError::Record { .. }));
+    assert_eq!(advice!(error), REFUSED);
+    assert!(matches!(topics.find(&oversized()).await, Err(TopicError::NotFound(_))));
+    assert_eq!(advice!(topics.delete(&oversized()).await.unwrap_err()), REFUSED);
+
+    let error = workflows.start("order-1", "order", oversized()).await.unwrap_err();
+    assert!(matches!(error, StartError::Refused { refusal: Refusal::Size { .. }, .. }));
+    assert_eq!(advice!(error), REFUSED);
+    let error = workflows.signal("order-1", "paid", oversized()).await.unwrap_err();
+    assert!(matches!(error, OperateError::Refused { refusal: Refusal::Size { .. }, .. }));
+    assert_eq!(advice!(error), REFUSED);
+    let error = workflows.status(&oversized()).await.unwrap_err();
+    assert!(matches!(error, WorkflowsError::TooLarge(_)));
+    assert_eq!(advice!(error), REFUSED);
+    node.stop().await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn requests_without_an_answer_are_retryable_and_may_have_been_done() {
+    let node = Node::in_memory().await.unwrap();
+    let handle = node.handle().clone();
+    handle.topics().create("orders", 1).await.unwrap();
+    node.stop().await;
+    let settings = handle.settings();
+    let (key, setting, topic, start, signal) = tokio::join!(
+        handle.kv().put("a", "1"),
+        settings.set(None, "a", Some(1.into()), "test"),
+        handle.topics().delete("orders"),
+        handle.workflows().start("order-1", "order", "ada"),
+        handle.workflows().signal("order-1", "paid", ""),
+    );
+    let (key, setting, topic) = (key.unwrap_err(), setting.unwrap_err(), topic.unwrap_err());
+    let (start, signal) = (start.unwrap_err(), signal.unwrap_err());
+    assert!(matches!(key, KvError::Unreachable(_)));
+    assert_eq!([advice!(key), advice!(setting), advice!(topic), advice!(start), advice!(signal)], [UNKNOWN; 5]);
+}
+
+struct Measure;
+
+#[tiebeam::actor]
+impl Measure {
+    fn init() -> Self {
+        Self
+    }
+
+    #[call(tag = 1)]
+    fn length(&self, text: String) -> usize {
+        text.len()
+    }
+}
+
+const MEASURE: Offer<Measure, ()> = Offer::new("measure");
+const LENGTH: Function<String, usize> = Function::new("length");
+
+#[tokio::test(flavor = "multi_thread")]
+async fn oversized_message_to_another_node_is_no_lost_connection() {
+    let dir = std::env::temp_dir().join(format!("tiebeam-errors-{}", std::process::id()));
+    let first = Node::embedded(&dir).await.unwrap();
+    let second = Node::join_embedded(&dir).await.unwrap();
+    let (there, here) = (first.handle(), second.handle());
+    let (node, patience) = (there.cluster().node(), Duration::from_secs(60));
+
+    there.system().offer(&MEASURE, |()| ());
+    let measure = here.system().spawn_on(node, &MEASURE, ()).await.unwrap();
+    let error = measure.length(oversized()).timeout(patience).await.unwrap_err();
+    assert_eq!((advice!(error), error), (REFUSED, CallError::TooLarge));
+    assert_eq!(measure.length("pear".to_owned()).timeout(patience).await, Ok(4));
+
+    there.cluster().tasks().offer(&LENGTH, |text| async move { text.len() }).await.unwrap();
+    let tasks = here.cluster().tasks();
+    while tasks.offered_by(&LENGTH).is_empty() {
+        tiebeam_world::sleep(Duration::from_millis(10)).await;
+    }
+    let error = tasks.run(Placement::Node(node), &LENGTH, &oversized(), patience).await.unwrap_err();
+    assert_eq!((advice!(error), error), (REFUSED, RemoteTaskError::TooLarge("length".to_owned())));
+
+    // Events that exceed the limit only together arrive in several messages.
+    let (arrived, mut lengths) = tokio::sync::mpsc::unbounded_channel();
+    let texts = remote::receive::<String>(there.system(), "texts").await.unwrap();
+    let flow = Flow::from_stage("measure", texts).for_each(move |text| arrived.send(text.len()).unwrap());
+    let _receiving = flow.start(there.system()).await.unwrap();
+    let send = async |texts: Vec<String>| {
+        let mut pipeline = Pipeline::new("send");
+        let texts = pipeline.add(source::iter("texts", texts));
+        pipeline.add(remote::send_to(here.system(), node, "texts").subscribe(&texts, Subscription::default()));
+        pipeline.start(here.system()).await.unwrap().wait().await
+    };
+    send(vec!["x".repeat(6 << 20); 3]).await.unwrap();
+    assert_eq!(std::iter::from_fn(|| lengths.try_recv().ok()).collect::<Vec<_>>(), [6 << 20; 3]);
+
+    second.stop().await;
+    first.stop().await;
+    std::fs::remove_dir_all(dir).unwrap();
+}
