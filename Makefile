@@ -11,8 +11,6 @@
 #   NODES=5            how many nodes `testbed-up` starts, 5 to 15
 
 .DEFAULT_GOAL := help
-.PHONY: help verify fix build-tests test mutations sim power oracle loom sanitize fuzz demo dashboard api-test bench-actor crowd bench-net rolling histories bench-kv large-store kafka-conformance bench-topics retention bench-pipeline bench-workflow bench-peers doc \
-	image prometheus-image testbed-up testbed-down testbed-check chaos
 TARGET := $(or $(CARGO_TARGET_DIR),target)
 SCENARIOS ?= 10000
 SEEDS ?= 200
@@ -24,15 +22,20 @@ GB ?= 10
 # Everything that users of the crate `tiebeam` can enable, so that all its examples are compiled.
 FEATURES := tiebeam/node
 
+##@ Every day
+.PHONY: help verify fix test build-tests doc demo
+
 help: ## list these targets
-	@sed -nE 's/^([a-z-]+):.*## (.*)$$/  make \1\t\2/p' Makefile | expand -t 25
+	@sed -nE 's/^##@ (.*)$$/\n\1/p; s/^([a-z-]+):.*## (.*)$$/  make \1\t\2/p' Makefile | expand -t 25
 
 verify: ## check format, lints, project rules, docs and dependencies; writes nothing but build output
 	cargo fmt --all --check
 	cargo clippy --workspace --all-targets --features $(FEATURES) --locked -- -D warnings
 	@# With --bin instead of -p, xtask shares its compiled dependencies with the tests.
 	cargo run -q --locked --bin xtask -- tidy
+	cargo run -q --locked --bin xtask -- lint
 	RUSTDOCFLAGS="-D warnings" cargo doc --workspace --features $(FEATURES) --no-deps --locked
+	cargo run -q --locked --bin xtask -- surface
 	cargo run -q --locked --bin xtask -- policy
 	@# Without lock files, which nobody who installs a library reads, and which take a minute to resolve.
 	cargo package --workspace --no-verify --allow-dirty --exclude-lockfile -q
@@ -43,12 +46,22 @@ fix: ## format, and fix what clippy can fix
 	cargo clippy --workspace --all-targets --features $(FEATURES) --fix --allow-dirty --allow-staged
 	cargo fmt --all
 
-build-tests: ## compile the tests without running them
-	cargo test --workspace --features $(FEATURES) --locked --no-run
-
 test: ## install what the tests need, then run them all
 	scripts/setup-tests.sh
 	cargo test --workspace --features $(FEATURES) --locked --no-fail-fast
+
+build-tests: ## compile the tests without running them
+	cargo test --workspace --features $(FEATURES) --locked --no-run
+
+doc: ## build the documentation, warnings as errors
+	RUSTDOCFLAGS="-D warnings" cargo doc --workspace --features $(FEATURES) --no-deps --locked
+
+demo: ## build, start five nodes, stream the flights, kill nodes on the way, print a table that is exact
+	cargo build --release --locked -p tiebeam-cli
+	$(TARGET)/release/tiebeam demo
+
+##@ Deeper checks of the code
+.PHONY: sim power oracle loom sanitize mutations fuzz advisories
 
 sim: ## run SEEDS seeds of a cluster on virtual time with crashes, splits, loss and wrong clocks, or one SEED again
 	cargo build --release -q --locked -p tiebeam-sim
@@ -56,13 +69,6 @@ sim: ## run SEEDS seeds of a cluster on virtual time with crashes, splits, loss 
 
 power: ## simulate a power loss at every write of SEEDS random workloads, and check the recovery
 	POWER_SEEDS=$(SEEDS) cargo test --release --locked -p tiebeam-storage --test it power -- --nocapture
-
-workflow-cases: ## run the recorded executions of AWS Step Functions in the folder ASL_CASES; table of passed and total, each miss with its reason
-	@test -n "$$ASL_CASES" || { echo "ASL_CASES must name the folder with the recorded cases"; exit 1; }
-	@cargo test --locked -q -p tiebeam-states --test it -- --nocapture --test-threads 1 recorded reference > $(TARGET)/workflow-cases.txt \
-		|| { cat $(TARGET)/workflow-cases.txt; exit 1; }
-	@echo '| file                   | total | passed | the others, by reason |'
-	@grep '^|' $(TARGET)/workflow-cases.txt
 
 oracle: ## run SCENARIOS random scenarios of each kind on real OTP and on Tiebeam, and compare what can be seen
 	scripts/setup-tests.sh
@@ -80,9 +86,12 @@ mutations: ## let the program make one deliberate mistake after the other, and s
 fuzz: ## hand arbitrary bytes to every decoder, each for TIME seconds and with at most 1 GB of memory
 	scripts/fuzz.sh $(abspath $(TARGET))/fuzz $(TIME) $(FUZZ)
 
-demo: ## build, start five nodes, stream the flights, kill nodes on the way, print a table that is exact
-	cargo build --release --locked -p tiebeam-cli
-	$(TARGET)/release/tiebeam demo
+advisories: ## look for security advisories about the dependencies; needs the internet
+	scripts/setup-lints.sh
+	target/tools/lints/cargo-deny --locked check advisories
+
+##@ Tests of running nodes
+.PHONY: dashboard api-test kafka-conformance workflow-cases histories rolling workflow-kills
 
 dashboard: ## click through the dashboard in headless Chromium; screenshots in target/screenshots
 	scripts/setup-browser.sh
@@ -92,6 +101,33 @@ dashboard: ## click through the dashboard in headless Chromium; screenshots in t
 api-test: ## send a node what its OpenAPI description allows and what it doesn't, and 1,000 requests at once
 	cargo build --locked -p tiebeam-cli
 	scripts/api-test.py --binary $(TARGET)/debug/tiebeam $(ARGS)
+
+kafka-conformance: ## run the integration tests of kafka-python and librdkafka on a node; table of passed and failed
+	cargo build --release --locked -p tiebeam-cli
+	scripts/setup-tests.sh
+	scripts/kafka-conformance.py --binary $(TARGET)/release/tiebeam $(ARGS)
+
+workflow-cases: ## run the recorded executions of AWS Step Functions in the folder ASL_CASES; table of passed and total, each miss with its reason
+	@test -n "$$ASL_CASES" || { echo "ASL_CASES must name the folder with the recorded cases"; exit 1; }
+	@cargo test --locked -q -p tiebeam-states --test it -- --nocapture --test-threads 1 recorded reference > $(TARGET)/workflow-cases.txt \
+		|| { cat $(TARGET)/workflow-cases.txt; exit 1; }
+	@echo '| file                   | total | passed | the others, by reason |'
+	@grep '^|' $(TARGET)/workflow-cases.txt
+
+histories: ## inject faults into the key store, and check that it is linearizable; ARGS="--minutes 60"
+	cargo build --release --locked --manifest-path testbed/histories/Cargo.toml --target-dir $(TARGET)
+	$(TARGET)/release/histories $(ARGS)
+
+rolling: ## restart five nodes one after the other under load; ARGS="--deaths 50": show how soon all know of a death
+	cargo build --release --locked --manifest-path testbed/rolling/Cargo.toml --target-dir $(TARGET)
+	$(TARGET)/release/rolling $(ARGS)
+
+workflow-kills: ## kill the owner of running workflows 20 times; show pauses, losses and repeated effects; ARGS="--count 5"
+	cargo build --release --locked --manifest-path testbed/bench-workflow/Cargo.toml --target-dir $(TARGET)
+	$(TARGET)/release/bench-workflow kills $(ARGS)
+
+##@ Containers
+.PHONY: image prometheus-image testbed-up testbed-down testbed-check chaos
 
 image: ## build the container image tiebeam:latest, FROM scratch
 ifndef BINARY
@@ -118,46 +154,27 @@ chaos: ## inject faults into the testbed under load, and check what clients saw;
 	cargo rustc --release --locked --manifest-path testbed/chaos/Cargo.toml --target-dir $(TARGET) -- -C target-feature=+crt-static
 	$(TARGET)/release/chaos $(ARGS)
 
+##@ Benchmarks
+.PHONY: bench-peers bench-actor bench-net bench-kv bench-topics bench-pipeline bench-workflow
+
+bench-peers: ## install what the benchmarks compare with, where that is allowed
+	scripts/bench-peers.sh
+
 bench-actor: ## measure actors beside BEAM, bare tokio, ractor, kameo and tellus; table, and target/bench/actor.json
 	cargo build --release --locked --manifest-path testbed/bench-actor/Cargo.toml --target-dir $(TARGET)
 	$(TARGET)/release/bench-actor
-
-crowd: ## show a million actors and a tree of 100,000 start and end, and a flood at each kind of full mailbox
-	cargo build --release --locked --manifest-path testbed/bench-actor/Cargo.toml --target-dir $(TARGET)
-	MALLOC_ARENA_MAX=1 $(TARGET)/release/bench-actor --crowd --flood
 
 bench-net: ## measure actors across two nodes beside distributed Erlang over TLS and tellus; table, and target/bench/net.json
 	cargo build --release --locked --manifest-path testbed/bench-net/Cargo.toml --target-dir $(TARGET)
 	$(TARGET)/release/bench-net
 
-rolling: ## restart five nodes one after the other under load; ARGS="--deaths 50": show how soon all know of a death
-	cargo build --release --locked --manifest-path testbed/rolling/Cargo.toml --target-dir $(TARGET)
-	$(TARGET)/release/rolling $(ARGS)
-
-histories: ## inject faults into the key store, and check that it is linearizable; ARGS="--minutes 60"
-	cargo build --release --locked --manifest-path testbed/histories/Cargo.toml --target-dir $(TARGET)
-	$(TARGET)/release/histories $(ARGS)
-
 bench-kv: ## measure keys on three nodes beside etcd; table, and target/bench/kv.json
 	cargo build --release --locked --manifest-path testbed/bench-kv/Cargo.toml --target-dir $(TARGET)
 	$(TARGET)/release/bench-kv
 
-large-store: ## write 200,000 and 2,000,000 keys to three nodes, restart one, and start it with an empty disk; time and memory
-	cargo build --release --locked -p tiebeam-cli
-	scripts/large-store.py --binary $(TARGET)/release/tiebeam $(ARGS)
-
-kafka-conformance: ## run the integration tests of kafka-python and librdkafka on a node; table of passed and failed
-	cargo build --release --locked -p tiebeam-cli
-	scripts/setup-tests.sh
-	scripts/kafka-conformance.py --binary $(TARGET)/release/tiebeam $(ARGS)
-
 bench-topics: ## measure topics beside JetStream and Redis streams; table, and target/bench/topics.json
 	cargo build --release --locked --manifest-path testbed/bench-topics/Cargo.toml --target-dir $(TARGET)
 	$(TARGET)/release/bench-topics $(ARGS)
-
-retention: ## write GB gigabytes to a topic that keeps little, kill its node on the way, and print what it needs
-	cargo build --release --locked --manifest-path testbed/bench-topics/Cargo.toml --target-dir $(TARGET)
-	$(TARGET)/release/bench-topics --retention $(GB)
 
 bench-pipeline: ## measure pipelines beside tokio tasks and a stream of futures; table, and target/bench/pipeline.json
 	cargo build --release --locked --manifest-path testbed/bench-pipeline/Cargo.toml --target-dir $(TARGET)
@@ -167,17 +184,21 @@ bench-workflow: ## measure workflows of five steps, started over HTTP; table, an
 	cargo build --release --locked --manifest-path testbed/bench-workflow/Cargo.toml --target-dir $(TARGET)
 	$(TARGET)/release/bench-workflow
 
-.PHONY: workflow-cases workflow-kills workflow-scale
-workflow-kills: ## kill the owner of running workflows 20 times; show pauses, losses and repeated effects; ARGS="--count 5"
-	cargo build --release --locked --manifest-path testbed/bench-workflow/Cargo.toml --target-dir $(TARGET)
-	$(TARGET)/release/bench-workflow kills $(ARGS)
+##@ Tests at scale
+.PHONY: crowd large-store retention workflow-scale
+
+crowd: ## show a million actors and a tree of 100,000 start and end, and a flood at each kind of full mailbox
+	cargo build --release --locked --manifest-path testbed/bench-actor/Cargo.toml --target-dir $(TARGET)
+	MALLOC_ARENA_MAX=1 $(TARGET)/release/bench-actor --crowd --flood
+
+large-store: ## write 200,000 and 2,000,000 keys to three nodes, restart one, and start it with an empty disk; time and memory
+	cargo build --release --locked -p tiebeam-cli
+	scripts/large-store.py --binary $(TARGET)/release/tiebeam $(ARGS)
+
+retention: ## write GB gigabytes to a topic that keeps little, kill its node on the way, and print what it needs
+	cargo build --release --locked --manifest-path testbed/bench-topics/Cargo.toml --target-dir $(TARGET)
+	$(TARGET)/release/bench-topics --retention $(GB)
 
 workflow-scale: ## have 10,000 workflows run and 1,000,000 wait on three nodes; ARGS="--waiting 100000 --start-within 90"
 	cargo build --release --locked --manifest-path testbed/bench-workflow/Cargo.toml --target-dir $(TARGET)
 	$(TARGET)/release/bench-workflow scale $(ARGS)
-
-bench-peers: ## install what the benchmarks compare with, where that is allowed
-	scripts/bench-peers.sh
-
-doc: ## build the documentation, warnings as errors
-	RUSTDOCFLAGS="-D warnings" cargo doc --workspace --features $(FEATURES) --no-deps --locked

@@ -1,10 +1,11 @@
 //! Checks rules that no compiler checks, as one command and as one ordinary test.
 //!
 //! A rule is a pure function from a [`Tree`] (paths and texts) to [`Finding`]s, so that its test hands it a small tree
-//! that breaks the rule. Only [`Tree::read`] and [`policy::packages`] do input and output.
+//! that breaks the rule. Only [`Tree::read`] and the command itself do input and output.
 
 mod finding;
-pub mod policy;
+pub mod lint;
+pub mod surface;
 pub mod tidy;
 mod tree;
 

@@ -1,23 +1,33 @@
-//! Checks of the project that are longer than one line of make: `cargo xtask tidy`, `cargo xtask policy`.
+//! Checks of the project that are longer than one line of make; `cargo xtask help` lists them.
 #![expect(clippy::print_stdout, clippy::print_stderr, reason = "a command prints its results")]
 
-use std::path::Path;
-use std::process::{Command, ExitCode, Stdio};
+use std::fs;
+use std::path::{Path, PathBuf};
+use std::process::{Command, ExitCode};
 
-use anyhow::Context;
-use xtask::{Finding, Tree, policy, tidy};
+use anyhow::{Context, ensure};
+use xtask::surface::{self, Surface};
+use xtask::{Finding, Tree, lint, tidy};
 
-const USAGE: &str = "usage: cargo xtask tidy | policy
+const USAGE: &str = "usage: cargo xtask tidy | lint | policy | surface [--write]
 
-  tidy     layers, import cycles, names, leftovers, lengths, links, decision records: everything in crates/xtask/src/tidy
-  policy   licences, bans, sources and duplicates of the dependencies, as deny.toml states them";
+  tidy     layers, import cycles, names, leftovers, lengths, links, indexes: everything in crates/xtask/src/tidy
+  lint     ruff, mypy, shellcheck, and clippy in testbed/, on all files but those in crates/xtask/unlinted.txt
+  policy   licences, bans, sources and duplicates of the dependencies, as deny.toml states them
+  surface  after `make doc`: the crate tiebeam documents what its public-items.txt lists; --write updates that list";
+
+/// Where `scripts/setup-lints.sh` installs the linters.
+const LINTERS: &str = "target/tools/lints";
 
 fn main() -> ExitCode {
     let arguments: Vec<String> = std::env::args().skip(1).collect();
     let root = Path::new(env!("CARGO_MANIFEST_DIR")).join("../..");
     let done = match arguments.iter().map(String::as_str).collect::<Vec<_>>()[..] {
         ["tidy"] => Tree::read(&root).map(|tree| report("tidy", &tidy::check(&tree))),
+        ["lint"] => run_linters(&root),
         ["policy"] => check_policy(&root),
+        ["surface"] => check_surface(&root),
+        ["surface", "--write"] => write_surface(&root).and_then(|()| check_surface(&root)),
         ["help" | "--help" | "-h"] => {
             println!("{USAGE}");
             return ExitCode::SUCCESS;
@@ -49,31 +59,84 @@ fn report(check: &str, findings: &[Finding]) -> bool {
     findings.is_empty()
 }
 
-/// Checks the dependencies by our own reading of `deny.toml`, which needs nothing installed, and by cargo-deny too
-/// if it is installed.
-fn check_policy(root: &Path) -> anyhow::Result<bool> {
-    let text = std::fs::read_to_string(root.join(policy::FILE)).context("cannot read deny.toml")?;
-    let policy = policy::Policy::parse(&text)?;
-    let mut passed = report("policy", &policy.check(&policy::packages(root)?));
-    if !deny(root, &["--version"], Stdio::null())?.success() {
-        println!("policy: cargo-deny is not installed, so advisories were not checked");
-        return Ok(passed);
+/// Runs all linters, also after one has failed, and returns whether all passed.
+fn run_linters(root: &Path) -> anyhow::Result<bool> {
+    install_linters(root)?;
+    let tree = Tree::read(root)?;
+    let files = lint::files(&tree);
+    let mut commands = Vec::new();
+    let mut add = |program: PathBuf, options: &[&str], paths: &[&str]| {
+        if !paths.is_empty() {
+            let mut command = Command::new(program);
+            command.args(options).args(paths).env("CARGO_TARGET_DIR", target_dir(root));
+            commands.push(command);
+        }
+    };
+    let linter = |name| root.join(LINTERS).join(name);
+    add(linter("ruff"), &["check", "--no-cache", "--quiet"], &files.ruff);
+    add(linter("shellcheck"), &["--external-sources"], &files.shellcheck);
+    // One file at a time, because scripts in different folders may have the same name.
+    for path in files.mypy {
+        add(linter("mypy"), &["--cache-dir", &format!("{LINTERS}/mypy-cache"), "--no-error-summary"], &[path]);
     }
-    passed &= deny(root, &["--locked", "check", "bans", "licenses", "sources"], Stdio::inherit())?.success();
-    if deny(root, &["fetch", "db"], Stdio::null())?.success() {
-        passed &= deny(root, &["--locked", "check", "advisories"], Stdio::inherit())?.success();
-    } else {
-        println!("policy: the advisory database can't be reached, so advisories were not checked");
+    for manifest in files.clippy {
+        let options = ["clippy", "--all-targets", "--no-deps", "--locked", "--manifest-path"];
+        add("cargo".into(), &options, &[manifest, "--", "-D", "warnings"]);
+    }
+    let mut failed = Vec::new();
+    for mut command in commands {
+        if !succeeds(&mut command, root)? {
+            let program = Path::new(command.get_program()).file_name().unwrap_or_default();
+            failed.push(program.to_string_lossy().into_owned());
+        }
+    }
+    ensure!(failed.is_empty(), "lint: findings of {}", failed.join(", "));
+    Ok(report("lint", &[]))
+}
+
+/// Checks everything in `deny.toml` but the advisories, which need the internet and change without a commit.
+fn check_policy(root: &Path) -> anyhow::Result<bool> {
+    install_linters(root)?;
+    let mut deny = Command::new(root.join(LINTERS).join("cargo-deny"));
+    deny.args(["--locked", "check", "--deny", "unmatched-skip", "--deny", "unnecessary-skip"]);
+    succeeds(deny.args(["bans", "licenses", "sources"]), root)
+}
+
+fn install_linters(root: &Path) -> anyhow::Result<()> {
+    ensure!(succeeds(&mut Command::new(root.join("scripts/setup-lints.sh")), root)?, "cannot install the linters");
+    Ok(())
+}
+
+fn succeeds(command: &mut Command, root: &Path) -> anyhow::Result<bool> {
+    let status = command.current_dir(root).status();
+    Ok(status.with_context(|| format!("cannot run {}", command.get_program().display()))?.success())
+}
+
+fn check_surface(root: &Path) -> anyhow::Result<bool> {
+    let surface = read_surface(root)?;
+    println!("surface: {} documented items", surface.names().count());
+    let list =
+        fs::read_to_string(root.join(surface::LIST)).with_context(|| format!("cannot read {}", surface::LIST))?;
+    let passed = report("surface", &surface.check(&list));
+    if !passed {
+        eprintln!("hint: after an intended change, run `cargo xtask surface --write`");
     }
     Ok(passed)
 }
 
-fn deny(root: &Path, arguments: &[&str], output: Stdio) -> anyhow::Result<std::process::ExitStatus> {
-    let cargo = std::env::var("CARGO").unwrap_or_else(|_| "cargo".to_owned());
-    let mut command = Command::new(cargo);
-    command.arg("deny").args(arguments).current_dir(root).stdout(output).stderr(Stdio::null());
-    if arguments.contains(&"check") {
-        command.stderr(Stdio::inherit());
-    }
-    command.status().context("cannot run cargo deny")
+fn write_surface(root: &Path) -> anyhow::Result<()> {
+    let list: String = read_surface(root)?.names().flat_map(|name| [name, "\n"]).collect();
+    fs::write(root.join(surface::LIST), list).with_context(|| format!("cannot write {}", surface::LIST))
+}
+
+fn read_surface(root: &Path) -> anyhow::Result<Surface> {
+    let docs = target_dir(root).join("doc");
+    // Rustdoc links only to crates that have a folder, and without links no unexported type would be found.
+    let is_complete = docs.join(surface::START).exists() && docs.join("tiebeam_node").exists();
+    ensure!(is_complete, "{} lacks the workspace's documentation: run `make doc`", docs.display());
+    Ok(Surface::read(|page| fs::read_to_string(docs.join(page)).ok()))
+}
+
+fn target_dir(root: &Path) -> PathBuf {
+    root.join(std::env::var_os("CARGO_TARGET_DIR").unwrap_or_else(|| "target".into()))
 }

@@ -3,6 +3,7 @@
 mod adr;
 mod coined_words;
 mod cycles;
+mod indexes;
 mod layers;
 mod leftovers;
 mod lengths;
@@ -28,6 +29,8 @@ pub fn check(tree: &Tree) -> Vec<Finding> {
         lengths::check,
         links::check,
         adr::check,
+        indexes::check,
+        crate::lint::check_exemptions,
         machine::check,
     ];
     let mut findings: Vec<Finding> = rules.iter().flat_map(|rule| rule(tree)).collect();
