@@ -1,14 +1,15 @@
 //! Tests token authentication of clients on other machines.
 
-use std::io::{Read, Write};
+use std::io::{BufRead, BufReader, Read, Write};
 use std::net::{SocketAddr, TcpStream};
 
 use tiebeam_node::wire::Role;
+use tiebeam_node::{AccessRole, token_entry};
 
 use crate::site::Site;
 
 /// Sends a request as a reverse proxy does, which counts as another machine.
-fn http_request(http: SocketAddr, request: &str, headers: &str, body: &str) -> String {
+fn send(http: SocketAddr, request: &str, headers: &str, body: &str) -> TcpStream {
     let mut stream = TcpStream::connect(http).unwrap();
     let (length, from) = (body.len(), "X-Forwarded-For: 203.0.113.9");
     write!(
@@ -17,9 +18,32 @@ fn http_request(http: SocketAddr, request: &str, headers: &str, body: &str) -> S
          Content-Length: {length}\r\n{headers}\r\n{body}"
     )
     .unwrap();
+    stream
+}
+
+fn http_request(http: SocketAddr, request: &str, headers: &str, body: &str) -> String {
     let mut answer = String::new();
-    stream.read_to_string(&mut answer).unwrap();
+    send(http, request, headers, body).read_to_string(&mut answer).unwrap();
     answer
+}
+
+/// Fails if the weakest caller that may use a released route is another one than `roles.txt` names.
+#[test]
+fn released_routes_keep_their_roles() {
+    let site = Site::new();
+    let file = site.node(1, Role::Core);
+    let tokens = AccessRole::ALL.map(|role| format!("{role} = \"{}\"\n", token_entry(role, role.as_str()))).concat();
+    let _node = site.start(&format!("{}\n[access.tokens]\n{tokens}", file.text()));
+    let mut callers = vec![("any-site", "Origin: http://other.example\r\n".to_owned()), ("public", String::new())];
+    callers.extend(AccessRole::ALL.map(|role| (role.as_str(), format!("Authorization: Bearer {role}\r\n"))));
+    for (role, request) in include_str!("roles.txt").lines().map(|line| line.split_once(' ').unwrap()) {
+        let weakest = callers.iter().find(|(_, headers)| {
+            let status = BufReader::new(send(file.http, request, headers, "")).lines().next().unwrap().unwrap();
+            assert!(!status.contains("405"), "{request} isn't served");
+            !status.contains("401") && !status.contains("403")
+        });
+        assert_eq!(weakest.map(|(name, _)| *name), Some(role), "{request}");
+    }
 }
 
 /// Fails if a printed token doesn't work, allows more than its role, or still works after it was revoked.
