@@ -18,7 +18,7 @@ from local_cluster import Cluster
 TOOLS = pathlib.Path("target/tools/schemathesis")
 
 # Has the node connect to whatever address the body names, so it isn't called with arbitrary ones.
-EXCLUDED = ["put /api/services/{service}/{id}"]
+EXCLUDED = ["register_instance"]
 
 REQUESTS, LIMIT = 1000, 60
 

@@ -24,11 +24,11 @@ use axum::extract::{Request, State};
 use axum::http::{HeaderMap, HeaderValue, StatusCode, header};
 use axum::middleware::Next;
 use axum::response::Response;
+use tiebeam_api::Role;
+use tiebeam_api::operation::Audit;
 
 pub(crate) use self::audit::AuditLog;
-pub use self::audit::Change;
 pub use self::caller::Caller;
-use self::caller::required_role;
 pub(crate) use self::origin::HostNames;
 use self::origin::{
     check_local, forwarding_header, header_text, is_cross_origin, is_from_loopback, is_top_level_link, without_port,
@@ -36,7 +36,6 @@ use self::origin::{
 pub use self::rules::{AccessControl, AccessRole, AccessRuleError, AccessRules, Account, token_entry};
 use crate::problem::refused;
 use crate::rate_limit::{self, RateLimits};
-use crate::routes::{Access, RouteAccess};
 
 /// The cookie with which a browser that signed in sends its token.
 pub const COOKIE: &str = "tiebeam-token";
@@ -49,32 +48,13 @@ const WRONG_TOKENS_MAX: u32 = 20;
 #[derive(Clone, Debug)]
 pub(crate) struct Admin(pub(crate) Arc<str>);
 
-/// Who may use a path. Paths that aren't listed in [`Audience::of`] are for trusted callers.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-enum Audience {
-    /// Anyone, including pages of other sites. For cheap reads.
-    Everyone,
-    /// Anyone who reaches the address.
-    Readers,
-    /// Programs on this machine, administrators, and signed-in users.
-    Trusted,
-}
-
-impl Audience {
-    fn of(request: &Request) -> Self {
-        let path = request.uri().path();
-        match request.extensions().get().map(|route: &RouteAccess| route.access) {
-            Some(Access::Public) => return Self::Readers,
-            Some(Access::Role(_)) => return Self::Trusted,
-            None => {}
-        }
-        match path {
-            "/api/health" | "/api/live" => Self::Everyone,
-            "/api/cluster" | "/metrics" => Self::Readers,
-            _ if path.starts_with("/api/apps/") => Self::Readers,
-            _ => Self::Trusted,
-        }
-    }
+/// What a route states about its callers.
+#[derive(Clone, Copy, Debug)]
+pub(crate) struct RouteAccess {
+    pub(crate) role: Role,
+    pub(crate) audit: Audit,
+    /// Whether other sites may link to the route.
+    pub(crate) is_page: bool,
 }
 
 /// Why a request is refused.
@@ -150,7 +130,7 @@ impl Gate {
         Ok(account.map_or_else(|| local_or_unknown(request), Caller::Account))
     }
 
-    fn check(&self, request: &Request) -> Result<Caller, Refusal> {
+    fn check(&self, route: RouteAccess, request: &Request) -> Result<Caller, Refusal> {
         let rules = self.control.rules();
         if let Some(from) =
             rate_limit::address(request).filter(|from| !from.is_loopback() && !rules.allows_address(*from))
@@ -160,7 +140,7 @@ impl Gate {
             )));
         }
         let caller = self.caller(request)?;
-        authorize(&self.names, Audience::of(request), &caller, request).map_err(|refusal| {
+        authorize(&self.names, route, &caller, request).map_err(|refusal| {
             let may_sign_in = caller.role().is_none() && rules.has_accounts() && !is_cross_origin(request.headers());
             let status = if may_sign_in { StatusCode::UNAUTHORIZED } else { refusal.status };
             Refusal { status, ..refusal }
@@ -170,12 +150,16 @@ impl Gate {
 }
 
 /// Passes an allowed request on, and adds changes to the audit log. Answers others with the reason.
-pub(crate) async fn check(State(gate): State<Gate>, mut request: Request, next: Next) -> Response {
-    let caller = match gate.check(&request) {
+pub(crate) async fn check(
+    State((gate, route)): State<(Gate, RouteAccess)>,
+    mut request: Request,
+    next: Next,
+) -> Response {
+    let caller = match gate.check(route, &request) {
         Ok(caller) => caller,
         Err(refusal) => return refusal.to_response(),
     };
-    let change = AuditLog::describe(&caller, &request);
+    let change = AuditLog::describe(&caller, route.audit, &request);
     request.extensions_mut().insert(caller.clone());
     let answer = match gate.control.rules().requests_per_minute {
         max if max > 0 && !matches!(caller, Caller::Local) => {
@@ -192,7 +176,8 @@ pub(crate) async fn check(State(gate): State<Gate>, mut request: Request, next: 
 /// Passes a request on if a program on this machine sent it. Even public paths need that, since the proxy forwards
 /// requests with an administrator's certificate.
 pub(crate) async fn check_trusted(State(names): State<HostNames>, request: Request, next: Next) -> Response {
-    match authorize(&names, Audience::Trusted, &local_or_unknown(&request), &request) {
+    let route = RouteAccess { role: Role::Administrator, audit: Audit::All, is_page: false };
+    match authorize(&names, route, &local_or_unknown(&request), &request) {
         Ok(()) => next.run(request).await,
         Err(refusal) => refusal.to_response(),
     }
@@ -212,16 +197,12 @@ fn cookie(headers: &HeaderMap) -> Option<&str> {
     cookies.into_iter().find(|(name, _)| *name == COOKIE).map(|(_, token)| token)
 }
 
-fn authorize(names: &HostNames, audience: Audience, caller: &Caller, request: &Request) -> Result<(), Refusal> {
-    let (headers, path) = (request.headers(), request.uri().path());
-    let route = request.extensions().get::<RouteAccess>();
-    if audience == Audience::Trusted {
+fn authorize(names: &HostNames, route: RouteAccess, caller: &Caller, request: &Request) -> Result<(), Refusal> {
+    let (headers, needs_role) = (request.headers(), route.role > Role::Public);
+    if needs_role {
         let role = caller.role().ok_or_else(|| Refusal::forbidden(check_local(request).err().unwrap_or_default()))?;
-        let required = match route {
-            Some(RouteAccess { access: Access::Role(role), .. }) => *role,
-            _ => required_role(request.method(), path),
-        };
-        if role < required {
+        if role.to_role() < route.role {
+            let required = route.role.as_str();
             return Err(Refusal::forbidden(format!(
                 "{} is a {role}, and this needs the role {required}",
                 caller.name()
@@ -232,7 +213,7 @@ fn authorize(names: &HostNames, audience: Audience, caller: &Caller, request: &R
     let is_host_checked =
         !matches!(caller, Caller::Certificate(_)) && is_from_loopback(request) && forwarding_header(headers).is_none();
     match header_text(headers, "host") {
-        None if audience == Audience::Trusted => return Err(Refusal::forbidden("header Host is missing")),
+        None if needs_role => return Err(Refusal::forbidden("header Host is missing")),
         Some(host) if is_host_checked && !names.contains(host) => {
             return Err(Refusal::forbidden(format!(
                 "{:?} is not a name of this machine; hint: use its address or localhost, or add the name to listen.http_names",
@@ -241,8 +222,8 @@ fn authorize(names: &HostNames, audience: Audience, caller: &Caller, request: &R
         }
         _ => {}
     }
-    let is_link = route.is_some_and(|route| route.is_page) && is_top_level_link(request);
-    if audience != Audience::Everyone && !is_link && is_cross_origin(headers) {
+    let is_link = route.is_page && is_top_level_link(request);
+    if route.role != Role::AnySite && !is_link && is_cross_origin(headers) {
         let origin = header_text(headers, "origin").map(|origin| format!(" ({origin})")).unwrap_or_default();
         let reason = format!("pages of other sites{origin} may not use this node; hint: open the node's own address");
         return Err(Refusal::forbidden(reason));
@@ -259,9 +240,11 @@ mod tests {
     use axum::http::Version;
     use axum::routing::any;
     use axum::{Router, middleware};
+    use tiebeam_api::Declaration;
     use tower::ServiceExt;
 
     use super::*;
+    use crate::operations;
 
     const LOCAL: &str = "127.0.0.1:9";
     const REMOTE: &str = "10.0.0.1:9";
@@ -276,15 +259,23 @@ mod tests {
         }
         let mut request = request.body(Body::empty()).expect("the request is valid");
         request.extensions_mut().insert(ConnectInfo::<SocketAddr>(from.parse().expect("the address is valid")));
-        // Routes as the dashboard states them.
-        let (access, is_page) = match path {
-            "/" => (Access::Public, true),
-            "/events" => (Access::Public, false),
-            "/keys" => (Access::Role(AccessRole::Viewer), true),
-            _ => return request,
-        };
-        request.extensions_mut().insert(RouteAccess { access, is_page });
         request
+    }
+
+    /// Returns what the operation or the dashboard's route of a request states.
+    fn route(request: &Request) -> RouteAccess {
+        let path = request.uri().path();
+        let has_path = |operation: &&Declaration| {
+            let (parts, declared) = (path.split('/'), operation.path.split('/'));
+            parts.clone().count() == declared.clone().count()
+                && parts.zip(declared).all(|(part, declared)| part == declared || declared.starts_with('{'))
+        };
+        let all = operations::own().merge(operations::data());
+        if let Some(operation) = all.declarations().filter(has_path).find(|one| one.method == request.method()) {
+            return RouteAccess { role: operation.role, audit: operation.audit, is_page: false };
+        }
+        let role = if ["/", "/events"].contains(&path) { Role::Public } else { Role::Viewer };
+        RouteAccess { role, audit: Audit::All, is_page: ["/", "/keys"].contains(&path) }
     }
 
     async fn answer(request: Request) -> StatusCode {
@@ -296,7 +287,7 @@ mod tests {
         let router = Router::new()
             .route("/{*path}", any(|| async {}))
             .route("/", any(|| async {}))
-            .route_layer(middleware::from_fn_with_state(gate.clone(), check));
+            .route_layer(middleware::from_fn_with_state((gate.clone(), route(&request)), check));
         let Ok(answer) = router.oneshot(request).await;
         answer.status()
     }
@@ -450,6 +441,23 @@ mod tests {
         assert_eq!(status_at_gate(&gate, request(LOCAL, "PUT", "/api/kv/a", &[])).await, StatusCode::OK);
         let changes: Vec<_> = gate.audit.newest().into_iter().map(|change| (change.by, change.path)).collect();
         assert!(changes.contains(&("operator".to_owned(), "/api/kv/a".to_owned())), "{changes:?}");
+    }
+
+    /// Fails if the log misses a change by a person, or records each key that a program writes.
+    #[tokio::test]
+    async fn data_of_local_programs_is_not_audited() {
+        let is_audited = async |method, path, headers: &[(&str, &str)]| {
+            let gate = gate(&[]);
+            assert_eq!(status_at_gate(&gate, request(LOCAL, method, path, headers)).await, StatusCode::OK);
+            !gate.audit.newest().is_empty()
+        };
+        let token = [("authorization", "Bearer operator")];
+        assert!(is_audited("PUT", "/api/kv/a", &token).await && !is_audited("GET", "/api/kv/a", &token).await);
+        assert!(!is_audited("PUT", "/api/kv/a", &[]).await && !is_audited("POST", "/api/topics/a/records", &[]).await);
+        for path in ["/key", "/api/config/a", "/api/hand-over", "/api/workflows/a/cancel", "/api/workflows"] {
+            assert!(is_audited("POST", path, &[]).await, "{path}");
+        }
+        assert!(is_audited("DELETE", "/api/topics/a", &[]).await);
     }
 
     /// Fails if tokens can be guessed by brute force.

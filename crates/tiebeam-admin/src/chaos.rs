@@ -1,17 +1,13 @@
 //! Starts and stops chaos mode for the whole cluster, and counts the outcomes of workflows meanwhile.
 
-use axum::extract::{Query, State};
-use axum::http::StatusCode;
-use axum::response::{IntoResponse, Response};
-use axum::routing::get;
-use axum::{Extension, Json, Router};
-use serde::Deserialize;
+use tiebeam_api::operations::{GetChaos, StartChaos, StopChaos};
 use tiebeam_api::{ChaosLevel, ChaosNodeView, ChaosRun, ChaosView, MemberView};
 use tiebeam_kv_client::settings::{Settings, SettingsError};
 use tiebeam_workflow::{Counts, WorkflowsError};
 
-use crate::access::Caller;
-use crate::problem::refused;
+use crate::call::Call;
+use crate::operation_set::Operations;
+use crate::problem::Problem;
 use crate::server_state::ServerState;
 
 /// The default duration of a run: ten minutes.
@@ -43,43 +39,23 @@ pub enum ChaosError {
     Workflows(#[from] WorkflowsError),
 }
 
-#[derive(Debug, Deserialize)]
-struct StartQuery {
-    level: String,
-    ms: Option<i64>,
-}
-
-pub(crate) fn routes() -> Router<ServerState> {
-    Router::new().route("/api/chaos", get(show).put(begin).delete(end))
-}
-
-async fn show(State(shared): State<ServerState>) -> Response {
-    to_response(view(&shared).await)
-}
-
-async fn begin(
-    State(shared): State<ServerState>,
-    Extension(caller): Extension<Caller>,
-    Query(StartQuery { level, ms }): Query<StartQuery>,
-) -> Response {
-    match level.parse::<ChaosLevel>() {
-        Ok(level) => to_response(start(&shared, level, ms, caller.name()).await),
-        Err(error) => refused(StatusCode::BAD_REQUEST, &format!("{error}")),
+impl From<ChaosError> for Problem {
+    fn from(error: ChaosError) -> Self {
+        match error {
+            ChaosError::NotAllowed => Self::conflict(error),
+            ChaosError::Duration(_) => Self::invalid(error),
+            ChaosError::Settings(_) | ChaosError::Workflows(_) => Self::unavailable(error),
+        }
     }
 }
 
-async fn end(State(shared): State<ServerState>, Extension(caller): Extension<Caller>) -> Response {
-    to_response(stop(&shared, caller.name()).await)
-}
-
-fn to_response(result: Result<ChaosView, ChaosError>) -> Response {
-    let status = match &result {
-        Ok(view) => return Json(view).into_response(),
-        Err(ChaosError::NotAllowed) => StatusCode::CONFLICT,
-        Err(ChaosError::Duration(_)) => StatusCode::BAD_REQUEST,
-        Err(ChaosError::Settings(_) | ChaosError::Workflows(_)) => StatusCode::SERVICE_UNAVAILABLE,
-    };
-    refused(status, &result.err().map(|error| error.to_string()).unwrap_or_default())
+pub(crate) fn operations() -> Operations {
+    Operations::default()
+        .with(async |call: Call, _: GetChaos| Ok(view(call.server()).await?))
+        .with(async |call: Call, run: StartChaos| {
+            Ok(start(call.server(), run.level, run.ms, call.caller().name()).await?)
+        })
+        .with(async |call: Call, _: StopChaos| Ok(stop(call.server(), call.caller().name()).await?))
 }
 
 /// Begins a run, or replaces the present one.

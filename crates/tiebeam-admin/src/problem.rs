@@ -2,12 +2,14 @@
 //!
 //! The field `error` repeats `detail`. Earlier versions sent only that field, and their clients read it.
 
+use std::fmt::Display;
+
 use axum::body::Body;
 use axum::extract::Request;
 use axum::http::{Method, StatusCode, Uri, header};
 use axum::middleware::Next;
 use axum::response::{IntoResponse, Response};
-use serde_json::json;
+use tiebeam_api::ProblemDetails;
 
 /// The media type of problem details.
 pub const PROBLEM_JSON: &str = "application/problem+json";
@@ -15,12 +17,67 @@ pub const PROBLEM_JSON: &str = "application/problem+json";
 /// The maximum number of bytes of an error. A longer one is replaced by its status.
 const ERROR_BYTES_MAX: usize = 64 * 1024;
 
+/// Why an operation failed. The reason says what failed, for which object, why, and what helps.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Problem {
+    status: StatusCode,
+    reason: String,
+}
+
+impl Problem {
+    /// Creates a problem with any status.
+    pub fn new(status: StatusCode, reason: impl Display) -> Self {
+        Self { status, reason: reason.to_string() }
+    }
+
+    /// Status 400: the request is invalid.
+    pub fn invalid(reason: impl Display) -> Self {
+        Self::new(StatusCode::BAD_REQUEST, reason)
+    }
+
+    /// Status 403: the caller may not do this.
+    pub fn forbidden(reason: impl Display) -> Self {
+        Self::new(StatusCode::FORBIDDEN, reason)
+    }
+
+    /// Status 404: the object doesn't exist.
+    pub fn not_found(reason: impl Display) -> Self {
+        Self::new(StatusCode::NOT_FOUND, reason)
+    }
+
+    /// Status 409: the present state doesn't allow the change.
+    pub fn conflict(reason: impl Display) -> Self {
+        Self::new(StatusCode::CONFLICT, reason)
+    }
+
+    /// Status 500: the node failed, and a retry won't help.
+    pub fn internal(reason: impl Display) -> Self {
+        Self::new(StatusCode::INTERNAL_SERVER_ERROR, reason)
+    }
+
+    /// Status 503: the cluster gave no answer, and a retry can help.
+    pub fn unavailable(reason: impl Display) -> Self {
+        Self::new(StatusCode::SERVICE_UNAVAILABLE, reason)
+    }
+}
+
+impl IntoResponse for Problem {
+    fn into_response(self) -> Response {
+        let Self { status, reason } = self;
+        let details = ProblemDetails {
+            kind: "about:blank".to_owned(),
+            title: status.canonical_reason().unwrap_or("Error").to_owned(),
+            status: status.as_u16(),
+            detail: reason.clone(),
+            error: reason,
+        };
+        (status, [(header::CONTENT_TYPE, PROBLEM_JSON)], axum::Json(details)).into_response()
+    }
+}
+
 /// Answers with the reason why a request failed.
 pub fn refused(status: StatusCode, reason: &str) -> Response {
-    let title = status.canonical_reason().unwrap_or("Error");
-    let problem =
-        json!({ "type": "about:blank", "title": title, "status": status.as_u16(), "detail": reason, "error": reason });
-    (status, [(header::CONTENT_TYPE, PROBLEM_JSON)], problem.to_string()).into_response()
+    Problem::new(status, reason).into_response()
 }
 
 /// Returns the reason of a failed request; none if the body isn't one of [`refused`].

@@ -7,8 +7,10 @@ use axum::middleware::{self, Next};
 use axum::response::Response;
 use axum::routing::{MethodRouter, get, post};
 use axum::{Extension, Router};
+use tiebeam_api::Role;
+use tiebeam_api::operation::Audit;
 
-use crate::access::{self, AccessRole, Gate};
+use crate::access::{self, AccessRole, Gate, RouteAccess};
 use crate::server_state::ServerState;
 
 /// Who may use a route. Pages of other sites never may.
@@ -20,12 +22,14 @@ pub enum Access {
     Role(AccessRole),
 }
 
-/// What a route states about its callers.
-#[derive(Clone, Copy, Debug)]
-pub(crate) struct RouteAccess {
-    pub(crate) access: Access,
-    /// Whether other sites may link to the route.
-    pub(crate) is_page: bool,
+impl Access {
+    const fn of_route(self) -> RouteAccess {
+        let role = match self {
+            Self::Public => Role::Public,
+            Self::Role(role) => role.to_role(),
+        };
+        RouteAccess { role, audit: Audit::All, is_page: false }
+    }
 }
 
 /// Routes beside those of the admin API, each of which states who may use it. Handlers can extract
@@ -42,19 +46,19 @@ impl Routes {
     /// Adds a route for GET.
     #[must_use]
     pub fn get<T: 'static>(self, path: &str, access: Access, handler: impl Handler<T, ServerState>) -> Self {
-        self.route(Method::GET, path, RouteAccess { access, is_page: false }, get(handler))
+        self.route(Method::GET, path, access, access.of_route(), get(handler))
     }
 
     /// Adds a route for GET that links of other sites may open in a window.
     #[must_use]
     pub fn page<T: 'static>(self, path: &str, access: Access, handler: impl Handler<T, ServerState>) -> Self {
-        self.route(Method::GET, path, RouteAccess { access, is_page: true }, get(handler))
+        self.route(Method::GET, path, access, RouteAccess { is_page: true, ..access.of_route() }, get(handler))
     }
 
     /// Adds a route for POST. The audit log records its requests.
     #[must_use]
     pub fn post<T: 'static>(self, path: &str, access: Access, handler: impl Handler<T, ServerState>) -> Self {
-        self.route(Method::POST, path, RouteAccess { access, is_page: false }, post(handler))
+        self.route(Method::POST, path, access, access.of_route(), post(handler))
     }
 
     /// Runs `middleware` around the routes that were added so far. It also sees the refusals of the access check.
@@ -72,9 +76,16 @@ impl Routes {
         &self.declared
     }
 
-    fn route(mut self, method: Method, path: &str, access: RouteAccess, handler: MethodRouter<ServerState>) -> Self {
-        self.declared.push((method, path.to_owned(), access.access));
-        let checked = handler.route_layer(middleware::from_fn_with_state(access, check));
+    fn route(
+        mut self,
+        method: Method,
+        path: &str,
+        access: Access,
+        route: RouteAccess,
+        handler: MethodRouter<ServerState>,
+    ) -> Self {
+        self.declared.push((method, path.to_owned(), access));
+        let checked = handler.route_layer(middleware::from_fn_with_state(route, check));
         Self { router: self.router.route(path, checked), ..self }
     }
 
@@ -86,9 +97,8 @@ impl Routes {
 async fn check(
     State(access): State<RouteAccess>,
     Extension(gate): Extension<Gate>,
-    mut request: Request,
+    request: Request,
     next: Next,
 ) -> Response {
-    request.extensions_mut().insert(access);
-    access::check(State(gate), request, next).await
+    access::check(State((gate, access)), request, next).await
 }

@@ -4,25 +4,18 @@ use std::fmt;
 use std::net::SocketAddr;
 use std::sync::Arc;
 
-use axum::extract::{DefaultBodyLimit, Path, State};
-use axum::http::{StatusCode, header};
-use axum::response::{IntoResponse, Response};
-use axum::routing::{get, post, put};
-use axum::{Json, Router, middleware};
+use axum::extract::DefaultBodyLimit;
+use axum::{Router, middleware};
 use futures::future::BoxFuture;
-use tiebeam_api::{ClusterView, PipelineView};
 use tiebeam_world::TaskGuard;
 use tokio::net::TcpListener;
 
-use crate::access::{self, Change};
 use crate::connections::{CONNECTIONS_MAX, Connections};
+use crate::operation_set::{BODY_BYTES_MAX, Operations};
 use crate::routes::Routes;
 use crate::server_state::ServerState;
 use crate::source::Source;
-use crate::{
-    Remote, actors, analytics, chaos, cores, explain, keys, metrics, openapi, problem, services, settings, spans,
-    topics, workflows,
-};
+use crate::{Remote, operations, problem, spans};
 
 /// An HTTP address can't be used.
 #[derive(Debug, thiserror::Error)]
@@ -54,6 +47,8 @@ impl fmt::Debug for Server {
 pub struct Bound {
     listener: TcpListener,
     address: SocketAddr,
+    /// The operations beside the node's own.
+    operations: Operations,
     connections_max: usize,
 }
 
@@ -66,7 +61,13 @@ impl Bound {
         let error = |source| ServeError { address, source };
         let listener = TcpListener::bind(address).await.map_err(error)?;
         let address = listener.local_addr().map_err(error)?;
-        Ok(Self { listener, address, connections_max: CONNECTIONS_MAX })
+        Ok(Self { listener, address, operations: operations::data(), connections_max: CONNECTIONS_MAX })
+    }
+
+    /// Sets the operations that are served beside the node's [own](operations::own) ones. Default: [`operations::data`].
+    #[must_use]
+    pub fn operations(self, operations: Operations) -> Self {
+        Self { operations, ..self }
     }
 
     /// Limits the number of connections. At the limit, a new one replaces the one that has been idle for longest. If
@@ -84,59 +85,26 @@ impl Bound {
     }
 
     /// Makes a server for the admin API of `source` and for `routes`. It accepts connections while [`Server::run`] runs.
+    ///
+    /// # Panics
+    /// Panics if two operations or routes have the same method and path.
     #[must_use]
     pub fn into_server(self, source: Arc<dyn Source>, routes: Routes) -> Server {
-        let Self { listener, address, connections_max } = self;
+        let Self { listener, address, operations, connections_max } = self;
         let connections = Connections::new(connections_max);
-        let router = router(ServerState::new(source, connections.clone()), routes);
+        let operations = operations::own().merge(operations);
+        let state = ServerState::new(source, connections.clone(), operations.declarations().collect());
+        let router = router(state, operations, routes);
         let remote = Remote::new(router.clone());
         Server { address, listener: Arc::new(listener), connections, router, remote, task: None }
     }
 }
 
-fn router(shared: ServerState, routes: Routes) -> Router {
-    Router::new()
-        .route("/api/kv", get(keys::list))
-        .route("/api/kv/{*key}", get(keys::get).put(keys::put).delete(keys::delete))
-        .route("/api/watch", get(keys::watch))
-        .route("/api/copy", get(keys::snapshot))
-        .route("/api/txn", post(keys::txn::txn))
-        .route("/api/leases", post(keys::lease::grant))
-        .route("/api/leases/{lease}", put(keys::lease::renew).delete(keys::lease::revoke))
-        .route(
-            "/api/config/{*path}",
-            get(settings::versions).put(settings::set).delete(settings::remove).post(settings::roll_back),
-        )
-        .route("/api/schemas/{*path}", put(settings::set_schema).delete(settings::remove_schema))
-        .route("/api/services", get(services::names))
-        .route("/api/services/{service}", get(services::list))
-        .route(
-            "/api/services/{service}/{id}",
-            put(services::register).post(services::renew).delete(services::deregister),
-        )
-        .route("/api/pipelines", get(pipelines))
-        .route("/api/actors", get(actors::list))
-        .route("/api/actors/{pid}", get(actors::info))
-        .route("/api/crashes", get(actors::crashes))
-        .route("/api/actors/{pid}/{what}", get(actors::inspect).post(actors::control))
-        .merge(topics::routes())
-        .merge(workflows::routes())
-        .route("/api/cores/{node}", put(cores::add).delete(cores::remove))
-        .route("/api/hand-over", post(transfer_leadership))
-        .merge(crate::upgrade::routes())
-        .merge(analytics::routes())
-        .merge(chaos::routes())
-        .route("/api/audit", get(changes))
-        .route("/api/health", get(health))
-        .route("/api/live", get(live))
-        .route("/api/cluster", get(cluster))
-        .route("/api/openapi.json", get(openapi::describe))
-        .route("/api/apps/{name}", get(app))
-        .route("/metrics", get(prometheus))
-        .route_layer(middleware::from_fn_with_state(shared.clone(), explain::explain))
-        .route_layer(middleware::from_fn_with_state(shared.gate.clone(), access::check))
+fn router(shared: ServerState, operations: Operations, routes: Routes) -> Router {
+    operations
+        .into_router(&shared)
         .merge(routes.into_router(shared.gate.clone()))
-        .layer(DefaultBodyLimit::max(keys::BODY_BYTES_MAX))
+        .layer(DefaultBodyLimit::max(BODY_BYTES_MAX))
         .route_layer(middleware::from_fn(spans::record))
         .layer(middleware::from_fn(problem::describe))
         .with_state(shared)
@@ -175,50 +143,4 @@ impl Server {
     pub fn remote(&self) -> Remote {
         self.remote.clone()
     }
-}
-
-async fn pipelines(State(shared): State<ServerState>) -> Json<Vec<PipelineView>> {
-    Json(shared.source.pipelines())
-}
-
-/// Returns the newest changes that were made through this node.
-async fn changes(State(shared): State<ServerState>) -> Json<Vec<Change>> {
-    Json(shared.changes())
-}
-
-async fn health(State(shared): State<ServerState>) -> Response {
-    let health = shared.source.health();
-    let code = if health.ready { StatusCode::OK } else { StatusCode::SERVICE_UNAVAILABLE };
-    (code, Json(health)).into_response()
-}
-
-/// Returns whether the node can continue without a restart.
-async fn live(State(shared): State<ServerState>) -> Response {
-    let health = shared.source.health();
-    let code = if health.live { StatusCode::OK } else { StatusCode::SERVICE_UNAVAILABLE };
-    (code, Json(health)).into_response()
-}
-
-async fn cluster(State(shared): State<ServerState>) -> Json<ClusterView> {
-    Json(shared.source.cluster().await)
-}
-
-/// Transfers the leadership of this node's groups to other nodes.
-async fn transfer_leadership(State(shared): State<ServerState>) -> StatusCode {
-    shared.source.transfer_leadership().await;
-    StatusCode::NO_CONTENT
-}
-
-async fn app(State(shared): State<ServerState>, Path(name): Path<String>) -> Response {
-    match shared.source.app(&name) {
-        Some(json) => ([(header::CONTENT_TYPE, "application/json")], json).into_response(),
-        None => (StatusCode::NOT_FOUND, format!("no application {name:?} on this node\n")).into_response(),
-    }
-}
-
-async fn prometheus(State(shared): State<ServerState>) -> Response {
-    // Rendering visits every actor, so it must not block an async worker.
-    let text = tiebeam_world::blocking(move || metrics::render(&*shared.source, &shared.connections)).await;
-    let Ok(text) = text else { return StatusCode::INTERNAL_SERVER_ERROR.into_response() };
-    ([(header::CONTENT_TYPE, "text/plain; version=0.0.4; charset=utf-8")], text).into_response()
 }

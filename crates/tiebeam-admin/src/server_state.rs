@@ -5,10 +5,11 @@ use std::net::IpAddr;
 use std::sync::Arc;
 
 use axum::http::StatusCode;
+use tiebeam_api::{AuditEntry, Declaration};
 use tiebeam_workflow::WorkflowsError;
 use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 
-use crate::access::{Change, Gate, HostNames};
+use crate::access::{Gate, HostNames};
 use crate::analytics::{Analytics, Sample};
 use crate::connections::Connections;
 use crate::source::Source;
@@ -24,7 +25,8 @@ pub struct ServerState {
     pub(crate) gate: Gate,
     pub(crate) connections: Connections,
     /// Each stream of events takes a permit.
-    pub(crate) watchers: Arc<Semaphore>,
+    watchers: Arc<Semaphore>,
+    operations: Arc<[&'static Declaration]>,
 }
 
 impl fmt::Debug for ServerState {
@@ -34,7 +36,11 @@ impl fmt::Debug for ServerState {
 }
 
 impl ServerState {
-    pub(crate) fn new(source: Arc<dyn Source>, connections: Connections) -> Self {
+    pub(crate) fn new(
+        source: Arc<dyn Source>,
+        connections: Connections,
+        operations: Arc<[&'static Declaration]>,
+    ) -> Self {
         let gate = Gate::new(HostNames::new(source.host_names()), source.access());
         Self {
             source,
@@ -42,6 +48,7 @@ impl ServerState {
             gate,
             connections,
             watchers: Arc::new(Semaphore::new(WATCHERS_MAX)),
+            operations,
         }
     }
 
@@ -49,6 +56,12 @@ impl ServerState {
     #[must_use]
     pub fn source(&self) -> &dyn Source {
         &*self.source
+    }
+
+    /// Returns the description of the served operations in OpenAPI 3.1.
+    #[must_use]
+    pub fn openapi(&self) -> serde_json::Value {
+        tiebeam_api::openapi::describe(self.operations.iter().copied())
     }
 
     /// Returns whether anybody can sign in.
@@ -67,7 +80,7 @@ impl ServerState {
 
     /// Returns the newest changes that were made through this node, the newest first.
     #[must_use]
-    pub fn changes(&self) -> Vec<Change> {
+    pub fn changes(&self) -> Vec<AuditEntry> {
         self.gate.audit.newest()
     }
 

@@ -1,121 +1,71 @@
 //! Reads and changes the cluster's settings as JSON.
 
-use axum::Json;
-use axum::extract::rejection::JsonRejection;
-use axum::extract::{Path, Query, State};
-use axum::http::StatusCode;
-use axum::response::{IntoResponse, Response};
-use serde::Deserialize;
-use serde_json::Value;
-use tiebeam_kv_client::settings::{Settings, SettingsError};
+use tiebeam_api::operations::{
+    ListSettingVersions, RemoveSchema, RemoveSetting, RollBackSetting, SetSchema, SetSetting,
+};
+use tiebeam_api::{SettingVersion, SettingView, StoredSetting};
+use tiebeam_kv_client::settings::{Setting, Settings, SettingsError};
 
-use crate::problem::refused;
-use crate::server_state::ServerState;
+use crate::call::Call;
+use crate::operation_set::Operations;
+use crate::problem::Problem;
 
-#[derive(Debug, Default, Deserialize)]
-pub(crate) struct SettingQuery {
-    /// The node to which the setting applies. Without it, the setting applies to all nodes.
-    node: Option<String>,
-    /// Who makes the change.
-    #[serde(default)]
-    by: String,
-    /// The version to restore.
-    version: Option<u64>,
-    /// An alternative value as JSON, for when the schema doesn't allow the one in the body.
-    or: Option<String>,
+/// Returns the operations on settings and their schemas.
+#[must_use]
+pub fn operations() -> Operations {
+    Operations::default().with(versions).with(set).with(remove).with(roll_back).with(set_schema).with(remove_schema)
 }
 
-type Body = Result<Json<Value>, JsonRejection>;
-
-/// Returns the kept versions, the newest first.
-pub(crate) async fn versions(
-    State(shared): State<ServerState>,
-    Path(path): Path<String>,
-    Query(query): Query<SettingQuery>,
-) -> Response {
-    let settings = settings(&shared);
-    match settings.versions(query.node.as_deref(), &path).await {
-        Ok(versions) if versions.is_empty() => refused(StatusCode::NOT_FOUND, &format!("there is no setting {path:?}")),
-        Ok(versions) => Json(versions).into_response(),
-        Err(error) => error_response(&error),
+async fn versions(call: Call, request: ListSettingVersions) -> Result<Vec<SettingView>, Problem> {
+    let ListSettingVersions { path, node, .. } = request;
+    let versions = settings(&call).versions(node.as_deref(), &path).await?;
+    if versions.is_empty() {
+        return Err(Problem::not_found(format!("there is no setting {path:?}")));
     }
+    let view =
+        |Setting { path, node, version, value, by, at_ms }| SettingView { path, node, version, value, by, at_ms };
+    Ok(versions.into_iter().map(view).collect())
 }
 
-pub(crate) async fn set(
-    State(shared): State<ServerState>,
-    Path(path): Path<String>,
-    Query(query): Query<SettingQuery>,
-    body: Body,
-) -> Response {
-    let settings = settings(&shared);
-    let value = match body {
-        Ok(Json(value)) => value,
-        Err(error) => return refused(StatusCode::BAD_REQUEST, &error.body_text()),
-    };
-    let or = match query.or.as_deref().map(serde_json::from_str).transpose() {
-        Ok(or) => or.map(Some),
-        Err(error) => return refused(StatusCode::BAD_REQUEST, &format!("parameter or is not valid JSON: {error}")),
-    };
-    let values: Vec<_> = std::iter::once(Some(value)).chain(or).collect();
-    match settings.set_first_valid(query.node.as_deref(), &path, &values, &query.by).await {
-        Ok((version, value)) => Json(serde_json::json!({ "version": version, "value": value })).into_response(),
-        Err(error) => error_response(&error),
-    }
+async fn set(call: Call, SetSetting { path, node, by, or, value, .. }: SetSetting) -> Result<StoredSetting, Problem> {
+    let or = or.as_deref().map(serde_json::from_str).transpose();
+    let or = or.map_err(|error| Problem::invalid(format!("parameter or is not valid JSON: {error}")))?;
+    let values: Vec<_> = std::iter::once(value).chain(or).map(Some).collect();
+    let (version, value) =
+        settings(&call).set_first_valid(node.as_deref(), &path, &values, &by.unwrap_or_default()).await?;
+    Ok(StoredSetting { version, value })
 }
 
-pub(crate) async fn remove(
-    State(shared): State<ServerState>,
-    Path(path): Path<String>,
-    Query(query): Query<SettingQuery>,
-) -> Response {
-    let settings = settings(&shared);
-    version_response(settings.set(query.node.as_deref(), &path, None, &query.by).await)
+async fn remove(call: Call, RemoveSetting { path, node, by, .. }: RemoveSetting) -> Result<SettingVersion, Problem> {
+    let version = settings(&call).set(node.as_deref(), &path, None, &by.unwrap_or_default()).await?;
+    Ok(SettingVersion { version })
 }
 
-pub(crate) async fn roll_back(
-    State(shared): State<ServerState>,
-    Path(path): Path<String>,
-    Query(query): Query<SettingQuery>,
-) -> Response {
-    let settings = settings(&shared);
-    let Some(version) = query.version else { return refused(StatusCode::BAD_REQUEST, "version is missing") };
-    version_response(settings.roll_back(query.node.as_deref(), &path, version, &query.by).await)
+async fn roll_back(call: Call, request: RollBackSetting) -> Result<SettingVersion, Problem> {
+    let RollBackSetting { path, version, node, by, .. } = request;
+    let version = settings(&call).roll_back(node.as_deref(), &path, version, &by.unwrap_or_default()).await?;
+    Ok(SettingVersion { version })
 }
 
-pub(crate) async fn set_schema(State(shared): State<ServerState>, Path(path): Path<String>, body: Body) -> Response {
-    let settings = settings(&shared);
-    match body {
-        Ok(Json(schema)) => empty_response(settings.set_schema(&path, Some(schema)).await),
-        Err(error) => refused(StatusCode::BAD_REQUEST, &error.body_text()),
-    }
+async fn set_schema(call: Call, request: SetSchema) -> Result<(), Problem> {
+    Ok(settings(&call).set_schema(&request.path, Some(request.schema)).await?)
 }
 
-pub(crate) async fn remove_schema(State(shared): State<ServerState>, Path(path): Path<String>) -> Response {
-    let settings = settings(&shared);
-    empty_response(settings.set_schema(&path, None).await)
+async fn remove_schema(call: Call, request: RemoveSchema) -> Result<(), Problem> {
+    Ok(settings(&call).set_schema(&request.path, None).await?)
 }
 
-fn settings(shared: &ServerState) -> Settings {
+fn settings(call: &Call) -> Settings {
     // The node's name only matters for reading the value that applies to a node.
-    Settings::new(shared.source.keys().kv, "")
+    Settings::new(call.source().keys().kv, "")
 }
 
-fn version_response(version: Result<u64, SettingsError>) -> Response {
-    match version {
-        Ok(version) => Json(serde_json::json!({ "version": version })).into_response(),
-        Err(error) => error_response(&error),
+impl From<SettingsError> for Problem {
+    fn from(error: SettingsError) -> Self {
+        match error {
+            SettingsError::Table(_) => Self::unavailable(error),
+            SettingsError::Version { .. } => Self::not_found(error),
+            _ => Self::invalid(error),
+        }
     }
-}
-
-fn empty_response(result: Result<(), SettingsError>) -> Response {
-    result.map_or_else(|error| error_response(&error), |()| StatusCode::NO_CONTENT.into_response())
-}
-
-fn error_response(error: &SettingsError) -> Response {
-    let code = match error {
-        SettingsError::Table(_) => StatusCode::SERVICE_UNAVAILABLE,
-        SettingsError::Version { .. } => StatusCode::NOT_FOUND,
-        _ => StatusCode::BAD_REQUEST,
-    };
-    refused(code, &error.to_string())
 }

@@ -3,77 +3,40 @@
 mod groups;
 mod records;
 
-use axum::body::Bytes;
-use axum::extract::rejection::BytesRejection;
-use axum::extract::{Path, State};
 use axum::http::StatusCode;
-use axum::response::{IntoResponse, Response};
-use axum::routing::get;
-use axum::{Json, Router};
-use serde::de::DeserializeOwned;
-use tiebeam_api::{NewTopic, RetentionView, TopicChange, TopicDetails, TopicPartitionView, TopicView};
+use tiebeam_api::operations::{AlterTopic, CreateTopic, DeleteTopic, GetTopic, ListTopics};
+use tiebeam_api::{Deleted, NewTopic, RetentionView, TopicChange, TopicDetails, TopicPartitionView, TopicView};
 use tiebeam_topics::catalog::{self, Retention, TopicError, TopicMeta};
 use tiebeam_topics::{PartitionStatus, TopicStatus, Topics};
 use tiebeam_world::error_chain;
 
-use crate::problem::refused;
-use crate::server_state::ServerState;
+use crate::call::Call;
+use crate::operation_set::Operations;
+use crate::problem::Problem;
 
-pub(crate) fn routes() -> Router<ServerState> {
-    Router::new()
-        .route("/api/topics", get(list))
-        .route("/api/topics/{topic}", get(describe).put(create).patch(alter).delete(delete))
-        .route("/api/topics/{topic}/records", get(records::read).post(records::publish))
-        .route("/api/topics/{topic}/groups", get(groups::list))
-        .route("/api/topics/{topic}/groups/{group}", get(groups::describe).put(groups::reset).delete(groups::delete))
-        .route("/api/groups", get(groups::all))
+/// Returns the operations on topics, their records and their consumer groups.
+#[must_use]
+pub fn operations() -> Operations {
+    let topics = Operations::default().with(list).with(describe).with(create).with(alter).with(delete);
+    topics.with(records::read).with(records::publish).merge(groups::operations())
 }
 
-async fn list(State(shared): State<ServerState>) -> Response {
-    match shared.source.topics().list().await {
-        Ok(topics) => Json(topics.iter().map(view).collect::<Vec<_>>()).into_response(),
-        Err(error) => error_response(&error),
-    }
+async fn list(call: Call, _: ListTopics) -> Result<Vec<TopicView>, Problem> {
+    Ok(call.source().topics().list().await?.iter().map(view).collect())
 }
 
-async fn describe(State(shared): State<ServerState>, Path(topic): Path<String>) -> Response {
-    match shared.source.topics().status(&topic).await {
-        Ok(status) => Json(details(status)).into_response(),
-        Err(error) => error_response(&error),
-    }
+async fn describe(call: Call, request: GetTopic) -> Result<TopicDetails, Problem> {
+    Ok(details(call.source().topics().status(&request.topic).await?))
 }
 
-async fn create(
-    State(shared): State<ServerState>,
-    Path(name): Path<String>,
-    body: Result<Bytes, BytesRejection>,
-) -> Response {
-    // An empty body selects the defaults.
-    let body = body.map(|body| if body.is_empty() { Bytes::from_static(b"{}") } else { body });
-    let NewTopic { partitions, replicas, retention } = match parse_body(body, "topic") {
-        Ok(new) => new,
-        Err((status, reason)) => return refused(status, &reason),
-    };
-    let new = catalog::NewTopic { name, partitions, replicas, retention: limits(retention) };
-    match shared.source.topics().create_with(new).await {
-        Ok(topic) => Json(view(&topic)).into_response(),
-        Err(error) => error_response(&error),
-    }
+async fn create(call: Call, request: CreateTopic) -> Result<TopicView, Problem> {
+    let NewTopic { partitions, replicas, retention } = request.options;
+    let new = catalog::NewTopic { name: request.topic, partitions, replicas, retention: limits(retention) };
+    Ok(view(&call.source().topics().create_with(new).await?))
 }
 
-async fn alter(
-    State(shared): State<ServerState>,
-    Path(topic): Path<String>,
-    body: Result<Bytes, BytesRejection>,
-) -> Response {
-    let change: TopicChange = match parse_body(body, "limits") {
-        Ok(change) => change,
-        Err((status, reason)) => return refused(status, &reason),
-    };
-    match apply_change(&shared.source.topics(), &topic, change).await {
-        Ok(topic) => Json(view(&topic)).into_response(),
-        Err(error) => error_response(&error),
-    }
+async fn alter(call: Call, request: AlterTopic) -> Result<TopicView, Problem> {
+    Ok(view(&apply_change(&call.source().topics(), &request.topic, request.change).await?))
 }
 
 /// Adds partitions first, since only that can be refused.
@@ -94,11 +57,9 @@ const fn limits(view: RetentionView) -> Retention {
     Retention { max_bytes, max_age_ms, compact }
 }
 
-async fn delete(State(shared): State<ServerState>, Path(topic): Path<String>) -> Response {
-    match shared.source.topics().delete(&topic).await {
-        Ok(()) => Json(serde_json::json!({ "deleted": topic })).into_response(),
-        Err(error) => error_response(&error),
-    }
+async fn delete(call: Call, DeleteTopic { topic, .. }: DeleteTopic) -> Result<Deleted, Problem> {
+    call.source().topics().delete(&topic).await?;
+    Ok(Deleted { deleted: topic })
 }
 
 fn view(topic: &TopicMeta) -> TopicView {
@@ -133,17 +94,10 @@ fn details(topic: TopicStatus) -> TopicDetails {
     TopicDetails { topic: topic.topic, partitions: (0..).zip(topic.partitions).map(view).collect() }
 }
 
-/// Why a request is refused: the status of the answer, and the reason.
-type Refusal = (StatusCode, String);
-
-/// Reads a request as JSON.
-fn parse_body<T: DeserializeOwned>(body: Result<Bytes, BytesRejection>, what: &str) -> Result<T, Refusal> {
-    let body = body.map_err(|error| (error.status(), format!("{what} can't be read: {}", error.body_text())))?;
-    serde_json::from_slice(&body).map_err(|error| (StatusCode::BAD_REQUEST, format!("{what} can't be read: {error}")))
-}
-
-fn error_response(error: &TopicError) -> Response {
-    refused(status_of(error), &error_chain(error))
+impl From<TopicError> for Problem {
+    fn from(error: TopicError) -> Self {
+        Self::new(status_of(&error), error_chain(&error))
+    }
 }
 
 fn status_of(error: &TopicError) -> StatusCode {

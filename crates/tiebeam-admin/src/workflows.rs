@@ -6,22 +6,18 @@ mod step_functions;
 
 use std::time::Duration;
 
-use axum::body::Bytes;
-use axum::extract::rejection::BytesRejection;
-use axum::extract::{Path, Query, State};
-use axum::http::StatusCode;
-use axum::response::{IntoResponse, Response};
-use axum::routing::get;
-use axum::{Json, Router};
-use serde::Deserialize;
-use tiebeam_api::{AnswerView, DryRunView, StartedView, WorkflowEvent, WorkflowView};
+use tiebeam_api::operations::{
+    DryRunWorkflow, GetWorkflow, GetWorkflowAnswer, GetWorkflowHistory, ListDeadLetters, ListWorkflows, StartWorkflow,
+};
+use tiebeam_api::{AnswerView, DryRunView, Role, StartedView, WorkflowEvent, WorkflowView};
 use tiebeam_workflow::{
     DryRunError, HistoryEntry, HistoryError, InstanceDetails, InstanceFilter, StartDeployedError, StartError, Started,
     Status, TaskOutcome,
 };
 
-use crate::problem::refused;
-use crate::server_state::ServerState;
+use crate::call::Call;
+use crate::operation_set::Operations;
+use crate::problem::Problem;
 
 /// The default number of instances in a list, and of events in a history.
 const PAGE: u32 = 100;
@@ -29,216 +25,132 @@ const PAGE: u32 = 100;
 /// The longest time that a request waits for the end of an instance.
 const WAIT_MAX: Duration = Duration::from_secs(60);
 
-#[derive(Debug, Deserialize)]
-struct ListQuery {
-    definition: Option<String>,
-    status: Option<String>,
-    before_ms: Option<i64>,
-    before: Option<String>,
-    limit: Option<u32>,
+/// Returns the operations on workflows, their definitions and their statistics, and the API of AWS Step Functions.
+#[must_use]
+pub fn operations() -> Operations {
+    let reads = Operations::default().with(list).with(dead_letters).with(show).with(history).with(answer).with(dry_run);
+    reads
+        .with(start)
+        .merge(operations::operations())
+        .merge(definitions::operations())
+        .merge(crate::analytics::operations())
+        .with_foreign(Role::Operator, step_functions::routes())
 }
 
-#[derive(Debug, Deserialize)]
-struct WaitQuery {
-    #[serde(default)]
-    wait_ms: u64,
-}
-
-#[derive(Debug, Deserialize)]
-struct StartQuery {
-    definition: Option<String>,
-    version: Option<u32>,
-    code: Option<String>,
-    #[serde(default)]
-    wait_ms: u64,
-}
-
-#[derive(Debug, Deserialize)]
-struct HistoryQuery {
-    #[serde(default)]
-    after: usize,
-    limit: Option<usize>,
-}
-
-impl ListQuery {
-    /// Adds the conditions of the request to `filter`.
-    fn narrow(self, filter: InstanceFilter) -> Result<InstanceFilter, String> {
-        let Self { definition, status, before_ms, before, .. } = self;
-        let status = status.as_deref().map(parse_status).transpose()?;
-        let before = before_ms.map(|before_ms| (before_ms, before.unwrap_or_default()));
-        Ok(InstanceFilter { definition, status, before, ..filter })
-    }
-}
-
-pub(crate) fn routes() -> Router<ServerState> {
-    Router::new()
-        .route("/api/workflows", get(list).post(operations::bulk))
-        .route("/api/workflows/{id}", get(show).put(start))
-        .route("/api/workflows/{id}/history", get(history))
-        .route("/api/workflows/{id}/dry-run", get(dry_run))
-        .route("/api/workflows/{id}/answers/{name}", get(answer))
-        .route("/api/dead-letters", get(dead_letters).post(operations::bulk_dead_letters))
-        .merge(definitions::routes())
-        .merge(operations::routes())
-        .merge(step_functions::routes())
-}
-
-async fn show(
-    State(shared): State<ServerState>,
-    Path(id): Path<String>,
-    Query(WaitQuery { wait_ms }): Query<WaitQuery>,
-) -> Response {
-    let wait = Duration::from_millis(wait_ms).min(WAIT_MAX);
-    match shared.source.workflows().wait(&id, wait).await {
-        Ok(Some(instance)) => Json(view(instance)).into_response(),
-        Ok(None) => refused(StatusCode::NOT_FOUND, &format!("there is no workflow {id:?}")),
-        Err(error) => unavailable(&error),
-    }
+async fn show(call: Call, GetWorkflow { id, wait_ms, .. }: GetWorkflow) -> Result<WorkflowView, Problem> {
+    let instance = call.source().workflows().wait(&id, wait(wait_ms)).await.map_err(Problem::unavailable)?;
+    instance.map(view).ok_or_else(|| Problem::not_found(format!("there is no workflow {id:?}")))
 }
 
 /// Returns what the code of an instance has set with `Wf::set_query_result`.
-async fn answer(State(shared): State<ServerState>, Path((id, name)): Path<(String, String)>) -> Response {
-    match shared.source.workflows().query(&id, &name).await {
-        Ok(Some(value)) => {
-            let text = String::from_utf8(value.to_vec()).ok();
-            let hex = text.is_none().then(|| hex::encode(&value));
-            Json(AnswerView { value: text, hex }).into_response()
+async fn answer(call: Call, GetWorkflowAnswer { id, name, .. }: GetWorkflowAnswer) -> Result<AnswerView, Problem> {
+    let value = call.source().workflows().query(&id, &name).await.map_err(Problem::unavailable)?;
+    let value = value.ok_or_else(|| Problem::not_found(format!("workflow {id:?} has no answer {name:?}")))?;
+    let text = String::from_utf8(value.to_vec()).ok();
+    let hex = text.is_none().then(|| hex::encode(&value));
+    Ok(AnswerView { value: text, hex })
+}
+
+async fn list(call: Call, request: ListWorkflows) -> Result<Vec<WorkflowView>, Problem> {
+    let ListWorkflows { definition, status, before_ms, before, limit, .. } = request;
+    list_instances(&call, filter(definition, status, before_ms, before)?, limit).await
+}
+
+async fn dead_letters(call: Call, request: ListDeadLetters) -> Result<Vec<WorkflowView>, Problem> {
+    let ListDeadLetters { definition, status, before_ms, before, limit, .. } = request;
+    let filter = InstanceFilter { dead_letters: true, ..filter(definition, status, before_ms, before)? };
+    list_instances(&call, filter, limit).await
+}
+
+async fn list_instances(call: &Call, filter: InstanceFilter, limit: Option<u32>) -> Result<Vec<WorkflowView>, Problem> {
+    let instances = call.source().workflows().list(&filter, limit.unwrap_or(PAGE)).await;
+    Ok(instances.map_err(Problem::unavailable)?.into_iter().map(view).collect())
+}
+
+async fn start(call: Call, request: StartWorkflow) -> Result<StartedView, Problem> {
+    let StartWorkflow { id, definition, version, code, wait_ms, input, .. } = request;
+    let workflows = call.source().workflows();
+    let (started, version) = match (definition, version, code) {
+        (Some(name), version, None) => {
+            workflows.start_deployed(&id, &name, version, input).await.map_err(|error| match error {
+                StartDeployedError::Workflows(_) => Problem::unavailable(error),
+                StartDeployedError::NotDeployed { .. } => Problem::not_found(error),
+                _ => Problem::invalid(error),
+            })?
         }
-        Ok(None) => refused(StatusCode::NOT_FOUND, &format!("workflow {id:?} has no answer {name:?}")),
-        Err(error) => unavailable(&error),
-    }
-}
-
-async fn list(State(shared): State<ServerState>, Query(query): Query<ListQuery>) -> Response {
-    list_instances(&shared, query, InstanceFilter::default()).await
-}
-
-async fn dead_letters(State(shared): State<ServerState>, Query(query): Query<ListQuery>) -> Response {
-    list_instances(&shared, query, InstanceFilter { dead_letters: true, ..InstanceFilter::default() }).await
-}
-
-/// Lists the instances that match both the request and `filter`.
-async fn list_instances(shared: &ServerState, query: ListQuery, filter: InstanceFilter) -> Response {
-    let limit = query.limit.unwrap_or(PAGE);
-    let filter = match query.narrow(filter) {
-        Ok(filter) => filter,
-        Err(error) => return refused(StatusCode::BAD_REQUEST, &error),
-    };
-    match shared.source.workflows().list(&filter, limit).await {
-        Ok(instances) => Json(instances.into_iter().map(view).collect::<Vec<_>>()).into_response(),
-        Err(error) => unavailable(&error),
-    }
-}
-
-async fn start(
-    State(shared): State<ServerState>,
-    Path(id): Path<String>,
-    Query(start): Query<StartQuery>,
-    input: Result<Bytes, BytesRejection>,
-) -> Response {
-    let input = match input {
-        Ok(input) => input,
-        Err(error) => return refused(error.status(), &format!("input of {id:?} is refused: {}", error.body_text())),
-    };
-    let workflows = shared.source.workflows();
-    let wait = Duration::from_millis(start.wait_ms).min(WAIT_MAX);
-    let started = match start {
-        StartQuery { definition: Some(name), version, code: None, .. } => {
-            match workflows.start_deployed(&id, &name, version, input).await {
-                Ok(started) => Ok(started),
-                Err(error @ StartDeployedError::Workflows(_)) => return unavailable(&error),
-                Err(error @ StartDeployedError::NotDeployed { .. }) => Err((StatusCode::NOT_FOUND, error.to_string())),
-                Err(error) => Err((StatusCode::BAD_REQUEST, error.to_string())),
+        (None, None, Some(name)) => match workflows.start(&id, &name, input).await {
+            Ok(started) => (started, 0),
+            Err(StartError::Refused { refusal, .. }) => {
+                return Err(Problem::invalid(format!("start of instance {id} is refused: {refusal}")));
             }
-        }
-        StartQuery { definition: None, version: None, code: Some(name), .. } => {
-            match workflows.start(&id, &name, input).await {
-                Ok(started) => Ok((started, 0)),
-                Err(StartError::Refused { refusal, .. }) => {
-                    Err((StatusCode::BAD_REQUEST, format!("start of instance {id} is refused: {refusal}")))
-                }
-                Err(error) => return unavailable(&error),
-            }
-        }
-        _ => Err((StatusCode::BAD_REQUEST, "name what to start: ?definition=NAME or ?code=NAME".to_owned())),
+            Err(error) => return Err(Problem::unavailable(error)),
+        },
+        _ => return Err(Problem::invalid("name what to start: ?definition=NAME or ?code=NAME")),
     };
-    match started {
-        Ok((started, version)) => {
-            let Json(mut view) = started_view(id, version, started);
-            if !wait.is_zero() {
-                match workflows.wait_existing(&view.id, wait).await {
-                    Ok(Some(instance)) => instance.view.status.as_str().clone_into(&mut view.status),
-                    Ok(None) => {}
-                    Err(error) => return unavailable(&error),
-                }
-            }
-            Json(view).into_response()
-        }
-        Err((status, error)) => refused(status, &error),
+    let (mut view, wait) = (started_view(id, version, started), wait(wait_ms));
+    if !wait.is_zero()
+        && let Some(instance) = workflows.wait_existing(&view.id, wait).await.map_err(Problem::unavailable)?
+    {
+        instance.view.status.as_str().clone_into(&mut view.status);
     }
+    Ok(view)
 }
 
-fn started_view(id: String, version: u32, started: Started) -> Json<StartedView> {
+fn started_view(id: String, version: u32, started: Started) -> StartedView {
     let (is_new, status) = match started {
         Started::Now => (true, Status::Running),
         Started::Before(status) => (false, status),
     };
-    Json(StartedView { id, version, is_new, status: status.as_str().to_owned() })
+    StartedView { id, version, is_new, status: status.as_str().to_owned() }
 }
 
-async fn history(
-    State(shared): State<ServerState>,
-    Path(id): Path<String>,
-    Query(events): Query<HistoryQuery>,
-) -> Response {
-    match shared.source.workflows().history(&id).await {
-        Ok(history) => {
-            let numbered = history.into_iter().zip(1..).skip(events.after).take(events.limit.unwrap_or(PAGE as usize));
-            Json(numbered.map(|(entry, number)| event(number, entry)).collect::<Vec<_>>()).into_response()
-        }
-        Err(error) => history_error_response(&error),
-    }
+async fn history(call: Call, request: GetWorkflowHistory) -> Result<Vec<WorkflowEvent>, Problem> {
+    let numbered = call.source().workflows().history(&request.id).await?.into_iter().zip(1..);
+    let page = numbered.skip(request.after.unwrap_or(0)).take(request.limit.unwrap_or(PAGE as usize));
+    Ok(page.map(|(entry, number)| event(number, entry)).collect())
 }
 
-/// The hypothetical outcome of a task, for a dry run.
-#[derive(Debug, Deserialize)]
-struct DryRunQuery {
-    event: u64,
-    #[serde(default)]
-    result: String,
-    error: Option<String>,
-    #[serde(default)]
-    cause: String,
-}
-
-async fn dry_run(
-    State(shared): State<ServerState>,
-    Path(id): Path<String>,
-    Query(query): Query<DryRunQuery>,
-) -> Response {
-    let outcome = match query.error.filter(|error| !error.is_empty()) {
-        Some(error) => TaskOutcome::Failed { error, cause: query.cause },
-        None => TaskOutcome::Succeeded { output: query.result.into() },
+async fn dry_run(call: Call, request: DryRunWorkflow) -> Result<DryRunView, Problem> {
+    let outcome = match request.error.filter(|error| !error.is_empty()) {
+        Some(error) => TaskOutcome::Failed { error, cause: request.cause.unwrap_or_default() },
+        None => TaskOutcome::Succeeded { output: request.result.unwrap_or_default().into() },
     };
-    match shared.source.workflows().dry_run(&id, query.event, outcome).await {
-        Ok(run) => {
-            let history = run.history.into_iter().zip(1..).map(|(entry, number)| event(number, entry)).collect();
-            let (status, recorded) = (run.status.as_str().to_owned(), run.recorded as u64);
-            Json(DryRunView { status, recorded, unknown: run.unknown, assumed: run.assumed, history }).into_response()
+    let run = call.source().workflows().dry_run(&request.id, request.event, outcome).await;
+    let run = run.map_err(|error| match error {
+        DryRunError::History(error) => error.into(),
+        _ => Problem::invalid(error),
+    })?;
+    let history = run.history.into_iter().zip(1..).map(|(entry, number)| event(number, entry)).collect();
+    let (status, recorded) = (run.status.as_str().to_owned(), run.recorded as u64);
+    Ok(DryRunView { status, recorded, unknown: run.unknown, assumed: run.assumed, history })
+}
+
+impl From<HistoryError> for Problem {
+    fn from(error: HistoryError) -> Self {
+        match error {
+            HistoryError::Unknown(_) | HistoryError::Removed(_) | HistoryError::NoDefinition { .. } => {
+                Self::not_found(error)
+            }
+            HistoryError::Replay { .. } => Self::internal(error),
+            _ => Self::unavailable(error),
         }
-        Err(DryRunError::History(error)) => history_error_response(&error),
-        Err(error) => refused(StatusCode::BAD_REQUEST, &error.to_string()),
     }
 }
 
-fn history_error_response(error: &HistoryError) -> Response {
-    match error {
-        HistoryError::Unknown(_) | HistoryError::Removed(_) | HistoryError::NoDefinition { .. } => {
-            refused(StatusCode::NOT_FOUND, &error.to_string())
-        }
-        HistoryError::Replay { .. } => refused(StatusCode::INTERNAL_SERVER_ERROR, &error.to_string()),
-        _ => unavailable(error),
-    }
+fn wait(wait_ms: Option<u64>) -> Duration {
+    Duration::from_millis(wait_ms.unwrap_or(0)).min(WAIT_MAX)
+}
+
+/// Reads the parameters that select a page of instances.
+fn filter(
+    definition: Option<String>,
+    status: Option<String>,
+    before_ms: Option<i64>,
+    before: Option<String>,
+) -> Result<InstanceFilter, Problem> {
+    let status = status.as_deref().map(parse_status).transpose().map_err(Problem::invalid)?;
+    let before = before_ms.map(|before_ms| (before_ms, before.unwrap_or_default()));
+    Ok(InstanceFilter { definition, status, before, ..InstanceFilter::default() })
 }
 
 fn parse_status(text: &str) -> Result<Status, String> {
@@ -246,10 +158,6 @@ fn parse_status(text: &str) -> Result<Status, String> {
         .into_iter()
         .find(|status| status.as_str() == text)
         .ok_or_else(|| format!("there is no status {text:?}; there are {}", Status::ALL.map(Status::as_str).join(", ")))
-}
-
-fn unavailable(error: &dyn std::error::Error) -> Response {
-    refused(StatusCode::SERVICE_UNAVAILABLE, &error.to_string())
 }
 
 fn view(instance: InstanceDetails) -> WorkflowView {

@@ -1,7 +1,8 @@
+use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
 /// An actor at one moment, as its node sees it.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct ActorView {
     /// Its pid, made of the node's id, the node's incarnation and a serial number, as in `n1.i3.42`.
     pub pid: String,
@@ -29,7 +30,7 @@ pub struct ActorView {
 }
 
 /// The actors with which an actor is linked or that it monitors.
-#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct ActorTies {
     /// Whether it traps exits.
     pub traps_exit: bool,
@@ -44,7 +45,7 @@ pub struct ActorTies {
 }
 
 /// A child of a supervisor.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct ChildView {
     /// Its id within the supervisor.
     pub id: String,
@@ -55,7 +56,7 @@ pub struct ChildView {
 }
 
 /// An event in the trace of an actor.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct ActorEvent {
     /// Microseconds since the trace began.
     pub after_us: u64,
@@ -66,7 +67,7 @@ pub struct ActorEvent {
 }
 
 /// An actor that ended with a panic or an error.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct CrashView {
     /// When it ended, in milliseconds since 1970.
     pub at_ms: i64,
@@ -84,4 +85,41 @@ pub struct CrashView {
     pub queue_len: u64,
     /// Its own description of its state, if it provides one.
     pub state: Option<String>,
+}
+
+/// The state that an actor reports.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+pub struct ActorState {
+    /// Its own description of its state; none if it provides none.
+    pub state: Option<String>,
+}
+
+crate::operation::choices! {
+    /// What makes an actor one of the busiest.
+    pub enum ActorRank {
+        /// The messages that it handled during the measurement.
+        Handled = "handled",
+        /// The length of its queue.
+        Queue = "queue",
+    }
+}
+
+crate::operation::choices! {
+    /// What an actor is asked for.
+    pub enum ActorDetail {
+        /// Its description of its state.
+        State = "state",
+    }
+}
+
+crate::operation::choices! {
+    /// What is done to an actor.
+    pub enum ActorControl {
+        /// It handles no messages until it is resumed.
+        Suspend = "suspend",
+        /// It handles messages again.
+        Resume = "resume",
+        /// It ends at once, and its supervisor decides what follows.
+        Kill = "kill",
+    }
 }

@@ -1,10 +1,11 @@
 use std::fmt;
 use std::str::FromStr;
 
+use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
 /// How often chaos mode injects a fault into each node.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(rename_all = "lowercase")]
 pub enum ChaosLevel {
     /// About every 10 seconds.
@@ -61,7 +62,7 @@ impl FromStr for ChaosLevel {
 }
 
 /// A run of chaos mode. Nodes read it from the setting [`ChaosRun::SETTING`].
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct ChaosRun {
     /// How often a fault is injected.
     pub level: ChaosLevel,
@@ -93,7 +94,7 @@ impl ChaosRun {
 }
 
 /// The faults that chaos mode has injected into a node since it started.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct ChaosCounts {
     /// Killed actors, such as the instances of workflows.
     pub actors: u64,
@@ -104,7 +105,7 @@ pub struct ChaosCounts {
 }
 
 /// Chaos mode on one node.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct ChaosNodeView {
     /// The node's name.
     pub node: String,
@@ -115,7 +116,7 @@ pub struct ChaosNodeView {
 }
 
 /// The answer of `/api/chaos`.
-#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
+#[derive(Clone, Debug, PartialEq, Serialize, Deserialize, JsonSchema)]
 pub struct ChaosView {
     /// Whether faults are injected now.
     pub is_active: bool,

@@ -1,37 +1,62 @@
-//! Defines the data of the admin API: the status of a node, and the cluster as one node sees it.
+//! Defines the admin API: its operations, and the data that they take and return.
+//!
+//! Each [`Operation`] is declared once, in [`operations`](mod@operations), with its method, path, role and types. The
+//! router of a node, its role check, the [`openapi`] description and the typed client all follow from that declaration.
 //!
 //! The types are sent as JSON to browsers, to scripts and between nodes. New fields may be added with a default, and
 //! existing ones never change, so nodes of neighbouring versions understand each other. Only the types for actors use a
 //! positional encoding between nodes.
 
 mod actor;
+mod analytics;
+mod audit;
 mod chaos;
+mod key;
+pub mod openapi;
+pub mod operation;
+pub mod operations;
 mod pipeline;
+mod problem;
 mod service;
+mod setting;
 mod topic;
 mod upgrade;
 mod workflow;
 
 use std::cmp::Reverse;
 
+use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
-pub use self::actor::{ActorEvent, ActorTies, ActorView, ChildView, CrashView};
+pub use self::actor::{
+    ActorControl, ActorDetail, ActorEvent, ActorRank, ActorState, ActorTies, ActorView, ChildView, CrashView,
+};
+pub use self::analytics::{
+    DurationPercentiles, ExportFormat, ExportedWorkflow, TrendBucket, WorkflowSummary, WorkflowTrends,
+};
+pub use self::audit::AuditEntry;
 pub use self::chaos::{ChaosCounts, ChaosLevel, ChaosNodeView, ChaosRun, ChaosView, ParseChaosLevelError};
+pub use self::key::{
+    KeyPage, KeyView, LeaseView, RESERVED_PREFIXES, RevisionView, Transaction, TransactionCondition,
+    TransactionOperation, TransactionResult,
+};
+pub use self::operation::{Declaration, Operation, Role};
 pub use self::pipeline::{PipelineView, StageView};
-pub use self::service::{InstanceView, ServiceView};
+pub use self::problem::ProblemDetails;
+pub use self::service::{InstanceView, NewInstance, ServiceView};
+pub use self::setting::{SettingVersion, SettingView, StoredSetting};
 pub use self::topic::{
-    Data, GroupPartitionView, GroupReset, GroupView, HeaderView, NewRecord, NewRecords, NewTopic, RecordPosition,
-    RecordView, RecordsPage, RetentionView, TopicChange, TopicDetails, TopicPartitionView, TopicView,
+    Data, Deleted, GroupPartitionView, GroupReset, GroupView, HeaderView, NewRecord, NewRecords, NewTopic,
+    RecordPosition, RecordView, RecordsPage, RetentionView, TopicChange, TopicDetails, TopicPartitionView, TopicView,
 };
 pub use self::upgrade::{NodeVersionView, StateChecksum, UpgradeView};
 pub use self::workflow::{
-    AnswerView, BulkView, DefinitionView, DeployedView, DryRunView, PlaceView, RefusedInstanceView, StartedView,
-    WorkflowEvent, WorkflowView,
+    AnswerView, BulkAction, BulkView, DefinitionView, DeployedView, DryRunView, PlaceView, RefusedInstanceView,
+    StartedView, WorkflowEvent, WorkflowView,
 };
 
 /// One replica of a group, as its node sees it.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct GroupStatus {
     /// The group's id.
     pub group: u64,
@@ -64,7 +89,7 @@ impl GroupStatus {
 }
 
 /// A consumer of a partition.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct ConsumerStatus {
     /// Its name.
     pub name: String,
@@ -73,7 +98,7 @@ pub struct ConsumerStatus {
 }
 
 /// A partition, as its leader sees it.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct PartitionStatus {
     /// The topic.
     pub topic: String,
@@ -88,7 +113,7 @@ pub struct PartitionStatus {
 }
 
 /// The number of workflow instances by state.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct WorkflowCounts {
     /// All instances ever started.
     pub started: u64,
@@ -126,7 +151,7 @@ impl WorkflowCounts {
 }
 
 /// A workflow partition, as its leader sees it.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct WorkflowPartition {
     /// The partition's number, from 0.
     pub partition: u32,
@@ -135,7 +160,7 @@ pub struct WorkflowPartition {
 }
 
 /// The status of a node, as it reports it.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct NodeStatus {
     /// Its id.
     pub id: u64,
@@ -178,7 +203,7 @@ impl NodeStatus {
 }
 
 /// A member of the cluster, as one node sees it.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct MemberView {
     /// Its id.
     pub id: u64,
@@ -216,7 +241,7 @@ pub struct MemberView {
 }
 
 /// The cluster, as one node sees it.
-#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct ClusterView {
     /// The cluster's name.
     pub cluster: String,
@@ -267,7 +292,7 @@ fn best_views<'a>(views: impl Iterator<Item = (u64, &'a GroupStatus)>) -> Vec<&'
 }
 
 /// A change of the core nodes that vote and hold replicas.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub enum CoreChange {
     /// Makes this node a core node that votes.
     Add(u64),
@@ -287,7 +312,7 @@ const fn default_true() -> bool {
 }
 
 /// The answer of `/api/health` and `/api/live`: HTTP 200 if the node is `ready` or `live`, else 503.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct Health {
     /// Readiness: whether the node accepts requests. It then knows the leader of each of its groups, no replica has
     /// stopped, the disk has space, and the node isn't cut off.

@@ -1,9 +1,11 @@
 use std::collections::BTreeMap;
+use std::net::SocketAddr;
 
+use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
 /// A service, as one node sees it.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct ServiceView {
     /// Its name.
     pub service: String,
@@ -14,7 +16,7 @@ pub struct ServiceView {
 }
 
 /// An instance of a service, as one node sees it.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct InstanceView {
     /// Its id, which is unique only within its node.
     pub id: String,
@@ -38,4 +40,24 @@ pub struct InstanceView {
     pub reason: String,
     /// When its condition last changed, in milliseconds since 1970.
     pub since_ms: i64,
+}
+
+/// An instance of a service that runs outside the cluster.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+#[serde(deny_unknown_fields)]
+pub struct NewInstance {
+    /// The IP address and the port at which it serves.
+    pub address: SocketAddr,
+    /// Its version; the format is its own.
+    #[serde(default)]
+    pub version: String,
+    /// Its zone; default: that of the node.
+    pub zone: Option<String>,
+    /// Its share of the calls, relative to other instances; default 1.
+    pub weight: Option<u32>,
+    /// Further properties of the instance.
+    #[serde(default)]
+    pub metadata: BTreeMap<String, String>,
+    /// `tcp` checks that it accepts connections. A path checks that it answers with 200.
+    pub check: Option<String>,
 }

@@ -1,7 +1,8 @@
+use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
 /// A topic.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct TopicView {
     /// Its name.
     pub topic: String,
@@ -15,7 +16,7 @@ pub struct TopicView {
 }
 
 /// The parameters of a new topic.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(deny_unknown_fields)]
 pub struct NewTopic {
     /// How many partitions it gets; default 1.
@@ -30,7 +31,7 @@ pub struct NewTopic {
 }
 
 /// How many records each partition of a topic keeps.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(deny_unknown_fields)]
 pub struct RetentionView {
     /// Bytes beyond which the oldest records are deleted; none: no limit.
@@ -45,7 +46,7 @@ pub struct RetentionView {
 }
 
 /// A change of a topic. The limits are set together, unless only partitions are added.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(deny_unknown_fields)]
 pub struct TopicChange {
     /// The new number of partitions, at least the current one; none: unchanged.
@@ -67,7 +68,7 @@ const fn one() -> u32 {
 }
 
 /// A topic with its partitions.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct TopicDetails {
     /// Its name.
     pub topic: String,
@@ -76,7 +77,7 @@ pub struct TopicDetails {
 }
 
 /// A partition, as its leader sees it.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct TopicPartitionView {
     /// Its number.
     pub partition: u32,
@@ -98,8 +99,8 @@ pub struct TopicPartitionView {
 }
 
 /// Bytes: text if they are UTF-8, else an object with hexadecimal digits, `{"hex": "00ff"}`.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-#[serde(untagged)]
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+#[serde(untagged, deny_unknown_fields, expecting = "expected text, or an object whose only field is `hex`")]
 pub enum Data {
     /// Valid UTF-8.
     Text(String),
@@ -111,7 +112,7 @@ pub enum Data {
 }
 
 /// A header of a record.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(deny_unknown_fields)]
 pub struct HeaderView {
     /// Its name; may repeat within a record.
@@ -122,7 +123,7 @@ pub struct HeaderView {
 }
 
 /// A record of a topic.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct RecordView {
     /// The partition that holds it.
     pub partition: u32,
@@ -140,7 +141,7 @@ pub struct RecordView {
 }
 
 /// A page of records, with the position of the next page.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct RecordsPage {
     /// The records; those of a partition are in order.
     pub records: Vec<RecordView>,
@@ -149,7 +150,7 @@ pub struct RecordsPage {
 }
 
 /// A record to be published.
-#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(deny_unknown_fields)]
 pub struct NewRecord {
     /// The target partition; default: the one that its key maps to.
@@ -170,7 +171,7 @@ pub struct NewRecord {
 }
 
 /// Records to be published, in this order.
-#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(deny_unknown_fields)]
 pub struct NewRecords {
     /// The records.
@@ -178,7 +179,7 @@ pub struct NewRecords {
 }
 
 /// A consumer group of a topic, with its progress.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct GroupView {
     /// Its topic.
     pub topic: String,
@@ -193,7 +194,7 @@ pub struct GroupView {
 }
 
 /// The progress of a consumer group in a partition.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct GroupPartitionView {
     /// The partition's number.
     pub partition: u32,
@@ -206,7 +207,7 @@ pub struct GroupPartitionView {
 }
 
 /// The position to which a consumer group is reset.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(deny_unknown_fields)]
 pub struct GroupReset {
     /// `beginning`, `end`, an offset, or several as `0:17,1:4`.
@@ -216,8 +217,15 @@ pub struct GroupReset {
     pub partition: Option<u32>,
 }
 
+/// Names what was deleted.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+pub struct Deleted {
+    /// The name of the topic or the consumer group.
+    pub deleted: String,
+}
+
 /// Where a record is kept.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct RecordPosition {
     /// The partition.
     pub partition: u32,

@@ -1,7 +1,8 @@
+use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
 /// The cluster's version, and what its nodes support.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct UpgradeView {
     /// The cluster version that is in use.
     pub version: u32,
@@ -14,7 +15,7 @@ pub struct UpgradeView {
 }
 
 /// The versions and the clock of one node.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct NodeVersionView {
     /// Its id.
     pub id: u64,
@@ -33,7 +34,7 @@ pub struct NodeVersionView {
 }
 
 /// The checksum of one replica's state. Replicas of a group that have applied equally many entries have equal ones.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct StateChecksum {
     /// The group's id.
     pub group: u64,

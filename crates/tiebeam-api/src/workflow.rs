@@ -1,8 +1,9 @@
+use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
 
 /// An instance of a workflow.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct WorkflowView {
     /// Its id, unique in the cluster.
     pub id: String,
@@ -37,7 +38,7 @@ pub struct WorkflowView {
 }
 
 /// An event in the history of an instance.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct WorkflowEvent {
     /// Its number, from 1.
     pub number: u64,
@@ -56,7 +57,7 @@ pub struct WorkflowEvent {
 }
 
 /// What would have followed if a task of an instance had ended differently.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct DryRunView {
     /// The status that the instance would have; `running` if that depends on a task whose outcome isn't known.
     pub status: String,
@@ -71,7 +72,7 @@ pub struct DryRunView {
 }
 
 /// A version of a deployed definition.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct DefinitionView {
     /// Its name.
     pub name: String,
@@ -85,7 +86,7 @@ pub struct DefinitionView {
 }
 
 /// The result of a deployment.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct DeployedView {
     /// The definition's name.
     pub name: String,
@@ -96,7 +97,7 @@ pub struct DeployedView {
 }
 
 /// The result of a request to start an instance.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct StartedView {
     /// The instance's id.
     pub id: String,
@@ -109,7 +110,7 @@ pub struct StartedView {
 }
 
 /// The result of a bulk action on one page of instances.
-#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct BulkView {
     /// The number of instances to which the action was applied.
     pub done: u64,
@@ -120,7 +121,7 @@ pub struct BulkView {
 }
 
 /// An instance for which an action was refused.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct RefusedInstanceView {
     /// The instance's id.
     pub id: String,
@@ -129,7 +130,7 @@ pub struct RefusedInstanceView {
 }
 
 /// A position in a list of instances, as the parameters of the next request.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct PlaceView {
     /// When the last instance before it was started, in milliseconds since 1970.
     pub before_ms: i64,
@@ -138,7 +139,7 @@ pub struct PlaceView {
 }
 
 /// An answer that a workflow's code has set.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct AnswerView {
     /// The value if it is UTF-8.
     #[serde(skip_serializing_if = "Option::is_none")]
@@ -146,4 +147,16 @@ pub struct AnswerView {
     /// Otherwise the value as hexadecimal digits.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub hex: Option<String>,
+}
+
+crate::operation::choices! {
+    /// What is done to many instances at once.
+    pub enum BulkAction {
+        /// Continues those that are stuck or have failed.
+        Retry = "retry",
+        /// Ends them.
+        Cancel = "cancel",
+        /// Marks them as resolved.
+        Resolve = "resolve",
+    }
 }

@@ -57,11 +57,8 @@ pub(crate) fn base() -> Pages {
             "Audit log",
             Some('l'),
         ),
-        Page::new("api", VIEWER, |_, _| async { Ok(api::view()) }.boxed()).in_navigation(
-            Group::Tools,
-            "HTTP API",
-            Some('h'),
-        ),
+        Page::new("api", VIEWER, |context, _| async { Ok(api::view(&context.server.openapi())) }.boxed())
+            .in_navigation(Group::Tools, "HTTP API", Some('h')),
         Page::new("chaos", VIEWER, |context, _| chaos::view(context).boxed())
             .on_submit(ADMINISTRATOR, |context, at, fields| chaos::change(context, at, fields).boxed())
             .in_navigation(Group::Tools, "Chaos mode", Some('x')),
@@ -186,7 +183,7 @@ mod tests {
     fn duplicates_are_found() {
         assert_eq!(base().merge(all()).duplicate(), None);
         assert_eq!(all().merge(keys()).duplicate().as_deref(), Some("page \"keys\""));
-        let page = Page::new("kites", VIEWER, |_, _| async { Ok(api::view()) }.boxed());
+        let page = Page::new("kites", VIEWER, |_, _| async { Ok(api::view(&serde_json::Value::Null)) }.boxed());
         let kites = Pages::from_iter([page.in_navigation(Group::Tools, "Kites", Some('k'))]);
         assert_eq!(keys().merge(kites).duplicate().as_deref(), Some("shortcut 'k'"));
     }

@@ -5,9 +5,11 @@ use std::sync::{Arc, Mutex};
 
 use axum::extract::Request;
 use axum::http::StatusCode;
+use tiebeam_api::AuditEntry;
+use tiebeam_api::operation::Audit;
 use tiebeam_world::lock;
 
-use super::caller::{Caller, is_audited};
+use super::caller::Caller;
 
 /// The target of log events about changes.
 pub(crate) const TARGET: &str = "tiebeam::audit";
@@ -18,33 +20,19 @@ const CHANGES_MAX: usize = 1_000;
 /// The maximum number of characters of a path with its parameters.
 const PATH_CHARS_MAX: usize = 500;
 
-/// A request that changes something.
-#[derive(Clone, Debug, serde::Serialize)]
-pub struct Change {
-    /// When it was answered, in milliseconds since 1970.
-    pub at_ms: i64,
-    /// The name of the user or program that sent it.
-    pub by: String,
-    /// The HTTP method.
-    pub method: String,
-    /// The path with its parameters.
-    pub path: String,
-    /// The status of the answer. An error means that nothing was changed.
-    pub status: u16,
-}
-
 /// The newest changes. Cheap to clone.
 #[derive(Clone, Debug, Default)]
-pub(crate) struct AuditLog(Arc<Mutex<VecDeque<Change>>>);
+pub(crate) struct AuditLog(Arc<Mutex<VecDeque<AuditEntry>>>);
 
 impl AuditLog {
     /// Describes a request if it belongs in the log.
-    pub(super) fn describe(caller: &Caller, request: &Request) -> Option<Change> {
+    pub(super) fn describe(caller: &Caller, audit: Audit, request: &Request) -> Option<AuditEntry> {
         let (method, uri) = (request.method(), request.uri());
         let path = || {
             uri.path_and_query().map_or_else(|| uri.path(), |path| path.as_str()).chars().take(PATH_CHARS_MAX).collect()
         };
-        is_audited(caller, method, uri.path()).then(|| Change {
+        let is_local_data = audit == Audit::Remote && matches!(caller, Caller::Local);
+        (!method.is_safe() && !is_local_data).then(|| AuditEntry {
             at_ms: 0,
             by: caller.name().to_owned(),
             method: method.to_string(),
@@ -54,9 +42,9 @@ impl AuditLog {
     }
 
     /// Adds an answered request.
-    pub(super) fn add(&self, caller: &Caller, change: Change, status: StatusCode) {
-        let change = Change { at_ms: tiebeam_world::wall_clock_ms(), status: status.as_u16(), ..change };
-        let Change { by, method, path, status, .. } = &change;
+    pub(super) fn add(&self, caller: &Caller, change: AuditEntry, status: StatusCode) {
+        let change = AuditEntry { at_ms: tiebeam_world::wall_clock_ms(), status: status.as_u16(), ..change };
+        let AuditEntry { by, method, path, status, .. } = &change;
         match caller {
             Caller::Certificate(_) => {
                 tracing::info!(target: TARGET, administrator = by, %method, %path, status, "administrator's change");
@@ -71,7 +59,7 @@ impl AuditLog {
     }
 
     /// Returns the remembered changes, the newest first.
-    pub(crate) fn newest(&self) -> Vec<Change> {
+    pub(crate) fn newest(&self) -> Vec<AuditEntry> {
         lock(&self.0).iter().rev().cloned().collect()
     }
 }
@@ -89,7 +77,7 @@ mod tests {
             let path = format!("/key?name={number}&{}", "x".repeat(PATH_CHARS_MAX));
             let request =
                 Request::builder().method("POST").uri(path).body(Body::empty()).expect("the request is valid");
-            let change = AuditLog::describe(&Caller::Local, &request).expect("it is a change");
+            let change = AuditLog::describe(&Caller::Local, Audit::All, &request).expect("it is a change");
             log.add(&Caller::Local, change, StatusCode::SEE_OTHER);
         }
         let changes = log.newest();

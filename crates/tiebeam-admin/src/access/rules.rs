@@ -7,6 +7,7 @@ use std::str::FromStr;
 use std::sync::{Arc, Mutex};
 
 use sha2::{Digest, Sha256};
+use tiebeam_api::Role;
 use tiebeam_world::lock;
 
 /// The maximum number of tokens, and of networks.
@@ -34,6 +35,15 @@ impl AccessRole {
             Self::Viewer => "viewer",
             Self::Operator => "operator",
             Self::Administrator => "administrator",
+        }
+    }
+
+    /// Returns the strongest role of operations that this one may use.
+    pub(crate) const fn to_role(self) -> Role {
+        match self {
+            Self::Viewer => Role::Viewer,
+            Self::Operator => Role::Operator,
+            Self::Administrator => Role::Administrator,
         }
     }
 }

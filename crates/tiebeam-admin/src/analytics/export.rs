@@ -3,16 +3,15 @@
 use std::fmt::Write as _;
 
 use axum::body::{Body, Bytes};
-use axum::extract::{Query, State};
-use axum::http::{HeaderValue, StatusCode, header};
+use axum::http::{HeaderValue, header};
 use axum::response::{IntoResponse, Response};
-use serde::Deserialize;
-use serde_json::json;
+use tiebeam_api::operations::ExportWorkflows;
+use tiebeam_api::{ExportFormat as Format, ExportedWorkflow};
 use tiebeam_workflow::{InstanceDetails, InstanceFilter, Workflows, WorkflowsError};
 
 use super::sample::PAGE;
-use crate::problem::refused;
-use crate::server_state::ServerState;
+use crate::call::Call;
+use crate::problem::Problem;
 
 /// The maximum number of instances of an export. The next export continues after the last instance, by `before_ms` and
 /// `before`.
@@ -20,42 +19,23 @@ pub(crate) const EXPORTED_MAX: usize = 100_000;
 
 const COLUMNS: &str = "id,definition,version,status,started,finished,duration_ms,attempts,error,resolution\r\n";
 
-#[derive(Debug, Deserialize)]
-pub(super) struct ExportQuery {
-    format: Option<String>,
-    definition: Option<String>,
-    before_ms: Option<i64>,
-    #[serde(default)]
-    before: String,
-}
-
-#[derive(Clone, Copy, Debug)]
-enum Format {
-    Json,
-    Csv,
-}
-
-pub(super) async fn export(State(shared): State<ServerState>, Query(export): Query<ExportQuery>) -> Response {
-    let ExportQuery { format, definition, before_ms, before } = export;
-    let (format, kind, name) = match format.as_deref() {
-        None | Some("json") => (Format::Json, "application/json", "attachment; filename=\"workflows.json\""),
-        Some("csv") => (Format::Csv, "text/csv; charset=utf-8", "attachment; filename=\"workflows.csv\""),
-        Some(other) => {
-            return refused(StatusCode::BAD_REQUEST, &format!("format is {other:?}, expected json or csv"));
-        }
+pub(super) async fn export(call: Call, request: ExportWorkflows) -> Result<Response, Problem> {
+    let ExportWorkflows { format, definition, before_ms, before, .. } = request;
+    let format = format.unwrap_or(Format::Json);
+    let (kind, name) = match format {
+        Format::Json => ("application/json", "attachment; filename=\"workflows.json\""),
+        Format::Csv => ("text/csv; charset=utf-8", "attachment; filename=\"workflows.csv\""),
     };
-    let filter = InstanceFilter { definition, before: before_ms.map(|at| (at, before)), ..InstanceFilter::default() };
-    let workflows = shared.source.workflows();
+    let before = before_ms.map(|at| (at, before.unwrap_or_default()));
+    let filter = InstanceFilter { definition, before, ..InstanceFilter::default() };
+    let workflows = call.source().workflows();
     // An error of the first page gets an error status. A later one can only end the answer early, which clients notice.
-    let first = match workflows.list(&filter, PAGE).await {
-        Ok(first) => first,
-        Err(error) => return refused(StatusCode::SERVICE_UNAVAILABLE, &error.to_string()),
-    };
+    let first = workflows.list(&filter, PAGE).await.map_err(Problem::unavailable)?;
     let headers = [
         (header::CONTENT_TYPE, HeaderValue::from_static(kind)),
         (header::CONTENT_DISPOSITION, HeaderValue::from_static(name)),
     ];
-    (headers, pages(workflows, filter, format, first)).into_response()
+    Ok((headers, pages(workflows, filter, format, first)).into_response())
 }
 
 /// Sends a page at a time, so that a large export takes little memory.
@@ -87,7 +67,7 @@ fn format_page(format: Format, page: &[InstanceDetails], is_first: bool, is_last
             for (number, instance) in page.iter().enumerate() {
                 text.push_str(if is_first && number == 0 { "\n" } else { ",\n" });
                 // Writing into a string never fails.
-                let _ = write!(text, "{}", to_json_object(instance));
+                let _ = write!(text, "{}", serde_json::json!(exported(instance)));
             }
             text.push_str(if is_last { "\n]\n" } else { "" });
         }
@@ -103,13 +83,20 @@ fn duration_ms(instance: &InstanceDetails) -> Option<i64> {
     (instance.finished_ms > 0).then(|| instance.finished_ms - instance.started_ms)
 }
 
-fn to_json_object(instance: &InstanceDetails) -> serde_json::Value {
+fn exported(instance: &InstanceDetails) -> ExportedWorkflow {
     let view = &instance.view;
-    json!({
-        "id": view.id, "definition": view.definition, "version": instance.version, "status": view.status.as_str(),
-        "started": time(instance.started_ms), "finished": time(instance.finished_ms), "duration_ms": duration_ms(instance),
-        "attempts": view.attempts, "error": view.error, "resolution": instance.resolution,
-    })
+    ExportedWorkflow {
+        id: view.id.clone(),
+        definition: view.definition.clone(),
+        version: instance.version,
+        status: view.status.as_str().to_owned(),
+        started: time(instance.started_ms),
+        finished: time(instance.finished_ms),
+        duration_ms: duration_ms(instance),
+        attempts: view.attempts,
+        error: view.error.clone(),
+        resolution: instance.resolution.clone(),
+    }
 }
 
 fn csv_row(instance: &InstanceDetails, text: &mut String) {
@@ -164,7 +151,7 @@ mod tests {
         let pages = [vec![one.clone(), one.clone()], vec![one]];
         let text = |format| format_page(format, &pages[0], true, false) + &format_page(format, &pages[1], false, true);
         let json: Vec<serde_json::Value> = serde_json::from_str(&text(Format::Json)).expect("it is JSON");
-        assert_eq!((json.len(), &json[2]["duration_ms"]), (3, &json!(1_500)));
+        assert_eq!((json.len(), &json[2]["duration_ms"]), (3, &1_500.into()));
         let csv = text(Format::Csv);
         let row = "\"a,\"\"b\"\"\",order,1,completed,2025-12-21T12:31:05.123Z,2025-12-21T12:31:06.623Z,1500,2,\"two\nlines\",\r\n";
         assert_eq!(csv, format!("{COLUMNS}{}", row.repeat(3)));

@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 
-use serde_json::json;
+use tiebeam_api::TrendBucket;
 use tiebeam_workflow::{InstanceDetails, Status};
 
 /// An hour in milliseconds.
@@ -53,9 +53,9 @@ pub struct Bucket {
 }
 
 impl Bucket {
-    pub(super) fn to_json(&self) -> serde_json::Value {
+    pub(super) fn view(&self) -> TrendBucket {
         let start = tiebeam_states::format_timestamp(self.start_ms);
-        json!({ "start": start, "started": self.started, "completed": self.completed, "failed": self.failed })
+        TrendBucket { start, started: self.started, completed: self.completed, failed: self.failed }
     }
 }
 

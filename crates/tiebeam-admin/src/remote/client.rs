@@ -6,7 +6,8 @@ use axum::body::Bytes;
 use axum::http::{HeaderValue, Request, Response, StatusCode, header};
 use futures::future::BoxFuture;
 use serde::de::DeserializeOwned;
-use tiebeam_api::{ClusterView, CoreChange, Health};
+use tiebeam_api::operations::{AddCore, GetCluster, GetHealth, RemoveNode, StepDown};
+use tiebeam_api::{ClusterView, CoreChange, Health, Operation};
 use tiebeam_net::{AdminConnector, Peer, Refusal, RequestError, Service};
 use tiebeam_wire::codec;
 
@@ -102,7 +103,7 @@ impl AdminClient {
     /// # Errors
     /// [`ProxyError`].
     pub async fn cluster(&self) -> Result<ClusterView, ProxyError> {
-        self.get("/api/cluster").await
+        Ok(serde_json::from_slice(&self.send(GetCluster::new()).await?)?)
     }
 
     /// Returns whether the node is ready for requests, and why not.
@@ -110,8 +111,7 @@ impl AdminClient {
     /// # Errors
     /// [`ProxyError`]. A node that isn't ready is not an error.
     pub async fn health(&self) -> Result<Health, ProxyError> {
-        let (_, body) = self.send("GET", "/api/health").await?;
-        Ok(serde_json::from_slice(&body)?)
+        Ok(serde_json::from_slice(&self.send(GetHealth::new()).await?)?)
     }
 
     /// Changes which core nodes vote. Returns when the change is stored; replicas move afterwards, as
@@ -121,12 +121,12 @@ impl AdminClient {
     /// [`ProxyError::Failed`] with the reason if the change would cost the keys their majority; nothing was changed
     /// then.
     pub async fn change_cores(&self, change: CoreChange) -> Result<(), ProxyError> {
-        let (method, path) = match change {
-            CoreChange::Add(node) => ("PUT", format!("/api/cores/{node}")),
-            CoreChange::Remove(node) => ("DELETE", format!("/api/cores/{node}")),
-            CoreChange::Replace { old, new } => ("PUT", format!("/api/cores/{new}?of={old}")),
+        let done = match change {
+            CoreChange::Add(node) => self.send(AddCore::new(node)).await,
+            CoreChange::Remove(node) => self.send(RemoveNode::new(node)).await,
+            CoreChange::Replace { old, new } => self.send(AddCore::new(new).of(old)).await,
         };
-        self.send_command(method, &path).await
+        done.map(drop)
     }
 
     /// Transfers the leadership of the node's groups to other nodes, for example before maintenance.
@@ -134,28 +134,19 @@ impl AdminClient {
     /// # Errors
     /// [`ProxyError`].
     pub async fn step_down(&self) -> Result<(), ProxyError> {
-        self.send_command("POST", "/api/hand-over").await
+        self.send(StepDown::new()).await.map(drop)
     }
 
-    async fn get<T: DeserializeOwned>(&self, path: &str) -> Result<T, ProxyError> {
-        let (status, body) = self.send("GET", path).await?;
-        if status.is_success() { Ok(serde_json::from_slice(&body)?) } else { Err(failed(status, &body)) }
-    }
-
-    async fn send_command(&self, method: &str, path: &str) -> Result<(), ProxyError> {
-        let (status, body) = self.send(method, path).await?;
-        if status.is_success() { Ok(()) } else { Err(failed(status, &body)) }
-    }
-
-    async fn send(&self, method: &str, path: &str) -> Result<(StatusCode, Vec<u8>), ProxyError> {
-        let request = Request::builder().method(method).uri(path).body(Bytes::new());
-        let answer = self.request(request.expect("method and path are valid")).await?;
+    /// Returns the body of a successful answer.
+    async fn send<O: Operation>(&self, operation: O) -> Result<Vec<u8>, ProxyError> {
+        let answer = self.request(operation.to_request().expect("its parameters are numbers")).await?;
         let (status, mut body) = (answer.status(), answer.into_body());
         let mut whole = Vec::new();
         while let Some(bytes) = body.next().await? {
             whole.extend_from_slice(&bytes);
         }
-        Ok((status, whole))
+        let is_failed_probe = O::DECLARATION.is_probe && status == StatusCode::SERVICE_UNAVAILABLE;
+        if status.is_success() || is_failed_probe { Ok(whole) } else { Err(failed(status, &whole)) }
     }
 
     async fn exchange<T: DeserializeOwned>(&self, message: &ClientMessage) -> Result<T, ProxyError> {

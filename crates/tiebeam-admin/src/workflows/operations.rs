@@ -1,161 +1,90 @@
 //! Changes running and failed instances.
 
-use axum::body::Bytes;
-use axum::extract::rejection::BytesRejection;
-use axum::extract::{Path, Query, State};
-use axum::http::StatusCode;
-use axum::response::{IntoResponse, Response};
-use axum::routing::post;
-use axum::{Json, Router};
-use serde::Deserialize;
-use tiebeam_api::{BulkView, PlaceView, RefusedInstanceView};
+use tiebeam_api::operations::{
+    CancelWorkflow, ChangeDeadLetters, ChangeWorkflows, ForkWorkflow, ResolveWorkflow, RetryWorkflow, SignalWorkflow,
+};
+use tiebeam_api::{BulkAction as Action, BulkView, PlaceView, RefusedInstanceView, StartedView};
 use tiebeam_workflow::{BulkAction, BulkOutcome, ForkError, HistoryError, InstanceFilter, OperateError};
 
-use super::{ListQuery, started_view, unavailable};
-use crate::problem::refused;
-use crate::server_state::ServerState;
+use super::{filter, started_view};
+use crate::call::Call;
+use crate::operation_set::Operations;
+use crate::problem::Problem;
 
-#[derive(Debug, Deserialize)]
-struct Cancel {
-    #[serde(default)]
-    reason: String,
+pub(super) fn operations() -> Operations {
+    let single = Operations::default().with(signal).with(cancel).with(retry).with(resolve).with(fork);
+    single.with(change_instances).with(change_dead_letters)
 }
 
-#[derive(Debug, Deserialize)]
-struct Resolve {
-    #[serde(default)]
-    note: String,
+async fn signal(call: Call, request: SignalWorkflow) -> Result<(), Problem> {
+    Ok(call.source().workflows().signal(&request.id, &request.name, request.payload).await?)
 }
 
-#[derive(Debug, Deserialize)]
-struct Fork {
-    to: String,
-    #[serde(default = "first_event")]
-    event: u64,
+async fn cancel(call: Call, request: CancelWorkflow) -> Result<(), Problem> {
+    Ok(call.source().workflows().cancel(&request.id, &request.reason.unwrap_or_default()).await?)
 }
 
-const fn first_event() -> u64 {
-    1
+async fn retry(call: Call, request: RetryWorkflow) -> Result<(), Problem> {
+    Ok(call.source().workflows().retry(&request.id).await?)
 }
 
-/// A change of many instances, which are selected as in lists.
-#[derive(Debug, Deserialize)]
-pub(super) struct Action {
-    action: String,
-    #[serde(default)]
-    reason: String,
-    #[serde(default)]
-    note: String,
+async fn resolve(call: Call, request: ResolveWorkflow) -> Result<(), Problem> {
+    Ok(call.source().workflows().resolve(&request.id, &request.note.unwrap_or_default()).await?)
 }
 
-pub(super) fn routes() -> Router<ServerState> {
-    Router::new()
-        .route("/api/workflows/{id}/signals/{name}", post(signal))
-        .route("/api/workflows/{id}/cancel", post(cancel))
-        .route("/api/workflows/{id}/retry", post(retry))
-        .route("/api/workflows/{id}/resolve", post(resolve))
-        .route("/api/workflows/{id}/fork", post(fork))
-}
-
-async fn signal(
-    State(shared): State<ServerState>,
-    Path((id, name)): Path<(String, String)>,
-    payload: Result<Bytes, BytesRejection>,
-) -> Response {
-    match payload {
-        Ok(payload) => done(shared.source.workflows().signal(&id, &name, payload).await),
-        Err(error) => refused(error.status(), &format!("signal {name:?} is refused: {}", error.body_text())),
-    }
-}
-
-async fn cancel(State(shared): State<ServerState>, Path(id): Path<String>, Query(cancel): Query<Cancel>) -> Response {
-    done(shared.source.workflows().cancel(&id, &cancel.reason).await)
-}
-
-async fn retry(State(shared): State<ServerState>, Path(id): Path<String>) -> Response {
-    done(shared.source.workflows().retry(&id).await)
-}
-
-async fn resolve(
-    State(shared): State<ServerState>,
-    Path(id): Path<String>,
-    Query(resolve): Query<Resolve>,
-) -> Response {
-    done(shared.source.workflows().resolve(&id, &resolve.note).await)
-}
-
-async fn fork(
-    State(shared): State<ServerState>,
-    Path(id): Path<String>,
-    Query(Fork { to, event }): Query<Fork>,
-    input: Result<Bytes, BytesRejection>,
-) -> Response {
-    let input = match input {
-        Ok(input) => Some(input).filter(|input| !input.is_empty()),
-        Err(error) => return refused(error.status(), &format!("input of {to:?} is refused: {}", error.body_text())),
-    };
-    let error = match shared.source.workflows().fork(&id, event, &to, input).await {
-        Ok(started) => return started_view(to, 0, started).into_response(),
+async fn fork(call: Call, ForkWorkflow { id, to, event, input, .. }: ForkWorkflow) -> Result<StartedView, Problem> {
+    let input = Some(input).filter(|input| !input.is_empty());
+    match call.source().workflows().fork(&id, event.unwrap_or(1), &to, input).await {
+        Ok(started) => Ok(started_view(to, 0, started)),
         Err(ForkError::Workflows(error) | ForkError::History(HistoryError::Workflows(error))) => {
-            return unavailable(&error);
+            Err(Problem::unavailable(error))
         }
-        Err(error) => error,
-    };
-    let is_unknown = matches!(error, ForkError::History(HistoryError::Unknown(_) | HistoryError::Removed(_)));
-    refused(if is_unknown { StatusCode::NOT_FOUND } else { StatusCode::BAD_REQUEST }, &error.to_string())
-}
-
-pub(super) async fn bulk(state: State<ServerState>, query: Query<ListQuery>, action: Query<Action>) -> Response {
-    apply_bulk_action(state, query, action, InstanceFilter::default()).await
-}
-
-pub(super) async fn bulk_dead_letters(
-    state: State<ServerState>,
-    query: Query<ListQuery>,
-    action: Query<Action>,
-) -> Response {
-    apply_bulk_action(state, query, action, InstanceFilter { dead_letters: true, ..InstanceFilter::default() }).await
-}
-
-/// Changes a page of the instances that match both the request and `filter`.
-async fn apply_bulk_action(
-    State(shared): State<ServerState>,
-    Query(query): Query<ListQuery>,
-    Query(Action { action, reason, note }): Query<Action>,
-    filter: InstanceFilter,
-) -> Response {
-    let action = match &*action {
-        "retry" => BulkAction::Retry,
-        "cancel" => BulkAction::Cancel { reason },
-        "resolve" => BulkAction::Resolve { note },
-        _ => {
-            let error = format!("there is no action {action:?}; there are retry, cancel, resolve");
-            return refused(StatusCode::BAD_REQUEST, &error);
+        Err(error @ ForkError::History(HistoryError::Unknown(_) | HistoryError::Removed(_))) => {
+            Err(Problem::not_found(error))
         }
-    };
-    let limit = query.limit.unwrap_or(u32::MAX);
-    let filter = match query.narrow(filter) {
-        Ok(filter) => filter,
-        Err(error) => return refused(StatusCode::BAD_REQUEST, &error),
-    };
-    match shared.source.workflows().bulk(&filter, &action, limit).await {
-        Ok(BulkOutcome { done, refused, next, .. }) => {
-            let refused =
-                refused.into_iter().map(|(id, error)| RefusedInstanceView { id, error: error.to_string() }).collect();
-            let next = next.map(|(before_ms, before)| PlaceView { before_ms, before });
-            Json(BulkView { done, refused, next }).into_response()
-        }
-        Err(error) => unavailable(&error),
+        Err(error) => Err(Problem::invalid(error)),
     }
 }
 
-fn done(result: Result<(), OperateError>) -> Response {
-    let status = match &result {
-        Ok(()) => return StatusCode::NO_CONTENT.into_response(),
-        Err(OperateError::Workflows(error)) => return unavailable(error),
-        Err(OperateError::Unknown(_)) => StatusCode::NOT_FOUND,
-        Err(OperateError::Refused { .. }) => StatusCode::BAD_REQUEST,
-        Err(_) => StatusCode::CONFLICT,
-    };
-    refused(status, &result.err().map(|error| error.to_string()).unwrap_or_default())
+async fn change_instances(call: Call, request: ChangeWorkflows) -> Result<BulkView, Problem> {
+    let ChangeWorkflows { action, reason, note, definition, status, before_ms, before, limit, .. } = request;
+    change(&call, filter(definition, status, before_ms, before)?, bulk_action(action, reason, note), limit).await
+}
+
+async fn change_dead_letters(call: Call, request: ChangeDeadLetters) -> Result<BulkView, Problem> {
+    let ChangeDeadLetters { action, reason, note, definition, status, before_ms, before, limit, .. } = request;
+    let filter = InstanceFilter { dead_letters: true, ..filter(definition, status, before_ms, before)? };
+    change(&call, filter, bulk_action(action, reason, note), limit).await
+}
+
+fn bulk_action(action: Action, reason: Option<String>, note: Option<String>) -> BulkAction {
+    match action {
+        Action::Retry => BulkAction::Retry,
+        Action::Cancel => BulkAction::Cancel { reason: reason.unwrap_or_default() },
+        Action::Resolve => BulkAction::Resolve { note: note.unwrap_or_default() },
+    }
+}
+
+/// Changes a page of the instances that match `filter`.
+async fn change(
+    call: &Call,
+    filter: InstanceFilter,
+    action: BulkAction,
+    limit: Option<u32>,
+) -> Result<BulkView, Problem> {
+    let outcome = call.source().workflows().bulk(&filter, &action, limit.unwrap_or(u32::MAX)).await;
+    let BulkOutcome { done, refused, next, .. } = outcome.map_err(Problem::unavailable)?;
+    let refused = refused.into_iter().map(|(id, error)| RefusedInstanceView { id, error: error.to_string() }).collect();
+    Ok(BulkView { done, refused, next: next.map(|(before_ms, before)| PlaceView { before_ms, before }) })
+}
+
+impl From<OperateError> for Problem {
+    fn from(error: OperateError) -> Self {
+        match error {
+            OperateError::Workflows(error) => Self::unavailable(error),
+            OperateError::Unknown(_) => Self::not_found(error),
+            OperateError::Refused { .. } => Self::invalid(error),
+            _ => Self::conflict(error),
+        }
+    }
 }

@@ -4,6 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::path::{Path, PathBuf};
 use std::process::Command;
 
+use tiebeam_admin::operations;
 use tiebeam_dashboard::Dashboard;
 use tiebeam_node::Config;
 
@@ -123,6 +124,9 @@ fn http_has_every_route_with_its_methods() {
         Some((path, methods.filter(|method| ["GET", "PUT", "PATCH", "POST", "DELETE"].contains(&&**method)).collect()))
     });
     let mut routes: BTreeMap<String, BTreeSet<String>> = routes.collect();
+    for operation in operations::own().merge(operations::data()).declarations() {
+        routes.entry(operation.path.to_owned()).or_default().insert(operation.method.to_string());
+    }
     for (method, path, _) in Dashboard::new(tiebeam_dashboard::pages::all()).routes().declared() {
         routes.entry(path.clone()).or_default().insert(method.to_string());
     }

@@ -7,8 +7,7 @@ use serde_json::Value;
 
 use crate::view::View;
 
-pub(super) fn view() -> View {
-    let description = tiebeam_admin::openapi_description();
+pub(super) fn view(description: &Value) -> View {
     let mut groups: BTreeMap<&str, Vec<Markup>> = BTreeMap::new();
     for (path, methods) in members(&description["paths"]) {
         for (method, operation) in members(methods) {
@@ -33,7 +32,7 @@ fn request(path: &str, method: &str, operation: &Value) -> Markup {
                 div.filter {
                     @for parameter in operation["parameters"].as_array().into_iter().flatten() {
                         @let (name, is_number) = (text(&parameter["name"]), parameter["schema"]["type"] == "integer");
-                        label { (name) input name=(name) required[parameter["in"] == "path"] inputmode=[is_number.then_some("numeric")]; }
+                        label { (name) input name=(name) required[parameter["required"] == true] inputmode=[is_number.then_some("numeric")]; }
                     }
                     button.main[method == "get"].danger[method == "delete"] { "Send" }
                 }
@@ -63,8 +62,9 @@ mod tests {
 
     #[test]
     fn every_request_has_its_fields() {
-        let html = view().parts[0].html.to_string();
-        let operations = tiebeam_admin::openapi_description().to_string().matches("\"responses\":{\"2").count();
+        let all = tiebeam_admin::operations::own().merge(tiebeam_admin::operations::data());
+        let operations = all.declarations().count();
+        let html = view(&tiebeam_api::openapi::describe(all.declarations())).parts[0].html.to_string();
         assert_eq!(html.matches("<form").count(), operations);
         assert!(html.contains("data-path=\"/api/kv/{key}\"") && html.contains("name=\"key\" required"), "{html}");
     }

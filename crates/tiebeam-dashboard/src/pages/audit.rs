@@ -1,7 +1,7 @@
 //! The newest changes that were made through this node, and who made them.
 
 use maud::html;
-use tiebeam_admin::Change;
+use tiebeam_api::AuditEntry;
 
 use crate::address::Address;
 use crate::context::Context;
@@ -16,7 +16,7 @@ pub(super) fn list(context: &Context, address: &Address) -> Result<View, PageErr
     Ok(render(&context.source().status().name, address.get("search").unwrap_or_default(), &context.server.changes()))
 }
 
-fn render(node: &str, search: &str, changes: &[Change]) -> View {
+fn render(node: &str, search: &str, changes: &[AuditEntry]) -> View {
     let found = changes.iter().filter(|change| change.by.contains(search) || change.path.contains(search));
     let found: Vec<_> = found.take(ROWS_MAX).collect();
     let filter = html! {
@@ -53,7 +53,7 @@ mod tests {
     fn changes_are_found_by_person_and_path() {
         let change = |by: &str, path: &str, status| {
             let (by, path) = (by.to_owned(), path.to_owned());
-            Change { at_ms: 1, by, method: "POST".to_owned(), path, status }
+            AuditEntry { at_ms: 1, by, method: "POST".to_owned(), path, status }
         };
         let changes = [change("ada", "/key?name=a", 303), change("<b>", "/chaos?do=start", 403)];
         let page = |search| render("core-1", search, &changes).parts[1].html.to_string();

@@ -1,0 +1,45 @@
+use tokio::sync::OwnedSemaphorePermit;
+
+use crate::access::Caller;
+use crate::problem::Problem;
+use crate::server_state::ServerState;
+use crate::source::Source;
+
+/// What the handler of an operation knows beside the request: the node, and who asks.
+#[derive(Clone, Debug)]
+pub struct Call {
+    server: ServerState,
+    caller: Caller,
+}
+
+impl Call {
+    pub(crate) const fn new(server: ServerState, caller: Caller) -> Self {
+        Self { server, caller }
+    }
+
+    /// Returns the node.
+    #[must_use]
+    pub fn source(&self) -> &dyn Source {
+        self.server.source()
+    }
+
+    /// Returns what the server remembers between requests.
+    #[must_use]
+    pub const fn server(&self) -> &ServerState {
+        &self.server
+    }
+
+    /// Returns who sent the request.
+    #[must_use]
+    pub const fn caller(&self) -> &Caller {
+        &self.caller
+    }
+
+    /// Returns a permit to hold while a stream of events is sent.
+    ///
+    /// # Errors
+    /// Returns a [`Problem`] if the node serves too many streams.
+    pub fn stream_permit(&self) -> Result<OwnedSemaphorePermit, Problem> {
+        self.server.stream_permit().ok_or_else(|| Problem::unavailable("too many watchers of this node"))
+    }
+}

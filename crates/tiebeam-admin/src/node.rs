@@ -1,0 +1,42 @@
+//! Answers questions about this node: its health, metrics, applications and audit log.
+
+use serde_json::Value;
+use tiebeam_api::operations::{
+    GetApplication, GetHealth, GetLiveness, GetMetrics, GetOpenapi, ListAuditEntries, ListPipelines,
+};
+
+use crate::call::Call;
+use crate::metrics;
+use crate::operation_set::Operations;
+use crate::problem::Problem;
+use crate::respond::ProbeResult;
+
+pub(crate) fn operations() -> Operations {
+    Operations::default()
+        .with(async |call: Call, _: GetHealth| {
+            let health = call.source().health();
+            Ok(ProbeResult { passes: health.ready, details: health })
+        })
+        .with(async |call: Call, _: GetLiveness| {
+            let health = call.source().health();
+            Ok(ProbeResult { passes: health.live, details: health })
+        })
+        .with(render_metrics)
+        .with(application)
+        .with(async |call: Call, _: GetOpenapi| Ok(call.server().openapi()))
+        .with(async |call: Call, _: ListPipelines| Ok(call.source().pipelines()))
+        .with(async |call: Call, _: ListAuditEntries| Ok(call.server().changes()))
+}
+
+async fn render_metrics(call: Call, _: GetMetrics) -> Result<String, Problem> {
+    // Rendering visits every actor, so it must not block an async worker.
+    let text = tiebeam_world::blocking(move || metrics::render(call.source(), &call.server().connections)).await;
+    text.map_err(Problem::internal)
+}
+
+async fn application(call: Call, GetApplication { name, .. }: GetApplication) -> Result<Value, Problem> {
+    let report = call.source().app(&name);
+    let report = report.ok_or_else(|| Problem::not_found(format!("no application {name:?} on this node")))?;
+    serde_json::from_str(&report)
+        .map_err(|error| Problem::internal(format!("report of application {name:?} isn't JSON: {error}")))
+}

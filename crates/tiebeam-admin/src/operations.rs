@@ -1,0 +1,24 @@
+//! The operations of each area with their handlers.
+//!
+//! A server always has the node's [`own`] operations. [`Bound::operations`](crate::Bound::operations) adds others.
+
+pub use crate::actors::operations as actors;
+pub use crate::keys::operations as keys;
+use crate::operation_set::Operations;
+pub use crate::services::operations as services;
+pub use crate::settings::operations as settings;
+pub use crate::topics::operations as topics;
+pub use crate::workflows::operations as workflows;
+
+/// Returns the operations that every node has: health, metrics, the cluster, chaos mode, actors and services.
+#[must_use]
+pub fn own() -> Operations {
+    let cluster = crate::cluster::operations().merge(crate::chaos::operations());
+    crate::node::operations().merge(cluster).merge(actors()).merge(services())
+}
+
+/// Returns the operations on data: keys, settings, topics and workflows.
+#[must_use]
+pub fn data() -> Operations {
+    keys().merge(settings()).merge(topics()).merge(workflows())
+}

@@ -1,0 +1,99 @@
+use schemars::JsonSchema;
+use serde::{Deserialize, Serialize};
+
+/// Totals, success rate and durations of all workflows.
+#[derive(Clone, Debug, PartialEq, Serialize, Deserialize, JsonSchema)]
+pub struct WorkflowSummary {
+    /// All instances ever started.
+    pub total: u64,
+    /// Instances that haven't ended.
+    pub running: u64,
+    /// Instances that a bug in their code has stopped.
+    pub stuck: u64,
+    /// Instances that succeeded.
+    pub completed: u64,
+    /// Instances that failed, after all compensations were done.
+    pub compensated: u64,
+    /// Instances that failed without anything to compensate.
+    pub failed: u64,
+    /// Failed attempts of steps that were retried.
+    pub retries: u64,
+    /// The share of ended instances that completed, in percent; none if none has ended.
+    pub success_rate: Option<f64>,
+    /// How long the newest completed instances took.
+    pub duration_ms: DurationPercentiles,
+}
+
+/// Percentiles of durations in milliseconds. They are none if no instance has completed.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+pub struct DurationPercentiles {
+    /// The median.
+    pub p50: Option<i64>,
+    /// The 90th percentile.
+    pub p90: Option<i64>,
+    /// The 95th percentile.
+    pub p95: Option<i64>,
+    /// The 99th percentile.
+    pub p99: Option<i64>,
+    /// The number of instances that were measured.
+    pub instances: usize,
+}
+
+/// Workflow instances by hour and by day.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+pub struct WorkflowTrends {
+    /// The last 24 hours, the oldest first.
+    pub hourly_distribution: Vec<TrendBucket>,
+    /// The last 30 days, the oldest first.
+    pub daily_trend: Vec<TrendBucket>,
+    /// The time from which on the counts are complete, in milliseconds since 1970; none if all instances are counted.
+    pub complete_since_ms: Option<i64>,
+}
+
+/// The workflow instances of an hour or a day.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+pub struct TrendBucket {
+    /// When the period begins, as in RFC 3339.
+    pub start: String,
+    /// Instances that started in this period.
+    pub started: u64,
+    /// Instances that completed in this period.
+    pub completed: u64,
+    /// Instances that ended with any other status in this period.
+    pub failed: u64,
+}
+
+/// A workflow instance in an export.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+pub struct ExportedWorkflow {
+    /// Its id.
+    pub id: String,
+    /// The workflow that it runs.
+    pub definition: String,
+    /// The version of its deployed definition; 0 for a workflow in code.
+    pub version: u32,
+    /// Its status.
+    pub status: String,
+    /// When it was started, as in RFC 3339; none if unknown.
+    pub started: Option<String>,
+    /// When it ended; none if it hasn't.
+    pub finished: Option<String>,
+    /// How long it took, in milliseconds; none if it hasn't ended.
+    pub duration_ms: Option<i64>,
+    /// Attempts of steps and tasks that have ended.
+    pub attempts: u32,
+    /// Why it failed or is stuck, else empty.
+    pub error: String,
+    /// The note with which an operator resolved it.
+    pub resolution: Option<String>,
+}
+
+crate::operation::choices! {
+    /// The format of an export.
+    pub enum ExportFormat {
+        /// An array of objects.
+        Json = "json",
+        /// Comma-separated values, with a line of column names.
+        Csv = "csv",
+    }
+}

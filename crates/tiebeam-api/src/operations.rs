@@ -1,0 +1,21 @@
+//! The declarations of all operations that a node serves.
+
+mod actors;
+mod analytics;
+mod cluster;
+mod keys;
+mod node;
+mod services;
+mod settings;
+mod topics;
+mod workflows;
+
+pub use self::actors::*;
+pub use self::analytics::*;
+pub use self::cluster::*;
+pub use self::keys::*;
+pub use self::node::*;
+pub use self::services::*;
+pub use self::settings::*;
+pub use self::topics::*;
+pub use self::workflows::*;

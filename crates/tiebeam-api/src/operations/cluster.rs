@@ -1,0 +1,78 @@
+use crate::operation::format::{Json, NoContent};
+use crate::{ChaosLevel, ChaosView, ClusterView, StateChecksum, UpgradeView};
+
+crate::operations! {
+    tag = "cluster";
+
+    /// Returns the members, groups, partitions and workflow counts, as this node sees them.
+    GetCluster: GET "/api/cluster" -> Json<ClusterView> {
+        role: Public,
+    }
+
+    /// Makes a core node a voter.
+    ///
+    /// The answer comes when the change is stored. Replicas move afterwards.
+    AddCore: PUT "/api/cores/{node}" -> NoContent {
+        role: Administrator,
+        path {
+            /// The id of the node.
+            node: u64,
+        }
+        optional {
+            /// The id of a core node that it replaces, and that is removed for good.
+            of: u64,
+        }
+    }
+
+    /// Removes a node for good.
+    RemoveNode: DELETE "/api/cores/{node}" -> NoContent {
+        role: Administrator,
+        path {
+            /// The id of the node.
+            node: u64,
+        }
+    }
+
+    /// Transfers the leadership of this node's groups to other nodes.
+    StepDown: POST "/api/hand-over" -> NoContent {
+        role: Administrator,
+    }
+
+    /// Returns the cluster's version, and the versions and clocks of its nodes.
+    GetUpgrade: GET "/api/upgrade" -> Json<UpgradeView> {
+        role: Viewer,
+    }
+
+    /// Raises the cluster's version to the newest.
+    FinalizeUpgrade: POST "/api/upgrade/finalize" -> NoContent {
+        role: Administrator,
+    }
+
+    /// Computes a checksum of the state of each replica on this node.
+    ComputeChecksums: POST "/api/upgrade/checksums" -> Json<Vec<StateChecksum>> {
+        role: Administrator,
+    }
+
+    /// Returns whether chaos mode injects faults, and how workflows have ended since it began.
+    GetChaos: GET "/api/chaos" -> Json<ChaosView> {
+        role: Viewer,
+    }
+
+    /// Starts chaos mode.
+    StartChaos: PUT "/api/chaos" -> Json<ChaosView> {
+        role: Administrator,
+        required {
+            /// How often each node gets a fault.
+            level: ChaosLevel,
+        }
+        optional {
+            /// How long it lasts, in milliseconds: 1,000 to 3,600,000. Default: ten minutes.
+            ms: i64,
+        }
+    }
+
+    /// Ends chaos mode.
+    StopChaos: DELETE "/api/chaos" -> Json<ChaosView> {
+        role: Administrator,
+    }
+}

@@ -1,0 +1,47 @@
+use serde_json::Value;
+
+use crate::operation::format::{Json, Probe, PrometheusText};
+use crate::{AuditEntry, Health, PipelineView};
+
+crate::operations! {
+    tag = "node";
+
+    /// Returns whether the node is ready for requests, with the reasons why it isn't.
+    GetHealth: GET "/api/health" -> Probe<Health> {
+        role: AnySite,
+    }
+
+    /// Returns whether the node can become ready without a restart.
+    GetLiveness: GET "/api/live" -> Probe<Health> {
+        role: AnySite,
+    }
+
+    /// Returns the node's metrics in the text format of Prometheus.
+    GetMetrics: GET "/metrics" -> PrometheusText {
+        role: Public,
+    }
+
+    /// Returns the description of this API in OpenAPI 3.1.
+    GetOpenapi: GET "/api/openapi.json" -> Json<Value> {
+        role: Viewer,
+    }
+
+    /// Returns the report of an application on this node.
+    GetApplication: GET "/api/apps/{name}" -> Json<Value> {
+        role: Public,
+        path {
+            /// The name of the application.
+            name: String,
+        }
+    }
+
+    /// Lists the pipelines of this node with their stages.
+    ListPipelines: GET "/api/pipelines" -> Json<Vec<PipelineView>> {
+        role: Viewer,
+    }
+
+    /// Lists the newest changes that were made through this node, and who made them.
+    ListAuditEntries: GET "/api/audit" -> Json<Vec<AuditEntry>> {
+        role: Viewer,
+    }
+}

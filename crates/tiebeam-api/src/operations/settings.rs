@@ -1,0 +1,100 @@
+use serde_json::Value;
+
+use crate::operation::format::{Json, NoContent};
+use crate::{SettingVersion, SettingView, StoredSetting};
+
+crate::operations! {
+    tag = "settings";
+
+    /// Lists the versions of a setting, the newest first.
+    ListSettingVersions: GET "/api/config/{*path}" -> Json<Vec<SettingView>> {
+        role: Viewer,
+        path {
+            /// The path of the setting.
+            path: String,
+        }
+        optional {
+            /// The name of the node to which the setting applies. Default: all nodes.
+            node: String,
+            /// Who asks. Reads aren't recorded; it is accepted because the commands of earlier versions send it.
+            by: String,
+        }
+    }
+
+    /// Sets a setting.
+    SetSetting: PUT "/api/config/{*path}" -> Json<StoredSetting> {
+        role: Operator,
+        path {
+            /// The path of the setting.
+            path: String,
+        }
+        optional {
+            /// The name of the node to which the setting applies. Default: all nodes.
+            node: String,
+            /// Who makes the change.
+            by: String,
+            /// Another value in JSON, which is stored if the schema doesn't allow the one in the body.
+            or: String,
+        }
+        body {
+            /// The value.
+            value: Value as Json,
+        }
+    }
+
+    /// Removes a setting.
+    RemoveSetting: DELETE "/api/config/{*path}" -> Json<SettingVersion> {
+        role: Operator,
+        path {
+            /// The path of the setting.
+            path: String,
+        }
+        optional {
+            /// The name of the node to which the setting applies. Default: all nodes.
+            node: String,
+            /// Who makes the change.
+            by: String,
+        }
+    }
+
+    /// Restores an earlier version of a setting, as a new version.
+    RollBackSetting: POST "/api/config/{*path}" -> Json<SettingVersion> {
+        role: Operator,
+        path {
+            /// The path of the setting.
+            path: String,
+        }
+        required {
+            /// The version to restore.
+            version: u64,
+        }
+        optional {
+            /// The name of the node to which the setting applies. Default: all nodes.
+            node: String,
+            /// Who makes the change.
+            by: String,
+        }
+    }
+
+    /// Requires the settings at and below a path to match a schema.
+    SetSchema: PUT "/api/schemas/{*path}" -> NoContent {
+        role: Operator,
+        path {
+            /// The path.
+            path: String,
+        }
+        body {
+            /// The schema, in a subset of JSON Schema.
+            schema: Value as Json,
+        }
+    }
+
+    /// Removes the schema of a path.
+    RemoveSchema: DELETE "/api/schemas/{*path}" -> NoContent {
+        role: Operator,
+        path {
+            /// The path.
+            path: String,
+        }
+    }
+}

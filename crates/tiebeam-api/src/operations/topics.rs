@@ -1,0 +1,142 @@
+use crate::operation::format::Json;
+use crate::{
+    Deleted, GroupReset, GroupView, NewRecords, NewTopic, RecordPosition, RecordsPage, TopicChange, TopicDetails,
+    TopicView,
+};
+
+crate::operations! {
+    tag = "topics";
+
+    /// Lists all topics.
+    ListTopics: GET "/api/topics" -> Json<Vec<TopicView>> {
+        role: Viewer,
+    }
+
+    /// Returns a topic with its partitions.
+    GetTopic: GET "/api/topics/{topic}" -> Json<TopicDetails> {
+        role: Viewer,
+        path {
+            /// The name of the topic.
+            topic: String,
+        }
+    }
+
+    /// Creates a topic. It succeeds if the topic already exists in that shape.
+    CreateTopic: PUT "/api/topics/{topic}" -> Json<TopicView> {
+        role: Operator,
+        path {
+            /// The name of the topic.
+            topic: String,
+        }
+        body {
+            /// Its partitions, replicas and retention.
+            options: NewTopic as JsonOrEmpty,
+        }
+    }
+
+    /// Sets how much a topic keeps, or adds partitions.
+    AlterTopic: PATCH "/api/topics/{topic}" -> Json<TopicView> {
+        role: Operator,
+        path {
+            /// The name of the topic.
+            topic: String,
+        }
+        body {
+            /// The change.
+            change: TopicChange as Json,
+        }
+    }
+
+    /// Deletes a topic with its records.
+    DeleteTopic: DELETE "/api/topics/{topic}" -> Json<Deleted> {
+        role: Administrator,
+        path {
+            /// The name of the topic.
+            topic: String,
+        }
+    }
+
+    /// Returns a page of records, of about 1 MiB at most.
+    ReadRecords: GET "/api/topics/{topic}/records" -> Json<RecordsPage> {
+        role: Viewer,
+        path {
+            /// The name of the topic.
+            topic: String,
+        }
+        optional {
+            /// `beginning` (the default), `end`, an offset, or `next` of the page before.
+            from: String,
+            /// The only partition to read.
+            partition: u32,
+            /// The largest number of records. A page has at most 10,000.
+            limit: usize,
+            /// How long to wait if there are no records, in milliseconds; at most 30,000.
+            wait_ms: u64,
+        }
+    }
+
+    /// Publishes records, and returns their positions once they are on the disks of a majority.
+    PublishRecords: POST "/api/topics/{topic}/records" -> Json<Vec<RecordPosition>> {
+        role: Operator,
+        audit: Remote,
+        path {
+            /// The name of the topic.
+            topic: String,
+        }
+        body {
+            /// Up to 10,000 records.
+            records: NewRecords as Json,
+        }
+    }
+
+    /// Lists the consumer groups of all topics.
+    ListGroups: GET "/api/groups" -> Json<Vec<GroupView>> {
+        role: Viewer,
+    }
+
+    /// Lists the consumer groups of a topic.
+    ListTopicGroups: GET "/api/topics/{topic}/groups" -> Json<Vec<GroupView>> {
+        role: Viewer,
+        path {
+            /// The name of the topic.
+            topic: String,
+        }
+    }
+
+    /// Returns a consumer group with its members, offsets and lag.
+    GetGroup: GET "/api/topics/{topic}/groups/{group}" -> Json<GroupView> {
+        role: Viewer,
+        path {
+            /// The name of the topic.
+            topic: String,
+            /// The name of the group.
+            group: String,
+        }
+    }
+
+    /// Moves the offsets of a consumer group that has no members.
+    ResetGroup: PUT "/api/topics/{topic}/groups/{group}" -> Json<GroupView> {
+        role: Operator,
+        path {
+            /// The name of the topic.
+            topic: String,
+            /// The name of the group.
+            group: String,
+        }
+        body {
+            /// Where the group continues.
+            position: GroupReset as Json,
+        }
+    }
+
+    /// Deletes a consumer group that has no members.
+    DeleteGroup: DELETE "/api/topics/{topic}/groups/{group}" -> Json<Deleted> {
+        role: Operator,
+        path {
+            /// The name of the topic.
+            topic: String,
+            /// The name of the group.
+            group: String,
+        }
+    }
+}

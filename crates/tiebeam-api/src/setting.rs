@@ -1,0 +1,36 @@
+use schemars::JsonSchema;
+use serde::{Deserialize, Serialize};
+use serde_json::Value;
+
+/// One version of a setting.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+pub struct SettingView {
+    /// Its path.
+    pub path: String,
+    /// The name of the node to which it applies; none if it applies to all nodes.
+    pub node: Option<String>,
+    /// Numbers the versions, from 1.
+    pub version: u64,
+    /// Its value; none if the setting was removed.
+    pub value: Option<Value>,
+    /// Who changed it.
+    pub by: String,
+    /// When it was changed, in milliseconds since 1970.
+    pub at_ms: i64,
+}
+
+/// The version that a change of a setting has created.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+pub struct SettingVersion {
+    /// Its number.
+    pub version: u64,
+}
+
+/// The result of setting a value.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+pub struct StoredSetting {
+    /// The number of the new version.
+    pub version: u64,
+    /// The value that was stored.
+    pub value: Option<Value>,
+}
