@@ -464,7 +464,7 @@ impl Source for AdminBackend {
     }
 
     fn keys(&self) -> KeyAccess {
-        KeyAccess { kv: self.handle.kv.clone(), reserved_prefixes: &["topics/", "groups/", "kafka/", "layout"] }
+        KeyAccess { kv: self.handle.kv.clone(), reserved_prefixes: tiebeam_api::RESERVED_PREFIXES }
     }
 
     fn actors(&self) -> Inspect {

@@ -48,6 +48,23 @@ fn keys_are_put_read_watched_and_removed() {
     assert!(code == 3 && away.starts_with("error: node 127.0.0.1:1 can't be reached; hint:"), "{away}");
 }
 
+/// Fails if more is reserved than the Kafka listener uses, so that a backup leaves out keys of users.
+#[test]
+fn users_keys_beside_those_of_the_kafka_listener_are_backed_up_and_deleted() {
+    let site = Site::new();
+    let file = site.node(1, Role::Core);
+    let _node = site.start(&file.text());
+    let backup = site.path("keys.json");
+    let backup = backup.to_str().unwrap();
+    file.run_ok(&["kv", "put", "kafka/brokers", "a:9092"]);
+    assert!(file.run_ok(&["kv", "backup", backup]).starts_with("1 keys as of"));
+    file.run_ok(&["kv", "delete", "kafka/brokers"]);
+    assert_eq!(file.run_ok(&["kv", "restore", backup]), "1 keys restored\n");
+    assert_eq!(file.run_ok(&["kv", "get", "kafka/brokers"]), "a:9092");
+    let (code, refused) = file.tiebeam(&["kv", "delete", "kafka/offsets/billing/orders/0"]);
+    assert!(code == 1 && refused.contains("is the cluster's own"), "{refused}");
+}
+
 /// Fails if half a transaction were done, a key outlived its lease, or a backup lost or changed what it holds.
 #[test]
 fn keys_support_transactions_leases_and_backups() {

@@ -7,6 +7,7 @@ use std::path::Path;
 use anyhow::{Context, Result, bail};
 use serde::{Deserialize, Serialize};
 use serde_json::json;
+use tiebeam_api::RESERVED_PREFIXES;
 use tiebeam_net::input;
 
 use super::{Outcome, Pair};
@@ -22,9 +23,6 @@ struct Backup {
 const KEYS_MAX: usize = 100;
 /// About how large a transaction's text gets, unless one key takes more. Earlier versions accept at most 2 MB.
 const TEXT_BYTES: usize = 1024 * 1024;
-/// The prefixes of keys that only the cluster writes. They are not restored, since a new cluster has its own. Backups
-/// of earlier versions contain them.
-const RESERVED_PREFIXES: [&str; 4] = ["topics/", "groups/", "kafka/", "layout"];
 
 /// Writes a backup, completely or not at all.
 pub(super) fn backup(node: &Node, file: &Path, prefix: &str) -> Result<String> {
@@ -76,6 +74,7 @@ fn read_backup(file: &Path) -> Result<Backup> {
     }
 }
 
+/// Backups of earlier versions contain keys that only the cluster writes.
 fn is_reserved(pair: &Pair) -> bool {
     RESERVED_PREFIXES.iter().any(|own| pair.key.starts_with(own))
 }
