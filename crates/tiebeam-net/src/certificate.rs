@@ -64,6 +64,12 @@ pub struct Validity {
 }
 
 impl Validity {
+    pub(crate) fn of(certificate: &X509Certificate<'_>) -> Self {
+        let validity = certificate.validity();
+        let ms = |time: x509_parser::time::ASN1Time| time.timestamp().saturating_mul(1000);
+        Self { from_ms: ms(validity.not_before), until_ms: ms(validity.not_after) }
+    }
+
     /// Returns how much of the period is left at `wall_ms`; zero after its end.
     #[must_use]
     pub fn left(self, wall_ms: i64) -> Duration {
@@ -102,9 +108,7 @@ impl LeafCertificate {
     pub(crate) fn parse(der: &[u8]) -> Result<Self, IdentityError> {
         let identity = Identity::from_certificate(der)?;
         let (_, certificate) = X509Certificate::from_der(der).map_err(|_| IdentityError::Certificate)?;
-        let validity = certificate.validity();
-        let ms = |time: x509_parser::time::ASN1Time| time.timestamp().saturating_mul(1000);
-        let validity = Validity { from_ms: ms(validity.not_before), until_ms: ms(validity.not_after) };
+        let validity = Validity::of(&certificate);
         Ok(Self { identity, serial: Serial::new(certificate.raw_serial()), validity })
     }
 }

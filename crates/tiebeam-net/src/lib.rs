@@ -47,6 +47,7 @@ mod quic;
 mod refusal;
 mod refusal_log;
 mod relay;
+mod server_certificate;
 mod service;
 #[cfg(feature = "testkit")]
 pub mod testkit;
@@ -72,6 +73,7 @@ pub use peer::{Declined, Handler, LaneSender, Peer, RequestError};
 pub use pem::PemError;
 pub use quic::Polled;
 pub use refusal::{Reason, Refusal, Side};
+pub use server_certificate::{ServerCertificate, ServerCertificateError};
 pub use service::Service;
 pub use tls::crypto_provider;
 pub use version::{AgreedProtocol, Features};
