@@ -60,6 +60,13 @@ groups:
         annotations:
           summary: "The certificate of {{ $labels.instance }} has {{ $value | humanizePercentage }} of its life left"
           todo: Issue a new one; the node takes it without a restart. See docs/operations/certificates.md.
+      - alert: TiebeamHttpsCertificateEnds
+        # Nodes renew a certificate of their own when 8 hours or more are left.
+        expr: tiebeam_admin_certificate_left_seconds < 6 * 3600 or tiebeam_admin_certificate_left_seconds < 7 * 86400 and max_over_time(tiebeam_admin_certificate_left_seconds[8d]) > 7 * 86400
+        for: 10m
+        annotations:
+          summary: "The certificate for HTTPS of {{ $labels.instance }} expires in {{ $value | humanizeDuration }}"
+          todo: Write a new one over its files; the node takes it without a restart. See docs/operations/https.md.
       - alert: TiebeamClockDisagrees
         expr: abs(tiebeam_cluster_clock_skew_seconds) > 2 or tiebeam_cluster_clock_verified == 0
         for: 5m

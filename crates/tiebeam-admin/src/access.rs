@@ -141,7 +141,7 @@ impl Gate {
         }
         let caller = self.caller(request)?;
         authorize(&self.names, route, &caller, request).map_err(|refusal| {
-            let may_sign_in = caller.role().is_none() && rules.has_accounts() && !is_cross_origin(request.headers());
+            let may_sign_in = caller.role().is_none() && rules.has_accounts() && !is_cross_origin(request);
             let status = if may_sign_in { StatusCode::UNAUTHORIZED } else { refusal.status };
             Refusal { status, ..refusal }
         })?;
@@ -223,7 +223,7 @@ fn authorize(names: &HostNames, route: RouteAccess, caller: &Caller, request: &R
         _ => {}
     }
     let is_link = route.is_page && is_top_level_link(request);
-    if route.role != Role::AnySite && !is_link && is_cross_origin(headers) {
+    if route.role != Role::AnySite && !is_link && is_cross_origin(request) {
         let origin = header_text(headers, "origin").map(|origin| format!(" ({origin})")).unwrap_or_default();
         let reason = format!("pages of other sites{origin} may not use this node; hint: open the node's own address");
         return Err(Refusal::forbidden(reason));

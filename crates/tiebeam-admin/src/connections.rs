@@ -2,7 +2,8 @@
 //! its log, its snapshots and its connections to other nodes.
 //!
 //! At the limit, a new connection replaces the one that has been idle for longest. If all are busy with requests, the
-//! new one gets 503.
+//! new one gets 503. A connection counts as idle during its TLS handshake, so the same limit applies to handshakes, and
+//! slow ones can't keep other clients out.
 
 use std::collections::BTreeMap;
 use std::convert::Infallible;
@@ -27,11 +28,13 @@ use hyper_util::rt::{TokioIo, TokioTimer};
 use nix::sys::socket::{setsockopt, sockopt};
 use tiebeam_metrics::Scrape;
 use tiebeam_world::lock;
+use tokio::io::{AsyncRead, AsyncWrite};
 use tokio::net::{TcpListener, TcpStream};
 use tokio::sync::{Notify, Semaphore};
 use tower::ServiceExt as _;
 
 use crate::problem::refused;
+use crate::tls::{Accepted, Encrypted, Tls};
 
 /// The default of [`Bound::connections_max`](crate::Bound::connections_max).
 pub const CONNECTIONS_MAX: usize = 1024;
@@ -39,6 +42,13 @@ pub const CONNECTIONS_MAX: usize = 1024;
 /// How long a connection may be open without a request. Load balancers close theirs after a minute. The longer timeout
 /// here ensures that they never send a request on a connection that is being closed.
 const IDLE_TIMEOUT: Duration = Duration::from_secs(75);
+
+/// How long a client of an HTTPS address may take from connecting until its handshake is complete.
+const HANDSHAKE_TIMEOUT: Duration = Duration::from_secs(10);
+
+/// The paths that an HTTPS address also serves without encryption, so that health checks need no certificate. Anyone
+/// may read them.
+const PLAIN_PATHS: [&str; 2] = ["/api/health", "/api/live"];
 
 /// How long a client may pause while it sends the body of a request.
 const BODY_PAUSE_MAX: Duration = Duration::from_secs(30);
@@ -66,6 +76,9 @@ struct Inner {
     open: Mutex<OpenConnections>,
     refused: AtomicU64,
     refusals: Arc<Semaphore>,
+    /// The certificate, if the server speaks HTTPS.
+    tls: Option<Tls>,
+    failed_handshakes: AtomicU64,
 }
 
 #[derive(Debug, Default)]
@@ -82,10 +95,29 @@ struct Connection {
     close: Arc<Notify>,
 }
 
+/// A connection with or without encryption.
+trait Stream: AsyncRead + AsyncWrite + Send + Unpin {}
+
+impl<S: AsyncRead + AsyncWrite + Send + Unpin> Stream for S {}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+enum Transport {
+    Http,
+    Https,
+    /// The client sends plain HTTP to an HTTPS address.
+    HttpToHttps,
+}
+
 impl Connections {
-    pub(crate) fn new(max: usize) -> Self {
+    pub(crate) fn new(max: usize, tls: Option<Tls>) -> Self {
         let refusals = Arc::new(Semaphore::new(REFUSALS_MAX));
-        Self(Arc::new(Inner { max: max.max(1), open: Mutex::default(), refused: AtomicU64::new(0), refusals }))
+        let (open, refused, failed_handshakes) = Default::default();
+        Self(Arc::new(Inner { max: max.max(1), open, refused, refusals, tls, failed_handshakes }))
+    }
+
+    /// Returns `http` or `https`.
+    pub(crate) fn scheme(&self) -> &'static str {
+        if self.0.tls.is_some() { "https" } else { "http" }
     }
 
     pub(crate) fn measure(&self, scrape: &mut Scrape) {
@@ -95,6 +127,16 @@ impl Connections {
         let refused = self.0.refused.load(Ordering::Relaxed);
         let help = "HTTP connections refused since all others were busy with requests.";
         scrape.counter("tiebeam_admin_refused_connections_total", help, refused);
+        let failed = self.0.failed_handshakes.load(Ordering::Relaxed);
+        scrape.counter("tiebeam_admin_failed_handshakes_total", "TLS handshakes that failed or took too long.", failed);
+        let left = self.0.tls.iter().map(|tls| tls.certificate().validity().left(tiebeam_world::wall_clock_ms()));
+        let help = "Time until the certificate for HTTPS expires.";
+        scrape.gauges(
+            "tiebeam_admin_certificate_left_seconds",
+            help,
+            [],
+            left.map(|left| ([], left.as_secs())).collect::<Vec<([String; 0], _)>>(),
+        );
     }
 
     /// Accepts connections and serves them with `router`. Never returns.
@@ -137,10 +179,31 @@ impl Connections {
                 "all {} HTTP connections of this node are busy; hint: close some, or try again later",
                 self.0.max
             );
+            let connections = self.clone();
             drop(tiebeam_world::spawn("admin.refusal", async move {
                 let _permit = permit;
-                refuse(stream, &reason).await;
+                if let Ok(Some((stream, _))) =
+                    tiebeam_world::timeout(CLOSE_TIMEOUT, connections.handshake(stream, from)).await
+                {
+                    refuse(stream, &reason).await;
+                }
             }));
+        }
+    }
+
+    /// Completes the TLS handshake, if the server speaks HTTPS. Returns none if it fails.
+    async fn handshake(&self, stream: TcpStream, from: SocketAddr) -> Option<(Box<dyn Stream>, Transport)> {
+        let Some(tls) = &self.0.tls else { return Some((Box::new(stream), Transport::Http)) };
+        let accepted = tiebeam_world::timeout(HANDSHAKE_TIMEOUT, tls.accept(stream)).await;
+        match accepted.unwrap_or_else(|_| Err(io::ErrorKind::TimedOut.into())) {
+            Ok(Accepted::Encrypted(stream)) => Some((stream, Transport::Https)),
+            Ok(Accepted::Plain(stream)) => Some((Box::new(stream), Transport::HttpToHttps)),
+            Err(error) => {
+                // Anyone who reaches the address can cause these, so they must not fill the log.
+                self.0.failed_handshakes.fetch_add(1, Ordering::Relaxed);
+                tracing::debug!(%from, %error, "TLS handshake failed");
+                None
+            }
         }
     }
 
@@ -215,12 +278,29 @@ impl Drop for ActiveRequest {
 }
 
 async fn serve(stream: TcpStream, from: SocketAddr, router: Router, slot: ConnectionSlot) {
+    let opened = tokio::select! {
+        // A connection without a handshake still answers the request that it has received.
+        biased;
+        opened = slot.connections.handshake(stream, from) => opened,
+        () = slot.close.notified() => None,
+    };
+    let Some((stream, transport)) = opened else { return };
     let answer = service_fn(|request: Request<Incoming>| {
         let (active_request, router) = (ActiveRequest::new(&slot), router.clone());
         async move {
             let mut request = request.map(with_read_timeout);
             request.extensions_mut().insert(ConnectInfo(from));
-            let Ok(answer) = router.oneshot(request).await;
+            if transport == Transport::Https {
+                request.extensions_mut().insert(Encrypted);
+            }
+            let Ok(answer) = if transport == Transport::HttpToHttps && !PLAIN_PATHS.contains(&request.uri().path()) {
+                Ok(last_answer(
+                    StatusCode::BAD_REQUEST,
+                    "this address serves HTTPS; hint: use https:// instead of http://",
+                ))
+            } else {
+                router.oneshot(request).await
+            };
             Ok::<_, Infallible>(answer.map(|body| TrackedBody { body, _active_request: active_request }))
         }
     });
@@ -238,16 +318,21 @@ async fn serve(stream: TcpStream, from: SocketAddr, router: Router, slot: Connec
 }
 
 /// Answers the first request with 503.
-async fn refuse(stream: TcpStream, reason: &str) {
+async fn refuse(stream: Box<dyn Stream>, reason: &str) {
     let answer = service_fn(|_: Request<Incoming>| async {
-        let mut answer: Response = refused(StatusCode::SERVICE_UNAVAILABLE, reason);
-        answer.headers_mut().insert(header::CONNECTION, HeaderValue::from_static("close"));
-        Ok::<_, Infallible>(answer)
+        Ok::<_, Infallible>(last_answer(StatusCode::SERVICE_UNAVAILABLE, reason))
     });
     let mut builder = http1::Builder::new();
     builder.timer(TokioTimer::new()).header_read_timeout(CLOSE_TIMEOUT);
     let connection = builder.serve_connection(TokioIo::new(stream), answer);
     let _ = tiebeam_world::timeout(CLOSE_TIMEOUT, connection).await;
+}
+
+/// Refuses a request, and closes its connection.
+fn last_answer(status: StatusCode, reason: &str) -> Response {
+    let mut answer = refused(status, reason);
+    answer.headers_mut().insert(header::CONNECTION, HeaderValue::from_static("close"));
+    answer
 }
 
 /// Wraps a request's body so that it fails if the client pauses for too long.
@@ -294,11 +379,13 @@ impl HttpBody for TrackedBody {
 #[cfg(test)]
 mod tests {
     use axum::routing::get;
+    use tiebeam_net::ca::Authority;
+    use tiebeam_net::{Credentials, Identity, ServerCertificate};
     use tokio::io::{AsyncReadExt, AsyncWriteExt};
 
     use super::*;
 
-    async fn start(max: usize) -> (Connections, SocketAddr, tiebeam_world::TaskGuard) {
+    async fn start(max: usize, tls: Option<Tls>) -> (Connections, SocketAddr, tiebeam_world::TaskGuard) {
         let listener = TcpListener::bind("127.0.0.1:0").await.expect("there is a port");
         let address = listener.local_addr().expect("it is bound");
         let slow = || async { Body::from_stream(futures::stream::pending::<Result<Bytes, Infallible>>()) };
@@ -306,7 +393,7 @@ mod tests {
             .route("/", get(async || "here"))
             .route("/slow", get(slow))
             .route("/put", axum::routing::put(async |body: Bytes| body));
-        let connections = Connections::new(max);
+        let connections = Connections::new(max, tls);
         let serve = tiebeam_world::spawn("admin.http", connections.clone().serve(listener.into(), router)).into_guard();
         (connections, address, serve)
     }
@@ -324,7 +411,7 @@ mod tests {
     /// Fails if idle clients can keep others out, or if a busy one loses its connection to a new one.
     #[tokio::test]
     async fn new_connections_replace_idle_ones() {
-        let (connections, address, _serve) = start(2).await;
+        let (connections, address, _serve) = start(2, None).await;
         let connect = async || TcpStream::connect(address).await.expect("the server listens");
         let (mut busy, mut idle) = (connect().await, connect().await);
         assert!(send_get(&mut busy, "/slow").await.starts_with("HTTP/1.1 200"));
@@ -349,10 +436,54 @@ mod tests {
         assert!(scrape.into_text().contains("tiebeam_admin_refused_connections_total 1"));
     }
 
+    /// Fails if a restart of the accept loop closes connections, or refuses the clients that come meanwhile.
+    #[tokio::test]
+    async fn accept_loop_can_be_restarted() {
+        let listener = Arc::new(TcpListener::bind("127.0.0.1:0").await.expect("there is a port"));
+        let address = listener.local_addr().expect("it is bound");
+        let (connections, router) = (Connections::new(9, None), Router::new().route("/", get(async || "here")));
+        let run = || {
+            tiebeam_world::spawn("admin.http", connections.clone().serve(Arc::clone(&listener), router.clone()))
+                .into_guard()
+        };
+        let first = run();
+        let mut before = TcpStream::connect(address).await.expect("the server listens");
+        assert!(send_get(&mut before, "/").await.ends_with("here"));
+        first.stop().await;
+        let mut meanwhile = TcpStream::connect(address).await.expect("the port stays bound");
+        assert!(send_get(&mut before, "/").await.ends_with("here"));
+        let _second = run();
+        assert!(send_get(&mut meanwhile, "/").await.ends_with("here"));
+    }
+
+    /// Fails if unfinished handshakes aren't limited in number, or keep other clients out.
+    #[tokio::test]
+    async fn new_connections_replace_unfinished_handshakes() {
+        let authority = Authority::ephemeral("tests").expect("the name is valid");
+        let node =
+            authority.issue(Identity::parse("a.1.core.tests.tiebeam").expect("it is valid")).expect("it is issued");
+        let credentials =
+            Credentials::from_pem(authority.pem().as_bytes(), node.certificate.as_bytes(), node.key.as_bytes());
+        let certificate = ServerCertificate::of_node(&credentials.expect("they are valid")).expect("it is valid");
+        let (connections, address, _serve) = start(2, Some(Tls::new(certificate))).await;
+        let mut stalled = Vec::new();
+        for _ in 0..5 {
+            let mut client = TcpStream::connect(address).await.expect("the server listens");
+            client.write_all(&[22, 3, 1]).await.expect("the connection is open");
+            stalled.push(client);
+        }
+        let answer = send_get(&mut TcpStream::connect(address).await.expect("the server listens"), "/").await;
+        assert!(answer.starts_with("HTTP/1.1 400") && answer.contains("serves HTTPS"), "{answer}");
+        for client in &mut stalled[..4] {
+            assert!(!matches!(client.read(&mut [0]).await, Ok(1)));
+        }
+        assert_eq!(connections.0.failed_handshakes.load(Ordering::Relaxed), 0, "they were closed before their timeout");
+    }
+
     /// Fails if a client can keep a connection for ever by sending nothing, half a request or half a body.
     #[tokio::test(start_paused = true)]
     async fn connections_of_silent_clients_are_closed() {
-        let (_, address, _serve) = start(9).await;
+        let (_, address, _serve) = start(9, None).await;
         for partial_request in ["", "GET / HT", "PUT /put HTTP/1.1\r\nHost: here\r\nContent-Length: 9\r\n\r\nhalf"] {
             let mut client = TcpStream::connect(address).await.expect("the server listens");
             client.write_all(partial_request.as_bytes()).await.expect("the connection is open");

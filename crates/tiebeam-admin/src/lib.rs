@@ -34,6 +34,7 @@ mod services;
 mod settings;
 mod source;
 mod spans;
+mod tls;
 mod topics;
 mod workflows;
 
@@ -49,3 +50,4 @@ pub use routes::{Access, Routes};
 pub use server::{Bound, ServeError, Server};
 pub use server_state::ServerState;
 pub use source::{KeyAccess, Source};
+pub use tls::{Tls, is_https};

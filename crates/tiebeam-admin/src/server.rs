@@ -15,6 +15,7 @@ use crate::operation_set::{BODY_BYTES_MAX, Operations};
 use crate::routes::Routes;
 use crate::server_state::ServerState;
 use crate::source::Source;
+use crate::tls::Tls;
 use crate::{Remote, operations, problem, spans};
 
 /// An HTTP address can't be used.
@@ -50,6 +51,7 @@ pub struct Bound {
     /// The operations beside the node's own.
     operations: Operations,
     connections_max: usize,
+    tls: Option<Tls>,
 }
 
 impl Bound {
@@ -61,7 +63,7 @@ impl Bound {
         let error = |source| ServeError { address, source };
         let listener = TcpListener::bind(address).await.map_err(error)?;
         let address = listener.local_addr().map_err(error)?;
-        Ok(Self { listener, address, operations: operations::data(), connections_max: CONNECTIONS_MAX })
+        Ok(Self { listener, address, operations: operations::data(), connections_max: CONNECTIONS_MAX, tls: None })
     }
 
     /// Sets the operations that are served beside the node's [own](operations::own) ones. Default: [`operations::data`].
@@ -78,6 +80,13 @@ impl Bound {
         self
     }
 
+    /// Serves HTTPS with this certificate, if there is one. Plain HTTP then gets 400, except for `/api/health` and
+    /// `/api/live`. Default none.
+    #[must_use]
+    pub fn tls(self, tls: Option<Tls>) -> Self {
+        Self { tls, ..self }
+    }
+
     /// Starts to serve the admin API of `source` in a task of its own.
     #[must_use]
     pub fn serve(self, source: Arc<dyn Source>) -> Server {
@@ -90,8 +99,8 @@ impl Bound {
     /// Panics if two operations or routes have the same method and path.
     #[must_use]
     pub fn into_server(self, source: Arc<dyn Source>, routes: Routes) -> Server {
-        let Self { listener, address, operations, connections_max } = self;
-        let connections = Connections::new(connections_max);
+        let Self { listener, address, operations, connections_max, tls } = self;
+        let connections = Connections::new(connections_max, tls);
         let operations = operations::own().merge(operations);
         let state = ServerState::new(source, connections.clone(), operations.declarations().collect());
         let router = router(state, operations, routes);
@@ -136,6 +145,12 @@ impl Server {
     #[must_use]
     pub const fn address(&self) -> SocketAddr {
         self.address
+    }
+
+    /// Returns the address with its scheme, such as `https://127.0.0.1:4000/`.
+    #[must_use]
+    pub fn url(&self) -> String {
+        format!("{}://{}/", self.connections.scheme(), self.address)
     }
 
     /// Returns the handler for administrators on other machines. It gives the same answers as the server.

@@ -8,7 +8,7 @@ use axum::http::{HeaderValue, StatusCode, Uri, header};
 use axum::response::{IntoResponse, Response};
 use axum::{Extension, Form};
 use maud::{Markup, html};
-use tiebeam_admin::{COOKIE, Caller, ServerState, client_address};
+use tiebeam_admin::{COOKIE, Caller, ServerState, client_address, is_https};
 
 use crate::address::Address;
 use crate::form::Fields;
@@ -51,7 +51,7 @@ pub(crate) async fn sign_in(
     Extension(pages): Extension<Arc<Pages>>,
     request: Request,
 ) -> Response {
-    let is_encrypted = request.headers().get("x-forwarded-proto").is_some_and(|proto| proto == "https");
+    let is_encrypted = is_https(&request);
     let from = client_address(&request);
     let form: Result<Form<Vec<(String, String)>>, FormRejection> = Form::from_request(request, &()).await;
     let fields = Fields::new(form.map(|Form(fields)| fields).unwrap_or_default(), "");

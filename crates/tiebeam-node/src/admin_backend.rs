@@ -315,10 +315,11 @@ fn access_rules(config: &Config) -> AccessRules {
     })
 }
 
-/// Returns the names at which browsers may reach this node: `listen.http_names` and the names in its configured
-/// addresses.
+/// Returns the names at which browsers may reach this node: `listen.http_names`, and the names in its certificate
+/// and in its configured addresses.
 fn host_names(config: &Config) -> Vec<String> {
     let mut names = config.listen.http_names.clone();
+    names.push(config.identity().dns_name());
     names.extend([config.advertise(), config.cores().remove(&config.id())].into_iter().flatten().filter_map(|at| {
         match at {
             Seed::Name { host, .. } => Some(host),

@@ -151,7 +151,7 @@ fn warn_of_expiry(left: Duration) {
     }
 }
 
-fn format_remaining(left: Duration) -> String {
+pub(crate) fn format_remaining(left: Duration) -> String {
     match (left.as_secs() / DAY.as_secs(), left.as_secs() / 3600) {
         (0, hours) => format!("{hours} h"),
         (days, _) => format!("{days} d"),

@@ -38,6 +38,8 @@ pub struct Config {
     pub listen: ListenSection,
     /// `[tls]`
     pub tls: TlsSection,
+    /// `[https]`
+    pub https: HttpsSection,
     /// `[cluster]`
     pub cluster: ClusterSection,
     /// `[join]`
@@ -60,11 +62,11 @@ pub struct Config {
 /// Hides the settings of applications, which may be secret.
 impl fmt::Debug for Config {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let Self { node, listen, tls, cluster, join, kafka, access, tasks, chaos, traces, apps } = self;
+        let Self { node, listen, tls, https, cluster, join, kafka, access, tasks, chaos, traces, apps } = self;
         let mut debug = f.debug_struct("Config");
         debug.field("node", node).field("listen", listen).field("tls", tls).field("cluster", cluster);
         debug.field("join", join).field("kafka", kafka).field("access", access).field("chaos", chaos);
-        debug.field("tasks", tasks).field("traces", traces);
+        debug.field("tasks", tasks).field("traces", traces).field("https", https);
         debug.field("apps", &apps.keys()).finish()
     }
 }
@@ -135,6 +137,25 @@ pub struct TlsSection {
     pub cert: PathBuf,
     /// The node's private key.
     pub key: PathBuf,
+}
+
+/// Encrypts the HTTP address.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(default)]
+#[non_exhaustive]
+pub struct HttpsSection {
+    /// Whether `listen.http` serves HTTPS. Default false.
+    pub enabled: bool,
+    /// Certificate that clients see, in PEM format, with its intermediate authorities. Default none: the node's own.
+    pub cert: PathBuf,
+    /// Private key of this certificate, in PEM format.
+    pub key: PathBuf,
+}
+
+impl HttpsSection {
+    pub(crate) fn uses_node_certificate(&self) -> bool {
+        self.cert.as_os_str().is_empty()
+    }
 }
 
 /// The cluster to which the node belongs. These keys are the same on every node. A node that joins by token receives
@@ -376,6 +397,9 @@ impl Config {
     /// Takes over the values that a running node can change.
     pub(crate) fn adopt_reloadable(&mut self, other: &Self) {
         self.tls = other.tls.clone();
+        if self.https.enabled == other.https.enabled {
+            self.https = other.https.clone();
+        }
         self.access = other.access.clone();
         let (cluster, new) = (&mut self.cluster, &other.cluster);
         cluster.cookie.clone_from(&new.cookie);

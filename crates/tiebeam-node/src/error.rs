@@ -131,6 +131,13 @@ pub enum StartError {
         #[from]
         tiebeam_admin::ServeError,
     ),
+    /// The certificate for HTTPS can't be used.
+    #[error(transparent)]
+    Https(
+        #[doc(hidden)]
+        #[from]
+        crate::https::HttpsError,
+    ),
     /// The address for Kafka's clients can't be used.
     #[error(transparent)]
     Kafka(

@@ -51,6 +51,7 @@ mod error;
 mod handle;
 mod hangup;
 mod health_reporter;
+mod https;
 mod issuer;
 mod kafka;
 mod known_cores;
@@ -72,8 +73,8 @@ pub use app::{AppError, Application};
 pub use catalog::{Catalog, CreateTopicError};
 pub use client::Client;
 pub use config::{
-    AccessSection, ChaosSection, ClusterSection, Config, ConfigError, JoinSection, KafkaSection, ListenSection,
-    NAME_BYTES_MAX, NodeSection, TasksSection, TlsSection, TracesSection,
+    AccessSection, ChaosSection, ClusterSection, Config, ConfigError, HttpsSection, JoinSection, KafkaSection,
+    ListenSection, NAME_BYTES_MAX, NodeSection, TasksSection, TlsSection, TracesSection,
 };
 pub use consumers::{BoxProcessor, ConsumerSpec};
 pub use data_dir::DataDirError;
@@ -86,6 +87,7 @@ pub use workflow_app::WorkflowApp;
 
 #[doc(no_inline)]
 pub use bytes::Bytes;
+pub use https::HttpsError;
 pub use metrics;
 pub use tiebeam_actor as actor;
 pub use tiebeam_admin::{AccessRole, AdminClient, AnswerBody, Proxy, ProxyError, token_entry};

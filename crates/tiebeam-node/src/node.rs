@@ -27,6 +27,7 @@ use crate::data_dir::{self, Claim, DataDirError};
 use crate::error::{ReloadError, StartError};
 use crate::handle::Handle;
 use crate::health_reporter;
+use crate::https::Https;
 use crate::issuer;
 use crate::known_cores;
 use crate::probes::Probes;
@@ -42,6 +43,7 @@ pub struct Node {
     handle: Handle,
     groups: Option<Groups>,
     http: Server,
+    https: Option<Https>,
     pub(crate) status: Arc<AdminBackend>,
     /// The configuration in use.
     config: tokio::sync::watch::Sender<Config>,
@@ -61,6 +63,7 @@ struct Parts {
     system: System,
     cluster: Cluster,
     http: Bound,
+    https: Option<Https>,
     kafka: Option<crate::kafka::Listener>,
     validity: Validity,
 }
@@ -98,10 +101,12 @@ impl Node {
             return Err(StartError::UnknownApplication(name.clone()));
         }
         let credentials = certificates::credentials(&config)?;
+        let https = Https::load(&config)?;
         tiebeam_metrics::PROGRAM.install();
         // These checks have no lasting effect, so they come before the first write.
         let connections_max = process::http_connections_max(process::raise_open_files_max());
-        let http = Bound::bind(config.listen.http).await?.connections_max(connections_max);
+        let http =
+            Bound::bind(config.listen.http).await?.connections_max(connections_max).tls(https.as_ref().map(Https::tls));
         let kafka = crate::kafka::bind(&config).await?;
         let claim = data_dir::claim(&config.node.dir, config.id(), &config.cluster.name)?;
         let incarnation = claim.incarnation;
@@ -121,7 +126,7 @@ impl Node {
         let mut cluster = cluster_config(&config, incarnation, credentials)?;
         cluster.seeds.push(known_cores::seed(&config.node.dir).map_err(unwritable)?);
         let cluster = Cluster::start(cluster, system.clone()).await?;
-        let parts = Parts { apps, claim, storage, system, cluster: cluster.clone(), http, kafka, validity };
+        let parts = Parts { apps, claim, storage, system, cluster: cluster.clone(), http, https, kafka, validity };
         let started = Box::pin(Self::compose(&config, parts)).await;
         if started.is_err() {
             cluster.shutdown().await;
@@ -130,7 +135,7 @@ impl Node {
     }
 
     async fn compose(config: &Config, parts: Parts) -> Result<Self, StartError> {
-        let Parts { apps, claim, storage, system, cluster, http, kafka, validity } = parts;
+        let Parts { apps, claim, storage, system, cluster, http, https, kafka, validity } = parts;
         let cores: Arc<[NodeId]> = config.cores().into_keys().collect();
         let (restarts, period) = ROOT_RESTARTS;
         let root = SupervisorSpec::one_for_one().intensity(restarts, period).start(system.starter()).await;
@@ -149,6 +154,7 @@ impl Node {
         let running = tokio::sync::watch::Sender::new(config.clone());
         let watch = certificates::watch(running.subscribe(), cluster.clone(), validity);
         tasks.push(tiebeam_world::spawn("node.certificates", watch).into_guard());
+        tasks.extend(https.iter().map(|https| tiebeam_world::spawn("node.https", https.run()).into_guard()));
         tasks.extend(issuer::start(config, &running, &cluster)?);
         let cores = known_cores::record(cluster.clone(), config.node.dir.clone());
         tasks.push(tiebeam_world::spawn("node.known_cores", cores).into_guard());
@@ -181,12 +187,14 @@ impl Node {
         }
         tracing::info!(
             node = %config.id(), name = config.node.name, role = config.node.role,
-            incarnation = cluster.incarnation().0, quic = %cluster.local_addr(), http = %http.address(), "node started"
+            incarnation = cluster.incarnation().0, quic = %cluster.local_addr(), http = %http.address(), url = %http.url(),
+            "node started"
         );
         Ok(Self {
             handle,
             groups,
             http,
+            https,
             status,
             config: running,
             _tasks: tasks,
@@ -214,14 +222,21 @@ impl Node {
         self.status.kafka()
     }
 
-    /// Applies the certificate, key, authority, cookies, revocations and access rules of `config`, without closing
+    /// Applies the certificates, keys, authority, cookies, revocations and access rules of `config`, without closing
     /// connections. Everything else needs a restart; a warning is logged if it differs.
     ///
     /// # Errors
     /// Returns [`ReloadError`]. Nothing has changed then.
     pub fn reload(&self, config: Config) -> BoxFuture<'_, Result<(), ReloadError>> {
         Box::pin(async move {
+            let https = match &self.https {
+                Some(https) => Some(https.prepare(Some(&config)).await?),
+                None => None,
+            };
             let credentials = certificates::apply(&config, &self.handle.cluster).await?;
+            if let Some(https) = https {
+                https.apply();
+            }
             let serial = credentials.serial();
             if !self.config.borrow().can_reload_as(&config) {
                 tracing::warn!(

@@ -20,6 +20,6 @@ pub use tiebeam_net::{Cookie, CookieTooShort, Credentials, CredentialsError, Ide
 pub use tiebeam_node::toml;
 #[doc(inline)]
 pub use tiebeam_node::{
-    AccessSection, ChaosSection, ClusterSection, Config, ConfigError, JoinSection, KafkaSection, ListenSection,
-    NodeSection, TasksSection, TlsSection, TracesSection, local,
+    AccessSection, ChaosSection, ClusterSection, Config, ConfigError, HttpsSection, JoinSection, KafkaSection,
+    ListenSection, NodeSection, TasksSection, TlsSection, TracesSection, local,
 };

@@ -7,6 +7,7 @@ use axum::extract::Request;
 use axum::http::{HeaderMap, HeaderName, Method, Version};
 
 use crate::rate_limit;
+use crate::tls::is_https;
 
 /// Headers with which reverse proxies identify their clients. Headers that begin with `x-forwarded` count as well.
 /// Nodes add `via` to the requests of tasks, which would otherwise give every operator the rights of the machine.
@@ -81,7 +82,8 @@ pub(super) fn is_top_level_link(request: &Request) -> bool {
 }
 
 /// Returns whether a browser sent the request for a page of another site. Programs send neither header.
-pub(super) fn is_cross_origin(headers: &HeaderMap) -> bool {
+pub(super) fn is_cross_origin(request: &Request) -> bool {
+    let headers = request.headers();
     match header_text(headers, "sec-fetch-site") {
         // The browser has compared the origins itself, and a reverse proxy may have changed the host since then.
         Some("same-origin") if headers.get("origin").is_none() => return false,
@@ -90,6 +92,8 @@ pub(super) fn is_cross_origin(headers: &HeaderMap) -> bool {
     }
     let Some(origin) = headers.get("origin") else { return false };
     let origin = origin.to_str().ok().and_then(|origin| origin.split_once("://"));
+    // Without encryption both schemes are accepted, since a reverse proxy may not say which one its client used.
+    let origin = origin.filter(|(scheme, _)| *scheme == "https" || !is_https(request));
     let host = header_text(headers, "host");
     !matches!((origin, host), (Some(("http" | "https", origin)), Some(host)) if origin.eq_ignore_ascii_case(host))
 }

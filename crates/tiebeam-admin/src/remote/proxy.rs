@@ -50,7 +50,7 @@ impl Proxy {
         Box::pin(async move {
             let check = middleware::from_fn_with_state(HostNames::new(Vec::new()), access::check_trusted);
             let router = Router::new().fallback(forward).layer(check).with_state(self.client);
-            Connections::new(CONNECTIONS_MAX).serve(listener.into(), router).await;
+            Connections::new(CONNECTIONS_MAX, None).serve(listener.into(), router).await;
             Ok(())
         })
     }

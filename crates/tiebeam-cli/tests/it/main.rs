@@ -15,6 +15,7 @@ mod dashboard;
 mod dev;
 mod flights;
 mod http;
+mod https;
 mod init;
 mod join;
 mod kafka_cluster;

@@ -28,10 +28,11 @@ impl Config {
 
     /// Checks the keys that have no default.
     fn check_presence(&self) -> Result<(), ConfigError> {
-        let Self { node, tls, cluster, .. } = self;
+        let Self { node, tls, https, cluster, .. } = self;
         // The error doesn't repeat the value, since it may be the private key.
         let is_content = |path: &Path| path.to_string_lossy().contains("-----BEGIN");
-        for (key, path) in [("tls.ca", &tls.ca), ("tls.cert", &tls.cert), ("tls.key", &tls.key)] {
+        let files = [("tls.ca", &tls.ca), ("tls.cert", &tls.cert), ("tls.key", &tls.key)];
+        for (key, path) in files.into_iter().chain([("https.cert", &https.cert), ("https.key", &https.key)]) {
             if is_content(path) {
                 return invalid_value(key, "(secret)", "expected the path of a file, not its content");
             }
@@ -136,13 +137,21 @@ impl Config {
     }
 
     fn check_addresses(&self) -> Result<(), ConfigError> {
-        let Self { listen, cluster, kafka, .. } = self;
+        let Self { listen, https, cluster, kafka, .. } = self;
         if let Err(error) = kafka.advertise.parse::<Advertised>()
             && !kafka.advertise.is_empty()
         {
             return invalid_value("kafka.advertise", &kafka.advertise, &error.to_string());
         }
-        for (key, path, other) in [("kafka.cert", &kafka.cert, &kafka.key), ("kafka.key", &kafka.key, &kafka.cert)] {
+        if !https.enabled && !https.uses_node_certificate() {
+            return invalid_value("https.enabled", "false", "https.cert is set, so expected true");
+        }
+        for (key, path, other) in [
+            ("kafka.cert", &kafka.cert, &kafka.key),
+            ("kafka.key", &kafka.key, &kafka.cert),
+            ("https.cert", &https.cert, &https.key),
+            ("https.key", &https.key, &https.cert),
+        ] {
             if path.as_os_str().is_empty() && !other.as_os_str().is_empty() {
                 return invalid_value(key, "", "a certificate and its key are set together");
             }
