@@ -21,7 +21,7 @@ use crate::raw::envelope::Envelope;
 use crate::raw::mailbox::Queue;
 use crate::relations::Relations;
 use crate::signal::Signal;
-use crate::{Actor, ChildInfo, ExitKind, ExitReason, Info, Pid, Ref, System};
+use crate::{Actor, ChildStatus, ExitKind, ExitReason, Info, Pid, Ref, System};
 
 /// How many tasks one actor may run at once. An actor that starts more leaks them, and panics.
 pub const TASKS_MAX: usize = 4096;
@@ -283,7 +283,7 @@ impl<A: Actor> Ctx<A> {
         self.extras.as_mut().is_some_and(|extras| std::mem::take(&mut extras.wants_hibernation))
     }
 
-    pub(crate) fn publish_children(&self, children: Vec<ChildInfo>) {
+    pub(crate) fn publish_children(&self, children: Vec<ChildStatus>) {
         self.cell.with_relations(|relations| relations.children = children);
     }
 

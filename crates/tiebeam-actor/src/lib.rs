@@ -80,7 +80,7 @@ pub use actor::{Actor, Deferred, DeferredReply, Dispatch, Handler, ImmediateRepl
 pub use addr::{Addr, CALL_TIMEOUT, Call, CallFuture, Cast, NamedAddr};
 pub use agent::Agent;
 pub use alias::Alias;
-pub use child_info::{ChildInfo, ChildState, Restart};
+pub use child_info::{ChildFailure, ChildInfo, ChildState, ChildStatus, Restart};
 pub use code_change::{CodeChange, ExportedState};
 pub use ctx::{Ctx, TASKS_MAX, TIMERS_MAX, TimerId};
 pub use deadline::{DEADLINE_EXCEEDED, Deadline};
@@ -105,7 +105,7 @@ pub use supervisor::{
     AutoShutdown, ChildCounts, ChildError, ChildSpec, DynamicSpec, DynamicSupervisor, Intensity, PartitionSupervisor,
     Shutdown, Strategy, Supervisor, SupervisorSpec,
 };
-pub use system::{Crash, ProcessInfo, ProcessTree, Rank, System, SystemConfig};
+pub use system::{Crash, Load, ProcessInfo, ProcessTree, Rank, Supervised, System, SystemConfig};
 pub use task::{Task, TaskSupervisor};
 pub use test_ctx::TestCtx;
 pub use trace::{Trace, TraceEvent, TraceKind, TraceLimits};

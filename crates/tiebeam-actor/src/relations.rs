@@ -7,7 +7,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use links::Links;
 
 use crate::raw::oneshot;
-use crate::{ChildInfo, ExitReason, Pid, Ref};
+use crate::{ChildStatus, ExitReason, Pid, Ref};
 
 /// Links, monitors and other relations of a process. Its own turns and threads that inspect it lock this. Never hold
 /// the lock across an await, and never send a signal while holding it.
@@ -22,7 +22,7 @@ pub(crate) struct Relations {
     /// Monitors of other processes on this process.
     pub(crate) watchers: BTreeMap<Ref, Pid>,
     pub(crate) waiters: Vec<oneshot::Sender<ExitReason>>,
-    pub(crate) children: Vec<ChildInfo>,
+    pub(crate) children: Vec<ChildStatus>,
     /// The process that requested this actor through an [`Offer`](crate::Offer).
     pub(crate) remote_spawner: Option<Box<RemoteSpawner>>,
 }

@@ -4,13 +4,16 @@ mod addr;
 mod child;
 mod dynamic;
 mod error;
+mod failures;
 mod intensity;
 mod partition;
 mod plan;
 mod spec;
 
 use std::fmt;
+use std::ops::Range;
 
+use tiebeam_resilience::Backoff;
 use tiebeam_world::now;
 
 pub use child::{ChildCounts, Shutdown};
@@ -26,6 +29,7 @@ use addr::RetryRestart;
 use child::Child;
 use intensity::Restarts;
 use plan::RestartDecision;
+use spec::RestartLimit;
 
 /// The largest number of children of a [`Supervisor`]. For more children, use a [`DynamicSupervisor`].
 const CHILDREN_MAX: usize = 1024;
@@ -36,7 +40,7 @@ const CHILDREN_MAX: usize = 1024;
 /// its [`Restart`] policy and the supervisor's [`Strategy`] determine which children restart. A failed restart counts
 /// as a restart and is tried again. If there are more restarts than the [`Intensity`] allows, counted over all
 /// children, the supervisor stops its children and ends with [`ExitReason::Shutdown`]. Its own supervisor decides what
-/// follows.
+/// follows. A supervisor with [`backoff`](SupervisorSpec::backoff) never ends this way, and pauses between restarts.
 ///
 /// When a [significant](ChildSpec::significant) child ends and is not restarted, the supervisor may end too, depending
 /// on its [`AutoShutdown`]. It first stops the other children and then ends with [`ExitReason::Shutdown`]. Children
@@ -59,8 +63,18 @@ const CHILDREN_MAX: usize = 1024;
 pub struct Supervisor {
     strategy: Strategy,
     auto_shutdown: AutoShutdown,
-    restarts: Restarts,
+    limiter: Limiter,
     children: Vec<Child>,
+}
+
+/// The state of a [`RestartLimit`].
+enum Limiter {
+    Intensity(Restarts),
+    Backoff {
+        backoff: Backoff,
+        /// The number of pauses so far. It is the tag of the last timer.
+        pauses: u64,
+    },
 }
 
 impl Supervisor {
@@ -76,7 +90,10 @@ impl Supervisor {
         child.state = ChildState::Stopped;
         let is_significant = child.spec.is_significant;
         match plan::restart_decision(child.spec.restart, reason) {
-            RestartDecision::Restart => return self.restart(index, ctx).await,
+            RestartDecision::Restart => {
+                child.failed(reason.clone());
+                return self.restart(index, ctx).await;
+            }
             RestartDecision::KeepSpec => {}
             RestartDecision::RemoveSpec => drop(self.children.remove(index)),
         }
@@ -87,42 +104,86 @@ impl Supervisor {
         }
     }
 
-    /// Restarts the child at `index`, and the other children that the strategy includes. Ends the supervisor if the
-    /// restart intensity is exceeded.
+    /// Restarts the child at `index`, and the other children that the strategy includes, now or after a pause. Ends the
+    /// supervisor if the restart intensity is exceeded.
     async fn restart(&mut self, index: usize, ctx: &mut Ctx<Self>) {
-        let id = self.children[index].spec.id.clone();
-        if !self.restarts.record(now()) {
-            tracing::error!(supervisor = %ctx.pid(), child = id, "restart intensity exceeded: the supervisor ends");
-            return ctx.stop(ExitReason::Shutdown);
-        }
-        ctx.system().count_restart();
-        self.children[index].state = ChildState::Restarting;
-        let scope = plan::scope(self.strategy, index, self.children.len());
-        for position in scope.clone().rev() {
-            let child = &mut self.children[position];
-            if position != index {
-                child.stop(ctx.system()).await;
+        let child = &mut self.children[index];
+        let pause = match &mut self.limiter {
+            Limiter::Intensity(restarts) => {
+                if !restarts.record(now()) {
+                    let child = child.spec.id.as_str();
+                    tracing::error!(supervisor = %ctx.pid(), child, "restart intensity exceeded: the supervisor ends");
+                    return ctx.stop(ExitReason::Shutdown);
+                }
+                None
             }
+            Limiter::Backoff { backoff, pauses } => {
+                *pauses += 1;
+                child.failures.pause(*backoff, tiebeam_world::random()).map(|pause| (pause, *pauses))
+            }
+        };
+        ctx.system().count_restart();
+        child.failures.restarts += 1;
+        let scope = self.stop_scope(index, ctx).await;
+        let Some((pause, tag)) = pause else { return self.start_scope(scope, ctx).await };
+        // The timer of a child that was stopped meanwhile finds nothing to do.
+        ctx.send_after(pause, tag);
+        for child in &mut self.children[scope] {
+            (child.state, child.pause) = (ChildState::Restarting, Some(tag));
         }
-        let first = scope.start;
-        let affected: Vec<_> = self.children.drain(scope).collect();
+    }
+
+    /// Stops the children that restart together with the one at `index`. Returns the positions of all of them.
+    async fn stop_scope(&mut self, index: usize, ctx: &Ctx<Self>) -> Range<usize> {
+        let scope = plan::scope(self.strategy, index, self.children.len());
+        for position in scope.clone().rev().filter(|position| *position != index) {
+            self.children[position].stop(ctx.system()).await;
+        }
         // Temporary children are stopped with the others but never restarted.
-        let affected = affected.into_iter().filter(|child| child.spec.restart != Restart::Temporary);
-        let tail = self.children.split_off(first);
-        self.children.extend(affected);
-        let last = self.children.len();
-        self.children.extend(tail);
-        for position in first..last {
+        let removed = self.children.extract_if(scope.clone(), |child| child.spec.restart == Restart::Temporary).count();
+        scope.start..scope.end - removed
+    }
+
+    /// Starts the children at `positions` in order, up to the first one that fails.
+    async fn start_scope(&mut self, positions: impl IntoIterator<Item = usize>, ctx: &mut Ctx<Self>) {
+        let mut positions = positions.into_iter();
+        while let Some(position) = positions.next() {
             let child = &mut self.children[position];
             if let Err(reason) = child.start(ctx.starter()).await
                 && reason != ExitReason::Ignore
             {
                 tracing::warn!(supervisor = %ctx.pid(), child = child.spec.id, %reason, "child failed to restart");
-                child.state = ChildState::Restarting;
+                child.failed(reason);
                 let retry = RetryRestart(child.spec.id.clone());
+                // The retry starts the others, too.
+                for later in positions {
+                    (self.children[later].state, self.children[later].pause) = (ChildState::Stopped, None);
+                }
                 return ctx.addr().cast(retry).await;
             }
         }
+    }
+
+    /// Starts the children that waited for the timer `tag`.
+    async fn pause_ended(&mut self, tag: u64, ctx: &mut Ctx<Self>) {
+        let waiting: Vec<usize> = (0..self.children.len()).filter(|at| self.children[*at].pause == Some(tag)).collect();
+        self.start_scope(waiting, ctx).await;
+    }
+
+    /// Starts the children of a supervisor that backs off. Those that fail are tried again.
+    async fn start_with_retries(&mut self, specs: Vec<ChildSpec>, ctx: &mut Ctx<Self>) {
+        self.children = specs.into_iter().map(Child::new).collect();
+        let all = 0..self.children.len();
+        match self.strategy {
+            Strategy::OneForOne => {
+                for position in all {
+                    self.start_scope([position], ctx).await;
+                }
+            }
+            Strategy::OneForAll | Strategy::RestForOne => self.start_scope(all, ctx).await,
+        }
+        // As without backoff, a temporary child that isn't needed is forgotten.
+        self.children.retain(|child| child.spec.restart != Restart::Temporary || child.state != ChildState::Stopped);
     }
 
     /// Keeps the spec of a child whose `init` returned [`ExitReason::Ignore`], for
@@ -141,7 +202,7 @@ impl Supervisor {
     }
 
     fn publish(&self, ctx: &Ctx<Self>) {
-        ctx.publish_children(self.infos());
+        ctx.publish_children(self.children.iter().map(Child::status).collect());
     }
 
     fn infos(&self) -> Vec<ChildInfo> {
@@ -155,9 +216,17 @@ impl Actor for Supervisor {
     async fn init(spec: SupervisorSpec, ctx: &mut Ctx<Self>) -> Result<Self, ExitReason> {
         ctx.trap_exit();
         spec.check()?;
-        let restarts = Restarts::new(spec.intensity);
+        let limiter = match spec.limit {
+            RestartLimit::Intensity(intensity) => Limiter::Intensity(Restarts::new(intensity)),
+            RestartLimit::Backoff(backoff) => Limiter::Backoff { backoff, pauses: 0 },
+        };
         let SupervisorSpec { strategy, auto_shutdown, .. } = spec;
-        let mut supervisor = Self { strategy, auto_shutdown, restarts, children: Vec::new() };
+        let mut supervisor = Self { strategy, auto_shutdown, limiter, children: Vec::new() };
+        if let RestartLimit::Backoff(_) = spec.limit {
+            supervisor.start_with_retries(spec.children, ctx).await;
+            supervisor.publish(ctx);
+            return Ok(supervisor);
+        }
         for spec in spec.children {
             let mut child = Child::new(spec);
             match child.start(ctx.starter()).await {
@@ -174,13 +243,17 @@ impl Actor for Supervisor {
     }
 
     async fn info(&mut self, info: Info, ctx: &mut Ctx<Self>) {
-        let Info::Exit { from, reason } = info else { return };
-        // Ignore exits of children that the supervisor stopped itself, and of processes that are not children.
-        let ended = self.children.iter().position(|child| child.state == ChildState::Running(from));
-        if let Some(index) = ended {
-            self.child_exited(index, &reason, ctx).await;
-            self.publish(ctx);
+        match info {
+            Info::Exit { from, reason } => {
+                // Ignore exits of children that the supervisor stopped itself, and of processes that are not children.
+                let ended = self.children.iter().position(|child| child.state == ChildState::Running(from));
+                let Some(index) = ended else { return };
+                self.child_exited(index, &reason, ctx).await;
+            }
+            Info::Timer(tag) => self.pause_ended(tag, ctx).await,
+            _ => return,
         }
+        self.publish(ctx);
     }
 
     async fn terminate(&mut self, _reason: &ExitReason, ctx: &mut Ctx<Self>) {

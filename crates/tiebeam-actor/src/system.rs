@@ -10,6 +10,7 @@ mod offers;
 mod processes;
 mod remote;
 mod runtime_calls;
+mod supervision;
 
 use std::fmt;
 use std::future::Future;
@@ -23,6 +24,7 @@ use tokio::sync::Semaphore;
 pub(crate) use backpressure::RemoteRoom;
 pub use crash_log::Crash;
 pub use introspect::{ProcessInfo, ProcessTree, Rank};
+pub use supervision::{Load, Supervised};
 use tiebeam_world::{lock, read_lock, write_lock};
 
 use crate::loss_log::LossLog;

@@ -148,8 +148,8 @@ impl Handler<RetryRestart> for Supervisor {
 
     async fn handle(&mut self, RetryRestart(id): RetryRestart, ctx: &mut Ctx<Self>) {
         let Ok(index) = self.position(&id) else { return };
-        // The child may have been stopped meanwhile.
-        if self.children[index].state == ChildState::Restarting {
+        // The child may have been stopped meanwhile, or wait for the pause of another one.
+        if self.children[index].state == ChildState::Restarting && self.children[index].pause.is_none() {
             self.restart(index, ctx).await;
             self.publish(ctx);
         }

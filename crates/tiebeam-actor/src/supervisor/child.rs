@@ -1,7 +1,10 @@
 use std::time::Duration;
 
+use tiebeam_world::{now, wall_clock_ms};
+
 use super::ChildSpec;
-use crate::{ChildInfo, ChildState, ExitReason, Pid, Starter, System};
+use super::failures::Failures;
+use crate::{ChildFailure, ChildInfo, ChildState, ChildStatus, ExitReason, Pid, Starter, System};
 
 /// Selects how a child is stopped.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
@@ -39,11 +42,20 @@ impl ChildCounts {
 pub(super) struct Child {
     pub(super) spec: ChildSpec,
     pub(super) state: ChildState,
+    pub(super) failures: Failures,
+    /// The tag of the timer that ends the pause before its restart.
+    pub(super) pause: Option<u64>,
 }
 
 impl Child {
-    pub(super) const fn new(spec: ChildSpec) -> Self {
-        Self { spec, state: ChildState::Stopped }
+    pub(super) fn new(spec: ChildSpec) -> Self {
+        Self { spec, state: ChildState::Stopped, failures: Failures::default(), pause: None }
+    }
+
+    /// Records a failure, after which the child is to be restarted.
+    pub(super) fn failed(&mut self, reason: ExitReason) {
+        self.state = ChildState::Restarting;
+        self.failures.record(now(), ChildFailure { at_ms: wall_clock_ms(), reason });
     }
 
     /// Starts the child unless it is running.
@@ -53,12 +65,14 @@ impl Child {
         }
         let started = (self.spec.start)(starter).await;
         self.state = started.as_ref().map_or(ChildState::Stopped, |pid| ChildState::Running(*pid));
+        (self.failures.started, self.pause) = (started.is_ok().then(now), None);
         started
     }
 
     /// Stops the child if it is running, and waits until it has ended.
     pub(super) async fn stop(&mut self, system: &System) {
         let state = std::mem::replace(&mut self.state, ChildState::Stopped);
+        (self.failures.started, self.pause) = (None, None);
         if let ChildState::Running(pid) = state {
             stop(system, pid, self.spec.shutdown).await;
         }
@@ -67,6 +81,11 @@ impl Child {
     pub(super) fn info(&self) -> ChildInfo {
         let ChildSpec { id, restart, is_supervisor, .. } = &self.spec;
         ChildInfo { id: id.clone(), state: self.state, restart: *restart, is_supervisor: *is_supervisor }
+    }
+
+    pub(super) fn status(&self) -> ChildStatus {
+        let Failures { restarts, last, in_a_row, started } = self.failures.clone();
+        ChildStatus { info: self.info(), restarts, last_failure: last, failures_in_a_row: in_a_row, started }
     }
 }
 

@@ -4,6 +4,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use futures::future::BoxFuture;
+use tiebeam_resilience::Backoff;
 
 use super::{AutoShutdown, CHILDREN_MAX, ChildError, Intensity, Shutdown, Strategy, Supervisor};
 use crate::{Actor, Addr, ExitReason, Pid, Restart, Starter};
@@ -49,6 +50,18 @@ impl ChildSpec {
     /// Describes a child that is a supervisor. It gets unlimited time to stop.
     pub fn supervisor(id: impl Into<String>, spec: SupervisorSpec) -> Self {
         Self::new(id, move |starter| spec.clone().start(starter)).is_supervisor()
+    }
+
+    /// Returns the child's id.
+    #[must_use]
+    pub fn id(&self) -> &str {
+        &self.id
+    }
+
+    /// Returns when the child is restarted.
+    #[must_use]
+    pub const fn restart(&self) -> Restart {
+        self.restart
     }
 
     /// Marks the child as a supervisor, which gets unlimited time to stop. For specs that were created with
@@ -118,16 +131,23 @@ impl fmt::Debug for ChildSpec {
 pub struct SupervisorSpec {
     pub(super) strategy: Strategy,
     pub(super) auto_shutdown: AutoShutdown,
-    pub(super) intensity: Intensity,
+    pub(super) limit: RestartLimit,
     pub(super) children: Vec<ChildSpec>,
+}
+
+/// How a supervisor deals with children that fail again and again.
+#[derive(Clone, Copy, Debug)]
+pub(super) enum RestartLimit {
+    Intensity(Intensity),
+    Backoff(Backoff),
 }
 
 impl SupervisorSpec {
     /// Describes a supervisor without children.
     #[must_use]
     pub fn new(strategy: Strategy) -> Self {
-        let (auto_shutdown, intensity) = (AutoShutdown::Never, Intensity::default());
-        Self { strategy, auto_shutdown, intensity, children: Vec::new() }
+        let (auto_shutdown, limit) = (AutoShutdown::Never, RestartLimit::Intensity(Intensity::default()));
+        Self { strategy, auto_shutdown, limit, children: Vec::new() }
     }
 
     /// Restarts only the child that ended.
@@ -151,7 +171,17 @@ impl SupervisorSpec {
     /// Allows this many restarts within `period`, counted over all children. One more ends the supervisor.
     #[must_use]
     pub fn intensity(self, restarts: u32, period: Duration) -> Self {
-        Self { intensity: Intensity { restarts, period }, ..self }
+        Self { limit: RestartLimit::Intensity(Intensity { restarts, period }), ..self }
+    }
+
+    /// Makes a supervisor that never gives up. This replaces the [`intensity`](Self::intensity).
+    ///
+    /// A child is restarted at once, unless it has failed more than three times in a row without running for a second.
+    /// Then each restart waits: at first between half and all of `first`, then twice as long each time, up to `max`.
+    /// A child that can't start is tried again in the same way, and doesn't fail the start of the supervisor.
+    #[must_use]
+    pub fn backoff(self, first: Duration, max: Duration) -> Self {
+        Self { limit: RestartLimit::Backoff(Backoff { first, max }), ..self }
     }
 
     /// Sets whether the supervisor ends with its significant children.

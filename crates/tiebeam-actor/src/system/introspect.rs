@@ -154,7 +154,7 @@ impl System {
             links: relations.map(|relations| relations.links.active().collect()).unwrap_or_default(),
             monitors: relations.map(|relations| relations.monitors.values().copied().collect()).unwrap_or_default(),
             monitored_by: relations.map(|relations| relations.watchers.values().copied().collect()).unwrap_or_default(),
-            children: relations.map(|relations| relations.children.clone()).unwrap_or_default(),
+            children: relations.iter().flat_map(|of| &of.children).map(|child| child.info.clone()).collect(),
         }
     }
 }

@@ -441,3 +441,97 @@ async fn dynamic_supervisor_stops_all_at_the_same_time() {
     assert_eq!(now().since(began).as_secs(), 5);
     assert_eq!(system.process_count(), 0);
 }
+
+const PAUSES: (Duration, Duration) = (Duration::from_millis(200), Duration::from_secs(4));
+
+fn status(system: &System, supervisor: &Addr<Supervisor>, id: &str) -> tiebeam_actor::ChildStatus {
+    system.children(supervisor.pid()).into_iter().find(|child| child.info.id == id).unwrap()
+}
+
+async fn kill(system: &System, supervisor: &Addr<Supervisor>, id: &str) {
+    let ChildState::Running(pid) = status(system, supervisor, id).info.state else { panic!("{id} doesn't run") };
+    system.exit(pid, ExitReason::Kill);
+    settle().await;
+}
+
+#[tokio::test(start_paused = true)]
+async fn supervisor_with_backoff_starts_without_a_failing_child_and_never_gives_up() {
+    let (system, log) = (system(1), EventLog::default());
+    log.fail("a", 30);
+    let spec = SupervisorSpec::one_for_one().backoff(PAUSES.0, PAUSES.1).child(log.child("a")).child(log.child("b"));
+    let supervisor = start(&system, spec).await;
+    assert_eq!(log.read().await, ["+b"]);
+    let a = status(&system, &supervisor, "a");
+    assert_eq!((a.info.state, a.is_failing()), (ChildState::Restarting, true));
+    assert_eq!(a.last_failure.unwrap().reason, ExitReason::Other("not yet".into()));
+
+    // The 27 pauses take 46 to 95 seconds.
+    tiebeam_world::sleep(Duration::from_secs(40)).await;
+    assert!(log.read().await.is_empty());
+    tiebeam_world::sleep(Duration::from_secs(60)).await;
+    assert_eq!(log.read().await, ["+a"]);
+    let a = status(&system, &supervisor, "a");
+    assert_eq!((a.restarts, a.is_failing()), (30, false));
+    assert_eq!(status(&system, &supervisor, "b").restarts, 0);
+}
+
+#[tokio::test(start_paused = true)]
+async fn dependents_stay_down_during_the_pause_of_a_child_and_start_after_it() {
+    let (system, log) = (system(1), EventLog::default());
+    let spec = SupervisorSpec::rest_for_one().backoff(PAUSES.0, PAUSES.1);
+    let supervisor = start(&system, spec.child(log.child("a")).child(log.child("b")).child(log.child("c"))).await;
+    log.read().await;
+    for _ in 0..3 {
+        kill(&system, &supervisor, "b").await;
+        assert_eq!(log.read().await, ["-b", "-c", "+b", "+c"]);
+    }
+    kill(&system, &supervisor, "b").await;
+    assert_eq!(log.read().await, ["-b", "-c"]);
+    assert!(!status(&system, &supervisor, "c").is_failing(), "it only waits for another child");
+    tiebeam_world::sleep(PAUSES.0).await;
+    assert_eq!(log.read().await, ["+b", "+c"]);
+}
+
+#[tokio::test(start_paused = true)]
+async fn child_that_is_stopped_during_its_pause_stays_stopped() {
+    let (system, log) = (system(1), EventLog::default());
+    log.fail("a", 4);
+    let spec = SupervisorSpec::one_for_one().backoff(PAUSES.0, PAUSES.1).child(log.child("a"));
+    let supervisor = start(&system, spec).await;
+    settle().await;
+    supervisor.stop_child("a").await.unwrap();
+    tiebeam_world::sleep(PAUSES.1).await;
+    assert!(log.read().await.is_empty());
+    assert!(!status(&system, &supervisor, "a").is_failing());
+}
+
+#[tokio::test(start_paused = true)]
+async fn queues_busyness_and_restarts_are_summed_for_each_supervisor() {
+    use crate::probe::{Block, Note, Probe};
+
+    let (system, log) = (system(1), EventLog::default());
+    let (started, mut probes) = tokio::sync::mpsc::unbounded_channel();
+    let (recorded, _recorded) = tokio::sync::mpsc::unbounded_channel();
+    let busy = ChildSpec::new("busy", move |starter| {
+        let (started, probe) = (started.clone(), starter.spawn::<Probe>(recorded.clone()));
+        async move { probe.await.inspect(|probe| started.send(probe.clone()).unwrap()) }
+    });
+    let inner = SupervisorSpec::one_for_one().child(busy).child(log.child("a"));
+    let root = start(&system, SupervisorSpec::one_for_one().child(ChildSpec::supervisor("inner", inner))).await;
+    let ChildState::Running(inner) = status(&system, &root, "inner").info.state else { panic!("it runs") };
+    let ChildState::Running(a) = system.children(inner)[1].info.state else { panic!("it runs") };
+    system.exit(a, ExitReason::Kill);
+    let (probe, (_release, blocked)) = (probes.recv().await.unwrap(), tokio::sync::oneshot::channel());
+    probe.cast(Block(blocked)).await;
+    probe.cast(Note(1)).await;
+    probe.cast(Note(2)).await;
+    settle().await;
+
+    let all = system.supervised(Duration::from_millis(250)).await;
+    let row = |of: &tiebeam_actor::Supervised| {
+        let load = of.load;
+        (of.child.info.id.clone(), of.child.restarts + load.restarts, load.actors, load.queue_len, load.busy_percent)
+    };
+    let expected = [("inner", 1, 3, 2, 100), ("busy", 0, 1, 2, 100), ("a", 1, 1, 0, 0)];
+    assert_eq!(all.iter().map(row).collect::<Vec<_>>(), expected.map(|(id, a, b, c, d)| (id.to_owned(), a, b, c, d)));
+}
