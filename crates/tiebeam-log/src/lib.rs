@@ -45,6 +45,7 @@ mod groups;
 mod heartbeats;
 mod message;
 mod network;
+mod raft_logging;
 mod snapshot;
 mod snapshot_candidates;
 mod starts;
@@ -65,6 +66,7 @@ pub use group::{
 };
 pub use groups::{Groups, Misplaced};
 pub use message::COMMAND_BYTES_MAX;
+pub use raft_logging::show_raft_log;
 pub use starts::{STARTS_FILE, Starts};
 pub use state_machine::{NeededLog, RestoreError, StateMachine, UnknownCommand};
 pub use transport::{

@@ -42,6 +42,7 @@ openraft::declare_raft_types!(
         R = Reply,
         NodeId = u64,
         Node = Member,
+        AsyncRuntime = crate::raft_logging::FilteredRuntime,
 );
 
 pub(crate) type Entry = openraft::type_config::alias::EntryOf<RaftTypes>;

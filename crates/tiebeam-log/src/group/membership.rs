@@ -39,6 +39,7 @@ use super::replica::Replica;
 use super::status::Holders;
 use crate::config::Founding;
 use crate::message::{GroupReply, Kind, WIRE_VERSION, envelope};
+use crate::raft_logging::filtered;
 use crate::transport::Channel;
 use crate::type_config::{LogId, Member, RaftTypes, StoredMembership};
 use crate::{Client, Route};
@@ -213,7 +214,7 @@ impl Replica {
         let members = &self.parts.members;
         let nodes: BTreeMap<u64, Member> = members.iter().map(|m| (m.0, Member)).collect();
         self.takes_part.store(true, Ordering::Release);
-        match self.raft().initialize(nodes).await {
+        match filtered(self.raft().initialize(nodes)).await {
             Ok(()) => tracing::info!(group = %self.id, ?members, "group founded"),
             // Another replica has founded it.
             Err(RaftError::APIError(InitializeError::NotAllowed(_))) => {}
@@ -413,7 +414,7 @@ impl Replica {
     async fn change(&self, change: Change, only_if: Option<Precondition<RaftTypes>>) -> Result<(), ChangeError> {
         self.wake();
         tracing::info!(group = %self.id, %change, "changing the membership");
-        match self.raft().change_membership_if(change, false, only_if).await {
+        match filtered(Box::pin(self.raft().change_membership_if(change, false, only_if))).await {
             Ok(_) => Ok(()),
             // Another change is in progress, perhaps one of an earlier leader.
             Err(RaftError::APIError(ClientWriteError::ChangeMembershipError(error))) => {

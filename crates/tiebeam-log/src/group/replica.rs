@@ -26,6 +26,7 @@ use crate::group::status::{GroupStatus, Holders, Leadership, Term};
 use crate::heartbeats::PendingReads;
 use crate::message::{COMMAND_BYTES_MAX, Kind};
 use crate::network::NetworkFactory;
+use crate::raft_logging::filtered;
 use crate::snapshot::IncomingSnapshot;
 use crate::starts::Starts;
 use crate::state_machine::AnyStateMachine;
@@ -131,7 +132,7 @@ impl Replica {
                 stopped: Some("node is stopping".to_owned()),
                 ..self.leadership()
             });
-            if let Err(error) = self.raft().shutdown().await {
+            if let Err(error) = filtered(self.raft().shutdown()).await {
                 tracing::warn!(group = %self.id, %error, "raft core didn't stop cleanly");
             }
         }
@@ -363,7 +364,7 @@ async fn start(id: GroupId, parts: &Parts, shared: &Arc<SharedState>, may_campai
     let network =
         NetworkFactory { group: id, transport: Arc::clone(&parts.transport), reads: Arc::clone(&parts.reads) };
     let store = Store::new(parts.wal.group(id), parts.config.append_bytes_max);
-    let raft = openraft::Raft::new(parts.node.0, config, network, store, machine).await;
+    let raft = filtered(Box::pin(openraft::Raft::new(parts.node.0, config, network, store, machine))).await;
     raft.map_err(|e| OpenError::Raft {
         group: id,
         reason: shared.halted.get().cloned().unwrap_or_else(|| e.to_string()),

@@ -14,6 +14,7 @@ use tiebeam_world::error_chain;
 use super::error::ProposeError;
 use super::replica::{LINEARIZE_TIMEOUT, Replica};
 use crate::message::{GroupReply, Kind, SnapshotChunk, WIRE_VERSION};
+use crate::raft_logging::filtered;
 use crate::snapshot::{IncomingSnapshot, SnapshotData, openraft_snapshot};
 use crate::state_machine_adapter::run_blocking;
 use crate::store::to_disk;
@@ -61,17 +62,18 @@ impl Replica {
                 }
                 encode_answer(raft.append_entries(append).await)
             }
-            Kind::Vote => encode_answer(raft.vote(decode_request(body)?).await),
+            Kind::Vote => encode_answer(filtered(raft.vote(decode_request(body)?)).await),
             // A quiesced replica got no heartbeats, so it can't tell whether there is a leader. If there is one, it
             // sends a heartbeat before the candidate asks again.
             Kind::PreVote if self.is_quiesced() => {
                 self.wake();
                 Err("replica was quiesced".to_owned())
             }
-            Kind::PreVote => encode_answer(raft.pre_vote(decode_request(body)?).await),
+            Kind::PreVote => encode_answer(filtered(raft.pre_vote(decode_request(body)?)).await),
             Kind::SnapshotChunk => encode_answer(self.receive_chunk(decode_request(body)?).await?),
             Kind::TransferLeader => {
-                encode_answer(raft.handle_transfer_leader(decode_request(body)?).await.map_err(RaftError::Fatal))
+                let transfer = filtered(raft.handle_transfer_leader(decode_request(body)?));
+                encode_answer(transfer.await.map_err(RaftError::Fatal))
             }
             _ => Err("not a raft request".to_owned()),
         }
@@ -179,7 +181,7 @@ impl Replica {
         }
         drop(incoming);
         let snapshot = openraft_snapshot(&chunk.meta, SnapshotData::Received(draft));
-        Ok(self.raft().install_full_snapshot(chunk.vote, snapshot).await.map_err(RaftError::Fatal))
+        Ok(filtered(self.raft().install_full_snapshot(chunk.vote, snapshot)).await.map_err(RaftError::Fatal))
     }
 }
 
