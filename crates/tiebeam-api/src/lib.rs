@@ -19,6 +19,7 @@ mod pipeline;
 mod problem;
 mod service;
 mod setting;
+mod supervision;
 mod topic;
 mod upgrade;
 mod workflow;
@@ -45,6 +46,7 @@ pub use self::pipeline::{PipelineView, StageView};
 pub use self::problem::ProblemDetails;
 pub use self::service::{InstanceView, NewInstance, ServiceView};
 pub use self::setting::{SettingVersion, SettingView, StoredSetting};
+pub use self::supervision::SupervisedView;
 pub use self::topic::{
     Data, Deleted, GroupPartitionView, GroupReset, GroupView, HeaderView, NewRecord, NewRecords, NewTopic,
     RecordPosition, RecordView, RecordsPage, RetentionView, TopicChange, TopicDetails, TopicPartitionView, TopicView,

@@ -40,6 +40,7 @@ use tokio::runtime::Handle;
 use tokio::sync::{Notify, mpsc, watch};
 
 use self::events::ReportedMembers;
+use crate::background::Background;
 use crate::config::{Config, EdgeTopology};
 use crate::inspect::Inspect;
 use crate::inspect::traces::Traces;
@@ -182,8 +183,7 @@ impl Cluster {
         let handle = gossip::start(node, inbound).await?;
         let watcher = handle.with_chitchat(|chitchat| chitchat.live_nodes_watcher()).await;
         *lock(&node.chitchat) = Some(handle);
-        let watch = tiebeam_world::spawn("cluster.gossip", gossip::watch(Arc::clone(node), watcher));
-        lock(&node.tasks).push(watch.into_guard());
+        node.tasks.spawn("cluster.gossip", gossip::watch(Arc::clone(node), watcher));
         Ok(())
     }
 
@@ -193,23 +193,19 @@ impl Cluster {
         tiebeam_registry::rpc::start(&context);
         crate::inspect::start(node);
         let context = Arc::<Node>::clone(node) as Arc<dyn LeasesContext>;
-        lock(&node.tasks).extend(tiebeam_placement::leases::start(&context));
+        node.tasks.adopt(tiebeam_placement::leases::start(&context));
         self.run_registries();
-        let tasks = [
-            tiebeam_world::spawn("cluster.accept", mesh::accept(Arc::clone(node))).into_guard(),
-            tiebeam_world::spawn("cluster.dial", mesh::dial(Arc::clone(node))).into_guard(),
-            tiebeam_world::spawn("cluster.node_info", published::publish(Arc::clone(node))).into_guard(),
-            tiebeam_world::spawn("cluster.quorum", quorum::run(Arc::clone(node))).into_guard(),
-            tiebeam_world::spawn("cluster.relay", mesh::relay::forward_outgoing(Arc::clone(node))).into_guard(),
-        ];
-        lock(&node.tasks).extend(tasks);
+        node.tasks.spawn("cluster.accept", mesh::accept(Arc::clone(node)));
+        node.tasks.spawn("cluster.dial", mesh::dial(Arc::clone(node)));
+        node.tasks.spawn("cluster.node_info", published::publish(Arc::clone(node)));
+        node.tasks.spawn("cluster.quorum", quorum::run(Arc::clone(node)));
+        node.tasks.spawn("cluster.relay", mesh::relay::forward_outgoing(Arc::clone(node)));
         let fixed = lookup::addresses(&node.config).map(|(address, _)| address).collect();
         let addresses_by_seed = Arc::new(Mutex::new(SeedAddresses::new(fixed)));
-        let lookups = lookup::lookups(&node.config).enumerate().map(|(index, target)| {
+        for (index, target) in lookup::lookups(&node.config).enumerate() {
             let resolving = lookup::run(Arc::clone(node), Arc::clone(&addresses_by_seed), index, target);
-            tiebeam_world::spawn("cluster.seed", resolving).into_guard()
-        });
-        lock(&node.tasks).extend(lookups);
+            node.tasks.spawn("cluster.seed", resolving);
+        }
         let me = &node.me;
         tracing::info!(node = %me.node, incarnation = %me.incarnation, address = %me.address, "listening");
     }
@@ -218,17 +214,14 @@ impl Cluster {
     fn run_registries(&self) {
         let node = &self.node;
         let cut_off = tiebeam_services::cut_off::run(Arc::<Node>::clone(node), node.quorum.watch_majority());
-        let tasks = [
-            tiebeam_world::spawn("cluster.groups", (groups::OPERATIONS.run)(Arc::<Node>::clone(node))),
-            tiebeam_world::spawn("cluster.names", (names::OPERATIONS.run)(Arc::<Node>::clone(node))),
-            tiebeam_world::spawn("cluster.presence", (presence::OPERATIONS.run)(Arc::<Node>::clone(node))),
-            tiebeam_world::spawn("cluster.services", (tiebeam_services::OPERATIONS.run)(Arc::<Node>::clone(node))),
-            tiebeam_world::spawn("cluster.cut_off", cut_off),
-            tiebeam_world::spawn("cluster.node_info", replicated::run::<NodeInfoSchema>(Arc::clone(node))),
-            tiebeam_world::spawn("cluster.reach", replicated::run::<ReachSchema>(Arc::clone(node))),
-            tiebeam_world::spawn("cluster.reach", reach::watch(Arc::clone(node))),
-        ];
-        lock(&node.tasks).extend(tasks.map(tiebeam_world::Task::into_guard));
+        node.tasks.spawn("cluster.groups", (groups::OPERATIONS.run)(Arc::<Node>::clone(node)));
+        node.tasks.spawn("cluster.names", (names::OPERATIONS.run)(Arc::<Node>::clone(node)));
+        node.tasks.spawn("cluster.presence", (presence::OPERATIONS.run)(Arc::<Node>::clone(node)));
+        node.tasks.spawn("cluster.services", (tiebeam_services::OPERATIONS.run)(Arc::<Node>::clone(node)));
+        node.tasks.spawn("cluster.cut_off", cut_off);
+        node.tasks.spawn("cluster.node_info", replicated::run::<NodeInfoSchema>(Arc::clone(node)));
+        node.tasks.spawn("cluster.reach", replicated::run::<ReachSchema>(Arc::clone(node)));
+        node.tasks.spawn("cluster.reach", reach::watch(Arc::clone(node)));
     }
 
     /// Sends a request to `service` on node `to` and waits for the response, for at most `timeout`.
@@ -467,6 +460,13 @@ impl Cluster {
         self.node.info.set_load(percent);
     }
 
+    /// Returns which of the tasks that keep this node in the cluster has panicked, if any. The node then needs a
+    /// restart.
+    #[must_use]
+    pub fn failure(&self) -> Option<&str> {
+        self.node.tasks.failure()
+    }
+
     /// Returns the readiness that this node reports to the others.
     #[must_use]
     pub fn readiness(&self) -> Readiness {
@@ -561,7 +561,7 @@ impl Cluster {
             let node = &self.node;
             tiebeam_placement::virtual_actors::close_all(&(Arc::<Node>::clone(node) as _)).await;
             tiebeam_placement::leases::release_all(&(Arc::<Node>::clone(node) as _)).await;
-            lock(&node.tasks).clear();
+            node.tasks.stop();
             node.registries.local_instances.clear();
             let gossip = lock(&node.chitchat).take();
             if let Some(gossip) = gossip {
@@ -640,7 +640,7 @@ impl Node {
             dial_due: Notify::new(),
             gossip_inbox,
             chitchat: Mutex::new(None),
-            tasks: Mutex::default(),
+            tasks: Background::default(),
             registries,
             traces: Traces::default(),
             voters,

@@ -31,12 +31,12 @@ use std::time::Duration;
 use futures::FutureExt;
 use futures::future::BoxFuture;
 use tiebeam_actor::{ExitReason, Pid, Rank, TraceLimits};
-pub use tiebeam_api::{ActorEvent, ActorTies, ActorView, ChildView, CrashView};
+pub use tiebeam_api::{ActorEvent, ActorTies, ActorView, ChildView, CrashView, SupervisedView};
 use tiebeam_net::Service;
 use tiebeam_registry::request::{PeerIdentity, RequestError};
 use tiebeam_wire::{NodeId, codec};
 
-pub use self::message::{ACTORS_MAX, WATCHED_MAX};
+pub use self::message::{ACTORS_MAX, SUPERVISED_MAX, WATCHED_MAX};
 use self::message::{InspectRequest, InspectResponse, VERSION};
 use crate::node::{Node, SharedNode};
 use crate::request;
@@ -186,6 +186,18 @@ impl Inspect {
     pub async fn crashes(&self, node: NodeId) -> Result<Vec<CrashView>, InspectError> {
         match self.send(node, &InspectRequest::Crashes, RESPONSE_TIMEOUT).await? {
             InspectResponse::Crashes(crashes) => Ok(crashes),
+            _ => Err(unexpected_response(node)),
+        }
+    }
+
+    /// Observes the actors of a node for a quarter of a second, and returns the first [`SUPERVISED_MAX`] children of its
+    /// supervisors, like [`System::supervised`](tiebeam_actor::System::supervised).
+    ///
+    /// # Errors
+    /// [`InspectError::Request`], also if the node's program is too old to know this request.
+    pub async fn supervised(&self, node: NodeId) -> Result<Vec<SupervisedView>, InspectError> {
+        match self.send(node, &InspectRequest::Supervised, RESPONSE_TIMEOUT).await? {
+            InspectResponse::Supervised(children) => Ok(children),
             _ => Err(unexpected_response(node)),
         }
     }

@@ -35,6 +35,7 @@
 #![doc = include_str!("registries.md")]
 
 mod advertise;
+mod background;
 mod cluster;
 mod config;
 mod context;

@@ -16,10 +16,11 @@ use tiebeam_placement::voters::VotersCell;
 use tiebeam_registry::context::MembershipVersion;
 use tiebeam_registry::request::{PeerIdentity, RequestHandler};
 use tiebeam_wire::{ClusterVersion, Incarnation, Instant, NodeId, Role};
-use tiebeam_world::{ClusterClock, TaskGuard, lock, read_lock, write_lock};
+use tiebeam_world::{ClusterClock, lock, read_lock, write_lock};
 use tokio::runtime::Handle;
 use tokio::sync::{Notify, mpsc, watch};
 
+use crate::background::Background;
 use crate::cluster::events::LiveMember;
 use crate::config::{Config, EdgeTopology};
 use crate::inspect::traces::Traces;
@@ -92,7 +93,7 @@ pub(crate) struct Node {
     pub(crate) dial_due: Notify,
     pub(crate) gossip_inbox: mpsc::Sender<(SocketAddr, Bytes)>,
     pub(crate) chitchat: Mutex<Option<chitchat::ChitchatHandle>>,
-    pub(crate) tasks: Mutex<Vec<TaskGuard>>,
+    pub(crate) tasks: Background,
     pub(crate) registries: Registries,
     pub(crate) traces: Traces,
     pub(crate) voters: VotersCell,

@@ -5,13 +5,20 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use tiebeam_actor::{
-    CallError, ChildInfo, ChildState, Crash, Pid, ProcessInfo, ProcessStatus, Rank, Restart, TraceLimits,
+    CallError, ChildFailure, ChildInfo, ChildState, Crash, Pid, ProcessInfo, ProcessStatus, Rank, Restart, Supervised,
+    TraceLimits,
 };
-use tiebeam_api::{ActorTies, ActorView, ChildView, CrashView};
+use tiebeam_api::{ActorTies, ActorView, ChildView, CrashView, SupervisedView};
 use tiebeam_wire::{NodeId, codec};
 
-use super::message::{ACTORS_MAX, InspectRequest, InspectResponse, VERSION, WATCHED_MAX};
+use super::message::{ACTORS_MAX, InspectRequest, InspectResponse, SUPERVISED_MAX, VERSION, WATCHED_MAX};
 use crate::node::Node;
+
+/// How long the actors are sampled for their busyness.
+const SUPERVISED_WATCHED: Duration = Duration::from_millis(250);
+
+/// The size at which the reason of a failure is cut. The list of crashes has all of it.
+const FAILURE_BYTES_MAX: usize = 300;
 
 /// Handles a request of node `by`.
 pub(super) async fn handle_request(node: Arc<Node>, by: NodeId, body: Bytes) -> Result<Bytes, String> {
@@ -58,7 +65,36 @@ async fn execute(node: &Arc<Node>, request: InspectRequest) -> Result<InspectRes
         }
         InspectRequest::Events { trace } => node.traces.next(trace).await,
         InspectRequest::Crashes => InspectResponse::Crashes(system.crashes().into_iter().map(crash_view).collect()),
+        InspectRequest::Supervised => {
+            let children = system.supervised(SUPERVISED_WATCHED).await;
+            InspectResponse::Supervised(children.into_iter().take(SUPERVISED_MAX).map(supervised_view).collect())
+        }
     })
+}
+
+fn supervised_view(Supervised { supervisor, child, load, .. }: Supervised) -> SupervisedView {
+    let (pid, state) = match child.info.state {
+        ChildState::Running(pid) => (Some(pid.to_string()), "running"),
+        ChildState::Restarting => (None, "restarting"),
+        ChildState::Stopped => (None, "stopped"),
+    };
+    let reason = |failure: &ChildFailure| {
+        let mut reason = failure.reason.to_string();
+        reason.truncate(reason.floor_char_boundary(FAILURE_BYTES_MAX));
+        reason
+    };
+    SupervisedView {
+        supervisor: supervisor.to_string(),
+        pid,
+        state: if child.is_failing() { "failing" } else { state }.to_owned(),
+        restarts: child.restarts + load.restarts,
+        last_failure_at_ms: child.last_failure.as_ref().map(|failure| failure.at_ms),
+        last_failure: child.last_failure.as_ref().map(reason),
+        id: child.info.id,
+        actors: load.actors,
+        queue_len: load.queue_len,
+        busy_percent: load.busy_percent,
+    }
 }
 
 fn actor_view(info: ProcessInfo) -> (ActorView, ActorTies) {

@@ -4,10 +4,13 @@ use std::time::Duration;
 
 use serde::{Deserialize, Serialize};
 use tiebeam_actor::{ExitReason, Pid};
-use tiebeam_api::{ActorEvent, ActorView, CrashView};
+use tiebeam_api::{ActorEvent, ActorView, CrashView, SupervisedView};
 
 /// The maximum number of actors in a list.
 pub const ACTORS_MAX: u32 = 1_000;
+
+/// The maximum number of children of supervisors in a list.
+pub const SUPERVISED_MAX: usize = 5_000;
 
 /// The maximum time for which [`Inspect::busiest`](super::Inspect::busiest) observes actors.
 pub const WATCHED_MAX: Duration = Duration::from_secs(10);
@@ -28,6 +31,7 @@ pub(super) enum InspectRequest {
     Trace { pid: Pid, events_max: u64, events_per_second_max: u32 },
     Events { trace: u64 },
     Crashes,
+    Supervised,
 }
 
 /// A response. The order of variants and fields is part of the wire format.
@@ -41,4 +45,5 @@ pub(super) enum InspectResponse {
     Trace(u64),
     Events { events: Vec<ActorEvent>, lost: u64, is_over: bool },
     Crashes(Vec<CrashView>),
+    Supervised(Vec<SupervisedView>),
 }
