@@ -51,6 +51,12 @@ pub fn dropped_spans() -> u64 {
 /// Starts to record and send spans.
 #[must_use]
 pub fn start(settings: &Settings<'_>) -> TaskGuard {
+    Task::into_guard(tiebeam_world::spawn("node.otlp", run(settings)))
+}
+
+/// Starts to record spans, and returns the future that sends them.
+#[must_use]
+pub fn run(settings: &Settings<'_>) -> futures::future::BoxFuture<'static, ()> {
     let (endpoint, one_in) = (settings.endpoint.clone(), settings.one_in);
     let (sender, receiver) = mpsc::channel(SPANS_WAITING_MAX);
     let sink = move |span| {
@@ -61,7 +67,7 @@ pub fn start(settings: &Settings<'_>) -> TaskGuard {
     spans::install(Arc::new(sink), u64::from(one_in));
     tracing::info!(%endpoint, one_in, "traces are sent to a collector");
     let resource = resource(settings);
-    Task::into_guard(tiebeam_world::spawn("node.otlp", send_all(receiver, endpoint, resource)))
+    Box::pin(send_all(receiver, endpoint, resource))
 }
 
 /// Returns the address to which spans are sent: the collector's own, or `/v1/traces` there.

@@ -50,7 +50,7 @@ mod transactions;
 pub use self::brokers::{Advertised, InvalidAdvertised};
 pub use self::config::KafkaConfig;
 pub use self::connection::REQUEST_BYTES_MAX;
-pub use self::server::{Bound, CONNECTIONS_MAX, ListenError, Server};
+pub use self::server::{Bound, CONNECTIONS_MAX, ListenError, Part, Server};
 pub use self::tls::{Tls, TlsError};
 pub use self::transactions::deletable_before;
 pub use self::transactions::staged::TOPIC as TRANSACTIONS_TOPIC;

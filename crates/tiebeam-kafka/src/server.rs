@@ -6,11 +6,13 @@ use std::net::SocketAddr;
 use std::sync::Arc;
 use std::time::Duration;
 
+use futures::FutureExt;
+use futures::future::BoxFuture;
 use tiebeam_cluster::Cluster;
 use tiebeam_kv_client::Kv;
 use tiebeam_metrics::Scrape;
 use tiebeam_topics::Topics;
-use tiebeam_world::{Task, TaskGuard};
+use tiebeam_world::TaskGuard;
 use tokio::net::{TcpListener, TcpStream};
 use tokio::sync::{OwnedSemaphorePermit, Semaphore, watch};
 
@@ -50,8 +52,12 @@ pub struct Server {
     address: SocketAddr,
     broker: Arc<Broker>,
     connections: Arc<Semaphore>,
-    _tasks: [TaskGuard; 4],
+    tasks: Vec<TaskGuard>,
 }
+
+/// A part of a [`Server`] that runs in the background: its name, and a function that runs it. The future never ends; it
+/// may be dropped, and the function called again.
+pub type Part = (&'static str, Box<dyn Fn() -> BoxFuture<'static, ()> + Send + Sync>);
 
 impl fmt::Debug for Server {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
@@ -75,19 +81,36 @@ impl Bound {
     /// broker in `cluster`.
     #[must_use]
     pub fn serve(self, topics: Topics, kv: Kv, cluster: Cluster, config: KafkaConfig) -> Server {
+        let (server, parts) = self.into_parts(topics, kv, cluster, config);
+        let tasks = parts.into_iter().map(|(_, run)| tiebeam_world::spawn("kafka.server", run()).into_guard());
+        Server { tasks: tasks.collect(), ..server }
+    }
+
+    /// As [`Bound::serve`], but leaves it to the caller to run the parts. The port is free when they are dropped.
+    #[must_use]
+    pub fn into_parts(self, topics: Topics, kv: Kv, cluster: Cluster, config: KafkaConfig) -> (Server, Vec<Part>) {
         let Self { listener, address } = self;
         let advertised = config.advertised.clone().unwrap_or_else(|| reachable(address, &cluster));
         tracing::info!(%address, %advertised, "Kafka's clients can connect");
         let broker = Arc::new(Broker::new(topics, kv, cluster, advertised, config));
-        let clock = tiebeam_world::spawn("kafka.groups", broker.coordinator.clone().expire_members());
-        let announce = announce(broker.topics.clone(), broker.coordinator.clone());
-        let announce = tiebeam_world::spawn("kafka.members", announce);
-        let connections = Arc::new(Semaphore::new(CONNECTIONS_MAX));
-        let accept = accept(listener, Arc::clone(&broker), Arc::clone(&connections));
-        let accept = tiebeam_world::spawn("kafka.accept", accept);
-        let transactions = tiebeam_world::spawn("kafka.transactions", end_abandoned(Arc::clone(&broker)));
-        Server { address, broker, connections, _tasks: [clock, announce, accept, transactions].map(Task::into_guard) }
+        let (listener, connections) = (Arc::new(listener), Arc::new(Semaphore::new(CONNECTIONS_MAX)));
+        let permits = Arc::clone(&connections);
+        let parts = vec![
+            part("sessions", &broker, |broker| broker.coordinator.clone().expire_members()),
+            part("members", &broker, |broker| announce(broker.topics.clone(), broker.coordinator.clone())),
+            part("transactions", &broker, end_abandoned),
+            part("listener", &broker, move |broker| accept(Arc::clone(&listener), broker, Arc::clone(&permits))),
+        ];
+        (Server { address, broker, connections, tasks: Vec::new() }, parts)
     }
+}
+
+fn part<F>(name: &'static str, broker: &Arc<Broker>, run: impl Fn(Arc<Broker>) -> F + Send + Sync + 'static) -> Part
+where
+    F: Future<Output = ()> + Send + 'static,
+{
+    let broker = Arc::clone(broker);
+    (name, Box::new(move || run(Arc::clone(&broker)).boxed()))
 }
 
 /// Returns the address for clients. A listener on all addresses uses the one at which other nodes reach this node.
@@ -108,7 +131,7 @@ impl Server {
 
     /// Stops like dropping the server, and waits until its port is free.
     pub async fn stop(self) {
-        for task in self._tasks {
+        for task in self.tasks {
             task.stop().await;
         }
     }
@@ -127,7 +150,7 @@ impl Server {
 }
 
 /// Accepts connections and never returns. Dropping the future closes open connections.
-async fn accept(listener: TcpListener, broker: Arc<Broker>, connections: Arc<Semaphore>) {
+async fn accept(listener: Arc<TcpListener>, broker: Arc<Broker>, connections: Arc<Semaphore>) {
     let (_open, closed) = watch::channel(());
     let mut is_failing = false;
     loop {

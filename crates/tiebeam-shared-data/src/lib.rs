@@ -106,16 +106,23 @@ pub struct SharedMap {
 pub struct SharedDataChanges(watch::Receiver<u64>);
 
 impl SharedData {
-    /// Starts this node's copy as a child of the root supervisor.
+    /// Starts this node's copy as a child of the supervisor `root`.
     ///
     /// # Errors
     /// [`ChildError`], for instance if the node is stopping.
     #[doc(hidden)]
     pub async fn start(cluster: &Cluster, system: &System, root: &Addr<Supervisor>) -> Result<Self, ChildError> {
+        let (data, child) = Self::with_child_spec(cluster, system);
+        root.start_child(child).await?;
+        Ok(data)
+    }
+
+    /// Makes this node's copy, and describes the actor that exchanges its changes with other nodes.
+    #[must_use]
+    pub fn with_child_spec(cluster: &Cluster, system: &System) -> (Self, ChildSpec) {
         let replica = Arc::new(Replica::new(cluster, system.clone()));
-        let args = (cluster.clone(), Arc::clone(&replica));
-        root.start_child(ChildSpec::actor::<ReplicaActor>("shared-data", args)).await?;
-        Ok(Self { replica })
+        let child = ChildSpec::actor::<ReplicaActor>("shared-data", (cluster.clone(), Arc::clone(&replica)));
+        (Self { replica }, child)
     }
 
     /// Returns the counter `name`, which is 0 until a node changes it.

@@ -22,7 +22,8 @@ const REFRESH_INTERVAL: Duration = Duration::from_secs(10);
 pub(crate) async fn announce(topics: Topics, coordinator: Coordinator) {
     let mut announced = BTreeSet::new();
     loop {
-        match announced.is_empty() {
+        // After a restart there are members that were never announced here.
+        match announced.is_empty() && members(&coordinator).is_empty() {
             true => coordinator.members_changed().await,
             // The members are announced in both cases.
             false => _ = tiebeam_world::timeout(REFRESH_INTERVAL, coordinator.members_changed()).await,
