@@ -4,18 +4,13 @@ use std::io::Write;
 use std::path::PathBuf;
 use std::process::ExitCode;
 use std::sync::Arc;
-use std::time::Duration;
 
 use anyhow::Result;
 use clap::Subcommand;
 use tiebeam_commands::health;
-use tiebeam_node::local::{KAFKA, Ports};
-use tiebeam_node::{Application, Config, Node};
+use tiebeam_node::{Application, Program, ProgramError};
 
 use crate::join;
-
-/// The longest time for stopping a node after its parent has ended.
-const ORPHAN_STOP_TIMEOUT: Duration = Duration::from_secs(30);
 
 #[derive(Debug, Subcommand)]
 pub(crate) enum NodeCommand {
@@ -63,56 +58,15 @@ fn applications() -> Vec<Arc<dyn Application>> {
 }
 
 fn run_node(config: Option<PathBuf>, exit_with_stdin: bool) -> Result<()> {
-    tiebeam_node::disable_huge_pages();
-    let path = match config {
-        // With this variable, the environment has the whole configuration.
-        None if std::env::var_os("TIEBEAM_CLUSTER_CORES").is_none() => {
-            let single =
-                tiebeam_node::local::lay_out(".tiebeam/single".as_ref(), 1, 0, Ports::Default, |_| KAFKA.to_owned())?;
-            Some(single[0].config.clone())
-        }
-        path => path,
-    };
-    let read = || Config::read(path.as_deref());
-    // Installed before the configuration is read, since its warnings are logged.
-    tiebeam_node::telemetry::install();
-    let config = read()?;
-    let runtime = tokio::runtime::Builder::new_multi_thread().enable_all().build()?;
-    let result = runtime.block_on(async {
-        let node = Node::start(config, applications()).await?;
-        tokio::select! {
-            () = stop_signal(exit_with_stdin) => {}
-            never = node.reload_on_hangup(read) => match never {},
-        }
-        match exit_with_stdin {
-            // The parent can't kill this node any more if it doesn't stop.
-            true => drop(tiebeam_node::world::timeout(ORPHAN_STOP_TIMEOUT, node.stop()).await),
-            false => node.stop().await,
-        }
-        anyhow::Ok(())
-    });
-    // Blocked threads must not keep the process of a stopped node alive.
-    runtime.shutdown_background();
-    result
-}
-
-/// Waits for SIGTERM, Ctrl-C, or the end of standard input if that is asked for.
-async fn stop_signal(exit_with_stdin: bool) {
-    // Without a handler, SIGTERM ends the process, so no further action is necessary.
-    let Ok(mut terminate) = tokio::signal::unix::signal(tokio::signal::unix::SignalKind::terminate()) else {
-        return std::future::pending().await;
-    };
-    let stdin = async move {
-        match exit_with_stdin {
-            true => end_of_stdin().await,
-            false => std::future::pending().await,
-        }
-    };
-    tokio::select! {
-        _ = terminate.recv() => tracing::info!("stopping: received SIGTERM"),
-        _ = tokio::signal::ctrl_c() => tracing::info!("stopping: received Ctrl-C"),
-        () = stdin => tracing::info!("stopping: standard input has ended"),
+    let mut program = Program::with_config(config).optional_apps(applications());
+    if exit_with_stdin {
+        program = program.stop_with_parent(Box::pin(end_of_stdin()));
     }
+    program.try_run().map_err(|error| match error {
+        // Unwrapped, so that its hint is found.
+        ProgramError::Start(error) => error.into(),
+        error => error.into(),
+    })
 }
 
 /// Waits on a separate thread, since a read of standard input can't be cancelled and would delay the end of the

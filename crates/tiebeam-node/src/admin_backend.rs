@@ -1,9 +1,8 @@
-//! What the admin API needs of a node: its status, access rules, and the servers that other parts started.
+//! What the admin API needs of a node: its status and health, which its subsystems fill in, and its access rules.
 
-use std::collections::{BTreeMap, BTreeSet};
-use std::net::SocketAddr;
+use std::collections::BTreeSet;
 use std::path::PathBuf;
-use std::sync::{Arc, Mutex, MutexGuard};
+use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
@@ -12,31 +11,31 @@ use futures::future::BoxFuture;
 use tiebeam_actor::System;
 use tiebeam_admin::{AccessControl, AccessRules, KeyAccess, Remote, Source};
 use tiebeam_api::{
-    ClusterView, ConsumerStatus, CoreChange, GroupStatus, Health, MemberView, NodeStatus, PartitionStatus,
-    PipelineView, StateChecksum, UpgradeView, WorkflowCounts, WorkflowPartition,
+    ClusterView, CoreChange, GroupStatus, Health, MemberView, NodeStatus,
+    PipelineView, StateChecksum, UpgradeView,
 };
 use tiebeam_cluster::probe::Probe;
 use tiebeam_cluster::{Cluster, Inspect, Member, PeerIdentity, QuorumStatus, Readiness, Seed, Service, Services};
-use tiebeam_kv::KvState;
 use tiebeam_layout::VoterStatus;
-use tiebeam_log::{Group, Groups};
+use tiebeam_log::Groups;
 use tiebeam_metrics::Scrape;
+use tiebeam_subsystem::Replicas;
 use tiebeam_topics::Topics;
-use tiebeam_topics::partition::Partition;
 use tiebeam_wire::{GroupId, Instant, NodeId, Role};
 use tiebeam_workflow::Workflows;
-use tiebeam_world::lock;
 
-use crate::app::Application;
 use crate::chaos::Faults;
 use crate::config::Config;
 use crate::handle::Handle;
 use crate::probes::{ADMINISTRATORS_ONLY, Probes};
-use crate::topics::HostedPartition;
+use crate::subsystems::Subsystems;
 use crate::{pipelines, process};
 
 /// How long a member may take to report its status. After that, the cluster's view has no status for it.
 const ANSWER_TIMEOUT: Duration = Duration::from_millis(400);
+
+/// The number of failing children that the health names.
+const FAILURES_MAX: usize = 10;
 
 /// Implements the admin API's [`Source`] for a node.
 pub(crate) struct AdminBackend {
@@ -52,31 +51,12 @@ pub(crate) struct AdminBackend {
     allows_chaos: bool,
     faults: Arc<Faults>,
     handle: Handle,
-    apps: Vec<Arc<dyn Application>>,
     probes: Arc<Probes>,
-    hosted: Mutex<Hosted>,
-}
-
-#[derive(Default)]
-struct Hosted {
-    /// `None` on an edge.
-    groups: Option<Groups>,
-    /// The replica of the key store; `None` on edges and spares.
-    meta: Option<Group<KvState>>,
-    partitions: BTreeMap<GroupId, HostedPartition>,
-    workflows: BTreeMap<GroupId, (u32, Group<tiebeam_workflow::Partition>)>,
-    apps_started: BTreeSet<&'static str>,
-    /// `None` if Kafka's clients can't connect to this node.
-    kafka: Option<tiebeam_kafka::Server>,
+    subsystems: Subsystems,
 }
 
 impl AdminBackend {
-    pub(crate) fn new(
-        config: &Config,
-        handle: Handle,
-        apps: Vec<Arc<dyn Application>>,
-        probes: Arc<Probes>,
-    ) -> Arc<Self> {
+    pub(crate) fn new(config: &Config, handle: Handle, probes: Arc<Probes>, subsystems: Subsystems) -> Arc<Self> {
         Arc::new(Self {
             name: config.node.name.clone(),
             role: config.node.role.clone(),
@@ -88,10 +68,13 @@ impl AdminBackend {
             allows_chaos: config.chaos.allowed,
             faults: Arc::default(),
             handle,
-            apps,
             probes,
-            hosted: Mutex::default(),
+            subsystems,
         })
+    }
+
+    pub(crate) const fn subsystems(&self) -> &Subsystems {
+        &self.subsystems
     }
 
     pub(crate) fn probes(&self) -> &Probes {
@@ -108,48 +91,8 @@ impl AdminBackend {
         self.access.set(access_rules(config));
     }
 
-    pub(crate) fn set_groups(&self, groups: Groups) {
-        self.hosted().groups = Some(groups);
-    }
-
-    pub(crate) fn set_meta(&self, meta: Group<KvState>) {
-        self.hosted().meta = Some(meta);
-    }
-
-    pub(crate) fn add_partition(&self, partition: HostedPartition) {
-        self.hosted().partitions.insert(partition.group.id(), partition);
-    }
-
-    pub(crate) fn remove_partition(&self, group: GroupId) -> Option<HostedPartition> {
-        self.hosted().partitions.remove(&group)
-    }
-
-    pub(crate) fn add_workflows(&self, partition: u32, group: Group<tiebeam_workflow::Partition>) {
-        self.hosted().workflows.insert(group.id(), (partition, group));
-    }
-
-    pub(crate) fn set_kafka(&self, kafka: tiebeam_kafka::Server) {
-        self.hosted().kafka = Some(kafka);
-    }
-
-    /// Closes the connections of Kafka's clients.
-    pub(crate) async fn stop_kafka(&self) {
-        let kafka = self.hosted().kafka.take();
-        if let Some(kafka) = kafka {
-            kafka.stop().await;
-        }
-    }
-
-    pub(crate) fn kafka(&self) -> Option<SocketAddr> {
-        self.hosted().kafka.as_ref().map(tiebeam_kafka::Server::address)
-    }
-
-    pub(crate) fn set_app_started(&self, name: &'static str) {
-        self.hosted().apps_started.insert(name);
-    }
-
-    /// Answers requests of other members for this node's status, probes, and all requests of administrators.
-    pub(crate) fn serve_on(self: &Arc<Self>, cluster: &Cluster, remote: Remote) {
+    /// Answers requests of other members for this node's status and probes, and with `remote` those of administrators.
+    pub(crate) fn serve_on(self: &Arc<Self>, cluster: &Cluster, remote: Option<Remote>) {
         let status = Arc::downgrade(self);
         let handler = move |from: PeerIdentity, request: Bytes| {
             let (status, remote) = (status.upgrade(), remote.clone());
@@ -163,8 +106,8 @@ impl AdminBackend {
                     _ if request.is_empty() => {
                         serde_json::to_vec(&status.status()).map_err(|e| e.to_string()).map(Bytes::from)
                     }
-                    Role::Admin => remote.answer(&from.name, &request).await,
-                    Role::Core | Role::Edge => Err(ADMINISTRATORS_ONLY.to_owned()),
+                    Role::Admin if let Some(remote) = remote => remote.answer(&from.name, &request).await,
+                    _ => Err(ADMINISTRATORS_ONLY.to_owned()),
                 }
             }
             .boxed()
@@ -172,29 +115,20 @@ impl AdminBackend {
         cluster.serve(Service::ADMIN, Arc::new(handler));
     }
 
-    fn hosted(&self) -> MutexGuard<'_, Hosted> {
-        lock(&self.hosted)
+    /// Returns the node's groups; `None` on an edge.
+    fn hosted_groups(&self) -> Option<&Groups> {
+        self.subsystems.replicas.as_ref().map(Replicas::groups)
     }
 
     fn node(&self) -> NodeId {
-        self.handle.cluster.node()
+        self.handle.cluster().node()
     }
 
     fn groups(&self) -> Vec<GroupStatus> {
-        let hosted = self.hosted();
-        let name = |group: GroupId| {
-            if group == GroupId::META {
-                return "meta".to_owned();
-            }
-            if let Some((partition, _)) = hosted.workflows.get(&group) {
-                return format!("workflow/{partition}");
-            }
-            let partition = hosted.partitions.get(&group).map(|p| &p.name);
-            partition.map_or_else(|| group.to_string(), |p| format!("{}/{}", p.topic, p.partition))
-        };
+        let Some(replicas) = &self.subsystems.replicas else { return Vec::new() };
         let status = |g: tiebeam_log::GroupStatus| GroupStatus {
             group: g.group.0,
-            name: name(g.group),
+            name: replicas.name(g.group).unwrap_or_else(|| g.group.to_string()),
             members: g.members.iter().map(|m| m.0).collect(),
             holders: g.holders.iter().map(|m| m.0).collect(),
             term: g.term,
@@ -203,7 +137,7 @@ impl AdminBackend {
             stopped: g.stopped,
             rests: g.rests,
         };
-        hosted.groups.iter().flat_map(Groups::status).map(status).collect()
+        replicas.groups().status().into_iter().map(status).collect()
     }
 
     /// Returns the groups, without the leaders that can't commit anything as far as this node can tell.
@@ -212,7 +146,7 @@ impl AdminBackend {
     /// quiesced replica expects no heartbeats. So the connections decide. Readiness doesn't use this: a node must keep
     /// serving its other groups when one of them has lost its majority.
     fn groups_with_working_leaders(&self) -> Vec<GroupStatus> {
-        let members = self.handle.cluster.members().into_iter();
+        let members = self.handle.cluster().members().into_iter();
         let live: BTreeSet<u64> = members.filter(|member| member.live).map(|member| member.node.0).collect();
         let mut groups = self.groups();
         for group in &mut groups {
@@ -224,32 +158,6 @@ impl AdminBackend {
         groups
     }
 
-    fn partitions(&self) -> Vec<PartitionStatus> {
-        let is_leader = |p: &&HostedPartition| p.group.leader() == Some(self.node());
-        let status = |p: &HostedPartition| {
-            let status = p.group.read(Partition::status);
-            let consumers = status.consumers.into_iter();
-            PartitionStatus {
-                topic: p.name.topic.to_string(),
-                partition: p.name.partition,
-                end_offset: status.end.get(),
-                duplicates: status.counters.duplicates,
-                consumers: consumers.map(|(name, offset)| ConsumerStatus { name, offset: offset.get() }).collect(),
-            }
-        };
-        self.hosted().partitions.values().filter(is_leader).map(status).collect()
-    }
-
-    fn workflow_partitions(&self) -> Vec<WorkflowPartition> {
-        let hosted = self.hosted();
-        let led = hosted.workflows.values().filter(|(_, group)| group.leader() == Some(self.node()));
-        let counts = |(partition, group): &(u32, Group<tiebeam_workflow::Partition>)| {
-            let c = group.read(tiebeam_workflow::Partition::counts);
-            WorkflowPartition { partition: *partition, counts: api_counts(c) }
-        };
-        led.map(counts).collect()
-    }
-
     async fn member_view(&self, member: Member) -> MemberView {
         let answer = async {
             if member.node == self.node() {
@@ -258,11 +166,11 @@ impl AdminBackend {
             if !member.live {
                 return None;
             }
-            let request = self.handle.cluster.request(member.node, Service::ADMIN, Bytes::new(), ANSWER_TIMEOUT);
+            let request = self.handle.cluster().request(member.node, Service::ADMIN, Bytes::new(), ANSWER_TIMEOUT);
             serde_json::from_slice(&request.await.ok()?).ok()
         };
         let status: Option<NodeStatus> = answer.await;
-        let duty = match (member.role, self.handle.layout.layout().voter_status(member.node)) {
+        let duty = match (member.role, self.handle.layout().layout().voter_status(member.node)) {
             (Role::Core, VoterStatus::Votes) => "votes",
             (Role::Core, VoterStatus::Joins) => "joins",
             (Role::Core, VoterStatus::Leaves) => "leaves",
@@ -292,21 +200,6 @@ impl AdminBackend {
     }
 }
 
-/// Converts workflow counts to those of the admin API.
-#[must_use]
-pub const fn api_counts(c: tiebeam_workflow::Counts) -> WorkflowCounts {
-    WorkflowCounts {
-        started: c.started,
-        running: c.running,
-        completed: c.completed,
-        compensated: c.compensated,
-        failed: c.failed,
-        stuck: c.stuck,
-        retries: c.retries,
-        duplicates: c.duplicate_starts,
-    }
-}
-
 /// Returns the rules of the section `[access]`. It was checked when the configuration was read.
 fn access_rules(config: &Config) -> AccessRules {
     config.access_rules().unwrap_or_else(|error| {
@@ -333,11 +226,11 @@ impl Source for AdminBackend {
     fn health(&self) -> Health {
         let mut reasons = Vec::new();
         let mut live = true;
-        reasons.extend(self.hosted().groups.as_ref().and_then(Groups::blocked));
+        reasons.extend(self.hosted_groups().and_then(Groups::blocked));
         reasons.extend(process::open_files_exhausted());
-        let quorum = self.handle.cluster.quorum_status();
+        let quorum = self.handle.cluster().quorum_status();
         let (reached, voters) =
-            (self.handle.cluster.voters_reached().reached.len(), self.handle.cluster.voters().nodes.len());
+            (self.handle.cluster().voters_reached().reached.len(), self.handle.cluster().voters().nodes.len());
         match quorum {
             QuorumStatus::Majority => {}
             QuorumStatus::Unknown => {
@@ -355,9 +248,12 @@ impl Source for AdminBackend {
                 reasons.push(format!("{} has no leader", g.name));
             }
         }
-        let started = self.hosted().apps_started.clone();
-        let waiting = self.apps.iter().map(|app| app.name()).filter(|name| !started.contains(name));
-        reasons.extend(waiting.map(|name| format!("application {name} is starting")));
+        if let Some(failure) = self.handle.cluster().failure() {
+            live = false;
+            reasons.push(failure.to_owned());
+        }
+        reasons.extend(self.subsystems.tree.failures().iter().take(FAILURES_MAX).map(ToString::to_string));
+        reasons.extend(self.subsystems.iter().flat_map(|subsystem| subsystem.health()));
         let quorum = match quorum {
             QuorumStatus::Majority => "majority",
             QuorumStatus::Unknown => "unknown",
@@ -376,54 +272,46 @@ impl Source for AdminBackend {
 
     fn status(&self) -> NodeStatus {
         let disk = process::DiskSpace::of(&self.dir);
-        NodeStatus {
+        let mut status = NodeStatus {
             id: self.node().0,
             name: self.name.clone(),
             role: self.role.clone(),
-            incarnation: self.handle.cluster.incarnation().0,
+            incarnation: self.handle.cluster().incarnation().0,
             uptime_ms: u64::try_from(tiebeam_world::now().since(self.started).as_millis()).unwrap_or(u64::MAX),
-            processes: self.handle.system.process_count(),
+            processes: self.handle.system().process_count(),
             groups: self.groups_with_working_leaders(),
-            partitions: self.partitions(),
-            workflows: self.workflow_partitions(),
+            partitions: Vec::new(),
+            workflows: Vec::new(),
             chaos: self.allows_chaos.then(|| self.faults.counts()),
             memory_bytes: process::memory_bytes().unwrap_or(0),
             disk_bytes: disk.map_or(0, |disk| disk.total),
             disk_free_bytes: disk.map_or(0, |disk| disk.free),
-        }
+        };
+        self.subsystems.iter().for_each(|subsystem| subsystem.describe(&mut status));
+        status
     }
 
     fn measure(&self, scrape: &mut Scrape) {
         process::measure(&self.dir, scrape);
         self.faults.measure(scrape);
-        self.handle.cluster.measure(scrape);
+        self.handle.cluster().measure(scrape);
         self.probes.measure(scrape);
-        self.handle.kv.measure(scrape);
-        self.handle.topics.measure(scrape);
-        tiebeam_pipeline::measure(&self.handle.system, scrape);
-        let hosted = self.hosted();
-        crate::topics::measure(hosted.partitions.values(), self.node(), scrape);
-        if let Some(groups) = &hosted.groups {
-            groups.measure(scrape);
-        }
-        if let Some(meta) = &hosted.meta {
-            meta.read(|keys| keys.measure(scrape));
-        }
-        if let Some(kafka) = &hosted.kafka {
-            kafka.measure(scrape);
-        }
+        tiebeam_pipeline::measure(self.handle.system(), scrape);
+        self.subsystems.tree.measure(scrape);
+        self.hosted_groups().inspect(|groups| groups.measure(scrape));
+        self.subsystems.iter().for_each(|subsystem| subsystem.measure(scrape));
     }
 
     fn pipelines(&self) -> Vec<PipelineView> {
-        tiebeam_pipeline::running(&self.handle.system).into_iter().map(pipelines::view).collect()
+        tiebeam_pipeline::running(self.handle.system()).into_iter().map(pipelines::view).collect()
     }
 
     fn app(&self, name: &str) -> Option<String> {
-        self.apps.iter().find(|app| app.name() == name)?.report(&self.handle)
+        self.subsystems.apps.report(name)
     }
 
     fn transfer_leadership(&self) -> BoxFuture<'_, ()> {
-        let groups = self.hosted().groups.clone();
+        let groups = self.hosted_groups();
         async move {
             if let Some(groups) = groups {
                 groups.transfer_leadership().await;
@@ -433,7 +321,7 @@ impl Source for AdminBackend {
     }
 
     fn change_cores(&self, change: CoreChange) -> BoxFuture<'_, Result<(), String>> {
-        let layout = &self.handle.layout;
+        let layout = self.handle.layout();
         async move {
             let changed = match change {
                 CoreChange::Add(node) => layout.add(NodeId(node)).await,
@@ -454,7 +342,7 @@ impl Source for AdminBackend {
     }
 
     fn state_checksums(&self) -> BoxFuture<'_, Vec<StateChecksum>> {
-        let checksums = self.hosted().groups.as_ref().map(Groups::checksums);
+        let checksums = self.hosted_groups().map(Groups::checksums);
         async move {
             let Some(checksums) = checksums else { return Vec::new() };
             let view =
@@ -465,38 +353,38 @@ impl Source for AdminBackend {
     }
 
     fn keys(&self) -> KeyAccess {
-        KeyAccess { kv: self.handle.kv.clone(), reserved_prefixes: tiebeam_api::RESERVED_PREFIXES }
+        KeyAccess { kv: self.handle.kv().clone(), reserved_prefixes: tiebeam_api::RESERVED_PREFIXES }
     }
 
     fn actors(&self) -> Inspect {
-        self.handle.cluster.inspect()
+        self.handle.cluster().inspect()
     }
 
     fn services(&self) -> Services {
-        self.handle.cluster.services()
+        self.handle.cluster().services()
     }
 
     fn system(&self) -> Option<System> {
-        Some(self.handle.system.clone())
+        Some(self.handle.system().clone())
     }
 
     fn topics(&self) -> Topics {
-        self.handle.topics.clone()
+        self.handle.topics().clone()
     }
 
     fn workflows(&self) -> Workflows {
-        self.handle.workflows.clone()
+        self.handle.workflows().clone()
     }
 
     fn member(&self, of: Option<&str>) -> Option<NodeId> {
         let Some(of) = of else { return Some(self.node()) };
-        let members = self.handle.cluster.members();
+        let members = self.handle.cluster().members();
         members.iter().find(|member| member.name == of || member.node.0.to_string() == of).map(|member| member.node)
     }
 
     fn cluster(&self) -> BoxFuture<'_, ClusterView> {
         async move {
-            let members = self.handle.cluster.members();
+            let members = self.handle.cluster().members();
             let members = futures::future::join_all(members.into_iter().map(|m| self.member_view(m))).await;
             ClusterView { cluster: self.cluster_name.clone(), seen_by: self.node().0, members }
         }

@@ -3,9 +3,9 @@
 use std::error::Error;
 
 use futures::future::BoxFuture;
+use tiebeam_topics::consumer::ConsumerSpec;
 use tiebeam_workflow::Registry;
 
-use crate::consumers::ConsumerSpec;
 use crate::handle::Handle;
 
 /// Why an application can't start. The node tries again, with growing pauses.

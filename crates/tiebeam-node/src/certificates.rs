@@ -56,23 +56,36 @@ async fn load(config: &Config) -> Result<Credentials, ReloadError> {
     Ok(loaded.map_err(|_| ReloadError::Interrupted)??)
 }
 
-/// Watches the files and the certificate's expiry. Never returns.
-pub(crate) async fn watch(mut config: tokio::sync::watch::Receiver<Config>, cluster: Cluster, mut validity: Validity) {
-    let mut files = FileChanges::default();
-    let mut expiry = Expiry::default();
-    let mut renewal = Renewal::default();
-    let now = config.borrow().tls.clone();
-    files.observe(stamps(&now).await);
+/// Watches the files and the certificate's expiry. It outlives the task that runs it, so a restart misses no change.
+pub(crate) struct Watcher {
+    config: tokio::sync::watch::Receiver<Config>,
+    cluster: Cluster,
+    validity: Validity,
+    files: FileChanges,
+    expiry: Expiry,
+    renewal: Renewal,
+}
+
+impl Watcher {
+    pub(crate) async fn new(config: tokio::sync::watch::Receiver<Config>, cluster: Cluster, validity: Validity) -> Self {
+        let (mut files, tls) = (FileChanges::default(), config.borrow().tls.clone());
+        files.observe(stamps(&tls).await);
+        Self { config, cluster, validity, files, expiry: Expiry::default(), renewal: Renewal::default() }
+    }
+
+    /// Never returns.
+    pub(crate) async fn run(&mut self) {
+        let Self { config, cluster, validity, files, expiry, renewal } = self;
     loop {
-        if expiry.is_due(tiebeam_world::now(), validity, tiebeam_world::wall_clock_ms()) {
+        if expiry.is_due(tiebeam_world::now(), *validity, tiebeam_world::wall_clock_ms()) {
             warn_of_expiry(validity.left(tiebeam_world::wall_clock_ms()));
         }
         tiebeam_world::sleep(POLL_INTERVAL).await;
         let latest = config.borrow_and_update().clone();
-        if renewal.is_due(tiebeam_world::now(), validity, tiebeam_world::wall_clock_ms()) {
-            match renew(&latest, &cluster).await {
+        if renewal.is_due(tiebeam_world::now(), *validity, tiebeam_world::wall_clock_ms()) {
+            match renew(&latest, cluster).await {
                 Ok(credentials) => {
-                    validity = credentials.validity();
+                    *validity = credentials.validity();
                     let left = format_remaining(validity.left(tiebeam_world::wall_clock_ms()));
                     tracing::info!(serial = %credentials.serial(), left, "certificate was renewed and is in use");
                 }
@@ -85,9 +98,9 @@ pub(crate) async fn watch(mut config: tokio::sync::watch::Receiver<Config>, clus
         if !files.observe(stamps(&latest.tls).await) {
             continue;
         }
-        match use_files(&latest, &cluster).await {
+        match use_files(&latest, cluster).await {
             Ok(credentials) => {
-                validity = credentials.validity();
+                *validity = credentials.validity();
                 let left = format_remaining(validity.left(tiebeam_world::wall_clock_ms()));
                 tracing::info!(serial = %credentials.serial(), left, "certificate files changed and are in use");
             }
@@ -97,6 +110,7 @@ pub(crate) async fn watch(mut config: tokio::sync::watch::Receiver<Config>, clus
             }
         }
     }
+}
 }
 
 async fn use_files(config: &Config, cluster: &Cluster) -> Result<Credentials, ReloadError> {

@@ -11,10 +11,12 @@ use tiebeam_actor::{ChildState, ExitReason, Pid, ProcessInfo};
 use tiebeam_api::{ChaosCounts, ChaosLevel, ChaosRun};
 use tiebeam_kv::settings::SettingsMirror;
 use tiebeam_metrics::Scrape;
+use tiebeam_subsystem::{SupervisedTask, Tree};
 use tiebeam_wire::NodeId;
 
 use crate::handle::Handle;
 use crate::retry::Retry;
+use crate::subsystems::WorkflowHost;
 
 /// How often the node checks whether chaos mode was started.
 const POLL_INTERVAL: Duration = Duration::from_millis(500);
@@ -22,7 +24,7 @@ const POLL_INTERVAL: Duration = Duration::from_millis(500);
 /// The number of candidate actors for one fault. The next fault considers those that started after them.
 const ACTORS_MAX: usize = 1_000;
 
-/// The largest number of actors between an actor and the root supervisor.
+/// The largest number of actors between an actor and a supervisor of the node's tree.
 const DEPTH_MAX: usize = 64;
 
 /// The faults that were injected into this node.
@@ -51,9 +53,9 @@ impl Faults {
 }
 
 /// Injects faults while chaos mode is on. Never returns.
-pub(crate) async fn run(handle: Handle, faults: Arc<Faults>) {
+pub(crate) async fn run(handle: Handle, tree: Arc<Tree>, faults: Arc<Faults>) {
     let settings = follow_settings(&handle).await;
-    let mut injector = Injector { handle, faults, after: 0 };
+    let mut injector = Injector { handle, tree, faults, after: 0 };
     loop {
         let Some(level) = active_level(&settings) else {
             tiebeam_world::sleep(POLL_INTERVAL).await;
@@ -92,6 +94,7 @@ fn pause(level: ChaosLevel, random: u64) -> Duration {
 
 struct Injector {
     handle: Handle,
+    tree: Arc<Tree>,
     faults: Arc<Faults>,
     /// The serial number of the last actor that was a candidate.
     after: u64,
@@ -113,11 +116,11 @@ impl Injector {
 
     /// Kills a workflow engine with all instances that it runs.
     fn kill_engine(&self, random: u64) -> bool {
-        let system = &self.handle.system;
-        let children = system.process_info(self.handle.root.pid()).map(|root| root.children).unwrap_or_default();
-        let engines = children.into_iter().filter(|child| child.id.starts_with("workflow/"));
-        let running = engines.filter_map(|child| match child.state {
-            ChildState::Running(pid) => Some((child.id, pid)),
+        let system = self.handle.system();
+        let supervisors = self.tree.supervisors().into_iter().filter(|(path, _)| path == WorkflowHost::ENGINES);
+        let engines = supervisors.flat_map(|(_, supervisor)| system.children(supervisor));
+        let running = engines.filter_map(|child| match child.info.state {
+            ChildState::Running(pid) => Some((format!("workflow/{}", child.info.id), pid)),
             _ => None,
         });
         let Some((engine, pid)) = choose(running.collect(), random) else { return false };
@@ -128,7 +131,7 @@ impl Injector {
     }
 
     fn close_connection(&self, random: u64) -> bool {
-        let cluster = &self.handle.cluster;
+        let cluster = self.handle.cluster();
         let others = cluster.members().into_iter().filter(|member| member.live && member.node != cluster.node());
         let others: Vec<NodeId> = others.map(|member| member.node).collect();
         let Some(node) = choose(others, random).filter(|node| cluster.disconnect(*node)) else { return false };
@@ -137,23 +140,28 @@ impl Injector {
         true
     }
 
-    /// Kills an actor below the root supervisor. Others would be lost permanently, since no supervisor restarts them.
+    /// Kills an actor in the node's tree. Others would be lost permanently, since no supervisor restarts them. The tree's
+    /// own supervisors and tasks are spared, since chaos mode is about what applications survive.
     fn kill_actor(&mut self, random: u64) {
-        let system = &self.handle.system;
+        let system = self.handle.system();
         let after = Pid { node: system.node(), incarnation: system.incarnation(), serial: self.after };
         let actors = system.processes_after(after, ACTORS_MAX);
         self.after = actors.last().filter(|_| actors.len() == ACTORS_MAX).map_or(0, |last| last.pid.serial);
-        let supervised = actors.into_iter().filter(|actor| self.is_supervised(actor));
+        let supervisors: Vec<Pid> = self.tree.supervisors().into_iter().map(|(_, pid)| pid).collect();
+        let is_spared = |actor: &ProcessInfo| {
+            supervisors.contains(&actor.pid) || actor.kind == std::any::type_name::<SupervisedTask>()
+        };
+        let supervised = actors.into_iter().filter(|actor| !is_spared(actor) && self.is_below(actor, &supervisors));
         let Some(actor) = choose(supervised.collect(), random) else { return };
         tracing::warn!(pid = %actor.pid, kind = actor.kind, "chaos mode kills an actor");
         system.exit(actor.pid, ExitReason::Kill);
         self.faults.actors.fetch_add(1, Ordering::Relaxed);
     }
 
-    fn is_supervised(&self, actor: &ProcessInfo) -> bool {
-        let parent = |pid: &Pid| self.handle.system.process_info(*pid).and_then(|info| info.parent);
+    fn is_below(&self, actor: &ProcessInfo, supervisors: &[Pid]) -> bool {
+        let parent = |pid: &Pid| self.handle.system().process_info(*pid).and_then(|info| info.parent);
         let ancestors = std::iter::successors(actor.parent, parent).take(DEPTH_MAX);
-        ancestors.into_iter().any(|ancestor| ancestor == self.handle.root.pid())
+        ancestors.into_iter().any(|ancestor| supervisors.contains(&ancestor))
     }
 }
 
@@ -166,12 +174,10 @@ fn choose<T>(mut from: Vec<T>, random: u64) -> Option<T> {
 mod tests {
     use super::*;
 
-    /// Fails if a node gets so many faults that its root supervisor gives up, which ends the process.
     #[test]
-    fn faults_stay_below_the_restarts_of_the_root_supervisor() {
-        let (restarts, period) = crate::node::ROOT_RESTARTS;
+    fn pauses_between_faults_stay_near_their_interval() {
         let shortest = ChaosLevel::ALL.into_iter().map(|level| pause(level, 0)).min().expect("there are levels");
-        assert!(period.as_millis() / shortest.as_millis() < u128::from(restarts));
+        assert_eq!(shortest, Duration::from_millis(750));
         assert!(pause(ChaosLevel::Gentle, u64::MAX) < Duration::from_millis(12_500));
     }
 

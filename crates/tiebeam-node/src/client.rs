@@ -9,7 +9,7 @@ use tiebeam_topics::Topics;
 use tiebeam_wire::{GroupId, NodeId};
 use tiebeam_workflow::Workflows;
 
-use crate::{handle, topics};
+use crate::handle;
 
 /// A client for programs that aren't nodes. It has the same interface to keys, settings, topics and workflows as a
 /// node. Cheap to clone.
@@ -55,7 +55,7 @@ impl Client {
         let replicas = vec![NodeId(0)];
         let workflows = handle::workflows(client.clone(), &replicas);
         let kv = Kv::new(client.clone(), Route { group: GroupId::META, replicas });
-        let topics = topics::of_client(&name, kv.clone(), client, connector);
+        let topics = tiebeam_topic_host::topics_of_client(&name, kv.clone(), client, connector);
         Ok(Self { name, kv, workflows, topics })
     }
 

@@ -22,11 +22,13 @@ use tiebeam_cluster::quorum::SplitStrategy;
 use tiebeam_cluster::services::WhenCutOff;
 use tiebeam_cluster::{EdgeTopology, Seed};
 use tiebeam_net::{Cookie, CookieTooShort, DenyList, DenyListEntry, Identity};
+use tiebeam_subsystem::Section;
 use tiebeam_wire::{NodeId, Role};
 
 pub use self::check::NAME_BYTES_MAX;
 pub use self::read::ConfigError;
 use crate::error::ReloadError;
+pub use crate::subsystems::{KafkaSection, TasksSection};
 
 /// All sections of the file.
 #[derive(Clone, Default, PartialEq, Serialize, Deserialize)]
@@ -271,50 +273,6 @@ impl Default for JoinSection {
     }
 }
 
-/// Lets Kafka's clients use the cluster's topics.
-#[derive(Clone, PartialEq, Serialize, Deserialize)]
-#[serde(default)]
-pub struct KafkaSection {
-    /// TCP address for Kafka's clients. Connections are encrypted if there is a certificate.
-    /// Default none: Kafka's clients can't connect.
-    pub listen: String,
-    /// Address at which clients reach this node, `HOST:PORT`, if it differs from the one on which it listens. Default
-    /// none.
-    pub advertise: String,
-    /// Whether a topic is created when a client first asks for it. Default true.
-    pub create_topics: bool,
-    /// Partitions of a topic that is created without saying how many, from 1 to 64. Default 1.
-    pub partitions: u32,
-    /// Whether the node refuses to start if the address is taken. Otherwise it logs a warning. Default true.
-    pub required: bool,
-    /// Users that may connect, with their passwords: `NAME = "PASSWORD"`. Each may read and write all topics. Default
-    /// none: everybody who reaches the address may.
-    pub users: BTreeMap<String, String>,
-    /// Certificate that Kafka's clients see, in PEM format, with those between it and the authority that they know. Its
-    /// name is the one at which they connect. Default none: connections are not encrypted.
-    pub cert: PathBuf,
-    /// Private key of this certificate, in PEM format.
-    pub key: PathBuf,
-}
-
-/// Hides the passwords.
-impl fmt::Debug for KafkaSection {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let Self { listen, advertise, create_topics, partitions, required, users, cert, key } = self;
-        let mut debug = f.debug_struct("KafkaSection");
-        debug.field("listen", listen).field("advertise", advertise).field("create_topics", create_topics);
-        debug.field("partitions", partitions).field("required", required).field("users", &users.keys());
-        debug.field("cert", cert).field("key", key).finish()
-    }
-}
-
-impl Default for KafkaSection {
-    fn default() -> Self {
-        let (listen, advertise, users, cert, key) = Default::default();
-        Self { listen, advertise, create_topics: true, partitions: 1, required: true, users, cert, key }
-    }
-}
-
 /// Who may use the HTTP address from other machines.
 #[derive(Clone, Default, PartialEq, Serialize, Deserialize)]
 #[serde(default)]
@@ -338,15 +296,6 @@ impl fmt::Debug for AccessSection {
         debug.field("tokens", &tokens.keys()).field("networks", networks);
         debug.field("requests_per_minute", requests_per_minute).finish()
     }
-}
-
-/// The HTTP requests that tasks of workflows send from this node.
-#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
-#[serde(default)]
-pub struct TasksSection {
-    /// Hosts that tasks may call: names, `*.DOMAIN` or addresses, each with an optional `:PORT`. Default none: all
-    /// except link-local addresses.
-    pub hosts: Vec<String>,
 }
 
 /// Chaos mode, which injects faults into the running cluster.
@@ -375,6 +324,11 @@ impl Default for TracesSection {
 }
 
 impl Config {
+    /// Returns the sections that belong to subsystems.
+    fn sections(&self) -> [&dyn Section; 2] {
+        [&self.kafka, &self.tasks]
+    }
+
     /// Returns who may use the HTTP address from other machines.
     pub(crate) fn access_rules(&self) -> Result<AccessRules, AccessRuleError> {
         let AccessSection { tokens, networks, requests_per_minute } = &self.access;

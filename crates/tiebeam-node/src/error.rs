@@ -1,5 +1,6 @@
 use tiebeam_actor::{ChildError, ExitReason};
 use tiebeam_net::Identity;
+use tiebeam_subsystem::ReplicaError;
 
 use crate::data_dir::DataDirError;
 
@@ -118,8 +119,8 @@ pub enum StartError {
         #[from]
         tiebeam_log::OpenError,
     ),
-    /// A child can't be started.
-    #[error("child of the root supervisor can't be started")]
+    /// The consumer of an application can't be added.
+    #[error("consumer of an application can't be started")]
     Child(#[from] ChildError),
     /// The root supervisor can't be started.
     #[error("root supervisor can't be started: {0:?}")]
@@ -159,6 +160,16 @@ pub enum StartError {
         #[from]
         tiebeam_http::InvalidHost,
     ),
+}
+
+#[doc(hidden)]
+impl From<ReplicaError> for StartError {
+    fn from(error: ReplicaError) -> Self {
+        match error {
+            ReplicaError::Open { source, .. } => Self::Group(source),
+            error => Self::Root(ExitReason::other(error)),
+        }
+    }
 }
 
 impl StartError {

@@ -10,9 +10,9 @@ use futures::FutureExt;
 use tiebeam_cluster::{Cluster, PeerIdentity, Service};
 use tiebeam_net::Identity;
 use tiebeam_net::ca::{Authority, valid_for};
-use tiebeam_net::join::{JoinServerConfig, Tokens};
+use tiebeam_net::join::{JoinServer, JoinServerConfig, Tokens};
 use tiebeam_wire::{Instant, NodeId};
-use tiebeam_world::{TaskGuard, lock};
+use tiebeam_world::lock;
 use tokio::sync::watch;
 
 use crate::config::Config;
@@ -24,12 +24,12 @@ const ISSUE_INTERVAL_MIN: Duration = Duration::from_secs(60);
 /// The largest certificate request, in bytes.
 const REQUEST_BYTES_MAX: usize = 2048;
 
-/// Starts the server for joining nodes and renews certificates, if the configuration names an authority.
-pub(crate) fn start(
+/// Renews certificates, and returns the server for joining nodes, if the configuration names an authority.
+pub(crate) fn open(
     config: &Config,
     running: &watch::Sender<Config>,
     cluster: &Cluster,
-) -> Result<Option<TaskGuard>, StartError> {
+) -> Result<Option<JoinServer>, StartError> {
     let join = &config.join;
     if join.authority.as_os_str().is_empty() {
         return Ok(None);
@@ -51,7 +51,7 @@ pub(crate) fn start(
     };
     cluster.serve(Service::CERTIFICATE, Arc::new(handler));
     tracing::info!(address = %join.listen, "accepts new nodes that have a token");
-    Ok(Some(tiebeam_world::spawn("node.join_server", server.run()).into_guard()))
+    Ok(Some(server))
 }
 
 /// Returns the section `[cluster]` with the cookie, for the configuration of a new node.

@@ -2,24 +2,17 @@
 //!
 //! ```text
 //! Node::start: check configuration and certificate ─▶ claim the directory ─▶ open storage ─▶ join the cluster
-//!     core: meta group ─▶ workflow groups ─▶ the partitions that the layout assigns to the node
-//!     every node: HTTP ─▶ applications
+//!     ─▶ open the replicas of the subsystems ─▶ start the tree
 //! ```
 //!
 //! Certificate, cookies and revocations can change while the node runs: by [`Node::reload`], by
 //! [`Node::reload_on_hangup`], and because the node watches the certificate's files.
 //!
-//! A program can start a node with its own [`Application`]s:
+//! A [`Program`] runs a node with its own [`Application`]s until it is told to stop:
 //!
 //! ```no_run
-//! use tiebeam_node::{Config, Node};
-//!
-//! # async fn run() -> Result<(), Box<dyn std::error::Error>> {
-//! let config = Config::read(Some("core-1.toml".as_ref()))?;
-//! let node = Node::start(config, Vec::new()).await?;
-//! println!("{} members", node.handle().cluster().members().len());
-//! # Ok(())
-//! # }
+//! # let shop = tiebeam_node::WorkflowApp::new("shop", |_, _, input| async { Ok(input) });
+//! tiebeam_node::Program::from_args().app(shop).run();
 //! ```
 //!
 //! All checks happen before anything runs, so a node never starts partially. Errors are typed, and name the key, file
@@ -29,60 +22,57 @@
 //
 // - `config`, `data_dir`, `error`, `process`, `telemetry`: what a node reads at its start, and the process in which it
 //   runs
-// - `catalog`, `topics`, `consumers`, `handle`: what applications use
-// - `app`, `pipelines`, `workflow_app`: applications and their parts
-// - `core_groups`, `partitions`, `certificates`, `admin_backend`, `chaos` and others: what a node runs in the
-//   background
+// - `handle`, `app`, `workflow_app`: applications, and what they use
+// - `subsystems`: the list of subsystems, with their replicas and children
+// - `admin_backend`, `certificates`, `probes`, `chaos` and others, then `foundation`: what every node runs
 // - `node`: starts and stops all of that
-// - `embedded`, `hangup`: more ways to start and to reload a node
+// - `embedded`, `hangup`, `program`: more ways to start and to reload a node
 
 mod admin_backend;
 mod app;
-mod catalog;
 mod certificates;
 mod chaos;
 mod client;
 mod config;
-mod consumers;
-mod core_groups;
 pub mod data_dir;
 mod embedded;
 mod error;
+mod foundation;
 mod handle;
 mod hangup;
 mod health_reporter;
 mod https;
 mod issuer;
-mod kafka;
 mod known_cores;
 pub mod local;
 mod node;
-mod partitions;
 pub mod pipelines;
 mod probes;
 mod process;
+mod program;
 mod retry;
+mod subsystems;
 pub mod telemetry;
 mod temporary_dir;
 pub mod topics;
 mod workflow_app;
-mod workflows_retention;
 
-pub use admin_backend::api_counts;
 pub use app::{AppError, Application};
-pub use catalog::{Catalog, CreateTopicError};
 pub use client::Client;
 pub use config::{
     AccessSection, ChaosSection, ClusterSection, Config, ConfigError, HttpsSection, JoinSection, KafkaSection,
     ListenSection, NAME_BYTES_MAX, NodeSection, TasksSection, TlsSection, TracesSection,
 };
-pub use consumers::{BoxProcessor, ConsumerSpec};
 pub use data_dir::DataDirError;
 pub use embedded::EmbeddedError;
 pub use error::{ReloadError, StartError};
 pub use handle::Handle;
 pub use node::Node;
+#[doc(hidden)]
+pub use node::Simulated;
 pub use process::disable_huge_pages;
+pub use program::{Program, ProgramError};
+pub use subsystems::api_counts;
 pub use workflow_app::WorkflowApp;
 
 #[doc(no_inline)]
@@ -103,6 +93,8 @@ pub use tiebeam_net::{Entrance, EntranceError};
 pub use tiebeam_pipeline as pipeline;
 pub use tiebeam_shared_data as shared_data;
 pub use tiebeam_storage as storage;
+pub use tiebeam_topic_host::{Catalog, CreateTopicError, TopicAccess};
+pub use tiebeam_topics::consumer::{BoxProcessor, ConsumerSpec};
 pub use tiebeam_wire as wire;
 pub use tiebeam_workflow as workflow;
 pub use tiebeam_world as world;

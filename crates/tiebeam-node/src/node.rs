@@ -1,85 +1,82 @@
-//! Starts and stops a node: all its parts, in order, under one supervision tree.
+//! Starts and stops a node: its storage and connections, and on them one supervision tree.
 
 use std::fmt;
+use std::net::{Ipv4Addr, SocketAddr};
 use std::sync::Arc;
 use std::time::Duration;
 
 use futures::future::BoxFuture;
-use tiebeam_actor::{ExitReason, SupervisorSpec, System};
-use tiebeam_admin::{Bound, Server};
+use tiebeam_actor::System;
+use tiebeam_admin::Bound;
 use tiebeam_cluster::Cluster;
-use tiebeam_dashboard::Dashboard;
-use tiebeam_http::otlp;
 use tiebeam_log::{Groups, Starts};
 use tiebeam_net::{Credentials, Validity};
 use tiebeam_storage::disk::RealDisk;
 use tiebeam_storage::{SnapshotStore, Wal};
+use tiebeam_subsystem::{Context, Replicas, Tree};
 use tiebeam_wire::{NodeId, Role};
-use tiebeam_world::TaskGuard;
+use tokio::sync::watch;
 
 use crate::admin_backend::AdminBackend;
 use crate::app::Application;
-use crate::certificates;
 use crate::config::Config;
-use crate::consumers::ClearOnDrop;
-use crate::core_groups::{self, GroupStorage};
 use crate::data_dir::{self, Claim, DataDirError};
 use crate::error::{ReloadError, StartError};
+use crate::foundation::Foundation;
 use crate::handle::Handle;
-use crate::health_reporter;
 use crate::https::Https;
-use crate::issuer;
-use crate::known_cores;
 use crate::probes::Probes;
-use crate::process;
-use crate::retry::Retry;
+use crate::subsystems::{KafkaListener, Subsystems};
 use crate::temporary_dir::TemporaryDir;
+use crate::{certificates, known_cores, process};
 
-/// The number of restarts within a period after which the root supervisor gives up, and the process ends.
-pub(crate) const ROOT_RESTARTS: (u32, Duration) = (20, Duration::from_secs(10));
-
-/// A running node. Stop it with [`Node::stop`]. If it is only dropped, some of its tasks run until the runtime ends.
+/// A running node. Stop it with [`Node::stop`]. If it is only dropped, its supervision tree stops, but its replicas and
+/// connections stay until the runtime ends.
 pub struct Node {
     handle: Handle,
-    groups: Option<Groups>,
-    http: Server,
+    http_address: SocketAddr,
     https: Option<Https>,
     pub(crate) status: Arc<AdminBackend>,
     /// The configuration in use.
-    config: tokio::sync::watch::Sender<Config>,
-    _tasks: Vec<TaskGuard>,
-    _claim: Claim,
-    _consumers: ClearOnDrop,
+    config: watch::Sender<Config>,
+    tree: CloseOnDrop,
+    _claim: Option<Claim>,
     /// The data directory of an in-memory node. This is the last field, so that the directory is removed after
     /// everything else.
     pub(crate) temporary: Option<TemporaryDir>,
 }
 
-/// The parts of which a node is composed. They are open, but nothing uses them yet.
-struct Parts {
-    apps: Vec<Arc<dyn Application>>,
+/// The actors, connections and storage on which a node is built. A simulation supplies its own.
+#[doc(hidden)]
+#[derive(Debug)]
+pub struct Simulated {
+    pub system: System,
+    pub cluster: Cluster,
+    pub wal: Wal,
+    pub snapshots: SnapshotStore,
+    pub starts: Starts,
+}
+
+/// The sockets and files that a simulated node doesn't have.
+struct Host {
     claim: Claim,
-    storage: GroupStorage,
-    system: System,
-    cluster: Cluster,
     http: Bound,
     https: Option<Https>,
-    kafka: Option<crate::kafka::Listener>,
     validity: Validity,
+}
+
+struct CloseOnDrop(Arc<Tree>);
+
+impl Drop for CloseOnDrop {
+    fn drop(&mut self) {
+        self.0.close();
+    }
 }
 
 impl fmt::Debug for Node {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.debug_struct("Node").field("handle", &self.handle).finish_non_exhaustive()
     }
-}
-
-/// Starts to send traces, if the configuration names a collector.
-fn send_traces(config: &Config) -> Option<TaskGuard> {
-    // Empty if there is none; other texts were checked before.
-    let endpoint = otlp::endpoint(&config.traces.otlp).ok()?;
-    let (cluster, node) = (&config.cluster.name, &config.node.name);
-    Some(otlp::start(&otlp::Settings { endpoint, one_in: config.traces.one_in, cluster, node }))
 }
 
 impl Node {
@@ -95,6 +92,16 @@ impl Node {
         Box::pin(Self::start_all(config, apps))
     }
 
+    /// Starts a node without anything that needs real sockets or files: HTTP, Kafka's clients, and certificates.
+    #[doc(hidden)]
+    pub fn start_simulated(
+        config: Config,
+        apps: Vec<Arc<dyn Application>>,
+        parts: Simulated,
+    ) -> BoxFuture<'static, Result<Self, StartError>> {
+        Box::pin(async move { Self::compose(&config, apps, parts, None, None).await })
+    }
+
     async fn start_all(config: Config, apps: Vec<Arc<dyn Application>>) -> Result<Self, StartError> {
         let unknown = config.apps.keys().find(|name| !apps.iter().any(|app| app.name() == *name));
         if let Some(name) = unknown {
@@ -105,9 +112,9 @@ impl Node {
         tiebeam_metrics::PROGRAM.install();
         // These checks have no lasting effect, so they come before the first write.
         let connections_max = process::http_connections_max(process::raise_open_files_max());
-        let http =
-            Bound::bind(config.listen.http).await?.connections_max(connections_max).tls(https.as_ref().map(Https::tls));
-        let kafka = crate::kafka::bind(&config).await?;
+        let http = Bound::bind(config.listen.http).await?.connections_max(connections_max);
+        let http = http.tls(https.as_ref().map(Https::tls));
+        let kafka = KafkaListener::bind(&config.kafka, &config.cluster.name).await?;
         let claim = data_dir::claim(&config.node.dir, config.id(), &config.cluster.name)?;
         let incarnation = claim.incarnation;
         // An edge has no groups, but the log also locks the directory against other processes.
@@ -119,89 +126,60 @@ impl Node {
         let snapshots = SnapshotStore::open(&config.node.dir, disk.clone())?;
         let unwritable = |source| DataDirError::Unwritable { dir: config.node.dir.clone(), source };
         let starts = Starts::load(&config.node.dir, disk, incarnation).map_err(unwritable)?;
-        let storage = GroupStorage { wal, snapshots, starts };
 
         let system = System::new(config.id(), incarnation);
-        let validity = credentials.validity();
+        let host = Host { claim, http, https, validity: credentials.validity() };
         let mut cluster = cluster_config(&config, incarnation, credentials)?;
         cluster.seeds.push(known_cores::seed(&config.node.dir).map_err(unwritable)?);
         let cluster = Cluster::start(cluster, system.clone()).await?;
-        let parts = Parts { apps, claim, storage, system, cluster: cluster.clone(), http, https, kafka, validity };
-        let started = Box::pin(Self::compose(&config, parts)).await;
+        let parts = Simulated { system, cluster: cluster.clone(), wal, snapshots, starts };
+        let started = Box::pin(Self::compose(&config, apps, parts, Some(host), kafka)).await;
         if started.is_err() {
             cluster.shutdown().await;
         }
         started
     }
 
-    async fn compose(config: &Config, parts: Parts) -> Result<Self, StartError> {
-        let Parts { apps, claim, storage, system, cluster, http, https, kafka, validity } = parts;
-        let cores: Arc<[NodeId]> = config.cores().into_keys().collect();
-        let (restarts, period) = ROOT_RESTARTS;
-        let root = SupervisorSpec::one_for_one().intensity(restarts, period).start(system.starter()).await;
-        let root = root.map_err(StartError::Root)?;
-        let handle = Handle::new(&config.node.name, Arc::clone(&cores), cluster.clone(), system.clone(), root.clone());
-        let consumers = ClearOnDrop(handle.consumers.clone());
-        let apps: Vec<Arc<dyn Application>> =
-            apps.into_iter().filter(|app| config.apps.contains_key(app.name())).collect();
-        let version_file = (config.role() == Role::Core).then(|| claim.version_file());
-        let probes =
-            Probes::new(cluster.clone(), handle.layout.clone(), version_file, !storage.wal.groups().is_empty());
-        let status = AdminBackend::new(config, handle.clone(), apps.clone(), Arc::clone(&probes));
+    async fn compose(
+        config: &Config,
+        apps: Vec<Arc<dyn Application>>,
+        Simulated { system, cluster, wal, snapshots, starts }: Simulated,
+        host: Option<Host>,
+        kafka: Option<KafkaListener>,
+    ) -> Result<Self, StartError> {
+        let founders: Vec<NodeId> = config.cores().into_keys().collect();
+        let tree = CloseOnDrop(Arc::new(Tree::new(system.clone())));
+        let handle = Handle::new(Context::new(&config.node.name, &founders, cluster.clone(), system), &tree.0);
+        let replicas = (config.role() == Role::Core).then(|| {
+            let (node, transport) = (cluster.node(), Arc::new(cluster.clone()));
+            Replicas::new(node, Groups::start_verified(node, Arc::new(wal), snapshots, transport, starts), founders)
+        });
+        let version_file = host.as_ref().filter(|_| replicas.is_some()).map(|host| host.claim.version_file());
+        // Before any replica opens, since it may get commands that need the stored version.
+        let probes = Probes::new(&handle.context, replicas.as_ref(), version_file);
+        let subsystems = Subsystems::open(config, &handle, Arc::clone(&tree.0), replicas.clone(), apps, kafka).await?;
+        if let Some(replicas) = &replicas {
+            probes.check_if_alone(replicas).await;
+        }
+        let status = AdminBackend::new(config, handle.clone(), Arc::clone(&probes), subsystems);
 
-        let mut tasks = vec![tiebeam_world::spawn("node.root", exit_when_root_ends(system, root.pid())).into_guard()];
-        tasks.extend(send_traces(config));
-        let running = tokio::sync::watch::Sender::new(config.clone());
-        let watch = certificates::watch(running.subscribe(), cluster.clone(), validity);
-        tasks.push(tiebeam_world::spawn("node.certificates", watch).into_guard());
-        tasks.extend(https.iter().map(|https| tiebeam_world::spawn("node.https", https.run()).into_guard()));
-        tasks.extend(issuer::start(config, &running, &cluster)?);
-        let cores = known_cores::record(cluster.clone(), config.node.dir.clone());
-        tasks.push(tiebeam_world::spawn("node.known_cores", cores).into_guard());
-        tasks.push(tiebeam_world::spawn("node.layout", handle.layout.clone().follow()).into_guard());
-        let mut groups = None;
-        if config.role() == Role::Core {
-            let (opened, watch) = Box::pin(core_groups::open(config, &handle, storage, &status, &apps)).await?;
-            groups = Some(opened);
-            tasks.push(tiebeam_world::spawn("node.partitions", watch).into_guard());
+        let running = watch::Sender::new(config.clone());
+        let foundation = Foundation { config, handle: &handle, status: &status };
+        foundation.supervise_cluster(probes);
+        let (mut http_address, mut url) = (SocketAddr::from((Ipv4Addr::UNSPECIFIED, 0)), String::new());
+        let (mut https, mut claim) = (None, None);
+        if let Some(host) = host {
+            foundation.supervise_certificates(&running, host.validity).await?;
+            (http_address, url) = foundation.supervise_admin(host.http, host.https.clone());
+            (https, claim) = (host.https, Some(host.claim));
         }
-        let dashboard = Dashboard::new(tiebeam_dashboard::pages::all());
-        tasks.push(tiebeam_world::spawn("node.dashboard", dashboard.run()).into_guard());
-        let http = http.into_server(status.clone(), dashboard.routes()).spawn();
-        status.serve_on(&cluster, http.remote());
-        tasks.push(tiebeam_world::spawn("node.probes", probes.run()).into_guard());
-        if let Some(bound) = kafka {
-            status.set_kafka(crate::kafka::serve(bound, config, &handle));
-        }
-        if let Some(faults) = status.faults() {
-            tracing::warn!("chaos mode is allowed on this node: tiebeam chaos start kills its actors and connections");
-            tasks.push(tiebeam_world::spawn("node.chaos", crate::chaos::run(handle.clone(), faults)).into_guard());
-        }
-        tasks.push(
-            tiebeam_world::spawn("node.health", health_reporter::run(cluster.clone(), status.clone())).into_guard(),
-        );
-        for app in apps {
-            let settings = config.apps.get(app.name()).cloned().unwrap_or_default();
-            let run = start_app(app, handle.clone(), settings, status.clone());
-            tasks.push(tiebeam_world::spawn("node.app", run).into_guard());
-        }
+        tree.0.start().await.map_err(StartError::Root)?;
         tracing::info!(
             node = %config.id(), name = config.node.name, role = config.node.role,
-            incarnation = cluster.incarnation().0, quic = %cluster.local_addr(), http = %http.address(), url = %http.url(),
+            incarnation = cluster.incarnation().0, quic = %cluster.local_addr(), http = %http_address, %url,
             "node started"
         );
-        Ok(Self {
-            handle,
-            groups,
-            http,
-            https,
-            status,
-            config: running,
-            _tasks: tasks,
-            _claim: claim,
-            _consumers: consumers,
-            temporary: None,
-        })
+        Ok(Self { handle, http_address, https, status, config: running, tree, _claim: claim, temporary: None })
     }
 
     /// Returns the node's access to the cluster.
@@ -212,14 +190,14 @@ impl Node {
 
     /// Returns the address on which the node serves HTTP.
     #[must_use]
-    pub const fn http(&self) -> std::net::SocketAddr {
-        self.http.address()
+    pub const fn http(&self) -> SocketAddr {
+        self.http_address
     }
 
     /// Returns the address on which the node serves Kafka's clients; `None` if it doesn't.
     #[must_use]
-    pub fn kafka(&self) -> Option<std::net::SocketAddr> {
-        self.status.kafka()
+    pub fn kafka(&self) -> Option<SocketAddr> {
+        self.status.subsystems().kafka
     }
 
     /// Applies the certificates, keys, authority, cookies, revocations and access rules of `config`, without closing
@@ -233,7 +211,7 @@ impl Node {
                 Some(https) => Some(https.prepare(Some(&config)).await?),
                 None => None,
             };
-            let credentials = certificates::apply(&config, &self.handle.cluster).await?;
+            let credentials = certificates::apply(&config, self.handle.cluster()).await?;
             if let Some(https) = https {
                 https.apply();
             }
@@ -252,28 +230,24 @@ impl Node {
     }
 
     /// Stops the node gracefully. It first leaves groups, names, presence and services, and continues to serve for
-    /// [`NodeSection::drain_ms`](crate::config::NodeSection::drain_ms). Then it stops the children of the root
-    /// supervisor in reverse order of their start, the replicated groups, and the connections. The other nodes are
-    /// informed. Afterwards the ports and the data directory are free, even if handles of the node still exist.
+    /// [`NodeSection::drain_ms`](crate::config::NodeSection::drain_ms). Then it stops its supervision tree in reverse
+    /// order of the start, the replicated groups, and the connections. The other nodes are informed. Afterwards the
+    /// ports and the data directory are free, even if handles of the node still exist.
     pub fn stop(self) -> BoxFuture<'static, ()> {
         Box::pin(self.stop_all())
     }
 
     async fn stop_all(self) {
-        drop(self._tasks);
         let drain = Duration::from_millis(self.config.borrow().node.drain_ms);
         tracing::info!(?drain, "node is draining");
-        self.handle.cluster.drain();
+        Foundation::prepare_to_drain(&self.tree.0).await;
+        self.handle.cluster().drain();
         tiebeam_world::sleep(drain).await;
-        self.status.stop_kafka().await;
-        // An error means that the root supervisor has already ended.
-        let _ = self.handle.root.stop(ExitReason::Shutdown).await;
-        if let Some(groups) = self.groups {
-            groups.transfer_leadership().await;
-            groups.stop().await;
+        self.tree.0.stop().await;
+        if let Some(replicas) = &self.status.subsystems().replicas {
+            replicas.stop().await;
         }
-        self.http.stop().await;
-        self.handle.cluster.shutdown().await;
+        self.handle.cluster().shutdown().await;
         tracing::info!("node stopped");
     }
 }
@@ -304,22 +278,4 @@ fn cluster_config(
     cluster.zone.clone_from(&config.node.zone);
     env!("CARGO_PKG_VERSION").clone_into(&mut cluster.program_version);
     Ok(cluster)
-}
-
-async fn start_app(app: Arc<dyn Application>, handle: Handle, settings: toml::Table, status: Arc<AdminBackend>) {
-    let mut retry = Retry::default();
-    while let Err(error) = app.start(handle.clone(), settings.clone()).await {
-        tracing::warn!(app = app.name(), error = &*error, "application did not start, trying again");
-        retry.pause().await;
-    }
-    tracing::info!(app = app.name(), "application started");
-    status.set_app_started(app.name());
-}
-
-/// Ends the process when the root supervisor gives up. A node that works only partially is worse than none, and a
-/// service manager can restart it.
-async fn exit_when_root_ends(system: System, root: tiebeam_actor::Pid) {
-    let reason = system.wait(root).await;
-    tracing::error!(?reason, "root supervisor gave up; ending the process");
-    std::process::exit(70);
 }

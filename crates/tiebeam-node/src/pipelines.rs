@@ -1,16 +1,9 @@
 //! Pipelines on a node: their view in the admin API, and topics as their sources and destinations.
 
-mod spill;
-mod state_format;
-mod topic_flow;
-mod topics;
-
 use tiebeam_api::{PipelineView, StageView};
 use tiebeam_pipeline::{PipelineInfo, StageInfo, StageKind};
 
-pub use self::spill::TopicSpill;
-pub use self::topic_flow::TopicFlow;
-pub use self::topics::{from_topic, to_topic};
+pub use tiebeam_topic_host::pipelines::{TopicFlow, TopicSpill, from_topic, to_topic};
 
 /// Returns a pipeline as the admin API shows it.
 pub(crate) fn view(pipeline: PipelineInfo) -> PipelineView {

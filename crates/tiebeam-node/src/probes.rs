@@ -15,7 +15,8 @@ use tiebeam_cluster::probe::{Probe, ProbeAnswer};
 use tiebeam_cluster::{Cluster, RequestError, Service};
 use tiebeam_layout::LayoutManager;
 use tiebeam_metrics::Scrape;
-use tiebeam_wire::{ClusterVersion, NodeId, Role};
+use tiebeam_subsystem::{Context, Replicas};
+use tiebeam_wire::{ClusterVersion, GroupId, NodeId, Role};
 
 use self::clock::ClockCheck;
 use self::version::Versions;
@@ -52,15 +53,20 @@ pub(crate) struct Probes {
 }
 
 impl Probes {
-    /// Starts with the stored version and an unverified clock. `file` is `None` on an edge, which stores nothing.
-    pub(crate) fn new(cluster: Cluster, layout: LayoutManager, file: Option<VersionFile>, has_data: bool) -> Arc<Self> {
-        let role = if file.is_some() { Role::Core } else { Role::Edge };
-        let (versions, clock) = (Versions::new(cluster.clone(), file, has_data), ClockCheck::new(cluster.clock()));
+    /// Starts with the stored version and an unverified clock. An edge has neither `replicas` nor a `file`.
+    pub(crate) fn new(context: &Context, replicas: Option<&Replicas>, file: Option<VersionFile>) -> Arc<Self> {
+        let Context { cluster, layout, .. } = context.clone();
+        let role = if replicas.is_some() { Role::Core } else { Role::Edge };
+        let is_founding = replicas.is_some_and(|replicas| replicas.found_at_start().is_empty());
+        let (versions, clock) = (Versions::new(cluster.clone(), file, is_founding), ClockCheck::new(cluster.clock()));
         Arc::new(Self { cluster, layout, role, is_alone: AtomicBool::new(false), versions, clock })
     }
 
-    /// Tells that this core is the only member of `meta`, so that no other core has a say.
-    pub(crate) async fn start_alone(&self) {
+    /// Finds out whether this core is the only member of `meta`, which must be open. Then no other core has a say.
+    pub(crate) async fn check_if_alone(&self, replicas: &Replicas) {
+        if !is_only_member(replicas).await {
+            return;
+        }
         self.is_alone.store(true, Ordering::Relaxed);
         self.cluster.clock().trust_own();
         if self.versions.is_founding() {
@@ -152,6 +158,26 @@ impl Probes {
         let ahead_ms = answer.wall_clock_ms.saturating_add(way_back_ms).saturating_sub(tiebeam_world::wall_clock_ms());
         Outcome::Answered { answer, ahead_ms }
     }
+}
+
+/// Returns whether this core has founded its cluster alone, and is still the only voter of `meta`. A cluster that has
+/// grown from it has more members than the configuration names.
+async fn is_only_member(replicas: &Replicas) -> bool {
+    if !replicas.is_founder() || replicas.founders().len() > 1 {
+        return false;
+    }
+    // Raft reports the stored members a moment after its start, and none if the group was never founded.
+    let stored_members = async {
+        loop {
+            let mut groups = replicas.groups().status().into_iter();
+            match groups.find(|group| group.group == GroupId::META && !group.members.is_empty()) {
+                Some(meta) => return meta.members,
+                None => tiebeam_world::sleep(Duration::from_millis(2)).await,
+            }
+        }
+    };
+    !replicas.found_at_start().contains(&GroupId::META)
+        || tiebeam_world::timeout(Duration::from_secs(5), stored_members).await.unwrap_or_default() == replicas.founders()
 }
 
 /// A node's answer to a request of a member that it doesn't know. Programs that are older than probes say the same.

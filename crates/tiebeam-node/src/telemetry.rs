@@ -35,10 +35,13 @@ static LINES: Lines = Lines::new();
 /// Lines that can't be written are dropped, and counted as `tiebeam_node_dropped_log_lines_total`.
 pub fn install() {
     let filter = EnvFilter::try_from_env("TIEBEAM_TRACE").unwrap_or_else(|_| EnvFilter::new(DEFAULT_FILTER));
+    let names_openraft = filter.to_string().contains("openraft");
     let colours = io::IsTerminal::is_terminal(&io::stderr()) && std::env::var_os("NO_COLOR").is_none();
     let builder = tracing_subscriber::fmt().with_env_filter(filter).with_writer(|| StandardError).with_ansi(colours);
     // A test or the program may have installed its own subscriber.
-    let _ = builder.try_init();
+    if builder.try_init().is_ok() && names_openraft {
+        tiebeam_log::show_raft_log();
+    }
 }
 
 /// Returns the number of lines dropped since the process started.

@@ -12,21 +12,21 @@ use tiebeam_kv::{Keys, Kv, KvError, Lease, OPS_MAX, Op, Txn};
 use tiebeam_topics::group::AnnouncedMember;
 
 /// The prefix of the keys of all group members.
-pub(super) const MEMBERS: &str = "groups/members/";
+pub(crate) const MEMBERS: &str = "groups/members/";
 
 /// How long a member that crashed keeps its key and its partitions.
-pub(super) const LEASE: Duration = Duration::from_secs(10);
+pub(crate) const LEASE: Duration = Duration::from_secs(10);
 
 /// The members that this node has recorded. Their keys expire with the node's lease.
 #[derive(Default)]
-pub(super) struct Announced {
+pub(crate) struct Announced {
     lease: Option<Arc<Lease>>,
     written: BTreeSet<AnnouncedMember>,
 }
 
 impl Announced {
     /// Changes the recorded members to `members`.
-    pub(super) async fn replace(&mut self, kv: &Kv, members: BTreeSet<AnnouncedMember>) -> Result<(), KvError> {
+    pub(crate) async fn replace(&mut self, kv: &Kv, members: BTreeSet<AnnouncedMember>) -> Result<(), KvError> {
         if self.lease.as_ref().is_some_and(|lease| lease.ended().now_or_never().is_some()) {
             *self = Self::default();
         }

@@ -49,7 +49,7 @@ const REPLICAS_DEFAULT: usize = 3;
 /// The smallest size limit of a partition, in bytes.
 const RETENTION_BYTES_MIN: u64 = 1024 * 1024;
 /// The largest number of partitions of a topic.
-pub(crate) const PARTITIONS_MAX: u32 = 64;
+pub const PARTITIONS_MAX: u32 = 64;
 
 /// Why a topic was not created.
 #[derive(Debug, thiserror::Error)]

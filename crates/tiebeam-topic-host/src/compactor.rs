@@ -11,8 +11,8 @@ use tiebeam_topics::fetch::{FetchServer, replicated_end};
 use tiebeam_topics::partition::Partition;
 use tiebeam_wire::{GroupId, NodeId};
 
-use super::retention::limits;
 use crate::catalog::Catalog;
+use crate::retention::limits;
 
 /// How often a node checks which replicas need compaction.
 const CHECK_INTERVAL: Duration = Duration::from_secs(10);

@@ -1,36 +1,42 @@
 //! The consumers that run beside this node's partitions. Consumers and partitions can be added at any time.
 
+use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex, MutexGuard};
 
-use tiebeam_actor::{Addr, ChildError, Supervisor};
-pub use tiebeam_topics::consumer::{BoxProcessor, ConsumerSpec};
-use tiebeam_topics::consumer::{ConsumerConfig, ConsumerHostArgs};
+use tiebeam_actor::{ChildError, Strategy};
+use tiebeam_subsystem::{Subtree, uninterrupted};
+use tiebeam_topics::consumer::{ConsumerConfig, ConsumerHostArgs, ConsumerSpec};
 use tiebeam_wire::GroupId;
 use tiebeam_world::lock;
 
-use crate::topics::HostedPartition;
+use crate::hosted_partition::HostedPartition;
 
 /// All consumers and all partitions of a node. Clones share them.
 #[derive(Clone, Debug)]
 pub(crate) struct Consumers {
-    /// The node's root supervisor, which runs each consumer of each partition as a child.
-    root: Addr<Supervisor>,
+    /// Runs each consumer of each partition as a child.
+    supervisor: Subtree,
     state: Arc<Mutex<State>>,
 }
 
 #[derive(Debug, Default)]
 struct State {
     specs: Vec<ConsumerSpec>,
-    partitions: Vec<HostedPartition>,
+    partitions: BTreeMap<GroupId, HostedPartition>,
 }
 
 impl Consumers {
-    pub(crate) fn new(root: Addr<Supervisor>) -> Self {
-        Self { root, state: Arc::default() }
+    pub(crate) fn new() -> Self {
+        Self { supervisor: Subtree::new("consumers", Strategy::OneForOne), state: Arc::default() }
     }
 
-    fn state(&self) -> MutexGuard<'_, State> {
-        lock(&self.state)
+    pub(crate) const fn supervisor(&self) -> &Subtree {
+        &self.supervisor
+    }
+
+    /// Returns the partitions that this node holds, in the order of their groups.
+    pub(crate) fn partitions(&self) -> Vec<HostedPartition> {
+        self.state().partitions.values().cloned().collect()
     }
 
     /// Starts a consumer beside the partitions of its topic. [`add_partition`](Self::add_partition) starts it beside
@@ -42,7 +48,7 @@ impl Consumers {
                 return Err(ChildError::Exists { id: format!("consumer/{}/{}", spec.name, spec.topic) });
             }
             state.specs.push(spec.clone());
-            state.partitions.iter().filter(|partition| *partition.name.topic == *spec.topic).cloned().collect()
+            state.partitions.values().filter(|partition| *partition.name.topic == *spec.topic).cloned().collect()
         };
         for partition in partitions {
             self.start(&spec, &partition).await?;
@@ -50,11 +56,11 @@ impl Consumers {
         Ok(())
     }
 
-    /// Starts the consumers of a partition that this node holds.
+    /// Starts the consumers of a partition that this node holds, unless they run.
     pub(crate) async fn add_partition(&self, partition: HostedPartition) -> Result<(), ChildError> {
         let specs: Vec<ConsumerSpec> = {
             let mut state = self.state();
-            state.partitions.push(partition.clone());
+            state.partitions.insert(partition.group.id(), partition.clone());
             state.specs.iter().filter(|spec| *spec.topic == *partition.name.topic).cloned().collect()
         };
         for spec in specs {
@@ -66,17 +72,30 @@ impl Consumers {
     /// Stops the consumers of a partition.
     pub(crate) async fn remove_partition(&self, group: GroupId) {
         let stopped: Vec<String> = {
-            let State { specs, partitions } = &mut *self.state();
-            let removed: Vec<HostedPartition> = partitions.extract_if(.., |other| other.group.id() == group).collect();
-            let pairs = removed.iter().flat_map(|partition| specs.iter().map(move |spec| (spec, partition)));
-            let of_topic = pairs.filter(|(spec, partition)| *spec.topic == *partition.name.topic);
-            of_topic.map(|(spec, partition)| child_id(spec, partition)).collect()
+            let mut state = self.state();
+            let Some(partition) = state.partitions.remove(&group) else { return };
+            let of_topic = state.specs.iter().filter(|spec| *spec.topic == *partition.name.topic);
+            of_topic.map(|spec| child_id(spec, &partition)).collect()
         };
-        for id in stopped {
-            // An error means that the child or the root supervisor has already ended.
-            let _ = self.root.stop_child(&id).await;
-            let _ = self.root.delete_child(&id).await;
-        }
+        let supervisor = self.supervisor.clone();
+        uninterrupted(async move {
+            for id in stopped {
+                supervisor.remove(&id).await;
+            }
+        })
+        .await;
+    }
+
+    /// Forgets all consumers. Their processors may own handles of the node, and each handle owns the consumers, so
+    /// neither would be freed otherwise.
+    pub(crate) fn clear(&self) {
+        // The lock is released before the consumers are dropped, since that may drop other clones of this list.
+        let state = std::mem::take(&mut *self.state());
+        drop(state);
+    }
+
+    fn state(&self) -> MutexGuard<'_, State> {
+        lock(&self.state)
     }
 
     async fn start(&self, spec: &ConsumerSpec, partition: &HostedPartition) -> Result<(), ChildError> {
@@ -86,28 +105,15 @@ impl Consumers {
             processor: Arc::clone(&spec.processor),
             config: ConsumerConfig::default(),
         };
-        match self.root.start_child(args.child_spec(child_id(spec, partition))).await {
+        match self.supervisor.add(args.child_spec(child_id(spec, partition))).await {
             // An earlier attempt to open the partition has already started this consumer.
-            Ok(_) | Err(ChildError::Exists { .. }) => Ok(()),
+            Ok(()) | Err(ChildError::Exists { .. }) => Ok(()),
             Err(error) => Err(error),
         }
     }
 }
 
-/// Names the child of the root supervisor that hosts a consumer of a partition.
+/// Names the child that hosts a consumer of a partition.
 fn child_id(spec: &ConsumerSpec, partition: &HostedPartition) -> String {
-    format!("consumer/{}/{}", spec.name, partition.name)
-}
-
-/// Removes all consumers when the node is dropped. Their processors may own handles of the node, and each handle owns
-/// the consumers, so neither would be freed otherwise.
-#[derive(Debug)]
-pub(crate) struct ClearOnDrop(pub(crate) Consumers);
-
-impl Drop for ClearOnDrop {
-    fn drop(&mut self) {
-        // The lock is released before the consumers are dropped, since that may drop other clones of this list.
-        let state = std::mem::take(&mut *self.0.state());
-        drop(state);
-    }
+    format!("{}/{}", spec.name, partition.name)
 }

@@ -23,7 +23,7 @@ use tiebeam_topics::group::{AnnouncedMember, Assignment, Coordinator, JoinError,
 use tiebeam_wire::checksum;
 use tokio::sync::{Mutex, mpsc};
 
-use super::announced::{Announced, LEASE, MEMBERS};
+use crate::announced::{Announced, LEASE, MEMBERS};
 
 /// The pauses between attempts to reach the key store.
 const RETRY: Backoff = Backoff { first: Duration::from_millis(100), max: Duration::from_secs(5) };

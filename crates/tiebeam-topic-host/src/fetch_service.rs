@@ -17,8 +17,8 @@ use tiebeam_wire::{NodeId, Role};
 const FORWARD_TIMEOUT: Duration = Duration::from_secs(60);
 
 /// Sends the fetch requests of a client, each as `[replica's node id, u64 little-endian][request]`.
-pub(super) struct ClientTransport {
-    pub(super) connector: Arc<AdminConnector>,
+pub(crate) struct ClientTransport {
+    pub(crate) connector: Arc<AdminConnector>,
 }
 
 impl FetchTransport for ClientTransport {

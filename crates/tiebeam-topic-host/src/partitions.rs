@@ -1,81 +1,128 @@
-//! Opens partitions of topics, each with the consumers that run beside its leader.
+//! Opens and removes this node's replicas of partitions, as the layout and the catalog change.
 
+use std::collections::BTreeSet;
+use std::pin::pin;
 use std::sync::Arc;
 
-use tiebeam_kv::KvState;
-use tiebeam_layout::Layout;
+use futures::future::select;
+use tiebeam_actor::ChildError;
+use tiebeam_kv::{KvState, Revision};
+use tiebeam_layout::{Layout, LayoutManager};
 use tiebeam_log::{Group, GroupConfig};
-use tiebeam_topics::catalog::PartitionMeta;
+use tiebeam_subsystem::{ReplicaError, Replicas};
+use tiebeam_topics::catalog::{PartitionMeta, TopicMeta};
 use tiebeam_topics::consumer::TopicPartition;
+use tiebeam_topics::fetch::FetchServer;
 use tiebeam_topics::partition::Partition;
+use tiebeam_wire::GroupId;
 
-use super::Partitions;
-use crate::catalog::{self, DeletedGroups, KnownTopics};
-use crate::error::StartError;
-use crate::topics::HostedPartition;
+use crate::catalog::{self, Catalog, DeletedGroups};
+use crate::consumers::Consumers;
+use crate::hosted_partition::HostedPartition;
+
+/// What a node needs to host partitions.
+#[derive(Clone)]
+pub(crate) struct Partitions {
+    pub(crate) layout: LayoutManager,
+    pub(crate) replicas: Replicas,
+    pub(crate) catalog: Catalog,
+    pub(crate) consumers: Consumers,
+    pub(crate) fetch: FetchServer,
+}
+
+/// Why a partition isn't hosted or removed.
+#[derive(Debug, thiserror::Error)]
+pub(crate) enum HostError {
+    #[error(transparent)]
+    Replica(#[from] ReplicaError),
+    #[error("consumer of {0} can't be started")]
+    Consumer(TopicPartition, #[source] ChildError),
+}
 
 impl Partitions {
-    /// Opens the topic partitions that the layout assigns to this node, and removes those of deleted topics. Returns
-    /// whether all of that succeeded.
-    pub(super) async fn open_topics(&mut self, layout: &Layout, known: KnownTopics, meta: &Group<KvState>) -> bool {
-        let mut all_succeeded = self.remove_deleted(&known.deleted).await;
-        for topic in known.topics {
-            for (number, partition) in topic.partitions.iter().enumerate() {
+    /// Hosts the partitions that the layout assigns to this node. Returns only with an error, after it has dealt with
+    /// all other partitions. Each step can be repeated, so a restart begins again from the first.
+    pub(crate) async fn follow(self) -> Result<(), HostError> {
+        let meta: Group<KvState> = self.replicas.wait_for(GroupId::META).await;
+        drop(self.layout.changed_from(None).await);
+        let mut hosted = BTreeSet::new();
+        loop {
+            let layout = self.layout.layout();
+            let (known, revision) = meta.read(|state| (catalog::topics(state), state.revision()));
+            let removed = self.remove_deleted(&known.deleted).await;
+            hosted.retain(|group| !known.deleted.contains(*group));
+            removed.and(self.host_all(&layout, &known.topics, &meta, &mut hosted).await)?;
+            select(pin!(self.layout.changed_from(Some(&layout))), pin!(until_topics_change(&meta, revision))).await;
+        }
+    }
+
+    /// Hosts the assigned partitions that aren't in `hosted`, and adds them to it. Returns the first error.
+    async fn host_all(
+        &self,
+        layout: &Layout,
+        topics: &[TopicMeta],
+        meta: &Group<KvState>,
+        hosted: &mut BTreeSet<GroupId>,
+    ) -> Result<(), HostError> {
+        let mut result = Ok(());
+        for topic in topics {
+            for (number, partition) in (0..).zip(&topic.partitions) {
                 let PartitionMeta { group, replicas } = partition;
-                let Some(config) = self.config(layout, *group, replicas, Partition::group_config()) else { continue };
+                if hosted.contains(group) {
+                    continue;
+                }
+                let Some(config) = self.replicas.assigned(layout, *group, replicas, Partition::group_config()) else {
+                    continue;
+                };
                 // Opening takes time. A deletion meanwhile has found no replica here, and doesn't wait for one to stop.
                 if meta.read(catalog::deleted_groups).contains(*group) {
                     continue;
                 }
-                let number = u32::try_from(number).unwrap_or(u32::MAX);
                 let name = TopicPartition { topic: Arc::from(topic.name.as_str()), partition: number };
-                match self.open_topic(&name, partition, config).await {
-                    Ok(()) => drop(self.open.insert(*group)),
-                    Err(error) => {
-                        tracing::error!(partition = %name, %error, "partition can't be opened, trying again");
-                        all_succeeded = false;
-                    }
+                match self.host(name, partition, config).await {
+                    Ok(()) => drop(hosted.insert(*group)),
+                    Err(error) => result = result.and(Err(error)),
                 }
             }
         }
-        all_succeeded
+        result
     }
 
-    /// Removes the partitions of deleted topics with their records. Returns whether none is left.
-    async fn remove_deleted(&mut self, deleted: &DeletedGroups) -> bool {
-        self.handle.catalog.evict_deleted(deleted);
-        let mut all_succeeded = true;
-        for group in self.groups.stored().into_iter().filter(|group| deleted.contains(*group)) {
-            self.status.remove_partition(group);
-            self.handle.consumers.remove_partition(group).await;
-            let removed = self.groups.remove(group).await;
+    async fn host(&self, name: TopicPartition, partition: &PartitionMeta, config: GroupConfig) -> Result<(), HostError> {
+        let label = format!("{}/{}", name.topic, name.partition);
+        let group: Group<Partition> =
+            self.replicas.open(label, partition.group, partition.replicas.clone(), config).await?;
+        self.fetch.insert(group.clone());
+        let started = self.consumers.add_partition(HostedPartition { name: name.clone(), group }).await;
+        started.map_err(|error| HostError::Consumer(name, error))
+    }
+
+    /// Removes the partitions of deleted topics with their records. Returns the first error.
+    async fn remove_deleted(&self, deleted: &DeletedGroups) -> Result<(), HostError> {
+        self.catalog.evict_deleted(deleted);
+        let mut result = Ok(());
+        // If this process was killed during a removal, only the fetch server still has the partition.
+        let mut groups: BTreeSet<GroupId> = self.replicas.stored().await.into_iter().collect();
+        groups.extend(self.fetch.groups().iter().map(Group::id));
+        for group in groups.into_iter().filter(|group| deleted.contains(*group)) {
+            self.consumers.remove_partition(group).await;
+            let removed = self.replicas.remove(group).await;
             // Only now, because a deletion returns as soon as fetches no longer find the replica.
             self.fetch.remove(group);
             match removed {
-                Ok(()) => {
-                    tracing::info!(%group, "partition of a deleted topic removed");
-                    self.open.remove(&group);
-                }
-                Err(error) => {
-                    tracing::error!(%group, %error, "partition of a deleted topic can't be removed, trying again");
-                    all_succeeded = false;
-                }
+                Ok(()) => tracing::info!(%group, "partition of a deleted topic removed"),
+                Err(error) => result = result.and(Err(error.into())),
             }
         }
-        all_succeeded
+        result
     }
+}
 
-    async fn open_topic(
-        &self,
-        name: &TopicPartition,
-        partition: &PartitionMeta,
-        config: GroupConfig,
-    ) -> Result<(), StartError> {
-        let group = self.groups.open(partition.group, &partition.replicas, config, Partition::default).await?;
-        self.fetch.insert(group.clone());
-        let hosted = HostedPartition { name: name.clone(), group };
-        self.status.add_partition(hosted.clone());
-        self.handle.consumers.add_partition(hosted).await?;
-        Ok(())
+/// Waits until the catalog has changed since `revision`. Changes of other keys don't count.
+async fn until_topics_change(meta: &Group<KvState>, mut revision: Revision) {
+    let mut applied = meta.applied();
+    while let Some(now) = meta.read(|state| catalog::unchanged_until(state, revision)) {
+        revision = now;
+        applied = meta.applied_past(applied).await;
     }
 }

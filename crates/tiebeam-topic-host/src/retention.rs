@@ -50,7 +50,7 @@ pub(crate) async fn enforce(node: NodeId, catalog: Catalog, replicas: FetchServe
 }
 
 /// Returns the retention of each partition, except for topics that keep everything.
-pub(super) async fn limits(catalog: &Catalog) -> Result<BTreeMap<GroupId, Retention>, crate::CreateTopicError> {
+pub(crate) async fn limits(catalog: &Catalog) -> Result<BTreeMap<GroupId, Retention>, crate::CreateTopicError> {
     let topics = catalog.list().await?.into_iter().filter(|topic| topic.retention != Retention::default());
     let groups = topics.flat_map(|topic| topic.partitions.into_iter().map(move |at| (at.group, topic.retention)));
     Ok(groups.collect())
@@ -88,7 +88,7 @@ async fn check(
         if cached.by_group.get(&group.id()) != Some(&retention) {
             continue;
         }
-        let before = super::staged::deletable_before(catalog, group.id(), before).await;
+        let before = crate::staged::deletable_before(catalog, group.id(), before).await;
         if before > group.read(Partition::start) {
             tracing::debug!(group = %group.id(), %before, "removing old records");
             propose(group, Command::Trim { before }.encode()).await;

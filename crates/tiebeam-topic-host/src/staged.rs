@@ -7,7 +7,7 @@ use tiebeam_wire::GroupId;
 use crate::catalog::Catalog;
 
 /// Returns the offset before which the `expired` records of a partition may be removed. It is 0 if that is unknown.
-pub(super) async fn deletable_before(catalog: &Catalog, partition: GroupId, expired: Offset) -> Offset {
+pub(crate) async fn deletable_before(catalog: &Catalog, partition: GroupId, expired: Offset) -> Offset {
     match catalog.find(TRANSACTIONS_TOPIC).await {
         Ok(Some(staging)) => tiebeam_kafka::deletable_before(catalog.kv(), &staging, partition, expired).await,
         Ok(None) => expired,

@@ -5,7 +5,7 @@ use std::path::Path;
 
 use tiebeam_admin::AccessRuleError;
 use tiebeam_cluster::{Seed, ZONE_BYTES_MAX};
-use tiebeam_kafka::Advertised;
+use tiebeam_subsystem::InvalidValue;
 use tiebeam_wire::Role;
 
 use super::known_keys::most_similar;
@@ -23,7 +23,9 @@ impl Config {
         self.check_numbers()?;
         self.check_choices()?;
         self.check_access()?;
-        self.check_addresses()
+        self.check_addresses()?;
+        let checked = self.sections().into_iter().try_for_each(|section| section.check());
+        checked.map_err(|InvalidValue { key, value, reason }| ConfigError::Value { key, value, reason })
     }
 
     /// Checks the keys that have no default.
@@ -79,8 +81,8 @@ impl Config {
     }
 
     fn check_numbers(&self) -> Result<(), ConfigError> {
-        let Self { node, listen, cluster, join, kafka, traces, .. } = self;
-        let ranges: [(_, u64, RangeInclusive<u64>); 8] = [
+        let Self { node, listen, cluster, join, traces, .. } = self;
+        let ranges: [(_, u64, RangeInclusive<u64>); 7] = [
             // Service managers kill processes that take long to stop.
             ("node.drain_ms", node.drain_ms, 0..=60_000),
             ("listen.buffer_bytes", listen.buffer_bytes as u64, 65_536..=1 << 30),
@@ -88,7 +90,6 @@ impl Config {
             ("cluster.idle_timeout_ms", cluster.idle_timeout_ms, 500..=60_000),
             ("cluster.replace_after_ms", cluster.replace_after_ms, 0..=604_800_000),
             ("join.certificate_hours", join.certificate_hours.into(), 24..=168),
-            ("kafka.partitions", kafka.partitions.into(), 1..=u64::from(crate::catalog::PARTITIONS_MAX)),
             ("traces.one_in", traces.one_in.into(), 1..=1_000_000),
         ];
         for (key, value, range) in ranges {
@@ -137,21 +138,11 @@ impl Config {
     }
 
     fn check_addresses(&self) -> Result<(), ConfigError> {
-        let Self { listen, https, cluster, kafka, .. } = self;
-        if let Err(error) = kafka.advertise.parse::<Advertised>()
-            && !kafka.advertise.is_empty()
-        {
-            return invalid_value("kafka.advertise", &kafka.advertise, &error.to_string());
-        }
+        let Self { listen, https, cluster, .. } = self;
         if !https.enabled && !https.uses_node_certificate() {
             return invalid_value("https.enabled", "false", "https.cert is set, so expected true");
         }
-        for (key, path, other) in [
-            ("kafka.cert", &kafka.cert, &kafka.key),
-            ("kafka.key", &kafka.key, &kafka.cert),
-            ("https.cert", &https.cert, &https.key),
-            ("https.key", &https.key, &https.cert),
-        ] {
+        for (key, path, other) in [("https.cert", &https.cert, &https.key), ("https.key", &https.key, &https.cert)] {
             if path.as_os_str().is_empty() && !other.as_os_str().is_empty() {
                 return invalid_value(key, "", "a certificate and its key are set together");
             }
@@ -160,10 +151,6 @@ impl Config {
             && !self.traces.otlp.is_empty()
         {
             return invalid_value("traces.otlp", &self.traces.otlp, &error);
-        }
-        if let Err(error) = tiebeam_http::AllowedHosts::new(&self.tasks.hosts) {
-            let reason = "expected a name, *.DOMAIN or an address, each with an optional :PORT";
-            return invalid_value("tasks.hosts", &error.entry, reason);
         }
         if cluster.seeds.len() > SEEDS_MAX {
             return invalid_value("cluster.seeds", &cluster.seeds.join(", "), "expected at most 64 seeds");

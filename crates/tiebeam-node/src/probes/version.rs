@@ -15,16 +15,16 @@ use crate::data_dir::VersionFile;
 
 pub(super) struct Versions {
     cluster: Cluster,
-    /// `None` on an edge.
+    /// `None` on an edge, and in a simulation.
     file: Option<Arc<VersionFile>>,
     /// Whether this node started without data, and has met no voter that had any.
     is_founding: AtomicBool,
 }
 
 impl Versions {
-    pub(super) fn new(cluster: Cluster, file: Option<VersionFile>, has_data: bool) -> Self {
+    pub(super) fn new(cluster: Cluster, file: Option<VersionFile>, is_founding: bool) -> Self {
         file.iter().for_each(|file| cluster.raise_version(file.stored()));
-        Self { cluster, is_founding: AtomicBool::new(file.is_some() && !has_data), file: file.map(Arc::new) }
+        Self { cluster, is_founding: AtomicBool::new(is_founding), file: file.map(Arc::new) }
     }
 
     pub(super) fn is_founding(&self) -> bool {

@@ -1,46 +1,147 @@
 //! The listener for Kafka's clients, if the node has one.
 
-use tiebeam_kafka::{Bound, KafkaConfig, Server, Tls};
+use std::collections::BTreeMap;
+use std::fmt;
+use std::net::SocketAddr;
+use std::path::PathBuf;
 
-use crate::config::Config;
+use serde::{Deserialize, Serialize};
+use tiebeam_actor::Strategy;
+use tiebeam_kafka::{Advertised, Bound, KafkaConfig, Part, Server, Tls};
+use tiebeam_metrics::Scrape;
+use tiebeam_subsystem::{Branch, Context, InvalidValue, Section, Subsystem, Subtree, Tree, task};
+use tiebeam_topic_host::PARTITIONS_MAX;
+use tiebeam_topics::Topics;
+
 use crate::error::StartError;
-use crate::handle::Handle;
 
-/// A listener that doesn't serve yet.
-pub(crate) struct Listener {
-    bound: Bound,
-    tls: Option<Tls>,
+/// Lets Kafka's clients use the cluster's topics.
+#[derive(Clone, PartialEq, Serialize, Deserialize)]
+#[serde(default)]
+pub struct KafkaSection {
+    /// TCP address for Kafka's clients. Connections are encrypted if there is a certificate.
+    /// Default none: Kafka's clients can't connect.
+    pub listen: String,
+    /// Address at which clients reach this node, `HOST:PORT`, if it differs from the one on which it listens. Default
+    /// none.
+    pub advertise: String,
+    /// Whether a topic is created when a client first asks for it. Default true.
+    pub create_topics: bool,
+    /// Partitions of a topic that is created without saying how many, from 1 to 64. Default 1.
+    pub partitions: u32,
+    /// Whether the node refuses to start if the address is taken. Otherwise it logs a warning. Default true.
+    pub required: bool,
+    /// Users that may connect, with their passwords: `NAME = "PASSWORD"`. Each may read and write all topics. Default
+    /// none: everybody who reaches the address may.
+    pub users: BTreeMap<String, String>,
+    /// Certificate that Kafka's clients see, in PEM format, with those between it and the authority that they know. Its
+    /// name is the one at which they connect. Default none: connections are not encrypted.
+    pub cert: PathBuf,
+    /// Private key of this certificate, in PEM format.
+    pub key: PathBuf,
 }
 
-/// Binds the configured address. Returns `None` if there is no address, or if it can't be bound and the configuration
-/// has `kafka.required = false`.
-pub(crate) async fn bind(config: &Config) -> Result<Option<Listener>, StartError> {
-    let Some(listen) = config.kafka_listen() else { return Ok(None) };
-    let has_certificate = !config.kafka.cert.as_os_str().is_empty();
-    let tls = has_certificate.then(|| Tls::load(&config.kafka.cert, &config.kafka.key)).transpose()?;
-    match Bound::bind(listen).await {
-        Ok(bound) => Ok(Some(Listener { bound, tls })),
-        Err(error) if config.kafka.required => Err(error.into()),
-        Err(error) => {
-            let why = error.source.to_string();
-            tracing::warn!(
-                address = %listen, why,
-                "Kafka's clients can't connect to this node; hint: set kafka.listen"
-            );
-            Ok(None)
+/// Hides the passwords.
+impl fmt::Debug for KafkaSection {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        let Self { listen, advertise, create_topics, partitions, required, users, cert, key } = self;
+        let mut debug = f.debug_struct("KafkaSection");
+        debug.field("listen", listen).field("advertise", advertise).field("create_topics", create_topics);
+        debug.field("partitions", partitions).field("required", required).field("users", &users.keys());
+        debug.field("cert", cert).field("key", key).finish()
+    }
+}
+
+impl Default for KafkaSection {
+    fn default() -> Self {
+        let (listen, advertise, users, cert, key) = Default::default();
+        Self { listen, advertise, create_topics: true, partitions: 1, required: true, users, cert, key }
+    }
+}
+
+impl Section for KafkaSection {
+    fn check(&self) -> Result<(), InvalidValue> {
+        if !(1..=PARTITIONS_MAX).contains(&self.partitions) {
+            let expected = format!("expected 1 to {PARTITIONS_MAX}");
+            return Err(InvalidValue::new("kafka.partitions", self.partitions.to_string(), expected));
+        }
+        if let Err(error) = self.advertise.parse::<Advertised>()
+            && !self.advertise.is_empty()
+        {
+            return Err(InvalidValue::new("kafka.advertise", &self.advertise, error.to_string()));
+        }
+        for (key, path, other) in [("kafka.cert", &self.cert, &self.key), ("kafka.key", &self.key, &self.cert)] {
+            if path.as_os_str().is_empty() && !other.as_os_str().is_empty() {
+                return Err(InvalidValue::new(key, "", "a certificate and its key are set together"));
+            }
+        }
+        Ok(())
+    }
+}
+
+/// An address for Kafka's clients that is bound, and not served yet.
+pub(crate) struct KafkaListener {
+    bound: Bound,
+    config: KafkaConfig,
+}
+
+impl KafkaListener {
+    /// Binds the configured address. Returns `None` if there is no address, or if it can't be bound and isn't required.
+    pub(crate) async fn bind(section: &KafkaSection, cluster: &str) -> Result<Option<Self>, StartError> {
+        let Ok(listen) = section.listen.parse::<SocketAddr>() else { return Ok(None) };
+        let has_certificate = !section.cert.as_os_str().is_empty();
+        let config = KafkaConfig {
+            cluster: cluster.to_owned(),
+            advertised: section.advertise.parse().ok(),
+            create_topics: section.create_topics,
+            partitions: section.partitions,
+            users: section.users.clone(),
+            tls: has_certificate.then(|| Tls::load(&section.cert, &section.key)).transpose()?,
+        };
+        match Bound::bind(listen).await {
+            Ok(bound) => Ok(Some(Self { bound, config })),
+            Err(error) if section.required => Err(error.into()),
+            Err(error) => {
+                let why = error.source.to_string();
+                tracing::warn!(
+                    address = %listen, why,
+                    "Kafka's clients can't connect to this node; hint: set kafka.listen"
+                );
+                Ok(None)
+            }
         }
     }
 }
 
-/// Serves the cluster's topics at a bound address.
-pub(crate) fn serve(Listener { bound, tls }: Listener, config: &Config, handle: &Handle) -> Server {
-    let kafka = KafkaConfig {
-        cluster: config.cluster.name.clone(),
-        advertised: config.kafka.advertise.parse().ok(),
-        create_topics: config.kafka.create_topics,
-        partitions: config.kafka.partitions,
-        users: config.kafka.users.clone(),
-        tls,
-    };
-    bound.serve(handle.topics.clone(), handle.kv.clone(), handle.cluster.clone(), kafka)
+/// The subsystem that serves the cluster's topics to Kafka's clients.
+pub(crate) struct Kafka {
+    server: Server,
+    /// Empty once the tree has them. They own the socket.
+    parts: Vec<Part>,
+}
+
+impl Kafka {
+    pub(crate) fn new(KafkaListener { bound, config }: KafkaListener, context: &Context, topics: Topics) -> Self {
+        let (server, parts) = bound.into_parts(topics, context.kv.clone(), context.cluster.clone(), config);
+        Self { server, parts }
+    }
+
+    pub(crate) const fn address(&self) -> SocketAddr {
+        self.server.address()
+    }
+}
+
+impl Subsystem for Kafka {
+    fn supervise(&mut self, tree: &Tree) {
+        // The groups and the socket outlive these processes. Only a restart of the listener closes connections.
+        let kafka = Subtree::new("kafka", Strategy::OneForOne);
+        for (name, run) in self.parts.drain(..) {
+            kafka.child(task(name, run));
+        }
+        tree.branch(Branch::Messaging).subtree(&kafka);
+    }
+
+    fn measure(&self, scrape: &mut Scrape) {
+        self.server.measure(scrape);
+    }
 }

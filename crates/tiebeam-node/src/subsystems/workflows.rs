@@ -1,58 +1,182 @@
 //! Opens workflow partitions, each with the engine that runs its instances.
 
+mod retention;
+
 use std::sync::Arc;
 
-use tiebeam_http::{AllowedHosts, HttpTasks};
-use tiebeam_layout::Layout;
-use tiebeam_log::GroupConfig;
+use futures::FutureExt;
+use futures::future::BoxFuture;
+use serde::{Deserialize, Serialize};
+use tiebeam_actor::{ChildError, Strategy};
+use tiebeam_admin::{Operations, operations};
+use tiebeam_api::{NodeStatus, WorkflowCounts, WorkflowPartition};
+use tiebeam_dashboard::Pages;
+use tiebeam_http::{AllowedHosts, HttpTasks, InvalidHost};
+use tiebeam_layout::{Layout, workflow_group};
+use tiebeam_log::{Group, GroupConfig};
+use tiebeam_subsystem::{
+    Branch, Context, InvalidValue, ReplicaError, Replicas, Section, Subsystem, Subtree, Tree, try_task,
+};
 use tiebeam_wire::GroupId;
 use tiebeam_workflow::limits::PARTITIONS;
-use tiebeam_workflow::{EngineArgs, Registry};
+use tiebeam_workflow::{EngineArgs, Partition, Registry, Workflows};
 
-use super::Partitions;
-use crate::app::Application;
-use crate::config::Config;
-use crate::error::StartError;
-use crate::handle::Handle;
-use crate::workflows_retention::RetentionSettings;
+use self::retention::RetentionSettings;
 
-/// Returns the workflows of the node's applications, which can run on this node.
-pub(crate) fn registry(
-    config: &Config,
-    apps: &[Arc<dyn Application>],
-    handle: &Handle,
-) -> Result<Registry, StartError> {
-    let mut registry = Registry::new();
-    registry.set_task_runner(Arc::new(HttpTasks::new(AllowedHosts::new(&config.tasks.hosts)?)));
-    registry.set_workflows(handle.workflows.clone());
-    registry.set_retention(Arc::new(RetentionSettings { kv: handle.kv.clone() }));
-    apps.iter().for_each(|app| app.workflows(handle, &mut registry));
-    Ok(registry)
+/// The HTTP requests that tasks of workflows send from this node.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(default)]
+pub struct TasksSection {
+    /// Hosts that tasks may call: names, `*.DOMAIN` or addresses, each with an optional `:PORT`. Default none: all
+    /// except link-local addresses.
+    pub hosts: Vec<String>,
+}
+
+impl Section for TasksSection {
+    fn check(&self) -> Result<(), InvalidValue> {
+        let expected = "expected a name, *.DOMAIN or an address, each with an optional :PORT";
+        AllowedHosts::new(&self.hosts).map(drop).map_err(|error| InvalidValue::new("tasks.hosts", error.entry, expected))
+    }
+}
+
+/// The subsystem of workflows. Every node serves their operations and pages; a core also runs them.
+pub(crate) struct WorkflowHost {
+    /// `None` on an edge.
+    partitions: Option<Partitions>,
+}
+
+#[derive(Clone)]
+struct Partitions {
+    context: Context,
+    replicas: Replicas,
+    registry: Arc<Registry>,
+    engines: Subtree,
+}
+
+/// Why a partition doesn't run.
+#[derive(Debug, thiserror::Error)]
+enum RunError {
+    #[error(transparent)]
+    Replica(#[from] ReplicaError),
+    #[error("engine of workflow partition {0} can't be started")]
+    Engine(u32, #[source] ChildError),
+}
+
+impl WorkflowHost {
+    /// The path of the supervisor of the engines.
+    pub(crate) const ENGINES: &str = "workflows/engines";
+
+    /// Makes the subsystem. On a core, `register` adds the workflows of the applications.
+    pub(crate) fn new(
+        section: &TasksSection,
+        context: &Context,
+        replicas: Option<Replicas>,
+        workflows: Workflows,
+        register: impl FnOnce(&mut Registry),
+    ) -> Result<Self, InvalidHost> {
+        let Some(replicas) = replicas else { return Ok(Self { partitions: None }) };
+        let mut registry = Registry::new();
+        registry.set_task_runner(Arc::new(HttpTasks::new(AllowedHosts::new(&section.hosts)?)));
+        registry.set_workflows(workflows);
+        registry.set_retention(Arc::new(RetentionSettings { kv: context.kv.clone() }));
+        register(&mut registry);
+        let (registry, engines) = (Arc::new(registry), Subtree::new("engines", Strategy::OneForOne));
+        Ok(Self { partitions: Some(Partitions { context: context.clone(), replicas, registry, engines }) })
+    }
+}
+
+impl Subsystem for WorkflowHost {
+    fn open(&self) -> BoxFuture<'_, Result<(), ReplicaError>> {
+        async move {
+            let Some(partitions) = &self.partitions else { return Ok(()) };
+            // Until the stored layout is known, this node opens only the groups that it already has or founds.
+            let (found, is_founder) = (partitions.replicas.found_at_start(), partitions.replicas.is_founder());
+            let is_held = |group: &GroupId| if found.is_empty() { is_founder } else { found.contains(group) };
+            let layout = partitions.context.layout.layout();
+            for number in (0..PARTITIONS).filter(|number| is_held(&workflow_group(*number))) {
+                partitions.open(&layout, number).await?;
+            }
+            Ok(())
+        }
+        .boxed()
+    }
+
+    fn supervise(&mut self, tree: &Tree) {
+        let Some(partitions) = self.partitions.clone() else { return };
+        for number in 0..PARTITIONS {
+            if let Some(group) = partitions.replicas.get(workflow_group(number)) {
+                partitions.engines.child(partitions.engine(number, group));
+            }
+        }
+        let branch = tree.branch(Branch::Workflows).subtree(&partitions.engines);
+        branch.child(try_task("partitions", move || partitions.clone().follow()));
+    }
+
+    fn describe(&self, status: &mut NodeStatus) {
+        let Some(Partitions { context, replicas, .. }) = &self.partitions else { return };
+        let led = |partition| {
+            let group: Group<Partition> = replicas.get(workflow_group(partition))?;
+            let is_leader = group.leader() == Some(context.cluster.node());
+            is_leader.then(|| WorkflowPartition { partition, counts: api_counts(group.read(Partition::counts)) })
+        };
+        status.workflows = (0..PARTITIONS).filter_map(led).collect();
+    }
+
+    fn operations(&self) -> Operations {
+        operations::workflows()
+    }
+
+    fn pages(&self) -> Pages {
+        tiebeam_dashboard::pages::workflows()
+    }
 }
 
 impl Partitions {
-    /// Opens the workflow partitions that the layout assigns to this node, as far as `filter` accepts their groups.
-    pub(crate) async fn open_workflows(
-        &mut self,
-        layout: &Layout,
-        filter: impl Fn(GroupId) -> bool,
-    ) -> Result<(), StartError> {
-        for partition in 0..PARTITIONS {
-            let id = tiebeam_layout::workflow_group(partition);
-            // Workflows pause while their partition has no leader, so elections are fast. Idle partitions quiesce
-            // nevertheless.
-            let timing = GroupConfig { rest_after: GroupConfig::default().rest_after, ..GroupConfig::fast() };
-            let Some(config) = self.config(layout, id, &[], timing).filter(|_| filter(id)) else {
-                continue;
-            };
-            let founders = layout.founders_of(id, &[]);
-            let group = self.groups.open(id, &founders, config, tiebeam_workflow::Partition::default).await?;
-            self.status.add_workflows(partition, group.clone());
-            let (registry, config) = (Arc::clone(&self.registry), tiebeam_workflow::Config::default());
-            let args = EngineArgs { group, registry, config };
-            self.handle.supervise(args.child_spec(format!("workflow/{partition}"))).await?;
-            self.open.insert(id);
+    /// Runs the partitions that the layout assigns to this node. Returns only with an error.
+    async fn follow(self) -> Result<(), RunError> {
+        // A spare core has no replicas until it has one of the key store.
+        self.replicas.wait_for::<tiebeam_kv::KvState>(GroupId::META).await;
+        drop(self.context.layout.changed_from(None).await);
+        loop {
+            let layout = self.context.layout.layout();
+            for number in 0..PARTITIONS {
+                let Some(group) = self.open(&layout, number).await? else { continue };
+                match self.engines.add(self.engine(number, group)).await {
+                    Ok(()) | Err(ChildError::Exists { .. }) => {}
+                    Err(error) => return Err(RunError::Engine(number, error)),
+                }
+            }
+            drop(self.context.layout.changed_from(Some(&layout)).await);
         }
-        Ok(())
+    }
+
+    /// Returns this node's replica of a partition; `None` if the layout assigns it to others.
+    async fn open(&self, layout: &Layout, number: u32) -> Result<Option<Group<Partition>>, ReplicaError> {
+        let id = workflow_group(number);
+        // Workflows pause while their partition has no leader, so elections are fast. Idle partitions quiesce
+        // nevertheless.
+        let timing = GroupConfig { rest_after: GroupConfig::default().rest_after, ..GroupConfig::fast() };
+        let Some(config) = self.replicas.assigned(layout, id, &[], timing) else { return Ok(None) };
+        self.replicas.open(format!("workflow/{number}"), id, layout.founders_of(id, &[]), config).await.map(Some)
+    }
+
+    fn engine(&self, number: u32, group: Group<Partition>) -> tiebeam_actor::ChildSpec {
+        let (registry, config) = (Arc::clone(&self.registry), tiebeam_workflow::Config::default());
+        EngineArgs { group, registry, config }.child_spec(number.to_string())
+    }
+}
+
+/// Converts workflow counts to those of the admin API.
+#[must_use]
+pub const fn api_counts(c: tiebeam_workflow::Counts) -> WorkflowCounts {
+    WorkflowCounts {
+        started: c.started,
+        running: c.running,
+        completed: c.completed,
+        compensated: c.compensated,
+        failed: c.failed,
+        stuck: c.stuck,
+        retries: c.retries,
+        duplicates: c.duplicate_starts,
     }
 }

@@ -16,7 +16,7 @@ use tiebeam_topics::producer::{Producer, ProducerConfig};
 use tokio::sync::Mutex;
 
 use super::state_format::{self, StateFormat};
-use crate::handle::Handle;
+use crate::node_topics::{NodeTopics, TopicAccess};
 
 /// The limits of a batch. All records of a batch are in memory when it is read, so they are low.
 const BATCH_RECORDS_MAX: u32 = 1_000;
@@ -34,16 +34,16 @@ const ANSWER_TIMEOUT: Duration = Duration::from_secs(10);
 /// of the pipeline.
 ///
 /// ```no_run
-/// # use tiebeam_node::Handle;
-/// # use tiebeam_node::pipelines::TopicSpill;
-/// # async fn example(handle: Handle) -> Result<(), Box<dyn std::error::Error + Send + Sync>> {
+/// # use tiebeam_topic_host::TopicAccess;
+/// # use tiebeam_topic_host::pipelines::TopicSpill;
+/// # async fn example(handle: impl TopicAccess + Sync) -> Result<(), Box<dyn std::error::Error + Send + Sync>> {
 /// let spill = TopicSpill::open(&handle, "orders-overflow").await?;
 /// let (orders, stage) = tiebeam_pipeline::input_with_spill::<String>("orders", 10_000, spill);
 /// # Ok(())
 /// # }
 /// ```
 pub struct TopicSpill<T> {
-    handle: Handle,
+    node: NodeTopics,
     producer: Producer,
     partition: PartitionMeta,
     reading: Mutex<Reading>,
@@ -64,8 +64,9 @@ impl<T: Serialize + DeserializeOwned + Send + Sync + 'static> TopicSpill<T> {
     ///
     /// # Errors
     /// Returns an error if the topic can't be created or doesn't answer.
-    pub async fn open(handle: &Handle, topic: &str) -> Result<Self, BoxError> {
-        let topics = handle.topics();
+    pub async fn open(handle: &(impl TopicAccess + Sync), topic: &str) -> Result<Self, BoxError> {
+        let node = handle.node_topics();
+        let topics = node.topics();
         let found = match topics.find(topic).await {
             Ok(found) => found,
             Err(_) => {
@@ -80,14 +81,14 @@ impl<T: Serialize + DeserializeOwned + Send + Sync + 'static> TopicSpill<T> {
             ..ProducerConfig::default()
         };
         let name = format!("{TEMPORARY_PREFIX}spill/{:016x}", tiebeam_world::random());
-        let producer = Producer::of(handle.client().clone(), found, &name, config)?;
+        let producer = Producer::of(node.client.clone(), found, &name, config)?;
         let extent = topics.extent(&partition).await?;
         if extent.start < extent.end {
             topics.trim(&partition, extent.end, ANSWER_TIMEOUT).await?;
         }
         let client = topics.reader(&partition, BATCH_BYTES_MAX as u32);
         let reading = Mutex::new(Reading { client, next: extent.end, bytes: 0 });
-        Ok(Self { handle: handle.clone(), producer, partition, reading, events: PhantomData })
+        Ok(Self { node: node.clone(), producer, partition, reading, events: PhantomData })
     }
 
     /// Returns the next events that the topic has now, if any. Cancel safe.
@@ -96,7 +97,7 @@ impl<T: Serialize + DeserializeOwned + Send + Sync + 'static> TopicSpill<T> {
         let Reading { client, next, bytes } = &mut *reading;
         if *bytes >= TRIM_BYTES {
             // If this fails, the next trim removes these records too.
-            let trimmed = self.handle.topics().trim(&self.partition, *next, ANSWER_TIMEOUT).await;
+            let trimmed = self.node.topics().trim(&self.partition, *next, ANSWER_TIMEOUT).await;
             if let Err(error) = trimmed {
                 tracing::debug!(error, "events that were read can't be removed from their topic yet");
             }

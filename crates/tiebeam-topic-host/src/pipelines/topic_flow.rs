@@ -15,11 +15,11 @@ use serde::Serialize;
 use serde::de::DeserializeOwned;
 use tiebeam_pipeline::flow::{Window, WindowResult};
 use tiebeam_topics::batch::Record;
+use tiebeam_topics::consumer::{BoxProcessor, ConsumerSpec};
 
 use self::operators::{BoxOperator, ByKey, Convert, Source, Windowed};
 use self::writer::ExactlyOnce;
-use crate::consumers::{BoxProcessor, ConsumerSpec};
-use crate::handle::Handle;
+use crate::node_topics::TopicAccess;
 
 /// Computes the records of one topic from those of another one. Each record counts exactly once, even if nodes fail.
 ///
@@ -28,10 +28,11 @@ use crate::handle::Handle;
 ///
 /// ```
 /// use std::time::Duration;
-/// use tiebeam_node::pipelines::TopicFlow;
-/// use tiebeam_node::topics::batch::Record;
-/// use tiebeam_node::{ConsumerSpec, Handle};
-/// use tiebeam_pipeline::flow::Window;
+/// # use tiebeam_pipeline::flow::Window;
+/// # use tiebeam_topic_host::pipelines::TopicFlow;
+/// # use tiebeam_topics::batch::Record;
+/// # use tiebeam_topics::consumer::ConsumerSpec;
+/// # type Handle = Box<dyn tiebeam_topic_host::TopicAccess>;
 ///
 /// /// Counts the orders of each customer by the hour.
 /// fn orders_per_hour(handle: &Handle) -> ConsumerSpec {
@@ -75,15 +76,15 @@ impl TopicFlow<Record> {
     /// Writes the records to `topic`, each to the partition of its key. Records without a key go to the partition with
     /// the same number as their source's. A record without a timestamp gets that of its source record.
     ///
-    /// Return the result from [`Application::consumers`](crate::Application::consumers) on all core nodes, or pass it
-    /// to [`Handle::run_consumer`] on each of them. The topic must exist before the first record.
+    /// Return the result from `Application::consumers` on all core nodes, or pass it
+    /// to `Handle::run_consumer` on each of them. The topic must exist before the first record.
     #[must_use]
-    pub fn write_to(self, handle: &Handle, topic: impl Into<String>) -> ConsumerSpec {
+    pub fn write_to(self, handle: &impl TopicAccess, topic: impl Into<String>) -> ConsumerSpec {
         let Self { topic: source, name, create } = self;
-        let (handle, target, flow): (Handle, Arc<str>, Arc<str>) =
-            (handle.clone(), topic.into().into(), name.as_str().into());
+        let (target, flow): (Arc<str>, Arc<str>) = (topic.into().into(), name.as_str().into());
+        let node = handle.node_topics().clone();
         let processor = move |_: &_| {
-            BoxProcessor::new(ExactlyOnce::new(handle.clone(), Arc::clone(&flow), Arc::clone(&target), create()))
+            BoxProcessor::new(ExactlyOnce::new(node.clone(), Arc::clone(&flow), Arc::clone(&target), create()))
         };
         ConsumerSpec { name, topic: source, processor: Arc::new(processor) }
     }

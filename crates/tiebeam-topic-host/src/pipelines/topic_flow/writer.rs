@@ -11,7 +11,7 @@ use tiebeam_topics::producer::{Producer, ProducerConfig};
 use tiebeam_wire::{ClusterVersion, GroupId, codec};
 
 use super::operators::{BoxOperator, Operator};
-use crate::handle::Handle;
+use crate::node_topics::NodeTopics;
 use crate::pipelines::state_format::StateFormat;
 
 /// The format version of [`Committed`].
@@ -19,7 +19,7 @@ const VERSION: u8 = 1;
 
 /// Runs the functions of a flow on one partition, and writes each resulting record once.
 pub(super) struct ExactlyOnce {
-    handle: Handle,
+    node: NodeTopics,
     flow: Arc<str>,
     target: Arc<str>,
     operator: BoxOperator<Record>,
@@ -53,16 +53,16 @@ struct Output {
 }
 
 impl ExactlyOnce {
-    pub(super) fn new(handle: Handle, flow: Arc<str>, target: Arc<str>, operator: BoxOperator<Record>) -> Self {
-        Self { handle, flow, target, operator, written: Written::default(), output: None, state: Bytes::new() }
+    pub(super) fn new(node: NodeTopics, flow: Arc<str>, target: Arc<str>, operator: BoxOperator<Record>) -> Self {
+        Self { node, flow, target, operator, written: Written::default(), output: None, state: Bytes::new() }
     }
 }
 
 impl Output {
     /// Opens the producer that belongs to one partition of the source.
-    async fn open(handle: &Handle, flow: &str, target: &str, from: &TopicPartition) -> Result<Self, ProcessError> {
+    async fn open(node: &NodeTopics, flow: &str, target: &str, from: &TopicPartition) -> Result<Self, ProcessError> {
         let name = format!("flow/{flow}/{from}");
-        let producer = handle.producer(target, &name, ProducerConfig::default()).await?;
+        let producer = node.producer(target, &name, ProducerConfig::default()).await?;
         Ok(Self { producer, appended: BTreeMap::new() })
     }
 
@@ -102,7 +102,7 @@ impl ExactlyOnce {
             return Ok(());
         }
         if self.output.is_none() {
-            self.output = Some(Output::open(&self.handle, &self.flow, &self.target, partition).await?);
+            self.output = Some(Output::open(&self.node, &self.flow, &self.target, partition).await?);
         }
         let Some(output) = &mut self.output else { return Ok(()) };
         if self.written.partitions == 0 {
@@ -127,7 +127,7 @@ impl ExactlyOnce {
 impl Processor for ExactlyOnce {
     async fn process(&mut self, partition: &TopicPartition, records: &[Record]) -> Result<(), ProcessError> {
         self.write_results(partition, records).await?;
-        self.state = encode_state(&*self.operator, &self.written, self.handle.cluster().version())?;
+        self.state = encode_state(&*self.operator, &self.written, self.node.cluster.version())?;
         Ok(())
     }
 

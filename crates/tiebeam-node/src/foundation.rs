@@ -1,0 +1,108 @@
+//! The children that every node has, whatever its subsystems are.
+
+use std::net::SocketAddr;
+use std::sync::Arc;
+
+use tiebeam_actor::Strategy;
+use tiebeam_admin::{Bound, Operations};
+use tiebeam_dashboard::{Dashboard, Pages};
+use tiebeam_http::otlp;
+use tiebeam_net::Validity;
+use tiebeam_subsystem::{Branch, Subtree, Tree, task};
+use tokio::sync::{Mutex, watch};
+
+use crate::admin_backend::AdminBackend;
+use crate::config::Config;
+use crate::error::StartError;
+use crate::handle::Handle;
+use crate::https::Https;
+use crate::probes::Probes;
+use crate::{certificates, chaos, health_reporter, issuer, known_cores};
+
+const HEALTH: &str = "health";
+const CHAOS: &str = "chaos";
+
+/// Fills the branch `foundation`.
+pub(crate) struct Foundation<'a> {
+    pub(crate) config: &'a Config,
+    pub(crate) handle: &'a Handle,
+    pub(crate) status: &'a Arc<AdminBackend>,
+}
+
+impl Foundation<'_> {
+    /// Adds the children that follow the cluster, and that tell it about this node.
+    pub(crate) fn supervise_cluster(&self, probes: Arc<Probes>) {
+        let (cluster, status) = (self.handle.cluster().clone(), Arc::clone(self.status));
+        status.serve_on(&cluster, None);
+        let layout = self.handle.layout().clone();
+        self.branch()
+            .child(task("layout", move || layout.clone().follow()))
+            .child(task("probes", move || Arc::clone(&probes).run()))
+            .child(task(HEALTH, move || health_reporter::run(cluster.clone(), Arc::clone(&status))));
+        if let Some(faults) = self.status.faults() {
+            tracing::warn!("chaos mode is allowed on this node: tiebeam chaos start kills its actors and connections");
+            let (handle, tree) = (self.handle.clone(), Arc::clone(&self.status.subsystems().tree));
+            let run = move || chaos::run(handle.clone(), Arc::clone(&tree), Arc::clone(&faults));
+            self.branch().child(task(CHAOS, run));
+        }
+    }
+
+    /// Adds the children that keep the node's certificate and seeds up to date, and that let other nodes join.
+    pub(crate) async fn supervise_certificates(
+        &self,
+        running: &watch::Sender<Config>,
+        validity: Validity,
+    ) -> Result<(), StartError> {
+        let cluster = self.handle.cluster().clone();
+        let watcher = Arc::new(Mutex::new(certificates::Watcher::new(running.subscribe(), cluster.clone(), validity).await));
+        self.branch().child(task("certificates", move || {
+            let watcher = Arc::clone(&watcher);
+            async move { watcher.lock().await.run().await }
+        }));
+        if let Some(server) = issuer::open(self.config, running, &cluster)? {
+            self.branch().child(task("join-server", move || server.clone().run()));
+        }
+        let dir = self.config.node.dir.clone();
+        self.branch().child(task("known-cores", move || known_cores::record(cluster.clone(), dir.clone())));
+        Ok(())
+    }
+
+    /// Adds the export of traces, and the HTTP server with the operations and pages of all subsystems. Returns its
+    /// address and its URL.
+    pub(crate) fn supervise_admin(&self, http: Bound, https: Option<Https>) -> (SocketAddr, String) {
+        // Empty if there is no collector; other texts were checked before.
+        if let Ok(endpoint) = otlp::endpoint(&self.config.traces.otlp) {
+            let (cluster, node) = (self.config.cluster.name.clone(), self.config.node.name.clone());
+            let one_in = self.config.traces.one_in;
+            self.branch().child(task("traces", move || {
+                otlp::run(&otlp::Settings { endpoint: endpoint.clone(), one_in, cluster: &cluster, node: &node })
+            }));
+        }
+        let pages = self.status.subsystems().iter().map(|subsystem| subsystem.pages());
+        let dashboard = Dashboard::new(pages.fold(Pages::default(), Pages::merge));
+        let operations = self.status.subsystems().iter().map(|subsystem| subsystem.operations());
+        let http = http.operations(operations.fold(Operations::default(), Operations::merge));
+        let server = http.into_server(self.status.clone(), dashboard.routes());
+        self.status.serve_on(self.handle.cluster(), Some(server.remote()));
+        let addresses = (server.address(), server.url());
+        // The socket stays bound while the listener restarts, so clients only wait.
+        let admin = Subtree::new("admin", Strategy::OneForOne);
+        admin.child(task("dashboard", move || dashboard.run())).child(task("listener", move || server.run()));
+        if let Some(https) = https {
+            admin.child(task("certificate", move || https.run()));
+        }
+        self.branch().subtree(&admin);
+        addresses
+    }
+
+    /// Stops the children that would disturb a node that drains: one would report it as ready, the other kill actors.
+    pub(crate) async fn prepare_to_drain(tree: &Tree) {
+        for id in [CHAOS, HEALTH] {
+            tree.branch(Branch::Foundation).remove(id).await;
+        }
+    }
+
+    fn branch(&self) -> &Subtree {
+        self.status.subsystems().tree.branch(Branch::Foundation)
+    }
+}

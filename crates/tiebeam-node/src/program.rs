@@ -1,0 +1,240 @@
+//! Runs a node as the whole of a program.
+
+use std::ffi::OsString;
+use std::fmt;
+use std::io::Write;
+use std::path::PathBuf;
+use std::process::ExitCode;
+use std::sync::Arc;
+use std::time::Duration;
+
+use futures::future::BoxFuture;
+use tokio::signal::unix::{SignalKind, signal};
+
+use crate::app::Application;
+use crate::config::{Config, ConfigError};
+use crate::error::StartError;
+use crate::local::{self, KAFKA, LocalError, Ports};
+use crate::node::Node;
+
+/// The directory of the node that runs without a configuration.
+const SINGLE_DIR: &str = ".tiebeam/single";
+
+/// The longest time for stopping a node whose parent has ended, and so can't kill it any more.
+const ORPHAN_STOP_TIMEOUT: Duration = Duration::from_secs(30);
+
+const USAGE: &str = "\
+Runs a node until SIGTERM or Ctrl-C. SIGHUP reloads its configuration.
+
+Options:
+      --config FILE  The node's configuration. Without one, the environment configures the node if it has
+                     TIEBEAM_CLUSTER_CORES; otherwise a single node runs on loopback, with its data in .tiebeam/single
+  -h, --help         Print this help";
+
+/// A program that is a node, with applications of its own.
+///
+/// It reads the configuration as `tiebeam node run` does, installs logging unless the program has a subscriber, and
+/// starts its own runtime. It reloads the configuration at SIGHUP, and stops gracefully at SIGTERM or Ctrl-C.
+///
+/// ```no_run
+/// # use tiebeam_node::{Program, WorkflowApp};
+/// fn main() -> std::process::ExitCode {
+///     let echo = WorkflowApp::new("echo", |_node, _workflow, input| async move { Ok(input) });
+///     Program::from_args().app(echo).run()
+/// }
+/// ```
+#[must_use = "a program does nothing until it is run"]
+pub struct Program {
+    arguments: Arguments,
+    apps: Vec<Arc<dyn Application>>,
+    /// The names of the applications that run even without a section.
+    always: Vec<&'static str>,
+    parent_ended: Option<BoxFuture<'static, ()>>,
+}
+
+#[derive(Debug, PartialEq, Eq)]
+enum Arguments {
+    Run { config: Option<PathBuf> },
+    Help,
+    Invalid(String),
+}
+
+/// Why a [`Program`] doesn't run.
+#[derive(Debug, thiserror::Error)]
+#[non_exhaustive]
+pub enum ProgramError {
+    /// The command line isn't valid.
+    #[error("{0}; hint: see --help")]
+    Arguments(String),
+    /// The files of a single node can't be made.
+    #[error(transparent)]
+    Local(#[from] LocalError),
+    /// The configuration can't be used.
+    #[error(transparent)]
+    Config(#[from] ConfigError),
+    /// The node can't start.
+    #[error(transparent)]
+    Start(#[from] StartError),
+    /// The operating system refused threads or signal handlers.
+    #[error("runtime can't be started")]
+    Runtime(#[source] std::io::Error),
+}
+
+impl Program {
+    /// Makes a program whose command line is `[--config FILE]`.
+    pub fn from_args() -> Self {
+        Self::new(parse(std::env::args_os().skip(1)))
+    }
+
+    /// Makes a program that reads its command line by itself. `config` means the same as `--config`.
+    pub fn with_config(config: Option<PathBuf>) -> Self {
+        Self::new(Arguments::Run { config })
+    }
+
+    /// Adds an application that runs on every node. Its section `[apps.NAME]` is optional.
+    pub fn app(mut self, app: impl Application) -> Self {
+        self.always.push(app.name());
+        self.optional_apps([Arc::new(app) as _])
+    }
+
+    /// Adds an application that runs only on nodes whose configuration has its section `[apps.NAME]`.
+    pub fn optional_app(self, app: impl Application) -> Self {
+        self.optional_apps([Arc::new(app) as _])
+    }
+
+    /// Adds several applications as [`Program::optional_app`] does.
+    pub fn optional_apps(mut self, apps: impl IntoIterator<Item = Arc<dyn Application>>) -> Self {
+        self.apps.extend(apps);
+        self
+    }
+
+    /// Also stops the node when `parent_ended` completes, and gives that stop 30 seconds.
+    #[doc(hidden)]
+    pub fn stop_with_parent(self, parent_ended: BoxFuture<'static, ()>) -> Self {
+        Self { parent_ended: Some(parent_ended), ..self }
+    }
+
+    /// Runs the node until it is told to stop. Prints an error to standard error, and returns the exit status: 0, 1 if
+    /// the node can't start, or 2 for a wrong command line.
+    ///
+    /// # Panics
+    /// If it is called within a runtime of tokio. Use [`Node::start`] there.
+    pub fn run(self) -> ExitCode {
+        let Err(error) = self.try_run() else { return ExitCode::SUCCESS };
+        let hint = if let ProgramError::Start(error) = &error { error.hint() } else { None };
+        let hint = hint.map(|hint| format!("; hint: {hint}")).unwrap_or_default();
+        // An error can't be reported anywhere else.
+        let _ = writeln!(std::io::stderr(), "error: {}{hint}", tiebeam_world::error_chain(&error));
+        ExitCode::from(if matches!(error, ProgramError::Arguments(_)) { 2 } else { 1 })
+    }
+
+    /// As [`Program::run`], but returns the error.
+    ///
+    /// # Errors
+    /// Returns [`ProgramError`]. Nothing is left running then.
+    ///
+    /// # Panics
+    /// As [`Program::run`].
+    pub fn try_run(self) -> Result<(), ProgramError> {
+        let Self { arguments, apps, always, parent_ended } = self;
+        let path = match arguments {
+            Arguments::Run { config } => config_file(config)?,
+            Arguments::Invalid(reason) => return Err(ProgramError::Arguments(reason)),
+            Arguments::Help => {
+                let _ = writeln!(std::io::stdout(), "{USAGE}");
+                return Ok(());
+            }
+        };
+        crate::process::disable_huge_pages();
+        // Installed before the configuration is read, since its warnings are logged.
+        crate::telemetry::install();
+        let read = || {
+            let mut config = Config::read(path.as_deref())?;
+            always.iter().for_each(|name| _ = config.apps.entry((*name).to_owned()).or_default());
+            Ok(config)
+        };
+        let config = read()?;
+        let runtime = tokio::runtime::Builder::new_multi_thread().enable_all().build().map_err(ProgramError::Runtime)?;
+        let result = runtime.block_on(serve(config, apps, read, parent_ended));
+        // Blocked threads must not keep the process of a stopped node alive.
+        runtime.shutdown_background();
+        result
+    }
+
+    const fn new(arguments: Arguments) -> Self {
+        Self { arguments, apps: Vec::new(), always: Vec::new(), parent_ended: None }
+    }
+}
+
+impl fmt::Debug for Program {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        let apps: Vec<&str> = self.apps.iter().map(|app| app.name()).collect();
+        f.debug_struct("Program").field("arguments", &self.arguments).field("apps", &apps).finish_non_exhaustive()
+    }
+}
+
+async fn serve(
+    config: Config,
+    apps: Vec<Arc<dyn Application>>,
+    read: impl Fn() -> Result<Config, ConfigError>,
+    parent_ended: Option<BoxFuture<'static, ()>>,
+) -> Result<(), ProgramError> {
+    let node = Node::start(config, apps).await?;
+    let mut terminate = signal(SignalKind::terminate()).map_err(ProgramError::Runtime)?;
+    let parent_ended = parent_ended.unwrap_or_else(|| Box::pin(std::future::pending()));
+    let (cause, limit) = tokio::select! {
+        _ = terminate.recv() => ("received SIGTERM", Duration::MAX),
+        _ = tokio::signal::ctrl_c() => ("received Ctrl-C", Duration::MAX),
+        () = parent_ended => ("standard input has ended", ORPHAN_STOP_TIMEOUT),
+        never = node.reload_on_hangup(read) => match never {},
+    };
+    tracing::info!("stopping: {cause}");
+    let _ = tiebeam_world::timeout(limit, node.stop()).await;
+    Ok(())
+}
+
+/// Returns the file to read; `None` if the environment has the whole configuration.
+fn config_file(given: Option<PathBuf>) -> Result<Option<PathBuf>, LocalError> {
+    if given.is_some() || std::env::var_os("TIEBEAM_CLUSTER_CORES").is_some() {
+        return Ok(given);
+    }
+    let nodes = local::lay_out(SINGLE_DIR.as_ref(), 1, 0, Ports::Default, |_| KAFKA.to_owned())?;
+    Ok(nodes.into_iter().next().map(|node| node.config))
+}
+
+fn parse(mut arguments: impl Iterator<Item = OsString>) -> Arguments {
+    let mut config = None;
+    while let Some(argument) = arguments.next() {
+        let path = match argument.to_str() {
+            Some("-h" | "--help") => return Arguments::Help,
+            Some("--config") => arguments.next(),
+            Some(text) if let Some(path) = text.strip_prefix("--config=") => Some(path.into()),
+            _ => return Arguments::Invalid(format!("unexpected argument {argument:?}")),
+        };
+        let Some(path) = path.filter(|path| !path.is_empty()) else {
+            return Arguments::Invalid("--config needs the path of a file".to_owned());
+        };
+        if config.replace(PathBuf::from(path)).is_some() {
+            return Arguments::Invalid("--config is given twice".to_owned());
+        }
+    }
+    Arguments::Run { config }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn command_line_has_at_most_one_configuration_and_nothing_else() {
+        let parsed = |line: &str| parse(line.split_whitespace().map(OsString::from));
+        let invalid = |reason: &str| Arguments::Invalid(reason.to_owned());
+        assert_eq!(parsed(""), Arguments::Run { config: None });
+        assert_eq!(parsed("--config a.toml"), Arguments::Run { config: Some("a.toml".into()) });
+        assert_eq!(parsed("--config=a.toml"), parsed("--config a.toml"));
+        assert_eq!(parsed("--config a.toml --help"), Arguments::Help);
+        assert_eq!(parsed("--config"), invalid("--config needs the path of a file"));
+        assert_eq!(parsed("--config=a --config=b"), invalid("--config is given twice"));
+        assert_eq!(parsed("a.toml"), invalid("unexpected argument \"a.toml\""));
+    }
+}

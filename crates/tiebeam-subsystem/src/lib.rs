@@ -1,0 +1,28 @@
+//! The supervision tree of a node, and the interface by which a subsystem joins it.
+//!
+//! A [`Subsystem`] declares in one place what it adds to a node: replicas, supervised children, health, metrics, admin
+//! operations and pages. The node only lists its subsystems.
+//!
+//! # Contract
+//!
+//! - Children start in the order of the [`Tree`], and stop in reverse order.
+//! - No supervisor of the tree gives up. A child that fails again and again is restarted after growing pauses, and
+//!   [`Tree::failures`] names it meanwhile.
+//! - Any process of the tree may be killed, the root too. A supervisor comes back with all children that it was given.
+//! - Processes own no state that must last. [`Replicas`] stay open until the node stops, whatever happens in the tree.
+
+mod context;
+mod replicas;
+mod section;
+mod subsystem;
+mod subtree;
+mod task;
+mod tree;
+
+pub use context::Context;
+pub use replicas::{ReplicaError, Replicas};
+pub use section::{InvalidValue, Section};
+pub use subsystem::Subsystem;
+pub use subtree::{Failure, Subtree};
+pub use task::{SupervisedTask, task, try_task, uninterrupted};
+pub use tree::{Branch, Tree};

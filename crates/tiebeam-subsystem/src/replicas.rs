@@ -1,0 +1,206 @@
+use std::any::Any;
+use std::collections::BTreeMap;
+use std::sync::Arc;
+use std::{fmt, io};
+
+use futures::future::BoxFuture;
+use tiebeam_layout::Layout;
+use tiebeam_log::{Founding, Group, GroupConfig, Groups, OpenError, StateMachine};
+use tiebeam_wire::{GroupId, NodeId};
+use tokio::sync::{Mutex, watch};
+
+use crate::task::uninterrupted;
+
+/// The replicas of a core, with their names. Cheap to clone.
+///
+/// They outlive the processes of the tree. Each change can be repeated, and completes even if its caller is killed, so
+/// a restarted child simply asks for all its replicas again.
+#[derive(Clone)]
+pub struct Replicas {
+    inner: Arc<Inner>,
+}
+
+struct Inner {
+    node: NodeId,
+    groups: Groups,
+    founders: Vec<NodeId>,
+    /// The groups that were on the disk at the start.
+    found: Vec<GroupId>,
+    open: watch::Sender<BTreeMap<GroupId, Open>>,
+    /// Whether the replicas were stopped. Each change holds this lock.
+    is_stopped: Mutex<bool>,
+}
+
+struct Open {
+    name: String,
+    /// The `Group<S>`.
+    group: Box<dyn Any + Send + Sync>,
+}
+
+/// A replica can't be opened or removed.
+#[derive(Debug, thiserror::Error)]
+#[non_exhaustive]
+pub enum ReplicaError {
+    /// Its log or its snapshot can't be used.
+    #[error("replica of {name} can't be opened")]
+    Open {
+        /// The name of its group.
+        name: String,
+        /// Why.
+        #[source]
+        source: OpenError,
+    },
+    /// Its files can't be removed.
+    #[error("replica of the deleted group {group} can't be removed")]
+    Remove {
+        /// The group.
+        group: GroupId,
+        /// The error of the disk.
+        #[source]
+        source: io::Error,
+    },
+    /// The node has stopped.
+    #[error("node has stopped")]
+    Stopped,
+}
+
+impl Replicas {
+    /// Takes the groups of `node`, none of which is open yet. `founders` are the cores that found the cluster.
+    #[must_use]
+    pub fn new(node: NodeId, groups: Groups, founders: Vec<NodeId>) -> Self {
+        let (found, open) = (groups.stored(), watch::Sender::default());
+        Self { inner: Arc::new(Inner { node, groups, founders, found, open, is_stopped: Mutex::default() }) }
+    }
+
+    /// Returns the groups, for their status and their leadership.
+    #[must_use]
+    pub fn groups(&self) -> &Groups {
+        &self.inner.groups
+    }
+
+    /// Returns the cores that found the cluster.
+    #[must_use]
+    pub fn founders(&self) -> &[NodeId] {
+        &self.inner.founders
+    }
+
+    /// Returns whether this node is one of the [`founders`](Self::founders).
+    #[must_use]
+    pub fn is_founder(&self) -> bool {
+        self.inner.founders.contains(&self.inner.node)
+    }
+
+    /// Returns the groups that were on the disk when the node started.
+    #[must_use]
+    pub fn found_at_start(&self) -> &[GroupId] {
+        &self.inner.found
+    }
+
+    /// Returns how this node opens `group`; `None` if `layout` doesn't assign it to this node. A node that isn't among
+    /// its founders joins it later.
+    #[must_use]
+    pub fn assigned(
+        &self,
+        layout: &Layout,
+        group: GroupId,
+        founders: &[NodeId],
+        config: GroupConfig,
+    ) -> Option<GroupConfig> {
+        let me = self.inner.node;
+        let is_founder = layout.founders_of(group, founders).contains(&me);
+        let founding = if is_founder { config.founding } else { Founding::Never };
+        layout.replica_nodes(group, founders).contains(&me).then_some(GroupConfig { founding, ..config })
+    }
+
+    /// Returns this node's replica of `id`, and opens it as [`Groups::open`] does unless it is open. `name` stands for
+    /// the group in status and metrics.
+    ///
+    /// # Errors
+    /// [`ReplicaError::Open`] or [`ReplicaError::Stopped`].
+    pub fn open<S: StateMachine + Default>(
+        &self,
+        name: String,
+        id: GroupId,
+        members: Vec<NodeId>,
+        config: GroupConfig,
+    ) -> BoxFuture<'static, Result<Group<S>, ReplicaError>> {
+        let replicas = self.clone();
+        Box::pin(uninterrupted(async move {
+            let is_stopped = replicas.inner.is_stopped.lock().await;
+            if *is_stopped {
+                return Err(ReplicaError::Stopped);
+            }
+            if let Some(group) = replicas.get(id) {
+                return Ok(group);
+            }
+            match replicas.groups().open(id, &members, config, S::default).await {
+                Ok(group) => {
+                    let open = Open { name, group: Box::new(group.clone()) };
+                    replicas.inner.open.send_modify(|all| drop(all.insert(id, open)));
+                    Ok(group)
+                }
+                Err(source) => Err(ReplicaError::Open { name, source }),
+            }
+        }))
+    }
+
+    /// Returns this node's replica of `id`, if it is open.
+    #[must_use]
+    pub fn get<S: StateMachine>(&self, id: GroupId) -> Option<Group<S>> {
+        self.inner.open.borrow().get(&id)?.group.downcast_ref().cloned()
+    }
+
+    /// Waits until this node's replica of `id` is open.
+    pub async fn wait_for<S: StateMachine>(&self, id: GroupId) -> Group<S> {
+        let mut changes = self.inner.open.subscribe();
+        loop {
+            if let Some(group) = self.get(id) {
+                return group;
+            }
+            // `self` owns the sender, so this can't fail.
+            let _ = changes.changed().await;
+        }
+    }
+
+    /// Returns the name of an open replica's group.
+    #[must_use]
+    pub fn name(&self, id: GroupId) -> Option<String> {
+        Some(self.inner.open.borrow().get(&id)?.name.clone())
+    }
+
+    /// Returns the groups that have data on the disk, once the changes that have begun are complete.
+    pub async fn stored(&self) -> Vec<GroupId> {
+        let _changes = self.inner.is_stopped.lock().await;
+        self.groups().stored()
+    }
+
+    /// Stops the replica of a deleted group and removes its data, as [`Groups::remove`] does.
+    ///
+    /// # Errors
+    /// [`ReplicaError::Remove`] or [`ReplicaError::Stopped`].
+    pub fn remove(&self, group: GroupId) -> BoxFuture<'static, Result<(), ReplicaError>> {
+        let replicas = self.clone();
+        Box::pin(uninterrupted(async move {
+            let is_stopped = replicas.inner.is_stopped.lock().await;
+            if *is_stopped {
+                return Err(ReplicaError::Stopped);
+            }
+            replicas.inner.open.send_modify(|all| drop(all.remove(&group)));
+            replicas.groups().remove(group).await.map_err(|source| ReplicaError::Remove { group, source })
+        }))
+    }
+
+    /// Transfers the leadership of all groups to other nodes, stops the replicas, and closes their log.
+    pub async fn stop(&self) {
+        *self.inner.is_stopped.lock().await = true;
+        self.groups().transfer_leadership().await;
+        self.groups().stop().await;
+        drop(self.inner.open.send_replace(BTreeMap::new()));
+    }
+}
+
+impl fmt::Debug for Replicas {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_struct("Replicas").field("open", &self.inner.open.borrow().len()).finish_non_exhaustive()
+    }
+}

@@ -1,0 +1,52 @@
+use futures::FutureExt;
+use futures::future::BoxFuture;
+use tiebeam_admin::Operations;
+use tiebeam_api::NodeStatus;
+use tiebeam_dashboard::Pages;
+use tiebeam_metrics::Scrape;
+
+use crate::replicas::ReplicaError;
+use crate::tree::Tree;
+
+/// A part of a node, such as topics or the listener for Kafka's clients.
+///
+/// Its constructor takes its [`Section`](crate::Section) of the configuration, the [`Context`](crate::Context), and on a
+/// core the [`Replicas`](crate::Replicas). The node then calls [`open`](Self::open) and [`supervise`](Self::supervise)
+/// once, and starts the tree.
+pub trait Subsystem: Send + Sync + 'static {
+    /// Opens the replicas without which the node must not start. Replicas that come and go are opened by a child.
+    /// Default: none.
+    fn open(&self) -> BoxFuture<'_, Result<(), ReplicaError>> {
+        async { Ok(()) }.boxed()
+    }
+
+    /// Adds everything that runs in the background to `tree`.
+    fn supervise(&mut self, tree: &Tree);
+
+    /// Returns the reasons why the subsystem isn't ready. The node adds those of failing children and of replicas.
+    /// Default: none.
+    fn health(&self) -> Vec<String> {
+        Vec::new()
+    }
+
+    /// Writes the subsystem's metrics, when `/metrics` is read. Default: none.
+    fn measure(&self, scrape: &mut Scrape) {
+        let _ = scrape;
+    }
+
+    /// Fills in the subsystem's part of the status that other nodes ask for. Default: none.
+    fn describe(&self, status: &mut NodeStatus) {
+        let _ = status;
+    }
+
+    /// Returns the subsystem's admin operations. Every node serves them, also one that holds none of its data. Default:
+    /// none.
+    fn operations(&self) -> Operations {
+        Operations::default()
+    }
+
+    /// Returns the subsystem's pages of the dashboard. Default: none.
+    fn pages(&self) -> Pages {
+        Pages::default()
+    }
+}

@@ -1,0 +1,241 @@
+use std::fmt;
+use std::sync::Arc;
+use std::time::Duration;
+
+use futures::future::BoxFuture;
+use tiebeam_actor::{
+    Addr, CallError, ChildError, ChildSpec, ExitReason, Pid, Restart, Starter, Strategy, Supervisor, SupervisorSpec,
+    System,
+};
+use tokio::sync::watch;
+
+use crate::task::uninterrupted;
+
+/// The first and the longest pause before the restart of a child in a crash loop.
+const PAUSES: (Duration, Duration) = (Duration::from_millis(100), Duration::from_secs(5));
+
+/// How long a supervisor waits for the end of its predecessor, whose children may hold names and sockets.
+const PREDECESSOR_WAIT: Duration = Duration::from_secs(5);
+
+/// How long a change of the children waits for a supervisor that is being restarted.
+const RESTART_WAIT: Duration = Duration::from_secs(15);
+
+/// A named supervisor of a node's tree. It remembers its children, so it has all of them again after its own restart.
+/// Cheap to clone.
+#[derive(Clone)]
+pub struct Subtree {
+    name: Arc<str>,
+    strategy: Strategy,
+    state: watch::Sender<State>,
+}
+
+#[derive(Default)]
+struct State {
+    children: Vec<ChildSpec>,
+    /// The children that are subtrees.
+    subtrees: Vec<Subtree>,
+    /// The number of starts that have begun. Each takes the children as they are then.
+    starts: u64,
+    /// The supervisor of the last start, once it has started its children.
+    supervisor: Option<Addr<Supervisor>>,
+    is_closed: bool,
+}
+
+/// A child in a crash loop.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Failure {
+    /// The ids of the child and of the subtrees above it, as in `apps/shop/cart`.
+    pub path: String,
+    /// Why it last ended or didn't start.
+    pub reason: ExitReason,
+}
+
+impl fmt::Display for Failure {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(f, "{} keeps failing: {}", self.path, self.reason)
+    }
+}
+
+impl Subtree {
+    /// Makes a subtree without children.
+    #[must_use]
+    pub fn new(name: &str, strategy: Strategy) -> Self {
+        Self { name: name.into(), strategy, state: watch::Sender::default() }
+    }
+
+    /// Adds a child after the others, before the tree starts. Use [`add`](Self::add) later.
+    ///
+    /// # Panics
+    /// If the subtree has started, or has a child with this id.
+    pub fn child(&self, child: ChildSpec) -> &Self {
+        self.state.send_modify(|state| {
+            assert_eq!(state.starts, 0, "subtree {} has started before it got {}", self.name, child.id());
+            assert!(!state.has(child.id()), "subtree {} has two children {}", self.name, child.id());
+            state.children.push(child);
+        });
+        self
+    }
+
+    /// Adds another subtree as a [`child`](Self::child).
+    ///
+    /// # Panics
+    /// As [`child`](Self::child).
+    pub fn subtree(&self, subtree: &Self) -> &Self {
+        let started = subtree.clone();
+        self.child(ChildSpec::new(&*subtree.name, move |starter| started.start(starter)).is_supervisor());
+        self.state.send_modify(|state| state.subtrees.push(subtree.clone()));
+        self
+    }
+
+    /// Adds a child after the others and starts it; before the start of the tree, it starts with the tree. If the
+    /// future is dropped, the child is added nevertheless.
+    ///
+    /// # Errors
+    /// [`ChildError`], for instance if the id is taken, if the child doesn't start, or if the node has stopped.
+    pub fn add(&self, child: ChildSpec) -> BoxFuture<'static, Result<(), ChildError>> {
+        let subtree = self.clone();
+        Box::pin(uninterrupted(async move {
+            let id = child.id().to_owned();
+            let mut starts = Err(ChildError::Call(CallError::NoProc));
+            subtree.state.send_modify(|state| starts = state.remember(&child));
+            let added = subtree.start_child(child, starts?).await;
+            if added.is_err() {
+                subtree.forget(&id);
+            }
+            added
+        }))
+    }
+
+    /// Stops and removes a child, if there is one with this id. If the future is dropped, that happens nevertheless.
+    pub fn remove(&self, id: &str) -> BoxFuture<'static, ()> {
+        let (subtree, id) = (self.clone(), id.to_owned());
+        Box::pin(uninterrupted(async move {
+            subtree.forget(&id);
+            if subtree.state.borrow().starts > 0
+                && let Ok((supervisor, _)) = subtree.supervisor_after(0).await
+            {
+                // An error means that the child or its supervisor has already ended.
+                let _ = supervisor.stop_child(&id).await;
+                let _ = supervisor.delete_child(&id).await;
+            }
+        }))
+    }
+
+    /// Returns the pid of the supervisor, once it has started.
+    #[must_use]
+    pub fn pid(&self) -> Option<Pid> {
+        self.state.borrow().supervisor.as_ref().map(Addr::pid)
+    }
+
+    /// Returns this subtree and all below it, each with its path. The path of this one is empty.
+    pub(crate) fn descendants(&self) -> Vec<(String, Self)> {
+        let mut all = vec![(String::new(), self.clone())];
+        let subtrees = self.state.borrow().subtrees.clone();
+        for subtree in subtrees {
+            all.extend(subtree.descendants().into_iter().map(|(path, below)| (join(&subtree.name, &path), below)));
+        }
+        all
+    }
+
+    /// Returns the children of this supervisor that are in a crash loop. `path` is that of the subtree.
+    pub(crate) fn failures(&self, path: &str, system: &System) -> Vec<Failure> {
+        let children = self.pid().map(|pid| system.children(pid)).unwrap_or_default();
+        let failing = children.into_iter().filter(|child| child.is_failing());
+        failing
+            .filter_map(|child| Some(Failure { path: join(path, &child.info.id), reason: child.last_failure?.reason }))
+            .collect()
+    }
+
+    pub(crate) fn is_empty(&self) -> bool {
+        self.state.borrow().children.is_empty()
+    }
+
+    /// Starts a supervisor with the children that the subtree has now.
+    pub(crate) fn start(&self, starter: Starter) -> BoxFuture<'static, Result<Addr<Supervisor>, ExitReason>> {
+        let subtree = self.clone();
+        Box::pin(async move {
+            if let Some(predecessor) = subtree.pid() {
+                let _ = tiebeam_world::timeout(PREDECESSOR_WAIT, starter.system().wait(predecessor)).await;
+            }
+            let mut children = Vec::new();
+            subtree.state.send_modify(|state| {
+                (state.starts, state.supervisor) = (state.starts + 1, None);
+                children.clone_from(&state.children);
+            });
+            let spec = SupervisorSpec::new(subtree.strategy).backoff(PAUSES.0, PAUSES.1);
+            let supervisor = children.into_iter().fold(spec, SupervisorSpec::child).start(starter).await?;
+            subtree.state.send_modify(|state| state.supervisor = Some(supervisor.clone()));
+            Ok(supervisor)
+        })
+    }
+
+    /// Forgets all children, and refuses new ones. They own handles of the node, which own this subtree, so neither
+    /// would be freed otherwise.
+    pub(crate) fn close(&self) {
+        // Dropped without the lock, since a child may own anything.
+        drop(self.state.send_replace(State { is_closed: true, ..State::default() }));
+    }
+
+    /// Starts a child that was remembered when the subtree had begun `starts` starts.
+    async fn start_child(&self, child: ChildSpec, starts: u64) -> Result<(), ChildError> {
+        if starts == 0 {
+            return Ok(());
+        }
+        let mut ended = 0;
+        loop {
+            let (supervisor, start) = self.supervisor_after(ended).await?;
+            if start > starts && child.restart() != Restart::Temporary {
+                // This supervisor has started with the child.
+                return Ok(());
+            }
+            match supervisor.start_child(child.clone()).await {
+                Err(ChildError::Call(error)) if error != CallError::Timeout => ended = start,
+                started => return started.map(drop),
+            }
+        }
+    }
+
+    /// Waits for the supervisor of a start that is later than `start`, and returns it with the number of its start.
+    async fn supervisor_after(&self, start: u64) -> Result<(Addr<Supervisor>, u64), CallError> {
+        let mut changes = self.state.subscribe();
+        let started = changes.wait_for(|state| state.is_closed || (state.starts > start && state.supervisor.is_some()));
+        let state = tiebeam_world::timeout(RESTART_WAIT, started).await.map_err(|_| CallError::Timeout)?;
+        state.ok().and_then(|state| Some((state.supervisor.clone()?, state.starts))).ok_or(CallError::NoProc)
+    }
+
+    fn forget(&self, id: &str) {
+        let mut removed = Vec::new();
+        self.state.send_modify(|state| removed.extend(state.children.extract_if(.., |child| child.id() == id)));
+    }
+}
+
+impl State {
+    fn has(&self, id: &str) -> bool {
+        self.children.iter().any(|child| child.id() == id)
+    }
+
+    /// Keeps a child for later starts, and returns the number of starts so far.
+    fn remember(&mut self, child: &ChildSpec) -> Result<u64, ChildError> {
+        if self.is_closed {
+            return Err(ChildError::Call(CallError::NoProc));
+        }
+        if self.has(child.id()) {
+            return Err(ChildError::Exists { id: child.id().to_owned() });
+        }
+        // A temporary child is never restarted, not even with its supervisor.
+        if child.restart() != Restart::Temporary || self.starts == 0 {
+            self.children.push(child.clone());
+        }
+        Ok(self.starts)
+    }
+}
+
+fn join(above: &str, below: &str) -> String {
+    if above.is_empty() || below.is_empty() { format!("{above}{below}") } else { format!("{above}/{below}") }
+}
+
+impl fmt::Debug for Subtree {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_struct("Subtree").field("name", &self.name).field("pid", &self.pid()).finish_non_exhaustive()
+    }
+}

@@ -1,0 +1,149 @@
+use std::sync::Mutex;
+use std::time::Duration;
+
+use tiebeam_actor::{ExitReason, Pid, Strategy, System};
+use tiebeam_metrics::Scrape;
+use tiebeam_world::{TaskGuard, lock};
+
+use crate::subtree::{Failure, Subtree};
+
+/// The registered name of the root supervisor.
+const ROOT_NAME: &str = "tiebeam.node";
+
+/// The pause before the root supervisor is started again.
+const ROOT_PAUSE: Duration = Duration::from_millis(100);
+
+/// A child of the root supervisor. Each builds only on those before it, so they start in this order.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Branch {
+    /// The key store.
+    Storage,
+    /// What every node needs: certificates, the cluster's layout and version, health, the HTTP server.
+    Foundation,
+    /// Topics, their consumers, and the listener for Kafka's clients.
+    Messaging,
+    /// The engines of workflows.
+    Workflows,
+    /// Decides which cores vote and hold replicas.
+    Orchestration,
+    /// The applications.
+    Apps,
+}
+
+impl Branch {
+    const ALL: [Self; 6] =
+        [Self::Storage, Self::Foundation, Self::Messaging, Self::Workflows, Self::Orchestration, Self::Apps];
+
+    const fn name(self) -> &'static str {
+        match self {
+            Self::Storage => "storage",
+            Self::Foundation => "foundation",
+            Self::Messaging => "messaging",
+            Self::Workflows => "workflows",
+            Self::Orchestration => "orchestration",
+            Self::Apps => "apps",
+        }
+    }
+}
+
+/// The supervision tree of a node.
+#[derive(Debug)]
+pub struct Tree {
+    system: System,
+    root: Subtree,
+    branches: [Subtree; Branch::ALL.len()],
+    /// Restarts the root supervisor.
+    restarter: Mutex<Option<TaskGuard>>,
+}
+
+impl Tree {
+    /// Makes a tree with empty branches. Branches share no state in their processes, so each restarts alone.
+    #[must_use]
+    pub fn new(system: System) -> Self {
+        let branches = Branch::ALL.map(|branch| Subtree::new(branch.name(), Strategy::OneForOne));
+        Self { system, root: Subtree::new(ROOT_NAME, Strategy::OneForOne), branches, restarter: Mutex::default() }
+    }
+
+    /// Returns a branch, to add children to it.
+    #[must_use]
+    pub const fn branch(&self, branch: Branch) -> &Subtree {
+        &self.branches[branch as usize]
+    }
+
+    /// Starts the branches that have children.
+    ///
+    /// # Errors
+    /// The reason why the root supervisor didn't start. Children that fail are tried again, and are no error.
+    pub async fn start(&self) -> Result<(), ExitReason> {
+        for branch in self.branches.iter().filter(|branch| !branch.is_empty()) {
+            self.root.subtree(branch);
+        }
+        let root = self.root.start(self.system.starter().named(ROOT_NAME)).await?;
+        let restart = restart_root(self.root.clone(), self.system.clone(), root.pid());
+        *lock(&self.restarter) = Some(tiebeam_world::spawn("node.root", restart).into_guard());
+        Ok(())
+    }
+
+    /// Stops all children in reverse order of their start, and waits until they have ended.
+    pub async fn stop(&self) {
+        let restarter = lock(&self.restarter).take();
+        if let Some(restarter) = restarter {
+            restarter.stop().await;
+        }
+        if let Some(root) = self.root.pid() {
+            let ended = self.system.wait(root);
+            self.system.exit(root, ExitReason::Shutdown);
+            ended.await;
+        }
+        self.close();
+    }
+
+    /// Begins to stop the tree, and frees what its children own.
+    pub fn close(&self) {
+        drop(lock(&self.restarter).take());
+        if let Some(root) = self.root.pid() {
+            self.system.exit(root, ExitReason::Shutdown);
+        }
+        for subtree in self.branches.iter().chain([&self.root]) {
+            subtree.descendants().iter().for_each(|(_, subtree)| subtree.close());
+        }
+    }
+
+    /// Returns the children that are in a crash loop.
+    #[must_use]
+    pub fn failures(&self) -> Vec<Failure> {
+        self.root.descendants().iter().flat_map(|(path, subtree)| subtree.failures(path, &self.system)).collect()
+    }
+
+    /// Returns the supervisors of the tree with their paths. The first is the root, whose path is empty.
+    #[must_use]
+    pub fn supervisors(&self) -> Vec<(String, Pid)> {
+        self.root.descendants().into_iter().filter_map(|(path, subtree)| Some((path, subtree.pid()?))).collect()
+    }
+
+    /// Writes the number of failing children of each subtree.
+    pub fn measure(&self, scrape: &mut Scrape) {
+        let subtrees = self.root.descendants().into_iter();
+        let rows = subtrees.map(|(path, subtree)| {
+            let failing = subtree.failures(&path, &self.system).len();
+            ([if path.is_empty() { ROOT_NAME.to_owned() } else { path }], failing)
+        });
+        let help = "Children of a supervisor of the node's tree that are in a crash loop.";
+        scrape.gauges("tiebeam_node_failing_children", help, ["supervisor"], rows);
+    }
+}
+
+/// Starts the root supervisor again whenever it ends. It never gives up by itself, but an operator may kill it.
+async fn restart_root(root: Subtree, system: System, mut pid: Pid) {
+    loop {
+        let reason = system.wait(pid).await;
+        tracing::warn!(%reason, "root supervisor has ended, starting it again");
+        tiebeam_world::sleep(ROOT_PAUSE).await;
+        if let Ok(supervisor) = root.start(system.starter().named(ROOT_NAME)).await {
+            pid = supervisor.pid();
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests;

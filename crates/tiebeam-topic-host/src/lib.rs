@@ -1,0 +1,27 @@
+//! Hosts the topics of a cluster on a node.
+//!
+//! `tiebeam-topics` has the state machine of a partition and the clients. This crate connects them with the key store
+//! and with a node's replicas:
+//!
+//! - The [`Catalog`] keeps the topics in the key store, and the coordinator keeps the members of consumer groups there.
+//! - The [`TopicHost`] is the node's subsystem. On a core it opens and removes partitions as the catalog changes, runs
+//!   consumers beside them, and enforces retention and compaction.
+//! - [`pipelines`] has topics as sources and destinations of pipelines, and flows from topic to topic.
+
+mod announced;
+mod catalog;
+mod compactor;
+mod consumers;
+mod coordinator;
+mod fetch_service;
+mod hosted_partition;
+mod node_topics;
+mod partitions;
+pub mod pipelines;
+mod retention;
+mod staged;
+mod topic_host;
+
+pub use catalog::{Catalog, CreateTopicError, PARTITIONS_MAX};
+pub use node_topics::{NodeTopics, TopicAccess, topics_of_client};
+pub use topic_host::TopicHost;

@@ -1,0 +1,103 @@
+use tiebeam_actor::Strategy;
+use tiebeam_admin::{Operations, operations};
+use tiebeam_api::{ConsumerStatus, NodeStatus, PartitionStatus};
+use tiebeam_dashboard::Pages;
+use tiebeam_layout::LayoutManager;
+use tiebeam_metrics::Scrape;
+use tiebeam_subsystem::{Branch, Context, Replicas, Subsystem, Subtree, Tree, task, try_task};
+use tiebeam_topics::fetch::FetchServer;
+use tiebeam_topics::partition::Partition;
+
+use crate::hosted_partition::HostedPartition;
+use crate::node_topics::NodeTopics;
+use crate::partitions::Partitions;
+use crate::{compactor, fetch_service, retention};
+
+/// The subsystem of topics. Every node serves their operations and pages; a core also holds partitions.
+#[derive(Debug)]
+pub struct TopicHost {
+    node: NodeTopics,
+    layout: LayoutManager,
+    /// `None` on an edge.
+    replicas: Option<Replicas>,
+    fetch: FetchServer,
+}
+
+impl TopicHost {
+    /// Makes the subsystem, and begins to answer the fetch requests of other nodes.
+    #[must_use]
+    pub fn new(context: &Context, replicas: Option<Replicas>, node: NodeTopics) -> Self {
+        let fetch = FetchServer::default();
+        fetch_service::serve(&context.cluster, fetch.clone());
+        Self { node, layout: context.layout.clone(), replicas, fetch }
+    }
+
+    /// Returns the partitions that this node leads. Followers are left out, so that each partition is counted once.
+    fn led(&self) -> impl Iterator<Item = HostedPartition> {
+        let me = self.node.cluster.node();
+        self.node.consumers.partitions().into_iter().filter(move |partition| partition.group.leader() == Some(me))
+    }
+}
+
+impl Subsystem for TopicHost {
+    fn supervise(&mut self, tree: &Tree) {
+        let Some(replicas) = &self.replicas else { return };
+        let (catalog, consumers) = (self.node.catalog().clone(), self.node.consumers.clone());
+        let (layout, fetch) = (self.layout.clone(), self.fetch.clone());
+        let partitions = Partitions { layout, replicas: replicas.clone(), catalog, consumers, fetch };
+
+        let (me, Partitions { catalog, fetch, .. }) = (self.node.cluster.node(), partitions.clone());
+        let retention = move || retention::enforce(me, catalog.clone(), fetch.clone());
+        let (cluster, Partitions { catalog, fetch, replicas, .. }) = (self.node.cluster.clone(), partitions.clone());
+        let compaction =
+            move || compactor::compact(catalog.clone(), fetch.clone(), replicas.groups().clone(), cluster.clone());
+
+        // The partitions are in the node's replicas, not in these processes, so none needs another one.
+        let topics = Subtree::new("topics", Strategy::OneForOne);
+        topics
+            .subtree(self.node.consumers.supervisor())
+            .child(try_task("partitions", move || partitions.clone().follow()))
+            .child(task("retention", retention))
+            .child(task("compaction", compaction));
+        tree.branch(Branch::Messaging).subtree(&topics);
+    }
+
+    fn measure(&self, scrape: &mut Scrape) {
+        self.node.topics().measure(scrape);
+        let rows = self.led().map(|partition| {
+            let labels = [partition.name.topic.to_string(), partition.name.partition.to_string()];
+            (labels, partition.group.read(|state| state.extent().bytes))
+        });
+        let help = "Size of the records that the partition keeps, on each of its replicas.";
+        scrape.gauges("tiebeam_topics_stored_bytes", help, ["topic", "partition"], rows);
+    }
+
+    fn describe(&self, status: &mut NodeStatus) {
+        let describe = |partition: HostedPartition| {
+            let status = partition.group.read(Partition::status);
+            let consumers = status.consumers.into_iter();
+            PartitionStatus {
+                topic: partition.name.topic.to_string(),
+                partition: partition.name.partition,
+                end_offset: status.end.get(),
+                duplicates: status.counters.duplicates,
+                consumers: consumers.map(|(name, offset)| ConsumerStatus { name, offset: offset.get() }).collect(),
+            }
+        };
+        status.partitions = self.led().map(describe).collect();
+    }
+
+    fn operations(&self) -> Operations {
+        operations::topics()
+    }
+
+    fn pages(&self) -> Pages {
+        tiebeam_dashboard::pages::topics()
+    }
+}
+
+impl Drop for TopicHost {
+    fn drop(&mut self) {
+        self.node.consumers.clear();
+    }
+}
