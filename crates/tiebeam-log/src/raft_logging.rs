@@ -17,7 +17,6 @@ use tracing::span::{Attributes, Id, Record};
 use tracing::subscriber::Interest;
 use tracing::{Dispatch, Event, Level, Metadata, Subscriber, dispatcher};
 
-#[expect(deprecated, reason = "the new path is in a crate that is needed for nothing else")]
 type Tokio = openraft::impls::TokioRuntime;
 
 static IS_SHOWN: AtomicBool = AtomicBool::new(false);

@@ -11,8 +11,7 @@ use futures::future::BoxFuture;
 use tiebeam_actor::System;
 use tiebeam_admin::{AccessControl, AccessRules, KeyAccess, Remote, Source};
 use tiebeam_api::{
-    ClusterView, CoreChange, GroupStatus, Health, MemberView, NodeStatus,
-    PipelineView, StateChecksum, UpgradeView,
+    ClusterView, CoreChange, GroupStatus, Health, MemberView, NodeStatus, PipelineView, StateChecksum, UpgradeView,
 };
 use tiebeam_cluster::probe::Probe;
 use tiebeam_cluster::{Cluster, Inspect, Member, PeerIdentity, QuorumStatus, Readiness, Seed, Service, Services};

@@ -67,7 +67,11 @@ pub(crate) struct Watcher {
 }
 
 impl Watcher {
-    pub(crate) async fn new(config: tokio::sync::watch::Receiver<Config>, cluster: Cluster, validity: Validity) -> Self {
+    pub(crate) async fn new(
+        config: tokio::sync::watch::Receiver<Config>,
+        cluster: Cluster,
+        validity: Validity,
+    ) -> Self {
         let (mut files, tls) = (FileChanges::default(), config.borrow().tls.clone());
         files.observe(stamps(&tls).await);
         Self { config, cluster, validity, files, expiry: Expiry::default(), renewal: Renewal::default() }
@@ -76,41 +80,44 @@ impl Watcher {
     /// Never returns.
     pub(crate) async fn run(&mut self) {
         let Self { config, cluster, validity, files, expiry, renewal } = self;
-    loop {
-        if expiry.is_due(tiebeam_world::now(), *validity, tiebeam_world::wall_clock_ms()) {
-            warn_of_expiry(validity.left(tiebeam_world::wall_clock_ms()));
-        }
-        tiebeam_world::sleep(POLL_INTERVAL).await;
-        let latest = config.borrow_and_update().clone();
-        if renewal.is_due(tiebeam_world::now(), *validity, tiebeam_world::wall_clock_ms()) {
-            match renew(&latest, cluster).await {
+        loop {
+            if expiry.is_due(tiebeam_world::now(), *validity, tiebeam_world::wall_clock_ms()) {
+                warn_of_expiry(validity.left(tiebeam_world::wall_clock_ms()));
+            }
+            tiebeam_world::sleep(POLL_INTERVAL).await;
+            let latest = config.borrow_and_update().clone();
+            if renewal.is_due(tiebeam_world::now(), *validity, tiebeam_world::wall_clock_ms()) {
+                match renew(&latest, cluster).await {
+                    Ok(credentials) => {
+                        *validity = credentials.validity();
+                        let left = format_remaining(validity.left(tiebeam_world::wall_clock_ms()));
+                        tracing::info!(serial = %credentials.serial(), left, "certificate was renewed and is in use");
+                    }
+                    Err(error) => {
+                        let error = &error as &(dyn std::error::Error + 'static);
+                        tracing::warn!(error, "certificate can't be renewed, trying again later");
+                    }
+                }
+            }
+            if !files.observe(stamps(&latest.tls).await) {
+                continue;
+            }
+            match use_files(&latest, cluster).await {
                 Ok(credentials) => {
                     *validity = credentials.validity();
                     let left = format_remaining(validity.left(tiebeam_world::wall_clock_ms()));
-                    tracing::info!(serial = %credentials.serial(), left, "certificate was renewed and is in use");
+                    tracing::info!(serial = %credentials.serial(), left, "certificate files changed and are in use");
                 }
                 Err(error) => {
                     let error = &error as &(dyn std::error::Error + 'static);
-                    tracing::warn!(error, "certificate can't be renewed, trying again later");
+                    tracing::error!(
+                        error,
+                        "certificate files changed and can't be used; the previous ones stay in use"
+                    );
                 }
             }
         }
-        if !files.observe(stamps(&latest.tls).await) {
-            continue;
-        }
-        match use_files(&latest, cluster).await {
-            Ok(credentials) => {
-                *validity = credentials.validity();
-                let left = format_remaining(validity.left(tiebeam_world::wall_clock_ms()));
-                tracing::info!(serial = %credentials.serial(), left, "certificate files changed and are in use");
-            }
-            Err(error) => {
-                let error = &error as &(dyn std::error::Error + 'static);
-                tracing::error!(error, "certificate files changed and can't be used; the previous ones stay in use");
-            }
-        }
     }
-}
 }
 
 async fn use_files(config: &Config, cluster: &Cluster) -> Result<Credentials, ReloadError> {

@@ -54,7 +54,8 @@ impl Foundation<'_> {
         validity: Validity,
     ) -> Result<(), StartError> {
         let cluster = self.handle.cluster().clone();
-        let watcher = Arc::new(Mutex::new(certificates::Watcher::new(running.subscribe(), cluster.clone(), validity).await));
+        let watcher =
+            Arc::new(Mutex::new(certificates::Watcher::new(running.subscribe(), cluster.clone(), validity).await));
         self.branch().child(task("certificates", move || {
             let watcher = Arc::clone(&watcher);
             async move { watcher.lock().await.run().await }

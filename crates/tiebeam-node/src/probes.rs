@@ -177,7 +177,8 @@ async fn is_only_member(replicas: &Replicas) -> bool {
         }
     };
     !replicas.found_at_start().contains(&GroupId::META)
-        || tiebeam_world::timeout(Duration::from_secs(5), stored_members).await.unwrap_or_default() == replicas.founders()
+        || tiebeam_world::timeout(Duration::from_secs(5), stored_members).await.unwrap_or_default()
+            == replicas.founders()
 }
 
 /// A node's answer to a request of a member that it doesn't know. Programs that are older than probes say the same.

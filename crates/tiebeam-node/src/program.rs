@@ -154,7 +154,8 @@ impl Program {
             Ok(config)
         };
         let config = read()?;
-        let runtime = tokio::runtime::Builder::new_multi_thread().enable_all().build().map_err(ProgramError::Runtime)?;
+        let runtime =
+            tokio::runtime::Builder::new_multi_thread().enable_all().build().map_err(ProgramError::Runtime)?;
         let result = runtime.block_on(serve(config, apps, read, parent_ended));
         // Blocked threads must not keep the process of a stopped node alive.
         runtime.shutdown_background();

@@ -58,7 +58,13 @@ impl Subsystems {
         let mut all: Vec<Box<dyn Subsystem>> = vec![
             Box::new(KeyStore::new(context, replicas.clone())),
             Box::new(TopicHost::new(context, replicas.clone(), handle.topics.clone())),
-            Box::new(WorkflowHost::new(&config.tasks, context, replicas.clone(), handle.workflows().clone(), register)?),
+            Box::new(WorkflowHost::new(
+                &config.tasks,
+                context,
+                replicas.clone(),
+                handle.workflows().clone(),
+                register,
+            )?),
             Box::new(LayoutController::new(context, replicas.clone(), replace_after)),
             Box::new(apps.clone()),
         ];

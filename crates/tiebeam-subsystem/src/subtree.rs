@@ -127,6 +127,10 @@ impl Subtree {
         self.state.borrow().supervisor.as_ref().map(Addr::pid)
     }
 
+    pub(crate) fn supervisor(&self) -> Option<Addr<Supervisor>> {
+        self.state.borrow().supervisor.clone()
+    }
+
     /// Returns this subtree and all below it, each with its path. The path of this one is empty.
     pub(crate) fn descendants(&self) -> Vec<(String, Self)> {
         let mut all = vec![(String::new(), self.clone())];

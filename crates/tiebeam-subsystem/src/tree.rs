@@ -90,19 +90,18 @@ impl Tree {
         if let Some(restarter) = restarter {
             restarter.stop().await;
         }
-        if let Some(root) = self.root.pid() {
-            let ended = self.system.wait(root);
-            self.system.exit(root, ExitReason::Shutdown);
-            ended.await;
+        if let Some(root) = self.root.supervisor() {
+            // An error means that it has already ended.
+            let _ = root.stop(ExitReason::Shutdown).await;
         }
         self.close();
     }
 
-    /// Begins to stop the tree, and frees what its children own.
+    /// Ends the tree without waiting, its branches all at once, and frees what its children own.
     pub fn close(&self) {
         drop(lock(&self.restarter).take());
         if let Some(root) = self.root.pid() {
-            self.system.exit(root, ExitReason::Shutdown);
+            self.system.exit(root, ExitReason::Kill);
         }
         for subtree in self.branches.iter().chain([&self.root]) {
             subtree.descendants().iter().for_each(|(_, subtree)| subtree.close());

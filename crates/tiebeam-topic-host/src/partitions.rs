@@ -88,7 +88,12 @@ impl Partitions {
         result
     }
 
-    async fn host(&self, name: TopicPartition, partition: &PartitionMeta, config: GroupConfig) -> Result<(), HostError> {
+    async fn host(
+        &self,
+        name: TopicPartition,
+        partition: &PartitionMeta,
+        config: GroupConfig,
+    ) -> Result<(), HostError> {
         let label = format!("{}/{}", name.topic, name.partition);
         let group: Group<Partition> =
             self.replicas.open(label, partition.group, partition.replicas.clone(), config).await?;

@@ -448,12 +448,6 @@ fn status(system: &System, supervisor: &Addr<Supervisor>, id: &str) -> tiebeam_a
     system.children(supervisor.pid()).into_iter().find(|child| child.info.id == id).unwrap()
 }
 
-async fn kill(system: &System, supervisor: &Addr<Supervisor>, id: &str) {
-    let ChildState::Running(pid) = status(system, supervisor, id).info.state else { panic!("{id} doesn't run") };
-    system.exit(pid, ExitReason::Kill);
-    settle().await;
-}
-
 #[tokio::test(start_paused = true)]
 async fn supervisor_with_backoff_starts_without_a_failing_child_and_never_gives_up() {
     let (system, log) = (system(1), EventLog::default());

@@ -28,7 +28,7 @@ fn actors_are_listed_suspended_traced_and_killed() {
     let (pid, root) = (&*engine.pid, engine.parent.as_deref().unwrap());
     let (_, tree) = run_command(&["tree", "--of", "core-1"]);
     let line = |start: &str| tree.lines().any(|line| line.starts_with(start));
-    assert!(line(&format!("| {root} ")) && line(&format!("|   {pid} ")), "{tree}");
+    assert!(line(&format!("|     {root} ")) && line(&format!("|       {pid} ")), "{tree}");
     assert!(run_command(&["top", "--count", "1", "--by", "queue"]).1.lines().count() == 3, "a header and one actor");
 
     assert_eq!(run_command(&["suspend", pid]), (0, String::new()));

@@ -42,8 +42,7 @@ impl fmt::Debug for JoinServerConfig {
 }
 
 /// Issues certificates to new nodes on a UDP socket of its own, which other nodes don't use.
-#[derive(Debug)]
-#[derive(Clone)]
+#[derive(Debug, Clone)]
 pub struct JoinServer {
     quinn: quinn::Endpoint,
     local: Arc<LocalNode>,

@@ -35,6 +35,8 @@ impl Subsystem for LayoutController {
                 layout.reconcile(replicas.groups().clone(), meta, replace_after).await;
             }
         };
-        tree.branch(Branch::Orchestration).child(task("replica-controller", controller)).child(task("departure", departure));
+        tree.branch(Branch::Orchestration)
+            .child(task("replica-controller", controller))
+            .child(task("departure", departure));
     }
 }

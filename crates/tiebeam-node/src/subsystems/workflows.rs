@@ -35,7 +35,9 @@ pub struct TasksSection {
 impl Section for TasksSection {
     fn check(&self) -> Result<(), InvalidValue> {
         let expected = "expected a name, *.DOMAIN or an address, each with an optional :PORT";
-        AllowedHosts::new(&self.hosts).map(drop).map_err(|error| InvalidValue::new("tasks.hosts", error.entry, expected))
+        AllowedHosts::new(&self.hosts)
+            .map(drop)
+            .map_err(|error| InvalidValue::new("tasks.hosts", error.entry, expected))
     }
 }
 

@@ -15,3 +15,4 @@ mod pipelines;
 mod retention;
 mod shared_data;
 mod site;
+mod supervision;

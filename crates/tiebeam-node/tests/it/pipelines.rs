@@ -14,7 +14,7 @@ use tiebeam_pipeline::{
 const RECORDS: usize = 500;
 
 /// Returns the values of all records of a topic, partition by partition.
-async fn values(topics: &Topics, topic: &str) -> Vec<String> {
+pub(crate) async fn values(topics: &Topics, topic: &str) -> Vec<String> {
     let (mut cursor, mut found) = (topics.cursor(topic, Start::Beginning, None).await.unwrap(), Vec::new());
     loop {
         let page = topics.read(topic, &cursor, &ReadOptions::default()).await.unwrap();
