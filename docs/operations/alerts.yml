@@ -25,6 +25,12 @@ groups:
         annotations:
           summary: "Replica of {{ $labels.group }} on {{ $labels.instance }} has stopped for good"
           todo: Its node says why in its log, and in /api/health; see docs/operations/disks.md.
+      - alert: TiebeamChildKeepsFailing
+        expr: tiebeam_node_failing_children > 0
+        for: 1m
+        annotations:
+          summary: "A child of {{ $labels.supervisor }} on {{ $labels.instance }} is in a crash loop"
+          todo: tiebeam actor tree names it and its last failure; see docs/operations/supervision.md.
       - alert: TiebeamDiskFull
         expr: tiebeam_storage_full == 1
         annotations:

@@ -5,8 +5,10 @@ use std::time::Duration;
 use futures::StreamExt as _;
 use futures::stream::{self, BoxStream};
 use tiebeam_actor::{ExitReason, Pid, Rank, TraceLimits};
-use tiebeam_api::operations::{ControlActor, GetActor, InspectActor, ListActors, ListCrashes, TraceActor};
-use tiebeam_api::{ActorControl, ActorDetail, ActorEvent, ActorRank, ActorState, ActorView, CrashView};
+use tiebeam_api::operations::{
+    ControlActor, GetActor, InspectActor, ListActors, ListCrashes, ListSupervised, TraceActor,
+};
+use tiebeam_api::{ActorControl, ActorDetail, ActorEvent, ActorRank, ActorState, ActorView, CrashView, SupervisedView};
 use tiebeam_cluster::RequestError;
 use tiebeam_cluster::inspect::InspectError;
 use tiebeam_wire::NodeId;
@@ -22,7 +24,7 @@ const MEASURED_MS: u64 = 1_000;
 /// Returns the operations on the actors of all nodes.
 #[must_use]
 pub fn operations() -> Operations {
-    Operations::default().with(list).with(crashes).with(info).with(inspect).with(trace).with(control)
+    Operations::default().with(list).with(supervised).with(crashes).with(info).with(inspect).with(trace).with(control)
 }
 
 async fn list(call: Call, ListActors { of, after, top, ms, by, .. }: ListActors) -> Result<Vec<ActorView>, Problem> {
@@ -33,6 +35,10 @@ async fn list(call: Call, ListActors { of, after, top, ms, by, .. }: ListActors)
         Some(count) => actors.busiest(node, Duration::from_millis(ms.unwrap_or(MEASURED_MS)), rank, count).await?,
         None => actors.list(node, after).await?,
     })
+}
+
+async fn supervised(call: Call, request: ListSupervised) -> Result<Vec<SupervisedView>, Problem> {
+    Ok(call.source().actors().supervised(member(&call, request.of.as_deref())?).await?)
 }
 
 async fn crashes(call: Call, request: ListCrashes) -> Result<Vec<CrashView>, Problem> {

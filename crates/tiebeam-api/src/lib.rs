@@ -46,7 +46,7 @@ pub use self::pipeline::{PipelineView, StageView};
 pub use self::problem::ProblemDetails;
 pub use self::service::{InstanceView, NewInstance, ServiceView};
 pub use self::setting::{SettingVersion, SettingView, StoredSetting};
-pub use self::supervision::SupervisedView;
+pub use self::supervision::{SupervisedView, TreeLine, actor_tree};
 pub use self::topic::{
     Data, Deleted, GroupPartitionView, GroupReset, GroupView, HeaderView, NewRecord, NewRecords, NewTopic,
     RecordPosition, RecordView, RecordsPage, RetentionView, TopicChange, TopicDetails, TopicPartitionView, TopicView,

@@ -77,6 +77,8 @@ pub use workflow_app::WorkflowApp;
 
 #[doc(no_inline)]
 pub use bytes::Bytes;
+#[doc(no_inline)]
+pub use futures::future::BoxFuture;
 pub use https::HttpsError;
 pub use metrics;
 pub use tiebeam_actor as actor;

@@ -100,13 +100,13 @@ pub use tiebeam_actor::*;
 #[doc(inline)]
 pub use tiebeam_actor::{
     Actor, Addr, Agent, Alias, AutoShutdown, CALL_TIMEOUT, Call, CallError, CallFuture, Cast, ChildCounts, ChildError,
-    ChildInfo, ChildSpec, ChildState, CodeChange, Crash, Ctx, DEADLINE_EXCEEDED, Deadline, Deferred, DeferredReply,
-    Dispatch, DynamicSpec, DynamicSupervisor, EventManager, ExitReason, ExportedState, Handler, ImmediateReply, Info,
-    Intensity, Machine, MessageTable, MultiCall, NamedAddr, Offer, Overflow, ParsePidError, PartitionSupervisor, Pid,
-    Pool, ProcessInfo, ProcessStatus, ProcessTree, Rank, Ref, RegisterError, Registry, ReplyTo, Restart, Shutdown,
-    SpawnError, Starter, StateMachine, Strategy, Supervisor, SupervisorSpec, System, SystemConfig, TASKS_MAX,
-    TIMERS_MAX, Task, TaskSupervisor, TestCtx, TimerId, Trace, TraceEvent, TraceKind, TraceLimits, agent,
-    event_manager, multi_call, pool, registry, state_machine, task,
+    ChildFailure, ChildInfo, ChildSpec, ChildState, ChildStatus, CodeChange, Crash, Ctx, DEADLINE_EXCEEDED, Deadline,
+    Deferred, DeferredReply, Dispatch, DynamicSpec, DynamicSupervisor, EventManager, ExitReason, ExportedState,
+    Handler, ImmediateReply, Info, Intensity, Load, Machine, MessageTable, MultiCall, NamedAddr, Offer, Overflow,
+    ParsePidError, PartitionSupervisor, Pid, Pool, ProcessInfo, ProcessStatus, ProcessTree, Rank, Ref, RegisterError,
+    Registry, ReplyTo, Restart, Shutdown, SpawnError, Starter, StateMachine, Strategy, Supervised, Supervisor,
+    SupervisorSpec, System, SystemConfig, TASKS_MAX, TIMERS_MAX, Task, TaskSupervisor, TestCtx, TimerId, Trace,
+    TraceEvent, TraceKind, TraceLimits, agent, event_manager, multi_call, pool, registry, state_machine, task,
 };
 #[doc(inline)]
 pub use tiebeam_guard as guard;
@@ -300,13 +300,14 @@ pub use tiebeam_macros::protocol;
 #[doc(hidden)]
 pub use tiebeam_node as node;
 #[cfg(feature = "node")]
-#[doc(no_inline)]
-pub use tiebeam_node::Bytes;
-#[cfg(feature = "node")]
 #[doc(inline)]
 pub use tiebeam_node::{
-    AdminConnectorError, AppError, Application, Client, EmbeddedError, Handle, Node, ReloadError, StartError, telemetry,
+    AdminConnectorError, AppError, Application, Client, EmbeddedError, Handle, Node, Program, ProgramError,
+    ReloadError, StartError, TopicAccess, telemetry,
 };
+#[cfg(feature = "node")]
+#[doc(no_inline)]
+pub use tiebeam_node::{BoxFuture, Bytes};
 #[doc(inline)]
 pub use tiebeam_wire::{Incarnation, Instant, NodeId};
 #[doc(inline)]
@@ -343,6 +344,9 @@ mod pages {
 
     #[doc = include_str!("../../../docs/guides/workflows.md")]
     mod workflows {}
+
+    #[doc = include_str!("../../../docs/guides/programs.md")]
+    mod programs {}
 
     #[doc = include_str!("../../../docs/guides/errors.md")]
     mod errors {}

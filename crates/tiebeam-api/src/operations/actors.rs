@@ -1,5 +1,5 @@
 use crate::operation::format::{Events, Json, NoContent};
-use crate::{ActorControl, ActorDetail, ActorEvent, ActorRank, ActorState, ActorView, CrashView};
+use crate::{ActorControl, ActorDetail, ActorEvent, ActorRank, ActorState, ActorView, CrashView, SupervisedView};
 
 crate::operations! {
     tag = "actors";
@@ -18,6 +18,15 @@ crate::operations! {
             ms: u64,
             /// What makes an actor one of the busiest. Default: the messages that it handled.
             by: ActorRank,
+        }
+    }
+
+    /// Returns the children of a node's supervisors, with their restarts, last failures, queues and busyness.
+    ListSupervised: GET "/api/supervised" -> Json<Vec<SupervisedView>> {
+        role: Viewer,
+        optional {
+            /// The name or id of the node. Default: this one.
+            of: String,
         }
     }
 

@@ -1,12 +1,11 @@
 //! The actors of a node: the supervision tree with its mailboxes, the busiest ones, and one with its links.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
 use std::time::Duration;
 
 use maud::{Markup, html};
 use tiebeam_actor::{Pid, Rank};
-use tiebeam_api::{ActorTies, ActorView, ClusterView, CrashView};
-use tiebeam_cluster::Inspect;
+use tiebeam_api::{ActorTies, ActorView, ClusterView, CrashView, SupervisedView, TreeLine, actor_tree};
 use tiebeam_cluster::inspect::InspectError;
 
 use crate::address::{Address, link};
@@ -17,9 +16,6 @@ use crate::view::View;
 
 /// The maximum number of children of an actor in the tree. The actor's own page lists more.
 const CHILDREN_MAX: usize = 25;
-
-/// The maximum number of supervisors that are asked for the ids of their children.
-const SUPERVISORS_MAX: usize = 20;
 
 /// The maximum number of actors in the list of the busiest.
 const BUSIEST_MAX: u32 = 50;
@@ -57,37 +53,35 @@ pub(super) async fn list(context: &Context, address: &Address) -> Result<View, P
         Some(rank) => inspect.busiest(node, SAMPLE_TIME, rank, BUSIEST_MAX).await,
         None => inspect.list(node, address.get("after").map(parse).transpose()?).await,
     };
-    let mut actors = actors.map_err(|error| page_error(&error))?;
-    add_child_ids(&inspect, &mut actors).await;
+    let actors = actors.map_err(|error| page_error(&error))?;
+    // A node with an older program can't tell, and its tree has no sums.
+    let children = inspect.supervised(node).await.unwrap_or_default();
     let members = context.source().cluster().await;
-    Ok(render(address, &members, node.0, &actors, rank.is_none()))
+    Ok(render(address, &members, node.0, (&actors, &children), rank.is_none()))
 }
 
-/// Gives actors without a name the id that they have in their supervisor.
-async fn add_child_ids(inspect: &Inspect, actors: &mut [ActorView]) {
-    let supervisors = actors.iter().filter(|actor| actor.kind.contains("::supervisor::")).take(SUPERVISORS_MAX);
-    let supervisors: Vec<Pid> = supervisors.filter_map(|actor| actor.pid.parse().ok()).collect();
-    for supervisor in supervisors {
-        // The supervisor may have ended since then.
-        let Ok(ActorView { ties: Some(ties), .. }) = inspect.info(supervisor).await else { continue };
-        let ids: BTreeMap<String, String> =
-            ties.children.into_iter().filter_map(|child| Some((child.pid?, child.id))).collect();
-        for actor in actors.iter_mut().filter(|actor| actor.names.is_empty()) {
-            actor.names.extend(ids.get(&actor.pid).cloned());
-        }
-    }
-}
-
-fn render(address: &Address, members: &ClusterView, node: u64, actors: &[ActorView], is_tree: bool) -> View {
+fn render(
+    address: &Address,
+    members: &ClusterView,
+    node: u64,
+    (actors, children): (&[ActorView], &[SupervisedView]),
+    is_tree: bool,
+) -> View {
     let title = format!("Actors of {}", Nodes(members).name(node));
     let search = address.get("search").unwrap_or_default().to_lowercase();
-    let is_wanted = |actor: &ActorView| {
-        let texts = [&actor.kind, &actor.pid].into_iter().chain(&actor.names);
-        search.is_empty() || texts.into_iter().any(|text| text.to_lowercase().contains(&search))
+    let by_pid: BTreeMap<&str, &SupervisedView> =
+        children.iter().filter_map(|child| Some((child.pid.as_deref()?, child))).collect();
+    let wanted = |index: usize| {
+        let actor = &actors[index];
+        let ActorView { kind, pid, names, .. } = actor;
+        let child = by_pid.get(pid.as_str()).copied();
+        let mut texts = [kind, pid].into_iter().chain(names).chain(child.map(|child| &child.id));
+        let line = TreeLine { depth: 0, actor: Some(actor), child };
+        texts.any(|text| text.to_lowercase().contains(&search)).then_some(Row::Line(line))
     };
     let rows: Vec<Row<'_>> = match is_tree && search.is_empty() {
-        true => tree(actors),
-        false => actors.iter().filter(|actor| is_wanted(actor)).map(|actor| Row::Actor(0, actor)).collect(),
+        true => tree(actors, children),
+        false => (0..actors.len()).filter_map(wanted).collect(),
     };
     // A full page isn't the last one.
     let is_full = is_tree && actors.len() >= tiebeam_cluster::inspect::ACTORS_MAX as usize;
@@ -153,62 +147,92 @@ fn filter(address: &Address, members: &ClusterView, node: u64) -> Markup {
 /// A line of the tree.
 #[derive(Debug)]
 enum Row<'a> {
-    /// An actor, and how deep it is in the tree.
-    Actor(usize, &'a ActorView),
+    /// An actor, or a child that doesn't run.
+    Line(TreeLine<'a>),
     /// Children that are left out: how deep, how many, and the pid of their parent.
     More(usize, usize, &'a str),
 }
 
-/// Puts each actor below the one that started it. Those whose parent isn't in the list are at the top.
-fn tree(actors: &[ActorView]) -> Vec<Row<'_>> {
-    let known: BTreeSet<&str> = actors.iter().map(|actor| actor.pid.as_str()).collect();
-    let mut children: BTreeMap<&str, Vec<&ActorView>> = BTreeMap::new();
-    let mut open: Vec<Row<'_>> = Vec::new();
-    for actor in actors {
-        match actor.parent.as_deref().filter(|parent| known.contains(parent) && *parent != actor.pid) {
-            Some(parent) => children.entry(parent).or_default().push(actor),
-            None => open.push(Row::Actor(0, actor)),
+/// Returns the tree, with at most [`CHILDREN_MAX`] actors below each. A supervisor's named children are all shown.
+fn tree<'a>(actors: &'a [ActorView], children: &'a [SupervisedView]) -> Vec<Row<'a>> {
+    let (mut rows, mut counts) = (Vec::new(), BTreeMap::<&str, usize>::new());
+    // The depth of the actor that is left out with all below it.
+    let mut skipped = None;
+    for line in actor_tree(actors, children) {
+        if skipped.is_some_and(|depth| line.depth > depth) {
+            continue;
         }
-    }
-    open.reverse();
-    let mut rows = Vec::new();
-    while let Some(row) = open.pop() {
-        if let Row::Actor(depth, actor) = row {
-            // Removed, so that a wrong parent can't cause a cycle.
-            let below = children.remove(actor.pid.as_str()).unwrap_or_default();
-            let more = below.len().saturating_sub(CHILDREN_MAX);
-            open.extend((more > 0).then_some(Row::More(depth + 1, more, &actor.pid)));
-            open.extend(below.into_iter().take(CHILDREN_MAX).rev().map(|child| Row::Actor(depth + 1, child)));
+        skipped = None;
+        let is_counted = line.depth > 0 && line.child.is_none();
+        let Some(parent) = line.actor.filter(|_| is_counted).and_then(|actor| actor.parent.as_deref()) else {
+            rows.push(Row::Line(line));
+            continue;
+        };
+        let count = counts.entry(parent).or_default();
+        *count += 1;
+        if *count <= CHILDREN_MAX {
+            rows.push(Row::Line(line));
+            continue;
         }
-        rows.push(row);
+        if *count > CHILDREN_MAX + 1 {
+            rows.pop();
+        }
+        rows.push(Row::More(line.depth, *count - CHILDREN_MAX, parent));
+        skipped = Some(line.depth);
     }
     rows
 }
 
 fn table(rows: &[Row<'_>]) -> Markup {
-    let indent = |depth: usize| format!("indent-{}", depth.min(5));
     html! {
         div.scroll { table {
-            thead { tr { th { "Actor" } th { "Name" } th { "Pid" } th { "State" } th.n { "Queue" } th.n { "Handled" }
-                         th.n { "Refused" } th.n { "Dropped" } th { "Handles now" } } }
+            thead { tr { th { "Actor" } th { "Name" } th { "Pid" } th { "State" } th.n { "Queue" } th.n { "Busy" }
+                         th.n { "Restarts" } th { "Last failure" } th.n { "Handled" } th.n { "Refused" }
+                         th.n { "Dropped" } th { "Handles now" } } }
             tbody { @for row in rows { @match row {
                 Row::More(depth, more, parent) => tr data-key={ "more-" (parent) } {
-                    td.(indent(*depth)) colspan="9" { a href=(actor_link(parent)) { (grouped(*more as u64)) " more" } }
+                    td.(indent(*depth)) colspan="12" { a href=(actor_link(parent)) { (grouped(*more as u64)) " more" } }
                 }
-                Row::Actor(depth, actor) => tr data-key=(actor.pid) {
-                    td.(indent(*depth)) { a href=(actor_link(&actor.pid)) title=(actor.kind) { (short_type_name(&actor.kind)) } }
-                    td { (actor.names.join(", ")) }
-                    td.w.mono { (actor.pid) }
-                    td { (status(actor)) }
-                    td.n.(if actor.queue_len >= LONG_QUEUE { "bad" } else { "" }) { (count(actor.queue_len)) }
-                    td.n { (count(actor.handled)) }
-                    td.n { (count(actor.refused)) }
-                    td.n { (count(actor.dropped)) }
-                    td title=[actor.handling.as_deref()] { @if let Some(message) = &actor.handling { (short_type_name(message)) } }
-                }
+                Row::Line(line) => (table_row(line)),
             } } }
         } }
     }
+}
+
+/// Renders a line. For the child of a supervisor, queue, busyness and restarts include all actors below it.
+fn table_row(line: &TreeLine<'_>) -> Markup {
+    let TreeLine { depth, actor, child } = *line;
+    let key = actor.map(|actor| actor.pid.clone()).or_else(|| child.map(|of| format!("{}/{}", of.supervisor, of.id)));
+    let queue_len = child.map(|child| child.queue_len).or_else(|| actor.map(|actor| actor.queue_len)).unwrap_or(0);
+    html! {
+        tr data-key=[key] {
+            td.(indent(depth)) { @if let Some(actor) = actor {
+                a href=(actor_link(&actor.pid)) title=(actor.kind) { (short_type_name(&actor.kind)) }
+            } @else { (unknown()) } }
+            td { (line.names().join(", ")) }
+            td.w.mono { @if let Some(actor) = actor { (actor.pid) } }
+            td { @match (child.filter(|child| child.state != "running"), actor) {
+                (Some(child), _) => (state(if child.state == "stopped" { Tone::Neutral } else { Tone::Warning }, &child.state)),
+                (None, Some(actor)) => (status(actor)),
+                (None, None) => (unknown()),
+            } }
+            td.n.(if queue_len >= LONG_QUEUE { "bad" } else { "" }) { (count(queue_len)) }
+            td.n { @if let Some(child) = child { (child.busy_percent) " %" } }
+            td.n { @if let Some(child) = child { (count(child.restarts)) } }
+            td { @if let Some((at_ms, reason)) = child.and_then(|child| child.last_failure_at_ms.zip(child.last_failure.as_ref())) {
+                (time(at_ms)) " " span.bad title=(reason) { (excerpt(reason)) }
+            } }
+            @for number in [actor.map(|of| of.handled), actor.map(|of| of.refused), actor.map(|of| of.dropped)] {
+                td.n { @if let Some(number) = number { (count(number)) } }
+            }
+            @let handling = actor.and_then(|actor| actor.handling.as_deref());
+            td title=[handling] { @if let Some(message) = handling { (short_type_name(message)) } }
+        }
+    }
+}
+
+fn indent(depth: usize) -> String {
+    format!("indent-{}", depth.min(5))
 }
 
 fn status(actor: &ActorView) -> Markup {
@@ -337,17 +361,17 @@ mod tests {
     fn children_are_below_their_parent() {
         let mut actors = vec![actor(1, None), actor(2, Some(1)), actor(3, None), actor(4, Some(2)), actor(5, Some(99))];
         actors.extend((10..40).map(|serial| actor(serial, Some(3))));
-        let rows = tree(&actors);
+        let rows = tree(&actors, &[]);
         let shown: Vec<_> = rows
             .iter()
             .map(|row| match row {
-                Row::Actor(depth, actor) => format!("{depth} {}", actor.pid),
+                Row::Line(line) => format!("{} {}", line.depth, line.actor.expect("all run").pid),
                 Row::More(depth, more, parent) => format!("{depth} {more} of {parent}"),
             })
             .collect();
         assert_eq!(shown[..5], ["0 n1.i3.1", "1 n1.i3.2", "2 n1.i3.4", "0 n1.i3.3", "1 n1.i3.10"]);
         assert_eq!(shown[3 + 1 + CHILDREN_MAX..], ["1 5 of n1.i3.3", "0 n1.i3.5"]);
-        assert_eq!(tree(&[actor(1, Some(1))]).len(), 1);
+        assert_eq!(tree(&[actor(1, Some(1))], &[]).len(), 1);
     }
 
     #[test]
@@ -363,7 +387,7 @@ mod tests {
         let members = ClusterView::default();
         let page = |search: &str| {
             let uri = format!("/actors?search={search}").parse().expect("the address is valid");
-            let view = render(&Address::new("actors", &uri), &members, 1, std::slice::from_ref(&named), true);
+            let view = render(&Address::new("actors", &uri), &members, 1, (std::slice::from_ref(&named), &[]), true);
             view.parts[1].html.to_string()
         };
         assert!(page("ada").contains("&lt;i&gt;Ada"));
