@@ -129,6 +129,7 @@ impl From<KvError> for Problem {
     fn from(error: KvError) -> Self {
         let status = match error {
             KvError::Invalid(_) | KvError::Refused(_) => StatusCode::BAD_REQUEST,
+            KvError::TooLarge(_) => StatusCode::PAYLOAD_TOO_LARGE,
             KvError::Compacted { .. } => StatusCode::GONE,
             _ => StatusCode::SERVICE_UNAVAILABLE,
         };

@@ -50,6 +50,11 @@ impl Problem {
         Self::new(StatusCode::CONFLICT, reason)
     }
 
+    /// Status 413: the request exceeds a limit, and a retry won't help.
+    pub fn too_large(reason: impl Display) -> Self {
+        Self::new(StatusCode::PAYLOAD_TOO_LARGE, reason)
+    }
+
     /// Status 500: the node failed, and a retry won't help.
     pub fn internal(reason: impl Display) -> Self {
         Self::new(StatusCode::INTERNAL_SERVER_ERROR, reason)

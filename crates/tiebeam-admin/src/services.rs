@@ -4,6 +4,7 @@ use std::time::Duration;
 
 use tiebeam_api::operations::{DeregisterInstance, ListInstances, ListServices, RegisterInstance, RenewInstance};
 use tiebeam_api::{InstanceView, NewInstance, ServiceView};
+use tiebeam_cluster::ClusterRegistryError;
 use tiebeam_cluster::services::{Check, Condition, Instance, InstanceSpec, RegisterError};
 
 use crate::call::Call;
@@ -47,6 +48,7 @@ async fn register(call: Call, request: RegisterInstance) -> Result<(), Problem> 
     call.source().services().register_with_ttl(spec, Duration::from_millis(ms)).map_err(|error| match error {
         RegisterError::Taken { .. } => Problem::conflict(error),
         RegisterError::Unusable { .. } => Problem::invalid(error),
+        RegisterError::Share(ClusterRegistryError::TooLarge { .. }) => Problem::too_large(error),
         _ => Problem::unavailable(error),
     })
 }

@@ -4,7 +4,9 @@ use tiebeam_api::operations::{
     ListSettingVersions, RemoveSchema, RemoveSetting, RollBackSetting, SetSchema, SetSetting,
 };
 use tiebeam_api::{SettingVersion, SettingView, StoredSetting};
+use tiebeam_kv_client::KvError;
 use tiebeam_kv_client::settings::{Setting, Settings, SettingsError};
+use tiebeam_kv_client::table::TableError;
 
 use crate::call::Call;
 use crate::operation_set::Operations;
@@ -63,6 +65,8 @@ fn settings(call: &Call) -> Settings {
 impl From<SettingsError> for Problem {
     fn from(error: SettingsError) -> Self {
         match error {
+            SettingsError::Table(TableError::Kv(KvError::Invalid(cause))) => Self::too_large(cause),
+            SettingsError::Table(TableError::Kv(cause @ KvError::Refused(_))) => cause.into(),
             SettingsError::Table(_) => Self::unavailable(error),
             SettingsError::Version { .. } => Self::not_found(error),
             _ => Self::invalid(error),

@@ -47,7 +47,9 @@ impl From<GroupError> for Problem {
             GroupError::Read(ReadError::Topic(error)) => status_of(error),
             GroupError::Read(ReadError::Partition { .. }) => StatusCode::BAD_REQUEST,
             GroupError::NotFound { .. } => StatusCode::NOT_FOUND,
-            GroupError::Active { .. } | GroupError::Partition { .. } => StatusCode::CONFLICT,
+            GroupError::Active { .. } | GroupError::Conflict { .. } | GroupError::Partition { .. } => {
+                StatusCode::CONFLICT
+            }
             _ => StatusCode::SERVICE_UNAVAILABLE,
         };
         Self::new(status, error_chain(&error))

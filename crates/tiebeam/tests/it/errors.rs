@@ -1,12 +1,16 @@
 //! A request that is too large fails at once, and its error differs from that of a timeout.
 
+use std::io::{BufRead, BufReader, Write};
+use std::net::{SocketAddr, TcpStream};
 use std::time::Duration;
 
 use tiebeam::cluster::rpc::Function;
 use tiebeam::cluster::tasks::{Placement, RemoteTaskError};
+use tiebeam::config::Config;
+use tiebeam::config::local::{self, Ports};
 use tiebeam::kv::KvError;
 use tiebeam::pipeline::{Flow, Pipeline, Subscription, remote, source};
-use tiebeam::topics::{PublishError, TopicError};
+use tiebeam::topics::{GroupError, NewTopic, Offset, PublishError, Retention, TopicError};
 use tiebeam::workflow::{OperateError, Refusal, StartError, WorkflowsError};
 use tiebeam::{CallError, Node, Offer};
 
@@ -85,6 +89,58 @@ async fn requests_without_an_answer_are_retryable_and_may_have_been_done() {
     let (start, signal) = (start.unwrap_err(), signal.unwrap_err());
     assert!(matches!(key, KvError::Unreachable(_)));
     assert_eq!([advice!(key), advice!(setting), advice!(topic), advice!(start), advice!(signal)], [UNKNOWN; 5]);
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn change_of_a_group_in_a_partition_that_is_down_is_retryable() {
+    let dir = std::env::temp_dir().join(format!("tiebeam-errors-group-{}", std::process::id()));
+    let mut nodes = Vec::new();
+    for node in local::lay_out(&dir, 3, 0, Ports::Free, |_| String::new()).unwrap() {
+        nodes.push(Node::start(Config::read(Some(&node.config)).unwrap(), Vec::new()).await.unwrap());
+    }
+    let orders =
+        NewTopic { name: "orders".to_owned(), partitions: 2, replicas: Some(1), retention: Retention::default() };
+    let partitions = loop {
+        match nodes[0].handle().topics().create_with(orders.clone()).await {
+            Err(error) if error.is_retryable() => {}
+            created => break created.unwrap().partitions,
+        }
+    };
+    let patience = Duration::from_secs(60);
+    nodes[0].handle().topics().commit_offset(&partitions[0], "billing", None, Offset::ZERO, patience).await.unwrap();
+    let holder = nodes.iter().position(|node| partitions[1].replicas == [node.handle().cluster().node()]);
+    nodes.remove(holder.unwrap()).stop().await;
+
+    let error = nodes[0].handle().topics().delete_group("orders", "billing").await.unwrap_err();
+    assert!(matches!(error, GroupError::Unavailable { partition: 1, .. }), "{error}");
+    assert_eq!(advice!(error), UNKNOWN);
+    futures::future::join_all(nodes.into_iter().map(Node::stop)).await;
+    std::fs::remove_dir_all(dir).unwrap();
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn oversized_http_requests_get_no_status_that_invites_a_retry() {
+    let node = Node::in_memory().await.unwrap();
+    let text = "x".repeat(2 << 20);
+    let instance = format!(r#"{{"address": "127.0.0.1:80", "metadata": {{"notes": "{text}"}}}}"#);
+    for (path, body, status) in [
+        ("/api/config/a", format!("\"{text}\""), 413),
+        ("/api/services/shop/1?ms=10000", instance, 413),
+        ("/api/kv/a", text, 400),
+        ("/api/workflows/order-1?code=order", oversized(), 400),
+    ] {
+        assert_eq!(tokio::task::block_in_place(|| put(node.http(), path, &body)), status, "{path}");
+    }
+    node.stop().await;
+}
+
+/// Returns the status of the answer.
+fn put(address: SocketAddr, path: &str, body: &str) -> u16 {
+    let mut stream = TcpStream::connect(address).unwrap();
+    let headers = format!("Host: {address}\r\nContent-Type: application/json\r\nContent-Length: {}", body.len());
+    write!(stream, "PUT {path} HTTP/1.1\r\n{headers}\r\n\r\n{body}").unwrap();
+    let status_line = BufReader::new(stream).lines().next().unwrap().unwrap();
+    status_line.split(' ').nth(1).unwrap().parse().unwrap()
 }
 
 struct Measure;
