@@ -102,6 +102,13 @@ const ATTEMPT_TIMEOUT: Duration = Duration::from_millis(2_500);
 /// The same for a forwarded request: its sender must get the error before its own timeout.
 const FORWARD_TIMEOUT: Duration = Duration::from_secs(2);
 
+/// The largest request for which those timeouts hold, in bytes.
+const USUAL_REQUEST_BYTES_MAX: usize = 2 * 1024 * 1024;
+
+/// The bandwidth that is assumed for the rest of a larger request. If its attempt ended before it could be replicated,
+/// each further attempt would add a copy of it to the log.
+const LARGE_REQUEST_BYTES_PER_SECOND: usize = 256 * 1024;
+
 /// How many redirects to another leader one request follows.
 const REDIRECTS_MAX: u32 = 4;
 
@@ -258,12 +265,13 @@ impl Client {
             check_size(route, body)?;
             let start = tiebeam_world::now();
             let request = envelope(route.group, kind, body);
+            let attempt_timeout = ATTEMPT_TIMEOUT + transfer_time(&request);
             let mut to = self.leader_hint(route.group).or_else(|| self.replicas(route).first().copied());
             let (mut round, mut was_tried_before, mut reason) = (0_u32, false, None);
             loop {
                 let left = timeout.saturating_sub(tiebeam_world::now().since(start));
                 let attempt = match to {
-                    Some(node) if !left.is_zero() => self.attempt(node, &request, left.min(ATTEMPT_TIMEOUT)).await,
+                    Some(node) if !left.is_zero() => self.attempt(node, &request, left.min(attempt_timeout)).await,
                     Some(_) => Attempt::Failed("no time left".to_owned()),
                     None => Attempt::Failed("group has no replicas".to_owned()),
                 };
@@ -280,7 +288,7 @@ impl Client {
                         let waited = tiebeam_world::now().since(start);
                         if waited >= timeout {
                             // The last attempt was cut short, so the previous error is more informative.
-                            let last = reason.filter(|_| left < ATTEMPT_TIMEOUT).unwrap_or(last);
+                            let last = reason.filter(|_| left < attempt_timeout).unwrap_or(last);
                             return Err(ClientError { group: route.group, waited, last });
                         }
                         tracing::debug!(group = %route.group, node = ?to, last, "group gave no answer, retrying");
@@ -304,7 +312,7 @@ impl Client {
         let leader = if kind == Kind::Peek { None } else { self.leader_hint(group) };
         let mut to = leader.or_else(|| random_replica(&replicas)).ok_or("group has no replicas")?;
         for _ in 0..REDIRECTS_MAX {
-            let reply = match self.attempt(to, request, FORWARD_TIMEOUT).await {
+            let reply = match self.attempt(to, request, FORWARD_TIMEOUT + transfer_time(request)).await {
                 Attempt::Done(bytes) => GroupReply::Done(bytes),
                 Attempt::Nothing => GroupReply::Nothing,
                 // That replica has not acted on the request.
@@ -363,6 +371,11 @@ fn check_size(route: &Route, request: &[u8]) -> Result<(), ClientError> {
     }
     let last = format!("{TOO_LARGE}: it has {} bytes, more than the limit of {COMMAND_BYTES_MAX}", request.len());
     Err(ClientError { group: route.group, waited: Duration::ZERO, last })
+}
+
+/// Returns how much longer than usual an attempt with `request` may take.
+fn transfer_time(request: &[u8]) -> Duration {
+    Duration::from_secs((request.len().saturating_sub(USUAL_REQUEST_BYTES_MAX) / LARGE_REQUEST_BYTES_PER_SECOND) as u64)
 }
 
 /// Returns a random replica.

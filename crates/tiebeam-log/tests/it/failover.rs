@@ -1,7 +1,8 @@
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
-use tiebeam_log::{Channel, ProposeError, TransportError};
+use tiebeam_log::testkit::Mesh;
+use tiebeam_log::{Channel, Client, ProposeError, Route, TransportError};
 use tiebeam_wire::{NodeId, Role};
 
 use crate::cluster::{Cluster, GROUP, NODES, command, quick, states};
@@ -198,4 +199,24 @@ async fn commands_are_read_back_as_they_were_proposed() {
         from = commands.next;
     }
     assert_eq!(values, (0..10).map(command).collect::<Vec<_>>());
+}
+
+/// Fails if a large command is proposed again while it is still on its way, or if a small one waits for a dead leader.
+#[tokio::test(start_paused = true)]
+async fn large_command_gets_more_time_before_it_is_proposed_again() {
+    for (bytes, expected) in [(1024 * 1024, 2), (15 * 1024 * 1024, 1)] {
+        let (mesh, attempts) = (Mesh::default(), Arc::new(Mutex::new(0)));
+        let counted = Arc::clone(&attempts);
+        mesh.of(NODES[0], Role::Core).serve(
+            Channel::Group,
+            Arc::new(move |_, _| {
+                *counted.lock().unwrap() += 1;
+                Box::pin(std::future::pending())
+            }),
+        );
+        let (client, route) =
+            (Client::new(mesh.of(NODES[1], Role::Edge)), Route { group: GROUP, replicas: vec![NODES[0]] });
+        client.propose(&route, vec![0; bytes].into(), Duration::from_secs(4)).await.unwrap_err();
+        assert_eq!(*attempts.lock().unwrap(), expected, "{bytes} bytes");
+    }
 }
