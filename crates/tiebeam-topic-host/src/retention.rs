@@ -114,13 +114,31 @@ fn missing_arrival(group: &Group<Partition>) -> Option<Arrival> {
 
 /// After a failure the next check tries again, on this node or on a new leader.
 async fn propose(group: &Group<Partition>, command: Bytes) {
-    // After a timeout the command may still commit, and the next check would repeat it. Programs of version 2 panic if
-    // they trim an empty partition.
-    let timeout = if group.cluster_version() >= ClusterVersion::V3 { PROPOSE_TIMEOUT } else { Duration::MAX };
-    let error = match tiebeam_world::timeout(timeout, group.propose(command)).await {
-        Ok(Ok(_)) => return,
-        Ok(Err(error)) => error.to_string(),
-        Err(elapsed) => elapsed.to_string(),
+    let error = match wait_for_commit(group.cluster_version(), group.propose(command)).await {
+        Some(Ok(_)) => return,
+        Some(Err(error)) => error.to_string(),
+        None => format!("no answer within {PROPOSE_TIMEOUT:?}"),
     };
     tracing::debug!(group = %group.id(), error, "limits of a partition can't be enforced yet");
+}
+
+/// Waits for the outcome of a proposal, or returns `None` after a timeout. The command may still commit then, and the
+/// next check would repeat it. Programs of version 2 panic if they trim an empty partition, so for them this waits on.
+async fn wait_for_commit<T>(version: ClusterVersion, proposal: impl Future<Output = T>) -> Option<T> {
+    if version < ClusterVersion::V3 {
+        return Some(proposal.await);
+    }
+    tiebeam_world::timeout(PROPOSE_TIMEOUT, proposal).await.ok()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[tokio::test(start_paused = true)]
+    async fn trim_that_may_still_commit_is_not_given_up_while_old_replicas_may_exist() {
+        let slow_commit = || tiebeam_world::sleep(Duration::from_secs(3_600));
+        assert_eq!(wait_for_commit(ClusterVersion::V2, slow_commit()).await, Some(()));
+        assert_eq!(wait_for_commit(ClusterVersion::V3, slow_commit()).await, None);
+    }
 }
