@@ -116,11 +116,12 @@ impl Topics {
         self.inner.admin.add_partitions(topic, partitions).await
     }
 
-    /// Deletes a topic with all its records and the offsets of its consumers. When this returns, no node that can be
-    /// reached acknowledges records for it any longer.
+    /// Deletes a topic with all its records and the offsets of its consumers. When this succeeds, no node
+    /// acknowledges records for it any longer.
     ///
     /// # Errors
-    /// [`TopicError`].
+    /// [`TopicError`]. [`TopicError::Unavailable`] also if the topic is deleted, but most replicas of one of its
+    /// partitions haven't confirmed that.
     pub async fn delete(&self, topic: &str) -> Result<(), TopicError> {
         self.inner.admin.delete(topic).await
     }

@@ -19,6 +19,7 @@ use kafka_protocol::protocol::StrBytes;
 use tiebeam_topics::Offset;
 use tiebeam_topics::catalog::{NewTopic, Retention, TopicError, TopicMeta};
 use tiebeam_topics::partition::Extent;
+use tiebeam_world::error_chain;
 
 use super::configs::apply;
 use crate::broker::Broker;
@@ -96,7 +97,7 @@ impl Broker {
             results.push(match deleted {
                 Ok(()) => result,
                 Err(error) => {
-                    let reason = Some(StrBytes::from_string(error.to_string()));
+                    let reason = Some(StrBytes::from_string(error_chain(&error)));
                     result.with_error_code(code_of(&error).code()).with_error_message(reason)
                 }
             });
