@@ -16,6 +16,7 @@ use std::time::Duration;
 
 use futures::FutureExt;
 use futures::future::BoxFuture;
+use tiebeam_kafka::TRANSACTIONS_TOPIC;
 use tiebeam_kv::{Compare, Keys, Kv, KvError, KvState, Op, Revision, Txn, TxnReply};
 use tiebeam_layout::{FIRST_TOPIC_GROUP, Layout, LayoutManager};
 use tiebeam_log::GROUPS_MAX;
@@ -118,10 +119,13 @@ pub enum CreateTopicError {
         /// The number of replicas of each partition.
         replication: usize,
     },
-    /// The topic is deleted, but a node still runs one of its partitions.
+    /// The topic is the one in which the cluster keeps open transactions, so it can't be changed or deleted.
+    #[error("topic {0} is internal and can't be changed or deleted: Kafka's transactions would lose their records")]
+    Internal(String),
+    /// The topic is deleted, but a node still runs one of its partitions, or most replicas of one can't be reached.
     #[error(
-        "topic {topic} is deleted, but node {node} hasn't stopped its partitions yet and may acknowledge records that \
-         it then drops; hint: see the log of that node"
+        "topic {topic} is deleted, but node {node} hasn't confirmed that it has stopped its partitions, and may \
+         acknowledge records that it then drops; hint: check that node, or stop the topic's producers"
     )]
     NotStopped {
         /// The topic.
@@ -263,6 +267,7 @@ impl Catalog {
     /// Fails as [`Catalog::create`] and [`Catalog::alter`] do, or with [`CreateTopicError::Fewer`] if the topic has
     /// more partitions.
     pub async fn add_partitions(&self, topic: &str, partitions: u32) -> Result<TopicMeta, CreateTopicError> {
+        check_not_internal(topic)?;
         let layout = self.layout().await?;
         loop {
             let Some(pair) = self.kv.get(&key(topic)).await? else {
@@ -307,8 +312,10 @@ impl Catalog {
     /// Sets which records each partition of `topic` keeps.
     ///
     /// # Errors
-    /// Returns [`CreateTopicError::NotFound`], [`CreateTopicError::Kv`] or [`CreateTopicError::Entry`].
+    /// Returns [`CreateTopicError::NotFound`], [`CreateTopicError::Internal`], [`CreateTopicError::Kv`] or
+    /// [`CreateTopicError::Entry`].
     pub async fn alter(&self, topic: &str, retention: Retention) -> Result<TopicMeta, CreateTopicError> {
+        check_not_internal(topic)?;
         loop {
             let Some(pair) = self.kv.get(&key(topic)).await? else {
                 return Err(CreateTopicError::NotFound(topic.to_owned()));
@@ -323,12 +330,13 @@ impl Catalog {
         }
     }
 
-    /// Deletes `topic` with its records, and waits until the nodes have removed its partitions. Nodes that can't be
-    /// reached do that when they are back.
+    /// Deletes `topic` with its records, and waits until none of its partitions can acknowledge another one. A minority
+    /// of a partition's replicas may be unreachable; they are removed when their nodes are back.
     ///
     /// # Errors
     /// Fails as [`Catalog::alter`] does, or with [`CreateTopicError::NotStopped`].
     pub async fn delete(&self, topic: &str) -> Result<(), CreateTopicError> {
+        check_not_internal(topic)?;
         let layout = self.layout().await?;
         let deleted = self.delete_entry(topic).await?;
         let stopped = removal::wait_until_stopped(&*self.transport, &layout, &deleted).boxed().await;
@@ -445,6 +453,10 @@ fn check(topic: &str, partitions: u32, replication: usize, cores: usize) -> Resu
         return Err(CreateTopicError::Replication { topic: topic(), replication, cores });
     }
     Ok(())
+}
+
+fn check_not_internal(topic: &str) -> Result<(), CreateTopicError> {
+    if topic == TRANSACTIONS_TOPIC { Err(CreateTopicError::Internal(topic.to_owned())) } else { Ok(()) }
 }
 
 /// Assigns the replicas of new partitions to cores, in a round-robin that continues from topic to topic.

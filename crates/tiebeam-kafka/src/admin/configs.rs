@@ -15,6 +15,7 @@ use tiebeam_topics::catalog::Retention;
 use super::topics::Refusal;
 use crate::broker::Broker;
 use crate::error_code::code_of;
+use crate::transactions::staged::check_not_internal;
 
 /// Kinds of resources.
 const TOPIC: i8 = 2;
@@ -200,6 +201,8 @@ impl Broker {
                 "only topics have settings that can be changed here; those of nodes are in their configuration";
             return Err((ResponseError::InvalidRequest, reason.to_owned()));
         }
+        check_not_internal(&resource.resource_name)
+            .map_err(|code| (code, "the topic is internal: open transactions could lose their records".to_owned()))?;
         // Cached settings would undo a recent change of another limit.
         let topic = self.topics.find_latest(&resource.resource_name).await;
         let mut retention = topic.map_err(|error| (code_of(&error), error.to_string()))?.retention;

@@ -1,20 +1,24 @@
+use std::io::{Read, Write};
+use std::net::TcpStream;
 use std::time::Duration;
 
 use kafka_protocol::ResponseError;
 use kafka_protocol::messages::add_partitions_to_txn_request::AddPartitionsToTxnTopic;
+use kafka_protocol::messages::incremental_alter_configs_request::AlterConfigsResource;
 use kafka_protocol::messages::offset_fetch_request::OffsetFetchRequestTopic;
 use kafka_protocol::messages::txn_offset_commit_request::{
     TxnOffsetCommitRequestPartition, TxnOffsetCommitRequestTopic,
 };
 use kafka_protocol::messages::{
-    AddOffsetsToTxnRequest, AddPartitionsToTxnRequest, EndTxnRequest, GroupId, InitProducerIdRequest,
-    OffsetFetchRequest, ProducerId, TransactionalId, TxnOffsetCommitRequest,
+    AddOffsetsToTxnRequest, AddPartitionsToTxnRequest, DeleteTopicsRequest, EndTxnRequest, GroupId,
+    IncrementalAlterConfigsRequest, InitProducerIdRequest, OffsetFetchRequest, ProducerId, TransactionalId,
+    TxnOffsetCommitRequest,
 };
 use kafka_protocol::protocol::StrBytes;
 use kafka_protocol::records::{Compression, Record};
 use tiebeam_kafka::TRANSACTIONS_TOPIC;
 use tiebeam_node::Node;
-use tiebeam_node::topics::catalog::Retention;
+use tiebeam_node::topics::catalog::{NewTopic, Retention, TopicError};
 use tiebeam_node::wire::codec;
 use tiebeam_node::world::sleep;
 
@@ -170,11 +174,12 @@ async fn staged_records_expire_only_after_their_transaction() {
     let (node, _dir) = site::start().await;
     let topics = node.handle().topics();
     let mut producer = Producer::start(&node).await;
+    let brief = Retention { max_age_ms: Some(1), ..Retention::default() };
+    let new = NewTopic { name: TRANSACTIONS_TOPIC.to_owned(), partitions: 4, replicas: None, retention: brief };
+    let staging = topics.create_with(new).await.unwrap();
     producer.begin().await;
     assert_eq!(producer.send(0, "kept").await, 0);
     // Retention has run for both topics once it has emptied the second one twice.
-    let brief = Retention { max_age_ms: Some(1), ..Retention::default() };
-    let staging = topics.alter(TRANSACTIONS_TOPIC, brief).await.unwrap();
     create(&node, "other").await;
     let other = topics.alter("other", brief).await.unwrap();
     let until_empty = async |partitions: &[_]| {
@@ -237,5 +242,40 @@ async fn decided_commit_without_its_staged_records_fences_its_producer() {
     producer.begin().await;
     assert_eq!((producer.send(0, "next").await, producer.end(true).await), (0, 0));
     assert_eq!(producer.stored().await, ["next"]);
+    node.stop().await;
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn topic_of_staged_records_is_neither_changed_nor_deleted() {
+    let (node, _dir) = site::start().await;
+    let topics = node.handle().topics();
+    let mut producer = Producer::start(&node).await;
+    producer.begin().await;
+    assert_eq!(producer.send(0, "kept").await, 0);
+
+    for result in [
+        topics.alter(TRANSACTIONS_TOPIC, Retention { compact: true, ..Retention::default() }).await.map(drop),
+        topics.add_partitions(TRANSACTIONS_TOPIC, 5).await.map(drop),
+        topics.delete(TRANSACTIONS_TOPIC).await,
+    ] {
+        assert!(matches!(&result, Err(TopicError::Invalid(reason)) if reason.contains("internal")), "{result:?}");
+    }
+    for (method, body) in [("PATCH", r#"{"compact":true}"#), ("PATCH", r#"{"partitions":5}"#), ("DELETE", "")] {
+        let (mut stream, mut answer) = (TcpStream::connect(node.http()).unwrap(), String::new());
+        let headers = format!("Host: {}\r\nConnection: close\r\nContent-Length: {}", node.http(), body.len());
+        let headers = format!("{headers}\r\nContent-Type: application/json");
+        write!(stream, "{method} /api/topics/{TRANSACTIONS_TOPIC} HTTP/1.1\r\n{headers}\r\n\r\n{body}").unwrap();
+        stream.read_to_string(&mut answer).unwrap();
+        assert!(answer.contains(" 400 ") && answer.contains("internal"), "{answer}");
+    }
+    let delete = DeleteTopicsRequest::default().with_topic_names(vec![topic_name(TRANSACTIONS_TOPIC)]);
+    let topic = AlterConfigsResource::default().with_resource_type(2).with_resource_name(TRANSACTIONS_TOPIC.into());
+    let alter = IncrementalAlterConfigsRequest::default().with_resources(vec![topic]).with_validate_only(true);
+    let deleted = producer.client.call(delete, 5).await.responses[0].error_code;
+    let altered = producer.client.call(alter, 1).await.responses[0].error_code;
+    assert_eq!([deleted, altered], [ResponseError::InvalidTopicException.code(); 2]);
+
+    assert_eq!(producer.end(true).await, 0);
+    assert_eq!(producer.stored().await, ["kept"]);
     node.stop().await;
 }
