@@ -108,6 +108,9 @@ pub use tiebeam_actor::{
     SupervisorSpec, System, SystemConfig, TASKS_MAX, TIMERS_MAX, Task, TaskSupervisor, TestCtx, TimerId, Trace,
     TraceEvent, TraceKind, TraceLimits, agent, event_manager, multi_call, pool, registry, state_machine, task,
 };
+/// The typed client of the admin API. It needs the feature `admin`, which `node` includes.
+#[cfg(feature = "admin")]
+pub use tiebeam_admin_client as admin;
 #[doc(inline)]
 pub use tiebeam_guard as guard;
 /// Makes a type an actor whose methods are its messages.
@@ -350,6 +353,9 @@ mod pages {
 
     #[doc = include_str!("../../../docs/guides/errors.md")]
     mod errors {}
+
+    #[doc = include_str!("../../../docs/guides/admin-clients.md")]
+    mod admin_clients {}
 
     #[doc = include_str!("../../../docs/guides/from-erlang.md")]
     mod from_erlang {}

@@ -5,7 +5,9 @@ use std::sync::Arc;
 use axum::body::Bytes;
 use axum::http::{HeaderValue, Request, Response, StatusCode, header};
 use futures::future::BoxFuture;
+use futures::{Stream, StreamExt as _, TryStreamExt as _};
 use serde::de::DeserializeOwned;
+use tiebeam_admin_client::{Body, Client, Error, ErrorKind, Transport};
 use tiebeam_api::operations::{AddCore, GetCluster, GetHealth, RemoveNode, StepDown};
 use tiebeam_api::{ClusterView, CoreChange, Health, Operation};
 use tiebeam_net::{AdminConnector, Peer, Refusal, RequestError, Service};
@@ -60,6 +62,12 @@ impl AdminClient {
         Self { connector: Arc::new(connector) }
     }
 
+    /// Returns the typed client of all operations, over this connection. Its errors call the node `node`.
+    #[must_use]
+    pub fn typed(&self, node: &str) -> Client {
+        Client::with_transport(node, self.clone())
+    }
+
     /// Returns the connection; connects if there is none.
     ///
     /// # Errors
@@ -103,7 +111,7 @@ impl AdminClient {
     /// # Errors
     /// [`ProxyError`].
     pub async fn cluster(&self) -> Result<ClusterView, ProxyError> {
-        Ok(serde_json::from_slice(&self.send(GetCluster::new()).await?)?)
+        Ok(serde_json::from_slice(&self.fetch(GetCluster::new()).await?)?)
     }
 
     /// Returns whether the node is ready for requests, and why not.
@@ -111,7 +119,7 @@ impl AdminClient {
     /// # Errors
     /// [`ProxyError`]. A node that isn't ready is not an error.
     pub async fn health(&self) -> Result<Health, ProxyError> {
-        Ok(serde_json::from_slice(&self.send(GetHealth::new()).await?)?)
+        Ok(serde_json::from_slice(&self.fetch(GetHealth::new()).await?)?)
     }
 
     /// Changes which core nodes vote. Returns when the change is stored; replicas move afterwards, as
@@ -122,9 +130,9 @@ impl AdminClient {
     /// then.
     pub async fn change_cores(&self, change: CoreChange) -> Result<(), ProxyError> {
         let done = match change {
-            CoreChange::Add(node) => self.send(AddCore::new(node)).await,
-            CoreChange::Remove(node) => self.send(RemoveNode::new(node)).await,
-            CoreChange::Replace { old, new } => self.send(AddCore::new(new).of(old)).await,
+            CoreChange::Add(node) => self.fetch(AddCore::new(node)).await,
+            CoreChange::Remove(node) => self.fetch(RemoveNode::new(node)).await,
+            CoreChange::Replace { old, new } => self.fetch(AddCore::new(new).of(old)).await,
         };
         done.map(drop)
     }
@@ -134,11 +142,11 @@ impl AdminClient {
     /// # Errors
     /// [`ProxyError`].
     pub async fn step_down(&self) -> Result<(), ProxyError> {
-        self.send(StepDown::new()).await.map(drop)
+        self.fetch(StepDown::new()).await.map(drop)
     }
 
     /// Returns the body of a successful answer.
-    async fn send<O: Operation>(&self, operation: O) -> Result<Vec<u8>, ProxyError> {
+    async fn fetch<O: Operation>(&self, operation: O) -> Result<Vec<u8>, ProxyError> {
         let answer = self.request(operation.to_request().expect("its parameters are numbers")).await?;
         let (status, mut body) = (answer.status(), answer.into_body());
         let mut whole = Vec::new();
@@ -153,6 +161,25 @@ impl AdminClient {
         let answer = self.connect().await?.request(Service::ADMIN, codec::encode(VERSION, message).into()).await?;
         Ok(codec::decode(VERSION, &answer)?)
     }
+}
+
+impl Transport for AdminClient {
+    fn send(&self, request: Request<Bytes>) -> BoxFuture<'_, Result<Response<Body>, Error>> {
+        Box::pin(async move {
+            let answer = self.request(request).await.map_err(transport_error)?;
+            Ok(answer.map(|body| body.into_stream().map_err(transport_error).boxed()))
+        })
+    }
+}
+
+fn transport_error(error: ProxyError) -> Error {
+    let kind = match &error {
+        ProxyError::Refused(refusal) if !refusal.reason.needs_operator() => ErrorKind::Unreachable,
+        ProxyError::Refused(_) => ErrorKind::Tls,
+        ProxyError::Request(_) => ErrorKind::NoAnswer,
+        _ => ErrorKind::UnexpectedAnswer,
+    };
+    Error::new(kind, "request with an administrator's certificate failed").caused_by(error)
 }
 
 fn failed(status: StatusCode, body: &[u8]) -> ProxyError {
@@ -171,6 +198,10 @@ pub struct AnswerBody {
 }
 
 impl AnswerBody {
+    pub(super) fn into_stream(self) -> impl Stream<Item = Result<Bytes, ProxyError>> {
+        futures::stream::try_unfold(self, |mut body| async move { Ok(body.next().await?.map(|bytes| (bytes, body))) })
+    }
+
     /// Waits for the next bytes; none if that was all. A stream of events ends when the node stops.
     ///
     /// # Errors

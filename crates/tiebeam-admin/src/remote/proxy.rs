@@ -10,7 +10,7 @@ use tiebeam_net::{AdminConnector, Peer};
 use tiebeam_world::error_chain;
 use tokio::net::TcpListener;
 
-use super::{AdminClient, AnswerBody, ProxyError};
+use super::{AdminClient, ProxyError};
 use crate::access::{self, HostNames};
 use crate::connections::{CONNECTIONS_MAX, Connections};
 use crate::problem::refused;
@@ -63,14 +63,7 @@ async fn forward(State(client): State<AdminClient>, request: Request) -> Respons
         return refused(StatusCode::PAYLOAD_TOO_LARGE, &reason);
     };
     match client.request(Request::from_parts(head, body)).await {
-        Ok(answer) => answer.map(streamed),
+        Ok(answer) => answer.map(|body| Body::from_stream(body.into_stream())),
         Err(error) => refused(StatusCode::BAD_GATEWAY, &error_chain(&error)),
     }
-}
-
-fn streamed(body: AnswerBody) -> Body {
-    Body::from_stream(futures::stream::try_unfold(body, async |mut body| {
-        let bytes = body.next().await?;
-        Ok::<_, ProxyError>(bytes.map(|bytes| (bytes, body)))
-    }))
 }

@@ -1,0 +1,129 @@
+use std::fmt;
+use std::path::PathBuf;
+
+use http::HeaderValue;
+
+use crate::address::NodeAddress;
+use crate::client::Client;
+use crate::http_transport::{ForwardProxy, HttpTransport};
+use crate::trust::Trust;
+
+/// The options of a [`Client`] that uses HTTP or HTTPS.
+#[derive(Clone)]
+#[must_use]
+pub struct ClientBuilder {
+    node: NodeAddress,
+    token: Option<String>,
+    allows_token_without_tls: bool,
+    ca_file: Option<PathBuf>,
+    proxy: Option<String>,
+}
+
+/// Shows neither the token nor the proxy, which may have a password.
+impl fmt::Debug for ClientBuilder {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_struct("ClientBuilder")
+            .field("node", &self.node)
+            .field("ca_file", &self.ca_file)
+            .finish_non_exhaustive()
+    }
+}
+
+/// The options of a client can't be used. No error shows the token.
+#[derive(Debug, thiserror::Error)]
+#[non_exhaustive]
+pub enum BuildError {
+    /// The token can't be one that `tiebeam access token` printed.
+    #[error("token is empty, or has blanks or characters outside ASCII")]
+    Token,
+    /// Others could read the token on its way.
+    #[error("token would be sent to {node} without encryption")]
+    TokenWithoutTls {
+        /// The node's address.
+        node: String,
+    },
+    /// A CA file is given for an address without TLS.
+    #[error("a CA file is given, but address {node} doesn't begin with https://")]
+    CaWithoutTls {
+        /// The node's address.
+        node: String,
+    },
+    /// The CA file can't be read, or has no valid certificate.
+    #[error("CA file {} can't be used", path.display())]
+    CaFile {
+        /// Its path.
+        path: PathBuf,
+        /// The reason.
+        source: Box<dyn std::error::Error + Send + Sync>,
+    },
+    /// The address of the proxy is invalid.
+    #[error("proxy is not of the form http://[USER:PASSWORD@]HOST[:PORT]")]
+    Proxy,
+}
+
+impl Client {
+    /// Begins a client of the node at this HTTP address. It connects with its first request.
+    pub const fn builder(node: NodeAddress) -> ClientBuilder {
+        ClientBuilder { node, token: None, allows_token_without_tls: false, ca_file: None, proxy: None }
+    }
+}
+
+impl ClientBuilder {
+    /// Signs in with a token of `tiebeam access token`. Programs on the node's machine need none.
+    pub fn token(self, token: impl Into<String>) -> Self {
+        Self { token: Some(token.into()), ..self }
+    }
+
+    /// Allows sending the token unencrypted to another machine, for networks that encrypt all traffic themselves.
+    pub fn allow_token_without_tls(self) -> Self {
+        Self { allows_token_without_tls: true, ..self }
+    }
+
+    /// Trusts the certificate authorities in this PEM file, beside those of the system. It may hold the node's
+    /// self-signed certificate.
+    pub fn ca_file(self, path: impl Into<PathBuf>) -> Self {
+        Self { ca_file: Some(path.into()), ..self }
+    }
+
+    /// Connects through the HTTP proxy at this URL, with `CONNECT`. By default the client uses no proxy.
+    pub fn proxy(self, url: impl Into<String>) -> Self {
+        Self { proxy: Some(url.into()), ..self }
+    }
+
+    /// Creates the client. For an `https://` address, this reads the certificate authorities.
+    ///
+    /// # Errors
+    /// Returns [`BuildError`] for the first option that can't be used.
+    pub fn build(self) -> Result<Client, BuildError> {
+        let Self { node, token, allows_token_without_tls, ca_file, proxy } = self;
+        let authorization = token.as_deref().map(bearer).transpose()?;
+        let stays_private = node.is_https() || node.is_loopback() && proxy.is_none();
+        if authorization.is_some() && !stays_private && !allows_token_without_tls {
+            return Err(BuildError::TokenWithoutTls { node: node.to_string() });
+        }
+        let mut trust = Trust::nobody();
+        if node.is_https() {
+            trust.add_system();
+        }
+        match ca_file {
+            Some(_) if !node.is_https() => return Err(BuildError::CaWithoutTls { node: node.to_string() }),
+            Some(path) => trust.add_file(&path).map_err(|source| BuildError::CaFile { path, source })?,
+            None => {}
+        }
+        let proxy = proxy.map(|url| ForwardProxy::parse(&url).ok_or(BuildError::Proxy)).transpose()?;
+        Ok(Client::with_transport(
+            &node.to_string(),
+            HttpTransport::new(node, trust.into_config(), proxy, authorization),
+        ))
+    }
+}
+
+fn bearer(token: &str) -> Result<HeaderValue, BuildError> {
+    let token = token.trim();
+    if token.is_empty() || !token.bytes().all(|byte| byte.is_ascii_graphic()) {
+        return Err(BuildError::Token);
+    }
+    let mut header = HeaderValue::try_from(format!("Bearer {token}")).map_err(|_| BuildError::Token)?;
+    header.set_sensitive(true);
+    Ok(header)
+}

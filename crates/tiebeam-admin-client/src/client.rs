@@ -1,0 +1,79 @@
+use std::fmt;
+use std::sync::Arc;
+use std::time::Duration;
+
+use bytes::Bytes;
+use futures::future::BoxFuture;
+use http::{Request, Response};
+use tiebeam_api::Operation;
+
+use crate::answer::{Answer, AnswerReader};
+use crate::error::{Error, ErrorKind};
+use crate::transport::Transport;
+
+/// How long a node may take by default. It is longer than any wait that an operation allows.
+const TIMEOUT: Duration = Duration::from_secs(90);
+
+/// Sends operations to one node, which answers for the whole cluster. Cheap to clone; clones share their connections.
+///
+/// It needs a tokio runtime.
+#[derive(Clone)]
+pub struct Client {
+    node: Arc<str>,
+    transport: Arc<dyn Transport>,
+    timeout: Duration,
+}
+
+impl fmt::Debug for Client {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_struct("Client").field("node", &self.node).field("timeout", &self.timeout).finish_non_exhaustive()
+    }
+}
+
+impl Client {
+    /// Creates a client that reaches its node through `transport`. Errors call the node `node`.
+    pub fn with_transport(node: &str, transport: impl Transport) -> Self {
+        Self { node: node.into(), transport: Arc::new(transport), timeout: TIMEOUT }
+    }
+
+    /// Sets how long the node may take until its answer begins. Default: 90 seconds.
+    #[must_use]
+    pub fn timeout(self, timeout: Duration) -> Self {
+        Self { timeout, ..self }
+    }
+
+    /// Returns the node's address, as errors have it.
+    #[must_use]
+    pub fn node(&self) -> &str {
+        &self.node
+    }
+
+    /// Sends an operation once, and returns its answer. If the future is dropped, a change may still be made.
+    ///
+    /// # Errors
+    /// Returns an [`Error`] if the node doesn't answer, or refuses the request.
+    pub async fn send<O: Operation<Answer: Answer>>(
+        &self,
+        operation: O,
+    ) -> Result<<O::Answer as Answer>::Value, Error> {
+        let request = operation.to_request().map_err(|error| Error::new(ErrorKind::Invalid, error.to_string()))?;
+        let answer = self.request(request).await?;
+        O::Answer::read(AnswerReader::expect(answer, O::DECLARATION).await?).await
+    }
+
+    /// Sends a request that isn't a declared operation, such as one for a page of the dashboard. Its address is only a
+    /// path and a query.
+    ///
+    /// # Errors
+    /// Returns an [`Error`] if there is no answer. An answer with an error status is an answer.
+    pub fn request(&self, request: Request<Bytes>) -> BoxFuture<'_, Result<Response<AnswerReader>, Error>> {
+        Box::pin(async move {
+            let Self { node, transport, timeout } = self;
+            let answer = tiebeam_world::timeout(*timeout, transport.send(request)).await.map_err(|_| {
+                let message = format!("node {node} didn't answer within {timeout:?}, so a change may have been made");
+                Error::new(ErrorKind::NoAnswer, message)
+            })??;
+            Ok(answer.map(|body| AnswerReader::new(Arc::clone(node), body)))
+        })
+    }
+}
