@@ -21,6 +21,7 @@ use tiebeam_commands::{
 };
 use tiebeam_node::StartError;
 
+use self::remote::ConnectionArgs;
 use self::storage::StorageCommand;
 
 /// A node allocates for each message, entry and frame; with this allocator a write costs a sixth less CPU.
@@ -31,8 +32,6 @@ static ALLOCATOR: mimalloc::MiMalloc = mimalloc::MiMalloc;
 #[derive(Debug, Parser)]
 #[command(name = "tiebeam", version = env!("TIEBEAM_VERSION"), after_help = "Example: tiebeam dev --cores 3 --edges 2")]
 struct Cli {
-    #[command(flatten)]
-    remote: remote::RemoteArgs,
     #[command(flatten)]
     _global: GlobalArgs,
     #[command(subcommand)]
@@ -114,17 +113,17 @@ impl Command {
 }
 
 fn main() -> ExitCode {
-    let mut root = Cli::command();
+    let mut root = ConnectionArgs::add_to(Cli::command());
     let matches = root.get_matches_mut();
     if let Some(option) = GlobalArgs::unused(&root, &matches) {
         root.error(ErrorKind::ArgumentConflict, format!("this command has no option --{option}")).exit();
     }
-    let Cli { remote, command, .. } = Cli::from_arg_matches(&matches).unwrap_or_else(|error| error.exit());
-    if remote.to.is_some() && !command.asks_node() {
-        let reason = "--to is for commands that ask a running node, and this one doesn't";
+    let Cli { command, .. } = Cli::from_arg_matches(&matches).unwrap_or_else(|error| error.exit());
+    let connection = ConnectionArgs::read(&matches);
+    if let Some(reason) = connection.conflict(command.asks_node()) {
         root.error(ErrorKind::ArgumentConflict, reason).exit();
     }
-    let result = match remote.apply() {
+    let result = match connection.apply() {
         Ok(()) => run(command),
         Err(error) => http::exit_code(Err(error)),
     };
@@ -160,7 +159,7 @@ fn run(command: Command) -> Result<ExitCode> {
         Command::Cluster(args) => return cluster::run(args),
         Command::Completions { shell } => {
             let mut script = Vec::new();
-            clap_complete::generate(shell, &mut Cli::command(), "tiebeam", &mut script);
+            clap_complete::generate(shell, &mut ConnectionArgs::add_to(Cli::command()), "tiebeam", &mut script);
             std::io::stdout().write_all(&script)?;
         }
         Command::Config(args) => return config::run(args),

@@ -1,70 +1,140 @@
-//! Sends requests over the node-to-node port, with an administrator's certificate.
+//! The options that say how a command reaches its node: with a token over HTTP, or with an administrator's certificate
+//! over the node-to-node port.
 
-use std::io::{self, Read};
 use std::path::{Path, PathBuf};
-use std::sync::Arc;
 
 use anyhow::{Context, Result};
+use clap::{Arg, ArgAction, ArgMatches, Command, value_parser};
 use tiebeam_commands::address;
-use tiebeam_commands::http::{self, ANSWER_TIMEOUT};
+use tiebeam_commands::http::{self, Connection, HttpOptions, NotReachable};
 use tiebeam_node::cluster::NODE_PORT;
 use tiebeam_node::input::{self, HostPort};
-use tiebeam_node::{AdminClient, AdminConnector, AnswerBody, Cookie, Credentials};
-use tokio::runtime::Runtime;
-use ureq::http::{Request, Response};
-use ureq::{Body, SendBody, Timeout};
+use tiebeam_node::{AdminClient, AdminConnector, Cookie, Credentials};
 
-/// Which node the commands ask, if that isn't one on this machine. Given before the command, as in
-/// `tiebeam --to core-1 kv list`.
-#[derive(Debug, clap::Args)]
-pub(crate) struct RemoteArgs {
-    /// Ask this node from any machine, with an administrator's certificate: ADDRESS:PORT or NAME:PORT, where it listens
-    /// for other nodes; without a port 4400. Takes the place of --node.
-    #[arg(long, value_name = "ADDRESS", value_parser = address::with_port(NODE_PORT))]
-    pub(crate) to: Option<HostPort>,
-    /// The administrator's certificate for --to. Its key and ca.pem are in the same directory; so is the file cookie,
-    /// unless TIEBEAM_CLUSTER_COOKIE has the cluster's cookie.
-    #[arg(long, value_name = "FILE", default_value = "ca/admin.pem")]
-    identity: PathBuf,
+const DEFAULT_IDENTITY: &str = "ca/admin.pem";
+
+/// How the tokens of `tiebeam node join` begin. That command reads `TIEBEAM_TOKEN` too.
+const JOIN_TOKEN_PREFIX: &str = "tiebeam1-";
+
+/// The values of the options, wherever they stand on the command line.
+pub(crate) struct ConnectionArgs {
+    to: Option<HostPort>,
+    identity: Option<PathBuf>,
+    http: HttpOptions,
 }
 
-impl RemoteArgs {
-    /// Sends the requests of all commands to the node that `--to` names, if it is given.
-    pub(crate) fn apply(&self) -> Result<()> {
-        if let Some(to) = &self.to {
-            http::use_remote_node(Box::new(RemoteNode::new(to, &self.identity)?));
+impl ConnectionArgs {
+    /// Adds the options to the root and to each command that asks a node.
+    ///
+    /// They can't be global options of clap, because some commands have another option of the same name, which stays.
+    pub(crate) fn add_to(root: Command) -> Command {
+        add_options(root.mut_subcommands(add_where_node_is_named))
+    }
+
+    /// Reads the options. The last of several values counts.
+    pub(crate) fn read(matches: &ArgMatches) -> Self {
+        let http = HttpOptions {
+            token: value(matches, "connection-token"),
+            allows_token_without_tls: levels(matches)
+                .any(|level| matches!(level.try_get_one("connection-token-without-tls"), Ok(Some(true)))),
+            ca_file: value(matches, "connection-ca"),
+        };
+        Self { to: value(matches, "connection-to"), identity: value(matches, "connection-identity"), http }
+    }
+
+    /// Returns why the options would have no effect.
+    pub(crate) fn conflict(&self, asks_node: bool) -> Option<String> {
+        let HttpOptions { token, allows_token_without_tls, ca_file } = &self.http;
+        let for_http =
+            [("token", token.is_some()), ("token-without-tls", *allows_token_without_tls), ("ca", ca_file.is_some())];
+        let for_http = for_http.into_iter().find_map(|(name, is_given)| is_given.then_some(name));
+        match (self.to.as_ref().map(|_| "to"), for_http) {
+            (Some(name), _) | (_, Some(name)) if !asks_node => {
+                Some(format!("--{name} is for commands that ask a running node, and this one doesn't"))
+            }
+            (Some(_), Some(name)) => {
+                Some(format!("--{name} can't be used with --to, which signs in with a certificate"))
+            }
+            _ => None,
         }
+    }
+
+    /// Makes all commands use this connection.
+    pub(crate) fn apply(self) -> Result<()> {
+        let Self { to, identity, http } = self;
+        http::use_connection(match to {
+            Some(to) => remote(&to, identity.as_deref().unwrap_or_else(|| Path::new(DEFAULT_IDENTITY)))?,
+            None => Connection::Http(HttpOptions { token: http.token.or_else(token_of_environment), ..http }),
+        });
         Ok(())
     }
 }
 
-/// A node on another machine, and the certificate to ask it with.
-struct RemoteNode {
-    name: String,
-    connection: Arc<Connection>,
+fn options() -> [Arg; 5] {
+    let option = |id: &'static str| Arg::new(id).long(id.trim_start_matches("connection-")).help_heading("Connection");
+    [
+        option("connection-token").value_name("TOKEN").help(
+            "Sign in with this token of tiebeam access token. Default: TIEBEAM_TOKEN, which other users can't see",
+        ),
+        option("connection-token-without-tls")
+            .action(ArgAction::SetTrue)
+            .help("Allow sending the token unencrypted to another machine"),
+        option("connection-ca")
+            .value_name("FILE")
+            .value_parser(value_parser!(PathBuf))
+            .help("For an https:// address, trust the certificate authorities in this file beside those of the system"),
+        option("connection-to").value_name("ADDRESS").value_parser(address::with_port(NODE_PORT)).help(
+            "Ask this node from any machine, with an administrator's certificate: ADDRESS:PORT or NAME:PORT, where it \
+             listens for other nodes; without a port 4400. Takes the place of --node",
+        ),
+        option("connection-identity").value_name("FILE").value_parser(value_parser!(PathBuf)).help(
+            "The administrator's certificate for --to. Its key and ca.pem are in the same directory; so is the file \
+             cookie, unless TIEBEAM_CLUSTER_COOKIE has the cluster's cookie. Default: ca/admin.pem",
+        ),
+    ]
 }
 
-struct Connection {
-    client: AdminClient,
-    /// Drives the connection, also while a command does something else.
-    runtime: Runtime,
+fn add_where_node_is_named(command: Command) -> Command {
+    let names_node = command.get_arguments().any(|arg| arg.get_id() == "node" && arg.is_global_set());
+    if names_node { add_at_and_below(command) } else { command.mut_subcommands(add_where_node_is_named) }
 }
 
-impl RemoteNode {
-    /// Reads the certificate and looks the node up; connects at the first request.
-    fn new(to: &HostPort, identity: &Path) -> Result<Self> {
-        let dir = identity.parent().unwrap_or_else(|| Path::new(""));
-        let credentials = Credentials::load(&dir.join("ca.pem"), identity, &identity.with_extension("key"))
-            .context("--to needs an administrator's certificate; hint: name it with --identity")?;
-        let cookie = Cookie::new(cookie(dir)?)?;
-        let runtime = tokio::runtime::Builder::new_multi_thread().worker_threads(1).enable_all().build()?;
-        let client = runtime.block_on(async {
-            let addresses = address::resolve(to).await.map_err(ureq::Error::Io);
-            let addresses = addresses.with_context(|| format!("node {to} can't be reached"))?;
-            anyhow::Ok(AdminClient::new(AdminConnector::new(credentials, cookie, addresses)?))
-        })?;
-        Ok(Self { name: to.to_string(), connection: Arc::new(Connection { client, runtime }) })
-    }
+fn add_at_and_below(command: Command) -> Command {
+    add_options(command.mut_subcommands(add_at_and_below))
+}
+
+fn add_options(command: Command) -> Command {
+    let is_free = |new: &Arg| command.get_arguments().all(|old| old.get_long() != new.get_long());
+    let free: Vec<Arg> = options().into_iter().filter(is_free).collect();
+    command.args(free)
+}
+
+/// Returns the matches of the root, of its command, and so on.
+fn levels(root: &ArgMatches) -> impl Iterator<Item = &ArgMatches> {
+    std::iter::successors(Some(root), |matches| Some(matches.subcommand()?.1))
+}
+
+fn value<T: Clone + Send + Sync + 'static>(root: &ArgMatches, id: &str) -> Option<T> {
+    levels(root).filter_map(|matches| matches.try_get_one(id).ok()?).last().cloned()
+}
+
+fn token_of_environment() -> Option<String> {
+    let token = input::value(&std::env::var("TIEBEAM_TOKEN").ok()?).to_owned();
+    (!token.is_empty() && !token.starts_with(JOIN_TOKEN_PREFIX)).then_some(token)
+}
+
+/// Reads the certificate and looks the node up; connects at the first request.
+fn remote(to: &HostPort, identity: &Path) -> Result<Connection> {
+    let dir = identity.parent().unwrap_or_else(|| Path::new(""));
+    let credentials = Credentials::load(&dir.join("ca.pem"), identity, &identity.with_extension("key"))
+        .context("--to needs an administrator's certificate; hint: name it with --identity")?;
+    let cookie = Cookie::new(cookie(dir)?)?;
+    http::runtime()?.block_on(async {
+        let addresses =
+            address::resolve(to).await.with_context(|| NotReachable(format!("node {to} can't be reached")))?;
+        let client = AdminClient::new(AdminConnector::new(credentials, cookie, addresses)?);
+        Ok(Connection::Remote(client.typed(&to.to_string())))
+    })
 }
 
 /// Returns the cluster's cookie, from the environment or from the file beside the certificate.
@@ -79,51 +149,4 @@ pub(crate) fn cookie(dir: &Path) -> Result<String> {
         }
     };
     Ok(input::value(&text).to_owned())
-}
-
-impl http::RemoteNode for RemoteNode {
-    fn name(&self) -> &str {
-        &self.name
-    }
-
-    fn request(&self, request: Request<SendBody<'_>>) -> Result<Response<Body>, ureq::Error> {
-        let Connection { client, runtime } = &*self.connection;
-        let (head, body) = request.into_parts();
-        let mut bytes = Vec::new();
-        body.into_reader().read_to_end(&mut bytes)?;
-        let answer = runtime.block_on(async {
-            let request = client.request(Request::from_parts(head, bytes.into()));
-            tiebeam_node::world::timeout(ANSWER_TIMEOUT, request).await
-        });
-        let answer = answer.map_err(|_| ureq::Error::Timeout(Timeout::RecvResponse))?;
-        let (head, body) = answer.map_err(|error| ureq::Error::Other(Box::new(error)))?.into_parts();
-        let body = Body::builder().reader(Reader {
-            connection: Arc::clone(&self.connection),
-            body,
-            bytes: io::Cursor::default(),
-        });
-        Ok(Response::from_parts(head, body))
-    }
-}
-
-/// Reads the body of an answer in blocking code.
-struct Reader {
-    connection: Arc<Connection>,
-    body: AnswerBody,
-    bytes: io::Cursor<Vec<u8>>,
-}
-
-impl Read for Reader {
-    fn read(&mut self, into: &mut [u8]) -> io::Result<usize> {
-        loop {
-            let count = self.bytes.read(into)?;
-            if count > 0 || into.is_empty() {
-                return Ok(count);
-            }
-            match self.connection.runtime.block_on(self.body.next()).map_err(io::Error::other)? {
-                Some(bytes) => self.bytes = io::Cursor::new(bytes.into()),
-                None => return Ok(0),
-            }
-        }
-    }
 }

@@ -1,15 +1,16 @@
 //! `tiebeam actor`: lists, inspects, traces and controls actors.
 
 use std::collections::BTreeMap;
-use std::io::{BufRead, BufReader, Write};
+use std::io::Write;
 use std::process::ExitCode;
 
 use anyhow::{Result, bail};
 use clap::{Args, Subcommand, ValueEnum};
 use comfy_table::Table;
-use tiebeam_api::{ActorEvent, ActorView, CrashView};
+use tiebeam_api::operations::{ControlActor, GetActor, InspectActor, ListActors, ListCrashes, TraceActor};
+use tiebeam_api::{ActorControl, ActorDetail, ActorEvent, ActorRank, ActorView, CrashView};
 
-use crate::http::{self, Node, percent_encode};
+use crate::http::{self, Node};
 use crate::output::{Output, cells, stdout, table};
 
 /// The arguments of `tiebeam actor`.
@@ -90,7 +91,7 @@ enum By {
 /// Runs `tiebeam actor`.
 pub fn run(args: ActorArgs) -> Result<ExitCode> {
     let ActorArgs { node, output, command } = args;
-    http::exit_code(node.node().actor(command, output))
+    http::exit_code(node.node()?.actor(command, output))
 }
 
 impl Node {
@@ -103,14 +104,12 @@ impl Node {
                 show(output, actors.iter().map(|of| (&of.1, row(of))))
             }
             ActorCommand::Top { of, count, seconds, by } => {
-                let by = if by == By::Queue { "queue" } else { "handled" };
-                let watched = format!("top={count}&ms={}&by={by}", seconds.saturating_mul(1000));
-                let actors: Vec<ActorView> =
-                    self.get_json(&format!("/api/actors?{watched}{}", of_node(of.as_deref())))?;
+                let by = if by == By::Queue { ActorRank::Queue } else { ActorRank::Handled };
+                let actors = self.send(ListActors::new().of(of).top(count).ms(seconds.saturating_mul(1000)).by(by))?;
                 show(output, actors.iter().map(|actor| (actor, row(actor, actor.pid.clone()))))
             }
             ActorCommand::Crashes { of } => {
-                let crashes: Vec<CrashView> = self.get_json(&format!("/api/crashes?{}", of_node(of.as_deref())))?;
+                let crashes = self.send(ListCrashes::new().of(of))?;
                 match output {
                     Output::Json => crashes.iter().try_for_each(|crash| print_line(&serde_json::to_string(crash)?)),
                     Output::Table if crashes.is_empty() => print_line("no actor has crashed since the node started"),
@@ -118,24 +117,24 @@ impl Node {
                 }
             }
             ActorCommand::Info { pid } => {
-                let actor: ActorView = self.get_json(&path(&pid, ""))?;
+                let actor = self.send(GetActor::new(pid))?;
                 match output {
                     Output::Json => print_line(&serde_json::to_string(&actor)?),
                     Output::Table => print_line(&details_table(actor).to_string()),
                 }
             }
             ActorCommand::State { pid } => {
-                let body: serde_json::Value = self.get_json(&path(&pid, "/state"))?;
-                match (output, body["state"].as_str()) {
-                    (Output::Json, _) => print_line(&body.to_string()),
+                let answer = self.send(InspectActor::new(&pid, ActorDetail::State))?;
+                match (output, &answer.state) {
+                    (Output::Json, _) => print_line(&serde_json::to_string(&answer)?),
                     (Output::Table, Some(state)) => print_line(state),
                     (Output::Table, None) => bail!("{pid} doesn't report its state; hint: implement its format_status"),
                 }
             }
             ActorCommand::Trace { pid, events } => self.trace(&pid, events, output),
-            ActorCommand::Suspend { pid } => self.post_action(&pid, "/suspend"),
-            ActorCommand::Resume { pid } => self.post_action(&pid, "/resume"),
-            ActorCommand::Kill { pid } => self.post_action(&pid, "/kill"),
+            ActorCommand::Suspend { pid } => self.send(ControlActor::new(pid, ActorControl::Suspend)),
+            ActorCommand::Resume { pid } => self.send(ControlActor::new(pid, ActorControl::Resume)),
+            ActorCommand::Kill { pid } => self.send(ControlActor::new(pid, ActorControl::Kill)),
         }
     }
 
@@ -143,8 +142,7 @@ impl Node {
     fn actors(&self, of: Option<&str>) -> Result<Vec<ActorView>> {
         let mut all: Vec<ActorView> = Vec::new();
         loop {
-            let after = all.last().map(|last| format!("&after={}", last.pid)).unwrap_or_default();
-            let page: Vec<ActorView> = self.get_json(&format!("/api/actors?{}{after}", of_node(of)))?;
+            let page = self.send(ListActors::new().of(of).after(all.last().map(|last| &*last.pid)))?;
             if page.is_empty() {
                 return Ok(all);
             }
@@ -152,42 +150,20 @@ impl Node {
         }
     }
 
-    fn post_action(&self, pid: &str, action: &str) -> Result<()> {
-        self.check_response(self.agent.post(self.url(&path(pid, action))).send_empty()).map(drop)
-    }
-
     fn trace(&self, pid: &str, events: u64, output: Output) -> Result<()> {
-        let answer =
-            self.check_response(self.agent.get(self.url(&path(pid, &format!("/trace?events={events}")))).call())?;
-        let (mut out, mut kind) = (stdout(), String::new());
-        for line in BufReader::new(answer.into_body().into_reader()).lines() {
-            let line = line?;
-            if let Some(event) = line.strip_prefix("event:") {
-                event.trim().clone_into(&mut kind);
-            }
-            let Some(data) = line.strip_prefix("data:").map(str::trim_start) else { continue };
-            match (kind.as_str(), output) {
-                ("over", _) if data == "0" => return Ok(()),
-                ("over", _) => bail!("{data} events were lost: they came faster than they could be sent"),
-                ("error", _) => bail!("{data}"),
-                (_, Output::Json) => writeln!(out, "{data}")?,
-                (_, Output::Table) => {
-                    let ActorEvent { after_us, event, what } = serde_json::from_str(data)?;
+        let (mut trace, mut out) = (self.send(TraceActor::new(pid).events(events))?, stdout());
+        while let Some(event) = self.next_event(&mut trace)? {
+            match output {
+                Output::Json => writeln!(out, "{}", serde_json::to_string(&event)?)?,
+                Output::Table => {
+                    let ActorEvent { after_us, event, what } = event;
                     writeln!(out, "{:>12.6} {event:8} {}", after_us as f64 / 1e6, strip_paths(&what))?;
                 }
             }
             out.flush()?;
         }
-        bail!("{} ended the trace", self.node)
+        Ok(())
     }
-}
-
-fn path(pid: &str, of: &str) -> String {
-    format!("/api/actors/{}{of}", percent_encode(pid))
-}
-
-fn of_node(of: Option<&str>) -> String {
-    of.map(|of| format!("&of={}", percent_encode(of))).unwrap_or_default()
 }
 
 fn print_line(text: &str) -> Result<()> {

@@ -21,6 +21,11 @@ pub fn duration(text: &str) -> Result<Duration, String> {
     Ok(Duration::from_secs(u64::from(number) * seconds))
 }
 
+/// Returns a duration in milliseconds, as operations take it.
+pub(crate) fn milliseconds(duration: Duration) -> u64 {
+    duration.as_millis().try_into().unwrap_or(u64::MAX)
+}
+
 /// Reads a file, or standard input if it is named `-`.
 pub fn read_file(path: &Path) -> Result<Vec<u8>> {
     if path != Path::new("-") {

@@ -5,6 +5,7 @@ use std::path::{Path, PathBuf};
 use std::process::ExitCode;
 
 use clap::{ArgGroup, ValueEnum};
+use percent_encoding::{AsciiSet, NON_ALPHANUMERIC, utf8_percent_encode};
 use serde_json::{Value as Json, json};
 use tiebeam_net::input;
 use tiebeam_states::audit::{Finding, RULES, Strictness, audit};
@@ -180,5 +181,11 @@ fn result(file: &str, (position, finding): &(Option<Position>, Finding)) -> Json
 /// Converts a path to a reference of RFC 3986, which is relative unless the path is absolute.
 fn uri(path: &str) -> String {
     let scheme = if path.starts_with('/') { "file://" } else { "" };
-    format!("{scheme}{}", crate::http::percent_encode(path))
+    format!("{scheme}{}", percent_encode(path))
+}
+
+/// Percent-encodes a path for a URI (RFC 3986, 2.1).
+fn percent_encode(path: &str) -> String {
+    const ENCODED: &AsciiSet = &NON_ALPHANUMERIC.remove(b'-').remove(b'.').remove(b'_').remove(b'~').remove(b'/');
+    utf8_percent_encode(path, ENCODED).to_string()
 }

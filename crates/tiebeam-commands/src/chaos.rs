@@ -6,6 +6,7 @@ use std::time::Duration;
 
 use anyhow::Result;
 use clap::{Args, Subcommand};
+use tiebeam_api::operations::{GetChaos, StartChaos, StopChaos};
 use tiebeam_api::{ChaosCounts, ChaosLevel, ChaosView};
 
 use crate::arguments::duration;
@@ -47,20 +48,18 @@ enum ChaosCommand {
 /// Runs `tiebeam chaos`.
 pub fn run(args: ChaosArgs) -> Result<ExitCode> {
     let ChaosArgs { node, output, command } = args;
-    http::exit_code(node.node().chaos(&command, output))
+    http::exit_code(node.node()?.chaos(&command, output))
 }
 
 impl Node {
     fn chaos(&self, command: &ChaosCommand, output: Output) -> Result<()> {
-        let url = self.url("/api/chaos");
-        let answer = match command {
+        let view = match *command {
             ChaosCommand::Start { level, lasts } => {
-                self.agent.put(format!("{url}?level={level}&ms={}", lasts.as_millis())).send_empty()
+                self.send(StartChaos::new(level).ms(i64::try_from(lasts.as_millis())?))?
             }
-            ChaosCommand::Stop => self.agent.delete(url).call(),
-            ChaosCommand::Status => self.agent.get(url).call(),
+            ChaosCommand::Stop => self.send(StopChaos::new())?,
+            ChaosCommand::Status => self.send(GetChaos::new())?,
         };
-        let view: ChaosView = http::read(&mut self.check_response(answer)?)?;
         let mut out = stdout();
         if output == Output::Json {
             return Ok(writeln!(out, "{}", serde_json::to_string(&view)?)?);

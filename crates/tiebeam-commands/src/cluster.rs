@@ -9,6 +9,7 @@ use std::time::Duration;
 use anyhow::{Result, anyhow, ensure};
 use clap::{Args, Subcommand};
 use comfy_table::Table;
+use tiebeam_api::operations::{AddCore, GetCluster, RemoveNode, StepDown};
 use tiebeam_api::{ClusterView, CoreChange};
 
 use crate::http::{self, Node};
@@ -86,43 +87,39 @@ impl ClusterArgs {
 
 /// Runs `tiebeam cluster`.
 pub fn run(args: ClusterArgs) -> Result<ExitCode> {
-    let (node, output) = (args.node.node(), args.output);
-    http::exit_code(match args.command {
+    let ClusterArgs { node, output, command } = args;
+    http::exit_code(match command {
         ClusterCommand::Init(_) if output == Output::Json => Err(anyhow!("cluster init has no output in JSON")),
         ClusterCommand::Init(args) => init::run(&args).and_then(|nodes| print(&nodes)),
-        ClusterCommand::Status => node.get_json("/api/cluster").and_then(|view| show_groups(output, &view)),
-        ClusterCommand::Members => node.get_json("/api/cluster").and_then(|view| show_members(output, &view)),
-        ClusterCommand::Add { id, wait } => change(&node, CoreChange::Add(id), wait),
-        ClusterCommand::Remove { id, wait } => change(&node, CoreChange::Remove(id), wait),
-        ClusterCommand::Replace { old, new, wait } => change(&node, CoreChange::Replace { old, new }, wait),
-        ClusterCommand::StepDown => {
-            node.check_response(node.agent.post(node.url("/api/hand-over")).send_empty()).map(drop)
-        }
+        ClusterCommand::Status => node.node()?.send(GetCluster::new()).and_then(|view| show_groups(output, &view)),
+        ClusterCommand::Members => node.node()?.send(GetCluster::new()).and_then(|view| show_members(output, &view)),
+        ClusterCommand::Add { id, wait } => change(&node.node()?, CoreChange::Add(id), wait),
+        ClusterCommand::Remove { id, wait } => change(&node.node()?, CoreChange::Remove(id), wait),
+        ClusterCommand::Replace { old, new, wait } => change(&node.node()?, CoreChange::Replace { old, new }, wait),
+        ClusterCommand::StepDown => node.node()?.send(StepDown::new()),
     })
 }
 
 fn change(node: &Node, change: CoreChange, Wait { wait }: Wait) -> Result<()> {
     if let (true, CoreChange::Remove(old) | CoreChange::Replace { old, .. }) = (wait, change) {
-        let view: ClusterView = node.get_json("/api/cluster")?;
+        let view = node.send(GetCluster::new())?;
         ensure!(
             view.seen_by != old,
             "node {old} can't observe its own removal, since the others disconnect from it; hint: ask another node"
         );
     }
-    let core = |id: u64| node.url(&format!("/api/cores/{id}"));
-    let sent = match change {
-        CoreChange::Add(id) => node.agent.put(core(id)).send_empty(),
-        CoreChange::Remove(id) => node.agent.delete(core(id)).call(),
-        CoreChange::Replace { old, new } => node.agent.put(core(new) + &format!("?of={old}")).send_empty(),
-    };
-    node.check_response(sent)?;
+    match change {
+        CoreChange::Add(id) => node.send(AddCore::new(id))?,
+        CoreChange::Remove(id) => node.send(RemoveNode::new(id))?,
+        CoreChange::Replace { old, new } => node.send(AddCore::new(new).of(old))?,
+    }
     if wait { until_finished(node, change) } else { Ok(()) }
 }
 
 fn until_finished(node: &Node, change: CoreChange) -> Result<()> {
     let mut before = 0;
     loop {
-        let left = unfinished(&node.get_json("/api/cluster")?, change);
+        let left = unfinished(&node.send(GetCluster::new())?, change);
         if left == 0 {
             return Ok(());
         }

@@ -3,11 +3,15 @@
 use std::io::Write;
 use std::process::ExitCode;
 
-use anyhow::{Context, Result, bail};
+use anyhow::{Context, Result};
 use clap::{Args, Subcommand};
-use serde_json::{Number, Value};
+use serde_json::{Number, Value, json};
+use tiebeam_api::SettingView;
+use tiebeam_api::operations::{
+    ListSettingVersions, RemoveSchema, RemoveSetting, RollBackSetting, SetSchema, SetSetting,
+};
 
-use crate::http::{self, Event, Node, events, percent_encode, read};
+use crate::http::{self, Node};
 use crate::output::{Output, number, printable, show, stdout, time};
 
 /// The prefix of the keys that hold the current versions of all settings.
@@ -68,115 +72,76 @@ enum ConfigCommand {
 
 /// Runs `tiebeam config`.
 pub fn run(args: ConfigArgs) -> Result<ExitCode> {
-    let node = args.node.node();
+    let node = args.node.node()?;
     http::exit_code(node.config(args.command, args.of.as_deref(), args.output))
 }
 
 impl Node {
     fn config(&self, command: ConfigCommand, node: Option<&str>, output: Option<Output>) -> Result<()> {
-        let mut out = stdout();
         let by = std::env::var("USER").unwrap_or_default();
-        let of = node.map(|of| format!("&node={}", percent_encode(of))).unwrap_or_default();
-        let at = |path: &str| self.url(&format!("/api/config/{}?by={}{of}", percent_encode(path), percent_encode(&by)));
-        let (agent, json) = (&self.agent, "application/json");
-        let answer = match command {
+        let versions = |path: &str| self.send(ListSettingVersions::new(path).node(node));
+        match command {
             ConfigCommand::List { path } => {
-                return show_settings(output.unwrap_or(Output::Table), &self.settings(&path, node)?);
+                show_settings(output.unwrap_or(Output::Table), &self.settings(&path, node)?)
             }
             ConfigCommand::Get { path } => {
-                let value = self
-                    .versions(&at(&path))?
-                    .into_iter()
-                    .next()
-                    .and_then(|mut newest| newest.get_mut("value").map(Value::take));
-                let value =
-                    value.filter(|value| !value.is_null()).with_context(|| format!("there is no setting {path:?}"))?;
-                return Ok(writeln!(out, "{value}")?);
+                let value = versions(&path)?.into_iter().next().and_then(|newest| newest.value);
+                Ok(writeln!(stdout(), "{}", value.with_context(|| format!("there is no setting {path:?}"))?)?)
             }
-            ConfigCommand::Versions { path } => {
-                return show_settings(output.unwrap_or(Output::Json), &self.versions(&at(&path))?);
-            }
-            ConfigCommand::Watch { path } => return self.watch_config(&path, &mut out),
-            ConfigCommand::Require { path, schema } => {
-                let url = self.url(&format!("/api/schemas/{}", percent_encode(&path)));
-                let answer = match schema {
-                    Some(schema) => agent.put(url).content_type(json).send(schema),
-                    None => agent.delete(url).call(),
-                };
-                return self.check_response(answer).map(drop);
+            ConfigCommand::Versions { path } => show_settings(output.unwrap_or(Output::Json), &versions(&path)?),
+            ConfigCommand::Watch { path } => self.watch(ROWS_PREFIX, None, |change| {
+                match serde_json::from_str::<SettingView>(&change.value.unwrap_or_default()) {
+                    Ok(setting) if setting.path.starts_with(&path) => Ok(writeln!(stdout(), "{}", json!(setting))?),
+                    _ => Ok(()),
+                }
+            }),
+            ConfigCommand::Require { path, schema: None } => self.send(RemoveSchema::new(path)),
+            ConfigCommand::Require { path, schema: Some(schema) } => {
+                let schema: Value = serde_json::from_str(&schema).context("schema isn't JSON")?;
+                self.send(SetSchema::new(path, schema))
             }
             ConfigCommand::Set { path, value: text } => {
                 let (value, other) = candidate_values(&text);
-                let other =
-                    other.map(|other| format!("&or={}", percent_encode(&other.to_string()))).unwrap_or_default();
-                let answer = agent.put(at(&path) + &other).content_type(json).send(value.to_string());
-                let body: Value = read(&mut self.check_response(answer)?)?;
-                print_version(output, &body)?;
+                let other = other.as_ref().map(Value::to_string);
+                let stored = self.send(SetSetting::new(&path, value.clone()).node(node).by(by).or(other))?;
+                number(output, "version", stored.version)?;
                 // Earlier versions don't return the stored value. They always store the first one.
-                notes(&text, body.get("value").unwrap_or(&value)).iter().for_each(|note| print_note(&path, note));
-                return Ok(());
+                notes(&text, &stored.value.unwrap_or(value)).iter().for_each(|note| print_note(&path, note));
+                Ok(())
             }
-            ConfigCommand::Unset { path } => agent.delete(at(&path)).call(),
+            ConfigCommand::Unset { path } => {
+                number(output, "version", self.send(RemoveSetting::new(path).node(node).by(by))?.version)
+            }
             ConfigCommand::RollBack { path, version } => {
-                agent.post(at(&path) + &format!("&version={version}")).send_empty()
+                number(output, "version", self.send(RollBackSetting::new(path, version).node(node).by(by))?.version)
             }
-        };
-        let body: Value = read(&mut self.check_response(answer)?)?;
-        print_version(output, &body)
+        }
     }
 
     /// Returns the settings at and below `path` that have a value, in order of path.
-    fn settings(&self, path: &str, node: Option<&str>) -> Result<Vec<Value>> {
+    fn settings(&self, path: &str, node: Option<&str>) -> Result<Vec<SettingView>> {
         let path = path.trim_end_matches('/');
         let mut settings = Vec::new();
         self.for_each_pair(ROWS_PREFIX, |pair| {
-            let setting: Value = serde_json::from_str(pair["value"].as_str().unwrap_or_default())
-                .with_context(|| format!("key {} doesn't hold a setting", pair["key"]))?;
-            let rest = setting["path"].as_str().and_then(|at| at.strip_prefix(path));
+            let setting: SettingView = serde_json::from_str(&pair.value.unwrap_or_default())
+                .with_context(|| format!("key {:?} doesn't hold a setting", pair.key))?;
+            let rest = setting.path.strip_prefix(path);
             let is_below = rest.is_some_and(|rest| path.is_empty() || rest.is_empty() || rest.starts_with('/'));
-            if is_below && !setting["value"].is_null() && node.is_none_or(|node| setting["node"] == node) {
+            if is_below && setting.value.is_some() && (node.is_none() || setting.node.as_deref() == node) {
                 settings.push(setting);
             }
             Ok(())
         })?;
-        settings.sort_by(|a, b| a["path"].as_str().cmp(&b["path"].as_str()));
+        settings.sort_by(|a, b| a.path.cmp(&b.path));
         Ok(settings)
     }
-
-    fn versions(&self, url: &str) -> Result<Vec<Value>> {
-        read(&mut self.check_response(self.agent.get(url).call())?)
-    }
-
-    fn watch_config(&self, path: &str, out: &mut impl Write) -> Result<()> {
-        let url = self.url(&format!("/api/watch?prefix={ROWS_PREFIX}"));
-        for event in events(self.check_response(self.agent.get(url).call())?) {
-            let change: Value = match event? {
-                Event::Data(change) => {
-                    serde_json::from_str(&change).context("the node sent a change that isn't JSON")?
-                }
-                Event::Error(reason) => bail!("{} ended the watch: {reason}", self.node),
-            };
-            let row = change["value"].as_str().unwrap_or_default();
-            let setting: Value = serde_json::from_str(row).unwrap_or_default();
-            if setting["path"].as_str().is_some_and(|at| at.starts_with(path)) {
-                writeln!(out, "{setting}")?;
-                out.flush()?;
-            }
-        }
-        bail!("{} ended the watch", self.node)
-    }
 }
 
-fn show_settings(output: Output, settings: &[Value]) -> Result<()> {
+fn show_settings(output: Output, settings: &[SettingView]) -> Result<()> {
     show(output, &["path", "node", "value", "version", "changed", "by"], settings, |setting| {
-        let text = |field: &str| setting[field].as_str().unwrap_or_default().to_owned();
-        let changed = time(setting["at_ms"].as_i64().unwrap_or_default());
-        [text("path"), text("node"), setting["value"].to_string(), setting["version"].to_string(), changed, text("by")]
+        let SettingView { path, node, version, value, by, at_ms } = setting.clone();
+        [path, node.unwrap_or_default(), value.unwrap_or_default().to_string(), version.to_string(), time(at_ms), by]
     })
-}
-
-fn print_version(output: Option<Output>, answer: &Value) -> Result<()> {
-    number(output, "version", answer["version"].as_u64().context("the node answered without a version")?)
 }
 
 /// Returns the possible values of `text`. The node stores the first one that the schema allows. Text comes first if a
@@ -241,8 +206,6 @@ fn print_note(path: &str, note: &str) {
 
 #[cfg(test)]
 mod tests {
-    use serde_json::json;
-
     use super::*;
 
     /// Fails if a value is stored in another way than it was typed, without a note.

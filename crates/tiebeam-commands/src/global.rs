@@ -2,8 +2,8 @@
 
 use clap::parser::ValueSource;
 use clap::{ArgMatches, Args, Command};
+use tiebeam_admin_client::NodeAddress;
 
-use crate::http::NodeAddress;
 use crate::output::Output;
 
 /// The options before the command. Clap passes each value on to the command's global option of the same name and type,

@@ -4,8 +4,8 @@ use std::io::Write;
 use std::process::ExitCode;
 use std::time::Duration;
 
-use anyhow::{Context, Result};
-use tiebeam_api::Health;
+use anyhow::Result;
+use tiebeam_api::operations::GetHealth;
 
 use crate::exit::FAILED;
 use crate::http;
@@ -26,7 +26,7 @@ pub struct Args {
 
 /// Prints the state of the node. The exit status of every failure is 1, the only one that Docker allows.
 pub fn run(args: Args) -> Result<ExitCode> {
-    let health = fetch_health(args.node.node())?;
+    let health = args.node.node()?.timeout(TIMEOUT).send(GetHealth::new())?;
     let is_good = if args.live { health.live } else { health.ready };
     let state = match (args.live, is_good) {
         (false, true) => "ready",
@@ -37,11 +37,4 @@ pub fn run(args: Args) -> Result<ExitCode> {
     let reasons = if health.reasons.is_empty() { String::new() } else { format!(": {}", health.reasons.join("; ")) };
     writeln!(stdout(), "node {} is {state}{reasons}", health.node)?;
     Ok(if is_good { ExitCode::SUCCESS } else { ExitCode::from(FAILED) })
-}
-
-fn fetch_health(node: http::Node) -> Result<Health> {
-    let request = node.agent.get(node.url("/api/health")).config().timeout_global(Some(TIMEOUT)).build();
-    let mut answer = request.call().with_context(|| format!("node {} doesn't answer", node.node))?;
-    // A node that isn't ready answers with an error status, and the same JSON.
-    http::read(&mut answer)
 }

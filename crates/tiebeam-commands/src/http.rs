@@ -1,197 +1,150 @@
-//! Sends requests to a node, over HTTP or over the node-to-node port.
+//! Sends operations to a node, over HTTP or over the node-to-node port, and explains their errors.
 
-mod address;
-mod events;
+mod connection;
+mod deprecated;
 mod forward_proxy;
 
-use std::io;
+use std::fmt;
 use std::process::ExitCode;
 use std::sync::OnceLock;
 use std::time::Duration;
 
-use anyhow::{Context, Result, anyhow, bail};
+use anyhow::{Context as _, Result, anyhow};
 use clap::Args;
-use percent_encoding::{AsciiSet, NON_ALPHANUMERIC, utf8_percent_encode};
 use serde::de::DeserializeOwned;
-use ureq::http::{Request, Response, header};
-use ureq::middleware::MiddlewareNext;
-use ureq::{Agent, Body, SendBody, Timeout};
+use tiebeam_admin_client::{Answer, Client, Error, ErrorKind, EventStream, NodeAddress};
+use tiebeam_api::Operation;
+use tokio::runtime::Runtime;
 
-pub(crate) use self::address::NodeAddress;
-pub(crate) use self::events::{Event, events};
-
+use self::connection::CONNECTION;
+pub use self::connection::{Connection, HttpOptions, use_connection};
+#[allow(deprecated, reason = "programs may still use these names")]
+pub use self::deprecated::{RemoteNode, use_remote_node};
 use crate::exit::print_error;
 
 /// Exit status if the node can't be reached.
 const NOT_REACHABLE: u8 = 3;
 
-/// How long a node may take to accept a connection.
-const CONNECT_TIMEOUT: Duration = Duration::from_secs(10);
-
 /// How long a node may take until its answer begins. Nodes have shorter timeouts and answer with an error.
 pub const ANSWER_TIMEOUT: Duration = Duration::from_secs(60);
 
-/// The node that `tiebeam --to` names, for every request of this process. The option precedes the command, so commands
-/// don't have to handle it.
-static REMOTE: OnceLock<Box<dyn RemoteNode>> = OnceLock::new();
+/// Marks the error of a command that got no answer from its node.
+#[derive(Debug)]
+pub struct NotReachable(pub String);
 
-/// A node that is asked over the node-to-node port.
-pub trait RemoteNode: Send + Sync {
-    /// Returns the node's address, for messages.
-    fn name(&self) -> &str;
-
-    /// Sends a request and returns the answer.
-    ///
-    /// # Errors
-    /// Returns the same errors as a request over HTTP.
-    fn request(&self, request: Request<SendBody<'_>>) -> Result<Response<Body>, ureq::Error>;
+impl fmt::Display for NotReachable {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str(&self.0)
+    }
 }
 
-/// Sends the requests of all commands to `node`. Called at most once, before the command runs.
-pub fn use_remote_node(node: Box<dyn RemoteNode>) {
-    REMOTE.get_or_init(|| node);
+impl std::error::Error for NotReachable {}
+
+/// Returns the runtime that drives the connections of commands, also while a command does something else.
+pub fn runtime() -> Result<&'static Runtime> {
+    static RUNTIME: OnceLock<Runtime> = OnceLock::new();
+    if let Some(runtime) = RUNTIME.get() {
+        return Ok(runtime);
+    }
+    let runtime = tokio::runtime::Builder::new_multi_thread().worker_threads(1).enable_all().build()?;
+    Ok(RUNTIME.get_or_init(|| runtime))
 }
 
 #[derive(Debug, Args)]
 pub(crate) struct Address {
-    /// HTTP address of a node: ADDRESS:PORT, NAME:PORT, or a URL.
-    #[arg(long, global = true, env = "TIEBEAM_NODE", default_value = address::DEFAULT)]
+    /// HTTP address of a node: ADDRESS:PORT, NAME:PORT, or a URL with http:// or https://.
+    #[arg(long, global = true, env = "TIEBEAM_NODE", default_value = "127.0.0.1:4000")]
     node: NodeAddress,
 }
 
 impl Address {
-    pub(crate) fn node(self) -> Node {
-        if let Some(remote) = REMOTE.get() {
-            let config = Agent::config_builder().http_status_as_error(false).middleware(
-                // Answers the request itself, so that nothing is sent over TCP.
-                |request: Request<SendBody<'_>>, _: MiddlewareNext<'_>| remote.request(request),
-            );
-            return Node { agent: config.build().into(), node: remote.name().to_owned(), proxy: None };
-        }
-        let proxy = forward_proxy::of_environment(&self.node);
-        let config = Agent::config_builder()
-            .http_status_as_error(false)
-            .timeout_connect(Some(CONNECT_TIMEOUT))
-            .timeout_recv_response(Some(ANSWER_TIMEOUT))
-            .proxy(proxy.clone());
-        let proxy = proxy.map(|proxy| format!("{}:{}", proxy.host(), proxy.port()));
-        Node { agent: config.build().into(), node: self.node.to_string(), proxy }
+    pub(crate) fn node(self) -> Result<Node> {
+        let (client, route) = match CONNECTION.get_or_init(|| Connection::Http(HttpOptions::default())) {
+            Connection::Remote(client) => (client.clone(), Route::Remote),
+            Connection::Http(options) => match options.client(self.node)? {
+                (client, true) => (client, Route::Proxy),
+                (client, false) => (client, Route::Direct),
+            },
+        };
+        Ok(Node { client: client.timeout(ANSWER_TIMEOUT), route, runtime: runtime()? })
     }
 }
 
+/// How requests get to the node. The hints of errors depend on it.
+#[derive(Clone, Copy)]
+enum Route {
+    Direct,
+    Proxy,
+    Remote,
+}
+
+/// A blocking client whose errors have hints for users of the command line.
 pub(crate) struct Node {
-    pub(crate) agent: Agent,
-    /// Its host and port, with the path below which a reverse proxy serves it.
-    pub(crate) node: String,
-    /// Host and port of the proxy in the environment, if it applies to this node.
-    proxy: Option<String>,
+    client: Client,
+    route: Route,
+    runtime: &'static Runtime,
 }
 
 impl Node {
-    pub(crate) fn url(&self, path: &str) -> String {
-        format!("http://{}{path}", self.node)
+    pub(crate) fn name(&self) -> &str {
+        self.client.node()
     }
 
-    /// Sends a GET request and decodes the answer.
-    pub(crate) fn get_json<T: DeserializeOwned>(&self, path: &str) -> Result<T> {
-        read(&mut self.check_response(self.agent.get(self.url(path)).call())?)
+    pub(crate) fn timeout(self, timeout: Duration) -> Self {
+        Self { client: self.client.timeout(timeout), ..self }
     }
 
-    /// Returns a successful answer, and makes an error of any other.
-    pub(crate) fn check_response(&self, answer: Result<Response<Body>, ureq::Error>) -> Result<Response<Body>> {
-        let mut answer = answer.map_err(|error| {
-            let context = self.explain(&error);
-            anyhow!(error).context(context)
-        })?;
-        let (status, kind) = (answer.status(), answer.headers().get(header::CONTENT_TYPE));
-        let kind = kind.map_or("", |kind| kind.to_str().unwrap_or("?")).to_owned();
-        // Nodes answer with JSON, events or nothing.
-        if status.is_success() && (kind.is_empty() || is_one_of(&kind, ["application/json", "text/event-stream"])) {
-            return Ok(answer);
-        }
-        let text = answer.body_mut().read_to_string().unwrap_or_default();
-        let body: serde_json::Value = serde_json::from_str(&text).unwrap_or_default();
-        match body["error"].as_str() {
-            Some(reason) => bail!("{reason}"),
-            None if !status.is_success() && (kind.is_empty() || is_one_of(&kind, ["text/plain"])) => {
-                bail!("node {} answered {status} {}", self.node, first_line(&text))
-            }
-            None => bail!(
-                "the server at {} is not a Tiebeam node: it answered {status} with {kind}; \
-                 hint: name the node's HTTP address with --node",
-                self.node
-            ),
-        }
+    pub(crate) fn send<O: Operation<Answer: Answer>>(&self, operation: O) -> Result<<O::Answer as Answer>::Value> {
+        self.runtime.block_on(self.client.send(operation)).map_err(|error| self.explain(&error))
     }
 
-    /// Describes a failure before there was an answer, with a hint.
-    fn explain(&self, error: &ureq::Error) -> String {
-        let (node, connect, answer) = (&self.node, CONNECT_TIMEOUT.as_secs(), ANSWER_TIMEOUT.as_secs());
-        if let Some(proxy) = &self.proxy {
-            return format!(
-                "node {node} can't be reached through the proxy {proxy}, which the environment names (http_proxy); \
-                 hint: add the node's host to no_proxy"
-            );
-        }
-        match error {
-            ureq::Error::Timeout(Timeout::Connect) => {
-                format!(
-                    "node {node} can't be reached within {connect} s; hint: check that it is up, and check firewalls"
-                )
+    /// Waits for the next event of a stream; none if the stream is complete.
+    pub(crate) fn next_event<T: DeserializeOwned>(&self, events: &mut EventStream<T>) -> Result<Option<T>, Error> {
+        self.runtime.block_on(events.next())
+    }
+
+    /// Returns a page of the dashboard, whatever its status.
+    pub(crate) fn dashboard_page(&self, path: &str) -> Result<String> {
+        let request = http::Request::get(path).body(bytes::Bytes::new())?;
+        let page = self.runtime.block_on(async { self.client.request(request).await?.into_body().read_to_end().await });
+        String::from_utf8(page.map_err(|error| self.explain(&error))?).context("the page isn't text")
+    }
+
+    fn explain(&self, error: &Error) -> anyhow::Error {
+        use ErrorKind::{NoAnswer, NotHttp, Tls, Unauthenticated, UnexpectedAnswer, Unreachable};
+        let causes = std::iter::successors(std::error::Error::source(error), |cause| cause.source());
+        let cause = causes.last().map(|cause| format!(": {cause}")).unwrap_or_default();
+        let hint = match (error.kind(), self.route) {
+            (Unreachable | Tls | NoAnswer, Route::Remote) => {
+                let (node, reason) = (self.name(), tiebeam_world::error_chain(error));
+                let hint = "check that it is up, and check --identity";
+                return NotReachable(format!("node {node} can't be asked with --to; hint: {hint}: {reason}")).into();
             }
-            ureq::Error::Timeout(_) => format!(
-                "node {node} accepted the request and didn't answer within {answer} s, so a change may have been made; \
-                 hint: ask its /api/health, or another node"
-            ),
-            ureq::Error::HostNotFound => {
-                format!("node {node} can't be reached; hint: its name is unknown, name another with --node")
-            }
-            ureq::Error::Io(error) if error.kind() != io::ErrorKind::ConnectionRefused => {
-                format!("node {node} can't be reached, or it closed the connection; hint: check that it is up")
-            }
-            ureq::Error::Other(_) if REMOTE.get().is_some() => {
-                format!("node {node} can't be asked with --to; hint: check that it is up, and check --identity")
-            }
-            ureq::Error::Protocol(_) => {
-                format!("the server at {node} doesn't speak HTTP; hint: name the node's HTTP address with --node")
-            }
-            _ => format!("node {node} can't be reached; hint: name another with --node, or run tiebeam dev"),
-        }
+            (Unreachable, Route::Proxy) => "the environment names that proxy; add the node's host to no_proxy",
+            (Unreachable, _) => "name another with --node, or run tiebeam dev",
+            (Tls, _) => "name the authority of its certificate with --ca, and use a name that the certificate has",
+            (NoAnswer, _) => "ask its /api/health, or another node",
+            (NotHttp, _) => "name the node's HTTP address with --node",
+            (UnexpectedAnswer, _) => return anyhow!("{error}{cause}; hint: name the node's HTTP address with --node"),
+            (Unauthenticated, _) => return anyhow!("{error}; commands take a token from --token or TIEBEAM_TOKEN"),
+            _ => return anyhow!("{error}"),
+        };
+        NotReachable(format!("{error}; hint: {hint}{cause}")).into()
     }
 }
 
-/// Returns whether the kind of an answer, which may have parameters, is one of these.
-fn is_one_of<const N: usize>(kind: &str, kinds: [&str; N]) -> bool {
-    kinds.iter().any(|known| kind.starts_with(known))
-}
-
-fn first_line(text: &str) -> String {
-    text.lines().next().unwrap_or_default().chars().take(200).collect()
-}
-
-pub(crate) fn read<T: DeserializeOwned>(answer: &mut Response<Body>) -> Result<T> {
-    serde_json::from_reader(answer.body_mut().as_reader())
-        .context("answer can't be read: it isn't from a Tiebeam node of this version; hint: check --node")
+/// Returns whether a command failed because its node gave no answer.
+pub(crate) fn is_not_reachable(error: &anyhow::Error) -> bool {
+    error.is::<NotReachable>() || error.is::<ureq::Error>()
 }
 
 /// Returns the exit status of a command that sent requests to a node.
 pub fn exit_code(result: Result<()>) -> Result<ExitCode> {
     match result {
-        Err(error) if error.downcast_ref::<ureq::Error>().is_some() => {
+        Err(error) if is_not_reachable(&error) => {
             print_error(&error, None);
             Ok(ExitCode::from(NOT_REACHABLE))
         }
         result => result.map(|()| ExitCode::SUCCESS),
     }
-}
-
-/// Percent-encodes text for a URL (RFC 3986, 2.1).
-pub(crate) fn percent_encode(text: &str) -> String {
-    const ENCODED: &AsciiSet = &NON_ALPHANUMERIC.remove(b'-').remove(b'.').remove(b'_').remove(b'~').remove(b'/');
-    utf8_percent_encode(text, ENCODED).to_string()
-}
-
-/// Percent-encodes text for one segment of a path, or for a value in a query. Names and ids may contain slashes.
-pub(crate) fn encode_segment(text: &str) -> String {
-    percent_encode(text).replace('/', "%2F")
 }

@@ -9,14 +9,16 @@ use std::time::Duration;
 
 use anyhow::{Context, Result, bail};
 use clap::{Args, Subcommand};
-use serde::{Deserialize, Serialize};
-use serde_json::{Value, json};
+use serde_json::json;
+use tiebeam_admin_client::ErrorKind;
+use tiebeam_api::operations::{
+    DeleteKey, GetKey, GrantLease, ListKeys, PutKey, RenewLease, RevokeLease, RunTransaction, WatchKeys,
+};
+use tiebeam_api::{KeyView, Transaction};
 use tiebeam_net::input;
-use ureq::Body;
-use ureq::http::Response;
 
-use crate::arguments::duration;
-use crate::http::{self, Event, Node, events, percent_encode, read};
+use crate::arguments::{duration, milliseconds};
+use crate::http::{self, Node};
 use crate::output::{Output, number, show, stdout};
 
 /// The arguments of `tiebeam kv`.
@@ -120,26 +122,9 @@ enum LeaseCommand {
     Revoke { lease: u64 },
 }
 
-#[derive(Debug, Deserialize, Serialize)]
-struct Pair {
-    key: String,
-    #[serde(skip_serializing_if = "Option::is_none")]
-    value: Option<String>,
-    #[serde(skip_serializing_if = "Option::is_none")]
-    hex: Option<String>,
-}
-
-/// The outcome of a transaction.
-enum Outcome {
-    /// It was committed at this revision.
-    Done(u64),
-    /// A comparison failed. Has the existing compared keys as JSON.
-    Refused(Value),
-}
-
 /// Runs `tiebeam kv`.
 pub fn run(args: KvArgs) -> Result<ExitCode> {
-    let node = args.node.node();
+    let node = args.node.node()?;
     http::exit_code(node.run(args.command, args.output))
 }
 
@@ -149,27 +134,23 @@ impl Node {
             KvCommand::Get { key } => self.print_value(&key, output),
             KvCommand::Put { key, value, revision, lease } => {
                 let bytes = if value == "-" { standard_input()? } else { value.into_bytes() };
-                let mut url = self.key(&key, revision);
-                if let Some(lease) = lease {
-                    url += if revision.is_some() { "&" } else { "?" };
-                    url += &format!("lease={lease}");
-                }
-                let answer = self.check_response(self.agent.put(url).send(&bytes[..]))?;
-                number(output, "revision", revision_of(answer)?)
+                number(output, "revision", self.send(PutKey::new(key, bytes).revision(revision).lease(lease))?.revision)
             }
             KvCommand::Delete { key, revision } => {
-                let answer = self.check_response(self.agent.delete(self.key(&key, revision)).call())?;
-                number(output, "revision", revision_of(answer)?)
+                number(output, "revision", self.send(DeleteKey::new(key).revision(revision))?.revision)
             }
             KvCommand::List { prefix } => self.list(&prefix, output),
-            KvCommand::Watch { prefix, after } => self.watch(&prefix, after),
+            KvCommand::Watch { prefix, after } => {
+                self.watch(&prefix, after, |change| Ok(writeln!(stdout(), "{}", serde_json::to_string(&change)?)?))
+            }
             KvCommand::Txn { file } => {
                 let text = input::text(&if file.as_os_str() == "-" {
                     standard_input()?
                 } else {
                     std::fs::read(&file).with_context(|| format!("can't read {}", file.display()))?
                 });
-                number(output, "revision", self.txn(text.context("transaction can't be read")?.as_bytes())?)
+                let transaction = text.map_err(anyhow::Error::from).and_then(|text| Ok(serde_json::from_str(&text)?));
+                number(output, "revision", self.txn(transaction.context("transaction can't be read")?)?)
             }
             KvCommand::Lease(command) => number(output, "lease", self.lease(&command)?),
             KvCommand::Backup { file, prefix } => print_summary(output, &copy::backup(self, &file, &prefix)?),
@@ -178,113 +159,81 @@ impl Node {
     }
 
     fn print_value(&self, key: &str, output: Option<Output>) -> Result<()> {
-        let pair: Value = read(&mut self.check_response(self.agent.get(self.key(key, None)).call())?)?;
+        let pair = self.send(GetKey::new(key))?;
         let mut out = stdout();
         if output == Some(Output::Json) {
-            return Ok(writeln!(out, "{pair}")?);
+            return Ok(writeln!(out, "{}", json!(pair))?);
         }
-        out.write_all(&Pair::deserialize(pair).context("the node answered without a key")?.bytes()?)?;
+        out.write_all(&pair.bytes().with_context(|| format!("the node answered no value of {key:?}"))?)?;
         if out.is_terminal() {
             writeln!(out)?;
         }
         Ok(())
     }
 
-    fn watch(&self, prefix: &str, after: Option<u64>) -> Result<()> {
-        let after = after.map(|after| format!("&after={after}")).unwrap_or_default();
-        let url = self.url(&format!("/api/watch?prefix={}{after}", percent_encode(prefix)));
-        let mut out = stdout();
-        for event in events(self.check_response(self.agent.get(url).call())?) {
-            match event? {
-                Event::Data(change) => writeln!(out, "{change}")?,
-                Event::Error(reason) => bail!(
-                    "{} ended the watch: {reason}; hint: read the keys with tiebeam kv list, and watch from now on",
-                    self.node
+    /// Visits each change of the keys with a prefix. Only an error ends it.
+    pub(crate) fn watch(
+        &self,
+        prefix: &str,
+        after: Option<u64>,
+        mut visit: impl FnMut(KeyView) -> Result<()>,
+    ) -> Result<()> {
+        let mut changes = self.send(WatchKeys::new().prefix(prefix).after(after))?;
+        loop {
+            match self.next_event(&mut changes) {
+                Ok(Some(change)) => visit(change)?,
+                Err(reason) if reason.kind() != ErrorKind::NoAnswer => bail!(
+                    "{} ended the watch: {reason}; hint: read the present values again, and watch from now on",
+                    self.name()
                 ),
+                _ => bail!("{} ended the watch; hint: tiebeam kv watch continues with --after REVISION", self.name()),
             }
-            out.flush()?;
+            stdout().flush()?;
         }
-        bail!("{} ended the watch; hint: continue with --after and the last revision", self.node);
     }
 
     /// Returns the revision of the commit.
-    fn txn(&self, json: &[u8]) -> Result<u64> {
-        match self.try_txn(json)? {
-            Outcome::Done(revision) => Ok(revision),
-            Outcome::Refused(found) => bail!("comparisons didn't hold; the keys were {found}"),
-        }
-    }
-
-    fn try_txn(&self, json: &[u8]) -> Result<Outcome> {
-        let post = self.agent.post(self.url("/api/txn")).content_type("application/json");
-        let mut body: Value = read(&mut self.check_response(post.send(json))?)?;
-        if body["held"].as_bool() != Some(true) {
-            return Ok(Outcome::Refused(body["pairs"].take()));
-        }
-        body["revision"].as_u64().map(Outcome::Done).context("the node answered without a revision")
+    fn txn(&self, transaction: Transaction) -> Result<u64> {
+        let result = self.send(RunTransaction::new(transaction))?;
+        result.revision.with_context(|| format!("comparisons didn't hold; the keys were {}", json!(result.pairs)))
     }
 
     /// Returns the lease's number.
     fn lease(&self, command: &LeaseCommand) -> Result<u64> {
-        let of = |lease| self.url(&format!("/api/leases/{lease}"));
-        let answer = match command {
-            LeaseCommand::Grant { lasts } => {
-                self.agent.post(self.url(&format!("/api/leases?ms={}", lasts.as_millis()))).send_empty()
-            }
-            LeaseCommand::Keep { lease } => self.agent.put(of(lease)).send_empty(),
-            LeaseCommand::Revoke { lease } => self.agent.delete(of(lease)).call(),
+        let answer = match *command {
+            LeaseCommand::Grant { lasts } => self.send(GrantLease::new(milliseconds(lasts))),
+            LeaseCommand::Keep { lease } => self.send(RenewLease::new(lease)),
+            LeaseCommand::Revoke { lease } => self.send(RevokeLease::new(lease)),
         };
-        let body: Value = read(&mut self.check_response(answer)?)?;
-        body["lease"].as_u64().context("the node answered without a lease")
+        Ok(answer?.lease)
     }
 
     fn list(&self, prefix: &str, output: Option<Output>) -> Result<()> {
         if output != Some(Output::Table) {
             let mut out = stdout();
-            return self.for_each_pair(prefix, |pair| Ok(writeln!(out, "{pair}")?));
+            return self.for_each_pair(prefix, |pair| Ok(writeln!(out, "{}", json!(pair))?));
         }
         let mut pairs = Vec::new();
         self.for_each_pair(prefix, |pair| {
-            pairs.push(pair.clone());
+            pairs.push(pair);
             Ok(())
         })?;
         show(Output::Table, &["key", "revision", "value", "hex"], &pairs, |pair| {
-            let text = |field: &str| pair[field].as_str().unwrap_or_default().to_owned();
-            [text("key"), pair["revision"].to_string(), text("value"), text("hex")]
+            let (value, hex) = (pair.value.clone().unwrap_or_default(), pair.hex.clone().unwrap_or_default());
+            [pair.key.clone(), pair.revision.to_string(), value, hex]
         })
     }
 
     /// Visits all pairs with a prefix in order of key, a page at a time.
-    pub(crate) fn for_each_pair(&self, prefix: &str, mut visit: impl FnMut(&Value) -> Result<()>) -> Result<()> {
-        let mut after = String::new();
+    pub(crate) fn for_each_pair(&self, prefix: &str, mut visit: impl FnMut(KeyView) -> Result<()>) -> Result<()> {
+        let mut after = None;
         loop {
-            let (prefix, from) = (percent_encode(prefix), percent_encode(&after));
-            let url = self.url(&format!("/api/kv?prefix={prefix}&after={from}"));
-            let page: Value = read(&mut self.check_response(self.agent.get(url).call())?)?;
-            let pairs = page["pairs"].as_array().context("the node answered without pairs")?;
-            let Some(last) = pairs.last() else { return Ok(()) };
-            pairs.iter().try_for_each(&mut visit)?;
-            // Earlier versions don't say whether more follow.
-            if page["more"] == false {
+            let page = self.send(ListKeys::new().prefix(prefix).after(after))?;
+            after = page.pairs.last().filter(|_| page.more).map(|last| last.key.clone());
+            page.pairs.into_iter().try_for_each(&mut visit)?;
+            if after.is_none() {
                 return Ok(());
             }
-            last["key"].as_str().context("the node answered a pair without a key")?.clone_into(&mut after);
-        }
-    }
-
-    fn key(&self, key: &str, revision: Option<u64>) -> String {
-        let condition = revision.map(|revision| format!("?revision={revision}")).unwrap_or_default();
-        self.url(&format!("/api/kv/{}{condition}", percent_encode(key)))
-    }
-}
-
-impl Pair {
-    fn bytes(&self) -> Result<Vec<u8>> {
-        match (&self.value, &self.hex) {
-            (Some(text), _) => Ok(text.clone().into_bytes()),
-            (None, Some(digits)) => hex::decode(digits)
-                .with_context(|| format!("the node answered digits of {:?} that aren't hexadecimal", self.key)),
-            (None, None) => bail!("the node answered no value of {:?}", self.key),
         }
     }
 }
@@ -301,9 +250,4 @@ fn standard_input() -> Result<Vec<u8>> {
     let mut bytes = Vec::new();
     std::io::stdin().read_to_end(&mut bytes).context("can't read standard input")?;
     Ok(bytes)
-}
-
-fn revision_of(mut answer: Response<Body>) -> Result<u64> {
-    let body: Value = read(&mut answer)?;
-    body["revision"].as_u64().context("the node answered without a revision")
 }

@@ -5,7 +5,8 @@ use std::time::Duration;
 
 use anyhow::{Context, Result};
 use clap::{Args, Subcommand};
-use tiebeam_api::{PipelineView, StageView};
+use tiebeam_api::StageView;
+use tiebeam_api::operations::ListPipelines;
 
 use crate::http::{self, Node};
 use crate::output::{Output, show};
@@ -41,14 +42,14 @@ enum PipelineCommand {
 /// Runs `tiebeam pipeline`.
 pub fn run(args: PipelineArgs) -> Result<ExitCode> {
     let PipelineArgs { node, output, command } = args;
-    http::exit_code(node.node().pipeline(&command, output))
+    http::exit_code(node.node()?.pipeline(&command, output))
 }
 
 impl Node {
     fn pipeline(&self, command: &PipelineCommand, output: Output) -> Result<()> {
         match command {
             PipelineCommand::List => {
-                let pipelines: Vec<PipelineView> = self.get_json("/api/pipelines")?;
+                let pipelines = self.send(ListPipelines::new())?;
                 let head = ["pipeline", "stages", "workers", "waiting", "failed", "restarts"];
                 show(output, &head, &pipelines, |of| {
                     let sum = |count: fn(&StageView) -> u64| of.stages.iter().map(count).sum::<u64>().to_string();
@@ -93,7 +94,7 @@ impl Node {
     }
 
     fn stages(&self, name: &str) -> Result<Vec<StageView>> {
-        let pipelines: Vec<PipelineView> = self.get_json("/api/pipelines")?;
+        let pipelines = self.send(ListPipelines::new())?;
         let named = pipelines.into_iter().find(|pipeline| pipeline.name == name);
         named.map(|pipeline| pipeline.stages).with_context(|| format!("no pipeline {name:?} runs on this node"))
     }

@@ -8,6 +8,10 @@ use std::process::ExitCode;
 use anyhow::Result;
 use clap::{Args, ValueEnum};
 use serde::Serialize;
+use tiebeam_api::operations::{
+    GetChaos, GetCluster, GetKey, GetMetrics, GetUpgrade, GrantLease, ListDeadLetters, ListGroups, ListPipelines,
+    ListServices, PutKey, RevokeLease,
+};
 
 use self::checks::{Finding, Severity};
 use crate::exit::FAILED;
@@ -64,7 +68,7 @@ struct Line<'a> {
 /// Runs `tiebeam qa`. The exit status is 1 if there is a problem; warnings don't count.
 pub fn run(args: QaArgs) -> Result<ExitCode> {
     let QaArgs { node, output, section, verbose } = args;
-    let node = node.node();
+    let node = node.node()?;
     let sections =
         Section::value_variants().iter().copied().filter(|one| section.is_none_or(|section| section == *one));
     let (mut problems, mut warnings) = (0, 0);
@@ -72,7 +76,7 @@ pub fn run(args: QaArgs) -> Result<ExitCode> {
         let findings = match node.check(section) {
             Ok(findings) => findings,
             // If the node can't be reached, no other check can succeed.
-            Err(error) if error.downcast_ref::<ureq::Error>().is_some() => return http::exit_code(Err(error)),
+            Err(error) if http::is_not_reachable(&error) => return http::exit_code(Err(error)),
             Err(error) => vec![Finding::problem(format!("can't be checked: {error:#}"), "look at the node's log")],
         };
         let count = |severity| findings.iter().filter(|finding| finding.severity == severity).count();
@@ -134,40 +138,31 @@ impl Node {
     fn check(&self, section: Section) -> Result<Vec<Finding>> {
         Ok(match section {
             Section::Nodes => {
-                let mut findings = checks::nodes(&self.get_json("/api/cluster")?);
+                let mut findings = checks::nodes(&self.send(GetCluster::new())?);
                 // Nodes of the previous release don't have this route.
-                findings.extend(self.get_json("/api/upgrade").iter().flat_map(checks::versions_and_clocks));
+                findings.extend(self.send(GetUpgrade::new()).iter().flat_map(checks::versions_and_clocks));
                 findings
             }
-            Section::Machine => checks::node_metrics(&self.text("/metrics")?),
-            Section::Groups => checks::groups(&self.get_json("/api/cluster")?),
+            Section::Machine => checks::node_metrics(&self.send(GetMetrics::new())?),
+            Section::Groups => checks::groups(&self.send(GetCluster::new())?),
             Section::Keys => vec![self.check_keys()?],
-            Section::Topics => {
-                checks::topics(&self.get_json("/api/cluster")?, &self.get_json::<Vec<_>>("/api/groups")?)
-            }
-            Section::Workflows => checks::workflows(&self.get_json::<Vec<_>>("/api/dead-letters?limit=1000")?),
-            Section::Services => checks::services(&self.get_json::<Vec<_>>("/api/services")?),
-            Section::Pipelines => checks::pipelines(&self.get_json::<Vec<_>>("/api/pipelines")?),
-            Section::Dashboard => checks::dashboard(&self.text("/")?, &self.get_json("/api/chaos")?),
+            Section::Topics => checks::topics(&self.send(GetCluster::new())?, &self.send(ListGroups::new())?),
+            Section::Workflows => checks::workflows(&self.send(ListDeadLetters::new().limit(1_000))?),
+            Section::Services => checks::services(&self.send(ListServices::new())?),
+            Section::Pipelines => checks::pipelines(&self.send(ListPipelines::new())?),
+            Section::Dashboard => checks::dashboard(&self.dashboard_page("/")?, &self.send(GetChaos::new())?),
         })
-    }
-
-    /// Sends a GET request whose answer isn't JSON.
-    fn text(&self, path: &str) -> Result<String> {
-        Ok(self.agent.get(self.url(path)).call()?.body_mut().read_to_string()?)
     }
 
     /// Writes a key, reads it and deletes it. Its lease ends soon if this command is interrupted.
     fn check_keys(&self) -> Result<Finding> {
         let began = tiebeam_world::now();
-        let lease: serde_json::Value =
-            http::read(&mut self.check_response(self.agent.post(self.url("/api/leases?ms=10000")).send_empty())?)?;
-        let lease = lease["lease"].as_u64().unwrap_or_default();
-        let key = format!("/api/kv/tiebeam-qa/{lease}");
-        self.check_response(self.agent.put(self.url(&format!("{key}?lease={lease}"))).send("qa"))?;
-        let read: serde_json::Value = self.get_json(&key)?;
-        self.check_response(self.agent.delete(self.url(&format!("/api/leases/{lease}"))).call())?;
+        let lease = self.send(GrantLease::new(10_000))?.lease;
+        let key = format!("tiebeam-qa/{lease}");
+        self.send(PutKey::new(&key, "qa").lease(lease))?;
+        let read = self.send(GetKey::new(key))?;
+        self.send(RevokeLease::new(lease))?;
         let took = tiebeam_world::now().since(began);
-        Ok(checks::keys(read["value"] == "qa", took))
+        Ok(checks::keys(read.value.as_deref() == Some("qa"), took))
     }
 }

@@ -1,6 +1,5 @@
 //! `tiebeam service`: lists services and registers external instances.
 
-use std::collections::BTreeMap;
 use std::io::Write;
 use std::net::SocketAddr;
 use std::process::ExitCode;
@@ -8,12 +7,12 @@ use std::time::Duration;
 
 use anyhow::Result;
 use clap::{Args, Subcommand};
-use serde::Serialize;
-use tiebeam_api::{InstanceView, ServiceView};
+use tiebeam_api::operations::{DeregisterInstance, ListInstances, ListServices, RegisterInstance, RenewInstance};
+use tiebeam_api::{NewInstance, ServiceView};
 
-use crate::arguments::duration;
+use crate::arguments::{duration, milliseconds};
 use crate::exit::print_error;
-use crate::http::{self, Node, percent_encode};
+use crate::http::{self, Node};
 use crate::output::{Output, show, stdout};
 
 /// The arguments of `tiebeam service`.
@@ -68,34 +67,22 @@ struct Instance {
     ttl: Duration,
 }
 
-/// The body of a request that registers an instance.
-#[derive(Debug, Serialize)]
-struct Registration<'a> {
-    address: SocketAddr,
-    check: Option<&'a str>,
-    version: &'a str,
-    zone: Option<&'a str>,
-    weight: u32,
-    metadata: BTreeMap<&'a str, &'a str>,
-}
-
 /// Runs `tiebeam service`.
 pub fn run(args: ServiceArgs) -> Result<ExitCode> {
     let ServiceArgs { node, output, command } = args;
-    http::exit_code(node.node().service(command, output))
+    http::exit_code(node.node()?.service(command, output))
 }
 
 impl Node {
     fn service(&self, command: ServiceCommand, output: Output) -> Result<()> {
         match command {
             ServiceCommand::List => {
-                let services: Vec<ServiceView> = self.get_json("/api/services")?;
+                let services = self.send(ListServices::new())?;
                 let row = |of: &ServiceView| [of.service.clone(), of.passing.to_string(), of.instances.to_string()];
                 show(output, &["service", "passing", "instances"], &services, row)
             }
             ServiceCommand::Describe { service } => {
-                let instances: Vec<InstanceView> =
-                    self.get_json(&format!("/api/services/{}", percent_encode(&service)))?;
+                let instances = self.send(ListInstances::new(service))?;
                 let head = ["instance", "node", "where", "condition", "reason", "version", "zone", "weight"];
                 show(output, &head, &instances, |of| {
                     let at = of.actor.clone().or_else(|| of.address.clone()).unwrap_or_default();
@@ -104,48 +91,29 @@ impl Node {
                     [of.id.clone(), of.node.to_string(), at, condition, reason, version, zone, of.weight.to_string()]
                 })
             }
-            ServiceCommand::Register(instance) => self.register(&instance),
+            ServiceCommand::Register(instance) => self.register(instance),
         }
     }
 
     /// Registers an instance, keeps it until Ctrl-C, and ends its registration.
-    fn register(&self, instance: &Instance) -> Result<()> {
-        let url =
-            self.url(&format!("/api/services/{}/{}", percent_encode(&instance.service), percent_encode(&instance.id)));
-        let register = || {
-            let put = self.agent.put(format!("{url}?ms={}", instance.ttl.as_millis()));
-            let body = serde_json::to_string(&instance.registration())?;
-            self.check_response(put.content_type("application/json").send(body)).map(drop)
-        };
-        register()?;
-        writeln!(stdout(), "{} of {} is registered; Ctrl-C ends it", instance.id, instance.service)?;
-        let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build()?;
-        runtime.block_on(async {
-            let mut interrupted = std::pin::pin!(tokio::signal::ctrl_c());
-            while tiebeam_world::timeout(instance.ttl / 3, &mut interrupted).await.is_err() {
-                // A restarted node has lost the registration, so it is sent again. An unreachable node may return, so
-                // errors don't end the loop.
-                if self.check_response(self.agent.post(&url).send_empty()).is_err()
-                    && let Err(error) = register()
-                {
-                    print_error(&error, None);
-                }
+    fn register(&self, instance: Instance) -> Result<()> {
+        let Instance { service, id, address, check, version, zone, weight, metadata, ttl } = instance;
+        let metadata = metadata.into_iter().collect();
+        let details = NewInstance { address, version, zone, weight: Some(weight), metadata, check };
+        let registration = RegisterInstance::new(&service, &id, milliseconds(ttl), details);
+        self.send(registration.clone())?;
+        writeln!(stdout(), "{id} of {service} is registered; Ctrl-C ends it")?;
+        let (runtime, mut interrupted) = (http::runtime()?, std::pin::pin!(tokio::signal::ctrl_c()));
+        while runtime.block_on(tiebeam_world::timeout(ttl / 3, &mut interrupted)).is_err() {
+            // A restarted node has lost the registration, so it is sent again. An unreachable node may return, so
+            // errors don't end the loop.
+            if self.send(RenewInstance::new(&service, &id)).is_err()
+                && let Err(error) = self.send(registration.clone())
+            {
+                print_error(&error, None);
             }
-            self.check_response(self.agent.delete(&url).call()).map(drop)
-        })
-    }
-}
-
-impl Instance {
-    fn registration(&self) -> Registration<'_> {
-        Registration {
-            address: self.address,
-            check: self.check.as_deref(),
-            version: &self.version,
-            zone: self.zone.as_deref(),
-            weight: self.weight,
-            metadata: self.metadata.iter().map(|(name, value)| (&**name, &**value)).collect(),
         }
+        self.send(DeregisterInstance::new(service, id))
     }
 }
 

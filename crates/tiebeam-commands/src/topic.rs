@@ -11,10 +11,11 @@ use std::process::ExitCode;
 
 use anyhow::Result;
 use clap::{Args, Subcommand};
-use tiebeam_api::{NewTopic, RetentionView, TopicChange, TopicDetails, TopicPartitionView, TopicView};
+use tiebeam_api::operations::{AlterTopic, CreateTopic, DeleteTopic, GetTopic, ListTopics};
+use tiebeam_api::{NewTopic, RetentionView, TopicChange, TopicPartitionView, TopicView};
 
 pub use self::group::Args as GroupArgs;
-use crate::http::{self, Node, encode_segment, read};
+use crate::http::{self, Node};
 use crate::output::{Output, show, stdout};
 
 /// The commands about topics.
@@ -86,7 +87,7 @@ enum TopicCommand {
 /// Runs `tiebeam topic` and the commands beside it.
 pub fn run(command: TopicCommands) -> Result<ExitCode> {
     http::exit_code(match command {
-        TopicCommands::Topic(TopicArgs { node, output, command }) => node.node().topic(command, output),
+        TopicCommands::Topic(TopicArgs { node, output, command }) => node.node()?.topic(command, output),
         TopicCommands::Group(args) => group::run(args),
     })
 }
@@ -94,25 +95,18 @@ pub fn run(command: TopicCommands) -> Result<ExitCode> {
 impl Node {
     fn topic(&self, command: TopicCommand, output: Output) -> Result<()> {
         match command {
-            TopicCommand::List => {
-                let topics: Vec<TopicView> = self.get_json("/api/topics")?;
-                show_topics(output, &topics)
-            }
+            TopicCommand::List => show_topics(output, &self.send(ListTopics::new())?),
             TopicCommand::Create { topic, partitions, replicas, limits } => {
-                let new = serde_json::to_vec(&NewTopic { partitions, replicas, retention: limits.view() })?;
-                let put = self.agent.put(self.topic_url(&topic)).content_type("application/json");
-                let created: TopicView = read(&mut self.check_response(put.send(&new[..]))?)?;
-                show_topics(output, &[created])
+                let options = NewTopic { partitions, replicas, retention: limits.view() };
+                show_topics(output, &[self.send(CreateTopic::new(topic, options))?])
             }
             TopicCommand::Alter { topic, partitions, limits } => {
                 let RetentionView { max_bytes, max_age_ms, compact } = limits.view();
-                let change = serde_json::to_vec(&TopicChange { partitions, max_bytes, max_age_ms, compact })?;
-                let patch = self.agent.patch(self.topic_url(&topic)).content_type("application/json");
-                let altered: TopicView = read(&mut self.check_response(patch.send(&change[..]))?)?;
-                show_topics(output, &[altered])
+                let change = TopicChange { partitions, max_bytes, max_age_ms, compact };
+                show_topics(output, &[self.send(AlterTopic::new(topic, change))?])
             }
             TopicCommand::Describe { topic } => {
-                let details: TopicDetails = self.get_json(&topic_path(&topic))?;
+                let details = self.send(GetTopic::new(topic))?;
                 let head = ["partition", "leader", "replicas", "start offset", "end offset", "bytes", "error"];
                 show(output, &head, &details.partitions, |of: &TopicPartitionView| {
                     let number = |number: Option<u64>| number.map_or_else(|| "unknown".to_owned(), |n| n.to_string());
@@ -123,22 +117,13 @@ impl Node {
                 })
             }
             TopicCommand::Delete { topic } => {
-                self.check_response(self.agent.delete(self.topic_url(&topic)).call())?;
+                self.send(DeleteTopic::new(&topic))?;
                 Ok(writeln!(stdout(), "topic {topic} is deleted")?)
             }
             TopicCommand::Produce(args) => self.produce(&args, output),
             TopicCommand::Consume(args) => self.consume(&args, output),
         }
     }
-
-    fn topic_url(&self, topic: &str) -> String {
-        self.url(&topic_path(topic))
-    }
-}
-
-/// Returns the path of a topic. Slashes in the name are encoded, so that the node can report the invalid name.
-fn topic_path(topic: &str) -> String {
-    format!("/api/topics/{}", encode_segment(topic))
 }
 
 fn show_topics(output: Output, topics: &[TopicView]) -> Result<()> {

@@ -6,6 +6,7 @@ use std::process::ExitCode;
 use anyhow::Result;
 use clap::{Args, Subcommand};
 use tiebeam_api::UpgradeView;
+use tiebeam_api::operations::{FinalizeUpgrade, GetUpgrade};
 
 use crate::http::{self, Node};
 use crate::output::{Output, show};
@@ -34,18 +35,15 @@ enum UpgradeCommand {
 
 /// Runs `tiebeam upgrade`.
 pub fn run(args: UpgradeArgs) -> Result<ExitCode> {
-    let node = args.node.node();
+    let node = args.node.node()?;
     http::exit_code(match args.command {
         UpgradeCommand::Status => status(&node, args.output),
-        UpgradeCommand::Finalize => {
-            let raised = node.check_response(node.agent.post(node.url("/api/upgrade/finalize")).send_empty());
-            raised.and_then(|_| status(&node, args.output))
-        }
+        UpgradeCommand::Finalize => node.send(FinalizeUpgrade::new()).and_then(|()| status(&node, args.output)),
     })
 }
 
 fn status(node: &Node, output: Output) -> Result<()> {
-    let view: UpgradeView = node.get_json("/api/upgrade")?;
+    let view = node.send(GetUpgrade::new())?;
     if output == Output::Json {
         return Ok(writeln!(std::io::stdout(), "{}", serde_json::to_string(&view)?)?);
     }

@@ -12,8 +12,8 @@ use anyhow::Result;
 use clap::{Args, Subcommand};
 
 pub use self::operation::DeadLetterArgs;
-use self::selection::Selection;
-use crate::http::{self, encode_segment};
+use self::selection::{Action, Selection};
+use crate::http;
 use crate::output::Output;
 
 /// The commands about workflows.
@@ -134,10 +134,10 @@ pub fn run(command: WorkflowCommands) -> Result<ExitCode> {
     let WorkflowArgs { node, output, command } = match command {
         WorkflowCommands::Workflow(args) => args,
         WorkflowCommands::DeadLetter(DeadLetterArgs { node, output, command }) => {
-            return http::exit_code(operation::dead_letter(&node.node(), output, command));
+            return http::exit_code(operation::dead_letter(&node.node()?, output, command));
         }
     };
-    let node = node.node();
+    let node = node.node()?;
     http::exit_code(match command {
         WorkflowCommand::Deploy { file, name } => definition::deploy(&node, output, &file, name),
         WorkflowCommand::Definitions { name: None, .. } => definition::list(&node, output),
@@ -150,11 +150,8 @@ pub fn run(command: WorkflowCommands) -> Result<ExitCode> {
         WorkflowCommand::DryRun(args) => instance::dry_run(&node, output, &args),
         WorkflowCommand::Signal { id, name, payload } => operation::signal(&node, &id, &name, &payload),
         WorkflowCommand::Query { id, name } => operation::query(&node, &id, &name),
-        WorkflowCommand::Cancel { selection, reason } => {
-            let parameters = format!("reason={}", encode_segment(&reason));
-            selection.act(&node, output, "/api/workflows", ("cancel", &parameters), Some("running"))
-        }
-        WorkflowCommand::Retry { selection } => selection.act(&node, output, "/api/dead-letters", ("retry", ""), None),
+        WorkflowCommand::Cancel { selection, reason } => selection.act(&node, output, &Action::Cancel { reason }),
+        WorkflowCommand::Retry { selection } => selection.act(&node, output, &Action::Retry),
         WorkflowCommand::Fork { id, new_id, event, input } => {
             operation::fork(&node, output, &id, &new_id, event, input.as_deref())
         }

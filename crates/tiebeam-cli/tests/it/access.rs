@@ -2,11 +2,12 @@
 
 use std::io::{BufRead, BufReader, Read, Write};
 use std::net::{SocketAddr, TcpStream};
+use std::process::Command;
 
 use tiebeam_node::wire::Role;
 use tiebeam_node::{AccessRole, token_entry};
 
-use crate::site::Site;
+use crate::site::{EXE, Site};
 
 /// Sends a request as a reverse proxy does, which counts as another machine.
 fn send(http: SocketAddr, request: &str, headers: &str, body: &str) -> TcpStream {
@@ -80,6 +81,41 @@ fn token_grants_access_until_it_is_revoked() {
     node.send_sighup();
     node.until("configuration read again");
     assert!(http_request(file.http, "GET /api/kv/a", &bearer, "").starts_with("HTTP/1.1 403"));
+}
+
+/// Fails if a command ignores its token, shows it, or would send it unencrypted to another machine.
+#[test]
+fn commands_sign_in_with_a_token() {
+    let site = Site::new();
+    let file = site.node(1, Role::Core);
+    let entry = token_entry(AccessRole::Viewer, "secret-1");
+    let _node = site.start(&format!("{}\n[access.tokens]\nada = \"{entry}\"\n", file.text()));
+    let run = |token: &str, arguments: &str| {
+        let mut command = Command::new(EXE);
+        command.args(arguments.split(' ')).env("TIEBEAM_NODE", file.http.to_string()).env("TIEBEAM_TOKEN", token);
+        let output = command.output().unwrap();
+        let printed = String::from_utf8([output.stdout, output.stderr].concat()).unwrap();
+        assert!(!printed.contains("secret-"), "{printed}");
+        (output.status.code().unwrap(), printed)
+    };
+    for (token, arguments, code, part) in [
+        // The variable may hold the token with which the node has joined.
+        ("tiebeam1-a-b-c", "kv put a first", 0, ""),
+        ("secret-1", "kv get a", 0, "first"),
+        ("secret-1", "kv put a 2", 1, "ada is a viewer"),
+        ("secret-2", "--token secret-1 kv put a 2", 1, "ada is a viewer"),
+        ("", "kv put a 2 --token secret-1", 1, "ada is a viewer"),
+        ("secret-2", "kv get a", 1, "token is wrong"),
+        ("secret-1", "kv get --help", 0, "TIEBEAM_TOKEN"),
+        // Only the name localhost counts as this machine.
+        ("secret-1", "kv get a --node a.localhost:1", 1, "without encryption; hint:"),
+        ("", "kv get a --ca ca.pem", 1, "doesn't begin with https://"),
+        ("", "--token secret-1 completions bash", 2, "--token is for commands that ask a running node"),
+        ("", "kv get a --to 127.0.0.1:1 --token secret-1", 2, "--token can't be used with --to"),
+    ] {
+        let (actual, printed) = run(token, arguments);
+        assert!(actual == code && printed.contains(part), "{arguments}: {actual} {printed}");
+    }
 }
 
 /// Fails if a node starts with an invalid access rule, or if the error contains a token.

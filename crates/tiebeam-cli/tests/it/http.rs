@@ -48,6 +48,28 @@ fn other_sites_and_visitors_of_a_reverse_proxy_change_nothing() {
     assert!(http_request(file.http, "GET /", "X-Forwarded-For: 203.0.113.9\r\n").starts_with("HTTP/1.1 200"));
 }
 
+/// Fails if a misspelt condition is ignored and the change is made, or if a request of a released command is refused.
+#[test]
+fn unknown_parameters_are_refused_and_released_ones_are_not() {
+    let site = Site::new();
+    let file = site.node(1, Role::Core);
+    let _node = site.start(&file.text());
+    let answer = http_request(file.http, "PUT /api/kv/a?revison=7", "");
+    assert!(answer.starts_with("HTTP/1.1 400") && answer.contains("takes the parameters revision, lease"), "{answer}");
+    assert_eq!(file.tiebeam(&["kv", "get", "a"]).0, 1);
+    file.run_ok(&["config", "set", "rate", "1"]);
+    for request in [
+        "GET /api/config/rate?by=ada",
+        "GET /api/kv?prefix=&after=",
+        "GET /api/crashes?&of=core-1",
+        "GET /api/actors?top=1&ms=0&by=handled",
+        "POST /api/dead-letters?limit=500&action=retry&",
+    ] {
+        let answer = http_request(file.http, request, "");
+        assert!(answer.starts_with("HTTP/1.1 200"), "{request}: {answer}");
+    }
+}
+
 /// Fails if clients with idle connections can use up the node's file descriptors, or block other clients.
 #[test]
 fn idle_clients_do_not_exhaust_file_descriptors() {

@@ -3,7 +3,9 @@
 use std::io::{BufRead, BufReader};
 use std::process::{Command, Stdio};
 
+use tiebeam_admin_client::ErrorKind;
 use tiebeam_api::CoreChange;
+use tiebeam_api::operations::{PutKey, WatchKeys};
 use tiebeam_net::Identity;
 use tiebeam_node::wire::{NodeId, Role};
 use tiebeam_node::{AdminClient, AdminConnector, Cookie, Credentials, ProxyError};
@@ -53,12 +55,19 @@ fn commands_reach_a_node_without_its_http_address() {
     assert!((0..2_000).any(is_ready), "the node doesn't get ready");
     assert_eq!(run_remote(&["cluster", "members"]), file.run_ok(&["cluster", "members"]));
     assert!(run_remote(&["node", "health"]).starts_with("node 1 is ready"));
+    let identity = site.path("ca/ada.pem").display().to_string();
+    let (members, options) = (["cluster", "members"], ["--to", &to, "--identity", &identity]);
+    let nowhere = NodeFile { http: (file.http.ip(), 1).into(), ..file.clone() };
+    assert_eq!(nowhere.run_ok(&[&members[..], &options].concat()), run_remote(&members));
     let large = "x".repeat(100_000);
     run_remote(&["kv", "put", "a", &large]);
     assert!(
         node.until("administrator's change").contains("administrator=\"ada\" method=PUT path=/api/kv/a status=200")
     );
     assert_eq!(run_remote(&["kv", "get", "a"]), large);
+    // `group reset` has an option of the same name.
+    let (code, refused) = nowhere.tiebeam(&[&["group"][..], &options, &["reset", "a", "b", "--to", "end"]].concat());
+    assert!(code == 1 && refused.contains("topic"), "{refused}");
     run_remote(&["config", "set", "rate", "10"]);
     assert_eq!(run_remote(&["config", "get", "rate"]), file.run_ok(&["config", "get", "rate"]));
 
@@ -106,6 +115,11 @@ async fn programs_have_typed_requests() {
     assert!(admin.health().await.unwrap().live);
     let members = admin.cluster().await.unwrap().members;
     assert_eq!(members.iter().map(|member| &*member.name).collect::<Vec<_>>(), ["core-1"]);
+    let client = admin.typed("core-1");
+    let revision = client.send(PutKey::new("a", "1")).await.unwrap().revision;
+    let mut changes = client.send(WatchKeys::new().prefix("a").after(revision - 1)).await.unwrap();
+    assert_eq!(changes.next().await.unwrap().unwrap().bytes().unwrap(), b"1");
+    assert_eq!(client.send(PutKey::new("a", "2").revision(0)).await.unwrap_err().kind(), ErrorKind::Conflict);
     let refused = admin.change_cores(CoreChange::Remove(1)).await.unwrap_err();
     assert!(matches!(refused, ProxyError::Failed { status, .. } if status.as_u16() == 409), "{refused}");
 }

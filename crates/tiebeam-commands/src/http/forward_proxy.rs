@@ -1,31 +1,30 @@
-//! Finds the proxy for a node in the variables `http_proxy`, `all_proxy` and `no_proxy`, as curl does.
+//! Finds the proxy for a node in the variables `http_proxy`, `https_proxy`, `all_proxy` and `no_proxy`, as curl does.
 
 use std::net::{IpAddr, ToSocketAddrs};
 
-use ureq::{Proxy, ProxyProtocol};
+use tiebeam_admin_client::NodeAddress;
 
-use super::address::NodeAddress;
-
-/// Returns the proxy for requests to a node; none for a node on this machine.
-pub(super) fn of_environment(node: &NodeAddress) -> Option<Proxy> {
+/// Returns the URL of the proxy for requests to a node; none for a node on this machine.
+pub(super) fn of_environment(node: &NodeAddress) -> Option<String> {
     let variable =
         |names: [&str; 2]| names.into_iter().find_map(|name| std::env::var(name).ok().filter(|text| !text.is_empty()));
-    let proxy = variable(["http_proxy", "HTTP_PROXY"]).or_else(|| variable(["all_proxy", "ALL_PROXY"]))?;
+    let names = if node.is_https() { ["https_proxy", "HTTPS_PROXY"] } else { ["http_proxy", "HTTP_PROXY"] };
+    let proxy = variable(names).or_else(|| variable(["all_proxy", "ALL_PROXY"]))?;
     let exceptions = variable(["no_proxy", "NO_PROXY"]).unwrap_or_default();
-    if is_excepted(&node.host, &exceptions) || is_local(node) {
+    if is_excepted(node.host(), &exceptions) || is_local(node) {
         return None;
     }
     // Other kinds of proxies aren't supported. The node may be reachable without one.
-    Proxy::new(&proxy).ok().filter(|proxy| matches!(proxy.protocol(), ProxyProtocol::Http | ProxyProtocol::Https))
+    (proxy.starts_with("http://") || !proxy.contains("://")).then_some(proxy)
 }
 
 /// Returns whether the node's host is this machine, by its name or because all its addresses are loopback ones.
 fn is_local(node: &NodeAddress) -> bool {
-    let host = node.host.to_ascii_lowercase();
+    let host = node.host().to_ascii_lowercase();
     if host == "localhost" || host.ends_with(".localhost") {
         return true;
     }
-    let addresses = (&*host, node.port.unwrap_or(80)).to_socket_addrs();
+    let addresses = (&*host, node.port()).to_socket_addrs();
     addresses.is_ok_and(|mut found| found.len() > 0 && found.all(|at| at.ip().to_canonical().is_loopback()))
 }
 

@@ -7,16 +7,25 @@ use std::path::Path;
 use anyhow::{Context, Result, bail};
 use serde::{Deserialize, Serialize};
 use serde_json::json;
-use tiebeam_api::RESERVED_PREFIXES;
+use tiebeam_api::operations::{CopyKeys, RunTransaction};
+use tiebeam_api::{KeyView, RESERVED_PREFIXES, Transaction, TransactionCondition, TransactionOperation};
 use tiebeam_net::input;
 
-use super::{Outcome, Pair};
-use crate::http::{Node, percent_encode, read};
+use crate::http::Node;
 
 #[derive(Deserialize, Serialize)]
 struct Backup {
     revision: u64,
     pairs: Vec<Pair>,
+}
+
+#[derive(Deserialize, Serialize)]
+struct Pair {
+    key: String,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    value: Option<String>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    hex: Option<String>,
 }
 
 /// The largest number of keys in a transaction.
@@ -26,9 +35,9 @@ const TEXT_BYTES: usize = 1024 * 1024;
 
 /// Writes a backup, completely or not at all.
 pub(super) fn backup(node: &Node, file: &Path, prefix: &str) -> Result<String> {
-    let url = node.url(&format!("/api/copy?prefix={}", percent_encode(prefix)));
-    let mut copy: Backup = read(&mut node.check_response(node.agent.get(url).call())?)?;
-    copy.pairs.retain(|pair| !is_reserved(pair));
+    let page = node.send(CopyKeys::new().prefix(prefix))?;
+    let pairs = page.pairs.into_iter().map(|KeyView { key, value, hex, .. }| Pair { key, value, hex });
+    let copy = Backup { revision: page.revision, pairs: pairs.filter(|pair| !is_reserved(pair)).collect() };
     let temporary = file.with_extension("part");
     let write = || {
         let mut out = BufWriter::new(File::create(&temporary)?);
@@ -44,23 +53,24 @@ pub(super) fn backup(node: &Node, file: &Path, prefix: &str) -> Result<String> {
 /// Restores the keys of a backup.
 pub(super) fn restore(node: &Node, file: &Path, replace: bool) -> Result<String> {
     let (own, pairs): (Vec<_>, Vec<_>) = read_backup(file)?.pairs.into_iter().partition(is_reserved);
-    let (mut batch, mut done) = (Batch::default(), 0);
-    for pair in &pairs {
-        let put = match &pair.hex {
-            Some(hex) => json!({ "put": pair.key, "hex": hex }),
-            None => json!({ "put": pair.key, "value": pair.value }),
-        };
-        let put = put.to_string();
-        if !batch.has_room(put.len()) {
-            done += std::mem::take(&mut batch).put(node, done, pairs.len())?;
+    let (mut batch, mut done, all) = (Batch::default(), 0, pairs.len());
+    for Pair { key, value, hex } in pairs {
+        let absent =
+            (!replace).then(|| TransactionCondition { key: key.clone(), revision: Some(0), ..Default::default() });
+        let put =
+            TransactionOperation { put: Some(key), value: value.filter(|_| hex.is_none()), hex, ..Default::default() };
+        let bytes = serde_json::to_vec(&(&absent, &put))?.len();
+        if !batch.has_room(bytes) {
+            done += std::mem::take(&mut batch).put(node, done, all)?;
         }
-        let absent = (!replace).then(|| json!({ "key": pair.key, "revision": 0 }).to_string());
-        batch.add(absent, put);
+        batch.bytes += bytes;
+        batch.transaction.compare.extend(absent);
+        batch.transaction.then.push(put);
     }
-    batch.put(node, done, pairs.len())?;
+    batch.put(node, done, all)?;
     let left_out =
         if own.is_empty() { String::new() } else { format!(", {} of the cluster's own left out", own.len()) };
-    Ok(format!("{} keys restored{left_out}", pairs.len()))
+    Ok(format!("{all} keys restored{left_out}"))
 }
 
 /// Reads a backup, also if an editor has added a byte-order mark or converted it to UTF-16.
@@ -79,40 +89,34 @@ fn is_reserved(pair: &Pair) -> bool {
     RESERVED_PREFIXES.iter().any(|own| pair.key.starts_with(own))
 }
 
-/// The keys of one transaction, as JSON.
+/// The keys of one transaction.
 #[derive(Default)]
 struct Batch {
-    compare: Vec<String>,
-    then: Vec<String>,
+    transaction: Transaction,
+    /// About how long its JSON is.
     bytes: usize,
 }
 
 impl Batch {
     const fn has_room(&self, bytes: usize) -> bool {
-        self.then.is_empty() || self.then.len() < KEYS_MAX && self.bytes + bytes <= TEXT_BYTES
-    }
-
-    fn add(&mut self, absent: Option<String>, put: String) {
-        self.bytes += put.len() + absent.as_ref().map_or(0, String::len);
-        self.compare.extend(absent);
-        self.then.push(put);
+        let keys = self.transaction.then.len();
+        keys == 0 || keys < KEYS_MAX && self.bytes + bytes <= TEXT_BYTES
     }
 
     /// Commits the transaction and returns how many keys it has. `done` of `all` were restored before.
     fn put(self, node: &Node, done: usize, all: usize) -> Result<usize> {
-        if self.then.is_empty() {
+        let count = self.transaction.then.len();
+        if count == 0 {
             return Ok(0);
         }
-        let text = format!(r#"{{"compare":[{}],"then":[{}]}}"#, self.compare.join(","), self.then.join(","));
         let before = || format!("{done} of {all} keys were restored before");
-        match node.try_txn(text.as_bytes()).with_context(before)? {
-            Outcome::Done(_) => Ok(self.then.len()),
-            Outcome::Refused(found) => {
-                let keys = found.as_array().map(Vec::as_slice).unwrap_or_default();
-                let first = keys.first().map(|pair| pair["key"].to_string()).unwrap_or_default();
-                let more = if keys.len() > 1 { format!(" and {} more keys", keys.len() - 1) } else { String::new() };
-                bail!("already there: {first}{more}; {}; hint: --replace overwrites existing keys", before())
-            }
+        let result = node.send(RunTransaction::new(self.transaction)).with_context(before)?;
+        if result.held {
+            return Ok(count);
         }
+        let found = result.pairs.unwrap_or_default();
+        let first = found.first().map(|pair| json!(pair.key).to_string()).unwrap_or_default();
+        let more = if found.len() > 1 { format!(" and {} more keys", found.len() - 1) } else { String::new() };
+        bail!("already there: {first}{more}; {}; hint: --replace overwrites existing keys", before())
     }
 }

@@ -4,9 +4,10 @@ use std::collections::BTreeMap;
 use std::io::Write;
 
 use anyhow::{Context, Result};
+use tiebeam_api::operations::ReadRecords;
 use tiebeam_api::{Data, RecordView, RecordsPage};
 
-use crate::http::{Node, percent_encode};
+use crate::http::Node;
 use crate::output::{Output, stdout};
 
 /// How long the node waits for records before it answers that there are none.
@@ -60,9 +61,8 @@ impl Node {
     }
 
     fn page(&self, args: &Args, from: &str, limit: u64, wait_ms: u64) -> Result<RecordsPage> {
-        let partition = args.partition.map(|partition| format!("&partition={partition}")).unwrap_or_default();
-        let (topic, from) = (super::topic_path(&args.topic), percent_encode(from));
-        self.get_json(&format!("{topic}/records?from={from}&limit={limit}&wait_ms={wait_ms}{partition}"))
+        let records = ReadRecords::new(&args.topic).from(from).partition(args.partition);
+        self.send(records.limit(usize::try_from(limit)?).wait_ms(wait_ms))
     }
 }
 

@@ -4,10 +4,10 @@ use std::io::Write;
 
 use anyhow::Result;
 use clap::Subcommand;
+use tiebeam_api::operations::{DeleteGroup, GetGroup, ListGroups, ListTopicGroups, ResetGroup};
 use tiebeam_api::{GroupPartitionView, GroupReset, GroupView};
 
-use super::topic_path;
-use crate::http::{self, encode_segment, read};
+use crate::http;
 use crate::output::{Output, show, stdout};
 
 /// The arguments of `tiebeam group`.
@@ -52,24 +52,23 @@ enum GroupCommand {
 
 pub(super) fn run(args: Args) -> Result<()> {
     let Args { node, output, command } = args;
-    let node = node.node();
-    let path = |topic: &str, group: &str| format!("{}/groups/{}", topic_path(topic), encode_segment(group));
+    let node = node.node()?;
     match command {
         GroupCommand::List { topic } => {
-            let path = topic.map_or_else(|| "/api/groups".to_owned(), |topic| format!("{}/groups", topic_path(&topic)));
-            let groups: Vec<GroupView> = node.get_json(&path)?;
+            let groups = match topic {
+                Some(topic) => node.send(ListTopicGroups::new(topic))?,
+                None => node.send(ListGroups::new())?,
+            };
             show(output, &["group", "topic", "members", "lag"], &groups, |of: &GroupView| {
                 [of.group.clone(), of.topic.clone(), of.members.len().to_string(), of.lag.to_string()]
             })
         }
-        GroupCommand::Describe { topic, group } => describe(output, &node.get_json(&path(&topic, &group))?),
+        GroupCommand::Describe { topic, group } => describe(output, &node.send(GetGroup::new(topic, group))?),
         GroupCommand::Reset { topic, group, to, partition } => {
-            let reset = serde_json::to_vec(&GroupReset { to, partition })?;
-            let put = node.agent.put(node.url(&path(&topic, &group))).content_type("application/json");
-            describe(output, &read(&mut node.check_response(put.send(&reset[..]))?)?)
+            describe(output, &node.send(ResetGroup::new(topic, group, GroupReset { to, partition }))?)
         }
         GroupCommand::Delete { topic, group } => {
-            node.check_response(node.agent.delete(node.url(&path(&topic, &group))).call())?;
+            node.send(DeleteGroup::new(&topic, &group))?;
             Ok(writeln!(stdout(), "group {group} of {topic} is deleted")?)
         }
     }

@@ -4,10 +4,11 @@ use std::io::Write;
 use std::sync::mpsc::{Receiver, sync_channel};
 
 use anyhow::{Context, Result, bail};
-use tiebeam_api::{Data, HeaderView, NewRecord, NewRecords, RecordPosition};
+use tiebeam_api::operations::PublishRecords;
+use tiebeam_api::{Data, HeaderView, NewRecord, NewRecords};
 
 use super::lines::{Format, read_lines};
-use crate::http::{Node, read};
+use crate::http::Node;
 use crate::output::Output;
 
 /// Most records in one request.
@@ -45,7 +46,6 @@ impl Node {
         if args.key_separator.as_deref() == Some("") {
             bail!("key separator is empty; hint: --key-separator :");
         }
-        let url = format!("{}/records", self.topic_url(&args.topic));
         let lines = lines(if args.raw { Format::Raw } else { Format::Text });
         let (mut written, mut left) = (0, None);
         let mut out = std::io::stdout().lock();
@@ -53,11 +53,8 @@ impl Node {
             let (records, error) = next_batch(&lines, &mut left, args, written);
             if !records.is_empty() {
                 let before = || format!("lines from {} on are not acknowledged", written + 1);
-                let body = serde_json::to_vec(&NewRecords { records })?;
-                let post = self.agent.post(&url).content_type("application/json");
-                let answer = self.check_response(post.send(&body[..]));
-                let answer = if written == 0 { answer } else { answer.with_context(before) };
-                let positions: Vec<RecordPosition> = read(&mut answer?)?;
+                let answer = self.send(PublishRecords::new(&args.topic, NewRecords { records }));
+                let positions = if written == 0 { answer } else { answer.with_context(before) }?;
                 written += positions.len();
                 if output == Output::Json {
                     positions.iter().try_for_each(|at| {

@@ -4,12 +4,12 @@ use std::io::Write as _;
 use std::path::Path;
 
 use anyhow::{Context as _, Result, bail};
-use tiebeam_api::{DefinitionView, DeployedView};
+use tiebeam_api::operations::{DeployDefinition, GetDefinition, ListDefinitions, RemoveDefinition};
 use tiebeam_net::input;
 use tiebeam_workflow::parse_definition;
 
 use crate::arguments::read_file;
-use crate::http::{Node, encode_segment, read};
+use crate::http::Node;
 use crate::output::{Output, show, stdout, time};
 
 /// Validates a definition and deploys it. The check is local, so that errors can name the file.
@@ -24,8 +24,7 @@ pub(super) fn deploy(node: &Node, output: Output, file: &Path, name: Option<Stri
         let lines: Vec<String> = problems.iter().map(|problem| format!("  {shown}:{problem}")).collect();
         bail!("definition {name:?} is refused:\n{}", lines.join("\n"));
     }
-    let url = node.url(&format!("/api/definitions/{}", encode_segment(&name)));
-    let deployed: DeployedView = read(&mut node.check_response(node.agent.put(url).send(source.as_str()))?)?;
+    let deployed = node.send(DeployDefinition::new(name, source))?;
     show(output, &["definition", "version", "new"], &[deployed], |of| {
         [of.name.clone(), of.version.to_string(), if of.is_new { "yes" } else { "no, the text is the same" }.to_owned()]
     })
@@ -38,21 +37,19 @@ fn name_of(file: &Path) -> Option<String> {
 }
 
 pub(super) fn list(node: &Node, output: Output) -> Result<()> {
-    let definitions: Vec<DefinitionView> = node.get_json("/api/definitions")?;
+    let definitions = node.send(ListDefinitions::new())?;
     show(output, &["definition", "version", "deployed"], &definitions, |of| {
         [of.name.clone(), of.version.to_string(), time(of.deployed_ms)]
     })
 }
 
 pub(super) fn remove(node: &Node, name: &str) -> Result<()> {
-    let url = node.url(&format!("/api/definitions/{}", encode_segment(name)));
-    node.check_response(node.agent.delete(url).call()).map(drop)
+    node.send(RemoveDefinition::new(name))
 }
 
 /// Prints the text as it was deployed, or all that is known of it as JSON.
 pub(super) fn print(node: &Node, output: Output, name: &str, version: Option<u32>) -> Result<()> {
-    let version = version.map(|version| format!("?version={version}")).unwrap_or_default();
-    let definition: DefinitionView = node.get_json(&format!("/api/definitions/{}{version}", encode_segment(name)))?;
+    let definition = node.send(GetDefinition::new(name).version(version))?;
     let mut out = stdout();
     match output {
         Output::Table => out.write_all(definition.source.as_bytes())?,

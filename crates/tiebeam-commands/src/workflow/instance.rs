@@ -7,10 +7,11 @@ use std::time::Duration;
 
 use anyhow::Result;
 use clap::Args;
-use tiebeam_api::{DryRunView, StartedView, WorkflowEvent, WorkflowView};
+use tiebeam_api::operations::{DryRunWorkflow, GetWorkflow, GetWorkflowHistory, ListWorkflows, StartWorkflow};
+use tiebeam_api::{StartedView, WorkflowEvent, WorkflowView};
 
 use crate::arguments::{text_or_file, workflow_input};
-use crate::http::{self, Node, encode_segment, read};
+use crate::http::{self, Node};
 use crate::output::{self, Output, stdout, time};
 
 /// How long the node waits for the end of an instance before it answers.
@@ -71,11 +72,8 @@ fn start_and_show(node: &Node, output: Output, args: StartArgs) -> Result<bool> 
     let id = id.unwrap_or_else(|| format!("{definition}-{:016x}", RandomState::new().hash_one(&definition)));
     // A workflow in code may take no bytes at all.
     let input = if code { text_or_file(&input) } else { workflow_input(&input) }?;
-    let what = if code { "code" } else { "definition" };
-    let version = version.map(|version| format!("&version={version}")).unwrap_or_default();
-    let url =
-        node.url(&format!("/api/workflows/{}?{what}={}{version}", encode_segment(&id), encode_segment(&definition)));
-    let started: StartedView = read(&mut node.check_response(node.agent.put(url).send(input.as_str()))?)?;
+    let start = StartWorkflow::new(&id, input).version(version);
+    let started = node.send(if code { start.code(definition) } else { start.definition(definition) })?;
     if wait {
         let instance = until_ended(node, &id)?;
         let is_failed = instance.status != "completed";
@@ -94,8 +92,7 @@ pub(super) fn show_started(output: Output, started: StartedView) -> Result<()> {
 #[expect(clippy::disallowed_methods, reason = "a command is a plain thread, outside every runtime")]
 fn until_ended(node: &Node, id: &str) -> Result<WorkflowView> {
     loop {
-        let instance: WorkflowView =
-            node.get_json(&format!("/api/workflows/{}?wait_ms={WAIT_MS}", encode_segment(id)))?;
+        let instance = node.send(GetWorkflow::new(id).wait_ms(WAIT_MS))?;
         if !matches!(&*instance.status, "running" | "compensating") {
             return Ok(instance);
         }
@@ -104,13 +101,8 @@ fn until_ended(node: &Node, id: &str) -> Result<WorkflowView> {
 }
 
 pub(super) fn list(node: &Node, output: Output, args: &ListArgs) -> Result<()> {
-    let filter = |name: &str, value: &Option<String>| {
-        value.as_ref().map(|value| format!("&{name}={}", encode_segment(value))).unwrap_or_default()
-    };
-    let (definition, status) = (filter("definition", &args.definition), filter("status", &args.status));
-    let instances: Vec<WorkflowView> =
-        node.get_json(&format!("/api/workflows?limit={}{definition}{status}", args.limit))?;
-    print_instances(output, &instances)
+    let list = ListWorkflows::new().definition(args.definition.as_deref()).status(args.status.as_deref());
+    print_instances(output, &node.send(list.limit(args.limit))?)
 }
 
 pub(super) fn print_instances(output: Output, instances: &[WorkflowView]) -> Result<()> {
@@ -122,7 +114,7 @@ pub(super) fn print_instances(output: Output, instances: &[WorkflowView]) -> Res
 }
 
 pub(super) fn show(node: &Node, output: Output, id: &str) -> Result<()> {
-    show_instance(output, node.get_json(&format!("/api/workflows/{}", encode_segment(id)))?)
+    show_instance(output, node.send(GetWorkflow::new(id))?)
 }
 
 fn show_instance(output: Output, instance: WorkflowView) -> Result<()> {
@@ -157,9 +149,7 @@ fn show_instance(output: Output, instance: WorkflowView) -> Result<()> {
 pub(super) fn history(node: &Node, output: Output, id: &str) -> Result<()> {
     let mut events: Vec<WorkflowEvent> = Vec::new();
     loop {
-        let after = events.len();
-        let page: Vec<WorkflowEvent> = node
-            .get_json(&format!("/api/workflows/{}/history?limit={HISTORY_PAGE}&after={after}", encode_segment(id)))?;
+        let page = node.send(GetWorkflowHistory::new(id).after(events.len()).limit(HISTORY_PAGE))?;
         let is_last = page.len() < HISTORY_PAGE;
         events.extend(page);
         if is_last {
@@ -188,12 +178,11 @@ pub(super) struct DryRunArgs {
 
 pub(super) fn dry_run(node: &Node, output: Output, args: &DryRunArgs) -> Result<()> {
     let DryRunArgs { id, event, result, error, cause } = args;
-    let outcome = match error {
-        Some(error) => format!("error={}&cause={}", encode_segment(error), encode_segment(cause)),
-        None => format!("result={}", encode_segment(&text_or_file(result)?)),
-    };
-    let run: DryRunView =
-        node.get_json(&format!("/api/workflows/{}/dry-run?event={event}&{outcome}", encode_segment(id)))?;
+    let request = DryRunWorkflow::new(id, *event);
+    let run = node.send(match error {
+        Some(error) => request.error(error).cause(cause),
+        None => request.result(text_or_file(result)?),
+    })?;
     let mut out = stdout();
     if output == Output::Json {
         return Ok(writeln!(out, "{}", serde_json::to_string(&run)?)?);

@@ -4,12 +4,12 @@ use std::io::Write as _;
 
 use anyhow::Result;
 use clap::{Args, Subcommand};
-use tiebeam_api::{AnswerView, StartedView, WorkflowView};
+use tiebeam_api::operations::{ForkWorkflow, GetWorkflowAnswer, ListDeadLetters, ResolveWorkflow, SignalWorkflow};
 
 use super::instance::{print_instances, show, show_started};
-use super::selection::Selection;
+use super::selection::{Action, Selection};
 use crate::arguments::{text_or_file, workflow_input};
-use crate::http::{self, Node, encode_segment, read};
+use crate::http::{self, Node};
 use crate::output::{Output, stdout};
 
 /// Stuck and failed instances that aren't resolved.
@@ -70,43 +70,29 @@ pub(super) enum DeadLetterCommand {
 pub(super) fn dead_letter(node: &Node, output: Output, command: DeadLetterCommand) -> Result<()> {
     match command {
         DeadLetterCommand::List { definition, limit } => {
-            let filter = definition.map(|name| format!("&definition={}", encode_segment(&name))).unwrap_or_default();
-            let instances: Vec<WorkflowView> = node.get_json(&format!("/api/dead-letters?limit={limit}{filter}"))?;
-            print_instances(output, &instances)
+            print_instances(output, &node.send(ListDeadLetters::new().definition(definition).limit(limit))?)
         }
         DeadLetterCommand::Show { id } => show(node, output, &id),
-        DeadLetterCommand::Retry { selection } => selection.act(node, output, "/api/dead-letters", ("retry", ""), None),
+        DeadLetterCommand::Retry { selection } => selection.act(node, output, &Action::Retry),
         DeadLetterCommand::Replace { id, new_id, input } => {
             fork(node, output, &id, &new_id, 1, Some(&input))?;
-            let note = format!("started anew as {new_id} with another input");
-            let url =
-                node.url(&format!("/api/workflows/{}/resolve?note={}", encode_segment(&id), encode_segment(&note)));
-            node.check_response(node.agent.post(url).send_empty()).map(drop)
+            node.send(ResolveWorkflow::new(id).note(format!("started anew as {new_id} with another input")))
         }
-        DeadLetterCommand::Resolve { selection, note } => {
-            let parameters = format!("note={}", encode_segment(&note));
-            selection.act(node, output, "/api/dead-letters", ("resolve", &parameters), None)
-        }
+        DeadLetterCommand::Resolve { selection, note } => selection.act(node, output, &Action::Resolve { note }),
     }
 }
 
 pub(super) fn fork(node: &Node, output: Output, id: &str, new_id: &str, event: u64, input: Option<&str>) -> Result<()> {
     let input = input.map(workflow_input).transpose()?.unwrap_or_default();
-    let url =
-        node.url(&format!("/api/workflows/{}/fork?to={}&event={event}", encode_segment(id), encode_segment(new_id)));
-    let started: StartedView = read(&mut node.check_response(node.agent.post(url).send(input.as_str()))?)?;
-    show_started(output, started)
+    show_started(output, node.send(ForkWorkflow::new(id, new_id, input).event(event))?)
 }
 
 /// Prints an answer of the workflow's code unchanged.
 pub(super) fn query(node: &Node, id: &str, name: &str) -> Result<()> {
-    let answer: AnswerView =
-        node.get_json(&format!("/api/workflows/{}/answers/{}", encode_segment(id), encode_segment(name)))?;
+    let answer = node.send(GetWorkflowAnswer::new(id, name))?;
     Ok(writeln!(stdout(), "{}", answer.value.or(answer.hex).unwrap_or_default())?)
 }
 
 pub(super) fn signal(node: &Node, id: &str, name: &str, payload: &str) -> Result<()> {
-    let payload = text_or_file(payload)?;
-    let url = node.url(&format!("/api/workflows/{}/signals/{}", encode_segment(id), encode_segment(name)));
-    node.check_response(node.agent.post(url).send(payload.as_str())).map(drop)
+    node.send(SignalWorkflow::new(id, name, text_or_file(payload)?))
 }

@@ -4,10 +4,13 @@ use std::io::Write as _;
 
 use anyhow::{Result, bail};
 use clap::Args;
-use tiebeam_api::{BulkView, PlaceView, WorkflowView};
+use tiebeam_api::operations::{
+    CancelWorkflow, ChangeDeadLetters, ChangeWorkflows, ListDeadLetters, ListWorkflows, ResolveWorkflow, RetryWorkflow,
+};
+use tiebeam_api::{BulkAction, BulkView, PlaceView, WorkflowView};
 
 use super::instance::print_instances;
-use crate::http::{Node, encode_segment, read};
+use crate::http::Node;
 use crate::output::Output;
 
 /// The most instances of one request.
@@ -32,42 +35,51 @@ pub(super) struct Selection {
     dry_run: bool,
 }
 
+/// What is done to the selected instances. Cancelling selects among running ones by default, the others among dead
+/// letters.
+pub(super) enum Action {
+    Cancel { reason: String },
+    Retry,
+    Resolve { note: String },
+}
+
+/// Sets the parameters that select a page, which several operations have in common.
+macro_rules! page {
+    ($request:expr, $selection:expr, $action:expr, $after:expr) => {
+        $request
+            .definition($selection.definition.as_deref())
+            .status($selection.status($action))
+            .before_ms($after.map(|after| after.before_ms))
+            .before($after.map(|after| after.before.clone()))
+            .limit(PAGE)
+    };
+}
+
 impl Selection {
-    /// Applies `action` to the instance, or to all selected instances in `list`, a path such as `/api/dead-letters`.
-    /// `status` is the default filter.
-    pub(super) fn act(
-        self,
-        node: &Node,
-        output: Output,
-        list: &str,
-        (action, parameters): (&str, &str),
-        status: Option<&str>,
-    ) -> Result<()> {
+    /// Applies `action` to the instance, or to all selected instances.
+    pub(super) fn act(self, node: &Node, output: Output, action: &Action) -> Result<()> {
         if let Some(id) = &self.id {
-            let url = node.url(&format!("/api/workflows/{}/{action}?{parameters}", encode_segment(id)));
-            return node.check_response(node.agent.post(url).send_empty()).map(drop);
+            return match action {
+                Action::Cancel { reason } => node.send(CancelWorkflow::new(id).reason(reason)),
+                Action::Retry => node.send(RetryWorkflow::new(id)),
+                Action::Resolve { note } => node.send(ResolveWorkflow::new(id).note(note)),
+            };
         }
-        let filter = |name: &str, value: Option<&str>| {
-            value.map(|value| format!("&{name}={}", encode_segment(value))).unwrap_or_default()
-        };
-        let selected =
-            filter("definition", self.definition.as_deref()) + &filter("status", self.status.as_deref().or(status));
-        let (mut done, mut refused, mut cursor) = (0, Vec::new(), String::new());
+        let (mut done, mut refused, mut after) = (0, Vec::new(), None);
         loop {
-            let page = format!("{list}?limit={PAGE}{selected}{cursor}");
-            let next = if self.dry_run {
-                let instances: Vec<WorkflowView> = node.get_json(&page)?;
+            after = if self.dry_run {
+                let instances = self.list_page(node, action, after.as_ref())?;
                 print_instances(output, &instances)?;
                 instances.last().map(|last| PlaceView { before_ms: last.started_ms, before: last.id.clone() })
             } else {
-                let url = node.url(&format!("{page}&action={action}&{parameters}"));
-                let outcome: BulkView = read(&mut node.check_response(node.agent.post(url).send_empty())?)?;
+                let outcome = self.change_page(node, action, after.as_ref())?;
                 done += outcome.done;
                 refused.extend(outcome.refused);
                 outcome.next
             };
-            let Some(PlaceView { before_ms, before }) = next else { break };
-            cursor = format!("&before_ms={before_ms}&before={}", encode_segment(&before));
+            if after.is_none() {
+                break;
+            }
         }
         if !self.dry_run {
             writeln!(std::io::stdout(), "{done}")?;
@@ -77,5 +89,28 @@ impl Selection {
         }
         let lines: Vec<String> = refused.iter().map(|of| format!("  {}: {}", of.id, of.error)).collect();
         bail!("{} workflows were left as they are:\n{}", refused.len(), lines.join("\n"))
+    }
+
+    fn list_page(&self, node: &Node, action: &Action, after: Option<&PlaceView>) -> Result<Vec<WorkflowView>> {
+        match action {
+            Action::Cancel { .. } => node.send(page!(ListWorkflows::new(), self, action, after)),
+            Action::Retry | Action::Resolve { .. } => node.send(page!(ListDeadLetters::new(), self, action, after)),
+        }
+    }
+
+    fn change_page(&self, node: &Node, action: &Action, after: Option<&PlaceView>) -> Result<BulkView> {
+        match action {
+            Action::Cancel { reason } => {
+                node.send(page!(ChangeWorkflows::new(BulkAction::Cancel), self, action, after).reason(reason))
+            }
+            Action::Retry => node.send(page!(ChangeDeadLetters::new(BulkAction::Retry), self, action, after)),
+            Action::Resolve { note } => {
+                node.send(page!(ChangeDeadLetters::new(BulkAction::Resolve), self, action, after).note(note))
+            }
+        }
+    }
+
+    fn status(&self, action: &Action) -> Option<&str> {
+        self.status.as_deref().or_else(|| matches!(action, Action::Cancel { .. }).then_some("running"))
     }
 }
