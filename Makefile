@@ -98,8 +98,9 @@ dashboard: ## click through the dashboard in headless Chromium; screenshots in t
 	cargo build --locked -p tiebeam-cli
 	scripts/dashboard-test.py --binary $(TARGET)/debug/tiebeam $(ARGS)
 
-api-test: ## send a node what its OpenAPI description allows and what it doesn't, and 1,000 requests at once
+api-test: ## send a node what its OpenAPI description allows and what it doesn't, and 1,000 requests at once; use a generated Python client
 	cargo build --locked -p tiebeam-cli
+	scripts/python-client.py --binary $(TARGET)/debug/tiebeam
 	scripts/api-test.py --binary $(TARGET)/debug/tiebeam $(ARGS)
 
 kafka-conformance: ## run the integration tests of kafka-python and librdkafka on a node; table of passed and failed
