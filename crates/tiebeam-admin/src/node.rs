@@ -2,7 +2,8 @@
 
 use serde_json::Value;
 use tiebeam_api::operations::{
-    GetApplication, GetHealth, GetLiveness, GetMetrics, GetOpenapi, ListAuditEntries, ListPipelines,
+    CallerView, GetApplication, GetCaller, GetHealth, GetLiveness, GetMetrics, GetOpenapi, ListAuditEntries,
+    ListPipelines,
 };
 
 use crate::call::Call;
@@ -23,6 +24,7 @@ pub(crate) fn operations() -> Operations {
         })
         .with(render_metrics)
         .with(application)
+        .with(caller)
         .with(async |call: Call, _: GetOpenapi| Ok(call.server().openapi()))
         .with(async |call: Call, _: ListPipelines| Ok(call.source().pipelines()))
         .with(async |call: Call, _: ListAuditEntries| Ok(call.server().changes()))
@@ -39,4 +41,9 @@ async fn application(call: Call, GetApplication { name, .. }: GetApplication) ->
     let report = report.ok_or_else(|| Problem::not_found(format!("no application {name:?} on this node")))?;
     serde_json::from_str(&report)
         .map_err(|error| Problem::internal(format!("report of application {name:?} isn't JSON: {error}")))
+}
+
+async fn caller(call: Call, _: GetCaller) -> Result<CallerView, Problem> {
+    let role = call.caller().role().map(|role| role.to_string());
+    Ok(CallerView { name: call.caller().name().to_owned(), role: role.unwrap_or_default() })
 }

@@ -1,3 +1,5 @@
+use schemars::JsonSchema;
+use serde::{Deserialize, Serialize};
 use serde_json::Value;
 
 use crate::operation::format::{Json, Probe, PrometheusText};
@@ -44,4 +46,18 @@ crate::operations! {
     ListAuditEntries: GET "/api/audit" -> Json<Vec<AuditEntry>> {
         role: Viewer,
     }
+
+    /// Returns the name and the role of the caller, which shows whether a token works.
+    GetCaller: GET "/api/whoami" -> Json<CallerView> {
+        role: Viewer,
+    }
+}
+
+/// The sender of a request.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+pub struct CallerView {
+    /// The name under which the audit log has it: that of its token or its certificate, or `this machine`.
+    pub name: String,
+    /// `viewer`, `operator` or `administrator`.
+    pub role: String,
 }

@@ -61,6 +61,8 @@ fn token_grants_access_until_it_is_revoked() {
     let bearer = format!("Authorization: Bearer {token}\r\n");
     let answer = http_request(file.http, "GET /api/kv/a", &bearer, "");
     assert!(answer.starts_with("HTTP/1.1 200") && answer.contains("\"value\":\"1\""), "{answer}");
+    let answer = http_request(file.http, "GET /api/whoami", &bearer, "");
+    assert!(answer.ends_with(r#"{"name":"ada","role":"viewer"}"#), "{answer}");
     let answer = http_request(file.http, "PUT /api/kv/a", &bearer, "2");
     assert!(answer.starts_with("HTTP/1.1 403") && answer.contains("ada is a viewer"), "{answer}");
 
