@@ -2,6 +2,8 @@ use std::fmt;
 use std::path::PathBuf;
 
 use http::HeaderValue;
+use hyper_rustls::{FixedServerNameResolver, HttpsConnectorBuilder};
+use rustls::pki_types::ServerName;
 
 use crate::address::NodeAddress;
 use crate::client::Client;
@@ -16,6 +18,7 @@ pub struct ClientBuilder {
     token: Option<String>,
     allows_token_without_tls: bool,
     ca_file: Option<PathBuf>,
+    tls_server_name: Option<String>,
     proxy: Option<String>,
 }
 
@@ -42,9 +45,9 @@ pub enum BuildError {
         /// The node's address.
         node: String,
     },
-    /// A CA file is given for an address without TLS.
-    #[error("a CA file is given, but address {node} doesn't begin with https://")]
-    CaWithoutTls {
+    /// A CA file or a server name is given for an address without TLS.
+    #[error("options for TLS are given, but address {node} doesn't begin with https://")]
+    OptionsWithoutTls {
         /// The node's address.
         node: String,
     },
@@ -56,6 +59,12 @@ pub enum BuildError {
         /// The reason.
         source: Box<dyn std::error::Error + Send + Sync>,
     },
+    /// The server name is neither a DNS name nor an IP address.
+    #[error("TLS server name is {name:?}, expected a DNS name or an IP address")]
+    ServerName {
+        /// The text.
+        name: String,
+    },
     /// The address of the proxy is invalid.
     #[error("proxy is not of the form http://[USER:PASSWORD@]HOST[:PORT]")]
     Proxy,
@@ -64,7 +73,14 @@ pub enum BuildError {
 impl Client {
     /// Begins a client of the node at this HTTP address. It connects with its first request.
     pub const fn builder(node: NodeAddress) -> ClientBuilder {
-        ClientBuilder { node, token: None, allows_token_without_tls: false, ca_file: None, proxy: None }
+        ClientBuilder {
+            node,
+            token: None,
+            allows_token_without_tls: false,
+            ca_file: None,
+            tls_server_name: None,
+            proxy: None,
+        }
     }
 }
 
@@ -85,6 +101,12 @@ impl ClientBuilder {
         Self { ca_file: Some(path.into()), ..self }
     }
 
+    /// Expects this name in the node's certificate, instead of the host of its address. A node's own certificate has
+    /// only the name `<name>.<id>.<role>.<cluster>.tiebeam`.
+    pub fn tls_server_name(self, name: impl Into<String>) -> Self {
+        Self { tls_server_name: Some(name.into()), ..self }
+    }
+
     /// Connects through the HTTP proxy at this URL, with `CONNECT`. By default the client uses no proxy.
     pub fn proxy(self, url: impl Into<String>) -> Self {
         Self { proxy: Some(url.into()), ..self }
@@ -95,7 +117,7 @@ impl ClientBuilder {
     /// # Errors
     /// Returns [`BuildError`] for the first option that can't be used.
     pub fn build(self) -> Result<Client, BuildError> {
-        let Self { node, token, allows_token_without_tls, ca_file, proxy } = self;
+        let Self { node, token, allows_token_without_tls, ca_file, tls_server_name, proxy } = self;
         let authorization = token.as_deref().map(bearer).transpose()?;
         let stays_private = node.is_https() || node.is_loopback() && proxy.is_none();
         if authorization.is_some() && !stays_private && !allows_token_without_tls {
@@ -104,16 +126,21 @@ impl ClientBuilder {
         let mut trust = Trust::nobody();
         if node.is_https() {
             trust.add_system();
+        } else if ca_file.is_some() || tls_server_name.is_some() {
+            return Err(BuildError::OptionsWithoutTls { node: node.to_string() });
         }
-        match ca_file {
-            Some(_) if !node.is_https() => return Err(BuildError::CaWithoutTls { node: node.to_string() }),
-            Some(path) => trust.add_file(&path).map_err(|source| BuildError::CaFile { path, source })?,
-            None => {}
+        if let Some(path) = ca_file {
+            trust.add_file(&path).map_err(|source| BuildError::CaFile { path, source })?;
+        }
+        let mut tls = HttpsConnectorBuilder::new().with_tls_config(trust.into_config()).https_or_http();
+        if let Some(name) = tls_server_name {
+            let parsed = ServerName::try_from(name.clone()).map_err(|_| BuildError::ServerName { name })?;
+            tls = tls.with_server_name_resolver(FixedServerNameResolver::new(parsed));
         }
         let proxy = proxy.map(|url| ForwardProxy::parse(&url).ok_or(BuildError::Proxy)).transpose()?;
         Ok(Client::with_transport(
             &node.to_string(),
-            HttpTransport::new(node, trust.into_config(), proxy, authorization),
+            HttpTransport::new(node, tls.enable_http1(), proxy, authorization),
         ))
     }
 }

@@ -12,13 +12,13 @@ use futures::{StreamExt as _, TryStreamExt as _};
 use http::header::AUTHORIZATION;
 use http::{HeaderValue, Request, Response, Uri};
 use http_body_util::{BodyExt as _, Full};
+use hyper_rustls::builderstates::WantsProtocols2;
 use hyper_rustls::{HttpsConnector, HttpsConnectorBuilder};
 use hyper_util::client::legacy::connect::HttpConnector;
 use hyper_util::client::legacy::connect::proxy::Tunnel;
 use hyper_util::client::legacy::{self, Client};
 use hyper_util::rt::{TokioExecutor, TokioIo, TokioTimer};
 use percent_encoding::percent_decode_str;
-use rustls::ClientConfig;
 use tokio::net::TcpStream;
 use tower::{Service, ServiceExt as _};
 
@@ -43,7 +43,7 @@ pub(crate) struct HttpTransport {
 impl HttpTransport {
     pub(crate) fn new(
         node: NodeAddress,
-        tls: ClientConfig,
+        tls: HttpsConnectorBuilder<WantsProtocols2>,
         proxy: Option<ForwardProxy>,
         authorization: Option<HeaderValue>,
     ) -> Self {
@@ -52,12 +52,10 @@ impl HttpTransport {
         tcp.set_nodelay(true);
         tcp.set_connect_timeout(Some(CONNECT_TIMEOUT));
         let connector = Connector { tcp, node: node.clone(), proxy: proxy.clone() };
-        let connector =
-            HttpsConnectorBuilder::new().with_tls_config(tls).https_or_http().enable_http1().wrap_connector(connector);
         let client = Client::builder(TokioExecutor::new())
             .pool_timer(TokioTimer::new())
             .pool_idle_timeout(IDLE_TIMEOUT)
-            .build(connector);
+            .build(tls.wrap_connector(connector));
         Self { node, proxy: proxy.map(|proxy| proxy.name), authorization, client }
     }
 

@@ -8,7 +8,7 @@
 //! use tiebeam_admin_client::{Client, ErrorKind};
 //!
 //! # async fn example(token: &str) -> Result<(), Box<dyn std::error::Error>> {
-//! let client = Client::builder("https://core-1:4000".parse()?).ca_file("ca/ca.pem").token(token).build()?;
+//! let client = Client::builder("https://core-1:4000".parse()?).ca_file("web.pem").token(token).build()?;
 //! match client.send(PutKey::new("leader", "ada").revision(0)).await {
 //!     Ok(change) => println!("taken at revision {}", change.revision),
 //!     Err(error) if error.kind() == ErrorKind::Conflict => {

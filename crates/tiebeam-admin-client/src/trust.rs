@@ -49,8 +49,8 @@ impl Trust {
     }
 }
 
-/// Verifies as rustls does, with one exception. `openssl req -x509` marks a self-signed certificate as an authority, and
-/// rustls lets no server present such a one. It is accepted here if the CA file has exactly that certificate.
+/// Verifies as rustls does, with one exception. `openssl req -x509` marks a self-signed certificate as an authority,
+/// and rustls lets no server present such a one. It is accepted here if the CA file has exactly that certificate.
 impl ServerCertVerifier for Trust {
     fn verify_server_cert(
         &self,

@@ -38,15 +38,20 @@ impl ConnectionArgs {
             allows_token_without_tls: levels(matches)
                 .any(|level| matches!(level.try_get_one("connection-token-without-tls"), Ok(Some(true)))),
             ca_file: value(matches, "connection-ca"),
+            tls_server_name: value(matches, "connection-tls-server-name"),
         };
         Self { to: value(matches, "connection-to"), identity: value(matches, "connection-identity"), http }
     }
 
     /// Returns why the options would have no effect.
     pub(crate) fn conflict(&self, asks_node: bool) -> Option<String> {
-        let HttpOptions { token, allows_token_without_tls, ca_file } = &self.http;
-        let for_http =
-            [("token", token.is_some()), ("token-without-tls", *allows_token_without_tls), ("ca", ca_file.is_some())];
+        let HttpOptions { token, allows_token_without_tls, ca_file, tls_server_name } = &self.http;
+        let for_http = [
+            ("token", token.is_some()),
+            ("token-without-tls", *allows_token_without_tls),
+            ("ca", ca_file.is_some()),
+            ("tls-server-name", tls_server_name.is_some()),
+        ];
         let for_http = for_http.into_iter().find_map(|(name, is_given)| is_given.then_some(name));
         match (self.to.as_ref().map(|_| "to"), for_http) {
             (Some(name), _) | (_, Some(name)) if !asks_node => {
@@ -70,7 +75,7 @@ impl ConnectionArgs {
     }
 }
 
-fn options() -> [Arg; 5] {
+fn options() -> [Arg; 6] {
     let option = |id: &'static str| Arg::new(id).long(id.trim_start_matches("connection-")).help_heading("Connection");
     [
         option("connection-token").value_name("TOKEN").help(
@@ -83,6 +88,9 @@ fn options() -> [Arg; 5] {
             .value_name("FILE")
             .value_parser(value_parser!(PathBuf))
             .help("For an https:// address, trust the certificate authorities in this file beside those of the system"),
+        option("connection-tls-server-name")
+            .value_name("NAME")
+            .help("For an https:// address, expect this name in the node's certificate instead of the address's host"),
         option("connection-to").value_name("ADDRESS").value_parser(address::with_port(NODE_PORT)).help(
             "Ask this node from any machine, with an administrator's certificate: ADDRESS:PORT or NAME:PORT, where it \
              listens for other nodes; without a port 4400. Takes the place of --node",

@@ -122,7 +122,9 @@ impl Node {
             }
             (Unreachable, Route::Proxy) => "the environment names that proxy; add the node's host to no_proxy",
             (Unreachable, _) => "name another with --node, or run tiebeam dev",
-            (Tls, _) => "name the authority of its certificate with --ca, and use a name that the certificate has",
+            (Tls, _) => {
+                "name the authority of its certificate with --ca, and another name in it with --tls-server-name"
+            }
             (NoAnswer, _) => "ask its /api/health, or another node",
             (NotHttp, _) => "name the node's HTTP address with --node",
             (UnexpectedAnswer, _) => return anyhow!("{error}{cause}; hint: name the node's HTTP address with --node"),

@@ -135,7 +135,7 @@ async fn token_is_sent_only_to_a_server_with_a_trusted_certificate() {
     let file = tempfile::NamedTempFile::new().unwrap();
     assert!(matches!(options.clone().ca_file(file.path()).build(), Err(BuildError::CaFile { .. })));
     std::fs::write(file.path(), issued.cert.pem()).unwrap();
-    assert!(matches!(builder(&address).ca_file(file.path()).build(), Err(BuildError::CaWithoutTls { .. })));
+    assert!(matches!(builder(&address).ca_file(file.path()).build(), Err(BuildError::OptionsWithoutTls { .. })));
     let client = options.ca_file(file.path()).build().unwrap();
     let (done, request) = tokio::join!(client.send(StepDown::new()), serve());
     done.unwrap();

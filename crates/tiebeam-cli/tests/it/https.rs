@@ -122,6 +122,10 @@ fn certificate_of_the_node_is_served_and_rotated() {
         issued.certificate
     };
     assert_has(&shown(), &["200 OK", &std::fs::read_to_string(&file.cert).unwrap()]);
+    let (address, ca) = (format!("https://{}", file.http), site.path("ca/ca.pem").display().to_string());
+    let members = ["cluster", "members", "--node", &address, "--ca", &ca];
+    assert_has(&file.tiebeam(&members).1, &["can't be reached with TLS", "--tls-server-name"]);
+    assert_has(&file.run_ok(&[&members[..], &["--tls-server-name", &identity.dns_name()]].concat()), &["core-1"]);
     let renewed = write(site.authority.issue(identity.clone()).unwrap());
     node.until(RENEWED);
     assert_has(&shown(), &["200 OK", &renewed]);
@@ -147,6 +151,12 @@ fn plain_http_only_reports_health() {
         assert_has(&answer, &["400 Bad Request", "this address serves HTTPS", "https://"]);
     }
     assert_eq!(file.tiebeam(&["node", "health", "--live"]).0, 0);
+
+    let (address, ca) = (format!("https://{}", file.http), site.path("web.pem").display().to_string());
+    let put = ["kv", "put", "a", "1", "--node", &address, "--token", "secret"];
+    let (code, untrusted) = file.tiebeam(&put);
+    assert!(code == 3 && untrusted.contains("--ca"), "{untrusted}");
+    assert_has(&file.tiebeam(&[&put[..], &["--ca", &ca]].concat()).1, &["ada is a viewer"]);
 
     let sign_in = |scheme| {
         let origin = format!("Origin: {scheme}://{}", file.http);

@@ -35,6 +35,8 @@ pub struct HttpOptions {
     pub allows_token_without_tls: bool,
     /// A file of certificate authorities to trust.
     pub ca_file: Option<PathBuf>,
+    /// The name that the node's certificate must have, instead of the host of its address.
+    pub tls_server_name: Option<String>,
 }
 
 /// Doesn't show the token.
@@ -60,6 +62,9 @@ impl HttpOptions {
         }
         if let Some(path) = &self.ca_file {
             builder = builder.ca_file(path);
+        }
+        if let Some(name) = &self.tls_server_name {
+            builder = builder.tls_server_name(name);
         }
         let client = builder.build().map_err(|error| match error {
             BuildError::TokenWithoutTls { .. } => {
