@@ -216,12 +216,19 @@ where
 }
 
 thread_local! {
-    static RUNS_BLOCKING_INLINE: Cell<bool> = const { Cell::new(false) };
+    /// Set if blocking work runs on this thread. Returns how long a piece of work seems to take.
+    static INLINE_DURATION: Cell<Option<fn() -> Duration>> = const { Cell::new(None) };
 }
 
 /// Makes [`blocking`] run its work on the calling thread from now on. For simulations, which run on a single thread.
 pub fn run_blocking_inline() {
-    RUNS_BLOCKING_INLINE.set(true);
+    run_blocking_inline_with(|| Duration::ZERO);
+}
+
+/// As [`run_blocking_inline`], but the caller gets each result only after the time that `duration` returns. Other tasks
+/// run meanwhile, as they do beside a real thread.
+pub fn run_blocking_inline_with(duration: fn() -> Duration) {
+    INLINE_DURATION.set(Some(duration));
 }
 
 /// Runs `work`, which may block, on a separate thread and waits for its result.
@@ -229,8 +236,13 @@ pub fn run_blocking_inline() {
 /// # Errors
 /// [`TaskError::Panicked`] if it panicked.
 pub async fn blocking<T: Send + 'static>(work: impl FnOnce() -> T + Send + 'static) -> Result<T, TaskError> {
-    if RUNS_BLOCKING_INLINE.get() {
+    if let Some(duration) = INLINE_DURATION.get() {
         let done = std::panic::catch_unwind(std::panic::AssertUnwindSafe(work));
+        let duration = duration();
+        if !duration.is_zero() {
+            // Boxed, so that the futures of real programs don't grow by a timer.
+            Box::pin(sleep(duration)).await;
+        }
         return done.map_err(|panic| TaskError::Panicked(panic_message(&*panic)));
     }
     Task { handle: tokio::task::spawn_blocking(work) }.await
@@ -269,6 +281,14 @@ mod tests {
         let before = now();
         sleep(Duration::from_secs(3600)).await;
         assert_eq!(now().since(before).as_secs(), 3600);
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn inline_work_takes_the_given_time() {
+        run_blocking_inline_with(|| Duration::from_millis(30));
+        let before = now();
+        assert_eq!(blocking(|| std::thread::current().id()).await.unwrap(), std::thread::current().id());
+        assert_eq!(now().since(before), Duration::from_millis(30));
     }
 
     #[tokio::test]
