@@ -153,22 +153,31 @@ impl Topics {
                 let records =
                     batches.iter().flat_map(|batch| batch.records()).skip_while(|record| record.offset < offset);
                 // A batch may have many more records than fit into the page.
-                Ok::<_, ReadError>((partition, records.take(options.records_max).collect::<Vec<_>>()))
+                let records: Vec<_> = records.take(options.records_max).collect();
+                let from = reader.trimmed().map_or(offset, |start| start.max(offset));
+                Ok::<_, ReadError>(Fetched { partition, from, records })
             };
             let available = cursor.0.iter().map(async |(partition, offset)| {
                 let extent = self.extent(partition_of(&meta, *partition)?).await;
                 let extent = extent.map_err(|reason| unavailable(topic, *partition, reason))?;
                 let from = extent.start.max(*offset);
-                let records =
-                    if from < extent.end { fetch(*partition, from, CATCH_UP_TIMEOUT).await?.1 } else { Vec::new() };
-                Ok::<_, ReadError>((*partition, from, records))
+                if from >= extent.end {
+                    return Ok(Fetched { partition: *partition, from, records: Vec::new() });
+                }
+                let fetched = fetch(*partition, from, CATCH_UP_TIMEOUT).await?;
+                // An empty page would tell the caller that it has seen all acknowledged records.
+                if fetched.records.is_empty() && fetched.from < extent.end && options.records_max > 0 {
+                    let reason = format!("the replica that answered doesn't have offset {} yet", fetched.from);
+                    return Err(unavailable(topic, *partition, reason));
+                }
+                Ok(fetched)
             });
             // The cursor skips deleted records also if no record follows them yet.
             let mut cursor = cursor.clone();
             let (mut found, mut failed) = (Vec::new(), None);
             for result in join_all(available).await {
                 match result {
-                    Ok((partition, from, records)) => {
+                    Ok(Fetched { partition, from, records }) => {
                         cursor.0.insert(partition, from);
                         found.extend(Some((partition, records)).filter(|(_, records)| !records.is_empty()));
                     }
@@ -180,9 +189,9 @@ impl Topics {
                 let mut polls: FuturesUnordered<_> = polls.collect();
                 while let Some(result) = polls.next().await {
                     match result {
-                        Ok((_, records)) if records.is_empty() => {}
-                        Ok(some) => {
-                            found.push(some);
+                        Ok(fetched) if fetched.records.is_empty() => {}
+                        Ok(Fetched { partition, records, .. }) => {
+                            found.push((partition, records));
                             break;
                         }
                         Err(error) => failed = failed.or(Some(error)),
@@ -195,6 +204,14 @@ impl Topics {
             }
         })
     }
+}
+
+/// The records that a replica returned.
+struct Fetched {
+    partition: u32,
+    /// The requested offset, or the partition's start if that is later.
+    from: Offset,
+    records: Vec<Record>,
 }
 
 /// Makes a page with an equal share of records from each partition, and moves the cursor past them.

@@ -53,7 +53,7 @@ pub(crate) struct NodeStorage {
     pub(crate) disk: Arc<dyn Disk>,
 }
 
-struct StaticCatalog(TopicMeta);
+pub(crate) struct StaticCatalog(pub(crate) TopicMeta);
 
 impl Catalog for StaticCatalog {
     fn topic<'a>(&'a self, name: &'a str) -> BoxFuture<'a, Result<Option<TopicMeta>, CatalogError>> {

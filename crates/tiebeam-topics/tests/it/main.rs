@@ -9,4 +9,5 @@ mod fetch;
 mod mesh;
 mod power;
 mod producer;
+mod read;
 mod retention;

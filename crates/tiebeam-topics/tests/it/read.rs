@@ -1,0 +1,84 @@
+use std::collections::BTreeSet;
+use std::sync::Arc;
+use std::time::Duration;
+
+use bytes::Bytes;
+use futures::future::BoxFuture;
+use tiebeam_log::Client;
+use tiebeam_topics::catalog::{NewTopic, Retention, TopicAdmin, TopicError, TopicMeta};
+use tiebeam_topics::fetch::{FetchRequest, FetchServer, FetchTransport};
+use tiebeam_topics::group::{AnnouncedMember, Coordinator, JoinError, Member};
+use tiebeam_topics::{Cursor, Offset, ReadOptions, Topics};
+use tiebeam_wire::{NodeId, Role};
+
+use crate::cluster::{Cluster, StaticCatalog, TOPIC, record, small_batches, wait_until, with_timeout};
+
+/// Fails if a reader gets an empty page, and so believes that it has seen all acknowledged records.
+#[tokio::test]
+async fn read_fails_if_only_a_replica_that_is_behind_answers() {
+    let cluster = Cluster::start(3, 1).await;
+    let leader = cluster.leader(0).await;
+    let (id, follower) = cluster.nodes.iter().find(|(id, _)| **id != leader).unwrap();
+    cluster.mesh.cut_off(*id);
+    let producer = cluster.producer("p", small_batches()).await;
+    producer.send(record(0)).await.unwrap();
+    with_timeout(producer.flush()).await.unwrap();
+
+    let client = Client::new(cluster.mesh.of(NodeId(99), Role::Edge));
+    let (replica, catalog) = (OneReplica(follower.server.clone()), Arc::new(StaticCatalog(cluster.topic.clone())));
+    let topics = Topics::new(client, Arc::new(replica), catalog.clone(), catalog, "reader".to_owned());
+    let (cursor, options) = (Cursor([(0, Offset::ZERO)].into()), ReadOptions::default());
+    assert_eq!(
+        topics.read(TOPIC, &cursor, &options).await.unwrap_err().to_string(),
+        "partition 0 of timber can't be read: the replica that answered doesn't have offset 0 yet"
+    );
+
+    cluster.mesh.heal(*id);
+    wait_until(&follower.partitions[0], |partition| partition.end().get() == 1).await;
+    assert_eq!(topics.read(TOPIC, &cursor, &options).await.unwrap().records.len(), 1);
+}
+
+/// Answers all fetches from one replica, without waiting for records.
+struct OneReplica(FetchServer);
+
+impl FetchTransport for OneReplica {
+    fn fetch(&self, _: NodeId, body: Bytes, _: Duration) -> BoxFuture<'static, Result<Bytes, String>> {
+        self.0.clone().answer(FetchRequest { wait_ms: 0, ..FetchRequest::decode(&body).unwrap() }.encode())
+    }
+}
+
+impl TopicAdmin for StaticCatalog {
+    fn list(&self) -> BoxFuture<'_, Result<Vec<TopicMeta>, TopicError>> {
+        unreachable!()
+    }
+
+    fn create(&self, _: NewTopic) -> BoxFuture<'_, Result<TopicMeta, TopicError>> {
+        unreachable!()
+    }
+
+    fn alter<'a>(&'a self, _: &'a str, _: Retention) -> BoxFuture<'a, Result<TopicMeta, TopicError>> {
+        unreachable!()
+    }
+
+    fn add_partitions<'a>(&'a self, _: &'a str, _: u32) -> BoxFuture<'a, Result<TopicMeta, TopicError>> {
+        unreachable!()
+    }
+
+    fn delete<'a>(&'a self, _: &'a str) -> BoxFuture<'a, Result<(), TopicError>> {
+        unreachable!()
+    }
+}
+
+impl Coordinator for StaticCatalog {
+    fn join<'a>(&'a self, _: &'a str, _: &'a str, _: u32) -> BoxFuture<'a, Result<Member, JoinError>> {
+        unreachable!()
+    }
+
+    fn announce(&self, _: BTreeSet<AnnouncedMember>) -> BoxFuture<'_, Result<(), JoinError>> {
+        unreachable!()
+    }
+
+    fn members<'a>(&'a self, _: &'a str) -> BoxFuture<'a, Result<Vec<(String, String)>, JoinError>> {
+        unreachable!()
+    }
+}
