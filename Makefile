@@ -63,7 +63,7 @@ demo: ## build, start five nodes, stream the flights, kill nodes on the way, pri
 ##@ Deeper checks of the code
 .PHONY: sim power oracle loom sanitize mutations fuzz advisories
 
-sim: ## run SEEDS seeds of a cluster on virtual time with crashes, splits, loss and wrong clocks, or one SEED again
+sim: ## run SEEDS seeds of clusters with actors, keys, topics and workflows on virtual time, under faults, or one SEED again
 	cargo build --release -q --locked -p tiebeam-sim
 	$(TARGET)/release/tiebeam-sim $(if $(SEED),--seed $(SEED),--seeds $(SEEDS) --from $(FROM)) $(ARGS)
 

@@ -4,7 +4,7 @@
 /// is never before the process's start time.
 const START_NANOS: u64 = 3_600_000_000_000;
 /// What the wall clocks show when the simulation starts: 2026-01-01, in nanoseconds since 1970.
-const START_WALL_NANOS: u64 = 1_767_225_600_000_000_000;
+pub(crate) const START_WALL_NANOS: u64 = 1_767_225_600_000_000_000;
 const MILLION: i128 = 1_000_000;
 
 /// The clocks of one node.

@@ -4,8 +4,9 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::{Arc, Mutex, MutexGuard};
 
 use tiebeam_wire::NodeId;
-use tiebeam_world::lock;
+use tiebeam_world::{CLOCK_SKEW_MAX, lock};
 
+use crate::clock::START_WALL_NANOS;
 use crate::log::{Entry, Event, Log};
 use crate::network::{Datagram, Network};
 
@@ -24,7 +25,10 @@ pub(crate) struct State {
     pub(crate) log: Log,
     /// The first violated invariant.
     pub(crate) failure: Option<String>,
-    pub(crate) is_healed: bool,
+    /// When the last fault ended.
+    pub(crate) healed_at: Option<u64>,
+    /// The nodes whose processes have ended by themselves, and are to start again.
+    pub(crate) exited: Vec<NodeId>,
     /// The nodes that were removed from the cluster for good, as soon as one node knows it.
     pub(crate) removed: BTreeSet<NodeId>,
     pub(crate) paused_nanos: BTreeMap<NodeId, u64>,
@@ -40,7 +44,8 @@ impl Environment {
             network: Network::new(seed),
             log: Log::default(),
             failure: None,
-            is_healed: false,
+            healed_at: None,
+            exited: Vec::new(),
             removed: BTreeSet::new(),
             paused_nanos: BTreeMap::new(),
             sent_bytes: BTreeMap::new(),
@@ -62,7 +67,35 @@ impl Environment {
     /// Returns whether all faults are over. After that, workloads start nothing that needs time to recover.
     #[must_use]
     pub fn is_healed(&self) -> bool {
-        self.state().is_healed
+        self.healed_at().is_some()
+    }
+
+    /// Returns when the last fault ended, in nanoseconds.
+    pub(crate) fn healed_at(&self) -> Option<u64> {
+        self.state().healed_at
+    }
+
+    /// Returns the true time in milliseconds since 1970.
+    pub(crate) fn wall_clock_ms(&self) -> i64 {
+        i64::try_from((START_WALL_NANOS + self.now()) / 1_000_000).unwrap_or(i64::MAX)
+    }
+
+    /// Returns how far the cluster's clock may be ahead of the true time, if only a minority of the wall clocks was set.
+    /// All clocks may have jumped and run a hundredth fast, and a node compares them with an error.
+    pub(crate) fn clock_lead_ms_max(&self) -> u64 {
+        let state = self.state();
+        let jumped_nanos: u64 = state.paused_nanos.values().sum();
+        (jumped_nanos + state.now / 100) / 1_000_000 + 1_500 * CLOCK_SKEW_MAX.as_secs()
+    }
+
+    /// Returns whether the node was removed from the cluster for good.
+    pub(crate) fn is_removed(&self, node: NodeId) -> bool {
+        self.state().removed.contains(&node)
+    }
+
+    /// Ends the process of the running node as soon as it is idle, and starts it again.
+    pub(crate) fn restart(&self, node: NodeId) {
+        self.state().exited.push(node);
     }
 
     /// Returns how long the node was paused so far, in nanoseconds, including all jumps of its clock.

@@ -163,3 +163,8 @@ pub(crate) fn heal(simulation: &mut Simulation) {
 
 /// The time of the first fault. Until then the cluster forms undisturbed.
 pub(crate) const FIRST_FAULT_NANOS: u64 = 5 * SECOND;
+
+/// How long after healing the network all nodes must see each other, without further losses. A connection that was
+/// almost lost before may fail only now: QUIC doubles the time between probes, and considers a connection idle only
+/// after three of them (RFC 9000, 10.1).
+pub const JOINED_NANOS_MAX: u64 = 10 * SECOND;

@@ -1,20 +1,24 @@
 //! Runs whole nodes in one process, on virtual time, reproducibly from a seed.
 //!
-//! - [`Simulation`] is a cluster of real nodes, with real actors, real clusters, and real QUIC and TLS, over a
-//!   simulated [`network::Network`]. Tests start, crash and pause nodes, cut and degrade links, and change clocks.
+//! - [`Simulation`] is a cluster of nodes with real actors, real membership, and real QUIC and TLS, over a simulated
+//!   [`network::Network`]. Tests start, crash and pause nodes, cut and degrade links, and change clocks.
+//! - [`run`] runs one seed: random [`faults`], and a set of [`workload`]s that check invariants. The set
+//!   [`workload::Nodes`] starts each node as `tiebeam-node` does, with keys, topics and workflows on simulated disks.
 //! - [`interpose`] replaces the clocks and the entropy of the simulating thread, so that the same seed yields the same
 //!   run, byte for byte.
 //!
 //! One thread runs all nodes of a simulation. Time stands still while a node works, and then jumps to the next event.
 //! The contents of the [`log::Log`] depend only on the seed and the program.
 //!
-//! Threads are not simulated: what a node does on other threads is not reproducible. Runs only on Linux.
+//! Threads are not simulated: blocking work runs in place, and its result may be delayed. A node has no HTTP address and
+//! no listener for Kafka's clients here. Runs only on Linux.
 //!
 //! Further reading: ADR 0027.
 
 pub mod interpose;
 
 mod clock;
+mod disks;
 mod environment;
 pub mod faults;
 pub mod log;

@@ -1,16 +1,18 @@
 //! Runs one seed in this process, or many seeds in processes of their own.
 
 use std::io::Write as _;
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 use std::process::{Command, ExitCode};
+use std::sync::OnceLock;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
 use anyhow::Context as _;
-use clap::{Parser, Subcommand};
+use clap::{Parser, Subcommand, ValueEnum as _};
 use tiebeam_sim::log::Log;
 use tiebeam_sim::membership;
 use tiebeam_sim::run::{Outcome, Plan, run};
+use tiebeam_sim::workload::{INTENDED_PANIC, WorkloadSet};
 use tracing::Level;
 
 /// The real time after which a seed counts as stuck. It is far longer than a seed takes on a busy machine.
@@ -18,6 +20,9 @@ const SEED_TIME_MAX: Duration = Duration::from_mins(15);
 
 /// After how many seeds to report progress.
 const SEEDS_PER_REPORT: u64 = 100;
+
+/// The first panic that no workload intended.
+static PANIC: OnceLock<String> = OnceLock::new();
 
 /// Runs whole nodes in one process, on virtual time, reproducibly from a seed.
 #[derive(Debug, Parser)]
@@ -43,19 +48,30 @@ struct Cli {
     /// Number of cores among the nodes. By default all given nodes are cores, or the seed determines the number.
     #[arg(long)]
     cores: Option<u64>,
-    /// Time of the last fault, in virtual seconds. Half a minute without faults follows.
+    /// Time of the last fault, in virtual seconds. A time without faults follows.
     #[arg(long)]
     faults: Option<u64>,
-    /// Run the key-value store on simulated disks instead of the workloads that need no disk.
+    /// The workloads to run. By default `--seed` runs `cluster`, and `--seeds` runs each seed with `cluster` and with
+    /// `nodes`.
     #[arg(long)]
+    workloads: Option<WorkloadSet>,
+    /// Short for `--workloads keys`.
+    #[arg(long, conflicts_with = "workloads")]
     keys: bool,
     /// Log events of this level and above.
     #[arg(long, default_value = "info")]
     level: Level,
-    /// Always write the log to this file. By default it is written only after a failure, to `sim-SEED.log` in the
-    /// directory for temporary files.
+    /// Always write the log to this file. By default it is written only after a failure, to `sim-WORKLOADS-SEED.log`
+    /// in the directory for temporary files.
     #[arg(long)]
     log: Option<PathBuf>,
+}
+
+impl Cli {
+    /// Returns the workloads that the arguments select.
+    fn workloads(&self) -> Option<WorkloadSet> {
+        self.workloads.or_else(|| self.keys.then_some(WorkloadSet::Keys))
+    }
 }
 
 /// Other scenarios.
@@ -103,9 +119,10 @@ fn members(plan: membership::Plan) -> anyhow::Result<ExitCode> {
 
 /// Runs one seed in this process.
 fn run_seed(cli: &Cli, seed: u64) -> anyhow::Result<ExitCode> {
-    silence_intended_panics();
-    start_watchdog(repro_command(cli, seed));
-    let default = plan(cli, seed);
+    let set = cli.workloads().unwrap_or(WorkloadSet::Cluster);
+    watch_panics();
+    start_watchdog(repro_command(cli, set, seed));
+    let default = plan(set, seed);
     let nodes = cli.nodes.unwrap_or(default.nodes);
     let cores = cli.cores.or(cli.nodes).unwrap_or(default.cores);
     let plan = Plan {
@@ -116,6 +133,8 @@ fn run_seed(cli: &Cli, seed: u64) -> anyhow::Result<ExitCode> {
         ..default
     };
     let Outcome { failure, log, joined_after } = run(plan);
+    // The supervisors of a whole node would hide a panic.
+    let failure = failure.or_else(|| PANIC.get().filter(|_| set == WorkloadSet::Nodes).cloned());
     let mut out = std::io::stdout().lock();
     if let Some(path) = &cli.log {
         write_log(&log, path)?;
@@ -125,15 +144,15 @@ fn run_seed(cli: &Cli, seed: u64) -> anyhow::Result<ExitCode> {
         writeln!(out, "seed {seed}: {:016x}, {} events, joined after {joined_ms} ms", log.hash(), log.count())?;
         return Ok(ExitCode::SUCCESS);
     };
-    let path = cli.log.clone().unwrap_or_else(|| std::env::temp_dir().join(format!("sim-{seed}.log")));
+    let path = cli.log.clone().unwrap_or_else(|| std::env::temp_dir().join(format!("sim-{}-{seed}.log", name(set))));
     write_log(&log, &path)?;
-    writeln!(out, "{}   # {failure} (log: {})", repro_command(cli, seed), path.display())?;
+    writeln!(out, "{}   # {failure} (log: {})", repro_command(cli, set, seed), path.display())?;
     Ok(ExitCode::FAILURE)
 }
 
 /// Returns the command that repeats the run.
-fn repro_command(cli: &Cli, seed: u64) -> String {
-    let arguments = arguments(cli);
+fn repro_command(cli: &Cli, set: WorkloadSet, seed: u64) -> String {
+    let arguments = arguments(cli, set);
     if arguments.is_empty() {
         format!("make sim SEED={seed}")
     } else {
@@ -141,17 +160,25 @@ fn repro_command(cli: &Cli, seed: u64) -> String {
     }
 }
 
-fn plan(cli: &Cli, seed: u64) -> Plan {
-    if cli.keys { Plan::keys(seed) } else { Plan::new(seed) }
+const fn plan(set: WorkloadSet, seed: u64) -> Plan {
+    match set {
+        WorkloadSet::Cluster => Plan::new(seed),
+        WorkloadSet::Keys => Plan::keys(seed),
+        WorkloadSet::Nodes => Plan::nodes(seed),
+    }
+}
+
+fn name(set: WorkloadSet) -> String {
+    set.to_possible_value().map(|value| value.get_name().to_owned()).unwrap_or_default()
 }
 
 /// Returns the arguments that differ from the defaults.
-fn arguments(cli: &Cli) -> String {
+fn arguments(cli: &Cli, set: WorkloadSet) -> String {
     let nodes = cli.nodes.map(|nodes| format!("--nodes {nodes}"));
     let cores = cli.cores.map(|cores| format!("--cores {cores}"));
     let faults = cli.faults.map(|faults| format!("--faults {faults}"));
-    let keys = cli.keys.then(|| "--keys".to_owned());
-    nodes.into_iter().chain(cores).chain(faults).chain(keys).collect::<Vec<_>>().join(" ")
+    let set = (set != WorkloadSet::Cluster).then(|| format!("--workloads {}", name(set)));
+    nodes.into_iter().chain(cores).chain(faults).chain(set).collect::<Vec<_>>().join(" ")
 }
 
 /// Ends the process if the seed doesn't finish. Nodes may keep each other busy without any progress of virtual time.
@@ -169,16 +196,17 @@ fn start_watchdog(repro_command: String) {
 fn run_seeds(cli: &Cli, count: u64) -> anyhow::Result<ExitCode> {
     let executable = std::env::current_exe().context("can't determine the path of this program")?;
     let (next, failed) = (AtomicU64::new(0), AtomicU64::new(0));
+    let sets = cli.workloads().map_or_else(|| vec![WorkloadSet::Cluster, WorkloadSet::Nodes], |set| vec![set]);
     let work = || loop {
         let at = next.fetch_add(1, Ordering::Relaxed);
         if at >= count {
             return anyhow::Ok(());
         }
         let seed = cli.from + at;
-        let mut command = Command::new(&executable);
-        command.args(["--seed", &seed.to_string(), "--level", &cli.level.to_string()]);
-        command.args(arguments(cli).split_whitespace());
-        let fails = u64::from(!succeeds(cli, seed, command)?);
+        let mut fails = 0;
+        for set in &sets {
+            fails |= u64::from(!succeeds(cli, &executable, *set, seed)?);
+        }
         let failures = failed.fetch_add(fails, Ordering::Relaxed) + fails;
         if (at + 1).is_multiple_of(SEEDS_PER_REPORT) {
             writeln!(std::io::stderr(), "at seed {seed}, {failures} failed so far")?;
@@ -194,7 +222,10 @@ fn run_seeds(cli: &Cli, count: u64) -> anyhow::Result<ExitCode> {
 }
 
 /// Runs a seed. Prints its output if it fails. Returns whether it succeeded.
-fn succeeds(cli: &Cli, seed: u64, mut command: Command) -> anyhow::Result<bool> {
+fn succeeds(cli: &Cli, executable: &Path, set: WorkloadSet, seed: u64) -> anyhow::Result<bool> {
+    let mut command = Command::new(executable);
+    command.args(["--seed", &seed.to_string(), "--level", &cli.level.to_string()]);
+    command.args(arguments(cli, set).split_whitespace());
     let output = command.output().context("seed can't be run")?;
     if output.status.success() {
         return Ok(true);
@@ -202,12 +233,12 @@ fn succeeds(cli: &Cli, seed: u64, mut command: Command) -> anyhow::Result<bool> 
     let mut out = std::io::stdout().lock();
     out.write_all(&output.stdout)?;
     if output.stdout.is_empty() {
-        writeln!(out, "{}   # exited with {}", repro_command(cli, seed), output.status)?;
+        writeln!(out, "{}   # exited with {}", repro_command(cli, set, seed), output.status)?;
     }
     Ok(false)
 }
 
-fn write_log(log: &Log, path: &std::path::Path) -> anyhow::Result<()> {
+fn write_log(log: &Log, path: &Path) -> anyhow::Result<()> {
     let file = std::fs::File::create(path).with_context(|| format!("log {} can't be written", path.display()))?;
     let mut file = std::io::BufWriter::new(file);
     for entry in log.entries() {
@@ -216,11 +247,12 @@ fn write_log(log: &Log, path: &std::path::Path) -> anyhow::Result<()> {
     file.flush().context("log can't be written")
 }
 
-/// Suppresses the messages of intended panics. The log contains everything relevant about them.
-fn silence_intended_panics() {
+/// Suppresses the messages of intended panics, about which the log has everything relevant, and records the others.
+fn watch_panics() {
     let default = std::panic::take_hook();
     std::panic::set_hook(Box::new(move |panic| {
-        if panic.payload_as_str() != Some(tiebeam_sim::workload::INTENDED_PANIC) {
+        if panic.payload_as_str() != Some(INTENDED_PANIC) {
+            PANIC.get_or_init(|| panic.to_string().replace('\n', " "));
             default(panic);
         }
     }));

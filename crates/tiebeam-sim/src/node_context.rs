@@ -1,6 +1,8 @@
 //! The part of a node that workloads use.
 
+use std::ops::Range;
 use std::sync::Arc;
+use std::time::Duration;
 
 use tiebeam_wire::{Incarnation, NodeId};
 
@@ -32,6 +34,11 @@ impl NodeContext {
         self.system.incarnation()
     }
 
+    /// Returns the node's id and incarnation, which identify one run of its process.
+    pub(crate) fn process(&self) -> (NodeId, Incarnation) {
+        (self.node(), self.incarnation())
+    }
+
     /// Returns another node at random.
     #[must_use]
     pub fn other(&self) -> NodeId {
@@ -43,6 +50,16 @@ impl NodeContext {
 
 /// Returns a random number from `range`, determined by the seed.
 #[must_use]
-pub fn random_in(range: std::ops::Range<u64>) -> u64 {
+pub fn random_in(range: Range<u64>) -> u64 {
     range.start + tiebeam_world::random() % (range.end - range.start).max(1)
+}
+
+/// Returns one of `choices` at random.
+pub(crate) fn pick<T: Copy>(choices: &[T]) -> T {
+    choices[usize::try_from(random_in(0..choices.len() as u64)).unwrap_or(0)]
+}
+
+/// Sleeps for a random number of milliseconds.
+pub(crate) async fn sleep_ms_in(range: Range<u64>) {
+    tiebeam_world::sleep(Duration::from_millis(random_in(range))).await;
 }

@@ -2,14 +2,16 @@
 //! recover.
 
 use std::sync::Arc;
+use std::time::Duration;
 
 use futures::FutureExt;
 use tiebeam_wire::NodeId;
 use tracing::Level;
 
-use crate::faults;
+pub use crate::faults::JOINED_NANOS_MAX;
+use crate::faults::{self, Fault};
 use crate::log::Log;
-use crate::node_context::NodeContext;
+use crate::node_context::{NodeContext, random_in};
 use crate::simulation::{SECOND, Simulation, Work, run_simulated};
 use crate::workload::{self, FinalState, Workload, WorkloadSet};
 
@@ -58,12 +60,17 @@ impl Plan {
         let (nodes, cores, spares) = if seed.is_multiple_of(3) { (5, 5, 2) } else { (4, 3, 0) };
         Self { nodes, cores, spares, faults_until_s: 90, workload_set: WorkloadSet::Keys, ..Self::new(seed) }
     }
+
+    /// One virtual minute with the nodes of [`Plan::keys`], which run whole: with keys, topics and workflows.
+    #[must_use]
+    pub const fn nodes(seed: u64) -> Self {
+        Self { faults_until_s: 60, quiet_s: 12, workload_set: WorkloadSet::Nodes, ..Self::keys(seed) }
+    }
 }
 
-/// How long after healing the network all nodes must see each other, without further losses. A connection that was
-/// almost lost before may fail only now: QUIC doubles the time between probes, and considers a connection idle only
-/// after three of them (RFC 9000, 10.1).
-pub const JOINED_NANOS_MAX: u64 = 10 * SECOND;
+/// How long after healing the workloads may take to finish. It is longer than any clock is wrong by, since a timer
+/// fires late if a wrong clock started it.
+const FINISHED_NANOS_MAX: u64 = 180 * SECOND;
 
 /// The result of a run.
 #[derive(Debug)]
@@ -83,6 +90,9 @@ pub fn run(plan: Plan) -> Outcome {
 }
 
 fn simulate(plan: Plan) -> Outcome {
+    if plan.workload_set == WorkloadSet::Nodes {
+        tiebeam_world::run_blocking_inline_with(blocking_duration);
+    }
     let workloads = workload::of(plan.workload_set);
     let work = begin(&workloads);
     let mut simulation = match Simulation::with_roles(plan.seed, plan.nodes, plan.cores, plan.level, work) {
@@ -93,6 +103,11 @@ fn simulate(plan: Plan) -> Outcome {
     let env = Arc::clone(simulation.env());
     drop(simulation);
     Outcome { failure: env.failure(), log: env.take_log(), joined_after }
+}
+
+/// Returns how long a piece of work on a blocking thread takes: mostly no time, otherwise up to 64 ms.
+fn blocking_duration() -> Duration {
+    Duration::from_millis(if random_in(0..2) == 0 { 0 } else { 1 << random_in(0..7) })
 }
 
 /// Starts all workloads whenever a node starts.
@@ -120,20 +135,52 @@ fn run_phases(plan: Plan, simulation: &mut Simulation, workloads: &[Arc<dyn Work
         if simulation.env().failure().is_some() {
             return None;
         }
+        let fault = match (plan.workload_set, fault) {
+            // Timers and retention tolerate wrong wall clocks on a minority of the cores.
+            (WorkloadSet::Nodes, Fault::Wall(node, seconds)) => {
+                Fault::Wall(if node.0 <= plan.cores { NodeId(1) } else { node }, seconds / 20)
+            }
+            (_, fault) => fault,
+        };
         simulation.env().log(NodeId(0), fault.to_string());
         fault.apply(simulation);
     }
     simulation.run_until(until);
     simulation.env().log(NodeId(0), "all faults are over".to_owned());
     faults::heal(simulation);
-    simulation.env().state().is_healed = true;
+    simulation.env().state().healed_at = Some(until);
     let joined_at = wait_until_joined(simulation, until + JOINED_NANOS_MAX)?;
     simulation.run_until(until + plan.quiet_s * SECOND);
-    let latest = remaining_nodes(simulation).into_iter().map(|node| (node, simulation.incarnation(node))).collect();
-    let quiet_from = until + JOINED_NANOS_MAX;
-    let end = FinalState { latest, quiet_from, env: Arc::clone(simulation.env()) };
+    let end = wait_until_finished(simulation, workloads, until)?;
     workloads.iter().for_each(|workload| workload.check(&end));
     Some(joined_at - until)
+}
+
+/// Runs until no workload waits for anything, and returns the state then.
+fn wait_until_finished(
+    simulation: &mut Simulation,
+    workloads: &[Arc<dyn Workload>],
+    healed_at: u64,
+) -> Option<FinalState> {
+    let (env, mut logged) = (Arc::clone(simulation.env()), String::new());
+    while env.failure().is_none() {
+        let latest = remaining_nodes(simulation).into_iter().map(|node| (node, simulation.incarnation(node))).collect();
+        let end = FinalState { latest, quiet_from: healed_at + JOINED_NANOS_MAX, env: Arc::clone(&env) };
+        match workloads.iter().find_map(|workload| workload.unfinished(&end)) {
+            None => return Some(end),
+            Some(unfinished) if env.now() >= healed_at + FINISHED_NANOS_MAX => {
+                env.fail(format!("{} s after healing, {unfinished}", FINISHED_NANOS_MAX / SECOND));
+            }
+            Some(unfinished) => {
+                if unfinished != logged {
+                    env.log(NodeId(0), format!("the run goes on: {unfinished}"));
+                    logged = unfinished;
+                }
+                simulation.run_until(env.now() + SECOND / 4);
+            }
+        }
+    }
+    None
 }
 
 /// Returns the nodes that were not removed from the cluster.

@@ -24,7 +24,7 @@ use crate::socket::address;
 
 /// A second in nanoseconds.
 pub const SECOND: u64 = 1_000_000_000;
-const CLUSTER: &str = "skies";
+pub(crate) const CLUSTER: &str = "skies";
 /// The number of nodes that serve as seeds for the others.
 const SEED_NODES: usize = 2;
 
@@ -207,6 +207,11 @@ impl Simulation {
                 host.run(next);
             }
             self.env.state().current_node = NodeId(0);
+            let exited = std::mem::take(&mut self.env.state().exited);
+            for node in exited {
+                self.crash(node);
+                self.start(node);
+            }
         }
     }
 

@@ -2,17 +2,21 @@
 //!
 //! A workload covers one feature. It consists of actors, and of records outside of the nodes in which the actors note
 //! what they did and observed. Violations are reported at once with [`Environment::fail`]. What must hold eventually is
-//! checked at the end, after a while without faults. For a new feature, add a file here and a line in [`of`].
+//! checked at the end, after a while without faults. For a new feature, add a file here and a line in [`of`],
+//! or in [`Nodes`] if it needs a whole node.
 
 mod calls;
 mod groups;
 mod keys;
 mod links;
 mod members;
+mod nodes;
 mod quorum;
 mod services;
 mod streams;
+mod topics;
 mod virtual_actors;
+mod workflows;
 mod workload_set;
 
 use std::collections::BTreeMap;
@@ -29,6 +33,7 @@ pub use groups::Groups;
 pub use keys::Keys;
 pub use links::Links;
 pub use members::Members;
+pub use nodes::Nodes;
 pub use quorum::Quorum;
 pub use services::Services;
 pub use streams::Streams;
@@ -39,6 +44,13 @@ pub use workload_set::{WorkloadSet, of};
 pub trait Workload: Send + Sync {
     /// Starts on a node that has just started, within its runtime.
     fn begin(&self, node_ctx: NodeContext) -> BoxFuture<'static, ()>;
+
+    /// Describes what the workload still waits for after the faults. The run goes on until there is nothing, and fails
+    /// if that takes too long. Default: nothing.
+    fn unfinished(&self, end: &FinalState) -> Option<String> {
+        let _ = end;
+        None
+    }
 
     /// Checks what must hold at the end, after all nodes were running and connected for a while.
     fn check(&self, end: &FinalState);

@@ -24,12 +24,14 @@ use tiebeam_kv::Kv;
 use tiebeam_kv::testkit::Caller;
 use tiebeam_layout::LayoutManager;
 use tiebeam_log::{Client, Route};
+use tiebeam_node::Handle;
 use tiebeam_wire::{GroupId, NodeId, Role};
 use tiebeam_world::lock;
 
 use self::records::SharedRecords;
 use super::{FinalState, Workload};
-use crate::node_context::{NodeContext, random_in};
+use crate::faults::JOINED_NANOS_MAX;
+use crate::node_context::{NodeContext, random_in, sleep_ms_in};
 use crate::simulation::SECOND;
 
 /// The number of callers on each node, and the number of keys that they use at the same time.
@@ -39,9 +41,38 @@ const KEYS: u64 = 3;
 const SPAN: u64 = 10 * SECOND;
 
 /// Checks the key-value store.
-#[derive(Debug, Default)]
+#[derive(Clone, Debug, Default)]
 pub struct Keys {
     records: SharedRecords,
+}
+
+impl Keys {
+    /// Uses the key store of a whole node. The callers stop after a reply in the time without faults, so that the
+    /// replicas come to rest.
+    pub(super) fn begin_on_node(&self, node_ctx: &NodeContext, handle: &Handle) {
+        let (node_ctx, kv, records) = (node_ctx.clone(), handle.kv().clone(), Arc::clone(&self.records));
+        drop(tiebeam_world::spawn("sim.cores", cores::change(node_ctx.clone(), handle.layout().clone())));
+        drop(tiebeam_world::spawn("sim.watch", watch::watch(node_ctx.clone(), kv.clone(), Arc::clone(&records))));
+        let caller =
+            tiebeam_world::spawn("sim.keys", run_caller(node_ctx.clone(), kv.clone(), Arc::clone(&records), 1_000));
+        let lock_holder = tiebeam_world::spawn("sim.lock", lock::compete(node_ctx.clone(), kv, Arc::clone(&records)));
+        drop(tiebeam_world::spawn("sim.keys", async move {
+            let answered_at = || lock(&records).answered_at.get(&node_ctx.node()).copied().unwrap_or(0);
+            while node_ctx.env.healed_at().is_none_or(|at| answered_at() < at + JOINED_NANOS_MAX) {
+                tiebeam_world::sleep(Duration::from_secs(1)).await;
+            }
+            caller.abort();
+            lock_holder.abort();
+        }));
+    }
+
+    /// Describes a node whose callers have had no reply in the time without faults.
+    pub(super) fn unanswered(&self, end: &FinalState) -> Option<String> {
+        let records = lock(&self.records);
+        let node =
+            end.latest.keys().find(|node| records.answered_at.get(node).is_none_or(|at| *at < end.quiet_from))?;
+        Some(format!("no caller on {node} got a reply after all faults had ended"))
+    }
 }
 
 impl Workload for Keys {
@@ -60,7 +91,8 @@ impl Workload for Keys {
                 drop(tiebeam_world::spawn("sim.replica", replica));
             }
             for _ in 0..CALLERS {
-                drop(tiebeam_world::spawn("sim.keys", run_caller(node_ctx.clone(), kv.clone(), Arc::clone(&records))));
+                let caller = run_caller(node_ctx.clone(), kv.clone(), Arc::clone(&records), 200);
+                drop(tiebeam_world::spawn("sim.keys", caller));
             }
             drop(tiebeam_world::spawn("sim.watch", watch::watch(node_ctx.clone(), kv.clone(), Arc::clone(&records))));
             drop(tiebeam_world::spawn("sim.lock", lock::compete(node_ctx, kv, records)));
@@ -69,19 +101,13 @@ impl Workload for Keys {
     }
 
     fn check(&self, final_state: &FinalState) {
+        self.unanswered(final_state).into_iter().for_each(|unanswered| final_state.env.fail(unanswered));
         let records = lock(&self.records);
         let counted = format!(
             "keys: {} asked, {} answered, {}, {}",
             records.next, records.answered, records.watched, records.locks
         );
         final_state.env.log(NodeId(0), counted);
-        for node in final_state
-            .latest
-            .keys()
-            .filter(|node| records.answered_at.get(node).is_none_or(|at| *at < final_state.quiet_from))
-        {
-            final_state.env.fail(format!("no caller on {node} got a reply after all faults had ended"));
-        }
         for (key, history) in &records.histories {
             let history: Vec<_> = history.values().copied().collect();
             if let Err(violation) = check::<Register>(&history) {
@@ -98,10 +124,10 @@ impl Workload for Keys {
 }
 
 /// Runs one operation after the other. An operation that is pending when the node crashes may have been applied.
-async fn run_caller(node_ctx: NodeContext, kv: Kv, records: SharedRecords) {
+async fn run_caller(node_ctx: NodeContext, kv: Kv, records: SharedRecords, pause_ms_max: u64) {
     let mut caller = Caller::new(kv.clone());
     loop {
-        tiebeam_world::sleep(Duration::from_millis(random_in(0..200))).await;
+        sleep_ms_in(0..pause_ms_max).await;
         if random_in(0..500) == 0 {
             // Watchers that are further behind receive an error.
             if let Ok(Some(pair)) = kv.get("keys/mark").await {

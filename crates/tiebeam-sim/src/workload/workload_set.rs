@@ -6,18 +6,21 @@ use super::groups::Groups;
 use super::keys::Keys;
 use super::links::Links;
 use super::members::Members;
+use super::nodes::Nodes;
 use super::quorum::Quorum;
 use super::services::Services;
 use super::streams::Streams;
 use super::virtual_actors::VirtualActors;
 
 /// Selects the workloads of a run.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, clap::ValueEnum)]
 pub enum WorkloadSet {
     /// Workloads that need no disk.
     Cluster,
     /// The key-value store, on simulated disks.
     Keys,
+    /// Whole nodes with keys, topics and workflows, on simulated disks.
+    Nodes,
 }
 
 /// Returns the workloads of a set.
@@ -35,5 +38,6 @@ pub fn of(workload_set: WorkloadSet) -> Vec<Arc<dyn Workload>> {
             Arc::new(VirtualActors::default()),
         ],
         WorkloadSet::Keys => vec![Arc::new(Keys::default())],
+        WorkloadSet::Nodes => vec![Arc::new(Nodes::default())],
     }
 }

@@ -24,7 +24,7 @@ fn same_seed_gives_the_same_run_in_two_processes() {
 
 #[test]
 fn fixed_seeds_hold() {
-    let output = sim(&["--seeds", "3", "--from", "100", "--faults", "30"]);
+    let output = sim(&["--seeds", "3", "--from", "100", "--faults", "30", "--workloads", "cluster"]);
     assert!(output.status.success(), "{}", output_text(&output));
     assert_eq!(output_text(&output), "3 of 3 seeds hold, from 100\n");
 }
@@ -32,9 +32,27 @@ fn fixed_seeds_hold() {
 /// Edges know their quorum status only from cores.
 #[test]
 fn seeds_with_edges_hold() {
-    let output = sim(&["--seeds", "2", "--from", "200", "--nodes", "5", "--cores", "3", "--faults", "30"]);
+    let nodes = ["--nodes", "5", "--cores", "3", "--faults", "30", "--workloads", "cluster"];
+    let output = sim(&[&["--seeds", "2", "--from", "200"][..], &nodes].concat());
     assert!(output.status.success(), "{}", output_text(&output));
     assert_eq!(output_text(&output), "2 of 2 seeds hold, from 200\n");
+}
+
+/// Whole nodes run by default. The third seed has spare cores.
+#[test]
+fn whole_nodes_keep_their_records_and_end_their_workflows() {
+    let output = sim(&["--seeds", "3", "--from", "1", "--faults", "12"]);
+    assert_eq!(output_text(&output), "3 of 3 seeds hold, from 1\n");
+    assert!(output.status.success());
+}
+
+/// Fails if a thread, a real file or an address influences the key store, topics or workflows.
+#[test]
+fn same_seed_gives_the_same_run_of_whole_nodes() {
+    let run = || output_text(&sim(&["--seed", "4", "--workloads", "nodes", "--faults", "8"]));
+    let (first, again) = (run(), run());
+    assert!(first.starts_with("seed 4: "), "{first}");
+    assert_eq!(first, again);
 }
 
 /// Without nodes the workloads can't succeed. The output must contain the command that repeats the run.

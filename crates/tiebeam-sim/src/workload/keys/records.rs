@@ -6,15 +6,15 @@ use std::sync::{Arc, Mutex};
 
 use tiebeam_history::{RegisterOperation, Timed};
 use tiebeam_kv::{Changes, Revision};
-use tiebeam_storage::fault::MemDisk;
 use tiebeam_wire::NodeId;
+
+use crate::disks::Disks;
 
 pub(super) type SharedRecords = Arc<Mutex<Records>>;
 
 #[derive(Debug, Default)]
 pub(super) struct Records {
-    /// The contents of the cores' disks, which survive crashes.
-    pub(super) disks: BTreeMap<NodeId, MemDisk>,
+    pub(super) disks: Disks,
     /// Whether idle replicas quiesce in this run. The first replica that starts decides it.
     pub(super) quiescing: Option<Quiescing>,
     /// The operations on each key, by their numbers.

@@ -1,0 +1,83 @@
+//! The simulated disks of the nodes. They survive crashes, but may lose what wasn't synced.
+
+use std::collections::BTreeMap;
+use std::sync::{Arc, Mutex};
+use std::time::Duration;
+
+use tiebeam_log::Starts;
+use tiebeam_storage::fault::MemDisk;
+use tiebeam_storage::{Config, Driver, SnapshotStore, Wal};
+use tiebeam_wire::NodeId;
+use tiebeam_world::lock;
+use tokio::sync::Notify;
+
+use crate::node_context::{NodeContext, pick, random_in};
+
+const DIR: &str = "data";
+/// Segments are small, so that short runs seal and delete some.
+const SEGMENT_BYTES: u64 = 256 * 1024;
+
+/// The disks of all nodes. Clones share them.
+#[derive(Clone, Debug, Default)]
+pub(crate) struct Disks(Arc<Mutex<BTreeMap<NodeId, MemDisk>>>);
+
+/// The open storage of a node.
+pub(crate) struct Storage {
+    pub(crate) wal: Wal,
+    pub(crate) snapshots: SnapshotStore,
+    pub(crate) starts: Starts,
+    /// Whether an operation of the disk is going to fail.
+    pub(crate) will_fail: bool,
+}
+
+impl Disks {
+    /// Opens the storage of a node that has just started.
+    pub(crate) fn open(&self, node_ctx: &NodeContext) -> anyhow::Result<Storage> {
+        let (disk, will_fail) = self.after_crash(node_ctx);
+        let (due, disk) = (Arc::new(Notify::new()), Arc::new(disk));
+        let notify = Arc::clone(&due);
+        // With a small cache, readers that are behind read from the disk.
+        let cache_bytes_max = pick(&[16 * 1024, 64 * 1024 * 1024]);
+        let config = Config { segment_bytes_max: SEGMENT_BYTES, cache_bytes_max, ..Config::new(DIR) };
+        let (wal, driver, _) = Wal::open_driven(config, disk.clone(), move || notify.notify_one())?;
+        drop(tiebeam_world::spawn("sim.disk", write(driver, due)));
+        let snapshots = SnapshotStore::open(DIR, disk.clone())?;
+        let starts = Starts::load(DIR, disk, node_ctx.incarnation())?;
+        Ok(Storage { wal, snapshots, starts, will_fail })
+    }
+
+    /// Returns the disk as the node finds it: intact, or without some of the unsynced data. The last founder sometimes
+    /// gets an empty disk, or one that will fail, which the second value tells.
+    fn after_crash(&self, node_ctx: &NodeContext) -> (MemDisk, bool) {
+        let mut disks = lock(&self.0);
+        let before = disks.entry(node_ctx.node()).or_default();
+        let is_last = node_ctx.cluster.voters().nodes.iter().max() == Some(&node_ctx.node());
+        let (is_unreliable, chance) = (is_last && !node_ctx.env.is_healed(), random_in(0..8));
+        let (disk, event) = match chance {
+            0 if is_unreliable => (MemDisk::new(), "finds its disk empty"),
+            0..4 => (before.crash(tiebeam_world::random()), "lost power"),
+            _ => (before.kill(), "was killed"),
+        };
+        let will_fail = is_unreliable && chance == 7;
+        if will_fail {
+            disk.fail_at(usize::try_from(random_in(50..2_000)).unwrap_or(0));
+        }
+        node_ctx.env.log(node_ctx.node(), event.to_owned());
+        *before = disk.clone();
+        (disk, will_fail)
+    }
+}
+
+/// Writes queued batches at the speed of the simulated disk. Some disks are slow.
+async fn write(mut driver: Driver, due: Arc<Notify>) {
+    let slowest_us = pick(&[500, 5_000, 5_000, 100_000]);
+    loop {
+        due.notified().await;
+        loop {
+            tiebeam_world::sleep(Duration::from_micros(random_in(100..slowest_us))).await;
+            if !driver.write() {
+                break;
+            }
+        }
+    }
+}

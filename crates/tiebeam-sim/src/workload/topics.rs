@@ -1,0 +1,79 @@
+//! All nodes produce, read and consume records of two topics: one keeps everything, the other deletes by age.
+//!
+//! Invariants: an offset has one record and a record has one offset, for producers, readers, replicas and consumers
+//! alike. The records of a producer keep their order, also across restarts of its node. A read sees all records that
+//! were acknowledged before it, and skips only those that are old enough to be deleted. The state of a consumer results
+//! from exactly the records before its offset. At the end every reader, replica, consumer and consumer group has
+//! reached the end of each partition, and the old records are gone.
+
+mod consumers;
+mod partition_log;
+mod producers;
+mod readers;
+mod records;
+
+use std::time::Duration;
+
+use futures::future::join5;
+use tiebeam_node::{ConsumerSpec, Handle};
+use tiebeam_topics::catalog::{NewTopic, Retention, TopicMeta};
+use tiebeam_wire::NodeId;
+
+use self::records::{AGE_MS_MAX, EVENTS, ORDERS, SharedRecords, Topic};
+use super::FinalState;
+use crate::node_context::NodeContext;
+
+/// Checks topics on whole nodes. Clones share their records.
+#[derive(Clone, Debug, Default)]
+pub(super) struct Topics {
+    records: SharedRecords,
+}
+
+impl Topics {
+    /// Starts the producers, readers and the member of a consumer group on a node.
+    pub(super) fn begin(&self, node_ctx: &NodeContext, handle: &Handle) {
+        for topic in [ORDERS, EVENTS] {
+            let (client, handle) = (self.records.client(node_ctx, topic), handle.clone());
+            drop(tiebeam_world::spawn("sim.topics", async move {
+                let meta = create(&handle, topic).await;
+                let of_orders = async {
+                    if topic == ORDERS {
+                        let resuming = producers::resume(&client, &handle);
+                        let (group, committed) =
+                            (consumers::join_group(&client, &handle), consumers::read_states(&client, &handle, &meta));
+                        futures::future::join3(resuming, group, committed).await;
+                    }
+                };
+                let (all, own) = (readers::read(&client, &handle), readers::read_replicas(&client, &handle, &meta));
+                let extents = readers::read_extents(&client, &handle, &meta);
+                Box::pin(join5(producers::publish(&client, &handle), all, own, extents, of_orders)).await;
+            }));
+        }
+    }
+
+    /// Returns the consumer that runs beside the leaders of partitions.
+    pub(super) fn consumer(&self, node_ctx: &NodeContext) -> ConsumerSpec {
+        consumers::spec(self.records.client(node_ctx, ORDERS))
+    }
+
+    /// Describes a producer, reader or consumer that hasn't finished.
+    pub(super) fn unfinished(&self, end: &FinalState) -> Option<String> {
+        self.records.lock().unfinished(end)
+    }
+
+    pub(super) fn check(&self, end: &FinalState) {
+        end.env.log(NodeId(0), self.records.lock().to_string());
+    }
+}
+
+/// Creates a topic, as all nodes do at the same time.
+async fn create(handle: &Handle, topic: Topic) -> TopicMeta {
+    let retention = Retention { max_age_ms: (topic == EVENTS).then_some(AGE_MS_MAX), ..Retention::default() };
+    let new = NewTopic { name: topic.name.to_owned(), partitions: topic.partitions, replicas: Some(3), retention };
+    loop {
+        match handle.topics().create_with(new.clone()).await {
+            Ok(meta) => return meta,
+            Err(_) => tiebeam_world::sleep(Duration::from_millis(500)).await,
+        }
+    }
+}
