@@ -345,6 +345,9 @@ impl Runner {
         }
         let is_stuck = matches!(events.last(), Some(Event::Stuck { .. }));
         let ends = events.last().is_some_and(Event::is_end);
+        if tiebeam_world::mutation("sleep-on-report") {
+            self.seen = self.inbox.borrow().last_number();
+        }
         let sleep = (!ends && self.is_idle()).then(|| Sleep {
             until_ms: self.execution.next_timer().map_or(i64::MAX, |(at_ms, _)| at_ms),
             seen: self.seen,
