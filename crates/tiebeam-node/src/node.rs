@@ -200,6 +200,20 @@ impl Node {
         self.status.subsystems().kafka
     }
 
+    /// Returns the node's health, for a simulation, which has no HTTP address to ask.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn health(&self) -> tiebeam_api::Health {
+        tiebeam_admin::Source::health(&*self.status)
+    }
+
+    /// Returns the node's replicas, for a simulation; `None` on an edge.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn groups(&self) -> Option<&Groups> {
+        self.status.subsystems().replicas.as_ref().map(Replicas::groups)
+    }
+
     /// Applies the certificates, keys, authority, cookies, revocations and access rules of `config`, without closing
     /// connections. Everything else needs a restart; a warning is logged if it differs.
     ///

@@ -108,7 +108,7 @@ impl Nodes {
             if will_fail && (!health.live || env.is_healed()) {
                 return Ok(());
             }
-            anyhow::ensure!(health.live || env.is_removed(node_ctx.node()), "{}", health.reasons.join("; "));
+            anyhow::ensure!(health.live, "{}", health.reasons.join("; "));
             lock(&self.unready).insert(key, health.reasons);
             if let Some(groups) = node.groups() {
                 lock(&self.versions).insert(node_ctx.node(), node_ctx.cluster.version());
