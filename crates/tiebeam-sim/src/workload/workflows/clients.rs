@@ -39,9 +39,9 @@ pub(super) async fn run(client: Client, workflows: Workflows) {
 
 fn add_instance(client: &Client) -> String {
     // The interpreter works through a long list in several slices, on a blocking thread.
-    let batch = Kind::Batch(pick(&[1, 1_500, 3_000]));
+    let batch = Kind::Batch(pick(&[1, 5_000, 5_000]));
     let order = pick(&[Kind::Order, Kind::Order, Kind::DeclinedOrder, Kind::CancelledOrder]);
-    let instance = Instance::new(pick(&[order, batch, Kind::Delivery]), client.node_ctx.process());
+    let instance = Instance::new(pick(&[order, order, batch, batch, Kind::Delivery]), client.node_ctx.process());
     let instances = &mut client.records.lock().instances;
     let id = format!("w{}", instances.len());
     instances.insert(id.clone(), instance);

@@ -49,7 +49,7 @@ pub(super) async fn finish(client: &Client, workflows: &Workflows, token: &str) 
         return report(client, workflows, SHIP, token).await;
     };
     let report = async {
-        sleep_ms_in(0..30).await;
+        sleep_ms_in(5..25).await;
         report(client, workflows, PACK, token).await;
     };
     futures::future::join(send_list(client, workflows, token, items), report).await;
@@ -58,9 +58,9 @@ pub(super) async fn finish(client: &Client, workflows: &Workflows, token: &str) 
 async fn send_list(client: &Client, workflows: &Workflows, token: &str, items: u64) {
     let (id, _) = token.split_once('/').unwrap_or_default();
     while client.instance(id, |instance| instance.signals.is_empty()) {
-        sleep_ms_in(0..10).await;
+        sleep_ms_in(0..8).await;
         let value = client.new_value(id, SIGNAL);
-        match workflows.signal(id, ITEMS, format!("{:?}", Vec::from_iter(0..items))).await {
+        match workflows.signal(id, ITEMS, format!("{:?}", Vec::from_iter((0..items).map(|_| 0)))).await {
             Ok(()) => client.instance(id, |instance| instance.acknowledge_signal(value)),
             Err(OperateError::Workflows(_)) => sleep_ms_in(0..500).await,
             // A signal without an acknowledgement has arrived after all.
