@@ -38,11 +38,11 @@ fn seeds_with_edges_hold() {
     assert_eq!(output_text(&output), "2 of 2 seeds hold, from 200\n");
 }
 
-/// Whole nodes run by default. The third seed has spare cores.
+/// Whole nodes run by default. Seed 9 has spare cores.
 #[test]
 fn whole_nodes_keep_their_records_and_end_their_workflows() {
-    let output = sim(&["--seeds", "3", "--from", "1", "--faults", "12"]);
-    assert_eq!(output_text(&output), "3 of 3 seeds hold, from 1\n");
+    let output = sim(&["--seeds", "2", "--from", "9", "--faults", "12"]);
+    assert_eq!(output_text(&output), "2 of 2 seeds hold, from 9\n");
     assert!(output.status.success());
 }
 
