@@ -80,8 +80,8 @@ impl Environment {
         i64::try_from((START_WALL_NANOS + self.now()) / 1_000_000).unwrap_or(i64::MAX)
     }
 
-    /// Returns how far the cluster's clock may be ahead of the true time, if only a minority of the wall clocks was set.
-    /// All clocks may have jumped and run a hundredth fast, and a node compares them with an error.
+    /// Returns how far the cluster's clock may be ahead of the true time, if only a minority of the wall clocks was
+    /// set. All clocks may have jumped and run a hundredth fast, and a node compares them with an error.
     pub(crate) fn clock_lead_ms_max(&self) -> u64 {
         let state = self.state();
         let jumped_nanos: u64 = state.paused_nanos.values().sum();

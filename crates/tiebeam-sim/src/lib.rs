@@ -10,8 +10,8 @@
 //! One thread runs all nodes of a simulation. Time stands still while a node works, and then jumps to the next event.
 //! The contents of the [`log::Log`] depend only on the seed and the program.
 //!
-//! Threads are not simulated: blocking work runs in place, and its result may be delayed. A node has no HTTP address and
-//! no listener for Kafka's clients here. Runs only on Linux.
+//! Threads are not simulated: blocking work runs in place, and its result may be delayed. A node has no HTTP address
+//! and no listener for Kafka's clients here. Runs only on Linux.
 //!
 //! Further reading: ADR 0027.
 
