@@ -196,8 +196,8 @@ mod tests {
     }
 
     #[test]
-    #[should_panic = "operation ListKeys (GET /api/kv) collides with ListKeys"]
     fn operation_cannot_be_added_twice() {
-        let _ = keys().merge(keys());
+        let panic = std::panic::catch_unwind(|| drop(keys().merge(keys()))).unwrap_err();
+        assert_eq!(tiebeam_world::panic_message(&*panic), "operation ListKeys (GET /api/kv) collides with ListKeys");
     }
 }

@@ -64,10 +64,14 @@ const WRAPPERS: [(&str, &str); 6] = [
     ("quinn", "tiebeam-net"),
     ("rustls", "tiebeam-net"),
 ];
-/// Crates that may use a wrapped library all the same: the HTTP client and the listener for Kafka's clients are
+/// Crates that may use a wrapped library all the same: the HTTP clients and the listener for Kafka's clients are
 /// configured with types of rustls, and the dashboard adds routes to the admin server.
-const WRAPPER_EXCEPTIONS: [(&str, &str); 3] =
-    [("axum", "tiebeam-dashboard"), ("rustls", "tiebeam-kafka"), ("rustls", "tiebeam-http")];
+const WRAPPER_EXCEPTIONS: [(&str, &str); 4] = [
+    ("axum", "tiebeam-dashboard"),
+    ("rustls", "tiebeam-admin-client"),
+    ("rustls", "tiebeam-kafka"),
+    ("rustls", "tiebeam-http"),
+];
 
 /// Checks every dependency between crates, and what the pure layers use.
 pub(super) fn check(tree: &Tree) -> Vec<Finding> {
