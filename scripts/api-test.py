@@ -17,8 +17,15 @@ from local_cluster import Cluster
 
 TOOLS = pathlib.Path("target/tools/schemathesis")
 
-# Has the node connect to whatever address the body names, so it isn't called with arbitrary ones.
-EXCLUDED = ["register_instance"]
+EXCLUDED = [
+    # Has the node connect to whatever address the body names, so it isn't called with arbitrary ones.
+    "register_instance",
+    # Would kill the node's root supervisor, whose pid schemathesis finds in other answers.
+    "control_actor",
+    # Their answers never end, and schemathesis reads each answer to its end.
+    "watch_keys",
+    "trace_actor",
+]
 
 REQUESTS, LIMIT = 1000, 60
 
