@@ -180,8 +180,9 @@ async fn serve(
     read: impl Fn() -> Result<Config, ConfigError>,
     parent_ended: Option<BoxFuture<'static, ()>>,
 ) -> Result<(), ProgramError> {
-    let node = Node::start(config, apps).await?;
+    // Before the start, so that a signal during it leads to a graceful stop, too.
     let mut terminate = signal(SignalKind::terminate()).map_err(ProgramError::Runtime)?;
+    let node = Node::start(config, apps).await?;
     let parent_ended = parent_ended.unwrap_or_else(|| Box::pin(std::future::pending()));
     let (cause, limit) = tokio::select! {
         _ = terminate.recv() => ("received SIGTERM", Duration::MAX),

@@ -12,6 +12,7 @@ mod kafka_clients;
 mod local;
 mod metrics;
 mod pipelines;
+mod program;
 mod retention;
 mod shared_data;
 mod site;
