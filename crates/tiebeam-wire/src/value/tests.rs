@@ -1,7 +1,7 @@
+use core::net::{IpAddr, SocketAddr};
 use std::collections::BTreeMap;
 use std::fmt::Debug;
-use std::net::{IpAddr, SocketAddr};
-use std::time::{Duration, SystemTime};
+use std::time::{Duration, UNIX_EPOCH};
 
 use bytes::Bytes;
 use proptest::prelude::*;
@@ -114,7 +114,7 @@ fn empty_options_round_trip_everywhere() {
 fn ordinary_types_round_trip_everywhere() {
     round_trip_everywhere((u64::MAX, i64::MIN, 'ß', true, Bytes::from_static(&[0, 255])));
     round_trip_everywhere((f64::NAN, f32::NAN, f32::INFINITY, -0.0_f64, 0.1_f32, 0.1_f64));
-    round_trip_everywhere((Duration::MAX, SystemTime::UNIX_EPOCH + Duration::from_nanos(1)));
+    round_trip_everywhere((Duration::MAX, UNIX_EPOCH + Duration::from_nanos(1)));
     round_trip_everywhere((BTreeMap::from([(1, 2)]), BTreeMap::from([((1, Some(false)), 2)])));
     round_trip_everywhere([
         Variants::Unit,
