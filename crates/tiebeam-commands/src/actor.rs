@@ -1,13 +1,16 @@
 //! `tiebeam actor`: lists, inspects, traces and controls actors.
 
-use std::collections::BTreeMap;
+mod tree;
+
 use std::io::Write;
 use std::process::ExitCode;
 
 use anyhow::{Result, bail};
 use clap::{Args, Subcommand, ValueEnum};
 use comfy_table::Table;
-use tiebeam_api::operations::{ControlActor, GetActor, InspectActor, ListActors, ListCrashes, TraceActor};
+use tiebeam_api::operations::{
+    ControlActor, GetActor, InspectActor, ListActors, ListCrashes, ListSupervised, TraceActor,
+};
 use tiebeam_api::{ActorControl, ActorDetail, ActorEvent, ActorRank, ActorView, CrashView};
 
 use crate::http::{self, Node};
@@ -27,7 +30,7 @@ pub struct ActorArgs {
 
 #[derive(Debug, Subcommand)]
 enum ActorCommand {
-    /// Print the actors of a node, each below the one that started it.
+    /// Print the supervision tree of a node and its other actors, with restarts, last failures, queues and busyness.
     #[command(after_help = "Example: tiebeam actor tree --of core-2")]
     Tree {
         /// The name or number of the node; without it the one that is asked.
@@ -98,15 +101,14 @@ impl Node {
     fn actor(&self, command: ActorCommand, output: Output) -> Result<()> {
         match command {
             ActorCommand::Tree { of } => {
-                let actors = tree_order(self.actors(of.as_deref())?);
-                let row =
-                    |(depth, actor): &(usize, ActorView)| row(actor, format!("{}{}", "  ".repeat(*depth), actor.pid));
-                show(output, actors.iter().map(|of| (&of.1, row(of))))
+                // A node with an older program doesn't know this request, and its actors are shown without the sums.
+                let children = self.send(ListSupervised::new().of(of.as_deref())).unwrap_or_default();
+                tree::print(&self.actors(of.as_deref())?, &children, output)
             }
             ActorCommand::Top { of, count, seconds, by } => {
                 let by = if by == By::Queue { ActorRank::Queue } else { ActorRank::Handled };
                 let actors = self.send(ListActors::new().of(of).top(count).ms(seconds.saturating_mul(1000)).by(by))?;
-                show(output, actors.iter().map(|actor| (actor, row(actor, actor.pid.clone()))))
+                show(output, &actors)
             }
             ActorCommand::Crashes { of } => {
                 let crashes = self.send(ListCrashes::new().of(of))?;
@@ -170,19 +172,19 @@ fn print_line(text: &str) -> Result<()> {
     Ok(writeln!(stdout(), "{text}")?)
 }
 
-/// Prints actors as JSON, or as a table of the given rows.
-fn show<'a>(output: Output, mut actors: impl Iterator<Item = (&'a ActorView, [String; 7])>) -> Result<()> {
+/// Prints actors as JSON, or as a table.
+fn show(output: Output, actors: &[ActorView]) -> Result<()> {
     if output == Output::Json {
-        return actors.try_for_each(|(actor, _)| print_line(&serde_json::to_string(actor)?));
+        return actors.iter().try_for_each(|actor| print_line(&serde_json::to_string(actor)?));
     }
     let mut table = table(&["actor", "name", "kind", "status", "queue", "handled", "handles"]);
-    table.add_rows(actors.map(|(_, row)| cells(row)));
+    table.add_rows(actors.iter().map(|actor| cells(row(actor))));
     print_line(&table.to_string())
 }
 
-fn row(actor: &ActorView, label: String) -> [String; 7] {
+fn row(actor: &ActorView) -> [String; 7] {
     [
-        label,
+        actor.pid.clone(),
         actor.names.join(" "),
         strip_paths(&actor.kind),
         actor.status.clone(),
@@ -231,26 +233,6 @@ fn details_table(actor: ActorView) -> Table {
     table
 }
 
-/// Puts each actor behind the one that started it, with its depth. Actors come in the order of their start, so after
-/// their parents.
-fn tree_order(actors: Vec<ActorView>) -> Vec<(usize, ActorView)> {
-    let index_of: BTreeMap<String, usize> =
-        actors.iter().enumerate().map(|(at, actor)| (actor.pid.clone(), at)).collect();
-    let mut below: BTreeMap<Option<usize>, Vec<usize>> = BTreeMap::new();
-    for (at, actor) in actors.iter().enumerate() {
-        let parent = actor.parent.as_ref().and_then(|parent| index_of.get(parent)).copied();
-        below.entry(parent).or_default().push(at);
-    }
-    let mut left: Vec<Option<ActorView>> = actors.into_iter().map(Some).collect();
-    let mut next: Vec<(usize, usize)> = below.remove(&None).into_iter().flatten().rev().map(|at| (0, at)).collect();
-    let mut tree = Vec::with_capacity(left.len());
-    while let Some((depth, at)) = next.pop() {
-        next.extend(below.remove(&Some(at)).into_iter().flatten().rev().map(|child| (depth + 1, child)));
-        tree.extend(left[at].take().map(|actor| (depth, actor)));
-    }
-    tree
-}
-
 /// Leaves out the paths of a type's names: `app::cart::Cart` is `Cart`.
 fn strip_paths(kind: &str) -> String {
     let mut short = String::new();
@@ -279,27 +261,5 @@ mod tests {
         check("app::cart::Cart", "Cart");
         check("tiebeam_actor::DynamicSupervisor<app::Cart, (u8, a::B)>", "DynamicSupervisor<Cart, (u8, B)>");
         check("Exit(<n1.i1.5>, killed, Link)", "Exit(<n1.i1.5>, killed, Link)");
-    }
-
-    /// Fails if an actor is missing, or below another one than its parent.
-    #[test]
-    fn actors_are_listed_below_their_parents() {
-        let actor = |pid: &str, parent: &str| ActorView {
-            pid: pid.to_owned(),
-            parent: (!parent.is_empty()).then(|| parent.to_owned()),
-            names: Vec::new(),
-            kind: String::new(),
-            status: String::new(),
-            queue_len: 0,
-            handled: 0,
-            refused: 0,
-            dropped: 0,
-            handling: None,
-            ties: None,
-        };
-        let actors = [("1", ""), ("2", "1"), ("3", "gone"), ("4", "1"), ("5", "2")];
-        let tree = tree_order(actors.map(|(pid, parent)| actor(pid, parent)).into());
-        let tree: Vec<_> = tree.iter().map(|(depth, actor)| (*depth, actor.pid.as_str())).collect();
-        assert_eq!(tree, [(0, "1"), (1, "2"), (2, "5"), (1, "4"), (0, "3")]);
     }
 }

@@ -50,6 +50,14 @@ fn actors_are_listed_suspended_traced_and_killed() {
     assert_eq!(run_command(&["kill", pid]), (0, String::new()));
     assert!(lines.last().unwrap().ends_with("ended    killed"));
     assert!(trace.wait().unwrap().success());
+    // The restart is counted for the engine and for each supervisor above it, and only the engine has failed.
+    let (_, tree) = run_command(&["tree"]);
+    let cells = |line: &str| line.split('|').map(|cell| cell.trim().to_owned()).collect::<Vec<_>>();
+    let restarted = tree.lines().map(cells).filter(|cells| cells.get(9).is_some_and(|restarts| restarts == "1"));
+    let restarted: Vec<_> = restarted.map(|cells| (cells[2].clone(), cells[10].ends_with(" killed"))).collect();
+    let expected =
+        [("workflows", false), ("engines", false), ("0", true)].map(|(name, failed)| (name.to_owned(), failed));
+    assert_eq!(restarted, expected, "{tree}");
     assert_eq!(run_command(&["kill", pid]), (1, format!("error: there is no actor <{pid}>\n")));
     let no_pid = "error: \"engine\" is not a pid: expected node, incarnation and serial, as in n1.i3.42\n";
     assert_eq!(run_command(&["info", "engine"]), (1, no_pid.to_owned()));

@@ -16,7 +16,11 @@ const CONFIG: &str = "PROGRAM_TEST_CONFIG";
 #[test]
 fn program_runs_its_applications_logs_to_its_own_subscriber_and_stops_at_sigterm() {
     if let Some(config) = std::env::var_os(CONFIG) {
-        tracing_subscriber::fmt().with_max_level(tracing::Level::INFO).with_ansi(false).with_writer(std::io::stderr).init();
+        tracing_subscriber::fmt()
+            .with_max_level(tracing::Level::INFO)
+            .with_ansi(false)
+            .with_writer(std::io::stderr)
+            .init();
         let app = |name| WorkflowApp::new(name, |_, _, input| async { Ok(input) });
         let status = Program::with_config(Some(config.into())).app(app("shop")).optional_app(app("mail")).run();
         return assert_eq!(status, ExitCode::SUCCESS);
