@@ -6,11 +6,23 @@ use tiebeam_wire::Instant;
 
 use crate::{ExitReason, Pid};
 
-/// A child that has run for this long has started well, so its earlier failures no longer count.
-pub(crate) const STABLE_AFTER: Duration = Duration::from_secs(1);
+/// A child that fails right after its start. Only its restarts are slowed down.
+pub(crate) const FAST_LOOP: CrashLoop = CrashLoop { tolerated: 3, stable_after: Duration::from_secs(1) };
 
-/// The number of failures in a row after which a child is still restarted without a pause.
-pub(crate) const FAILURES_TOLERATED: u32 = 3;
+/// A child that fails a little later each time, as after a timeout.
+pub(crate) const SLOW_LOOP: CrashLoop = CrashLoop { tolerated: 10, stable_after: Duration::from_secs(10) };
+
+/// A start that takes longer than this holds up the supervisor noticeably.
+const START_STUCK_AFTER: Duration = Duration::from_secs(5);
+
+/// Defines a kind of crash loop.
+#[derive(Clone, Copy, Debug)]
+pub(crate) struct CrashLoop {
+    /// The number of failures in a row that are no loop yet.
+    pub(crate) tolerated: u32,
+    /// A run of this length ends the row.
+    pub(crate) stable_after: Duration,
+}
 
 /// Describes a child of a supervisor.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -35,17 +47,29 @@ pub struct ChildStatus {
     pub restarts: u64,
     /// Its last failure, if any.
     pub last_failure: Option<ChildFailure>,
-    pub(crate) failures_in_a_row: u32,
+    /// The failures in a row that count for [`FAST_LOOP`] and for [`SLOW_LOOP`].
+    pub(crate) failures_in_a_row: [u32; 2],
     pub(crate) started: Option<Instant>,
+    /// When the start began that the supervisor waits for.
+    pub(crate) starting: Option<Instant>,
 }
 
 impl ChildStatus {
-    /// Returns whether the child is in a crash loop: it has failed more than three times in a row, and has not run for
-    /// a second since.
+    /// Returns whether the child is in a crash loop: it has failed more than three times without running for a second,
+    /// or more than ten times without running for ten seconds, and has not run that long since.
     #[must_use]
     pub fn is_failing(&self) -> bool {
-        let is_stable = self.started.is_some_and(|started| tiebeam_world::now().since(started) >= STABLE_AFTER);
-        self.failures_in_a_row > FAILURES_TOLERATED && !is_stable && self.info.state != ChildState::Stopped
+        let running_for = self.started.map(|started| tiebeam_world::now().since(started)).unwrap_or_default();
+        let is_in = |(kind, count): (CrashLoop, u32)| count > kind.tolerated && running_for < kind.stable_after;
+        self.info.state != ChildState::Stopped
+            && [FAST_LOOP, SLOW_LOOP].into_iter().zip(self.failures_in_a_row).any(is_in)
+    }
+
+    /// Returns whether the supervisor has waited for the child's `init` for more than five seconds. It restarts no other
+    /// child meanwhile. Only supervisors with [backoff](crate::SupervisorSpec::backoff) report this.
+    #[must_use]
+    pub fn is_stuck(&self) -> bool {
+        self.starting.is_some_and(|since| tiebeam_world::now().since(since) > START_STUCK_AFTER)
     }
 }
 

@@ -24,7 +24,7 @@ pub use partition::PartitionSupervisor;
 pub use plan::{AutoShutdown, Strategy};
 pub use spec::{ChildSpec, SupervisorSpec};
 
-use crate::{Actor, ChildInfo, ChildState, Ctx, ExitReason, Info, Restart};
+use crate::{Actor, ChildInfo, ChildState, ChildStatus, Ctx, ExitReason, Info, Restart};
 use addr::RetryRestart;
 use child::Child;
 use intensity::Restarts;
@@ -148,6 +148,7 @@ impl Supervisor {
     async fn start_scope(&mut self, positions: impl IntoIterator<Item = usize>, ctx: &mut Ctx<Self>) {
         let mut positions = positions.into_iter();
         while let Some(position) = positions.next() {
+            self.publish_start(position, ctx);
             let child = &mut self.children[position];
             if let Err(reason) = child.start(ctx.starter()).await
                 && reason != ExitReason::Ignore
@@ -203,6 +204,16 @@ impl Supervisor {
 
     fn publish(&self, ctx: &Ctx<Self>) {
         ctx.publish_children(self.children.iter().map(Child::status).collect());
+    }
+
+    /// Publishes that the child at `index` begins to start, so that an `init` that hangs can be seen. Other supervisors
+    /// than those with backoff skip this, which keeps their restarts cheap.
+    fn publish_start(&self, index: usize, ctx: &Ctx<Self>) {
+        if matches!(self.limiter, Limiter::Backoff { .. }) {
+            let mut children: Vec<ChildStatus> = self.children.iter().map(Child::status).collect();
+            (children[index].info.state, children[index].starting) = (ChildState::Restarting, Some(now()));
+            ctx.publish_children(children);
+        }
     }
 
     fn infos(&self) -> Vec<ChildInfo> {

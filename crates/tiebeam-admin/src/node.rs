@@ -1,6 +1,7 @@
 //! Answers questions about this node: its health, metrics, applications and audit log.
 
 use serde_json::Value;
+use tiebeam_api::Health;
 use tiebeam_api::operations::{
     CallerView, GetApplication, GetCaller, GetHealth, GetLiveness, GetMetrics, GetOpenapi, ListAuditEntries,
     ListPipelines,
@@ -15,11 +16,11 @@ use crate::respond::ProbeResult;
 pub(crate) fn operations() -> Operations {
     Operations::default()
         .with(async |call: Call, _: GetHealth| {
-            let health = call.source().health();
+            let health = health(&call);
             Ok(ProbeResult { passes: health.ready, details: health })
         })
         .with(async |call: Call, _: GetLiveness| {
-            let health = call.source().health();
+            let health = health(&call);
             Ok(ProbeResult { passes: health.live, details: health })
         })
         .with(render_metrics)
@@ -28,6 +29,11 @@ pub(crate) fn operations() -> Operations {
         .with(async |call: Call, _: GetOpenapi| Ok(call.server().openapi()))
         .with(async |call: Call, _: ListPipelines| Ok(call.source().pipelines()))
         .with(async |call: Call, _: ListAuditEntries| Ok(call.server().changes()))
+}
+
+/// Returns the node's health. Errors of applications may contain secrets, so only callers with a role get them.
+fn health(call: &Call) -> Health {
+    if call.caller().role().is_some() { call.source().health_with_causes() } else { call.source().health() }
 }
 
 async fn render_metrics(call: Call, _: GetMetrics) -> Result<String, Problem> {

@@ -18,6 +18,10 @@ const NO_VERSION: &str = "this node keeps no cluster version";
 pub trait Source: Send + Sync + 'static {
     /// Returns whether the node is ready and live.
     fn health(&self) -> Health;
+    /// As [`health`](Self::health), with the errors behind the reasons, which may be secret. Default: the same.
+    fn health_with_causes(&self) -> Health {
+        self.health()
+    }
     /// Returns the node's status.
     fn status(&self) -> NodeStatus;
     /// Returns the names by which browsers may address the node, beside those of its machine. Default: none.

@@ -16,7 +16,7 @@ pub struct SupervisedView {
     pub id: String,
     /// Its pid, if it runs.
     pub pid: Option<String>,
-    /// Its state: `running`, `failing` in a crash loop, `restarting` or `stopped`.
+    /// Its state: `running`, `failing` in a crash loop, `stuck` in its start, `restarting` or `stopped`.
     pub state: String,
     /// The sum of restarts.
     pub restarts: u64,

@@ -9,7 +9,7 @@ use tiebeam_api::operations::GetHealth;
 
 use crate::exit::FAILED;
 use crate::http;
-use crate::output::stdout;
+use crate::output::{printable, stdout};
 
 /// How long the node may take to answer. A slower node counts as not ready.
 const TIMEOUT: Duration = Duration::from_secs(5);
@@ -35,6 +35,6 @@ pub fn run(args: Args) -> Result<ExitCode> {
         (true, false) => "not live and needs a restart",
     };
     let reasons = if health.reasons.is_empty() { String::new() } else { format!(": {}", health.reasons.join("; ")) };
-    writeln!(stdout(), "node {} is {state}{reasons}", health.node)?;
+    writeln!(stdout(), "node {} is {state}{}", health.node, printable(&reasons))?;
     Ok(if is_good { ExitCode::SUCCESS } else { ExitCode::from(FAILED) })
 }

@@ -18,7 +18,7 @@ use tiebeam_cluster::{Cluster, Inspect, Member, PeerIdentity, QuorumStatus, Read
 use tiebeam_layout::VoterStatus;
 use tiebeam_log::Groups;
 use tiebeam_metrics::Scrape;
-use tiebeam_subsystem::Replicas;
+use tiebeam_subsystem::{Replicas, Unready};
 use tiebeam_topics::Topics;
 use tiebeam_wire::{GroupId, Instant, NodeId, Role};
 use tiebeam_workflow::Workflows;
@@ -157,6 +157,47 @@ impl AdminBackend {
         groups
     }
 
+    /// Returns the node's health. `describe` words the reasons that come from the tree and its subsystems.
+    fn check_health(&self, describe: fn(&Unready) -> String) -> Health {
+        let mut reasons = Vec::new();
+        let mut live = true;
+        reasons.extend(self.hosted_groups().and_then(Groups::blocked));
+        reasons.extend(process::open_files_exhausted());
+        let quorum = self.handle.cluster().quorum_status();
+        let (reached, voters) =
+            (self.handle.cluster().voters_reached().reached.len(), self.handle.cluster().voters().nodes.len());
+        match quorum {
+            QuorumStatus::Majority => {}
+            QuorumStatus::Unknown => {
+                reasons.push(format!("{reached} of {voters} core nodes are reached, no majority yet"))
+            }
+            QuorumStatus::CutOff { .. } => {
+                reasons.push(format!("cut off: {reached} of {voters} core nodes are reached"))
+            }
+        }
+        for g in self.groups() {
+            if let Some(stopped) = g.stopped {
+                live = false;
+                reasons.push(format!("replica of {} is stopped: {stopped}", g.name));
+            } else if g.leader.is_none() {
+                reasons.push(format!("{} has no leader", g.name));
+            }
+        }
+        if let Some(failure) = self.handle.cluster().failure() {
+            live = false;
+            reasons.push(describe(&Unready::new("a task of the cluster has failed").because(failure)));
+        }
+        reasons.extend(self.subsystems.tree.failures().iter().take(FAILURES_MAX).map(describe));
+        reasons
+            .extend(self.subsystems.iter().flat_map(|subsystem| subsystem.health()).map(|unready| describe(&unready)));
+        let quorum = match quorum {
+            QuorumStatus::Majority => "majority",
+            QuorumStatus::Unknown => "unknown",
+            QuorumStatus::CutOff { .. } => "cut off",
+        };
+        Health { ready: reasons.is_empty(), live, node: self.node().0, reasons, standing: quorum.to_owned() }
+    }
+
     async fn member_view(&self, member: Member) -> MemberView {
         let answer = async {
             if member.node == self.node() {
@@ -223,42 +264,11 @@ fn host_names(config: &Config) -> Vec<String> {
 
 impl Source for AdminBackend {
     fn health(&self) -> Health {
-        let mut reasons = Vec::new();
-        let mut live = true;
-        reasons.extend(self.hosted_groups().and_then(Groups::blocked));
-        reasons.extend(process::open_files_exhausted());
-        let quorum = self.handle.cluster().quorum_status();
-        let (reached, voters) =
-            (self.handle.cluster().voters_reached().reached.len(), self.handle.cluster().voters().nodes.len());
-        match quorum {
-            QuorumStatus::Majority => {}
-            QuorumStatus::Unknown => {
-                reasons.push(format!("{reached} of {voters} core nodes are reached, no majority yet"))
-            }
-            QuorumStatus::CutOff { .. } => {
-                reasons.push(format!("cut off: {reached} of {voters} core nodes are reached"))
-            }
-        }
-        for g in self.groups() {
-            if let Some(stopped) = g.stopped {
-                live = false;
-                reasons.push(format!("replica of {} is stopped: {stopped}", g.name));
-            } else if g.leader.is_none() {
-                reasons.push(format!("{} has no leader", g.name));
-            }
-        }
-        if let Some(failure) = self.handle.cluster().failure() {
-            live = false;
-            reasons.push(failure.to_owned());
-        }
-        reasons.extend(self.subsystems.tree.failures().iter().take(FAILURES_MAX).map(ToString::to_string));
-        reasons.extend(self.subsystems.iter().flat_map(|subsystem| subsystem.health()));
-        let quorum = match quorum {
-            QuorumStatus::Majority => "majority",
-            QuorumStatus::Unknown => "unknown",
-            QuorumStatus::CutOff { .. } => "cut off",
-        };
-        Health { ready: reasons.is_empty(), live, node: self.node().0, reasons, standing: quorum.to_owned() }
+        self.check_health(|unready| unready.what().to_owned())
+    }
+
+    fn health_with_causes(&self) -> Health {
+        self.check_health(Unready::to_string)
     }
 
     fn host_names(&self) -> Vec<String> {

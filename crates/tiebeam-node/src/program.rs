@@ -34,7 +34,8 @@ Options:
 /// A program that is a node, with applications of its own.
 ///
 /// It reads the configuration as `tiebeam node run` does, installs logging unless the program has a subscriber, and
-/// starts its own runtime. It reloads the configuration at SIGHUP, and stops gracefully at SIGTERM or Ctrl-C.
+/// starts its own runtime. It reloads the configuration at SIGHUP, and stops gracefully at SIGTERM or Ctrl-C. A
+/// second such signal ends it at once.
 ///
 /// ```no_run
 /// # use tiebeam_node::{Program, WorkflowApp};
@@ -108,7 +109,7 @@ impl Program {
         self
     }
 
-    /// Also stops the node when `parent_ended` completes, and gives that stop 30 seconds.
+    /// Also stops the node when `parent_ended` completes, and gives any stop 30 seconds.
     #[doc(hidden)]
     pub fn stop_with_parent(self, parent_ended: BoxFuture<'static, ()>) -> Self {
         Self { parent_ended: Some(parent_ended), ..self }
@@ -180,18 +181,29 @@ async fn serve(
     read: impl Fn() -> Result<Config, ConfigError>,
     parent_ended: Option<BoxFuture<'static, ()>>,
 ) -> Result<(), ProgramError> {
-    // Before the start, so that a signal during it leads to a graceful stop, too.
-    let mut terminate = signal(SignalKind::terminate()).map_err(ProgramError::Runtime)?;
+    // Before the start, so that no signal during it ends the process.
+    let listen = |kind| signal(kind).map_err(ProgramError::Runtime);
+    let (mut terminate, mut interrupt) = (listen(SignalKind::terminate())?, listen(SignalKind::interrupt())?);
+    let _hangup = listen(SignalKind::hangup())?;
+    let mut stop_signal = async || {
+        tokio::select! {
+            _ = terminate.recv() => "received SIGTERM",
+            _ = interrupt.recv() => "received Ctrl-C",
+        }
+    };
     let node = Node::start(config, apps).await?;
+    let limit = if parent_ended.is_some() { ORPHAN_STOP_TIMEOUT } else { Duration::MAX };
     let parent_ended = parent_ended.unwrap_or_else(|| Box::pin(std::future::pending()));
-    let (cause, limit) = tokio::select! {
-        _ = terminate.recv() => ("received SIGTERM", Duration::MAX),
-        _ = tokio::signal::ctrl_c() => ("received Ctrl-C", Duration::MAX),
-        () = parent_ended => ("standard input has ended", ORPHAN_STOP_TIMEOUT),
+    let cause = tokio::select! {
+        cause = stop_signal() => cause,
+        () = parent_ended => "standard input has ended",
         never = node.reload_on_hangup(read) => match never {},
     };
     tracing::info!("stopping: {cause}");
-    let _ = tiebeam_world::timeout(limit, node.stop()).await;
+    tokio::select! {
+        _ = tiebeam_world::timeout(limit, node.stop()) => {}
+        cause = stop_signal() => tracing::warn!("ending without a graceful stop: {cause} again"),
+    }
     Ok(())
 }
 

@@ -18,11 +18,13 @@ mod subsystem;
 mod subtree;
 mod task;
 mod tree;
+mod unready;
 
 pub use context::Context;
 pub use replicas::{ReplicaError, Replicas};
 pub use section::{InvalidValue, Section};
 pub use subsystem::Subsystem;
-pub use subtree::{Failure, Subtree};
+pub use subtree::Subtree;
 pub use task::{SupervisedTask, task, try_task, uninterrupted};
 pub use tree::{Branch, Tree};
+pub use unready::Unready;

@@ -7,6 +7,7 @@ use tiebeam_metrics::Scrape;
 
 use crate::replicas::ReplicaError;
 use crate::tree::Tree;
+use crate::unready::Unready;
 
 /// A part of a node, such as topics or the listener for Kafka's clients.
 ///
@@ -25,7 +26,7 @@ pub trait Subsystem: Send + Sync + 'static {
 
     /// Returns the reasons why the subsystem isn't ready. The node adds those of failing children and of replicas.
     /// Default: none.
-    fn health(&self) -> Vec<String> {
+    fn health(&self) -> Vec<Unready> {
         Vec::new()
     }
 

@@ -1,24 +1,29 @@
+use std::collections::BTreeSet;
 use std::fmt;
 use std::sync::Arc;
 use std::time::Duration;
 
 use futures::future::BoxFuture;
 use tiebeam_actor::{
-    Addr, CallError, ChildError, ChildSpec, ExitReason, Pid, Restart, Starter, Strategy, Supervisor, SupervisorSpec,
-    System,
+    Addr, CallError, ChildError, ChildSpec, ChildStatus, ExitReason, Pid, Restart, Starter, Strategy, Supervisor,
+    SupervisorSpec, System,
 };
 use tokio::sync::watch;
 
 use crate::task::uninterrupted;
+use crate::unready::Unready;
 
 /// The first and the longest pause before the restart of a child in a crash loop.
 const PAUSES: (Duration, Duration) = (Duration::from_millis(100), Duration::from_secs(5));
 
 /// How long a supervisor waits for the end of its predecessor, whose children may hold names and sockets.
-const PREDECESSOR_WAIT: Duration = Duration::from_secs(5);
+const PREDECESSOR_WAIT: Duration = Duration::from_secs(4);
 
 /// How long a change of the children waits for a supervisor that is being restarted.
 const RESTART_WAIT: Duration = Duration::from_secs(15);
+
+/// How long the start of an added child may take. A caller that gave up earlier wouldn't know whether the child runs.
+const START_WAIT: Duration = Duration::from_hours(24);
 
 /// A named supervisor of a node's tree. It remembers its children, so it has all of them again after its own restart.
 /// Cheap to clone.
@@ -38,22 +43,9 @@ struct State {
     starts: u64,
     /// The supervisor of the last start, once it has started its children.
     supervisor: Option<Addr<Supervisor>>,
+    /// The ids of the children that may be added once more, without effect.
+    repeatable: BTreeSet<String>,
     is_closed: bool,
-}
-
-/// A child in a crash loop.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Failure {
-    /// The ids of the child and of the subtrees above it, as in `apps/shop/cart`.
-    pub path: String,
-    /// Why it last ended or didn't start.
-    pub reason: ExitReason,
-}
-
-impl fmt::Display for Failure {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(f, "{} keeps failing: {}", self.path, self.reason)
-    }
 }
 
 impl Subtree {
@@ -96,14 +88,24 @@ impl Subtree {
         let subtree = self.clone();
         Box::pin(uninterrupted(async move {
             let id = child.id().to_owned();
-            let mut starts = Err(ChildError::Call(CallError::NoProc));
+            let mut starts = Ok(None);
             subtree.state.send_modify(|state| starts = state.remember(&child));
-            let added = subtree.start_child(child, starts?).await;
+            let Some(starts) = starts? else { return Ok(()) };
+            let added = subtree.start_child(child, starts).await;
             if added.is_err() {
                 subtree.forget(&id);
             }
             added
         }))
+    }
+
+    /// Runs `attempt`, during which each of the present children may be [added](Self::add) once more, without effect.
+    /// So a sequence of starts that failed halfway can be repeated from its beginning.
+    pub async fn repeat<T>(&self, attempt: impl Future<Output = T>) -> T {
+        self.state.send_modify(|state| state.repeatable = state.children.iter().map(|of| of.id().to_owned()).collect());
+        let result = attempt.await;
+        self.state.send_modify(|state| state.repeatable.clear());
+        result
     }
 
     /// Stops and removes a child, if there is one with this id. If the future is dropped, that happens nevertheless.
@@ -141,13 +143,22 @@ impl Subtree {
         all
     }
 
-    /// Returns the children of this supervisor that are in a crash loop. `path` is that of the subtree.
-    pub(crate) fn failures(&self, path: &str, system: &System) -> Vec<Failure> {
-        let children = self.pid().map(|pid| system.children(pid)).unwrap_or_default();
-        let failing = children.into_iter().filter(|child| child.is_failing());
-        failing
-            .filter_map(|child| Some(Failure { path: join(path, &child.info.id), reason: child.last_failure?.reason }))
-            .collect()
+    /// Returns the children of this supervisor, with their restarts.
+    pub(crate) fn children(&self, system: &System) -> Vec<ChildStatus> {
+        self.pid().map(|pid| system.children(pid)).unwrap_or_default()
+    }
+
+    /// Describes the children that are in a crash loop, or stuck in their start. `path` is that of the subtree.
+    pub(crate) fn failures(&self, path: &str, system: &System) -> Vec<Unready> {
+        let describe = |child: ChildStatus| {
+            let path = join(path, &child.info.id);
+            if child.is_stuck() {
+                return Some(Unready::new(format!("{path} is stuck in its start")));
+            }
+            let failure = child.last_failure.as_ref().filter(|_| child.is_failing())?;
+            Some(Unready::new(format!("{path} keeps failing")).because(&failure.reason))
+        };
+        self.children(system).into_iter().filter_map(describe).collect()
     }
 
     pub(crate) fn is_empty(&self) -> bool {
@@ -159,7 +170,11 @@ impl Subtree {
         let subtree = self.clone();
         Box::pin(async move {
             if let Some(predecessor) = subtree.pid() {
-                let _ = tiebeam_world::timeout(PREDECESSOR_WAIT, starter.system().wait(predecessor)).await;
+                // A supervisor that was killed has ended before its children.
+                let system = starter.system();
+                let orphans = system.processes().into_iter().filter(|process| process.parent == Some(predecessor));
+                let ends = orphans.map(|orphan| orphan.pid).chain([predecessor]).map(|pid| system.wait(pid));
+                let _ = tiebeam_world::timeout(PREDECESSOR_WAIT, futures::future::join_all(ends)).await;
             }
             let mut children = Vec::new();
             subtree.state.send_modify(|state| {
@@ -192,7 +207,7 @@ impl Subtree {
                 // This supervisor has started with the child.
                 return Ok(());
             }
-            match supervisor.start_child(child.clone()).await {
+            match supervisor.start_child_within(child.clone(), START_WAIT).await {
                 Err(ChildError::Call(error)) if error != CallError::Timeout => ended = start,
                 started => return started.map(drop),
             }
@@ -218,19 +233,20 @@ impl State {
         self.children.iter().any(|child| child.id() == id)
     }
 
-    /// Keeps a child for later starts, and returns the number of starts so far.
-    fn remember(&mut self, child: &ChildSpec) -> Result<u64, ChildError> {
+    /// Keeps a child for later starts, and returns the number of starts so far; `None` for a repetition.
+    fn remember(&mut self, child: &ChildSpec) -> Result<Option<u64>, ChildError> {
         if self.is_closed {
             return Err(ChildError::Call(CallError::NoProc));
         }
         if self.has(child.id()) {
-            return Err(ChildError::Exists { id: child.id().to_owned() });
+            let id = child.id().to_owned();
+            return if self.repeatable.remove(&id) { Ok(None) } else { Err(ChildError::Exists { id }) };
         }
         // A temporary child is never restarted, not even with its supervisor.
         if child.restart() != Restart::Temporary || self.starts == 0 {
             self.children.push(child.clone());
         }
-        Ok(self.starts)
+        Ok(Some(self.starts))
     }
 }
 

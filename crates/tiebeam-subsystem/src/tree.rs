@@ -1,17 +1,23 @@
+use std::pin::pin;
 use std::sync::Mutex;
 use std::time::Duration;
 
-use tiebeam_actor::{ExitReason, Pid, Strategy, System};
+use futures::future::select;
+use tiebeam_actor::{ChildStatus, ExitReason, Pid, Strategy, System};
 use tiebeam_metrics::Scrape;
 use tiebeam_world::{TaskGuard, lock};
 
-use crate::subtree::{Failure, Subtree};
+use crate::subtree::Subtree;
+use crate::unready::Unready;
 
 /// The registered name of the root supervisor.
 const ROOT_NAME: &str = "tiebeam.node";
 
 /// The pause before the root supervisor is started again.
 const ROOT_PAUSE: Duration = Duration::from_millis(100);
+
+/// How often a tree that stops looks for supervisors that can't.
+const STUCK_CHECK_INTERVAL: Duration = Duration::from_millis(500);
 
 /// A child of the root supervisor. Each builds only on those before it, so they start in this order.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -90,11 +96,32 @@ impl Tree {
         if let Some(restarter) = restarter {
             restarter.stop().await;
         }
-        if let Some(root) = self.root.supervisor() {
-            // An error means that it has already ended.
-            let _ = root.stop(ExitReason::Shutdown).await;
-        }
+        let stopped = async {
+            if let Some(root) = self.root.supervisor() {
+                // An error means that it has already ended.
+                let _ = root.stop(ExitReason::Shutdown).await;
+            }
+            // If the root was killed, the supervisors below it are still stopping their children.
+            for (_, supervisor) in self.supervisors() {
+                self.system.wait(supervisor).await;
+            }
+        };
+        select(pin!(stopped), pin!(self.kill_stuck_supervisors())).await;
         self.close();
+    }
+
+    /// Kills the supervisors that wait for an `init` which hangs, and so can't stop. Never returns.
+    async fn kill_stuck_supervisors(&self) {
+        loop {
+            tiebeam_world::sleep(STUCK_CHECK_INTERVAL).await;
+            for (path, subtree) in self.root.descendants() {
+                let stuck = subtree.children(&self.system).into_iter().find(ChildStatus::is_stuck);
+                if let Some((child, supervisor)) = stuck.zip(subtree.pid()) {
+                    tracing::warn!(path, child = child.info.id, "child is stuck in its start: killing its supervisor");
+                    self.system.exit(supervisor, ExitReason::Kill);
+                }
+            }
+        }
     }
 
     /// Ends the tree without waiting, its branches all at once, and frees what its children own.
@@ -108,9 +135,9 @@ impl Tree {
         }
     }
 
-    /// Returns the children that are in a crash loop.
+    /// Returns the children that are in a crash loop, or stuck in their start.
     #[must_use]
-    pub fn failures(&self) -> Vec<Failure> {
+    pub fn failures(&self) -> Vec<Unready> {
         self.root.descendants().iter().flat_map(|(path, subtree)| subtree.failures(path, &self.system)).collect()
     }
 
@@ -127,7 +154,7 @@ impl Tree {
             let failing = subtree.failures(&path, &self.system).len();
             ([if path.is_empty() { ROOT_NAME.to_owned() } else { path }], failing)
         });
-        let help = "Children of a supervisor of the node's tree that are in a crash loop.";
+        let help = "Children of a supervisor of the node's tree that are in a crash loop or stuck in their start.";
         scrape.gauges("tiebeam_node_failing_children", help, ["supervisor"], rows);
     }
 }

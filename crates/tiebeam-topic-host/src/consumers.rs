@@ -17,6 +17,8 @@ pub(crate) struct Consumers {
     /// Runs each consumer of each partition as a child.
     supervisor: Subtree,
     state: Arc<Mutex<State>>,
+    /// Held during a removal. A topic that is created again has the same ids of children as the deleted one.
+    removal: Arc<tokio::sync::Mutex<()>>,
 }
 
 #[derive(Debug, Default)]
@@ -27,7 +29,11 @@ struct State {
 
 impl Consumers {
     pub(crate) fn new() -> Self {
-        Self { supervisor: Subtree::new("consumers", Strategy::OneForOne), state: Arc::default() }
+        Self {
+            supervisor: Subtree::new("consumers", Strategy::OneForOne),
+            state: Arc::default(),
+            removal: Arc::default(),
+        }
     }
 
     pub(crate) const fn supervisor(&self) -> &Subtree {
@@ -58,6 +64,7 @@ impl Consumers {
 
     /// Starts the consumers of a partition that this node holds, unless they run.
     pub(crate) async fn add_partition(&self, partition: HostedPartition) -> Result<(), ChildError> {
+        drop(self.removal.lock().await);
         let specs: Vec<ConsumerSpec> = {
             let mut state = self.state();
             state.partitions.insert(partition.group.id(), partition.clone());
@@ -71,6 +78,7 @@ impl Consumers {
 
     /// Stops the consumers of a partition.
     pub(crate) async fn remove_partition(&self, group: GroupId) {
+        let removal = Arc::clone(&self.removal).lock_owned().await;
         let stopped: Vec<String> = {
             let mut state = self.state();
             let Some(partition) = state.partitions.remove(&group) else { return };
@@ -82,6 +90,7 @@ impl Consumers {
             for id in stopped {
                 supervisor.remove(&id).await;
             }
+            drop(removal);
         })
         .await;
     }

@@ -1,5 +1,7 @@
 //! Managing the children of a running supervisor.
 
+use std::time::Duration;
+
 use futures::future::BoxFuture;
 
 use super::child::Child;
@@ -26,6 +28,14 @@ impl Addr<Supervisor> {
     /// [`ChildError::Call`].
     pub fn start_child(&self, spec: ChildSpec) -> BoxFuture<'_, Result<Pid, ChildError>> {
         Box::pin(async move { self.call(StartChild(spec)).await? })
+    }
+
+    /// As [`start_child`](Self::start_child), for a child whose `init` may take longer than the five seconds of a call.
+    ///
+    /// # Errors
+    /// As [`start_child`](Self::start_child). After a timeout the child may still start.
+    pub fn start_child_within(&self, spec: ChildSpec, timeout: Duration) -> BoxFuture<'_, Result<Pid, ChildError>> {
+        Box::pin(async move { self.call(StartChild(spec)).timeout(timeout).await? })
     }
 
     /// Stops a child. Keeps its spec for [`restart_child`](Self::restart_child), unless the child is temporary.
@@ -80,7 +90,10 @@ impl Handler<StartChild> for Supervisor {
         if self.children.len() >= CHILDREN_MAX {
             return Err(ChildError::TooMany { limit: CHILDREN_MAX as u64 });
         }
-        let mut child = Child::new(spec);
+        let index = self.children.len();
+        self.children.push(Child::new(spec));
+        self.publish_start(index, ctx);
+        let mut child = self.children.remove(index);
         let started = child.start(ctx.starter()).await;
         match &started {
             Ok(_) => self.children.push(child),

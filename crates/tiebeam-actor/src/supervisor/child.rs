@@ -85,7 +85,14 @@ impl Child {
 
     pub(super) fn status(&self) -> ChildStatus {
         let Failures { restarts, last, in_a_row, started } = self.failures.clone();
-        ChildStatus { info: self.info(), restarts, last_failure: last, failures_in_a_row: in_a_row, started }
+        ChildStatus {
+            info: self.info(),
+            restarts,
+            last_failure: last,
+            failures_in_a_row: in_a_row,
+            started,
+            starting: None,
+        }
     }
 }
 

@@ -3,15 +3,15 @@ use std::time::Duration;
 use tiebeam_resilience::Backoff;
 use tiebeam_wire::Instant;
 
-use crate::child_info::{ChildFailure, FAILURES_TOLERATED, STABLE_AFTER};
+use crate::child_info::{ChildFailure, FAST_LOOP, SLOW_LOOP};
 
 /// The failures of one child. Pure logic; the time is an argument.
 #[derive(Clone, Debug, Default)]
 pub(super) struct Failures {
     pub(super) restarts: u64,
     pub(super) last: Option<ChildFailure>,
-    /// The number of failures since the child last ran for [`STABLE_AFTER`], including the one that ended that run.
-    pub(super) in_a_row: u32,
+    /// The failures in a row that count for [`FAST_LOOP`] and for [`SLOW_LOOP`], including the one that ended a stable run.
+    pub(super) in_a_row: [u32; 2],
     /// When the child started, while it runs.
     pub(super) started: Option<Instant>,
 }
@@ -19,14 +19,16 @@ pub(super) struct Failures {
 impl Failures {
     /// Counts the end of the child, or a failed start.
     pub(super) fn record(&mut self, now: Instant, failure: ChildFailure) {
-        let was_stable = self.started.take().is_some_and(|started| now.since(started) >= STABLE_AFTER);
-        self.in_a_row = if was_stable { 1 } else { self.in_a_row.saturating_add(1) };
+        let ran_for = self.started.take().map(|started| now.since(started)).unwrap_or_default();
+        for (kind, count) in [FAST_LOOP, SLOW_LOOP].into_iter().zip(&mut self.in_a_row) {
+            *count = if ran_for >= kind.stable_after { 1 } else { count.saturating_add(1) };
+        }
         self.last = Some(failure);
     }
 
     /// Returns how long the next start waits; `None` if it follows at once.
     pub(super) fn pause(&self, backoff: Backoff, random: u64) -> Option<Duration> {
-        let attempt = self.in_a_row.checked_sub(FAILURES_TOLERATED + 1)?;
+        let attempt = self.in_a_row[0].checked_sub(FAST_LOOP.tolerated + 1)?;
         Some(backoff.delay(attempt, random))
     }
 }

@@ -529,3 +529,17 @@ async fn queues_busyness_and_restarts_are_summed_for_each_supervisor() {
     let expected = [("inner", 1, 3, 2, 100), ("busy", 0, 1, 2, 100), ("a", 1, 1, 0, 0)];
     assert_eq!(all.iter().map(row).collect::<Vec<_>>(), expected.map(|(id, a, b, c, d)| (id.to_owned(), a, b, c, d)));
 }
+
+#[tokio::test(start_paused = true)]
+async fn child_that_fails_every_few_seconds_is_reported_but_restarted_at_once() {
+    let (system, log) = (system(1), EventLog::default());
+    let spec = SupervisorSpec::one_for_one().backoff(PAUSES.0, PAUSES.1).child(log.child("a"));
+    let supervisor = start(&system, spec).await;
+    for kills in 1..=12 {
+        tiebeam_world::sleep(Duration::from_secs(2)).await;
+        kill(&system, &supervisor, "a").await;
+        assert_eq!(status(&system, &supervisor, "a").is_failing(), kills > 10);
+    }
+    tiebeam_world::sleep(Duration::from_secs(10)).await;
+    assert!(!status(&system, &supervisor, "a").is_failing());
+}

@@ -91,6 +91,8 @@ impl<'a> RequestReader<'a> {
             Err(InvalidRequest(format!("{what}; {} {} takes {takes}", declaration.method, declaration.template())))
         };
         let mut parameters: Vec<_> = path.into_iter().map(|(name, value)| (name.into(), value.into())).collect();
+        // Load balancers and scrapers add parameters of their own, and a refusal would mark the node as down.
+        let query = if declaration.is_probe || declaration.path == "/metrics" { "" } else { query };
         for (name, value) in form_urlencoded::parse(query.as_bytes()) {
             if !known.clone().any(|known| known == name) {
                 return refuse(format!("parameter {name:?} is unknown"));

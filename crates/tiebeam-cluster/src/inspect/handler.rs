@@ -74,9 +74,16 @@ async fn execute(node: &Arc<Node>, request: InspectRequest) -> Result<InspectRes
 
 fn supervised_view(Supervised { supervisor, child, load, .. }: Supervised) -> SupervisedView {
     let (pid, state) = match child.info.state {
-        ChildState::Running(pid) => (Some(pid.to_string()), "running"),
+        ChildState::Running(pid) => (Some(format_pid(pid)), "running"),
         ChildState::Restarting => (None, "restarting"),
         ChildState::Stopped => (None, "stopped"),
+    };
+    let state = if child.is_stuck() {
+        "stuck"
+    } else if child.is_failing() {
+        "failing"
+    } else {
+        state
     };
     let reason = |failure: &ChildFailure| {
         let mut reason = failure.reason.to_string();
@@ -84,9 +91,9 @@ fn supervised_view(Supervised { supervisor, child, load, .. }: Supervised) -> Su
         reason
     };
     SupervisedView {
-        supervisor: supervisor.to_string(),
+        supervisor: format_pid(supervisor),
         pid,
-        state: if child.is_failing() { "failing" } else { state }.to_owned(),
+        state: state.to_owned(),
         restarts: child.restarts + load.restarts,
         last_failure_at_ms: child.last_failure.as_ref().map(|failure| failure.at_ms),
         last_failure: child.last_failure.as_ref().map(reason),

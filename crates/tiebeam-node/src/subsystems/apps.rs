@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex};
 
 use tiebeam_actor::ChildError;
-use tiebeam_subsystem::{Branch, Subsystem, Subtree, Tree, task};
+use tiebeam_subsystem::{Branch, Subsystem, Subtree, Tree, Unready, task};
 use tiebeam_workflow::Registry;
 use tiebeam_world::{error_chain, lock};
 
@@ -95,12 +95,12 @@ impl Subsystem for Apps {
         }
     }
 
-    fn health(&self) -> Vec<String> {
+    fn health(&self) -> Vec<Unready> {
         let reason = |app: &Arc<App>| {
-            let name = app.application.name();
+            let starting = Unready::new(format!("application {} is starting", app.application.name()));
             match &*lock(&app.progress) {
-                Progress::Starting => Some(format!("application {name} is starting")),
-                Progress::Failed(error) => Some(format!("application {name} is starting: {error}")),
+                Progress::Starting => Some(starting),
+                Progress::Failed(error) => Some(starting.because(error)),
                 Progress::Started => None,
             }
         };
@@ -114,7 +114,8 @@ impl App {
     async fn start(self: Arc<Self>) {
         let (name, mut retry) = (self.application.name(), Retry::default());
         while !matches!(*lock(&self.progress), Progress::Started) {
-            match self.application.start(self.handle.clone(), self.settings.clone()).await {
+            let attempt = async { self.application.start(self.handle.clone(), self.settings.clone()).await };
+            match self.handle.supervisor.repeat(attempt).await {
                 Ok(()) => {
                     tracing::info!(app = name, "application started");
                     *lock(&self.progress) = Progress::Started;

@@ -57,7 +57,7 @@ async fn health(node: &Node) -> Health {
     let address = node.http();
     let ask = move || {
         let (mut stream, mut answer) = (TcpStream::connect(address).unwrap(), String::new());
-        stream.write_all(b"GET /api/health HTTP/1.0\r\nHost: localhost\r\n\r\n").unwrap();
+        stream.write_all(b"GET /api/health?from=balancer HTTP/1.0\r\nHost: localhost\r\n\r\n").unwrap();
         stream.read_to_string(&mut answer).unwrap();
         serde_json::from_str(answer.split_once("\r\n\r\n").unwrap().1).unwrap()
     };
@@ -205,6 +205,9 @@ async fn crash_loop_of_an_actor_makes_the_node_unready_and_leaves_keys_and_topic
     assert_eq!(values(handle.topics(), "orders").await.len(), count);
     eprintln!("{count} keys and records each were written during a crash loop of {seconds} s");
 
+    let public = "apps/program/prices keeps failing";
+    assert_eq!(node.health().reasons, [public], "callers without a role and other nodes don't get the cause");
+
     is_broken.store(false, Ordering::Relaxed);
     until("the node is ready again", async || health(&node).await.ready).await;
     assert_eq!(processes(handle.system())[..before.len()], before, "nothing else was restarted");
@@ -218,8 +221,12 @@ impl Application for Unconfigured {
         "mail"
     }
 
-    fn start(&self, _: Handle, _: toml::Table) -> BoxFuture<'static, Result<(), AppError>> {
-        async { Err("no server is set".into()) }.boxed()
+    fn start(&self, handle: Handle, _: toml::Table) -> BoxFuture<'static, Result<(), AppError>> {
+        async move {
+            handle.supervise(ChildSpec::actor::<Agent<u64>>("outbox", 0)).await?;
+            Err("no server is set".into())
+        }
+        .boxed()
     }
 }
 
@@ -229,6 +236,9 @@ async fn application_that_does_not_start_says_why_and_others_run() {
     let expected = ["application mail is starting: no server is set"];
     until("only that application is missing", async || health(&node).await.reasons == expected).await;
     assert!(paths(node.handle().system()).contains(&"/apps/shop/stock".to_owned()));
+    // By now the start was repeated, and has found its child running.
+    sleep(Duration::from_millis(500)).await;
+    assert_eq!(health(&node).await.reasons, expected);
     let system = node.handle().system().clone();
     node.stop().await;
     assert_eq!(paths(&system), [""; 0]);

@@ -1,7 +1,7 @@
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 
-use tiebeam_actor::{Agent, CallError, ChildError, ChildSpec, ChildState};
+use tiebeam_actor::{Actor, Agent, CallError, ChildError, ChildSpec, ChildState, Ctx};
 use tiebeam_wire::{Incarnation, NodeId};
 
 use super::*;
@@ -123,11 +123,74 @@ async fn crash_loop_is_reported_with_path_and_reason_until_it_ends() {
     tree.start().await.unwrap();
     for _ in 0..600 {
         tiebeam_world::sleep(Duration::from_millis(100)).await;
-        let failures: Vec<String> = tree.failures().iter().map(Failure::to_string).collect();
+        let failures: Vec<String> = tree.failures().iter().map(Unready::to_string).collect();
         assert_eq!(failures, ["messaging/topics/retention keeps failing: disk is full"]);
     }
     is_broken.store(false, Ordering::Relaxed);
     tiebeam_world::sleep(Duration::from_secs(7)).await;
     assert_eq!(tree.failures(), []);
     assert_eq!(events.take().await, ["+other"], "its sibling was never restarted");
+}
+
+/// Takes the first duration for its `init`, and the second for its `terminate`.
+struct Slow(Duration, Events);
+
+impl Actor for Slow {
+    type Args = (Duration, Duration, Events);
+
+    async fn init((start, end, events): Self::Args, ctx: &mut Ctx<Self>) -> Result<Self, ExitReason> {
+        ctx.trap_exit();
+        tiebeam_world::sleep(start).await;
+        lock(&events.0).push("+slow".to_owned());
+        Ok(Self(end, events))
+    }
+
+    async fn terminate(&mut self, _: &ExitReason, _: &mut Ctx<Self>) {
+        tiebeam_world::sleep(self.0).await;
+        lock(&self.1.0).push("-slow".to_owned());
+    }
+}
+
+fn slow(start_s: u64, end_s: u64, events: &Events) -> ChildSpec {
+    ChildSpec::actor::<Slow>("slow", (Duration::from_secs(start_s), Duration::from_secs(end_s), events.clone()))
+}
+
+#[tokio::test(start_paused = true)]
+async fn start_that_hangs_is_reported_and_does_not_prevent_the_stop() {
+    let (tree, _, events) = tree();
+    tree.branch(Branch::Storage).child(events.task("keys"));
+    let apps = tree.branch(Branch::Apps).child(events.task("first"));
+    tree.start().await.unwrap();
+    let added = tiebeam_world::spawn("test.add", apps.add(slow(3_600, 0, &events)));
+    tiebeam_world::sleep(Duration::from_secs(6)).await;
+    assert_eq!(tree.failures(), [Unready::new("apps/slow is stuck in its start")]);
+    tiebeam_world::timeout(Duration::from_secs(2), tree.stop()).await.unwrap();
+    assert_eq!(sorted(events.take().await), ["+first", "+keys", "-first", "-keys"]);
+    assert!(added.await.unwrap().is_err());
+}
+
+#[tokio::test(start_paused = true)]
+async fn slow_child_is_added_and_ends_before_its_successor_starts_and_before_the_stop_returns() {
+    let (tree, system, events) = tree();
+    let apps = tree.branch(Branch::Apps).child(ChildSpec::actor::<Agent<u8>>("stock", 0));
+    tree.start().await.unwrap();
+    apps.add(slow(60, 0, &events)).await.unwrap();
+    apps.remove("slow").await;
+    apps.add(slow(0, 1, &events)).await.unwrap();
+    assert_eq!(events.take().await, ["+slow", "-slow", "+slow"]);
+    system.exit(apps.pid().unwrap(), ExitReason::Kill);
+    assert_eq!(events.take().await, ["-slow", "+slow"]);
+    system.exit(tree.supervisors()[0].1, ExitReason::Kill);
+    tree.stop().await;
+    assert_eq!(*lock(&events.0), ["-slow"]);
+}
+
+#[tokio::test(start_paused = true)]
+async fn repeated_attempt_may_add_the_children_of_the_earlier_one_once() {
+    let (tree, _, events) = tree();
+    let apps = tree.branch(Branch::Apps).child(events.task("first"));
+    tree.start().await.unwrap();
+    let attempt = async { [apps.add(events.task("first")).await, apps.add(events.task("first")).await] };
+    assert_eq!(apps.repeat(attempt).await, [Ok(()), Err(ChildError::Exists { id: "first".to_owned() })]);
+    assert_eq!(events.take().await, ["+first"]);
 }
