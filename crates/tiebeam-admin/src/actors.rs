@@ -72,6 +72,10 @@ async fn trace(call: Call, request: TraceActor) -> Result<BoxStream<'static, Str
 async fn control(call: Call, request: ControlActor) -> Result<(), Problem> {
     let (actors, pid) = (call.source().actors(), parse_pid(&request.pid)?);
     let done = match request.what {
+        // The work of such a process runs beside its handlers, and wouldn't pause.
+        ActorControl::Suspend if actors.info(pid).await?.kind.ends_with("::SupervisedTask") => {
+            return Err(Problem::invalid(format!("{pid} is one of the node's own tasks, which can't be suspended")));
+        }
         ActorControl::Suspend => actors.suspend(pid).await,
         ActorControl::Resume => actors.resume(pid).await,
         ActorControl::Kill => actors.exit(pid, ExitReason::Kill).await,

@@ -3,6 +3,7 @@
 use std::collections::BTreeSet;
 use std::path::PathBuf;
 use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
 use bytes::Bytes;
@@ -50,6 +51,7 @@ pub(crate) struct AdminBackend {
     allows_chaos: bool,
     faults: Arc<Faults>,
     handle: Handle,
+    is_stopping: AtomicBool,
     probes: Arc<Probes>,
     subsystems: Subsystems,
 }
@@ -67,6 +69,7 @@ impl AdminBackend {
             allows_chaos: config.chaos.allowed,
             faults: Arc::default(),
             handle,
+            is_stopping: AtomicBool::new(false),
             probes,
             subsystems,
         })
@@ -83,6 +86,11 @@ impl AdminBackend {
     /// Returns the counters of chaos mode; none if it isn't allowed here.
     pub(crate) fn faults(&self) -> Option<Arc<Faults>> {
         self.allows_chaos.then(|| Arc::clone(&self.faults))
+    }
+
+    /// Reports from now on that the node isn't ready, so that load balancers stop using it while it drains.
+    pub(crate) fn set_stopping(&self) {
+        self.is_stopping.store(true, Ordering::Relaxed);
     }
 
     /// Applies the section `[access]`.
@@ -161,6 +169,7 @@ impl AdminBackend {
     fn check_health(&self, describe: fn(&Unready) -> String) -> Health {
         let mut reasons = Vec::new();
         let mut live = true;
+        reasons.extend(self.is_stopping.load(Ordering::Relaxed).then(|| "node is about to leave".to_owned()));
         reasons.extend(self.hosted_groups().and_then(Groups::blocked));
         reasons.extend(process::open_files_exhausted());
         let quorum = self.handle.cluster().quorum_status();

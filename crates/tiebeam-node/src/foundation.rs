@@ -96,7 +96,7 @@ impl Foundation<'_> {
         addresses
     }
 
-    /// Stops the children that would disturb a node that drains: one would report it as ready, the other kill actors.
+    /// Stops the children that would disturb a node that drains: one may be about to report it as ready, the other kills actors.
     pub(crate) async fn prepare_to_drain(tree: &Tree) {
         for id in [CHAOS, HEALTH] {
             tree.branch(Branch::Foundation).remove(id).await;

@@ -97,12 +97,16 @@ impl Https {
     pub(crate) fn run(&self) -> BoxFuture<'static, ()> {
         let https = self.clone();
         Box::pin(async move {
-            let mut failures = Failures::default();
+            let (mut failures, mut was_valid) = (Failures::default(), true);
             loop {
                 tiebeam_world::sleep(POLL_INTERVAL).await;
                 let error = https.prepare(None).await.map(Renewal::apply).err().map(|error| error_chain(&error));
                 if let Some(error) = failures.observe(error) {
                     tracing::error!(error, "files for HTTPS can't be used; the previous certificate stays in use");
+                }
+                let is_valid = https.tls.certificate().validity().contains(tiebeam_world::wall_clock_ms());
+                if std::mem::replace(&mut was_valid, is_valid) && !is_valid {
+                    tracing::error!("certificate for HTTPS isn't valid now; clients refuse it until it is replaced");
                 }
             }
         })

@@ -254,6 +254,7 @@ impl Node {
     async fn stop_all(self) {
         let drain = Duration::from_millis(self.config.borrow().node.drain_ms);
         tracing::info!(?drain, "node is draining");
+        self.status.set_stopping();
         Foundation::prepare_to_drain(&self.tree.0).await;
         self.handle.cluster().drain();
         tiebeam_world::sleep(drain).await;

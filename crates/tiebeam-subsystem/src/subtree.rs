@@ -5,8 +5,8 @@ use std::time::Duration;
 
 use futures::future::BoxFuture;
 use tiebeam_actor::{
-    Addr, CallError, ChildError, ChildSpec, ChildStatus, ExitReason, Pid, Restart, Starter, Strategy, Supervisor,
-    SupervisorSpec, System,
+    Addr, CallError, ChildError, ChildSpec, ChildState, ChildStatus, ExitReason, Pid, ProcessStatus, Restart, Starter,
+    Strategy, Supervisor, SupervisorSpec, System,
 };
 use tokio::sync::watch;
 
@@ -148,17 +148,29 @@ impl Subtree {
         self.pid().map(|pid| system.children(pid)).unwrap_or_default()
     }
 
-    /// Describes the children that are in a crash loop, or stuck in their start. `path` is that of the subtree.
+    /// Describes what is wrong with this supervisor and its children, and below those that aren't subtrees themselves.
+    /// `path` is that of the subtree.
     pub(crate) fn failures(&self, path: &str, system: &System) -> Vec<Unready> {
-        let describe = |child: ChildStatus| {
-            let path = join(path, &child.info.id);
-            if child.is_stuck() {
-                return Some(Unready::new(format!("{path} is stuck in its start")));
+        let Some(supervisor) = self.pid() else { return Vec::new() };
+        let subtrees: Vec<Pid> = self.state.borrow().subtrees.iter().filter_map(Self::pid).collect();
+        let (mut found, mut open) = (Vec::new(), vec![(path.to_owned(), supervisor)]);
+        if system.process_info(supervisor).is_some_and(|info| info.status == ProcessStatus::Suspended) {
+            found.push(Unready::new(format!("{} is suspended", if path.is_empty() { &self.name } else { path })));
+        }
+        while let Some((path, supervisor)) = open.pop() {
+            for child in system.children(supervisor) {
+                let path = join(&path, &child.info.id);
+                if let Some(failure) = failure(&path, &child) {
+                    found.push(failure);
+                } else if let ChildState::Running(pid) = child.info.state
+                    && child.info.is_supervisor
+                    && !subtrees.contains(&pid)
+                {
+                    open.push((path, pid));
+                }
             }
-            let failure = child.last_failure.as_ref().filter(|_| child.is_failing())?;
-            Some(Unready::new(format!("{path} keeps failing")).because(&failure.reason))
-        };
-        self.children(system).into_iter().filter_map(describe).collect()
+        }
+        found
     }
 
     pub(crate) fn is_empty(&self) -> bool {
@@ -248,6 +260,20 @@ impl State {
         }
         Ok(Some(self.starts))
     }
+}
+
+/// Describes a child that is in a crash loop, or stuck in its start.
+fn failure(path: &str, child: &ChildStatus) -> Option<Unready> {
+    if child.is_stuck() {
+        return Some(Unready::new(format!("{path} is stuck in its start")));
+    }
+    let failing = Unready::new(format!("{path} keeps failing"));
+    Some(match &child.last_failure.as_ref().filter(|_| child.is_failing())?.reason {
+        ExitReason::Shutdown if child.info.is_supervisor => {
+            failing.because("its children fail too often; tiebeam actor crashes says why")
+        }
+        reason => failing.because(reason),
+    })
 }
 
 fn join(above: &str, below: &str) -> String {

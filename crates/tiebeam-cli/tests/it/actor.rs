@@ -31,6 +31,9 @@ fn actors_are_listed_suspended_traced_and_killed() {
     assert!(line(&format!("|     {root} ")) && line(&format!("|       {pid} ")), "{tree}");
     assert!(run_command(&["top", "--count", "1", "--by", "queue"]).1.lines().count() == 3, "a header and one actor");
 
+    let task = &actors.iter().find(|actor| actor.kind.ends_with("::SupervisedTask")).unwrap().pid;
+    let refusal = format!("error: <{task}> is one of the node's own tasks, which can't be suspended\n");
+    assert_eq!(run_command(&["suspend", task]), (1, refusal));
     assert_eq!(run_command(&["suspend", pid]), (0, String::new()));
     assert!(run_command(&["info", pid]).1.contains("suspended"));
     assert_eq!(run_command(&["resume", pid]), (0, String::new()));

@@ -54,7 +54,10 @@ async fn until(what: &str, mut condition: impl AsyncFnMut() -> bool) {
 }
 
 async fn health(node: &Node) -> Health {
-    let address = node.http();
+    health_at(node.http()).await
+}
+
+async fn health_at(address: std::net::SocketAddr) -> Health {
     let ask = move || {
         let (mut stream, mut answer) = (TcpStream::connect(address).unwrap(), String::new());
         stream.write_all(b"GET /api/health?from=balancer HTTP/1.0\r\nHost: localhost\r\n\r\n").unwrap();
@@ -239,7 +242,11 @@ async fn application_that_does_not_start_says_why_and_others_run() {
     // By now the start was repeated, and has found its child running.
     sleep(Duration::from_millis(500)).await;
     assert_eq!(health(&node).await.reasons, expected);
-    let system = node.handle().system().clone();
-    node.stop().await;
+    let (system, address) = (node.handle().system().clone(), node.http());
+    // The stop is polled once, so the node drains while it is asked.
+    let mut stop = node.stop();
+    assert!((&mut stop).now_or_never().is_none());
+    assert_eq!(health_at(address).await.reasons[0], "node is about to leave");
+    stop.await;
     assert_eq!(paths(&system), [""; 0]);
 }

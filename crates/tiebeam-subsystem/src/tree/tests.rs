@@ -194,3 +194,22 @@ async fn repeated_attempt_may_add_the_children_of_the_earlier_one_once() {
     assert_eq!(apps.repeat(attempt).await, [Ok(()), Err(ChildError::Exists { id: "first".to_owned() })]);
     assert_eq!(events.take().await, ["+first"]);
 }
+
+#[tokio::test(start_paused = true)]
+async fn crash_loops_below_own_supervisors_and_suspended_subtrees_are_reported() {
+    let (tree, system, _) = tree();
+    let broken = || try_task("prices", || async { Err(std::io::Error::other("no list")) });
+    let (second, spec) = (Duration::from_secs(1), tiebeam_actor::SupervisorSpec::one_for_one);
+    let apps = tree.branch(Branch::Apps);
+    apps.child(ChildSpec::supervisor("patient", spec().backoff(second, second).child(broken())));
+    apps.child(ChildSpec::supervisor("strict", spec().child(broken())));
+    tree.start().await.unwrap();
+    tiebeam_world::sleep(second).await;
+    system.suspend(apps.pid().unwrap()).await.unwrap();
+    let expected = [
+        "apps is suspended",
+        "apps/strict keeps failing: its children fail too often; tiebeam actor crashes says why",
+        "apps/patient/prices keeps failing: no list",
+    ];
+    assert_eq!(tree.failures().iter().map(Unready::to_string).collect::<Vec<_>>(), expected);
+}
