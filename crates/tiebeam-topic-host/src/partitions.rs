@@ -116,7 +116,7 @@ impl Partitions {
             self.fetch.remove(group);
             match removed {
                 Ok(()) => tracing::info!(%group, "partition of a deleted topic removed"),
-                Err(error) => result = result.and(Err(error.into())),
+                Err(error) => result = result.and(Err(HostError::Replica(error))),
             }
         }
         result

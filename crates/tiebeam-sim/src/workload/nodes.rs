@@ -44,8 +44,10 @@ pub struct Nodes {
     /// The cluster version of each core. A real one keeps it in `node.toml`.
     versions: Arc<Mutex<BTreeMap<NodeId, ClusterVersion>>>,
     /// Why each node wasn't ready when it was last probed; empty if it was.
-    unready: Arc<Mutex<BTreeMap<(NodeId, Incarnation), Vec<String>>>>,
+    unready: Arc<Mutex<Reasons>>,
 }
+
+type Reasons = BTreeMap<(NodeId, Incarnation), Vec<String>>;
 
 impl Workload for Nodes {
     fn begin(&self, node_ctx: NodeContext) -> BoxFuture<'static, ()> {

@@ -11,9 +11,10 @@ use crate::codec::DecodeError;
 /// Says how values of type `T` travel. A receiver reads both kinds.
 pub struct Encoding<T> {
     /// Set for a checked encoding.
-    checked: Option<(fn() -> Schema, Decode<T>)>,
+    checked: Option<(DescribeType, Decode<T>)>,
 }
 
+type DescribeType = fn() -> Schema;
 type Decode<T> = fn(Schema, &[u8]) -> Result<T, DecodeError>;
 
 impl<T> Encoding<T> {

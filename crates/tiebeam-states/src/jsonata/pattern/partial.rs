@@ -40,7 +40,7 @@ fn escape_length(text: &str) -> Option<usize> {
 
 /// Returns the bytes of the class with which `text` begins.
 fn class_length(text: &str) -> Option<usize> {
-    let rest = text[1..].strip_prefix('^').unwrap_or(&text[1..]);
+    let rest = text[1..].strip_prefix('^').unwrap_or_else(|| &text[1..]);
     // A bracket in the first place is a member.
     let mut rest = rest.strip_prefix(']').unwrap_or(rest);
     loop {
