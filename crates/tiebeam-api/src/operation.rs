@@ -22,21 +22,25 @@ pub trait Operation: Sized + Send + 'static {
     type Answer: AnswerFormat;
 
     /// Everything that is known of the operation without a request.
+    #[doc(hidden)]
     const DECLARATION: &'static Declaration;
 
     /// Writes the parameters and the body.
+    #[doc(hidden)]
     fn write(&self, request: &mut RequestWriter);
 
     /// Reads the parameters and the body.
     ///
     /// # Errors
     /// Returns [`InvalidRequest`] if one of them is missing or invalid.
+    #[doc(hidden)]
     fn read(request: &RequestReader<'_>) -> Result<Self, InvalidRequest>;
 
     /// Returns the HTTP request, whose address is only a path and a query.
     ///
     /// # Errors
     /// Returns [`InvalidRequest`] if the parameters are too long for an address.
+    #[doc(hidden)]
     fn to_request(&self) -> Result<http::Request<Bytes>, InvalidRequest> {
         let mut request = RequestWriter::new(Self::DECLARATION);
         self.write(&mut request);

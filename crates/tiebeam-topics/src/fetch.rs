@@ -222,8 +222,8 @@ fn read_entries(group: &Group<Partition>, offset: Offset, bytes_max: usize) -> R
             batches.iter().map(|(records, _)| u64::from(*records)).sum::<u64>() == u64::from(location.records)
         };
         let batches = appended_batches(&command).and_then(Result::ok).filter(is_indexed);
-        let astray = || FetchError::Astray { group: group.id(), index, offset: base_offset };
-        for (records, batch) in batches.ok_or_else(astray)? {
+        let misdirected = || FetchError::Astray { group: group.id(), index, offset: base_offset };
+        for (records, batch) in batches.ok_or_else(misdirected)? {
             found.push((BatchLocation { index, base_offset, records }, batch));
             base_offset = base_offset.advance(u64::from(records));
         }

@@ -78,6 +78,8 @@
 // Examples and guides must not teach former names.
 #![doc(test(attr(deny(deprecated), allow(unused))))]
 
+#[cfg(feature = "admin")]
+pub mod admin;
 #[cfg(feature = "node")]
 pub mod cluster;
 #[cfg(feature = "node")]
@@ -108,9 +110,6 @@ pub use tiebeam_actor::{
     SupervisorSpec, System, SystemConfig, TASKS_MAX, TIMERS_MAX, Task, TaskSupervisor, TestCtx, TimerId, Trace,
     TraceEvent, TraceKind, TraceLimits, agent, event_manager, multi_call, pool, registry, state_machine, task,
 };
-/// The typed client of the admin API. It needs the feature `admin`, which `node` includes.
-#[cfg(feature = "admin")]
-pub use tiebeam_admin_client as admin;
 #[doc(inline)]
 pub use tiebeam_guard as guard;
 /// Makes a type an actor whose methods are its messages.

@@ -32,8 +32,10 @@ impl Content {
 /// The format of a successful answer.
 pub trait AnswerFormat {
     /// The contents that the answer may have; empty if it has no body.
+    #[doc(hidden)]
     const CONTENTS: &'static [Content];
     /// Whether an answer with status 503 may have the same content.
+    #[doc(hidden)]
     const IS_PROBE: bool = false;
 }
 

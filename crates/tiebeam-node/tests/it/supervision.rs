@@ -60,7 +60,9 @@ async fn health(node: &Node) -> Health {
 async fn health_at(address: std::net::SocketAddr) -> Health {
     let ask = move || {
         let (mut stream, mut answer) = (TcpStream::connect(address).unwrap(), String::new());
-        stream.write_all(b"GET /api/health?from=balancer HTTP/1.0\r\nHost: localhost\r\n\r\n").unwrap();
+        stream
+            .write_all(b"GET /api/health?from=balancer HTTP/1.1\r\nHost: localhost\r\nConnection: close\r\n\r\n")
+            .unwrap();
         stream.read_to_string(&mut answer).unwrap();
         serde_json::from_str(answer.split_once("\r\n\r\n").unwrap().1).unwrap()
     };

@@ -1,0 +1,50 @@
+//! The typed client of the admin API. It needs the feature `admin`, which `node` includes.
+//!
+//! [`Client::send`] takes any of the [`operations`], and returns the type that its declaration names. The command
+//! `tiebeam` uses the same client. `docs/guides/admin-clients.md` has an example.
+
+#[doc(inline)]
+pub use tiebeam_admin_client::api::Operation;
+#[doc(inline)]
+pub use tiebeam_admin_client::api::operation::{Argument, format::AnswerFormat};
+#[doc(inline)]
+pub use tiebeam_admin_client::{
+    Answer, AnswerReader, Body, BuildError, Client, ClientBuilder, Error, ErrorKind, EventStream, NodeAddress,
+    ParseAddressError, Transport,
+};
+
+/// The operations that a node serves.
+pub mod operations {
+    #[doc(inline)]
+    pub use tiebeam_admin_client::api::operations::{
+        AddCore, AlterTopic, CallerView, CancelWorkflow, ChangeDeadLetters, ChangeWorkflows, ComputeChecksums,
+        ControlActor, CopyKeys, CreateTopic, DeleteGroup, DeleteKey, DeleteTopic, DeployDefinition, DeregisterInstance,
+        DryRunWorkflow, ExportWorkflows, FinalizeUpgrade, ForkWorkflow, GetActor, GetApplication, GetCaller, GetChaos,
+        GetCluster, GetDefinition, GetGroup, GetHealth, GetKey, GetLiveness, GetMetrics, GetOpenapi, GetTopic,
+        GetUpgrade, GetWorkflow, GetWorkflowAnswer, GetWorkflowHistory, GetWorkflowSummary, GetWorkflowTrends,
+        GrantLease, InspectActor, ListActors, ListAuditEntries, ListCrashes, ListDeadLetters, ListDefinitions,
+        ListGroups, ListInstances, ListKeys, ListPipelines, ListServices, ListSettingVersions, ListSupervised,
+        ListTopicGroups, ListTopics, ListWorkflows, PublishRecords, PutKey, ReadRecords, RegisterInstance,
+        RemoveDefinition, RemoveNode, RemoveSchema, RemoveSetting, RenewInstance, RenewLease, ResetGroup,
+        ResolveWorkflow, RetryWorkflow, RevokeLease, RollBackSetting, RunTransaction, SetSchema, SetSetting,
+        SignalWorkflow, StartChaos, StartWorkflow, StepDown, StopChaos, TraceActor, WatchKeys,
+    };
+}
+
+/// The types of requests and answers.
+pub mod api {
+    #[doc(inline)]
+    pub use tiebeam_admin_client::api::{
+        ActorControl, ActorDetail, ActorEvent, ActorRank, ActorState, ActorTies, ActorView, AnswerView, AuditEntry,
+        BulkAction, BulkView, ChaosCounts, ChaosLevel, ChaosNodeView, ChaosRun, ChaosView, ChildView, ClusterView,
+        ConsumerStatus, CrashView, Data, DefinitionView, Deleted, DeployedView, DryRunView, DurationPercentiles,
+        ExportFormat, ExportedWorkflow, GroupPartitionView, GroupReset, GroupStatus, GroupView, HeaderView, Health,
+        InstanceView, KeyPage, KeyView, LeaseView, MemberView, NewInstance, NewRecord, NewRecords, NewTopic,
+        NodeStatus, NodeVersionView, ParseChaosLevelError, PartitionStatus, PipelineView, PlaceView, ProblemDetails,
+        RecordPosition, RecordView, RecordsPage, RefusedInstanceView, RetentionView, RevisionView, ServiceView,
+        SettingVersion, SettingView, StageView, StartedView, StateChecksum, StoredSetting, SupervisedView, TopicChange,
+        TopicDetails, TopicPartitionView, TopicView, Transaction, TransactionCondition, TransactionOperation,
+        TransactionResult, TrendBucket, UpgradeView, WorkflowCounts, WorkflowEvent, WorkflowPartition, WorkflowSummary,
+        WorkflowTrends, WorkflowView,
+    };
+}
