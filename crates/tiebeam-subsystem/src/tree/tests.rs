@@ -127,7 +127,8 @@ async fn crash_loop_is_reported_with_path_and_reason_until_it_ends() {
         assert_eq!(failures, ["messaging/topics/retention keeps failing: disk is full"]);
     }
     is_broken.store(false, Ordering::Relaxed);
-    tiebeam_world::sleep(Duration::from_secs(7)).await;
+    // The longest pause, and the run that ends a long crash loop.
+    tiebeam_world::sleep(Duration::from_secs(5 + 10)).await;
     assert_eq!(tree.failures(), []);
     assert_eq!(events.take().await, ["+other"], "its sibling was never restarted");
 }

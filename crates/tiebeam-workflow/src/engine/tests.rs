@@ -389,7 +389,7 @@ async fn changed_code_makes_the_instance_stuck_and_names_the_mismatch() {
                 wf.run("charge", Retry::default(), |_| ok("text".to_owned())).await?;
                 Ok(Bytes::new())
             }),
-            "recorded result of charge#1 doesn't fit the code: value doesn't fit the type: invalid type: integer `1`, expected string",
+            "recorded result of charge#1 doesn't fit the code: value doesn't fit the type: invalid type: integer `1`, expected a string",
         ),
     ];
     for (new, reason) in expected {
