@@ -25,6 +25,10 @@ const LIMITS_CACHED_FOR: Duration = Duration::from_secs(8);
 /// How long a partition without a quorum may hold up the others.
 const PROPOSE_TIMEOUT: Duration = Duration::from_secs(5);
 
+/// How far the cluster's clock may be behind while voters are missing, when it follows the slowest clock of a majority.
+/// Records with true timestamps must not count as coming from the future then, or they would expire that much earlier.
+const CLOCK_LAG_MS_MAX: i64 = 60_000;
+
 /// The limits of partitions, as they were last read.
 #[derive(Default)]
 struct CachedLimits {
@@ -109,7 +113,8 @@ fn missing_arrival(group: &Group<Partition>) -> Option<Arrival> {
     let before = group.read(Partition::end);
     let at_ms = group.clock().verified_now_ms()?;
     let is_allowed = group.cluster_version() >= ClusterVersion::V3;
-    (is_allowed && group.read(|partition| partition.lacks_arrival(at_ms))).then_some(Arrival { before, at_ms })
+    let true_ms_max = at_ms.saturating_add(CLOCK_LAG_MS_MAX);
+    (is_allowed && group.read(|partition| partition.lacks_arrival(true_ms_max))).then_some(Arrival { before, at_ms })
 }
 
 /// After a failure the next check tries again, on this node or on a new leader.

@@ -48,12 +48,12 @@ impl ChildWorkflow {
         &self.input
     }
 
-    /// Starts the child as `id` unless it exists, and repeats that until the outcome is known. The recorded start of a
-    /// deployed child is not before `earliest_ms`.
+    /// Starts the child as `id` unless it exists, and repeats that until the outcome is known. Its recorded start is
+    /// not before `earliest_ms`.
     pub(crate) async fn start(&self, workflows: &Workflows, id: &str, earliest_ms: i64) -> Result<Started, ChildError> {
         loop {
             let reason: String = match self.origin {
-                Origin::Code => match workflows.start(id, &self.name, self.input.clone()).await {
+                Origin::Code => match self.start_code(workflows, id, earliest_ms).await {
                     Ok(started) => return Ok(started),
                     Err(StartError::Refused { refusal, .. }) => return Err(ChildError::Refused(refusal.to_string())),
                     Err(error) => error.to_string(),
@@ -72,6 +72,11 @@ impl ChildWorkflow {
             tracing::debug!(child = id, error = reason, "start of a child has no outcome, trying again");
             tiebeam_world::sleep(RETRY_DELAY).await;
         }
+    }
+
+    async fn start_code(&self, workflows: &Workflows, id: &str, earliest_ms: i64) -> Result<Started, StartError> {
+        let new = crate::NewInstance { id: id.to_owned(), definition: self.name.clone(), input: self.input.clone() };
+        workflows.start_not_before(vec![new], earliest_ms).await.pop().expect("one result for each")
     }
 }
 

@@ -184,13 +184,24 @@ impl Workflows {
     /// Starts many instances, those of one partition together in few log entries. The results are in the order of
     /// `instances`.
     pub fn start_many(&self, instances: Vec<NewInstance>) -> BoxFuture<'_, Vec<Result<Started, StartError>>> {
+        self.start_not_before(instances, i64::MIN)
+    }
+
+    /// As [`start_many`](Self::start_many), but the recorded start is not before `earliest_ms`.
+    pub(crate) fn start_not_before(
+        &self,
+        instances: Vec<NewInstance>,
+        earliest_ms: i64,
+    ) -> BoxFuture<'_, Vec<Result<Started, StartError>>> {
         Box::pin(async move {
             let count = instances.len();
             let mut by_partition: BTreeMap<u32, Vec<(usize, NewInstance)>> = BTreeMap::new();
             for (at, new) in instances.into_iter().enumerate() {
                 by_partition.entry(partition_of(&new.id)).or_default().push((at, new));
             }
-            let all = by_partition.into_iter().map(|(partition, items)| self.start_in_partition(partition, items));
+            let all = by_partition
+                .into_iter()
+                .map(|(partition, items)| self.start_in_partition(partition, items, earliest_ms));
             let mut results: Vec<(usize, Result<Started, StartError>)> =
                 join_all(all).await.into_iter().flatten().collect();
             results.sort_by_key(|(at, _)| *at);
@@ -276,11 +287,12 @@ impl Workflows {
         &self,
         partition: u32,
         items: Vec<(usize, NewInstance)>,
+        earliest_ms: i64,
     ) -> Vec<(usize, Result<Started, StartError>)> {
         let mut results = Vec::with_capacity(items.len());
         for chunk in chunks(items) {
             let ids: Vec<(usize, String)> = chunk.iter().map(|(at, new)| (*at, new.id.clone())).collect();
-            let at_ms = self.client.clock().now_ms();
+            let at_ms = self.client.clock().now_ms().max(earliest_ms);
             let commands = chunk.into_iter().map(|(_, NewInstance { id, definition, input })| {
                 Command::StartInstance(StartInstance { id, definition, version: 0, input, at_ms })
             });
