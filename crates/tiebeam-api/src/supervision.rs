@@ -39,7 +39,7 @@ pub struct TreeLine<'a> {
     pub depth: usize,
     /// The actor, unless it is a child that doesn't run.
     pub actor: Option<&'a ActorView>,
-    /// What its supervisor knows about it, if it has one.
+    /// Its state, restarts and load as the child of a supervisor; `None` if it has no supervisor.
     pub child: Option<&'a SupervisedView>,
 }
 

@@ -10,7 +10,7 @@ use crate::output::{Output, cells, table};
 /// The number of characters of a failure that the table shows.
 const FAILURE_CHARS_MAX: usize = 60;
 
-/// A line of JSON: an actor, and what its supervisor knows about it.
+/// A line of JSON: an actor, with its state, restarts and load as the child of a supervisor.
 #[derive(Serialize)]
 struct JsonLine<'a> {
     #[serde(flatten)]
