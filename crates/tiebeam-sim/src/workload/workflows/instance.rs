@@ -9,7 +9,7 @@ use tiebeam_workflow::Status;
 /// The source of the values that signals carry.
 pub(super) const SIGNAL: &str = "signal";
 
-/// What an instance runs, and how it is to end.
+/// The workflow that an instance runs, and its expected outcome.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Kind {
     /// Code that completes after two signals.
