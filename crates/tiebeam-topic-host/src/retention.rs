@@ -113,8 +113,12 @@ fn missing_arrival(group: &Group<Partition>) -> Option<Arrival> {
     let before = group.read(Partition::end);
     let at_ms = group.clock().verified_now_ms()?;
     let is_allowed = group.cluster_version() >= ClusterVersion::V3;
-    let true_ms_max = at_ms.saturating_add(CLOCK_LAG_MS_MAX);
-    (is_allowed && group.read(|partition| partition.lacks_arrival(true_ms_max))).then_some(Arrival { before, at_ms })
+    (is_allowed && group.read(|partition| has_future_records(partition, at_ms))).then_some(Arrival { before, at_ms })
+}
+
+/// Returns whether records without a time of arrival lie in the future, even if the clock that says `now_ms` lags.
+fn has_future_records(partition: &Partition, now_ms: i64) -> bool {
+    partition.lacks_arrival(now_ms.saturating_add(CLOCK_LAG_MS_MAX))
 }
 
 /// After a failure the next check tries again, on this node or on a new leader.
@@ -138,7 +142,21 @@ async fn wait_for_commit<T>(version: ClusterVersion, proposal: impl Future<Outpu
 
 #[cfg(test)]
 mod tests {
+    use tiebeam_log::StateMachine;
+    use tiebeam_topics::batch::{BatchBuilder, Record};
+
     use super::*;
+
+    /// Fails if a lagging clock gives true records an earlier time of arrival, by which they would expire too early.
+    #[test]
+    fn records_with_true_timestamps_are_not_from_the_future_while_the_clock_lags() {
+        let timestamp_ms = 1_800_000_000_000;
+        let (mut partition, mut batch) = (Partition::default(), BatchBuilder::default());
+        batch.push(&Record { timestamp_ms, ..Record::new("a") }).unwrap();
+        partition.apply(1, &tiebeam_topics::partition::append(&batch.build(None).unwrap()));
+        let after_lag = |seconds: i64| has_future_records(&partition, timestamp_ms - seconds * 1_000);
+        assert_eq!([0, 30, 60, 3_600].map(after_lag), [false, false, false, true]);
+    }
 
     #[tokio::test(start_paused = true)]
     async fn trim_that_may_still_commit_is_not_given_up_while_old_replicas_may_exist() {

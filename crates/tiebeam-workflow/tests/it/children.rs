@@ -3,9 +3,10 @@
 use std::time::Duration;
 
 use bytes::Bytes;
+use tiebeam_wire::NodeId;
 use tiebeam_workflow::{ChildWorkflow, Config, Registry, Retry, Status, StepError, WorkflowError};
 
-use crate::cluster::{Cluster, NODES};
+use crate::cluster::{CLIENT, Cluster, NODES};
 
 const WAIT: Duration = Duration::from_secs(60);
 
@@ -173,4 +174,17 @@ async fn code_does_not_adopt_a_child_that_is_older_than_itself() {
     let ended = workflows.wait("p", WAIT).await.unwrap().unwrap().view;
     assert_eq!(ended.status, Status::Failed);
     assert!(ended.error.ends_with("workflow p/a/1 exists already, and is older than its parent"), "{}", ended.error);
+}
+
+/// Fails if a child is recorded as older than its parent: after a failover the parent would refuse it.
+#[tokio::test]
+async fn child_in_code_is_not_older_than_its_parent_although_the_clock_lags() {
+    let cluster = Cluster::start(registry()).await;
+    cluster.mesh.clock(CLIENT).set_agreed(tiebeam_world::wall_clock_ms() - 50_000);
+    let workflows = cluster.workflows_on(NodeId(98));
+    workflows.start("p", "sequence", "2").await.unwrap();
+    let parent = workflows.wait("p", WAIT).await.unwrap().unwrap();
+    let child = workflows.details("p/a/1").await.unwrap().unwrap();
+    assert_eq!(parent.view.status, Status::Completed, "{}", parent.view.error);
+    assert!(child.started_ms >= parent.started_ms, "{} ms older", parent.started_ms - child.started_ms);
 }

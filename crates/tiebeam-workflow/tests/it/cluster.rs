@@ -14,6 +14,9 @@ use tiebeam_log::testkit::Mesh;
 
 pub(crate) const NODES: [NodeId; 3] = [NodeId(1), NodeId(2), NodeId(3)];
 
+/// The edge from which tests send their requests, and parents start their children.
+pub(crate) const CLIENT: NodeId = NodeId(99);
+
 struct Node {
     groups: Groups,
     system: System,
@@ -42,7 +45,7 @@ impl Cluster {
     pub(crate) async fn start_with(mut registry: Registry, config: Config) -> Self {
         let dirs = NODES.into_iter().map(|n| (n, tempfile::tempdir().unwrap())).collect();
         let mesh = Mesh::default();
-        registry.set_workflows(workflows(&mesh));
+        registry.set_workflows(workflows(&mesh, CLIENT));
         let mut cluster = Self { mesh, registry: Arc::new(registry), config, nodes: BTreeMap::new(), dirs };
         for node in NODES {
             cluster.start_node(node).await;
@@ -84,12 +87,16 @@ impl Cluster {
     }
 
     pub(crate) fn workflows(&self) -> Workflows {
-        workflows(&self.mesh)
+        self.workflows_on(CLIENT)
+    }
+
+    pub(crate) fn workflows_on(&self, edge: NodeId) -> Workflows {
+        workflows(&self.mesh, edge)
     }
 }
 
-fn workflows(mesh: &Mesh) -> Workflows {
-    let client = Client::new(mesh.of(NodeId(99), Role::Edge));
+fn workflows(mesh: &Mesh, edge: NodeId) -> Workflows {
+    let client = Client::new(mesh.of(edge, Role::Edge));
     let route = |partition| Route { group: group_of(partition), replicas: NODES.to_vec() };
     Workflows::new(client, (0..PARTITIONS).map(route).collect(), Duration::from_secs(60))
 }
