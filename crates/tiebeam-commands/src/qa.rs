@@ -9,8 +9,8 @@ use anyhow::Result;
 use clap::{Args, ValueEnum};
 use serde::Serialize;
 use tiebeam_api::operations::{
-    GetChaos, GetCluster, GetKey, GetMetrics, GetUpgrade, GrantLease, ListDeadLetters, ListGroups, ListPipelines,
-    ListServices, PutKey, RevokeLease,
+    GetCaller, GetChaos, GetCluster, GetKey, GetMetrics, GetUpgrade, GrantLease, ListDeadLetters, ListGroups,
+    ListPipelines, ListServices, PutKey, RevokeLease,
 };
 
 use self::checks::{Finding, Severity};
@@ -156,6 +156,10 @@ impl Node {
 
     /// Writes a key, reads it and deletes it. Its lease ends soon if this command is interrupted.
     fn check_keys(&self) -> Result<Finding> {
+        // Nodes of the previous release don't have this route.
+        if self.send(GetCaller::new()).is_ok_and(|caller| caller.role == "viewer") {
+            return Ok(Finding::warning("not checked: a viewer may not write keys", "use the token of an operator"));
+        }
         let began = tiebeam_world::now();
         let lease = self.send(GrantLease::new(10_000))?.lease;
         let key = format!("tiebeam-qa/{lease}");

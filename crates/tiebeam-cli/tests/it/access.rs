@@ -107,6 +107,7 @@ fn commands_sign_in_with_a_token() {
         ("secret-1", "kv put a 2", 1, "ada is a viewer"),
         ("secret-2", "--token secret-1 kv put a 2", 1, "ada is a viewer"),
         ("", "kv put a 2 --token secret-1", 1, "ada is a viewer"),
+        ("secret-1", "qa --section keys", 0, "a viewer may not write keys"),
         ("secret-2", "kv get a", 1, "token is wrong"),
         ("secret-1", "kv get --help", 0, "TIEBEAM_TOKEN"),
         // Only the name localhost counts as this machine.

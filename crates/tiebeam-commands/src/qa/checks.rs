@@ -45,7 +45,7 @@ impl Finding {
         Self::new(Severity::Good, what, "")
     }
 
-    fn warning(what: impl Into<String>, hint: impl Into<String>) -> Self {
+    pub(super) fn warning(what: impl Into<String>, hint: impl Into<String>) -> Self {
         Self::new(Severity::Warning, what, hint)
     }
 
