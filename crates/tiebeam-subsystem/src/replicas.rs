@@ -124,6 +124,21 @@ impl Replicas {
         members: Vec<NodeId>,
         config: GroupConfig,
     ) -> BoxFuture<'static, Result<Group<S>, ReplicaError>> {
+        self.open_with(name, id, members, config, S::default)
+    }
+
+    /// As [`Replicas::open`], with a function that makes the empty state.
+    ///
+    /// # Errors
+    /// [`ReplicaError::Open`] or [`ReplicaError::Stopped`].
+    pub fn open_with<S: StateMachine>(
+        &self,
+        name: String,
+        id: GroupId,
+        members: Vec<NodeId>,
+        config: GroupConfig,
+        new_state: impl Fn() -> S + Send + Sync + 'static,
+    ) -> BoxFuture<'static, Result<Group<S>, ReplicaError>> {
         let replicas = self.clone();
         Box::pin(uninterrupted(async move {
             let is_stopped = replicas.inner.is_stopped.lock().await;
@@ -133,7 +148,7 @@ impl Replicas {
             if let Some(group) = replicas.get(id) {
                 return Ok(group);
             }
-            match replicas.groups().open(id, &members, config, S::default).await {
+            match replicas.groups().open(id, &members, config, new_state).await {
                 Ok(group) => {
                     let open = Open { name, group: Box::new(group.clone()) };
                     replicas.inner.open.send_modify(|all| drop(all.insert(id, open)));

@@ -15,6 +15,7 @@ mod consumers;
 mod coordinator;
 mod fetch_service;
 mod hosted_partition;
+mod local_settings;
 mod node_topics;
 mod partitions;
 pub mod pipelines;

@@ -14,11 +14,13 @@ use tiebeam_topics::catalog::{PartitionMeta, TopicMeta};
 use tiebeam_topics::consumer::TopicPartition;
 use tiebeam_topics::fetch::FetchServer;
 use tiebeam_topics::partition::Partition;
+use tiebeam_topics::settings::SharedSettings;
 use tiebeam_wire::GroupId;
 
 use crate::catalog::{self, Catalog, DeletedGroups};
 use crate::consumers::Consumers;
 use crate::hosted_partition::HostedPartition;
+use crate::local_settings::LocalSettings;
 
 /// What a node needs to host partitions.
 #[derive(Clone)]
@@ -28,6 +30,7 @@ pub(crate) struct Partitions {
     pub(crate) catalog: Catalog,
     pub(crate) consumers: Consumers,
     pub(crate) fetch: FetchServer,
+    pub(crate) settings: LocalSettings,
 }
 
 /// Why a partition isn't hosted or removed.
@@ -48,7 +51,11 @@ impl Partitions {
         let mut hosted = BTreeSet::new();
         loop {
             let layout = self.layout.layout();
-            let (known, revision) = meta.read(|state| (catalog::topics(state), state.revision()));
+            let (known, revision) = meta.read(|state| {
+                let known = catalog::topics(state);
+                self.settings.update(state, &known.topics);
+                (known, state.revision())
+            });
             let removed = self.remove_deleted(&known.deleted).await;
             hosted.retain(|group| !known.deleted.contains(*group));
             removed.and(self.host_all(&layout, &known.topics, &meta, &mut hosted).await)?;
@@ -79,7 +86,7 @@ impl Partitions {
                     continue;
                 }
                 let name = TopicPartition { topic: Arc::from(topic.name.as_str()), partition: number };
-                match self.host(name, partition, config).await {
+                match self.host(name, partition, config, self.settings.of(topic)).await {
                     Ok(()) => drop(hosted.insert(*group)),
                     Err(error) => result = result.and(Err(error)),
                 }
@@ -93,10 +100,12 @@ impl Partitions {
         name: TopicPartition,
         partition: &PartitionMeta,
         config: GroupConfig,
+        settings: SharedSettings,
     ) -> Result<(), HostError> {
         let label = format!("{}/{}", name.topic, name.partition);
-        let group: Group<Partition> =
-            self.replicas.open(label, partition.group, partition.replicas.clone(), config).await?;
+        let new_state = move || Partition::with_settings(settings.clone());
+        let group =
+            self.replicas.open_with(label, partition.group, partition.replicas.clone(), config, new_state).await?;
         self.fetch.insert(group.clone());
         let started = self.consumers.add_partition(HostedPartition { name: name.clone(), group }).await;
         started.map_err(|error| HostError::Consumer(name, error))

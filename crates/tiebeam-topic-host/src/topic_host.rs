@@ -9,6 +9,7 @@ use tiebeam_topics::fetch::FetchServer;
 use tiebeam_topics::partition::Partition;
 
 use crate::hosted_partition::HostedPartition;
+use crate::local_settings::LocalSettings;
 use crate::node_topics::NodeTopics;
 use crate::partitions::Partitions;
 use crate::{compactor, fetch_service, retention};
@@ -44,7 +45,8 @@ impl Subsystem for TopicHost {
         let Some(replicas) = &self.replicas else { return };
         let (catalog, consumers) = (self.node.catalog().clone(), self.node.consumers.clone());
         let (layout, fetch) = (self.layout.clone(), self.fetch.clone());
-        let partitions = Partitions { layout, replicas: replicas.clone(), catalog, consumers, fetch };
+        let settings = LocalSettings::default();
+        let partitions = Partitions { layout, replicas: replicas.clone(), catalog, consumers, fetch, settings };
 
         let (me, Partitions { catalog, fetch, .. }) = (self.node.cluster.node(), partitions.clone());
         let retention = move || retention::enforce(me, catalog.clone(), fetch.clone());

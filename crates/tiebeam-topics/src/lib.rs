@@ -38,6 +38,7 @@ mod offset;
 pub mod partition;
 mod partitioner;
 pub mod producer;
+pub mod settings;
 
 pub use client::{
     CommitError, Cursor, GroupError, GroupOffset, GroupStatus, InvalidStart, Page, PartitionStatus, PublishError,

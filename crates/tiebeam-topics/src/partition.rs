@@ -29,9 +29,11 @@
 //! - A consumer's offset only grows, and its state is the one that was committed with it.
 #![doc = include_str!("partition.md")]
 
+mod admission;
 mod command;
 mod consumers;
 mod index;
+mod local;
 mod name;
 mod producers;
 mod snapshot;
@@ -51,11 +53,13 @@ use self::consumers::Consumers;
 pub use self::consumers::{CONSUMERS_MAX, ConsumerState, STATE_BYTES_MAX, STATEFUL_CONSUMERS_MAX};
 use self::index::Index;
 pub use self::index::{BatchLocation, Retention};
+use self::local::Local;
 pub use self::name::NAME_BYTES_MAX;
 use self::producers::Producers;
 pub use self::producers::{PRODUCERS_MAX, RECENT_BATCHES, TEMPORARY_PREFIX};
 use crate::Offset;
 use crate::batch::{BatchError, RecordBatch};
+use crate::settings::SharedSettings;
 
 /// The former name of [`BatchLocation`].
 #[deprecated = "renamed to `BatchLocation`"]
@@ -70,9 +74,22 @@ pub struct Partition {
     counters: Counters,
     /// Records before this one were deleted, though some of them may still be in the log.
     deleted_before: Offset,
+    local: Local,
 }
 
 impl Partition {
+    /// Makes the empty state of a replica that follows `settings`.
+    #[must_use]
+    pub fn with_settings(settings: SharedSettings) -> Self {
+        Self { local: Local { settings }, ..Self::default() }
+    }
+
+    /// Returns the topic's settings as this replica knows them.
+    #[must_use]
+    pub const fn settings(&self) -> &SharedSettings {
+        &self.local.settings
+    }
+
     /// Returns the configuration of a partition's Raft group. Its log holds the records, so a snapshot covers only what
     /// [`Command::Trim`] has deleted.
     #[must_use]
@@ -272,12 +289,7 @@ impl StateMachine for Partition {
     }
 
     fn admit(&self, command: &Bytes, version: ClusterVersion) -> Result<(), Bytes> {
-        let is_known = appended_batch(command).is_some()
-            || command::decode::<Command>(command).is_ok()
-            || (version >= ClusterVersion::V3
-                && (command.first() == Some(&command::APPEND_ALL) || Arrival::decode(command).is_some()));
-        // The sender can't decode an empty reply, so it never mistakes it for a result.
-        if is_known { Ok(()) } else { Err(Bytes::new()) }
+        admission::check(self, command, version)
     }
 
     fn query(&self, request: &[u8]) -> Bytes {
@@ -312,7 +324,8 @@ impl StateMachine for Partition {
     }
 
     fn restore(&mut self, snapshot: &[u8]) -> Result<(), RestoreError> {
-        *self = snapshot::read(snapshot).map_err(|e: DecodeError| RestoreError(e))?;
+        let restored = snapshot::read(snapshot).map_err(|e: DecodeError| RestoreError(e))?;
+        *self = Self { local: self.local.clone(), ..restored };
         Ok(())
     }
 }

@@ -36,7 +36,7 @@ struct Head {
 }
 
 pub(super) fn write(partition: &Partition) -> Vec<u8> {
-    let Partition { index, producers, consumers, counters, deleted_before } = partition;
+    let Partition { index, producers, consumers, counters, deleted_before, local: _ } = partition;
     let (next_producer_id, parts) = producers.parts();
     let head = Head {
         counters: *counters,
@@ -99,6 +99,7 @@ pub(super) fn read(bytes: &[u8]) -> Result<Partition, DecodeError> {
         consumers: Consumers::from_parts(consumers),
         counters: head.counters,
         deleted_before,
+        ..Partition::default()
     })
 }
 

@@ -1,0 +1,15 @@
+use crate::settings::SharedSettings;
+
+/// What one replica knows beside the replicated state. It is in no snapshot, and doesn't count in comparisons.
+#[derive(Clone, Debug, Default)]
+pub(super) struct Local {
+    pub(super) settings: SharedSettings,
+}
+
+impl PartialEq for Local {
+    fn eq(&self, _: &Self) -> bool {
+        true
+    }
+}
+
+impl Eq for Local {}
