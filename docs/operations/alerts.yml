@@ -36,6 +36,11 @@ groups:
         annotations:
           summary: "Node {{ $labels.instance }} has no room to write"
           todo: Make room on the disk of its directory. It goes on by itself.
+      - alert: TiebeamRecordsRefused
+        expr: tiebeam_topics_storage_full == 1
+        annotations:
+          summary: "Node {{ $labels.instance }} has no room for records, so its partitions refuse them"
+          todo: Free space, delete a topic, or lower its limits; see docs/operations/disks.md.
       - alert: TiebeamDiskAlmostFull
         expr: tiebeam_storage_disk_free_bytes / tiebeam_storage_disk_bytes < 0.1
         for: 10m

@@ -65,7 +65,7 @@ impl ErrorKind {
             413 => Self::TooLarge,
             429 => Self::RateLimited,
             400..500 => Self::Invalid,
-            502..=504 => Self::Unavailable,
+            502..=504 | 507 => Self::Unavailable,
             500.. => Self::Internal,
             _ => Self::UnexpectedAnswer,
         }

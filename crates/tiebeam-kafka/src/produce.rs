@@ -20,7 +20,7 @@ use kafka_protocol::protocol::StrBytes;
 use tiebeam_topics::Offset;
 use tiebeam_topics::batch::{ProducerStamp, RecordBatch};
 use tiebeam_topics::catalog::{PartitionMeta, Retention};
-use tiebeam_topics::partition::AppendReply;
+use tiebeam_topics::partition::{AppendReply, Full};
 use tokio::sync::OwnedSemaphorePermit;
 
 pub(crate) use self::locks::AppendLocks;
@@ -308,6 +308,12 @@ fn append_result(reply: Result<AppendReply, String>) -> Result<Option<Offset>, F
         Ok(AppendReply::OutOfOrder { expected: 0 }) => Err(ResponseError::UnknownProducerId.into()),
         Ok(AppendReply::OutOfOrder { .. }) => Err(ResponseError::OutOfOrderSequenceNumber.into()),
         Ok(AppendReply::Fenced { .. }) => Err(ResponseError::InvalidProducerEpoch.into()),
+        Ok(AppendReply::Invalid { reason }) if let Some(full) = Full::of(&reason) => {
+            // Producers retry after a storage error. A topic's own limit is a decision that no retry changes.
+            let code =
+                if full == Full::Storage { ResponseError::KafkaStorageError } else { ResponseError::PolicyViolation };
+            Err(Failure { code, reason: Some(reason), rejected: Vec::new() })
+        }
         Ok(AppendReply::Invalid { reason }) => {
             Err(Failure { code: ResponseError::InvalidRecord, reason: Some(reason), rejected: Vec::new() })
         }

@@ -19,6 +19,7 @@ use tiebeam_cluster::{Cluster, Inspect, Member, PeerIdentity, QuorumStatus, Read
 use tiebeam_layout::VoterStatus;
 use tiebeam_log::Groups;
 use tiebeam_metrics::Scrape;
+use tiebeam_storage::disk::{Disk, RealDisk};
 use tiebeam_subsystem::{Replicas, Unready};
 use tiebeam_topics::Topics;
 use tiebeam_wire::{GroupId, Instant, NodeId, Role};
@@ -289,7 +290,7 @@ impl Source for AdminBackend {
     }
 
     fn status(&self) -> NodeStatus {
-        let disk = process::DiskSpace::of(&self.dir);
+        let disk = RealDisk.space(&self.dir).ok();
         let mut status = NodeStatus {
             id: self.node().0,
             name: self.name.clone(),
@@ -302,8 +303,8 @@ impl Source for AdminBackend {
             workflows: Vec::new(),
             chaos: self.allows_chaos.then(|| self.faults.counts()),
             memory_bytes: process::memory_bytes().unwrap_or(0),
-            disk_bytes: disk.map_or(0, |disk| disk.total),
-            disk_free_bytes: disk.map_or(0, |disk| disk.free),
+            disk_bytes: disk.map_or(0, |disk| disk.total_bytes),
+            disk_free_bytes: disk.map_or(0, |disk| disk.free_bytes),
         };
         self.subsystems.iter().for_each(|subsystem| subsystem.describe(&mut status));
         status

@@ -3,10 +3,11 @@
 use std::fs::{self, TryLockError};
 use std::io::Write;
 use std::path::{Path, PathBuf};
-use std::sync::Mutex;
+use std::sync::{Arc, Mutex};
 
 use serde::{Deserialize, Serialize};
 use tiebeam_storage::disk::RealDisk;
+use tiebeam_storage::{BALLAST_FILE, Ballast};
 use tiebeam_wire::{ClusterVersion, Incarnation, NodeId, checksum};
 use tiebeam_world::lock;
 
@@ -176,6 +177,7 @@ pub(crate) fn claim(dir: &Path, id: NodeId, cluster: &str) -> Result<Claim, Data
         Err(TryLockError::WouldBlock) => return Err(DataDirError::InUse { dir: dir.to_owned() }),
         Err(TryLockError::Error(source)) => return Err(unwritable(source)),
     }
+    Ballast::new(dir, Arc::new(RealDisk)).release_for_start().map_err(unwritable)?;
     owner.incarnation = (owner.incarnation + 1).max(wall_clock_s());
     owner.write(dir).map_err(unwritable)?;
     Ok(Claim { incarnation: Incarnation(owner.incarnation), owner, dir: dir.to_owned(), _lock: lock })
@@ -224,7 +226,8 @@ fn owner(dir: &Path, id: NodeId, cluster: &str) -> Result<Owner, DataDirError> {
 fn may_be_without_owner(name: &std::ffi::OsStr) -> bool {
     let name = name.to_string_lossy();
     let file = name.strip_suffix(NEW_SUFFIX).unwrap_or(&name);
-    [OWNER_FILE, LOCK_FILE, CORES_FILE, tiebeam_log::STARTS_FILE, tiebeam_storage::LOCK_FILE].contains(&file)
+    [OWNER_FILE, LOCK_FILE, CORES_FILE, BALLAST_FILE, tiebeam_log::STARTS_FILE, tiebeam_storage::LOCK_FILE]
+        .contains(&file)
         || name.starts_with(tiebeam_storage::DAMAGED_DIR_PREFIX)
         || VOLUME_ENTRIES.contains(&&*name)
         || VOLUME_ENTRY_PREFIXES.iter().any(|prefix| name.starts_with(prefix))

@@ -17,7 +17,7 @@ use crate::error::StartError;
 use crate::handle::Handle;
 use crate::https::Https;
 use crate::probes::Probes;
-use crate::{certificates, chaos, health_reporter, issuer, known_cores};
+use crate::{ballast, certificates, chaos, health_reporter, issuer, known_cores};
 
 const HEALTH: &str = "health";
 const CHAOS: &str = "chaos";
@@ -66,6 +66,14 @@ impl Foundation<'_> {
         let dir = self.config.node.dir.clone();
         self.branch().child(task("known-cores", move || known_cores::record(cluster.clone(), dir.clone())));
         Ok(())
+    }
+
+    /// Adds the child that keeps the ballast, on a core.
+    pub(crate) fn supervise_ballast(&self) {
+        if self.status.subsystems().replicas.is_some() {
+            let dir = self.config.node.dir.clone();
+            self.branch().child(task("ballast", move || ballast::maintain(dir.clone())));
+        }
     }
 
     /// Adds the export of traces, and the HTTP server with the operations and pages of all subsystems. Returns its

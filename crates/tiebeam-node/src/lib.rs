@@ -30,6 +30,7 @@
 
 mod admin_backend;
 mod app;
+mod ballast;
 mod certificates;
 mod chaos;
 mod client;

@@ -169,6 +169,7 @@ impl Node {
         let (mut http_address, mut url) = (SocketAddr::from((Ipv4Addr::UNSPECIFIED, 0)), String::new());
         let (mut https, mut claim) = (None, None);
         if let Some(host) = host {
+            foundation.supervise_ballast();
             foundation.supervise_certificates(&running, host.validity).await?;
             (http_address, url) = foundation.supervise_admin(host.http, host.https.clone());
             (https, claim) = (host.https, Some(host.claim));

@@ -7,6 +7,7 @@ use rustix::io::Errno;
 use rustix::process::{Resource, Rlimit, getrlimit, setrlimit};
 use tiebeam_http::otlp;
 use tiebeam_metrics::Scrape;
+use tiebeam_storage::disk::{Disk, RealDisk};
 
 use crate::telemetry;
 
@@ -24,23 +25,6 @@ const LOG_CACHE_SHARE: u64 = 16;
 
 /// The root of the control groups.
 const CONTROL_GROUPS: &str = "/sys/fs/cgroup";
-
-/// The space of the disk that has a directory, in bytes.
-#[derive(Clone, Copy, Debug)]
-pub(crate) struct DiskSpace {
-    pub(crate) total: u64,
-    /// What this process may still write.
-    pub(crate) free: u64,
-}
-
-impl DiskSpace {
-    /// Returns `None` if the system doesn't report it.
-    pub(crate) fn of(dir: &Path) -> Option<Self> {
-        let disk = rustix::fs::statvfs(dir).ok()?;
-        let bytes = |blocks: u64| blocks.saturating_mul(disk.f_frsize);
-        Some(Self { total: bytes(disk.f_blocks), free: bytes(disk.f_bavail) })
-    }
-}
 
 fn read(file: &str) -> String {
     std::fs::read_to_string(format!("/proc/self/{file}")).unwrap_or_default()
@@ -73,9 +57,9 @@ pub(crate) fn measure(dir: &Path, scrape: &mut Scrape) {
     scrape.counter("tiebeam_node_dropped_log_lines_total", help, telemetry::dropped_lines());
     let help = "Spans of traces dropped since the collector didn't take them in time.";
     scrape.counter("tiebeam_node_dropped_spans_total", help, otlp::dropped_spans());
-    if let Some(disk) = DiskSpace::of(dir) {
-        scrape.gauge("tiebeam_storage_disk_bytes", "Size of the disk with the node's directory.", disk.total);
-        scrape.gauge("tiebeam_storage_disk_free_bytes", "What the node may still write to that disk.", disk.free);
+    if let Ok(disk) = RealDisk.space(dir) {
+        scrape.gauge("tiebeam_storage_disk_bytes", "Size of the disk with the node's directory.", disk.total_bytes);
+        scrape.gauge("tiebeam_storage_disk_free_bytes", "What the node may still write to that disk.", disk.free_bytes);
     }
 }
 

@@ -3,7 +3,9 @@
 //! the one for tests.
 
 mod dry_run;
+mod memory;
 mod real;
+mod space;
 
 use std::fmt::Debug;
 use std::io;
@@ -14,8 +16,10 @@ pub use dry_run::DryRunDisk;
 /// The former name of [`DryRunDisk`]. A type alias could not be called as a constructor.
 #[doc(hidden)]
 pub use dry_run::DryRunDisk as LookOnly;
+pub use memory::MemoryDisk;
 pub use real::RealDisk;
 use rustix::io::Errno;
+pub use space::Space;
 
 /// A file system: creates, opens, renames and removes files. All calls block, and may come from several threads.
 pub trait Disk: Debug + Send + Sync + 'static {
@@ -60,6 +64,15 @@ pub trait Disk: Debug + Send + Sync + 'static {
     /// # Errors
     /// Returns the error of the operating system. It is then unknown which names are durable.
     fn sync_dir(&self, path: &Path) -> io::Result<()>;
+
+    /// Returns the size and the free space of the volume that has `path`.
+    ///
+    /// # Errors
+    /// Returns the error of the operating system. The default returns [`io::ErrorKind::Unsupported`].
+    fn space(&self, path: &Path) -> io::Result<Space> {
+        let _ = path;
+        Err(io::ErrorKind::Unsupported.into())
+    }
 
     /// Locks the file `path` against all other processes until the lock is dropped. Creates the file if it doesn't
     /// exist.

@@ -35,6 +35,7 @@
 //! All disk access goes through [`disk::Disk`]. [`fault::MemDisk`] injects faults for tests.
 #![doc = include_str!("wal.md")]
 
+mod ballast;
 mod deprecated;
 pub mod disk;
 pub mod fault;
@@ -43,6 +44,7 @@ mod set_aside;
 mod snapshot;
 mod wal;
 
+pub use ballast::{BALLAST_FILE, Ballast};
 #[allow(deprecated, reason = "programs written against a release use these names")]
 pub use deprecated::{ASIDE, LOCK, Torn};
 pub use set_aside::{DAMAGED_DIR_PREFIX, set_aside};

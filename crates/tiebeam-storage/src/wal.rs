@@ -17,7 +17,7 @@ mod state_slot;
 mod writer;
 
 use std::collections::BTreeMap;
-use std::sync::atomic::AtomicU64;
+use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, Mutex};
 use std::thread::JoinHandle;
 
@@ -33,7 +33,7 @@ pub use state_slot::StateSlot;
 use tiebeam_world::lock;
 pub use writer::Driver;
 
-use crate::disk::Disk;
+use crate::disk::{Disk, Space};
 use group::Group;
 use metrics::WriterMetrics;
 use open_files::OpenFiles;
@@ -144,6 +144,18 @@ impl Wal {
     #[must_use]
     pub fn blocked(&self) -> Option<Blocked> {
         self.shared.blocked().clone()
+    }
+
+    /// Returns the size on the disk of the entries of all groups that are not purged, in bytes.
+    #[must_use]
+    pub fn needed_bytes(&self) -> u64 {
+        self.shared.writer_metrics.needed_bytes.load(Ordering::Relaxed)
+    }
+
+    /// Returns the space of the log's volume, if its disk reports it. Blocks.
+    #[must_use]
+    pub fn space(&self) -> Option<Space> {
+        self.shared.files.disk.space(&self.shared.config.dir).ok()
     }
 
     /// Writes the metrics of the log.

@@ -13,6 +13,8 @@ use tiebeam_net::AdminConnector;
 use tiebeam_topics::fetch::{FetchServer, FetchTransport};
 use tiebeam_wire::{NodeId, Role};
 
+use crate::rooms::{REPORT_REQUEST, Rooms};
+
 /// How long a node waits for the replica to which it forwards a request. Clients have shorter timeouts.
 const FORWARD_TIMEOUT: Duration = Duration::from_secs(60);
 
@@ -43,10 +45,14 @@ impl FetchTransport for ClientTransport {
     }
 }
 
-/// Answers the fetch requests of other nodes from this node's `replicas`, and forwards those of clients.
-pub(crate) fn serve(cluster: &Cluster, replicas: FetchServer) {
+/// Answers the fetch requests of other nodes from this node's `replicas`, and forwards those of clients. Also
+/// answers requests for this node's report in `rooms`.
+pub(crate) fn serve(cluster: &Cluster, replicas: FetchServer, rooms: Rooms) {
     let forwarding = cluster.clone();
     let answer = move |from: PeerIdentity, mut body: Bytes| {
+        if from.role == Role::Core && body == REPORT_REQUEST {
+            return std::future::ready(Ok(rooms.answer(forwarding.node()).into())).boxed();
+        }
         let (cluster, replicas) = (forwarding.clone(), replicas.clone());
         async move {
             if from.role != Role::Admin {

@@ -20,6 +20,7 @@ mod node_topics;
 mod partitions;
 pub mod pipelines;
 mod retention;
+mod rooms;
 mod staged;
 mod topic_host;
 

@@ -21,6 +21,7 @@ use crate::catalog::{self, Catalog, DeletedGroups};
 use crate::consumers::Consumers;
 use crate::hosted_partition::HostedPartition;
 use crate::local_settings::LocalSettings;
+use crate::rooms::{Rooms, Volume};
 
 /// What a node needs to host partitions.
 #[derive(Clone)]
@@ -31,6 +32,7 @@ pub(crate) struct Partitions {
     pub(crate) consumers: Consumers,
     pub(crate) fetch: FetchServer,
     pub(crate) settings: LocalSettings,
+    pub(crate) rooms: Rooms,
 }
 
 /// Why a partition isn't hosted or removed.
@@ -103,7 +105,8 @@ impl Partitions {
         settings: SharedSettings,
     ) -> Result<(), HostError> {
         let label = format!("{}/{}", name.topic, name.partition);
-        let new_state = move || Partition::with_settings(settings.clone());
+        let room = self.rooms.of(partition, Volume::Data, self.layout.clone());
+        let new_state = move || Partition::with_settings(settings.clone()).with_room(Arc::clone(&room));
         let group =
             self.replicas.open_with(label, partition.group, partition.replicas.clone(), config, new_state).await?;
         self.fetch.insert(group.clone());

@@ -12,6 +12,7 @@ use crate::hosted_partition::HostedPartition;
 use crate::local_settings::LocalSettings;
 use crate::node_topics::NodeTopics;
 use crate::partitions::Partitions;
+use crate::rooms::Rooms;
 use crate::{compactor, fetch_service, retention};
 
 /// The subsystem of topics. Every node serves their operations and pages; a core also holds partitions.
@@ -22,6 +23,7 @@ pub struct TopicHost {
     /// `None` on an edge.
     replicas: Option<Replicas>,
     fetch: FetchServer,
+    rooms: Rooms,
 }
 
 impl TopicHost {
@@ -29,8 +31,9 @@ impl TopicHost {
     #[must_use]
     pub fn new(context: &Context, replicas: Option<Replicas>, node: NodeTopics) -> Self {
         let fetch = FetchServer::default();
-        fetch_service::serve(&context.cluster, fetch.clone());
-        Self { node, layout: context.layout.clone(), replicas, fetch }
+        let rooms = Rooms::default();
+        fetch_service::serve(&context.cluster, fetch.clone(), rooms.clone());
+        Self { node, layout: context.layout.clone(), replicas, fetch, rooms }
     }
 
     /// Returns the partitions that this node leads. Followers are left out, so that each partition is counted once.
@@ -46,7 +49,8 @@ impl Subsystem for TopicHost {
         let (catalog, consumers) = (self.node.catalog().clone(), self.node.consumers.clone());
         let (layout, fetch) = (self.layout.clone(), self.fetch.clone());
         let settings = LocalSettings::default();
-        let partitions = Partitions { layout, replicas: replicas.clone(), catalog, consumers, fetch, settings };
+        let rooms = self.rooms.clone();
+        let partitions = Partitions { layout, replicas: replicas.clone(), catalog, consumers, fetch, settings, rooms };
 
         let (me, Partitions { catalog, fetch, .. }) = (self.node.cluster.node(), partitions.clone());
         let retention = move || retention::enforce(me, catalog.clone(), fetch.clone());
@@ -54,10 +58,15 @@ impl Subsystem for TopicHost {
         let compaction =
             move || compactor::compact(catalog.clone(), fetch.clone(), replicas.groups().clone(), cluster.clone());
 
+        let (rooms, cluster, groups) =
+            (self.rooms.clone(), self.node.cluster.clone(), partitions.replicas.groups().clone());
+        let room = move || rooms.clone().follow(cluster.clone(), groups.clone());
+
         // The partitions are in the node's replicas, not in these processes, so none needs another one.
         let topics = Subtree::new("topics", Strategy::OneForOne);
         topics
             .subtree(self.node.consumers.supervisor())
+            .child(task("room", room))
             .child(try_task("partitions", move || partitions.clone().follow()))
             .child(task("retention", retention))
             .child(task("compaction", compaction));
@@ -66,6 +75,7 @@ impl Subsystem for TopicHost {
 
     fn measure(&self, scrape: &mut Scrape) {
         self.node.topics().measure(scrape);
+        self.rooms.measure(self.node.cluster.node(), scrape);
         let rows = self.led().map(|partition| {
             let labels = [partition.name.topic.to_string(), partition.name.partition.to_string()];
             (labels, partition.group.read(|state| state.extent().bytes))

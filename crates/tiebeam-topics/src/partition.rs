@@ -32,6 +32,7 @@
 mod admission;
 mod command;
 mod consumers;
+mod full;
 mod index;
 mod local;
 mod name;
@@ -51,6 +52,7 @@ pub use self::command::{
 pub(crate) use self::command::{append_all, appended_batch, appended_batches, count_appendable, decode_reply};
 use self::consumers::Consumers;
 pub use self::consumers::{CONSUMERS_MAX, ConsumerState, STATE_BYTES_MAX, STATEFUL_CONSUMERS_MAX};
+pub use self::full::{Full, Room};
 use self::index::Index;
 pub use self::index::{BatchLocation, Retention};
 use self::local::Local;
@@ -81,7 +83,7 @@ impl Partition {
     /// Makes the empty state of a replica that follows `settings`.
     #[must_use]
     pub fn with_settings(settings: SharedSettings) -> Self {
-        Self { local: Local { settings }, ..Self::default() }
+        Self { local: Local { settings, ..Local::default() }, ..Self::default() }
     }
 
     /// Returns the topic's settings as this replica knows them.

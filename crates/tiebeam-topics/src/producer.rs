@@ -24,6 +24,7 @@
 //! |---|---|
 //! | no answer, no leader, no quorum | retries the batch forever, with backoff; `send` waits if the buffer is full |
 //! | `Duplicate` | counts it and continues |
+//! | the partition or a disk is full | the same as without an answer, and `flush` fails meanwhile |
 //! | `Fenced` | stops writing to the partition: another process has its name |
 //! | `OutOfOrder`, `Invalid` | stops writing to the partition: continuing would hide that their states differ |
 
@@ -108,7 +109,7 @@ impl OpenError {
 
 /// Why a producer can no longer write to a partition. The error is final for this producer. Records that were sent
 /// since the last [`Producer::flush`] may or may not be stored; a producer that opens the partition again can ask how
-/// many are.
+/// many are. Only [`ProducerError::Full`] is not final.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 #[non_exhaustive]
 pub enum ProducerError {
@@ -142,13 +143,22 @@ pub enum ProducerError {
         /// The partition's reason.
         reason: String,
     },
+    /// The partition or its storage has no room at the moment. The producer keeps its records and sends them when there
+    /// is room, so flush again instead of sending them again.
+    #[error("partition {partition} takes no records: {reason}")]
+    Full {
+        /// The partition.
+        partition: u32,
+        /// What is full, and what helps.
+        reason: String,
+    },
 }
 
 impl ProducerError {
-    /// Returns false: this producer can never write to the partition again. A newly opened one may.
+    /// Returns whether this producer can write to the partition again. If not, a newly opened one may.
     #[must_use]
     pub const fn is_retryable(&self) -> bool {
-        false
+        matches!(self, Self::Full { .. })
     }
 
     /// Returns true: records that were sent since the last flush may be stored.
@@ -205,7 +215,7 @@ pub struct Producer {
 
 struct Inner {
     topic: TopicMeta,
-    senders: Vec<OnceLock<PartitionSender>>,
+    senders: Vec<Arc<OnceLock<PartitionSender>>>,
     context: Arc<Context>,
     room: Arc<Semaphore>,
     round_robin: AtomicU64,
@@ -251,7 +261,7 @@ impl Producer {
         let config = ProducerConfig { batch_bytes_max, buffer_bytes_max, ..config };
         Ok(Self {
             inner: Arc::new(Inner {
-                senders: topic.partitions.iter().map(|_| OnceLock::new()).collect(),
+                senders: topic.partitions.iter().map(|_| Arc::default()).collect(),
                 topic,
                 room: Arc::new(Semaphore::new(buffer_bytes_max as usize)),
                 context: Arc::new(Context::new(client, name.to_owned(), config)),
@@ -317,7 +327,7 @@ impl Producer {
     /// # Errors
     /// [`ProducerError`] of the first partition that takes no more; others may hold more than is known then.
     pub async fn flush(&self) -> Result<(), ProducerError> {
-        let senders: Vec<&PartitionSender> = self.inner.senders.iter().filter_map(OnceLock::get).collect();
+        let senders: Vec<&PartitionSender> = self.inner.senders.iter().filter_map(|sender| sender.get()).collect();
         for sender in senders {
             sender.flush().await?;
         }
@@ -348,6 +358,29 @@ impl Producer {
     #[must_use]
     pub fn topic(&self) -> &TopicMeta {
         &self.inner.topic
+    }
+
+    /// Makes this producer stop writing to a full partition instead of waiting for room, so that refused records are not
+    /// stored later. [`Producer::resume`] continues.
+    pub(crate) fn stop_when_full(&self) {
+        self.inner.context.stops_when_full.store(true, Ordering::Relaxed);
+    }
+
+    /// Makes this handle open the partitions again that were full. It goes on sharing all others with its clones,
+    /// because opening them would fence the records that are in flight.
+    pub(crate) fn resume(&mut self) {
+        if !self.inner.context.may_resume.swap(false, Ordering::Relaxed) {
+            return;
+        }
+        let Inner { topic, senders, context, room, round_robin } = &*self.inner;
+        let resume = |sender: &Arc<OnceLock<PartitionSender>>| match sender.get() {
+            Some(stopped) if stopped.has_stopped_for_room() => Arc::default(),
+            _ => Arc::clone(sender),
+        };
+        let (topic, senders) = (topic.clone(), senders.iter().map(resume).collect());
+        let (context, room, round_robin) =
+            (Arc::clone(context), Arc::clone(room), round_robin.load(Ordering::Relaxed).into());
+        self.inner = Arc::new(Inner { topic, senders, context, room, round_robin });
     }
 
     /// Returns whether another clone, or a [`Receipt`], exists.

@@ -69,6 +69,7 @@ impl From<PublishError> for Problem {
         let status = match &error {
             PublishError::Topic(error) => status_of(error),
             PublishError::Record { .. } | PublishError::Partition { .. } => StatusCode::BAD_REQUEST,
+            PublishError::Full { .. } => StatusCode::INSUFFICIENT_STORAGE,
             _ => StatusCode::SERVICE_UNAVAILABLE,
         };
         Self::new(status, error_chain(&error))

@@ -133,6 +133,12 @@ pub(super) fn node_metrics(metrics: &str) -> Vec<Finding> {
             "free space in node.dir; it then continues by itself",
         ));
     }
+    if value("tiebeam_topics_storage_full").is_some_and(|full| full > 0.0) {
+        findings.push(Finding::problem(
+            "the node has no room for records, so its topics refuse them",
+            "free space, delete a topic, or lower its limits; records are then accepted again",
+        ));
+    }
     if let (Some(open), Some(max)) = (value("process_open_fds"), value("process_max_fds"))
         && open > max * 0.8
     {
@@ -312,6 +318,7 @@ mod tests {
                        tiebeam_net_certificate_left_ratio 0.1\ntiebeam_storage_full 0\n";
         let severities: Vec<_> = node_metrics(metrics).iter().map(|finding| finding.severity).collect();
         assert_eq!(severities, [Severity::Warning, Severity::Problem]);
+        assert_eq!(node_metrics("tiebeam_topics_storage_full 1\n")[0].severity, Severity::Problem);
         assert_eq!(node_metrics("process_open_fds 9\nprocess_max_fds 100\n")[0].severity, Severity::Good);
     }
 

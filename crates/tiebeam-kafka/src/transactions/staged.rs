@@ -8,7 +8,7 @@ use kafka_protocol::ResponseError;
 use tiebeam_topics::batch::{BATCH_BYTES_MAX, BatchBuilder, Record, RecordBatch};
 use tiebeam_topics::catalog::{NewTopic, PartitionMeta, Retention, TopicError};
 use tiebeam_topics::fetch::FetchClient;
-use tiebeam_topics::partition::AppendReply;
+use tiebeam_topics::partition::{AppendReply, Full};
 use tiebeam_topics::{Offset, Topics, partition_of};
 
 use crate::broker::Broker;
@@ -190,6 +190,7 @@ impl Broker {
         let batch = batch.build(None).ok_or(ResponseError::UnknownServerError)?;
         match self.topics.append(staging, &batch, timeout).await {
             Ok(AppendReply::Appended { .. }) => Ok(()),
+            Ok(AppendReply::Invalid { reason }) if Full::of(&reason).is_some() => Err(ResponseError::KafkaStorageError),
             Ok(refused) => {
                 tracing::warn!(?refused, "part of a transaction is not kept");
                 Err(ResponseError::UnknownServerError)

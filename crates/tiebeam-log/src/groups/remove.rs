@@ -17,6 +17,12 @@ impl Groups {
         self.inner.wal.groups()
     }
 
+    /// Returns the log that the groups share.
+    #[must_use]
+    pub fn wal(&self) -> &tiebeam_storage::Wal {
+        &self.inner.wal
+    }
+
     /// Stops this node's replica of `group`, if it is open, and removes its log, snapshots and checkpoints from the
     /// disk.
     ///

@@ -4,7 +4,7 @@ use std::os::unix::fs::FileExt;
 use std::path::Path;
 use std::sync::Arc;
 
-use super::{Disk, DiskFile, DiskLock};
+use super::{Disk, DiskFile, DiskLock, Space};
 
 /// The machine's file system: `std` files with positioned reads and writes, `fdatasync` and `flock`.
 #[derive(Clone, Copy, Debug, Default)]
@@ -49,6 +49,16 @@ impl Disk for RealDisk {
 
     fn sync_dir(&self, path: &Path) -> io::Result<()> {
         File::open(path)?.sync_all()
+    }
+
+    fn space(&self, path: &Path) -> io::Result<Space> {
+        let volume = rustix::fs::statvfs(path)?;
+        // Some file systems, such as ramfs, have no size.
+        if volume.f_blocks == 0 {
+            return Err(io::ErrorKind::Unsupported.into());
+        }
+        let bytes = |blocks: u64| blocks.saturating_mul(volume.f_frsize);
+        Ok(Space { total_bytes: bytes(volume.f_blocks), free_bytes: bytes(volume.f_bavail) })
     }
 
     fn lock(&self, path: &Path) -> io::Result<Box<dyn DiskLock>> {

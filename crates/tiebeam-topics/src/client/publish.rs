@@ -75,6 +75,16 @@ pub enum PublishError {
         #[source]
         source: ProducerError,
     },
+    /// A partition or its storage has no room at the moment. Some of the records may be kept.
+    #[error("topic {topic} takes no records in partition {partition}: {reason}")]
+    Full {
+        /// The topic.
+        topic: String,
+        /// The partition.
+        partition: u32,
+        /// What is full, and what helps.
+        reason: String,
+    },
 }
 
 impl PublishError {
@@ -84,7 +94,7 @@ impl PublishError {
         match self {
             Self::Topic(error) => error.is_retryable(),
             Self::Refused { source, .. } => !matches!(source, ProducerError::Refused { .. }),
-            Self::Timeout { .. } | Self::Recreated { .. } => true,
+            Self::Timeout { .. } | Self::Recreated { .. } | Self::Full { .. } => true,
             _ => false,
         }
     }
@@ -92,7 +102,7 @@ impl PublishError {
     /// Returns whether records may be stored, so that publishing them again could store them twice.
     #[must_use]
     pub const fn may_have_been_done(&self) -> bool {
-        matches!(self, Self::Timeout { .. } | Self::Refused { .. })
+        matches!(self, Self::Timeout { .. } | Self::Refused { .. } | Self::Full { .. })
     }
 }
 
@@ -158,6 +168,7 @@ impl Topics {
                     self.inner.counters.add_published(topic, positions.len());
                     Ok(positions)
                 }
+                Ok(Err(error @ PublishError::Full { .. })) => Err(error),
                 Ok(Err(error)) => {
                     self.drop_producer(topic, &producer);
                     Err(error)
@@ -187,8 +198,9 @@ impl Topics {
     /// Returns the producer of a topic; makes one if there is none, or if the topic was deleted and created anew.
     fn producer(&self, topic: TopicMeta, config: ProducerConfig) -> Result<Producer, TopicError> {
         let mut producers = lock(&self.inner.producers);
-        let found = producers.get(&topic.name).filter(|found| found.topic().partitions == topic.partitions);
+        let found = producers.get_mut(&topic.name).filter(|found| found.topic().partitions == topic.partitions);
         if let Some(found) = found {
+            found.resume();
             return Ok(found.clone());
         }
         if producers.len() >= PRODUCERS_MAX {
@@ -197,6 +209,7 @@ impl Topics {
         let name = topic.name.clone();
         let producer = Producer::of(self.inner.client.clone(), topic, &self.inner.producer_name, config);
         let producer = producer.map_err(|error: OpenError| TopicError::Unavailable(Box::new(error)))?;
+        producer.stop_when_full();
         producers.insert(name, producer.clone());
         Ok(producer)
     }
@@ -213,6 +226,9 @@ impl Topics {
 fn to_publish_error(topic: &str, error: SendError) -> PublishError {
     let topic = topic.to_owned();
     match error {
+        SendError::Stopped(ProducerError::Full { partition, reason }) => {
+            PublishError::Full { topic, partition, reason }
+        }
         SendError::Stopped(source) => PublishError::Refused { topic, source },
         // Both were checked before the first record was sent.
         SendError::Record(source) => PublishError::Record { topic, number: 0, source },

@@ -128,6 +128,13 @@ impl Producers {
         Ok(())
     }
 
+    /// Returns the reply to a batch that is stored already; `None` for any other batch.
+    pub(super) fn as_duplicate(&self, stamp: ProducerStamp, records: u32) -> Option<AppendReply> {
+        let producer = self.by_id.get(&stamp.id).filter(|producer| producer.epoch == stamp.epoch)?;
+        let reply = producer.check_sequence(stamp.base_sequence, records).err();
+        reply.filter(|reply| matches!(reply, AppendReply::Duplicate { .. }))
+    }
+
     pub(super) fn appended(&self, name: &str) -> u64 {
         let producer = self.ids.get(name).and_then(|id| self.by_id.get(id));
         producer.map_or(0, |producer| producer.appended)

@@ -2,7 +2,7 @@
 
 use std::convert::Infallible;
 use std::sync::Arc;
-use std::sync::atomic::{AtomicU64, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 
 use bytes::Bytes;
 use serde::de::DeserializeOwned;
@@ -14,13 +14,17 @@ use super::buffer::{Buffer, Closed, Unsent};
 use super::{ProducerConfig, ProducerCounters, ProducerError};
 use crate::Offset;
 use crate::batch::{ProducerStamp, Record, RecordBatch, SEQUENCE_MODULUS};
-use crate::partition::{AppendReply, Command, OpenReply, Opened, append, decode_reply};
+use crate::partition::{AppendReply, Command, Full, OpenReply, Opened, append, decode_reply};
 
 /// The state that the senders of all partitions share.
 pub(super) struct Context {
     client: Client,
     pub(super) name: String,
     pub(super) config: ProducerConfig,
+    /// Whether a sender ends when its partition is full, instead of waiting for room.
+    pub(super) stops_when_full: AtomicBool,
+    /// Whether a sender has ended so, and wasn't replaced yet.
+    pub(super) may_resume: AtomicBool,
     records: AtomicU64,
     batches: AtomicU64,
     retries: AtomicU64,
@@ -30,7 +34,18 @@ pub(super) struct Context {
 impl Context {
     pub(super) fn new(client: Client, name: String, config: ProducerConfig) -> Self {
         let zero = AtomicU64::default;
-        Self { client, name, config, records: zero(), batches: zero(), retries: zero(), duplicates: zero() }
+        let (stops_when_full, may_resume) = (AtomicBool::new(false), AtomicBool::new(false));
+        Self {
+            client,
+            name,
+            config,
+            stops_when_full,
+            may_resume,
+            records: zero(),
+            batches: zero(),
+            retries: zero(),
+            duplicates: zero(),
+        }
     }
 
     pub(super) fn counters(&self) -> ProducerCounters {
@@ -57,6 +72,8 @@ struct Progress {
     /// Records of the queue that the partition keeps.
     acknowledged: u64,
     failed: Option<ProducerError>,
+    /// The refusal, while the sender waits for room.
+    full: Option<ProducerError>,
 }
 
 impl PartitionSender {
@@ -67,8 +84,15 @@ impl PartitionSender {
         let worker = Worker { context, partition, route, buffer: Arc::clone(&buffer) };
         let task = tiebeam_world::spawn("topics.producer.lane", async move {
             let error = worker.run(&publish).await;
-            tracing::warn!(%error, partition, "producer stopped writing to a partition");
-            publish.send_modify(|progress| progress.failed = Some(error));
+            // Each refused publication ends a sender, and gets the error itself.
+            if !error.is_retryable() {
+                tracing::warn!(%error, partition, "producer stopped writing to a partition");
+            }
+            publish.send_modify(|progress| {
+                // Under the lock, so that a caller sees both changes or none.
+                worker.context.may_resume.fetch_or(error.is_retryable(), Ordering::Relaxed);
+                progress.failed = Some(error);
+            });
             // Releases all reserved bytes, so that no caller waits for a sender that has ended.
             worker.buffer.close();
             // Later callers must get the error too, so the channel stays open as long as the sender exists.
@@ -92,7 +116,13 @@ impl PartitionSender {
 
     pub(super) async fn flush(&self) -> Result<(), ProducerError> {
         let sent = self.buffer.total();
-        self.wait_for(|progress| (progress.acknowledged >= sent).then_some(())).await
+        let outcome =
+            |now: &Progress| (now.acknowledged >= sent).then_some(Ok(())).or_else(|| now.full.clone().map(Err));
+        self.wait_for(outcome).await?
+    }
+
+    pub(super) fn has_stopped_for_room(&self) -> bool {
+        matches!(self.progress.borrow().failed, Some(ProducerError::Full { .. }))
     }
 
     pub(super) async fn appended(&self) -> Result<u64, ProducerError> {
@@ -146,7 +176,7 @@ impl Worker {
             let stamp = ProducerStamp { id, epoch, base_sequence: sequence as i32 };
             let Unsent { builder, receipts, room: _room } = self.buffer.take().await;
             let batch = builder.build(Some(stamp)).expect("a batch begins with a record");
-            let base_offset = match self.append(&batch, stamp).await {
+            let base_offset = match self.append_when_room(&batch, stamp, publish).await {
                 Ok(base_offset) => base_offset,
                 Err(error) => return error,
             };
@@ -173,6 +203,32 @@ impl Worker {
         }
     }
 
+    /// As [`Worker::append`], and repeats the batch while the partition is full.
+    async fn append_when_room(
+        &self,
+        batch: &RecordBatch,
+        stamp: ProducerStamp,
+        publish: &watch::Sender<Progress>,
+    ) -> Result<Option<Offset>, ProducerError> {
+        let mut attempt = 0;
+        loop {
+            match self.append(batch, stamp).await {
+                Err(error @ ProducerError::Full { .. }) if !self.context.stops_when_full.load(Ordering::Relaxed) => {
+                    if attempt == 0 {
+                        tracing::warn!(%error, producer = self.context.name, "producer waits for room");
+                    }
+                    publish.send_modify(|progress| progress.full = Some(error));
+                }
+                answer => {
+                    publish.send_if_modified(|progress| progress.full.take().is_some());
+                    return answer;
+                }
+            }
+            tiebeam_world::sleep(self.context.config.retry.delay(attempt, tiebeam_world::random())).await;
+            attempt = attempt.saturating_add(1);
+        }
+    }
+
     /// Returns the offset of the batch's first record, as far as the partition still knows it.
     async fn append(&self, batch: &RecordBatch, stamp: ProducerStamp) -> Result<Option<Offset>, ProducerError> {
         let producer = || self.context.name.clone();
@@ -187,6 +243,9 @@ impl Worker {
             AppendReply::OutOfOrder { expected } => {
                 let sent = stamp.base_sequence;
                 return Err(ProducerError::OutOfOrder { producer: producer(), partition, expected, sent });
+            }
+            AppendReply::Invalid { reason } if Full::of(&reason).is_some() => {
+                return Err(ProducerError::Full { partition, reason });
             }
             AppendReply::Invalid { reason } => return Err(self.refused(reason)),
         };

@@ -4,6 +4,7 @@ use futures::FutureExt;
 use tiebeam_topics::batch::{PushError, Record};
 use tiebeam_topics::partition_of;
 use tiebeam_topics::producer::{ProducerConfig, ProducerError, SendError};
+use tiebeam_topics::settings::{TopicSettings, WhenFull};
 use tiebeam_wire::NodeId;
 
 use crate::cluster::{Cluster, number, record, small_batches, with_timeout};
@@ -28,6 +29,32 @@ async fn records_are_kept_once_and_in_order_though_answers_are_lost() {
     assert!(counters.duplicates > 0, "no answer was lost: {counters:?}");
     assert_eq!(producer.counters().records, 300);
     assert_eq!(producer.counters().duplicates, counters.duplicates);
+}
+
+/// Fails if a refusal ends the producer, or makes it lose or repeat a record.
+#[tokio::test]
+async fn producer_reports_a_full_partition_and_continues_when_there_is_room() {
+    let cluster = Cluster::start(1, 1).await;
+    let settings = cluster.nodes[&SINGLE_NODE].partitions[0].read(|partition| partition.settings().clone());
+    let mut halting = TopicSettings::default();
+    (halting.when_full, halting.retention.max_bytes) = (WhenFull::Halt, Some(1));
+    settings.set(halting);
+    let producer = cluster.producer("p", small_batches()).await;
+    for n in 0..100 {
+        producer.send(record(n)).await.unwrap();
+    }
+    assert!(matches!(with_timeout(producer.flush()).await, Err(ProducerError::Full { partition: 0, .. })));
+    assert_eq!(producer.counters().batches, 1);
+
+    settings.set(TopicSettings::default());
+    let flushed = async {
+        while producer.flush().await.is_err_and(|error| error.is_retryable()) {
+            tiebeam_world::sleep(Duration::from_millis(5)).await;
+        }
+    };
+    with_timeout(flushed).await;
+    assert!(cluster.read(0, 100).await.iter().map(number).eq(0..100));
+    assert_eq!(producer.counters().records, 100);
 }
 
 #[tokio::test]

@@ -9,6 +9,8 @@ pub(super) struct SegmentUsage {
     segments: BTreeMap<u64, Usage>,
     /// The segments without needed entries. The current segment may be among them and is kept.
     unneeded: BTreeSet<u64>,
+    /// The size of the records of all needed entries.
+    pub(super) bytes: u64,
 }
 
 /// The needed entries in a segment.
@@ -37,6 +39,7 @@ impl SegmentUsage {
         for location in locations {
             usage.entries += 1;
             usage.bytes += record_bytes(location);
+            self.bytes += record_bytes(location);
         }
         if usage.entries > 0 {
             self.unneeded.remove(&segment);
@@ -52,6 +55,7 @@ impl SegmentUsage {
                 .expect("a segment with entries that are needed is never dropped");
             usage.entries -= 1;
             usage.bytes -= record_bytes(&location);
+            self.bytes -= record_bytes(&location);
             if usage.entries == 0 {
                 self.unneeded.insert(location.segment);
             }

@@ -1,0 +1,166 @@
+//! Keeps track of how many more bytes of records each core can store, so that leaders refuse records in time.
+//!
+//! A follower can't refuse what its leader has appended, so each core asks the others. Between two reports it subtracts
+//! what it admits itself. The reserve of each volume takes what other leaders admit meanwhile.
+
+mod report;
+
+use std::collections::BTreeMap;
+use std::sync::{Arc, Mutex};
+use std::time::Duration;
+
+use futures::future::{join, join_all};
+use tiebeam_cluster::{Cluster, Service};
+use tiebeam_layout::LayoutManager;
+use tiebeam_log::Groups;
+use tiebeam_metrics::Scrape;
+use tiebeam_topics::catalog::PartitionMeta;
+use tiebeam_topics::partition::Room;
+use tiebeam_wire::{ClusterVersion, NodeId, Role};
+use tiebeam_world::lock;
+
+use self::report::Report;
+pub(crate) use self::report::{REPORT_REQUEST, Volume};
+
+/// The pauses between reports. They shrink with the room, which must last for a pause at [`BYTES_PER_SECOND_MAX`].
+const INTERVAL_MIN: Duration = Duration::from_millis(100);
+const INTERVAL_MAX: Duration = Duration::from_secs(1);
+const BYTES_PER_SECOND_MAX: f64 = 4e9;
+
+/// How long a core may take for its report. After that, its previous one stays in force.
+const ANSWER_TIMEOUT: Duration = Duration::from_millis(500);
+
+/// A batch is written to the shared log and to a segment.
+const COPIES: u64 = 2;
+
+/// The latest reports of this node and of the cores that it reaches. Cheap to clone.
+#[derive(Clone, Debug, Default)]
+pub(crate) struct Rooms(Arc<Mutex<BTreeMap<NodeId, Report>>>);
+
+impl Rooms {
+    /// Keeps the reports up to date. Never returns.
+    pub(crate) async fn follow(self, cluster: Cluster, groups: Groups) {
+        let mut was_full = false;
+        loop {
+            join(self.measure_own(cluster.node(), groups.clone()), self.ask_others(&cluster)).await;
+            match (was_full, self.full_volume(cluster.node())) {
+                (false, Some(volume)) => tracing::error!("records are refused: {}", volume.refusal(cluster.node())),
+                (true, None) => tracing::info!("node has room for records again"),
+                _ => {}
+            }
+            was_full = self.full_volume(cluster.node()).is_some();
+            let least = lock(&self.0).values().flat_map(|report| report.room_bytes.values().copied()).min();
+            let lasts = Duration::from_secs_f64(least.unwrap_or(u64::MAX) as f64 / BYTES_PER_SECOND_MAX);
+            tiebeam_world::sleep(lasts.clamp(INTERVAL_MIN, INTERVAL_MAX)).await;
+        }
+    }
+
+    async fn measure_own(&self, node: NodeId, groups: Groups) {
+        if let Ok(report) = tiebeam_world::blocking(move || Report::measure(&groups)).await {
+            lock(&self.0).insert(node, report);
+        }
+    }
+
+    async fn ask_others(&self, cluster: &Cluster) {
+        let is_asked = cluster.version() >= ClusterVersion::V3;
+        let cores = cluster.members().into_iter().filter(|member| is_asked && member.live && member.role == Role::Core);
+        let others: Vec<NodeId> = cores.map(|core| core.node).filter(|node| *node != cluster.node()).collect();
+        // A node that is down gets no records, so it must not hold up the others.
+        lock(&self.0).retain(|node, _| *node == cluster.node() || others.contains(node));
+        let ask = async |node: NodeId| {
+            let answer = cluster.request(node, Service::TOPICS, REPORT_REQUEST.into(), ANSWER_TIMEOUT).await;
+            if let Some(report) = answer.ok().and_then(|answer| Report::decode(&answer)) {
+                lock(&self.0).insert(node, report);
+            }
+        };
+        join_all(others.into_iter().map(ask)).await;
+    }
+
+    /// Returns the answer of this `node` to a [`REPORT_REQUEST`].
+    pub(crate) fn answer(&self, node: NodeId) -> Vec<u8> {
+        lock(&self.0).get(&node).cloned().unwrap_or_default().encode()
+    }
+
+    /// Writes the metric of this `node`.
+    pub(crate) fn measure(&self, node: NodeId, scrape: &mut Scrape) {
+        let help = "1 while records are refused, because a volume or the memory for topics has only its reserve left.";
+        scrape.gauge("tiebeam_topics_storage_full", help, u32::from(self.full_volume(node).is_some()));
+    }
+
+    /// Returns the room for a partition whose records are on `volume`.
+    pub(crate) fn of(&self, partition: &PartitionMeta, volume: Volume, layout: LayoutManager) -> Arc<dyn Room> {
+        Arc::new(PartitionRoom { rooms: self.clone(), partition: partition.clone(), volume, layout })
+    }
+
+    fn full_volume(&self, node: NodeId) -> Option<Volume> {
+        let reports = lock(&self.0);
+        reports.get(&node)?.room_bytes.iter().find(|(_, bytes)| **bytes == 0).map(|(volume, _)| volume.clone())
+    }
+
+    /// Takes room for an append of `bytes` on all `replicas`. The last append may exceed the room, since a large one
+    /// would otherwise be refused by a node that doesn't report itself as full.
+    fn take(&self, replicas: &[NodeId], volume: &Volume, bytes: u64) -> Result<(), String> {
+        let mut reports = lock(&self.0);
+        let known = || replicas.iter().filter_map(|node| Some((*node, reports.get(node)?)));
+        // A node whose log is blocked takes no entries. Like a node that is down, it matters only to the majority.
+        let has_majority = 2 * known().filter(|(_, report)| report.is_blocked).count() < replicas.len();
+        for (node, report) in known().filter(|(_, report)| !(report.is_blocked && has_majority)) {
+            if let Some(full) = volume.written().find(|volume| report.room_bytes.get(volume) == Some(&0)) {
+                return Err(full.refusal(node));
+            }
+        }
+        for node in replicas {
+            let Some(report) = reports.get_mut(node) else { continue };
+            for volume in volume.written() {
+                let Some(room) = report.room_bytes.get_mut(volume) else { continue };
+                *room = room.saturating_sub(COPIES * bytes);
+            }
+        }
+        Ok(())
+    }
+}
+
+#[derive(Debug)]
+struct PartitionRoom {
+    rooms: Rooms,
+    partition: PartitionMeta,
+    volume: Volume,
+    layout: LayoutManager,
+}
+
+impl Room for PartitionRoom {
+    fn take(&self, bytes: u64) -> Result<(), String> {
+        let replicas = self.layout.layout().replica_nodes(self.partition.group, &self.partition.replicas);
+        self.rooms.take(&replicas, &self.volume, bytes)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    const NODES: [NodeId; 3] = [NodeId(1), NodeId(2), NodeId(3)];
+
+    /// Returns the reports of nodes with this room in their data directories, and whether their logs are blocked.
+    fn rooms(nodes: [(u64, bool); 3]) -> Rooms {
+        let reports =
+            nodes.map(|(bytes, is_blocked)| Report { is_blocked, room_bytes: [(Volume::Data, bytes)].into() });
+        Rooms(Arc::new(Mutex::new(NODES.into_iter().zip(reports).collect())))
+    }
+
+    #[test]
+    fn fullest_replica_limits_the_appends_between_two_reports() {
+        let rooms = rooms([(1_000, false), (1_000, false), (50, false)]);
+        let taken = [(); 4].map(|()| rooms.take(&NODES, &Volume::Data, 10));
+        assert_eq!(taken, [Ok(()), Ok(()), Ok(()), Err(Volume::Data.refusal(NodeId(3)))]);
+        assert_eq!(rooms.take(&NODES[..2], &Volume::Data, 10), Ok(()), "node 3 has no replica of this partition");
+        assert_eq!(rooms.take(&NODES, &Volume::Memory, 10), Ok(()));
+        assert!(rooms.take(&NODES, &Volume::Directory("cold".to_owned()), 10).is_err(), "it needs the shared log");
+    }
+
+    #[test]
+    fn blocked_minority_does_not_stop_a_partition() {
+        assert_eq!(rooms([(99, false), (99, false), (0, true)]).take(&NODES, &Volume::Data, 10), Ok(()));
+        assert!(rooms([(99, false), (0, true), (0, true)]).take(&NODES, &Volume::Data, 10).is_err());
+    }
+}
