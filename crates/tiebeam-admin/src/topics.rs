@@ -102,7 +102,7 @@ impl From<TopicError> for Problem {
 
 fn status_of(error: &TopicError) -> StatusCode {
     match error {
-        TopicError::Invalid(_) => StatusCode::BAD_REQUEST,
+        TopicError::Invalid(_) | TopicError::Setting(_) => StatusCode::BAD_REQUEST,
         TopicError::Exists(_) => StatusCode::CONFLICT,
         TopicError::NotFound(_) => StatusCode::NOT_FOUND,
         _ => StatusCode::SERVICE_UNAVAILABLE,

@@ -49,7 +49,7 @@ enum TopicCommand {
     Create {
         /// Its name: letters, digits, dots, hyphens and underscores.
         topic: String,
-        /// How many partitions it gets, at most 64. Records with the same key are in the same one.
+        /// How many partitions it gets, at most 1,000. Records with the same key are in the same one.
         #[arg(long, default_value_t = 1)]
         partitions: u32,
         /// How many core nodes keep each partition; without it three, or all if there are fewer.

@@ -14,6 +14,7 @@ pub(crate) fn code_of(error: &TopicError) -> ResponseError {
         TopicError::NotFound(_) => ResponseError::UnknownTopicOrPartition,
         TopicError::Exists(_) => ResponseError::TopicAlreadyExists,
         TopicError::Invalid(_) => ResponseError::InvalidTopicException,
+        TopicError::Setting(_) => ResponseError::InvalidConfig,
         // Clients retry after this code.
         _ => ResponseError::LeaderNotAvailable,
     }

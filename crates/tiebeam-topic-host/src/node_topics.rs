@@ -53,7 +53,7 @@ impl NodeTopics {
     pub fn new(context: &Context) -> Self {
         let Context { name, cluster, client, kv, layout, .. } = context.clone();
         let transport = Arc::new(cluster.clone());
-        let catalog = Catalog::new(kv.clone(), layout, transport.clone());
+        let catalog = Catalog::new(kv.clone(), client.clone(), layout, transport.clone());
         let coordinator = Arc::new(KvCoordinator::new(kv, &name));
         let producer = format!("node/{name}");
         let topics = Topics::new(client.clone(), transport, Arc::new(catalog.clone()), coordinator, producer);
@@ -101,6 +101,6 @@ pub fn topics_of_client(name: &str, kv: Kv, client: Client, connector: Arc<Admin
     let producer = format!("{TEMPORARY_PREFIX}{:016x}", tiebeam_world::random());
     let coordinator = Arc::new(KvCoordinator::new(kv.clone(), name));
     let transport = Arc::new(ClientTransport { connector });
-    let catalog = Arc::new(Catalog::of_client(kv, transport.clone()));
+    let catalog = Arc::new(Catalog::of_client(kv, client.clone(), transport.clone()));
     Topics::new(client, transport, catalog, coordinator, producer)
 }

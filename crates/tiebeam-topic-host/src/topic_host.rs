@@ -57,6 +57,8 @@ impl Subsystem for TopicHost {
         let (cluster, Partitions { catalog, fetch, replicas, .. }) = (self.node.cluster.clone(), partitions.clone());
         let compaction =
             move || compactor::compact(catalog.clone(), fetch.clone(), replicas.groups().clone(), cluster.clone());
+        let Partitions { settings, replicas, catalog, .. } = partitions.clone();
+        let settings = move || settings.clone().follow(replicas.clone(), catalog.clone());
 
         let (rooms, cluster, groups) =
             (self.rooms.clone(), self.node.cluster.clone(), partitions.replicas.groups().clone());
@@ -68,6 +70,7 @@ impl Subsystem for TopicHost {
             .subtree(self.node.consumers.supervisor())
             .child(task("room", room))
             .child(try_task("partitions", move || partitions.clone().follow()))
+            .child(task("settings", settings))
             .child(task("retention", retention))
             .child(task("compaction", compaction));
         tree.branch(Branch::Messaging).subtree(&topics);

@@ -1,6 +1,7 @@
 //! Topics with the Raft groups of their partitions. The node that embeds this crate stores them.
 
 use std::error::Error;
+use std::sync::Arc;
 
 use bytes::Bytes;
 use futures::future::BoxFuture;
@@ -10,6 +11,7 @@ use tiebeam_wire::codec::{self, DecodeError};
 use tiebeam_wire::{GroupId, NodeId};
 
 pub use crate::partition::Retention;
+use crate::settings::{SettingChanges, SettingError, TopicConfig, TopicSettings};
 
 /// Version of the encoding of a [`TopicMeta`] with the default retention.
 const VERSION: u8 = 1;
@@ -19,6 +21,9 @@ const VERSION_WITH_RETENTION: u8 = 2;
 
 /// Version of the encoding of a compacted topic.
 const VERSION_COMPACTED: u8 = 3;
+
+/// Version of the encoding of a topic with settings that a [`Retention`] can't express; from cluster version 3 on.
+const VERSION_WITH_SETTINGS: u8 = 4;
 
 /// The longest name of a topic, in bytes; Kafka's limit.
 pub const TOPIC_NAME_BYTES_MAX: usize = 249;
@@ -62,7 +67,7 @@ impl TopicMeta {
         }
     }
 
-    /// Reads what [`TopicMeta::encode`] wrote.
+    /// Reads what [`TopicMeta::encode`] or [`TopicEntry::encode`] wrote.
     ///
     /// # Errors
     /// [`DecodeError`] if the bytes are not a topic of this version.
@@ -70,6 +75,7 @@ impl TopicMeta {
     pub fn decode(bytes: &[u8]) -> Result<Self, DecodeError> {
         match bytes.first() {
             Some(&VERSION_WITH_RETENTION) => return codec::decode(VERSION_WITH_RETENTION, bytes),
+            Some(&VERSION_WITH_SETTINGS) => return TopicEntry::decode(bytes).map(|entry| entry.meta),
             Some(&VERSION_COMPACTED) => {
                 let topic: Self = codec::decode(VERSION_COMPACTED, bytes)?;
                 return Ok(Self { retention: Retention { compact: true, ..topic.retention }, ..topic });
@@ -78,6 +84,65 @@ impl TopicMeta {
         }
         let (name, partitions) = codec::decode(VERSION, bytes)?;
         Ok(Self { name, partitions, retention: Retention::default() })
+    }
+}
+
+/// A topic with its settings, as a catalog stores it.
+#[derive(Clone, Debug, PartialEq)]
+#[non_exhaustive]
+pub struct TopicEntry {
+    /// The topic and its partitions.
+    pub meta: TopicMeta,
+    /// Its settings as they were set.
+    pub config: TopicConfig,
+    /// The values that are in force.
+    pub settings: Arc<TopicSettings>,
+}
+
+impl TopicEntry {
+    /// Makes the entry of the topic `name`.
+    #[must_use]
+    #[doc(hidden)]
+    pub fn new(name: String, partitions: Vec<PartitionMeta>, config: TopicConfig) -> Self {
+        let settings = Arc::new(config.settings());
+        Self { meta: TopicMeta { name, partitions, retention: settings.retention }, config, settings }
+    }
+
+    /// Returns whether a [`Retention`] of cluster version 2 says all about its settings.
+    #[must_use]
+    #[doc(hidden)]
+    pub fn fits_version_2(&self) -> bool {
+        let Retention { max_bytes, max_age_ms, compact } = self.meta.retention;
+        self.config == self.meta.retention.into() && !(compact && max_bytes.or(max_age_ms).is_some())
+    }
+
+    /// Returns the entry as bytes for a catalog, in the oldest encoding that fits.
+    #[must_use]
+    #[doc(hidden)]
+    pub fn encode(&self) -> Bytes {
+        if self.fits_version_2() {
+            return self.meta.encode();
+        }
+        codec::encode(VERSION_WITH_SETTINGS, &(&self.meta.name, &self.meta.partitions, &self.config)).into()
+    }
+
+    /// Reads what [`TopicEntry::encode`] wrote.
+    ///
+    /// # Errors
+    /// [`DecodeError`] if the bytes are not a topic of this version.
+    #[doc(hidden)]
+    pub fn decode(bytes: &[u8]) -> Result<Self, DecodeError> {
+        if bytes.first() != Some(&VERSION_WITH_SETTINGS) {
+            return TopicMeta::decode(bytes).map(Self::from);
+        }
+        let (name, partitions, config) = codec::decode(VERSION_WITH_SETTINGS, bytes)?;
+        Ok(Self::new(name, partitions, config))
+    }
+}
+
+impl From<TopicMeta> for TopicEntry {
+    fn from(topic: TopicMeta) -> Self {
+        Self::new(topic.name, topic.partitions, topic.retention.into())
     }
 }
 
@@ -99,6 +164,23 @@ pub trait Catalog: Send + Sync + 'static {
     /// implement this.
     fn latest_topic<'a>(&'a self, name: &'a str) -> BoxFuture<'a, Result<Option<TopicMeta>, CatalogError>> {
         self.topic(name)
+    }
+
+    /// As [`Catalog::topic`], with the topic's settings. A catalog that stores more than a [`Retention`] must implement
+    /// this and [`Catalog::latest_entry`].
+    fn entry<'a>(&'a self, name: &'a str) -> BoxFuture<'a, Result<Option<Arc<TopicEntry>>, CatalogError>> {
+        Box::pin(async move { Ok(self.topic(name).await?.map(|topic| Arc::new(topic.into()))) })
+    }
+
+    /// As [`Catalog::latest_topic`], with the topic's settings.
+    fn latest_entry<'a>(&'a self, name: &'a str) -> BoxFuture<'a, Result<Option<Arc<TopicEntry>>, CatalogError>> {
+        Box::pin(async move { Ok(self.latest_topic(name).await?.map(|topic| Arc::new(topic.into()))) })
+    }
+
+    /// Returns the values that are in force for the topic `name`, as recent as [`Catalog::topic`]; `None` if there is
+    /// no such topic.
+    fn settings<'a>(&'a self, name: &'a str) -> BoxFuture<'a, Result<Option<Arc<TopicSettings>>, CatalogError>> {
+        Box::pin(async move { Ok(self.entry(name).await?.map(|entry| Arc::clone(&entry.settings))) })
     }
 }
 
@@ -131,6 +213,39 @@ pub trait TopicAdmin: Catalog {
 
     /// Deletes a topic with all its records and the offsets of its consumers.
     fn delete<'a>(&'a self, topic: &'a str) -> BoxFuture<'a, Result<(), TopicError>>;
+
+    /// As [`TopicAdmin::create`], with settings that override the topic's retention. The default refuses.
+    fn create_with_settings(
+        &self,
+        _topic: NewTopic,
+        _settings: SettingChanges,
+        _mode: Mode,
+    ) -> BoxFuture<'_, Result<Arc<TopicEntry>, TopicError>> {
+        Box::pin(async { Err(no_settings()) })
+    }
+
+    /// Changes settings of a topic, and leaves the others as they are. The default refuses.
+    fn alter_settings<'a>(
+        &'a self,
+        _topic: &'a str,
+        _changes: SettingChanges,
+        _mode: Mode,
+    ) -> BoxFuture<'a, Result<Arc<TopicEntry>, TopicError>> {
+        Box::pin(async { Err(no_settings()) })
+    }
+}
+
+fn no_settings() -> TopicError {
+    SettingError::Conflict("this catalog stores no settings but a retention".to_owned()).into()
+}
+
+/// Whether a catalog makes a change.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Mode {
+    /// It makes the change.
+    Apply,
+    /// It answers as if it had made the change.
+    Validate,
 }
 
 /// Why a topic could not be created, found or deleted.
@@ -149,6 +264,9 @@ pub enum TopicError {
     /// The catalog could not be reached. A change may have been made; trying again can help.
     #[error("catalog of topics can't be reached")]
     Unavailable(#[source] Box<dyn Error + Send + Sync>),
+    /// A setting is unknown, or can't take effect. Nothing was done.
+    #[error(transparent)]
+    Setting(#[from] SettingError),
 }
 
 impl TopicError {
@@ -188,5 +306,12 @@ mod tests {
         let topic = TopicMeta { retention: Retention { compact: true, ..retention }, ..topic };
         assert_eq!(topic.encode()[..], [3, 3, b't', b'i', b'e', 1, 7, 2, 1, 2, 0, 0]);
         assert_eq!(TopicMeta::decode(&topic.encode()).unwrap(), topic);
+        assert_eq!(TopicEntry::from(topic.clone()).encode(), topic.encode());
+
+        let config = SettingChanges::new().set("storage", "memory").apply(TopicConfig::default()).unwrap();
+        let entry = TopicEntry::new(topic.name, topic.partitions, config);
+        assert_eq!(entry.encode()[..], *b"\x04\x03tie\x01\x07\x02\x01\x02\x01\x07storage\x06memory");
+        assert_eq!(TopicEntry::decode(&entry.encode()).unwrap(), entry);
+        assert_eq!(TopicMeta::decode(&entry.encode()).unwrap(), entry.meta);
     }
 }

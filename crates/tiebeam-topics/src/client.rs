@@ -7,6 +7,7 @@ mod offset_check;
 mod partition;
 mod publish;
 mod read;
+mod settings;
 mod status;
 
 use std::collections::HashMap;

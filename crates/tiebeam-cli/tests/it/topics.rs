@@ -137,7 +137,10 @@ fn invalid_requests_are_refused_with_the_reason() {
     file.run_ok(&["topic", "create", "orders", "--partitions", "2"]);
     for (arguments, reason) in [
         (&["create", "or/ders"][..], "topic name \"or/ders\" is not valid"),
-        (&["create", "a", "--partitions", "65"], "topic a can't have 65 partitions: the allowed range is 1 to 64"),
+        (
+            &["create", "a", "--partitions", "1001"],
+            "topic a can't have 1001 partitions: the allowed range is 1 to 1000",
+        ),
         (&["create", "a", "--replicas", "2"], "topic a can't have 2 replicas: the cluster has 1 core node"),
         (&["create", "orders", "--partitions", "3"], "topic orders exists with 2 partitions"),
         (&["consume", "orders", "--from", "start"], "\"start\" is not a position in a topic, expected beginning, end"),

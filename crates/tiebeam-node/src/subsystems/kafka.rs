@@ -27,7 +27,7 @@ pub struct KafkaSection {
     pub advertise: String,
     /// Whether a topic is created when a client first asks for it. Default true.
     pub create_topics: bool,
-    /// Partitions of a topic that is created without saying how many, from 1 to 64. Default 1.
+    /// Partitions of a topic that is created without saying how many, from 1 to 1,000. Default 1.
     pub partitions: u32,
     /// Whether the node refuses to start if the address is taken. Otherwise it logs a warning. Default true.
     pub required: bool,

@@ -1,0 +1,83 @@
+//! The catalog as the clients of topics see it.
+
+use std::sync::Arc;
+
+use futures::FutureExt;
+use futures::future::BoxFuture;
+use tiebeam_topics::catalog::{
+    self, CatalogError, Mode, NewTopic, Retention, TopicAdmin, TopicEntry, TopicError, TopicMeta,
+};
+use tiebeam_topics::settings::SettingChanges;
+
+use super::{Catalog, CreateTopicError};
+
+impl catalog::Catalog for Catalog {
+    fn topic<'a>(&'a self, name: &'a str) -> BoxFuture<'a, Result<Option<TopicMeta>, CatalogError>> {
+        async move { self.find(name).await.map_err(unreadable) }.boxed()
+    }
+
+    fn latest_topic<'a>(&'a self, name: &'a str) -> BoxFuture<'a, Result<Option<TopicMeta>, CatalogError>> {
+        async move { Ok(self.latest_entry(name).await?.map(|entry| entry.meta.clone())) }.boxed()
+    }
+
+    fn entry<'a>(&'a self, name: &'a str) -> BoxFuture<'a, Result<Option<Arc<TopicEntry>>, CatalogError>> {
+        async move { self.find_entry(name).await.map_err(unreadable) }.boxed()
+    }
+
+    fn latest_entry<'a>(&'a self, name: &'a str) -> BoxFuture<'a, Result<Option<Arc<TopicEntry>>, CatalogError>> {
+        async move { Ok(self.read(name).await.map_err(unreadable)?.map(|found| found.entry)) }.boxed()
+    }
+}
+
+impl TopicAdmin for Catalog {
+    fn list(&self) -> BoxFuture<'_, Result<Vec<TopicMeta>, TopicError>> {
+        async move { Ok(Self::list(self).await?) }.boxed()
+    }
+
+    fn create(&self, topic: NewTopic) -> BoxFuture<'_, Result<TopicMeta, TopicError>> {
+        let created = self.create_entry(topic, SettingChanges::new(), Mode::Apply);
+        async move { Ok(created.await.map_err(without_setting)?.meta.clone()) }.boxed()
+    }
+
+    fn alter<'a>(&'a self, topic: &'a str, retention: Retention) -> BoxFuture<'a, Result<TopicMeta, TopicError>> {
+        async move { Self::alter(self, topic, retention).await.map_err(without_setting) }.boxed()
+    }
+
+    fn add_partitions<'a>(&'a self, topic: &'a str, partitions: u32) -> BoxFuture<'a, Result<TopicMeta, TopicError>> {
+        async move { Self::add_partitions(self, topic, partitions).await.map_err(without_setting) }.boxed()
+    }
+
+    fn delete<'a>(&'a self, topic: &'a str) -> BoxFuture<'a, Result<(), TopicError>> {
+        async move { Ok(Self::delete(self, topic).await?) }.boxed()
+    }
+
+    fn create_with_settings(
+        &self,
+        topic: NewTopic,
+        settings: SettingChanges,
+        mode: Mode,
+    ) -> BoxFuture<'_, Result<Arc<TopicEntry>, TopicError>> {
+        async move { Ok(self.create_entry(topic, settings, mode).await?) }.boxed()
+    }
+
+    fn alter_settings<'a>(
+        &'a self,
+        topic: &'a str,
+        changes: SettingChanges,
+        mode: Mode,
+    ) -> BoxFuture<'a, Result<Arc<TopicEntry>, TopicError>> {
+        async move { Ok(self.alter_entry(topic, changes, mode).await?) }.boxed()
+    }
+}
+
+fn unreadable(error: CreateTopicError) -> CatalogError {
+    CatalogError(Box::new(error))
+}
+
+/// Callers that name no settings expect [`TopicError::Invalid`] for a limit that is refused.
+fn without_setting(error: CreateTopicError) -> TopicError {
+    match error {
+        CreateTopicError::Setting(error) => TopicError::Invalid(error.to_string()),
+        error => error.into(),
+    }
+}

@@ -1,0 +1,145 @@
+//! The topics that were looked up.
+//!
+//! An entry may lack the changes of a few seconds, but it doesn't outlive its topic, whose name may be used again at
+//! once. It is used only if it or the list of deleted groups was read within [`DELETION_DELAY`], and a deletion returns
+//! only after that time. So a client pays one read for all its topics, and none while it is idle.
+
+use std::collections::HashMap;
+use std::sync::{Arc, Mutex};
+use std::time::Duration;
+
+use tiebeam_kv::Revision;
+use tiebeam_topics::catalog::TopicEntry;
+use tiebeam_wire::Instant;
+use tiebeam_world::lock;
+
+use super::deleted_groups::DeletedGroups;
+
+/// How long a topic stays in the cache. Another node may change it meanwhile.
+const CACHED_FOR: Duration = Duration::from_secs(5);
+
+/// How long a deleted topic may still be found in a cache.
+pub(super) const DELETION_DELAY: Duration = Duration::from_millis(250);
+
+/// How long a lookup waits for the list of deleted groups. Producers must continue while the key store has no leader.
+const CHECK_TIMEOUT: Duration = Duration::from_millis(500);
+
+#[derive(Debug, Default)]
+pub(super) struct Cache {
+    state: Mutex<State>,
+    /// Held by the one lookup that reads the deleted groups.
+    checking: tokio::sync::Mutex<()>,
+}
+
+#[derive(Debug, Default)]
+struct State {
+    topics: HashMap<String, Cached>,
+    deleted: DeletedGroups,
+    /// Lookups that begin before this time rely on `deleted`.
+    checked_until: Instant,
+}
+
+#[derive(Clone, Debug)]
+pub(super) struct Cached {
+    pub(super) entry: Arc<TopicEntry>,
+    /// The revision that wrote the entry.
+    pub(super) revision: Revision,
+    /// When the request began that read or wrote it.
+    pub(super) since: Instant,
+}
+
+impl Cached {
+    pub(super) fn is_fresh(&self) -> bool {
+        tiebeam_world::now().since(self.since) < CACHED_FOR
+    }
+
+    pub(super) fn is_among(&self, deleted: &DeletedGroups) -> bool {
+        self.entry.meta.partitions.first().is_some_and(|partition| deleted.contains(partition.group))
+    }
+}
+
+impl Cache {
+    /// Returns the entry of `topic`, however old, unless the topic is deleted. `read_deleted` is called if that must be
+    /// checked.
+    pub(super) async fn get<F>(&self, topic: &str, read_deleted: impl FnOnce() -> F) -> Option<Cached>
+    where
+        F: Future<Output = Option<DeletedGroups>>,
+    {
+        let asked = tiebeam_world::now();
+        let is_checked = || asked < lock(&self.state).checked_until;
+        let since = lock(&self.state).topics.get(topic)?.since;
+        if asked.since(since) >= DELETION_DELAY && !is_checked() {
+            let _checking = self.checking.lock().await;
+            if !is_checked() {
+                let start = tiebeam_world::now();
+                let deleted = tiebeam_world::timeout(CHECK_TIMEOUT, read_deleted()).await.ok().flatten();
+                let mut state = lock(&self.state);
+                state.checked_until = start + if deleted.is_some() { DELETION_DELAY } else { CACHED_FOR };
+                if let Some(deleted) = deleted {
+                    state.topics.retain(|_, cached| !cached.is_among(&deleted));
+                    state.deleted = deleted;
+                }
+            }
+        }
+        lock(&self.state).topics.get(topic).cloned()
+    }
+
+    /// Keeps `new`, unless its answer was overtaken by a later change or by the topic's deletion.
+    pub(super) fn insert(&self, new: Cached) {
+        let mut state = lock(&self.state);
+        let name = &new.entry.meta.name;
+        if !new.is_among(&state.deleted) && state.topics.get(name).is_none_or(|old| old.revision <= new.revision) {
+            state.topics.insert(name.clone(), new);
+        }
+    }
+
+    pub(super) fn remove(&self, topic: &str) {
+        lock(&self.state).topics.remove(topic);
+    }
+
+    pub(super) fn retain(&self, keep: impl Fn(&Cached) -> bool) {
+        lock(&self.state).topics.retain(|_, cached| keep(cached));
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use std::future::{Ready, pending, ready};
+
+    use tiebeam_topics::catalog::PartitionMeta;
+    use tiebeam_topics::settings::TopicConfig;
+    use tiebeam_wire::GroupId;
+
+    use super::*;
+
+    fn cached(group: u64) -> Cached {
+        let partitions = vec![PartitionMeta { group: GroupId(group), replicas: Vec::new() }];
+        let entry = Arc::new(TopicEntry::new("t".to_owned(), partitions, TopicConfig::default()));
+        Cached { entry, revision: Revision(group), since: tiebeam_world::now() }
+    }
+
+    fn not_read() -> Ready<Option<DeletedGroups>> {
+        panic!("the deleted groups were read without need")
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn deleted_topic_is_gone_after_the_delay_and_a_late_answer_does_not_bring_it_back() {
+        let (cache, late, mut deleted) = (Cache::default(), cached(7), DeletedGroups::default());
+        cache.insert(cached(7));
+        assert!(cache.get("t", not_read).await.is_some());
+        deleted.insert(GroupId(7));
+        tiebeam_world::sleep(DELETION_DELAY).await;
+        assert!(cache.get("t", || ready(Some(deleted))).await.is_none());
+        cache.insert(late);
+        assert!(cache.get("t", not_read).await.is_none());
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn key_store_that_does_not_answer_delays_only_one_lookup() {
+        let cache = Cache::default();
+        cache.insert(cached(7));
+        tiebeam_world::sleep(DELETION_DELAY).await;
+        assert!(cache.get("t", pending).await.is_some());
+        assert!(cache.get("t", not_read).await.is_some());
+    }
+}

@@ -1,0 +1,84 @@
+use std::collections::BTreeMap;
+
+use serde::{Deserialize, Serialize};
+
+use super::effective::{Storage, TopicSettings, WhenFull};
+use super::error::SettingError;
+use super::table::{CLEANUP_POLICY, RETENTION_BYTES, RETENTION_MS, SETTINGS, STORAGE, Setting};
+use crate::partition::Retention;
+
+/// The size limit of a partition in memory unless one is set: 64 MiB.
+const MEMORY_BYTES_DEFAULT: &str = "67108864";
+
+/// The settings of a topic as they were set, by their names.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct TopicConfig(pub(super) BTreeMap<String, String>);
+
+impl TopicConfig {
+    /// Returns the value that was set for `name`; `None` if it has its default.
+    #[must_use]
+    pub fn get(&self, name: &str) -> Option<&str> {
+        self.0.get(name).map(String::as_str)
+    }
+
+    /// Returns the value that was set for `setting`, or its default.
+    #[must_use]
+    pub fn value(&self, setting: &Setting) -> &str {
+        let is_bounded = setting.name == RETENTION_BYTES && self.get(STORAGE) == Some("memory");
+        self.get(setting.name).unwrap_or(if is_bounded { MEMORY_BYTES_DEFAULT } else { setting.default })
+    }
+
+    /// Returns the values that are in force.
+    #[must_use]
+    pub fn settings(&self) -> TopicSettings {
+        let mut settings = TopicSettings::default();
+        SETTINGS.iter().for_each(|setting| (setting.apply)(&mut settings, self.value(setting)));
+        if self.get(CLEANUP_POLICY).is_some_and(|policy| !policy.contains("delete")) {
+            settings.retention = Retention { max_bytes: None, max_age_ms: None, ..settings.retention };
+        }
+        settings
+    }
+
+    /// Returns the settings that have another value in `other`. It doesn't matter whether a default was set.
+    pub fn differences<'a>(&'a self, other: &'a Self) -> impl Iterator<Item = &'static Setting> + 'a {
+        SETTINGS.iter().filter(|setting| self.value(setting) != other.value(setting))
+    }
+
+    /// Checks that all settings can take effect together, in partitions with `replicas` replicas.
+    ///
+    /// # Errors
+    /// [`SettingError::Conflict`].
+    #[doc(hidden)]
+    pub fn check(&self, replicas: usize) -> Result<(), SettingError> {
+        let settings = self.settings();
+        let (is_in_memory, is_unbounded) =
+            (settings.storage == Storage::Memory, settings.retention.max_bytes.is_none());
+        let limit = "needs a size limit: retention.bytes, and delete in cleanup.policy";
+        let conflict = if is_in_memory && is_unbounded {
+            format!("storage=memory {limit}")
+        } else if settings.when_full == WhenFull::Halt && is_unbounded {
+            format!("when.full=halt {limit}")
+        } else if is_in_memory && settings.directory.is_some() {
+            "storage=memory has no files, so it can't have a directory".to_owned()
+        } else if settings.compaction_lag_max.is_some_and(|max| max < settings.compaction_lag_min) {
+            "max.compaction.lag.ms can't be less than min.compaction.lag.ms".to_owned()
+        } else if settings.in_sync_replicas_min > replicas {
+            format!("min.insync.replicas can't exceed the number of replicas, which is {replicas}")
+        } else {
+            return Ok(());
+        };
+        Err(SettingError::Conflict(conflict))
+    }
+}
+
+impl From<Retention> for TopicConfig {
+    fn from(Retention { max_bytes, max_age_ms, compact }: Retention) -> Self {
+        let policy = if max_bytes.or(max_age_ms).is_some() { "compact,delete" } else { "compact" };
+        let values = [
+            (CLEANUP_POLICY, compact.then(|| policy.to_owned())),
+            (RETENTION_BYTES, max_bytes.map(|bytes| bytes.to_string())),
+            (RETENTION_MS, max_age_ms.map(|ms| ms.to_string())),
+        ];
+        Self(values.into_iter().filter_map(|(name, value)| Some((name.to_owned(), value?))).collect())
+    }
+}
