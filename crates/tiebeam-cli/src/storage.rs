@@ -4,25 +4,26 @@ use std::io::Write;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
-use anyhow::{Context, Result, bail};
+use anyhow::{Context, Result, anyhow, bail};
 use clap::Subcommand;
 use comfy_table::{Table, presets};
 use serde::Serialize;
-use tiebeam_node::storage::disk::{DryRunDisk, RealDisk};
+use tiebeam_node::storage::disk::{Disk, DryRunDisk, RealDisk};
 use tiebeam_node::storage::{Config, Recovered, SnapshotStore, Wal};
+use tiebeam_node::topics::hosting::{TOPICS_DIR, open_all};
 use tiebeam_node::wire::GroupId;
 use tiebeam_node::{StartError, data_dir};
 
 #[derive(Debug, Subcommand)]
 pub(crate) enum StorageCommand {
-    /// Verify every byte of a stopped node's log and snapshots. Says which file is damaged, where, and what to do.
+    /// Verify every byte of a stopped node's log, snapshots and segments. Says which file is damaged, where, and what to do.
     #[command(after_help = "Example: tiebeam storage check --dir /var/lib/tiebeam")]
     Check {
         /// The node's data directory.
         #[arg(long)]
         dir: PathBuf,
     },
-    /// Set a stopped node's log and snapshots aside, damaged or not. At its next start the node recovers its data from
+    /// Set a stopped node's log, snapshots and segments aside, damaged or not. At its next start the node recovers its data from
     /// the other replicas. Data without another replica isn't recovered, and stays where it was set aside.
     #[command(after_help = "Example: tiebeam storage repair --dir /var/lib/tiebeam")]
     Repair {
@@ -105,7 +106,22 @@ fn check(dir: &Path) -> Result<String> {
         format!("\n{path} ends with {bytes} unacknowledged bytes from offset {offset}: the node will truncate them")
     });
     let Recovered { segments, records, .. } = recovered;
-    Ok(format!("{table}\n{records} records in {segments} segments, all intact{torn}"))
+    let topics = check_topics(&dir.join(TOPICS_DIR))?;
+    Ok(format!("{table}\n{topics}{records} records in {segments} segments, all intact{torn}"))
+}
+
+/// Verifies the segments of topics, and returns a line for each replica that has some.
+fn check_topics(dir: &Path) -> Result<String> {
+    let disk: Arc<dyn Disk> = Arc::new(DryRunDisk(Arc::new(RealDisk)));
+    let mut lines = String::new();
+    for segments in open_all(&disk, dir).with_context(|| format!("{} can't be read", dir.display()))? {
+        let offsets = segments.verify_all().map_err(|error| {
+            let error = anyhow::Error::from(error);
+            anyhow!("{error:#}; hint: the running node copies these records from another replica, if there is one")
+        })?;
+        lines += &format!("{}: offsets {offsets:?}, {} bytes\n", segments.dir().display(), segments.bytes());
+    }
+    Ok(lines)
 }
 
 fn dump(dir: &Path, group: GroupId, from: Option<u64>, count: u64) -> Result<()> {

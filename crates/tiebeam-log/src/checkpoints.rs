@@ -34,6 +34,13 @@ impl Checkpoints {
         }
     }
 
+    /// Removes the saved states, after a newer snapshot has made them useless.
+    pub(crate) fn remove(&self) {
+        if let Err(error) = self.store.remove(self.group) {
+            tracing::warn!(group = %self.group, %error, "outdated checkpoint not removed");
+        }
+    }
+
     /// Returns the saved states, the newest last; an empty list if there are none.
     pub(crate) fn load(&self) -> Vec<State> {
         let found = self.store.latest(self.group).map_err(|error| error.to_string());

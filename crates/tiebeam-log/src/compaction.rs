@@ -107,6 +107,11 @@ impl SnapshotProgress {
         applied_bytes.saturating_sub(last) >= size.max(CHECKPOINT_SNAPSHOTS * config.snapshot_log_bytes)
     }
 
+    /// Returns whether a checkpoint was written or restored.
+    pub(crate) fn has_checkpoint(&self) -> bool {
+        self.newest.borrow().checkpoint_bytes > 0 || lock(&self.candidates).iter().next().is_some()
+    }
+
     /// Returns the states for a checkpoint: `now` and the older candidates, the newest last.
     pub(crate) fn checkpoint(&self, now: State, applied_bytes: u64) -> Vec<State> {
         self.newest.send_if_modified(|newest| {

@@ -196,6 +196,20 @@ impl<S: StateMachine> Group<S> {
         replaced.map_err(|source| CommandsError::Io { group: self.replica.id, source })
     }
 
+    /// Writes a snapshot of the applied state, unless there is one, and purges the entries that
+    /// [keep old segments](Group::keeps_old_segments). Returns false if the snapshot has failed, which is logged, or
+    /// takes longer than a minute. Meant for state machines that [need no log](StateMachine::needed_log).
+    pub async fn shorten_log(&self) -> bool {
+        self.replica.shorten_log().await
+    }
+
+    /// Returns whether this replica has entries outside the four newest segments of the node's log. Each start of the
+    /// node reads such segments.
+    #[must_use]
+    pub fn keeps_old_segments(&self) -> bool {
+        self.replica.keeps_old_segments()
+    }
+
     /// Returns the cluster's version as far as it is known here; the real one may be higher. A command that came with a
     /// later version must not be proposed.
     #[must_use]

@@ -16,6 +16,7 @@
 //! | a replica meets an [`UnknownCommand`] | the same; it applies no later entry |
 //! | a disk is full, or the process has too many open files | the replica takes no entries and transfers leadership; it continues when there is room; [`Groups::blocked`] returns the reason |
 //! | a snapshot can't be written | the log keeps its entries, and the replica tries again |
+//! | a state machine has [`ExternalData`] | a replica has the data of a snapshot on its disk before it writes or installs that snapshot |
 //! | a replica finds its disk empty | it doesn't vote; if the group exists already, the replica rejoins as a new member |
 //! | a disk was restored from an older copy, and another node knows of a later start | the same ([`Groups::start_verified`]) |
 //! | repeated calls of [`Groups::set_holders`] and [`Groups::move_replicas`] | exactly the named nodes become voters |
@@ -38,6 +39,7 @@ mod client;
 mod compaction;
 mod config;
 mod deprecated;
+mod external;
 #[cfg(test)]
 mod golden;
 mod group;
@@ -61,6 +63,7 @@ pub use client::{Answer, Client, ClientError, Route};
 pub use config::{Founding, GROUPS_MAX, GroupConfig, Snapshots};
 #[allow(deprecated, reason = "programs written against a release use these names")]
 pub use deprecated::{Loss, Outside, pass_on};
+pub use external::{ExternalData, LogReader};
 pub use group::{
     BatchedReply, BatchingGuard, Commands, CommandsError, Group, GroupStatus, Holders, OpenError, ProposeError, Term,
 };

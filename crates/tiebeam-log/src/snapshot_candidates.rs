@@ -52,7 +52,10 @@ impl SnapshotCandidates {
     /// Adds the current state. Returns the state that becomes the snapshot now, if any.
     pub(crate) fn add_and_take_due(&mut self, now: SnapshotCandidate, needed: NeededLog) -> Option<SnapshotCandidate> {
         let first = match needed {
-            NeededLog::Nothing => return Some(now),
+            NeededLog::Nothing => {
+                self.0.clear();
+                return Some(now);
+            }
             NeededLog::Everything => return None,
             NeededLog::From(first) => first,
         };

@@ -1,7 +1,10 @@
 use std::any::Any;
+use std::sync::Arc;
 
 use bytes::Bytes;
 use tiebeam_wire::ClusterVersion;
+
+use crate::external::ExternalData;
 
 /// The applied entries that a state machine still reads from the log.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -71,6 +74,11 @@ pub trait StateMachine: Send + Sync + 'static {
         NeededLog::Nothing
     }
 
+    /// Returns the files that this replica's snapshots refer to. Default: there are none.
+    fn external(&self) -> Option<Arc<dyn ExternalData>> {
+        None
+    }
+
     /// Encodes the whole state for [`StateMachine::restore`].
     fn snapshot(&self) -> Vec<u8>;
 
@@ -101,6 +109,7 @@ pub(crate) trait AnyStateMachine: Any + Send + Sync {
     fn peek(&self, request: &[u8]) -> Option<Bytes>;
     fn peek_version(&self) -> Option<u64>;
     fn needed_log(&self) -> NeededLog;
+    fn external(&self) -> Option<Arc<dyn ExternalData>>;
     fn freeze(&self) -> Frozen;
     fn restore(&mut self, snapshot: &[u8]) -> Result<(), RestoreError>;
 }
@@ -128,6 +137,10 @@ impl<S: StateMachine> AnyStateMachine for S {
 
     fn needed_log(&self) -> NeededLog {
         StateMachine::needed_log(self)
+    }
+
+    fn external(&self) -> Option<Arc<dyn ExternalData>> {
+        StateMachine::external(self)
     }
 
     fn freeze(&self) -> Frozen {

@@ -18,6 +18,7 @@ use tokio::sync::watch;
 use crate::checkpoints::{Checkpoints, wait_until_flushed};
 use crate::compaction::SnapshotProgress;
 use crate::config::GroupConfig;
+use crate::external::{ExternalData, LogReader};
 use crate::snapshot::{GroupSnapshots, Meta, Snapshot, SnapshotData, is_older, openraft_snapshot};
 use crate::snapshot_candidates::SnapshotCandidate;
 use crate::state_machine::{AnyStateMachine, Frozen};
@@ -233,7 +234,10 @@ impl RaftStateMachine<RaftTypes> for StateMachineAdapter {
         let needed = self.shared.read().needed_log();
         let is_due = needed != NeededLog::Nothing && progress.is_checkpoint_due(&self.config, applied_bytes);
         let checkpoint = self.checkpoints.clone().filter(|_| is_due).map(|checkpoints| (checkpoints, self.log.clone()));
-        SnapshotBuilder { stored, checkpoint, progress, meta, applied_bytes, needed, frozen: Mutex::new(Some(frozen)) }
+        let external = self.shared.read().external().map(|data| (data, LogReader(Store::new(self.log.clone(), 1))));
+        let outdated = self.checkpoints.take_if(|_| needed == NeededLog::Nothing && progress.has_checkpoint());
+        let frozen = Mutex::new(Some(frozen));
+        SnapshotBuilder { stored, checkpoint, outdated, external, progress, meta, applied_bytes, needed, frozen }
     }
 
     async fn install_snapshot(&mut self, meta: &SnapshotMeta, data: SnapshotData) -> io::Result<()> {
@@ -289,6 +293,10 @@ pub(crate) struct SnapshotBuilder {
     /// The checkpoints to which the state is also written, and the log, which must be on the disk up to this state.
     /// None if no checkpoint is due.
     checkpoint: Option<(Checkpoints, GroupLog)>,
+    /// The checkpoints from the time when the state machine still read the log.
+    outdated: Option<Checkpoints>,
+    /// The files that the state refers to, and the log from which they get their data.
+    external: Option<(Arc<dyn ExternalData>, LogReader)>,
     progress: Arc<SnapshotProgress>,
     meta: Meta,
     /// The size of all commands that the state covers.
@@ -307,22 +315,7 @@ impl RaftSnapshotBuilder<RaftTypes> for SnapshotBuilder {
     async fn build_snapshot(&mut self) -> io::Result<Snapshot> {
         let frozen = self.frozen.get_mut().unwrap_or_else(PoisonError::into_inner).take();
         let frozen = frozen.ok_or_else(|| io::Error::other("this snapshot is written already"))?;
-        let (stored, progress, meta) = (self.stored.clone(), Arc::clone(&self.progress), self.meta.clone());
-        let (applied_bytes, needed) = (self.applied_bytes, self.needed);
-        let checkpoint = match self.checkpoint.take() {
-            Some((checkpoints, log)) if wait_until_flushed(&log).await => Some(checkpoints),
-            _ => None,
-        };
-        let saved = run_blocking(move || {
-            let now = SnapshotCandidate { meta, applied_bytes, state: frozen() };
-            if let Some(checkpoints) = checkpoint {
-                let state = (now.meta.clone(), Bytes::copy_from_slice(&now.state));
-                checkpoints.save(&progress.checkpoint(state, applied_bytes));
-            }
-            let Some(due) = progress.add_and_take_due(now, needed) else { return Ok(Ok(None)) };
-            Ok(stored.save(&due.meta, &due.state).map(|is_newest| is_newest.then_some(due)))
-        });
-        match saved.await? {
+        match self.save(frozen).await {
             Ok(Some(saved)) => self.progress.record_saved(&saved.meta, saved.applied_bytes, saved.state.len() as u64),
             // The log before this state is still needed, or the leader has sent a newer one meanwhile.
             Ok(None) => self.progress.record_unneeded(),
@@ -340,6 +333,33 @@ impl RaftSnapshotBuilder<RaftTypes> for SnapshotBuilder {
             &self.progress.newest().meta.unwrap_or_default(),
             SnapshotData::Stored(self.stored.clone()),
         ))
+    }
+}
+
+impl SnapshotBuilder {
+    /// Returns the state that has become the newest snapshot, if any.
+    async fn save(&mut self, frozen: Frozen) -> io::Result<Option<SnapshotCandidate>> {
+        if let Some((data, log)) = self.external.take() {
+            data.persist(log).await?;
+        }
+        let checkpoint = match self.checkpoint.take() {
+            Some((checkpoints, log)) if wait_until_flushed(&log).await => Some(checkpoints),
+            _ => None,
+        };
+        let (stored, progress, meta) = (self.stored.clone(), Arc::clone(&self.progress), self.meta.clone());
+        let (applied_bytes, needed, outdated) = (self.applied_bytes, self.needed, self.outdated.take());
+        run_blocking(move || {
+            let now = SnapshotCandidate { meta, applied_bytes, state: frozen() };
+            if let Some(checkpoints) = checkpoint {
+                let state = (now.meta.clone(), Bytes::copy_from_slice(&now.state));
+                checkpoints.save(&progress.checkpoint(state, applied_bytes));
+            }
+            let Some(due) = progress.add_and_take_due(now, needed) else { return Ok(None) };
+            let is_newest = stored.save(&due.meta, &due.state).map_err(io::Error::other)?;
+            outdated.iter().for_each(Checkpoints::remove);
+            Ok(is_newest.then_some(due))
+        })
+        .await
     }
 }
 

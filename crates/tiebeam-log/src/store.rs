@@ -91,6 +91,12 @@ impl Store {
         self.log.first_within(bytes_max) - 1
     }
 
+    /// Returns how many entries, counted from the first one ever, must be purged so that the others are in the newest
+    /// `segments` segments of the node's log; `None` if they all are.
+    pub(crate) fn count_before_segments(&self, segments: u64) -> Option<u64> {
+        self.log.last_before_segments(segments)
+    }
+
     /// Returns the first Raft index that isn't purged.
     pub(crate) fn first(&self) -> u64 {
         self.log.first_index().saturating_sub(1)

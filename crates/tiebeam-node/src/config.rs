@@ -23,6 +23,7 @@ use tiebeam_cluster::services::WhenCutOff;
 use tiebeam_cluster::{EdgeTopology, Seed};
 use tiebeam_net::{Cookie, CookieTooShort, DenyList, DenyListEntry, Identity};
 use tiebeam_subsystem::Section;
+pub use tiebeam_topic_host::TopicsSection;
 use tiebeam_wire::{NodeId, Role};
 
 pub use self::check::NAME_BYTES_MAX;
@@ -46,6 +47,8 @@ pub struct Config {
     pub cluster: ClusterSection,
     /// `[join]`
     pub join: JoinSection,
+    /// `[topics]`
+    pub topics: TopicsSection,
     /// `[kafka]`
     pub kafka: KafkaSection,
     /// `[access]`
@@ -64,11 +67,11 @@ pub struct Config {
 /// Hides the settings of applications, which may be secret.
 impl fmt::Debug for Config {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let Self { node, listen, tls, https, cluster, join, kafka, access, tasks, chaos, traces, apps } = self;
+        let Self { node, listen, tls, https, cluster, join, topics, kafka, access, tasks, chaos, traces, apps } = self;
         let mut debug = f.debug_struct("Config");
         debug.field("node", node).field("listen", listen).field("tls", tls).field("cluster", cluster);
         debug.field("join", join).field("kafka", kafka).field("access", access).field("chaos", chaos);
-        debug.field("tasks", tasks).field("traces", traces).field("https", https);
+        debug.field("tasks", tasks).field("traces", traces).field("https", https).field("topics", topics);
         debug.field("apps", &apps.keys()).finish()
     }
 }
@@ -325,8 +328,8 @@ impl Default for TracesSection {
 
 impl Config {
     /// Returns the sections that belong to subsystems.
-    fn sections(&self) -> [&dyn Section; 2] {
-        [&self.kafka, &self.tasks]
+    fn sections(&self) -> [&dyn Section; 3] {
+        [&self.topics, &self.kafka, &self.tasks]
     }
 
     /// Returns who may use the HTTP address from other machines.

@@ -8,6 +8,7 @@ use std::sync::{Arc, Mutex};
 use serde::{Deserialize, Serialize};
 use tiebeam_storage::disk::RealDisk;
 use tiebeam_storage::{BALLAST_FILE, Ballast};
+use tiebeam_topics::hosting::TOPICS_DIR;
 use tiebeam_wire::{ClusterVersion, Incarnation, NodeId, checksum};
 use tiebeam_world::lock;
 
@@ -277,7 +278,7 @@ pub fn verify(dir: &Path) -> Result<(), DataDirError> {
 /// # Errors
 /// Fails as [`tiebeam_storage::set_aside`] does.
 pub fn set_aside(dir: &Path) -> std::io::Result<Option<PathBuf>> {
-    let damaged: &[&str] = if verify(dir).is_ok() { &[] } else { &[OWNER_FILE] };
+    let damaged: &[&str] = if verify(dir).is_ok() { &[TOPICS_DIR] } else { &[TOPICS_DIR, OWNER_FILE] };
     tiebeam_storage::set_aside(dir, damaged, &RealDisk)
 }
 

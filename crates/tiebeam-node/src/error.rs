@@ -153,6 +153,9 @@ pub enum StartError {
         #[from]
         tiebeam_kafka::TlsError,
     ),
+    /// A directory for the segments of topics can't be used.
+    #[error(transparent)]
+    TopicDirectory(#[from] tiebeam_topic_host::DirectoryError),
     /// The list of the hosts that tasks may call can't be read.
     #[error("tasks.hosts can't be used")]
     TaskHosts(

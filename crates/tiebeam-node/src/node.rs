@@ -11,9 +11,10 @@ use tiebeam_admin::Bound;
 use tiebeam_cluster::Cluster;
 use tiebeam_log::{Groups, Starts};
 use tiebeam_net::{Credentials, Validity};
-use tiebeam_storage::disk::RealDisk;
+use tiebeam_storage::disk::{Disk, RealDisk};
 use tiebeam_storage::{SnapshotStore, Wal};
 use tiebeam_subsystem::{Context, Replicas, Tree};
+use tiebeam_topic_host::{Directories, DirectoryGuard};
 use tiebeam_wire::{NodeId, Role};
 use tokio::sync::watch;
 
@@ -30,6 +31,9 @@ use crate::subsystems::{KafkaListener, Subsystems};
 use crate::temporary_dir::TemporaryDir;
 use crate::{certificates, known_cores, process};
 
+/// The size of the files of the node's log. Partitions keep entries in the newest four, and each start reads them.
+const LOG_SEGMENT_BYTES: u64 = 32 * 1024 * 1024;
+
 /// A running node. Stop it with [`Node::stop`]. If it is only dropped, its supervision tree stops, but its replicas and
 /// connections stay until the runtime ends.
 pub struct Node {
@@ -40,6 +44,7 @@ pub struct Node {
     /// The configuration in use.
     config: watch::Sender<Config>,
     tree: CloseOnDrop,
+    _directories: Option<DirectoryGuard>,
     _claim: Option<Claim>,
     /// The data directory of an in-memory node. This is the last field, so that the directory is removed after
     /// everything else.
@@ -52,6 +57,7 @@ pub struct Node {
 pub struct Simulated {
     pub system: System,
     pub cluster: Cluster,
+    pub disk: Arc<dyn Disk>,
     pub wal: Wal,
     pub snapshots: SnapshotStore,
     pub starts: Starts,
@@ -121,18 +127,19 @@ impl Node {
         let disk = Arc::new(RealDisk);
         let mut wal = tiebeam_storage::Config::new(&config.node.dir);
         wal.cache_bytes_max = process::log_cache_bytes(process::memory_bytes_max());
+        wal.segment_bytes_max = LOG_SEGMENT_BYTES;
         let (wal, recovered) = Wal::open(wal, disk.clone())?;
         tracing::info!(?recovered, "storage open");
         let snapshots = SnapshotStore::open(&config.node.dir, disk.clone())?;
         let unwritable = |source| DataDirError::Unwritable { dir: config.node.dir.clone(), source };
-        let starts = Starts::load(&config.node.dir, disk, incarnation).map_err(unwritable)?;
+        let starts = Starts::load(&config.node.dir, disk.clone(), incarnation).map_err(unwritable)?;
 
         let system = System::new(config.id(), incarnation);
         let host = Host { claim, http, https, validity: credentials.validity() };
         let mut cluster = cluster_config(&config, incarnation, credentials)?;
         cluster.seeds.push(known_cores::seed(&config.node.dir).map_err(unwritable)?);
         let cluster = Cluster::start(cluster, system.clone()).await?;
-        let parts = Simulated { system, cluster: cluster.clone(), wal, snapshots, starts };
+        let parts = Simulated { system, cluster: cluster.clone(), disk, wal, snapshots, starts };
         let started = Box::pin(Self::compose(&config, apps, parts, Some(host), kafka)).await;
         if started.is_err() {
             cluster.shutdown().await;
@@ -143,21 +150,25 @@ impl Node {
     async fn compose(
         config: &Config,
         apps: Vec<Arc<dyn Application>>,
-        Simulated { system, cluster, wal, snapshots, starts }: Simulated,
+        Simulated { system, cluster, disk, wal, snapshots, starts }: Simulated,
         host: Option<Host>,
         kafka: Option<KafkaListener>,
     ) -> Result<Self, StartError> {
         let founders: Vec<NodeId> = config.cores().into_keys().collect();
         let tree = CloseOnDrop(Arc::new(Tree::new(system.clone())));
         let handle = Handle::new(Context::new(&config.node.name, &founders, cluster.clone(), system), &tree.0);
-        let replicas = (config.role() == Role::Core).then(|| {
+        let is_core = config.role() == Role::Core;
+        let directories =
+            is_core.then(|| Directories::open(&disk, &config.node.dir, &config.topics, &cluster)).transpose()?;
+        let replicas = is_core.then(|| {
             let (node, transport) = (cluster.node(), Arc::new(cluster.clone()));
             Replicas::new(node, Groups::start_verified(node, Arc::new(wal), snapshots, transport, starts), founders)
         });
         let version_file = host.as_ref().filter(|_| replicas.is_some()).map(|host| host.claim.version_file());
         // Before any replica opens, since it may get commands that need the stored version.
         let probes = Probes::new(&handle.context, replicas.as_ref(), version_file);
-        let subsystems = Subsystems::open(config, &handle, Arc::clone(&tree.0), replicas.clone(), apps, kafka).await?;
+        let storage = replicas.clone().zip(directories.as_ref().map(DirectoryGuard::directories));
+        let subsystems = Subsystems::open(config, &handle, Arc::clone(&tree.0), storage, apps, kafka).await?;
         if let Some(replicas) = &replicas {
             probes.check_if_alone(replicas).await;
         }
@@ -180,7 +191,17 @@ impl Node {
             incarnation = cluster.incarnation().0, quic = %cluster.local_addr(), http = %http_address, %url,
             "node started"
         );
-        Ok(Self { handle, http_address, https, status, config: running, tree, _claim: claim, temporary: None })
+        Ok(Self {
+            handle,
+            http_address,
+            https,
+            status,
+            config: running,
+            tree,
+            _directories: directories,
+            _claim: claim,
+            temporary: None,
+        })
     }
 
     /// Returns the node's access to the cluster.

@@ -11,7 +11,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use tiebeam_subsystem::{Replicas, Subsystem, Tree};
-use tiebeam_topic_host::TopicHost;
+use tiebeam_topic_host::{Directories, TopicHost};
 use tiebeam_workflow::Registry;
 
 use self::apps::Apps;
@@ -44,10 +44,11 @@ impl Subsystems {
         config: &Config,
         handle: &Handle,
         tree: Arc<Tree>,
-        replicas: Option<Replicas>,
+        storage: Option<(Replicas, Directories)>,
         apps: Vec<Arc<dyn Application>>,
         kafka: Option<KafkaListener>,
     ) -> Result<Self, StartError> {
+        let replicas = storage.as_ref().map(|(replicas, _)| replicas.clone());
         let (context, apps) = (&handle.context, Apps::new(apps, &config.apps, handle));
         let register = |registry: &mut Registry| apps.register_workflows(registry);
         let replace_after = Duration::from_millis(config.cluster.replace_after_ms);
@@ -57,7 +58,7 @@ impl Subsystems {
         // Replicas open in this order, and so do the children that share a branch.
         let mut all: Vec<Box<dyn Subsystem>> = vec![
             Box::new(KeyStore::new(context, replicas.clone())),
-            Box::new(TopicHost::new(context, replicas.clone(), handle.topics.clone())),
+            Box::new(TopicHost::new(context, storage, handle.topics.clone())),
             Box::new(WorkflowHost::new(
                 &config.tasks,
                 context,

@@ -23,6 +23,7 @@ pub(crate) struct Disks(Arc<Mutex<BTreeMap<NodeId, MemDisk>>>);
 
 /// The open storage of a node.
 pub(crate) struct Storage {
+    pub(crate) disk: Arc<MemDisk>,
     pub(crate) wal: Wal,
     pub(crate) snapshots: SnapshotStore,
     pub(crate) starts: Starts,
@@ -42,8 +43,8 @@ impl Disks {
         let (wal, driver, _) = Wal::open_driven(config, disk.clone(), move || notify.notify_one())?;
         drop(tiebeam_world::spawn("sim.disk", write(driver, due)));
         let snapshots = SnapshotStore::open(DIR, disk.clone())?;
-        let starts = Starts::load(DIR, disk, node_ctx.incarnation())?;
-        Ok(Storage { wal, snapshots, starts, will_fail })
+        let starts = Starts::load(DIR, disk.clone(), node_ctx.incarnation())?;
+        Ok(Storage { disk, wal, snapshots, starts, will_fail })
     }
 
     /// Returns the disk as the node finds it: intact, or without some of the unsynced data. The last founder sometimes

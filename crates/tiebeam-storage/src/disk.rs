@@ -53,7 +53,17 @@ pub trait Disk: Debug + Send + Sync + 'static {
     /// Returns the error of the operating system.
     fn remove(&self, path: &Path) -> io::Result<()>;
 
-    /// Returns the names of the files in directory `path`, in ascending order.
+    /// Removes the directory `path` if it is empty. The default does nothing, for disks whose directories exist
+    /// implicitly.
+    ///
+    /// # Errors
+    /// Returns [`io::ErrorKind::DirectoryNotEmpty`], or another error of the operating system.
+    fn remove_dir(&self, path: &Path) -> io::Result<()> {
+        let _ = path;
+        Ok(())
+    }
+
+    /// Returns the names of the files and directories in directory `path`, in ascending order.
     ///
     /// # Errors
     /// Returns the error of the operating system.

@@ -287,8 +287,9 @@ impl Disk for MemDisk {
     fn list(&self, path: &Path) -> io::Result<Vec<String>> {
         let inner = self.lock();
         inner.check_power()?;
-        let here = inner.names.keys().filter(|file| file.parent() == Some(path));
-        Ok(here.filter_map(|file| Some(file.file_name()?.to_string_lossy().into_owned())).collect())
+        let first_part = |file: &PathBuf| Some(file.strip_prefix(path).ok()?.iter().next()?.to_str()?.to_owned());
+        let names: BTreeSet<String> = inner.names.keys().filter_map(first_part).collect();
+        Ok(names.into_iter().collect())
     }
 
     fn sync_dir(&self, path: &Path) -> io::Result<()> {

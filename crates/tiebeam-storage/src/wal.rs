@@ -109,6 +109,7 @@ impl Wal {
             files: OpenFiles::new(wal_dir.clone(), Arc::clone(&disk)),
             groups: Mutex::new(BTreeMap::new()),
             cached_bytes: AtomicU64::new(0),
+            current_segment: AtomicU64::new(log.current.seq),
             writer_metrics: WriterMetrics::default(),
             blocked: Mutex::default(),
             directory_lock: Mutex::new(Some(lock)),

@@ -1,50 +1,57 @@
 //! Compacts topics: removes records whose key has a newer record.
 
 use std::collections::BTreeMap;
+use std::io;
 use std::time::Duration;
 
 use tiebeam_cluster::Cluster;
 use tiebeam_log::{Group, Groups};
 use tiebeam_topics::Offset;
-use tiebeam_topics::compaction::{Bounds, Compaction};
+use tiebeam_topics::compaction::{Bounds, Cleaner, Compacted, Compaction};
 use tiebeam_topics::fetch::{FetchServer, replicated_end};
 use tiebeam_topics::partition::Partition;
-use tiebeam_wire::{GroupId, NodeId};
+use tiebeam_topics::settings::TopicSettings;
+use tiebeam_wire::{ClusterVersion, GroupId, NodeId};
 
 use crate::catalog::Catalog;
-use crate::retention::limits;
+use crate::retention::read_settings;
+use crate::segments::replica_nodes;
 
 /// How often a node checks which replicas need compaction.
 const CHECK_INTERVAL: Duration = Duration::from_secs(10);
 
+/// The progress of one replica: in its segments, and in its log while the cluster's version allows no segments.
+#[derive(Default)]
+struct Progress {
+    segments: Cleaner,
+    log: Compaction,
+}
+
 /// Compacts the replicas of this node, one after the other. Never returns.
 pub(crate) async fn compact(catalog: Catalog, replicas: FetchServer, groups: Groups, cluster: Cluster) {
-    let mut compactions: BTreeMap<GroupId, Compaction> = BTreeMap::new();
+    let mut all: BTreeMap<GroupId, Progress> = BTreeMap::new();
     loop {
         tiebeam_world::sleep(CHECK_INTERVAL).await;
         // The ends are read before the settings. A topic may stop being compacted during the runs, and must keep all
         // records that it gets from then on.
-        let with_end = |group: Group<Partition>| (group.read(Partition::end), group);
-        let held: Vec<(Offset, Group<Partition>)> = replicas.groups().into_iter().map(with_end).collect();
+        let end_if_compacted =
+            |partition: &Partition| partition.settings().get().retention.compact.then(|| partition.end());
+        let with_end = |group: Group<Partition>| Some((group.read(end_if_compacted)?, group));
+        let held: Vec<(Offset, Group<Partition>)> = replicas.groups().into_iter().filter_map(with_end).collect();
         if held.is_empty() {
+            all.clear();
             continue;
         }
         // The key store may be unavailable for a moment, so try again later.
-        let Ok(limits) = limits(&catalog).await else { continue };
-        let is_compacted = |group: GroupId| limits.get(&group).is_some_and(|retention| retention.compact);
-        compactions.retain(|group, _| is_compacted(*group));
+        let Ok(mut settings) = read_settings(&catalog).await else { continue };
+        settings.retain(|_, settings| settings.retention.compact);
+        all.retain(|group, _| settings.contains_key(group));
+        let nodes = replica_nodes(&groups);
         for (end, group) in held {
-            if !is_compacted(group.id()) {
-                continue;
-            }
-            let compaction = compactions.entry(group.id()).or_default();
-            let Some(now_ms) = group.clock().verified_now_ms().filter(|_| compaction.is_due(&group)) else { continue };
-            let replicated = match compaction.has_old_tombstones(now_ms) {
-                true => replicated_end(&cluster, &replica_nodes(&groups, group.id()), group.id()).await,
-                false => Offset::ZERO,
-            };
-            match compaction.run_within(&group, Bounds { end, replicated }, now_ms).await {
-                Ok(compacted) => tracing::info!(group = %group.id(), ?compacted, "partition compacted"),
+            let (Some(settings), Some(nodes)) = (settings.get(&group.id()), nodes.get(&group.id())) else { continue };
+            match all.entry(group.id()).or_default().run_if_due(&group, settings, end, (&cluster, nodes)).await {
+                Ok(None) => {}
+                Ok(Some(compacted)) => tracing::info!(group = %group.id(), ?compacted, "partition compacted"),
                 Err(error) => {
                     let error = &error as &dyn std::error::Error;
                     tracing::warn!(group = %group.id(), error, "partition can't be compacted, trying again");
@@ -54,11 +61,31 @@ pub(crate) async fn compact(catalog: Catalog, replicas: FetchServer, groups: Gro
     }
 }
 
-/// Returns the nodes that vote in `group` or are to vote in it.
-fn replica_nodes(groups: &Groups, group: GroupId) -> Vec<NodeId> {
-    let status = groups.status().into_iter().find(|status| status.group == group);
-    let mut nodes = status.map(|status| [status.members, status.holders].concat()).unwrap_or_default();
-    nodes.sort_unstable();
-    nodes.dedup();
-    nodes
+impl Progress {
+    /// Compacts the records before `end`. `nodes` hold the replicas of `group`.
+    async fn run_if_due(
+        &mut self,
+        group: &Group<Partition>,
+        settings: &TopicSettings,
+        end: Offset,
+        (cluster, nodes): (&Cluster, &[NodeId]),
+    ) -> io::Result<Option<Compacted>> {
+        let Some(now_ms) = group.clock().verified_now_ms() else { return Ok(None) };
+        let is_in_log = group.cluster_version() < ClusterVersion::V3 && !group.read(Partition::uses_segments);
+        if is_in_log && !self.log.is_due(group) {
+            return Ok(None);
+        }
+        let has_old_tombstones = if is_in_log {
+            self.log.has_old_tombstones(now_ms)
+        } else {
+            self.segments.has_old_tombstones(settings, now_ms)
+        };
+        let replicated =
+            if has_old_tombstones { replicated_end(cluster, nodes, group.id()).await } else { Offset::ZERO };
+        let bounds = Bounds { end, replicated };
+        match is_in_log {
+            true => self.log.run_within(group, bounds, now_ms).await.map(Some).map_err(io::Error::other),
+            false => self.segments.run_if_due(group, settings, bounds, now_ms).await,
+        }
+    }
 }

@@ -5,7 +5,7 @@
 //!
 //! - The [`Catalog`] keeps the topics in the key store, and the coordinator keeps the members of consumer groups there.
 //! - The [`TopicHost`] is the node's subsystem. On a core it opens and removes partitions as the catalog changes, runs
-//!   consumers beside them, and enforces retention and compaction.
+//!   consumers beside them, looks after their segments, and enforces retention and compaction.
 //! - [`pipelines`] has topics as sources and destinations of pipelines, and flows from topic to topic.
 
 mod announced;
@@ -13,6 +13,7 @@ mod catalog;
 mod compactor;
 mod consumers;
 mod coordinator;
+mod directories;
 mod fetch_service;
 mod hosted_partition;
 mod local_settings;
@@ -21,9 +22,11 @@ mod partitions;
 pub mod pipelines;
 mod retention;
 mod rooms;
+mod segments;
 mod staged;
 mod topic_host;
 
 pub use catalog::{Catalog, CreateTopicError, PARTITIONS_MAX};
+pub use directories::{Directories, DirectoryError, DirectoryGuard, TopicsSection};
 pub use node_topics::{NodeTopics, TopicAccess, topics_of_client};
 pub use topic_host::TopicHost;

@@ -19,6 +19,7 @@ use tiebeam_wire::GroupId;
 
 use crate::catalog::{self, Catalog, DeletedGroups};
 use crate::consumers::Consumers;
+use crate::directories::Directories;
 use crate::hosted_partition::HostedPartition;
 use crate::local_settings::LocalSettings;
 use crate::rooms::{Rooms, Volume};
@@ -33,6 +34,7 @@ pub(crate) struct Partitions {
     pub(crate) fetch: FetchServer,
     pub(crate) settings: LocalSettings,
     pub(crate) rooms: Rooms,
+    pub(crate) directories: Directories,
 }
 
 /// Why a partition isn't hosted or removed.
@@ -40,6 +42,8 @@ pub(crate) struct Partitions {
 pub(crate) enum HostError {
     #[error(transparent)]
     Replica(#[from] ReplicaError),
+    #[error("segments of {0} can't be opened")]
+    Segments(TopicPartition, #[source] std::io::Error),
     #[error("consumer of {0} can't be started")]
     Consumer(TopicPartition, #[source] ChildError),
 }
@@ -105,13 +109,37 @@ impl Partitions {
         settings: SharedSettings,
     ) -> Result<(), HostError> {
         let label = format!("{}/{}", name.topic, name.partition);
-        let room = self.rooms.of(partition, Volume::Data, self.layout.clone());
-        let new_state = move || Partition::with_settings(settings.clone()).with_room(Arc::clone(&room));
-        let group =
-            self.replicas.open_with(label, partition.group, partition.replicas.clone(), config, new_state).await?;
+        let group = match self.replicas.get(partition.group) {
+            Some(group) => group,
+            None => {
+                let state = self.open_segments(&name, partition.group, settings).await;
+                let state = state.map_err(|error| HostError::Segments(name.clone(), error))?;
+                let state = state.with_room(self.rooms.of(partition, Volume::Data, self.layout.clone()));
+                let members = partition.replicas.clone();
+                self.replicas.open_with(label, partition.group, members, config, move || state.clone()).await?
+            }
+        };
         self.fetch.insert(group.clone());
         let started = self.consumers.add_partition(HostedPartition { name: name.clone(), group }).await;
         started.map_err(|error| HostError::Consumer(name, error))
+    }
+
+    /// Returns the empty state of a replica that isn't open.
+    async fn open_segments(
+        &self,
+        name: &TopicPartition,
+        group: GroupId,
+        settings: SharedSettings,
+    ) -> std::io::Result<Partition> {
+        let (store, name) = (self.directories.find(&settings.get().directory)?.clone(), name.clone());
+        let has_log = self.replicas.found_at_start().binary_search(&group).is_ok();
+        let open = move || {
+            if !has_log {
+                store.set_aside(&name, group)?;
+            }
+            store.open(&name, group, settings)
+        };
+        crate::segments::blocking(open).await
     }
 
     /// Removes the partitions of deleted topics with their records. Returns the first error.

@@ -7,13 +7,15 @@ use tiebeam_metrics::Scrape;
 use tiebeam_subsystem::{Branch, Context, Replicas, Subsystem, Subtree, Tree, task, try_task};
 use tiebeam_topics::fetch::FetchServer;
 use tiebeam_topics::partition::Partition;
+use tiebeam_wire::NodeId;
 
+use crate::directories::Directories;
 use crate::hosted_partition::HostedPartition;
 use crate::local_settings::LocalSettings;
 use crate::node_topics::NodeTopics;
 use crate::partitions::Partitions;
 use crate::rooms::Rooms;
-use crate::{compactor, fetch_service, retention};
+use crate::{compactor, fetch_service, retention, segments};
 
 /// The subsystem of topics. Every node serves their operations and pages; a core also holds partitions.
 #[derive(Debug)]
@@ -21,7 +23,7 @@ pub struct TopicHost {
     node: NodeTopics,
     layout: LayoutManager,
     /// `None` on an edge.
-    replicas: Option<Replicas>,
+    storage: Option<(Replicas, Directories)>,
     fetch: FetchServer,
     rooms: Rooms,
 }
@@ -29,11 +31,11 @@ pub struct TopicHost {
 impl TopicHost {
     /// Makes the subsystem, and begins to answer the fetch requests of other nodes.
     #[must_use]
-    pub fn new(context: &Context, replicas: Option<Replicas>, node: NodeTopics) -> Self {
+    pub fn new(context: &Context, storage: Option<(Replicas, Directories)>, node: NodeTopics) -> Self {
         let fetch = FetchServer::default();
         let rooms = Rooms::default();
         fetch_service::serve(&context.cluster, fetch.clone(), rooms.clone());
-        Self { node, layout: context.layout.clone(), replicas, fetch, rooms }
+        Self { node, layout: context.layout.clone(), storage, fetch, rooms }
     }
 
     /// Returns the partitions that this node leads. Followers are left out, so that each partition is counted once.
@@ -45,12 +47,12 @@ impl TopicHost {
 
 impl Subsystem for TopicHost {
     fn supervise(&mut self, tree: &Tree) {
-        let Some(replicas) = &self.replicas else { return };
+        let Some((replicas, directories)) = &self.storage else { return };
         let (catalog, consumers) = (self.node.catalog().clone(), self.node.consumers.clone());
         let (layout, fetch) = (self.layout.clone(), self.fetch.clone());
-        let settings = LocalSettings::default();
-        let rooms = self.rooms.clone();
-        let partitions = Partitions { layout, replicas: replicas.clone(), catalog, consumers, fetch, settings, rooms };
+        let (settings, rooms, directories) = (LocalSettings::default(), self.rooms.clone(), directories.clone());
+        let partitions =
+            Partitions { layout, replicas: replicas.clone(), catalog, consumers, fetch, settings, rooms, directories };
 
         let (me, Partitions { catalog, fetch, .. }) = (self.node.cluster.node(), partitions.clone());
         let retention = move || retention::enforce(me, catalog.clone(), fetch.clone());
@@ -69,6 +71,7 @@ impl Subsystem for TopicHost {
         topics
             .subtree(self.node.consumers.supervisor())
             .child(task("room", room))
+            .subtree(&segment_tasks(me, &partitions))
             .child(try_task("partitions", move || partitions.clone().follow()))
             .child(task("settings", settings))
             .child(task("retention", retention))
@@ -85,6 +88,12 @@ impl Subsystem for TopicHost {
         });
         let help = "Size of the records that the partition keeps, on each of its replicas.";
         scrape.gauges("tiebeam_topics_stored_bytes", help, ["topic", "partition"], rows);
+        let held = self.fetch.groups();
+        let bytes: u64 = held.iter().filter_map(|group| Some(group.read(Partition::segments)?.0.bytes())).sum();
+        scrape.gauge("tiebeam_topics_segment_bytes", "Size of the segments of this node's replicas.", bytes);
+        let damaged = held.iter().filter(|group| group.read(segments::is_damaged)).count();
+        let help = "Replicas on this node with a damaged or missing segment that wasn't copied again yet.";
+        scrape.gauge("tiebeam_topics_damaged_replicas", help, damaged);
     }
 
     fn describe(&self, status: &mut NodeStatus) {
@@ -109,6 +118,21 @@ impl Subsystem for TopicHost {
     fn pages(&self) -> Pages {
         tiebeam_dashboard::pages::topics()
     }
+}
+
+/// Returns the processes that look after the segments of `node`.
+fn segment_tasks(node: NodeId, partitions: &Partitions) -> Subtree {
+    let [a, b, c, d, e] = [(); 5].map(|()| partitions.clone());
+    let repair =
+        move || segments::repair(d.directories.copier.clone(), node, d.replicas.groups().clone(), d.fetch.clone());
+    let tasks = Subtree::new("segments", Strategy::OneForOne);
+    tasks
+        .child(task("directories", move || a.directories.clone().announce(a.catalog.kv().clone(), node)))
+        .child(task("fill", move || segments::fill(b.fetch.clone())))
+        .child(try_task("remove", move || segments::remove(c.directories.clone(), c.replicas.clone(), c.fetch.clone())))
+        .child(task("repair", repair))
+        .child(task("verify", move || segments::verify(e.fetch.clone())));
+    tasks
 }
 
 impl Drop for TopicHost {

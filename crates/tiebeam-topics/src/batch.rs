@@ -26,6 +26,7 @@
 mod builder;
 mod compacted;
 mod record;
+mod stored;
 mod varint;
 
 use bytes::{Bytes, BytesMut};
@@ -35,6 +36,7 @@ pub(crate) use self::builder::check as check_record;
 pub use self::builder::{BatchBuilder, PushError};
 use self::record::RawRecord;
 pub use self::record::{HEADERS_MAX, Header, Record, RecordError};
+pub(crate) use self::stored::StoredBatch;
 use self::varint::Cursor;
 use crate::Offset;
 

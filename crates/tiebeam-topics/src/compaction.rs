@@ -1,16 +1,19 @@
 //! Keeps the last record of each key, and deletes those before it.
 //!
-//! Each replica compacts its own log independently, since the offsets of the remaining records don't change. A
-//! compacted batch replaces the original one, and readers get the remaining records.
+//! Each replica compacts its own records independently, since the offsets of the remaining ones don't change. The
+//! [`Cleaner`] rewrites segments. Before a partition uses segments, [`Compaction`] replaces entries of its log.
 //!
 //! # Contract
 //!
 //! - The last record of each key stays, and so do all records without a key.
-//! - A record without a value deletes its key. It is deleted too, at the earliest a day after its first compaction,
-//!   whatever its timestamp. Readers that have seen the key's value need that time to see its deletion.
+//! - A record without a value deletes its key. It is deleted too, by default at the earliest a day after its first
+//!   compaction, whatever its timestamp. Readers that have seen the key's value need that time to see its deletion.
 //! - Such a record stays until every replica has it. A replica that lags behind gets compacted batches, so it would
 //!   otherwise keep the key's value for ever.
 //! - The last batch of a partition is never touched, nor are those that were appended together with it.
+
+mod cleaner;
+mod rewrite;
 
 use std::collections::HashMap;
 
@@ -19,6 +22,7 @@ use futures::future::BoxFuture;
 use sha2::{Digest, Sha256};
 use tiebeam_log::Group;
 
+pub use self::cleaner::Cleaner;
 use crate::Offset;
 use crate::batch::{Record, RecordBatch};
 use crate::fetch::{FetchError, read_indexed};
@@ -51,10 +55,33 @@ pub struct Compaction {
     clean: Offset,
     /// The number of records that remain before `clean`.
     kept: u64,
-    /// Records without a value before this offset may be deleted.
-    tombstones_expired: Offset,
-    /// An earlier value of `clean`, and the time of its run. It becomes `tombstones_expired` a day later.
-    tombstones_waiting: Option<(Offset, i64)>,
+    tombstones: Tombstones,
+}
+
+/// Decides when records without a value may be deleted.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+struct Tombstones {
+    /// Those before this offset may be deleted.
+    expired: Offset,
+    /// The end of an earlier run, and its time. It becomes `expired` after the retention.
+    waiting: Option<(Offset, i64)>,
+}
+
+impl Tombstones {
+    fn are_old(&self, retention_ms: i64, now_ms: i64) -> bool {
+        self.waiting.is_some_and(|(_, since_ms)| now_ms.saturating_sub(since_ms) > retention_ms)
+    }
+
+    /// Lets the waiting ones expire if they are old and every replica has them. Returns whether they have.
+    fn expire(&mut self, retention_ms: i64, replicated: Offset, now_ms: i64) -> bool {
+        let is_old = self.are_old(retention_ms, now_ms);
+        let expired = self.waiting.take_if(|(before, _)| is_old && *before <= replicated);
+        expired.inspect(|(before, _)| self.expired = *before).is_some()
+    }
+}
+
+fn is_tombstone(record: &Record) -> bool {
+    record.value.is_none() && record.key.is_some()
 }
 
 /// Which records a run may touch.
@@ -104,7 +131,7 @@ impl Compaction {
     /// Returns whether records without a value may be old enough to be deleted at `now_ms`.
     #[must_use]
     pub fn has_old_tombstones(&self, now_ms: i64) -> bool {
-        self.tombstones_waiting.is_some_and(|(_, since_ms)| now_ms.saturating_sub(since_ms) > TOMBSTONE_RETENTION_MS)
+        self.tombstones.are_old(TOMBSTONE_RETENTION_MS, now_ms)
     }
 
     /// As [`Compaction::run_within`], for all records, and for a group whose replicas are never a day behind.
@@ -119,7 +146,8 @@ impl Compaction {
         self.run_within(group, Bounds { end: Offset::MAX, replicated: Offset::MAX }, now_ms)
     }
 
-    /// Compacts the log of `group` on this node. Dropping the future stops after a part of the log.
+    /// Compacts the log of `group` on this node, unless it uses segments. Dropping the future stops after a part of the
+    /// log.
     ///
     /// # Errors
     /// [`FetchError`] if the log can't be read or written.
@@ -130,7 +158,10 @@ impl Compaction {
         now_ms: i64,
     ) -> BoxFuture<'a, Result<Compacted, FetchError>> {
         Box::pin(async move {
-            self.expire_tombstones(bounds.replicated, now_ms);
+            if group.read(Partition::uses_segments) {
+                return Ok(Compacted::default());
+            }
+            self.tombstones.expire(TOMBSTONE_RETENTION_MS, bounds.replicated, now_ms);
             let (start, last_batch, to) =
                 group.read(|partition| (partition.start(), partition.last_batch(), partition.end().min(bounds.end)));
             let (mut next, mut last) = (self.clean.max(start), LastWrites::default());
@@ -144,9 +175,8 @@ impl Compaction {
                     break;
                 }
             }
-            let (end, expired) = (next.min(last_batch), self.tombstones_expired);
-            let is_expired_tombstone =
-                |record: &Record| record.value.is_none() && record.key.is_some() && record.offset < expired;
+            let (end, expired) = (next.min(last_batch), self.tombstones.expired);
+            let is_expired_tombstone = |record: &Record| is_tombstone(record) && record.offset < expired;
             let (mut next, mut compacted, mut changed, mut bytes) = (start, Compacted::default(), Vec::new(), 0);
             while next < end {
                 let entries = read_indexed(group, next, BYTES_AT_ONCE).await?;
@@ -177,16 +207,9 @@ impl Compaction {
             }
             replace(group, &mut changed).await?;
             (self.clean, self.kept) = (end, compacted.records - compacted.removed);
-            self.tombstones_waiting.get_or_insert((end, now_ms));
+            self.tombstones.waiting.get_or_insert((end, now_ms));
             Ok(compacted)
         })
-    }
-
-    fn expire_tombstones(&mut self, replicated: Offset, now_ms: i64) {
-        let is_old = self.has_old_tombstones(now_ms);
-        if let Some((before, _)) = self.tombstones_waiting.take_if(|(before, _)| is_old && *before <= replicated) {
-            self.tombstones_expired = before;
-        }
     }
 }
 

@@ -1,4 +1,4 @@
-//! Reads the records of a partition, from the local log if the node has a replica, else from another node.
+//! Reads the records of a partition, from the local disk if the node has a replica, else from another node.
 //!
 //! Every replica serves what it has applied. Applied records are committed, so a reader of a follower sees the same
 //! records as one of the leader, only later. Batches are never cut: the one that holds the requested offset is returned
@@ -19,7 +19,7 @@ mod server;
 
 use std::time::Duration;
 
-use bytes::{Bytes, BytesMut};
+use bytes::Bytes;
 use tiebeam_log::{CommandsError, Group};
 use tiebeam_wire::GroupId;
 
@@ -28,8 +28,9 @@ pub use self::probe::{replica_end, replicated_end};
 pub use self::protocol::{FetchReply, FetchRequest};
 pub use self::server::{FetchServer, FetchTransport};
 use crate::Offset;
-use crate::batch::{BatchError, RecordBatch, set_base_offset};
-use crate::partition::{BatchLocation, Partition, appended_batch, appended_batches};
+use crate::batch::{BatchError, RecordBatch, StoredBatch};
+use crate::partition::{BatchLocation, Partition, Source};
+use crate::segments::SegmentError;
 
 /// The most bytes of one fetch, larger limits are lowered to it; a single batch is at most half of it.
 pub const FETCH_BYTES_MAX: usize = 2 * crate::batch::BATCH_BYTES_MAX;
@@ -74,13 +75,13 @@ pub enum FetchError {
         #[source]
         source: BatchError,
     },
+    /// A segment is damaged or missing. The node copies it from another replica.
+    #[error(transparent)]
+    Segment(#[from] SegmentError),
     /// The reading task panicked or was aborted.
     #[error("read was aborted: {0}")]
     Aborted(tiebeam_world::TaskError),
 }
-
-/// Batches as they are in the log, each with its location.
-type RawBatches = Vec<(BatchLocation, Bytes)>;
 
 /// Waits until `group` holds the record at `offset` here, at most for `wait`; returns the end offset by then.
 pub async fn wait_past(group: &Group<Partition>, offset: Offset, wait: Duration) -> Offset {
@@ -103,7 +104,7 @@ pub async fn wait_past(group: &Group<Partition>, offset: Offset, wait: Duration)
 /// most about `bytes_max` bytes. Each is checked again and carries its offsets.
 ///
 /// # Errors
-/// [`FetchError`]; all but [`FetchError::Log`] with a disk that recovers are final.
+/// [`FetchError`]; another replica may have the records.
 pub async fn read_batches(
     group: &Group<Partition>,
     offset: Offset,
@@ -124,8 +125,8 @@ pub async fn read_batches(
     .await
 }
 
-/// As [`read_batches`], but returns whole log entries: each Raft index with all its batches, also those without any
-/// record.
+/// As [`read_batches`] for a partition without segments, but returns whole log entries: each Raft index with all its
+/// batches, also those without any record.
 pub(crate) async fn read_indexed(
     group: &Group<Partition>,
     offset: Offset,
@@ -133,20 +134,30 @@ pub(crate) async fn read_indexed(
 ) -> Result<Vec<(u64, Vec<RecordBatch>)>, FetchError> {
     let group = group.clone();
     blocking(move || {
-        let found = read_entries(&group, offset, bytes_max)?;
-        let entry = |batches: &[(BatchLocation, Bytes)]| {
-            let decoded = batches.iter().map(|found| decode(&group, found.clone()));
-            Ok((batches[0].0.index, decoded.collect::<Result<_, _>>()?))
-        };
-        found.chunk_by(|(one, _), (next, _)| one.index == next.index).map(entry).collect()
+        let locations = group.read(|partition| partition.locations(offset, FETCH_BATCHES_MAX));
+        let mut found = read_log(&group, &locations, bytes_max)?.into_iter().peekable();
+        let mut entries = Vec::new();
+        for location in locations {
+            let end = location.base_offset.advance(u64::from(location.records));
+            let batches = std::iter::from_fn(|| found.next_if(|batch| batch.base < end));
+            let batches: Vec<RecordBatch> = batches.map(|batch| decode(&group, batch)).collect::<Result<_, _>>()?;
+            if batches.is_empty() {
+                break;
+            }
+            entries.push((location.index, batches));
+        }
+        Ok(entries)
     })
     .await
 }
 
-fn decode(group: &Group<Partition>, (location, bytes): (BatchLocation, Bytes)) -> Result<RecordBatch, FetchError> {
+pub(crate) fn decode(
+    group: &Group<Partition>,
+    StoredBatch { base, bytes }: StoredBatch,
+) -> Result<RecordBatch, FetchError> {
     match RecordBatch::decode_stored(bytes) {
-        Ok(batch) => Ok(batch.with_base_offset(location.base_offset)),
-        Err(source) => Err(FetchError::Damaged { group: group.id(), offset: location.base_offset, source }),
+        Ok(batch) => Ok(batch.with_base_offset(base)),
+        Err(source) => Err(FetchError::Damaged { group: group.id(), offset: base, source }),
     }
 }
 
@@ -158,8 +169,8 @@ fn skip_empty(batches: Vec<RecordBatch>, offset: Offset) -> Result<Vec<RecordBat
     if rest.is_empty() { Err(end) } else { Ok(rest) }
 }
 
-/// As [`read_batches`], but returns the concatenated bytes of the batches, ready to be sent. They are not checked here,
-/// since the reader verifies the producer's checksum.
+/// As [`read_batches`], but returns the concatenated bytes of the batches, ready to be sent. Their records are
+/// not checked here, since the reader does that.
 pub(crate) async fn read_bytes(
     group: &Group<Partition>,
     offset: Offset,
@@ -168,13 +179,9 @@ pub(crate) async fn read_bytes(
     let group = group.clone();
     blocking(move || {
         let found = read_raw(&group, offset, bytes_max)?;
-        let mut bytes = BytesMut::with_capacity(found.iter().map(|(_, batch)| batch.len()).sum());
-        for (at, batch) in found {
-            let start = bytes.len();
-            bytes.extend_from_slice(&batch);
-            set_base_offset(&mut bytes[start..], at.base_offset);
-        }
-        Ok(bytes.freeze())
+        let mut bytes = Vec::with_capacity(found.iter().map(|batch| batch.bytes.len()).sum());
+        found.iter().for_each(|batch| batch.write_to(&mut bytes));
+        Ok(bytes.into())
     })
     .await
 }
@@ -186,53 +193,45 @@ async fn blocking<T: Send + 'static>(
     tiebeam_world::blocking(read).await.map_err(FetchError::Aborted)?
 }
 
-/// Reads batches from the one that holds `offset` on, which may be in the middle of an entry.
-fn read_raw(group: &Group<Partition>, offset: Offset, bytes_max: usize) -> Result<RawBatches, FetchError> {
-    let found = read_entries(group, offset, bytes_max)?.into_iter();
-    let wanted = found.skip_while(|(at, _)| at.base_offset.advance(u64::from(at.records)) <= offset);
-    let mut size = 0;
-    let fits = |(_, batch): &(BatchLocation, Bytes)| {
-        size += batch.len();
-        size == batch.len() || size <= bytes_max.min(FETCH_BYTES_MAX)
+/// Reads batches from the one that holds `offset` on, or from the first that is kept. Blocks.
+fn read_raw(group: &Group<Partition>, offset: Offset, bytes_max: usize) -> Result<Vec<StoredBatch>, FetchError> {
+    let bytes_max = bytes_max.min(FETCH_BYTES_MAX);
+    let locate = || group.read(|at| (at.source(offset, FETCH_BATCHES_MAX), at.start(), at.end()));
+    let read = |(source, start, end): (Source, Offset, Offset)| {
+        let mut batches = match source {
+            Source::Segments(segments) => segments.read(offset.max(start), bytes_max)?,
+            Source::Log(locations) => read_log(group, &locations, bytes_max)?,
+        };
+        // An entry may have several batches, and segments may be ahead of a replica that catches up.
+        batches.retain(|batch| batch.end() > offset && batch.base < end);
+        let mut size = 0;
+        let fits = batches.iter().take_while(|batch| {
+            size += batch.bytes.len();
+            size <= bytes_max
+        });
+        batches.truncate(fits.count().max(1));
+        Ok(batches)
     };
-    Ok(wanted.take_while(fits).collect())
+    // The batches may have been moved or deleted after they were located.
+    read(locate()).or_else(|_: FetchError| read(locate()))
 }
 
-/// Reads the batches of whole entries, from the entry that holds `offset` on.
-fn read_entries(group: &Group<Partition>, offset: Offset, bytes_max: usize) -> Result<RawBatches, FetchError> {
-    let bytes_max = bytes_max.min(FETCH_BYTES_MAX);
-    let locations = group.read(|partition| partition.locations(offset, FETCH_BATCHES_MAX));
+/// Reads the batches of whole entries at the first of `locations`.
+fn read_log(
+    group: &Group<Partition>,
+    locations: &[BatchLocation],
+    bytes_max: usize,
+) -> Result<Vec<StoredBatch>, FetchError> {
     let Some(first) = locations.first() else { return Ok(Vec::new()) };
-    let commands = group.commands(first.index, bytes_max).map_err(|source| FetchError::Log { offset, source })?;
-    let mut locations = locations.into_iter().peekable();
-    let (mut found, mut size) = (Vec::new(), 0);
-    // The log also has commits and repeated batches. The index contains neither.
-    for (index, command) in commands.items {
-        let Some(location) = locations.next_if(|location| location.index == index) else { continue };
-        size += command.len().saturating_sub(1);
-        if size > bytes_max && !found.is_empty() {
-            return Ok(found);
-        }
-        if let Some(batch) = appended_batch(&command).filter(|b| b.len() >= crate::batch::BATCH_HEADER_BYTES) {
-            found.push((location, batch));
-            continue;
-        }
-        let mut base_offset = location.base_offset;
-        let is_indexed = |batches: &Vec<(u32, Bytes)>| {
-            batches.iter().map(|(records, _)| u64::from(*records)).sum::<u64>() == u64::from(location.records)
-        };
-        let batches = appended_batches(&command).and_then(Result::ok).filter(is_indexed);
-        let misdirected = || FetchError::Astray { group: group.id(), index, offset: base_offset };
-        for (records, batch) in batches.ok_or_else(misdirected)? {
-            found.push((BatchLocation { index, base_offset, records }, batch));
-            base_offset = base_offset.advance(u64::from(records));
+    let commands = group.commands(first.index, bytes_max);
+    let commands = commands.map_err(|source| FetchError::Log { offset: first.base_offset, source })?;
+    let (mut items, mut found) = (commands.items.into_iter(), Vec::new());
+    for location in locations.iter().take_while(|location| location.index < commands.next) {
+        // The log also has commits and repeated batches. The index contains neither.
+        let command = items.find(|(index, _)| *index == location.index);
+        if !command.is_some_and(|(_, command)| location.unpack(&command, &mut found)) {
+            return Err(FetchError::Astray { group: group.id(), index: location.index, offset: location.base_offset });
         }
     }
-    // The log was read up to `next`, so a remaining location before it means that the index is wrong.
-    match locations.peek() {
-        Some(lost) if lost.index < commands.next => {
-            Err(FetchError::Astray { group: group.id(), index: lost.index, offset: lost.base_offset })
-        }
-        _ => Ok(found),
-    }
+    Ok(found)
 }

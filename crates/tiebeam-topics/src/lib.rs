@@ -6,7 +6,9 @@
 //! - [`producer::Producer`] sends records. Each is stored once and in order, also if connections and nodes fail.
 //! - [`partition::Partition`] is the state beside a partition's log: an index of its batches, its producers, and the
 //!   offsets of its consumers.
-//! - [`fetch`] reads records, from the local log if the node has a replica, else from another node.
+//! - [`segments`] are the files to which a replica moves its batches from the log. [`hosting`] opens, fills and repairs
+//!   them.
+//! - [`fetch`] reads records, from the local disk if the node has a replica, else from another node.
 //! - [`consumer::ConsumerHost`] runs a supervised consumer beside the leader of each partition, and commits its state
 //!   and its offset together.
 //! - [`group`] shares the partitions of a topic among programs, and moves records that can't be handled to a
@@ -34,10 +36,12 @@ pub mod consumer;
 mod deprecated;
 pub mod fetch;
 pub mod group;
+pub mod hosting;
 mod offset;
 pub mod partition;
 mod partitioner;
 pub mod producer;
+pub mod segments;
 pub mod settings;
 
 pub use client::{

@@ -1,8 +1,8 @@
 //! A partition as a state machine: the index of its batches, its producers, and the offsets of its consumers.
 //!
-//! The log of the partition's Raft group has the records themselves, in the commands that appended them. The state
-//! beside it is small: an index from offset to Raft index, a table of producers with which repetitions are recognised,
-//! and each consumer's offset with its state.
+//! The records themselves are in the commands that appended them, until each replica moves them from its log to its
+//! [segments](crate::segments). The state is small: an index of the batches, a table of producers with which
+//! repetitions are recognised, and each consumer's offset with its state.
 //!
 //! # Contract
 //!
@@ -18,6 +18,7 @@
 //! | commit of a consumer that read from elsewhere | conflict, with the offset; nothing changes |
 //! | trim | records before an offset are deleted, in whole chunks of the index |
 //! | arrival | records before an offset age from the given time at the latest |
+//! | use segments | from now on a snapshot covers the records, and each replica has them in its segments |
 //! | delete records | no record before an offset is served any longer |
 //!
 //! Every command may come twice; the second time changes nothing.
@@ -38,16 +39,21 @@ mod local;
 mod name;
 mod producers;
 mod snapshot;
+mod tail;
+
+use std::sync::Arc;
 
 use bytes::Bytes;
-use tiebeam_log::{Founding, GroupConfig, NeededLog, RestoreError, Snapshots, StateMachine, UnknownCommand};
+use tiebeam_log::{
+    ExternalData, Founding, GroupConfig, NeededLog, RestoreError, Snapshots, StateMachine, UnknownCommand,
+};
 use tiebeam_wire::ClusterVersion;
 use tiebeam_wire::codec::DecodeError;
-use tiebeam_world::error_chain;
+use tiebeam_world::{error_chain, lock};
 
 pub use self::command::{
     APPEND_BYTES_MAX, AppendReply, Arrival, Command, CommitReply, Counters, Extent, OpenReply, Opened, Query,
-    QueryReply, Status, TrimReply, append,
+    QueryReply, Status, TrimReply, USE_SEGMENTS, append,
 };
 pub(crate) use self::command::{append_all, appended_batch, appended_batches, count_appendable, decode_reply};
 use self::consumers::Consumers;
@@ -55,13 +61,14 @@ pub use self::consumers::{CONSUMERS_MAX, ConsumerState, STATE_BYTES_MAX, STATEFU
 pub use self::full::{Full, Room};
 use self::index::Index;
 pub use self::index::{BatchLocation, Retention};
-use self::local::Local;
+pub(crate) use self::local::{Local, Source};
 pub use self::name::NAME_BYTES_MAX;
 use self::producers::Producers;
 pub use self::producers::{PRODUCERS_MAX, RECENT_BATCHES, TEMPORARY_PREFIX};
+pub(crate) use self::tail::Tail;
+pub use self::tail::Unmoved;
 use crate::Offset;
 use crate::batch::{BatchError, RecordBatch};
-use crate::settings::SharedSettings;
 
 /// The former name of [`BatchLocation`].
 #[deprecated = "renamed to `BatchLocation`"]
@@ -80,26 +87,13 @@ pub struct Partition {
 }
 
 impl Partition {
-    /// Makes the empty state of a replica that follows `settings`.
-    #[must_use]
-    pub fn with_settings(settings: SharedSettings) -> Self {
-        Self { local: Local { settings, ..Local::default() }, ..Self::default() }
-    }
-
-    /// Returns the topic's settings as this replica knows them.
-    #[must_use]
-    pub const fn settings(&self) -> &SharedSettings {
-        &self.local.settings
-    }
-
-    /// Returns the configuration of a partition's Raft group. Its log holds the records, so a snapshot covers only what
-    /// [`Command::Trim`] has deleted.
+    /// Returns the configuration of a partition's Raft group. Until the partition uses segments, its log holds the
+    /// records, and a snapshot covers only what [`Command::Trim`] has deleted.
     #[must_use]
     pub fn group_config() -> GroupConfig {
         GroupConfig {
             snapshots: Snapshots::Every(200_000),
             snapshot_log_bytes: 16 * 1024 * 1024,
-            log_bytes_kept: 1024 * 1024,
             founding: Founding::Majority,
             ..GroupConfig::default()
         }
@@ -142,13 +136,6 @@ impl Partition {
     #[must_use]
     pub fn last_batch(&self) -> Offset {
         self.index.last_batch()
-    }
-
-    /// Where batches are in the log: the one that holds `from` and those after it, at most `batches_max`. Batches
-    /// that were appended at once count as one.
-    #[must_use]
-    pub fn locations(&self, from: Offset, batches_max: usize) -> Vec<BatchLocation> {
-        self.index.locations(from, batches_max)
     }
 
     /// The former name of [`Self::locations`].
@@ -226,6 +213,9 @@ impl Partition {
         let bytes = batches.iter().map(|batch| batch.bytes().len() as u64).sum();
         let max_timestamp_ms = batches.iter().map(RecordBatch::max_timestamp_ms).fold(i64::MIN, i64::max);
         self.index.push(index, offsets, bytes, max_timestamp_ms);
+        if self.uses_segments() {
+            lock(&self.local.tail).push(BatchLocation { index, base_offset, records: offsets }, bytes);
+        }
         self.counters.batches += batches.len() as u64;
         self.counters.records += u64::from(offsets);
         self.counters.bytes += bytes;
@@ -258,15 +248,39 @@ impl Partition {
             }
             Command::Trim { before } => {
                 self.index.trim(before);
-                command::encode(&TrimReply { start: self.start() })
+                self.after_deletion()
             }
             Command::DeleteRecords { before } => {
                 let before = before.min(self.end());
                 self.index.trim(before);
                 self.deleted_before = self.deleted_before.max(before);
-                command::encode(&TrimReply { start: self.start() })
+                self.after_deletion()
             }
         }
+    }
+
+    fn use_segments(&mut self) -> Bytes {
+        let mut tail = lock(&self.local.tail);
+        self.index.use_segments(|location, bytes| tail.push(location, bytes));
+        drop(tail);
+        self.after_deletion()
+    }
+
+    /// Deleted batches need not move to segments. Returns the reply.
+    fn after_deletion(&self) -> Bytes {
+        if self.uses_segments() {
+            lock(&self.local.tail).remove_before(self.start());
+        }
+        command::encode(&TrimReply { start: self.start() })
+    }
+
+    /// Returns an offset shortly before the first record at or after a time; `None` if there is no such record. Reads
+    /// the index of a segment.
+    pub(crate) fn first_since(&self, timestamp_ms: i64) -> Option<Offset> {
+        // The first chunk may begin with records that were deleted.
+        let from = self.index.first_since(timestamp_ms)?.max(self.start());
+        let Some((segments, moved)) = self.segments() else { return Some(from) };
+        Some(segments.skip_before(from, timestamp_ms).min(moved.end).max(from))
     }
 }
 
@@ -287,6 +301,9 @@ impl StateMachine for Partition {
             self.index.mark_arrival(before, at_ms);
             return Ok(command::encode(&TrimReply { start: self.start() }));
         }
+        if *command == USE_SEGMENTS {
+            return Ok(self.use_segments());
+        }
         Ok(self.command(command::decode(command)?))
     }
 
@@ -298,11 +315,7 @@ impl StateMachine for Partition {
         match command::decode(request) {
             Ok(Query::Status) => command::encode(&QueryReply::Status(self.status())),
             Ok(Query::Extent) => command::encode(&QueryReply::Extent(self.extent())),
-            Ok(Query::Since { timestamp_ms }) => {
-                // The first chunk may begin with records that were deleted.
-                let from = self.index.first_since(timestamp_ms).map(|from| from.max(self.start()));
-                command::encode(&QueryReply::Since(from))
-            }
+            Ok(Query::Since { timestamp_ms }) => command::encode(&QueryReply::Since(self.first_since(timestamp_ms))),
             Ok(Query::Producer { producer }) => {
                 command::encode(&QueryReply::Producer { appended: self.appended_by(&producer) })
             }
@@ -315,10 +328,15 @@ impl StateMachine for Partition {
 
     fn needed_log(&self) -> NeededLog {
         match self.start() {
+            _ if self.uses_segments() && self.local.segments.is_some() => NeededLog::Nothing,
             // No record was ever deleted.
             Offset::ZERO => NeededLog::Everything,
             _ => NeededLog::From(self.index.first_index()),
         }
+    }
+
+    fn external(&self) -> Option<Arc<dyn ExternalData>> {
+        self.local.external.clone()
     }
 
     fn snapshot(&self) -> Vec<u8> {
@@ -328,6 +346,9 @@ impl StateMachine for Partition {
     fn restore(&mut self, snapshot: &[u8]) -> Result<(), RestoreError> {
         let restored = snapshot::read(snapshot).map_err(|e: DecodeError| RestoreError(e))?;
         *self = Self { local: self.local.clone(), ..restored };
+        if self.uses_segments() {
+            lock(&self.local.tail).remove_before(self.end());
+        }
         Ok(())
     }
 }

@@ -3,6 +3,7 @@
 use std::sync::Arc;
 use std::time::Duration;
 
+use futures::future::BoxFuture;
 use openraft::async_runtime::watch::WatchReceiver;
 use tiebeam_resilience::Backoff;
 
@@ -15,12 +16,15 @@ const SNAPSHOT_TIMEOUT: Duration = Duration::from_secs(60);
 /// Growing pauses after failed snapshots, because writing a large state takes long.
 const RETRY_PAUSE: Backoff = Backoff { first: Duration::from_secs(1), max: Duration::from_secs(60) };
 
+/// How many of the newest segments of the node's log [`Group::shorten_log`](crate::Group::shorten_log) leaves alone.
+const SEGMENTS_KEPT: u64 = 4;
+
 impl Replica {
     /// Keeps the log's size in proportion to the state, for as long as the replica lives.
     pub(super) async fn compact(self: Arc<Self>, every: u64) {
         let (mut applied, progress) = (self.shared.applied(), &self.shared.snapshots);
         // An earlier version may have kept more entries.
-        self.purge().await;
+        self.purge(0).await;
         let mut failures = 0;
         loop {
             // Even if nothing can be purged, the encoded states speed up the next start.
@@ -31,15 +35,9 @@ impl Replica {
             if applied.wait_for(is_due).await.is_err() {
                 return;
             }
-            let mut attempts = progress.watch_attempts();
-            // An error means that the core has ended, which `watch` takes care of.
-            let is_triggered = self.raft().trigger().snapshot().await.is_ok();
-            let has_ended = async { is_triggered && attempts.changed().await.is_ok() };
-            if matches!(tiebeam_world::timeout(SNAPSHOT_TIMEOUT, has_ended).await, Ok(true))
-                && !progress.newest().has_failed
-            {
+            if self.attempt_snapshot().await {
                 failures = 0;
-                self.purge().await;
+                self.purge(0).await;
             } else {
                 tiebeam_world::sleep(RETRY_PAUSE.delay(failures, tiebeam_world::random())).await;
                 failures += 1;
@@ -47,24 +45,65 @@ impl Replica {
         }
     }
 
-    /// Purges the entries that the newest snapshot covers, except for those that lagging followers may still need.
-    async fn purge(&self) {
+    /// Makes the snapshot cover all entries that are applied now, and purges those that keep old segments of the
+    /// node's log. Returns whether it does so.
+    pub(super) fn shorten_log(&self) -> BoxFuture<'_, bool> {
+        Box::pin(async move {
+            let wanted = *self.shared.applied().borrow();
+            let is_covered = || self.shared.snapshots.newest().applied() >= wanted;
+            // The first attempt may have begun earlier, with an older state.
+            for _ in 0..2 {
+                if is_covered() || !self.attempt_snapshot().await {
+                    break;
+                }
+            }
+            self.purge(self.store().count_before_segments(SEGMENTS_KEPT).unwrap_or(0)).await;
+            is_covered()
+        })
+    }
+
+    /// Returns whether applied entries keep old segments of the node's log.
+    pub(super) fn keeps_old_segments(&self) -> bool {
+        let (store, applied) = (self.store(), *self.shared.applied().borrow());
+        store.first() < applied && store.count_before_segments(SEGMENTS_KEPT).is_some()
+    }
+
+    /// Requests a snapshot, and returns whether an attempt to write one has ended without a failure.
+    async fn attempt_snapshot(&self) -> bool {
+        let progress = &self.shared.snapshots;
+        // The core ignores a request until it knows that the last snapshot is written.
+        self.until_core_knows(progress.newest().applied()).await;
+        let mut attempts = progress.watch_attempts();
+        // An error means that the core has ended, which `watch` takes care of.
+        let is_triggered = self.raft().trigger().snapshot().await.is_ok();
+        let has_ended = async { is_triggered && attempts.changed().await.is_ok() };
+        matches!(tiebeam_world::timeout(SNAPSHOT_TIMEOUT, has_ended).await, Ok(true)) && !progress.newest().has_failed
+    }
+
+    /// Purges the entries that the newest snapshot covers. Keeps those that lagging followers may still need, unless
+    /// they are among the first `count_min`.
+    async fn purge(&self, count_min: u64) {
         let newest = self.shared.snapshots.newest();
         let store = self.store();
         let purgeable_count = newest.purgeable_count(&self.parts.config, |bytes| store.first_within(bytes));
+        let purgeable_count = purgeable_count.max(count_min.min(newest.applied()));
         if purgeable_count <= store.first() {
             return;
         }
         // The core purges only up to the snapshot that it knows of, and it learns of a new one a little later.
-        let raft = self.raft();
-        let mut metrics = raft.data_metrics();
-        while metrics.borrow_watched().snapshot.map_or(0, |id| id.index() + 1) < newest.applied() {
+        self.until_core_knows(newest.applied()).await;
+        if let Err(error) = self.raft().trigger().purge_log(purgeable_count - 1).await {
+            tracing::warn!(group = %self.id, %error, "log not purged");
+        }
+    }
+
+    /// Waits until the core knows of a snapshot of `applied` entries, or has ended.
+    async fn until_core_knows(&self, applied: u64) {
+        let mut metrics = self.raft().data_metrics();
+        while metrics.borrow_watched().snapshot.map_or(0, |id| id.index() + 1) < applied {
             if metrics.changed().await.is_err() {
                 return;
             }
-        }
-        if let Err(error) = raft.trigger().purge_log(purgeable_count - 1).await {
-            tracing::warn!(group = %self.id, %error, "log not purged");
         }
     }
 }

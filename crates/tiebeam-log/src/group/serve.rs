@@ -8,7 +8,8 @@ use openraft::errors::{Fatal, RaftError};
 use openraft::raft::{AppendEntriesRequest, SnapshotResponse};
 use serde::Serialize;
 use serde::de::DeserializeOwned;
-use tiebeam_wire::{Role, codec};
+use tiebeam_storage::SnapshotDraft;
+use tiebeam_wire::{NodeId, Role, codec};
 use tiebeam_world::error_chain;
 
 use super::error::ProposeError;
@@ -29,6 +30,10 @@ const PROPOSE_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// How long a replica waits for an answer of the state machine. The client's timeout is longer.
 const PEEK_TIMEOUT: Duration = Duration::from_secs(2);
+
+/// How long a replica copies the external data of a snapshot before it answers. The leader's timeout is longer; it
+/// sends its newest snapshot again, and the copy continues.
+const FETCH_TIMEOUT: Duration = Duration::from_secs(20);
 
 impl Replica {
     pub(crate) async fn serve_raft(&self, kind: Kind, body: &[u8]) -> Result<Bytes, String> {
@@ -179,9 +184,26 @@ impl Replica {
             *incoming = Some(IncomingSnapshot { vote, draft });
             return Ok(Ok(SnapshotResponse::new(chunk.vote)));
         }
+        let draft = self.fetch_external(draft, NodeId(vote.leader_id().node_id)).await?;
         drop(incoming);
         let snapshot = openraft_snapshot(&chunk.meta, SnapshotData::Received(draft));
         Ok(filtered(self.raft().install_full_snapshot(chunk.vote, snapshot)).await.map_err(RaftError::Fatal))
+    }
+
+    /// Copies the files that a received snapshot refers to, and returns the snapshot once they are complete.
+    async fn fetch_external(&self, draft: SnapshotDraft, leader: NodeId) -> Result<SnapshotDraft, String> {
+        let Some(external) = self.shared.read().external() else { return Ok(draft) };
+        let fetched = async {
+            let (state, draft) = run_blocking(move || Ok((draft.data().map_err(io::Error::other)?, draft))).await?;
+            external.fetch(state.into(), leader).await.map(|()| draft)
+        };
+        let fetched = tiebeam_world::timeout(FETCH_TIMEOUT, fetched).await;
+        let fetched = fetched.map_err(|_| "data of the snapshot is still being copied".to_owned())?;
+        fetched.map_err(|error| {
+            let error = error_chain(&error);
+            tracing::warn!(group = %self.id, %leader, error, "data of a snapshot can't be copied, trying again");
+            format!("data of the snapshot can't be copied: {error}")
+        })
     }
 }
 

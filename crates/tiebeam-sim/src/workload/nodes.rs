@@ -85,13 +85,13 @@ impl Workload for Nodes {
 impl Nodes {
     /// Runs a node until it is to be restarted.
     async fn run(&self, node_ctx: &NodeContext) -> anyhow::Result<()> {
-        let Storage { wal, snapshots, starts, will_fail } = self.disks.open(node_ctx)?;
+        let Storage { disk, wal, snapshots, starts, will_fail } = self.disks.open(node_ctx)?;
         let (system, cluster) = (node_ctx.system.clone(), node_ctx.cluster.clone());
         if let Some(version) = lock(&self.versions).get(&node_ctx.node()).filter(|_| !wal.groups().is_empty()) {
             cluster.raise_version(*version);
         }
         let app = Arc::new(App { node_ctx: node_ctx.clone(), nodes: self.clone() });
-        let parts = Simulated { system, cluster, wal, snapshots, starts };
+        let parts = Simulated { system, cluster, disk, wal, snapshots, starts };
         let node = match Node::start_simulated(config(node_ctx), vec![app], parts).await {
             Ok(node) => node,
             Err(_) if will_fail => return Ok(()),

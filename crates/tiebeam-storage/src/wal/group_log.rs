@@ -1,6 +1,7 @@
 use std::fmt;
 use std::ops::Range;
 use std::sync::Arc;
+use std::sync::atomic::Ordering;
 
 use bytes::Bytes;
 use tiebeam_wire::GroupId;
@@ -46,7 +47,7 @@ impl GroupLog {
         let bytes = entries.iter().map(|entry| record_bytes(&entry.payload)).sum();
         self.write(bytes, done, |state| {
             let added = state.append(self.group.id, &entries)?;
-            self.shared.cached_bytes.fetch_add(added, std::sync::atomic::Ordering::Relaxed);
+            self.shared.cached_bytes.fetch_add(added, Ordering::Relaxed);
             Ok(if entries.is_empty() { Change::Barrier } else { Change::Append(entries) })
         })
     }
@@ -145,7 +146,7 @@ impl GroupLog {
         let bytes = entries.iter().map(|entry| record_bytes(&entry.payload)).sum();
         self.write(bytes, done, |state| {
             let (added, freed) = state.replace_cached(&entries);
-            self.shared.cached_bytes.fetch_add(added, std::sync::atomic::Ordering::Relaxed);
+            self.shared.cached_bytes.fetch_add(added, Ordering::Relaxed);
             self.shrink_cache(freed);
             Ok(Change::Replace(entries))
         })
@@ -180,6 +181,17 @@ impl GroupLog {
     #[must_use]
     pub fn first_within(&self, bytes_max: u64) -> u64 {
         self.group.lock().first_within(bytes_max)
+    }
+
+    /// Returns the index of the last entry that isn't in one of the newest `segments` segments, if there is one. A
+    /// purge up to it releases all older segments. Takes time proportional to the number of entries.
+    #[must_use]
+    pub fn last_before_segments(&self, segments: u64) -> Option<u64> {
+        let newest_old = self.shared.current_segment.load(Ordering::Relaxed).checked_sub(segments)?;
+        let state = self.group.lock();
+        // Entries that were moved break the order of segments.
+        let position = state.located.iter().rposition(|location| location.segment <= newest_old)?;
+        Some(state.located_purged + position as u64 + 1).filter(|index| *index > state.purged)
     }
 
     /// Returns whether the log refuses writes, because it was closed or has failed.
@@ -225,7 +237,7 @@ impl GroupLog {
     }
 
     fn shrink_cache(&self, bytes: u64) {
-        self.shared.cached_bytes.fetch_sub(bytes, std::sync::atomic::Ordering::Relaxed);
+        self.shared.cached_bytes.fetch_sub(bytes, Ordering::Relaxed);
     }
 }
 

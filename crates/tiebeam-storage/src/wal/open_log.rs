@@ -21,6 +21,8 @@ pub(crate) struct OpenLog {
     pub(super) groups: Mutex<BTreeMap<GroupId, Arc<Group>>>,
     /// The size of all cached entries of all groups.
     pub(super) cached_bytes: AtomicU64,
+    /// The number of the segment that is being written.
+    pub(super) current_segment: AtomicU64,
     pub(super) writer_metrics: WriterMetrics,
     /// Why the writer is waiting, if it is.
     pub(super) blocked: Mutex<Option<Blocked>>,

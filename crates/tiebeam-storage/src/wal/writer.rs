@@ -253,6 +253,7 @@ impl Writer {
         let Some(begun) = begun else { return Ok(()) };
         self.shared.files.close(self.current.seq);
         self.current = begun;
+        self.shared.current_segment.store(seq, Ordering::Relaxed);
         self.shared.files.insert(seq, Arc::clone(&self.current.file));
         self.next_batch += 1;
         self.usage.add_segment(seq);

@@ -1,8 +1,8 @@
 //! The commands, queries and replies of a partition, as bytes in its log and between nodes.
 //!
-//! Four forms share the log. `[1][body]` is a [`Command`] through the codec. `[2][batch]` is an append with the batch
+//! Five forms share the log. `[1][body]` is a [`Command`] through the codec. `[2][batch]` is an append with the batch
 //! as the producer sent it, so replicas and readers never encode it again. `[3][body]` is an [`Arrival`].
-//! `[4][batch][batch]..` appends several batches at once.
+//! `[4][batch][batch]..` appends several batches at once. `[5]` is [`USE_SEGMENTS`].
 
 use bytes::{BufMut, Bytes, BytesMut};
 use serde::de::DeserializeOwned;
@@ -24,6 +24,10 @@ const ARRIVAL: u8 = 3;
 
 /// First byte of an append of several batches. Needs cluster version 3.
 pub(super) const APPEND_ALL: u8 = 4;
+
+/// The whole command after which a partition keeps its batches in segments. Needs cluster version 3. Answered by
+/// [`TrimReply`].
+pub const USE_SEGMENTS: Bytes = Bytes::from_static(&[5]);
 
 /// The most bytes of batches that are appended at once; nearly all that a log entry may have.
 pub const APPEND_BYTES_MAX: usize = 15 * 1024 * 1024;

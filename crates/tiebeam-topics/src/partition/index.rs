@@ -4,6 +4,9 @@
 //! differ in size, so run lengths would not shrink it; instead each batch is two varints, the step in Raft index and
 //! the number of records, in chunks that begin with both numbers in full. That is 2 to 4 bytes for a batch, and a
 //! lookup is a binary search over chunks and a walk over at most [`CHUNK_BATCHES`].
+//!
+//! Once a partition uses segments, these have indexes of their own. This one then keeps only the chunks, by which all
+//! replicas delete the same records.
 
 use serde::{Deserialize, Serialize};
 
@@ -15,6 +18,10 @@ const CHUNK_BATCHES: u32 = 256;
 /// The size of a full chunk, in bytes of batches. Old records are deleted in whole chunks, so limits are exact to this
 /// size.
 const CHUNK_BYTES: u64 = 1024 * 1024;
+
+/// With segments, a chunk isn't full before it has this fraction of the partition's bytes. So a terabyte takes some
+/// thousand chunks, and limits are exact to a thousandth.
+const CHUNK_SHARE_DIVISOR: u64 = 1024;
 
 /// How far a timestamp may lie ahead before its chunk needs a time of arrival. Smaller differences only delay the
 /// deletion by as much, and are not worth an entry in the log.
@@ -36,6 +43,10 @@ pub(super) struct Index {
     chunks: Vec<Chunk>,
     end: Offset,
     last_index: u64,
+    /// The offset of the last batch, if the partition uses segments. Its chunks have no steps then.
+    segmented_last: Option<Offset>,
+    /// The size of all chunks.
+    bytes: u64,
 }
 
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -70,7 +81,7 @@ pub struct Retention {
 impl Index {
     /// Restores an index from its parts. Returns `None` if they are inconsistent.
     pub(super) fn from_parts(chunks: Vec<Chunk>, end: Offset, last_index: u64) -> Option<Self> {
-        let Some(first) = chunks.first() else { return Some(Self { chunks, end, last_index }) };
+        let Some(first) = chunks.first() else { return Some(Self { end, last_index, ..Self::default() }) };
         let mut index = Self { end: first.base_offset, ..Self::default() };
         for chunk in &chunks {
             if chunk.base_offset != index.end || chunk.base_index < index.last_index || chunk.batches == 0 {
@@ -82,8 +93,36 @@ impl Index {
             }
             index.end = last.base_offset.advance(u64::from(last.records));
             index.last_index = last.index;
+            index.bytes = index.bytes.checked_add(chunk.bytes)?;
         }
         (index.end == end && index.last_index == last_index).then_some(Self { chunks, ..index })
+    }
+
+    /// Restores the index of a partition that uses segments. Returns `None` if the parts are inconsistent.
+    pub(super) fn from_segmented(chunks: Vec<Chunk>, end: Offset, last_index: u64, last_batch: Offset) -> Option<Self> {
+        let is_ordered = chunks.iter().map(|chunk| chunk.base_offset).chain([end]).is_sorted_by(|one, next| one < next);
+        let bytes = chunks.iter().try_fold(0_u64, |sum, chunk| sum.checked_add(chunk.bytes))?;
+        (is_ordered && last_batch <= end).then_some(Self {
+            chunks,
+            end,
+            last_index,
+            segmented_last: Some(last_batch),
+            bytes,
+        })
+    }
+
+    /// Returns the offset of the last batch that was ever appended, if the partition uses segments.
+    pub(super) const fn segmented_last(&self) -> Option<Offset> {
+        self.segmented_last
+    }
+
+    /// Stops tracking single batches. Passes each of those that are kept to `take`, with its approximate size.
+    pub(super) fn use_segments(&mut self, mut take: impl FnMut(BatchLocation, u64)) {
+        self.segmented_last = Some(self.last_batch());
+        for chunk in &mut self.chunks {
+            chunk.locations().for_each(|location| take(location, chunk.bytes / u64::from(chunk.batches)));
+            chunk.steps = Vec::new();
+        }
     }
 
     pub(super) const fn last_index(&self) -> u64 {
@@ -101,8 +140,8 @@ impl Index {
     }
 
     /// Size of the batches that are kept.
-    pub(super) fn bytes(&self) -> u64 {
-        self.chunks.iter().map(|chunk| chunk.bytes).sum()
+    pub(super) const fn bytes(&self) -> u64 {
+        self.bytes
     }
 
     /// An offset from which on the first record at or after this time is found within a chunk; `None` if there is none.
@@ -114,7 +153,7 @@ impl Index {
     /// Removes the records before `before`, in whole chunks.
     pub(super) fn trim(&mut self, before: Offset) {
         let count = self.count_chunks_before(before);
-        self.chunks.drain(..count);
+        self.bytes -= self.chunks.drain(..count).map(|chunk| chunk.bytes).sum::<u64>();
     }
 
     /// Records that the records before `before` had arrived by `at_ms`, in whole chunks. An earlier record of the time
@@ -166,7 +205,10 @@ impl Index {
     pub(super) fn push(&mut self, index: u64, records: u32, bytes: u64, max_timestamp_ms: i64) {
         assert!(self.end == Offset::ZERO || self.last_index < index, "entry {index} after {}", self.last_index);
         assert!(records > 0, "entry {index} without records");
-        if self.chunks.last().is_none_or(|chunk| chunk.batches == CHUNK_BATCHES || chunk.bytes >= CHUNK_BYTES) {
+        let bytes_min = self.segmented_last.map_or(0, |_| self.bytes / CHUNK_SHARE_DIVISOR);
+        let is_full =
+            |chunk: &Chunk| (chunk.batches >= CHUNK_BATCHES || chunk.bytes >= CHUNK_BYTES) && chunk.bytes >= bytes_min;
+        if self.chunks.last().is_none_or(is_full) {
             self.chunks.push(Chunk {
                 base_offset: self.end,
                 base_index: index,
@@ -179,9 +221,14 @@ impl Index {
             self.last_index = index;
         }
         let chunk = self.chunks.last_mut().expect("a chunk was added above if there was none");
-        put(&mut chunk.steps, index - self.last_index);
-        put(&mut chunk.steps, u64::from(records));
-        chunk.batches += 1;
+        if let Some(last) = &mut self.segmented_last {
+            *last = self.end;
+        } else {
+            put(&mut chunk.steps, index - self.last_index);
+            put(&mut chunk.steps, u64::from(records));
+        }
+        chunk.batches = chunk.batches.saturating_add(1);
+        self.bytes += bytes;
         chunk.bytes += bytes;
         chunk.max_timestamp_ms = chunk.max_timestamp_ms.max(max_timestamp_ms);
         chunk.arrived_ms = None;
@@ -195,7 +242,8 @@ impl Index {
 
     /// The offset of the last batch's first record; the end if there is no batch.
     pub(super) fn last_batch(&self) -> Offset {
-        self.chunks.last().and_then(|chunk| chunk.locations().last()).map_or(self.end, |location| location.base_offset)
+        let last_of = |chunk: &Chunk| self.segmented_last.or_else(|| Some(chunk.locations().last()?.base_offset));
+        self.chunks.last().and_then(last_of).unwrap_or(self.end)
     }
 
     /// The batch that holds `from`, or if that is gone the first one, and those after it, at most `batches_max`; empty
@@ -209,7 +257,10 @@ impl Index {
 
     /// Checks all chunks; returns how many records there ever were.
     pub(super) fn check(&self) -> u64 {
-        let rebuilt = Self::from_parts(self.chunks.clone(), self.end, self.last_index);
+        let rebuilt = match self.segmented_last {
+            Some(last) => Self::from_segmented(self.chunks.clone(), self.end, self.last_index, last),
+            None => Self::from_parts(self.chunks.clone(), self.end, self.last_index),
+        };
         assert_eq!(rebuilt.as_ref(), Some(self), "chunks follow each other up to the end");
         self.end.get()
     }
@@ -334,6 +385,17 @@ mod tests {
     #[test]
     fn empty_index_has_no_locations() {
         assert_eq!(Index::default().locations(Offset::ZERO, 9), []);
+    }
+
+    /// Fails if each snapshot of a large partition would have to write an index that grows with its records.
+    #[test]
+    fn terabyte_in_segments_takes_some_thousand_chunks() {
+        let mut index = Index::default();
+        index.use_segments(|_, _| ());
+        (0..1_000_000).for_each(|n| index.push(n, 1, CHUNK_BYTES, 0));
+        index.check();
+        assert!(index.chunks().len() < 10_000, "{} chunks", index.chunks().len());
+        assert!(index.chunks().iter().all(|chunk| chunk.steps.is_empty() && chunk.bytes < index.bytes() / 1_000));
     }
 
     /// An index of every batch is only affordable if each batch takes little memory.

@@ -24,6 +24,10 @@ const FORMAT_WITH_DELETED: u8 = 3;
 /// chunk has such a time, which takes a command of cluster version 3.
 const FORMAT_WITH_ARRIVALS: u8 = 4;
 
+/// The version of a partition that uses segments: as the one before, with the offset of the last batch after that of
+/// the deletion, and with chunks that have no steps.
+const FORMAT_WITH_SEGMENTS: u8 = 5;
+
 #[derive(Serialize, Deserialize)]
 struct Head {
     counters: Counters,
@@ -47,7 +51,9 @@ pub(super) fn write(partition: &Partition) -> Vec<u8> {
         producers: producers.count(),
         consumers: consumers.parts().len() as u32,
     };
-    let format = if index.chunks().iter().any(|chunk| chunk.arrived_ms.is_some()) {
+    let format = if index.segmented_last().is_some() {
+        FORMAT_WITH_SEGMENTS
+    } else if index.chunks().iter().any(|chunk| chunk.arrived_ms.is_some()) {
         FORMAT_WITH_ARRIVALS
     } else if *deleted_before > Offset::ZERO {
         FORMAT_WITH_DELETED
@@ -59,9 +65,10 @@ pub(super) fn write(partition: &Partition) -> Vec<u8> {
     if format != FORMAT {
         put(&mut bytes, deleted_before);
     }
+    index.segmented_last().iter().for_each(|last_batch| put(&mut bytes, last_batch));
     for chunk in index.chunks() {
         put(&mut bytes, chunk);
-        if format == FORMAT_WITH_ARRIVALS {
+        if format >= FORMAT_WITH_ARRIVALS {
             put(&mut bytes, &chunk.arrived_ms);
         }
     }
@@ -72,18 +79,19 @@ pub(super) fn write(partition: &Partition) -> Vec<u8> {
 
 pub(super) fn read(bytes: &[u8]) -> Result<Partition, DecodeError> {
     let (format, mut rest) = bytes.split_first().ok_or(DecodeError::Empty)?;
-    if ![FORMAT, FORMAT_WITH_DELETED, FORMAT_WITH_ARRIVALS].contains(format) {
-        return Err(DecodeError::Version { found: *format, expected: FORMAT_WITH_ARRIVALS });
+    if !(FORMAT..=FORMAT_WITH_SEGMENTS).contains(format) {
+        return Err(DecodeError::Version { found: *format, expected: FORMAT_WITH_SEGMENTS });
     }
     let head: Head = take(&mut rest)?;
     let deleted_before = if *format == FORMAT { Offset::ZERO } else { take(&mut rest)? };
     if deleted_before > head.end {
         return Err(DecodeError::Empty);
     }
+    let last_batch = (*format == FORMAT_WITH_SEGMENTS).then(|| take(&mut rest)).transpose()?;
     let mut chunks = Vec::new();
     for _ in 0..head.chunks {
         let mut chunk: Chunk = take(&mut rest)?;
-        if *format == FORMAT_WITH_ARRIVALS {
+        if *format >= FORMAT_WITH_ARRIVALS {
             chunk.arrived_ms = take(&mut rest)?;
         }
         chunks.push(chunk);
@@ -93,8 +101,12 @@ pub(super) fn read(bytes: &[u8]) -> Result<Partition, DecodeError> {
     if !rest.is_empty() {
         return Err(DecodeError::Trailing { left: rest.len() });
     }
+    let index = match last_batch {
+        Some(last_batch) => Index::from_segmented(chunks, head.end, head.last_index, last_batch),
+        None => Index::from_parts(chunks, head.end, head.last_index),
+    };
     Ok(Partition {
-        index: Index::from_parts(chunks, head.end, head.last_index).ok_or(DecodeError::Empty)?,
+        index: index.ok_or(DecodeError::Empty)?,
         producers: Producers::from_parts(head.next_producer_id, producers).ok_or(DecodeError::Empty)?,
         consumers: Consumers::from_parts(consumers),
         counters: head.counters,

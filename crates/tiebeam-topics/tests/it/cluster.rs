@@ -16,8 +16,10 @@ use tiebeam_topics::batch::Record;
 use tiebeam_topics::catalog::{Catalog, CatalogError, PartitionMeta, Retention, TopicMeta};
 use tiebeam_topics::consumer::TopicPartition;
 use tiebeam_topics::fetch::{FetchClient, FetchServer};
+use tiebeam_topics::hosting::{Copier, PartitionStore, TOPICS_DIR};
 use tiebeam_topics::partition::Partition;
 use tiebeam_topics::producer::{Producer, ProducerConfig};
+use tiebeam_topics::settings::SharedSettings;
 use tiebeam_wire::{GroupId, Incarnation, NodeId, Role};
 
 use crate::mesh::Mesh;
@@ -35,6 +37,8 @@ pub(crate) struct Node {
     pub(crate) partitions: Vec<Group<Partition>>,
     pub(crate) system: System,
     pub(crate) server: FetchServer,
+    pub(crate) store: PartitionStore,
+    pub(crate) copier: Copier,
 }
 
 /// Nodes that each hold a replica of every partition of one topic.
@@ -42,6 +46,9 @@ pub(crate) struct Cluster {
     pub(crate) mesh: Mesh,
     pub(crate) nodes: BTreeMap<NodeId, Node>,
     pub(crate) topic: TopicMeta,
+    pub(crate) settings: SharedSettings,
+    /// The limit of the nodes that start from now on.
+    pub(crate) copy_bytes_per_second: u64,
     storages: BTreeMap<NodeId, NodeStorage>,
     _dirs: Vec<tempfile::TempDir>,
 }
@@ -76,7 +83,15 @@ impl Cluster {
         let partition = |n| PartitionMeta { group: GroupId(100 + n), replicas: replicas.clone() };
         let partitions = (0..partitions).map(partition).collect();
         let topic = TopicMeta { name: TOPIC.to_owned(), partitions, retention: Retention::default() };
-        let mut cluster = Self { mesh: Mesh::default(), nodes: BTreeMap::new(), topic, storages, _dirs: Vec::new() };
+        let mut cluster = Self {
+            mesh: Mesh::default(),
+            nodes: BTreeMap::new(),
+            topic,
+            settings: SharedSettings::default(),
+            copy_bytes_per_second: u64::MAX,
+            storages,
+            _dirs: Vec::new(),
+        };
         for node in replicas {
             cluster.try_start_node(node).await?;
         }
@@ -99,7 +114,9 @@ impl Cluster {
             }
         };
         let (wal, _) = with_timeout(opened).await?;
-        let snapshots = SnapshotStore::open(dir, disk)?;
+        let snapshots = SnapshotStore::open(&dir, disk.clone())?;
+        let copier = Copier::new(Arc::new(self.mesh.clone()), self.copy_bytes_per_second);
+        let store = PartitionStore::new(disk, dir.join(TOPICS_DIR), copier.clone());
         let groups = Groups::start(id, Arc::new(wal), snapshots, self.mesh.of(id, Role::Core));
         self.mesh.heal(id);
         // Elections within a fraction of a second, so that tests don't wait.
@@ -113,14 +130,16 @@ impl Cluster {
             ..Partition::group_config()
         };
         let (server, mut partitions) = (FetchServer::default(), Vec::new());
-        for partition in &self.topic.partitions {
-            let opened = groups.open(partition.group, &partition.replicas, config.clone(), Partition::default);
+        for (number, partition) in self.topic.partitions.iter().enumerate() {
+            let state = store.open(&self.name(number), partition.group, self.settings.clone())?;
+            let opened = groups.open(partition.group, &partition.replicas, config.clone(), move || state.clone());
             let group = opened.await?;
             server.insert(group.clone());
             partitions.push(group);
         }
         self.mesh.serve_fetch(id, server.clone());
-        self.nodes.insert(id, Node { groups, partitions, system: System::new(id, Incarnation(1)), server });
+        self.nodes
+            .insert(id, Node { groups, partitions, system: System::new(id, Incarnation(1)), server, store, copier });
         Ok(())
     }
 
@@ -134,6 +153,7 @@ impl Cluster {
             node.system.wait(host).await;
         }
         node.groups.stop().await;
+        node.store.close(|_| true);
     }
 
     pub(crate) async fn leader(&self, partition: usize) -> NodeId {

@@ -11,3 +11,4 @@ mod power;
 mod producer;
 mod read;
 mod retention;
+mod segments;

@@ -20,6 +20,13 @@ const SPARSE_DIVISOR: u64 = 8;
 /// The entries of one group to be moved, by index and current location.
 type Moving = (Arc<Group>, Vec<(u64, Location)>);
 
+/// An entry that is written again, and where it was.
+struct Moved<'a> {
+    group: &'a Group,
+    before: Location,
+    entry: Entry,
+}
+
 impl Writer {
     /// Moves the needed entries out of sparse old segments. Runs each time after a new segment was started.
     pub(super) fn relocate(&mut self) -> Result<(), WriteError> {
@@ -48,30 +55,26 @@ impl Writer {
         located.filter(|(_, locations): &Moving| !locations.is_empty()).collect()
     }
 
-    /// Copies the entries `moving` of segment `seq` to the current segment, in batches of the usual size.
+    /// Copies the entries `moving` of segment `seq` to the current segment, in batches of the usual size. Groups share
+    /// these, since there may be thousands.
     fn relocate_entries(&mut self, seq: u64, moving: &[Moving]) -> Result<(), WriteError> {
-        let batch_bytes_max = self.shared.config.batch_bytes_max as u64;
-        for (group, locations) in moving {
-            let mut rest = &locations[..];
-            while !rest.is_empty() {
-                let mut bytes = 0;
-                let fits = rest.iter().take_while(|(_, location)| {
-                    bytes += record_bytes(location);
-                    bytes <= batch_bytes_max
-                });
-                let (batch, later) = rest.split_at(fits.count().max(1));
-                rest = later;
-                let entries = match read_located(group, &self.shared, batch) {
-                    Ok(entries) => entries,
-                    // The next reader of these entries gets the error. Leaving them in place loses nothing.
-                    Err(error) => {
-                        tracing::warn!(segment = seq, %error, "needed entries of an old segment can't be moved");
-                        return Ok(());
-                    }
-                };
-                self.write_moved(group, batch, &entries)?;
+        let (mut batch, mut bytes) = (Vec::new(), 0);
+        for (group, located) in moving.iter().flat_map(|(group, all)| all.iter().map(move |one| (&**group, *one))) {
+            if bytes + record_bytes(&located.1) > self.shared.config.batch_bytes_max as u64 {
+                self.write_moved(&std::mem::take(&mut batch))?;
+                bytes = 0;
+            }
+            bytes += record_bytes(&located.1);
+            match read_located(group, &self.shared, &[located]) {
+                Ok(entries) => batch.extend(entries.into_iter().map(|entry| Moved { group, before: located.1, entry })),
+                // The next reader of this entry gets the error. Leaving the entries in place loses nothing.
+                Err(error) => {
+                    tracing::warn!(segment = seq, %error, "needed entries of an old segment can't be moved");
+                    return Ok(());
+                }
             }
         }
+        self.write_moved(&batch)?;
         tracing::debug!(segment = seq, "moved the needed entries of an old segment");
         Ok(())
     }
@@ -90,39 +93,43 @@ impl Writer {
             }
             let state = write.group.lock();
             let located = |entry: &&Entry| (state.located_purged + 1..=state.located_last()).contains(&entry.index);
-            let entries: Vec<Entry> = entries.iter().filter(located).cloned().collect();
-            let at = |entry: &Entry| {
-                usize::try_from(entry.index - state.located_purged - 1).expect("a position in a deque fits in usize")
-            };
-            let before: Vec<_> = entries.iter().map(|entry| (entry.index, state.located[at(entry)])).collect();
+            let moved = entries.iter().filter(located).map(|entry| {
+                let before = state.located[position(entry, state.located_purged)];
+                Moved { group: &write.group, before, entry: entry.clone() }
+            });
+            let moved: Vec<_> = moved.collect();
             drop(state);
-            if !entries.is_empty() {
-                self.write_moved(&write.group, &before, &entries)?;
-            }
+            self.write_moved(&moved)?;
         }
         Ok(())
     }
 
-    fn write_moved(&mut self, group: &Group, batch: &[(u64, Location)], entries: &[Entry]) -> Result<(), WriteError> {
-        let mut offsets = Vec::with_capacity(entries.len());
+    fn write_moved(&mut self, batch: &[Moved<'_>]) -> Result<(), WriteError> {
+        if batch.is_empty() {
+            return Ok(());
+        }
+        let mut offsets = Vec::with_capacity(batch.len());
         self.write_records(0, |records| {
-            for entry in entries {
+            for Moved { group, entry, .. } in batch {
                 offsets.push(records.push(RecordKind::Moved, group.id, entry.index, &entry.payload));
             }
         })?;
         let segment = self.current.seq;
-        let mut state = group.lock();
-        let purged = state.located_purged;
-        for (entry, offset) in entries.iter().zip(offsets) {
+        for (Moved { group, entry, .. }, offset) in batch.iter().zip(offsets) {
             let offset = u32::try_from(offset).expect("a segment and a write are at most 1 GiB each");
             let length = u32::try_from(entry.payload.len()).expect("a write is at most 1 GiB");
             let moved = Location { segment, offset, length };
-            state.located[usize::try_from(entry.index - purged - 1).expect("a position in a deque fits in usize")] =
-                moved;
+            let mut state = group.lock();
+            let at = position(entry, state.located_purged);
+            state.located[at] = moved;
             self.usage.add(segment, [&moved]);
         }
-        drop(state);
-        self.usage.release(batch.iter().map(|(_, before)| *before));
+        self.usage.release(batch.iter().map(|moved| moved.before));
         Ok(())
     }
+}
+
+/// Returns the position of `entry` among the locations of a group, which begin after the index `purged`.
+fn position(entry: &Entry, purged: u64) -> usize {
+    usize::try_from(entry.index - purged - 1).expect("a position in a deque fits in usize")
 }

@@ -1,0 +1,154 @@
+//! The directories in which a core keeps the segments of its partitions.
+
+use std::collections::BTreeMap;
+use std::io;
+use std::path::{Path, PathBuf};
+use std::sync::Arc;
+use std::time::Duration;
+
+use serde::{Deserialize, Serialize};
+use tiebeam_cluster::Cluster;
+use tiebeam_kv::{Kv, KvError};
+use tiebeam_storage::disk::{Disk, DiskLock};
+use tiebeam_subsystem::{InvalidValue, Section};
+use tiebeam_topics::hosting::{Copier, PartitionStore, TOPICS_DIR};
+use tiebeam_wire::NodeId;
+
+use crate::catalog::DIRECTORIES;
+
+/// Keeps other nodes out of a directory. No topic can have this name.
+const LOCK_FILE: &str = "tiebeam+lock";
+
+/// The lowest rate at which segments are copied, in bytes a second.
+const COPY_RATE_MIN: u64 = 1024 * 1024;
+
+/// The pause before the names are written again, while the key store can't be reached.
+const ANNOUNCE_PAUSE: Duration = Duration::from_secs(1);
+
+/// Where a core keeps the records of topics.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(default)]
+#[non_exhaustive]
+pub struct TopicsSection {
+    /// Further directories for segments, each with the name by which topics choose it. Default none.
+    pub directories: BTreeMap<String, PathBuf>,
+    /// How many bytes a second the node copies from other replicas, for its new, lagging and damaged ones together. It
+    /// must exceed the rate at which their topics grow. Default 104,857,600, at least 1,048,576.
+    pub copy_bytes_per_second: u64,
+}
+
+impl Default for TopicsSection {
+    fn default() -> Self {
+        Self { directories: BTreeMap::new(), copy_bytes_per_second: 100 * 1024 * 1024 }
+    }
+}
+
+impl Section for TopicsSection {
+    fn check(&self) -> Result<(), InvalidValue> {
+        if self.copy_bytes_per_second < COPY_RATE_MIN {
+            let (value, reason) =
+                (self.copy_bytes_per_second.to_string(), format!("expected at least {COPY_RATE_MIN}"));
+            return Err(InvalidValue::new("topics.copy_bytes_per_second", value, reason));
+        }
+        for (name, path) in &self.directories {
+            let invalid =
+                |reason| InvalidValue::new("topics.directories", format!("{name} = {}", path.display()), reason);
+            if name.is_empty() || !name.bytes().all(|byte| byte.is_ascii_alphanumeric() || b"-_".contains(&byte)) {
+                return Err(invalid("expected a name of letters, digits, hyphens and underscores"));
+            }
+            if !path.is_absolute() {
+                return Err(invalid("expected an absolute path"));
+            }
+        }
+        Ok(())
+    }
+}
+
+/// A directory of the configuration can't be used.
+#[derive(Debug, thiserror::Error)]
+#[error("directory {} of topics.directories can't be used; hint: it must be writable, and this node's own", dir.display())]
+pub struct DirectoryError {
+    dir: PathBuf,
+    source: io::Error,
+}
+
+/// The directories of a core. Cheap to clone.
+#[derive(Clone, Debug)]
+pub struct Directories {
+    /// The one in the data directory has no name.
+    stores: Arc<BTreeMap<Option<String>, PartitionStore>>,
+    pub(crate) copier: Copier,
+}
+
+/// Keeps other nodes out of a core's directories. After it is dropped, this node writes no more segments.
+#[derive(Debug)]
+pub struct DirectoryGuard {
+    directories: Directories,
+    _locks: Vec<Box<dyn DiskLock>>,
+}
+
+impl DirectoryGuard {
+    /// Returns the directories.
+    #[must_use]
+    pub fn directories(&self) -> Directories {
+        self.directories.clone()
+    }
+}
+
+impl Drop for DirectoryGuard {
+    fn drop(&mut self) {
+        self.directories.all().for_each(|store| store.close(|_| true));
+    }
+}
+
+impl Directories {
+    /// Creates and locks the directories of `section`, beside the one in `data_dir`.
+    ///
+    /// # Errors
+    /// [`DirectoryError`] with the first one that can't be used.
+    pub fn open(
+        disk: &Arc<dyn Disk>,
+        data_dir: &Path,
+        section: &TopicsSection,
+        cluster: &Cluster,
+    ) -> Result<DirectoryGuard, DirectoryError> {
+        let copier = Copier::new(Arc::new(cluster.clone()), section.copy_bytes_per_second);
+        let store = |dir| PartitionStore::new(Arc::clone(disk), dir, copier.clone());
+        let (mut stores, mut locks) = (BTreeMap::from([(None, store(data_dir.join(TOPICS_DIR)))]), Vec::new());
+        for (name, dir) in &section.directories {
+            let lock = disk.create_dir(dir).and_then(|()| disk.lock(&dir.join(LOCK_FILE)));
+            locks.push(lock.map_err(|source| DirectoryError { dir: dir.clone(), source })?);
+            stores.insert(Some(name.clone()), store(dir.clone()));
+        }
+        Ok(DirectoryGuard { directories: Self { stores: Arc::new(stores), copier }, _locks: locks })
+    }
+
+    /// Returns the directory that a topic's setting names.
+    pub(crate) fn find(&self, name: &Option<String>) -> io::Result<&PartitionStore> {
+        let name_text = name.as_deref().unwrap_or_default();
+        let unknown = || format!("this node has no directory {name_text:?}; hint: add it to topics.directories");
+        self.stores.get(name).ok_or_else(|| io::Error::new(io::ErrorKind::NotFound, unknown()))
+    }
+
+    pub(crate) fn all(&self) -> impl Iterator<Item = &PartitionStore> {
+        self.stores.values()
+    }
+
+    /// Writes the names to the key store, so that a topic is only created if its cores have its directory. Never
+    /// returns.
+    pub(crate) async fn announce(self, kv: Kv, node: NodeId) {
+        let key = format!("{DIRECTORIES}{}", node.0);
+        let names: String = self.stores.keys().flatten().flat_map(|name| [name, "\n"]).collect();
+        let write = async || -> Result<(), KvError> {
+            if kv.get(&key).await?.map(|pair| pair.value).unwrap_or_default() != names {
+                kv.put(&key, names.clone()).await?;
+            }
+            Ok(())
+        };
+        while let Err(error) = write().await {
+            tracing::debug!(%error, "names of the directories can't be written, trying again");
+            tiebeam_world::sleep(ANNOUNCE_PAUSE).await;
+        }
+        std::future::pending().await
+    }
+}

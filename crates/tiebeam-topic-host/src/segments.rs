@@ -1,0 +1,171 @@
+//! Looks after the segments of this node's replicas: fills, removes, verifies and repairs them.
+
+use std::collections::BTreeMap;
+use std::io;
+use std::sync::Arc;
+use std::time::Duration;
+
+use futures::{StreamExt, stream};
+use tiebeam_kv::KvState;
+use tiebeam_log::{Group, Groups};
+use tiebeam_subsystem::Replicas;
+use tiebeam_topics::Offset;
+use tiebeam_topics::fetch::FetchServer;
+use tiebeam_topics::hosting::Copier;
+use tiebeam_topics::partition::{Partition, Unmoved};
+use tiebeam_wire::{GroupId, Instant, NodeId};
+use tiebeam_world::error_chain;
+
+use crate::catalog::{self, DeletedGroups};
+use crate::directories::Directories;
+
+/// How often the replicas are looked at.
+const CHECK_INTERVAL: Duration = Duration::from_millis(500);
+
+/// How long batches stay in the node's log alone, unless their topic's segments are younger.
+const UNMOVED_AGE_MAX: Duration = Duration::from_secs(60);
+
+/// More bytes than these wait only after a migration, because a replica's own snapshots come earlier.
+const UNMOVED_BYTES_MAX: u64 = 64 * 1024 * 1024;
+
+/// How many replicas move their batches at a time.
+const MOVES_MAX: usize = 4;
+
+/// The pause after a failure.
+const RETRY_PAUSE: Duration = Duration::from_secs(5);
+
+/// All segments are verified at 8 MiB a second, a while after the start and then a day after the last pass.
+const VERIFY_BYTES: usize = 1024 * 1024;
+const VERIFY_PAUSE: Duration = Duration::from_millis(125);
+const VERIFY_FIRST_AFTER: Duration = Duration::from_mins(10);
+const VERIFY_AGAIN_AFTER: Duration = Duration::from_hours(24);
+
+/// Moves batches from the node's log to segments, so that the log stays short. Never returns.
+pub(crate) async fn fill(replicas: FetchServer) {
+    loop {
+        tiebeam_world::sleep(CHECK_INTERVAL).await;
+        let mut due = replicas.groups();
+        due.retain(|group| {
+            group.read(Partition::uses_segments) && (group.read(is_overdue) || group.keeps_old_segments())
+        });
+        let moves = stream::iter(due).map(async |group: Group<Partition>| group.shorten_log().await);
+        if moves.buffer_unordered(MOVES_MAX).collect::<Vec<bool>>().await.contains(&false) {
+            tiebeam_world::sleep(RETRY_PAUSE).await;
+        }
+    }
+}
+
+fn is_overdue(partition: &Partition) -> bool {
+    partition.unmoved().is_some_and(|Unmoved { bytes, since, .. }| {
+        let age_max = partition.settings().get().segment_age_max.min(UNMOVED_AGE_MAX);
+        bytes > UNMOVED_BYTES_MAX || tiebeam_world::now().since(since) >= age_max
+    })
+}
+
+/// Removes the segments whose records or whose topic were deleted. Returns only with an error.
+pub(crate) async fn remove(directories: Directories, replicas: Replicas, partitions: FetchServer) -> io::Result<()> {
+    let meta: Group<KvState> = replicas.wait_for(GroupId::META).await;
+    let mut removed = DeletedGroups::default();
+    // For each replica with such segments: its start when they were first seen, and the time.
+    let mut waiting: BTreeMap<GroupId, (Offset, Instant)> = BTreeMap::new();
+    loop {
+        let deleted = meta.read(catalog::deleted_groups);
+        if deleted != removed {
+            let (directories, groups) = (directories.clone(), deleted.clone());
+            blocking(move || directories.all().try_for_each(|store| store.remove(|group| groups.contains(group))))
+                .await?;
+            waiting.retain(|group, _| !deleted.contains(*group));
+            removed = deleted;
+        }
+        let mut result = Ok(());
+        for group in partitions.groups().into_iter().filter(|group| !removed.contains(group.id())) {
+            let Some((segments, moved)) = group.read(Partition::segments) else { continue };
+            if segments.first_end().is_none_or(|end| end > moved.start) {
+                continue;
+            }
+            let (start, since) = *waiting.entry(group.id()).or_insert_with(|| (moved.start, tiebeam_world::now()));
+            if tiebeam_world::now().since(since) >= group.read(|at| at.settings().get().file_delete_delay) {
+                waiting.remove(&group.id());
+                result = result.and(blocking(move || segments.remove_before(start)).await);
+            }
+        }
+        result?;
+        tiebeam_world::sleep(CHECK_INTERVAL).await;
+    }
+}
+
+/// Replaces damaged and missing segments by copies from other replicas. Never returns.
+pub(crate) async fn repair(copier: Copier, node: NodeId, groups: Groups, replicas: FetchServer) {
+    // The replicas whose last repair has failed, which was logged.
+    let mut failed = Vec::new();
+    loop {
+        tiebeam_world::sleep(if failed.is_empty() { 2 * CHECK_INTERVAL } else { RETRY_PAUSE }).await;
+        let mut damaged = replicas.groups();
+        // A replica that starts may not have applied the deletion of segments yet.
+        damaged.retain(|group| group.read(is_damaged) && group.leader().is_some());
+        let holders = if damaged.is_empty() { BTreeMap::new() } else { replica_nodes(&groups) };
+        let logged = std::mem::take(&mut failed);
+        for group in damaged {
+            let others: Vec<NodeId> =
+                holders.get(&group.id()).into_iter().flatten().copied().filter(|at| *at != node).collect();
+            let dir = group.read(|partition| partition.directory().map(|dir| dir.display().to_string()));
+            let error = loop {
+                match copier.repair(&group, &others).await {
+                    Ok(Some(offsets)) => tracing::warn!(dir, ?offsets, "damaged or missing segment was copied again"),
+                    Ok(None) => break None,
+                    Err(error) => break Some(error_chain(&error)),
+                }
+            };
+            let Some(error) = error else { continue };
+            if !logged.contains(&group.id()) {
+                tracing::error!(dir, error, "segment is damaged or missing, and can't be copied yet");
+            }
+            failed.push(group.id());
+        }
+    }
+}
+
+/// Returns whether the replica is known to lack records that it should have in its segments.
+pub(crate) fn is_damaged(partition: &Partition) -> bool {
+    partition.segments().is_some_and(|(segments, moved)| segments.first_missing(moved).is_some())
+}
+
+/// Reads all segments again and again, so that damage is repaired before a reader or another replica needs the
+/// records. Never returns.
+pub(crate) async fn verify(replicas: FetchServer) {
+    tiebeam_world::sleep(VERIFY_FIRST_AFTER).await;
+    loop {
+        for group in replicas.groups() {
+            let Some((segments, moved)) = group.read(Partition::segments) else { continue };
+            for segment in segments.consecutive_from(moved.start) {
+                let mut next = segment.offsets.start;
+                while next < segment.offsets.end {
+                    let segments = Arc::clone(&segments);
+                    let verified = blocking(move || segments.verify(next, VERIFY_BYTES).map_err(io::Error::other));
+                    // The segment was removed, or is marked for its repair.
+                    next = verified.await.unwrap_or(segment.offsets.end);
+                    tiebeam_world::sleep(VERIFY_PAUSE).await;
+                }
+            }
+        }
+        tiebeam_world::sleep(VERIFY_AGAIN_AFTER).await;
+    }
+}
+
+/// Returns for each group of this node the nodes that vote in it or are to vote in it.
+pub(crate) fn replica_nodes(groups: &Groups) -> BTreeMap<GroupId, Vec<NodeId>> {
+    let with_nodes = |status: tiebeam_log::GroupStatus| {
+        let mut nodes = [status.members, status.holders].concat();
+        nodes.sort_unstable();
+        nodes.dedup();
+        (status.group, nodes)
+    };
+    groups.status().into_iter().map(with_nodes).collect()
+}
+
+/// Runs `work` on a thread of its own.
+pub(crate) async fn blocking<T: Send + 'static>(
+    work: impl FnOnce() -> io::Result<T> + Send + 'static,
+) -> io::Result<T> {
+    tiebeam_world::blocking(work).await.map_err(io::Error::other)?
+}

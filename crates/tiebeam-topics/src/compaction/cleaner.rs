@@ -1,0 +1,111 @@
+//! Decides when the segments of a replica are compacted, as Kafka's log cleaner does.
+
+use std::io;
+use std::time::Duration;
+
+use futures::future::BoxFuture;
+use tiebeam_log::Group;
+
+use super::rewrite::Rewrite;
+use super::{Bounds, Compacted, NEW_RECORDS_MIN, Tombstones};
+use crate::Offset;
+use crate::hosting::blocking;
+use crate::partition::Partition;
+use crate::segments::segment_bytes_max;
+use crate::settings::TopicSettings;
+
+/// Compacts the segments of one replica. They record how far they are compacted; the times of waiting begin again when
+/// the node restarts.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub struct Cleaner {
+    tombstones: Tombstones,
+    /// Whether the last run is known to have left no record without a value.
+    has_no_tombstones: bool,
+    /// When records were first seen that can be compacted.
+    dirty_since_ms: Option<i64>,
+}
+
+/// The records that wait for their first compaction.
+struct Dirty {
+    records: u64,
+    bytes: u64,
+    /// Their share of the replica's bytes.
+    ratio: f64,
+    waited: Duration,
+}
+
+impl Dirty {
+    /// Kafka compacts only segments that are full or old. Here enough records count as well.
+    fn is_due(&self, settings: &TopicSettings) -> bool {
+        let is_worth_a_run = self.records >= NEW_RECORDS_MIN
+            || self.bytes >= segment_bytes_max(settings)
+            || self.waited >= settings.segment_age_max;
+        (is_worth_a_run && self.ratio >= settings.dirty_ratio_min)
+            || settings.compaction_lag_max.is_some_and(|lag_max| self.waited + settings.compaction_lag_min >= lag_max)
+    }
+}
+
+impl Cleaner {
+    /// Returns whether records without a value may be old enough to be deleted, so that [`Bounds::replicated`] counts.
+    #[must_use]
+    pub fn has_old_tombstones(&self, settings: &TopicSettings, now_ms: i64) -> bool {
+        self.tombstones.are_old(millis(settings.tombstone_retention), now_ms)
+    }
+
+    /// Compacts this node's replica of `group` if `settings` ask for it at `now_ms`. Dropping the future stops after a
+    /// segment or before.
+    ///
+    /// # Errors
+    /// If the segments can't be read or written. Those that were replaced until then stay.
+    pub fn run_if_due<'a>(
+        &'a mut self,
+        group: &'a Group<Partition>,
+        settings: &'a TopicSettings,
+        bounds: Bounds,
+        now_ms: i64,
+    ) -> BoxFuture<'a, io::Result<Option<Compacted>>> {
+        Box::pin(async move {
+            let Some((segments, moved)) = group.read(Partition::segments) else { return Ok(None) };
+            let clean = segments.compacted_to(moved.start);
+            let (keys_end, last_batch) =
+                group.read(|at| (old_end(at, settings, now_ms).min(bounds.end), at.last_batch()));
+            let records = keys_end.min(last_batch).since(clean);
+            if clean > moved.start && !self.has_no_tombstones {
+                self.tombstones.waiting.get_or_insert((clean, now_ms));
+            }
+            let mut is_due = self.tombstones.expire(millis(settings.tombstone_retention), bounds.replicated, now_ms);
+            if records > 0 {
+                let waited_ms = now_ms.saturating_sub(*self.dirty_since_ms.get_or_insert(now_ms));
+                let all = segments.bytes() + group.read(Partition::unmoved).map_or(0, |unmoved| unmoved.bytes);
+                let segments = segments.clone();
+                let bytes = all.saturating_sub(blocking(move || Ok(segments.bytes_before(clean))).await?);
+                let waited = Duration::from_millis(waited_ms.try_into().unwrap_or(0));
+                is_due |= Dirty { records, bytes, ratio: bytes as f64 / all.max(1) as f64, waited }.is_due(settings);
+            }
+            if !is_due {
+                return Ok(None);
+            }
+            if !group.shorten_log().await {
+                return Err(io::Error::other("the newest records aren't in segments yet"));
+            }
+            let expired = self.tombstones.expired;
+            let rewrite = Rewrite::new(group.clone(), segments, segment_bytes_max(settings), expired);
+            let outcome = rewrite.run(moved.start, clean..keys_end, last_batch).await?;
+            (self.has_no_tombstones, self.dirty_since_ms) = (outcome.tombstones == 0, None);
+            if outcome.tombstones > 0 {
+                self.tombstones.waiting.get_or_insert((outcome.end, now_ms));
+            }
+            Ok(Some(outcome.compacted))
+        })
+    }
+}
+
+/// Returns the offset before which all records are old enough to be compacted.
+fn old_end(partition: &Partition, settings: &TopicSettings, now_ms: i64) -> Offset {
+    let lag_ms = Some(millis(settings.compaction_lag_min)).filter(|lag_ms| *lag_ms > 0);
+    lag_ms.and_then(|lag_ms| partition.first_since(now_ms.saturating_sub(lag_ms))).unwrap_or_else(|| partition.end())
+}
+
+fn millis(duration: Duration) -> i64 {
+    duration.as_millis().try_into().unwrap_or(i64::MAX)
+}

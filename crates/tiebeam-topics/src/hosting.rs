@@ -1,0 +1,142 @@
+//! Gives the replicas of a node their [segments](crate::segments), and keeps these complete.
+//!
+//! A replica's batches reach its segments in two ways: from its own log, before each of its snapshots, and from another
+//! replica, before it installs that one's snapshot or when a segment is damaged.
+
+mod copier;
+mod mover;
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::io;
+use std::path::{Path, PathBuf};
+use std::sync::{Arc, Mutex, Weak};
+
+use tiebeam_storage::disk::Disk;
+use tiebeam_wire::GroupId;
+use tiebeam_world::lock;
+
+pub use self::copier::Copier;
+use self::mover::Mover;
+use crate::consumer::TopicPartition;
+use crate::partition::{Local, Partition};
+use crate::segments::{Segments, group_of, list_dir};
+use crate::settings::SharedSettings;
+
+/// The name of the directory for segments within a node's data directory.
+pub const TOPICS_DIR: &str = "topics";
+
+/// A directory with the segments of partitions, each in `TOPIC/PARTITION/`. Cheap to clone. All methods block.
+#[derive(Clone, Debug)]
+pub struct PartitionStore {
+    disk: Arc<dyn Disk>,
+    dir: PathBuf,
+    copier: Copier,
+    open: Arc<Mutex<BTreeMap<GroupId, Weak<Segments>>>>,
+}
+
+impl PartitionStore {
+    /// Keeps segments in `dir`, which is created with the first one.
+    pub fn new(disk: Arc<dyn Disk>, dir: impl Into<PathBuf>, copier: Copier) -> Self {
+        Self { disk, dir: dir.into(), copier, open: Arc::default() }
+    }
+
+    /// Opens the segments of a replica, and returns its empty state. The replica must be opened with clones of it.
+    ///
+    /// # Errors
+    /// The error of the disk. Damaged segments are no error; they are repaired later.
+    pub fn open(&self, name: &TopicPartition, group: GroupId, settings: SharedSettings) -> io::Result<Partition> {
+        let segments = Arc::new(Segments::open(Arc::clone(&self.disk), self.dir_of(name), group, settings.clone())?);
+        lock(&self.open).insert(group, Arc::downgrade(&segments));
+        let (tail, copier) = (Arc::default(), self.copier.clone());
+        let mover = Mover { group, segments: Arc::clone(&segments), tail: Arc::clone(&tail), copier };
+        Ok(Partition::with_local(Local {
+            settings,
+            room: None,
+            tail,
+            segments: Some(segments),
+            external: Some(Arc::new(mover)),
+        }))
+    }
+
+    /// Renames the files of `group` to `NAME.old`. Call it before a replica without a log is opened: its group may have
+    /// been founded again, with other records at the same offsets.
+    ///
+    /// # Errors
+    /// The error of the disk.
+    pub fn set_aside(&self, name: &TopicPartition, group: GroupId) -> io::Result<()> {
+        let dir = self.dir_of(name);
+        let mut names = list_dir(&*self.disk, &dir)?;
+        names.retain(|name| group_of(name) == Some(group));
+        if names.is_empty() {
+            return Ok(());
+        }
+        tracing::warn!(dir = %dir.display(), "segments have no log, and are renamed to NAME.old; hint: remove them");
+        names.iter().try_for_each(|name| self.disk.rename(&dir.join(name), &dir.join(format!("{name}.old"))))?;
+        self.disk.sync_dir(&dir)
+    }
+
+    /// Removes all files of the groups that are deleted, and the directories that are empty then. Their replicas may
+    /// still run, but write no more files.
+    ///
+    /// # Errors
+    /// The error of the disk. A repeated call continues where this one has failed.
+    pub fn remove(&self, is_deleted: impl Fn(GroupId) -> bool) -> io::Result<()> {
+        self.close(&is_deleted);
+        for (dir, names) in partition_dirs(&*self.disk, &self.dir)? {
+            let deleted: Vec<&String> = names.iter().filter(|name| group_of(name).is_some_and(&is_deleted)).collect();
+            deleted.iter().try_for_each(|name| self.disk.remove(&dir.join(name)))?;
+            if !deleted.is_empty() {
+                // They stay if they have other files.
+                dir.ancestors().take(2).for_each(|dir| drop(self.disk.remove_dir(dir)));
+            }
+        }
+        Ok(())
+    }
+
+    /// Lets the replicas of the `chosen` groups write no more files. Waits for writes that are under way.
+    pub fn close(&self, chosen: impl Fn(GroupId) -> bool) {
+        let closed: Vec<_> = lock(&self.open).extract_if(.., |group, _| chosen(*group)).collect();
+        closed.iter().filter_map(|(_, segments)| segments.upgrade()).for_each(|segments| segments.close());
+    }
+
+    fn dir_of(&self, name: &TopicPartition) -> PathBuf {
+        // These two are valid names of topics, and no other name has a percent sign.
+        let topic =
+            if matches!(&*name.topic, "." | "..") { name.topic.replace('.', "%2E") } else { name.topic.to_string() };
+        self.dir.join(topic).join(name.partition.to_string())
+    }
+}
+
+/// Opens the segments of all replicas in the directory `dir` of a stopped node, to verify them. Blocks.
+///
+/// # Errors
+/// The error of the disk.
+pub fn open_all(disk: &Arc<dyn Disk>, dir: &Path) -> io::Result<Vec<Segments>> {
+    let mut all = Vec::new();
+    for (dir, names) in partition_dirs(&**disk, dir)? {
+        for group in names.iter().filter_map(|name| group_of(name)).collect::<BTreeSet<_>>() {
+            all.push(Segments::open(Arc::clone(disk), dir.clone(), group, SharedSettings::default())?);
+        }
+    }
+    Ok(all)
+}
+
+/// Returns the directories of all partitions in `root`, each with the names of its files.
+fn partition_dirs(disk: &dyn Disk, root: &Path) -> io::Result<Vec<(PathBuf, Vec<String>)>> {
+    let mut dirs = Vec::new();
+    // Only root may read that directory of a volume.
+    for topic in list_dir(disk, root)?.into_iter().filter(|name| name != "lost+found").map(|name| root.join(name)) {
+        for dir in list_dir(disk, &topic)?.into_iter().map(|number| topic.join(number)) {
+            let names = list_dir(disk, &dir)?;
+            dirs.push((dir, names));
+        }
+    }
+    Ok(dirs)
+}
+
+/// Runs `work` on a thread of its own.
+pub(crate) async fn blocking<T: Send + 'static>(
+    work: impl FnOnce() -> io::Result<T> + Send + 'static,
+) -> io::Result<T> {
+    tiebeam_world::blocking(work).await.map_err(io::Error::other)?
+}

@@ -1,0 +1,320 @@
+//! Keeps the batches of one replica in files of their own.
+//!
+//! A segment is a file of Kafka record batches with consecutive offsets, as readers get them. It has an index by offset
+//! and by time. Only committed batches get here, so a segment is never cut back. Replicas divide the same batches into
+//! segments independently of each other.
+//!
+//! | Event | Result |
+//! |---|---|
+//! | a start | reads the ends of each index, and the batches that were written after its last entry |
+//! | a torn write | the segment is sealed; the batches are appended again from the log |
+//! | a damaged or missing index | it is rebuilt from the segment |
+//! | a damaged or missing segment | reads of these offsets fail, and [`Segments::first_missing`] names them for a repair |
+//! | a crash while segments are replaced | the new segment counts if it is complete, and otherwise the old ones |
+//!
+//! No file stays open, so the number of partitions isn't limited by that of file handles.
+
+mod append;
+mod draft;
+mod files;
+mod index;
+mod list;
+mod segment;
+#[cfg(test)]
+mod tests;
+mod writer;
+
+use std::io;
+use std::ops::Range;
+use std::path::{Path, PathBuf};
+use std::sync::{Arc, Mutex, MutexGuard, RwLock};
+
+use tiebeam_storage::disk::{Disk, is_shortage};
+use tiebeam_wire::GroupId;
+use tiebeam_world::{lock, read_lock, write_lock};
+
+pub(crate) use self::append::segment_bytes_max;
+pub(crate) use self::draft::Draft;
+use self::files::{DRAFT, Files, INDEX, LOG, SegmentId};
+pub(crate) use self::files::{group_of, list as list_dir};
+use self::index::Header;
+pub use self::list::Missing;
+use self::list::SegmentList;
+use self::segment::{ReadFailure, Segment, State};
+use crate::Offset;
+use crate::batch::StoredBatch;
+use crate::settings::SharedSettings;
+
+/// The segments of one replica.
+#[derive(Debug)]
+pub struct Segments {
+    files: Files,
+    settings: SharedSettings,
+    list: RwLock<SegmentList>,
+    /// Locked while files change. Readers don't wait for it.
+    changes: Mutex<Changes>,
+}
+
+#[derive(Debug)]
+struct Changes {
+    next_generation: u64,
+    /// Whether the partition was deleted or the node has stopped, so that no file may be created.
+    is_closed: bool,
+}
+
+/// Describes a segment.
+#[derive(Clone, Debug, PartialEq, Eq)]
+#[non_exhaustive]
+pub struct SegmentInfo {
+    /// Its offsets.
+    pub offsets: Range<Offset>,
+    /// The size of its batches.
+    pub bytes: u64,
+    /// The largest timestamp of its records, in milliseconds since 1970; -1 if none has one.
+    pub max_timestamp_ms: i64,
+    /// When it was created, by this node's clock.
+    pub created_ms: i64,
+}
+
+/// Why batches can't be read from this replica's segments. Another replica may have them.
+#[derive(Debug, thiserror::Error)]
+#[non_exhaustive]
+pub enum SegmentError {
+    /// No segment has the offset.
+    #[error("no segment in {} has offset {offset}", dir.display())]
+    Missing {
+        /// The partition's directory.
+        dir: PathBuf,
+        /// The offset.
+        offset: Offset,
+    },
+    /// The segment is damaged, or the system lacks file handles or memory.
+    #[error("segment {} can't be read", path.display())]
+    Unreadable {
+        /// The segment.
+        path: PathBuf,
+        /// Why.
+        #[source]
+        source: io::Error,
+    },
+}
+
+impl Segments {
+    /// Opens the segments of `group` in `dir`, which need not exist, and completes what a crash has interrupted. Blocks.
+    pub(crate) fn open(
+        disk: Arc<dyn Disk>,
+        dir: PathBuf,
+        group: GroupId,
+        settings: SharedSettings,
+    ) -> io::Result<Self> {
+        let (files, mut list) = (Files { disk, dir, group }, SegmentList::default());
+        let found = files.list()?;
+        for &(id, extension) in &found {
+            if extension == DRAFT || (extension == INDEX && found.binary_search(&(id, LOG)).is_err()) {
+                files.remove(id, extension)?;
+            } else if extension == LOG {
+                let segment = writer::recover(&files, id, settings.get().index_interval_bytes)?;
+                // One without an intact batch stays on the disk if it has bytes, since they may be damaged records.
+                if segment.blocks > 0 && list.accepts(&segment) {
+                    list.insert(segment).iter().try_for_each(|old| files.remove_segment(old.id))?;
+                } else if segment.blocks > 0 || segment.state == State::Open {
+                    files.remove_segment(id)?;
+                }
+            }
+        }
+        let next_generation = found.last().map_or(0, |(id, _)| id.generation + 1);
+        Ok(Self { files, settings, list: list.into(), changes: Changes { next_generation, is_closed: false }.into() })
+    }
+
+    /// Returns the directory of the segments.
+    #[must_use]
+    pub fn dir(&self) -> &Path {
+        &self.files.dir
+    }
+
+    /// Returns the offset after the last segment; 0 if there is none.
+    #[must_use]
+    pub fn end(&self) -> Offset {
+        read_lock(&self.list).all().last().map_or(Offset::ZERO, Segment::end)
+    }
+
+    /// Returns the size of all segments.
+    #[must_use]
+    pub fn bytes(&self) -> u64 {
+        read_lock(&self.list).all().iter().map(|segment| segment.whole.bytes).sum()
+    }
+
+    /// Returns the segments that have every offset from `offset` on, up to the first gap.
+    #[must_use]
+    pub fn consecutive_from(&self, offset: Offset) -> Vec<SegmentInfo> {
+        let describe = |segment: &Segment| SegmentInfo {
+            offsets: segment.base()..segment.end(),
+            bytes: segment.whole.bytes,
+            max_timestamp_ms: segment.whole.max_timestamp_ms,
+            created_ms: segment.header.created_ms,
+        };
+        read_lock(&self.list).consecutive_from(offset).map(describe).collect()
+    }
+
+    /// Returns the first of the `wanted` offsets that no segment has, or whose segment has failed a read.
+    #[must_use]
+    pub fn first_missing(&self, wanted: Range<Offset>) -> Option<Missing> {
+        read_lock(&self.list).first_missing(wanted)
+    }
+
+    /// Returns the offset after the first segment; `None` if there is no segment.
+    #[must_use]
+    pub fn first_end(&self) -> Option<Offset> {
+        read_lock(&self.list).all().first().map(Segment::end)
+    }
+
+    /// Removes the segments that end at or before `start`. Blocks.
+    ///
+    /// # Errors
+    /// The error of the disk. A repeated call continues where this one has failed.
+    pub fn remove_before(&self, start: Offset) -> io::Result<()> {
+        let _changes = self.changes()?;
+        // This also finds files without an intact batch, which aren't in the list.
+        for (id, _) in self.files.list()?.into_iter().filter(|(id, extension)| *extension == LOG && id.base < start) {
+            if write_lock(&self.list).get_mut(id).is_none_or(|segment| segment.end() <= start) {
+                self.files.remove_segment(id)?;
+                write_lock(&self.list).remove(id);
+            }
+        }
+        Ok(())
+    }
+
+    /// Verifies about `bytes_max` bytes of batches from the one that holds `offset` on, and returns the offset at which
+    /// to continue. Blocks.
+    ///
+    /// # Errors
+    /// [`SegmentError`]. [`Segments::first_missing`] names a damaged segment from then on.
+    pub fn verify(&self, offset: Offset, bytes_max: usize) -> Result<Offset, SegmentError> {
+        Ok(self.read(offset, bytes_max)?.last().map_or(offset, StoredBatch::end))
+    }
+
+    /// Verifies all segments and that there is no gap between them, and returns their offsets. Blocks.
+    ///
+    /// # Errors
+    /// The first [`SegmentError`].
+    pub fn verify_all(&self) -> Result<Range<Offset>, SegmentError> {
+        let start = read_lock(&self.list).all().first().map_or(Offset::ZERO, Segment::base);
+        let (mut next, end) = (start, self.end());
+        while next < end {
+            next = self.verify(next, 1024 * 1024)?;
+        }
+        Ok(start..end)
+    }
+
+    /// Reads verified batches of one segment, from the one that holds `offset` on: at least one, and beyond that at
+    /// most `bytes_max`. Blocks.
+    pub(crate) fn read(&self, offset: Offset, bytes_max: usize) -> Result<Vec<StoredBatch>, SegmentError> {
+        let mut is_rebuilt = false;
+        loop {
+            let missing = || SegmentError::Missing { dir: self.files.dir.clone(), offset };
+            let segment = self.find(offset).ok_or_else(missing)?;
+            let source = match segment.read(&self.files, offset, bytes_max) {
+                Ok(batches) => return Ok(batches),
+                // It was removed or replaced meanwhile.
+                Err(_) if self.find(offset).is_none_or(|now| now.id != segment.id) => continue,
+                Err(ReadFailure::Index(error)) if !is_shortage(&error) && !std::mem::replace(&mut is_rebuilt, true) => {
+                    match self.rebuild_index(segment.id) {
+                        Ok(()) => continue,
+                        Err(error) => error,
+                    }
+                }
+                Err(ReadFailure::Index(error) | ReadFailure::Batches(error)) => error,
+            };
+            if !is_shortage(&source) {
+                self.set_state(segment.id, State::Damaged);
+            }
+            return Err(SegmentError::Unreadable { path: self.files.path(segment.id, LOG), source });
+        }
+    }
+
+    /// Returns an offset at or after `from`, so that no record in between has `timestamp_ms` or a later time. It is at
+    /// most a block before the first such record, if the segments have one. Reads an index.
+    pub(crate) fn skip_before(&self, from: Offset, timestamp_ms: i64) -> Offset {
+        let (mut next, list) = (from, read_lock(&self.list));
+        let is_earlier = |entry: index::Entry| entry.max_timestamp_ms < timestamp_ms;
+        let passed = |segment: &&Segment| is_earlier(segment.whole).then(|| next = segment.end()).is_some();
+        let found = list.consecutive_from(from).skip_while(passed).copied().next();
+        drop(list);
+        let skipped =
+            found.and_then(|segment| Some(segment.skip_blocks(&self.files, is_earlier).ok()?.end.min(segment.end())));
+        next.max(skipped.unwrap_or_default())
+    }
+
+    /// Returns the offset before which compactions have left one record for each key, from `start` on.
+    pub(crate) fn compacted_to(&self, start: Offset) -> Offset {
+        let mut clean = start;
+        for segment in read_lock(&self.list).consecutive_from(start) {
+            clean = clean.max(segment.header.compacted_to.min(segment.end()));
+            if clean < segment.end() {
+                break;
+            }
+        }
+        clean
+    }
+
+    /// Returns the size of the batches before `offset`, exact to a block. Reads an index.
+    pub(crate) fn bytes_before(&self, offset: Offset) -> u64 {
+        let within =
+            self.find(offset).and_then(|found| found.skip_blocks(&self.files, |entry| entry.end <= offset).ok());
+        let list = read_lock(&self.list);
+        let earlier = list.all().iter().take_while(|segment| segment.end() <= offset);
+        earlier.map(|segment| segment.whole).chain(within).map(|entry| entry.bytes).sum()
+    }
+
+    /// Lets the next batch begin a new segment, so that the present ones can be replaced. Blocks.
+    pub(crate) fn seal(&self) -> io::Result<()> {
+        let _changes = self.changes()?;
+        let last = read_lock(&self.list).all().last().copied();
+        last.iter().for_each(|last| self.set_state(last.id, State::Sealed));
+        Ok(())
+    }
+
+    /// Refuses all further changes. Waits for one that is under way.
+    pub(crate) fn close(&self) {
+        lock(&self.changes).is_closed = true;
+    }
+
+    fn changes(&self) -> io::Result<MutexGuard<'_, Changes>> {
+        let changes = lock(&self.changes);
+        if changes.is_closed { Err(io::Error::other("the partition is closed")) } else { Ok(changes) }
+    }
+
+    fn find(&self, offset: Offset) -> Option<Segment> {
+        read_lock(&self.list).consecutive_from(offset).next().copied()
+    }
+
+    /// A damaged segment stays damaged.
+    fn set_state(&self, id: SegmentId, state: State) {
+        if let Some(segment) = write_lock(&self.list).get_mut(id).filter(|segment| segment.state != State::Damaged) {
+            segment.state = state;
+        }
+    }
+
+    fn rebuild_index(&self, id: SegmentId) -> io::Result<()> {
+        let _changes = self.changes()?;
+        tracing::warn!(index = %self.files.path(id, INDEX).display(), "index can't be read, and is rebuilt");
+        let mut rebuilt = writer::rebuild_index(&self.files, id, self.settings.get().index_interval_bytes)?;
+        let mut list = write_lock(&self.list);
+        match list.get_mut(id) {
+            Some(segment) if rebuilt.blocks > 0 => {
+                (rebuilt.whole.end, rebuilt.state) = (rebuilt.end().min(segment.end()), State::Sealed);
+                *segment = rebuilt;
+            }
+            _ => list.remove(id),
+        }
+        Ok(())
+    }
+}
+
+impl Changes {
+    fn new_segment(&mut self, base: Offset) -> Segment {
+        self.next_generation += 1;
+        let header = Header { created_ms: tiebeam_world::wall_clock_ms(), compacted_to: Offset::ZERO };
+        Segment::empty(SegmentId { generation: self.next_generation - 1, base }, header)
+    }
+}
