@@ -69,6 +69,7 @@ sim: ## run SEEDS seeds of clusters with actors, keys, topics and workflows on v
 
 power: ## simulate a power loss at every write of SEEDS random workloads, and check the recovery
 	POWER_SEEDS=$(SEEDS) cargo test --release --locked -p tiebeam-storage --test it power -- --nocapture
+	cargo test --release --locked -p tiebeam-topics power
 
 oracle: ## run SCENARIOS random scenarios of each kind on real OTP and on Tiebeam, and compare what can be seen
 	scripts/setup-tests.sh

@@ -19,6 +19,8 @@ MUTATIONS = [
     ("vote-without-memory", "a replica votes after it has lost its disk", "tiebeam-log", "replica_that_lost_its_disk_does_not_vote"),
     ("read-without-majority", "a leader answers reads without asking a majority", "tiebeam-log", "leader_that_is_cut_off_answers_no_reads"),
     ("forget-sequence", "a partition forgets what a producer has sent", "tiebeam-topics", "records_are_kept_once_and_in_order_though_answers_are_lost"),
+    ("segment-without-sync", "the log is purged before its records are on the disk in segments", "tiebeam-topics", "power_loss_at_every_moment_of_a_migration_keeps_the_records"),
+    ("snapshot-without-segments", "a replica continues from a snapshot without its records", "tiebeam-topics", "lagging_replica_copies_the_segments_at_its_rate_before_it_continues"),
     ("commit-without-state", "a consumer's offset is committed without its state", "tiebeam-topics", "each_record_counts_once_though_two_consumers_run"),
     ("end-leases-early", "keys go before their lease has ended", "tiebeam-kv", "keys_stay_as_long_as_their_lease_is_kept"),
     ("skip-change", "a watch misses a change", "tiebeam-kv", "watch_misses_nothing_while_leaders_change"),

@@ -41,6 +41,12 @@ groups:
         annotations:
           summary: "Node {{ $labels.instance }} has no room for records, so its partitions refuse them"
           todo: Free space, delete a topic, or lower its limits; see docs/operations/disks.md.
+      - alert: TiebeamSegmentDamaged
+        expr: tiebeam_topics_damaged_replicas > 0
+        for: 10m
+        annotations:
+          summary: "Node {{ $labels.instance }} has a damaged segment that it can't copy from another replica"
+          todo: Its log names the partition; see docs/operations/disks.md.
       - alert: TiebeamDiskAlmostFull
         expr: tiebeam_storage_disk_free_bytes / tiebeam_storage_disk_bytes < 0.1
         for: 10m

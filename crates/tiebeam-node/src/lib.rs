@@ -62,7 +62,7 @@ pub use app::{AppError, Application};
 pub use client::Client;
 pub use config::{
     AccessSection, ChaosSection, ClusterSection, Config, ConfigError, HttpsSection, JoinSection, KafkaSection,
-    ListenSection, NAME_BYTES_MAX, NodeSection, TasksSection, TlsSection, TracesSection,
+    ListenSection, NAME_BYTES_MAX, NodeSection, TasksSection, TlsSection, TopicsSection, TracesSection,
 };
 pub use data_dir::DataDirError;
 pub use embedded::EmbeddedError;

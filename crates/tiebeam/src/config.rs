@@ -21,5 +21,5 @@ pub use tiebeam_node::toml;
 #[doc(inline)]
 pub use tiebeam_node::{
     AccessSection, ChaosSection, ClusterSection, Config, ConfigError, HttpsSection, JoinSection, KafkaSection,
-    ListenSection, NodeSection, TasksSection, TlsSection, TracesSection, local,
+    ListenSection, NodeSection, TasksSection, TlsSection, TopicsSection, TracesSection, local,
 };
