@@ -34,7 +34,6 @@ NOT_APPLICABLE = {
         "test_alter_partition_reassignments": "the cluster chooses where replicas are",
         "test_list_partition_reassignments": "the cluster chooses where replicas are",
         "test_describe_configs_broker_resource_returns_configs": "settings of nodes are read-only",
-        "test_kafka_consumer_unsupported_encoding": "records are sent without compression",
         "test_transactional_producer_offsets": "offsets have no leader epoch",
         "TestSSLConnection": "starts a broker of its own",
         "test_sasl_integration": "starts a broker of its own",

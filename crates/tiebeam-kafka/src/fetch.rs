@@ -174,7 +174,7 @@ impl Broker {
     ) -> Result<Fetched, ResponseError> {
         let from = u64::try_from(offset).ok().and_then(Offset::new).ok_or(ResponseError::OffsetOutOfRange)?;
         let mut reader = self.topics.reader(partition, bytes_max as u32);
-        let batches = reader.fetch(from, wait).await.map_err(|error| {
+        let batches = reader.fetch_encoded(from, wait).await.map_err(|error| {
             tracing::debug!(%error, "partition can't be read for a Kafka client");
             ResponseError::NotLeaderOrFollower
         })?;

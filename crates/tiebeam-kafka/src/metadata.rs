@@ -1,6 +1,7 @@
 //! Lists brokers and topics, and finds coordinators.
 
 use std::collections::{BTreeMap, HashSet};
+use std::sync::Arc;
 
 use kafka_protocol::ResponseError;
 use kafka_protocol::messages::describe_cluster_response::DescribeClusterBroker;
@@ -13,8 +14,9 @@ use kafka_protocol::messages::{
     MetadataResponse, TopicName,
 };
 use kafka_protocol::protocol::StrBytes;
-use tiebeam_topics::catalog::{PartitionMeta, Retention, TopicError, TopicMeta};
+use tiebeam_topics::catalog::{PartitionMeta, TopicError, TopicMeta};
 use tiebeam_topics::partition_of;
+use tiebeam_topics::settings::TopicSettings;
 use tiebeam_wire::NodeId;
 
 use crate::broker::Broker;
@@ -30,18 +32,17 @@ const ALL_IS_NULL: i16 = 1;
 impl Broker {
     /// Finds a partition.
     pub(crate) async fn partition(&self, topic: &str, partition: i32) -> Result<PartitionMeta, ResponseError> {
-        Ok(self.partition_and_retention(topic, partition).await?.0)
+        Ok(self.partition_and_settings(topic, partition).await?.0)
     }
 
-    pub(crate) async fn partition_and_retention(
+    pub(crate) async fn partition_and_settings(
         &self,
         topic: &str,
         partition: i32,
-    ) -> Result<(PartitionMeta, Retention), ResponseError> {
-        let mut found = self.topics.find(topic).await.map_err(|error| code_of(&error))?;
-        let at = usize::try_from(partition).ok().filter(|at| *at < found.partitions.len());
-        let at = at.ok_or(ResponseError::UnknownTopicOrPartition)?;
-        Ok((found.partitions.swap_remove(at), found.retention))
+    ) -> Result<(PartitionMeta, Arc<TopicSettings>), ResponseError> {
+        let entry = self.topics.entry(topic).await.map_err(|error| code_of(&error))?;
+        let found = usize::try_from(partition).ok().and_then(|at| entry.meta.partitions.get(at));
+        Ok((found.ok_or(ResponseError::UnknownTopicOrPartition)?.clone(), Arc::clone(&entry.settings)))
     }
 
     pub(crate) async fn metadata(&self, request: MetadataRequest, version: i16) -> MetadataResponse {

@@ -42,7 +42,7 @@ impl Counters {
         };
         let help = "Records from Kafka's clients that are kept.";
         counter("tiebeam_kafka_produced_records_total", help, &self.produced_records);
-        let help = "Size of the records from Kafka's clients that are kept, without compression.";
+        let help = "Size of the records from Kafka's clients as they are stored.";
         counter("tiebeam_kafka_produced_bytes_total", help, &self.produced_bytes);
         let help = "Size of the records that Kafka's clients fetched.";
         counter("tiebeam_kafka_fetched_bytes_total", help, &self.fetched_bytes);

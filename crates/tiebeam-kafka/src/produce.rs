@@ -1,5 +1,6 @@
 //! Appends the records of Kafka's producers.
 
+mod checks;
 mod locks;
 
 use std::collections::HashMap;
@@ -17,16 +18,18 @@ use kafka_protocol::messages::{
     InitProducerIdRequest, InitProducerIdResponse, ProduceRequest, ProduceResponse, ProducerId,
 };
 use kafka_protocol::protocol::StrBytes;
-use tiebeam_topics::Offset;
-use tiebeam_topics::batch::{ProducerStamp, RecordBatch};
-use tiebeam_topics::catalog::{PartitionMeta, Retention};
+use tiebeam_topics::batch::{EncodedBatch, ProducerStamp};
+use tiebeam_topics::catalog::PartitionMeta;
 use tiebeam_topics::partition::{AppendReply, Full};
+use tiebeam_topics::settings::{TimestampType, TopicSettings};
+use tiebeam_topics::{Offset, TimestampLimits};
 use tokio::sync::OwnedSemaphorePermit;
 
+use self::checks::{Rejected, check_keys, check_timestamps};
 pub(crate) use self::locks::AppendLocks;
 use crate::broker::Broker;
 use crate::frames::shrink;
-use crate::records::{self, InvalidRecords, Kind, UNCOMPRESSED_BYTES_MAX};
+use crate::records::{self, Format, InvalidRecords, Kind, UNCOMPRESSED_BYTES_MAX};
 use crate::transactions::staged::check_not_internal;
 
 /// The longest time to wait for a partition. Longer timeouts of producers are lowered to it.
@@ -36,15 +39,19 @@ const TIMEOUT_MAX: Duration = Duration::from_secs(60);
 /// other connections.
 const INLINE_BYTES_MAX: usize = 64 * 1024;
 
-/// The most refused records of a partition that an answer lists.
-const REJECTED_MAX: usize = 1_000;
+/// Where and when a partition has stored records, as far as that is known.
+#[derive(Clone, Copy, Default)]
+pub(crate) struct Stored {
+    base_offset: Option<Offset>,
+    /// The time that the records got. Unknown for a repetition, whose first attempt set the time.
+    append_time_ms: Option<i64>,
+}
 
 /// Why records were not stored, or possibly not.
 pub(crate) struct Failure {
     code: ResponseError,
     reason: Option<String>,
-    /// The numbers of the records that the partition doesn't take, at most [`REJECTED_MAX`]. Empty if the failure
-    /// concerns all records.
+    /// The numbers of the records that the partition doesn't take. Empty if the failure concerns all records.
     rejected: Vec<i32>,
 }
 
@@ -63,6 +70,12 @@ impl From<ResponseError> for Failure {
 impl From<InvalidRecords> for Failure {
     fn from(InvalidRecords { code, reason }: InvalidRecords) -> Self {
         Self { code, reason: Some(reason), rejected: Vec::new() }
+    }
+}
+
+impl From<Rejected> for Failure {
+    fn from(Rejected { code, reason, numbers }: Rejected) -> Self {
+        Self { code, reason: Some(reason), rejected: numbers }
     }
 }
 
@@ -85,9 +98,7 @@ impl Broker {
                 let appended = match &transaction {
                     // Their order would be undefined, and each would have the limits of a partition to itself.
                     _ if mentions[&(name.clone(), data.index)] > 1 => Err(ResponseError::InvalidRequest.into()),
-                    Some(id) => {
-                        self.append_in_transaction(id, (&name, data.index), records, timeout).await.map(|()| None)
-                    }
+                    Some(id) => self.append_in_transaction(id, (&name, data.index), records, timeout).await,
                     None => self.append(&name, data.index, records, timeout).await,
                 };
                 self.partition_response(&name, data.index, appended)
@@ -103,11 +114,12 @@ impl Broker {
         &self,
         topic: &str,
         partition: i32,
-        appended: Result<Option<Offset>, Failure>,
+        appended: Result<Stored, Failure>,
     ) -> PartitionProduceResponse {
         let answer = PartitionProduceResponse::default().with_index(partition).with_log_append_time_ms(-1);
         match appended {
-            Ok(base_offset) => {
+            Ok(Stored { base_offset, append_time_ms }) => {
+                let answer = answer.with_log_append_time_ms(append_time_ms.unwrap_or(-1));
                 answer.with_base_offset(base_offset.map_or(-1, |offset| offset.get() as i64)).with_log_start_offset(-1)
             }
             Err(Failure { code, reason, rejected }) => {
@@ -128,59 +140,64 @@ impl Broker {
         }
     }
 
-    /// Returns the offset of the first record, as [`Broker::append_batches`] does.
-    async fn append(
-        &self,
-        topic: &str,
-        partition: i32,
-        records: Bytes,
-        timeout: Duration,
-    ) -> Result<Option<Offset>, Failure> {
+    async fn append(&self, topic: &str, partition: i32, records: Bytes, timeout: Duration) -> Result<Stored, Failure> {
         check_not_internal(topic)?;
-        let (partition, retention) = self.partition_and_retention(topic, partition).await?;
-        let (batches, _memory) = self.unpack(records, Kind::Plain, retention).await?;
+        let (partition, settings) = self.partition_and_settings(topic, partition).await?;
+        let (mut batches, _memory) = self.unpack(records, Kind::Plain, &settings, timeout).await?;
+        if settings.timestamp_type == TimestampType::Broker {
+            let now_ms = self.clock.now_ms();
+            batches = batches.into_iter().map(|batch| batch.with_append_time(now_ms)).collect();
+        }
         let count = batches.iter().map(|batch| u64::from(batch.records_count())).sum();
         let bytes = size(&batches) as u64;
-        let first = self.append_batches(&partition, batches, timeout).await?;
+        let stored = self.append_batches(&partition, batches, timeout).await?;
         self.counters.produced_records.fetch_add(count, Ordering::Relaxed);
         self.counters.produced_bytes.fetch_add(bytes, Ordering::Relaxed);
-        Ok(first)
+        Ok(stored)
     }
 
-    /// Stages records until their transaction ends. They have no offsets before that.
+    /// Stages records until their transaction ends. They get their offsets, and the cluster's time, at the commit.
     async fn append_in_transaction(
         &self,
         id: &str,
         (topic, partition): (&str, i32),
         records: Bytes,
         timeout: Duration,
-    ) -> Result<(), Failure> {
+    ) -> Result<Stored, Failure> {
         check_not_internal(topic)?;
-        let (_, retention) = self.partition_and_retention(topic, partition).await?;
-        let (batches, _memory) = self.unpack(records, Kind::Transaction, retention).await?;
-        self.stage_batches(id, (topic, partition), batches, timeout).await.map_err(|code| match code {
+        let (_, settings) = self.partition_and_settings(topic, partition).await?;
+        let (batches, _memory) = self.unpack(records, Kind::Transaction, &settings, timeout).await?;
+        let staged = self.stage_batches(id, (topic, partition), batches, timeout).await;
+        staged.map(|()| Stored::default()).map_err(|code| match code {
             // Not all producers retry a batch after the code of a coordinator.
             ResponseError::CoordinatorNotAvailable => ResponseError::RequestTimedOut.into(),
             code => code.into(),
         })
     }
 
-    /// Reads the batches that a producer sent. Returns them with the permit for their memory if they were compressed.
+    /// Reads the batches that a producer sent, and checks them against the topic's settings. Returns them with the
+    /// permit for their memory if they were compressed.
     async fn unpack(
         &self,
         records: Bytes,
         kind: Kind,
-        retention: Retention,
-    ) -> Result<(Vec<RecordBatch>, Option<OwnedSemaphorePermit>), Failure> {
+        settings: &TopicSettings,
+        timeout: Duration,
+    ) -> Result<(Vec<EncodedBatch>, Option<OwnedSemaphorePermit>), Failure> {
+        let version = self.topics.cluster_version(timeout).await.map_err(|_| ResponseError::RequestTimedOut)?;
+        let (format, retention) = (Format::new(kind, settings, version), settings.retention);
+        let timestamps = TimestampLimits::of(settings, || self.clock.now_ms());
         let mut memory = match records::is_compressed(&records) {
             // The records exist twice for a moment: decompressed, and in their new batches.
             true => Some(self.unpack_memory.acquire(2 * UNCOMPRESSED_BYTES_MAX).await),
             false => None,
         };
-        let is_quick = memory.is_none() && records.len() <= INLINE_BYTES_MAX;
+        let is_quick = memory.is_none() && !format.compresses() && records.len() <= INLINE_BYTES_MAX;
         let read = move || {
-            let batches = records::read_batches(records, kind)?;
+            let batches = records::read_batches(records, format)?;
             check_keys(&batches, retention)?;
+            check_timestamps(&batches, timestamps)?;
+            let batches: Vec<EncodedBatch> = batches.into_iter().map(EncodedBatch::from).collect();
             if let Some(memory) = &mut memory {
                 shrink(memory, size(&batches));
             }
@@ -194,16 +211,16 @@ impl Broker {
 
     /// Appends batches in order, and returns the offset of the first record if all others follow it directly.
     ///
-    /// Returns nothing if the partition stored a batch before and has forgotten its offset, or if the batches took
+    /// Returns no offset if the partition stored a batch before and has forgotten its offset, or if the batches took
     /// several commands and a record that didn't come through this broker got in between.
     pub(crate) async fn append_batches(
         &self,
         partition: &PartitionMeta,
-        batches: Vec<RecordBatch>,
+        batches: Vec<EncodedBatch>,
         timeout: Duration,
-    ) -> Result<Option<Offset>, Failure> {
+    ) -> Result<Stored, Failure> {
         let lock = self.append_locks.of(partition.group);
-        let count_appendable = async |batches: &[RecordBatch]| {
+        let count_appendable = async |batches: &[EncodedBatch]| {
             self.topics.count_appendable(batches, timeout).await.map_err(|_| ResponseError::RequestTimedOut)
         };
         let is_single = count_appendable(&batches).await? == batches.len();
@@ -215,6 +232,7 @@ impl Broker {
         };
         let _guards = tiebeam_world::timeout(timeout, guards).await.map_err(|_| ResponseError::RequestTimedOut)?;
         let (mut appended, mut rest, mut count_max) = (Vec::new(), &batches[..], usize::MAX);
+        let mut append_time_ms = batches.first().and_then(EncodedBatch::append_time_ms);
         while !rest.is_empty() {
             let (first, others) = rest.split_at(count_appendable(rest).await?.clamp(1, count_max));
             match self.append_at_once(partition, first, timeout).await {
@@ -222,59 +240,47 @@ impl Broker {
                 Err(failure) if failure.code == ResponseError::OutOfOrderSequenceNumber && first.len() > 1 => {
                     count_max = 1;
                 }
-                offset => {
-                    appended.push((offset?, first.iter().map(RecordBatch::records_count).sum()));
+                stored => {
+                    let stored = stored?;
+                    append_time_ms = append_time_ms.and(stored.append_time_ms);
+                    appended.push((stored.base_offset, first.iter().map(EncodedBatch::records_count).sum()));
                     rest = others;
                 }
             }
         }
-        Ok(first_if_consecutive(&appended))
+        Ok(Stored { base_offset: first_if_consecutive(&appended), append_time_ms })
     }
 
     async fn append_at_once(
         &self,
         partition: &PartitionMeta,
-        batches: &[RecordBatch],
+        batches: &[EncodedBatch],
         timeout: Duration,
-    ) -> Result<Option<Offset>, Failure> {
-        let Some(client) = batches.first().and_then(RecordBatch::producer) else {
-            return append_result(self.topics.append_all(partition, batches, timeout).await);
+    ) -> Result<Stored, Failure> {
+        let append_time_ms = batches.first().and_then(EncodedBatch::append_time_ms);
+        let Some(client) = batches.first().and_then(EncodedBatch::producer) else {
+            return append_result(self.topics.append_all(partition, batches, timeout).await, append_time_ms);
         };
         let mut has_reopened = false;
         loop {
             let ProducerStamp { id, epoch, .. } =
                 self.producers.translate(&self.topics, partition, client, timeout).await?;
-            let stamp = |batch: &RecordBatch| {
+            let stamp = |batch: &EncodedBatch| {
                 batch.clone().with_producer(batch.producer().map(|stamp| ProducerStamp { id, epoch, ..stamp }))
             };
-            let stamped: Vec<RecordBatch> = batches.iter().map(stamp).collect();
+            let stamped: Vec<EncodedBatch> = batches.iter().map(stamp).collect();
             match self.topics.append_all(partition, &stamped, timeout).await {
                 // The partition may have forgotten an idle producer when it reached its limit.
                 Ok(AppendReply::Fenced { .. }) if !std::mem::replace(&mut has_reopened, true) => {
                     self.producers.forget(partition, client);
                 }
-                reply => return append_result(reply),
+                reply => return append_result(reply, append_time_ms),
             }
         }
     }
 }
 
-/// Refuses records without a key for a compacted topic, as Kafka does: nothing could ever replace them.
-fn check_keys(batches: &[RecordBatch], retention: Retention) -> Result<(), Failure> {
-    if !retention.compact {
-        return Ok(());
-    }
-    let records = batches.iter().flat_map(RecordBatch::records);
-    let keyless = (0..).zip(records).filter(|(_, record)| record.key.is_none());
-    let rejected: Vec<i32> = keyless.map(|(number, _)| number).take(REJECTED_MAX).collect();
-    if rejected.is_empty() {
-        return Ok(());
-    }
-    let reason = "records of a compacted topic need a key".to_owned();
-    Err(Failure { code: ResponseError::InvalidRecord, reason: Some(reason), rejected })
-}
-
-fn size(batches: &[RecordBatch]) -> usize {
+fn size(batches: &[EncodedBatch]) -> usize {
     batches.iter().map(|batch| batch.bytes().len()).sum()
 }
 
@@ -299,10 +305,10 @@ pub(crate) fn init_producer(request: &InitProducerIdRequest) -> InitProducerIdRe
     answer.with_producer_id(ProducerId(id)).with_producer_epoch(epoch)
 }
 
-fn append_result(reply: Result<AppendReply, String>) -> Result<Option<Offset>, Failure> {
+fn append_result(reply: Result<AppendReply, String>, append_time_ms: Option<i64>) -> Result<Stored, Failure> {
     match reply {
-        Ok(AppendReply::Appended { base_offset }) => Ok(Some(base_offset)),
-        Ok(AppendReply::Duplicate { base_offset }) => Ok(base_offset),
+        Ok(AppendReply::Appended { base_offset }) => Ok(Stored { base_offset: Some(base_offset), append_time_ms }),
+        Ok(AppendReply::Duplicate { base_offset }) => Ok(Stored { base_offset, append_time_ms: None }),
         // The partition has forgotten the producer, since its records were deleted or it was idle for long. It may
         // start again.
         Ok(AppendReply::OutOfOrder { expected: 0 }) => Err(ResponseError::UnknownProducerId.into()),

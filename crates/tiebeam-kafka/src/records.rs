@@ -1,27 +1,27 @@
 //! Converts the batches of Kafka's producers to those that partitions store.
 //!
-//! A partition keeps batches in Kafka's own format, but without compression. A batch that is not compressed is
-//! therefore kept byte for byte. Any other is unpacked, and its records are put into as many batches as they need.
+//! A partition keeps batches in Kafka's own format, so a batch is kept byte for byte if its topic allows that. If the
+//! topic names another codec, the batch gets that one. If it exceeds a limit, its records are put into as many batches
+//! as they need.
 
-mod compression;
-
-use bytes::{Buf, Bytes};
+use bytes::{Buf, Bytes, BytesMut};
 use kafka_protocol::ResponseError;
 use tiebeam_topics::batch::{
-    BATCH_BYTES_MAX, BATCH_HEADER_BYTES, BATCH_RECORDS_MAX, BatchBuilder, BatchError, ProducerStamp, PushError,
-    RecordBatch, SEQUENCE_MODULUS, iter_records,
+    BATCH_BYTES_MAX, BATCH_HEADER_BYTES, BATCH_RECORDS_MAX, BatchBuilder, BatchError, Compression, DecompressError,
+    ProducerStamp, PushError, RecordBatch, SEQUENCE_MODULUS, iter_records,
 };
-use tiebeam_wire::checksum;
+use tiebeam_topics::settings::TopicSettings;
+use tiebeam_wire::{ClusterVersion, checksum};
 use tiebeam_world::error_chain;
 
-pub(crate) use self::compression::UNCOMPRESSED_BYTES_MAX;
-use self::compression::decompress;
-use crate::transactions::staged::STAGED_BATCH_BYTES_MAX;
+use crate::transactions::staged::STAGING_BYTES;
+
+/// The most bytes that the batches for a partition in one request may decompress to.
+pub(crate) const UNCOMPRESSED_BYTES_MAX: usize = 32 * 1024 * 1024;
 
 /// The batch format of Kafka 0.11 and newer.
 const MAGIC: u8 = 2;
-/// The bits of the attributes that name the compression.
-const COMPRESSION: u16 = 0b111;
+const COMPRESSION: u16 = Compression::ATTRIBUTE_BITS;
 const TRANSACTION: u16 = 1 << 4;
 /// The checksum covers the batch from this byte on.
 pub(crate) const CHECKED: usize = 21;
@@ -30,16 +30,33 @@ pub(crate) const CHECKED: usize = 21;
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Kind {
     Plain,
-    /// Parts of a transaction. The converted batches have no transaction flag, and a slightly lower size limit.
+    /// Parts of a transaction. The converted batches have no transaction flag.
     Transaction,
 }
 
-impl Kind {
-    fn builder(self) -> BatchBuilder {
-        match self {
-            Self::Plain => BatchBuilder::default(),
-            Self::Transaction => BatchBuilder::new(STAGED_BATCH_BYTES_MAX, BATCH_RECORDS_MAX),
+/// How the batches for a partition are stored.
+#[derive(Clone, Copy, Debug)]
+pub(crate) struct Format {
+    kind: Kind,
+    /// The largest batch, in bytes.
+    bytes_max: usize,
+    /// `None`: as the producer sent them.
+    compression: Option<Compression>,
+}
+
+impl Format {
+    pub(crate) fn new(kind: Kind, settings: &TopicSettings, version: ClusterVersion) -> Self {
+        if version >= ClusterVersion::V3 {
+            return Self { kind, bytes_max: settings.batch_bytes_max, compression: settings.compression };
         }
+        // A staged batch must fit into a record of a batch that all nodes can read.
+        let bytes_max = BATCH_BYTES_MAX - if kind == Kind::Transaction { STAGING_BYTES } else { 0 };
+        Self { kind, bytes_max, compression: Some(Compression::None) }
+    }
+
+    /// Returns whether uncompressed batches get a codec.
+    pub(crate) fn compresses(self) -> bool {
+        self.compression.is_some_and(|compression| compression != Compression::None)
     }
 }
 
@@ -54,6 +71,30 @@ pub(crate) struct InvalidRecords {
 impl InvalidRecords {
     fn new(code: ResponseError, reason: impl ToString) -> Self {
         Self { code, reason: reason.to_string() }
+    }
+}
+
+impl From<BatchError> for InvalidRecords {
+    fn from(error: BatchError) -> Self {
+        let code = match error {
+            BatchError::Checksum { .. } | BatchError::Decompress(DecompressError::Corrupt { .. }) => {
+                ResponseError::CorruptMessage
+            }
+            BatchError::Decompress(DecompressError::TooLarge { .. }) => return too_large(),
+            _ => ResponseError::InvalidRecord,
+        };
+        Self::new(code, error_chain(&error))
+    }
+}
+
+impl From<PushError> for InvalidRecords {
+    fn from(error: PushError) -> Self {
+        let code = match error {
+            PushError::TooLarge { .. } => ResponseError::MessageTooLarge,
+            PushError::Timestamp(_) => ResponseError::InvalidTimestamp,
+            _ => ResponseError::InvalidRecord,
+        };
+        Self::new(code, error)
     }
 }
 
@@ -105,7 +146,7 @@ fn first_length(records: &[u8]) -> Option<usize> {
 }
 
 /// Reads all batches that a producer sent for a partition; at least one.
-pub(crate) fn read_batches(mut records: Bytes, kind: Kind) -> Result<Vec<RecordBatch>, InvalidRecords> {
+pub(crate) fn read_batches(mut records: Bytes, format: Format) -> Result<Vec<RecordBatch>, InvalidRecords> {
     let (mut batches, mut room) = (Vec::new(), UNCOMPRESSED_BYTES_MAX);
     while !records.is_empty() {
         let short = || InvalidRecords::new(ResponseError::CorruptMessage, "records end before their batch does");
@@ -121,21 +162,15 @@ pub(crate) fn read_batches(mut records: Bytes, kind: Kind) -> Result<Vec<RecordB
             return Err(old_format(header.magic));
         }
         let batch = records.split_to(first_length(&records).ok_or_else(short)?);
-        if header.attributes == 0 && kind == Kind::Plain && batch.len() <= BATCH_BYTES_MAX {
-            match RecordBatch::decode(batch.clone()) {
-                Ok(batch) => {
-                    batches.push(batch);
-                    continue;
-                }
-                // Some clients send a wrong maximum. Kafka recomputes it too.
-                Err(BatchError::MaxTimestamp { .. }) => {}
-                Err(error @ BatchError::Checksum { .. }) => {
-                    return Err(InvalidRecords::new(ResponseError::CorruptMessage, error));
-                }
-                Err(error) => return Err(InvalidRecords::new(ResponseError::InvalidRecord, error_chain(&error))),
-            }
+        let batch = without_transaction_flag(&header, batch, format.kind)?;
+        let sent = Compression::from_attributes(header.attributes).ok_or_else(|| {
+            let reason = format!("batch has compression {}, which is unknown", header.attributes & COMPRESSION);
+            InvalidRecords::new(ResponseError::UnsupportedCompressionType, reason)
+        })?;
+        match keep_whole(&batch, sent, format, &mut room)? {
+            Some(batch) => batches.push(batch),
+            None => repack(&header, &batch, sent, format, &mut room, &mut batches)?,
         }
-        unpack(&header, &batch, kind, &mut room, &mut batches)?;
     }
     match batches.is_empty() {
         true => Err(InvalidRecords::new(ResponseError::InvalidRecord, "there are no records")),
@@ -148,19 +183,23 @@ fn old_format(magic: u8) -> InvalidRecords {
     InvalidRecords::new(ResponseError::UnsupportedForMessageFormat, reason)
 }
 
-/// Repacks the records of a batch that can't be stored unchanged. They use up `room`, in bytes.
-fn unpack(
-    header: &Header,
-    batch: &Bytes,
-    kind: Kind,
-    room: &mut usize,
-    batches: &mut Vec<RecordBatch>,
-) -> Result<(), InvalidRecords> {
+fn too_large() -> InvalidRecords {
+    let reason = format!("batch decompresses to more than the limit of {UNCOMPRESSED_BYTES_MAX} bytes");
+    InvalidRecords::new(ResponseError::MessageTooLarge, reason)
+}
+
+fn check_checksum(found: u32, batch: &[u8]) -> Result<(), BatchError> {
     let computed = checksum::crc32c(&batch[CHECKED..]);
-    if computed != header.checksum {
-        let reason = format!("batch has checksum {:08x}, its bytes give {computed:08x}", header.checksum);
-        return Err(InvalidRecords::new(ResponseError::CorruptMessage, reason));
+    if computed == found { Ok(()) } else { Err(BatchError::Checksum { found, computed }) }
+}
+
+/// Returns the batch with no attribute but its codec. Partitions get the records of a transaction after its commit, as
+/// ordinary ones.
+fn without_transaction_flag(header: &Header, batch: Bytes, kind: Kind) -> Result<Bytes, InvalidRecords> {
+    if header.attributes & !COMPRESSION == 0 {
+        return Ok(batch);
     }
+    check_checksum(header.checksum, &batch)?;
     if header.attributes & TRANSACTION != 0 && kind == Kind::Plain {
         let reason = "batch belongs to a transaction, but its producer has no transactional id";
         return Err(InvalidRecords::new(ResponseError::InvalidTxnState, reason));
@@ -169,48 +208,87 @@ fn unpack(
         let reason = format!("batch has attributes {:#06x}, only compression is supported", header.attributes);
         return Err(InvalidRecords::new(ResponseError::InvalidRecord, reason));
     }
+    let mut batch = BytesMut::from(batch);
+    batch[CHECKED..CHECKED + 2].copy_from_slice(&(header.attributes & COMPRESSION).to_be_bytes());
+    let checksum = checksum::crc32c(&batch[CHECKED..]);
+    batch[CHECKED - 4..CHECKED].copy_from_slice(&checksum.to_be_bytes());
+    Ok(batch.freeze())
+}
+
+/// Returns a batch that came with the codec `sent` as it is stored; `None` if its records need new batches. They use up
+/// `room`, in bytes.
+fn keep_whole(
+    batch: &Bytes,
+    sent: Compression,
+    format: Format,
+    room: &mut usize,
+) -> Result<Option<RecordBatch>, InvalidRecords> {
+    let stored = format.compression.unwrap_or(sent);
+    // The decompressed records may need several batches, and would be decompressed twice then.
+    let loses_codec = sent != stored && stored == Compression::None;
+    if batch.len() > format.bytes_max || loses_codec {
+        return Ok(None);
+    }
+    let batch = match RecordBatch::decode(batch.clone()) {
+        Ok(batch) => batch,
+        // Some clients send a wrong maximum. Kafka recomputes it too.
+        Err(BatchError::MaxTimestamp { .. }) => return Ok(None),
+        Err(BatchError::Count { .. } | BatchError::Decompress(DecompressError::TooLarge { .. })) => return Ok(None),
+        Err(error) => return Err(error.into()),
+    };
+    let Some(batch) = batch.with_compression(stored, format.bytes_max) else { return Ok(None) };
+    *room = room.checked_sub(batch.uncompressed_size() - BATCH_HEADER_BYTES).ok_or_else(too_large)?;
+    Ok(Some(batch))
+}
+
+/// Puts the records of a batch into new ones. They use up `room`, in bytes.
+fn repack(
+    header: &Header,
+    batch: &Bytes,
+    sent: Compression,
+    format: Format,
+    room: &mut usize,
+    batches: &mut Vec<RecordBatch>,
+) -> Result<(), InvalidRecords> {
+    // The checksum has changed if the batch had the flag of a transaction.
+    check_checksum(Header::read(batch).checksum, batch)?;
     if header.producer_id >= 0 && (header.producer_epoch < 0 || header.base_sequence < 0) {
         let Header { producer_id: id, producer_epoch: epoch, base_sequence: sequence, .. } = *header;
-        return Err(InvalidRecords::new(ResponseError::InvalidRecord, BatchError::Producer { id, epoch, sequence }));
+        return Err(BatchError::Producer { id, epoch, sequence }.into());
     }
-    let invalid = |error: &BatchError| InvalidRecords::new(ResponseError::InvalidRecord, error_chain(error));
-    let records = decompress(header.attributes & COMPRESSION, batch.slice(BATCH_HEADER_BYTES..), *room)?;
+    let records = sent.decompress(batch.slice(BATCH_HEADER_BYTES..), *room).map_err(BatchError::from)?;
     *room = room.saturating_sub(records.len());
     let count = u32::try_from(header.count).ok().filter(|count| *count > 0);
     let count = count.ok_or_else(|| {
         InvalidRecords::new(ResponseError::InvalidRecord, format!("batch has {} records", header.count))
     })?;
     let mut stamp = header.stamp();
-    let mut builder = kind.builder();
+    let new_builder = || BatchBuilder::large(format.bytes_max, BATCH_RECORDS_MAX);
+    let mut finish = |builder: BatchBuilder| {
+        let Some(plain) = builder.build(stamp) else { return };
+        stamp = stamp.map(|stamp| advance(stamp, plain.records_count()));
+        // A codec enlarges records that don't compress, and a full batch would then exceed the limit.
+        batches.push(plain.with_compression(format.compression.unwrap_or(sent), format.bytes_max).unwrap_or(plain));
+    };
+    let mut builder = new_builder();
     for record in iter_records(&records, count, header.base_timestamp_ms) {
-        let record = record.map_err(|error| invalid(&error))?;
+        let record = record?;
         let mut pushed = builder.push(&record);
         if pushed == Err(PushError::Full) {
-            finish(std::mem::replace(&mut builder, kind.builder()), &mut stamp, batches);
+            finish(std::mem::replace(&mut builder, new_builder()));
             pushed = builder.push(&record);
         }
-        pushed.map_err(|error| {
-            let code = match error {
-                PushError::TooLarge { .. } => ResponseError::MessageTooLarge,
-                PushError::Timestamp(_) => ResponseError::InvalidTimestamp,
-                _ => ResponseError::InvalidRecord,
-            };
-            InvalidRecords::new(code, error)
-        })?;
+        pushed?;
     }
-    finish(builder, &mut stamp, batches);
+    finish(builder);
     Ok(())
 }
 
-/// Finishes a batch, and advances the producer's sequence by its records.
-fn finish(builder: BatchBuilder, stamp: &mut Option<ProducerStamp>, batches: &mut Vec<RecordBatch>) {
-    let records = u64::from(builder.records_count());
-    batches.extend(builder.build(*stamp));
-    if let Some(stamp) = stamp {
-        let next = (u64::from(stamp.base_sequence.unsigned_abs()) + records) % SEQUENCE_MODULUS;
-        // Below 2^31, so it fits.
-        stamp.base_sequence = i32::try_from(next).unwrap_or_default();
-    }
+/// Returns the stamp of the batch after one with `records` records.
+fn advance(stamp: ProducerStamp, records: u32) -> ProducerStamp {
+    let next = (u64::from(stamp.base_sequence.unsigned_abs()) + u64::from(records)) % SEQUENCE_MODULUS;
+    // Below 2^31, so it fits.
+    ProducerStamp { base_sequence: i32::try_from(next).unwrap_or_default(), ..stamp }
 }
 
 #[cfg(test)]

@@ -4,11 +4,13 @@ use bytes::{Bytes, BytesMut};
 use kafka_protocol::messages::{self, ApiKey, JoinGroupRequest, ProduceRequest};
 use kafka_protocol::protocol::Decodable;
 use tiebeam_topics::batch::BATCH_HEADER_BYTES;
+use tiebeam_topics::settings::TopicSettings;
+use tiebeam_wire::ClusterVersion;
 use tiebeam_wire::checksum::crc32c;
 
 use crate::api::Request;
 use crate::groups::subscribed;
-use crate::records::{self, CHECKED, Kind};
+use crate::records::{self, CHECKED, Format, Kind};
 
 /// Decodes a request, without its length, as if it came from a client. Also decodes the records and subscriptions in
 /// it.
@@ -41,7 +43,9 @@ pub fn decode_records(bytes: &[u8]) {
     for records in [Bytes::copy_from_slice(bytes), corrected.freeze()] {
         std::hint::black_box(records::is_compressed(&records));
         for kind in [Kind::Plain, Kind::Transaction] {
-            drop(records::read_batches(records.clone(), kind));
+            for version in [ClusterVersion::V2, ClusterVersion::V3] {
+                drop(records::read_batches(records.clone(), Format::new(kind, &TopicSettings::default(), version)));
+            }
         }
     }
 }

@@ -3,6 +3,7 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 use tiebeam_wire::ClusterVersion;
+use tiebeam_world::ClusterClock;
 
 use crate::external::ExternalData;
 
@@ -51,6 +52,16 @@ pub trait StateMachine: Send + Sync + 'static {
     fn admit(&self, command: &Bytes, version: ClusterVersion) -> Result<(), Bytes> {
         let _ = (command, version);
         Ok(())
+    }
+
+    /// Returns what the leader puts into the log for the `command` of a client. Implement it to add what only the
+    /// leader knows, such as the time. Default: the command itself, if [`StateMachine::admit`] lets it pass.
+    ///
+    /// # Errors
+    /// As [`StateMachine::admit`].
+    fn prepare(&self, command: Bytes, version: ClusterVersion, clock: &ClusterClock) -> Result<Bytes, Bytes> {
+        let _ = clock;
+        self.admit(&command, version).map(|()| command)
     }
 
     /// Answers the read `request` from the applied state, on the leader. Must not change replicated state.
@@ -104,7 +115,7 @@ pub(crate) type Frozen = Box<dyn FnOnce() -> Vec<u8> + Send>;
 /// each type.
 pub(crate) trait AnyStateMachine: Any + Send + Sync {
     fn try_apply(&mut self, index: u64, command: &Bytes) -> Result<Bytes, UnknownCommand>;
-    fn admit(&self, command: &Bytes, version: ClusterVersion) -> Result<(), Bytes>;
+    fn prepare(&self, command: Bytes, version: ClusterVersion, clock: &ClusterClock) -> Result<Bytes, Bytes>;
     fn query(&self, request: &[u8]) -> Bytes;
     fn peek(&self, request: &[u8]) -> Option<Bytes>;
     fn peek_version(&self) -> Option<u64>;
@@ -119,8 +130,8 @@ impl<S: StateMachine> AnyStateMachine for S {
         StateMachine::try_apply(self, index, command)
     }
 
-    fn admit(&self, command: &Bytes, version: ClusterVersion) -> Result<(), Bytes> {
-        StateMachine::admit(self, command, version)
+    fn prepare(&self, command: Bytes, version: ClusterVersion, clock: &ClusterClock) -> Result<Bytes, Bytes> {
+        StateMachine::prepare(self, command, version, clock)
     }
 
     fn query(&self, request: &[u8]) -> Bytes {

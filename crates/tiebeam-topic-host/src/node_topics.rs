@@ -77,7 +77,7 @@ impl NodeTopics {
     /// # Errors
     /// Returns [`OpenError`]. Nothing was changed then.
     pub async fn producer(&self, topic: &str, name: &str, config: ProducerConfig) -> Result<Producer, OpenError> {
-        Producer::open(self.client.clone(), &self.catalog, topic, name, config).await
+        Producer::open_on_node(self.client.clone(), Arc::new(self.catalog.clone()), topic, name, config).await
     }
 
     /// Returns a client that reads `partition` from any replica.

@@ -14,34 +14,47 @@
 //!
 //! - A [`RecordBatch`] is valid to the last varint: only decoding and [`BatchBuilder`] make one.
 //! - Producers send batches without gaps. A compacted batch lacks records, and the remaining ones keep their offsets.
-//! - No bytes panic the decoder, and none make it allocate more than they occupy themselves.
+//! - No bytes panic the decoder. It allocates only to decompress, and at most [`STORED_BATCH_BYTES_MAX`].
+//! - A compressed batch keeps the bytes of its producer. Code that only passes it on uses [`EncodedBatch`], which never
+//!   decompresses.
 //!
 //! # What it does not do
 //!
-//! It refuses compression, transactions, control batches and log-append time: all are attributes, and every set
-//! attribute is [`BatchError::Attributes`].
+//! It refuses batches of transactions and control batches, with [`BatchError::Attributes`].
 //!
 //! Further reading: Kafka's `DefaultRecordBatch.java` and `DefaultRecord.java`.
 
 mod builder;
 mod compacted;
+mod compression;
+mod encoded;
 mod record;
 mod stored;
 mod varint;
 
-use bytes::{Bytes, BytesMut};
+use bytes::Bytes;
 use tiebeam_wire::checksum;
 
 pub(crate) use self::builder::check as check_record;
 pub use self::builder::{BatchBuilder, PushError};
+pub use self::compression::{Compression, DecompressError};
+pub use self::encoded::EncodedBatch;
 use self::record::RawRecord;
 pub use self::record::{HEADERS_MAX, Header, Record, RecordError};
 pub(crate) use self::stored::StoredBatch;
 use self::varint::Cursor;
 use crate::Offset;
 
-/// The largest batch in bytes, its header included; a larger one is refused.
+/// The largest batch of a topic that sets no limit, in bytes with its header.
 pub const BATCH_BYTES_MAX: usize = 1024 * 1024;
+
+/// The highest limit that a topic can set for its batches, in bytes. A batch and the headers around it must fit into a
+/// message between nodes, which has 16 MiB.
+pub const LARGE_BATCH_BYTES_MAX: usize = 16_312 * 1024;
+
+/// The largest batch that can be stored and read, in bytes, both compressed and decompressed. It has room for a record
+/// that holds a batch of [`LARGE_BATCH_BYTES_MAX`], as transactions need it.
+pub const STORED_BATCH_BYTES_MAX: usize = 16_316 * 1024;
 
 /// The most records in a batch; more are refused.
 pub const BATCH_RECORDS_MAX: u32 = 65_536;
@@ -136,8 +149,8 @@ pub enum BatchError {
         /// The actual size in bytes.
         size: usize,
     },
-    /// More bytes than [`BATCH_BYTES_MAX`].
-    #[error("batch has {size} bytes, more than the limit of {BATCH_BYTES_MAX}")]
+    /// More bytes than [`STORED_BATCH_BYTES_MAX`].
+    #[error("batch has {size} bytes, more than the limit of {STORED_BATCH_BYTES_MAX}")]
     TooLarge {
         /// The actual size, or the size that the length field claims.
         size: usize,
@@ -161,10 +174,8 @@ pub enum BatchError {
         /// The checksum of its bytes.
         computed: u32,
     },
-    /// Compression, transaction, control or timestamp bits, none of which are served.
-    #[error(
-        "batch has attributes {0:#06x}, expected none: compression, transactions and control batches are not served"
-    )]
+    /// An unknown codec, or the bits of a transaction or a control batch.
+    #[error("batch has attributes {0:#06x}: unknown codecs, transactions and control batches are not served")]
     Attributes(u16),
     /// The base offset is negative, or too large for the batch to end within [`Offset::MAX`].
     #[error("batch has base offset {0}, which is out of range")]
@@ -207,21 +218,18 @@ pub enum BatchError {
     /// Bytes after the last record.
     #[error("batch has {0} bytes after its last record")]
     Trailing(usize),
+    /// The records can't be decompressed.
+    #[error(transparent)]
+    Decompress(#[from] DecompressError),
 }
 
-/// A valid batch: 1 to [`BATCH_RECORDS_MAX`] records in at most [`BATCH_BYTES_MAX`] bytes, or fewer if it was
-/// compacted. Cheap to clone.
+/// A valid batch: 1 to [`BATCH_RECORDS_MAX`] records in at most [`STORED_BATCH_BYTES_MAX`] bytes, or fewer if it was
+/// compacted. A compressed one also holds its decompressed records. Cheap to clone.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct RecordBatch {
-    bytes: Bytes,
-    base_offset: Offset,
-    /// How many offsets it takes.
-    offsets: u32,
-    /// How many records there are; as many unless it was compacted.
-    records: u32,
-    base_timestamp_ms: i64,
-    max_timestamp_ms: i64,
-    producer: Option<ProducerStamp>,
+    encoded: EncodedBatch,
+    /// The records, if the batch is compressed.
+    decompressed: Option<Bytes>,
 }
 
 impl RecordBatch {
@@ -230,7 +238,7 @@ impl RecordBatch {
     /// # Errors
     /// The first [`BatchError`] that was found. A batch that was compacted is [`BatchError::Count`].
     pub fn decode(bytes: Bytes) -> Result<Self, BatchError> {
-        Self::decode_as(bytes, Gaps::Refused)
+        EncodedBatch::check(bytes, Gaps::Refused)?.try_into()
     }
 
     /// Decodes one whole batch that a partition stores, after checking the checksum and every record. It may have been
@@ -239,17 +247,22 @@ impl RecordBatch {
     /// # Errors
     /// The first [`BatchError`] that was found.
     pub fn decode_stored(bytes: Bytes) -> Result<Self, BatchError> {
-        Self::decode_as(bytes, Gaps::Allowed)
+        EncodedBatch::new(bytes)?.try_into()
     }
 
-    fn decode_as(bytes: Bytes, gaps: Gaps) -> Result<Self, BatchError> {
-        let claimed = claimed_size(&bytes)?;
-        if claimed != bytes.len() {
-            return Err(BatchError::Length { claimed: claimed as i64, size: bytes.len() });
+    /// Decodes the first of `batches`, and further ones until the compressed ones among them have decompressed to
+    /// `bytes_max` bytes. This bounds the memory of a reader, however well the records compress.
+    pub(crate) fn decode_within(batches: Vec<EncodedBatch>, bytes_max: usize) -> Result<Vec<Self>, BatchError> {
+        let (mut decoded, mut bytes) = (Vec::with_capacity(batches.len()), 0);
+        for batch in batches {
+            let batch = Self::try_from(batch)?;
+            bytes += batch.decompressed.as_ref().map_or(0, Bytes::len);
+            decoded.push(batch);
+            if bytes > bytes_max {
+                break;
+            }
         }
-        let batch = Self::decode_header(bytes, gaps)?;
-        batch.check_records()?;
-        Ok(batch)
+        Ok(decoded)
     }
 
     /// Takes the first of several batches that a partition keeps off the front of `bytes`; `None` if they are empty.
@@ -257,16 +270,10 @@ impl RecordBatch {
     /// # Errors
     /// As [`RecordBatch::decode_stored`]; `bytes` are unchanged then.
     pub fn take_first(bytes: &mut Bytes) -> Result<Option<Self>, BatchError> {
-        if bytes.is_empty() {
-            return Ok(None);
-        }
-        let size = claimed_size(bytes)?;
-        if size > bytes.len() {
-            return Err(BatchError::Length { claimed: size as i64, size: bytes.len() });
-        }
-        let batch = Self::decode_stored(bytes.slice(..size))?;
-        *bytes = bytes.slice(size..);
-        Ok(Some(batch))
+        let mut rest = bytes.clone();
+        let batch = EncodedBatch::take_first(&mut rest)?.map(Self::try_from).transpose()?;
+        *bytes = rest;
+        Ok(batch)
     }
 
     /// Moves the batch to `base_offset`. Touches 12 bytes before the checksum; copies the others only if they are
@@ -276,119 +283,162 @@ impl RecordBatch {
     /// If the batch would end beyond [`Offset::MAX`].
     #[must_use]
     pub fn with_base_offset(self, base_offset: Offset) -> Self {
-        let end = base_offset.get().saturating_add(u64::from(self.offsets));
-        assert!(Offset::new(end).is_some(), "batch at {base_offset} ends beyond the last offset");
-        let mut bytes = self.bytes.try_into_mut().unwrap_or_else(|shared| BytesMut::from(&shared[..]));
-        set_base_offset(&mut bytes, base_offset);
-        Self { bytes: bytes.freeze(), base_offset, ..self }
+        Self { encoded: self.encoded.with_base_offset(base_offset), ..self }
     }
 
     /// Changes the producer of the batch. Copies the bytes if they are shared, and computes the checksum again.
     #[must_use]
     pub fn with_producer(self, producer: Option<ProducerStamp>) -> Self {
-        let ProducerStamp { id, epoch, base_sequence } =
-            producer.unwrap_or(ProducerStamp { id: -1, epoch: -1, base_sequence: -1 });
-        let mut bytes = self.bytes.try_into_mut().unwrap_or_else(|shared| BytesMut::from(&shared[..]));
-        bytes[at::PRODUCER_ID..at::PRODUCER_EPOCH].copy_from_slice(&id.to_be_bytes());
-        bytes[at::PRODUCER_EPOCH..at::BASE_SEQUENCE].copy_from_slice(&epoch.to_be_bytes());
-        bytes[at::BASE_SEQUENCE..at::COUNT].copy_from_slice(&base_sequence.to_be_bytes());
-        let crc = checksum::crc32c(&bytes[at::ATTRIBUTES..]);
-        bytes[at::CRC..at::ATTRIBUTES].copy_from_slice(&crc.to_be_bytes());
-        Self { bytes: bytes.freeze(), producer, ..self }
+        Self { encoded: self.encoded.with_producer(producer), ..self }
+    }
+
+    /// Returns the batch with another codec; `None` if it would have more than `bytes_max` bytes. A batch that has this
+    /// codec keeps its bytes. Compressing can take long, so it should not run on an async worker.
+    #[must_use]
+    pub fn with_compression(&self, compression: Compression, bytes_max: usize) -> Option<Self> {
+        let batch = match compression == self.compression() {
+            true => self.clone(),
+            false => {
+                let (bytes, start) = self.uncompressed();
+                Self::from_records(EncodedBatch { compression, ..self.encoded.clone() }, bytes.slice(start..))
+            }
+        };
+        (batch.bytes().len() <= bytes_max.min(STORED_BATCH_BYTES_MAX)).then_some(batch)
+    }
+
+    /// Makes a batch from the fields of `header` and valid, uncompressed `records`.
+    fn from_records(header: EncodedBatch, records: Bytes) -> Self {
+        let encoded = header.with_records(&records);
+        Self { decompressed: (encoded.compression != Compression::None).then_some(records), encoded }
+    }
+
+    /// The codec of the records.
+    #[must_use]
+    pub const fn compression(&self) -> Compression {
+        self.encoded.compression
+    }
+
+    /// How many bytes the batch would have without compression.
+    #[must_use]
+    pub fn uncompressed_size(&self) -> usize {
+        self.decompressed.as_ref().map_or_else(|| self.bytes().len(), |records| BATCH_HEADER_BYTES + records.len())
     }
 
     /// The batch as it is sent and stored in the log.
     #[must_use]
     pub const fn bytes(&self) -> &Bytes {
-        &self.bytes
+        &self.encoded.bytes
     }
 
     /// The offset of the first record; [`Offset::ZERO`] until a partition assigns the offset.
     #[must_use]
     pub const fn base_offset(&self) -> Offset {
-        self.base_offset
+        self.encoded.base_offset
     }
 
     /// The offset after the last record.
     #[must_use]
     pub const fn end_offset(&self) -> Offset {
-        self.base_offset.advance(self.offsets as u64)
+        self.encoded.end_offset()
     }
 
     /// How many offsets the batch takes; at least 1, and as many as it has records unless it was compacted.
     #[must_use]
     pub const fn offsets_count(&self) -> u32 {
-        self.offsets
+        self.encoded.offsets
     }
 
     /// How many records there are; at least 1 unless the batch was compacted.
     #[must_use]
     pub const fn records_count(&self) -> u32 {
-        self.records
+        self.encoded.records
     }
 
     /// The largest timestamp of a record, in milliseconds since 1970; -1 if none has one.
     #[must_use]
     pub const fn max_timestamp_ms(&self) -> i64 {
-        self.max_timestamp_ms
+        self.encoded.max_timestamp_ms
     }
 
     /// The producer of the batch; `None` if it isn't to be deduplicated.
     #[must_use]
     pub const fn producer(&self) -> Option<ProducerStamp> {
-        self.producer
+        self.encoded.producer
     }
 
     /// Reads the records, in order of offset. Keys and values share the batch's memory.
     pub fn records(&self) -> impl Iterator<Item = Record> + '_ {
-        let (mut cursor, mut deltas) = (Cursor::new(&self.bytes, BATCH_HEADER_BYTES), self.offset_deltas());
-        (0..self.records).map(move |_| {
+        let (bytes, start) = self.uncompressed();
+        let (mut cursor, mut deltas) = (Cursor::new(bytes, start), self.offset_deltas());
+        (0..self.encoded.records).map(move |_| {
             let raw = deltas.next_record(&mut cursor).expect("every record was read when the batch was decoded");
-            raw.into_record(&self.bytes, self.base_offset, self.base_timestamp_ms)
+            self.record(raw, bytes)
         })
     }
 
-    fn decode_header(bytes: Bytes, gaps: Gaps) -> Result<Self, BatchError> {
-        let b = &bytes[..];
-        if b[at::MAGIC] != MAGIC {
-            return Err(BatchError::Magic(b[at::MAGIC]));
+    /// Returns the bytes that hold the uncompressed records, and the position of the first one.
+    const fn uncompressed(&self) -> (&Bytes, usize) {
+        match &self.decompressed {
+            Some(records) => (records, 0),
+            None => (&self.encoded.bytes, BATCH_HEADER_BYTES),
         }
-        let (found, computed) = (u32::from_be_bytes(array(b, at::CRC)), checksum::crc32c(&b[at::ATTRIBUTES..]));
-        if found != computed {
-            return Err(BatchError::Checksum { found, computed });
+    }
+
+    fn record(&self, raw: RawRecord<'_>, bytes: &Bytes) -> Record {
+        let mut record = raw.into_record(bytes, self.encoded.base_offset, self.encoded.base_timestamp_ms);
+        if self.encoded.has_append_time {
+            record.timestamp_ms = self.encoded.max_timestamp_ms;
         }
-        let attributes = u16::from_be_bytes(array(b, at::ATTRIBUTES));
-        if attributes != 0 {
-            return Err(BatchError::Attributes(attributes));
-        }
-        let (records, offsets) = count(b, gaps)?;
-        Ok(Self {
-            base_offset: base_offset(b, offsets)?,
-            offsets,
-            records,
-            base_timestamp_ms: i64::from_be_bytes(array(b, at::BASE_TIMESTAMP)),
-            max_timestamp_ms: i64::from_be_bytes(array(b, at::MAX_TIMESTAMP)),
-            producer: producer(b)?,
-            bytes,
-        })
+        record
     }
 
     fn check_records(&self) -> Result<(), BatchError> {
-        let (mut cursor, mut deltas) = (Cursor::new(&self.bytes, BATCH_HEADER_BYTES), self.offset_deltas());
+        let EncodedBatch { records, base_timestamp_ms, max_timestamp_ms, has_append_time, .. } = self.encoded;
+        let (bytes, start) = self.uncompressed();
+        let (mut cursor, mut deltas) = (Cursor::new(bytes, start), self.offset_deltas());
         // A batch without records keeps its timestamp.
-        let mut found = if self.records == 0 { self.max_timestamp_ms } else { i64::MIN };
-        for number in 0..self.records {
+        let mut found = if records == 0 { max_timestamp_ms } else { i64::MIN };
+        for number in 0..records {
             let record = |source| BatchError::Record { number, source };
             let raw = deltas.next_record(&mut cursor).map_err(record)?;
-            found = found.max(raw.timestamp_ms(self.base_timestamp_ms).map_err(record)?);
+            found = found.max(raw.timestamp_ms(base_timestamp_ms).map_err(record)?);
         }
         if cursor.left() > 0 {
             return Err(BatchError::Trailing(cursor.left()));
         }
-        if found != self.max_timestamp_ms {
-            return Err(BatchError::MaxTimestamp { said: self.max_timestamp_ms, found });
+        if found != max_timestamp_ms && !has_append_time {
+            return Err(BatchError::MaxTimestamp { said: max_timestamp_ms, found });
         }
         Ok(())
+    }
+}
+
+/// Decompresses the batch, and checks every record. Decompressing can take long, so it should not run on an async
+/// worker.
+impl TryFrom<EncodedBatch> for RecordBatch {
+    type Error = BatchError;
+
+    fn try_from(encoded: EncodedBatch) -> Result<Self, BatchError> {
+        let limit = STORED_BATCH_BYTES_MAX - BATCH_HEADER_BYTES;
+        let decompressed = match encoded.compression {
+            Compression::None => None,
+            codec => Some(codec.decompress(encoded.bytes.slice(BATCH_HEADER_BYTES..), limit)?),
+        };
+        let batch = Self { encoded, decompressed };
+        batch.check_records()?;
+        Ok(batch)
+    }
+}
+
+impl From<RecordBatch> for EncodedBatch {
+    fn from(batch: RecordBatch) -> Self {
+        batch.encoded
+    }
+}
+
+impl AsRef<EncodedBatch> for RecordBatch {
+    fn as_ref(&self) -> &EncodedBatch {
+        &self.encoded
     }
 }
 
@@ -429,6 +479,12 @@ pub(crate) fn set_base_offset(bytes: &mut [u8], base_offset: Offset) {
     bytes[at::LEADER_EPOCH..at::MAGIC].copy_from_slice(&NO_LEADER_EPOCH.to_be_bytes());
 }
 
+/// Computes the checksum of the whole batch in `bytes`, and writes it.
+fn set_checksum(bytes: &mut [u8]) {
+    let crc = checksum::crc32c(&bytes[at::ATTRIBUTES..]);
+    bytes[at::CRC..at::ATTRIBUTES].copy_from_slice(&crc.to_be_bytes());
+}
+
 /// The size of the batch that `bytes` begin with, according to its length field.
 fn claimed_size(bytes: &[u8]) -> Result<usize, BatchError> {
     if bytes.len() < BATCH_HEADER_BYTES {
@@ -439,7 +495,7 @@ fn claimed_size(bytes: &[u8]) -> Result<usize, BatchError> {
     if size < BATCH_HEADER_BYTES {
         return Err(BatchError::Length { claimed, size: bytes.len() });
     }
-    if size > BATCH_BYTES_MAX {
+    if size > STORED_BATCH_BYTES_MAX {
         return Err(BatchError::TooLarge { size });
     }
     Ok(size)

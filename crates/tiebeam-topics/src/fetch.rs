@@ -28,12 +28,16 @@ pub use self::probe::{replica_end, replicated_end};
 pub use self::protocol::{FetchReply, FetchRequest};
 pub use self::server::{FetchServer, FetchTransport};
 use crate::Offset;
-use crate::batch::{BatchError, RecordBatch, StoredBatch};
+use crate::batch::{BatchError, EncodedBatch, RecordBatch, StoredBatch};
 use crate::partition::{BatchLocation, Partition, Source};
 use crate::segments::SegmentError;
 
-/// The most bytes of one fetch, larger limits are lowered to it; a single batch is at most half of it.
+/// The most bytes of one fetch, larger limits are lowered to it. A larger batch comes alone.
 pub const FETCH_BYTES_MAX: usize = 2 * crate::batch::BATCH_BYTES_MAX;
+
+/// The factor by which the batches that a reader gets at once may exceed its limit in bytes when they are decompressed.
+/// The last one may go beyond that.
+const DECOMPRESSED_FACTOR_MAX: usize = 16;
 
 /// The most batches of one fetch, so that small ones don't make the look-up long.
 pub const FETCH_BATCHES_MAX: usize = 4_096;
@@ -115,9 +119,13 @@ pub async fn read_batches(
         let mut next = offset;
         loop {
             let found = read_raw(&group, next, bytes_max)?.into_iter();
-            let batches = found.map(|found| decode(&group, found)).collect::<Result<Vec<_>, FetchError>>()?;
-            match skip_empty(batches, offset) {
-                Ok(batches) => return Ok(batches),
+            let damaged = |offset, source| FetchError::Damaged { group: group.id(), offset, source };
+            let check = |StoredBatch { base, bytes }| match EncodedBatch::new(bytes) {
+                Ok(batch) => Ok(batch.with_base_offset(base)),
+                Err(source) => Err(damaged(base, source)),
+            };
+            match skip_empty(found.map(check).collect::<Result<_, _>>()?, offset) {
+                Ok(batches) => return decode_fetched(batches, bytes_max).map_err(|source| damaged(next, source)),
                 Err(end) => next = end,
             }
         }
@@ -161,11 +169,16 @@ pub(crate) fn decode(
     }
 }
 
+/// Decodes the first of the batches that were read with the limit `bytes_max`: all, unless they compress very well.
+fn decode_fetched(batches: Vec<EncodedBatch>, bytes_max: usize) -> Result<Vec<RecordBatch>, BatchError> {
+    RecordBatch::decode_within(batches, DECOMPRESSED_FACTOR_MAX * bytes_max.min(FETCH_BYTES_MAX))
+}
+
 /// Leaves out the first batches if they have no record at or after `offset`, which can be after a compaction. If that
 /// leaves none, returns the offset at which to continue.
-fn skip_empty(batches: Vec<RecordBatch>, offset: Offset) -> Result<Vec<RecordBatch>, Offset> {
-    let Some(end) = batches.last().map(RecordBatch::end_offset) else { return Ok(batches) };
-    let rest: Vec<RecordBatch> = batches.into_iter().skip_while(|batch| !batch.reaches(offset)).collect();
+fn skip_empty(batches: Vec<EncodedBatch>, offset: Offset) -> Result<Vec<EncodedBatch>, Offset> {
+    let Some(end) = batches.last().map(EncodedBatch::end_offset) else { return Ok(batches) };
+    let rest: Vec<EncodedBatch> = batches.into_iter().skip_while(|batch| !batch.reaches(offset)).collect();
     if rest.is_empty() { Err(end) } else { Ok(rest) }
 }
 

@@ -24,7 +24,7 @@
 //!
 //! # What it does not do
 //!
-//! No compression, no transactions, no leader epochs in batches: readers get -1, unknown.
+//! No transactions, no leader epochs in batches: readers get -1, unknown.
 //!
 //! [`partition`] describes the log and the stored formats.
 
@@ -43,6 +43,7 @@ mod partitioner;
 pub mod producer;
 pub mod segments;
 pub mod settings;
+mod timestamps;
 
 pub use client::{
     CommitError, Cursor, GroupError, GroupOffset, GroupStatus, InvalidStart, Page, PartitionStatus, PublishError,
@@ -50,3 +51,5 @@ pub use client::{
 };
 pub use offset::{Offset, Position};
 pub use partitioner::partition_of;
+#[doc(hidden)]
+pub use timestamps::TimestampLimits;

@@ -49,13 +49,15 @@ use tiebeam_log::{
 };
 use tiebeam_wire::ClusterVersion;
 use tiebeam_wire::codec::DecodeError;
-use tiebeam_world::{error_chain, lock};
+use tiebeam_world::{ClusterClock, lock};
 
 pub use self::command::{
     APPEND_BYTES_MAX, AppendReply, Arrival, Command, CommitReply, Counters, Extent, OpenReply, Opened, Query,
     QueryReply, Status, TrimReply, USE_SEGMENTS, append,
 };
-pub(crate) use self::command::{append_all, appended_batch, appended_batches, count_appendable, decode_reply};
+pub(crate) use self::command::{
+    append_all, append_checked, appended_batch, appended_batches, count_appendable, decode_reply,
+};
 use self::consumers::Consumers;
 pub use self::consumers::{CONSUMERS_MAX, ConsumerState, STATE_BYTES_MAX, STATEFUL_CONSUMERS_MAX};
 pub use self::full::{Full, Room};
@@ -68,7 +70,7 @@ pub use self::producers::{PRODUCERS_MAX, RECENT_BATCHES, TEMPORARY_PREFIX};
 pub(crate) use self::tail::Tail;
 pub use self::tail::Unmoved;
 use crate::Offset;
-use crate::batch::{BatchError, RecordBatch};
+use crate::batch::EncodedBatch;
 
 /// The former name of [`BatchLocation`].
 #[deprecated = "renamed to `BatchLocation`"]
@@ -182,19 +184,17 @@ impl Partition {
         self.consumers.check(self.end());
     }
 
-    fn apply_append(&mut self, index: u64, batches: Result<Vec<Bytes>, BatchError>) -> Bytes {
-        // A replica that starts or lags behind may get compacted batches.
-        let decode = |batches: Vec<Bytes>| batches.into_iter().map(RecordBatch::decode_stored).collect();
-        let reply = match batches.and_then::<Vec<RecordBatch>, _>(decode) {
+    fn apply_append(&mut self, index: u64, batches: Result<Vec<EncodedBatch>, String>) -> Bytes {
+        let reply = match batches {
             Ok(batches) => self.append(index, &batches),
-            Err(error) => AppendReply::Invalid { reason: error_chain(&error) },
+            Err(reason) => AppendReply::Invalid { reason },
         };
         self.count_reply(&reply);
         command::encode(&reply)
     }
 
     /// Appends the batches of one entry. The index and the producer know them as one batch.
-    fn append(&mut self, index: u64, batches: &[RecordBatch]) -> AppendReply {
+    fn append(&mut self, index: u64, batches: &[EncodedBatch]) -> AppendReply {
         let offsets = batches.iter().try_fold(0_u32, |sum, batch| sum.checked_add(batch.offsets_count()));
         let (Some(first), Some(offsets), true) = (batches.first(), offsets, count_appendable(batches) == batches.len())
         else {
@@ -211,7 +211,7 @@ impl Partition {
             return refused;
         }
         let bytes = batches.iter().map(|batch| batch.bytes().len() as u64).sum();
-        let max_timestamp_ms = batches.iter().map(RecordBatch::max_timestamp_ms).fold(i64::MIN, i64::max);
+        let max_timestamp_ms = batches.iter().map(EncodedBatch::max_timestamp_ms).fold(i64::MIN, i64::max);
         self.index.push(index, offsets, bytes, max_timestamp_ms);
         if self.uses_segments() {
             lock(&self.local.tail).push(BatchLocation { index, base_offset, records: offsets }, bytes);
@@ -290,11 +290,7 @@ impl StateMachine for Partition {
     }
 
     fn try_apply(&mut self, index: u64, command: &Bytes) -> Result<Bytes, UnknownCommand> {
-        if let Some(batch) = appended_batch(command) {
-            return Ok(self.apply_append(index, Ok(vec![batch])));
-        }
-        if let Some(batches) = appended_batches(command) {
-            let batches = batches.map(|batches| batches.into_iter().map(|(_, bytes)| bytes).collect());
+        if let Some(batches) = command::decode_append(command) {
             return Ok(self.apply_append(index, batches));
         }
         if let Some(Arrival { before, at_ms }) = Arrival::decode(command) {
@@ -309,6 +305,10 @@ impl StateMachine for Partition {
 
     fn admit(&self, command: &Bytes, version: ClusterVersion) -> Result<(), Bytes> {
         admission::check(self, command, version)
+    }
+
+    fn prepare(&self, command: Bytes, version: ClusterVersion, clock: &ClusterClock) -> Result<Bytes, Bytes> {
+        admission::prepare(self, command, version, clock)
     }
 
     fn query(&self, request: &[u8]) -> Bytes {

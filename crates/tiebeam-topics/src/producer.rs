@@ -23,6 +23,7 @@
 //! | Event | What the producer does |
 //! |---|---|
 //! | no answer, no leader, no quorum | retries the batch forever, with backoff; `send` waits if the buffer is full |
+//! | a record exceeds a limit of the topic | `send` refuses it; the records before and after it are stored |
 //! | `Duplicate` | counts it and continues |
 //! | the partition or a disk is full | the same as without an answer, and `flush` fails meanwhile |
 //! | `Fenced` | stops writing to the partition: another process has its name |
@@ -30,6 +31,7 @@
 
 mod buffer;
 mod partition_sender;
+mod rules;
 
 use std::fmt;
 use std::sync::Arc;
@@ -42,9 +44,11 @@ use tiebeam_resilience::Backoff;
 use tokio::sync::{Semaphore, oneshot};
 
 use self::partition_sender::{Context, PartitionSender};
-use crate::batch::{BATCH_BYTES_MAX, PushError, Record, SEQUENCE_MODULUS, check_record};
+pub use crate::batch::Compression;
+use crate::batch::{LARGE_BATCH_BYTES_MAX, PushError, Record, SEQUENCE_MODULUS, check_record};
 use crate::catalog::{Catalog, CatalogError, TopicMeta};
 use crate::partitioner::partition_of;
+use crate::settings::TopicSettings;
 use crate::{Offset, Position};
 
 /// The limits of batches and buffers of a producer.
@@ -52,7 +56,8 @@ use crate::{Offset, Position};
 pub struct ProducerConfig {
     /// Most records in a batch. Default 10,000.
     pub batch_records_max: u32,
-    /// Most bytes in a batch; a larger record is refused. Default 256 KiB, at most [`BATCH_BYTES_MAX`].
+    /// Most bytes in a batch before it is compressed; a larger record is refused. Default 256 KiB. Lowered to the
+    /// topic's limit, which is 1 MiB unless the topic sets another.
     pub batch_bytes_max: usize,
     /// Records of one partition that wait for a batch; then [`Producer::send`] waits. Default 20,000.
     pub buffer_records_max: usize,
@@ -247,6 +252,32 @@ impl Producer {
         Self::of(client, topic, name, config)
     }
 
+    /// As [`Producer::open`], on a node. The producer follows the topic's settings, and checks timestamps by the
+    /// cluster's clock.
+    ///
+    /// # Errors
+    /// [`OpenError`]; nothing was done then.
+    #[doc(hidden)]
+    pub async fn open_on_node(
+        client: Client,
+        catalog: Arc<dyn Catalog>,
+        topic: &str,
+        name: &str,
+        config: ProducerConfig,
+    ) -> Result<Self, OpenError> {
+        let found = catalog.entry(topic).await;
+        let found = found.map_err(|source| OpenError::Catalog { topic: topic.to_owned(), source })?;
+        let entry = found.ok_or_else(|| OpenError::NoTopic(topic.to_owned()))?;
+        let producer = Self::of(client, entry.meta.clone(), name, config)?;
+        let Context { rules, refresh, .. } = &*producer.inner.context;
+        rules.set_settings(Arc::clone(&entry.settings));
+        rules.known().has_cluster_time = true;
+        let task =
+            tiebeam_world::spawn("topics.producer.settings", Arc::clone(rules).refresh(catalog, topic.to_owned()));
+        refresh.get_or_init(|| task.into_guard());
+        Ok(producer)
+    }
+
     /// As [`Producer::open`], for a topic that was looked up.
     ///
     /// # Errors
@@ -256,7 +287,7 @@ impl Producer {
         if topic.partitions.is_empty() {
             return Err(OpenError::NoPartitions(topic.name));
         }
-        let batch_bytes_max = config.batch_bytes_max.min(BATCH_BYTES_MAX);
+        let batch_bytes_max = config.batch_bytes_max.min(LARGE_BATCH_BYTES_MAX);
         let buffer_bytes_max = config.buffer_bytes_max.max(batch_bytes_max as u32);
         let config = ProducerConfig { batch_bytes_max, buffer_bytes_max, ..config };
         Ok(Self {
@@ -268,6 +299,20 @@ impl Producer {
                 round_robin: AtomicU64::new(0),
             }),
         })
+    }
+
+    /// Compresses the batches of this producer and its clones, unless the topic names a codec itself. Batches stay
+    /// uncompressed while the cluster's version is below 3.
+    #[must_use]
+    pub fn with_compression(self, compression: Compression) -> Self {
+        self.inner.context.rules.known().compression = compression;
+        self
+    }
+
+    /// Applies the settings of the topic to all records that are sent from now on.
+    #[doc(hidden)]
+    pub fn set_settings(&self, settings: Arc<TopicSettings>) {
+        self.inner.context.rules.set_settings(settings);
     }
 
     /// Queues `record` for the partition of its key; without a key, partitions take turns.
@@ -286,7 +331,8 @@ impl Producer {
     /// # Errors
     /// [`SendError`]; the record was not accepted then.
     pub async fn send_to(&self, partition: u32, record: Record) -> Result<(), SendError> {
-        self.enqueue(partition, record, None).await
+        let size = self.inner.context.rules.check(&record)?;
+        self.enqueue(partition, record, size, None).await
     }
 
     /// As [`Producer::send`], and returns a receipt by which to wait for the record's offset. `partition` overrides the
@@ -295,9 +341,16 @@ impl Producer {
     /// # Errors
     /// [`SendError`]; the record was not accepted then.
     pub async fn send_with_receipt(&self, partition: Option<u32>, record: Record) -> Result<Receipt, SendError> {
+        self.inner.context.rules.check(&record)?;
+        self.send_checked(partition, record).await
+    }
+
+    /// As [`Producer::send_with_receipt`], for a record that was within the topic's limits a moment ago.
+    pub(crate) async fn send_checked(&self, partition: Option<u32>, record: Record) -> Result<Receipt, SendError> {
+        let size = check_record(&record, LARGE_BATCH_BYTES_MAX)?;
         let partition = partition.unwrap_or_else(|| self.partition_for(&record));
         let (sender, offset) = oneshot::channel();
-        self.enqueue(partition, record, Some(sender)).await?;
+        self.enqueue(partition, record, size, Some(sender)).await?;
         Ok(Receipt { producer: self.clone(), partition, offset })
     }
 
@@ -312,9 +365,9 @@ impl Producer {
         &self,
         partition: u32,
         record: Record,
+        size: usize,
         receipt: Option<oneshot::Sender<Offset>>,
     ) -> Result<(), SendError> {
-        let size = check_record(&record, self.inner.context.config.batch_bytes_max)?;
         let sender = self.sender(partition).ok_or(SendError::NoPartition(partition))?;
         // A partition's sender that stops releases its permits, so this wait always ends.
         let room = self.inner.room.acquire_many(size as u32).await;

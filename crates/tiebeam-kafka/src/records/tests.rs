@@ -1,13 +1,25 @@
-use bytes::BytesMut;
 use kafka_protocol::indexmap::IndexMap;
 use kafka_protocol::protocol::StrBytes;
-use kafka_protocol::records::{Compression, Record, RecordBatchEncoder, RecordEncodeOptions, TimestampType};
+use kafka_protocol::records::{
+    Compression, Record, RecordBatchDecoder, RecordBatchEncoder, RecordEncodeOptions, TimestampType,
+};
+use tiebeam_topics::batch::{Compression as Stored, STORED_BATCH_BYTES_MAX};
 
-use super::compression::UNCOMPRESSED_BYTES_MAX;
 use super::*;
 
+const CODECS: [Compression; 4] = [Compression::Gzip, Compression::Snappy, Compression::Lz4, Compression::Zstd];
+
+fn format(kind: Kind, version: ClusterVersion) -> Format {
+    Format::new(kind, &TopicSettings::default(), version)
+}
+
+/// Reads records in a cluster of version 3.
 fn read_batches(records: Bytes) -> Result<Vec<RecordBatch>, InvalidRecords> {
-    super::read_batches(records, Kind::Plain)
+    super::read_batches(records, format(Kind::Plain, ClusterVersion::V3))
+}
+
+fn read_batches_v2(records: Bytes) -> Result<Vec<RecordBatch>, InvalidRecords> {
+    super::read_batches(records, format(Kind::Plain, ClusterVersion::V2))
 }
 
 fn record(number: usize, value: Option<Bytes>, producer_id: i64) -> Record {
@@ -43,11 +55,13 @@ fn every_compression_gives_the_same_records() {
     let sent: Vec<Record> = values.into_iter().enumerate().map(|(n, value)| record(n, value, 7)).collect();
     let plain = read_batches(encode(&sent, Compression::None)).unwrap();
     let [plain] = &plain[..] else { panic!("{} batches", plain.len()) };
-    for compression in [Compression::Gzip, Compression::Snappy, Compression::Lz4, Compression::Zstd] {
+    for compression in CODECS {
         let batches = read_batches(encode(&sent, compression)).unwrap();
         assert_eq!(batches.len(), 1, "{compression:?}");
         assert_eq!(batches[0].producer(), Some(ProducerStamp { id: 7, epoch: 3, base_sequence: 100 }));
         assert!(batches[0].records().eq(plain.records()), "{compression:?}");
+        let unpacked = read_batches_v2(encode(&sent, compression)).unwrap();
+        assert_eq!(unpacked[0].bytes()[CHECKED..], plain.bytes()[CHECKED..], "{compression:?}");
     }
     for (got, sent) in plain.records().zip(&sent) {
         assert_eq!((got.timestamp_ms, &got.key, &got.value), (sent.timestamp, &sent.key, &sent.value));
@@ -57,34 +71,59 @@ fn every_compression_gives_the_same_records() {
 }
 
 #[test]
-fn uncompressed_batch_is_kept_byte_for_byte() {
-    let sent = encode(&[record(0, Some(Bytes::from_static(b"value")), -1)], Compression::None);
-    assert_eq!(read_batches(sent.clone()).unwrap()[0].bytes(), &sent);
+fn batch_is_kept_byte_for_byte() {
+    for compression in [Compression::None].into_iter().chain(CODECS) {
+        let sent = encode(&[record(0, Some(Bytes::from_static(b"value")), -1)], compression);
+        assert_eq!(read_batches(sent.clone()).unwrap()[0].bytes(), &sent);
+    }
+}
+
+/// Fails if another implementation can't read what a codec writes here, or if a transaction's flag is stored.
+#[test]
+fn batch_gets_the_codec_of_its_topic() {
+    let sent = [Record { transactional: true, ..record(0, Some(Bytes::from(vec![b'x'; 100_000])), 7) }];
+    for stored in [Stored::None, Stored::Gzip, Stored::Snappy, Stored::Lz4, Stored::Zstd] {
+        for compression in [Compression::None, Compression::Gzip] {
+            let format = Format { compression: Some(stored), ..format(Kind::Transaction, ClusterVersion::V3) };
+            let batch = super::read_batches(encode(&sent, compression), format).unwrap().remove(0);
+            assert_eq!(batch.compression(), stored);
+            let read = RecordBatchDecoder::decode(&mut batch.bytes().clone()).unwrap().records;
+            assert!(read == [Record { transactional: false, ..sent[0].clone() }], "{stored:?}");
+        }
+    }
 }
 
 /// Fails if records that compress well were refused since they are larger than a batch, or if their sequence had a gap.
 #[test]
 fn compressed_batch_that_is_too_large_becomes_several() {
     let value = Bytes::from(vec![b'x'; 100_000]);
-    let sent: Vec<Record> = (0..30).map(|n| record(n, Some(value.clone()), 7)).collect();
-    let batches = read_batches(encode(&sent, Compression::Zstd)).unwrap();
-    assert_eq!(batches.len(), 3);
-    let mut sequence = 100;
-    for batch in &batches {
-        assert_eq!(batch.producer().unwrap().base_sequence, sequence);
-        sequence += batch.records_count() as i32;
+    let sent: Vec<Record> = (0..200).map(|n| record(n, Some(value.clone()), 7)).collect();
+    let read = [(read_batches_v2 as fn(_) -> _, Stored::None), (read_batches, Stored::Zstd)];
+    for (read, stored) in read {
+        let batches = read(encode(&sent, Compression::Zstd)).unwrap();
+        assert_eq!(batches.len(), 20);
+        let mut sequence = 100;
+        for batch in &batches {
+            assert_eq!((batch.producer().unwrap().base_sequence, batch.compression()), (sequence, stored));
+            sequence += batch.records_count() as i32;
+        }
+        assert_eq!(sequence, 300);
     }
-    assert_eq!(sequence, 130);
 }
 
 #[test]
 fn record_beyond_a_batch_and_bytes_beyond_the_limit_are_too_large() {
-    let code = |bytes: usize| {
-        let sent = record(0, Some(Bytes::from(vec![b'x'; bytes])), -1);
-        read_batches(encode(&[sent], Compression::Zstd)).unwrap_err().code
-    };
-    assert_eq!(code(BATCH_BYTES_MAX), ResponseError::MessageTooLarge);
-    assert_eq!(code(10 * UNCOMPRESSED_BYTES_MAX), ResponseError::MessageTooLarge);
+    let sent = |bytes: usize, codec| encode(&[record(0, Some(Bytes::from(vec![b'x'; bytes])), -1)], codec);
+    for refused in [
+        read_batches_v2(sent(BATCH_BYTES_MAX, Compression::Zstd)),
+        read_batches(sent(BATCH_BYTES_MAX, Compression::None)),
+        read_batches(sent(STORED_BATCH_BYTES_MAX, Compression::Zstd)),
+        read_batches(sent(10 * UNCOMPRESSED_BYTES_MAX, Compression::Zstd)),
+    ] {
+        assert_eq!(refused.unwrap_err().code, ResponseError::MessageTooLarge);
+    }
+    // The limit holds for the compressed bytes, as in Kafka.
+    assert_eq!(read_batches(sent(BATCH_BYTES_MAX, Compression::Zstd)).unwrap().len(), 1);
 }
 
 #[test]
@@ -129,7 +168,8 @@ fn compression_is_found_in_any_batch() {
 #[test]
 fn producer_without_an_epoch_is_refused() {
     let sent = encode(&[Record { producer_epoch: -1, ..record(0, None, 7) }], Compression::None);
-    assert_eq!(super::read_batches(sent, Kind::Transaction).unwrap_err().code, ResponseError::InvalidRecord);
+    let refused = super::read_batches(sent, format(Kind::Transaction, ClusterVersion::V3));
+    assert_eq!(refused.unwrap_err().code, ResponseError::InvalidRecord);
 }
 
 #[test]

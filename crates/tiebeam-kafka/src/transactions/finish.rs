@@ -5,7 +5,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use kafka_protocol::ResponseError;
-use tiebeam_topics::batch::{ProducerStamp, RecordBatch, SEQUENCE_MODULUS};
+use tiebeam_topics::batch::{EncodedBatch, ProducerStamp, SEQUENCE_MODULUS};
 
 use super::APPEND_TIMEOUT;
 use super::entry::{self, Entry, Progress, SequenceOrder, State};
@@ -36,7 +36,7 @@ impl Broker {
         let producer = (decided.producer, decided.epoch);
         let mut staged = self.staged(&self.staging_partition(id).await?, producer, from, to);
         let mut progress = decided.progress.clone();
-        let mut out_of_order: Partitions<Vec<RecordBatch>> = BTreeMap::new();
+        let mut out_of_order: Partitions<Vec<EncodedBatch>> = BTreeMap::new();
         loop {
             let parts = match staged.next().await {
                 Ok(Some(parts)) => parts,
@@ -138,7 +138,7 @@ impl Broker {
         (topic, partition): (&str, i32),
         (id, epoch): (i64, i16),
         progress: &mut Progress,
-        batch: RecordBatch,
+        batch: EncodedBatch,
     ) -> Result<(), ResponseError> {
         let at = match self.partition(topic, partition).await {
             Ok(at) => at,
@@ -173,8 +173,8 @@ fn check_epoch(current: &Entry, decided: &Entry) -> Result<(), ResponseError> {
 }
 
 /// Takes the next batch in order, and drops repeated ones.
-fn take_next(progress: &Progress, waiting: &mut Vec<RecordBatch>) -> Option<RecordBatch> {
-    let order = |batch: &RecordBatch| {
+fn take_next(progress: &Progress, waiting: &mut Vec<EncodedBatch>) -> Option<EncodedBatch> {
+    let order = |batch: &EncodedBatch| {
         batch.producer().map_or(SequenceOrder::Duplicate, |stamp| progress.order_of(stamp.base_sequence))
     };
     waiting.retain(|batch| order(batch) != SequenceOrder::Duplicate);

@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use kafka_protocol::ResponseError;
 use tiebeam_topics::Offset;
-use tiebeam_topics::batch::{ProducerStamp, RecordBatch};
+use tiebeam_topics::batch::{EncodedBatch, ProducerStamp};
 use tiebeam_topics::catalog::PartitionMeta;
 use tiebeam_world::lock;
 
@@ -54,10 +54,10 @@ impl Broker {
         &self,
         id: &str,
         (topic, partition): (&str, i32),
-        batches: Vec<RecordBatch>,
+        batches: Vec<EncodedBatch>,
         timeout: Duration,
     ) -> Result<(), ResponseError> {
-        let stamp = |batch: &RecordBatch| batch.producer().ok_or(ResponseError::InvalidTxnState);
+        let stamp = |batch: &EncodedBatch| batch.producer().ok_or(ResponseError::InvalidTxnState);
         let ProducerStamp { id: producer, epoch, .. } = stamp(batches.first().ok_or(ResponseError::InvalidRecord)?)?;
         let (entry, from) = self.open_transaction(id, (producer, epoch)).await?;
         let staging = self.staging_partition(id).await?;

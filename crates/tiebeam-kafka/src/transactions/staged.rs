@@ -5,7 +5,9 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use kafka_protocol::ResponseError;
-use tiebeam_topics::batch::{BATCH_BYTES_MAX, BatchBuilder, Record, RecordBatch};
+use tiebeam_topics::batch::{
+    BATCH_BYTES_MAX, BatchBuilder, EncodedBatch, LARGE_BATCH_BYTES_MAX, Record, RecordBatch, STORED_BATCH_BYTES_MAX,
+};
 use tiebeam_topics::catalog::{NewTopic, PartitionMeta, Retention, TopicError};
 use tiebeam_topics::fetch::FetchClient;
 use tiebeam_topics::partition::{AppendReply, Full};
@@ -17,8 +19,8 @@ use crate::error_code::code_of;
 /// The topic in which the records and offsets of transactions wait for their commit.
 pub const TOPIC: &str = "kafka.transactions";
 
-/// The largest batch of a transaction, in bytes. It must fit into a record of the topic.
-pub(crate) const STAGED_BATCH_BYTES_MAX: usize = BATCH_BYTES_MAX - 4 * 1024;
+/// The most bytes that the batch in which a batch is staged has beyond that one.
+pub(crate) const STAGING_BYTES: usize = STORED_BATCH_BYTES_MAX - LARGE_BATCH_BYTES_MAX;
 
 /// The number of partitions of the topic. All transactions of an id use the same one.
 const PARTITIONS: u32 = 4;
@@ -44,7 +46,7 @@ pub(super) struct Staged {
 
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(super) enum StagedContent {
-    Records(RecordBatch),
+    Records(EncodedBatch),
     /// The offset of a group, with its metadata text.
     Offset {
         group: String,
@@ -114,7 +116,7 @@ impl Staged {
         let text = |name| String::from_utf8(record.header(name)?.to_vec()).ok();
         let value = record.value.clone()?;
         let content = match text(GROUP) {
-            None => StagedContent::Records(RecordBatch::decode(value).ok()?),
+            None => StagedContent::Records(EncodedBatch::new(value).ok()?),
             Some(group) => {
                 let (offset, text) = std::str::from_utf8(&value).ok()?.split_once(' ')?;
                 StagedContent::Offset { group, offset: offset.parse().ok()?, text: text.to_owned() }
@@ -183,12 +185,17 @@ impl Broker {
         staged: Staged,
         timeout: Duration,
     ) -> Result<(), ResponseError> {
-        let mut batch = BatchBuilder::default();
+        let bytes_max = match &staged.content {
+            // Its own topic has limited its size.
+            StagedContent::Records(batch) => batch.bytes().len() + STAGING_BYTES,
+            StagedContent::Offset { .. } => BATCH_BYTES_MAX,
+        };
+        let mut batch = BatchBuilder::large(bytes_max, 1);
         batch
             .push(&staged.into_record(producer, epoch, self.clock.now_ms()))
             .map_err(|_| ResponseError::MessageTooLarge)?;
         let batch = batch.build(None).ok_or(ResponseError::UnknownServerError)?;
-        match self.topics.append(staging, &batch, timeout).await {
+        match self.topics.append_all(staging, &[batch.into()], timeout).await {
             Ok(AppendReply::Appended { .. }) => Ok(()),
             Ok(AppendReply::Invalid { reason }) if Full::of(&reason).is_some() => Err(ResponseError::KafkaStorageError),
             Ok(refused) => {
@@ -223,7 +230,7 @@ mod tests {
         let mut batch = BatchBuilder::default();
         batch.push(&Record::new("value")).unwrap();
         let offset = StagedContent::Offset { group: "g".to_owned(), offset: 300, text: "a text".to_owned() };
-        for content in [StagedContent::Records(batch.build(None).unwrap()), offset] {
+        for content in [StagedContent::Records(batch.build(None).unwrap().into()), offset] {
             let staged = Staged { topic: "orders".to_owned(), partition: 7, content };
             let record = staged.clone().into_record(255, 3, 0);
             assert_eq!(record.header("producer").unwrap(), "ff/3");

@@ -115,16 +115,16 @@ impl Replica {
     }
 
     async fn propose_or_batch(&self, command: Bytes) -> GroupReply {
-        let admitted = self.shared.read().admit(&command, self.parts.transport.cluster_version());
-        if let Err(refusal) = admitted {
+        let transport = &self.parts.transport;
+        let prepared = self.shared.read().prepare(command, transport.cluster_version(), &transport.clock());
+        let command = match prepared {
+            Ok(command) => command,
             // Only the leader refuses, because another replica may have an older program.
-            let leader = self.leadership().leader;
-            return if leader == Some(self.parts.node) {
-                GroupReply::Done(refusal)
-            } else {
-                GroupReply::NotLeader(leader)
-            };
-        }
+            Err(refusal) => match self.leadership().leader {
+                Some(leader) if leader == self.parts.node => return GroupReply::Done(refusal),
+                leader => return GroupReply::NotLeader(leader),
+            },
+        };
         match self.proposal_batcher.try_batch(command) {
             Ok(reply) => reply.await.map_or_else(GroupReply::Unavailable, GroupReply::Done),
             Err(command) => reply_of(self.propose(command).await),

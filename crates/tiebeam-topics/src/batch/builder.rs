@@ -1,11 +1,11 @@
 use std::ops::Range;
 
 use bytes::{BufMut, BytesMut};
-use tiebeam_wire::checksum;
 
 use super::record::{HEADERS_MAX, Record, put_record, record_size};
 use super::{
-    BATCH_BYTES_MAX, BATCH_HEADER_BYTES, BATCH_RECORDS_MAX, MAGIC, NO_LEADER_EPOCH, ProducerStamp, RecordBatch, at,
+    BATCH_BYTES_MAX, BATCH_HEADER_BYTES, BATCH_RECORDS_MAX, Compression, EncodedBatch, MAGIC, NO_LEADER_EPOCH,
+    ProducerStamp, RecordBatch, STORED_BATCH_BYTES_MAX, at, set_checksum,
 };
 use crate::Offset;
 
@@ -33,6 +33,22 @@ pub enum PushError {
     /// More than [`HEADERS_MAX`] headers.
     #[error("record has {0} headers, limit {HEADERS_MAX}")]
     Headers(usize),
+    /// The timestamp lies further in the past than the topic allows.
+    #[error("record has timestamp {timestamp_ms}, but the topic accepts none before {earliest_ms}")]
+    TooOld {
+        /// The record's timestamp, in milliseconds since 1970.
+        timestamp_ms: i64,
+        /// The earliest one that the topic accepts now.
+        earliest_ms: i64,
+    },
+    /// The timestamp lies further in the future than the topic allows.
+    #[error("record has timestamp {timestamp_ms}, but the topic accepts none after {latest_ms}")]
+    TooNew {
+        /// The record's timestamp, in milliseconds since 1970.
+        timestamp_ms: i64,
+        /// The latest one that the topic accepts now.
+        latest_ms: i64,
+    },
 }
 
 /// Returns how many bytes `record` takes at the front of a batch, or why no batch of at most `bytes_max` bytes can hold
@@ -69,8 +85,8 @@ impl Default for BatchBuilder {
 }
 
 impl BatchBuilder {
-    /// Begins a batch of at most `bytes_max` bytes and `records_max` records; both are capped at what any batch may
-    /// have.
+    /// Begins a batch of at most `bytes_max` bytes and `records_max` records; they are capped at
+    /// [`BATCH_BYTES_MAX`] and [`BATCH_RECORDS_MAX`].
     #[must_use]
     pub fn new(bytes_max: usize, records_max: u32) -> Self {
         let mut bytes = BytesMut::new();
@@ -83,6 +99,12 @@ impl BatchBuilder {
             base_timestamp_ms: 0,
             max_timestamp_ms: -1,
         }
+    }
+
+    /// Begins a batch for a topic with a limit of its own: `bytes_max` is capped only at [`STORED_BATCH_BYTES_MAX`].
+    #[must_use]
+    pub fn large(bytes_max: usize, records_max: u32) -> Self {
+        Self { bytes_max: bytes_max.min(STORED_BATCH_BYTES_MAX), ..Self::new(bytes_max, records_max) }
     }
 
     /// Adds `record`; its offset is ignored.
@@ -132,17 +154,19 @@ impl BatchBuilder {
             return None;
         }
         self.put_header(producer.unwrap_or(ProducerStamp { id: -1, epoch: -1, base_sequence: -1 }));
-        let crc = checksum::crc32c(&self.bytes[at::ATTRIBUTES..]);
-        self.bytes[at::CRC..at::ATTRIBUTES].copy_from_slice(&crc.to_be_bytes());
-        Some(RecordBatch {
+        set_checksum(&mut self.bytes);
+        let encoded = EncodedBatch {
             bytes: self.bytes.freeze(),
             base_offset: Offset::ZERO,
             offsets: self.records,
             records: self.records,
             base_timestamp_ms: self.base_timestamp_ms,
             max_timestamp_ms: self.max_timestamp_ms,
+            compression: Compression::None,
+            has_append_time: false,
             producer,
-        })
+        };
+        Some(RecordBatch { encoded, decompressed: None })
     }
 
     fn put_header(&mut self, producer: ProducerStamp) {

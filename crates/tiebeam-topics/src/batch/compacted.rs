@@ -2,12 +2,9 @@
 
 use std::ops::Range;
 
-use bytes::BytesMut;
-use tiebeam_wire::checksum;
-
 use super::record::RawRecord;
 use super::varint::Cursor;
-use super::{BATCH_HEADER_BYTES, Record, RecordBatch, RecordError, at};
+use super::{Compression, EncodedBatch, Record, RecordBatch, RecordError, STORED_BATCH_BYTES_MAX};
 
 /// The offset deltas that the next record of a batch may have. There is one if the batch has no gaps.
 pub(super) struct OffsetDeltas {
@@ -32,48 +29,49 @@ impl OffsetDeltas {
 
 impl RecordBatch {
     pub(super) const fn offset_deltas(&self) -> OffsetDeltas {
-        OffsetDeltas { next: 0, left: self.records, offsets: self.offsets }
+        OffsetDeltas { next: 0, left: self.records_count(), offsets: self.offsets_count() }
     }
 
     /// Returns whether there is a record at or after `offset`.
     #[must_use]
     pub fn reaches(&self, offset: crate::Offset) -> bool {
-        match self.records == self.offsets {
+        match self.records_count() == self.offsets_count() {
             true => offset < self.end_offset(),
             false => self.records().any(|record| record.offset >= offset),
         }
     }
 
-    /// Returns the batch without the records that `keep` refuses; `None` if it keeps all.
+    /// Returns the batch without the records that `keep` refuses; `None` if it keeps all. The others keep their
+    /// codec.
     #[must_use]
     pub fn filter_if_changed(&self, mut keep: impl FnMut(&Record) -> bool) -> Option<Self> {
-        let (mut cursor, mut deltas) = (Cursor::new(&self.bytes, BATCH_HEADER_BYTES), self.offset_deltas());
-        let mut bytes = BytesMut::with_capacity(self.bytes.len());
-        bytes.extend_from_slice(&self.bytes[..BATCH_HEADER_BYTES]);
-        let (mut records, mut max_timestamp_ms) = (0, -1);
-        for _ in 0..self.records {
+        let (bytes, start) = self.uncompressed();
+        let (mut cursor, mut deltas) = (Cursor::new(bytes, start), self.offset_deltas());
+        let (mut kept, mut records, mut max_timestamp_ms) = (Vec::with_capacity(bytes.len()), 0, -1);
+        for _ in 0..self.records_count() {
             let start = cursor.at();
             let raw = deltas.next_record(&mut cursor).expect("every record was read when the batch was decoded");
-            let record = raw.into_record(&self.bytes, self.base_offset, self.base_timestamp_ms);
+            let record = self.record(raw, bytes);
             if keep(&record) {
-                bytes.extend_from_slice(&self.bytes[start..cursor.at()]);
+                kept.extend_from_slice(&bytes[start..cursor.at()]);
                 records += 1;
                 max_timestamp_ms = max_timestamp_ms.max(record.timestamp_ms);
             }
         }
-        if records == self.records {
+        if records == self.records_count() {
             return None;
         }
-        if records == 0 {
-            max_timestamp_ms = self.max_timestamp_ms;
+        let header = match records {
+            // Kafka's log cleaner doesn't compress an empty batch either.
+            0 => EncodedBatch { records, compression: Compression::None, ..self.encoded.clone() },
+            _ => EncodedBatch { records, max_timestamp_ms, ..self.encoded.clone() },
+        };
+        let rest = Self::from_records(header, kept.into());
+        // A codec enlarges records that don't compress. Without one they always fit.
+        match rest.bytes().len() <= STORED_BATCH_BYTES_MAX {
+            true => Some(rest),
+            false => rest.with_compression(Compression::None, STORED_BATCH_BYTES_MAX),
         }
-        let length = (bytes.len() - at::LEADER_EPOCH) as i32;
-        bytes[at::LENGTH..at::LEADER_EPOCH].copy_from_slice(&length.to_be_bytes());
-        bytes[at::MAX_TIMESTAMP..at::PRODUCER_ID].copy_from_slice(&max_timestamp_ms.to_be_bytes());
-        bytes[at::COUNT..BATCH_HEADER_BYTES].copy_from_slice(&records.to_be_bytes());
-        let crc = checksum::crc32c(&bytes[at::ATTRIBUTES..]);
-        bytes[at::CRC..at::ATTRIBUTES].copy_from_slice(&crc.to_be_bytes());
-        Some(Self { bytes: bytes.freeze(), records, max_timestamp_ms, ..self.clone() })
     }
 }
 
@@ -81,7 +79,7 @@ impl RecordBatch {
 mod tests {
     use super::*;
     use crate::Offset;
-    use crate::batch::{BatchBuilder, BatchError};
+    use crate::batch::{BATCH_HEADER_BYTES, BatchBuilder, BatchError};
 
     /// Fails if a record moved to another offset, or if a producer could send a batch with gaps.
     #[test]

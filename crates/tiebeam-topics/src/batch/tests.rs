@@ -1,3 +1,4 @@
+use bytes::BytesMut;
 use proptest::prelude::*;
 
 use super::*;
@@ -92,7 +93,9 @@ fn each_field_is_checked() {
     assert!(matches!(decode_patched(at::LENGTH, &[0xff; 4]), Err(E::Length { claimed: 11, .. })));
     assert!(matches!(decode_patched(at::LENGTH, &i32::MAX.to_be_bytes()), Err(E::TooLarge { .. })));
     assert!(matches!(decode_patched(at::MAGIC, &[1]), Err(E::Magic(1))));
-    assert!(matches!(decode_patched(at::ATTRIBUTES, &[0, 4]), Err(E::Attributes(4))));
+    assert!(matches!(decode_patched(at::ATTRIBUTES, &[0, 5]), Err(E::Attributes(5))));
+    assert!(matches!(decode_patched(at::ATTRIBUTES, &[0, 0x10]), Err(E::Attributes(0x10))));
+    assert!(matches!(decode_patched(at::ATTRIBUTES, &[0, 4]), Err(E::Decompress(DecompressError::Corrupt { .. }))));
     assert!(matches!(decode_patched(0, &(-1_i64).to_be_bytes()), Err(E::BaseOffset(-1))));
     assert!(matches!(decode_patched(0, &(i64::MAX - 2).to_be_bytes()), Err(E::BaseOffset(_))));
     assert!(decode_patched(0, &(i64::MAX - 3).to_be_bytes()).is_ok());
@@ -166,6 +169,73 @@ fn largest_batch_is_read_back() {
     let batch = builder.build(None).unwrap();
     assert!(batch.bytes().len() > BATCH_BYTES_MAX - 32, "{}", batch.bytes().len());
     assert!(RecordBatch::decode(batch.bytes().clone()).is_ok());
+}
+
+const CODECS: [Compression; 4] = [Compression::Gzip, Compression::Snappy, Compression::Lz4, Compression::Zstd];
+
+fn compressed(batch: &RecordBatch, compression: Compression) -> RecordBatch {
+    batch.with_compression(compression, usize::MAX).unwrap()
+}
+
+#[test]
+fn each_codec_keeps_the_records_also_through_a_compaction() {
+    let plain = RecordBatch::decode(golden()).unwrap();
+    for codec in CODECS {
+        let batch = compressed(&plain, codec);
+        let read = RecordBatch::decode(batch.bytes().clone()).unwrap();
+        assert_eq!((&read, read.records().collect::<Vec<_>>()), (&batch, golden_records()));
+        assert_eq!(compressed(&read, Compression::None), plain);
+        assert_eq!(plain.with_compression(codec, batch.bytes().len() - 1), None);
+
+        let rest = read.filter_if_changed(|record| record.offset.get() == 1).unwrap();
+        let rest = RecordBatch::decode_stored(rest.bytes().clone()).unwrap();
+        assert_eq!((rest.compression(), rest.records().collect::<Vec<_>>()), (codec, golden_records()[1..2].to_vec()));
+        assert_eq!([1, 2].map(|offset| rest.encoded.reaches(Offset::ZERO.advance(offset))), [true, false]);
+        assert_eq!(rest.filter_if_changed(|_| false).unwrap().bytes().len(), BATCH_HEADER_BYTES);
+    }
+}
+
+/// Fails if consumers could get a batch that their decoders refuse.
+#[test]
+fn compressed_records_without_their_end_are_refused() {
+    for codec in CODECS {
+        let records = compressed(&RecordBatch::decode(golden()).unwrap(), codec).bytes().slice(BATCH_HEADER_BYTES..);
+        let cut = codec.decompress(records.slice(..records.len() - 1), usize::MAX - 1);
+        assert!(matches!(cut, Err(DecompressError::Corrupt { .. })), "{codec:?}: {cut:?}");
+    }
+}
+
+#[test]
+fn largest_batch_of_any_topic_is_read_back_and_a_larger_one_is_refused() {
+    let mut builder = BatchBuilder::large(usize::MAX, 1);
+    let record = |bytes| Record::new(vec![0; STORED_BATCH_BYTES_MAX - bytes]);
+    assert!(matches!(builder.push(&record(73)), Err(PushError::TooLarge { .. })));
+    builder.push(&record(74)).unwrap();
+    let largest = builder.build(None).unwrap();
+    assert_eq!(RecordBatch::decode(largest.bytes().clone()).unwrap().bytes().len(), STORED_BATCH_BYTES_MAX);
+    let small = compressed(&largest, Compression::Zstd);
+    assert_eq!(RecordBatch::decode(small.bytes().clone()).unwrap().uncompressed_size(), STORED_BATCH_BYTES_MAX);
+
+    let larger = small.encoded.with_records(&vec![0; STORED_BATCH_BYTES_MAX - BATCH_HEADER_BYTES + 1]);
+    assert!(matches!(RecordBatch::try_from(larger), Err(BatchError::Decompress(DecompressError::TooLarge { .. }))));
+}
+
+/// Fails if a few kilobytes of batches could take any amount of a reader's memory.
+#[test]
+fn decoding_stops_when_enough_is_decompressed() {
+    let plain = build(&[Record::new(vec![0; 1_000])], None);
+    let count = |batch: RecordBatch| RecordBatch::decode_within(vec![batch.into(); 10], 2_500).unwrap().len();
+    assert_eq!([count(compressed(&plain, Compression::Zstd)), count(plain)], [3, 10]);
+}
+
+#[test]
+fn append_time_replaces_the_timestamps_of_all_records() {
+    let batch = compressed(&RecordBatch::decode(golden()).unwrap(), Compression::Lz4).encoded.with_append_time(5);
+    assert_eq!(batch.bytes()[at::ATTRIBUTES..at::LAST_OFFSET_DELTA], [0, 0b1011]);
+    let read = RecordBatch::decode(batch.bytes().clone()).unwrap();
+    assert_eq!(read.records().map(|record| record.timestamp_ms).collect::<Vec<_>>(), [5, 5, 5]);
+    let rest = read.filter_if_changed(|record| record.key.is_none()).unwrap();
+    assert_eq!(EncodedBatch::new(rest.bytes().clone()).unwrap().append_time_ms(), Some(5));
 }
 
 fn any_bytes() -> impl Strategy<Value = Option<Bytes>> {

@@ -8,12 +8,12 @@ use tiebeam_wire::{ClusterVersion, NodeId};
 
 use super::Topics;
 use crate::Offset;
-use crate::batch::{BATCH_BYTES_MAX, RecordBatch};
+use crate::batch::{BATCH_BYTES_MAX, EncodedBatch, RecordBatch};
 use crate::catalog::PartitionMeta;
 use crate::fetch::FetchClient;
 use crate::partition::{
     AppendReply, Command, CommitReply, Extent, OpenReply, Query, QueryReply, TrimReply, append, append_all,
-    count_appendable, decode_reply,
+    append_checked, count_appendable, decode_reply,
 };
 
 /// How long a partition may take to find the offset of a time.
@@ -89,24 +89,33 @@ impl Topics {
     ///
     /// # Errors
     /// A human-readable message, if the cluster's version isn't known in time.
-    pub async fn count_appendable(&self, batches: &[RecordBatch], timeout: Duration) -> Result<usize, String> {
+    pub async fn count_appendable(&self, batches: &[EncodedBatch], timeout: Duration) -> Result<usize, String> {
         let count = count_appendable(batches);
         if count <= 1 {
             return Ok(count);
         }
-        let version = self.inner.client.cluster_version(timeout).await.map_err(|error| error.to_string())?;
-        Ok(if version >= ClusterVersion::V3 { count } else { 1 })
+        Ok(if self.cluster_version(timeout).await? >= ClusterVersion::V3 { count } else { 1 })
+    }
+
+    /// Returns the cluster's version. Before version 3, batches have no compression and at most [`BATCH_BYTES_MAX`].
+    ///
+    /// # Errors
+    /// A human-readable message, if it isn't known in time.
+    pub async fn cluster_version(&self, timeout: Duration) -> Result<ClusterVersion, String> {
+        self.inner.client.cluster_version(timeout).await.map_err(|error| error.to_string())
     }
 
     /// Appends batches as if they were one: all or none, and with consecutive offsets. The reply is
     /// [`AppendReply::Invalid`] if they are more than [`Topics::count_appendable`] allows.
+    ///
+    /// The caller has checked their sizes and timestamps against the topic's settings; the partition doesn't.
     ///
     /// # Errors
     /// As [`Topics::append`].
     pub async fn append_all(
         &self,
         partition: &PartitionMeta,
-        batches: &[RecordBatch],
+        batches: &[EncodedBatch],
         timeout: Duration,
     ) -> Result<AppendReply, String> {
         let count = self.count_appendable(batches, timeout).await?;
@@ -114,7 +123,11 @@ impl Topics {
             let reason = format!("{} batches can't be appended at once, only {count}", batches.len());
             return Ok(AppendReply::Invalid { reason });
         }
-        self.propose(partition, append_all(batches), timeout).await
+        let command = match self.cluster_version(timeout).await? >= ClusterVersion::V3 {
+            true => append_checked(batches),
+            false => append_all(batches),
+        };
+        self.propose(partition, command, timeout).await
     }
 
     /// Opens a producer of a partition. The same nonce again grants the same epoch.

@@ -1,3 +1,4 @@
+use std::sync::Arc;
 use std::time::Duration;
 
 use futures::future::BoxFuture;
@@ -5,10 +6,10 @@ use futures::future::try_join_all;
 use tiebeam_world::lock;
 
 use super::Topics;
-use crate::Position;
-use crate::batch::{BATCH_BYTES_MAX, PushError, Record, check_record};
-use crate::catalog::{TopicError, TopicMeta};
+use crate::batch::{LARGE_BATCH_BYTES_MAX, PushError, Record, check_record};
+use crate::catalog::{TopicEntry, TopicError, TopicMeta};
 use crate::producer::{OpenError, Producer, ProducerConfig, ProducerError, SendError};
+use crate::{Position, TimestampLimits};
 
 /// How long publishing waits for acknowledgements. Longer than a failover takes.
 const PUBLISH_TIMEOUT: Duration = Duration::from_secs(30);
@@ -131,28 +132,28 @@ impl Topics {
         mut records: Vec<(Option<u32>, Record)>,
     ) -> BoxFuture<'a, Result<Vec<Position>, PublishError>> {
         Box::pin(async move {
-            let meta = self.find(topic).await?;
-            let config = ProducerConfig { batch_bytes_max: BATCH_BYTES_MAX, ..ProducerConfig::default() };
+            let entry = self.entry(topic).await?;
+            let TopicEntry { meta, settings, .. } = &*entry;
             let now = self.inner.client.clock().now_ms();
+            let timestamps = TimestampLimits::of(settings, || now);
             for (number, (partition, record)) in records.iter_mut().enumerate() {
                 if record.timestamp_ms <= 0 {
                     record.timestamp_ms = now;
                 }
-                check_record(record, config.batch_bytes_max).map_err(|source| PublishError::Record {
-                    topic: topic.to_owned(),
-                    number,
-                    source,
-                })?;
+                check_record(record, settings.batch_bytes_max)
+                    .and_then(|_| timestamps.map_or(Ok(()), |limits| limits.check(record.timestamp_ms)))
+                    .map_err(|source| PublishError::Record { topic: topic.to_owned(), number, source })?;
                 if let Some(partition) = partition.filter(|partition| *partition as usize >= meta.partitions.len()) {
                     let partitions = meta.partitions.len();
                     return Err(PublishError::Partition { topic: topic.to_owned(), partition, partitions });
                 }
             }
-            let producer = self.producer(meta, config)?;
+            let producer = self.producer(meta)?;
+            producer.set_settings(Arc::clone(settings));
             let sent = async {
                 let mut receipts = Vec::with_capacity(records.len());
                 for (partition, record) in records {
-                    receipts.push(producer.send_with_receipt(partition, record).await?.wait());
+                    receipts.push(producer.send_checked(partition, record).await?.wait());
                 }
                 Ok::<_, SendError>(try_join_all(receipts).await?)
             };
@@ -196,7 +197,7 @@ impl Topics {
     }
 
     /// Returns the producer of a topic; makes one if there is none, or if the topic was deleted and created anew.
-    fn producer(&self, topic: TopicMeta, config: ProducerConfig) -> Result<Producer, TopicError> {
+    fn producer(&self, topic: &TopicMeta) -> Result<Producer, TopicError> {
         let mut producers = lock(&self.inner.producers);
         let found = producers.get_mut(&topic.name).filter(|found| found.topic().partitions == topic.partitions);
         if let Some(found) = found {
@@ -206,11 +207,12 @@ impl Topics {
         if producers.len() >= PRODUCERS_MAX {
             producers.retain(|_, producer| producer.is_shared());
         }
-        let name = topic.name.clone();
-        let producer = Producer::of(self.inner.client.clone(), topic, &self.inner.producer_name, config);
+        // The topic's limit is the only one.
+        let config = ProducerConfig { batch_bytes_max: LARGE_BATCH_BYTES_MAX, ..ProducerConfig::default() };
+        let producer = Producer::of(self.inner.client.clone(), topic.clone(), &self.inner.producer_name, config);
         let producer = producer.map_err(|error: OpenError| TopicError::Unavailable(Box::new(error)))?;
         producer.stop_when_full();
-        producers.insert(name, producer.clone());
+        producers.insert(topic.name.clone(), producer.clone());
         Ok(producer)
     }
 

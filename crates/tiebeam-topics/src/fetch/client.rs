@@ -7,11 +7,12 @@ use futures::future::BoxFuture;
 use tiebeam_log::{Client, Route};
 use tiebeam_resilience::Backoff;
 use tiebeam_wire::{GroupId, NodeId};
+use tiebeam_world::error_chain;
 
 use super::ahead::{ReadAhead, Source, is_full};
-use super::{FETCH_WAIT_MAX, FetchReply, FetchRequest, FetchTransport, skip_empty};
+use super::{FETCH_WAIT_MAX, FetchReply, FetchRequest, FetchTransport, decode_fetched, skip_empty};
 use crate::Offset;
-use crate::batch::RecordBatch;
+use crate::batch::{Compression, EncodedBatch, RecordBatch};
 use crate::catalog::PartitionMeta;
 
 /// How long a replica may take for its answer, in addition to the requested wait.
@@ -104,6 +105,27 @@ impl FetchClient {
     /// [`FetchFailed`] after each replica was asked twice and none answered.
     pub fn fetch(&mut self, offset: Offset, wait: Duration) -> BoxFuture<'_, Result<Vec<RecordBatch>, FetchFailed>> {
         Box::pin(async move {
+            let (batches, bytes_max) = (self.fetch_encoded(offset, wait).await?, self.bytes_max as usize);
+            let is_quick = batches.iter().all(|batch| batch.compression() == Compression::None);
+            let decode = move || decode_fetched(batches, bytes_max).map_err(|error| error_chain(&error));
+            let decoded = match is_quick {
+                true => decode(),
+                false => tiebeam_world::blocking(decode).await.unwrap_or_else(|error| Err(error.to_string())),
+            };
+            decoded.map_err(|last| FetchFailed { group: self.route.group, offset, last })
+        })
+    }
+
+    /// As [`FetchClient::fetch`], but checks headers and checksums only. For passing the batches on.
+    ///
+    /// # Errors
+    /// As [`FetchClient::fetch`].
+    pub fn fetch_encoded(
+        &mut self,
+        offset: Offset,
+        wait: Duration,
+    ) -> BoxFuture<'_, Result<Vec<EncodedBatch>, FetchFailed>> {
+        Box::pin(async move {
             let (mut next, mut trimmed) = (offset, None);
             loop {
                 let batches = self.fetch_from(next, wait).await?;
@@ -119,7 +141,7 @@ impl FetchClient {
         })
     }
 
-    async fn fetch_from(&mut self, offset: Offset, wait: Duration) -> Result<Vec<RecordBatch>, FetchFailed> {
+    async fn fetch_from(&mut self, offset: Offset, wait: Duration) -> Result<Vec<EncodedBatch>, FetchFailed> {
         let wait = wait.min(FETCH_WAIT_MAX);
         let replicas = self.client.replicas(&self.route);
         // A follower may not have applied the newest records yet.
@@ -145,7 +167,7 @@ impl FetchClient {
         Err(FetchFailed { group: self.route.group, offset, last })
     }
 
-    async fn attempt(&mut self, from: NodeId, offset: Offset, wait: Duration) -> Result<Vec<RecordBatch>, String> {
+    async fn attempt(&mut self, from: NodeId, offset: Offset, wait: Duration) -> Result<Vec<EncodedBatch>, String> {
         let group = self.route.group;
         let wait_ms = u32::try_from(wait.as_millis()).unwrap_or(u32::MAX);
         let request = FetchRequest { group, offset, bytes_max: self.bytes_max, wait_ms };
@@ -167,7 +189,7 @@ impl FetchClient {
                 (self.end, self.trimmed) = (Some(end), None);
                 let is_full = is_full(&bytes, self.bytes_max);
                 let batches = self.accept_batches(from, leader, bytes, offset)?;
-                let next = batches.last().map_or(offset, RecordBatch::end_offset);
+                let next = batches.last().map_or(offset, EncodedBatch::end_offset);
                 let is_sequential = self.read_to.replace(next) == Some(offset);
                 if is_sequential && is_full && next < end && self.ahead.is_none() {
                     self.read_ahead(next);
@@ -178,7 +200,7 @@ impl FetchClient {
                 self.trimmed = Some(start);
                 // Records may have been deleted since the batches were read. The first batches can begin before the
                 // start then.
-                let first = RecordBatch::take_first(&mut bytes.clone()).map_err(|e| format!("{from}: {e}"))?;
+                let first = EncodedBatch::take_first(&mut bytes.clone()).map_err(|e| format!("{from}: {e}"))?;
                 let first = first.map_or(start, |batch| batch.base_offset().min(start));
                 self.accept_batches(from, leader, bytes, offset.max(first))
             }
@@ -197,7 +219,7 @@ impl FetchClient {
         leader: Option<NodeId>,
         bytes: Bytes,
         offset: Offset,
-    ) -> Result<Vec<RecordBatch>, String> {
+    ) -> Result<Vec<EncodedBatch>, String> {
         let batches = split(bytes, offset).map_err(|e| format!("{from}: {e}"))?;
         // The leader has records that its followers don't have yet.
         self.from = leader.or(self.from);
@@ -211,9 +233,9 @@ fn next_replica(replicas: &[NodeId], node: NodeId) -> Option<NodeId> {
 }
 
 /// Splits the bytes into batches, and checks that these begin at `offset` and have no gaps.
-fn split(mut bytes: Bytes, offset: Offset) -> Result<Vec<RecordBatch>, String> {
-    let mut batches: Vec<RecordBatch> = Vec::new();
-    while let Some(batch) = RecordBatch::take_first(&mut bytes).map_err(|e| e.to_string())? {
+fn split(mut bytes: Bytes, offset: Offset) -> Result<Vec<EncodedBatch>, String> {
+    let mut batches: Vec<EncodedBatch> = Vec::new();
+    while let Some(batch) = EncodedBatch::take_first(&mut bytes).map_err(|e| e.to_string())? {
         let follows = match batches.last() {
             None => batch.base_offset() <= offset && offset < batch.end_offset(),
             Some(before) => batch.base_offset() == before.end_offset(),

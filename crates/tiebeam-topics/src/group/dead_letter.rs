@@ -7,8 +7,9 @@ use tiebeam_resilience::Backoff;
 use super::context::Context;
 use super::delivery::Delivery;
 use crate::PublishError;
-use crate::batch::{HEADERS_MAX, Header, Record};
+use crate::batch::{BATCH_BYTES_MAX, HEADERS_MAX, Header, LARGE_BATCH_BYTES_MAX, PushError, Record};
 use crate::catalog::{NewTopic, Retention, TopicError};
+use crate::settings::SettingChanges;
 
 /// Names the topic in which the record failed.
 pub const ORIGIN_TOPIC_HEADER: &str = "tiebeam-origin-topic";
@@ -28,6 +29,9 @@ pub const VALUE_OMITTED_HEADER: &str = "tiebeam-value-omitted";
 /// Most bytes of an error in a header.
 const ERROR_BYTES_MAX: usize = 1_024;
 
+/// Most bytes that the headers of a letter add to its record.
+const HEADERS_BYTES_MAX: usize = 4 * 1024;
+
 /// Pauses between attempts to publish a dead letter.
 const RETRY: Backoff = Backoff { first: Duration::from_millis(200), max: Duration::from_secs(10) };
 
@@ -42,7 +46,7 @@ pub fn dead_letter_topic(topic: &str, group: &str) -> String {
 pub(super) async fn publish(context: &Context, failed: &Delivery, error: &str) {
     let Context { topics, dead_letters, .. } = context;
     let mut letter = letter(context, failed, error);
-    let mut attempt = 0;
+    let (mut attempt, mut is_shortened) = (0, false);
     loop {
         let error = match topics.publish(dead_letters, letter.clone()).await {
             Ok(at) => {
@@ -57,11 +61,21 @@ pub(super) async fn publish(context: &Context, failed: &Delivery, error: &str) {
                 Ok(()) => continue,
                 Err(error) => error.to_string(),
             },
+            // The dead-letter topic limits timestamps. A record without one gets the present time.
+            Err(PublishError::Record { source: PushError::TooOld { .. } | PushError::TooNew { .. }, .. }) => {
+                letter.timestamp_ms = -1;
+                continue;
+            }
             // The record had almost the largest size, and the headers make it too large.
-            Err(PublishError::Record { .. }) if letter.value.is_some() => {
-                letter.value = None;
+            Err(PublishError::Record { .. }) if !is_shortened => {
+                (letter.value, is_shortened) = (None, true);
                 letter.headers.retain(|header| header.key.starts_with("tiebeam-"));
                 letter = letter.with_header(VALUE_OMITTED_HEADER, "true");
+                continue;
+            }
+            // The key alone exceeds the limit of the dead-letter topic.
+            Err(PublishError::Record { .. }) if letter.key.is_some() => {
+                letter.key = None;
                 continue;
             }
             Err(error) => error.to_string(),
@@ -73,13 +87,21 @@ pub(super) async fn publish(context: &Context, failed: &Delivery, error: &str) {
 }
 
 async fn create(context: &Context) -> Result<(), TopicError> {
-    let origin = context.topics.find(&context.topic).await?;
-    let replicas = origin.partitions.first().map(|partition| partition.replicas.len());
+    let origin = context.topics.entry(&context.topic).await?;
+    let replicas = origin.meta.partitions.first().map(|partition| partition.replicas.len());
     let (name, retention) = (context.dead_letters.clone(), Retention::default());
     let new = NewTopic { name, partitions: 1, replicas, retention };
-    match context.topics.create_with(new).await {
+    let created = match origin.settings.batch_bytes_max {
+        ..=BATCH_BYTES_MAX => context.topics.create_with(new).await.map(drop),
+        large => {
+            let bytes_max = (large + HEADERS_BYTES_MAX).min(LARGE_BATCH_BYTES_MAX);
+            let settings = SettingChanges::new().set("max.message.bytes", bytes_max);
+            context.topics.create_with_settings(new, settings).await.map(drop)
+        }
+    };
+    match created {
         // An existing topic keeps its settings.
-        Ok(_) | Err(TopicError::Exists(_)) => Ok(()),
+        Ok(()) | Err(TopicError::Exists(_)) => Ok(()),
         Err(error) => Err(error),
     }
 }

@@ -2,9 +2,13 @@
 
 use bytes::Bytes;
 use tiebeam_wire::ClusterVersion;
+use tiebeam_world::ClusterClock;
 
 use super::Partition;
-use super::command::{self, Arrival, Command, appended_batch};
+use super::command::{self, AppendReply, Arrival, Command, appended_batch};
+use crate::TimestampLimits;
+use crate::batch::{Compression, EncodedBatch, RecordBatch};
+use crate::settings::{TimestampType, TopicSettings};
 
 /// Checks `command` in a cluster of `version`. The error is the reply for the client.
 pub(super) fn check(partition: &Partition, command: &Bytes, version: ClusterVersion) -> Result<(), Bytes> {
@@ -14,4 +18,150 @@ pub(super) fn check(partition: &Partition, command: &Bytes, version: ClusterVers
             && (command.first() == Some(&command::APPEND_ALL) || Arrival::decode(command).is_some()));
     // The sender can't decode an empty reply, so it never mistakes it for a result.
     if is_known { super::full::check(partition, command) } else { Err(Bytes::new()) }
+}
+
+/// Checks `command` as [`check`] does, and applies the topic's settings to an append. Returns the command for the log.
+pub(super) fn prepare(
+    partition: &Partition,
+    command: Bytes,
+    version: ClusterVersion,
+    clock: &ClusterClock,
+) -> Result<Bytes, Bytes> {
+    // Topics have no settings before.
+    if version < ClusterVersion::V3 {
+        return check(partition, &command, version).map(|()| command);
+    }
+    let checked = command::checked_append(&command);
+    let is_checked = checked.is_some();
+    let command = checked.unwrap_or(command);
+    check(partition, &command, version)?;
+    let settings = partition.settings().get();
+    let timestamps = TimestampLimits::of(&settings, || clock.now_ms());
+    let may_exceed_limits = !is_checked && (command.len() > 1 + settings.batch_bytes_max || timestamps.is_some());
+    let needs_time = settings.timestamp_type == TimestampType::Broker;
+    if !may_exceed_limits && !needs_time {
+        return Ok(command);
+    }
+    let refusal = |reason| command::encode(&AppendReply::Invalid { reason });
+    let Some(batches) = command::decode_append(&command).transpose().map_err(refusal)? else { return Ok(command) };
+    if may_exceed_limits {
+        batches.iter().try_for_each(|batch| check_limits(batch, &settings, timestamps)).map_err(refusal)?;
+    }
+    // A Kafka broker sets the time itself, because its answer names it.
+    if !needs_time || batches.iter().all(|batch| batch.append_time_ms().is_some()) {
+        return Ok(command);
+    }
+    let now_ms = clock.now_ms();
+    Ok(command::append_all(&batches.into_iter().map(|batch| batch.with_append_time(now_ms)).collect::<Vec<_>>()))
+}
+
+fn check_limits(
+    batch: &EncodedBatch,
+    settings: &TopicSettings,
+    timestamps: Option<TimestampLimits>,
+) -> Result<(), String> {
+    let (size, limit) = (batch.bytes().len(), settings.batch_bytes_max);
+    if size > limit {
+        return Err(format!("batch has {size} bytes, more than the topic's limit of {limit}"));
+    }
+    let Some(timestamps) = timestamps else { return Ok(()) };
+    let check = |timestamp_ms| timestamps.check(timestamp_ms).map_err(|error| error.to_string());
+    if batch.compression() != Compression::None {
+        // The leader doesn't decompress. The writer has checked all records by its own clock, and these two show
+        // whether that clock is wrong.
+        return check(batch.base_timestamp_ms()).and_then(|()| check(batch.max_timestamp_ms()));
+    }
+    let batch = RecordBatch::try_from(batch.clone()).map_err(|error| error.to_string())?;
+    batch.records().try_for_each(|record| check(record.timestamp_ms))
+}
+
+#[cfg(test)]
+mod tests {
+    use std::time::Duration;
+
+    use tiebeam_log::StateMachine;
+
+    use super::*;
+    use crate::batch::{BatchBuilder, Record};
+    use crate::partition::{append, append_checked, decode_reply};
+
+    const HOUR_MS: i64 = 3_600_000;
+
+    fn batch(timestamps_ms: &[i64]) -> RecordBatch {
+        let mut builder = BatchBuilder::default();
+        for &timestamp_ms in timestamps_ms {
+            builder.push(&Record { timestamp_ms, ..Record::new("value") }).unwrap();
+        }
+        builder.build(None).unwrap()
+    }
+
+    fn zstd(batch: &RecordBatch) -> RecordBatch {
+        batch.with_compression(Compression::Zstd, usize::MAX).unwrap()
+    }
+
+    /// Returns the command for the log, or the reason for refusing it.
+    fn prepared(settings: &TopicSettings, command: Bytes) -> Result<Bytes, String> {
+        let partition = Partition::default();
+        partition.settings().set(settings.clone());
+        prepare(&partition, command, ClusterVersion::V3, &ClusterClock::default()).map_err(|reply| {
+            let Ok(AppendReply::Invalid { reason }) = decode_reply(&reply) else { panic!("reply {reply:?}") };
+            reason
+        })
+    }
+
+    /// Sent between nodes and stored in logs: a change of the format needs a new version.
+    #[test]
+    fn compressed_and_checked_appends_are_golden_and_need_cluster_version_3() {
+        let (plain, compressed) = (batch(&[1]), zstd(&batch(&[1])));
+        let command = |prefix: &[u8], batch: &RecordBatch| Bytes::from([prefix, batch.bytes()].concat());
+        for (command, golden) in [
+            (append(&compressed), command(&[4], &compressed)),
+            (append_checked(&[&plain]), command(&[6, 2], &plain)),
+            (append_checked(&[&compressed]), command(&[6, 4], &compressed)),
+        ] {
+            assert_eq!(command, golden);
+            let prepare = |version| Partition::default().prepare(command.clone(), version, &ClusterClock::default());
+            assert_eq!(prepare(ClusterVersion::V2), Err(Bytes::new()));
+            let reply = Partition::default().apply(1, &prepare(ClusterVersion::V3).unwrap());
+            assert!(matches!(decode_reply(&reply), Ok(AppendReply::Appended { .. })));
+        }
+        // Replicas of earlier releases refuse this.
+        let reply = Partition::default().apply(1, &command(&[2], &compressed));
+        assert!(matches!(decode_reply(&reply), Ok(AppendReply::Invalid { .. })));
+    }
+
+    #[test]
+    fn batch_beyond_the_limit_is_refused_unless_its_writer_has_checked_it() {
+        let batch = batch(&[1]);
+        let limit = |batch_bytes_max| TopicSettings { batch_bytes_max, ..TopicSettings::default() };
+        assert_eq!(prepared(&limit(73), append(&batch)), Ok(append(&batch)));
+        let refused = prepared(&limit(72), append(&batch));
+        assert_eq!(refused.unwrap_err(), "batch has 73 bytes, more than the topic's limit of 72");
+        assert_eq!(prepared(&limit(72), append_checked(&[&batch])), Ok(append(&batch)));
+    }
+
+    #[test]
+    fn timestamps_beyond_the_limits_are_refused() {
+        let hour = Some(Duration::from_hours(1));
+        let settings = TopicSettings { timestamp_before_max: hour, timestamp_after_max: hour, ..Default::default() };
+        let now = ClusterClock::default().now_ms();
+        let (old, new) = (now - 2 * HOUR_MS, now + 2 * HOUR_MS);
+        assert!(prepared(&settings, append(&batch(&[now, -1]))).is_ok());
+        for refused in [batch(&[now, old]), batch(&[now, new]), zstd(&batch(&[old, now])), zstd(&batch(&[now, new]))] {
+            assert!(prepared(&settings, append(&refused)).unwrap_err().contains("the topic accepts none"));
+        }
+    }
+
+    #[test]
+    fn leader_sets_the_time_of_a_batch_unless_it_is_damaged() {
+        let settings = TopicSettings { timestamp_type: TimestampType::Broker, ..TopicSettings::default() };
+        let before = ClusterClock::default().now_ms();
+        let command = prepared(&settings, append(&batch(&[1, 2]))).unwrap();
+        let stored = RecordBatch::decode(command.slice(1..)).unwrap();
+        assert!(stored.records().all(|record| record.timestamp_ms >= before));
+
+        let mut damaged = append(&batch(&[1])).to_vec();
+        *damaged.last_mut().unwrap() ^= 1;
+        assert!(prepared(&settings, damaged.into()).unwrap_err().contains("checksum"));
+    }
 }

@@ -2,7 +2,9 @@
 //!
 //! Five forms share the log. `[1][body]` is a [`Command`] through the codec. `[2][batch]` is an append with the batch
 //! as the producer sent it, so replicas and readers never encode it again. `[3][body]` is an [`Arrival`].
-//! `[4][batch][batch]..` appends several batches at once. `[5]` is [`USE_SEGMENTS`].
+//! `[4][batch][batch]..` appends one or several batches at once, which may be compressed or large. `[5]` is
+//! [`USE_SEGMENTS`]. `[6][append]` never enters the log: it tells the leader that the writer has checked the append
+//! against the topic's limits.
 
 use bytes::{BufMut, Bytes, BytesMut};
 use serde::de::DeserializeOwned;
@@ -11,7 +13,9 @@ use tiebeam_wire::codec::{self, DecodeError};
 
 use super::ConsumerState;
 use crate::Offset;
-use crate::batch::{BatchError, ProducerStamp, RecordBatch, SEQUENCE_MODULUS, split_batches};
+use crate::batch::{
+    BatchError, EncodedBatch, ProducerStamp, RecordBatch, SEQUENCE_MODULUS, STORED_BATCH_BYTES_MAX, split_batches,
+};
 
 /// Version of commands, replies, queries and of the codec's part of a snapshot.
 pub(super) const VERSION: u8 = 1;
@@ -22,15 +26,21 @@ const APPEND: u8 = 2;
 /// First byte of an [`Arrival`].
 const ARRIVAL: u8 = 3;
 
-/// First byte of an append of several batches. Needs cluster version 3.
+/// First byte of an append of several batches, or of one that isn't plain. Needs cluster version 3.
 pub(super) const APPEND_ALL: u8 = 4;
 
 /// The whole command after which a partition keeps its batches in segments. Needs cluster version 3. Answered by
 /// [`TrimReply`].
 pub const USE_SEGMENTS: Bytes = Bytes::from_static(&[5]);
 
+/// The byte before an append that its writer has checked against the topic's limits. Needs cluster version 3.
+const CHECKED: u8 = 6;
+
 /// The most bytes of batches that are appended at once; nearly all that a log entry may have.
-pub const APPEND_BYTES_MAX: usize = 15 * 1024 * 1024;
+pub const APPEND_BYTES_MAX: usize = 16_316 * 1024;
+
+const _: () =
+    assert!(STORED_BATCH_BYTES_MAX <= APPEND_BYTES_MAX && APPEND_BYTES_MAX + 2 <= tiebeam_log::COMMAND_BYTES_MAX);
 
 /// Changes a partition, other than by [`append`]. The order of the variants is part of the log's format.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -111,33 +121,61 @@ impl Arrival {
     }
 }
 
-/// The command that appends `batch`. Answered by [`AppendReply`].
+/// The command that appends `batch`. Needs cluster version 3 if the batch is compressed or exceeds
+/// [`BATCH_BYTES_MAX`](crate::batch::BATCH_BYTES_MAX). Answered by [`AppendReply`].
 #[must_use]
 pub fn append(batch: &RecordBatch) -> Bytes {
-    let mut command = BytesMut::with_capacity(1 + batch.bytes().len());
-    command.put_u8(APPEND);
-    command.put_slice(batch.bytes());
+    append_all(&[batch])
+}
+
+/// The command that appends `batches` with consecutive offsets, all or none. Needs cluster version 3 unless it is one
+/// plain batch. Answered by [`AppendReply`].
+pub(crate) fn append_all(batches: &[impl AsRef<EncodedBatch>]) -> Bytes {
+    encode_append(&[], batches)
+}
+
+/// As [`append_all`], for batches that were checked against the topic's limits. The leader doesn't refuse them if a
+/// limit was lowered or time has passed since. Needs cluster version 3.
+pub(crate) fn append_checked(batches: &[impl AsRef<EncodedBatch>]) -> Bytes {
+    encode_append(&[CHECKED], batches)
+}
+
+fn encode_append(prefix: &[u8], batches: &[impl AsRef<EncodedBatch>]) -> Bytes {
+    let size: usize = batches.iter().map(|batch| batch.as_ref().bytes().len()).sum();
+    let mut command = BytesMut::with_capacity(prefix.len() + 1 + size);
+    command.put_slice(prefix);
+    command.put_u8(if matches!(batches, [only] if only.as_ref().is_plain()) { APPEND } else { APPEND_ALL });
+    batches.iter().for_each(|batch| command.put_slice(batch.as_ref().bytes()));
     command.freeze()
 }
 
-/// The command that appends `batches` with consecutive offsets, all or none. Needs cluster version 3 if they are
-/// several. Answered by [`AppendReply`].
-pub(crate) fn append_all(batches: &[RecordBatch]) -> Bytes {
-    if let [only] = batches {
-        return append(only);
-    }
-    let mut command = BytesMut::with_capacity(1 + batches.iter().map(|batch| batch.bytes().len()).sum::<usize>());
-    command.put_u8(APPEND_ALL);
-    batches.iter().for_each(|batch| command.put_slice(batch.bytes()));
-    command.freeze()
+/// Returns the append within a command of [`append_checked`]; `None` if it is another command.
+pub(super) fn checked_append(command: &Bytes) -> Option<Bytes> {
+    matches!(command[..], [CHECKED, APPEND | APPEND_ALL, ..]).then(|| command.slice(1..))
+}
+
+/// Returns the batches that `command` appends; `None` if it is another command. Replicas read the records of a plain
+/// append. Of the others they check headers and checksums only, since their writer has read the records.
+pub(super) fn decode_append(command: &Bytes) -> Option<Result<Vec<EncodedBatch>, String>> {
+    let invalid = |error: BatchError| tiebeam_world::error_chain(&error);
+    let Some(batch) = appended_batch(command) else {
+        let check =
+            |batches: Vec<(u32, Bytes)>| batches.into_iter().map(|(_, bytes)| EncodedBatch::new(bytes)).collect();
+        return appended_batches(command).map(|batches| batches.and_then(check).map_err(invalid));
+    };
+    Some(EncodedBatch::new(batch).map_err(invalid).and_then(|batch| match batch.is_plain() {
+        true => Ok(vec![RecordBatch::try_from(batch).map_err(invalid)?.into()]),
+        // Replicas of earlier releases refuse it too.
+        false => Err("batch has attributes or more than 1 MiB, which this command doesn't allow".to_owned()),
+    }))
 }
 
 /// Returns how many of the first `batches` one command can append: they fit into it, and continue the sequence of one
 /// producer or have none.
-pub(crate) fn count_appendable(batches: &[RecordBatch]) -> usize {
+pub(crate) fn count_appendable(batches: &[EncodedBatch]) -> usize {
     let Some(first) = batches.first() else { return 0 };
     let (mut expected, mut bytes) = (first.producer(), 0);
-    let fits = |batch: &&RecordBatch| {
+    let fits = |batch: &&EncodedBatch| {
         let follows = batch.producer() == expected;
         expected = expected.map(|stamp| {
             let next = u64::from(stamp.base_sequence.unsigned_abs()) + u64::from(batch.offsets_count());

@@ -6,8 +6,7 @@ use std::sync::Arc;
 use bytes::Bytes;
 
 use super::Partition;
-use super::command::{self, AppendReply, appended_batch, appended_batches};
-use crate::batch::RecordBatch;
+use super::command::{self, AppendReply, appended_batch};
 use crate::settings::WhenFull;
 
 /// What has no room for a refused append. The same append can succeed later.
@@ -81,11 +80,7 @@ fn take_room(partition: &Partition, bytes: u64) -> Result<(), (Full, String)> {
 
 /// Returns the reply to an append that is stored already. A refusal would make its producer take it for lost.
 fn as_duplicate(partition: &Partition, command: &Bytes) -> Option<AppendReply> {
-    let batches = match appended_batch(command) {
-        Some(batch) => vec![batch],
-        None => appended_batches(command)?.ok()?.into_iter().map(|(_, batch)| batch).collect(),
-    };
-    let batches: Vec<_> = batches.into_iter().map(RecordBatch::decode_stored).collect::<Result<_, _>>().ok()?;
+    let batches = command::decode_append(command)?.ok()?;
     let records = batches.iter().try_fold(0_u32, |sum, batch| sum.checked_add(batch.offsets_count()))?;
     partition.producers.as_duplicate(batches.first()?.producer()?, records)
 }

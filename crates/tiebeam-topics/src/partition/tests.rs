@@ -3,7 +3,7 @@ use std::collections::BTreeMap;
 use proptest::prelude::*;
 
 use super::*;
-use crate::batch::{BatchBuilder, ProducerStamp, Record, SEQUENCE_MODULUS};
+use crate::batch::{BatchBuilder, ProducerStamp, Record, RecordBatch, SEQUENCE_MODULUS};
 
 fn batch(records: u32, producer: Option<ProducerStamp>) -> Bytes {
     let mut builder = BatchBuilder::default();

@@ -6,8 +6,9 @@ use std::sync::{Arc, Mutex, MutexGuard};
 use tiebeam_world::lock;
 use tokio::sync::{Notify, Semaphore, SemaphorePermit, oneshot};
 
+use super::rules::Rules;
 use crate::Offset;
-use crate::batch::{BatchBuilder, PushError, Record};
+use crate::batch::{BATCH_HEADER_BYTES, BatchBuilder, PushError, Record};
 
 /// Collects batches. Callers write their records into the next batch themselves. The partition's sender takes a whole
 /// batch and then wakes all callers that wait for room, since waking them for each record would be expensive.
@@ -16,8 +17,8 @@ pub(super) struct Buffer {
     is_filled: Notify,
     has_room: Notify,
     records_max: usize,
-    batch_bytes_max: usize,
     batch_records_max: u32,
+    rules: Arc<Rules>,
     /// The bytes that all partitions of the producer may hold.
     room: Arc<Semaphore>,
 }
@@ -57,14 +58,14 @@ impl Drop for ReservedBytes {
 }
 
 impl Buffer {
-    pub(super) fn new(config: &super::ProducerConfig, room: Arc<Semaphore>) -> Self {
+    pub(super) fn new(config: &super::ProducerConfig, rules: Arc<Rules>, room: Arc<Semaphore>) -> Self {
         Self {
             waiting: Mutex::default(),
             is_filled: Notify::new(),
             has_room: Notify::new(),
             records_max: config.buffer_records_max.max(1),
-            batch_bytes_max: config.batch_bytes_max,
             batch_records_max: config.batch_records_max,
+            rules,
             room,
         }
     }
@@ -105,8 +106,10 @@ impl Buffer {
             self.is_filled.notify_one();
         }
         if !waiting.batches.back_mut().is_some_and(|batch| batch.push(record)) {
+            // The limit may have been lowered since the record was checked.
+            let bytes_max = self.rules.bytes_max().max(BATCH_HEADER_BYTES + room.num_permits());
             let mut batch = Unsent {
-                builder: BatchBuilder::new(self.batch_bytes_max, self.batch_records_max),
+                builder: BatchBuilder::large(bytes_max, self.batch_records_max),
                 receipts: Vec::new(),
                 room: ReservedBytes { semaphore: Arc::clone(&self.room), bytes: 0 },
             };
@@ -162,7 +165,8 @@ impl Unsent {
     fn push(&mut self, record: &Record) -> bool {
         match self.builder.push(record) {
             Ok(()) => true,
-            Err(PushError::Full) => false,
+            // The limit may have been raised since the batch was begun.
+            Err(PushError::Full | PushError::TooLarge { .. }) => false,
             Err(error) => unreachable!("a record is checked before it is put in: {error}"),
         }
     }

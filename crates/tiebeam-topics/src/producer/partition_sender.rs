@@ -1,26 +1,35 @@
 //! Sends the records of one producer to one partition, with a buffer and a task that sends it batch by batch.
 
 use std::convert::Infallible;
-use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
+use std::sync::{Arc, OnceLock};
+use std::time::Duration;
 
 use bytes::Bytes;
 use serde::de::DeserializeOwned;
 use tiebeam_log::{Client, Route};
+use tiebeam_wire::{ClusterVersion, Instant};
 use tiebeam_world::TaskGuard;
 use tokio::sync::{Semaphore, SemaphorePermit, oneshot, watch};
 
 use super::buffer::{Buffer, Closed, Unsent};
+use super::rules::Rules;
 use super::{ProducerConfig, ProducerCounters, ProducerError};
 use crate::Offset;
-use crate::batch::{ProducerStamp, Record, RecordBatch, SEQUENCE_MODULUS};
-use crate::partition::{AppendReply, Command, Full, OpenReply, Opened, append, decode_reply};
+use crate::batch::{Compression, ProducerStamp, Record, RecordBatch, SEQUENCE_MODULUS};
+use crate::partition::{AppendReply, Command, Full, OpenReply, Opened, append, append_checked, decode_reply};
+
+/// How often a sender asks for the cluster's version while that is below 3.
+const VERSION_CHECK_INTERVAL: Duration = Duration::from_secs(5);
 
 /// The state that the senders of all partitions share.
 pub(super) struct Context {
     client: Client,
     pub(super) name: String,
-    pub(super) config: ProducerConfig,
+    config: ProducerConfig,
+    pub(super) rules: Arc<Rules>,
+    /// The task that keeps the rules current, if there is one.
+    pub(super) refresh: OnceLock<TaskGuard>,
     /// Whether a sender ends when its partition is full, instead of waiting for room.
     pub(super) stops_when_full: AtomicBool,
     /// Whether a sender has ended so, and wasn't replaced yet.
@@ -34,11 +43,14 @@ pub(super) struct Context {
 impl Context {
     pub(super) fn new(client: Client, name: String, config: ProducerConfig) -> Self {
         let zero = AtomicU64::default;
+        let rules = Arc::new(Rules::new(config.batch_bytes_max, client.clock()));
         let (stops_when_full, may_resume) = (AtomicBool::new(false), AtomicBool::new(false));
         Self {
             client,
             name,
             config,
+            rules,
+            refresh: OnceLock::new(),
             stops_when_full,
             may_resume,
             records: zero(),
@@ -79,7 +91,7 @@ struct Progress {
 impl PartitionSender {
     /// Starts to send to `partition`. `room` are the bytes that all partitions of the producer may hold.
     pub(super) fn start(context: Arc<Context>, room: Arc<Semaphore>, partition: u32, route: Route) -> Self {
-        let buffer = Arc::new(Buffer::new(&context.config, room));
+        let buffer = Arc::new(Buffer::new(&context.config, Arc::clone(&context.rules), room));
         let (publish, progress) = watch::channel(Progress::default());
         let worker = Worker { context, partition, route, buffer: Arc::clone(&buffer) };
         let task = tiebeam_world::spawn("topics.producer.lane", async move {
@@ -156,6 +168,24 @@ impl PartitionSender {
     }
 }
 
+/// What a sender knows about the cluster's version. Asking takes a request, if the program isn't a node.
+#[derive(Default)]
+struct KnownVersion {
+    is_v3: bool,
+    next_check: Option<Instant>,
+}
+
+impl KnownVersion {
+    async fn is_v3(&mut self, context: &Context) -> bool {
+        if !self.is_v3 && self.next_check.is_none_or(|next| next <= tiebeam_world::now()) {
+            let version = context.client.cluster_version(context.config.attempt_timeout).await;
+            self.next_check = version.is_ok().then(|| tiebeam_world::now() + VERSION_CHECK_INTERVAL);
+            self.is_v3 = version.is_ok_and(|version| version >= ClusterVersion::V3);
+        }
+        self.is_v3
+    }
+}
+
 struct Worker {
     context: Arc<Context>,
     partition: u32,
@@ -171,16 +201,21 @@ impl Worker {
         };
         publish.send_modify(|progress| progress.appended = Some(opened.appended));
         let mut sequence = opened.appended % SEQUENCE_MODULUS;
+        let mut version = KnownVersion::default();
         loop {
             let Opened { producer_id: id, epoch, .. } = opened;
             let stamp = ProducerStamp { id, epoch, base_sequence: sequence as i32 };
             let Unsent { builder, receipts, room: _room } = self.buffer.take().await;
             let batch = builder.build(Some(stamp)).expect("a batch begins with a record");
-            let base_offset = match self.append_when_room(&batch, stamp, publish).await {
+            let records = u64::from(batch.records_count());
+            let command = match version.is_v3(&self.context).await {
+                true => self.encode(batch).await,
+                false => append(&batch),
+            };
+            let base_offset = match self.append_when_room(&command, stamp, records, publish).await {
                 Ok(base_offset) => base_offset,
                 Err(error) => return error,
             };
-            let records = u64::from(batch.records_count());
             sequence = (sequence + records) % SEQUENCE_MODULUS;
             for (number, receipt) in receipts {
                 match base_offset {
@@ -203,16 +238,30 @@ impl Worker {
         }
     }
 
+    /// Returns the command that appends `batch` in a cluster of version 3.
+    async fn encode(&self, mut batch: RecordBatch) -> Bytes {
+        let rules = &self.context.rules;
+        let (compression, bytes_max) = (rules.compression(), rules.bytes_max());
+        if compression != Compression::None {
+            let plain = batch.clone();
+            let compressed = tiebeam_world::blocking(move || plain.with_compression(compression, bytes_max)).await;
+            // A codec enlarges records that don't compress, and a full batch would then exceed the limit.
+            batch = compressed.ok().flatten().unwrap_or(batch);
+        }
+        if rules.is_complete() { append_checked(&[batch]) } else { append(&batch) }
+    }
+
     /// As [`Worker::append`], and repeats the batch while the partition is full.
     async fn append_when_room(
         &self,
-        batch: &RecordBatch,
+        command: &Bytes,
         stamp: ProducerStamp,
+        records: u64,
         publish: &watch::Sender<Progress>,
     ) -> Result<Option<Offset>, ProducerError> {
         let mut attempt = 0;
         loop {
-            match self.append(batch, stamp).await {
+            match self.append(command.clone(), stamp, records).await {
                 Err(error @ ProducerError::Full { .. }) if !self.context.stops_when_full.load(Ordering::Relaxed) => {
                     if attempt == 0 {
                         tracing::warn!(%error, producer = self.context.name, "producer waits for room");
@@ -230,10 +279,15 @@ impl Worker {
     }
 
     /// Returns the offset of the batch's first record, as far as the partition still knows it.
-    async fn append(&self, batch: &RecordBatch, stamp: ProducerStamp) -> Result<Option<Offset>, ProducerError> {
+    async fn append(
+        &self,
+        command: Bytes,
+        stamp: ProducerStamp,
+        records: u64,
+    ) -> Result<Option<Offset>, ProducerError> {
         let producer = || self.context.name.clone();
         let partition = self.partition;
-        let base_offset = match self.propose(append(batch)).await? {
+        let base_offset = match self.propose(command).await? {
             AppendReply::Appended { base_offset } => Some(base_offset),
             AppendReply::Duplicate { base_offset } => {
                 self.context.duplicates.fetch_add(1, Ordering::Relaxed);
@@ -250,7 +304,7 @@ impl Worker {
             AppendReply::Invalid { reason } => return Err(self.refused(reason)),
         };
         self.context.batches.fetch_add(1, Ordering::Relaxed);
-        self.context.records.fetch_add(u64::from(batch.records_count()), Ordering::Relaxed);
+        self.context.records.fetch_add(records, Ordering::Relaxed);
         Ok(base_offset)
     }
 
@@ -259,7 +313,12 @@ impl Worker {
         let ProducerConfig { attempt_timeout, retry, .. } = self.context.config;
         let mut attempt = 0;
         loop {
-            match self.context.client.propose(&self.route, command.clone(), attempt_timeout).await {
+            let reply = self.context.client.propose(&self.route, command.clone(), attempt_timeout).await;
+            let reply = reply.map_err(|error| error.to_string()).and_then(|reply| match reply.is_empty() {
+                true => Err("leader doesn't know yet that the cluster's version was raised".to_owned()),
+                false => Ok(reply),
+            });
+            match reply {
                 Ok(reply) => {
                     return decode_reply(&reply).map_err(|e| self.refused(format!("reply can't be decoded: {e}")));
                 }

@@ -54,6 +54,7 @@ impl TopicConfig {
         let (is_in_memory, is_unbounded) =
             (settings.storage == Storage::Memory, settings.retention.max_bytes.is_none());
         let limit = "needs a size limit: retention.bytes, and delete in cleanup.policy";
+        let majority = replicas / 2 + 1;
         let conflict = if is_in_memory && is_unbounded {
             format!("storage=memory {limit}")
         } else if settings.when_full == WhenFull::Halt && is_unbounded {
@@ -62,8 +63,10 @@ impl TopicConfig {
             "storage=memory has no files, so it can't have a directory".to_owned()
         } else if settings.compaction_lag_max.is_some_and(|max| max < settings.compaction_lag_min) {
             "max.compaction.lag.ms can't be less than min.compaction.lag.ms".to_owned()
-        } else if settings.in_sync_replicas_min > replicas {
-            format!("min.insync.replicas can't exceed the number of replicas, which is {replicas}")
+        } else if settings.in_sync_replicas_min > majority {
+            format!(
+                "min.insync.replicas can't exceed {majority}: a majority of the {replicas} replicas commits a record"
+            )
         } else {
             return Ok(());
         };

@@ -5,6 +5,7 @@ use std::time::Duration;
 
 use tiebeam_world::{read_lock, write_lock};
 
+pub use crate::batch::Compression;
 use crate::partition::Retention;
 
 /// The values that are in force for a topic: those that were set, and the defaults of the others.
@@ -19,7 +20,8 @@ pub struct TopicSettings {
     pub storage: Storage,
     /// The name of the nodes' directory for the segments; `None`: the data directory.
     pub directory: Option<String>,
-    /// The largest batch of records that is accepted, in bytes as it is stored. Default 1 MiB, at most 16 MiB.
+    /// The largest batch of records that is accepted, in bytes as it is stored. Default 1 MiB, at most
+    /// [`LARGE_BATCH_BYTES_MAX`](crate::batch::LARGE_BATCH_BYTES_MAX).
     pub batch_bytes_max: usize,
     /// How batches are compressed when they are stored; `None`: as the producer sent them.
     pub compression: Option<Compression>,
@@ -84,23 +86,6 @@ pub enum TimestampType {
     Producer,
     /// The cluster's time when they were appended.
     Broker,
-}
-
-/// The compression of a batch of records.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-#[non_exhaustive]
-pub enum Compression {
-    /// No compression.
-    #[default]
-    None,
-    /// gzip.
-    Gzip,
-    /// Snappy.
-    Snappy,
-    /// LZ4.
-    Lz4,
-    /// Zstandard.
-    Zstd,
 }
 
 const DAY: Duration = Duration::from_hours(24);

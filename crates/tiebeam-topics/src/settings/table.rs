@@ -5,6 +5,7 @@ use std::time::Duration;
 use super::effective::{Compression, Storage, TimestampType, TopicSettings, WhenFull};
 use super::error::{SettingError, excerpt};
 use super::values::Values::{self, FormatVersion, Integer, Limit, ListOf, Name, OneOf, Only, Ratio};
+use crate::batch::LARGE_BATCH_BYTES_MAX;
 
 pub(super) const CLEANUP_POLICY: &str = "cleanup.policy";
 pub(super) const DIRECTORY: &str = "directory";
@@ -133,7 +134,7 @@ pub static SETTINGS: &[Setting] = &[
     },
     Setting {
         name: "max.message.bytes",
-        values: Integer(128, 16 * MIB),
+        values: Integer(128, LARGE_BATCH_BYTES_MAX as u64),
         default: "1048576",
         doc: "the largest batch of records, as it is stored",
         apply: |to, value| to.batch_bytes_max = number(value) as usize,
@@ -186,7 +187,7 @@ pub static SETTINGS: &[Setting] = &[
         name: "min.insync.replicas",
         values: Integer(1, INT_MAX),
         default: "1",
-        doc: "the least number of replicas that have a record before it is acknowledged; a majority always has it",
+        doc: "the least number of replicas that have a record before it is acknowledged; at most a majority, which always has it",
         apply: |to, value| to.in_sync_replicas_min = number(value) as usize,
     },
     Setting {

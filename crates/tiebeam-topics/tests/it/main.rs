@@ -12,3 +12,4 @@ mod producer;
 mod read;
 mod retention;
 mod segments;
+mod writes;
