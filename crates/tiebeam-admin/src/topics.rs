@@ -2,11 +2,13 @@
 
 mod groups;
 mod records;
+mod settings;
 
 use axum::http::StatusCode;
 use tiebeam_api::operations::{AlterTopic, CreateTopic, DeleteTopic, GetTopic, ListTopics};
-use tiebeam_api::{Deleted, NewTopic, RetentionView, TopicChange, TopicDetails, TopicPartitionView, TopicView};
-use tiebeam_topics::catalog::{self, Retention, TopicError, TopicMeta};
+use tiebeam_api::{Deleted, RetentionView, TopicChange, TopicDetails, TopicOptions, TopicPartitionView, TopicView};
+use tiebeam_topics::catalog::{Mode, NewTopic, Retention, TopicError, TopicMeta};
+use tiebeam_topics::settings::SettingChanges;
 use tiebeam_topics::{PartitionStatus, TopicStatus, Topics};
 use tiebeam_world::error_chain;
 
@@ -18,6 +20,7 @@ use crate::problem::Problem;
 #[must_use]
 pub fn operations() -> Operations {
     let topics = Operations::default().with(list).with(describe).with(create).with(alter).with(delete);
+    let topics = topics.with(settings::list).with(settings::alter);
     topics.with(records::read).with(records::publish).merge(groups::operations())
 }
 
@@ -30,24 +33,31 @@ async fn describe(call: Call, request: GetTopic) -> Result<TopicDetails, Problem
 }
 
 async fn create(call: Call, request: CreateTopic) -> Result<TopicView, Problem> {
-    let NewTopic { partitions, replicas, retention } = request.options;
-    let new = catalog::NewTopic { name: request.topic, partitions, replicas, retention: limits(retention) };
-    Ok(view(&call.source().topics().create_with(new).await?))
+    let TopicOptions { partitions, replicas, retention, preset, settings, .. } = request.options;
+    let new = NewTopic { name: request.topic, partitions, replicas, retention: limits(retention) };
+    let mut changes = settings::of_preset(preset);
+    if let Some(bytes) = retention.max_bytes {
+        changes = changes.set("retention.bytes", bytes);
+    }
+    let changes = changes.then(settings::of_values(settings));
+    Ok(view(&call.source().topics().create_with_settings(new, changes).await?.meta))
 }
 
 async fn alter(call: Call, request: AlterTopic) -> Result<TopicView, Problem> {
     Ok(view(&apply_change(&call.source().topics(), &request.topic, request.change).await?))
 }
 
-/// Adds partitions first, since only that can be refused.
 async fn apply_change(topics: &Topics, topic: &str, change: TopicChange) -> Result<TopicMeta, TopicError> {
     let TopicChange { partitions, max_bytes, max_age_ms, compact } = change;
     let retention = Retention { max_bytes, max_age_ms, compact };
     match partitions {
         None => topics.alter(topic, retention).await,
+        Some(partitions) if retention == Retention::default() => topics.add_partitions(topic, partitions).await,
         Some(partitions) => {
-            let grown = topics.add_partitions(topic, partitions).await?;
-            if retention == Retention::default() { Ok(grown) } else { topics.alter(topic, retention).await }
+            // Either part can be refused, and nothing must be changed then.
+            topics.admin().alter_settings(topic, SettingChanges::new().retention(retention), Mode::Validate).await?;
+            topics.add_partitions(topic, partitions).await?;
+            topics.alter(topic, retention).await
         }
     }
 }

@@ -21,6 +21,7 @@ mod service;
 mod setting;
 mod supervision;
 mod topic;
+mod topic_settings;
 mod upgrade;
 mod workflow;
 
@@ -51,6 +52,7 @@ pub use self::topic::{
     Data, Deleted, GroupPartitionView, GroupReset, GroupView, HeaderView, NewRecord, NewRecords, NewTopic,
     RecordPosition, RecordView, RecordsPage, RetentionView, TopicChange, TopicDetails, TopicPartitionView, TopicView,
 };
+pub use self::topic_settings::{TopicOptions, TopicPreset, TopicSettingView};
 pub use self::upgrade::{NodeVersionView, StateChecksum, UpgradeView};
 pub use self::workflow::{
     AnswerView, BulkAction, BulkView, DefinitionView, DeployedView, DryRunView, PlaceView, RefusedInstanceView,

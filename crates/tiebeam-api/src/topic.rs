@@ -15,7 +15,7 @@ pub struct TopicView {
     pub retention: RetentionView,
 }
 
-/// The parameters of a new topic.
+/// The parameters of a new topic without settings; [`TopicOptions`](crate::TopicOptions) has these too.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(deny_unknown_fields)]
 pub struct NewTopic {
@@ -40,7 +40,7 @@ pub struct RetentionView {
     /// Age in milliseconds beyond which records are deleted; none: no limit.
     #[serde(default)]
     pub max_age_ms: Option<u64>,
-    /// Whether only the last record of each key stays; then there are no limits.
+    /// Whether only the last record of each key stays, within the limits.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub compact: bool,
 }
@@ -58,7 +58,7 @@ pub struct TopicChange {
     /// Age in milliseconds beyond which records are deleted; none: no limit.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub max_age_ms: Option<u64>,
-    /// Whether only the last record of each key stays; then there are no limits.
+    /// Whether only the last record of each key stays, within the limits.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub compact: bool,
 }

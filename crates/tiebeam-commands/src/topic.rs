@@ -5,14 +5,17 @@ mod group;
 mod limit;
 mod lines;
 mod produce;
+mod settings;
 
 use std::io::Write;
 use std::process::ExitCode;
 
-use anyhow::Result;
+use anyhow::{Context, Result};
 use clap::{Args, Subcommand};
-use tiebeam_api::operations::{AlterTopic, CreateTopic, DeleteTopic, GetTopic, ListTopics};
-use tiebeam_api::{NewTopic, RetentionView, TopicChange, TopicPartitionView, TopicView};
+use tiebeam_api::operations::{
+    AlterTopic, AlterTopicSettings, CreateTopic, DeleteTopic, GetTopic, GetTopicSettings, ListTopics,
+};
+use tiebeam_api::{RetentionView, TopicChange, TopicOptions, TopicPartitionView, TopicView};
 
 pub use self::group::Args as GroupArgs;
 use crate::http::{self, Node};
@@ -57,9 +60,17 @@ enum TopicCommand {
         replicas: Option<usize>,
         #[command(flatten)]
         limits: limit::Limits,
+        #[command(flatten)]
+        settings: settings::Settings,
+        /// Where its replicas keep the records. In memory a partition has a size limit, by default 64MiB.
+        #[arg(long, value_parser = ["durable", "memory"])]
+        storage: Option<String>,
+        /// The entry of `[topics.directories]` under which the core nodes keep its segments.
+        #[arg(long, value_name = "NAME")]
+        directory: Option<String>,
     },
-    /// Set how many records a topic keeps, or add partitions. A limit that isn't named is gone, unless only partitions
-    /// are added.
+    /// Change settings of a topic, or add partitions. Only what is named changes, with one exception: without options
+    /// for other settings, --max-bytes, --max-age and --compact replace all three.
     #[command(after_help = "Example: tiebeam topic alter orders --max-bytes 10GB --max-age 7d")]
     Alter {
         topic: String,
@@ -68,7 +79,15 @@ enum TopicCommand {
         partitions: Option<u32>,
         #[command(flatten)]
         limits: limit::Limits,
+        #[command(flatten)]
+        settings: settings::Settings,
+        /// Give a setting its default; may be repeated.
+        #[arg(long, value_name = "NAME")]
+        reset: Vec<String>,
     },
+    /// Print all settings of a topic; with --output json also what they do.
+    #[command(after_help = "Example: tiebeam topic settings orders")]
+    Settings { topic: String },
     /// Print the partitions of a topic with their leaders, replicas and offsets.
     #[command(after_help = "Example: tiebeam topic describe orders")]
     Describe { topic: String },
@@ -96,15 +115,36 @@ impl Node {
     fn topic(&self, command: TopicCommand, output: Output) -> Result<()> {
         match command {
             TopicCommand::List => show_topics(output, &self.send(ListTopics::new())?),
-            TopicCommand::Create { topic, partitions, replicas, limits } => {
-                let options = NewTopic { partitions, replicas, retention: limits.view() };
+            TopicCommand::Create { topic, partitions, replicas, limits, settings, storage, directory } => {
+                let mut options = TopicOptions::default();
+                (options.partitions, options.replicas) = (partitions, replicas);
+                (options.retention, options.preset) = (limits.view(), settings.preset);
+                options.settings = settings.values([("storage", storage), ("directory", directory)]);
                 show_topics(output, &[self.send(CreateTopic::new(topic, options))?])
             }
-            TopicCommand::Alter { topic, partitions, limits } => {
+            TopicCommand::Alter { topic, partitions, limits, settings, reset }
+                if settings.is_empty() && reset.is_empty() =>
+            {
                 let RetentionView { max_bytes, max_age_ms, compact } = limits.view();
                 let change = TopicChange { partitions, max_bytes, max_age_ms, compact };
                 show_topics(output, &[self.send(AlterTopic::new(topic, change))?])
             }
+            TopicCommand::Alter { topic, partitions, limits, settings, reset } => {
+                let (preset, mut values) = (settings.preset, settings.values(settings::of_limits(limits.view())));
+                for name in reset {
+                    values.entry(name).or_default();
+                }
+                let mut all = self.send(AlterTopicSettings::new(&topic, values).preset(preset))?;
+                all.retain(|setting| setting.is_set);
+                settings::print(output, &all)?;
+                // Last, because it can't be undone.
+                if partitions.is_some() {
+                    let grown = self.send(AlterTopic::new(topic, TopicChange { partitions, ..TopicChange::default() }));
+                    grown.context("settings are changed, but partitions can't be added")?;
+                }
+                Ok(())
+            }
+            TopicCommand::Settings { topic } => settings::print(output, &self.send(GetTopicSettings::new(topic))?),
             TopicCommand::Describe { topic } => {
                 let details = self.send(GetTopic::new(topic))?;
                 let head = ["partition", "leader", "replicas", "start offset", "end offset", "bytes", "error"];

@@ -21,7 +21,7 @@ use crate::shape;
 /// The supported requests, each with its first and last version.
 ///
 /// Newer versions of produce and fetch name topics by numbers that Tiebeam's topics don't have.
-pub(crate) const SERVED: [(ApiKey, i16, i16); 30] = [
+pub(crate) const SERVED: [(ApiKey, i16, i16); 31] = [
     // The versions 0 to 2 are not served. Without them, librdkafka before 2.9 doesn't compress (KAFKA-18659).
     (ApiKey::Produce, 0, 11),
     (ApiKey::Fetch, 4, 12),
@@ -48,6 +48,7 @@ pub(crate) const SERVED: [(ApiKey, i16, i16); 30] = [
     (ApiKey::TxnOffsetCommit, 0, 3),
     (ApiKey::CreatePartitions, 0, 3),
     (ApiKey::DescribeConfigs, 1, 4),
+    (ApiKey::AlterConfigs, 0, 2),
     (ApiKey::IncrementalAlterConfigs, 0, 1),
     (ApiKey::DeleteGroups, 0, 2),
     (ApiKey::DescribeCluster, 0, 1),
@@ -279,6 +280,7 @@ impl Broker {
             ApiKey::CreatePartitions => request.encode(&self.create_partitions(request.decode()?).await),
             ApiKey::DeleteRecords => request.encode(&self.delete_records(request.decode()?).await),
             ApiKey::DescribeConfigs => request.encode(&self.describe_configs(request.decode()?).await),
+            ApiKey::AlterConfigs => request.encode(&self.alter_configs(request.decode()?).await),
             ApiKey::IncrementalAlterConfigs => request.encode(&self.incremental_alter_configs(request.decode()?).await),
             ApiKey::DescribeCluster => request.encode(&self.describe_cluster()),
             ApiKey::ListGroups => request.encode(&self.list_groups(request.decode()?).await),

@@ -77,6 +77,7 @@ pub(crate) fn decode_body(request: &Request) -> Option<usize> {
         ApiKey::TxnOffsetCommit => rest_after::<messages::TxnOffsetCommitRequest>,
         ApiKey::CreatePartitions => rest_after::<messages::CreatePartitionsRequest>,
         ApiKey::DescribeConfigs => rest_after::<messages::DescribeConfigsRequest>,
+        ApiKey::AlterConfigs => rest_after::<messages::AlterConfigsRequest>,
         ApiKey::IncrementalAlterConfigs => rest_after::<messages::IncrementalAlterConfigsRequest>,
         ApiKey::DeleteGroups => rest_after::<messages::DeleteGroupsRequest>,
         ApiKey::OffsetForLeaderEpoch => rest_after::<messages::OffsetForLeaderEpochRequest>,

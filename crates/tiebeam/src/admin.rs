@@ -17,17 +17,17 @@ pub use tiebeam_admin_client::{
 pub mod operations {
     #[doc(inline)]
     pub use tiebeam_admin_client::api::operations::{
-        AddCore, AlterTopic, CallerView, CancelWorkflow, ChangeDeadLetters, ChangeWorkflows, ComputeChecksums,
-        ControlActor, CopyKeys, CreateTopic, DeleteGroup, DeleteKey, DeleteTopic, DeployDefinition, DeregisterInstance,
-        DryRunWorkflow, ExportWorkflows, FinalizeUpgrade, ForkWorkflow, GetActor, GetApplication, GetCaller, GetChaos,
-        GetCluster, GetDefinition, GetGroup, GetHealth, GetKey, GetLiveness, GetMetrics, GetOpenapi, GetTopic,
-        GetUpgrade, GetWorkflow, GetWorkflowAnswer, GetWorkflowHistory, GetWorkflowSummary, GetWorkflowTrends,
-        GrantLease, InspectActor, ListActors, ListAuditEntries, ListCrashes, ListDeadLetters, ListDefinitions,
-        ListGroups, ListInstances, ListKeys, ListPipelines, ListServices, ListSettingVersions, ListSupervised,
-        ListTopicGroups, ListTopics, ListWorkflows, PublishRecords, PutKey, ReadRecords, RegisterInstance,
-        RemoveDefinition, RemoveNode, RemoveSchema, RemoveSetting, RenewInstance, RenewLease, ResetGroup,
-        ResolveWorkflow, RetryWorkflow, RevokeLease, RollBackSetting, RunTransaction, SetSchema, SetSetting,
-        SignalWorkflow, StartChaos, StartWorkflow, StepDown, StopChaos, TraceActor, WatchKeys,
+        AddCore, AlterTopic, AlterTopicSettings, CallerView, CancelWorkflow, ChangeDeadLetters, ChangeWorkflows,
+        ComputeChecksums, ControlActor, CopyKeys, CreateTopic, DeleteGroup, DeleteKey, DeleteTopic, DeployDefinition,
+        DeregisterInstance, DryRunWorkflow, ExportWorkflows, FinalizeUpgrade, ForkWorkflow, GetActor, GetApplication,
+        GetCaller, GetChaos, GetCluster, GetDefinition, GetGroup, GetHealth, GetKey, GetLiveness, GetMetrics,
+        GetOpenapi, GetTopic, GetTopicSettings, GetUpgrade, GetWorkflow, GetWorkflowAnswer, GetWorkflowHistory,
+        GetWorkflowSummary, GetWorkflowTrends, GrantLease, InspectActor, ListActors, ListAuditEntries, ListCrashes,
+        ListDeadLetters, ListDefinitions, ListGroups, ListInstances, ListKeys, ListPipelines, ListServices,
+        ListSettingVersions, ListSupervised, ListTopicGroups, ListTopics, ListWorkflows, PublishRecords, PutKey,
+        ReadRecords, RegisterInstance, RemoveDefinition, RemoveNode, RemoveSchema, RemoveSetting, RenewInstance,
+        RenewLease, ResetGroup, ResolveWorkflow, RetryWorkflow, RevokeLease, RollBackSetting, RunTransaction,
+        SetSchema, SetSetting, SignalWorkflow, StartChaos, StartWorkflow, StepDown, StopChaos, TraceActor, WatchKeys,
     };
 }
 
@@ -43,8 +43,8 @@ pub mod api {
         NodeStatus, NodeVersionView, ParseChaosLevelError, PartitionStatus, PipelineView, PlaceView, ProblemDetails,
         RecordPosition, RecordView, RecordsPage, RefusedInstanceView, RetentionView, RevisionView, ServiceView,
         SettingVersion, SettingView, StageView, StartedView, StateChecksum, StoredSetting, SupervisedView, TopicChange,
-        TopicDetails, TopicPartitionView, TopicView, Transaction, TransactionCondition, TransactionOperation,
-        TransactionResult, TrendBucket, UpgradeView, WorkflowCounts, WorkflowEvent, WorkflowPartition, WorkflowSummary,
-        WorkflowTrends, WorkflowView,
+        TopicDetails, TopicOptions, TopicPartitionView, TopicPreset, TopicSettingView, TopicView, Transaction,
+        TransactionCondition, TransactionOperation, TransactionResult, TrendBucket, UpgradeView, WorkflowCounts,
+        WorkflowEvent, WorkflowPartition, WorkflowSummary, WorkflowTrends, WorkflowView,
     };
 }

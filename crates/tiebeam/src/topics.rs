@@ -25,7 +25,9 @@
 #[doc(inline)]
 pub use tiebeam_node::topics::batch::{Header, PushError, Record};
 #[doc(inline)]
-pub use tiebeam_node::topics::catalog::{CatalogError, NewTopic, PartitionMeta, Retention, TopicError, TopicMeta};
+pub use tiebeam_node::topics::catalog::{
+    CatalogError, NewTopic, PartitionMeta, Retention, TopicEntry, TopicError, TopicMeta,
+};
 #[doc(inline)]
 pub use tiebeam_node::topics::consumer::{BoxProcessor, ConsumerSpec, ProcessError, Processor, TopicPartition};
 #[doc(inline)]
@@ -34,6 +36,11 @@ pub use tiebeam_node::topics::group::{
 };
 #[doc(inline)]
 pub use tiebeam_node::topics::partition::Extent;
+#[doc(inline)]
+pub use tiebeam_node::topics::settings::{
+    Compression, Preset, SETTINGS, Setting, SettingChanges, SettingError, Storage, TimestampType, TopicConfig,
+    TopicSettings, Values, WhenFull,
+};
 #[doc(inline)]
 pub use tiebeam_node::topics::{
     Cursor, GroupError, GroupOffset, GroupStatus, Offset, Page, PartitionStatus, Position, PublishError, ReadError,

@@ -1,7 +1,9 @@
+use std::collections::BTreeMap;
+
 use crate::operation::format::Json;
 use crate::{
-    Deleted, GroupReset, GroupView, NewRecords, NewTopic, RecordPosition, RecordsPage, TopicChange, TopicDetails,
-    TopicView,
+    Deleted, GroupReset, GroupView, NewRecords, RecordPosition, RecordsPage, TopicChange, TopicDetails, TopicOptions,
+    TopicPreset, TopicSettingView, TopicView,
 };
 
 crate::operations! {
@@ -29,8 +31,8 @@ crate::operations! {
             topic: String,
         }
         body {
-            /// Its partitions, replicas and retention.
-            options: NewTopic as JsonOrEmpty,
+            /// Its partitions, replicas and settings.
+            options: TopicOptions as JsonOrEmpty,
         }
     }
 
@@ -44,6 +46,32 @@ crate::operations! {
         body {
             /// The change.
             change: TopicChange as Json,
+        }
+    }
+
+    /// Returns all settings of a topic.
+    GetTopicSettings: GET "/api/topics/{topic}/settings" -> Json<Vec<TopicSettingView>> {
+        role: Viewer,
+        path {
+            /// The name of the topic.
+            topic: String,
+        }
+    }
+
+    /// Changes some settings of a topic, and returns all. If one is refused, none is changed.
+    AlterTopicSettings: PATCH "/api/topics/{topic}/settings" -> Json<Vec<TopicSettingView>> {
+        role: Operator,
+        path {
+            /// The name of the topic.
+            topic: String,
+        }
+        optional {
+            /// Settings for a common purpose, which those of the body override.
+            preset: TopicPreset,
+        }
+        body {
+            /// The new values by their names, as texts, numbers or booleans; null gives a setting its default.
+            settings: BTreeMap<String, serde_json::Value> as Json,
         }
     }
 

@@ -7,6 +7,7 @@ use std::process::Command;
 use tiebeam_admin::operations;
 use tiebeam_dashboard::Dashboard;
 use tiebeam_node::Config;
+use tiebeam_node::topics::settings::{SETTINGS, Setting};
 
 use crate::site::EXE;
 
@@ -44,6 +45,14 @@ fn configuration_has_every_key_and_its_default() {
         .map(|row| (code(&row[0]), row[1].replace([',', '`'], "").replace("none", "").replace("required", "")))
         .collect();
     assert_eq!(page, keys);
+}
+
+/// Fails if `topic-settings.md` said something else than the list of settings.
+#[test]
+fn topic_settings_are_those_of_the_code() {
+    let row = |of: &Setting| [&format!("`{}`", of.name), of.default, &of.values.to_string(), of.doc].map(str::to_owned);
+    let page: Vec<_> = rows("topic-settings.md").into_iter().filter(|row| row.len() == 4).collect();
+    assert_eq!(page, SETTINGS.iter().map(row).collect::<Vec<_>>());
 }
 
 /// Writes a default as the page does; nothing for a key that has none.

@@ -159,3 +159,40 @@ fn invalid_requests_are_refused_with_the_reason() {
     let kept = if printed.contains("lines from 2 on are not acknowledged") { "small\n" } else { "" };
     assert_eq!(topic(&file, &["consume", "orders"]), (0, kept.to_owned()), "{printed}");
 }
+
+/// Fails if a change of one setting resets another, or if a refused one changes anything.
+#[test]
+fn settings_change_one_by_one_and_survive_a_restart() {
+    let site = Site::new();
+    let file = site.node(1, Role::Core);
+    let node = site.start(&file.text());
+    let run = |line: &str| topic(&file, &line.split(' ').collect::<Vec<_>>());
+    let set = || {
+        let all = run("settings audit --output json").1;
+        let all = all.lines().map(|line| serde_json::from_str::<serde_json::Value>(line).unwrap());
+        let set = all.filter(|of| of["is_set"] == true).map(|of| format!("{}={}", of["name"], of["value"]));
+        set.collect::<Vec<_>>().join(" ").replace('"', "")
+    };
+    for _ in 0..2 {
+        assert_eq!(run("create audit --preset compliance --max-bytes 2GB --set segment.ms=1h").0, 0);
+    }
+    assert_eq!(set(), "retention.bytes=2000000000 segment.bytes=1073741824 segment.ms=3600000 when.full=halt");
+    assert_eq!(run("alter audit --max-age 1s --set max.message.bytes=5MB --reset segment.bytes").0, 0);
+    for (line, reason) in [
+        ("create audit --set segment.ms=2h", "topic audit exists with another value of segment.ms"),
+        ("create cold --directory cold", "node 1 has no directory \"cold\""),
+        ("alter audit --set storage=memory", "setting storage can't be changed after the topic is created"),
+        ("alter audit --set segment.ms=5 --set segment.msec=5", "setting \"segment.msec\" is not supported"),
+        ("alter audit --partitions 2 --max-age 1d", "when.full=halt needs a size limit"),
+    ] {
+        let (code, printed) = run(line);
+        assert!(code == 1 && printed.contains(reason), "{line}: {printed}");
+    }
+    assert!(node.stop().success());
+
+    let _node = site.start(&file.text());
+    let others = "segment.ms=3600000 when.full=halt";
+    assert_eq!(set(), format!("max.message.bytes=5000000 retention.bytes=2000000000 retention.ms=1000 {others}"));
+    assert!(run("alter audit --max-bytes 3GB --output json").1.contains("\"partitions\":1,"));
+    assert_eq!(set(), format!("max.message.bytes=5000000 retention.bytes=3000000000 {others}"));
+}

@@ -28,14 +28,23 @@ pub(super) struct Limits {
         value_parser = |text: &str| read(text, &MILLISECONDS, "duration; expected a number with a unit, such as 7d")
     )]
     max_age: Option<u64>,
-    /// Keep only the last record of each key.
-    #[arg(long, conflicts_with_all = ["max_bytes", "max_age"])]
+    /// Keep only the last record of each key, within the limits.
+    #[arg(long)]
     compact: bool,
 }
 
 impl Limits {
     pub(super) const fn view(self) -> RetentionView {
         RetentionView { max_bytes: self.max_bytes, max_age_ms: self.max_age, compact: self.compact }
+    }
+}
+
+/// Reads the value of the setting `name` as a number with a unit, if the setting is a size or a time.
+pub(super) fn without_unit(name: &str, value: &str) -> Option<u64> {
+    match name.rsplit('.').next()? {
+        "bytes" => read(value, &BYTES, "size").ok(),
+        "ms" => read(value, &MILLISECONDS, "duration").ok(),
+        _ => None,
     }
 }
 

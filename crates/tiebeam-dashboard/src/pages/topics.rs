@@ -5,6 +5,7 @@ use std::collections::BTreeMap;
 use maud::{Markup, html};
 use tiebeam_api::PartitionStatus;
 use tiebeam_topics::catalog::TopicMeta;
+use tiebeam_topics::settings::{SETTINGS, TopicConfig};
 use tiebeam_topics::{GroupStatus, TopicStatus};
 
 use super::records;
@@ -105,20 +106,23 @@ fn row(topic: &TopicMeta, reported: Option<&TopicTotals>, rate: Option<&u64>) ->
 fn retention(topic: &TopicMeta) -> String {
     let kept = topic.retention;
     let age = kept.max_age_ms.map(|age| duration(i64::try_from(age).unwrap_or(i64::MAX)));
-    let limits: Vec<_> = kept.max_bytes.map(size).into_iter().chain(age).collect();
+    let last = kept.compact.then(|| "last record of each key".to_owned());
+    let limits: Vec<_> = kept.max_bytes.map(size).into_iter().chain(age).chain(last).collect();
     if limits.is_empty() { "everything".to_owned() } else { limits.join(", ") }
 }
 
 pub(super) async fn detail(context: &Context, address: &Address) -> Result<View, PageError> {
     let (topics, name) = (context.source().topics(), address.require("name")?);
     let status = topics.status(name).await.map_err(|error| topic_error(&error))?;
+    let entry = topics.entry(name).await.map_err(|error| topic_error(&error))?;
     let groups = topics.groups(name).await.map_err(|error| PageError::unavailable(&error))?;
     let records = records::read(&topics, address, &status).await?;
     let members = context.source().cluster().await;
     Ok(View::of("topics", name)
         .part("groups", groups_table(&groups))
         .part("partitions", partitions(Nodes(&members), &status))
-        .part("records", records::render(address, &records)))
+        .part("records", records::render(address, &records))
+        .part("settings", settings(&entry.config)))
 }
 
 pub(super) fn topic_error(error: &tiebeam_topics::catalog::TopicError) -> PageError {
@@ -170,6 +174,21 @@ fn partitions(nodes: Nodes<'_>, topic: &TopicStatus) -> Markup {
     }
 }
 
+fn settings(config: &TopicConfig) -> Markup {
+    html! {
+        h2 { "Settings" }
+        div.scroll { table {
+            thead { tr { th { "Setting" } th { "Value" } th { "Meaning" } } }
+            tbody { @for setting in SETTINGS { tr data-key=(setting.name) {
+                td.w { (setting.name) }
+                td.w { @if let Some(value) = config.get(setting.name) { strong { (value) } }
+                       @else { span.soft { (config.value(setting)) " (default)" } } }
+                td { (setting.doc.replace('`', "")) }
+            } } }
+        } }
+    }
+}
+
 #[cfg(test)]
 mod tests {
     use tiebeam_topics::catalog::Retention;
@@ -183,6 +202,12 @@ mod tests {
     fn page(topics: &[TopicMeta], query: &str) -> String {
         let uri = format!("/topics?{query}").parse().expect("the address is valid");
         render(&Address::new("topics", &uri), topics, &BTreeMap::new(), &BTreeMap::new()).parts[1].html.to_string()
+    }
+
+    #[test]
+    fn settings_that_were_set_stand_out_from_the_defaults() {
+        let html = settings(&Retention { max_age_ms: Some(60_000), ..Retention::default() }.into()).into_string();
+        assert!(html.contains("<strong>60000</strong>") && html.contains(">CreateTime (default)<"), "{html}");
     }
 
     /// Fails if a topic is in no page or in two.

@@ -1,8 +1,10 @@
 //! Creates and deletes topics and records.
 
+use std::sync::Arc;
 use std::time::Duration;
 
 use futures::future::join_all;
+use futures::{StreamExt, stream};
 use kafka_protocol::ResponseError;
 use kafka_protocol::messages::create_partitions_request::CreatePartitionsTopic;
 use kafka_protocol::messages::create_partitions_response::CreatePartitionsTopicResult;
@@ -13,15 +15,16 @@ use kafka_protocol::messages::delete_records_response::{DeleteRecordsPartitionRe
 use kafka_protocol::messages::delete_topics_response::DeletableTopicResult;
 use kafka_protocol::messages::{
     CreatePartitionsRequest, CreatePartitionsResponse, CreateTopicsRequest, CreateTopicsResponse, DeleteRecordsRequest,
-    DeleteRecordsResponse, DeleteTopicsRequest, DeleteTopicsResponse,
+    DeleteRecordsResponse, DeleteTopicsRequest, DeleteTopicsResponse, TopicName,
 };
 use kafka_protocol::protocol::StrBytes;
 use tiebeam_topics::Offset;
-use tiebeam_topics::catalog::{NewTopic, Retention, TopicError, TopicMeta};
+use tiebeam_topics::catalog::{Mode, NewTopic, Retention, TopicEntry, TopicError};
 use tiebeam_topics::partition::Extent;
+use tiebeam_topics::settings::SettingChanges;
 use tiebeam_world::error_chain;
 
-use super::configs::apply;
+use super::configs;
 use crate::broker::Broker;
 use crate::error_code::code_of;
 use crate::transactions::staged::check_not_internal;
@@ -29,11 +32,19 @@ use crate::transactions::staged::check_not_internal;
 /// How long a partition may take to delete records.
 const DELETE_TIMEOUT: Duration = Duration::from_secs(30);
 
+/// How many topics of a request are deleted at a time. Each deletion waits for the caches of all clients.
+const DELETIONS_MAX: usize = 8;
+
 /// The offset that stands for the end of a partition.
 const END: i64 = -1;
 
 /// An error code and a message.
 pub(super) type Refusal = (ResponseError, String);
+
+/// Reads the field `validate_only` of a request.
+pub(super) const fn mode(validate_only: bool) -> Mode {
+    if validate_only { Mode::Validate } else { Mode::Apply }
+}
 
 impl Broker {
     pub(crate) async fn create_topics(&self, request: CreateTopicsRequest) -> CreateTopicsResponse {
@@ -41,8 +52,15 @@ impl Broker {
         // One after the other: each creation changes the same entry of the catalog.
         for topic in request.topics {
             let result = CreatableTopicResult::default().with_name(topic.name.clone());
-            results.push(match self.create_topic(topic, request.validate_only).await {
-                Ok((partitions, replicas)) => result.with_num_partitions(partitions).with_replication_factor(replicas),
+            results.push(match self.create_topic(topic, mode(request.validate_only)).await {
+                Ok(created) => {
+                    let partitions = &created.meta.partitions;
+                    let replicas = partitions.first().map_or(0, |partition| partition.replicas.len());
+                    let result = result.with_num_partitions(partitions.len() as i32);
+                    result
+                        .with_replication_factor(replicas as i16)
+                        .with_configs(Some(configs::created(&created.config)))
+                }
                 Err((code, reason)) => {
                     result.with_error_code(code.code()).with_error_message(Some(StrBytes::from_string(reason)))
                 }
@@ -51,8 +69,7 @@ impl Broker {
         CreateTopicsResponse::default().with_topics(results)
     }
 
-    /// Returns how many partitions and replicas the topic has.
-    async fn create_topic(&self, topic: CreatableTopic, validate_only: bool) -> Result<(i32, i16), Refusal> {
+    async fn create_topic(&self, topic: CreatableTopic, mode: Mode) -> Result<Arc<TopicEntry>, Refusal> {
         let name = topic.name.to_string();
         if !topic.assignments.is_empty() {
             let reason = "the cluster decides which nodes keep a partition; hint: leave the assignment out";
@@ -64,45 +81,44 @@ impl Broker {
         };
         // -1 selects the default.
         let replicas = usize::try_from(topic.replication_factor).ok();
-        let mut retention = Retention::default();
-        for config in &topic.configs {
-            apply(&mut retention, &config.name, config.value.as_deref())?;
-        }
-        match self.topics.find(&name).await {
+        let configs = topic.configs.iter();
+        let settings = configs.fold(SettingChanges::new(), |all, of| configs::set(all, &of.name, of.value.as_deref()));
+        match self.topics.find_latest(&name).await {
             Err(TopicError::NotFound(_)) => {}
             Ok(_) => return Err((ResponseError::TopicAlreadyExists, format!("topic {name} exists"))),
             Err(error) => return Err((code_of(&error), error.to_string())),
         }
-        if validate_only {
-            return Ok((partitions.cast_signed(), topic.replication_factor));
-        }
-        let is_replicated = replicas.is_some_and(|replicas| replicas != 1);
-        let created = self.topics.create_with(NewTopic { name, partitions, replicas, retention }).await;
-        let created: TopicMeta = created.map_err(|error| match &error {
+        let new = NewTopic { name, partitions, replicas, retention: Retention::default() };
+        let created = self.topics.admin().create_with_settings(new, settings, mode).await;
+        let created = created.map_err(|error| match &error {
             TopicError::Invalid(reason) if reason.starts_with("topic name") => (code_of(&error), reason.clone()),
-            TopicError::Invalid(reason) if is_replicated => (ResponseError::InvalidReplicationFactor, reason.clone()),
+            TopicError::Invalid(reason) if reason.contains(" replicas: ") => {
+                (ResponseError::InvalidReplicationFactor, reason.clone())
+            }
             TopicError::Invalid(reason) => (ResponseError::InvalidPartitions, reason.clone()),
             _ => (code_of(&error), error.to_string()),
         })?;
-        self.wait_until_open(&created).await;
-        let replicas = created.partitions.first().map_or(0, |partition| partition.replicas.len());
-        Ok((created.partitions.len() as i32, replicas as i16))
+        if mode == Mode::Apply {
+            self.wait_until_open(&created.meta).await;
+        }
+        Ok(created)
     }
 
     pub(crate) async fn delete_topics(&self, request: DeleteTopicsRequest) -> DeleteTopicsResponse {
-        let mut results = Vec::with_capacity(request.topic_names.len());
-        for name in request.topic_names {
-            let deleted = self.topics.delete(&name).await;
-            let result = DeletableTopicResult::default().with_name(Some(name));
-            results.push(match deleted {
-                Ok(()) => result,
-                Err(error) => {
-                    let reason = Some(StrBytes::from_string(error_chain(&error)));
-                    result.with_error_code(code_of(&error).code()).with_error_message(reason)
-                }
-            });
+        let deletions: Vec<_> = request.topic_names.into_iter().map(|name| self.delete_topic(name)).collect();
+        DeleteTopicsResponse::default().with_responses(stream::iter(deletions).buffered(DELETIONS_MAX).collect().await)
+    }
+
+    async fn delete_topic(&self, name: TopicName) -> DeletableTopicResult {
+        let deleted = self.topics.delete(&name).await;
+        let result = DeletableTopicResult::default().with_name(Some(name));
+        match deleted {
+            Ok(()) => result,
+            Err(error) => {
+                let reason = Some(StrBytes::from_string(error_chain(&error)));
+                result.with_error_code(code_of(&error).code()).with_error_message(reason)
+            }
         }
-        DeleteTopicsResponse::default().with_responses(results)
     }
 
     pub(crate) async fn create_partitions(&self, request: CreatePartitionsRequest) -> CreatePartitionsResponse {

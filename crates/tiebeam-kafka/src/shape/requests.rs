@@ -72,6 +72,7 @@ pub(super) const fn fields(key: ApiKey) -> Option<&'static [Field]> {
         ],
         ApiKey::CreatePartitions => &[List(&[Text, I32, List(&[Values(&I32)])]), I32, FLAG],
         ApiKey::DescribeConfigs => &[List(&[I8, Text, Values(&Text)]), FLAG, Since(3, &FLAG)],
+        ApiKey::AlterConfigs => &[List(&[I8, Text, List(&[Text, Text])]), FLAG],
         ApiKey::IncrementalAlterConfigs => &[List(&[I8, Text, List(&[Text, I8, Text])]), FLAG],
         ApiKey::DeleteGroups => &[Values(&Text)],
         ApiKey::OffsetForLeaderEpoch => &[Since(3, &I32), List(&[Text, List(&[I32, I32, I32])])],

@@ -5,5 +5,6 @@ mod cluster;
 mod groups;
 mod pitfalls;
 mod records;
+mod settings;
 mod transactions;
 mod users;

@@ -114,6 +114,9 @@ impl Catalog {
     ) -> BoxFuture<'a, Result<Arc<TopicEntry>, CreateTopicError>> {
         Box::pin(async move {
             check_not_internal(topic)?;
+            if topic.len() > TOPIC_NAME_BYTES_MAX {
+                return Err(CreateTopicError::NotFound(topic.chars().take(TOPIC_NAME_BYTES_MAX).collect()));
+            }
             loop {
                 let Cached { entry: old, revision, .. } = self.read_existing(topic).await?;
                 let config = changes.apply(old.config.clone())?;

@@ -25,7 +25,6 @@ impl Topics {
     /// # Errors
     /// [`TopicError`]; [`TopicError::Setting`] if a setting can't take effect.
     pub async fn alter_settings(&self, topic: &str, changes: SettingChanges) -> Result<Arc<TopicEntry>, TopicError> {
-        check_name_length(topic)?;
         self.inner.admin.alter_settings(topic, changes, Mode::Apply).await
     }
 

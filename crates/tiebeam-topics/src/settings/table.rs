@@ -187,7 +187,8 @@ pub static SETTINGS: &[Setting] = &[
         name: "min.insync.replicas",
         values: Integer(1, INT_MAX),
         default: "1",
-        doc: "the least number of replicas that have a record before it is acknowledged; at most a majority, which always has it",
+        doc: "the least number of replicas that have a record before it is acknowledged; at most a majority, which \
+              always has it",
         apply: |to, value| to.in_sync_replicas_min = number(value) as usize,
     },
     Setting {

@@ -107,3 +107,35 @@ async fn change_of_a_setting_keeps_one_that_another_node_has_just_made() {
         node.stop().await;
     }
 }
+
+/// Fails if a node still uses the partitions or the producer of the deleted topic. An edge has no replica of the key
+/// store that tells it of the deletion, just as a program outside the cluster.
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn topic_that_is_created_again_is_usable_at_once_on_every_node() {
+    let dir = tempfile::tempdir().unwrap();
+    let kafka = |_: &str| "[kafka]\nlisten = \"127.0.0.1:0\"\n".to_owned();
+    let mut nodes = Vec::new();
+    for node in local::lay_out(dir.path(), 1, 1, Ports::Free, kafka).unwrap() {
+        let mut config = Config::load(&node.config, []).unwrap();
+        config.node.drain_ms = 0;
+        nodes.push(Node::start(config, Vec::new()).await.unwrap());
+    }
+    for round in 0..4 {
+        create(&nodes[round % 2], "orders").await;
+        for (node, offset) in nodes.iter().zip([0, 2]) {
+            let published = node
+                .handle()
+                .topics()
+                .publish("orders", tiebeam_node::topics::batch::Record::new("own"))
+                .await
+                .unwrap();
+            assert_eq!(published.offset.get(), offset, "round {round}");
+            let produced = Client::connect(node.kafka().unwrap()).await.produce("orders", batch(&["kafka"])).await;
+            assert_eq!((produced.error_code, produced.base_offset), (0, offset.cast_signed() + 1), "round {round}");
+        }
+        nodes[(round + 1) % 2].handle().topics().delete("orders").await.unwrap();
+    }
+    for node in nodes.into_iter().rev() {
+        node.stop().await;
+    }
+}

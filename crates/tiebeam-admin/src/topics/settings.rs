@@ -1,0 +1,49 @@
+//! The settings of a topic as JSON.
+
+use std::collections::BTreeMap;
+
+use serde_json::Value;
+use tiebeam_api::operations::{AlterTopicSettings, GetTopicSettings};
+use tiebeam_api::{TopicPreset, TopicSettingView};
+use tiebeam_topics::settings::{Preset, SETTINGS, Setting, SettingChanges, TopicConfig};
+
+use crate::call::Call;
+use crate::problem::Problem;
+
+pub(super) async fn list(call: Call, request: GetTopicSettings) -> Result<Vec<TopicSettingView>, Problem> {
+    Ok(views(&call.source().topics().config(&request.topic).await?))
+}
+
+pub(super) async fn alter(call: Call, request: AlterTopicSettings) -> Result<Vec<TopicSettingView>, Problem> {
+    let changes = of_preset(request.preset).then(of_values(request.settings));
+    Ok(views(&call.source().topics().alter_settings(&request.topic, changes).await?.config))
+}
+
+pub(super) fn of_preset(preset: Option<TopicPreset>) -> SettingChanges {
+    let Some(preset) = preset else { return SettingChanges::new() };
+    SettingChanges::new().preset(match preset {
+        TopicPreset::Development => Preset::Development,
+        TopicPreset::HighThroughput => Preset::HighThroughput,
+        TopicPreset::HighDurability => Preset::HighDurability,
+        TopicPreset::Compliance => Preset::Compliance,
+    })
+}
+
+pub(super) fn of_values(values: BTreeMap<String, Value>) -> SettingChanges {
+    values.into_iter().fold(SettingChanges::new(), |changes, (name, value)| match value {
+        Value::Null => changes.reset(&name),
+        Value::String(text) => changes.set(&name, text),
+        other => changes.set(&name, other),
+    })
+}
+
+fn views(config: &TopicConfig) -> Vec<TopicSettingView> {
+    let view = |setting: &Setting| TopicSettingView {
+        name: setting.name.to_owned(),
+        value: config.value(setting).to_owned(),
+        is_set: config.get(setting.name).is_some(),
+        takes: setting.values.to_string(),
+        description: setting.doc.to_owned(),
+    };
+    SETTINGS.iter().map(view).collect()
+}
