@@ -10,6 +10,14 @@
 //! lost leadership or a conflict the consumer begins again from what is committed, and its uncommitted changes are
 //! lost. External side effects of a processor are not undone; they happen at least once.
 //!
+//! A processor may also act on a pause between records. That depends on a clock, so it is decided in the log first:
+//!
+//! ```text
+//! no record for the idle time -> commit the mark "idle", unless a record came -> idle -> commit the new state
+//! ```
+//!
+//! A consumer that finds the mark calls [`Processor::idle`] before the next record, whatever its own clock says.
+//!
 //! | Event | Effect |
 //! |---|---|
 //! | the processor fails or panics | its supervisor restarts it from the committed state; records are redelivered |
@@ -26,6 +34,7 @@ use std::error::Error;
 use std::fmt;
 use std::future::Future;
 use std::sync::Arc;
+use std::time::Duration;
 
 use bytes::Bytes;
 
@@ -72,6 +81,24 @@ pub trait Processor: Send + 'static {
         partition: &TopicPartition,
         records: &[Record],
     ) -> impl Future<Output = Result<(), ProcessError>> + Send;
+
+    /// Returns after how long without records [`idle`](Self::idle) is called. The default is never. The time begins anew
+    /// when the consumer starts. Needs cluster version 3; until then the consumer logs an error and is never idle.
+    fn idle_time(&self) -> Option<Duration> {
+        None
+    }
+
+    /// Acts on a pause after a record. The default does nothing.
+    ///
+    /// The pause is committed before this call, so a processor that gets the next record again has had this call
+    /// before it, too. The call may be repeated on the state that resulted from it, and must change nothing then.
+    ///
+    /// # Errors
+    /// As [`Processor::process`].
+    fn idle(&mut self, partition: &TopicPartition) -> impl Future<Output = Result<(), ProcessError>> + Send {
+        let _ = partition;
+        std::future::ready(Ok(()))
+    }
 
     /// Returns the state of the processor; at most [`crate::partition::STATE_BYTES_MAX`].
     fn state(&self) -> Bytes;

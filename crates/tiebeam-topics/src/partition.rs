@@ -16,6 +16,7 @@
 //! | append of several batches | as for one batch with all their records |
 //! | commit of a consumer that read from its offset | its offset and its state change together |
 //! | commit of a consumer that read from elsewhere | conflict, with the offset; nothing changes |
+//! | idle commit of a consumer that has read all records | it is marked as idle, and its state changes |
 //! | trim | records before an offset are deleted, in whole chunks of the index |
 //! | arrival | records before an offset age from the given time at the latest |
 //! | use segments | from now on a snapshot covers the records, and each replica has them in its segments |
@@ -56,7 +57,7 @@ pub use self::command::{
     QueryReply, Status, TrimReply, USE_SEGMENTS, append,
 };
 pub(crate) use self::command::{
-    append_all, append_checked, appended_batch, appended_batches, count_appendable, decode_reply,
+    IdleCommit, append_all, append_checked, appended_batch, appended_batches, count_appendable, decode_reply,
 };
 use self::consumers::Consumers;
 pub use self::consumers::{CONSUMERS_MAX, ConsumerState, STATE_BYTES_MAX, STATEFUL_CONSUMERS_MAX};
@@ -299,6 +300,10 @@ impl StateMachine for Partition {
         }
         if *command == USE_SEGMENTS {
             return Ok(self.use_segments());
+        }
+        if let Some(commit) = IdleCommit::decode(command) {
+            let kept = self.start()..self.end();
+            return Ok(command::encode(&self.consumers.commit_idle(commit, kept)));
         }
         Ok(self.command(command::decode(command)?))
     }

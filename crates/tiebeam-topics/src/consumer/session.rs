@@ -6,12 +6,13 @@ use futures::future::{Either, select};
 use tiebeam_log::{Group, ProposeError, Term};
 use tiebeam_resilience::Backoff;
 use tiebeam_wire::codec::DecodeError;
+use tiebeam_wire::{ClusterVersion, Instant, UpgradeNeeded};
 
 use super::{ConsumerConfig, ProcessError, Processor, TopicPartition};
 use crate::Offset;
 use crate::batch::Record;
 use crate::fetch::{FETCH_WAIT_MAX, FetchError, read_batches, wait_past};
-use crate::partition::{Command, CommitReply, Partition, decode_reply};
+use crate::partition::{Command, CommitReply, IdleCommit, Partition, decode_reply};
 
 /// Pauses between requests to the log.
 const RETRY: Backoff = Backoff { first: Duration::from_millis(20), max: Duration::from_secs(1) };
@@ -103,50 +104,96 @@ pub(super) struct ConsumerSession<P> {
     term: Term,
     processor: P,
     offset: Offset,
+    /// Since when there was no record. `None` before the first one, and once the processor was idle.
+    quiet_since: Option<Instant>,
 }
 
 impl<P: Processor> ConsumerSession<P> {
     /// Restores the committed state in `processor`.
-    pub(super) async fn start(
-        assignment: Assignment,
-        term: Term,
-        mut processor: P,
-    ) -> Result<Self, ConsumerSessionError> {
+    pub(super) async fn start(assignment: Assignment, term: Term, processor: P) -> Result<Self, ConsumerSessionError> {
         // Without this, a new leader's replica could still have the state before the last commit.
         assignment.retry_while_leader(term, || assignment.group.linearize()).await?;
         let committed = assignment.group.read(|partition| partition.consumer(&assignment.consumer).cloned());
-        let Some(committed) = committed else { return Ok(Self { assignment, term, processor, offset: Offset::ZERO }) };
-        let restored = processor.restore(&committed.state);
-        restored.map_err(|source| assignment.process_error(committed.offset, source))?;
-        Ok(Self { assignment, term, processor, offset: committed.offset })
+        let mut session = Self { assignment, term, processor, offset: Offset::ZERO, quiet_since: None };
+        if session.processor.idle_time().is_some()
+            && let Err(error) = session.assignment.require_idle_commits()
+        {
+            let Assignment { consumer, partition, .. } = &session.assignment;
+            tracing::error!(consumer, %partition, %error, "consumer runs without its idle time");
+        }
+        if let Some(committed) = committed {
+            let restored = session.processor.restore(&committed.state);
+            restored.map_err(|source| session.assignment.process_error(committed.offset, source))?;
+            (session.offset, session.quiet_since) = (committed.offset, Some(tiebeam_world::now()));
+            session.follow_log().await?;
+        }
+        Ok(session)
     }
 
-    /// Waits for records, processes them and commits; returns their number, 0 if none came in 30 s. Dropping
-    /// the future leaves the outcome of the commit unknown, and the session unusable.
+    /// Waits for records, processes them and commits; returns their number, 0 if none came in 30 s or in the idle time.
+    /// Dropping the future leaves the outcome of the commit unknown, and the session unusable.
     pub(super) async fn process_next(&mut self) -> Result<usize, ConsumerSessionError> {
-        let Assignment { group, partition, consumer, .. } = &self.assignment;
+        let group = &self.assignment.group;
         // Retention may have deleted records before this consumer read them.
         let from = self.offset.max(group.read(Partition::start));
-        wait_past(group, from, FETCH_WAIT_MAX).await;
+        wait_past(group, from, self.time_until_idle().unwrap_or(FETCH_WAIT_MAX)).await;
         let records = self.assignment.read(from).await?;
+        if records.is_empty() && self.time_until_idle() == Some(Duration::ZERO) {
+            self.commit_idle(self.processor.state()).await?;
+            self.quiet_since = Some(tiebeam_world::now());
+        }
+        self.follow_log().await?;
         let Some(last) = records.last() else { return Ok(0) };
         let next = last.offset.advance(1);
-        let processed = self.processor.process(partition, &records).await;
+        let processed = self.processor.process(&self.assignment.partition, &records).await;
         processed.map_err(|source| self.assignment.process_error(self.offset, source))?;
-        let state = self.processor.state();
-        match self.assignment.commit(self.term, self.offset, next, state).await? {
-            CommitReply::Committed => {}
-            CommitReply::Conflict { offset: committed } => {
-                let (consumer, partition) = (consumer.clone(), partition.clone());
-                return Err(ConsumerSessionError::Conflict { consumer, partition, committed, here: self.offset });
-            }
-            CommitReply::Invalid { reason } => {
-                let (consumer, partition) = (consumer.clone(), partition.clone());
-                return Err(ConsumerSessionError::Refused { consumer, partition, reason });
+        let (consumer, state) = (self.assignment.consumer.clone(), self.processor.state());
+        let command = Command::CommitConsumer { consumer, expected: self.offset, next, state }.encode();
+        if let Some(committed) = self.assignment.commit(self.term, command).await? {
+            return Err(self.conflict(committed));
+        }
+        (self.offset, self.quiet_since) = (next, Some(tiebeam_world::now()));
+        Ok(records.len())
+    }
+
+    fn time_until_idle(&self) -> Option<Duration> {
+        let idle_at = self.quiet_since? + self.processor.idle_time()?;
+        self.assignment.require_idle_commits().ok()?;
+        Some(idle_at.since(tiebeam_world::now()))
+    }
+
+    /// Lets the processor be idle if the log says so, and fails if another session has moved the consumer.
+    ///
+    /// Call it between reading records and processing them. The session of a former leader may still run and get
+    /// records; if it missed a mark before them, its side effects would differ from those of the new leader.
+    async fn follow_log(&mut self) -> Result<(), ConsumerSessionError> {
+        let Assignment { group, partition, consumer, .. } = &self.assignment;
+        let committed = group.read(|state| state.consumer(consumer).map(|found| (found.offset, found.is_idle())));
+        let (offset, is_idle) = committed.unwrap_or_default();
+        if offset != self.offset {
+            return Err(self.conflict(offset));
+        }
+        if is_idle && self.quiet_since.take().is_some() {
+            let before = self.processor.state();
+            self.processor.idle(partition).await.map_err(|source| self.assignment.process_error(offset, source))?;
+            let state = self.processor.state();
+            if state != before && self.assignment.require_idle_commits().is_ok() {
+                self.commit_idle(state).await?;
             }
         }
-        self.offset = next;
-        Ok(records.len())
+        Ok(())
+    }
+
+    /// Marks the consumer as idle. A conflict is no error: usually a record has come, whose commit will have the state.
+    /// [`Self::follow_log`] notices all other causes.
+    async fn commit_idle(&mut self, state: Bytes) -> Result<(), ConsumerSessionError> {
+        let command = IdleCommit { consumer: self.assignment.consumer.clone(), offset: self.offset, state };
+        self.assignment.commit(self.term, command.encode()).await.map(drop)
+    }
+
+    fn conflict(&self, committed: Offset) -> ConsumerSessionError {
+        let (consumer, partition) = (self.assignment.consumer.clone(), self.assignment.partition.clone());
+        ConsumerSessionError::Conflict { consumer, partition, committed, here: self.offset }
     }
 }
 
@@ -161,17 +208,22 @@ impl Assignment {
         Ok(records.take(self.config.records_max.max(1)).collect())
     }
 
-    async fn commit(
-        &self,
-        term: Term,
-        expected: Offset,
-        next: Offset,
-        state: Bytes,
-    ) -> Result<CommitReply, ConsumerSessionError> {
-        let command = Command::CommitConsumer { consumer: self.consumer.clone(), expected, next, state }.encode();
+    fn require_idle_commits(&self) -> Result<(), UpgradeNeeded> {
+        self.group.cluster_version().require(ClusterVersion::V3, "the idle time of a consumer")
+    }
+
+    /// Proposes a commit. Returns the consumer's offset if there was a conflict.
+    async fn commit(&self, term: Term, command: Bytes) -> Result<Option<Offset>, ConsumerSessionError> {
         let reply = self.retry_while_leader(term, || self.group.propose(command.clone())).await?;
-        decode_reply(&reply)
-            .map_err(|source| ConsumerSessionError::Answer { partition: self.partition.clone(), source })
+        let partition = self.partition.clone();
+        match decode_reply(&reply) {
+            Ok(CommitReply::Committed) => Ok(None),
+            Ok(CommitReply::Conflict { offset }) => Ok(Some(offset)),
+            Ok(CommitReply::Invalid { reason }) => {
+                Err(ConsumerSessionError::Refused { consumer: self.consumer.clone(), partition, reason })
+            }
+            Err(source) => Err(ConsumerSessionError::Answer { partition, source }),
+        }
     }
 
     /// Repeats a request to the log until it answers or `term` is over.

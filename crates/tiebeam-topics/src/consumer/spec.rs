@@ -2,6 +2,7 @@
 
 use std::fmt;
 use std::sync::Arc;
+use std::time::Duration;
 
 use bytes::Bytes;
 use futures::FutureExt;
@@ -49,6 +50,8 @@ trait AnyProcessor: Send {
         partition: &'a TopicPartition,
         records: &'a [Record],
     ) -> BoxFuture<'a, Result<(), ProcessError>>;
+    fn idle_time(&self) -> Option<Duration>;
+    fn idle<'a>(&'a mut self, partition: &'a TopicPartition) -> BoxFuture<'a, Result<(), ProcessError>>;
     fn state(&self) -> Bytes;
     fn restore(&mut self, state: &Bytes) -> Result<(), ProcessError>;
 }
@@ -60,6 +63,14 @@ impl<P: Processor> AnyProcessor for P {
         records: &'a [Record],
     ) -> BoxFuture<'a, Result<(), ProcessError>> {
         Processor::process(self, partition, records).boxed()
+    }
+
+    fn idle_time(&self) -> Option<Duration> {
+        Processor::idle_time(self)
+    }
+
+    fn idle<'a>(&'a mut self, partition: &'a TopicPartition) -> BoxFuture<'a, Result<(), ProcessError>> {
+        Processor::idle(self, partition).boxed()
     }
 
     fn state(&self) -> Bytes {
@@ -74,6 +85,14 @@ impl<P: Processor> AnyProcessor for P {
 impl Processor for BoxProcessor {
     async fn process(&mut self, partition: &TopicPartition, records: &[Record]) -> Result<(), ProcessError> {
         self.0.process(partition, records).await
+    }
+
+    fn idle_time(&self) -> Option<Duration> {
+        self.0.idle_time()
+    }
+
+    async fn idle(&mut self, partition: &TopicPartition) -> Result<(), ProcessError> {
+        self.0.idle(partition).await
     }
 
     fn state(&self) -> Bytes {

@@ -5,7 +5,7 @@ use tiebeam_wire::ClusterVersion;
 use tiebeam_world::ClusterClock;
 
 use super::Partition;
-use super::command::{self, AppendReply, Arrival, Command, appended_batch};
+use super::command::{self, AppendReply, Arrival, Command, IdleCommit, appended_batch};
 use crate::TimestampLimits;
 use crate::batch::{Compression, EncodedBatch, RecordBatch};
 use crate::settings::{TimestampType, TopicSettings};
@@ -15,7 +15,9 @@ pub(super) fn check(partition: &Partition, command: &Bytes, version: ClusterVers
     let is_known = appended_batch(command).is_some()
         || command::decode::<Command>(command).is_ok()
         || (version >= ClusterVersion::V3
-            && (command.first() == Some(&command::APPEND_ALL) || Arrival::decode(command).is_some()));
+            && (command.first() == Some(&command::APPEND_ALL)
+                || Arrival::decode(command).is_some()
+                || IdleCommit::decode(command).is_some()));
     // The sender can't decode an empty reply, so it never mistakes it for a result.
     if is_known { super::full::check(partition, command) } else { Err(Bytes::new()) }
 }

@@ -1,10 +1,10 @@
 //! The commands, queries and replies of a partition, as bytes in its log and between nodes.
 //!
-//! Five forms share the log. `[1][body]` is a [`Command`] through the codec. `[2][batch]` is an append with the batch
+//! Six forms share the log. `[1][body]` is a [`Command`] through the codec. `[2][batch]` is an append with the batch
 //! as the producer sent it, so replicas and readers never encode it again. `[3][body]` is an [`Arrival`].
 //! `[4][batch][batch]..` appends one or several batches at once, which may be compressed or large. `[5]` is
 //! [`USE_SEGMENTS`]. `[6][append]` never enters the log: it tells the leader that the writer has checked the append
-//! against the topic's limits.
+//! against the topic's limits. `[7][body]` is an [`IdleCommit`].
 
 use bytes::{BufMut, Bytes, BytesMut};
 use serde::de::DeserializeOwned;
@@ -35,6 +35,9 @@ pub const USE_SEGMENTS: Bytes = Bytes::from_static(&[5]);
 
 /// The byte before an append that its writer has checked against the topic's limits. Needs cluster version 3.
 const CHECKED: u8 = 6;
+
+/// First byte of an [`IdleCommit`].
+const IDLE_COMMIT: u8 = 7;
 
 /// The most bytes of batches that are appended at once; nearly all that a log entry may have.
 pub const APPEND_BYTES_MAX: usize = 16_316 * 1024;
@@ -118,6 +121,27 @@ impl Arrival {
     /// Reads `command`; `None` if it is another command.
     pub(super) fn decode(command: &[u8]) -> Option<Self> {
         codec::decode(ARRIVAL, command).ok()
+    }
+}
+
+/// Marks a consumer as idle and commits its state, if it has no record to read. Needs cluster version 3. Answered by
+/// [`CommitReply`].
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub(crate) struct IdleCommit {
+    pub(crate) consumer: String,
+    /// Its committed offset, which stays.
+    pub(crate) offset: Offset,
+    pub(crate) state: Bytes,
+}
+
+impl IdleCommit {
+    pub(crate) fn encode(&self) -> Bytes {
+        codec::encode(IDLE_COMMIT, self).into()
+    }
+
+    /// Reads `command`; `None` if it is another command.
+    pub(super) fn decode(command: &[u8]) -> Option<Self> {
+        codec::decode(IDLE_COMMIT, command).ok()
     }
 }
 

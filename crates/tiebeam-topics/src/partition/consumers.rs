@@ -6,7 +6,7 @@ use std::ops::Range;
 use bytes::Bytes;
 use serde::{Deserialize, Serialize};
 
-use super::command::CommitReply;
+use super::command::{CommitReply, IdleCommit};
 use super::name::is_name;
 use crate::Offset;
 
@@ -30,6 +30,13 @@ pub struct ConsumerState {
     from: Offset,
 }
 
+impl ConsumerState {
+    /// Returns whether the consumer was marked as idle or moved, and has committed no record since.
+    pub(crate) fn is_idle(&self) -> bool {
+        self.from == self.offset
+    }
+}
+
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub(super) struct Consumers(BTreeMap<String, ConsumerState>);
 
@@ -44,17 +51,12 @@ impl Consumers {
 
     /// Moves `consumer` to the end of `read` if it is at its start. `read` ends at or before `end`.
     pub(super) fn commit(&mut self, consumer: String, read: Range<Offset>, state: Bytes, end: Offset) -> CommitReply {
-        if let Some(reason) = invalid_commit_reason(&consumer, &read, &state, end) {
+        if let Some(reason) = invalid_commit_reason(&consumer, &read, end) {
             return CommitReply::Invalid { reason };
         }
         let state = if tiebeam_world::mutation("commit-without-state") { Bytes::new() } else { state };
         let next = ConsumerState { offset: read.end, state, from: read.start };
-        let has_state = |consumer: &ConsumerState| !consumer.state.is_empty();
-        if has_state(&next)
-            && !self.0.get(&consumer).is_some_and(has_state)
-            && self.0.values().filter(|consumer| has_state(consumer)).count() >= STATEFUL_CONSUMERS_MAX
-        {
-            let reason = format!("partition has {STATEFUL_CONSUMERS_MAX} consumers with state, the most it may");
+        if let Some(reason) = self.invalid_state_reason(&consumer, &next.state) {
             return CommitReply::Invalid { reason };
         }
         let full = self.0.len() >= CONSUMERS_MAX;
@@ -72,6 +74,33 @@ impl Consumers {
             None => drop(self.0.insert(consumer, next)),
         }
         CommitReply::Committed
+    }
+
+    /// Marks a consumer as idle if it has read all `kept` records. So the mark always precedes the consumer's next record
+    /// in the log, and every replica that has this record has the mark.
+    pub(super) fn commit_idle(&mut self, commit: IdleCommit, kept: Range<Offset>) -> CommitReply {
+        let IdleCommit { consumer, offset, state } = commit;
+        if let Some(reason) = self.invalid_state_reason(&consumer, &state) {
+            return CommitReply::Invalid { reason };
+        }
+        match self.0.get_mut(&consumer) {
+            Some(current) if current.offset == offset && offset.max(kept.start) >= kept.end => {
+                *current = ConsumerState { offset, state, from: offset };
+                CommitReply::Committed
+            }
+            current => CommitReply::Conflict { offset: current.map_or(Offset::ZERO, |current| current.offset) },
+        }
+    }
+
+    fn invalid_state_reason(&self, consumer: &str, state: &Bytes) -> Option<String> {
+        if state.len() > STATE_BYTES_MAX {
+            return Some(format!("state has {} bytes, more than the limit of {STATE_BYTES_MAX}", state.len()));
+        }
+        let has_state = |consumer: &ConsumerState| !consumer.state.is_empty();
+        let is_one_too_many = !state.is_empty()
+            && !self.0.get(consumer).is_some_and(has_state)
+            && self.0.values().filter(|consumer| has_state(consumer)).count() >= STATEFUL_CONSUMERS_MAX;
+        is_one_too_many.then(|| format!("partition has {STATEFUL_CONSUMERS_MAX} consumers with state, the most it may"))
     }
 
     /// Moves `consumer` to offset `to` if it is at the expected one.
@@ -127,12 +156,9 @@ impl Consumers {
     }
 }
 
-fn invalid_commit_reason(consumer: &str, read: &Range<Offset>, state: &Bytes, end: Offset) -> Option<String> {
+fn invalid_commit_reason(consumer: &str, read: &Range<Offset>, end: Offset) -> Option<String> {
     if !is_name(consumer) {
         return Some(format!("consumer name of {} bytes", consumer.len()));
-    }
-    if state.len() > STATE_BYTES_MAX {
-        return Some(format!("state has {} bytes, more than the limit of {STATE_BYTES_MAX}", state.len()));
     }
     // A commit that doesn't change the offset could not be distinguished from one of another process.
     if read.is_empty() {

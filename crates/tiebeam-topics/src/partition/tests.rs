@@ -124,6 +124,45 @@ fn commit_succeeds_only_from_the_committed_offset() {
     assert_eq!(partition.consumer("c").unwrap().state, "c");
 }
 
+fn idle_commit(at: u64, state: &[u8]) -> Bytes {
+    IdleCommit { consumer: "c".to_owned(), offset: offset(at), state: Bytes::copy_from_slice(state) }.encode()
+}
+
+#[test]
+fn idle_commit_is_golden_and_needs_cluster_version_3() {
+    let command = idle_commit(7, b"st");
+    assert_eq!(command[..], [7, 1, b'c', 7, 2, b's', b't']);
+    assert!(Partition::default().admit(&command, ClusterVersion::V2).is_err());
+    assert!(Partition::default().admit(&command, ClusterVersion::V3).is_ok());
+}
+
+/// Fails if a consumer could become idle after a record that a former leader has processed without that.
+#[test]
+fn consumer_becomes_idle_only_if_it_has_no_record_to_read() {
+    let mut partition = partition_with(5);
+    let conflict = |at| CommitReply::Conflict { offset: offset(at) };
+    let steps = [
+        (idle_commit(0, b"x"), conflict(0), None),
+        (commit("c", 0, 3, b"a"), CommitReply::Committed, Some((b"a", false))),
+        (idle_commit(3, b"x"), conflict(3), Some((b"a", false))),
+        (commit("c", 3, 5, b"b"), CommitReply::Committed, Some((b"b", false))),
+        (idle_commit(3, b"x"), conflict(5), Some((b"b", false))),
+        (idle_commit(5, b"c"), CommitReply::Committed, Some((b"c", true))),
+        (idle_commit(5, b"c"), CommitReply::Committed, Some((b"c", true))),
+    ];
+    for (index, (command, reply, state)) in (2..).zip(steps) {
+        assert_eq!(apply::<CommitReply>(&mut partition, index, &command), reply, "entry {index}");
+        let found = partition.consumer("c").map(|consumer| (&consumer.state[..], consumer.is_idle()));
+        assert_eq!(found, state.map(|(state, is_idle)| (&state[..], is_idle)), "entry {index}");
+    }
+    let too_large = apply(&mut partition, 9, &idle_commit(5, &vec![0; STATE_BYTES_MAX + 1]));
+    assert!(matches!(too_large, CommitReply::Invalid { .. }));
+    let _: AppendReply = apply(&mut partition, 10, &batch(1, None));
+    assert_eq!(apply::<CommitReply>(&mut partition, 11, &idle_commit(5, b"x")), conflict(5));
+    assert_eq!(apply::<CommitReply>(&mut partition, 12, &commit("c", 5, 6, b"d")), CommitReply::Committed);
+    assert!(!partition.consumer("c").unwrap().is_idle());
+}
+
 #[test]
 fn commit_beyond_a_limit_is_invalid() {
     let mut partition = partition_with(10);

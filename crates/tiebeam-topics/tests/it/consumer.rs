@@ -11,6 +11,7 @@ use tiebeam_topics::consumer::{
     AddPartition, ConsumerConfig, ConsumerHost, ConsumerHostArgs, ProcessError, Processor, TopicPartition,
 };
 use tiebeam_wire::NodeId;
+use tokio::sync::mpsc;
 
 use crate::cluster::{Cluster, HOST, Node, NodeStorage, number, record, small_batches, wait_until, with_timeout};
 
@@ -241,4 +242,128 @@ async fn host_takes_partitions_later_and_stops_all_when_it_ends() {
     send(&cluster, 50..60).await;
     let _host = self::host(&cluster, node, &Arc::default()).await;
     wait_for_sum(node, 0, 60).await;
+}
+
+/// Has a state with a `.` for each record and a `|` for each pause. Reports it after each call, as a side effect.
+struct Pauses {
+    seen: String,
+    idle_time: Option<Duration>,
+    /// Whether `idle` never returns, like that of a node that is about to die.
+    hangs: bool,
+    reports: mpsc::UnboundedSender<String>,
+}
+
+impl Processor for Pauses {
+    async fn process(&mut self, _: &TopicPartition, records: &[Record]) -> Result<(), ProcessError> {
+        self.seen.push_str(&".".repeat(records.len()));
+        Ok(self.reports.send(self.seen.clone())?)
+    }
+
+    fn idle_time(&self) -> Option<Duration> {
+        self.idle_time
+    }
+
+    async fn idle(&mut self, _: &TopicPartition) -> Result<(), ProcessError> {
+        if !self.seen.ends_with('|') {
+            self.seen.push('|');
+            self.reports.send(self.seen.clone())?;
+        }
+        if self.hangs {
+            std::future::pending::<()>().await;
+        }
+        Ok(())
+    }
+
+    fn state(&self) -> Bytes {
+        self.seen.clone().into()
+    }
+
+    fn restore(&mut self, state: &Bytes) -> Result<(), ProcessError> {
+        self.seen = String::from_utf8(state.to_vec())?;
+        Ok(())
+    }
+}
+
+impl Pauses {
+    fn new(idle_time: Option<Duration>) -> (Self, mpsc::UnboundedReceiver<String>) {
+        let (reports, reported) = mpsc::unbounded_channel();
+        (Self { seen: String::new(), idle_time, hangs: false, reports }, reported)
+    }
+
+    async fn host(self, cluster: &Cluster, node: &Node) -> Addr<ConsumerHost<Self>> {
+        let args = ConsumerHostArgs {
+            consumer: "pauses".to_owned(),
+            partitions: vec![(cluster.name(0), node.partitions[0].clone())],
+            processor: Arc::new(move |_: &TopicPartition| Self {
+                seen: String::new(),
+                reports: self.reports.clone(),
+                ..self
+            }),
+            config: ConsumerConfig::default(),
+        };
+        let starter = node.system.starter();
+        let starter = if node.system.whereis(HOST).is_none() { starter.named(HOST) } else { starter };
+        starter.spawn::<ConsumerHost<Self>>(args).await.unwrap()
+    }
+
+    async fn committed(node: &Node, state: &str) {
+        wait_until(&node.partitions[0], |p| p.consumer("pauses").is_some_and(|c| c.state == state)).await;
+    }
+}
+
+const IDLE_TIME: Option<Duration> = Some(Duration::from_millis(20));
+
+#[tokio::test]
+async fn state_after_each_pause_is_committed() {
+    let cluster = Cluster::start(1, 1).await;
+    let node = &cluster.nodes[&SINGLE_NODE];
+    let (pauses, _reported) = Pauses::new(IDLE_TIME);
+    let _host = pauses.host(&cluster, node).await;
+    for (number, state) in [(0, ".|"), (1, ".|.|")] {
+        send(&cluster, number..number + 1).await;
+        Pauses::committed(node, state).await;
+    }
+}
+
+/// The leader dies after the side effect of a pause. The next one has a record to read, so it sees no pause itself.
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn new_leader_repeats_a_pause_before_the_same_record() {
+    let mut cluster = Cluster::start(3, 1).await;
+    send(&cluster, 0..1).await;
+    let (pauses, mut reported) = Pauses::new(IDLE_TIME);
+    for node in cluster.nodes.values() {
+        Pauses { seen: String::new(), hangs: true, reports: pauses.reports.clone(), ..pauses }
+            .host(&cluster, node)
+            .await;
+    }
+    while with_timeout(reported.recv()).await.unwrap() != ".|" {}
+    send(&cluster, 1..2).await;
+    let leader = cluster.leader(0).await;
+    cluster.stop_node(leader).await;
+    let (pauses, _reported) = Pauses::new(None);
+    for node in cluster.nodes.values() {
+        let hanging = node.system.whereis(HOST).unwrap();
+        node.system.exit(hanging, tiebeam_actor::ExitReason::Kill);
+        node.system.wait(hanging).await;
+        Pauses { seen: String::new(), reports: pauses.reports.clone(), ..pauses }.host(&cluster, node).await;
+    }
+    Pauses::committed(&cluster.nodes[&cluster.leader(0).await], ".|.").await;
+}
+
+/// A former leader's consumer still runs. Fails if it processes a record without the pause that another has committed.
+#[tokio::test]
+async fn consumer_follows_a_pause_that_another_one_has_committed() {
+    let cluster = Cluster::start(1, 1).await;
+    let node = &cluster.nodes[&SINGLE_NODE];
+    let (former, mut reported) = Pauses::new(None);
+    let _former = former.host(&cluster, node).await;
+    send(&cluster, 0..1).await;
+    Pauses::committed(node, ".").await;
+    let (pauses, mut paused) = Pauses::new(IDLE_TIME);
+    let _hanging = Pauses { hangs: true, ..pauses }.host(&cluster, node).await;
+    assert_eq!(with_timeout(paused.recv()).await.unwrap(), ".|");
+    send(&cluster, 1..2).await;
+    for expected in [".", ".|", ".|."] {
+        assert_eq!(with_timeout(reported.recv()).await.unwrap(), expected);
+    }
 }
