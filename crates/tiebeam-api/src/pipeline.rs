@@ -39,4 +39,24 @@ pub struct StageView {
     pub buffered: usize,
     /// How many events other stages ask it for.
     pub demand: usize,
+    /// How many events came after their window had closed.
+    #[serde(default)]
+    pub late: u64,
+    /// The median time in microseconds from when this producer emits events until all stages have handled them. It
+    /// covers the latest samples. Absent before the first one, and for other stages.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub latency_p50_us: Option<u64>,
+    /// The 99th percentile of that time.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub latency_p99_us: Option<u64>,
+}
+
+impl StageView {
+    /// Returns the median and the 99th percentile of the latency for people, as in `0.25 / 12.00 ms`; empty if the stage
+    /// has none.
+    #[must_use]
+    pub fn latency_text(&self) -> String {
+        let (Some(p50), Some(p99)) = (self.latency_p50_us, self.latency_p99_us) else { return String::new() };
+        format!("{:.2} / {:.2} ms", p50 as f64 / 1_000.0, p99 as f64 / 1_000.0)
+    }
 }

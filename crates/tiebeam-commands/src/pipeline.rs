@@ -28,7 +28,7 @@ enum PipelineCommand {
     /// Print the pipelines that run on the node.
     #[command(after_help = "Example: tiebeam pipeline list")]
     List,
-    /// Print the stages of a pipeline: rates, and what waits for them.
+    /// Print the stages of a pipeline: rates, latency, and what waits for them.
     #[command(after_help = "Example: tiebeam pipeline show orders")]
     Show {
         /// The name of the pipeline.
@@ -67,8 +67,18 @@ impl Node {
                     return show(output, &[""; 1], &stages, |_| Default::default());
                 }
                 let head = [
-                    "stage", "from", "workers", "events/s", "busy", "waiting", "buffered", "demand", "failed",
+                    "stage",
+                    "from",
+                    "workers",
+                    "events/s",
+                    "busy",
+                    "waiting",
+                    "buffered",
+                    "demand",
+                    "failed",
                     "restarts",
+                    "late",
+                    "latency p50/p99",
                 ];
                 show(output, &head, &stages, |stage| {
                     let former = before.iter().find(|former| former.name == stage.name);
@@ -87,6 +97,8 @@ impl Node {
                         stage.demand.to_string(),
                         stage.failed.to_string(),
                         stage.restarts.to_string(),
+                        stage.late.to_string(),
+                        stage.latency_text(),
                     ]
                 })
             }

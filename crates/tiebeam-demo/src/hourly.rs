@@ -31,12 +31,12 @@ impl Application for Hourly {
     fn consumers(&self, handle: &Handle) -> Vec<ConsumerSpec> {
         let counts = TopicFlow::read(SOURCE_TOPIC, "per-hour")
             .filter_map(|record| Some((u64::try_from(record.timestamp_ms).ok()?, record.key?.to_vec())))
-            .reduce_by_window(
+            .window(
                 Window::fixed(Duration::from_hours(1)).lateness(LATENESS),
-                |(time, key)| (*time, key.clone()),
-                || 0_u64,
-                |count, _| *count += 1,
+                |(time, _)| *time,
+                |(_, key)| key.clone(),
             )
+            .count()
             .map(|hour| Record::new(format!("{},{}", hour.start_ms, hour.value)).with_key(hour.key));
         vec![counts.write_to(handle, COUNTS_TOPIC)]
     }

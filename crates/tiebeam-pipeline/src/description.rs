@@ -10,10 +10,10 @@ use crate::dispatcher::Dispatcher;
 use crate::outlet::Outlet;
 use crate::rate::Rate;
 use crate::stage::ConsumerProcessor;
-use crate::stats::{StageKind, TurnDuration};
+use crate::stats::{Counters, StageKind, TurnDuration};
 use crate::subscription::Subscription;
 use crate::worker::{
-    BatchConsumerWork, Collected, DeliveryCache, FailurePolicy, Ports, ProcessorWork, ProducerWork, child,
+    BatchConsumerWork, Collected, DeliveryCache, FailurePolicy, Pause, Ports, ProcessorWork, ProducerWork, child,
 };
 use crate::{BatchConsumer, Batching, Consumer, Processor, Producer};
 
@@ -57,6 +57,7 @@ impl<O: Send + Sync + 'static> Stage<Infallible, O> {
                 ports: Arc::clone(&ports),
                 keeps_producing: false,
                 spare: Vec::new(),
+                samples_next: true,
             })
         })
     }
@@ -88,21 +89,22 @@ impl<I: Send + Sync + 'static, O: Send + Sync + 'static> Stage<I, O> {
         create: impl Fn() -> P + Send + Sync + 'static,
     ) -> Self {
         let create = Arc::new(create);
-        Self::per_worker(name, kind, move || {
+        Self::per_worker(name, kind, move |_| {
             let create = Arc::clone(&create);
             move || create()
         })
     }
 
-    /// Calls `prepare` once for each worker. The result creates the state at each start of this worker, and can hold
-    /// data that survives a crash.
+    /// Calls `prepare` once for each worker, with its counters. The result creates the state at each start of this
+    /// worker, and can hold data that survives a crash.
     pub(crate) fn per_worker<P: Processor<Input = I, Event = O>, F: Fn() -> P + Send + Sync + 'static>(
         name: String,
         kind: StageKind,
-        prepare: impl Fn() -> F + Send + Sync + 'static,
+        prepare: impl Fn(&Arc<Counters>) -> F + Send + Sync + 'static,
     ) -> Self {
         Self::new(name, kind, move |id, name, ports| {
-            let (create, of_worker) = (prepare(), (Arc::clone(&ports.wake), Arc::clone(&ports.counters)));
+            let (create, of_worker) =
+                (prepare(&ports.counters), (Arc::clone(&ports.wake), Arc::clone(&ports.counters)));
             child(id, name, of_worker, move || {
                 // The first events are reported one by one, until the duration of turns is known.
                 ProcessorWork {
@@ -110,6 +112,7 @@ impl<I: Send + Sync + 'static, O: Send + Sync + 'static> Stage<I, O> {
                     ports: Arc::clone(&ports),
                     turn_duration: TurnDuration::Slow,
                     cache: DeliveryCache::default(),
+                    pause: Pause::None,
                 }
             })
         })

@@ -12,6 +12,7 @@ use std::sync::{Arc, Mutex};
 
 use tiebeam_world::lock;
 
+use crate::batch::Batch;
 use crate::stats::{Counters, TurnDuration};
 use crate::worker::Draining;
 
@@ -75,19 +76,20 @@ impl<T> DirectSource<T> {
     }
 
     /// Takes items for a request.
-    pub(crate) fn take(&self, _: &SourceLock<'_>, demand: usize, events: &mut Vec<T>) -> Taken {
+    pub(crate) fn take(&self, _: &SourceLock<'_>, demand: usize, batch: &mut Batch<T>) -> Taken {
         let requests = self.requests.load(Ordering::Relaxed);
         self.requests.store(requests.wrapping_add(1), Ordering::Relaxed);
         let begun = requests.is_multiple_of(REQUESTS_PER_MEASUREMENT).then(tiebeam_world::now);
-        let result = catch_unwind(AssertUnwindSafe(|| (self.take_items)(demand, events)));
-        Counters::add(&self.counters.emitted_directly, events.len());
+        let result = catch_unwind(AssertUnwindSafe(|| (self.take_items)(demand, &mut batch.events)));
+        Counters::add(&self.counters.emitted_directly, batch.events.len());
         if let Some(begun) = begun {
             let took = tiebeam_world::now().since(begun);
             self.counters.add_busy(took, REQUESTS_PER_MEASUREMENT);
-            self.set_turn_duration(TurnDuration::of(took, events.len()));
+            self.set_turn_duration(TurnDuration::of(took, batch.events.len()));
+            self.counters.latency.sample(batch);
         }
         match result {
-            Ok(()) if !events.is_empty() => Taken::MoreItems,
+            Ok(()) if !batch.events.is_empty() => Taken::MoreItems,
             Ok(()) => Taken::WorkerNeeded,
             Err(panic) => {
                 // The worker has to end first.

@@ -6,6 +6,7 @@ mod fold;
 mod join;
 mod transform;
 mod window;
+mod windowed;
 
 use std::convert::Infallible;
 use std::fmt;
@@ -15,6 +16,7 @@ use std::sync::{Arc, Mutex};
 use tiebeam_actor::System;
 use tiebeam_world::lock;
 
+use crate::stats::Counters;
 use crate::{BoxError, Dispatcher, Pipeline, Stage, StageRef};
 use builder::FlowBuilder;
 use by_key::{FoldByKey, Unique};
@@ -24,6 +26,7 @@ use join::Sides;
 pub use join::{Join, Pair, Side};
 pub use transform::{Filter, FilterMap, FlatMap, Identity, Map, Transform};
 pub use window::{OpenWindows, Window, WindowResult, Windows};
+pub use windowed::WindowedFlow;
 
 /// A stream of events that functions transform, spread over workers.
 ///
@@ -142,15 +145,15 @@ impl<C: Transform<Input: Clone>> Flow<C> {
     fn fold<A: Fold<C::Event>>(
         self,
         what: &str,
-        create: impl Fn() -> A + Send + Sync + 'static,
+        create: impl Fn(&Arc<Counters>) -> A + Send + Sync + 'static,
     ) -> Flow<Identity<A::Event>>
     where
         A::Event: Clone,
     {
         let chain = Arc::new(self.chain);
         Flow::at(self.builder.add(what, |name| {
-            Stage::per_worker(name, crate::StageKind::Processor, move || {
-                Aggregate::factory(Arc::clone(&chain), create())
+            Stage::per_worker(name, crate::StageKind::Processor, move |counters| {
+                Aggregate::factory(Arc::clone(&chain), create(counters))
             })
         }))
     }
@@ -192,7 +195,7 @@ impl<C: Transform<Input: Clone>> Flow<C> {
         f: impl Fn(&mut S, C::Event) + Send + Sync + 'static,
     ) -> Flow<Identity<S>> {
         let f = Arc::new(f);
-        self.fold("reduce", move || Reduce { state: Some(init()), f: Arc::clone(&f) })
+        self.fold("reduce", move |_| Reduce { state: Some(init()), f: Arc::clone(&f) })
     }
 }
 
@@ -217,7 +220,7 @@ impl<C: Transform<Input: Clone, Event: Clone>> Flow<C> {
     ) -> Flow<Identity<C::Event>> {
         let key = Arc::new(key);
         let partitioned = self.partition_by(workers, shared_key_fn(&key));
-        partitioned.fold("unique", move || Unique::new(Arc::clone(&key)))
+        partitioned.fold("unique", move |_| Unique::new(Arc::clone(&key)))
     }
 
     /// Reduces all events with the same key to one value. Emits keys and values when there are no more events.
@@ -235,7 +238,7 @@ impl<C: Transform<Input: Clone, Event: Clone>> Flow<C> {
     {
         let (key, init, f) = (Arc::new(key), Arc::new(init), Arc::new(f));
         let partitioned = self.partition_by(workers, shared_key_fn(&key));
-        partitioned.fold("reduce", move || FoldByKey::new(Arc::clone(&key), Arc::clone(&init), Arc::clone(&f)))
+        partitioned.fold("reduce", move |_| FoldByKey::new(Arc::clone(&key), Arc::clone(&init), Arc::clone(&f)))
     }
 
     /// Counts the events of each key. Emits keys and counts when there are no more events.
@@ -248,11 +251,34 @@ impl<C: Transform<Input: Clone, Event: Clone>> Flow<C> {
         self.reduce_by_key(workers, key, || 0, |count, _| *count += 1)
     }
 
-    /// Reduces all events with the same key and the same time window to one value. Emits a window once it
-    /// is complete, in order of time.
+    /// Groups the events by key and by windows of time. `time` returns the time of an event in milliseconds. [`Window`]
+    /// says how windows are formed, and when they close.
     ///
-    /// `time` returns the time of an event in milliseconds. [`Window`] says how windows are formed, and how late events
-    /// may come.
+    /// ```
+    /// use std::time::Duration;
+    /// use tiebeam_pipeline::flow::Window;
+    /// use tiebeam_pipeline::{Flow, source};
+    ///
+    /// let clicks = source::iter("clicks", [(1_000, "home"), (2_000, "home"), (61_000, "cart")]);
+    /// let minutes = Window::fixed(Duration::from_mins(1)).close_after_idle(Duration::from_mins(2));
+    /// let pipeline = Flow::from_stage("clicks", clicks)
+    ///     .window(minutes, |(time, _)| *time, |(_, page)| *page)
+    ///     .on_late(|(_, page)| println!("a click on {page} is late"))
+    ///     .count()
+    ///     .for_each(|minute| println!("{} clicks on {}", minute.value, minute.key));
+    /// ```
+    pub fn window<K, Time, Key>(self, window: Window, time: Time, key: Key) -> WindowedFlow<C, Time, Key>
+    where
+        K: Hash + Ord + Clone + Send + Sync + 'static,
+        Time: Fn(&C::Event) -> u64 + Send + Sync + 'static,
+        Key: Fn(&C::Event) -> K + Send + Sync + 'static,
+    {
+        WindowedFlow::new(self, window, time, key)
+    }
+
+    /// The former spelling of [`window`](Self::window).
+    #[deprecated(note = "use `window(window, time, key).workers(workers).reduce(init, f)`")]
+    #[doc(hidden)]
     #[must_use]
     pub fn reduce_by_window<K, S>(
         self,
@@ -269,17 +295,7 @@ impl<C: Transform<Input: Clone, Event: Clone>> Flow<C> {
         K: Hash + Ord + Clone + Send + Sync + 'static,
         S: Clone + Send + Sync + 'static,
     {
-        let (time, key, init, f) = (Arc::new(time), Arc::new(key), Arc::new(init), Arc::new(f));
-        let partitioned = self.partition_by(workers, shared_key_fn(&key));
-        partitioned.fold("window", move || {
-            let (time, key, init, f) = (Arc::clone(&time), Arc::clone(&key), Arc::clone(&init), Arc::clone(&f));
-            Windows::new(
-                window,
-                move |event| (time(event), key(event)),
-                move || init(),
-                move |state, event| f(state, event),
-            )
-        })
+        self.window(window, time, key).workers(workers).reduce(init, f)
     }
 
     /// Adds the events of another flow.
@@ -312,7 +328,7 @@ impl<C: Transform<Input: Clone, Event: Clone>> Flow<C> {
         let right = other.map(move |event| (right_key(&event), Side::Right(event)));
         let right = right.end_stage(Dispatcher::partition(|(key, _): &(K, _)| key.clone()));
         let left = left.end_stage(Dispatcher::partition(|(key, _): &(K, _)| key.clone()));
-        Flow::at(left.merge(right).partitioned(workers)).fold("join", move || Sides::new(join))
+        Flow::at(left.merge(right).partitioned(workers)).fold("join", move |_| Sides::new(join))
     }
 }
 

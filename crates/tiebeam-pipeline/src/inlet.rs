@@ -127,6 +127,11 @@ impl<T: Send + Sync + 'static> Inlet<T> {
         self.has_ended.load(Ordering::Acquire)
     }
 
+    /// Returns whether a stage before this worker may not emit, for example because another subscriber is slow.
+    pub(crate) fn is_held_back(&self) -> bool {
+        lock(&self.state).links.iter().any(|link| link.outlet.wanted() == 0)
+    }
+
     /// Returns what the worker is to do next. `can_emit` says whether there is demand for what it will emit.
     pub(crate) fn next(&self, can_emit: bool) -> Next<T> {
         // Read first: a subscription ends after its last delivery.

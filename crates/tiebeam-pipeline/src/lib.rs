@@ -26,6 +26,7 @@ mod error;
 pub mod flow;
 mod inlet;
 mod input;
+mod latency;
 mod outlet;
 mod output;
 mod pipeline;

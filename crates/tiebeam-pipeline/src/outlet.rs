@@ -120,12 +120,13 @@ impl<T: Send + Sync + 'static> Outlet<T> {
     }
 
     /// Meets the demand with items of the source, and leaves the rest to its worker.
-    fn take_directly(&self, source: &DirectSource<T>, mut events: Vec<T>) {
+    fn take_directly(&self, source: &DirectSource<T>, events: Vec<T>) {
         let Some(guard) = source.try_lock() else { return self.worker.wake() };
         let wanted = self.wanted();
-        let taken = if wanted > 0 { source.take(&guard, wanted, &mut events) } else { Taken::MoreItems };
-        if !events.is_empty() {
-            self.push(Batch { events, ack: None });
+        let mut batch = Batch { events, ack: None };
+        let taken = if wanted > 0 { source.take(&guard, wanted, &mut batch) } else { Taken::MoreItems };
+        if !batch.events.is_empty() {
+            self.push(batch);
         }
         drop(guard);
         if taken == Taken::WorkerNeeded || self.wanted() > 0 || !source.is_open() {

@@ -11,6 +11,7 @@ use crate::direct_source::DirectSource;
 use crate::dispatcher::DispatcherKind;
 use crate::error::PipelineError;
 use crate::inlet::Inlet;
+use crate::latency::Latency;
 use crate::outlet::Outlet;
 use crate::running::RunningPipeline;
 use crate::stats::{Counters, Queues, StageEntry, StageKind};
@@ -150,9 +151,10 @@ impl Parts {
         let failure_policy = Arc::new(failure_policy);
         let (mut outlets, mut queues): (Vec<_>, Vec<Arc<dyn Queues>>) = (Vec::new(), Vec::new());
         let mut counters: Vec<Arc<Counters>> = Vec::new();
+        let latency = Arc::<Latency>::default();
         for worker in 0..workers.min(WORKERS_MAX) {
             let wake = Arc::<Wake>::default();
-            let of_worker = Arc::<Counters>::default();
+            let of_worker = Arc::new(Counters { latency: Arc::clone(&latency), ..Counters::default() });
             counters.push(Arc::clone(&of_worker));
             let inlet = Arc::new(Inlet::new(Arc::clone(&wake)));
             let source =
@@ -181,7 +183,7 @@ impl Parts {
             self.children.push(child(id.clone(), process_name(pipeline, Some(&id)), ports));
         }
         let upstream = subscriptions.iter().map(|(upstream, _)| upstream.name.clone()).collect();
-        self.stages.push(StageEntry { name: name.clone(), kind, upstream, counters, workers: queues });
+        self.stages.push(StageEntry { name: name.clone(), kind, upstream, counters, workers: queues, latency });
         (StageRef { name, dispatcher: dispatcher.kind, outlets }, error)
     }
 

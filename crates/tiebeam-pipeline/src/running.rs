@@ -7,7 +7,7 @@ use tiebeam_world::lock;
 use crate::description::{Stage, StageRef};
 use crate::error::{PipelineEnded, PipelineError};
 use crate::pipeline::Parts;
-use crate::stats::{Queues, StageInfo};
+use crate::stats::{Queues, StageInfo, StageKind};
 
 /// A pipeline that was started. It keeps running if this handle is dropped; clones refer to the same pipeline.
 #[derive(Clone, Debug)]
@@ -145,15 +145,18 @@ impl RunningPipeline {
     }
 }
 
-/// Returns all pipelines that run on the node of `system`, by name.
-#[must_use]
-pub fn running(system: &System) -> Vec<PipelineInfo> {
+fn running_on(system: &System) -> Vec<RunningPipeline> {
     let of_node = |pipeline: &&RunningPipeline| {
         let other = &pipeline.0.system;
         (other.node(), other.incarnation()) == (system.node(), system.incarnation()) && pipeline.is_alive()
     };
-    let pipelines: Vec<RunningPipeline> = lock(&RUNNING).iter().filter(of_node).cloned().collect();
-    let mut infos: Vec<PipelineInfo> = pipelines
+    lock(&RUNNING).iter().filter(of_node).cloned().collect()
+}
+
+/// Returns all pipelines that run on the node of `system`, by name.
+#[must_use]
+pub fn running(system: &System) -> Vec<PipelineInfo> {
+    let mut infos: Vec<PipelineInfo> = running_on(system)
         .iter()
         .map(|pipeline| PipelineInfo { name: pipeline.0.name.clone(), stages: pipeline.stages() })
         .collect();
@@ -175,10 +178,11 @@ pub fn measure(system: &System, scrape: &mut Scrape) {
         let rows = stages.iter().map(|(pipeline, stage)| ([pipeline.as_str(), stage.name.as_str()], read(stage)));
         rows.collect::<Vec<_>>()
     };
-    let counters: [StageMetric; 5] = [
+    let counters: [StageMetric; 6] = [
         ("tiebeam_pipeline_handled_total", "Events that a stage has handled.", |stage| stage.handled),
         ("tiebeam_pipeline_emitted_total", "Events that a stage has emitted.", |stage| stage.emitted),
         ("tiebeam_pipeline_failed_total", "Events that a stage gave up.", |stage| stage.failed),
+        ("tiebeam_pipeline_late_total", "Events that came after their window had closed.", |stage| stage.late),
         ("tiebeam_pipeline_restarts_total", "Restarts of a stage's workers.", |stage| stage.restarts),
         ("tiebeam_pipeline_busy_milliseconds_total", "Time in which a stage's workers ran.", |stage| stage.busy_ms),
     ];
@@ -193,4 +197,17 @@ pub fn measure(system: &System, scrape: &mut Scrape) {
     for (name, help, read) in gauges {
         scrape.gauges(name, help, labels, each(read));
     }
+    measure_latency(system, scrape);
+}
+
+fn measure_latency(system: &System, scrape: &mut Scrape) {
+    let mut rows = Vec::new();
+    for pipeline in running_on(system) {
+        for stage in lock(&pipeline.0.parts).stages.iter().filter(|stage| stage.kind == StageKind::Producer) {
+            rows.push(([pipeline.0.name.clone(), stage.name.clone()], Arc::clone(&stage.latency)));
+        }
+    }
+    let rows = rows.iter().map(|(labels, latency)| (labels.clone(), &latency.histogram));
+    let help = "Time from a producer until its events are handled by all stages; sampled.";
+    scrape.histograms("tiebeam_pipeline_latency_seconds", help, ["pipeline", "stage"], rows);
 }

@@ -3,6 +3,7 @@
 use std::convert::Infallible;
 use std::error::Error;
 use std::future::Future;
+use std::time::Duration;
 
 use crate::Output;
 
@@ -92,6 +93,21 @@ pub trait Processor: Send + 'static {
         event: &Self::Input,
         output: &mut Output<Self::Event>,
     ) -> impl Future<Output = Result<(), BoxError>> + Send;
+
+    /// Returns after how long without events [`idle`](Self::idle) is called. The default is never.
+    fn idle_time(&self) -> Option<Duration> {
+        None
+    }
+
+    /// Emits what should not wait for the next event. Called once for each pause of [`idle_time`](Self::idle_time); a
+    /// pause that back-pressure causes doesn't count. The default emits nothing.
+    ///
+    /// # Errors
+    /// After an error the worker is restarted, and waits for the idle time again.
+    fn idle(&mut self, output: &mut Output<Self::Event>) -> impl Future<Output = Result<(), BoxError>> + Send {
+        let _ = output;
+        std::future::ready(Ok(()))
+    }
 
     /// Emits what is left when there will be no more events. The default emits nothing.
     ///

@@ -4,6 +4,8 @@ use std::time::Duration;
 
 use tiebeam_wire::Instant;
 
+use crate::latency::Latency;
+
 /// The counters of a worker since the pipeline started.
 #[derive(Debug, Default)]
 pub(crate) struct Counters {
@@ -12,11 +14,14 @@ pub(crate) struct Counters {
     /// Items that subscribers took from the iterator without this worker.
     pub(crate) emitted_directly: AtomicU64,
     pub(crate) failed: AtomicU64,
+    pub(crate) late: AtomicU64,
     pub(crate) starts: AtomicU64,
     /// The time in which workers handled events, in nanoseconds.
     pub(crate) busy_ns: AtomicU64,
     /// 1 once the worker has ended after its last event.
     pub(crate) finished: AtomicU64,
+    /// Shared by all workers of the stage.
+    pub(crate) latency: Arc<Latency>,
 }
 
 impl Counters {
@@ -80,6 +85,13 @@ pub struct StageInfo {
     pub buffered: usize,
     /// How many events other stages ask it for.
     pub demand: usize,
+    /// How many events came after their window had closed.
+    pub late: u64,
+    /// The median time from when this producer emits events until they, and all events that are made from them, are
+    /// handled. It covers the latest 1,000 samples. `None` before the first one, and for other stages.
+    pub latency_p50: Option<Duration>,
+    /// The 99th percentile of that time.
+    pub latency_p99: Option<Duration>,
 }
 
 /// The queues of one worker, whatever its events are.
@@ -104,6 +116,7 @@ pub(crate) struct StageEntry {
     /// One for each worker.
     pub(crate) counters: Vec<Arc<Counters>>,
     pub(crate) workers: Vec<Arc<dyn Queues>>,
+    pub(crate) latency: Arc<Latency>,
 }
 
 impl StageEntry {
@@ -117,6 +130,7 @@ impl StageEntry {
 
     pub(crate) fn info(&self) -> StageInfo {
         let queues: Vec<(usize, usize)> = self.workers.iter().map(|worker| worker.buffered_and_wanted()).collect();
+        let [latency_p50, latency_p99] = self.latency.percentiles([50, 99]);
         StageInfo {
             name: self.name.clone(),
             kind: self.kind,
@@ -131,6 +145,9 @@ impl StageEntry {
             waiting: self.workers.iter().map(|worker| worker.waiting()).sum(),
             buffered: queues.iter().map(|(buffered, _)| buffered).sum(),
             demand: queues.iter().map(|(_, wanted)| wanted).sum(),
+            late: self.sum(|of| &of.late),
+            latency_p50,
+            latency_p99,
         }
     }
 }

@@ -19,7 +19,7 @@ use tokio::sync::Notify;
 
 pub(crate) use batch_consumer::{BatchConsumerWork, Collected};
 pub(crate) use delivery::DeliveryCache;
-pub(crate) use processor::ProcessorWork;
+pub(crate) use processor::{Pause, ProcessorWork};
 pub(crate) use producer::ProducerWork;
 
 use crate::BoxError;

@@ -15,6 +15,7 @@ mod consumers;
 mod coordinator;
 mod directories;
 mod fetch_service;
+mod flow_metrics;
 mod hosted_partition;
 mod local_settings;
 mod node_topics;

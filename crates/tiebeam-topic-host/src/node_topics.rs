@@ -20,6 +20,7 @@ use crate::catalog::Catalog;
 use crate::consumers::Consumers;
 use crate::coordinator::KvCoordinator;
 use crate::fetch_service::ClientTransport;
+use crate::flow_metrics::FlowMetrics;
 
 /// The approximate number of bytes that a remote reader requests at a time.
 const FETCH_BYTES: u32 = 1024 * 1024;
@@ -30,6 +31,7 @@ pub struct NodeTopics {
     pub(crate) cluster: Cluster,
     pub(crate) client: Client,
     pub(crate) consumers: Consumers,
+    pub(crate) flows: FlowMetrics,
     catalog: Catalog,
     topics: Topics,
 }
@@ -57,7 +59,7 @@ impl NodeTopics {
         let coordinator = Arc::new(KvCoordinator::new(kv, &name));
         let producer = format!("node/{name}");
         let topics = Topics::new(client.clone(), transport, Arc::new(catalog.clone()), coordinator, producer);
-        Self { cluster, client, consumers: Consumers::new(), catalog, topics }
+        Self { cluster, client, consumers: Consumers::new(), flows: FlowMetrics::default(), catalog, topics }
     }
 
     /// Returns the topics, which are created, published, read and consumed by name.

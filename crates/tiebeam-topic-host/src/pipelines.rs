@@ -6,5 +6,5 @@ mod topic_flow;
 mod topics;
 
 pub use self::spill::TopicSpill;
-pub use self::topic_flow::TopicFlow;
+pub use self::topic_flow::{TopicFlow, WindowedTopicFlow};
 pub use self::topics::{from_topic, to_topic};

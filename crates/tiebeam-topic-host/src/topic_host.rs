@@ -82,6 +82,7 @@ impl Subsystem for TopicHost {
     fn measure(&self, scrape: &mut Scrape) {
         self.node.topics().measure(scrape);
         self.rooms.measure(self.node.cluster.node(), scrape);
+        self.node.flows.measure(scrape);
         let rows = self.led().map(|partition| {
             let labels = [partition.name.topic.to_string(), partition.name.partition.to_string()];
             (labels, partition.group.read(|state| state.extent().bytes))

@@ -23,7 +23,7 @@
 
 #[cfg(feature = "node")]
 #[doc(inline)]
-pub use tiebeam_node::pipelines::{TopicFlow, TopicSpill, from_topic, to_topic};
+pub use tiebeam_node::pipelines::{TopicFlow, TopicSpill, WindowedTopicFlow, from_topic, to_topic};
 #[doc(hidden)]
 pub use tiebeam_pipeline::measure;
 #[doc(inline)]

@@ -25,7 +25,8 @@ fn render(node: &str, pipelines: &[PipelineView]) -> View {
                 @if let Some(svg) = graph::stages::draw(pipeline) { div.graph tabindex="0" { (svg) } }
                 div.scroll { table {
                     thead { tr { th { "Stage" } th { "Gets events from" } th { "State" } th.n { "Workers" } th.n { "Handled" } th.n { "Emitted" }
-                                 th.n { "Failed" } th.n { "Waiting" } th.n { "Buffered" } th.n { "Demand" } th.n { "Busy for" } } }
+                                 th.n { "Failed" } th.n { "Late" } th.n { "Waiting" } th.n { "Buffered" } th.n { "Demand" } th.n { "Busy for" }
+                                 th.n title="From a producer until all stages have handled its events" { "Latency p50/p99" } } }
                     tbody { @for stage in &pipeline.stages { (row(stage)) } }
                 } }
             }
@@ -52,10 +53,12 @@ fn row(stage: &StageView) -> Markup {
             td.n { (count(stage.handled)) }
             td.n { (count(stage.emitted)) }
             td.n.(if stage.failed > 0 { "bad" } else { "" }) { (count(stage.failed)) }
+            td.n { (count(stage.late)) }
             td.n { (count(stage.waiting as u64)) }
             td.n { (count(stage.buffered as u64)) }
             td.n { (count(stage.demand as u64)) }
             td.n { (duration(i64::try_from(stage.busy_ms).unwrap_or(i64::MAX))) }
+            td.n { (stage.latency_text()) }
         }
     }
 }
@@ -69,10 +72,12 @@ mod tests {
         let json = serde_json::json!({ "name": "<words>", "stages": [{
             "name": "count", "kind": "consumer", "upstream": ["split"], "workers": 2, "finished": 0, "handled": 1_000, "emitted": 0,
             "failed": 1, "restarts": 0, "busy_ms": 2_500, "waiting": 12, "buffered": 0, "demand": 500,
+            "latency_p50_us": 250, "latency_p99_us": 12_000,
         }] });
         let page = render("core-1", &[serde_json::from_value(json).expect("it is a pipeline")]);
         let html = &page.parts[0].html;
         assert!(html.contains("&lt;words&gt;") && html.contains("events wait") && html.contains("2.5 s"), "{html}");
+        assert!(html.contains("0.25 / 12.00 ms"), "{html}");
         assert!(render("core-1", &[]).parts[0].html.contains("No pipelines run here"));
     }
 }

@@ -7,6 +7,7 @@ use tiebeam_node::pipelines::{TopicFlow, TopicSpill, from_topic, to_topic};
 use tiebeam_node::topics::batch::Record;
 use tiebeam_node::topics::group::{ConsumeOptions, Delivery};
 use tiebeam_node::topics::{ReadOptions, Start, Topics};
+use tiebeam_pipeline::flow::Window;
 use tiebeam_pipeline::{
     BoxError, Consumer, Dispatcher, Flow, Pipeline, Stage, Subscription, input_with_spill, remote, source,
 };
@@ -148,6 +149,121 @@ async fn flow_from_topic_to_topic_counts_and_writes_each_record_once() {
         assert_eq!(of_word(&found), of_word(&expected));
     }
     assert_eq!(found.len(), expected.len());
+    node.stop().await;
+}
+
+/// Returns the sorted values of a topic once it has `count` of them.
+async fn sorted_values(topics: &Topics, topic: &str, count: usize) -> Vec<String> {
+    let arrived = async {
+        loop {
+            let mut found = values(topics, topic).await;
+            if found.len() >= count {
+                found.sort();
+                return found;
+            }
+            tiebeam_world::sleep(Duration::from_millis(10)).await;
+        }
+    };
+    tiebeam_world::timeout(Duration::from_secs(60), arrived).await.expect("the flow writes its records")
+}
+
+/// Reads `times`, whose values are numbers.
+fn times() -> TopicFlow<u64> {
+    TopicFlow::read("times", "tens").filter_map(|record| str::from_utf8(&record.value?).ok()?.parse().ok())
+}
+
+/// Waits until the flow of [`times`] has committed `records`.
+async fn processed(topics: &Topics, records: u64) {
+    let partition = &topics.find("times").await.unwrap().partitions[0];
+    let committed = async {
+        while topics.committed_offset(partition, "tens").await.unwrap().is_none_or(|offset| offset.get() < records) {
+            tiebeam_world::sleep(Duration::from_millis(10)).await;
+        }
+    };
+    tiebeam_world::timeout(Duration::from_secs(60), committed).await.expect("the flow commits its records");
+}
+
+/// Which events are late depends on when the flow was idle. Fails unless each is in one window or late, exactly once.
+#[tokio::test(flavor = "multi_thread")]
+async fn idle_flow_that_is_restarted_writes_each_window_and_each_late_event_once() {
+    const EVENTS: u64 = 100;
+    let node = Node::in_memory().await.unwrap();
+    let (topics, system) = (node.handle().topics(), node.handle().system());
+    for (topic, partitions) in [("times", 1), ("windows", 2), ("late", 2)] {
+        topics.create(topic, partitions).await.unwrap();
+    }
+    let flow = times()
+        .window(Window::fixed(Duration::from_millis(10)).close_after_idle(Duration::from_millis(5)), |t| *t, |_| ())
+        .late_to("late", |time| Record::new(format!("{time}")).with_key(format!("{time}")))
+        .reduce(Vec::new, |times, time| times.push(time.to_string()))
+        .map(|window| Record::new(window.value.join(" ")).with_key(format!("{}", window.start_ms)))
+        .write_to(node.handle(), "windows");
+    node.handle().run_consumer(flow).await.unwrap();
+
+    // Nothing but the idle time closes the first window, so the second event is late.
+    topics.publish("times", Record::new("0")).await.unwrap();
+    assert_eq!(sorted_values(topics, "windows", 1).await, ["0"]);
+    topics.publish("times", Record::new("1")).await.unwrap();
+    assert_eq!(sorted_values(topics, "late", 1).await, ["1"]);
+    for time in 2..EVENTS {
+        topics.publish("times", Record::new(format!("{time}"))).await.unwrap();
+        tiebeam_world::sleep(Duration::from_millis(time * 7 % 23)).await;
+        // More restarts would make the host pause until all events are there.
+        if time % 30 == 0 {
+            let consumers = system.processes().into_iter().filter(|process| process.kind.contains("host::Consumer<"));
+            consumers.for_each(|process| system.exit(process.pid, ExitReason::Kill));
+        }
+    }
+    topics.publish("times", Record::new(format!("{EVENTS}"))).await.unwrap();
+    let all = async {
+        while !values(topics, "windows").await.contains(&format!("{EVENTS}")) {
+            tiebeam_world::sleep(Duration::from_millis(10)).await;
+        }
+    };
+    tiebeam_world::timeout(Duration::from_secs(60), all).await.expect("the last window closes");
+
+    let (windows, late) = (values(topics, "windows").await, values(topics, "late").await);
+    assert_eq!(windows.len() as u64, EVENTS / 10 + 1, "{windows:?}");
+    let found = windows.iter().chain(&late).flat_map(|times| times.split(' '));
+    let mut found: Vec<u64> = found.map(|time| time.parse().unwrap()).collect();
+    found.sort_unstable();
+    assert_eq!(found, (0..=EVENTS).collect::<Vec<_>>());
+    node.stop().await;
+}
+
+/// Fails if a flow can't continue with its stored windows after its code got the new spelling and options.
+#[tokio::test(flavor = "multi_thread")]
+async fn windows_of_the_former_spelling_are_continued() {
+    let dir = tempfile::tempdir().unwrap();
+    let tens = Window::fixed(Duration::from_millis(10));
+    let node = Node::embedded(dir.path()).await.unwrap();
+    let topics = node.handle().topics();
+    for topic in ["times", "counts"] {
+        topics.create(topic, 1).await.unwrap();
+    }
+    topics.publish_all("times", ["1", "11", "12"].map(|time| (None, Record::new(time))).into()).await.unwrap();
+    #[expect(deprecated, reason = "the former spelling must keep working")]
+    let counts = times().reduce_by_window(tens, |time| (*time, ()), || 0_u64, |count, _| *count += 1);
+    let counts = counts.map(|window| Record::new(format!("{}: {}", window.start_ms, window.value)));
+    node.handle().run_consumer(counts.write_to(node.handle(), "counts")).await.unwrap();
+    processed(topics, 3).await;
+    node.stop().await;
+
+    let node = Node::embedded(dir.path()).await.unwrap();
+    let topics = node.handle().topics();
+    topics.publish("times", Record::new("2")).await.unwrap();
+    let counts = times()
+        .window(tens.close_after_idle(Duration::from_millis(5)), |time| *time, |_| ())
+        .late_to("counts", |time| Record::new(format!("late: {time}")))
+        .count()
+        .map(|window| Record::new(format!("{}: {}", window.start_ms, window.value)));
+    node.handle().run_consumer(counts.write_to(node.handle(), "counts")).await.unwrap();
+    assert_eq!(sorted_values(topics, "counts", 3).await, ["0: 1", "10: 2", "late: 2"]);
+    processed(topics, 4).await;
+    let metrics = crate::metrics::get(node.http());
+    for line in ["late_total{flow=\"tens\"} 1", "latency_seconds_count{flow=\"tens\"} 1"] {
+        assert!(metrics.contains(&format!("tiebeam_pipeline_flow_{line}")), "no {line} in\n{metrics}");
+    }
     node.stop().await;
 }
 

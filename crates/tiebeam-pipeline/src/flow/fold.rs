@@ -1,6 +1,7 @@
 //! Stages that run the functions of a flow.
 
 use std::sync::{Arc, Mutex};
+use std::time::Duration;
 
 use tiebeam_world::lock;
 
@@ -41,6 +42,11 @@ pub(super) trait Fold<T>: Send + 'static {
     type Event: Send + Sync + 'static;
 
     fn add(&mut self, event: T, emit: &mut impl FnMut(Self::Event));
+
+    /// Returns after how long without events [`finish`](Self::finish) is called, although more may follow.
+    fn idle_time(&self) -> Option<Duration> {
+        None
+    }
 
     /// Emits what is left after the last event.
     fn finish(&mut self, emit: &mut impl FnMut(Self::Event));
@@ -83,6 +89,14 @@ where
         let state = self.state.as_mut().ok_or(STATE_IN_USE)?;
         self.chain.apply(event.clone(), &mut |event| state.add(event, &mut |event| output.emit(event)));
         Ok(())
+    }
+
+    fn idle_time(&self) -> Option<Duration> {
+        self.state.as_ref()?.idle_time()
+    }
+
+    async fn idle(&mut self, output: &mut Output<A::Event>) -> Result<(), BoxError> {
+        self.finish(output).await
     }
 
     async fn finish(&mut self, output: &mut Output<A::Event>) -> Result<(), BoxError> {

@@ -1,4 +1,5 @@
-//! Groups events by time. The time comes from the events, so results don't depend on when or how fast they are handled.
+//! Groups events by time. The time comes from the events, so results don't depend on when or how fast they are handled,
+//! unless windows close after an idle time.
 
 use std::collections::{BTreeMap, HashMap};
 use std::fmt;
@@ -7,16 +8,16 @@ use std::time::Duration;
 
 use serde::{Deserialize, Serialize};
 
-use super::fold::Fold;
-
 /// Determines how events are grouped by their time, and how late they may come.
 ///
 /// A window is complete when an event arrives whose time is after its end by more than the
-/// [lateness](Window::lateness). Events that arrive after that for the same window are dropped and counted in the log.
+/// [lateness](Window::lateness). It also closes after an [idle time](Window::close_after_idle), if it has one. Events
+/// that arrive after that for the same window are late.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Window {
     kind: Kind,
     lateness_ms: u64,
+    idle_time: Option<Duration>,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -88,13 +89,32 @@ impl Window {
     }
 
     const fn new(kind: Kind) -> Self {
-        Self { kind, lateness_ms: 0 }
+        Self { kind, lateness_ms: 0, idle_time: None }
     }
 
     /// Sets by how much events may arrive after others with a later time. The default is 0: events come in order.
     #[must_use]
     pub fn lateness(self, lateness: Duration) -> Self {
         Self { lateness_ms: millis(lateness), ..self }
+    }
+
+    /// Closes all open windows when no event has come for `idle_time`. By default they stay open until a later event
+    /// comes, or the input ends.
+    ///
+    /// This also closes a window whose end lies in the future, and its remaining events are late. So for live events
+    /// that may pause, choose at least the length of the window plus the lateness.
+    ///
+    /// # Panics
+    /// If `idle_time` is below 1 ms.
+    #[must_use]
+    pub fn close_after_idle(self, idle_time: Duration) -> Self {
+        Self { idle_time: Some(Duration::from_millis(at_least_1_ms(idle_time))), ..self }
+    }
+
+    /// Returns the time that [`close_after_idle`](Self::close_after_idle) has set.
+    #[must_use]
+    pub const fn idle_time(&self) -> Option<Duration> {
+        self.idle_time
     }
 }
 
@@ -108,9 +128,10 @@ fn at_least_1_ms(duration: Duration) -> u64 {
     ms
 }
 
-/// Forms windows of events, as each worker of [`Flow::reduce_by_window`](crate::Flow::reduce_by_window) does.
+/// Forms windows of events, as each worker of [`Flow::window`](crate::Flow::window) does.
 ///
-/// On its own it lets a program save the [state](Self::open) and continue with it later.
+/// On its own it lets a program save the [state](Self::open) and continue with it later. It has no clock, so the
+/// program calls [`finish`](Self::finish) after the idle time.
 pub struct Windows<T, K, S, Of, Init, F> {
     window: Window,
     /// Returns the time and the key of an event.
@@ -173,26 +194,49 @@ where
         self.state = open;
     }
 
-    /// Adds an event, and emits the windows that are complete by now.
+    /// Returns how many events were late.
+    pub const fn late(&self) -> u64 {
+        self.state.late
+    }
+
+    /// Adds an event, and emits the windows that are complete by now. Drops the event if it is late.
     pub fn add(&mut self, event: T, emit: &mut impl FnMut(WindowResult<K, S>)) {
+        if self.try_add(event, emit).is_err() && self.state.late.is_power_of_two() {
+            tracing::warn!(late = self.state.late, "events came too late for their window and are dropped");
+        }
+    }
+
+    /// Adds an event, and emits the windows that are complete by now.
+    ///
+    /// # Errors
+    /// Returns the event if it is late: all of its windows are closed.
+    pub fn try_add(&mut self, event: T, emit: &mut impl FnMut(WindowResult<K, S>)) -> Result<(), T> {
         let (time, key) = (self.of)(&event);
-        match self.window.kind {
-            Kind::Sliding { size, step } => self.add_to_sliding((size, step), time, &key, &event),
+        let added = match self.window.kind {
+            Kind::Sliding { size, step } => self.add_to_sliding((size, step), time, &key, event),
             Kind::Session { gap } => self.add_to_session(gap, time, key, event),
             Kind::Count { events } => {
-                return self.add_to_count(events, time, key, event).into_iter().for_each(emit);
+                self.add_to_count(events, time, key, event).into_iter().for_each(emit);
+                return Ok(());
             }
+        };
+        if added.is_err() {
+            self.state.late += 1;
         }
         if time > self.state.latest_ms {
             self.state.latest_ms = time;
             self.close_until(self.watermark(), emit);
         }
+        added
     }
 
-    /// Emits all windows, complete or not.
+    /// Emits all windows, complete or not, always in the same order. Further events for them are late.
     pub fn finish(&mut self, emit: &mut impl FnMut(WindowResult<K, S>)) {
+        if let Some(((end, _), _)) = self.state.open.last_key_value() {
+            self.state.latest_ms = self.state.latest_ms.max(end.saturating_add(self.window.lateness_ms));
+        }
         self.close_until(u64::MAX, emit);
-        for (key, (start_ms, end_ms, _, value)) in self.state.counted.drain() {
+        for (key, (start_ms, end_ms, _, value)) in self.state.counted.drain().collect::<BTreeMap<_, _>>() {
             emit(WindowResult { key, start_ms, end_ms, value });
         }
     }
@@ -202,7 +246,7 @@ where
         self.state.latest_ms.saturating_sub(self.window.lateness_ms)
     }
 
-    fn add_to_sliding(&mut self, (size, step): (u64, u64), time: u64, key: &K, event: &T) {
+    fn add_to_sliding(&mut self, (size, step): (u64, u64), time: u64, key: &K, event: T) -> Result<(), T> {
         let mut start = time - time % step;
         let mut is_late = true;
         while start.saturating_add(size) > time {
@@ -219,15 +263,16 @@ where
             start = before;
         }
         // With steps longer than the windows, some events belong to none.
-        if is_late && time % step < size {
-            self.count_late();
-        }
+        if is_late && time % step < size { Err(event) } else { Ok(()) }
     }
 
-    fn add_to_session(&mut self, gap: u64, time: u64, key: K, event: T) {
+    fn add_to_session(&mut self, gap: u64, time: u64, key: K, event: T) -> Result<(), T> {
         let (mut start, mut end) = (time, time.saturating_add(gap));
-        let of_key = self.state.sessions.entry(key.clone()).or_default();
         let overlaps = |other: &(u64, u64)| other.0 < time.saturating_add(gap) && time < other.1;
+        if end <= self.watermark() && !self.state.sessions.get(&key).is_some_and(|open| open.iter().any(overlaps)) {
+            return Err(event);
+        }
+        let of_key = self.state.sessions.entry(key.clone()).or_default();
         let merged: Vec<(u64, u64)> = of_key.extract_if(.., |other| overlaps(other)).collect();
         let mut events = vec![(time, event)];
         for (other_start, other_end) in merged {
@@ -236,11 +281,9 @@ where
                 events = [others, events].concat();
             }
         }
-        if end <= self.state.latest_ms.saturating_sub(self.window.lateness_ms) {
-            return self.count_late();
-        }
         of_key.push((start, end));
         self.state.open.insert((end, key), (start, Contents::Events(events)));
+        Ok(())
     }
 
     fn add_to_count(&mut self, limit: u64, time: u64, key: K, event: T) -> Option<WindowResult<K, S>> {
@@ -253,13 +296,6 @@ where
         }
         let (start_ms, end_ms, _, value) = self.state.counted.remove(&key)?;
         Some(WindowResult { key, start_ms, end_ms, value })
-    }
-
-    fn count_late(&mut self) {
-        self.state.late += 1;
-        if self.state.late.is_power_of_two() {
-            tracing::warn!(late = self.state.late, "events came too late for their window and are dropped");
-        }
     }
 
     /// Emits all windows that end by `watermark`.
@@ -285,26 +321,6 @@ where
             };
             emit(WindowResult { key, start_ms, end_ms, value });
         }
-    }
-}
-
-impl<T, K, S, Of, Init, F> Fold<T> for Windows<T, K, S, Of, Init, F>
-where
-    T: Clone + Send + 'static,
-    K: Hash + Ord + Clone + Send + Sync + 'static,
-    S: Send + Sync + 'static,
-    Of: Fn(&T) -> (u64, K) + Send + 'static,
-    Init: Fn() -> S + Send + 'static,
-    F: Fn(&mut S, T) + Send + 'static,
-{
-    type Event = WindowResult<K, S>;
-
-    fn add(&mut self, event: T, emit: &mut impl FnMut(WindowResult<K, S>)) {
-        Self::add(self, event, emit);
-    }
-
-    fn finish(&mut self, emit: &mut impl FnMut(WindowResult<K, S>)) {
-        Self::finish(self, emit);
     }
 }
 
@@ -366,6 +382,38 @@ mod tests {
         let events = [(0, 'a'), (15, 'a'), (4, 'b'), (8, 'a'), (50, 'a')];
         let expected = [('b', 4, 14, vec![4]), ('a', 0, 25, vec![0, 8, 15]), ('a', 50, 60, vec![50])];
         assert_eq!(windows(window, &events), expected);
+    }
+
+    /// Fails if a window could be emitted twice, or if late events left anything in the state.
+    #[test]
+    fn events_for_windows_that_were_closed_early_are_late() {
+        for window in [Window::fixed(ms(10)), Window::session(ms(5))] {
+            let mut windows = Windows::new(window.lateness(ms(100)), |event: &(u64, char)| *event, || (), |(), _| {});
+            let mut ends = Vec::new();
+            let mut emit = |result: WindowResult<char, ()>| ends.push(result.end_ms);
+            windows.add((5, 'a'), &mut emit);
+            windows.finish(&mut emit);
+            assert_eq!(windows.try_add((4, 'b'), &mut emit), Err((4, 'b')));
+            assert!(windows.open().sessions.is_empty());
+            assert_eq!(windows.try_add((15, 'a'), &mut emit), Ok(()));
+            windows.finish(&mut emit);
+            assert_eq!((windows.late(), ends), (1, vec![10, 20]));
+        }
+    }
+
+    /// A flow that repeats its work skips results by their number, so their order must not depend on a hash map.
+    #[test]
+    fn incomplete_counted_windows_are_emitted_in_the_order_of_their_keys() {
+        let events: Vec<(u64, char)> = ('a'..='z').rev().map(|key| (0, key)).collect();
+        assert!(windows(Window::count(2), &events).iter().map(|window| window.0).eq('a'..='z'));
+    }
+
+    /// Stored by flows from topic to topic, also by earlier releases.
+    #[test]
+    fn open_windows_are_golden() {
+        let mut windows = Windows::new(Window::fixed(ms(10)), |time: &u64| (*time, 7_u8), || 0_u8, |n, _| *n += 1);
+        [12, 3].into_iter().for_each(|time| windows.add(time, &mut |_| {}));
+        assert_eq!(tiebeam_wire::codec::encode(1, windows.open()), [1, 12, 1, 1, 20, 7, 10, 0, 1, 0, 0]);
     }
 
     #[test]

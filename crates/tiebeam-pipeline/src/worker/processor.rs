@@ -1,5 +1,7 @@
 use std::sync::Arc;
 
+use tiebeam_wire::Instant;
+
 use super::delivery::{DeliveryCache, DeliveryInProgress};
 use super::{FailurePolicy, Ports, ROUNDS_PER_TURN, Turn, TurnDuration, Work};
 use crate::delivery_queue::Delivery;
@@ -13,23 +15,49 @@ pub(crate) struct ProcessorWork<P: Processor> {
     pub(crate) ports: Arc<Ports<P::Input, P::Event>>,
     pub(crate) turn_duration: TurnDuration,
     pub(crate) cache: DeliveryCache<P::Input, P::Event>,
+    pub(crate) pause: Pause,
+}
+
+/// A time without events, for [`Processor::idle`].
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Pause {
+    /// The worker has events, or may not emit any.
+    None,
+    /// The processor is idle at this moment, unless an event comes.
+    IdleAt(Instant),
+    /// The processor was notified.
+    Idle,
 }
 
 impl<P: Processor> Work for ProcessorWork<P> {
     async fn turn(&mut self) -> Result<Turn, BoxError> {
         for _ in 0..ROUNDS_PER_TURN {
             let can_emit = can_emit(&self.ports);
-            if !can_emit && !self.ports.inlet.has_ended() {
-                return Ok(Turn::Idle);
+            if !can_emit {
+                if self.pause != Pause::Idle {
+                    self.pause = Pause::None;
+                }
+                if !self.ports.inlet.has_ended() {
+                    return Ok(Turn::Idle);
+                }
             }
             match self.ports.inlet.next(can_emit) {
-                Next::Delivery(delivery) => self.handle(delivery).await,
-                Next::Nothing => return Ok(Turn::Idle),
+                Next::Delivery(delivery) => {
+                    self.pause = Pause::None;
+                    self.handle(delivery).await;
+                }
+                Next::Nothing => {
+                    if can_emit && self.becomes_idle() {
+                        let mut output = Output::new();
+                        self.processor.idle(&mut output).await?;
+                        self.push(output);
+                    }
+                    return Ok(Turn::Idle);
+                }
                 Next::Finished => {
                     let mut output = Output::new();
                     self.processor.finish(&mut output).await?;
-                    Counters::add(&self.ports.counters.emitted, output.len());
-                    self.ports.outlet.push(output.take());
+                    self.push(output);
                     self.ports.outlet.finish();
                     return Ok(Turn::Finished);
                 }
@@ -41,6 +69,10 @@ impl<P: Processor> Work for ProcessorWork<P> {
     fn set_turn_duration(&mut self, duration: TurnDuration) {
         self.turn_duration = duration;
     }
+
+    fn wake_at(&self) -> Option<Instant> {
+        if let Pause::IdleAt(at) = self.pause { Some(at) } else { None }
+    }
 }
 
 fn can_emit<I: Send + Sync + 'static, O: Send + Sync + 'static>(ports: &Ports<I, O>) -> bool {
@@ -48,6 +80,30 @@ fn can_emit<I: Send + Sync + 'static, O: Send + Sync + 'static>(ports: &Ports<I,
 }
 
 impl<P: Processor> ProcessorWork<P> {
+    /// Records that there are no events now. Returns `true` once, when that has lasted for the idle time.
+    fn becomes_idle(&mut self) -> bool {
+        let Some(idle_time) = self.processor.idle_time() else { return false };
+        let now = tiebeam_world::now();
+        match self.pause {
+            Pause::Idle => false,
+            Pause::IdleAt(at) if now < at => false,
+            Pause::IdleAt(_) if !self.ports.inlet.is_held_back() => {
+                self.pause = Pause::Idle;
+                true
+            }
+            Pause::None | Pause::IdleAt(_) => {
+                self.pause = Pause::IdleAt(now + idle_time);
+                false
+            }
+        }
+    }
+
+    /// Passes on events that belong to no delivery.
+    fn push(&self, mut output: Output<P::Event>) {
+        Counters::add(&self.ports.counters.emitted, output.len());
+        self.ports.outlet.push(output.take());
+    }
+
     /// Handles events until all of the delivery are handled, or nobody wants what is emitted for them.
     async fn handle(&mut self, delivery: Delivery<P::Input>) {
         let attempts_max = self.ports.failure_policy.attempts_max;

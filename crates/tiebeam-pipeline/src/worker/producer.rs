@@ -17,6 +17,8 @@ pub(crate) struct ProducerWork<P: Producer> {
     pub(crate) keeps_producing: bool,
     /// Memory for the next events.
     pub(crate) spare: Vec<P::Event>,
+    /// The latency of the next events is measured.
+    pub(crate) samples_next: bool,
 }
 
 /// Passes events on when it is dropped, so that those emitted before a crash aren't lost.
@@ -24,6 +26,7 @@ struct Emitted<'a, T: Send + Sync + 'static> {
     output: Output<T>,
     ports: &'a Ports<Infallible, T>,
     spare: &'a mut Vec<T>,
+    is_sampled: bool,
 }
 
 impl<P: Producer> Work for ProducerWork<P> {
@@ -44,7 +47,8 @@ impl<P: Producer> Work for ProducerWork<P> {
                 return Ok(Turn::Idle);
             }
             let output = Output::reusing(std::mem::take(&mut self.spare));
-            let mut emitted = Emitted { output, ports, spare: &mut self.spare };
+            let is_sampled = std::mem::take(&mut self.samples_next);
+            let mut emitted = Emitted { output, ports, spare: &mut self.spare, is_sampled };
             emitted.output.reserve(demand.min(CAPACITY_MAX));
             let produce = self.producer.produce(demand, &mut emitted.output);
             let produced =
@@ -71,6 +75,8 @@ impl<P: Producer> Work for ProducerWork<P> {
     }
 
     fn set_turn_duration(&mut self, duration: TurnDuration) {
+        // Turns are measured only as often as the producer can afford to read the clock.
+        self.samples_next = true;
         if let Some(source) = &self.ports.outlet.direct_source {
             source.set_turn_duration(duration);
         }
@@ -80,6 +86,10 @@ impl<P: Producer> Work for ProducerWork<P> {
 impl<T: Send + Sync + 'static> Drop for Emitted<'_, T> {
     fn drop(&mut self) {
         Counters::add(&self.ports.counters.emitted, self.output.len());
-        *self.spare = self.ports.outlet.push(self.output.take());
+        let mut batch = self.output.take();
+        if self.is_sampled {
+            self.ports.counters.latency.sample(&mut batch);
+        }
+        *self.spare = self.ports.outlet.push(batch);
     }
 }

@@ -2,9 +2,12 @@
 //!
 //! A flow runs beside the leader of each partition of its source, as a `Processor`. It commits its state, its offset
 //! and the number of records that it has written together. After a crash it reads some records again, computes the same
-//! results, and skips those that the target already has.
+//! results, and skips those that the target already has. A pause that closes windows is committed before they are
+//! written, so it is repeated between the same two records.
 
 mod operators;
+mod output;
+mod windowed;
 mod writer;
 
 use std::fmt;
@@ -17,8 +20,9 @@ use tiebeam_pipeline::flow::{Window, WindowResult};
 use tiebeam_topics::batch::Record;
 use tiebeam_topics::consumer::{BoxProcessor, ConsumerSpec};
 
-use self::operators::{BoxOperator, ByKey, Convert, Source, Windowed};
-use self::writer::ExactlyOnce;
+use self::operators::{BoxOperator, ByKey, Convert, Source};
+pub use self::windowed::WindowedTopicFlow;
+use self::writer::{ExactlyOnce, Plan};
 use crate::node_topics::TopicAccess;
 
 /// Computes the records of one topic from those of another one. Each record counts exactly once, even if nodes fail.
@@ -38,12 +42,8 @@ use crate::node_topics::TopicAccess;
 /// fn orders_per_hour(handle: &Handle) -> ConsumerSpec {
 ///     TopicFlow::read("orders", "orders-per-hour")
 ///         .filter_map(|order| Some((order.timestamp_ms as u64, order.key?)))
-///         .reduce_by_window(
-///             Window::fixed(Duration::from_hours(1)),
-///             |(time, customer)| (*time, customer.clone()),
-///             || 0_u64,
-///             |count, _| *count += 1,
-///         )
+///         .window(Window::fixed(Duration::from_hours(1)), |(time, _)| *time, |(_, customer)| customer.clone())
+///         .count()
 ///         .map(|hour| Record::new(format!("{} {}", hour.start_ms, hour.value)).with_key(hour.key))
 ///         .write_to(handle, "orders-per-hour")
 /// }
@@ -62,7 +62,7 @@ use crate::node_topics::TopicAccess;
 /// types such as `serde_json::Value` and tagged enums. Before that, a flow with such a type logs an error and waits.
 pub struct TopicFlow<T> {
     topic: String,
-    name: String,
+    plan: Plan,
     /// Creates the functions of a partition, without state.
     create: Arc<dyn Fn() -> BoxOperator<T> + Send + Sync>,
 }
@@ -70,22 +70,23 @@ pub struct TopicFlow<T> {
 impl TopicFlow<Record> {
     /// Reads `topic` from its first record on. Offsets and states are stored under `name`, so each flow needs its own.
     pub fn read(topic: impl Into<String>, name: impl Into<String>) -> Self {
-        Self { topic: topic.into(), name: name.into(), create: Arc::new(|| Box::new(Source)) }
+        let plan = Plan { name: name.into(), late_topics: Vec::new(), idle_time: None };
+        Self { topic: topic.into(), plan, create: Arc::new(|| Box::new(Source)) }
     }
 
     /// Writes the records to `topic`, each to the partition of its key. Records without a key go to the partition with
-    /// the same number as their source's. A record without a timestamp gets that of its source record.
+    /// the same number as their source's. A record without a timestamp gets that of its source record, or the
+    /// present time if an idle time has caused it.
     ///
     /// Return the result from `Application::consumers` on all core nodes, or pass it
     /// to `Handle::run_consumer` on each of them. The topic must exist before the first record.
     #[must_use]
     pub fn write_to(self, handle: &impl TopicAccess, topic: impl Into<String>) -> ConsumerSpec {
-        let Self { topic: source, name, create } = self;
-        let (target, flow): (Arc<str>, Arc<str>) = (topic.into().into(), name.as_str().into());
+        let Self { topic: source, plan, create } = self;
+        let (name, target) = (plan.name.clone(), Arc::<str>::from(topic.into()));
         let node = handle.node_topics().clone();
-        let processor = move |_: &_| {
-            BoxProcessor::new(ExactlyOnce::new(node.clone(), Arc::clone(&flow), Arc::clone(&target), create()))
-        };
+        let processor =
+            move |_: &_| BoxProcessor::new(ExactlyOnce::new(node.clone(), plan.clone(), Arc::clone(&target), create()));
         ConsumerSpec { name, topic: source, processor: Arc::new(processor) }
     }
 }
@@ -128,8 +129,8 @@ impl<T: Send + 'static> TopicFlow<T> {
     }
 
     fn then<U>(self, add: impl Fn(BoxOperator<T>) -> BoxOperator<U> + Send + Sync + 'static) -> TopicFlow<U> {
-        let Self { topic, name, create } = self;
-        TopicFlow { topic, name, create: Arc::new(move || add(create())) }
+        let Self { topic, plan, create } = self;
+        TopicFlow { topic, plan, create: Arc::new(move || add(create())) }
     }
 
     /// Keeps a value for each key. Emits the key and its new value after each event.
@@ -152,9 +153,28 @@ impl<T: Send + 'static> TopicFlow<T> {
         })
     }
 
-    /// Computes one value from all events with the same key and in the same window of time. Emits it when the window is
-    /// complete, which is when an event of the same partition is later than its end. `of` returns the time of an event
-    /// in milliseconds, and its key.
+    /// Groups the events by key and by windows of time. `time` returns the time of an event in milliseconds. [`Window`]
+    /// says how windows are formed, and when they close.
+    ///
+    /// Each partition closes its windows by its own events. Its [idle time](Window::close_after_idle) counts from its
+    /// last record, or from the last change of its leader, and needs cluster version 3. If a flow has several idle
+    /// times, the longest one counts for all.
+    pub fn window<K>(
+        self,
+        window: Window,
+        time: impl Fn(&T) -> u64 + Send + Sync + 'static,
+        key: impl Fn(&T) -> K + Send + Sync + 'static,
+    ) -> WindowedTopicFlow<T, K>
+    where
+        T: Clone + Serialize + DeserializeOwned,
+        K: Hash + Ord + Clone + Serialize + DeserializeOwned + Send + 'static,
+    {
+        WindowedTopicFlow::new(self, window, move |event| (time(event), key(event)))
+    }
+
+    /// The former spelling of [`window`](Self::window).
+    #[deprecated(note = "use `window(window, time, key).reduce(init, f)`")]
+    #[doc(hidden)]
     #[must_use]
     pub fn reduce_by_window<K, S>(
         self,
@@ -168,17 +188,12 @@ impl<T: Send + 'static> TopicFlow<T> {
         K: Hash + Ord + Clone + Serialize + DeserializeOwned + Send + 'static,
         S: Serialize + DeserializeOwned + Send + 'static,
     {
-        let functions = Arc::new((of, init, f));
-        self.then(move |before| {
-            let (of, init, add) = (Arc::clone(&functions), Arc::clone(&functions), Arc::clone(&functions));
-            let (of, init) = (move |event: &T| (of.0)(event), move || (init.1)());
-            Box::new(Windowed::new(before, window, of, init, move |value: &mut S, event: T| (add.2)(value, event)))
-        })
+        WindowedTopicFlow::new(self, window, of).reduce(init, f)
     }
 }
 
 impl<T> fmt::Debug for TopicFlow<T> {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.debug_struct("TopicFlow").field("topic", &self.topic).field("name", &self.name).finish_non_exhaustive()
+        f.debug_struct("TopicFlow").field("topic", &self.topic).field("name", &self.plan.name).finish_non_exhaustive()
     }
 }

@@ -14,9 +14,24 @@ use crate::pipelines::state_format::{self, StateFormat};
 
 pub(super) type BoxOperator<T> = Box<dyn Operator<T>>;
 
+/// What a flow acts on.
+pub(super) enum Input {
+    Record(Record),
+    /// The partition had no record for the flow's idle time.
+    Idle,
+}
+
+/// The events that came after their windows had closed.
+#[derive(Default)]
+pub(super) struct Late {
+    pub(super) count: u64,
+    /// Those that go to a topic, with its name.
+    pub(super) records: Vec<(Arc<str>, Record)>,
+}
+
 /// Converts records to events, through the function of this operator and those before it.
 pub(super) trait Operator<T>: Send {
-    fn apply(&mut self, record: Record, emit: &mut dyn FnMut(T));
+    fn apply(&mut self, input: Input, late: &mut Late, emit: &mut dyn FnMut(T));
 
     /// Appends the state of each function that has one, in their order.
     fn save(&self, format: StateFormat, states: &mut Vec<Vec<u8>>) -> Result<(), ProcessError>;
@@ -29,8 +44,10 @@ pub(super) trait Operator<T>: Send {
 pub(super) struct Source;
 
 impl Operator<Record> for Source {
-    fn apply(&mut self, record: Record, emit: &mut dyn FnMut(Record)) {
-        emit(record);
+    fn apply(&mut self, input: Input, _: &mut Late, emit: &mut dyn FnMut(Record)) {
+        if let Input::Record(record) = input {
+            emit(record);
+        }
     }
 
     fn save(&self, _: StateFormat, _: &mut Vec<Vec<u8>>) -> Result<(), ProcessError> {
@@ -52,8 +69,8 @@ impl<S, T, F> Operator<T> for Convert<S, F>
 where
     F: Fn(S, &mut dyn FnMut(T)) + Send + Sync,
 {
-    fn apply(&mut self, record: Record, emit: &mut dyn FnMut(T)) {
-        self.before.apply(record, &mut |event| (self.f)(event, emit));
+    fn apply(&mut self, input: Input, late: &mut Late, emit: &mut dyn FnMut(T)) {
+        self.before.apply(input, late, &mut |event| (self.f)(event, emit));
     }
 
     fn save(&self, format: StateFormat, states: &mut Vec<Vec<u8>>) -> Result<(), ProcessError> {
@@ -88,9 +105,9 @@ where
     Init: Fn() -> S + Send,
     F: Fn(&mut S, T) + Send,
 {
-    fn apply(&mut self, record: Record, emit: &mut dyn FnMut((K, S))) {
+    fn apply(&mut self, input: Input, late: &mut Late, emit: &mut dyn FnMut((K, S))) {
         let Self { before, of, init, f, values } = self;
-        before.apply(record, &mut |event| {
+        before.apply(input, late, &mut |event| {
             let key = of(&event);
             let value = values.entry(key.clone()).or_insert_with(&*init);
             f(value, event);
@@ -113,21 +130,17 @@ where
 
 /// Keeps a value for each key and window until the window is complete.
 pub(super) struct Windowed<T, K, S, Of, Init, F> {
-    before: BoxOperator<T>,
-    windows: Windows<T, K, S, Of, Init, F>,
+    pub(super) before: BoxOperator<T>,
+    pub(super) window: Window,
+    pub(super) windows: Windows<T, K, S, Of, Init, F>,
+    pub(super) late_topic: Option<LateTopic<T>>,
 }
 
-impl<T, K, S, Of, Init, F> Windowed<T, K, S, Of, Init, F>
-where
-    T: Clone,
-    K: Hash + Ord + Clone,
-    Of: Fn(&T) -> (u64, K),
-    Init: Fn() -> S,
-    F: Fn(&mut S, T),
-{
-    pub(super) fn new(before: BoxOperator<T>, window: Window, of: Of, init: Init, f: F) -> Self {
-        Self { before, windows: Windows::new(window, of, init, f) }
-    }
+/// Where late events go.
+#[derive(Clone)]
+pub(super) struct LateTopic<T> {
+    pub(super) name: Arc<str>,
+    pub(super) record: Arc<dyn Fn(T) -> Record + Send + Sync>,
 }
 
 impl<T, K, S, Of, Init, F> Operator<WindowResult<K, S>> for Windowed<T, K, S, Of, Init, F>
@@ -139,9 +152,21 @@ where
     Init: Fn() -> S + Send,
     F: Fn(&mut S, T) + Send,
 {
-    fn apply(&mut self, record: Record, emit: &mut dyn FnMut(WindowResult<K, S>)) {
-        let Self { before, windows } = self;
-        before.apply(record, &mut |event| windows.add(event, &mut |result| emit(result)));
+    fn apply(&mut self, input: Input, late: &mut Late, mut emit: &mut dyn FnMut(WindowResult<K, S>)) {
+        let Self { before, window, windows, late_topic } = self;
+        let closes = matches!(input, Input::Idle) && window.idle_time().is_some();
+        let (late_before, mut records) = (windows.late(), Vec::new());
+        before.apply(input, late, &mut |event| match late_topic {
+            Some(LateTopic { name, record }) => {
+                records.extend(windows.try_add(event, &mut emit).err().map(|event| (Arc::clone(name), record(event))));
+            }
+            None => windows.add(event, &mut emit),
+        });
+        late.count += windows.late() - late_before;
+        late.records.append(&mut records);
+        if closes {
+            windows.finish(&mut emit);
+        }
     }
 
     fn save(&self, format: StateFormat, states: &mut Vec<Vec<u8>>) -> Result<(), ProcessError> {

@@ -1,42 +1,46 @@
 use std::collections::BTreeMap;
+use std::collections::btree_map::Entry;
 use std::sync::Arc;
+use std::sync::atomic::Ordering;
+use std::time::Duration;
 
 use bytes::Bytes;
 use serde::{Deserialize, Serialize};
 use tiebeam_topics::batch::Record;
 use tiebeam_topics::consumer::{ProcessError, Processor, TopicPartition};
 use tiebeam_topics::partition::STATE_BYTES_MAX;
-use tiebeam_topics::partition_of;
-use tiebeam_topics::producer::{Producer, ProducerConfig};
-use tiebeam_wire::{ClusterVersion, GroupId, codec};
+use tiebeam_wire::{ClusterVersion, codec};
 
-use super::operators::{BoxOperator, Operator};
+use super::operators::{BoxOperator, Input, Late, Operator};
+use super::output::{Contents, Output, Written};
+use crate::flow_metrics::FlowCounters;
 use crate::node_topics::NodeTopics;
 use crate::pipelines::state_format::StateFormat;
 
 /// The format version of [`Committed`].
 const VERSION: u8 = 1;
 
+/// Describes a flow, apart from its functions and its target.
+#[derive(Clone, Debug)]
+pub(super) struct Plan {
+    pub(super) name: String,
+    pub(super) late_topics: Vec<Arc<str>>,
+    /// The longest idle time of its windows.
+    pub(super) idle_time: Option<Duration>,
+}
+
 /// Runs the functions of a flow on one partition, and writes each resulting record once.
 pub(super) struct ExactlyOnce {
     node: NodeTopics,
-    flow: Arc<str>,
+    plan: Plan,
     target: Arc<str>,
     operator: BoxOperator<Record>,
+    counters: Arc<FlowCounters>,
     written: Written,
-    /// `None` until there are records.
-    output: Option<Output>,
+    /// By topic. Each is opened when it is first needed.
+    outputs: BTreeMap<Arc<str>, Output>,
     /// The encoded [`Committed`] after the last records. Encoding can fail, which [`Processor::state`] can't report.
     state: Bytes,
-}
-
-/// How many records the flow has written for this partition of its source. After a crash it skips as many.
-#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
-struct Written {
-    /// The number of the target's partitions that decides where a key goes; 0 before the first record.
-    partitions: u32,
-    /// By Raft group and not by partition number, because a topic that was deleted and created again is empty.
-    records: BTreeMap<GroupId, u64>,
 }
 
 /// The consumer's state, which is committed together with its offset.
@@ -46,89 +50,71 @@ struct Committed {
     states: Vec<Vec<u8>>,
 }
 
-struct Output {
-    producer: Producer,
-    /// How many records each partition had when the producer was opened. Earlier producers can't add any.
-    appended: BTreeMap<u32, u64>,
-}
-
 impl ExactlyOnce {
-    pub(super) fn new(node: NodeTopics, flow: Arc<str>, target: Arc<str>, operator: BoxOperator<Record>) -> Self {
-        Self { node, flow, target, operator, written: Written::default(), output: None, state: Bytes::new() }
-    }
-}
-
-impl Output {
-    /// Opens the producer that belongs to one partition of the source.
-    async fn open(node: &NodeTopics, flow: &str, target: &str, from: &TopicPartition) -> Result<Self, ProcessError> {
-        let name = format!("flow/{flow}/{from}");
-        let producer = node.producer(target, &name, ProducerConfig::default()).await?;
-        Ok(Self { producer, appended: BTreeMap::new() })
+    pub(super) fn new(node: NodeTopics, plan: Plan, target: Arc<str>, operator: BoxOperator<Record>) -> Self {
+        let (counters, written, outputs) = (node.flows.of(&plan.name), Written::default(), BTreeMap::new());
+        Self { node, plan, target, operator, counters, written, outputs, state: Bytes::new() }
     }
 
-    /// Writes a record unless the partition already has it.
-    async fn write(&mut self, partition: u32, record: Record, written: &mut Written) -> Result<(), ProcessError> {
-        let appended = match self.appended.get(&partition) {
-            Some(appended) => *appended,
-            None => {
-                let appended = self.producer.appended(partition).await?;
-                *self.appended.entry(partition).or_insert(appended)
-            }
-        };
-        let group = self.producer.topic().partitions[partition as usize].group;
-        let before = written.records.entry(group).or_default();
-        if *before >= appended {
-            self.producer.send_to(partition, record).await?;
+    /// Applies the functions to `inputs`, and writes the results and the late events.
+    async fn write_results(&mut self, partition: &TopicPartition, inputs: Vec<Input>) -> Result<(), ProcessError> {
+        // Topics for late events are opened at once, so that a wrong name doesn't stop the flow weeks later.
+        let mut made: BTreeMap<Arc<str>, Vec<Record>> =
+            self.plan.late_topics.iter().map(|topic| (Arc::clone(topic), Vec::new())).collect();
+        let mut late = Late::default();
+        for input in inputs {
+            let timestamp_ms = match &input {
+                Input::Record(record) => record.timestamp_ms,
+                Input::Idle => self.node.cluster.clock().now_ms(),
+            };
+            let stamped =
+                |record: Record| if record.timestamp_ms > 0 { record } else { Record { timestamp_ms, ..record } };
+            let mut add = |topic, record| made.entry(topic).or_default().push(stamped(record));
+            self.operator.apply(input, &mut late, &mut |record| add(Arc::clone(&self.target), record));
+            late.records.drain(..).for_each(|(topic, record)| add(topic, record));
         }
-        *before += 1;
+        for (topic, records) in made {
+            let output = match self.outputs.entry(topic) {
+                Entry::Occupied(entry) => entry.into_mut(),
+                Entry::Vacant(entry) => {
+                    let contents = if *entry.key() == self.target { Contents::Results } else { Contents::LateEvents };
+                    let output = Output::open(&self.node, &self.plan.name, partition, entry.key(), contents).await?;
+                    entry.insert(output)
+                }
+            };
+            output.write(records, &mut self.written).await?;
+        }
+        self.counters.late.fetch_add(late.count, Ordering::Relaxed);
         Ok(())
     }
-}
 
-impl ExactlyOnce {
-    /// Applies the functions to `records`, and writes the results.
-    async fn write_results(&mut self, partition: &TopicPartition, records: &[Record]) -> Result<(), ProcessError> {
-        let mut made = Vec::new();
-        for record in records {
-            let timestamp_ms = record.timestamp_ms;
-            self.operator.apply(record.clone(), &mut |mut record| {
-                if record.timestamp_ms <= 0 {
-                    record.timestamp_ms = timestamp_ms;
-                }
-                made.push(record);
-            });
-        }
-        if made.is_empty() {
-            return Ok(());
-        }
-        if self.output.is_none() {
-            self.output = Some(Output::open(&self.node, &self.flow, &self.target, partition).await?);
-        }
-        let Some(output) = &mut self.output else { return Ok(()) };
-        if self.written.partitions == 0 {
-            self.written.partitions = output.producer.partitions();
-        }
-        let partitions = self.written.partitions.min(output.producer.partitions());
-        for record in made {
-            let to = match &record.key {
-                Some(key) => partition_of(key, partitions),
-                None => partition.partition % partitions,
-            };
-            output.write(to, record, &mut self.written).await?;
-        }
-        output.producer.flush().await?;
-        // If the target has new partitions, they are used from the next commit on. Records that are read again before
-        // that commit must go to the same partitions as before.
-        self.written.partitions = output.producer.partitions();
+    fn save(&mut self) -> Result<(), ProcessError> {
+        self.state = encode_state(&*self.operator, &self.written, self.node.cluster.version())?;
         Ok(())
     }
 }
 
 impl Processor for ExactlyOnce {
     async fn process(&mut self, partition: &TopicPartition, records: &[Record]) -> Result<(), ProcessError> {
-        self.write_results(partition, records).await?;
-        self.state = encode_state(&*self.operator, &self.written, self.node.cluster.version())?;
-        Ok(())
+        self.write_results(partition, records.iter().cloned().map(Input::Record).collect()).await?;
+        if let Some(first) = records.first().filter(|first| first.timestamp_ms > 0) {
+            let latency_ms = self.node.cluster.clock().now_ms().saturating_sub(first.timestamp_ms).max(0);
+            self.counters.latency.record(latency_ms as f64 / 1_000.0);
+        }
+        for output in self.outputs.values_mut() {
+            output.use_new_partitions(&mut self.written).await?;
+        }
+        self.save()
+    }
+
+    fn idle_time(&self) -> Option<Duration> {
+        self.plan.idle_time
+    }
+
+    async fn idle(&mut self, partition: &TopicPartition) -> Result<(), ProcessError> {
+        // New partitions of the outputs aren't used yet: this state isn't committed if a record has come meanwhile.
+        self.write_results(partition, vec![Input::Idle]).await?;
+        self.save()
     }
 
     fn state(&self) -> Bytes {
@@ -173,7 +159,7 @@ fn encode_state<T>(
 mod tests {
     use serde::de::DeserializeOwned;
     use serde_json::json;
-    use tiebeam_wire::value;
+    use tiebeam_wire::{GroupId, value};
 
     use super::super::operators::{ByKey, Source};
     use super::*;
@@ -190,7 +176,7 @@ mod tests {
         version: ClusterVersion,
     ) -> Result<Vec<Vec<u8>>, ProcessError> {
         let mut operator = keeping(state);
-        operator.apply(Record::default(), &mut |_| {});
+        operator.apply(Input::Record(Record::default()), &mut Late::default(), &mut |_| {});
         let bytes = encode_state(&*operator, &Written::default(), version)?;
         Ok(codec::decode::<Committed>(VERSION, &bytes)?.states)
     }
@@ -201,7 +187,7 @@ mod tests {
         let mut restored = keeping(json!(null));
         restored.load(&mut saved(state.clone(), ClusterVersion::V3).unwrap().into_iter()).unwrap();
         let mut emitted = Vec::new();
-        restored.apply(Record::default(), &mut |(_, state)| emitted.push(state));
+        restored.apply(Input::Record(Record::default()), &mut Late::default(), &mut |(_, state)| emitted.push(state));
         assert_eq!(emitted.pop().as_ref(), Some(&state));
 
         let error = saved(state, ClusterVersion::V2).unwrap_err().to_string();

@@ -1,0 +1,36 @@
+//! The metrics of the flows from topic to topic on a node.
+
+use std::collections::BTreeMap;
+use std::sync::atomic::{AtomicU64, Ordering};
+use std::sync::{Arc, Mutex};
+
+use tiebeam_metrics::{Histogram, Scrape};
+use tiebeam_world::lock;
+
+/// The counters of each flow, by its name. Clones share them.
+#[derive(Clone, Debug, Default)]
+pub(crate) struct FlowMetrics(Arc<Mutex<BTreeMap<String, Arc<FlowCounters>>>>);
+
+/// The counters of one flow, for all partitions that this node has led since its start.
+#[derive(Debug)]
+pub(crate) struct FlowCounters {
+    pub(crate) late: AtomicU64,
+    pub(crate) latency: Histogram,
+}
+
+impl FlowMetrics {
+    pub(crate) fn of(&self, flow: &str) -> Arc<FlowCounters> {
+        let new = || Arc::new(FlowCounters { late: AtomicU64::new(0), latency: Histogram::seconds() });
+        Arc::clone(lock(&self.0).entry(flow.to_owned()).or_insert_with(new))
+    }
+
+    pub(crate) fn measure(&self, scrape: &mut Scrape) {
+        let flows = lock(&self.0);
+        let late = flows.iter().map(|(flow, counters)| ([flow], counters.late.load(Ordering::Relaxed)));
+        let help = "Events of a flow from topic to topic that came after their window had closed.";
+        scrape.counters("tiebeam_pipeline_flow_late_total", help, ["flow"], late);
+        let latency = flows.iter().map(|(flow, counters)| ([flow], &counters.latency));
+        let help = "Time from a record's timestamp until a flow has written its results; sampled.";
+        scrape.histograms("tiebeam_pipeline_flow_latency_seconds", help, ["flow"], latency);
+    }
+}
