@@ -13,6 +13,10 @@ mod cluster;
 mod code_change;
 #[path = "../../examples/01_counter.rs"]
 mod counter;
+#[cfg(feature = "node")]
+#[expect(dead_code, reason = "its `main` would start all tests as the second process")]
+#[path = "../../examples/crash_recovery.rs"]
+mod crash_recovery;
 #[path = "../../examples/07_deferred_reply.rs"]
 mod deferred_reply;
 #[path = "../../examples/06_dynamic_supervisor.rs"]
@@ -25,6 +29,9 @@ mod guard;
 mod inspect;
 #[path = "../../examples/03_links_and_exits.rs"]
 mod links_and_exits;
+#[cfg(feature = "node")]
+#[path = "../../examples/log_processor.rs"]
+mod log_processor;
 #[path = "../../examples/04_monitors.rs"]
 mod monitors;
 #[path = "../../examples/02_names.rs"]
@@ -196,4 +203,17 @@ fn topics_runs() {
 #[test]
 fn spill_runs() {
     spill::main().unwrap();
+}
+
+#[cfg(feature = "node")]
+#[test]
+fn log_processor_runs() {
+    log_processor::main().unwrap();
+}
+
+#[cfg(feature = "node")]
+#[test]
+fn crash_recovery_runs() {
+    let mut this_test = std::process::Command::new(std::env::current_exe().unwrap());
+    crash_recovery::run(this_test.args(["--exact", "examples::crash_recovery_runs"])).unwrap();
 }
