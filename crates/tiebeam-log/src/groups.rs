@@ -1,5 +1,6 @@
 //! All replicas of a node, and the requests of other nodes to them.
 
+mod memory;
 mod remove;
 
 use std::collections::{BTreeMap, BTreeSet};
@@ -14,9 +15,10 @@ use tiebeam_storage::{SnapshotStore, Wal};
 use tiebeam_wire::{GroupId, NodeId, Role, codec};
 use tiebeam_world::{TaskGuard, lock, read_lock, write_lock};
 
+use self::memory::Memory;
 use crate::StateMachine;
 use crate::config::{GROUPS_MAX, GroupConfig};
-use crate::group::{ChangeError, Group, GroupStatus, Holders, OpenError, Parts, Replica};
+use crate::group::{ChangeError, Group, GroupStatus, Holders, OpenError, Parts, Recovery, Replica};
 use crate::heartbeats::{HeartbeatAnswers, HeartbeatBatcher, PendingReads};
 use crate::message::{Kind, WIRE_VERSION, open_envelope};
 use crate::starts::Starts;
@@ -44,6 +46,8 @@ struct Inner {
     node: NodeId,
     wal: Arc<Wal>,
     snapshots: SnapshotStore,
+    memory: Memory,
+    recovery: Arc<Recovery>,
     transport: Arc<dyn Transport>,
     heartbeats: Arc<HeartbeatBatcher>,
     /// The time from proposal to application of entries proposed here, in seconds.
@@ -99,6 +103,8 @@ impl Groups {
             node,
             wal,
             snapshots,
+            memory: Memory::default(),
+            recovery: Arc::default(),
             heartbeats: HeartbeatBatcher::new(Arc::clone(&transport)),
             committed: Arc::new(Histogram::seconds()),
             transport: Arc::clone(&transport),
@@ -149,12 +155,14 @@ impl Groups {
                 return Err(OpenError::TooMany(group));
             }
         }
+        let (wal, snapshots) = inner.storage(group);
         let parts = Parts {
             node: inner.node,
             members: members.to_vec(),
             config,
-            wal: Arc::clone(&inner.wal),
-            snapshots: inner.snapshots.clone(),
+            wal,
+            snapshots,
+            recovery: Arc::clone(&inner.recovery),
             transport: Arc::clone(&inner.transport),
             reads: Arc::new(PendingReads::new(Arc::clone(&inner.heartbeats))),
             committed: Arc::clone(&inner.committed),
@@ -248,6 +256,7 @@ impl Groups {
     /// Writes the metrics of all replicas together and of their disk. [`Groups::status`] returns those of each replica.
     pub fn measure(&self, scrape: &mut Scrape) {
         self.inner.wal.measure(scrape);
+        self.inner.recovery.measure(scrape);
         let help = "How long it took until an entry was committed and applied where this node leads.";
         scrape.histogram("tiebeam_log_commit_seconds", help, &self.inner.committed);
     }

@@ -18,6 +18,7 @@
 //! | a snapshot can't be written | the log keeps its entries, and the replica tries again |
 //! | a state machine has [`ExternalData`] | a replica has the data of a snapshot on its disk before it writes or installs that snapshot |
 //! | a replica finds its disk empty | it doesn't vote; if the group exists already, the replica rejoins as a new member |
+//! | [`Groups::keep_in_memory`] | the replica is empty after each start, and rejoins in the same way |
 //! | a disk was restored from an older copy, and another node knows of a later start | the same ([`Groups::start_verified`]) |
 //! | repeated calls of [`Groups::set_holders`] and [`Groups::move_replicas`] | exactly the named nodes become voters |
 //! | [`Groups::transfer_leadership`] | other nodes take over leadership before this node stops, so that no election is needed |
@@ -65,7 +66,8 @@ pub use config::{Founding, GROUPS_MAX, GroupConfig, Snapshots};
 pub use deprecated::{Loss, Outside, pass_on};
 pub use external::{ExternalData, LogReader};
 pub use group::{
-    BatchedReply, BatchingGuard, Commands, CommandsError, Group, GroupStatus, Holders, OpenError, ProposeError, Term,
+    BatchedReply, BatchingGuard, Commands, CommandsError, Group, GroupStatus, Holders, OpenError, ProposeError,
+    Rejoining, Term,
 };
 pub use groups::{Groups, Misplaced};
 pub use message::COMMAND_BYTES_MAX;

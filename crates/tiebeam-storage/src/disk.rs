@@ -5,6 +5,7 @@
 mod dry_run;
 mod memory;
 mod real;
+mod reserving;
 mod space;
 
 use std::fmt::Debug;
@@ -18,6 +19,7 @@ pub use dry_run::DryRunDisk;
 pub use dry_run::DryRunDisk as LookOnly;
 pub use memory::MemoryDisk;
 pub use real::RealDisk;
+pub use reserving::ReservingDisk;
 use rustix::io::Errno;
 pub use space::Space;
 

@@ -17,12 +17,12 @@ mod state_slot;
 mod writer;
 
 use std::collections::BTreeMap;
-use std::sync::atomic::{AtomicU64, Ordering};
+use std::sync::atomic::AtomicU64;
 use std::sync::{Arc, Mutex};
 use std::thread::JoinHandle;
 
 use tiebeam_metrics::Scrape;
-use tiebeam_wire::GroupId;
+use tiebeam_wire::{GroupId, Instant};
 
 pub use config::{Config, QUEUE_BATCHES_MAX, SEGMENT_BYTES_LIMIT, WRITE_BYTES_MAX};
 pub use entry::Entry;
@@ -33,7 +33,7 @@ pub use state_slot::StateSlot;
 use tiebeam_world::lock;
 pub use writer::Driver;
 
-use crate::disk::{Disk, Space};
+use crate::disk::Disk;
 use group::Group;
 use metrics::WriterMetrics;
 use open_files::OpenFiles;
@@ -91,6 +91,7 @@ impl Wal {
         wake: Option<WakeWriter>,
     ) -> Result<(Arc<OpenLog>, Writer, Recovered), OpenError> {
         config.check()?;
+        let start = tiebeam_world::now();
         let io = |operation, path: &std::path::Path| {
             let path = path.to_owned();
             move |source| OpenError::Io { operation, path, source }
@@ -111,6 +112,7 @@ impl Wal {
             cached_bytes: AtomicU64::new(0),
             current_segment: AtomicU64::new(log.current.seq),
             writer_metrics: WriterMetrics::default(),
+            opening: start..tiebeam_world::now(),
             blocked: Mutex::default(),
             directory_lock: Mutex::new(Some(lock)),
             config,
@@ -147,21 +149,17 @@ impl Wal {
         self.shared.blocked().clone()
     }
 
-    /// Returns the size on the disk of the entries of all groups that are not purged, in bytes.
+    /// Returns when opening the log began.
     #[must_use]
-    pub fn needed_bytes(&self) -> u64 {
-        self.shared.writer_metrics.needed_bytes.load(Ordering::Relaxed)
-    }
-
-    /// Returns the space of the log's volume, if its disk reports it. Blocks.
-    #[must_use]
-    pub fn space(&self) -> Option<Space> {
-        self.shared.files.disk.space(&self.shared.config.dir).ok()
+    pub fn opened_at(&self) -> Instant {
+        self.shared.opening.start
     }
 
     /// Writes the metrics of the log.
     pub fn measure(&self, scrape: &mut Scrape) {
         self.shared.writer_metrics.measure(scrape);
+        let took = self.shared.opening.end.since(self.shared.opening.start).as_secs_f64();
+        scrape.gauge("tiebeam_storage_recovery_seconds", "How long the start took to read and verify the log.", took);
         let help = "1 while writes wait for disk space, file handles or memory.";
         scrape.gauge("tiebeam_storage_full", help, u32::from(self.is_blocked()));
     }

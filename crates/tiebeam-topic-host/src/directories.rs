@@ -9,18 +9,22 @@ use std::time::Duration;
 use serde::{Deserialize, Serialize};
 use tiebeam_cluster::Cluster;
 use tiebeam_kv::{Kv, KvError};
-use tiebeam_storage::disk::{Disk, DiskLock};
+use tiebeam_storage::disk::{Disk, DiskLock, MemoryDisk, ReservingDisk, Space};
 use tiebeam_subsystem::{InvalidValue, Section};
 use tiebeam_topics::hosting::{Copier, PartitionStore, TOPICS_DIR};
 use tiebeam_wire::NodeId;
 
 use crate::catalog::DIRECTORIES;
+use crate::volume::Volume;
 
 /// Keeps other nodes out of a directory. No topic can have this name.
 const LOCK_FILE: &str = "tiebeam+lock";
 
 /// The lowest rate at which segments are copied, in bytes a second.
 const COPY_RATE_MIN: u64 = 1024 * 1024;
+
+/// The least memory for topics, in bytes. Their log alone may take a third of it.
+const MEMORY_BYTES_MIN: u64 = 64 * 1024 * 1024;
 
 /// The pause before the names are written again, while the key store can't be reached.
 const ANNOUNCE_PAUSE: Duration = Duration::from_secs(1);
@@ -35,11 +39,17 @@ pub struct TopicsSection {
     /// How many bytes a second the node copies from other replicas, for its new, lagging and damaged ones together. It
     /// must exceed the rate at which their topics grow. Default 104,857,600, at least 1,048,576.
     pub copy_bytes_per_second: u64,
+    /// How many bytes all topics in memory may take together. Default 1,073,741,824, at least 67,108,864.
+    pub memory_bytes: u64,
 }
 
 impl Default for TopicsSection {
     fn default() -> Self {
-        Self { directories: BTreeMap::new(), copy_bytes_per_second: 100 * 1024 * 1024 }
+        Self {
+            directories: BTreeMap::new(),
+            copy_bytes_per_second: 100 * 1024 * 1024,
+            memory_bytes: 1024 * 1024 * 1024,
+        }
     }
 }
 
@@ -49,6 +59,10 @@ impl Section for TopicsSection {
             let (value, reason) =
                 (self.copy_bytes_per_second.to_string(), format!("expected at least {COPY_RATE_MIN}"));
             return Err(InvalidValue::new("topics.copy_bytes_per_second", value, reason));
+        }
+        if self.memory_bytes < MEMORY_BYTES_MIN {
+            let reason = format!("expected at least {MEMORY_BYTES_MIN}");
+            return Err(InvalidValue::new("topics.memory_bytes", self.memory_bytes.to_string(), reason));
         }
         for (name, path) in &self.directories {
             let invalid =
@@ -75,9 +89,18 @@ pub struct DirectoryError {
 /// The directories of a core. Cheap to clone.
 #[derive(Clone, Debug)]
 pub struct Directories {
-    /// The one in the data directory has no name.
-    stores: Arc<BTreeMap<Option<String>, PartitionStore>>,
+    stores: Arc<BTreeMap<Volume, Store>>,
+    /// The disk of [`Volume::Memory`].
+    pub(crate) memory: Arc<dyn Disk>,
     pub(crate) copier: Copier,
+}
+
+#[derive(Debug)]
+struct Store {
+    partitions: PartitionStore,
+    disk: Arc<dyn Disk>,
+    /// A directory on the volume that exists.
+    root: PathBuf,
 }
 
 /// Keeps other nodes out of a core's directories. After it is dropped, this node writes no more segments.
@@ -113,32 +136,45 @@ impl Directories {
         cluster: &Cluster,
     ) -> Result<DirectoryGuard, DirectoryError> {
         let copier = Copier::new(Arc::new(cluster.clone()), section.copy_bytes_per_second);
-        let store = |dir| PartitionStore::new(Arc::clone(disk), dir, copier.clone());
-        let (mut stores, mut locks) = (BTreeMap::from([(None, store(data_dir.join(TOPICS_DIR)))]), Vec::new());
+        let store = |disk: &Arc<dyn Disk>, root: &Path, dir: PathBuf| {
+            let partitions = PartitionStore::new(Arc::new(ReservingDisk(Arc::clone(disk))), dir, copier.clone());
+            Store { partitions, disk: Arc::clone(disk), root: root.to_owned() }
+        };
+        let memory: Arc<dyn Disk> = Arc::new(MemoryDisk::new(section.memory_bytes));
+        let mut stores = BTreeMap::from([
+            (Volume::Data, store(disk, data_dir, data_dir.join(TOPICS_DIR))),
+            (Volume::Memory, store(&memory, Path::new("/"), Path::new("/").join(TOPICS_DIR))),
+        ]);
+        let mut locks = Vec::new();
         for (name, dir) in &section.directories {
             let lock = disk.create_dir(dir).and_then(|()| disk.lock(&dir.join(LOCK_FILE)));
             locks.push(lock.map_err(|source| DirectoryError { dir: dir.clone(), source })?);
-            stores.insert(Some(name.clone()), store(dir.clone()));
+            stores.insert(Volume::Directory(name.clone()), store(disk, dir, dir.clone()));
         }
-        Ok(DirectoryGuard { directories: Self { stores: Arc::new(stores), copier }, _locks: locks })
+        Ok(DirectoryGuard { directories: Self { stores: Arc::new(stores), memory, copier }, _locks: locks })
     }
 
-    /// Returns the directory that a topic's setting names.
-    pub(crate) fn find(&self, name: &Option<String>) -> io::Result<&PartitionStore> {
-        let name_text = name.as_deref().unwrap_or_default();
-        let unknown = || format!("this node has no directory {name_text:?}; hint: add it to topics.directories");
-        self.stores.get(name).ok_or_else(|| io::Error::new(io::ErrorKind::NotFound, unknown()))
+    /// Returns the directory on `volume`.
+    pub(crate) fn find(&self, volume: &Volume) -> io::Result<&PartitionStore> {
+        let unknown = || format!("this node has no {volume}; hint: add it to topics.directories");
+        let store = self.stores.get(volume).ok_or_else(|| io::Error::new(io::ErrorKind::NotFound, unknown()))?;
+        Ok(&store.partitions)
     }
 
     pub(crate) fn all(&self) -> impl Iterator<Item = &PartitionStore> {
-        self.stores.values()
+        self.stores.values().map(|store| &store.partitions)
+    }
+
+    /// Returns the space of each volume that reports it. Blocks.
+    pub(crate) fn spaces(&self) -> impl Iterator<Item = (Volume, Space)> {
+        self.stores.iter().filter_map(|(volume, store)| Some((volume.clone(), store.disk.space(&store.root).ok()?)))
     }
 
     /// Writes the names to the key store, so that a topic is only created if its cores have its directory. Never
     /// returns.
     pub(crate) async fn announce(self, kv: Kv, node: NodeId) {
         let key = format!("{DIRECTORIES}{}", node.0);
-        let names: String = self.stores.keys().flatten().flat_map(|name| [name, "\n"]).collect();
+        let names: String = self.stores.keys().filter_map(Volume::name).flat_map(|name| [name, "\n"]).collect();
         let write = async || -> Result<(), KvError> {
             if kv.get(&key).await?.map(|pair| pair.value).unwrap_or_default() != names {
                 kv.put(&key, names.clone()).await?;

@@ -18,6 +18,7 @@ mod fetch_service;
 mod flow_metrics;
 mod hosted_partition;
 mod local_settings;
+mod memory;
 mod node_topics;
 mod partitions;
 pub mod pipelines;
@@ -26,6 +27,7 @@ mod rooms;
 mod segments;
 mod staged;
 mod topic_host;
+mod volume;
 
 pub use catalog::{Catalog, CreateTopicError, PARTITIONS_MAX};
 pub use directories::{Directories, DirectoryError, DirectoryGuard, TopicsSection};

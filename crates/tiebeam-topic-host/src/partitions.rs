@@ -22,7 +22,9 @@ use crate::consumers::Consumers;
 use crate::directories::Directories;
 use crate::hosted_partition::HostedPartition;
 use crate::local_settings::LocalSettings;
-use crate::rooms::{Rooms, Volume};
+use crate::memory::MemoryReplicas;
+use crate::rooms::Rooms;
+use crate::volume::Volume;
 
 /// What a node needs to host partitions.
 #[derive(Clone)]
@@ -35,6 +37,7 @@ pub(crate) struct Partitions {
     pub(crate) settings: LocalSettings,
     pub(crate) rooms: Rooms,
     pub(crate) directories: Directories,
+    pub(crate) memory: MemoryReplicas,
 }
 
 /// Why a partition isn't hosted or removed.
@@ -105,20 +108,29 @@ impl Partitions {
         &self,
         name: TopicPartition,
         partition: &PartitionMeta,
-        config: GroupConfig,
+        mut config: GroupConfig,
         settings: SharedSettings,
     ) -> Result<(), HostError> {
+        let volume = Volume::of(&settings.get());
         let label = format!("{}/{}", name.topic, name.partition);
         let group = match self.replicas.get(partition.group) {
             Some(group) => group,
             None => {
                 let state = self.open_segments(&name, partition.group, settings).await;
                 let state = state.map_err(|error| HostError::Segments(name.clone(), error))?;
-                let state = state.with_room(self.rooms.of(partition, Volume::Data, self.layout.clone()));
+                let state = state.with_room(self.rooms.of(partition, volume.clone(), self.layout.clone()));
+                if volume == Volume::Memory {
+                    let memory = Arc::clone(&self.directories.memory);
+                    let prepared = MemoryReplicas::prepare(&self.replicas, partition.group, config, memory).await;
+                    config = prepared.map_err(|error| HostError::Segments(name.clone(), error))?;
+                }
                 let members = partition.replicas.clone();
                 self.replicas.open_with(label, partition.group, members, config, move || state.clone()).await?
             }
         };
+        if volume == Volume::Memory {
+            self.memory.watch(&self.replicas, Arc::clone(&name.topic), partition.group);
+        }
         self.fetch.insert(group.clone());
         let started = self.consumers.add_partition(HostedPartition { name: name.clone(), group }).await;
         started.map_err(|error| HostError::Consumer(name, error))
@@ -131,7 +143,7 @@ impl Partitions {
         group: GroupId,
         settings: SharedSettings,
     ) -> std::io::Result<Partition> {
-        let (store, name) = (self.directories.find(&settings.get().directory)?.clone(), name.clone());
+        let (store, name) = (self.directories.find(&Volume::of(&settings.get()))?.clone(), name.clone());
         let has_log = self.replicas.found_at_start().binary_search(&group).is_ok();
         let open = move || {
             if !has_log {

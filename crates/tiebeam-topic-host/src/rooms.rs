@@ -12,7 +12,6 @@ use std::time::Duration;
 use futures::future::{join, join_all};
 use tiebeam_cluster::{Cluster, Service};
 use tiebeam_layout::LayoutManager;
-use tiebeam_log::Groups;
 use tiebeam_metrics::Scrape;
 use tiebeam_topics::catalog::PartitionMeta;
 use tiebeam_topics::partition::Room;
@@ -20,7 +19,8 @@ use tiebeam_wire::{ClusterVersion, NodeId, Role};
 use tiebeam_world::lock;
 
 use self::report::Report;
-pub(crate) use self::report::{REPORT_REQUEST, Volume};
+pub(crate) use self::report::{CoreStorage, REPORT_REQUEST};
+use crate::volume::Volume;
 
 /// The pauses between reports. They shrink with the room, which must last for a pause at [`BYTES_PER_SECOND_MAX`].
 const INTERVAL_MIN: Duration = Duration::from_millis(100);
@@ -39,12 +39,12 @@ pub(crate) struct Rooms(Arc<Mutex<BTreeMap<NodeId, Report>>>);
 
 impl Rooms {
     /// Keeps the reports up to date. Never returns.
-    pub(crate) async fn follow(self, cluster: Cluster, groups: Groups) {
+    pub(crate) async fn follow(self, cluster: Cluster, storage: CoreStorage) {
         let mut was_full = false;
         loop {
-            join(self.measure_own(cluster.node(), groups.clone()), self.ask_others(&cluster)).await;
+            join(self.measure_own(cluster.node(), storage.clone()), self.ask_others(&cluster)).await;
             match (was_full, self.full_volume(cluster.node())) {
-                (false, Some(volume)) => tracing::error!("records are refused: {}", volume.refusal(cluster.node())),
+                (false, Some(volume)) => tracing::error!("records are refused: {}", refusal(&volume, cluster.node())),
                 (true, None) => tracing::info!("node has room for records again"),
                 _ => {}
             }
@@ -55,8 +55,8 @@ impl Rooms {
         }
     }
 
-    async fn measure_own(&self, node: NodeId, groups: Groups) {
-        if let Ok(report) = tiebeam_world::blocking(move || Report::measure(&groups)).await {
+    async fn measure_own(&self, node: NodeId, storage: CoreStorage) {
+        if let Ok(report) = tiebeam_world::blocking(move || Report::measure(&storage)).await {
             lock(&self.0).insert(node, report);
         }
     }
@@ -106,7 +106,7 @@ impl Rooms {
         let has_majority = 2 * known().filter(|(_, report)| report.is_blocked).count() < replicas.len();
         for (node, report) in known().filter(|(_, report)| !(report.is_blocked && has_majority)) {
             if let Some(full) = volume.written().find(|volume| report.room_bytes.get(volume) == Some(&0)) {
-                return Err(full.refusal(node));
+                return Err(refusal(full, node));
             }
         }
         for node in replicas {
@@ -118,6 +118,11 @@ impl Rooms {
         }
         Ok(())
     }
+}
+
+/// Returns the message for producers if `volume` of `node` is full.
+fn refusal(volume: &Volume, node: NodeId) -> String {
+    format!("the {volume} of node {node} has only its reserve left; hint: delete a topic, or lower its limits")
 }
 
 #[derive(Debug)]
@@ -152,7 +157,7 @@ mod tests {
     fn fullest_replica_limits_the_appends_between_two_reports() {
         let rooms = rooms([(1_000, false), (1_000, false), (50, false)]);
         let taken = [(); 4].map(|()| rooms.take(&NODES, &Volume::Data, 10));
-        assert_eq!(taken, [Ok(()), Ok(()), Ok(()), Err(Volume::Data.refusal(NodeId(3)))]);
+        assert_eq!(taken, [Ok(()), Ok(()), Ok(()), Err(refusal(&Volume::Data, NodeId(3)))]);
         assert_eq!(rooms.take(&NODES[..2], &Volume::Data, 10), Ok(()), "node 3 has no replica of this partition");
         assert_eq!(rooms.take(&NODES, &Volume::Memory, 10), Ok(()));
         assert!(rooms.take(&NODES, &Volume::Directory("cold".to_owned()), 10).is_err(), "it needs the shared log");

@@ -12,9 +12,10 @@ use tiebeam_wire::NodeId;
 use crate::directories::Directories;
 use crate::hosted_partition::HostedPartition;
 use crate::local_settings::LocalSettings;
+use crate::memory::MemoryReplicas;
 use crate::node_topics::NodeTopics;
 use crate::partitions::Partitions;
-use crate::rooms::Rooms;
+use crate::rooms::{CoreStorage, Rooms};
 use crate::{compactor, fetch_service, retention, segments};
 
 /// The subsystem of topics. Every node serves their operations and pages; a core also holds partitions.
@@ -51,8 +52,17 @@ impl Subsystem for TopicHost {
         let (catalog, consumers) = (self.node.catalog().clone(), self.node.consumers.clone());
         let (layout, fetch) = (self.layout.clone(), self.fetch.clone());
         let (settings, rooms, directories) = (LocalSettings::default(), self.rooms.clone(), directories.clone());
-        let partitions =
-            Partitions { layout, replicas: replicas.clone(), catalog, consumers, fetch, settings, rooms, directories };
+        let partitions = Partitions {
+            layout,
+            replicas: replicas.clone(),
+            catalog,
+            consumers,
+            fetch,
+            settings,
+            rooms,
+            directories,
+            memory: MemoryReplicas::default(),
+        };
 
         let (me, Partitions { catalog, fetch, .. }) = (self.node.cluster.node(), partitions.clone());
         let retention = move || retention::enforce(me, catalog.clone(), fetch.clone());
@@ -62,9 +72,11 @@ impl Subsystem for TopicHost {
         let Partitions { settings, replicas, catalog, .. } = partitions.clone();
         let settings = move || settings.clone().follow(replicas.clone(), catalog.clone());
 
-        let (rooms, cluster, groups) =
-            (self.rooms.clone(), self.node.cluster.clone(), partitions.replicas.groups().clone());
-        let room = move || rooms.clone().follow(cluster.clone(), groups.clone());
+        let Partitions { rooms, replicas, directories, fetch, memory, catalog, .. } = partitions.clone();
+        let storage = CoreStorage { groups: replicas.groups().clone(), directories, partitions: fetch };
+        let cluster = self.node.cluster.clone();
+        let room = move || rooms.clone().follow(cluster.clone(), storage.clone());
+        let memory = move || memory.clone().renew_lost(replicas.groups().clone(), catalog.clone());
 
         // The partitions are in the node's replicas, not in these processes, so none needs another one.
         let topics = Subtree::new("topics", Strategy::OneForOne);
@@ -74,6 +86,7 @@ impl Subsystem for TopicHost {
             .subtree(&segment_tasks(me, &partitions))
             .child(try_task("partitions", move || partitions.clone().follow()))
             .child(task("settings", settings))
+            .child(task("memory", memory))
             .child(task("retention", retention))
             .child(task("compaction", compaction));
         tree.branch(Branch::Messaging).subtree(&topics);

@@ -26,6 +26,7 @@
 //! | a record exceeds a limit of the topic | `send` refuses it; the records before and after it are stored |
 //! | `Duplicate` | counts it and continues |
 //! | the partition or a disk is full | the same as without an answer, and `flush` fails meanwhile |
+//! | no answer, and the topic was deleted or has begun again | stops writing to the partition |
 //! | `Fenced` | stops writing to the partition: another process has its name |
 //! | `OutOfOrder`, `Invalid` | stops writing to the partition: continuing would hide that their states differ |
 
@@ -273,7 +274,7 @@ impl Producer {
         rules.set_settings(Arc::clone(&entry.settings));
         rules.known().has_cluster_time = true;
         let task =
-            tiebeam_world::spawn("topics.producer.settings", Arc::clone(rules).refresh(catalog, topic.to_owned()));
+            tiebeam_world::spawn("topics.producer.settings", Arc::clone(rules).refresh(catalog, entry.meta.clone()));
         refresh.get_or_init(|| task.into_guard());
         Ok(producer)
     }

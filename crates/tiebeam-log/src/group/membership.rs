@@ -85,12 +85,26 @@ impl From<Result<(), ChangeError>> for GroupReply {
     }
 }
 
+/// The prospects of an empty replica that waits for a leader to let it in.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[non_exhaustive]
+pub enum Rejoining {
+    /// Some replicas don't answer, and may have a majority with the others.
+    Unknown,
+    /// All replicas answer, and most of them have a log.
+    AllAnswer,
+    /// The replicas that may have a log are no majority.
+    NoMajority,
+}
+
 /// The answers of the other replicas about their logs.
 struct OtherLogs {
     /// How many replicas have an empty log.
     empty: usize,
     /// Whether any replica has entries.
     any_has_entries: bool,
+    /// How many replicas have answered.
+    answers: usize,
 }
 
 impl Replica {
@@ -205,7 +219,23 @@ impl Replica {
         OtherLogs {
             empty: answers.iter().filter(|has_log| !**has_log).count(),
             any_has_entries: answers.contains(&true),
+            answers: answers.len(),
         }
+    }
+
+    /// Asks the others whether this replica can rejoin; `None` if it takes part.
+    pub(crate) async fn rejoining(&self) -> Option<Rejoining> {
+        if self.takes_part() {
+            return None;
+        }
+        let (others, count) = (self.other_logs().await, self.others().len() + 1);
+        Some(if 2 * (others.empty + 1) >= count {
+            Rejoining::NoMajority
+        } else if others.answers + 1 == count {
+            Rejoining::AllAnswer
+        } else {
+            Rejoining::Unknown
+        })
     }
 
     /// Founds the group; returns whether it exists now.

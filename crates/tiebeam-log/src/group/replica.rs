@@ -22,6 +22,7 @@ use crate::config::{GroupConfig, Snapshots};
 use crate::group::batching::ProposalBatcher;
 use crate::group::error::{OpenError, ProposeError};
 use crate::group::quiesce::Quiescence;
+use crate::group::recovery::{Recovery, RecoveryTarget};
 use crate::group::status::{GroupStatus, Holders, Leadership, Term};
 use crate::heartbeats::PendingReads;
 use crate::message::{COMMAND_BYTES_MAX, Kind};
@@ -58,6 +59,7 @@ pub(crate) struct Parts {
     pub(crate) config: GroupConfig,
     pub(crate) wal: Arc<Wal>,
     pub(crate) snapshots: SnapshotStore,
+    pub(crate) recovery: Arc<Recovery>,
     pub(crate) transport: Arc<dyn Transport>,
     pub(crate) reads: Arc<PendingReads>,
     pub(crate) committed: Arc<Histogram>,
@@ -86,6 +88,7 @@ pub(crate) struct Replica {
     /// Whether its timers are stopped, because the group is idle.
     pub(super) quiescence: Quiescence,
     pub(super) proposal_batcher: ProposalBatcher,
+    pub(super) recovery_target: RecoveryTarget,
 }
 
 impl Replica {
@@ -107,12 +110,17 @@ impl Replica {
             may_campaign: AtomicBool::new(false),
             quiescence: Quiescence::default(),
             proposal_batcher: ProposalBatcher::default(),
+            recovery_target: RecoveryTarget::default(),
         });
         let mut tasks = vec![
             tiebeam_world::spawn("log.watch", Arc::clone(&replica).watch()).into_guard(),
             tiebeam_world::spawn("log.join", Arc::clone(&replica).join_group(has_led)).into_guard(),
             tiebeam_world::spawn("log.prefer_leader", Arc::clone(&replica).transfer_to_preferred_leader()).into_guard(),
         ];
+        if store.count() > 0 {
+            let recovery = Arc::clone(&replica).measure_recovery().boxed();
+            tasks.push(tiebeam_world::spawn("log.recovery", recovery).into_guard());
+        }
         if let Snapshots::Every(entries) = replica.parts.config.snapshots {
             tasks.push(tiebeam_world::spawn("log.compact", Arc::clone(&replica).compact(entries)).into_guard());
         }

@@ -56,6 +56,7 @@ impl Replica {
             }
             Kind::Append => {
                 let append: AppendEntriesRequest<RaftTypes> = decode_request(body)?;
+                self.set_recovery_target(append.leader_commit.map_or(0, |id| id.index() + 1));
                 // Heartbeats are accepted, so that this node doesn't become a candidate. Entries would wait in memory.
                 if !append.entries.is_empty()
                     && let Some(blocked) = self.parts.wal.blocked()

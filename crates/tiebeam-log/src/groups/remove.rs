@@ -1,9 +1,9 @@
 //! Removes the replicas of deleted groups from a node.
 
 use std::io;
-use std::sync::Arc;
 
 use futures::future::BoxFuture;
+use tiebeam_storage::Wal;
 use tiebeam_wire::GroupId;
 use tiebeam_world::write_lock;
 use tokio::sync::oneshot;
@@ -15,12 +15,6 @@ impl Groups {
     #[must_use]
     pub fn stored(&self) -> Vec<GroupId> {
         self.inner.wal.groups()
-    }
-
-    /// Returns the log that the groups share.
-    #[must_use]
-    pub fn wal(&self) -> &tiebeam_storage::Wal {
-        &self.inner.wal
     }
 
     /// Stops this node's replica of `group`, if it is open, and removes its log, snapshots and checkpoints from the
@@ -38,21 +32,30 @@ impl Groups {
                 replica.stop().await;
             }
             // Snapshots first: a log without its snapshots is still found by `stored`, and removed the next time.
-            let snapshots = self.inner.snapshots.clone();
+            let (wal, snapshots) = self.inner.storage(group);
             let removed = tiebeam_world::blocking(move || {
                 snapshots.checkpoints()?.remove(group)?;
                 snapshots.remove(group)
             })
             .await;
             removed.map_err(io::Error::other)?.map_err(io::Error::other)?;
-            let wal = Arc::clone(&self.inner.wal);
-            let (done, removed) = oneshot::channel();
-            // An error of `send` means that the caller has stopped waiting.
-            wal.group(group).remove(move |result| drop(done.send(result))).map_err(io::Error::other)?;
-            match removed.await {
-                Ok(result) => result.map_err(io::Error::other),
-                Err(_) => Err(io::Error::other("write-ahead log was closed before the group was removed")),
+            remove_log(&wal, group).await?;
+            if self.inner.memory.of(group).is_some() {
+                // The mark on the disk.
+                remove_log(&self.inner.wal, group).await?;
+                self.inner.memory.forget(group);
             }
+            Ok(())
         })
+    }
+}
+
+async fn remove_log(wal: &Wal, group: GroupId) -> io::Result<()> {
+    let (done, removed) = oneshot::channel();
+    // An error of `send` means that the caller has stopped waiting.
+    wal.group(group).remove(move |result| drop(done.send(result))).map_err(io::Error::other)?;
+    match removed.await {
+        Ok(result) => result.map_err(io::Error::other),
+        Err(_) => Err(io::Error::other("write-ahead log was closed before the group was removed")),
     }
 }

@@ -16,4 +16,5 @@ mod program;
 mod retention;
 mod shared_data;
 mod site;
+mod storage_choices;
 mod supervision;

@@ -8,19 +8,17 @@ pub(super) struct WriterMetrics {
     pub(super) syncs: Histogram,
     /// The number of bytes written, including record headers.
     pub(super) bytes: AtomicU64,
-    /// The size of the records of all entries that are not purged.
-    pub(super) needed_bytes: AtomicU64,
 }
 
 impl Default for WriterMetrics {
     fn default() -> Self {
-        Self { syncs: Histogram::seconds(), bytes: AtomicU64::new(0), needed_bytes: AtomicU64::new(0) }
+        Self { syncs: Histogram::seconds(), bytes: AtomicU64::new(0) }
     }
 }
 
 impl WriterMetrics {
     pub(super) fn measure(&self, scrape: &mut Scrape) {
-        let Self { syncs, bytes, .. } = self;
+        let Self { syncs, bytes } = self;
         let help = "Duration of a sync of the write-ahead log.";
         scrape.histogram("tiebeam_storage_sync_seconds", help, syncs);
         let help = "Bytes written to the write-ahead log.";

@@ -13,7 +13,7 @@ const FILES_OPEN_MAX: usize = 128;
 #[derive(Debug)]
 pub(crate) struct OpenFiles {
     dir: PathBuf,
-    pub(super) disk: Arc<dyn Disk>,
+    disk: Arc<dyn Disk>,
     open: Mutex<BTreeMap<u64, Arc<dyn DiskFile>>>,
 }
 

@@ -1,9 +1,10 @@
 use std::collections::BTreeMap;
 use std::fmt;
+use std::ops::Range;
 use std::sync::atomic::AtomicU64;
 use std::sync::{Arc, Mutex, MutexGuard};
 
-use tiebeam_wire::GroupId;
+use tiebeam_wire::{GroupId, Instant};
 use tiebeam_world::lock;
 
 use super::group::Group;
@@ -24,6 +25,8 @@ pub(crate) struct OpenLog {
     /// The number of the segment that is being written.
     pub(super) current_segment: AtomicU64,
     pub(super) writer_metrics: WriterMetrics,
+    /// When reading the segments began and ended.
+    pub(super) opening: Range<Instant>,
     /// Why the writer is waiting, if it is.
     pub(super) blocked: Mutex<Option<Blocked>>,
     /// Locks the directory against other processes and other logs. None after the log is closed.

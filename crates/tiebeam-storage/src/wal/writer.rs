@@ -100,7 +100,6 @@ impl Writer {
             groups.insert(id, GroupCheckpoint { purged: group.purged, last: group.last, slots: group.slots.clone() });
             shared.groups().insert(id, Arc::new(Group::recovered(id, group)));
         }
-        shared.writer_metrics.needed_bytes.store(usage.bytes, Ordering::Relaxed);
         Self {
             disk,
             dir,
@@ -138,7 +137,6 @@ impl Writer {
     fn process_batch(&mut self, batch: Vec<Write>) -> bool {
         let written = self.write(&batch).map(|locations| self.apply_batch(&batch, locations));
         let result = written.and_then(|()| self.replace_entries(&batch));
-        self.shared.writer_metrics.needed_bytes.store(self.usage.bytes, Ordering::Relaxed);
         let has_failed = self.stop_on_error(&result);
         complete_all(batch, &result);
         if has_failed {

@@ -2,6 +2,8 @@
 //!
 //! Each change is a transaction that fails if the entries that it read have changed. It starts again then.
 
+mod renewal;
+
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::Duration;

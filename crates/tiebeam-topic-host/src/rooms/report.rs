@@ -4,44 +4,22 @@ use std::collections::BTreeMap;
 
 use serde::{Deserialize, Serialize};
 use tiebeam_log::Groups;
-use tiebeam_wire::{NodeId, codec};
+use tiebeam_storage::disk::Space;
+use tiebeam_topics::fetch::FetchServer;
+use tiebeam_topics::partition::Partition;
+use tiebeam_wire::codec;
+
+use crate::directories::Directories;
+use crate::volume::Volume;
 
 /// Asks a core for its [`Report`], on the service of topics. No fetch request begins with this byte.
 pub(crate) const REPORT_REQUEST: &[u8] = &[VERSION];
 
 const VERSION: u8 = 0xf2;
 
-/// The most bytes of the shared log that count as batches which are still to be copied to segments. A longer log has
-/// entries of keys and workflows.
-const UNCOPIED_BYTES_MAX: u64 = 256 * 1024 * 1024;
-
-/// Where a node keeps records. The order of the variants is part of the format.
-#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
-pub(crate) enum Volume {
-    /// The data directory.
-    Data,
-    /// The memory for topics.
-    Memory,
-    /// The configured directory with this name.
-    Directory(String),
-}
-
-impl Volume {
-    /// Returns the volumes that an append to a partition on this one writes to.
-    pub(super) fn written(&self) -> impl Iterator<Item = &Self> {
-        [self].into_iter().chain(matches!(self, Self::Directory(_)).then_some(&Self::Data))
-    }
-
-    /// Returns the message for producers if this volume of `node` is full.
-    pub(super) fn refusal(&self, node: NodeId) -> String {
-        let what = match self {
-            Self::Data => "disk".to_owned(),
-            Self::Memory => "memory for topics".to_owned(),
-            Self::Directory(name) => format!("directory {name:?}"),
-        };
-        format!("the {what} of node {node} has only its reserve left; hint: delete a topic, or lower its limits")
-    }
-}
+/// The most bytes that count as batches which are still to be moved to segments. More wait only in a migration, which
+/// must not stop producers.
+const UNMOVED_BYTES_MAX: u64 = 256 * 1024 * 1024;
 
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub(super) struct Report {
@@ -51,14 +29,32 @@ pub(super) struct Report {
     pub(super) room_bytes: BTreeMap<Volume, u64>,
 }
 
+/// The storage of a core.
+#[derive(Clone)]
+pub(crate) struct CoreStorage {
+    pub(crate) groups: Groups,
+    pub(crate) directories: Directories,
+    pub(crate) partitions: FetchServer,
+}
+
 impl Report {
     /// Measures the volumes of this node. Blocks.
-    pub(super) fn measure(groups: &Groups) -> Self {
-        let wal = groups.wal();
+    pub(super) fn measure(CoreStorage { groups, directories, partitions }: &CoreStorage) -> Self {
         // The log shrinks only after its batches were copied, so the copies need room, too.
-        let uncopied = wal.needed_bytes().min(UNCOPIED_BYTES_MAX);
-        let data = wal.space().map(|space| (Volume::Data, space.spare_bytes().saturating_sub(uncopied)));
-        Self { is_blocked: wal.is_blocked(), room_bytes: data.into_iter().collect() }
+        let mut unmoved: BTreeMap<Volume, u64> = BTreeMap::new();
+        let waiting = |at: &Partition| at.unmoved().map(|batches| (Volume::of(&at.settings().get()), batches.bytes));
+        for (volume, bytes) in partitions.groups().iter().filter_map(|group| group.read(waiting)) {
+            *unmoved.entry(volume).or_default() += bytes;
+        }
+        let mut room_bytes = BTreeMap::new();
+        // Memory that no topic uses would only shorten the pauses between reports.
+        let is_used =
+            |(volume, space): &(Volume, Space)| *volume != Volume::Memory || space.free_bytes < space.total_bytes;
+        for (volume, space) in directories.spaces().filter(is_used) {
+            let copies = unmoved.get(&volume).map_or(0, |bytes| UNMOVED_BYTES_MAX.min(*bytes));
+            room_bytes.insert(volume, space.spare_bytes().saturating_sub(copies));
+        }
+        Self { is_blocked: groups.blocked().is_some(), room_bytes }
     }
 
     pub(super) fn encode(&self) -> Vec<u8> {

@@ -11,6 +11,7 @@ use crate::Offset;
 use crate::batch::Record;
 use crate::catalog::{PartitionMeta, TopicError, TopicMeta};
 use crate::fetch::FetchClient;
+use crate::settings::Storage;
 
 /// How long a replica may take to apply a record that its leader has acknowledged.
 const CATCH_UP_TIMEOUT: Duration = Duration::from_secs(5);
@@ -160,7 +161,9 @@ impl Topics {
             let available = cursor.0.iter().map(async |(partition, offset)| {
                 let extent = self.extent(partition_of(&meta, *partition)?).await;
                 let extent = extent.map_err(|reason| unavailable(topic, *partition, reason))?;
-                let from = extent.start.max(*offset);
+                // Such a cursor is from before a restart that has emptied the topic.
+                let is_outdated = *offset > extent.end && self.settings(topic).await?.storage == Storage::Memory;
+                let from = if is_outdated { extent.start } else { extent.start.max(*offset) };
                 if from >= extent.end {
                     return Ok(Fetched { partition: *partition, from, records: Vec::new() });
                 }

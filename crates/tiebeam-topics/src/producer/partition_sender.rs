@@ -322,6 +322,10 @@ impl Worker {
                 Ok(reply) => {
                     return decode_reply(&reply).map_err(|e| self.refused(format!("reply can't be decoded: {e}")));
                 }
+                Err(_) if self.context.rules.known().is_gone => {
+                    let reason = "its topic was deleted, or has lost its records in memory; hint: open a new producer";
+                    return Err(self.refused(reason.to_owned()));
+                }
                 Err(error) => {
                     tracing::warn!(%error, partition = self.partition, attempt, "no answer, sending again");
                     self.context.retries.fetch_add(1, Ordering::Relaxed);

@@ -8,7 +8,7 @@ use tiebeam_world::{ClusterClock, lock};
 
 use crate::TimestampLimits;
 use crate::batch::{BATCH_BYTES_MAX, Compression, PushError, Record, check_record};
-use crate::catalog::Catalog;
+use crate::catalog::{Catalog, TopicMeta};
 use crate::settings::TopicSettings;
 
 /// How often a producer looks at the settings of its topic.
@@ -34,6 +34,8 @@ pub(super) struct Known {
     pub(super) compression: Compression,
     /// Whether the producer runs on a node. The clock of another program may be wrong.
     pub(super) has_cluster_time: bool,
+    /// Whether the topic no longer has the producer's partitions, which therefore never answer.
+    pub(super) is_gone: bool,
 }
 
 impl Rules {
@@ -54,12 +56,15 @@ impl Rules {
     }
 
     /// Keeps the settings current. Never returns.
-    pub(super) async fn refresh(self: Arc<Self>, catalog: Arc<dyn Catalog>, topic: String) {
+    pub(super) async fn refresh(self: Arc<Self>, catalog: Arc<dyn Catalog>, topic: TopicMeta) {
         loop {
             tiebeam_world::sleep(REFRESH_INTERVAL).await;
             // The producer continues with the last settings while the catalog can't be read.
-            if let Ok(Some(settings)) = catalog.settings(&topic).await {
-                self.set_settings(settings);
+            let Ok(found) = catalog.entry(&topic.name).await else { continue };
+            let same = found.filter(|found| found.meta.partitions.first() == topic.partitions.first());
+            self.known().is_gone = same.is_none();
+            if let Some(entry) = same {
+                self.set_settings(Arc::clone(&entry.settings));
             }
         }
     }

@@ -9,8 +9,6 @@ pub(super) struct SegmentUsage {
     segments: BTreeMap<u64, Usage>,
     /// The segments without needed entries. The current segment may be among them and is kept.
     unneeded: BTreeSet<u64>,
-    /// The size of the records of all needed entries.
-    pub(super) bytes: u64,
 }
 
 /// The needed entries in a segment.
@@ -39,7 +37,6 @@ impl SegmentUsage {
         for location in locations {
             usage.entries += 1;
             usage.bytes += record_bytes(location);
-            self.bytes += record_bytes(location);
         }
         if usage.entries > 0 {
             self.unneeded.remove(&segment);
@@ -55,7 +52,6 @@ impl SegmentUsage {
                 .expect("a segment with entries that are needed is never dropped");
             usage.entries -= 1;
             usage.bytes -= record_bytes(&location);
-            self.bytes -= record_bytes(&location);
             if usage.entries == 0 {
                 self.unneeded.insert(location.segment);
             }
