@@ -21,7 +21,7 @@ use crate::problem::Problem;
 pub fn operations() -> Operations {
     let topics = Operations::default().with(list).with(describe).with(create).with(alter).with(delete);
     let topics = topics.with(settings::list).with(settings::alter);
-    topics.with(records::read).with(records::publish).merge(groups::operations())
+    topics.with(records::read).with(records::publish).with(records::publish_delayed).merge(groups::operations())
 }
 
 async fn list(call: Call, _: ListTopics) -> Result<Vec<TopicView>, Problem> {

@@ -49,8 +49,9 @@ pub use self::service::{InstanceView, NewInstance, ServiceView};
 pub use self::setting::{SettingVersion, SettingView, StoredSetting};
 pub use self::supervision::{SupervisedView, TreeLine, actor_tree};
 pub use self::topic::{
-    Data, Deleted, GroupPartitionView, GroupReset, GroupView, HeaderView, NewRecord, NewRecords, NewTopic,
-    RecordPosition, RecordView, RecordsPage, RetentionView, TopicChange, TopicDetails, TopicPartitionView, TopicView,
+    Data, DelayedRecords, Deleted, GroupPartitionView, GroupReset, GroupView, HeaderView, NewRecord, NewRecords,
+    NewTopic, RecordCount, RecordPosition, RecordView, RecordsPage, RetentionView, TopicChange, TopicDetails,
+    TopicPartitionView, TopicView,
 };
 pub use self::topic_settings::{TopicOptions, TopicPreset, TopicSettingView};
 pub use self::upgrade::{NodeVersionView, StateChecksum, UpgradeView};

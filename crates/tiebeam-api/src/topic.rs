@@ -178,6 +178,23 @@ pub struct NewRecords {
     pub records: Vec<NewRecord>,
 }
 
+/// Records that enter their topic after a delay.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+#[serde(deny_unknown_fields)]
+pub struct DelayedRecords {
+    /// The delay in milliseconds; at most 366 days.
+    pub delay_ms: u64,
+    /// The records.
+    pub records: Vec<NewRecord>,
+}
+
+/// How many records a request has scheduled.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+pub struct RecordCount {
+    /// The number of records.
+    pub records: u64,
+}
+
 /// A consumer group of a topic, with its progress.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct GroupView {

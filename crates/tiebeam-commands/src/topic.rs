@@ -26,7 +26,7 @@ use crate::output::{Output, show, stdout};
 pub enum TopicCommands {
     /// Create and delete topics, write records to them and read them.
     Topic(TopicArgs),
-    /// Show, reset and delete the offsets of consumer groups.
+    /// Show, reset and delete the offsets of consumer groups, and send their dead letters again.
     Group(GroupArgs),
 }
 

@@ -45,6 +45,11 @@ impl Consumers {
         self.state().partitions.values().cloned().collect()
     }
 
+    /// Returns the partitions of the topics whose name satisfies `is_wanted`.
+    pub(crate) fn partitions_where(&self, is_wanted: impl Fn(&str) -> bool) -> Vec<HostedPartition> {
+        self.state().partitions.values().filter(|partition| is_wanted(&partition.name.topic)).cloned().collect()
+    }
+
     /// Starts a consumer beside the partitions of its topic. [`add_partition`](Self::add_partition) starts it beside
     /// later ones.
     pub(crate) async fn add(&self, spec: ConsumerSpec) -> Result<(), ChildError> {

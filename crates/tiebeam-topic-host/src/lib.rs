@@ -13,6 +13,7 @@ mod catalog;
 mod compactor;
 mod consumers;
 mod coordinator;
+mod delays;
 mod directories;
 mod fetch_service;
 mod flow_metrics;

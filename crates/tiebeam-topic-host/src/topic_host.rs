@@ -16,7 +16,7 @@ use crate::memory::MemoryReplicas;
 use crate::node_topics::NodeTopics;
 use crate::partitions::Partitions;
 use crate::rooms::{CoreStorage, Rooms};
-use crate::{compactor, fetch_service, retention, segments};
+use crate::{compactor, delays, fetch_service, retention, segments};
 
 /// The subsystem of topics. Every node serves their operations and pages; a core also holds partitions.
 #[derive(Debug)]
@@ -78,6 +78,8 @@ impl Subsystem for TopicHost {
         let room = move || rooms.clone().follow(cluster.clone(), storage.clone());
         let memory = move || memory.clone().renew_lost(replicas.groups().clone(), catalog.clone());
 
+        let node = self.node.clone();
+
         // The partitions are in the node's replicas, not in these processes, so none needs another one.
         let topics = Subtree::new("topics", Strategy::OneForOne);
         topics
@@ -87,6 +89,7 @@ impl Subsystem for TopicHost {
             .child(try_task("partitions", move || partitions.clone().follow()))
             .child(task("settings", settings))
             .child(task("memory", memory))
+            .child(task("delays", move || delays::release(node.clone())))
             .child(task("retention", retention))
             .child(task("compaction", compaction));
         tree.branch(Branch::Messaging).subtree(&topics);
@@ -96,6 +99,7 @@ impl Subsystem for TopicHost {
         self.node.topics().measure(scrape);
         self.rooms.measure(self.node.cluster.node(), scrape);
         self.node.flows.measure(scrape);
+        delays::measure(self.led(), scrape);
         let rows = self.led().map(|partition| {
             let labels = [partition.name.topic.to_string(), partition.name.partition.to_string()];
             (labels, partition.group.read(|state| state.extent().bytes))

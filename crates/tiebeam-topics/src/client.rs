@@ -16,6 +16,7 @@ use std::sync::{Arc, Mutex};
 
 use tiebeam_log::Client;
 use tiebeam_metrics::Scrape;
+use tiebeam_resilience::BreakerConfig;
 
 pub use self::cursor::{Cursor, InvalidStart, Start};
 pub use self::groups::{GroupError, GroupOffset, GroupStatus};
@@ -33,6 +34,8 @@ use crate::producer::Producer;
 #[derive(Clone)]
 pub struct Topics {
     pub(crate) inner: Arc<Inner>,
+    /// The circuit breaker of the groups that are joined through this value.
+    pub(crate) breaker: Option<BreakerConfig>,
 }
 
 pub(crate) struct Inner {
@@ -41,6 +44,8 @@ pub(crate) struct Inner {
     admin: Arc<dyn TopicAdmin>,
     pub(crate) coordinator: Arc<dyn Coordinator>,
     producer_name: String,
+    /// Whether publishing waits for room and for leaders; see [`Topics::patient`].
+    is_patient: bool,
     /// One producer for each topic that was published to.
     producers: Mutex<HashMap<String, Producer>>,
     pub(crate) counters: Counters,
@@ -67,8 +72,26 @@ impl Topics {
         producer_name: String,
     ) -> Self {
         let (producers, counters) = (Mutex::default(), Counters::default());
-        let inner = Inner { client, transport, admin, coordinator, producer_name, producers, counters };
-        Self { inner: Arc::new(inner) }
+        let inner =
+            Inner { client, transport, admin, coordinator, producer_name, is_patient: false, producers, counters };
+        Self { inner: Arc::new(inner), breaker: None }
+    }
+
+    /// Makes a client with producers of its own, which wait while a partition is full or has no leader. A caller that
+    /// got an error instead would have to publish again, and so repeat the records that other partitions have taken.
+    pub(crate) fn patient(&self, producer_name: String) -> Self {
+        let Inner { client, transport, admin, coordinator, .. } = &*self.inner;
+        let inner = Inner {
+            client: client.clone(),
+            transport: Arc::clone(transport),
+            admin: Arc::clone(admin),
+            coordinator: Arc::clone(coordinator),
+            producer_name,
+            is_patient: true,
+            producers: Mutex::default(),
+            counters: Counters::default(),
+        };
+        Self { inner: Arc::new(inner), breaker: None }
     }
 
     /// Returns all topics in the order of their names.
@@ -117,14 +140,16 @@ impl Topics {
         self.inner.admin.add_partitions(topic, partitions).await
     }
 
-    /// Deletes a topic with all its records and the offsets of its consumers. When this succeeds, no node
-    /// acknowledges records for it any longer.
+    /// Deletes a topic with all its records, delayed ones included, and the offsets of its consumers. When this
+    /// succeeds, no node acknowledges records for it any longer.
     ///
     /// # Errors
     /// [`TopicError`]. [`TopicError::Unavailable`] also if the topic is deleted, but most replicas of one of its
     /// partitions haven't confirmed that.
     pub async fn delete(&self, topic: &str) -> Result<(), TopicError> {
-        self.inner.admin.delete(topic).await
+        let deleted = self.inner.admin.delete(topic).await;
+        // Also after an error: the topic may be gone, by this call or by an interrupted one.
+        deleted.and(self.delete_queues(topic).await)
     }
 
     /// Looks a topic up. The result may be a few seconds old.

@@ -14,11 +14,15 @@
 //! - Records with equal keys are handled in order, retries included. Records without a key have no order among
 //!   themselves once [`ConsumeOptions::concurrency`] is more than 1, or one of them failed.
 //! - A record that fails waits for its retry while others go on; then it goes to the dead-letter topic of the group.
+//!   After a [`PermanentError`] it goes there at once. [`Topics::redrive`] sends it to the group again.
+//! - While a member's circuit breaker is open, it handles no records; see [`Topics::with_breaker`].
 //! - When a partition moves to another member, the old one takes no new records, finishes those in progress, commits,
 //!   and only then releases the partition.
 //!
 //! The number of attempts is only in memory, so it starts from 0 with another member.
 
+mod attempt;
+mod breaker;
 mod context;
 mod coordinator;
 mod dead_letter;
@@ -26,6 +30,9 @@ mod delivery;
 mod growth;
 mod member;
 mod options;
+mod permanent_error;
+mod redrive;
+mod source;
 mod window;
 mod worker;
 
@@ -33,9 +40,11 @@ use std::future::Future;
 use std::sync::Arc;
 
 use futures::FutureExt;
+pub use tiebeam_resilience::BreakerConfig;
 use tiebeam_world::Task;
 use tokio::sync::watch;
 
+use self::breaker::GroupBreaker;
 use self::context::Context;
 pub use self::coordinator::{AnnouncedMember, Assignment, Coordinator, JoinError, Member};
 pub use self::dead_letter::{
@@ -45,6 +54,7 @@ pub use self::dead_letter::{
 pub use self::delivery::Delivery;
 use self::delivery::Handler;
 pub use self::options::{ConsumeOptions, GroupStart};
+pub use self::permanent_error::PermanentError;
 use crate::Topics;
 use crate::catalog::{TOPIC_NAME_BYTES_MAX, TopicError};
 use crate::consumer::ProcessError;
@@ -68,6 +78,9 @@ pub enum ConsumeError {
          hint: set ConsumeOptions::dead_letter_topic"
     )]
     DeadLetterName(String),
+    /// A setting of the circuit breaker is out of range.
+    #[error("circuit breaker is not valid: {0}")]
+    Breaker(&'static str),
     /// The group's members can't be reached. Trying again can help.
     #[error("group {group} can't be joined")]
     Join {
@@ -120,6 +133,16 @@ impl Drop for Consumption {
 }
 
 impl Topics {
+    /// Returns a clone that gives each member that it starts a circuit breaker of its own, for all its partitions.
+    ///
+    /// While the breaker is open, the member neither fetches nor handles records. After [`BreakerConfig::open`] it
+    /// tries single records as probes. Only a failure with a closed breaker uses up one of a record's attempts, so an
+    /// outage doesn't fill the dead letters. A [`PermanentError`] doesn't count as a failure for the breaker.
+    #[must_use]
+    pub fn with_breaker(&self, config: BreakerConfig) -> Self {
+        Self { breaker: Some(config), ..self.clone() }
+    }
+
     /// Joins `group` and calls `handler` for the records of `topic`, for one at a time in each partition.
     ///
     /// Members of one group share the topic's partitions; each group gets every record. A record counts as handled when
@@ -171,12 +194,17 @@ impl Topics {
         }
         let topic = self.find(topic).await?;
         let partitions = topic.partitions.len() as u32;
+        let counters = self.inner.counters.group(&topic.name, group);
+        let breaker = self.breaker.map(|config| GroupBreaker::new(&topic.name, group, config, Arc::clone(&counters)));
+        let breaker = breaker.transpose().map_err(ConsumeError::Breaker)?.map(Arc::new);
         let joined = self.inner.coordinator.join(&topic.name, group, partitions).await;
         let member = joined.map_err(|source| ConsumeError::Join { group: group.to_owned(), source })?;
         let handler: Handler = Arc::new(move |delivery| handler(delivery).boxed());
         let worker = Context {
             topics: self.clone(),
-            counters: self.inner.counters.group(&topic.name, group),
+            clock: self.inner.client.clock(),
+            counters,
+            breaker,
             topic: topic.name,
             group: group.to_owned(),
             dead_letters,

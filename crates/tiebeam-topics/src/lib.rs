@@ -13,6 +13,8 @@
 //!   and its offset together.
 //! - [`group`] shares the partitions of a topic among programs, and moves records that can't be handled to a
 //!   dead-letter topic.
+//! - [`delay`] keeps delayed records until they are due.
+//! - [`TypedTopic`] publishes and consumes values of one type.
 //! - [`compaction`] deletes records that a later one with the same key replaces.
 //! - [`catalog::Catalog`] is the interface to the list of topics, which the embedding node stores.
 //!
@@ -33,6 +35,7 @@ pub mod catalog;
 mod client;
 pub mod compaction;
 pub mod consumer;
+pub mod delay;
 mod deprecated;
 pub mod fetch;
 pub mod group;
@@ -44,6 +47,7 @@ pub mod producer;
 pub mod segments;
 pub mod settings;
 mod timestamps;
+mod typed;
 
 pub use client::{
     CommitError, Cursor, GroupError, GroupOffset, GroupStatus, InvalidStart, Page, PartitionStatus, PublishError,
@@ -53,3 +57,4 @@ pub use offset::{Offset, Position};
 pub use partitioner::partition_of;
 #[doc(hidden)]
 pub use timestamps::TimestampLimits;
+pub use typed::{Publication, TypedTopic};

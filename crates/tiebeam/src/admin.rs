@@ -24,10 +24,11 @@ pub mod operations {
         GetOpenapi, GetTopic, GetTopicSettings, GetUpgrade, GetWorkflow, GetWorkflowAnswer, GetWorkflowHistory,
         GetWorkflowSummary, GetWorkflowTrends, GrantLease, InspectActor, ListActors, ListAuditEntries, ListCrashes,
         ListDeadLetters, ListDefinitions, ListGroups, ListInstances, ListKeys, ListPipelines, ListServices,
-        ListSettingVersions, ListSupervised, ListTopicGroups, ListTopics, ListWorkflows, PublishRecords, PutKey,
-        ReadRecords, RegisterInstance, RemoveDefinition, RemoveNode, RemoveSchema, RemoveSetting, RenewInstance,
-        RenewLease, ResetGroup, ResolveWorkflow, RetryWorkflow, RevokeLease, RollBackSetting, RunTransaction,
-        SetSchema, SetSetting, SignalWorkflow, StartChaos, StartWorkflow, StepDown, StopChaos, TraceActor, WatchKeys,
+        ListSettingVersions, ListSupervised, ListTopicGroups, ListTopics, ListWorkflows, PublishDelayedRecords,
+        PublishRecords, PutKey, ReadRecords, RedriveGroup, RegisterInstance, RemoveDefinition, RemoveNode,
+        RemoveSchema, RemoveSetting, RenewInstance, RenewLease, ResetGroup, ResolveWorkflow, RetryWorkflow,
+        RevokeLease, RollBackSetting, RunTransaction, SetSchema, SetSetting, SignalWorkflow, StartChaos, StartWorkflow,
+        StepDown, StopChaos, TraceActor, WatchKeys,
     };
 }
 
@@ -37,14 +38,14 @@ pub mod api {
     pub use tiebeam_admin_client::api::{
         ActorControl, ActorDetail, ActorEvent, ActorRank, ActorState, ActorTies, ActorView, AnswerView, AuditEntry,
         BulkAction, BulkView, ChaosCounts, ChaosLevel, ChaosNodeView, ChaosRun, ChaosView, ChildView, ClusterView,
-        ConsumerStatus, CrashView, Data, DefinitionView, Deleted, DeployedView, DryRunView, DurationPercentiles,
-        ExportFormat, ExportedWorkflow, GroupPartitionView, GroupReset, GroupStatus, GroupView, HeaderView, Health,
-        InstanceView, KeyPage, KeyView, LeaseView, MemberView, NewInstance, NewRecord, NewRecords, NewTopic,
-        NodeStatus, NodeVersionView, ParseChaosLevelError, PartitionStatus, PipelineView, PlaceView, ProblemDetails,
-        RecordPosition, RecordView, RecordsPage, RefusedInstanceView, RetentionView, RevisionView, ServiceView,
-        SettingVersion, SettingView, StageView, StartedView, StateChecksum, StoredSetting, SupervisedView, TopicChange,
-        TopicDetails, TopicOptions, TopicPartitionView, TopicPreset, TopicSettingView, TopicView, Transaction,
-        TransactionCondition, TransactionOperation, TransactionResult, TrendBucket, UpgradeView, WorkflowCounts,
-        WorkflowEvent, WorkflowPartition, WorkflowSummary, WorkflowTrends, WorkflowView,
+        ConsumerStatus, CrashView, Data, DefinitionView, DelayedRecords, Deleted, DeployedView, DryRunView,
+        DurationPercentiles, ExportFormat, ExportedWorkflow, GroupPartitionView, GroupReset, GroupStatus, GroupView,
+        HeaderView, Health, InstanceView, KeyPage, KeyView, LeaseView, MemberView, NewInstance, NewRecord, NewRecords,
+        NewTopic, NodeStatus, NodeVersionView, ParseChaosLevelError, PartitionStatus, PipelineView, PlaceView,
+        ProblemDetails, RecordCount, RecordPosition, RecordView, RecordsPage, RefusedInstanceView, RetentionView,
+        RevisionView, ServiceView, SettingVersion, SettingView, StageView, StartedView, StateChecksum, StoredSetting,
+        SupervisedView, TopicChange, TopicDetails, TopicOptions, TopicPartitionView, TopicPreset, TopicSettingView,
+        TopicView, Transaction, TransactionCondition, TransactionOperation, TransactionResult, TrendBucket,
+        UpgradeView, WorkflowCounts, WorkflowEvent, WorkflowPartition, WorkflowSummary, WorkflowTrends, WorkflowView,
     };
 }

@@ -31,8 +31,11 @@ pub use tiebeam_node::topics::catalog::{
 #[doc(inline)]
 pub use tiebeam_node::topics::consumer::{BoxProcessor, ConsumerSpec, ProcessError, Processor, TopicPartition};
 #[doc(inline)]
+pub use tiebeam_node::topics::delay::{DELAY_MAX, delay_topic};
+#[doc(inline)]
 pub use tiebeam_node::topics::group::{
-    ConsumeError, ConsumeOptions, Consumption, Delivery, GroupStart, JoinError, dead_letter_topic,
+    BreakerConfig, ConsumeError, ConsumeOptions, Consumption, Delivery, GroupStart, JoinError, PermanentError,
+    dead_letter_topic,
 };
 #[doc(inline)]
 pub use tiebeam_node::topics::partition::Extent;
@@ -43,6 +46,6 @@ pub use tiebeam_node::topics::settings::{
 };
 #[doc(inline)]
 pub use tiebeam_node::topics::{
-    Cursor, GroupError, GroupOffset, GroupStatus, Offset, Page, PartitionStatus, Position, PublishError, ReadError,
-    ReadOptions, Start, TopicStatus, Topics, producer,
+    Cursor, GroupError, GroupOffset, GroupStatus, Offset, Page, PartitionStatus, Position, Publication, PublishError,
+    ReadError, ReadOptions, Start, TopicStatus, Topics, TypedTopic, producer,
 };

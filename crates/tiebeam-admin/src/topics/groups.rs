@@ -2,8 +2,8 @@
 
 use axum::http::StatusCode;
 use futures::future::try_join_all;
-use tiebeam_api::operations::{DeleteGroup, GetGroup, ListGroups, ListTopicGroups, ResetGroup};
-use tiebeam_api::{Deleted, GroupPartitionView, GroupView};
+use tiebeam_api::operations::{DeleteGroup, GetGroup, ListGroups, ListTopicGroups, RedriveGroup, ResetGroup};
+use tiebeam_api::{Deleted, GroupPartitionView, GroupView, RecordCount};
 use tiebeam_topics::{GroupError, GroupStatus, ReadError, Start};
 use tiebeam_world::error_chain;
 
@@ -13,7 +13,7 @@ use crate::operation_set::Operations;
 use crate::problem::Problem;
 
 pub(super) fn operations() -> Operations {
-    Operations::default().with(all).with(list).with(describe).with(reset).with(delete)
+    Operations::default().with(all).with(list).with(describe).with(reset).with(redrive).with(delete)
 }
 
 async fn all(call: Call, _: ListGroups) -> Result<Vec<GroupView>, Problem> {
@@ -34,6 +34,11 @@ async fn reset(call: Call, ResetGroup { topic, group, position, .. }: ResetGroup
     let start: Start =
         position.to.parse().map_err(|error| Problem::invalid(format!("position is not valid: {error}")))?;
     Ok(view(call.source().topics().reset_group(&topic, &group, start, position.partition).await?))
+}
+
+async fn redrive(call: Call, request: RedriveGroup) -> Result<RecordCount, Problem> {
+    let RedriveGroup { topic, group, dead_letter_topic, .. } = request;
+    Ok(RecordCount { records: call.source().topics().redrive(&topic, &group, dead_letter_topic.as_deref()).await? })
 }
 
 async fn delete(call: Call, DeleteGroup { topic, group, .. }: DeleteGroup) -> Result<Deleted, Problem> {

@@ -4,8 +4,8 @@ use std::time::Duration;
 
 use axum::body::Bytes;
 use axum::http::StatusCode;
-use tiebeam_api::operations::{PublishRecords, ReadRecords};
-use tiebeam_api::{Data, HeaderView, NewRecord, RecordPosition, RecordView, RecordsPage};
+use tiebeam_api::operations::{PublishDelayedRecords, PublishRecords, ReadRecords};
+use tiebeam_api::{Data, DelayedRecords, HeaderView, NewRecord, RecordCount, RecordPosition, RecordView, RecordsPage};
 use tiebeam_topics::batch::{Header, Record};
 use tiebeam_topics::{Page, PublishError, ReadError, ReadOptions, Start};
 use tiebeam_world::error_chain;
@@ -39,7 +39,19 @@ pub(super) async fn read(call: Call, request: ReadRecords) -> Result<RecordsPage
 }
 
 pub(super) async fn publish(call: Call, request: PublishRecords) -> Result<Vec<RecordPosition>, Problem> {
-    let records = request.records.records;
+    let records = read_records(request.records.records)?;
+    let positions = call.source().topics().publish_all(&request.topic, records).await?;
+    Ok(positions.into_iter().map(|at| RecordPosition { partition: at.partition, offset: at.offset.get() }).collect())
+}
+
+pub(super) async fn publish_delayed(call: Call, request: PublishDelayedRecords) -> Result<RecordCount, Problem> {
+    let DelayedRecords { delay_ms, records } = request.records;
+    let (count, records) = (RecordCount { records: records.len() as u64 }, read_records(records)?);
+    call.source().topics().publish_all_delayed(&request.topic, records, Duration::from_millis(delay_ms)).await?;
+    Ok(count)
+}
+
+fn read_records(records: Vec<NewRecord>) -> Result<Vec<(Option<u32>, Record)>, Problem> {
     if records.len() > RECORDS_MAX {
         let reason = format!("{} records are too many for one request, the limit is {RECORDS_MAX}", records.len());
         return Err(Problem::invalid(reason));
@@ -48,9 +60,7 @@ pub(super) async fn publish(call: Call, request: PublishRecords) -> Result<Vec<R
         read_record(record)
             .map_err(|hex| format!("record {number} has {hex:?}, which is not an even number of hexadecimal digits"))
     });
-    let records = records.collect::<Result<Vec<_>, _>>().map_err(Problem::invalid)?;
-    let positions = call.source().topics().publish_all(&request.topic, records).await?;
-    Ok(positions.into_iter().map(|at| RecordPosition { partition: at.partition, offset: at.offset.get() }).collect())
+    records.collect::<Result<_, _>>().map_err(Problem::invalid)
 }
 
 impl From<ReadError> for Problem {
@@ -68,7 +78,10 @@ impl From<PublishError> for Problem {
     fn from(error: PublishError) -> Self {
         let status = match &error {
             PublishError::Topic(error) => status_of(error),
-            PublishError::Record { .. } | PublishError::Partition { .. } => StatusCode::BAD_REQUEST,
+            PublishError::Record { .. } | PublishError::Partition { .. } | PublishError::Delay(_) => {
+                StatusCode::BAD_REQUEST
+            }
+            PublishError::Upgrade(_) => StatusCode::CONFLICT,
             PublishError::Full { .. } => StatusCode::INSUFFICIENT_STORAGE,
             _ => StatusCode::SERVICE_UNAVAILABLE,
         };

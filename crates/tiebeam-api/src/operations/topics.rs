@@ -2,8 +2,8 @@ use std::collections::BTreeMap;
 
 use crate::operation::format::Json;
 use crate::{
-    Deleted, GroupReset, GroupView, NewRecords, RecordPosition, RecordsPage, TopicChange, TopicDetails, TopicOptions,
-    TopicPreset, TopicSettingView, TopicView,
+    DelayedRecords, Deleted, GroupReset, GroupView, NewRecords, RecordCount, RecordPosition, RecordsPage, TopicChange,
+    TopicDetails, TopicOptions, TopicPreset, TopicSettingView, TopicView,
 };
 
 crate::operations! {
@@ -117,6 +117,20 @@ crate::operations! {
         }
     }
 
+    /// Publishes records that enter the topic after a delay. Returns once they are on the disks of a majority.
+    PublishDelayedRecords: POST "/api/topics/{topic}/delayed-records" -> Json<RecordCount> {
+        role: Operator,
+        audit: Remote,
+        path {
+            /// The name of the topic.
+            topic: String,
+        }
+        body {
+            /// The delay, and up to 10,000 records.
+            records: DelayedRecords as Json,
+        }
+    }
+
     /// Lists the consumer groups of all topics.
     ListGroups: GET "/api/groups" -> Json<Vec<GroupView>> {
         role: Viewer,
@@ -154,6 +168,21 @@ crate::operations! {
         body {
             /// Where the group continues.
             position: GroupReset as Json,
+        }
+    }
+
+    /// Sends the dead letters of a consumer group to that group again, and returns how many wait for it.
+    RedriveGroup: POST "/api/topics/{topic}/groups/{group}/redrive" -> Json<RecordCount> {
+        role: Operator,
+        path {
+            /// The name of the topic.
+            topic: String,
+            /// The name of the group.
+            group: String,
+        }
+        optional {
+            /// The group's dead-letter topic, if it isn't `TOPIC.GROUP.dead-letter`.
+            dead_letter_topic: String,
         }
     }
 

@@ -8,7 +8,7 @@ use tiebeam_node::wire::Role;
 use crate::site::{EXE, NodeFile, Process, Site};
 
 /// Runs `tiebeam topic` against a node with this standard input; returns its status and all that it wrote.
-fn topic_with(file: &NodeFile, arguments: &[&str], input: &[u8]) -> (i32, String) {
+pub(crate) fn topic_with(file: &NodeFile, arguments: &[&str], input: &[u8]) -> (i32, String) {
     let mut command = Command::new(EXE);
     command.arg("topic").args(arguments).env("TIEBEAM_NODE", file.http.to_string());
     let mut child = command.stdin(Stdio::piped()).stdout(Stdio::piped()).stderr(Stdio::piped()).spawn().unwrap();

@@ -4,7 +4,7 @@ use std::io::Write;
 
 use anyhow::Result;
 use clap::Subcommand;
-use tiebeam_api::operations::{DeleteGroup, GetGroup, ListGroups, ListTopicGroups, ResetGroup};
+use tiebeam_api::operations::{DeleteGroup, GetGroup, ListGroups, ListTopicGroups, RedriveGroup, ResetGroup};
 use tiebeam_api::{GroupPartitionView, GroupReset, GroupView};
 
 use crate::http;
@@ -45,6 +45,15 @@ enum GroupCommand {
         #[arg(long)]
         partition: Option<u32>,
     },
+    /// Send the dead letters of a group to that group again. No other group gets them.
+    #[command(after_help = "Example: tiebeam group redrive orders billing")]
+    Redrive {
+        topic: String,
+        group: String,
+        /// The group's dead-letter topic, if it isn't TOPIC.GROUP.dead-letter.
+        #[arg(long)]
+        dead_letter_topic: Option<String>,
+    },
     /// Delete a group and its offsets. It must have no members.
     #[command(after_help = "Example: tiebeam group delete orders billing")]
     Delete { topic: String, group: String },
@@ -66,6 +75,15 @@ pub(super) fn run(args: Args) -> Result<()> {
         GroupCommand::Describe { topic, group } => describe(output, &node.send(GetGroup::new(topic, group))?),
         GroupCommand::Reset { topic, group, to, partition } => {
             describe(output, &node.send(ResetGroup::new(topic, group, GroupReset { to, partition }))?)
+        }
+        GroupCommand::Redrive { topic, group, dead_letter_topic } => {
+            let mut request = RedriveGroup::new(&topic, &group);
+            request.dead_letter_topic = dead_letter_topic;
+            let count = node.send(request)?;
+            Ok(match output {
+                Output::Json => writeln!(stdout(), "{}", serde_json::to_string(&count)?),
+                Output::Table => writeln!(stdout(), "{} dead letters are sent to group {group} again", count.records),
+            }?)
         }
         GroupCommand::Delete { topic, group } => {
             node.send(DeleteGroup::new(&topic, &group))?;

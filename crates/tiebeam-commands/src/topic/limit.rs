@@ -23,10 +23,7 @@ pub(super) struct Limits {
     #[arg(long, value_parser = |text: &str| read(text, &BYTES, "size; expected a number with a unit, such as 10GB"))]
     max_bytes: Option<u64>,
     /// Age beyond which records are removed: a number with s, m, h or d.
-    #[arg(
-        long,
-        value_parser = |text: &str| read(text, &MILLISECONDS, "duration; expected a number with a unit, such as 7d")
-    )]
+    #[arg(long, value_parser = duration_ms)]
     max_age: Option<u64>,
     /// Keep only the last record of each key, within the limits.
     #[arg(long)]
@@ -46,6 +43,11 @@ pub(super) fn without_unit(name: &str, value: &str) -> Option<u64> {
         "ms" => read(value, &MILLISECONDS, "duration").ok(),
         _ => None,
     }
+}
+
+/// Reads a duration with a unit, in milliseconds.
+pub(super) fn duration_ms(text: &str) -> Result<u64, String> {
+    read(text, &MILLISECONDS, "duration; expected a number with a unit, such as 7d")
 }
 
 /// Reads a number with one of these units.

@@ -4,8 +4,8 @@ use std::io::Write;
 use std::sync::mpsc::{Receiver, sync_channel};
 
 use anyhow::{Context, Result, bail};
-use tiebeam_api::operations::PublishRecords;
-use tiebeam_api::{Data, HeaderView, NewRecord, NewRecords};
+use tiebeam_api::operations::{PublishDelayedRecords, PublishRecords};
+use tiebeam_api::{Data, DelayedRecords, HeaderView, NewRecord, NewRecords};
 
 use super::lines::{Format, read_lines};
 use crate::http::Node;
@@ -35,6 +35,9 @@ pub(super) struct Args {
     /// The partition that gets all records; without it that of their key, or without a key each in turn.
     #[arg(long)]
     partition: Option<u32>,
+    /// Let the records enter the topic only after this time: a number with ms, s, m, h or d.
+    #[arg(long, value_parser = super::limit::duration_ms)]
+    delay: Option<u64>,
     /// Keep every byte but the line feeds. Without it, a byte-order mark, a CR before a line feed and empty lines at the
     /// end are dropped, and UTF-16 becomes UTF-8.
     #[arg(long)]
@@ -53,13 +56,12 @@ impl Node {
             let (records, error) = next_batch(&lines, &mut left, args, written);
             if !records.is_empty() {
                 let before = || format!("lines from {} on are not acknowledged", written + 1);
-                let answer = self.send(PublishRecords::new(&args.topic, NewRecords { records }));
-                let positions = if written == 0 { answer } else { answer.with_context(before) }?;
-                written += positions.len();
+                let count = records.len();
+                let answer = self.publish(args, records);
+                let answers = if written == 0 { answer } else { answer.with_context(before) }?;
+                written += count;
                 if output == Output::Json {
-                    positions.iter().try_for_each(|at| {
-                        writeln!(out, "{}", serde_json::to_string(at)?).map_err(anyhow::Error::from)
-                    })?;
+                    answers.iter().try_for_each(|answer| writeln!(out, "{answer}"))?;
                 }
             } else if error.is_none() {
                 break;
@@ -69,9 +71,20 @@ impl Node {
             }
         }
         if output == Output::Table {
-            writeln!(out, "{written} records written to {}", args.topic)?;
+            let done = if args.delay.is_some() { "scheduled for" } else { "written to" };
+            writeln!(out, "{written} records {done} {}", args.topic)?;
         }
         Ok(())
+    }
+
+    /// Returns lines of JSON: the position of each record, or the number of delayed ones, which have none yet.
+    fn publish(&self, args: &Args, records: Vec<NewRecord>) -> Result<Vec<String>> {
+        let Some(delay_ms) = args.delay else {
+            let positions = self.send(PublishRecords::new(&args.topic, NewRecords { records }))?;
+            return Ok(positions.iter().map(serde_json::to_string).collect::<Result<_, _>>()?);
+        };
+        let count = self.send(PublishDelayedRecords::new(&args.topic, DelayedRecords { delay_ms, records }))?;
+        Ok(vec![serde_json::to_string(&count)?])
     }
 }
 

@@ -222,7 +222,7 @@ impl Topics {
         }
     }
 
-    async fn propose_group_change(
+    pub(crate) async fn propose_group_change(
         &self,
         meta: &TopicMeta,
         partition: u32,

@@ -3,16 +3,21 @@ use std::time::Duration;
 
 use futures::future::BoxFuture;
 use futures::future::try_join_all;
+use tiebeam_wire::UpgradeNeeded;
 use tiebeam_world::lock;
 
 use super::Topics;
 use crate::batch::{LARGE_BATCH_BYTES_MAX, PushError, Record, check_record};
 use crate::catalog::{TopicEntry, TopicError, TopicMeta};
+use crate::delay::DELAY_MAX;
 use crate::producer::{OpenError, Producer, ProducerConfig, ProducerError, SendError};
 use crate::{Position, TimestampLimits};
 
 /// How long publishing waits for acknowledgements. Longer than a failover takes.
 const PUBLISH_TIMEOUT: Duration = Duration::from_secs(30);
+
+/// The same for a client from [`Topics::patient`].
+const PATIENT_TIMEOUT: Duration = Duration::from_hours(24);
 
 /// How often a publisher that waits for acknowledgements checks that the topic still exists.
 const DELETION_CHECK_INTERVAL: Duration = Duration::from_secs(1);
@@ -85,6 +90,21 @@ pub enum PublishError {
         partition: u32,
         /// What is full, and what helps.
         reason: String,
+    },
+    /// The delay is longer than [`DELAY_MAX`]. Nothing was published.
+    #[error("delay of {} s is too long, the limit is {} days", .0.as_secs(), DELAY_MAX.as_secs() / 86_400)]
+    Delay(Duration),
+    /// The cluster's version doesn't allow delays yet. Nothing was published.
+    #[error(transparent)]
+    Upgrade(#[from] UpgradeNeeded),
+    /// A value has no JSON from which it can be decoded again. Nothing was published.
+    #[error("value for {topic} can't be written as JSON and read back")]
+    Encode {
+        /// The topic.
+        topic: String,
+        /// The cause.
+        #[source]
+        source: Box<dyn std::error::Error + Send + Sync>,
     },
 }
 
@@ -164,7 +184,8 @@ impl Topics {
                     error = self.wait_until_deleted(producer.topic()) => Err(error),
                 }
             };
-            match tiebeam_world::timeout(PUBLISH_TIMEOUT, sent).await {
+            let timeout = if self.inner.is_patient { PATIENT_TIMEOUT } else { PUBLISH_TIMEOUT };
+            match tiebeam_world::timeout(timeout, sent).await {
                 Ok(Ok(positions)) => {
                     self.inner.counters.add_published(topic, positions.len());
                     Ok(positions)
@@ -174,7 +195,7 @@ impl Topics {
                     self.drop_producer(topic, &producer);
                     Err(error)
                 }
-                Err(_) => Err(PublishError::Timeout { topic: topic.to_owned(), waited: PUBLISH_TIMEOUT }),
+                Err(_) => Err(PublishError::Timeout { topic: topic.to_owned(), waited: timeout }),
             }
         })
     }
@@ -211,7 +232,9 @@ impl Topics {
         let config = ProducerConfig { batch_bytes_max: LARGE_BATCH_BYTES_MAX, ..ProducerConfig::default() };
         let producer = Producer::of(self.inner.client.clone(), topic.clone(), &self.inner.producer_name, config);
         let producer = producer.map_err(|error: OpenError| TopicError::Unavailable(Box::new(error)))?;
-        producer.stop_when_full();
+        if !self.inner.is_patient {
+            producer.stop_when_full();
+        }
         producers.insert(topic.name.clone(), producer.clone());
         Ok(producer)
     }

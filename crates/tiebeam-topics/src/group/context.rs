@@ -1,5 +1,8 @@
 use std::sync::Arc;
 
+use tiebeam_world::ClusterClock;
+
+use super::breaker::GroupBreaker;
 use super::delivery::Handler;
 use super::options::ConsumeOptions;
 use crate::Topics;
@@ -8,12 +11,14 @@ use crate::client::GroupCounters;
 /// The state that all workers of a member share.
 pub(super) struct Context {
     pub(super) topics: Topics,
+    pub(super) clock: ClusterClock,
     pub(super) topic: String,
     pub(super) group: String,
     /// The topic for records that could not be handled.
     pub(super) dead_letters: String,
     pub(super) options: ConsumeOptions,
     pub(super) handler: Handler,
+    pub(super) breaker: Option<Arc<GroupBreaker>>,
     pub(super) counters: Arc<GroupCounters>,
     /// Partitions that the topic had when the group was joined. All records of later ones are new to the group.
     pub(super) partitions: u32,

@@ -1,4 +1,5 @@
-//! Publishes records whose attempts are used up to a dead-letter topic, with headers about the failure.
+//! Publishes records whose attempts are used up to a dead-letter topic, with headers about the failure, and reads
+//! such letters back.
 
 use std::time::Duration;
 
@@ -6,10 +7,10 @@ use tiebeam_resilience::Backoff;
 
 use super::context::Context;
 use super::delivery::Delivery;
-use crate::PublishError;
 use crate::batch::{BATCH_BYTES_MAX, HEADERS_MAX, Header, LARGE_BATCH_BYTES_MAX, PushError, Record};
 use crate::catalog::{NewTopic, Retention, TopicError};
 use crate::settings::SettingChanges;
+use crate::{Cursor, Offset, Position, PublishError, ReadError, ReadOptions};
 
 /// Names the topic in which the record failed.
 pub const ORIGIN_TOPIC_HEADER: &str = "tiebeam-origin-topic";
@@ -120,4 +121,46 @@ fn letter(context: &Context, failed: &Delivery, error: &str) -> Record {
     letter.headers.truncate(HEADERS_MAX as usize - about.len());
     letter.headers.extend(about.map(|(key, value)| Header { key: key.to_owned(), value: Some(value.into()) }));
     letter
+}
+
+/// Returns whether a letter is about a failure of this group. Several groups may share a dead-letter topic.
+pub(super) fn is_of(context: &Context, letter: &Record) -> bool {
+    last_header(letter, ORIGIN_TOPIC_HEADER) == Some(context.topic.as_str())
+        && last_header(letter, GROUP_HEADER) == Some(context.group.as_str())
+}
+
+/// Returns the record that a letter is about, and its partition.
+pub(super) fn original(mut letter: Record) -> (u32, Record) {
+    let Position { partition, offset } = origin(&letter);
+    letter.headers.truncate(first_added_header(&letter));
+    (partition, Record { offset, ..letter })
+}
+
+/// Completes a letter that was too large with the value and the headers of its record; `None` if that is deleted.
+pub(super) async fn with_original_value(context: &Context, mut letter: Record) -> Result<Option<Record>, ReadError> {
+    let Position { partition, offset } = origin(&letter);
+    let options = ReadOptions { records_max: 1, ..ReadOptions::default() };
+    let mut page = context.topics.read(&context.topic, &Cursor([(partition, offset)].into()), &options).await?;
+    let Some((_, mut record)) = page.records.pop().filter(|(_, record)| record.offset == offset) else {
+        let Context { topic, group, .. } = context;
+        tracing::warn!(topic, group, partition, %offset, "dead letter has no value and its record is deleted, skipping");
+        return Ok(None);
+    };
+    record.headers.extend(letter.headers.split_off(first_added_header(&letter)));
+    Ok(Some(Record { offset: letter.offset, ..record }))
+}
+
+fn origin(letter: &Record) -> Position {
+    let partition = last_header(letter, ORIGIN_PARTITION_HEADER).and_then(|text| text.parse().ok());
+    let offset = last_header(letter, ORIGIN_OFFSET_HEADER).and_then(|text| Offset::new(text.parse().ok()?));
+    Position { partition: partition.unwrap_or_default(), offset: offset.unwrap_or_default() }
+}
+
+fn first_added_header(letter: &Record) -> usize {
+    letter.headers.iter().rposition(|header| header.key == ORIGIN_TOPIC_HEADER).unwrap_or(letter.headers.len())
+}
+
+/// Earlier headers with the same key belong to the record itself.
+fn last_header<'a>(letter: &'a Record, key: &str) -> Option<&'a str> {
+    std::str::from_utf8(letter.headers.iter().rfind(|header| header.key == key)?.value.as_ref()?).ok()
 }

@@ -12,6 +12,8 @@ use tokio::sync::{mpsc, watch};
 
 use super::context::Context;
 use super::coordinator::{Assignment, Member};
+use super::redrive;
+use super::source::Source;
 use super::worker::{self, wait_until_stopped};
 
 /// Pauses before a worker that failed begins again.
@@ -75,7 +77,12 @@ fn start(context: &Arc<Context>, partition: u32, ended: mpsc::Sender<u32>) -> As
     let (stop, stopped) = watch::channel(false);
     let context = Arc::clone(context);
     let task = tiebeam_world::spawn("topics.group.partition", async move {
-        supervise(&context, partition, stopped).await;
+        let dead_letters = async {
+            if partition == 0 {
+                handle_dead_letters(&context, stopped.clone()).await;
+            }
+        };
+        tokio::join!(supervise(&context, partition, stopped.clone()), dead_letters);
         // An error means that the member is gone.
         let _ = ended.send(partition).await;
     });
@@ -89,7 +96,8 @@ async fn supervise(context: &Arc<Context>, partition: u32, mut stopped: watch::R
     let mut failures = 0;
     loop {
         let begun = tiebeam_world::now();
-        let worker = worker::run(context, partition, stopped.clone());
+        let worker =
+            async { worker::run(context, &Source::partition(context, partition).await?, stopped.clone()).await };
         let reason = match AssertUnwindSafe(worker).catch_unwind().await {
             Ok(Ok(())) => break,
             Ok(Err(error)) => error_chain(&error),
@@ -106,4 +114,23 @@ async fn supervise(context: &Arc<Context>, partition: u32, mut stopped: watch::R
         }
     }
     tracing::info!(topic, group, partition, "stopped consuming partition");
+}
+
+/// Handles the dead letters that are sent again, until it is stopped.
+async fn handle_dead_letters(context: &Arc<Context>, mut stopped: watch::Receiver<bool>) {
+    let Context { topic, group, .. } = &**context;
+    loop {
+        let pending = tokio::select! {
+            biased;
+            () = wait_until_stopped(&mut stopped) => return,
+            pending = redrive::pending(context) => pending,
+        };
+        if let Some(source) = pending {
+            tracing::info!(topic, group, "handling dead letters again");
+            let Err(error) = worker::run(context, &source, stopped.clone()).await else { continue };
+            tracing::warn!(topic, group, reason = error_chain(&error), "dead letters can't be handled, trying again");
+        }
+        // The next turn notices a stop.
+        let _ = tiebeam_world::timeout(redrive::POLL_INTERVAL, wait_until_stopped(&mut stopped)).await;
+    }
 }

@@ -24,6 +24,8 @@ pub(super) struct Window {
     by_key: HashMap<Bytes, VecDeque<Offset>>,
     /// The size of the keys and values of unfinished records.
     bytes: usize,
+    /// The offset after that of the last probe.
+    next_probe: Offset,
 }
 
 #[derive(Debug)]
@@ -51,6 +53,7 @@ impl Window {
             delayed: BTreeSet::new(),
             by_key: HashMap::new(),
             bytes: 0,
+            next_probe: start,
         }
     }
 
@@ -94,16 +97,46 @@ impl Window {
         self.unfinished.insert(offset, Unfinished { record, attempts: 0 });
     }
 
-    /// Returns the next record to be handled at `now`, with the number of the attempt; none if all wait.
-    pub(super) fn next(&mut self, now: Instant) -> Option<(Record, u32)> {
+    /// Counts the records before `offset` that were not added as done.
+    pub(super) fn skip_to(&mut self, offset: Offset) {
+        self.end = self.end.max(offset);
+    }
+
+    /// Returns whether a record may be handled at `now`.
+    pub(super) fn has_ready(&mut self, now: Instant) -> bool {
         while let Some((due, offset)) = self.delayed.first().copied().filter(|(due, _)| *due <= now) {
             self.delayed.remove(&(due, offset));
             self.ready.insert(offset);
         }
-        let offset = self.ready.pop_first()?;
+        !self.ready.is_empty()
+    }
+
+    /// Returns the next record to be handled at `now`, with the number of the attempt; none if all wait.
+    pub(super) fn next(&mut self, now: Instant) -> Option<(Record, u32)> {
+        self.next_from(Offset::ZERO, now)
+    }
+
+    /// As [`Window::next`], but takes the records in turn, so that a bad one can't keep a circuit breaker open.
+    pub(super) fn next_probe(&mut self, now: Instant) -> Option<(Record, u32)> {
+        let probe = self.next_from(self.next_probe, now).or_else(|| self.next(now))?;
+        self.next_probe = probe.0.offset.advance(1);
+        Some(probe)
+    }
+
+    fn next_from(&mut self, from: Offset, now: Instant) -> Option<(Record, u32)> {
+        self.has_ready(now);
+        let offset = *self.ready.range(from..).next()?;
+        self.ready.remove(&offset);
         let next = self.unfinished.get_mut(&offset).expect("a ready record is unfinished");
         next.attempts += 1;
         Some((next.record.clone(), next.attempts))
+    }
+
+    /// Makes a record ready again, as if its last attempt had not begun.
+    pub(super) fn put_back(&mut self, offset: Offset) {
+        let Some(record) = self.unfinished.get_mut(&offset) else { return };
+        record.attempts -= 1;
+        self.ready.insert(offset);
     }
 
     /// When the next delayed record is due.
@@ -191,6 +224,20 @@ mod tests {
         assert_eq!(next(&mut window, 99), Some((7, 1)));
         window.finish(at(7));
         assert_eq!((window.first_unfinished(), window.len(), window.bytes()), (at(9), 0, 0));
+    }
+
+    #[test]
+    fn probes_take_the_ready_records_in_turn_and_use_up_no_attempt() {
+        let mut window = Window::new(at(0));
+        for (offset, key) in [(0, "a"), (1, "a"), (2, "b")] {
+            window.add(record(offset, key));
+        }
+        let probes = [(); 3].map(|()| {
+            let (record, attempt) = window.next_probe(second(0)).unwrap();
+            window.put_back(record.offset);
+            (record.offset.get(), attempt)
+        });
+        assert_eq!(probes, [(0, 1), (2, 1), (0, 1)]);
     }
 
     proptest! {

@@ -1,0 +1,90 @@
+//! Tests delayed records against real nodes.
+
+use std::collections::BTreeSet;
+use std::time::Duration;
+
+use tiebeam_node::local::{self, Ports};
+use tiebeam_node::topics::batch::Record;
+use tiebeam_node::topics::catalog::TopicError;
+use tiebeam_node::topics::delay::{DELAY_MAX, delay_topic};
+use tiebeam_node::topics::{PublishError, Topics};
+use tiebeam_node::wire::Role;
+use tiebeam_node::{Config, Node};
+
+use crate::site::Site;
+use crate::topics::topic_with;
+use crate::topics_groups::topics_client;
+use crate::topics_handlers::{records, text, wait_for_metric};
+
+const DAY: Duration = Duration::from_hours(24);
+
+/// Fails if a record is early, holds up another, is lost with its node, or outlives its topic.
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn delayed_records_enter_their_topic_when_they_are_due_also_after_a_crash() {
+    let site = Site::new();
+    let file = site.node(1, Role::Core);
+    let node = site.start(&file.text());
+    file.run_ok(&["topic", "create", "orders", "--partitions", "2"]);
+    let produce = |delay, line: &str| {
+        topic_with(&file, &["produce", "orders", "--partition", "1", "--delay", delay], line.as_bytes())
+    };
+    assert_eq!(produce("1d", "tomorrow"), (0, "1 records scheduled for orders\n".to_owned()));
+    let (code, printed) = produce("367d", "never");
+    assert!(code == 1 && printed.contains("the limit is 366 days"), "{printed}");
+    let published_ms = tiebeam_world::wall_clock_ms();
+    assert_eq!(produce("6s", "soon").0, 0);
+    drop(node);
+
+    let _node = site.start(&file.text());
+    let topics = topics_client(&site, "shop", &file);
+    let found = records(&topics, "orders", 1).await;
+    assert!(found.iter().all(|(partition, record)| (*partition, text(record)) == (1, "soon")), "{found:?}");
+    assert!(found[0].1.timestamp_ms >= published_ms + 6_000 && found[0].1.headers.is_empty(), "{found:?}");
+
+    topics.delete("orders").await.unwrap();
+    assert!(matches!(topics.find_latest(&delay_topic("orders")).await, Err(TopicError::NotFound(_))));
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn delayed_record_keeps_its_fields_and_is_checked_when_it_is_published() {
+    let node = Node::in_memory().await.unwrap();
+    let topics = node.handle().topics();
+    let refused = topics.publish_delayed("orders", "a", DAY).await;
+    assert!(matches!(refused, Err(PublishError::Topic(TopicError::NotFound(name))) if name == "orders"));
+    topics.create("orders", 1).await.unwrap();
+    let refused = topics.publish_all_delayed("orders", vec![(Some(1), Record::new("a"))], DAY).await;
+    assert!(matches!(refused, Err(PublishError::Partition { partition: 1, .. })));
+
+    topics.publish_delayed("orders", "next year", DELAY_MAX).await.unwrap();
+    let record = Record { timestamp_ms: 7, ..Record::new("pear").with_key("ada").with_header("from", "shop") };
+    topics.publish_delayed("orders", record.clone(), Duration::from_millis(50)).await.unwrap();
+    assert_eq!(records(topics, "orders", 1).await, [(0, record)]);
+    wait_for_metric(&node, r#"tiebeam_topics_delayed_records{topic="orders"} 1"#).await;
+    node.stop().await;
+}
+
+/// Fails if only the node that led a queue when the records were published could move them.
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn delayed_records_survive_a_failover() {
+    let dir = tempfile::tempdir().unwrap();
+    let mut nodes = Vec::new();
+    for laid_out in local::lay_out(dir.path(), 3, 0, Ports::Free, |_| String::new()).unwrap() {
+        let mut config = Config::load(&laid_out.config, []).unwrap();
+        config.node.drain_ms = 0;
+        nodes.push(Node::start(config, Vec::new()).await.unwrap());
+    }
+    let topics: Topics = nodes[0].handle().topics().clone();
+    topics.create("orders", 1).await.unwrap();
+    let orders = (0..100).map(|number| (None, Record::new(number.to_string()))).collect();
+    topics.publish_all_delayed("orders", orders, Duration::from_secs(8)).await.unwrap();
+    // The records begin in the queue of 4 s.
+    let leader = topics.status(&delay_topic("orders")).await.unwrap().partitions[2].leader.unwrap();
+    let at = nodes.iter().position(|node| node.handle().cluster().node() == leader).unwrap();
+    nodes.remove(at).stop().await;
+
+    let found = records(nodes[0].handle().topics(), "orders", 100).await;
+    assert_eq!(found.iter().map(|(_, record)| text(record)).collect::<BTreeSet<_>>().len(), 100);
+    for node in nodes {
+        node.stop().await;
+    }
+}

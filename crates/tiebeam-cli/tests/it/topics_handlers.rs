@@ -1,0 +1,172 @@
+//! Tests typed values, permanent errors, circuit breakers, and dead letters that are sent again.
+
+use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
+use std::time::Duration;
+
+use tiebeam_node::Node;
+use tiebeam_node::topics::batch::{BATCH_BYTES_MAX, Record};
+use tiebeam_node::topics::group::{
+    ATTEMPTS_HEADER, BreakerConfig, ConsumeError, ConsumeOptions, Consumption, Delivery, ERROR_HEADER, PermanentError,
+    VALUE_OMITTED_HEADER, dead_letter_topic,
+};
+use tiebeam_node::topics::{PublishError, ReadOptions, Start, Topics};
+use tiebeam_node::wire::Role;
+use tokio::sync::mpsc::{Receiver, channel};
+
+use crate::site::Site;
+use crate::topics_groups::topics_client;
+
+/// Longest wait for anything. It only affects how long a failing test takes.
+const TIMEOUT: Duration = Duration::from_secs(60);
+
+async fn poll<T>(what: &str, attempt: impl AsyncFn() -> Option<T>) -> T {
+    let found = async {
+        loop {
+            if let Some(found) = attempt().await {
+                return found;
+            }
+            tiebeam_world::sleep(Duration::from_millis(50)).await;
+        }
+    };
+    tiebeam_world::timeout(TIMEOUT, found).await.expect(what)
+}
+
+/// Waits until a topic has at least `count` records, and returns them with their partitions.
+pub(crate) async fn records(topics: &Topics, topic: &str, count: usize) -> Vec<(u32, Record)> {
+    let read = async || {
+        let cursor = topics.cursor(topic, Start::Beginning, None).await.ok()?;
+        let page = topics.read(topic, &cursor, &ReadOptions::default()).await.ok()?;
+        Some(page.records).filter(|records| records.len() >= count)
+    };
+    poll(topic, read).await
+}
+
+pub(crate) async fn wait_for_metric(node: &Node, line: &str) {
+    let scrape = async || {
+        let mut answer = ureq::get(format!("http://{}/metrics", node.http())).call().ok()?;
+        answer.body_mut().read_to_string().ok()?.lines().any(|found| found == line).then_some(())
+    };
+    poll(line, scrape).await;
+}
+
+pub(crate) fn text(record: &Record) -> &str {
+    std::str::from_utf8(record.value.as_ref().unwrap()).unwrap()
+}
+
+async fn next<T>(received: &mut Receiver<T>) -> T {
+    tiebeam_world::timeout(TIMEOUT, received.recv()).await.expect("a record comes").unwrap()
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn typed_values_are_json_and_an_undecodable_record_is_a_dead_letter_at_once() {
+    let node = Node::in_memory().await.unwrap();
+    let topics = node.handle().topics();
+    topics.create("points", 1).await.unwrap();
+    let points = topics.typed::<(String, f64)>("points");
+    assert!(matches!(points.publish(&("nan".into(), f64::NAN)).await, Err(PublishError::Encode { .. })));
+    topics.publish("points", "not JSON").await.unwrap();
+    points.publish(&("later".into(), 2.0)).delay(Duration::from_millis(1)).await.unwrap();
+    records(topics, "points", 2).await;
+    assert_eq!(points.publish(&("now".into(), 1.5)).key("ada").await.unwrap().offset.get(), 2);
+    let (_, stored) = &records(topics, "points", 3).await[2];
+    assert_eq!((text(stored), stored.key.as_deref()), (r#"["now",1.5]"#, Some(&b"ada"[..])));
+
+    let (sender, mut received) = channel(10);
+    let handler = move |point| std::future::ready(sender.try_send(point).map_err(Into::into));
+    let plotter = points.consume("plotter", handler).await.unwrap();
+    assert_eq!([next(&mut received).await, next(&mut received).await], [("later".into(), 2.0), ("now".into(), 1.5)]);
+    let (_, letter) = &records(topics, &dead_letter_topic("points", "plotter"), 1).await[0];
+    assert_eq!((text(letter), &letter.header(ATTEMPTS_HEADER).unwrap()[..]), ("not JSON", &b"1"[..]));
+    assert!(letter.header(ERROR_HEADER).unwrap().starts_with(b"value can't be decoded: "));
+    wait_for_metric(&node, r#"tiebeam_topics_delivery_latency_seconds_count{topic="points",group="plotter"} 3"#).await;
+    plotter.stop().await;
+    node.stop().await;
+}
+
+/// Fails if an outage uses up attempts, or if a bad record that is always probed first keeps the breaker open.
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn open_breaker_pauses_a_group_without_dead_letters() {
+    let node = Node::in_memory().await.unwrap();
+    let topics = node.handle().topics();
+    topics.create("orders", 1).await.unwrap();
+    topics.publish_all("orders", (0..20).map(|n| (None, Record::new(n.to_string()))).collect()).await.unwrap();
+    let (is_down, (sender, mut calls)) = (Arc::new(AtomicBool::new(true)), channel(10_000));
+    let service_is_down = Arc::clone(&is_down);
+    let handler = move |order: Delivery| {
+        let fails = service_is_down.load(Ordering::Relaxed) || text(&order) == "0";
+        sender.try_send(order.attempt).unwrap();
+        std::future::ready(if fails { Err("service is down".into()) } else { Ok(()) })
+    };
+    let config = BreakerConfig { failures_in_row: 2, open: Duration::from_millis(20), ..BreakerConfig::default() };
+    let invalid = topics.with_breaker(BreakerConfig { slots: 0, ..config });
+    assert!(matches!(invalid.consume("orders", "billing", handler.clone()).await, Err(ConsumeError::Breaker(_))));
+    let options = ConsumeOptions { retries: vec![Duration::ZERO; 2], ..ConsumeOptions::default() };
+    let billing = topics.with_breaker(config).consume_with("orders", "billing", options, handler).await.unwrap();
+
+    let metric = |name: &str, value: u32| format!(r#"tiebeam_topics_{name}{{topic="orders",group="billing"}} {value}"#);
+    let mut attempts = Vec::new();
+    for _ in 0..8 {
+        attempts.push(next(&mut calls).await);
+    }
+    assert_eq!(attempts, [1, 2, 3, 1, 1, 1, 1, 1]);
+    wait_for_metric(&node, &metric("open_breakers", 1)).await;
+    wait_for_metric(&node, &metric("dead_letters_total", 0)).await;
+
+    is_down.store(false, Ordering::Relaxed);
+    wait_for_metric(&node, &metric("handled_records_total", 19)).await;
+    wait_for_metric(&node, &metric("dead_letters_total", 1)).await;
+    wait_for_metric(&node, &metric("open_breakers", 0)).await;
+    billing.stop().await;
+    node.stop().await;
+}
+
+/// Starts a member that reports each record, and fails permanently for those that `is_bad` selects.
+async fn member(topics: &Topics, group: &str, is_bad: fn(&Record) -> bool) -> (Consumption, Receiver<Delivery>) {
+    let (sender, received) = channel(100);
+    let handler = move |order: Delivery| {
+        let result = if is_bad(&order) { Err(PermanentError::new("no such article").into()) } else { Ok(()) };
+        sender.try_send(order).unwrap();
+        std::future::ready(result)
+    };
+    let options = ConsumeOptions { dead_letter_topic: Some("failed".to_owned()), ..ConsumeOptions::default() };
+    (topics.consume_with("orders", group, options, handler).await.unwrap(), received)
+}
+
+/// Fails if a letter comes back changed, twice, to another group, or not after a crash.
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn dead_letters_are_sent_again_to_their_group_alone() {
+    let site = Site::new();
+    let file = site.node(1, Role::Core);
+    let node = site.start(&file.text());
+    let topics = topics_client(&site, "shop", &file);
+    topics.create("orders", 2).await.unwrap();
+    let large = Record::new(vec![b'x'; BATCH_BYTES_MAX - 150]).with_header("from", "shop");
+    let orders = [Record::new("pear").with_key("ada").with_header("from", "shop"), large, Record::new("bad")];
+    topics.publish_all("orders", orders.map(|order| (Some(1), order)).into()).await.unwrap();
+    let (billing, mut received) = member(&topics, "billing", |_| true).await;
+    let first = [next(&mut received).await, next(&mut received).await, next(&mut received).await];
+    assert!(records(&topics, "failed", 3).await[1].1.header(VALUE_OMITTED_HEADER).is_some());
+    billing.stop().await;
+    let (audit, _audited) = member(&topics, "audit", |order| text(order) == "bad").await;
+    records(&topics, "failed", 4).await;
+    audit.stop().await;
+
+    let redrive = || file.run_ok(&["group", "redrive", "orders", "billing", "--dead-letter-topic", "failed"]);
+    assert_eq!(redrive(), "4 dead letters are sent to group billing again\n");
+    drop(node);
+    let _node = site.start(&file.text());
+    let topics = topics_client(&site, "shop-2", &file);
+    let (audit, mut audited) = member(&topics, "audit", |_| false).await;
+    let (billing, mut received) = member(&topics, "billing", |order| text(order) == "bad").await;
+    let again = [next(&mut received).await, next(&mut received).await, next(&mut received).await];
+    assert!(again == first);
+
+    let is_done = async || topics.group("failed", "orders:billing:redriven").await.ok();
+    poll("letters are done", async || (is_done().await?.partitions[&0].offset.get() == 4).then_some(())).await;
+    assert_eq!(redrive(), "1 dead letters are sent to group billing again\n");
+    assert_eq!(next(&mut received).await, first[2]);
+    billing.stop().await;
+    audit.stop().await;
+    assert!(received.try_recv().is_err() && audited.try_recv().is_err());
+}

@@ -1,0 +1,128 @@
+//! Delayed records: they wait in a topic of their own, and enter the topic that they are for when they are due.
+//!
+//! Each partition of that topic is a queue in which every record waits equally long. So only the oldest record of a
+//! queue needs a timer, and memory doesn't depend on how many wait.
+//!
+//! | Partition | Holds a record for |
+//! |---|---|
+//! | 0 | no time: its leader adds the delay to the cluster's time, so the publisher's clock doesn't matter |
+//! | 1 | 1 s, or until the record is due |
+//! | 2 to 10 | 4 s, 16 s, and so on up to 3 days |
+//!
+//! A record that leaves a queue and isn't due moves to the longest queue that it has time for. It is deleted from the
+//! old queue after the next one, or its topic, has acknowledged it. A crash in between repeats it and never loses it.
+
+mod release;
+mod schedule;
+
+use std::time::Duration;
+
+use futures::future::BoxFuture;
+use tiebeam_wire::ClusterVersion;
+
+use self::schedule::{INTAKE, QUEUES, Schedule};
+use crate::batch::Record;
+use crate::catalog::{NewTopic, Retention, TopicError};
+use crate::{PublishError, Topics};
+
+/// The longest delay of a record; a longer one is refused.
+pub const DELAY_MAX: Duration = Duration::from_hours(366 * 24);
+
+/// Begins the name of a topic in which delayed records wait. The rest names the topic that they are for.
+const PREFIX: &str = "tiebeam.delayed.";
+
+/// How long a node may take to tell the cluster's version.
+const VERSION_TIMEOUT: Duration = Duration::from_secs(15);
+
+/// Returns the name of the topic in which the delayed records of `topic` wait.
+#[must_use]
+pub fn delay_topic(topic: &str) -> String {
+    format!("{PREFIX}{topic}")
+}
+
+/// Returns the topic whose delayed records wait in `topic`; `None` for an ordinary topic.
+#[must_use]
+pub fn target_of(topic: &str) -> Option<&str> {
+    topic.strip_prefix(PREFIX)
+}
+
+impl Topics {
+    /// Publishes a record that enters `topic` after `delay`, by the cluster's clock. Returns when the record is on the
+    /// disks of a majority of replicas.
+    ///
+    /// No reader sees the record earlier, and it holds up no other record. It gets its offset when it is due, and its
+    /// timestamp too unless it has one. Records that are due within a second of each other may change their order. A
+    /// record may enter the topic twice if a node fails while it moves the record.
+    ///
+    /// # Errors
+    /// [`PublishError`] says whether the record may be kept nevertheless.
+    pub async fn publish_delayed(
+        &self,
+        topic: &str,
+        record: impl Into<Record> + Send,
+        delay: Duration,
+    ) -> Result<(), PublishError> {
+        self.publish_all_delayed(topic, vec![(None, record.into())], delay).await
+    }
+
+    /// Publishes records with the same delay, each to the given partition or to that of its key. Otherwise as
+    /// [`Topics::publish_delayed`].
+    ///
+    /// # Errors
+    /// [`PublishError`] says whether some records may be kept nevertheless.
+    pub fn publish_all_delayed<'a>(
+        &'a self,
+        topic: &'a str,
+        records: Vec<(Option<u32>, Record)>,
+        delay: Duration,
+    ) -> BoxFuture<'a, Result<(), PublishError>> {
+        Box::pin(async move {
+            if delay > DELAY_MAX {
+                return Err(PublishError::Delay(delay));
+            }
+            let target = self.find(topic).await?;
+            let partitions = target.partitions.len();
+            if let Some(partition) = records.iter().filter_map(|(at, _)| *at).find(|at| *at as usize >= partitions) {
+                return Err(PublishError::Partition { topic: topic.to_owned(), partition, partitions });
+            }
+            let queues = delay_topic(topic);
+            match self.find(&queues).await {
+                Err(TopicError::NotFound(_)) => self.create_queues(topic).await?,
+                found => drop(found?),
+            }
+            let time_ms = delay.as_micros().div_ceil(1_000) as i64;
+            let scheduled = records.into_iter().map(|(partition, record)| {
+                let schedule = Schedule { time_ms, timestamp_ms: record.timestamp_ms, partition };
+                (Some(INTAKE), schedule.attach(record))
+            });
+            self.publish_all(&queues, scheduled.collect()).await.map(drop)
+        })
+    }
+
+    async fn create_queues(&self, topic: &str) -> Result<(), PublishError> {
+        let version = self.inner.client.cluster_version(VERSION_TIMEOUT).await;
+        // Nodes of an earlier version would keep the records forever.
+        version
+            .map_err(|error| TopicError::Unavailable(error.into()))?
+            .require(ClusterVersion::V3, "delaying records")?;
+        let replicas = self.find_latest(topic).await?.partitions.first().map(|partition| partition.replicas.len());
+        let new = NewTopic { name: delay_topic(topic), partitions: QUEUES, replicas, retention: Retention::default() };
+        Ok(self.create_with(new).await.map(drop)?)
+    }
+
+    /// Deletes the records that wait for a deleted topic, so that a new topic of its name doesn't get them.
+    pub(crate) async fn delete_queues(&self, topic: &str) -> Result<(), TopicError> {
+        let queues = delay_topic(topic);
+        let deleted = async {
+            self.find_latest(&queues).await?;
+            match self.find_latest(topic).await {
+                Err(TopicError::NotFound(_)) => self.admin().delete(&queues).await,
+                found => found.map(drop),
+            }
+        };
+        match deleted.await {
+            Err(TopicError::NotFound(_)) => Ok(()),
+            deleted => deleted,
+        }
+    }
+}

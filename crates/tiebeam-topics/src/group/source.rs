@@ -1,0 +1,90 @@
+//! The records that a worker handles: those of a partition of the topic, or dead letters that are sent again.
+
+use super::context::Context;
+use super::dead_letter::{self, VALUE_OMITTED_HEADER};
+use super::delivery::Delivery;
+use super::options::GroupStart;
+use crate::batch::{Record, RecordBatch};
+use crate::catalog::PartitionMeta;
+use crate::consumer::ProcessError;
+use crate::fetch::{FETCH_WAIT_MAX, FetchClient};
+use crate::{Offset, ReadError};
+
+/// A partition that a worker reads.
+pub(super) struct Source {
+    pub(super) meta: PartitionMeta,
+    /// The name under which the worker commits its offset there.
+    pub(super) consumer: String,
+    /// Where it begins if it has no offset.
+    pub(super) start: GroupStart,
+    /// The offset at which it is finished.
+    pub(super) end: Offset,
+    /// The number of the partition in the group's topic; `None` for dead letters.
+    partition: Option<u32>,
+}
+
+/// The records that a worker is to handle next.
+pub(super) struct Fetched {
+    pub(super) records: Vec<Record>,
+    /// The worker has nothing else to handle before this offset.
+    pub(super) next: Offset,
+}
+
+impl Source {
+    /// Looks up a partition of the group's topic.
+    pub(super) async fn partition(context: &Context, partition: u32) -> Result<Self, ReadError> {
+        let topic = context.topics.find(&context.topic).await?;
+        let partitions = topic.partitions.len();
+        let meta = topic.partitions.into_iter().nth(partition as usize);
+        let meta = meta.ok_or(ReadError::Partition { topic: topic.name, partition, partitions })?;
+        let is_new = partition >= context.partitions;
+        let start = if is_new { GroupStart::Beginning } else { context.options.start };
+        Ok(Self { meta, consumer: context.group.clone(), start, end: Offset::MAX, partition: Some(partition) })
+    }
+
+    /// Selects the dead letters before `end`.
+    pub(super) const fn dead_letters(meta: PartitionMeta, consumer: String, end: Offset) -> Self {
+        Self { meta, consumer, start: GroupStart::Beginning, end, partition: None }
+    }
+
+    /// Waits for the records from `offset` on.
+    pub(super) async fn fetch(
+        &self,
+        context: &Context,
+        reader: &mut FetchClient,
+        offset: Offset,
+    ) -> Result<Fetched, ProcessError> {
+        let batches = reader.fetch(offset, FETCH_WAIT_MAX).await?;
+        // The first batch may begin with records that were deleted.
+        let offset = reader.trimmed().map_or(offset, |start| start.max(offset));
+        let records = batches.iter().flat_map(RecordBatch::records).skip_while(|record| record.offset < offset);
+        if self.partition.is_some() {
+            return Ok(Fetched { records: records.collect(), next: offset });
+        }
+        let mut next = batches.last().map_or(offset, RecordBatch::end_offset).min(self.end);
+        let mut records: Vec<Record> =
+            records.filter(|letter| letter.offset < self.end && dead_letter::is_of(context, letter)).collect();
+        // Such a record is large, so a fetch ends with the first one.
+        if let Some(at) = records.iter().position(|letter| letter.header(VALUE_OMITTED_HEADER).is_some()) {
+            let letter = records.swap_remove(at);
+            records.truncate(at);
+            next = letter.offset.advance(1);
+            records.extend(dead_letter::with_original_value(context, letter).await?);
+        }
+        Ok(Fetched { records, next })
+    }
+
+    /// Returns a fetched record as the handler gets it.
+    pub(super) fn delivery(&self, record: Record, attempt: u32) -> Delivery {
+        let (partition, record) = match self.partition {
+            Some(partition) => (partition, record),
+            None => dead_letter::original(record),
+        };
+        Delivery { record, partition, attempt }
+    }
+
+    /// Returns whether these are records that the group gets for the first time.
+    pub(super) const fn is_topic(&self) -> bool {
+        self.partition.is_some()
+    }
+}

@@ -1,0 +1,151 @@
+//! Topics whose records are values of one type, as JSON.
+
+use std::fmt;
+use std::future::{Future, IntoFuture};
+use std::marker::PhantomData;
+use std::time::Duration;
+
+use bytes::Bytes;
+use futures::future::BoxFuture;
+use serde::Serialize;
+use serde::de::DeserializeOwned;
+
+use crate::batch::Record;
+use crate::consumer::ProcessError;
+use crate::group::{ConsumeError, ConsumeOptions, Consumption, Delivery, PermanentError};
+use crate::{Position, PublishError, Topics};
+
+/// A topic of values of type `T`. Each record's value is the JSON of one, so any client can read and write them.
+///
+/// ```no_run
+/// # async fn example(topics: tiebeam_topics::Topics) -> Result<(), Box<dyn std::error::Error>> {
+/// #[derive(serde::Serialize, serde::Deserialize)]
+/// struct Job {
+///     to: String,
+/// }
+///
+/// let jobs = topics.typed::<Job>("jobs");
+/// jobs.publish(&Job { to: "ada".into() }).delay(std::time::Duration::from_secs(60)).await?;
+/// let mailer = jobs
+///     .consume("mailer", |job| async move {
+///         println!("mail to {}", job.to);
+///         Ok(())
+///     })
+///     .await?;
+/// # Ok(())
+/// # }
+/// ```
+pub struct TypedTopic<T> {
+    topics: Topics,
+    name: String,
+    values: PhantomData<fn(T) -> T>,
+}
+
+/// A value that is published when this is awaited; see [`TypedTopic::publish`].
+#[derive(Debug)]
+#[must_use = "nothing is published until this is awaited"]
+pub struct Publication<'a> {
+    topics: &'a Topics,
+    topic: &'a str,
+    record: Result<Record, PublishError>,
+}
+
+impl Topics {
+    /// Returns `topic` as a topic of values of type `T`. This neither creates it nor checks that it exists.
+    #[must_use]
+    pub fn typed<T>(&self, topic: &str) -> TypedTopic<T> {
+        TypedTopic { topics: self.clone(), name: topic.to_owned(), values: PhantomData }
+    }
+}
+
+impl<T> Clone for TypedTopic<T> {
+    fn clone(&self) -> Self {
+        self.topics.typed(&self.name)
+    }
+}
+
+impl<T> fmt::Debug for TypedTopic<T> {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_struct("TypedTopic").field("name", &self.name).finish_non_exhaustive()
+    }
+}
+
+impl<T: Serialize + DeserializeOwned> TypedTopic<T> {
+    /// Publishes a value as [`Topics::publish`] does, when the result is awaited.
+    ///
+    /// A value whose JSON consumers couldn't decode, such as a float that is not a number, is refused.
+    pub fn publish(&self, value: &T) -> Publication<'_> {
+        let json = serde_json::to_vec(value).and_then(|json| serde_json::from_slice::<T>(&json).map(|_| json));
+        let refused =
+            |error: serde_json::Error| PublishError::Encode { topic: self.name.clone(), source: error.into() };
+        Publication { topics: &self.topics, topic: &self.name, record: json.map(Record::new).map_err(refused) }
+    }
+}
+
+impl<T: DeserializeOwned> TypedTopic<T> {
+    /// Joins `group` and calls `handler` for each value, as [`Topics::consume`] does for records.
+    ///
+    /// A record that isn't the JSON of a `T` goes to the dead letters at once. One without a value counts as `null`.
+    ///
+    /// # Errors
+    /// As [`Topics::consume`].
+    pub async fn consume<H, F>(&self, group: &str, handler: H) -> Result<Consumption, ConsumeError>
+    where
+        H: Fn(T) -> F + Send + Sync + 'static,
+        F: Future<Output = Result<(), ProcessError>> + Send + 'static,
+    {
+        self.consume_with(group, ConsumeOptions::default(), move |value, _| handler(value)).await
+    }
+
+    /// As [`TypedTopic::consume`], with options. The handler also gets the record, with its key and its attempt.
+    ///
+    /// # Errors
+    /// As [`Topics::consume`].
+    pub async fn consume_with<H, F>(
+        &self,
+        group: &str,
+        options: ConsumeOptions,
+        handler: H,
+    ) -> Result<Consumption, ConsumeError>
+    where
+        H: Fn(T, Delivery) -> F + Send + Sync + 'static,
+        F: Future<Output = Result<(), ProcessError>> + Send + 'static,
+    {
+        let decode_and_handle = move |delivery: Delivery| {
+            let value = serde_json::from_slice(delivery.value.as_deref().unwrap_or(b"null"));
+            let value = value.map_err(|error| PermanentError::new(format!("value can't be decoded: {error}")));
+            let handled = value.map(|value| handler(value, delivery));
+            async move { handled?.await }
+        };
+        self.topics.consume_with(&self.name, group, options, decode_and_handle).await
+    }
+}
+
+impl Publication<'_> {
+    /// Sets the key. Values with equal keys get into the same partition and keep their order.
+    pub fn key(self, key: impl Into<Bytes>) -> Self {
+        Self { record: self.record.map(|record| record.with_key(key)), ..self }
+    }
+
+    /// Adds a header.
+    pub fn header(self, key: impl Into<String>, value: impl Into<Bytes>) -> Self {
+        Self { record: self.record.map(|record| record.with_header(key, value)), ..self }
+    }
+
+    /// Publishes the value so that it enters the topic after `delay`; see [`Topics::publish_delayed`].
+    ///
+    /// # Errors
+    /// [`PublishError`] says whether the value may be kept nevertheless.
+    pub async fn delay(self, delay: Duration) -> Result<(), PublishError> {
+        self.topics.publish_delayed(self.topic, self.record?, delay).await
+    }
+}
+
+impl<'a> IntoFuture for Publication<'a> {
+    type Output = Result<Position, PublishError>;
+    type IntoFuture = BoxFuture<'a, Self::Output>;
+
+    fn into_future(self) -> Self::IntoFuture {
+        Box::pin(async move { self.topics.publish(self.topic, self.record?).await })
+    }
+}
