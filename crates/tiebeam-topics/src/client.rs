@@ -23,6 +23,7 @@ pub use self::groups::{GroupError, GroupOffset, GroupStatus};
 pub(crate) use self::metrics::{Counters, GroupCounters};
 pub use self::partition::CommitError;
 pub use self::publish::PublishError;
+pub(crate) use self::publish::check_publishable;
 pub use self::read::{Page, ReadError, ReadOptions};
 pub use self::status::{PartitionStatus, TopicStatus};
 use crate::catalog::{NewTopic, Retention, TOPIC_NAME_BYTES_MAX, TopicAdmin, TopicError, TopicMeta};

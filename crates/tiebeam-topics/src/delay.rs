@@ -23,6 +23,7 @@ use tiebeam_wire::ClusterVersion;
 use self::schedule::{INTAKE, QUEUES, Schedule};
 use crate::batch::Record;
 use crate::catalog::{NewTopic, Retention, TopicError};
+use crate::client::check_publishable;
 use crate::{PublishError, Topics};
 
 /// The longest delay of a record; a longer one is refused.
@@ -80,10 +81,10 @@ impl Topics {
             if delay > DELAY_MAX {
                 return Err(PublishError::Delay(delay));
             }
-            let target = self.find(topic).await?;
-            let partitions = target.partitions.len();
-            if let Some(partition) = records.iter().filter_map(|(at, _)| *at).find(|at| *at as usize >= partitions) {
-                return Err(PublishError::Partition { topic: topic.to_owned(), partition, partitions });
+            // The topic would refuse such records when they are due, and nobody could be told then.
+            let target = self.entry(topic).await?;
+            for (number, (partition, record)) in records.iter().enumerate() {
+                check_publishable(&target, number, *partition, record, None)?;
             }
             let queues = delay_topic(topic);
             match self.find(&queues).await {

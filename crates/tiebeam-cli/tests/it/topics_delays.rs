@@ -7,6 +7,7 @@ use tiebeam_node::local::{self, Ports};
 use tiebeam_node::topics::batch::Record;
 use tiebeam_node::topics::catalog::TopicError;
 use tiebeam_node::topics::delay::{DELAY_MAX, delay_topic};
+use tiebeam_node::topics::settings::SettingChanges;
 use tiebeam_node::topics::{PublishError, Topics};
 use tiebeam_node::wire::Role;
 use tiebeam_node::{Config, Node};
@@ -14,7 +15,7 @@ use tiebeam_node::{Config, Node};
 use crate::site::Site;
 use crate::topics::topic_with;
 use crate::topics_groups::topics_client;
-use crate::topics_handlers::{records, text, wait_for_metric};
+use crate::topics_handlers::{poll, records, text, wait_for_metric};
 
 const DAY: Duration = Duration::from_hours(24);
 
@@ -55,6 +56,10 @@ async fn delayed_record_keeps_its_fields_and_is_checked_when_it_is_published() {
     let refused = topics.publish_all_delayed("orders", vec![(Some(1), Record::new("a"))], DAY).await;
     assert!(matches!(refused, Err(PublishError::Partition { partition: 1, .. })));
 
+    topics.alter_settings("orders", SettingChanges::new().set("max.message.bytes", 4_096)).await.unwrap();
+    let refused = topics.publish_delayed("orders", "x".repeat(5_000), DAY).await;
+    assert!(matches!(refused, Err(PublishError::Record { topic, .. }) if topic == "orders"));
+
     topics.publish_delayed("orders", "next year", DELAY_MAX).await.unwrap();
     let record = Record { timestamp_ms: 7, ..Record::new("pear").with_key("ada").with_header("from", "shop") };
     topics.publish_delayed("orders", record.clone(), Duration::from_millis(50)).await.unwrap();
@@ -74,7 +79,7 @@ async fn delayed_records_survive_a_failover() {
         nodes.push(Node::start(config, Vec::new()).await.unwrap());
     }
     let topics: Topics = nodes[0].handle().topics().clone();
-    topics.create("orders", 1).await.unwrap();
+    poll("cluster has a leader", async || topics.create("orders", 1).await.ok()).await;
     let orders = (0..100).map(|number| (None, Record::new(number.to_string()))).collect();
     topics.publish_all_delayed("orders", orders, Duration::from_secs(8)).await.unwrap();
     // The records begin in the queue of 4 s.

@@ -20,7 +20,8 @@ use crate::topics_groups::topics_client;
 /// Longest wait for anything. It only affects how long a failing test takes.
 const TIMEOUT: Duration = Duration::from_secs(60);
 
-async fn poll<T>(what: &str, attempt: impl AsyncFn() -> Option<T>) -> T {
+/// Repeats `attempt` until it returns something.
+pub(crate) async fn poll<T>(what: &str, attempt: impl AsyncFn() -> Option<T>) -> T {
     let found = async {
         loop {
             if let Some(found) = attempt().await {

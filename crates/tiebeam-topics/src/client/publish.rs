@@ -160,13 +160,7 @@ impl Topics {
                 if record.timestamp_ms <= 0 {
                     record.timestamp_ms = now;
                 }
-                check_record(record, settings.batch_bytes_max)
-                    .and_then(|_| timestamps.map_or(Ok(()), |limits| limits.check(record.timestamp_ms)))
-                    .map_err(|source| PublishError::Record { topic: topic.to_owned(), number, source })?;
-                if let Some(partition) = partition.filter(|partition| *partition as usize >= meta.partitions.len()) {
-                    let partitions = meta.partitions.len();
-                    return Err(PublishError::Partition { topic: topic.to_owned(), partition, partitions });
-                }
+                check_publishable(&entry, number, *partition, record, timestamps)?;
             }
             let producer = self.producer(meta)?;
             producer.set_settings(Arc::clone(settings));
@@ -245,6 +239,24 @@ impl Topics {
         if producers.get(topic).is_some_and(|found| found.is_same(refused)) {
             producers.remove(topic);
         }
+    }
+}
+
+/// Checks the record with this `number` against the limits of its topic.
+pub(crate) fn check_publishable(
+    topic: &TopicEntry,
+    number: usize,
+    partition: Option<u32>,
+    record: &Record,
+    timestamps: Option<TimestampLimits>,
+) -> Result<(), PublishError> {
+    let (name, partitions) = (&topic.meta.name, topic.meta.partitions.len());
+    check_record(record, topic.settings.batch_bytes_max)
+        .and_then(|_| timestamps.map_or(Ok(()), |limits| limits.check(record.timestamp_ms)))
+        .map_err(|source| PublishError::Record { topic: name.clone(), number, source })?;
+    match partition.filter(|partition| *partition as usize >= partitions) {
+        Some(partition) => Err(PublishError::Partition { topic: name.clone(), partition, partitions }),
+        None => Ok(()),
     }
 }
 
