@@ -267,6 +267,22 @@ async fn windows_of_the_former_spelling_are_continued() {
     node.stop().await;
 }
 
+/// Fails if the flow takes its first results for those that it has written from the deleted topic.
+#[tokio::test(flavor = "multi_thread")]
+async fn flow_skips_nothing_of_a_source_that_was_created_again() {
+    let node = Node::in_memory().await.unwrap();
+    let topics = node.handle().topics();
+    topics.create("copies", 1).await.unwrap();
+    node.handle().run_consumer(TopicFlow::read("source", "copy").write_to(node.handle(), "copies")).await.unwrap();
+    for (count, value) in [(1, "first"), (2, "second")] {
+        topics.create("source", 1).await.unwrap();
+        topics.publish("source", Record::new(value)).await.unwrap();
+        assert_eq!(sorted_values(topics, "copies", count).await, ["first", "second"][..count]);
+        topics.delete("source").await.unwrap();
+    }
+    node.stop().await;
+}
+
 /// Fails if events that waited in a topic are lost, or if they keep their disk space.
 #[tokio::test(flavor = "multi_thread")]
 async fn events_that_wait_in_a_topic_arrive_and_free_their_space() {

@@ -41,12 +41,12 @@ pub(super) struct Output {
 impl Output {
     pub(super) async fn open(
         node: &NodeTopics,
-        flow: &str,
+        producer: &str,
         from: &TopicPartition,
         topic: &str,
         contents: Contents,
     ) -> Result<Self, ProcessError> {
-        let producer = node.producer(topic, &format!("flow/{flow}/{from}"), ProducerConfig::default()).await?;
+        let producer = node.producer(topic, producer, ProducerConfig::default()).await?;
         Ok(Self { producer, contents, source_partition: from.partition, appended: BTreeMap::new() })
     }
 

@@ -17,8 +17,16 @@ use crate::flow_metrics::FlowCounters;
 use crate::node_topics::NodeTopics;
 use crate::pipelines::state_format::StateFormat;
 
-/// The format version of [`Committed`].
-const VERSION: u8 = 1;
+/// What the producers of a partition's flow are named after. It never changes once a state is committed. The value is
+/// the format version of [`Committed`].
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+enum Naming {
+    /// The source's topic and partition, for flows that began before cluster version 3.
+    Partition = 1,
+    /// The source's Raft group. A source that was created again, as topics in memory are, has another one. So its first
+    /// results aren't taken for those that the target has already.
+    Group = 2,
+}
 
 /// Describes a flow, apart from its functions and its target.
 #[derive(Clone, Debug)]
@@ -36,6 +44,7 @@ pub(super) struct ExactlyOnce {
     target: Arc<str>,
     operator: BoxOperator<Record>,
     counters: Arc<FlowCounters>,
+    naming: Naming,
     written: Written,
     /// By topic. Each is opened when it is first needed.
     outputs: BTreeMap<Arc<str>, Output>,
@@ -50,10 +59,22 @@ struct Committed {
     states: Vec<Vec<u8>>,
 }
 
+impl Naming {
+    fn producer(self, node: &NodeTopics, flow: &str, source: &TopicPartition) -> Result<String, ProcessError> {
+        if self == Self::Partition {
+            return Ok(format!("flow/{flow}/{source}"));
+        }
+        // Not from the catalog, whose cache may still have the deleted topic.
+        let hosted = node.consumers.partitions().into_iter().find(|hosted| hosted.name == *source);
+        Ok(format!("flow/{flow}/#{}", hosted.ok_or("partition was removed from this node")?.group.id().0))
+    }
+}
+
 impl ExactlyOnce {
     pub(super) fn new(node: NodeTopics, plan: Plan, target: Arc<str>, operator: BoxOperator<Record>) -> Self {
         let (counters, written, outputs) = (node.flows.of(&plan.name), Written::default(), BTreeMap::new());
-        Self { node, plan, target, operator, counters, written, outputs, state: Bytes::new() }
+        let naming = if node.cluster.version() >= ClusterVersion::V3 { Naming::Group } else { Naming::Partition };
+        Self { node, plan, target, operator, counters, naming, written, outputs, state: Bytes::new() }
     }
 
     /// Applies the functions to `inputs`, and writes the results and the late events.
@@ -73,12 +94,17 @@ impl ExactlyOnce {
             self.operator.apply(input, &mut late, &mut |record| add(Arc::clone(&self.target), record));
             late.records.drain(..).for_each(|(topic, record)| add(topic, record));
         }
+        if self.naming == Naming::Partition && self.state.is_empty() {
+            // A flow that must wait for the next cluster version writes nothing, since it gets another name then.
+            self.save()?;
+        }
         for (topic, records) in made {
             let output = match self.outputs.entry(topic) {
                 Entry::Occupied(entry) => entry.into_mut(),
                 Entry::Vacant(entry) => {
                     let contents = if *entry.key() == self.target { Contents::Results } else { Contents::LateEvents };
-                    let output = Output::open(&self.node, &self.plan.name, partition, entry.key(), contents).await?;
+                    let name = self.naming.producer(&self.node, &self.plan.name, partition)?;
+                    let output = Output::open(&self.node, &name, partition, entry.key(), contents).await?;
                     entry.insert(output)
                 }
             };
@@ -89,7 +115,7 @@ impl ExactlyOnce {
     }
 
     fn save(&mut self) -> Result<(), ProcessError> {
-        self.state = encode_state(&*self.operator, &self.written, self.node.cluster.version())?;
+        self.state = encode_state(&*self.operator, &self.written, self.naming, self.node.cluster.version())?;
         Ok(())
     }
 }
@@ -122,7 +148,8 @@ impl Processor for ExactlyOnce {
     }
 
     fn restore(&mut self, state: &Bytes) -> Result<(), ProcessError> {
-        let Committed { written, states } = codec::decode(VERSION, state)?;
+        self.naming = if state.first() == Some(&(Naming::Group as u8)) { Naming::Group } else { Naming::Partition };
+        let Committed { written, states } = codec::decode(self.naming as u8, state)?;
         (self.written, self.state) = (written, state.clone());
         let mut states = states.into_iter();
         self.operator.load(&mut states)?;
@@ -137,12 +164,13 @@ impl Processor for ExactlyOnce {
 fn encode_state<T>(
     operator: &dyn Operator<T>,
     written: &Written,
+    naming: Naming,
     version: ClusterVersion,
 ) -> Result<Bytes, ProcessError> {
     let encode = |format| {
         let mut states = Vec::new();
         operator.save(format, &mut states)?;
-        Ok::<Bytes, ProcessError>(codec::encode(VERSION, &Committed { written: written.clone(), states }).into())
+        Ok::<Bytes, ProcessError>(codec::encode(naming as u8, &Committed { written: written.clone(), states }).into())
     };
     if let Err(needed) = version.require(ClusterVersion::V3, "the type of this flow's state") {
         return encode(StateFormat::Compact).map_err(|_| needed.into());
@@ -177,8 +205,8 @@ mod tests {
     ) -> Result<Vec<Vec<u8>>, ProcessError> {
         let mut operator = keeping(state);
         operator.apply(Input::Record(Record::default()), &mut Late::default(), &mut |_| {});
-        let bytes = encode_state(&*operator, &Written::default(), version)?;
-        Ok(codec::decode::<Committed>(VERSION, &bytes)?.states)
+        let bytes = encode_state(&*operator, &Written::default(), Naming::Partition, version)?;
+        Ok(codec::decode::<Committed>(Naming::Partition as u8, &bytes)?.states)
     }
 
     #[test]
@@ -207,7 +235,9 @@ mod tests {
     #[test]
     fn committed_state_keeps_its_format() {
         let written = Written { partitions: 3, records: [(GroupId(300), 7), (GroupId(301), 0)].into() };
-        let state = codec::encode(VERSION, &Committed { written, states: vec![vec![1, 2], Vec::new()] });
-        assert_eq!(state, [1, 3, 2, 251, 44, 1, 7, 251, 45, 1, 0, 2, 2, 1, 2, 0]);
+        let committed = Committed { written, states: vec![vec![1, 2], Vec::new()] };
+        let state = |naming: Naming| codec::encode(naming as u8, &committed);
+        assert_eq!(state(Naming::Partition), [1, 3, 2, 251, 44, 1, 7, 251, 45, 1, 0, 2, 2, 1, 2, 0]);
+        assert_eq!(state(Naming::Group), [2, 3, 2, 251, 44, 1, 7, 251, 45, 1, 0, 2, 2, 1, 2, 0]);
     }
 }
