@@ -56,9 +56,7 @@ pub use self::command::{
     APPEND_BYTES_MAX, AppendReply, Arrival, Command, CommitReply, Counters, Extent, OpenReply, Opened, Query,
     QueryReply, Status, TrimReply, USE_SEGMENTS, append,
 };
-pub(crate) use self::command::{
-    IdleCommit, append_all, append_checked, appended_batch, appended_batches, count_appendable, decode_reply,
-};
+pub(crate) use self::command::{IdleCommit, append_all, append_checked, count_appendable, decode_reply};
 use self::consumers::Consumers;
 pub use self::consumers::{CONSUMERS_MAX, ConsumerState, STATE_BYTES_MAX, STATEFUL_CONSUMERS_MAX};
 pub use self::full::{Full, Room};

@@ -8,3 +8,4 @@ mod records;
 mod settings;
 mod transactions;
 mod users;
+mod writes;

@@ -11,7 +11,7 @@ use tiebeam_node::{Config, Node};
 use super::client::{Client, batch, create, decode, encode, record};
 
 /// Starts a cluster of three nodes, each a broker.
-async fn start(dir: &std::path::Path) -> [Node; 3] {
+pub(super) async fn start(dir: &std::path::Path) -> [Node; 3] {
     let kafka = |_: &str| "[kafka]\nlisten = \"127.0.0.1:0\"\n".to_owned();
     let nodes = local::lay_out(dir, 3, 0, Ports::Free, kafka).unwrap();
     let start = |node: &local::LocalNode| {
@@ -57,7 +57,7 @@ async fn large_batches_through_different_brokers_get_their_true_offsets() {
     let dir = tempfile::tempdir().unwrap();
     let nodes = Box::pin(start(dir.path())).await;
     create(&nodes[0], "orders").await;
-    let send = async |producer_id: i64| {
+    let send = async |producer_id: i64, compression| {
         let mut client = Client::connect(nodes[producer_id as usize].kafka().unwrap()).await;
         let (key, value) = (Some(Bytes::from(producer_id.to_string())), Some(Bytes::from(vec![b'x'; 600_000])));
         let large = |offset| Record {
@@ -68,7 +68,7 @@ async fn large_batches_through_different_brokers_get_their_true_offsets() {
             sequence: offset as i32,
             ..record(offset, "")
         };
-        let sent = encode(&(0..8).map(large).collect::<Vec<_>>(), Compression::Zstd);
+        let sent = encode(&(0..8).map(large).collect::<Vec<_>>(), compression);
         let mut offsets = Vec::new();
         while offsets.len() < 2 {
             let answer = client.produce("orders", sent.clone()).await;
@@ -76,11 +76,12 @@ async fn large_batches_through_different_brokers_get_their_true_offsets() {
         }
         assert!(offsets[0] >= 0 && offsets[0] == offsets[1], "{offsets:?}");
         for offset in offsets[0]..offsets[0] + 8 {
-            let found = decode(client.fetch("orders", offset, 10_000).await.records).remove(0);
-            assert_eq!((found.offset, &found.key), (offset, &key));
+            let found = decode(client.fetch("orders", offset, 10_000).await.records);
+            assert_eq!(found.into_iter().find(|record| record.offset == offset).unwrap().key, key);
         }
     };
-    tokio::join!(send(0), send(1), send(2));
+    // The uncompressed batches are stored in parts, and the compressed one as a whole.
+    tokio::join!(send(0, Compression::None), send(1, Compression::None), send(2, Compression::Zstd));
     for node in nodes {
         node.stop().await;
     }

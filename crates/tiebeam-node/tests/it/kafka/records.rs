@@ -140,18 +140,19 @@ async fn offsets_are_found_by_time() {
 async fn records_of_a_large_compressed_batch_follow_its_offset() {
     let (node, _dir) = site::start().await;
     create(&node, "orders").await;
-    let send = async |key: &'static str| {
+    let send = async |key: &'static str, bytes: usize| {
         let mut client = Client::connect(node.kafka().unwrap()).await;
-        let value = Some(Bytes::from(vec![b'x'; 600_000]));
+        let value = Some(Bytes::from(vec![b'x'; bytes]));
         let large = |offset| Record { key: Some(Bytes::from(key)), value: value.clone(), ..record(offset, "") };
-        let sent: Vec<Record> = (0..10).map(large).collect();
+        let sent: Vec<Record> = (0..20).map(large).collect();
         let base_offset = client.produce("orders", encode(&sent, Compression::Zstd)).await.base_offset;
-        for offset in base_offset..base_offset + 10 {
-            let found = decode(client.fetch("orders", offset, 0).await.records).remove(0);
-            assert_eq!((found.offset, found.key), (offset, Some(Bytes::from(key))));
+        for offset in base_offset..base_offset + 20 {
+            let found = decode(client.fetch("orders", offset, 0).await.records);
+            assert_eq!(found.into_iter().find(|record| record.offset == offset).unwrap().key, Some(Bytes::from(key)));
         }
     };
-    tokio::join!(send("a"), send("b"), send("c"));
+    // The first two decompress to more than a batch may have, so they are stored in parts.
+    tokio::join!(send("a", 900_000), send("b", 900_000), send("c", 600_000));
     node.stop().await;
 }
 

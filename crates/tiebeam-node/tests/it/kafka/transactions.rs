@@ -18,11 +18,14 @@ use kafka_protocol::protocol::StrBytes;
 use kafka_protocol::records::{Compression, Record};
 use tiebeam_kafka::TRANSACTIONS_TOPIC;
 use tiebeam_node::Node;
+use tiebeam_node::topics::batch::LARGE_BATCH_BYTES_MAX;
 use tiebeam_node::topics::catalog::{NewTopic, Retention, TopicError};
+use tiebeam_node::topics::settings::SettingChanges;
 use tiebeam_node::wire::codec;
 use tiebeam_node::world::sleep;
 
 use super::client::{Client, batch, create, decode, encode, produce, record, topic_name};
+use super::writes::{create_with, largest};
 use crate::site;
 
 const TOPIC: &str = "orders";
@@ -45,6 +48,10 @@ fn group() -> GroupId {
 impl Producer {
     async fn start(node: &Node) -> Self {
         create(node, TOPIC).await;
+        Self::connect(node).await
+    }
+
+    async fn connect(node: &Node) -> Self {
         let mut client = Client::connect(node.kafka().unwrap()).await;
         let request = InitProducerIdRequest::default().with_transactional_id(Some(transactional_id()));
         let answer = client.call(request.with_transaction_timeout_ms(600_000), 4).await;
@@ -64,9 +71,13 @@ impl Producer {
     }
 
     async fn send(&mut self, sequence: i32, value: &'static str) -> i16 {
+        self.send_record(sequence, record(0, value), Compression::None).await
+    }
+
+    async fn send_record(&mut self, sequence: i32, record: Record, compression: Compression) -> i16 {
         let (producer_id, producer_epoch) = (self.id.0, self.epoch);
-        let sent = Record { transactional: true, producer_id, producer_epoch, sequence, ..record(0, value) };
-        let request = produce(TOPIC, encode(&[sent], Compression::None), -1);
+        let sent = Record { transactional: true, producer_id, producer_epoch, sequence, ..record };
+        let request = produce(TOPIC, encode(&[sent], compression), -1);
         let answer = self.client.call(request.with_transactional_id(Some(transactional_id())), 9).await;
         answer.responses[0].partition_responses[0].error_code
     }
@@ -277,5 +288,23 @@ async fn topic_of_staged_records_is_neither_changed_nor_deleted() {
 
     assert_eq!(producer.end(true).await, 0);
     assert_eq!(producer.stored().await, ["kept"]);
+    node.stop().await;
+}
+
+/// Fails if the largest batch can't be staged, or if a commit depends on limits that its records were within.
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn largest_and_compressed_batches_are_committed_although_the_limit_was_lowered() {
+    let (node, _dir) = site::start().await;
+    create_with(&node, &[("max.message.bytes", &LARGE_BATCH_BYTES_MAX.to_string())]).await;
+    let mut producer = Producer::connect(&node).await;
+    producer.begin().await;
+    let largest = largest(record(0, ""));
+    assert_eq!(producer.send_record(0, largest.clone(), Compression::None).await, 0);
+    assert_eq!(producer.send_record(1, record(0, "small"), Compression::Zstd).await, 0);
+    let lower = SettingChanges::new().set("max.message.bytes", 1_000);
+    node.handle().topics().alter_settings(TOPIC, lower).await.unwrap();
+    assert_eq!(producer.end(true).await, 0);
+    assert!(producer.stored().await == [largest.value.unwrap()]);
+    assert_eq!(decode(producer.client.fetch(TOPIC, 1, 0).await.records)[0].value.as_deref(), Some(&b"small"[..]));
     node.stop().await;
 }

@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 
 use serde::{Deserialize, Serialize};
-use tiebeam_topics::batch::Record;
+use tiebeam_topics::batch::{LARGE_BATCH_BYTES_MAX, Record};
 use tiebeam_topics::consumer::{ProcessError, TopicPartition};
 use tiebeam_topics::partition_of;
 use tiebeam_topics::producer::{Producer, ProducerConfig};
@@ -46,7 +46,9 @@ impl Output {
         topic: &str,
         contents: Contents,
     ) -> Result<Self, ProcessError> {
-        let producer = node.producer(topic, producer, ProducerConfig::default()).await?;
+        // The topic's limit is the only one.
+        let config = ProducerConfig { batch_bytes_max: LARGE_BATCH_BYTES_MAX, ..ProducerConfig::default() };
+        let producer = node.producer(topic, producer, config).await?;
         Ok(Self { producer, contents, source_partition: from.partition, appended: BTreeMap::new() })
     }
 
