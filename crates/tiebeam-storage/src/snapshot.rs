@@ -5,6 +5,7 @@ mod draft;
 mod header;
 mod reader;
 
+use std::collections::BTreeMap;
 use std::fmt;
 use std::io;
 use std::path::{Path, PathBuf};
@@ -25,6 +26,12 @@ pub(crate) const CHECKPOINTS_DIR: &str = "checkpoints";
 /// How many bytes are written before each sync. The log shares the disk, and its next sync has to wait for these
 /// writes.
 const PART_BYTES: usize = 4 * 1024 * 1024;
+
+/// The number of locks for the files of groups. A commit holds one while it syncs, so groups should rarely share it.
+const SHARDS: usize = 32;
+
+/// The numbers of the snapshots of groups, in ascending order.
+type Numbers = BTreeMap<GroupId, Vec<u64>>;
 
 /// A saved snapshot.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -85,7 +92,8 @@ impl SnapshotError {
 /// Stores the snapshots of all groups of a node in the directory `snapshots`. Cheap to clone.
 ///
 /// All methods block. Clones can be used concurrently, even for the same group: each snapshot is written to its own
-/// file, and gets its name and number when it is complete.
+/// file, and gets its name and number when it is complete. The directory is listed only once, so no other store may
+/// write to it meanwhile.
 #[derive(Clone)]
 pub struct SnapshotStore {
     dir: PathBuf,
@@ -97,14 +105,16 @@ pub struct SnapshotStore {
 #[derive(Debug, Default)]
 struct Names {
     /// Locked while files get their final names or are removed.
-    changing: Mutex<()>,
+    shards: [Mutex<Numbers>; SHARDS],
+    /// The result of [`SnapshotStore::checkpoints`].
+    checkpoints: Mutex<Option<SnapshotStore>>,
     /// The number of temporary files created so far.
     temporary: AtomicU64,
 }
 
 impl Names {
-    fn lock(&self) -> MutexGuard<'_, ()> {
-        lock(&self.changing)
+    fn lock(&self, group: GroupId) -> MutexGuard<'_, Numbers> {
+        lock(&self.shards[(group.0 % SHARDS as u64) as usize])
     }
 }
 
@@ -123,15 +133,25 @@ impl SnapshotStore {
     /// # Errors
     /// Returns [`SnapshotError::Io`].
     pub fn checkpoints(&self) -> Result<Self, SnapshotError> {
-        Self::open_at(self.dir.with_file_name(CHECKPOINTS_DIR), Arc::clone(&self.disk))
+        let mut opened = lock(&self.names.checkpoints);
+        if let Some(store) = &*opened {
+            return Ok(store.clone());
+        }
+        let store = Self::open_at(self.dir.with_file_name(CHECKPOINTS_DIR), Arc::clone(&self.disk))?;
+        Ok(opened.insert(store).clone())
     }
 
     fn open_at(dir: PathBuf, disk: Arc<dyn Disk>) -> Result<Self, SnapshotError> {
         let store = Self { dir, disk, names: Arc::default() };
         store.disk.create_dir(&store.dir).map_err(io_error("create directory", &store.dir))?;
-        for name in store.list()?.iter().filter(|name| name.ends_with(".tmp")) {
-            let path = store.dir.join(name);
-            store.disk.remove(&path).map_err(io_error("remove", &path))?;
+        // Names are listed in ascending order, and their numbers have a fixed width.
+        for name in store.disk.list(&store.dir).map_err(io_error("list", &store.dir))? {
+            if name.ends_with(".tmp") {
+                let path = store.dir.join(name);
+                store.disk.remove(&path).map_err(io_error("remove", &path))?;
+            } else if let Some((group, number)) = parse_name(&name) {
+                store.names.lock(group).entry(group).or_default().push(number);
+            }
         }
         Ok(store)
     }
@@ -178,8 +198,8 @@ impl SnapshotStore {
     /// # Errors
     /// Fails as [`SnapshotStore::latest`] does.
     pub fn read_latest(&self, group: GroupId) -> Result<Option<SnapshotReader>, SnapshotError> {
-        let _names = self.names.lock();
-        self.numbers(group)?.last().map(|number| self.reader(group, *number)).transpose()
+        let names = self.names.lock(group);
+        names.get(&group).and_then(|numbers| numbers.last()).map(|number| self.reader(group, *number)).transpose()
     }
 
     /// Verifies all stored snapshots of `group`, and returns the size of the newest one's data.
@@ -189,7 +209,8 @@ impl SnapshotStore {
     pub fn verify(&self, group: GroupId) -> Result<Option<u64>, SnapshotError> {
         let mut newest = None;
         let mut part = vec![0; PART_BYTES];
-        for number in self.numbers(group)? {
+        let numbers = self.names.lock(group).get(&group).cloned().unwrap_or_default();
+        for number in numbers {
             let mut reader = self.reader(group, number)?;
             while reader.read(&mut part)? > 0 {}
             reader.finish()?;
@@ -203,28 +224,28 @@ impl SnapshotStore {
     /// # Errors
     /// Returns [`SnapshotError::Io`]. Some snapshots may remain.
     pub fn remove(&self, group: GroupId) -> Result<(), SnapshotError> {
-        let _names = self.names.lock();
-        for number in self.numbers(group)? {
-            let path = self.path(group, number);
-            self.disk.remove(&path).map_err(io_error("remove", &path))?;
+        let mut names = self.names.lock(group);
+        let Some(numbers) = names.get_mut(&group) else { return Ok(()) };
+        self.remove_oldest(group, numbers, numbers.len())?;
+        self.disk.sync_dir(&self.dir).map_err(io_error("sync", &self.dir))?;
+        names.remove(&group);
+        Ok(())
+    }
+
+    /// Removes the first `count` of a group's snapshots from the disk and from `numbers`.
+    fn remove_oldest(&self, group: GroupId, numbers: &mut Vec<u64>, count: usize) -> Result<(), SnapshotError> {
+        for _ in 0..count {
+            let path = self.path(group, numbers[0]);
+            match self.disk.remove(&path) {
+                Err(error) if error.kind() != io::ErrorKind::NotFound => return Err(io_error("remove", &path)(error)),
+                _ => numbers.remove(0),
+            };
         }
-        self.disk.sync_dir(&self.dir).map_err(io_error("sync", &self.dir))
+        Ok(())
     }
 
     fn reader(&self, group: GroupId, number: u64) -> Result<SnapshotReader, SnapshotError> {
         SnapshotReader::open(&*self.disk, group, number, self.path(group, number))
-    }
-
-    /// Returns the numbers of a group's snapshots in ascending order.
-    fn numbers(&self, group: GroupId) -> Result<Vec<u64>, SnapshotError> {
-        let prefix = format!("{:020}-", group.0);
-        let number = |name: &String| name.strip_prefix(&prefix)?.strip_suffix(".snap")?.parse().ok();
-        // Names are listed in ascending order and have a fixed width.
-        Ok(self.list()?.iter().filter_map(number).collect())
-    }
-
-    fn list(&self) -> Result<Vec<String>, SnapshotError> {
-        self.disk.list(&self.dir).map_err(io_error("list", &self.dir))
     }
 
     fn path(&self, group: GroupId, number: u64) -> PathBuf {
@@ -236,6 +257,12 @@ impl fmt::Debug for SnapshotStore {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.debug_struct("SnapshotStore").field("dir", &self.dir).finish_non_exhaustive()
     }
+}
+
+/// Returns the group and the number in the name of a snapshot's file.
+fn parse_name(name: &str) -> Option<(GroupId, u64)> {
+    let (group, number) = name.strip_suffix(".snap")?.split_once('-')?;
+    Some((GroupId(group.parse().ok()?), number.parse().ok()?))
 }
 
 fn io_error(operation: &'static str, path: &Path) -> impl FnOnce(io::Error) -> SnapshotError {

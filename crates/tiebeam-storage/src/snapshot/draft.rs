@@ -116,23 +116,25 @@ impl SnapshotDraft {
             self.sync()?;
         }
         let store = self.store.clone();
-        let _names = store.names.lock();
-        let saved = store.numbers(self.group)?;
-        let number = match (self.number, saved.last()) {
+        let mut names = store.names.lock(self.group);
+        let saved = names.entry(self.group).or_default();
+        let number = match (self.number, saved.last().copied()) {
             (Some(number), _) => number,
             (None, Some(newest))
-                if !replaces(store.reader(self.group, *newest)?.meta())
+                if !replaces(store.reader(self.group, newest)?.meta())
                     && !tiebeam_world::mutation("replace-newer-snapshot") =>
             {
                 return Ok(false);
             }
-            (None, newest) => self.finalize(newest.map_or(1, |newest| newest + 1))?,
+            (None, newest) => {
+                let number = self.finalize(newest.map_or(1, |newest| newest + 1))?;
+                saved.push(number);
+                number
+            }
         };
         store.disk.sync_dir(&store.dir).map_err(io_error("sync", &store.dir))?;
-        for old in saved.iter().filter(|old| **old < number).rev().skip(KEPT - 1) {
-            let path = store.path(self.group, *old);
-            store.disk.remove(&path).map_err(io_error("remove", &path))?;
-        }
+        let older = saved.partition_point(|old| *old < number);
+        store.remove_oldest(self.group, saved, older.saturating_sub(KEPT - 1))?;
         Ok(true)
     }
 

@@ -182,3 +182,28 @@ fn snapshot_is_read_in_parts_while_others_replace_it() {
     reader.finish().unwrap();
     assert_eq!((reader.len(), &data[..]), (10, &b"0123456789"[..]));
 }
+
+/// Fails if the directory is listed for each call, which takes longer with each group: a file that appears behind the
+/// store's back would be found then.
+#[test]
+fn directory_is_listed_only_when_the_store_is_opened() {
+    let disk = MemDisk::new();
+    let store = open(&disk);
+    open(&disk).save(GROUP, b"meta", b"unseen").unwrap();
+    assert_eq!(store.latest(GROUP).unwrap(), None);
+    assert_eq!(latest(&disk).as_deref(), Some("unseen"));
+}
+
+/// Fails if opening the checkpoints for one group removes the file that another one is writing, or if a group without
+/// snapshots costs a sync.
+#[test]
+fn checkpoints_are_opened_once() {
+    let disk = MemDisk::new();
+    let store = open(&disk);
+    let mut draft = store.checkpoints().unwrap().begin(GROUP, b"meta").unwrap();
+    let operations = disk.operations().len();
+    store.checkpoints().unwrap().remove(GroupId(70)).unwrap();
+    assert_eq!(disk.operations().len(), operations);
+    assert!(draft.commit(|_| true).unwrap());
+    assert!(store.checkpoints().unwrap().latest(GROUP).unwrap().is_some());
+}
