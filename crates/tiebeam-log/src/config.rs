@@ -3,8 +3,8 @@ use std::time::Duration;
 
 use tiebeam_wire::GroupId;
 
-/// The maximum number of groups that a node holds.
-pub const GROUPS_MAX: usize = 256;
+/// The maximum number of groups that a node holds: 10,000 partitions of topics, and room for its own groups.
+pub const GROUPS_MAX: usize = 10_240;
 
 /// The policy for when a replica writes a snapshot and purges old entries.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -58,8 +58,9 @@ pub struct GroupConfig {
     /// Default: everyone.
     pub founding: Founding,
     /// How long a group must be idle until its replicas quiesce: they send no heartbeats until the next request. If the
-    /// leader's node is lost meanwhile, the election starts one heartbeat later than usual. None: they never quiesce.
-    /// Default 5 s.
+    /// leader's node is lost meanwhile, the election starts one heartbeat later than usual. After as long again they
+    /// hibernate, which frees most of their memory. While a node has many active replicas, its groups quiesce sooner.
+    /// None: they never quiesce. Default 5 s.
     pub rest_after: Option<Duration>,
 }
 
@@ -91,12 +92,12 @@ impl GroupConfig {
         }
     }
 
-    /// Returns the configuration of the Raft core of `group`. Unless it `may_campaign`, it never becomes a candidate by
-    /// itself.
+    /// Returns the configuration of the Raft core of `group`. It doesn't become a candidate until that is enabled.
+    /// With `keeps_leading`, it continues the term in which it led.
     pub(crate) fn raft(
         &self,
         group: GroupId,
-        may_campaign: bool,
+        keeps_leading: bool,
     ) -> Result<Arc<openraft::Config>, openraft::ConfigError> {
         let ms = |d: Duration| u64::try_from(d.as_millis()).unwrap_or(u64::MAX);
         let config = openraft::Config {
@@ -109,11 +110,11 @@ impl GroupConfig {
             max_payload_entries: APPEND_ENTRIES_MAX,
             // `compaction` decides which entries are purged, because openraft doesn't consider their size.
             max_in_snapshot_log_to_keep: u64::MAX,
-            enable_elect: may_campaign,
+            enable_elect: false,
             enable_pre_vote: Some(true),
-            // A leader that continues after a restart doesn't know which entries it had committed, and has no new blank
+            // A leader that continues after a crash doesn't know which entries it had committed, and has no new blank
             // entry as a barrier. Its reads could miss acknowledged writes (Raft thesis 6.4; upstream 1511).
-            enable_leader_restore: Some(false),
+            enable_leader_restore: Some(keeps_leading),
             ..openraft::Config::default()
         };
         config.validate().map(Arc::new)

@@ -3,9 +3,11 @@
 mod batching;
 mod compact;
 mod error;
+mod lifecycle;
 mod membership;
 mod quiesce;
 mod recovery;
+mod raft_slot;
 mod replica;
 mod serve;
 mod status;

@@ -8,8 +8,8 @@ use std::fmt;
 use std::sync::{Arc, Mutex, RwLock};
 
 use bytes::Bytes;
-use futures::FutureExt;
 use futures::future::BoxFuture;
+use futures::{FutureExt, StreamExt, stream};
 use tiebeam_metrics::{Histogram, Scrape};
 use tiebeam_storage::{SnapshotStore, Wal};
 use tiebeam_wire::{GroupId, NodeId, Role, codec};
@@ -17,6 +17,7 @@ use tiebeam_world::{TaskGuard, lock, read_lock, write_lock};
 
 use self::memory::Memory;
 use crate::StateMachine;
+use crate::active_replicas::ActiveReplicas;
 use crate::config::{GROUPS_MAX, GroupConfig};
 use crate::group::{ChangeError, Group, GroupStatus, Holders, OpenError, Parts, Recovery, Replica};
 use crate::heartbeats::{HeartbeatAnswers, HeartbeatBatcher, PendingReads};
@@ -28,6 +29,9 @@ use crate::type_config::LogId;
 /// The maximum number of groups of a node that bring new replicas up to date at the same time: each takes memory and
 /// bandwidth.
 const BEHIND_MAX: usize = 4;
+
+/// The maximum number of groups that transfer their leadership, or ask their leader, at the same time.
+const CONCURRENT_GROUPS_MAX: usize = 256;
 
 /// A group that this node leads and whose members differ from the nodes that are to hold it.
 #[derive(Clone, Debug)]
@@ -52,6 +56,7 @@ struct Inner {
     heartbeats: Arc<HeartbeatBatcher>,
     /// The time from proposal to application of entries proposed here, in seconds.
     committed: Arc<Histogram>,
+    active: Arc<ActiveReplicas>,
     /// None if the disk isn't verified.
     starts: Option<Arc<Starts>>,
     verification: Mutex<Option<TaskGuard>>,
@@ -107,6 +112,7 @@ impl Groups {
             recovery: Arc::default(),
             heartbeats: HeartbeatBatcher::new(Arc::clone(&transport)),
             committed: Arc::new(Histogram::seconds()),
+            active: Arc::default(),
             transport: Arc::clone(&transport),
             starts,
             verification: Mutex::default(),
@@ -135,6 +141,8 @@ impl Groups {
     ///
     /// All founders must get the same `members`. `new_state` creates the empty state; it is called again if the replica
     /// has to be rebuilt.
+    ///
+    /// Waits while some hundred replicas that were opened in the last two seconds are still active.
     ///
     /// # Errors
     /// [`OpenError`]; the node's other groups continue.
@@ -166,6 +174,7 @@ impl Groups {
             transport: Arc::clone(&inner.transport),
             reads: Arc::new(PendingReads::new(Arc::clone(&inner.heartbeats))),
             committed: Arc::clone(&inner.committed),
+            active: Arc::clone(&inner.active),
             starts: inner.starts.clone(),
             new_state: Box::new(move || Box::new(new_state())),
         };
@@ -216,19 +225,17 @@ impl Groups {
     /// Returns whether any group still has a member on this node, according to the groups' leaders. If none has, the
     /// node can be removed.
     pub fn is_needed(&self) -> BoxFuture<'_, bool> {
-        let open = self.inner.replicas();
-        async move { futures::future::join_all(open.iter().map(|replica| replica.is_needed())).await.contains(&true) }
-            .boxed()
+        let ask = |replica: Arc<Replica>| async move { replica.is_needed().await }.boxed();
+        let questions: Vec<_> = self.inner.replicas().into_iter().map(ask).collect();
+        // Each question wakes a group, so the first yes ends them.
+        stream::iter(questions).buffer_unordered(CONCURRENT_GROUPS_MAX).any(std::future::ready).boxed()
     }
 
-    /// Transfers the leadership of all groups that this node leads to other replicas, within half a second. Call it
-    /// before [`Groups::stop`]; otherwise the others need an election timeout to notice.
+    /// Transfers the leadership of all groups that this node leads to other replicas, within half a second for each 256
+    /// groups. Call it before [`Groups::stop`]; otherwise the others need an election timeout to notice.
     pub fn transfer_leadership(&self) -> BoxFuture<'_, ()> {
-        let open = self.inner.replicas();
-        async move {
-            futures::future::join_all(open.iter().map(|replica| replica.transfer_leadership())).await;
-        }
-        .boxed()
+        let transfer = |replica: Arc<Replica>| async move { replica.transfer_leadership().await };
+        stream::iter(self.inner.replicas()).for_each_concurrent(CONCURRENT_GROUPS_MAX, transfer).boxed()
     }
 
     /// Stops all replicas and closes their log, which stays on disk. Later requests are refused.
@@ -259,6 +266,14 @@ impl Groups {
         self.inner.recovery.measure(scrape);
         let help = "How long it took until an entry was committed and applied where this node leads.";
         scrape.histogram("tiebeam_log_commit_seconds", help, &self.inner.committed);
+        let replicas = self.inner.replicas();
+        let quiesced = replicas.iter().filter(|replica| replica.is_quiesced());
+        let (hibernating, quiesced): (Vec<_>, Vec<_>) = quiesced.partition(|replica| replica.is_hibernating());
+        let active = replicas.len() - hibernating.len() - quiesced.len();
+        let states = [("active", active), ("quiesced", quiesced.len()), ("hibernating", hibernating.len())];
+        let help =
+            "Replicas on this node. Quiesced ones have no timers; hibernating ones have also freed their memory.";
+        scrape.gauges("tiebeam_log_replicas", help, ["state"], states.map(|(state, count)| ([state], count as u64)));
     }
 
     /// Returns the status of the node's replicas, in the order of their groups.
@@ -266,6 +281,12 @@ impl Groups {
     pub fn status(&self) -> Vec<GroupStatus> {
         let open = read_lock(&self.inner.open);
         open.values().map(|replica| replica.status()).collect()
+    }
+
+    /// Returns the status of this node's replica of `group`, if it is open.
+    #[must_use]
+    pub fn status_of(&self, group: GroupId) -> Option<GroupStatus> {
+        read_lock(&self.inner.open).get(&group).map(|replica| replica.status())
     }
 
     /// Returns for each replica its group, the number of applied entries, and the CRC-32C of its encoded state. This
@@ -312,7 +333,7 @@ impl Inner {
             return futures::future::ready(Err("request has no valid envelope".to_owned())).boxed();
         };
         if kind == Kind::Heartbeats && channel == Channel::Raft {
-            return self.serve_heartbeats(&body);
+            return self.serve_heartbeats(asker.node, &body);
         }
         if kind == Kind::Start && channel == Channel::Raft {
             let Some(starts) = self.starts.clone() else {
@@ -325,13 +346,13 @@ impl Inner {
             return futures::future::ready(Err(format!("group {group} is not open on node {}", self.node))).boxed();
         };
         match channel {
-            Channel::Raft => async move { replica.serve_raft(kind, &body).await }.boxed(),
+            Channel::Raft => async move { replica.serve_raft(kind, asker.node, &body).await }.boxed(),
             Channel::Group => async move { replica.serve_group(kind, asker, body).await }.boxed(),
         }
     }
 
     /// Passes each heartbeat to the replica of its group.
-    fn serve_heartbeats(&self, body: &[u8]) -> ResponseFuture {
+    fn serve_heartbeats(&self, from: NodeId, body: &[u8]) -> ResponseFuture {
         let heartbeats: Vec<Bytes> = match codec::decode(WIRE_VERSION, body) {
             Ok(heartbeats) => heartbeats,
             Err(error) => return futures::future::ready(Err(format!("heartbeats can't be decoded: {error}"))).boxed(),
@@ -342,7 +363,7 @@ impl Inner {
                 let Some(replica) = replica else {
                     return futures::future::ready(Err(format!("group {group} is not open"))).boxed();
                 };
-                async move { replica.serve_raft(Kind::Append, &body).await }.boxed()
+                async move { replica.serve_raft(Kind::Append, from, &body).await }.boxed()
             }
             _ => futures::future::ready(Err("not a heartbeat".to_owned())).boxed(),
         };

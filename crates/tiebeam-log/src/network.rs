@@ -30,7 +30,7 @@ use crate::snapshot::{Meta, Snapshot, SnapshotData};
 use crate::state_machine_adapter::run_blocking;
 use crate::store::from_disk;
 use crate::transport::{Channel, Transport, TransportError};
-use crate::type_config::{Member, RaftTypes, Vote};
+use crate::type_config::{LogId, Member, RaftTypes, Vote};
 
 const SNAPSHOT_CHUNK_BYTES: usize = 4 * 1024 * 1024;
 
@@ -49,6 +49,9 @@ pub(crate) struct NetworkFactory {
     pub(crate) group: GroupId,
     pub(crate) transport: Arc<dyn Transport>,
     pub(crate) reads: Arc<PendingReads>,
+    /// The number of entries that the followers probably have, although the Raft core doesn't know it: a leader
+    /// forgets their progress when it hibernates.
+    pub(crate) replicated: u64,
 }
 
 impl RaftNetworkFactory<RaftTypes> for NetworkFactory {
@@ -56,7 +59,8 @@ impl RaftNetworkFactory<RaftTypes> for NetworkFactory {
 
     async fn new_client(&mut self, target: u64, _: &Member) -> ReplicaClient {
         let (transport, reads) = (Arc::clone(&self.transport), Arc::clone(&self.reads));
-        ReplicaClient { group: self.group, target: NodeId(target), transport, reads, is_heartbeat: false }
+        let (group, replicated) = (self.group, self.replicated);
+        ReplicaClient { group, target: NodeId(target), transport, reads, replicated, is_heartbeat: false }
     }
 }
 
@@ -66,6 +70,8 @@ pub(crate) struct ReplicaClient {
     target: NodeId,
     transport: Arc<dyn Transport>,
     reads: Arc<PendingReads>,
+    /// See [`NetworkFactory::replicated`].
+    replicated: u64,
     /// Whether the append in flight is a heartbeat.
     is_heartbeat: bool,
 }
@@ -128,6 +134,18 @@ impl ReplicaClient {
 }
 
 impl ReplicaClient {
+    /// Asks the follower whether its log contains `last`, if it probably does. Then nothing up to there has to be sent.
+    /// The question is an ordinary append without entries, so the follower checks the vote and its log as always.
+    async fn has_already(&self, vote: Vote, last: Option<LogId>, option: &RPCOption) -> Result<bool, RpcError> {
+        if last.is_none_or(|last| last.index() >= self.replicated) {
+            return Ok(false);
+        }
+        let append =
+            AppendEntriesRequest::<RaftTypes> { vote, prev_log_id: last, entries: Vec::new(), leader_commit: None };
+        let answer: AppendEntriesResponse<RaftTypes> = self.ask(Kind::Append, &append, option).await?;
+        Ok(matches!(answer, AppendEntriesResponse::Success))
+    }
+
     /// Sends the newest snapshot on the disk part by part, so that its size takes no memory.
     async fn send_snapshot(
         &self,
@@ -135,6 +153,10 @@ impl ReplicaClient {
         snapshot: Snapshot,
         option: &RPCOption,
     ) -> Result<SnapshotResponse<RaftTypes>, StreamingError<RaftTypes>> {
+        // openraft sends a snapshot to a follower whose progress it doesn't know if all entries are purged.
+        if self.has_already(vote, snapshot.meta.last_log_id, option).await? {
+            return Ok(SnapshotResponse::new(vote));
+        }
         let SnapshotData::Stored(stored) = snapshot.snapshot else {
             return Err(unreadable_snapshot_error(&io::Error::other("snapshot to send is not saved")));
         };
@@ -207,6 +229,9 @@ impl RaftNetworkV2<RaftTypes> for ReplicaClient {
         rpc: AppendEntriesRequest<RaftTypes>,
         option: RPCOption,
     ) -> Result<AppendEntriesResponse<RaftTypes>, RPCError<RaftTypes>> {
+        if self.has_already(rpc.vote, rpc.entries.last().map(|entry| entry.log_id), &option).await? {
+            return Ok(AppendEntriesResponse::Success);
+        }
         self.ask(Kind::Append, &rpc, &option).await
     }
 
@@ -318,7 +343,7 @@ mod tests {
     async fn large_append_gets_through_a_slow_link() {
         let transport = Arc::new(SlowLink) as Arc<dyn Transport>;
         let reads = Arc::new(PendingReads::new(HeartbeatBatcher::new(Arc::clone(&transport))));
-        let mut network = NetworkFactory { group: GroupId(7), transport, reads };
+        let mut network = NetworkFactory { group: GroupId(7), transport, reads, replicated: 0 };
         let mut replica = network.new_client(2, &Member).await;
         let mut large = append(1);
         large.entries[0].payload = EntryPayload::Normal(Command(vec![0; 8 * 1024 * 1024].into()));

@@ -43,6 +43,8 @@ struct State {
     /// None stands for the newest.
     version: Option<ClusterVersion>,
     clocks: HashMap<NodeId, ClusterClock>,
+    requests: u64,
+    request_bytes: u64,
 }
 
 struct NodeTransport {
@@ -88,6 +90,13 @@ impl Mesh {
         self.state.lock().unwrap().clocks.entry(node).or_default().clone()
     }
 
+    /// Returns how many requests were delivered so far, and their size in bytes.
+    #[must_use]
+    pub fn delivered(&self) -> (u64, u64) {
+        let state = self.state.lock().unwrap();
+        (state.requests, state.request_bytes)
+    }
+
     /// Reconnects `node` after [`Mesh::cut_off`].
     pub fn heal(&self, node: NodeId) {
         self.state.lock().unwrap().disconnected.remove(&node);
@@ -102,10 +111,14 @@ impl Transport for NodeTransport {
         body: Bytes,
         timeout: Duration,
     ) -> BoxFuture<'static, Result<Bytes, TransportError>> {
-        let state = self.mesh.state.lock().unwrap();
+        let mut state = self.mesh.state.lock().unwrap();
         let reachable =
             to == self.node || !(state.disconnected.contains(&self.node) || state.disconnected.contains(&to));
         let handler = state.handlers.get(&(to, channel as u8)).filter(|_| reachable).cloned();
+        if handler.is_some() {
+            state.requests += 1;
+            state.request_bytes += body.len() as u64;
+        }
         let asker = Asker { node: self.node, role: self.role };
         async move {
             let handler = handler.ok_or(TransportError::Unreachable(to))?;

@@ -71,11 +71,13 @@ impl Replica {
     /// Requests a snapshot, and returns whether an attempt to write one has ended without a failure.
     async fn attempt_snapshot(&self) -> bool {
         let progress = &self.shared.snapshots;
+        // The replica doesn't hibernate while this is held, so the same core learns of the snapshot.
+        let Ok(raft) = self.raft().await else { return false };
         // The core ignores a request until it knows that the last snapshot is written.
         self.until_core_knows(progress.newest().applied()).await;
         let mut attempts = progress.watch_attempts();
-        // An error means that the core has ended, which `watch` takes care of.
-        let is_triggered = self.raft().trigger().snapshot().await.is_ok();
+        // An error means that the core has ended, which `run_cores` takes care of.
+        let is_triggered = raft.trigger().snapshot().await.is_ok();
         let has_ended = async { is_triggered && attempts.changed().await.is_ok() };
         matches!(tiebeam_world::timeout(SNAPSHOT_TIMEOUT, has_ended).await, Ok(true)) && !progress.newest().has_failed
     }
@@ -90,16 +92,18 @@ impl Replica {
         if purgeable_count <= store.first() {
             return;
         }
+        let Ok(raft) = self.raft().await else { return };
         // The core purges only up to the snapshot that it knows of, and it learns of a new one a little later.
         self.until_core_knows(newest.applied()).await;
-        if let Err(error) = self.raft().trigger().purge_log(purgeable_count - 1).await {
+        if let Err(error) = raft.trigger().purge_log(purgeable_count - 1).await {
             tracing::warn!(group = %self.id, %error, "log not purged");
         }
     }
 
     /// Waits until the core knows of a snapshot of `applied` entries, or has ended.
     async fn until_core_knows(&self, applied: u64) {
-        let mut metrics = self.raft().data_metrics();
+        let Ok(raft) = self.raft().await else { return };
+        let mut metrics = raft.data_metrics();
         while metrics.borrow_watched().snapshot.map_or(0, |id| id.index() + 1) < applied {
             if metrics.changed().await.is_err() {
                 return;

@@ -36,11 +36,12 @@ use tiebeam_world::lock;
 
 use super::error::{ChangeError, ProposeError};
 use super::replica::Replica;
-use super::status::Holders;
+use super::status::{Holders, Term};
+use crate::active_replicas::log_lifecycle;
 use crate::config::Founding;
 use crate::message::{GroupReply, Kind, WIRE_VERSION, envelope};
 use crate::raft_logging::filtered;
-use crate::transport::Channel;
+use crate::transport::{Channel, TransportError};
 use crate::type_config::{LogId, Member, RaftTypes, StoredMembership};
 use crate::{Client, Route};
 
@@ -50,6 +51,10 @@ const FOUNDER_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// How long a majority waits for the other replicas before it founds the group without them.
 const ABSENT_TIMEOUT: Duration = Duration::from_secs(2);
+
+/// The same if one of their nodes is up, but hasn't opened the group yet. It may have thousands to open, and joining
+/// later costs two changes of the membership.
+const UNOPENED_TIMEOUT: Duration = Duration::from_secs(10);
 
 /// Pauses between requests to the others.
 const ASK_BACKOFF: Backoff = Backoff { first: Duration::from_millis(50), max: Duration::from_millis(500) };
@@ -105,6 +110,8 @@ struct OtherLogs {
     any_has_entries: bool,
     /// How many replicas have answered.
     answers: usize,
+    /// Whether any node is up, but has no replica yet.
+    any_is_unopened: bool,
 }
 
 impl Replica {
@@ -119,6 +126,9 @@ impl Replica {
             self.allow_elections();
             if has_led {
                 self.campaign().await;
+            } else if self.store().takes_part() {
+                // A quiesced leader would stay silent until this replica became a candidate.
+                self.poll_others(Kind::Wake).await;
             }
             if self.is_voter() {
                 return;
@@ -149,10 +159,10 @@ impl Replica {
             tiebeam_world::sleep(ASK_BACKOFF.delay(round, tiebeam_world::random())).await;
             round += 1;
         }
-        let mut metrics = self.raft().server_metrics();
+        let mut changes = self.last_membership.subscribe();
         // Outdated replicas still count themselves among the voters, until they get the entries that they lack.
         while !self.is_voter() || old_membership == Some(*self.membership().log_id()) {
-            if metrics.changed().await.is_err() {
+            if changes.changed().await.is_err() {
                 return;
             }
         }
@@ -171,7 +181,7 @@ impl Replica {
 
     fn allow_elections(&self) {
         self.may_campaign.store(true, Ordering::Release);
-        self.raft().runtime_config().elect(true);
+        self.set_timers();
     }
 
     /// Returns the nodes that are to hold the group: the last ones that the caller named, or the founders.
@@ -191,9 +201,10 @@ impl Replica {
 
     fn may_found(&self, others: &OtherLogs, waited: Duration) -> bool {
         let (count, empty) = (self.others().len() + 1, others.empty + 1);
+        let timeout = if others.any_is_unopened { UNOPENED_TIMEOUT } else { ABSENT_TIMEOUT };
         match self.parts.config.founding {
             Founding::Never => false,
-            Founding::Majority if waited >= ABSENT_TIMEOUT => empty > count / 2,
+            Founding::Majority if waited >= timeout => empty > count / 2,
             Founding::Everyone | Founding::Majority => empty == count,
         }
     }
@@ -205,21 +216,23 @@ impl Replica {
         known.into_iter().filter(|node| *node != self.parts.node).collect()
     }
 
-    async fn poll_others(&self, kind: Kind) -> Vec<bool> {
+    async fn poll_others(&self, kind: Kind) -> Vec<Result<Bytes, TransportError>> {
         let ask = |other| {
             let request = envelope(self.id, kind, &[]);
             self.parts.transport.request(other, Channel::Raft, request, ASK_TIMEOUT)
         };
-        let answers = futures::future::join_all(self.others().into_iter().map(ask)).await;
-        answers.into_iter().filter_map(|answer| codec::decode(WIRE_VERSION, &answer.ok()?).ok()).collect()
+        futures::future::join_all(self.others().into_iter().map(ask)).await
     }
 
     async fn other_logs(&self) -> OtherLogs {
         let answers = self.poll_others(Kind::HasLog).await;
+        let has_log: Vec<bool> =
+            answers.iter().flatten().filter_map(|answer| codec::decode(WIRE_VERSION, answer).ok()).collect();
         OtherLogs {
-            empty: answers.iter().filter(|has_log| !**has_log).count(),
-            any_has_entries: answers.contains(&true),
-            answers: answers.len(),
+            answers: has_log.len(),
+            empty: has_log.iter().filter(|has_log| !**has_log).count(),
+            any_has_entries: has_log.contains(&true),
+            any_is_unopened: answers.iter().any(|answer| matches!(answer, Err(TransportError::Refused { .. }))),
         }
     }
 
@@ -244,8 +257,9 @@ impl Replica {
         let members = &self.parts.members;
         let nodes: BTreeMap<u64, Member> = members.iter().map(|m| (m.0, Member)).collect();
         self.takes_part.store(true, Ordering::Release);
-        match filtered(self.raft().initialize(nodes)).await {
-            Ok(()) => tracing::info!(group = %self.id, ?members, "group founded"),
+        let Ok(raft) = self.raft().await else { return false };
+        match filtered(raft.initialize(nodes)).await {
+            Ok(()) => log_lifecycle!(self, ?members, "group founded"),
             // Another replica has founded it.
             Err(RaftError::APIError(InitializeError::NotAllowed(_))) => {}
             Err(error) => {
@@ -303,8 +317,11 @@ impl Replica {
         self.takes_part.load(Ordering::Acquire) || tiebeam_world::mutation("vote-without-memory")
     }
 
-    fn membership(&self) -> Arc<StoredMembership> {
-        Arc::clone(&self.raft().server_metrics().borrow_watched().membership_config)
+    pub(super) fn membership(&self) -> Arc<StoredMembership> {
+        match self.slot.running() {
+            Some(raft) => Arc::clone(&raft.server_metrics().borrow_watched().membership_config),
+            None => Arc::clone(&self.last_membership.borrow()),
+        }
     }
 
     /// Returns whether this replica votes and no membership change is in progress. During a change, the old majority
@@ -422,7 +439,8 @@ impl Replica {
 
     /// Waits a moment until `node` has the entries that exist now. Under constant writes it may never have all.
     async fn wait_until_caught_up(&self, node: NodeId) -> Result<(), ChangeError> {
-        let mut metrics = self.raft().metrics();
+        let raft = self.raft().await?;
+        let mut metrics = raft.metrics();
         let (_, last) = self.progress(node);
         let lacks = || self.progress(node).0.is_none_or(|has| has + LAG_MAX < last);
         let ready = async { while lacks() && metrics.changed().await.is_ok() {} };
@@ -433,9 +451,11 @@ impl Replica {
         Err(ChangeError::Behind(format!("node {node} has {has} of {last} entries")))
     }
 
-    /// Returns the last entry that `node` is known to have, and the leader's last entry.
+    /// Returns the last entry that `node` is known to have, and the leader's last entry. A leader that hibernates
+    /// knows neither.
     fn progress(&self, node: NodeId) -> (Option<u64>, u64) {
-        let metrics = self.raft().metrics();
+        let Some(raft) = self.slot.running() else { return (None, 0) };
+        let metrics = raft.metrics();
         let metrics = metrics.borrow_watched();
         let has = metrics.replication.as_ref().and_then(|of| of.get(&node.0)).and_then(|id| id.index());
         (has, metrics.last_log_index.unwrap_or(0))
@@ -444,7 +464,8 @@ impl Replica {
     async fn change(&self, change: Change, only_if: Option<Precondition<RaftTypes>>) -> Result<(), ChangeError> {
         self.wake();
         tracing::info!(group = %self.id, %change, "changing the membership");
-        match filtered(Box::pin(self.raft().change_membership_if(change, false, only_if))).await {
+        let raft = self.raft().await?;
+        match filtered(Box::pin(raft.change_membership_if(change, false, only_if))).await {
             Ok(_) => Ok(()),
             // Another change is in progress, perhaps one of an earlier leader.
             Err(RaftError::APIError(ClientWriteError::ChangeMembershipError(error))) => {
@@ -461,17 +482,20 @@ impl Replica {
     /// leaders stay spread over the nodes, and a node that returns leads its share again.
     pub(super) async fn transfer_to_preferred_leader(self: Arc<Self>) {
         loop {
-            let term = self.wait_until_leader().await;
-            let deposed = self.deposed(term);
+            self.until_elected().await;
+            let deposed = self.deposed(Term(self.leadership().term));
             if tiebeam_world::timeout(PREFERENCE_PERIOD, deposed).await.is_ok() {
+                if self.leadership().stopped.is_some() {
+                    return;
+                }
                 continue;
             }
             let voters = self.voters();
             let preferred = voters.get((self.id.0 % voters.len().max(1) as u64) as usize).copied();
             if let Some(preferred) = preferred.filter(|preferred| *preferred != self.parts.node)
-                && self.could_lead(preferred).await
+                && Box::pin(self.could_lead(preferred)).await
             {
-                self.transfer_leadership_to(preferred).await;
+                Box::pin(self.transfer_leadership_to(preferred)).await;
             }
         }
     }
@@ -479,7 +503,11 @@ impl Replica {
     /// Returns whether `node` is available and has almost all entries.
     async fn could_lead(&self, node: NodeId) -> bool {
         let (has, last) = self.progress(node);
-        has.is_some_and(|has| has + LAG_MAX >= last) && self.is_available(node).await
+        let has_entries = match self.is_quiesced() {
+            true => !self.is_absent(node),
+            false => has.is_some_and(|has| has + LAG_MAX >= last),
+        };
+        has_entries && self.is_available(node).await
     }
 
     /// Returns whether the replica on `node` can take entries. One whose disk has failed or is empty still answers.
@@ -493,7 +521,7 @@ impl Replica {
     /// stops.
     pub(crate) async fn transfer_leadership(&self) {
         let others = self.voters().into_iter().filter(|voter| *voter != self.parts.node);
-        if let Some(to) = others.max_by_key(|voter| self.progress(*voter).0) {
+        if let Some(to) = others.max_by_key(|voter| (!self.is_absent(*voter), self.progress(*voter).0)) {
             self.transfer_leadership_to(to).await;
         }
     }
@@ -504,11 +532,13 @@ impl Replica {
         if leadership.borrow_and_update().leader != me {
             return;
         }
+        self.transferred_term.store(self.leadership().term, Ordering::Relaxed);
         self.wake();
-        tracing::info!(group = %self.id, %to, "leadership is transferred");
+        log_lifecycle!(self, %to, "leadership is transferred");
+        let Ok(raft) = self.raft().await else { return };
         // An error means that the core has ended. If the transfer fails, the followers elect a leader after their
         // timeout.
-        let _ = self.raft().trigger().transfer_leader(to.0).await;
+        let _ = raft.trigger().transfer_leader(to.0).await;
         let _ = tiebeam_world::timeout(TRANSFER_TIMEOUT, leadership.wait_for(|now| now.leader != me)).await;
     }
 

@@ -1,47 +1,39 @@
-//! The lifecycle of a replica: opened on its log, restarted when its Raft core panics, stopped for good when its disk
-//! fails.
+//! A replica: opened on its log, it takes commands, confirms reads and reports its leadership until it is stopped.
 
-use std::collections::VecDeque;
-use std::sync::atomic::{AtomicBool, Ordering};
-use std::sync::{Arc, Mutex, RwLock};
+use std::sync::atomic::{AtomicBool, AtomicU64};
+use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
 use bytes::Bytes;
 use futures::FutureExt;
 use futures::future::BoxFuture;
 use openraft::ReadPolicy;
-use openraft::async_runtime::watch::WatchReceiver;
 use openraft::errors::{ClientWriteError, Fatal, ForwardReason, LinearizableReadError, RaftError};
 use tiebeam_metrics::Histogram;
 use tiebeam_storage::{SnapshotStore, Wal};
-use tiebeam_wire::{GroupId, Instant, NodeId};
-use tiebeam_world::{TaskGuard, lock, read_lock, write_lock};
+use tiebeam_wire::{GroupId, NodeId};
+use tiebeam_world::{TaskGuard, lock};
 use tokio::sync::watch;
 
+use crate::active_replicas::{ActiveReplicas, STARTING_TIME_MAX, log_lifecycle};
 use crate::config::{GroupConfig, Snapshots};
 use crate::group::batching::ProposalBatcher;
 use crate::group::error::{OpenError, ProposeError};
-use crate::group::quiesce::Quiescence;
 use crate::group::recovery::{Recovery, RecoveryTarget};
+use crate::group::lifecycle::Started;
+use crate::group::quiesce::Activity;
+use crate::group::raft_slot::{Raft, RaftSlot};
 use crate::group::status::{GroupStatus, Holders, Leadership, Term};
 use crate::heartbeats::PendingReads;
-use crate::message::{COMMAND_BYTES_MAX, Kind};
-use crate::network::NetworkFactory;
+use crate::message::COMMAND_BYTES_MAX;
 use crate::raft_logging::filtered;
 use crate::snapshot::IncomingSnapshot;
 use crate::starts::Starts;
 use crate::state_machine::AnyStateMachine;
-use crate::state_machine_adapter::{SharedState, StateMachineAdapter};
+use crate::state_machine_adapter::SharedState;
 use crate::store::Store;
 use crate::transport::Transport;
-use crate::type_config::{Command, RaftTypes};
-
-pub(crate) type Raft = openraft::Raft<RaftTypes, StateMachineAdapter>;
-
-/// The maximum number of restarts within [`RESTART_PERIOD`]. More wouldn't help, because the core panics on the same
-/// state.
-const RESTARTS_MAX: usize = 3;
-const RESTART_PERIOD: Duration = Duration::from_secs(60);
+use crate::type_config::{Command, RaftTypes, StoredMembership};
 
 /// How often a replica that led before its start becomes a candidate, and the pause in between. Afterwards its election
 /// timer decides, as for any follower. That is long enough to reach the other nodes when a whole cluster starts.
@@ -63,6 +55,7 @@ pub(crate) struct Parts {
     pub(crate) transport: Arc<dyn Transport>,
     pub(crate) reads: Arc<PendingReads>,
     pub(crate) committed: Arc<Histogram>,
+    pub(crate) active: Arc<ActiveReplicas>,
     /// None if the disk isn't verified.
     pub(crate) starts: Option<Arc<Starts>>,
     pub(crate) new_state: Box<dyn Fn() -> Box<dyn AnyStateMachine> + Send + Sync>,
@@ -74,7 +67,9 @@ pub(crate) struct Replica {
     pub(crate) id: GroupId,
     pub(super) parts: Parts,
     pub(crate) shared: Arc<SharedState>,
-    raft: RwLock<Raft>,
+    pub(super) slot: RaftSlot,
+    /// The membership that a core last reported.
+    pub(super) last_membership: watch::Sender<Arc<StoredMembership>>,
     leadership: watch::Sender<Leadership>,
     tasks: Mutex<Vec<TaskGuard>>,
     /// The snapshot that is being received, if any.
@@ -85,36 +80,41 @@ pub(crate) struct Replica {
     pub(super) takes_part: AtomicBool,
     /// Whether it may become a candidate.
     pub(super) may_campaign: AtomicBool,
-    /// Whether its timers are stopped, because the group is idle.
-    pub(super) quiescence: Quiescence,
+    pub(super) activity: watch::Sender<Activity>,
+    /// The last term in which it began to transfer its leadership. It takes no more commands in that term.
+    pub(super) transferred_term: AtomicU64,
     pub(super) proposal_batcher: ProposalBatcher,
     pub(super) recovery_target: RecoveryTarget,
 }
 
 impl Replica {
     pub(crate) async fn open(id: GroupId, parts: Parts) -> Result<Arc<Self>, OpenError> {
+        let starting = parts.active.admit().await;
         let shared = Arc::new(SharedState::new((parts.new_state)()));
         let store = Store::new(parts.wal.group(id), parts.config.append_bytes_max);
         let has_led = store.has_led(parts.node);
-        let raft = start(id, &parts, &shared, false).await?;
+        let core = Started::from_disk(id, &parts, &shared).await?;
         let replica = Arc::new(Self {
             id,
             parts,
             shared,
-            raft: RwLock::new(raft),
+            slot: RaftSlot::new(core.raft.clone()),
+            last_membership: watch::Sender::default(),
             leadership: watch::Sender::new(Leadership::default()),
             tasks: Mutex::default(),
             incoming: tokio::sync::Mutex::default(),
             holders: Mutex::default(),
             takes_part: AtomicBool::new(false),
             may_campaign: AtomicBool::new(false),
-            quiescence: Quiescence::default(),
+            activity: watch::Sender::new(Activity::Active),
+            transferred_term: AtomicU64::new(0),
             proposal_batcher: ProposalBatcher::default(),
             recovery_target: RecoveryTarget::default(),
         });
         let mut tasks = vec![
-            tiebeam_world::spawn("log.watch", Arc::clone(&replica).watch()).into_guard(),
-            tiebeam_world::spawn("log.join", Arc::clone(&replica).join_group(has_led)).into_guard(),
+            tiebeam_world::spawn("log.watch", Arc::clone(&replica).run_cores(core)).into_guard(),
+            // Boxed, because the guard keeps the memory of a task that has ended.
+            tiebeam_world::spawn("log.join", Arc::clone(&replica).join_group(has_led).boxed()).into_guard(),
             tiebeam_world::spawn("log.prefer_leader", Arc::clone(&replica).transfer_to_preferred_leader()).into_guard(),
         ];
         if store.count() > 0 {
@@ -126,6 +126,12 @@ impl Replica {
         }
         if let Some(after) = replica.parts.config.rest_after {
             tasks.push(tiebeam_world::spawn("log.quiesce", Arc::clone(&replica).quiesce_when_idle(after)).into_guard());
+            let replica = Arc::clone(&replica);
+            let release = async move {
+                let _ = tiebeam_world::timeout(STARTING_TIME_MAX, replica.until_quiesced()).await;
+                drop(starting);
+            };
+            tasks.push(tiebeam_world::spawn("log.starting", release.boxed()).into_guard());
         }
         *lock(&replica.tasks) = tasks;
         Ok(replica)
@@ -134,21 +140,29 @@ impl Replica {
     /// Stops the replica; its log stays on disk. Its tasks end first, because they would take the stop for a fault.
     pub(crate) fn stop(&self) -> BoxFuture<'_, ()> {
         async move {
-            lock(&self.tasks).clear();
+            let tasks = std::mem::take(&mut *lock(&self.tasks));
+            futures::future::join_all(tasks.into_iter().map(TaskGuard::stop)).await;
             self.publish(Leadership {
                 leader: None,
                 stopped: Some("node is stopping".to_owned()),
                 ..self.leadership()
             });
-            if let Err(error) = filtered(self.raft().shutdown()).await {
+            if let Some(raft) = self.slot.close()
+                && let Err(error) = filtered(raft.shutdown()).await
+            {
                 tracing::warn!(group = %self.id, %error, "raft core didn't stop cleanly");
             }
         }
         .boxed()
     }
 
-    pub(crate) fn raft(&self) -> Raft {
-        read_lock(&self.raft).clone()
+    /// Returns the Raft core, which is started first if the replica hibernates. It stays while the result is held.
+    pub(crate) async fn raft(&self) -> Result<Arc<Raft>, ProposeError> {
+        self.slot.get().await.ok_or_else(|| self.stopped(&Fatal::<RaftTypes>::Stopped))
+    }
+
+    pub(crate) fn is_hibernating(&self) -> bool {
+        self.slot.is_hibernating()
     }
 
     pub(crate) fn store(&self) -> Store {
@@ -179,8 +193,10 @@ impl Replica {
             self.wake();
             let begun = tiebeam_world::now();
             loop {
-                match self.raft().client_write(Command(command.clone())).await {
+                match self.raft().await?.client_write(Command(command.clone())).await {
                     Ok(response) => {
+                        // The group may have quiesced before the entry reached the log.
+                        self.wake();
                         self.parts.committed.record(tiebeam_world::now().since(begun).as_secs_f64());
                         return Ok(response.data.0);
                     }
@@ -209,7 +225,7 @@ impl Replica {
             let _pending_read = self.parts.reads.begin();
             let confirmed = async {
                 loop {
-                    match self.raft().ensure_linearizable(policy.clone()).await {
+                    match self.raft().await?.ensure_linearizable(policy.clone()).await {
                         Ok(_) => return Ok(()),
                         // No majority answered within one lease. Some followers may only be slow.
                         Err(RaftError::APIError(LinearizableReadError::QuorumNotEnough(_))) => {}
@@ -264,6 +280,12 @@ impl Replica {
         .boxed()
     }
 
+    /// Waits until this replica believes that it leads. Unlike [`Replica::wait_until_leader`], this wakes nobody.
+    pub(super) async fn until_elected(&self) {
+        // The sender lives as long as `self`.
+        let _ = self.leadership.subscribe().wait_for(|now| now.leader == Some(self.parts.node)).await;
+    }
+
     pub(crate) fn deposed(&self, term: Term) -> BoxFuture<'_, ()> {
         async move {
             let mut leadership = self.leadership.subscribe();
@@ -287,101 +309,22 @@ impl Replica {
     pub(super) async fn campaign(&self) {
         for _ in 0..CANDIDACIES_MAX {
             let Leadership { leader: None, stopped: None, .. } = self.leadership() else { return };
-            // An error means that the core has ended, which `watch` takes care of.
-            let _ = self.raft().trigger().elect(true).await;
+            let Ok(raft) = self.raft().await else { return };
+            // An error means that the core has ended, which `run_cores` takes care of.
+            let _ = raft.trigger().elect(true).await;
             tiebeam_world::sleep(CANDIDACY_PAUSE).await;
         }
     }
 
-    /// Watches the Raft core: publishes the leadership, and restarts the core after a panic.
-    async fn watch(self: Arc<Self>) {
-        let mut panics = VecDeque::new();
-        loop {
-            let raft = self.raft();
-            let fatal = self.follow(&raft).await;
-            let stop = match fatal {
-                // Only `stop` does that, and publishes it itself.
-                Fatal::Stopped => return,
-                Fatal::StorageError(error) => {
-                    Some(self.shared.halted.get().cloned().unwrap_or_else(|| format!("storage failed: {error}")))
-                }
-                Fatal::Panicked if record_panic_and_check_limit(&mut panics, tiebeam_world::now()) => {
-                    Some("panicked too often".to_owned())
-                }
-                Fatal::Panicked => self.restart().await.err().map(|e| e.to_string()),
-            };
-            if let Some(reason) = stop {
-                tracing::error!(group = %self.id, reason, "replica stopped for good");
-                self.publish(Leadership { stopped: Some(reason), ..self.leadership() });
-                // Quiesced replicas rely on this one to wake them.
-                self.ask_others(Kind::Wake, &[]).await;
-                return;
-            }
-        }
-    }
-
-    async fn follow(&self, raft: &Raft) -> Fatal<RaftTypes> {
-        let mut metrics = raft.server_metrics();
-        loop {
-            let now = {
-                let m = metrics.borrow_watched();
-                Leadership { term: m.vote.leader_id().term, leader: m.current_leader.map(NodeId), stopped: None }
-            };
-            self.publish(now);
-            if metrics.changed().await.is_err() {
-                let state = raft.metrics().borrow_watched().running_state.clone();
-                return state.err().unwrap_or(Fatal::Panicked);
-            }
-        }
-    }
-
-    fn publish(&self, now: Leadership) {
+    /// Returns whether the leadership has changed.
+    pub(super) fn publish(&self, now: Leadership) -> bool {
         self.leadership.send_if_modified(|old| {
             if *old == now {
                 return false;
             }
-            tracing::info!(group = %self.id, term = now.term, leader = ?now.leader, "leadership changed");
+            log_lifecycle!(self, term = now.term, leader = ?now.leader, "leadership changed");
             *old = now;
             true
-        });
+        })
     }
-
-    async fn restart(&self) -> Result<(), OpenError> {
-        tracing::error!(group = %self.id, "raft core panicked, restarting the replica from its log");
-        self.publish(Leadership { leader: None, ..self.leadership() });
-        self.shared.replace((self.parts.new_state)());
-        let may_campaign = self.may_campaign.load(Ordering::Acquire);
-        let raft = start(self.id, &self.parts, &self.shared, may_campaign).await?;
-        *write_lock(&self.raft) = raft;
-        self.wake();
-        Ok(())
-    }
-}
-
-async fn start(id: GroupId, parts: &Parts, shared: &Arc<SharedState>, may_campaign: bool) -> Result<Raft, OpenError> {
-    let config =
-        parts.config.raft(id, may_campaign).map_err(|e| OpenError::Config { group: id, reason: e.to_string() })?;
-    let machine = StateMachineAdapter::open(
-        Arc::clone(shared),
-        parts.snapshots.clone(),
-        parts.wal.group(id),
-        parts.config.clone(),
-    )
-    .await
-    .map_err(|source| OpenError::Snapshot { group: id, source })?;
-    let network =
-        NetworkFactory { group: id, transport: Arc::clone(&parts.transport), reads: Arc::clone(&parts.reads) };
-    let store = Store::new(parts.wal.group(id), parts.config.append_bytes_max);
-    let raft = filtered(Box::pin(openraft::Raft::new(parts.node.0, config, network, store, machine))).await;
-    raft.map_err(|e| OpenError::Raft {
-        group: id,
-        reason: shared.halted.get().cloned().unwrap_or_else(|| e.to_string()),
-    })
-}
-
-/// Records a panic at `now`; returns whether there were too many recently.
-fn record_panic_and_check_limit(panics: &mut VecDeque<Instant>, now: Instant) -> bool {
-    panics.retain(|at| now.since(*at) < RESTART_PERIOD);
-    panics.push_back(now);
-    panics.len() > RESTARTS_MAX
 }

@@ -36,8 +36,8 @@ const PEEK_TIMEOUT: Duration = Duration::from_secs(2);
 const FETCH_TIMEOUT: Duration = Duration::from_secs(20);
 
 impl Replica {
-    pub(crate) async fn serve_raft(&self, kind: Kind, body: &[u8]) -> Result<Bytes, String> {
-        let raft = self.raft();
+    pub(crate) async fn serve_raft(&self, kind: Kind, from: NodeId, body: &[u8]) -> Result<Bytes, String> {
+        let raft = async || self.raft().await.map_err(|error| error.to_string());
         match kind {
             Kind::HasLog => Ok(codec::encode(WIRE_VERSION, &!self.store().is_blank()).into()),
             Kind::IsAvailable => {
@@ -51,7 +51,10 @@ impl Replica {
             _ if !self.takes_part() => Err("replica is empty and not a member yet".to_owned()),
             Kind::Quiesce => Ok(codec::encode(WIRE_VERSION, &self.agree_to_quiesce(decode_request(body)?)).into()),
             Kind::Wake => {
-                self.wake();
+                match self.leadership().leader == Some(from) {
+                    true => self.wake_alone(),
+                    false => self.wake(),
+                }
                 Ok(codec::encode(WIRE_VERSION, &true).into())
             }
             Kind::Append => {
@@ -64,20 +67,21 @@ impl Replica {
                     return Err(blocked.to_string());
                 }
                 if !append.entries.is_empty() {
-                    self.wake();
+                    self.wake_alone();
                 }
-                encode_answer(raft.append_entries(append).await)
+                encode_answer(raft().await?.append_entries(append).await)
             }
-            Kind::Vote => encode_answer(filtered(raft.vote(decode_request(body)?)).await),
+            Kind::Vote => encode_answer(filtered(raft().await?.vote(decode_request(body)?)).await),
             // A quiesced replica got no heartbeats, so it can't tell whether there is a leader. If there is one, it
             // sends a heartbeat before the candidate asks again.
             Kind::PreVote if self.is_quiesced() => {
                 self.wake();
                 Err("replica was quiesced".to_owned())
             }
-            Kind::PreVote => encode_answer(filtered(raft.pre_vote(decode_request(body)?)).await),
+            Kind::PreVote => encode_answer(filtered(raft().await?.pre_vote(decode_request(body)?)).await),
             Kind::SnapshotChunk => encode_answer(self.receive_chunk(decode_request(body)?).await?),
             Kind::TransferLeader => {
+                let raft = raft().await?;
                 let transfer = filtered(raft.handle_transfer_leader(decode_request(body)?));
                 encode_answer(transfer.await.map_err(RaftError::Fatal))
             }
@@ -188,7 +192,8 @@ impl Replica {
         let draft = self.fetch_external(draft, NodeId(vote.leader_id().node_id)).await?;
         drop(incoming);
         let snapshot = openraft_snapshot(&chunk.meta, SnapshotData::Received(draft));
-        Ok(filtered(self.raft().install_full_snapshot(chunk.vote, snapshot)).await.map_err(RaftError::Fatal))
+        let raft = self.raft().await.map_err(|error| error.to_string())?;
+        Ok(filtered(raft.install_full_snapshot(chunk.vote, snapshot)).await.map_err(RaftError::Fatal))
     }
 
     /// Copies the files that a received snapshot refers to, and returns the snapshot once they are complete.

@@ -6,6 +6,7 @@ mod cluster;
 mod external;
 mod failover;
 mod full_disk;
+mod hibernate;
 mod membership;
 mod outdated_disk;
 mod quiesce;

@@ -1,0 +1,173 @@
+use std::sync::Arc;
+use std::time::Duration;
+
+use futures::future::join_all;
+use tiebeam_log::{Group, GroupConfig, ProposeError, Snapshots};
+use tiebeam_metrics::Scrape;
+use tiebeam_wire::{GroupId, NodeId, Role};
+
+use crate::cluster::{Cluster, Journal, NODES, command, states};
+
+/// Hibernates soon, and has long election timeouts, so that a slow machine doesn't look like a dead leader.
+fn config() -> GroupConfig {
+    let election_timeout = (Duration::from_secs(1), Duration::from_secs(2));
+    GroupConfig { rest_after: Some(Duration::from_millis(50)), election_timeout, ..GroupConfig::default() }
+}
+
+/// Returns how many replicas of `node` are in `state`.
+fn count(cluster: &Cluster, node: NodeId, state: &str) -> usize {
+    let mut scrape = Scrape::default();
+    cluster.nodes[&node].groups.measure(&mut scrape);
+    let name = format!("tiebeam_log_replicas{{state=\"{state}\"}} ");
+    scrape.into_text().lines().find_map(|line| line.strip_prefix(&name)).unwrap().parse().unwrap()
+}
+
+async fn until(condition: impl Fn() -> bool) {
+    while !condition() {
+        tiebeam_world::sleep(Duration::from_millis(10)).await;
+    }
+}
+
+async fn until_hibernating(cluster: &Cluster, nodes: &[NodeId]) {
+    let all_hibernate = |node: &NodeId| count(cluster, *node, "active") + count(cluster, *node, "quiesced") == 0;
+    until(|| nodes.iter().all(all_hibernate)).await;
+}
+
+async fn hibernating_cluster() -> (Cluster, NodeId) {
+    let cluster = Cluster::start(config()).await;
+    let leader = cluster.leader().await;
+    cluster.nodes[&leader].group.propose(command(1)).await.unwrap();
+    until_hibernating(&cluster, &NODES).await;
+    (cluster, leader)
+}
+
+fn all_but(node: NodeId) -> Vec<NodeId> {
+    NODES.into_iter().filter(|other| *other != node).collect()
+}
+
+/// Opens `count` more groups on all nodes, and waits until each has a leader.
+async fn open_groups(cluster: &Cluster, count: u64, config: &GroupConfig) {
+    let open_on = async |node: NodeId| {
+        let mut opened: Vec<Group<Journal>> = Vec::new();
+        for id in (100..100 + count).map(GroupId) {
+            opened.push(cluster.nodes[&node].groups.open(id, &NODES, config.clone(), Journal::default).await.unwrap());
+        }
+        until(|| opened.iter().all(|group| group.leader().is_some())).await;
+    };
+    join_all(NODES.map(open_on)).await;
+}
+
+/// Fails if a leader loses its term or an entry by hibernating, or applies an entry again.
+#[tokio::test]
+async fn hibernating_group_serves_requests_in_the_same_term() {
+    let (cluster, leader) = hibernating_cluster().await;
+    let node = &cluster.nodes[&leader];
+    let before = node.groups.status()[0].clone();
+    assert_eq!((before.leader, &before.members[..]), (Some(leader), &NODES[..]));
+    for value in 2..5 {
+        node.group.propose(command(value)).await.unwrap();
+        until_hibernating(&cluster, &NODES).await;
+        node.group.linearize().await.unwrap();
+        until_hibernating(&cluster, &NODES).await;
+    }
+    assert!(states(&cluster).iter().all(|state| *state == [1, 2, 3, 4]));
+    let after = &node.groups.status()[0];
+    assert_eq!((after.term, after.applied), (before.term, before.applied + 3));
+}
+
+/// Fails if a leader that has forgotten the progress of its followers sends them its log again, or its snapshot if the
+/// log is purged.
+#[tokio::test]
+async fn leader_sends_only_new_entries_after_hibernating() {
+    let purging = GroupConfig { snapshots: Snapshots::Every(1), entries_kept: 0, ..config() };
+    for config in [config(), purging] {
+        let is_purged = config.entries_kept == 0;
+        let cluster = Cluster::start(config).await;
+        let group = &cluster.nodes[&cluster.leader().await].group;
+        // Large values make a snapshot of 9 kB.
+        for proposed in join_all((0..1_000).map(|n| group.propose(command(u64::MAX - n)))).await {
+            proposed.unwrap();
+        }
+        until(|| group.commands(group.applied() - 1, 1).is_err() == is_purged).await;
+        until_hibernating(&cluster, &NODES).await;
+        let (_, before) = cluster.mesh.delivered();
+        group.propose(command(1)).await.unwrap();
+        cluster.settled().await;
+        let sent = cluster.mesh.delivered().1 - before;
+        assert!(sent < 2_000, "{sent} bytes; purged: {is_purged}");
+    }
+}
+
+#[tokio::test]
+async fn hibernating_group_replaces_a_lost_leader_and_hibernates_without_it() {
+    let (mut cluster, lost) = hibernating_cluster().await;
+    cluster.stop_node(lost).await;
+    let leader = cluster.leader().await;
+    cluster.nodes[&leader].group.propose(command(2)).await.unwrap();
+    until_hibernating(&cluster, &all_but(lost)).await;
+    cluster.start_node(lost).await;
+    until(|| states(&cluster) == [[1, 2]; 3]).await;
+    until_hibernating(&cluster, &NODES).await;
+}
+
+/// Fails if a leader trusts the term in which it began to hibernate.
+#[tokio::test]
+async fn leader_that_was_replaced_while_it_hibernated_serves_nothing() {
+    let (cluster, old) = hibernating_cluster().await;
+    cluster.mesh.cut_off(old);
+    let (client, mut route) = cluster.client();
+    route.replicas = all_but(old);
+    client.propose(&route, command(2), Duration::from_secs(60)).await.unwrap();
+    let group = &cluster.nodes[&old].group;
+    assert_eq!((group.leader(), count(&cluster, old, "hibernating")), (Some(old), 1));
+    let (read, written) = futures::join!(group.linearize(), group.propose(command(3)));
+    assert!(matches!(read, Err(ProposeError::NotLeader { .. })), "{read:?}");
+    assert!(matches!(written, Err(ProposeError::NotLeader { .. })), "{written:?}");
+    cluster.mesh.heal(old);
+    until(|| states(&cluster) == [[1, 2]; 3]).await;
+}
+
+/// Fails if a leader forgets a follower that gave no answer. This one never learns that it was disconnected.
+#[tokio::test]
+async fn follower_that_missed_entries_while_it_hibernated_gets_them() {
+    let (cluster, leader) = hibernating_cluster().await;
+    let follower = all_but(leader)[0];
+    cluster.mesh.of(follower, Role::Core).on_loss(Arc::new(|_| ()));
+    cluster.mesh.cut_off(follower);
+    cluster.nodes[&leader].group.propose(command(2)).await.unwrap();
+    until_hibernating(&cluster, &NODES).await;
+    cluster.mesh.heal(follower);
+    until(|| states(&cluster) == [[1, 2]; 3]).await;
+}
+
+#[tokio::test]
+async fn hibernating_leader_transfers_its_leadership() {
+    let (cluster, old) = hibernating_cluster().await;
+    cluster.nodes[&old].groups.transfer_leadership().await;
+    until(|| cluster.nodes[&old].group.leader().is_some_and(|leader| leader != old)).await;
+    cluster.nodes[&cluster.leader().await].group.propose(command(2)).await.unwrap();
+    until(|| states(&cluster) == [[1, 2]; 3]).await;
+}
+
+/// Fails if an idle replica keeps the tasks of its Raft core, or talks to others.
+#[tokio::test]
+async fn idle_replicas_have_four_tasks_each_and_send_nothing() {
+    let (cluster, _) = hibernating_cluster().await;
+    let tasks = || tokio::runtime::Handle::current().metrics().num_alive_tasks();
+    let before = tasks();
+    open_groups(&cluster, 50, &config()).await;
+    until_hibernating(&cluster, &NODES).await;
+    until(|| tasks() <= before + 50 * 3 * 4).await;
+    // Only the nodes' announcements of their starts may follow, one to each other node.
+    let (requests, _) = cluster.mesh.delivered();
+    tiebeam_world::sleep(config().election_timeout.1 * 2).await;
+    assert!(cluster.mesh.delivered().0 - requests <= 6);
+}
+
+/// Fails if all groups of a node keep their timers until their usual time is up.
+#[tokio::test]
+async fn groups_quiesce_early_while_many_are_active() {
+    let cluster = Cluster::start(config()).await;
+    open_groups(&cluster, 200, &GroupConfig { rest_after: Some(Duration::from_secs(3_600)), ..config() }).await;
+    until(|| NODES.into_iter().all(|node| count(&cluster, node, "active") <= 128)).await;
+}
