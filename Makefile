@@ -187,7 +187,7 @@ bench-workflow: ## measure workflows of five steps, started over HTTP; table, an
 	$(TARGET)/release/bench-workflow
 
 ##@ Tests at scale
-.PHONY: crowd large-store retention workflow-scale
+.PHONY: crowd large-store many-partitions retention workflow-scale
 
 crowd: ## show a million actors and a tree of 100,000 start and end, and a flood at each kind of full mailbox
 	cargo build --release --locked --manifest-path testbed/bench-actor/Cargo.toml --target-dir $(TARGET)
@@ -196,6 +196,10 @@ crowd: ## show a million actors and a tree of 100,000 start and end, and a flood
 large-store: ## write 200,000 and 2,000,000 keys to three nodes, restart one, and start it with an empty disk; time and memory
 	cargo build --release --locked -p tiebeam-cli
 	scripts/large-store.py --binary $(TARGET)/release/tiebeam $(ARGS)
+
+many-partitions: ## create 4,000 partitions on three nodes, let them idle, and kill a node; time, memory and processor
+	cargo build --release --locked -p tiebeam-cli
+	scripts/many-partitions.py --bin $(TARGET)/release/tiebeam $(ARGS)
 
 retention: ## write GB gigabytes to a topic that keeps little, kill its node on the way, and print what it needs
 	cargo build --release --locked --manifest-path testbed/bench-topics/Cargo.toml --target-dir $(TARGET)

@@ -356,6 +356,5 @@ fn target_holders(layout: &Layout, group: GroupId, founders: &[NodeId]) -> Holde
 
 /// Returns the voters of a group, as this node's replica knows them.
 fn current_voters(groups: &Groups, group: GroupId) -> BTreeSet<NodeId> {
-    let status = groups.status().into_iter().find(|status| status.group == group);
-    status.map(|status| status.members.into_iter().collect()).unwrap_or_default()
+    groups.status_of(group).map(|status| status.members.into_iter().collect()).unwrap_or_default()
 }

@@ -38,6 +38,9 @@ const ANSWER_TIMEOUT: Duration = Duration::from_millis(400);
 /// The number of failing children that the health names.
 const FAILURES_MAX: usize = 10;
 
+/// The number of groups that the health names, of those that are stopped or have no leader.
+const UNWELL_GROUPS_MAX: usize = 32;
+
 /// Implements the admin API's [`Source`] for a node.
 pub(crate) struct AdminBackend {
     name: String,
@@ -132,11 +135,15 @@ impl AdminBackend {
         self.handle.cluster().node()
     }
 
+    fn group_name(&self, group: GroupId) -> String {
+        self.subsystems.replicas.as_ref().and_then(|replicas| replicas.name(group)).unwrap_or_else(|| group.to_string())
+    }
+
     fn groups(&self) -> Vec<GroupStatus> {
         let Some(replicas) = &self.subsystems.replicas else { return Vec::new() };
         let status = |g: tiebeam_log::GroupStatus| GroupStatus {
             group: g.group.0,
-            name: replicas.name(g.group).unwrap_or_else(|| g.group.to_string()),
+            name: self.group_name(g.group),
             members: g.members.iter().map(|m| m.0).collect(),
             holders: g.holders.iter().map(|m| m.0).collect(),
             term: g.term,
@@ -185,13 +192,16 @@ impl AdminBackend {
                 reasons.push(format!("cut off: {reached} of {voters} core nodes are reached"))
             }
         }
-        for g in self.groups() {
-            if let Some(stopped) = g.stopped {
-                live = false;
-                reasons.push(format!("replica of {} is stopped: {stopped}", g.name));
-            } else if g.leader.is_none() {
-                reasons.push(format!("{} has no leader", g.name));
-            }
+        let mut unwell = self.hosted_groups().map(Groups::status).unwrap_or_default();
+        unwell.retain(|group| group.stopped.is_some() || group.leader.is_none());
+        unwell.sort_by_key(|group| group.stopped.is_none());
+        live &= unwell.iter().all(|group| group.stopped.is_none());
+        reasons.extend(unwell.iter().take(UNWELL_GROUPS_MAX).map(|group| match &group.stopped {
+            Some(stopped) => format!("replica of {} is stopped: {stopped}", self.group_name(group.group)),
+            None => format!("{} has no leader", self.group_name(group.group)),
+        }));
+        if let more @ 1.. = unwell.len().saturating_sub(UNWELL_GROUPS_MAX) {
+            reasons.push(format!("{more} more groups are stopped or have no leader"));
         }
         if let Some(failure) = self.handle.cluster().failure() {
             live = false;

@@ -169,8 +169,7 @@ async fn is_only_member(replicas: &Replicas) -> bool {
     // Raft reports the stored members a moment after its start, and none if the group was never founded.
     let stored_members = async {
         loop {
-            let mut groups = replicas.groups().status().into_iter();
-            match groups.find(|group| group.group == GroupId::META && !group.members.is_empty()) {
+            match replicas.groups().status_of(GroupId::META).filter(|meta| !meta.members.is_empty()) {
                 Some(meta) => return meta.members,
                 None => tiebeam_world::sleep(Duration::from_millis(2)).await,
             }

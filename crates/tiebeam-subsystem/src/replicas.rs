@@ -7,9 +7,12 @@ use futures::future::BoxFuture;
 use tiebeam_layout::Layout;
 use tiebeam_log::{Founding, Group, GroupConfig, Groups, OpenError, StateMachine};
 use tiebeam_wire::{GroupId, NodeId};
-use tokio::sync::{Mutex, watch};
+use tokio::sync::{Mutex, RwLock, watch};
 
 use crate::task::uninterrupted;
+
+/// The number of groups that can be opened or removed at the same time.
+const CHANGES_MAX: usize = 32;
 
 /// The replicas of a core, with their names. Cheap to clone.
 ///
@@ -27,8 +30,10 @@ struct Inner {
     /// The groups that were on the disk at the start.
     found: Vec<GroupId>,
     open: watch::Sender<BTreeMap<GroupId, Open>>,
-    /// Whether the replicas were stopped. Each change holds this lock.
-    is_stopped: Mutex<bool>,
+    /// Whether the replicas were stopped. Each change holds this lock for reading.
+    is_stopped: RwLock<bool>,
+    /// Each change also holds one of these, chosen by its group.
+    changes: [Mutex<()>; CHANGES_MAX],
 }
 
 struct Open {
@@ -69,7 +74,8 @@ impl Replicas {
     #[must_use]
     pub fn new(node: NodeId, groups: Groups, founders: Vec<NodeId>) -> Self {
         let (found, open) = (groups.stored(), watch::Sender::default());
-        Self { inner: Arc::new(Inner { node, groups, founders, found, open, is_stopped: Mutex::default() }) }
+        let (is_stopped, changes) = Default::default();
+        Self { inner: Arc::new(Inner { node, groups, founders, found, open, is_stopped, changes }) }
     }
 
     /// Returns the groups, for their status and their leadership.
@@ -141,10 +147,7 @@ impl Replicas {
     ) -> BoxFuture<'static, Result<Group<S>, ReplicaError>> {
         let replicas = self.clone();
         Box::pin(uninterrupted(async move {
-            let is_stopped = replicas.inner.is_stopped.lock().await;
-            if *is_stopped {
-                return Err(ReplicaError::Stopped);
-            }
+            let _change = replicas.begin_change(id).await?;
             if let Some(group) = replicas.get(id) {
                 return Ok(group);
             }
@@ -185,7 +188,7 @@ impl Replicas {
 
     /// Returns the groups that have data on the disk, once the changes that have begun are complete.
     pub async fn stored(&self) -> Vec<GroupId> {
-        let _changes = self.inner.is_stopped.lock().await;
+        let _changes = self.inner.is_stopped.write().await;
         self.groups().stored()
     }
 
@@ -196,10 +199,7 @@ impl Replicas {
     pub fn remove(&self, group: GroupId) -> BoxFuture<'static, Result<(), ReplicaError>> {
         let replicas = self.clone();
         Box::pin(uninterrupted(async move {
-            let is_stopped = replicas.inner.is_stopped.lock().await;
-            if *is_stopped {
-                return Err(ReplicaError::Stopped);
-            }
+            let _change = replicas.begin_change(group).await?;
             replicas.inner.open.send_modify(|all| drop(all.remove(&group)));
             replicas.groups().remove(group).await.map_err(|source| ReplicaError::Remove { group, source })
         }))
@@ -207,10 +207,19 @@ impl Replicas {
 
     /// Transfers the leadership of all groups to other nodes, stops the replicas, and closes their log.
     pub async fn stop(&self) {
-        *self.inner.is_stopped.lock().await = true;
+        *self.inner.is_stopped.write().await = true;
         self.groups().transfer_leadership().await;
         self.groups().stop().await;
         drop(self.inner.open.send_replace(BTreeMap::new()));
+    }
+
+    /// Waits for other changes of `group`, and returns what keeps further ones and the stop waiting.
+    async fn begin_change(&self, group: GroupId) -> Result<impl Send, ReplicaError> {
+        let is_stopped = self.inner.is_stopped.read().await;
+        if *is_stopped {
+            return Err(ReplicaError::Stopped);
+        }
+        Ok((is_stopped, self.inner.changes[(group.0 % CHANGES_MAX as u64) as usize].lock().await))
     }
 }
 

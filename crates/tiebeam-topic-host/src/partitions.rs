@@ -5,6 +5,7 @@ use std::pin::pin;
 use std::sync::Arc;
 
 use futures::future::select;
+use futures::{StreamExt, stream};
 use tiebeam_actor::ChildError;
 use tiebeam_kv::{KvState, Revision};
 use tiebeam_layout::{Layout, LayoutManager};
@@ -25,6 +26,9 @@ use crate::local_settings::LocalSettings;
 use crate::memory::MemoryReplicas;
 use crate::rooms::Rooms;
 use crate::volume::Volume;
+
+/// The number of partitions that are removed at the same time, so that they share the syncs of the log.
+const REMOVALS_MAX: usize = 32;
 
 /// What a node needs to host partitions.
 #[derive(Clone)]
@@ -60,24 +64,28 @@ impl Partitions {
         let mut hosted = BTreeSet::new();
         loop {
             let layout = self.layout.layout();
-            let (known, revision) = meta.read(|state| {
+            let (mut known, revision) = meta.read(|state| {
                 let known = catalog::topics(state);
                 self.settings.update(state, &known.topics);
                 (known, state.revision())
             });
+            // All nodes open partitions in the order of their creation, because a new one waits for all its replicas.
+            known.topics.sort_by_key(|topic| topic.partitions.first().map(|partition| partition.group));
             let removed = self.remove_deleted(&known.deleted).await;
             hosted.retain(|group| !known.deleted.contains(*group));
-            removed.and(self.host_all(&layout, &known.topics, &meta, &mut hosted).await)?;
+            removed.and(self.host_all(&layout, &known.topics, &meta, revision, &mut hosted).await)?;
             select(pin!(self.layout.changed_from(Some(&layout))), pin!(until_topics_change(&meta, revision))).await;
         }
     }
 
-    /// Hosts the assigned partitions that aren't in `hosted`, and adds them to it. Returns the first error.
+    /// Hosts the assigned partitions that aren't in `hosted`, and adds them to it. Returns the first error. Ends
+    /// early if the catalog has changed since `revision`.
     async fn host_all(
         &self,
         layout: &Layout,
         topics: &[TopicMeta],
         meta: &Group<KvState>,
+        mut revision: Revision,
         hosted: &mut BTreeSet<GroupId>,
     ) -> Result<(), HostError> {
         let mut result = Ok(());
@@ -90,9 +98,11 @@ impl Partitions {
                 let Some(config) = self.replicas.assigned(layout, *group, replicas, Partition::group_config()) else {
                     continue;
                 };
-                // Opening takes time. A deletion meanwhile has found no replica here, and doesn't wait for one to stop.
-                if meta.read(catalog::deleted_groups).contains(*group) {
-                    continue;
+                // Opening takes time. A deletion meanwhile has found no replica here and doesn't wait for one to stop, or
+                // it waits for those that are open.
+                match meta.read(|state| catalog::unchanged_until(state, revision)) {
+                    Some(now) => revision = now,
+                    None => return result,
                 }
                 let name = TopicPartition { topic: Arc::from(topic.name.as_str()), partition: number };
                 match self.host(name, partition, config, self.settings.of(topic)).await {
@@ -157,21 +167,22 @@ impl Partitions {
     /// Removes the partitions of deleted topics with their records. Returns the first error.
     async fn remove_deleted(&self, deleted: &DeletedGroups) -> Result<(), HostError> {
         self.catalog.evict_deleted(deleted);
-        let mut result = Ok(());
         // If this process was killed during a removal, only the fetch server still has the partition.
         let mut groups: BTreeSet<GroupId> = self.replicas.stored().await.into_iter().collect();
         groups.extend(self.fetch.groups().iter().map(Group::id));
-        for group in groups.into_iter().filter(|group| deleted.contains(*group)) {
-            self.consumers.remove_partition(group).await;
-            let removed = self.replicas.remove(group).await;
-            // Only now, because a deletion returns as soon as fetches no longer find the replica.
-            self.fetch.remove(group);
-            match removed {
-                Ok(()) => tracing::info!(%group, "partition of a deleted topic removed"),
-                Err(error) => result = result.and(Err(HostError::Replica(error))),
-            }
-        }
-        result
+        groups.retain(|group| deleted.contains(*group));
+        let removals = stream::iter(groups).map(|group| self.remove(group)).buffer_unordered(REMOVALS_MAX);
+        removals.fold(Ok(()), |first, next| std::future::ready(first.and(next))).await
+    }
+
+    async fn remove(&self, group: GroupId) -> Result<(), HostError> {
+        self.consumers.remove_partition(group).await;
+        let removed = self.replicas.remove(group).await;
+        // Only now, because a deletion returns as soon as fetches no longer find the replica.
+        self.fetch.remove(group);
+        removed?;
+        tracing::info!(%group, "partition of a deleted topic removed");
+        Ok(())
     }
 }
 

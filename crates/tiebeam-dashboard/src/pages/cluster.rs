@@ -10,8 +10,11 @@ use crate::context::Context;
 use crate::elements::{Nodes, Tone, grouped, size, state, tile, time, unknown};
 use crate::view::View;
 
-/// The maximum number of reasons and groups that are listed as problems; the tables have all of them.
+/// The maximum number of reasons and groups that are listed as problems.
 const PROBLEMS_MAX: usize = 12;
+
+/// The maximum number of groups in a table. If there are more, those that need attention come first.
+const ROWS_MAX: usize = 256;
 
 pub(super) async fn view(context: &Context) -> View {
     let view = context.source().cluster().await;
@@ -166,6 +169,12 @@ fn fold(view: &ClusterView, key: &str, name: &str, groups: &[&GroupStatus]) -> M
     let is_healthy =
         |group: &GroupStatus| group.leader.is_some() && group.stopped.is_none() && group.moves_to().is_none();
     let unhealthy = groups.iter().filter(|group| !is_healthy(group)).count();
+    let mut shown = groups.to_vec();
+    if shown.len() > ROWS_MAX {
+        shown.sort_by_key(|group| is_healthy(group));
+        shown.truncate(ROWS_MAX);
+    }
+    let more = groups.len() - shown.len();
     html! {
         @if !groups.is_empty() {
             details.fold data-key=(key) {
@@ -173,8 +182,9 @@ fn fold(view: &ClusterView, key: &str, name: &str, groups: &[&GroupStatus]) -> M
                           (leader_counts.join(", ")) } @if unhealthy > 0 { " " (state(Tone::Warning, &format!("{unhealthy} need attention"))) } }
                 div.scroll { table {
                     thead { tr { th { "Group" } th { "Leader" } th { "Replicas" } th.n { "Term" } th.n { "Entries applied" } } }
-                    tbody { @for group in groups { (row(nodes, group)) } }
+                    tbody { @for group in &shown { (row(nodes, group)) } }
                 } }
+                @if more > 0 { p.soft { "and " (more) " more; " code { "tiebeam cluster status" } " lists all" } }
             }
         }
     }
