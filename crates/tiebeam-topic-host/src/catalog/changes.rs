@@ -4,6 +4,7 @@
 
 mod renewal;
 
+use std::cmp::Reverse;
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::Duration;
@@ -23,6 +24,8 @@ use super::{Catalog, CreateTopicError, DIRECTORIES, PARTITIONS_MAX, VERSION, che
 const NEXT_GROUP: &str = "groups/next";
 /// The groups that a core may hold beside those of topics: the key store, and one for each workflow partition.
 const OWN_GROUPS: usize = 1 + tiebeam_workflow::limits::PARTITIONS as usize;
+/// The most groups that a core may hold before cluster version 3. Older programs can't open more.
+const VERSION_2_GROUPS_MAX: usize = 256;
 /// The number of replicas of a new topic by default.
 const REPLICAS_DEFAULT: usize = 3;
 /// How long a client waits for a node to name the cluster's version.
@@ -165,8 +168,9 @@ impl Catalog {
         let next = first + u64::from(count);
         let added: Vec<_> = (first..next).map(|group| assign_replicas(layout, GroupId(group), replicas)).collect();
         // No core can be full before the cluster has had that many partitions.
-        if (next - FIRST_TOPIC_GROUP.0) as usize + OWN_GROUPS > GROUPS_MAX {
-            check_capacity(layout, &self.list().await?, topic, &added)?;
+        if (next - FIRST_TOPIC_GROUP.0) as usize + OWN_GROUPS > VERSION_2_GROUPS_MAX {
+            let version = self.client.cluster_version(VERSION_TIMEOUT).await.map_err(CreateTopicError::Version)?;
+            check_capacity(layout, version, &self.list().await?, topic, &added)?;
         }
         if let Some(directory) = &entry.settings.directory {
             self.check_directory(directory, &added).await?;
@@ -263,6 +267,7 @@ fn assign_replicas(layout: &Layout, group: GroupId, replicas: usize) -> Partitio
 /// Returns an error if a core would hold more groups than it can open because `topic` gets the `added` partitions.
 fn check_capacity(
     layout: &Layout,
+    version: ClusterVersion,
     topics: &[TopicMeta],
     topic: &str,
     added: &[PartitionMeta],
@@ -274,8 +279,16 @@ fn check_capacity(
         }
     }
     let holders = added.iter().flat_map(|partition| &partition.replicas);
-    let full = holders.map(|node| (*node, groups[node])).find(|(_, groups)| *groups > GROUPS_MAX);
-    full.map_or(Ok(()), |(node, groups)| Err(CreateTopicError::Full { topic: topic.to_owned(), node, groups }))
+    match holders.map(|node| (*node, groups[node])).min_by_key(|(_, groups)| Reverse(*groups)) {
+        Some((node, groups)) if groups > GROUPS_MAX => {
+            Err(CreateTopicError::Full { topic: topic.to_owned(), node, groups })
+        }
+        Some((_, groups)) if groups > VERSION_2_GROUPS_MAX => {
+            let allowed = version.require(ClusterVersion::V3, "holding more than 239 partitions on a node");
+            allowed.map_err(CreateTopicError::Upgrade)
+        }
+        _ => Ok(()),
+    }
 }
 
 #[cfg(test)]
@@ -304,11 +317,14 @@ mod tests {
     #[test]
     fn core_takes_partitions_until_it_has_the_most_groups() {
         let layout = Layout::founded([NodeId(1)].into_iter().collect());
-        let check = |count: usize| {
+        let check_at = |version, count: usize| {
             let groups = (FIRST_TOPIC_GROUP.0..).take(count);
             let added: Vec<_> = groups.map(|group| assign_replicas(&layout, GroupId(group), 1)).collect();
-            check_capacity(&layout, &[], "t", &added)
+            check_capacity(&layout, version, &[], "t", &added)
         };
+        assert!(check_at(ClusterVersion::V2, 239).is_ok());
+        assert!(matches!(check_at(ClusterVersion::V2, 240), Err(CreateTopicError::Upgrade(_))));
+        let check = |count| check_at(ClusterVersion::V3, count);
         assert!(check(GROUPS_MAX - OWN_GROUPS).is_ok());
         assert!(matches!(check(GROUPS_MAX - OWN_GROUPS + 1), Err(CreateTopicError::Full { node: NodeId(1), .. })));
     }

@@ -2,8 +2,8 @@ use tiebeam_kv::KvError;
 use tiebeam_log::{GROUPS_MAX, TransportError};
 use tiebeam_topics::catalog::{TOPIC_NAME_BYTES_MAX as NAME_BYTES_MAX, TopicError};
 use tiebeam_topics::settings::SettingError;
-use tiebeam_wire::NodeId;
 use tiebeam_wire::codec::DecodeError;
+use tiebeam_wire::{NodeId, UpgradeNeeded};
 
 use super::PARTITIONS_MAX;
 
@@ -114,6 +114,9 @@ pub enum CreateTopicError {
     /// No node says which version the cluster has.
     #[error("version of the cluster can't be read")]
     Version(#[source] TransportError),
+    /// A core would hold more partitions than the cluster's version allows.
+    #[error(transparent)]
+    Upgrade(UpgradeNeeded),
 }
 
 impl From<CreateTopicError> for TopicError {
