@@ -1,26 +1,34 @@
-//! Keeps the number of replicas with running timers small, because each of them costs processor time.
+//! Limits how many replicas of a node start, wake and campaign at the same time.
+//!
+//! Each of these takes a turn that ends when another node has answered. So a busy node does them more slowly. Without
+//! that, thousands would run at once after a failure, time out together, and begin again.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
 use std::time::Duration;
 
-use tokio::sync::{OwnedSemaphorePermit, Semaphore};
+use tokio::sync::{OwnedSemaphorePermit, Semaphore, SemaphorePermit};
 
 /// While a node has more active replicas, its groups quiesce as soon as they are idle.
 const ACTIVE_MAX: usize = 128;
 
-/// The maximum number of replicas that were opened and haven't quiesced yet. Further ones wait, so that elections don't
-/// time out because thousands run at once. It is above [`ACTIVE_MAX`], so that those in the way quiesce soon.
-const STARTING_MAX: usize = 256;
+/// The maximum number of replicas that were opened and have no leader yet, and how long each counts as such.
+const STARTING_MAX: usize = 64;
+pub(crate) const STARTING_TIME_MAX: Duration = Duration::from_secs(1);
 
-/// How long a replica that doesn't quiesce counts as starting.
-pub(crate) const STARTING_TIME_MAX: Duration = Duration::from_secs(2);
+/// The maximum number of replicas that wake their groups at the same time.
+const WAKING_MAX: usize = 16;
 
-/// Counts the replicas of a node that could quiesce, but haven't.
+/// The maximum number of replicas that campaign at the same time.
+const CAMPAIGNS_MAX: usize = 16;
+
+/// Counts the replicas of a node that could quiesce, but haven't, and gives them their turns.
 #[derive(Debug)]
 pub(crate) struct ActiveReplicas {
     count: AtomicUsize,
     starting: Arc<Semaphore>,
+    waking: Semaphore,
+    campaigns: Semaphore,
 }
 
 /// A replica counts as active until this is dropped.
@@ -28,7 +36,12 @@ pub(crate) struct ActiveReplica<'a>(&'a ActiveReplicas);
 
 impl Default for ActiveReplicas {
     fn default() -> Self {
-        Self { count: AtomicUsize::new(0), starting: Arc::new(Semaphore::new(STARTING_MAX)) }
+        Self {
+            count: AtomicUsize::new(0),
+            starting: Arc::new(Semaphore::new(STARTING_MAX)),
+            waking: Semaphore::new(WAKING_MAX),
+            campaigns: Semaphore::new(CAMPAIGNS_MAX),
+        }
     }
 }
 
@@ -42,8 +55,15 @@ impl ActiveReplicas {
         self.count.load(Ordering::Relaxed) > ACTIVE_MAX
     }
 
-    /// Waits until one more replica may start.
-    pub(crate) async fn admit(&self) -> OwnedSemaphorePermit {
+    pub(crate) async fn turn_to_wake(&self) -> SemaphorePermit<'_> {
+        self.waking.acquire().await.expect("the semaphore is never closed")
+    }
+
+    pub(crate) async fn turn_to_campaign(&self) -> SemaphorePermit<'_> {
+        self.campaigns.acquire().await.expect("the semaphore is never closed")
+    }
+
+    pub(crate) async fn turn_to_start(&self) -> OwnedSemaphorePermit {
         Arc::clone(&self.starting).acquire_owned().await.expect("the semaphore is never closed")
     }
 }

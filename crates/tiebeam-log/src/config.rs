@@ -110,6 +110,8 @@ impl GroupConfig {
             max_payload_entries: APPEND_ENTRIES_MAX,
             // `compaction` decides which entries are purged, because openraft doesn't consider their size.
             max_in_snapshot_log_to_keep: u64::MAX,
+            // The replicas of a group that can quiesce run its timers themselves.
+            enable_tick: self.rest_after.is_none(),
             enable_elect: false,
             enable_pre_vote: Some(true),
             // A leader that continues after a crash doesn't know which entries it had committed, and has no new blank

@@ -11,6 +11,7 @@ mod raft_slot;
 mod replica;
 mod serve;
 mod status;
+mod timers;
 
 use std::fmt;
 use std::future::Future;

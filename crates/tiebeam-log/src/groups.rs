@@ -142,7 +142,7 @@ impl Groups {
     /// All founders must get the same `members`. `new_state` creates the empty state; it is called again if the replica
     /// has to be rebuilt.
     ///
-    /// Waits while some hundred replicas that were opened in the last two seconds are still active.
+    /// Waits while 64 replicas that were opened in the last second have no leader yet.
     ///
     /// # Errors
     /// [`OpenError`]; the node's other groups continue.

@@ -10,6 +10,7 @@
 
 use std::collections::VecDeque;
 use std::sync::Arc;
+use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use openraft::async_runtime::watch::WatchReceiver;
@@ -110,7 +111,7 @@ impl Replica {
                 }
             }
             self.slot.fill(core.raft.clone());
-            self.set_timers();
+            core.raft.runtime_config().elect(self.may_campaign.load(Ordering::Acquire));
         };
         tracing::error!(group = %self.id, reason, "replica stopped for good");
         self.publish(Leadership { stopped: Some(reason), ..self.leadership() });
@@ -139,6 +140,7 @@ impl Replica {
             self.last_membership.send_replace(membership);
             // A quiesced replica relies on the leader that it agreed with.
             if self.publish(now) {
+                self.election_timer.restart_after(Duration::ZERO);
                 self.wake_alone();
             }
             if metrics.changed().await.is_err() {

@@ -181,7 +181,9 @@ impl Replica {
 
     fn allow_elections(&self) {
         self.may_campaign.store(true, Ordering::Release);
-        self.set_timers();
+        if let Some(raft) = self.slot.running() {
+            raft.runtime_config().elect(true);
+        }
     }
 
     /// Returns the nodes that are to hold the group: the last ones that the caller named, or the founders.

@@ -6,9 +6,8 @@
 //! that has applied all entries agrees and stops its timers. When none refuses, the leader stops its own. It keeps
 //! asking those that gave no answer, and resumes when one of them is back and lacks entries.
 //!
-//! A quiesced replica resumes when it gets a request, or when its leader's node is lost, and wakes the others. For one
-//! election timeout no replica becomes a candidate, because by their timers the leader was silent for long and needs
-//! time for a heartbeat.
+//! A quiesced replica resumes when it gets a request, or when its leader's node is lost, and wakes the others. Its election
+//! timeout begins anew then, because the leader needs time for a heartbeat.
 //!
 //! Raft's safety doesn't depend on timers, so quiescing can't break it.
 
@@ -16,9 +15,13 @@ use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::time::Duration;
 
+use futures::StreamExt;
+use futures::future::{BoxFuture, FutureExt};
+use futures::stream::FuturesUnordered;
 use serde::{Deserialize, Serialize};
 use tiebeam_wire::{NodeId, codec};
 
+use super::error::ProposeError;
 use super::replica::Replica;
 use super::status::Leadership;
 use crate::message::{Kind, WIRE_VERSION, envelope};
@@ -27,15 +30,16 @@ use crate::transport::Channel;
 /// How long a replica waits for the answers of the others.
 const ASK_TIMEOUT: Duration = Duration::from_secs(1);
 
-/// Which timers of a replica run.
+/// Whether the timers of a replica run.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(super) enum Activity {
-    /// All of them.
     Active,
-    /// None. On the leader, `absent` are the members that gave no answer.
-    Quiesced { absent: Vec<NodeId> },
-    /// All but the election timer.
-    Resuming { wakes_others: bool },
+    /// On the leader, `absent` are the members that gave no answer.
+    Quiesced {
+        absent: Vec<NodeId>,
+    },
+    /// It waits for its turn to wake the others, or for their first answer.
+    Waking,
 }
 
 impl Activity {
@@ -63,10 +67,10 @@ impl Replica {
             let step = async {
                 // Boxed, so that a quiesced replica doesn't have their memory.
                 match activity {
-                    Activity::Active => Box::pin(self.quiesce_group(after)).await,
+                    Activity::Active => Box::pin(self.run_until_idle(after)).await,
                     Activity::Quiesced { absent } if absent.is_empty() => std::future::pending().await,
                     Activity::Quiesced { absent } => Box::pin(self.ask_absent(absent, after)).await,
-                    Activity::Resuming { wakes_others } => Box::pin(self.resume(wakes_others)).await,
+                    Activity::Waking => Box::pin(self.resume()).await,
                 }
             };
             tokio::select! {
@@ -77,14 +81,32 @@ impl Replica {
         }
     }
 
-    /// Resumes if this replica is quiesced, and wakes the others. Every request to the replica calls this.
+    /// Resumes if this replica is quiesced, and wakes the others.
     pub(crate) fn wake(&self) {
-        self.change_activity(Activity::is_quiesced, Activity::Resuming { wakes_others: true });
+        self.change_activity(Activity::is_quiesced, Activity::Waking);
+    }
+
+    /// As [`Replica::wake`], and waits until this replica has resumed. A quiesced follower names its leader instead.
+    pub(super) async fn wake_for_request(&self) -> Result<(), ProposeError> {
+        if *self.activity.borrow() == Activity::Active {
+            return Ok(());
+        }
+        self.wake();
+        let mut activity = self.activity.subscribe();
+        let mut leadership = self.watch_leadership();
+        let is_refused = |now: &Leadership| now.leader != Some(self.parts.node) || now.stopped.is_some();
+        tokio::select! {
+            biased;
+            _ = leadership.wait_for(is_refused) => {}
+            _ = activity.wait_for(|now| *now != Activity::Waking) => return Ok(()),
+        }
+        let Leadership { leader, stopped, .. } = self.leadership();
+        Err(stopped.map_or_else(|| self.not_leader(leader.map(|leader| leader.0)), |reason| self.stopped(&reason)))
     }
 
     /// Resumes if this replica is quiesced, because the leader is active.
     pub(super) fn wake_alone(&self) {
-        self.change_activity(Activity::is_quiesced, Activity::Resuming { wakes_others: false });
+        self.change_activity(|now| *now != Activity::Active, Activity::Active);
     }
 
     pub(crate) fn is_quiesced(&self) -> bool {
@@ -126,31 +148,23 @@ impl Replica {
         leader.filter(|_| is_applied).map(|leader| IdleState { term, leader, entries })
     }
 
-    /// Starts and stops the timers of the core, after a new core has started or elections were allowed.
-    pub(super) fn set_timers(&self) {
-        self.activity.send_if_modified(|activity| {
-            self.set_timers_for(activity);
-            false
-        });
-    }
-
-    /// The caller holds the lock of the activity, so that it and the timers agree.
-    fn set_timers_for(&self, activity: &Activity) {
-        if let Some(raft) = self.slot.running() {
-            raft.runtime_config().elect(*activity == Activity::Active && self.may_campaign.load(Ordering::Acquire));
-            raft.runtime_config().tick(!activity.is_quiesced());
-        }
-    }
-
     fn change_activity(&self, from: impl FnOnce(&Activity) -> bool, to: Activity) {
         self.activity.send_if_modified(|activity| {
             let is_changed = from(activity);
             if is_changed {
-                self.set_timers_for(&to);
                 *activity = to;
             }
             is_changed
         });
+    }
+
+    async fn run_until_idle(&self, after: Duration) {
+        self.election_timer.restart_after(Duration::ZERO);
+        tokio::select! {
+            biased;
+            () = self.run_timers() => {}
+            () = self.quiesce_group(after) => {}
+        }
     }
 
     /// Returns once this replica led, the group was idle for `after`, and the replicas have quiesced.
@@ -199,42 +213,49 @@ impl Replica {
 
     /// Returns those of `nodes` that gave no answer, or `None` if one refused.
     async fn ask_to_quiesce(&self, nodes: Vec<NodeId>, state: IdleState) -> Option<Vec<NodeId>> {
-        let answers = self.ask(&nodes, Kind::Quiesce, &codec::encode(WIRE_VERSION, &state)).await;
+        let body = codec::encode(WIRE_VERSION, &state);
+        let answers = futures::future::join_all(nodes.iter().map(|node| self.ask(*node, Kind::Quiesce, &body))).await;
         let absent = nodes.into_iter().zip(&answers).filter(|(_, answer)| answer.is_none());
         (!answers.contains(&Some(false))).then(|| absent.map(|(node, _)| node).collect())
     }
 
-    async fn resume(&self, wakes_others: bool) {
-        let leads = self.leadership().leader == Some(self.parts.node);
-        let wake_others = async {
-            if wakes_others || leads {
-                self.ask_others(Kind::Wake, &[]).await;
+    async fn resume(&self) {
+        let _turn = self.parts.active.turn_to_wake().await;
+        let heartbeat = async {
+            if self.leadership().leader == Some(self.parts.node) {
+                self.send_heartbeat().await;
             }
         };
-        let wait_for_heartbeat = async {
-            // This starts the core if the replica hibernates.
-            if self.raft().await.is_ok() && !leads {
-                tiebeam_world::sleep(self.parts.config.election_timeout.0).await;
+        futures::future::join(self.reaches_another(Kind::Wake), heartbeat).await;
+        self.change_activity(|now| *now == Activity::Waking, Activity::Active);
+    }
+
+    /// Sends a request to all other members, and returns at the first answer. Returns false if all requests have failed.
+    pub(super) async fn reaches_another(&self, kind: Kind) -> bool {
+        let others = self.other_members();
+        let mut answers: FuturesUnordered<_> = others.iter().map(|node| self.ask(*node, kind, &[])).collect();
+        while let Some(answer) = answers.next().await {
+            if answer.is_some() {
+                // Dropping the other requests would cancel them.
+                drop(tiebeam_world::spawn("log.ask", answers.count()));
+                return true;
             }
-        };
-        futures::future::join(wake_others, wait_for_heartbeat).await;
-        self.change_activity(|now| matches!(now, Activity::Resuming { .. }), Activity::Active);
+        }
+        others.is_empty()
     }
 
     /// Sends a request to all other members, and waits for their answers.
     pub(super) async fn ask_others(&self, kind: Kind, body: &[u8]) {
-        self.ask(&self.other_members(), kind, body).await;
+        futures::future::join_all(self.other_members().into_iter().map(|node| self.ask(node, kind, body))).await;
     }
 
     fn other_members(&self) -> Vec<NodeId> {
         self.membership().nodes().map(|(id, _)| NodeId(*id)).filter(|id| *id != self.parts.node).collect()
     }
 
-    /// Returns for each of `nodes` whether it agreed, or `None` if it gave no answer.
-    async fn ask(&self, nodes: &[NodeId], kind: Kind, body: &[u8]) -> Vec<Option<bool>> {
-        let request = envelope(self.id, kind, body);
-        let ask = |node: &NodeId| self.parts.transport.request(*node, Channel::Raft, request.clone(), ASK_TIMEOUT);
-        let answers = futures::future::join_all(nodes.iter().map(ask)).await;
-        answers.into_iter().map(|answer| codec::decode(WIRE_VERSION, &answer.ok()?).ok()).collect()
+    /// Returns whether `node` agreed, or `None` if it gave no answer.
+    fn ask(&self, node: NodeId, kind: Kind, body: &[u8]) -> BoxFuture<'static, Option<bool>> {
+        let answer = self.parts.transport.request(node, Channel::Raft, envelope(self.id, kind, body), ASK_TIMEOUT);
+        answer.map(|answer| codec::decode(WIRE_VERSION, &answer.ok()?).ok()).boxed()
     }
 }

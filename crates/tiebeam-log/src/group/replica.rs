@@ -24,6 +24,7 @@ use crate::group::lifecycle::Started;
 use crate::group::quiesce::Activity;
 use crate::group::raft_slot::{Raft, RaftSlot};
 use crate::group::status::{GroupStatus, Holders, Leadership, Term};
+use crate::group::timers::ElectionTimer;
 use crate::heartbeats::PendingReads;
 use crate::message::COMMAND_BYTES_MAX;
 use crate::raft_logging::filtered;
@@ -81,6 +82,7 @@ pub(crate) struct Replica {
     /// Whether it may become a candidate.
     pub(super) may_campaign: AtomicBool,
     pub(super) activity: watch::Sender<Activity>,
+    pub(super) election_timer: ElectionTimer,
     /// The last term in which it began to transfer its leadership. It takes no more commands in that term.
     pub(super) transferred_term: AtomicU64,
     pub(super) proposal_batcher: ProposalBatcher,
@@ -89,7 +91,7 @@ pub(crate) struct Replica {
 
 impl Replica {
     pub(crate) async fn open(id: GroupId, parts: Parts) -> Result<Arc<Self>, OpenError> {
-        let starting = parts.active.admit().await;
+        let starting = parts.active.turn_to_start().await;
         let shared = Arc::new(SharedState::new((parts.new_state)()));
         let store = Store::new(parts.wal.group(id), parts.config.append_bytes_max);
         let has_led = store.has_led(parts.node);
@@ -107,6 +109,7 @@ impl Replica {
             takes_part: AtomicBool::new(false),
             may_campaign: AtomicBool::new(false),
             activity: watch::Sender::new(Activity::Active),
+            election_timer: ElectionTimer::new(),
             transferred_term: AtomicU64::new(0),
             proposal_batcher: ProposalBatcher::default(),
             recovery_target: RecoveryTarget::default(),
@@ -128,7 +131,7 @@ impl Replica {
             tasks.push(tiebeam_world::spawn("log.quiesce", Arc::clone(&replica).quiesce_when_idle(after)).into_guard());
             let replica = Arc::clone(&replica);
             let release = async move {
-                let _ = tiebeam_world::timeout(STARTING_TIME_MAX, replica.until_quiesced()).await;
+                let _ = tiebeam_world::timeout(STARTING_TIME_MAX, replica.until_led()).await;
                 drop(starting);
             };
             tasks.push(tiebeam_world::spawn("log.starting", release.boxed()).into_guard());
@@ -190,8 +193,8 @@ impl Replica {
                 let others = leader.filter(|leader| *leader != self.parts.node);
                 return Err(others.map_or_else(|| self.stopped(&blocked), |other| self.not_leader(Some(other.0))));
             }
-            self.wake();
             let begun = tiebeam_world::now();
+            self.wake_for_request().await?;
             loop {
                 match self.raft().await?.client_write(Command(command.clone())).await {
                     Ok(response) => {
@@ -221,9 +224,9 @@ impl Replica {
             if tiebeam_world::mutation("read-without-majority") {
                 return Ok(());
             }
-            self.wake();
-            let _pending_read = self.parts.reads.begin();
             let confirmed = async {
+                self.wake_for_request().await?;
+                let _pending_read = self.parts.reads.begin();
                 loop {
                     match self.raft().await?.ensure_linearizable(policy.clone()).await {
                         Ok(_) => return Ok(()),

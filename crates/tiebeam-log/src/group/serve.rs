@@ -51,15 +51,19 @@ impl Replica {
             _ if !self.takes_part() => Err("replica is empty and not a member yet".to_owned()),
             Kind::Quiesce => Ok(codec::encode(WIRE_VERSION, &self.agree_to_quiesce(decode_request(body)?)).into()),
             Kind::Wake => {
-                match self.leadership().leader == Some(from) {
-                    true => self.wake_alone(),
-                    false => self.wake(),
+                if self.leadership().leader == Some(from) {
+                    self.wake_alone();
+                    // The leader's turn includes the start of this core, which its heartbeats have no time for.
+                    raft().await?;
+                } else {
+                    self.wake();
                 }
                 Ok(codec::encode(WIRE_VERSION, &true).into())
             }
             Kind::Append => {
                 let append: AppendEntriesRequest<RaftTypes> = decode_request(body)?;
                 self.set_recovery_target(append.leader_commit.map_or(0, |id| id.index() + 1));
+                self.on_append(append.vote.leader_id().term);
                 // Heartbeats are accepted, so that this node doesn't become a candidate. Entries would wait in memory.
                 if !append.entries.is_empty()
                     && let Some(blocked) = self.parts.wal.blocked()

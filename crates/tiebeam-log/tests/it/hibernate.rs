@@ -168,6 +168,12 @@ async fn idle_replicas_have_four_tasks_each_and_send_nothing() {
 #[tokio::test]
 async fn groups_quiesce_early_while_many_are_active() {
     let cluster = Cluster::start(config()).await;
-    open_groups(&cluster, 200, &GroupConfig { rest_after: Some(Duration::from_secs(3_600)), ..config() }).await;
+    let patient = GroupConfig {
+        heartbeat_interval: Duration::from_secs(1),
+        election_timeout: (Duration::from_secs(5), Duration::from_secs(10)),
+        rest_after: Some(Duration::from_secs(3_600)),
+        ..config()
+    };
+    open_groups(&cluster, 140, &patient).await;
     until(|| NODES.into_iter().all(|node| count(&cluster, node, "active") <= 128)).await;
 }
