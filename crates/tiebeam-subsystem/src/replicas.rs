@@ -14,6 +14,9 @@ use crate::task::uninterrupted;
 /// The number of groups that can be opened or removed at the same time.
 const CHANGES_MAX: usize = 32;
 
+/// The number of replicas from which on the process does without transparent huge pages.
+const HUGE_PAGES_REPLICAS_MAX: usize = 128;
+
 /// The replicas of a core, with their names. Cheap to clone.
 ///
 /// They outlive the processes of the tree. Each change can be repeated, and completes even if its caller is killed, so
@@ -155,6 +158,9 @@ impl Replicas {
                 Ok(group) => {
                     let open = Open { name, group: Box::new(group.clone()) };
                     replicas.inner.open.send_modify(|all| drop(all.insert(id, open)));
+                    if replicas.inner.open.borrow().len() == HUGE_PAGES_REPLICAS_MAX {
+                        disable_huge_pages();
+                    }
                     Ok(group)
                 }
                 Err(source) => Err(ReplicaError::Open { name, source }),
@@ -220,6 +226,15 @@ impl Replicas {
             return Err(ReplicaError::Stopped);
         }
         Ok((is_stopped, self.inner.changes[(group.0 % CHANGES_MAX as u64) as usize].lock().await))
+    }
+}
+
+/// Each Raft core reserves more than a megabyte for queues that stay almost empty. In huge pages all of that would be
+/// resident, which is gigabytes when thousands of replicas wake.
+fn disable_huge_pages() {
+    #[cfg(target_os = "linux")]
+    if let Err(error) = rustix::thread::disable_transparent_huge_pages(true) {
+        tracing::warn!(%error, "transparent huge pages can't be disabled, so active replicas take more memory");
     }
 }
 
