@@ -98,8 +98,8 @@ impl Partitions {
                 let Some(config) = self.replicas.assigned(layout, *group, replicas, Partition::group_config()) else {
                     continue;
                 };
-                // Opening takes time. A deletion meanwhile has found no replica here and doesn't wait for one to stop, or
-                // it waits for those that are open.
+                // Opening takes time. A deletion meanwhile has found no replica here and doesn't wait for one to stop,
+                // or it waits for those that are open.
                 match meta.read(|state| catalog::unchanged_until(state, revision)) {
                     Some(now) => revision = now,
                     None => return result,

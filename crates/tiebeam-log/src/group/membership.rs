@@ -167,7 +167,7 @@ impl Replica {
             }
         }
         self.allow_elections();
-        tracing::info!(group = %self.id, "replica votes");
+        log_lifecycle!(self, "replica votes");
     }
 
     /// Returns whether this disk was restored from an older copy and the replica hasn't rejoined since. A replica

@@ -6,7 +6,7 @@
 //! that has applied all entries agrees and stops its timers. When none refuses, the leader stops its own. It keeps
 //! asking those that gave no answer, and resumes when one of them is back and lacks entries.
 //!
-//! A quiesced replica resumes when it gets a request, or when its leader's node is lost, and wakes the others. Its election
+//! A quiesced replica resumes when it leads and gets a request, or when its leader's node is lost, and wakes the others. Its election
 //! timeout begins anew then, because the leader needs time for a heartbeat.
 //!
 //! Raft's safety doesn't depend on timers, so quiescing can't break it.
@@ -18,6 +18,7 @@ use std::time::Duration;
 use futures::StreamExt;
 use futures::future::{BoxFuture, FutureExt};
 use futures::stream::FuturesUnordered;
+use openraft::ReadPolicy;
 use serde::{Deserialize, Serialize};
 use tiebeam_wire::{NodeId, codec};
 
@@ -38,7 +39,7 @@ pub(super) enum Activity {
     Quiesced {
         absent: Vec<NodeId>,
     },
-    /// It waits for its turn to wake the others, or for their first answer.
+    /// It waits for its turn to wake the others, or for their answers.
     Waking,
 }
 
@@ -86,22 +87,27 @@ impl Replica {
         self.change_activity(Activity::is_quiesced, Activity::Waking);
     }
 
-    /// As [`Replica::wake`], and waits until this replica has resumed. A quiesced follower names its leader instead.
+    /// Waits until a leader has resumed. A quiesced follower names its leader instead.
     pub(super) async fn wake_for_request(&self) -> Result<(), ProposeError> {
         if *self.activity.borrow() == Activity::Active {
             return Ok(());
         }
+        if let Some(leader) = self.leadership().leader.filter(|leader| *leader != self.parts.node) {
+            // If it resumed in any case, it would start an election while the leader waits for its turn.
+            if self.ask(leader, Kind::IsAvailable, &[]).await != Some(true) {
+                self.wake();
+            }
+            return Err(self.not_leader(Some(leader.0)));
+        }
         self.wake();
-        let mut activity = self.activity.subscribe();
-        let mut leadership = self.watch_leadership();
-        let is_refused = |now: &Leadership| now.leader != Some(self.parts.node) || now.stopped.is_some();
+        let (mut activity, mut leadership) = (self.activity.subscribe(), self.watch_leadership());
+        // The core of a replica that has stopped refuses the request.
         tokio::select! {
             biased;
-            _ = leadership.wait_for(is_refused) => {}
-            _ = activity.wait_for(|now| *now != Activity::Waking) => return Ok(()),
+            _ = activity.wait_for(|now| *now != Activity::Waking) => {}
+            _ = leadership.wait_for(|now| now.stopped.is_some()) => {}
         }
-        let Leadership { leader, stopped, .. } = self.leadership();
-        Err(stopped.map_or_else(|| self.not_leader(leader.map(|leader| leader.0)), |reason| self.stopped(&reason)))
+        Ok(())
     }
 
     /// Resumes if this replica is quiesced, because the leader is active.
@@ -221,12 +227,15 @@ impl Replica {
 
     async fn resume(&self) {
         let _turn = self.parts.active.turn_to_wake().await;
-        let heartbeat = async {
-            if self.leadership().leader == Some(self.parts.node) {
-                self.send_heartbeat().await;
-            }
-        };
-        futures::future::join(self.reaches_another(Kind::Wake), heartbeat).await;
+        // A leader's turn lasts until it has its lease again. On a busy node, that would time out for all at once.
+        if self.reaches_another(Kind::Wake).await
+            && self.leadership().leader == Some(self.parts.node)
+            && let Ok(raft) = self.raft().await
+        {
+            let _pending_read = self.parts.reads.begin();
+            // The request that has woken the group tries again, and reports a failure.
+            let _ = tiebeam_world::timeout(ASK_TIMEOUT, raft.ensure_linearizable(ReadPolicy::ReadIndex)).await;
+        }
         self.change_activity(|now| *now == Activity::Waking, Activity::Active);
     }
 

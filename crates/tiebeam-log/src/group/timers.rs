@@ -71,7 +71,7 @@ impl Replica {
         }
     }
 
-    pub(super) async fn send_heartbeat(&self) {
+    async fn send_heartbeat(&self) {
         if let Ok(raft) = self.raft().await {
             // An error means that the core has ended, which `run_cores` takes care of.
             let _ = raft.trigger().heartbeat().await;
