@@ -1,12 +1,14 @@
 //! The simulated disks of the nodes. They survive crashes, but may lose what wasn't synced.
 
 use std::collections::BTreeMap;
+use std::path::PathBuf;
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
 use tiebeam_log::Starts;
 use tiebeam_storage::fault::MemDisk;
 use tiebeam_storage::{Config, Driver, SnapshotStore, Wal};
+use tiebeam_topics::hosting::TOPICS_DIR;
 use tiebeam_wire::NodeId;
 use tiebeam_world::lock;
 use tokio::sync::Notify;
@@ -15,7 +17,7 @@ use crate::node_context::{NodeContext, pick, random_in};
 
 const DIR: &str = "data";
 /// Segments are small, so that short runs seal and delete some.
-const SEGMENT_BYTES: u64 = 256 * 1024;
+const SEGMENT_BYTES: [u64; 2] = [16 * 1024, 256 * 1024];
 
 /// The disks of all nodes. Clones share them.
 #[derive(Clone, Debug, Default)]
@@ -39,7 +41,7 @@ impl Disks {
         let notify = Arc::clone(&due);
         // With a small cache, readers that are behind read from the disk.
         let cache_bytes_max = pick(&[16 * 1024, 64 * 1024 * 1024]);
-        let config = Config { segment_bytes_max: SEGMENT_BYTES, cache_bytes_max, ..Config::new(DIR) };
+        let config = Config { segment_bytes_max: pick(&SEGMENT_BYTES), cache_bytes_max, ..Config::new(DIR) };
         let (wal, driver, _) = Wal::open_driven(config, disk.clone(), move || notify.notify_one())?;
         drop(tiebeam_world::spawn("sim.disk", write(driver, due)));
         let snapshots = SnapshotStore::open(DIR, disk.clone())?;
@@ -48,7 +50,7 @@ impl Disks {
     }
 
     /// Returns the disk as the node finds it: intact, or without some of the unsynced data. The last founder sometimes
-    /// gets an empty disk, or one that will fail, which the second value tells.
+    /// gets an empty disk, a damaged segment of a topic, or a disk that will fail, which the second value tells.
     fn after_crash(&self, node_ctx: &NodeContext) -> (MemDisk, bool) {
         let mut disks = lock(&self.0);
         let before = disks.entry(node_ctx.node()).or_default();
@@ -64,9 +66,27 @@ impl Disks {
             disk.fail_at(usize::try_from(random_in(50..2_000)).unwrap_or(0));
         }
         node_ctx.env.log(node_ctx.node(), event.to_owned());
+        if is_unreliable
+            && matches!(chance, 3 | 4)
+            && let Some(path) = damage_segment(&disk)
+        {
+            node_ctx.env.log(node_ctx.node(), format!("finds {} damaged", path.display()));
+        }
         *before = disk.clone();
         (disk, will_fail)
     }
+}
+
+/// Flips a bit in a segment of a topic or in its index, or loses the file. Returns its path.
+fn damage_segment(disk: &MemDisk) -> Option<PathBuf> {
+    let mut paths = disk.paths();
+    paths.retain(|path| path.iter().any(|part| part == TOPICS_DIR));
+    let path = paths.get(random_in(0..paths.len().max(1) as u64) as usize)?;
+    match disk.contents(path)?.len() as u64 {
+        bytes if bytes > 0 && random_in(0..3) > 0 => disk.flip_bit(path, random_in(0..8 * bytes) as usize),
+        _ => disk.lose(path),
+    }
+    Some(path.clone())
 }
 
 /// Writes queued batches at the speed of the simulated disk. Some disks are slow.

@@ -1,4 +1,5 @@
 //! All nodes produce, read and consume records of two topics: one keeps everything, the other deletes by age.
+//! Both have small segments, so that replicas write, delete, copy and repair many.
 //!
 //! Invariants: an offset has one record and a record has one offset, for producers, readers, replicas and consumers
 //! alike. The records of a producer keep their order, also across restarts of its node. A read sees all records that
@@ -17,11 +18,12 @@ use std::time::Duration;
 use futures::future::join5;
 use tiebeam_node::{ConsumerSpec, Handle};
 use tiebeam_topics::catalog::{NewTopic, Retention, TopicMeta};
+use tiebeam_topics::settings::SettingChanges;
 use tiebeam_wire::NodeId;
 
 use self::records::{AGE_MS_MAX, EVENTS, ORDERS, SharedRecords, Topic};
 use super::FinalState;
-use crate::node_context::NodeContext;
+use crate::node_context::{NodeContext, pick};
 
 /// Checks topics on whole nodes. Clones share their records.
 #[derive(Clone, Debug, Default)]
@@ -36,6 +38,7 @@ impl Topics {
             let (client, handle) = (self.records.client(node_ctx, topic), handle.clone());
             drop(tiebeam_world::spawn("sim.topics", async move {
                 let meta = create(&handle, topic).await;
+                drop(tiebeam_world::spawn("sim.segments", use_small_segments(handle.clone(), topic)));
                 let of_orders = async {
                     if topic == ORDERS {
                         let resuming = producers::resume(&client, &handle);
@@ -75,5 +78,13 @@ async fn create(handle: &Handle, topic: Topic) -> TopicMeta {
             Ok(meta) => return meta,
             Err(_) => tiebeam_world::sleep(Duration::from_millis(500)).await,
         }
+    }
+}
+
+/// Makes the replicas move their records to segments all the time. This needs the newest cluster version.
+async fn use_small_segments(handle: Handle, topic: Topic) {
+    let changes = SettingChanges::new().set("segment.bytes", 4_096).set("segment.ms", pick(&[500, 5_000]));
+    while handle.topics().alter_settings(topic.name, changes.clone()).await.is_err() {
+        tiebeam_world::sleep(Duration::from_secs(1)).await;
     }
 }
