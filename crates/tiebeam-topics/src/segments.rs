@@ -193,17 +193,24 @@ impl Segments {
         Ok(self.read(offset, bytes_max)?.last().map_or(offset, StoredBatch::end))
     }
 
-    /// Verifies all segments and that there is no gap between them, and returns their offsets. Blocks.
+    /// Verifies all segments and that there is no gap between them, and returns their offsets. Needs no index,
+    /// and changes nothing. Blocks.
     ///
     /// # Errors
     /// The first [`SegmentError`].
     pub fn verify_all(&self) -> Result<Range<Offset>, SegmentError> {
-        let start = read_lock(&self.list).all().first().map_or(Offset::ZERO, Segment::base);
-        let (mut next, end) = (start, self.end());
-        while next < end {
-            next = self.verify(next, 1024 * 1024)?;
+        let all = read_lock(&self.list).all().to_vec();
+        let start = all.first().map_or(Offset::ZERO, Segment::base);
+        let mut next = start;
+        for segment in all {
+            if segment.base() != next {
+                return Err(SegmentError::Missing { dir: self.files.dir.clone(), offset: next });
+            }
+            let unreadable = |source| SegmentError::Unreadable { path: self.files.path(segment.id, LOG), source };
+            writer::verify(&self.files, &segment).map_err(unreadable)?;
+            next = segment.end();
         }
-        Ok(start..end)
+        Ok(start..next)
     }
 
     /// Reads verified batches of one segment, from the one that holds `offset` on: at least one, and beyond that at

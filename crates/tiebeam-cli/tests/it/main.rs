@@ -29,6 +29,7 @@ mod releases;
 mod remote;
 mod repair;
 mod rotation;
+mod segments;
 mod service;
 mod site;
 mod storage;

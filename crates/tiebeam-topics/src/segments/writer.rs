@@ -134,6 +134,17 @@ fn index_rest(files: &Files, indexed: Segment, file: Arc<dyn DiskFile>, block_by
     Ok(Segment { state: if is_open { State::Open } else { State::Sealed }, ..segment })
 }
 
+/// Reads all batches of `segment` without its index.
+pub(super) fn verify(files: &Files, segment: &Segment) -> io::Result<()> {
+    let (file, mut read) = (files.disk.open(&files.path(segment.id, LOG))?, Entry::start(segment.base()));
+    while read.end < segment.end() {
+        let damaged = || io::Error::new(io::ErrorKind::InvalidData, format!("batch at offset {} is damaged", read.end));
+        let batch = batch_after(&*file, read, segment.whole.bytes)?.ok_or_else(damaged)?;
+        (read.end, read.bytes) = (batch.end(), read.bytes + batch.bytes.len() as u64);
+    }
+    Ok(())
+}
+
 /// Reads the batch that follows `before` in a file of `len` bytes; `None` if there is no intact one.
 fn batch_after(file: &dyn DiskFile, before: Entry, len: u64) -> io::Result<Option<StoredBatch>> {
     let read = |size: usize| -> io::Result<Bytes> {
