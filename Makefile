@@ -7,7 +7,7 @@
 #   TIME=60            seconds for each target of `fuzz`; FUZZ="net_hello .." takes these alone
 #   DEMO_EXIT=1        the demo exits when it is done; status 0 only if every total is exact
 #   BINARY=FILE        a static binary for `image` and `testbed-up`, which otherwise build one
-#   GB=10              gigabytes that `retention` writes
+#   GB=10              gigabytes that `retention` writes and `restart` keeps
 #   NODES=5            how many nodes `testbed-up` starts, 5 to 15
 
 .DEFAULT_GOAL := help
@@ -187,7 +187,7 @@ bench-workflow: ## measure workflows of five steps, started over HTTP; table, an
 	$(TARGET)/release/bench-workflow
 
 ##@ Tests at scale
-.PHONY: crowd large-store many-partitions retention workflow-scale
+.PHONY: crowd large-store many-partitions restart retention workflow-scale
 
 crowd: ## show a million actors and a tree of 100,000 start and end, and a flood at each kind of full mailbox
 	cargo build --release --locked --manifest-path testbed/bench-actor/Cargo.toml --target-dir $(TARGET)
@@ -200,6 +200,10 @@ large-store: ## write 200,000 and 2,000,000 keys to three nodes, restart one, an
 many-partitions: ## create 4,000 partitions on three nodes, let them idle, and kill a node; time, memory and processor
 	cargo build --release --locked -p tiebeam-cli
 	scripts/many-partitions.py --bin $(TARGET)/release/tiebeam $(ARGS)
+
+restart: ## keep GB gigabytes beside a topic that keeps little, kill the node, and print what its disk and its start take
+	cargo build --release --locked --manifest-path testbed/bench-topics/Cargo.toml --target-dir $(TARGET)
+	$(TARGET)/release/bench-topics --restart $(GB)
 
 retention: ## write GB gigabytes to a topic that keeps little, kill its node on the way, and print what it needs
 	cargo build --release --locked --manifest-path testbed/bench-topics/Cargo.toml --target-dir $(TARGET)

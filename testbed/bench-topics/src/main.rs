@@ -8,6 +8,7 @@ mod jetstream;
 mod load;
 mod ours;
 mod redis;
+mod restart;
 mod retention;
 mod server;
 mod shape;
@@ -44,6 +45,9 @@ struct Options {
     /// needs.
     #[arg(long, value_name = "GIGABYTES", value_parser = clap::value_parser!(u64).range(1..=10_000))]
     retention: Option<u64>,
+    /// Instead, keep so many gigabytes beside a topic that keeps little, kill the node, and print what its start needs.
+    #[arg(long, value_name = "GIGABYTES", value_parser = clap::value_parser!(u64).range(1..=10_000))]
+    restart: Option<u64>,
     /// Run as one of our nodes, with this configuration, until SIGTERM.
     #[arg(long, hide = true, value_name = "FILE")]
     node: Option<PathBuf>,
@@ -54,10 +58,13 @@ fn main() -> anyhow::Result<()> {
     if let Some(config) = &options.node {
         return runtime()?.block_on(nodes::be(config, Vec::new()));
     }
-    let folder = std::env::current_exe()?.with_file_name("bench-topics-data");
+    let folder = data_folder()?;
     std::fs::create_dir_all(&folder)?;
     if let Some(gigabytes) = options.retention {
         return runtime()?.block_on(retention::measure(&folder, gigabytes));
+    }
+    if let Some(gigabytes) = options.restart {
+        return runtime()?.block_on(restart::measure(&folder, gigabytes));
     }
     let is_complete = options.only.is_empty() && options.peers.is_empty();
     let shapes = if options.only.is_empty() { Shape::value_variants() } else { &options.only };
@@ -79,6 +86,10 @@ fn main() -> anyhow::Result<()> {
         println!("written to {}", path.display());
     }
     Ok(())
+}
+
+fn data_folder() -> anyhow::Result<PathBuf> {
+    Ok(std::env::current_exe()?.with_file_name("bench-topics-data"))
 }
 
 fn runtime() -> anyhow::Result<Runtime> {

@@ -1,7 +1,7 @@
 //! Writes a lot of data to a topic with a small retention. Memory, disk use and restart time must not grow with the
 //! amount written.
 
-use std::path::Path;
+use std::path::{Path, PathBuf};
 use std::time::{Duration, Instant};
 
 use anyhow::{Context, ensure};
@@ -72,7 +72,7 @@ pub(crate) async fn measure(folder: &Path, gigabytes: u64) -> anyhow::Result<()>
         producer.flush().await?;
         nodes.end(0, Signal::SIGKILL).await?;
         nodes.start(0)?;
-        let took = wait_until_serving(topics, &partition).await?;
+        let took = wait_until_serving(topics, TOPIC, &partition).await?;
         slowest = slowest.max(took);
         let extent = topics.extent(&partition).await.map_err(anyhow::Error::msg)?;
         // One more for each restart.
@@ -97,15 +97,15 @@ pub(crate) async fn measure(folder: &Path, gigabytes: u64) -> anyhow::Result<()>
 
 /// Waits until the node has taken a record and given it back; returns how long that took.
 #[expect(clippy::disallowed_methods, reason = "a benchmark runs on real time")]
-async fn wait_until_serving(topics: &Topics, partition: &PartitionMeta) -> anyhow::Result<Duration> {
+pub(crate) async fn wait_until_serving(topics: &Topics, topic: &str, partition: &PartitionMeta) -> anyhow::Result<Duration> {
     let began = Instant::now();
     let mut batch = BatchBuilder::default();
     batch.push(&Record::new("still there"))?;
     let batch = batch.build(None).context("it has a record")?;
     let appended = topics.append(partition, &batch, WAIT_TIMEOUT).await.map_err(anyhow::Error::msg)?;
     let AppendReply::Appended { base_offset } = appended else { anyhow::bail!("record refused: {appended:?}") };
-    let cursor = topics.cursor(TOPIC, Start::Offset(base_offset), None).await?;
-    let page = topics.read(TOPIC, &cursor, &Default::default()).await?;
+    let cursor = topics.cursor(topic, Start::Offset(base_offset), None).await?;
+    let page = topics.read(topic, &cursor, &Default::default()).await?;
     ensure!(page.records.len() == 1, "{} records at {base_offset}", page.records.len());
     Ok(began.elapsed())
 }
@@ -118,12 +118,16 @@ fn sample_usage(nodes: &Nodes) -> anyhow::Result<Peak> {
 }
 
 /// Returns the total size of the files in a folder. A file that is removed meanwhile counts as empty.
-fn size(folder: &Path) -> anyhow::Result<u64> {
-    let mut bytes = 0;
+pub(crate) fn size(folder: &Path) -> anyhow::Result<u64> {
+    Ok(files(folder)?.iter().filter_map(|path| path.metadata().ok()).map(|metadata| metadata.len()).sum())
+}
+
+/// Returns the files in a folder and below it.
+pub(crate) fn files(folder: &Path) -> anyhow::Result<Vec<PathBuf>> {
+    let mut all = Vec::new();
     for entry in std::fs::read_dir(folder)? {
-        let entry = entry?;
-        let Ok(metadata) = entry.metadata() else { continue };
-        bytes += if metadata.is_dir() { size(&entry.path())? } else { metadata.len() };
+        let path = entry?.path();
+        all.extend(if path.is_dir() { files(&path)? } else { vec![path] });
     }
-    Ok(bytes)
+    Ok(all)
 }

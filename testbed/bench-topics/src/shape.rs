@@ -1,3 +1,6 @@
+use std::fs::File;
+use std::path::Path;
+
 use bench::{Better, Row};
 use clap::ValueEnum;
 use comfy_table::{Table, presets};
@@ -20,6 +23,8 @@ pub(crate) enum Shape {
     FsyncR1x64,
     /// Read one partition in order.
     Consume,
+    /// The same, with records that are in no cache.
+    ConsumeCold,
     /// From publishing to the handler, at 20,000 records a second.
     #[value(name = "e2e")]
     EndToEnd,
@@ -83,7 +88,7 @@ impl Shape {
     pub(crate) const fn deployment(self) -> Deployment {
         match self {
             Self::Memory1p => Deployment::Memory,
-            Self::FsyncR1 | Self::FsyncR1x64 | Self::Consume | Self::EndToEnd => Deployment::One,
+            Self::FsyncR1 | Self::FsyncR1x64 | Self::Consume | Self::ConsumeCold | Self::EndToEnd => Deployment::One,
             Self::FsyncR3 => Deployment::Three,
         }
     }
@@ -95,6 +100,8 @@ impl Shape {
             Self::FsyncR3 => !matches!(peer, Peer::RedisAlways | Peer::RedisEverysec),
             // The sync setting of the other brokers doesn't affect readers.
             Self::Consume => !matches!(peer, Peer::JetstreamAlways | Peer::RedisAlways),
+            // Redis has all records in memory.
+            Self::ConsumeCold => matches!(peer, Peer::Tiebeam | Peer::Jetstream),
             Self::FsyncR1 | Self::EndToEnd => true,
         }
     }
@@ -109,6 +116,7 @@ impl Shape {
             Self::FsyncR1x64 => rate("64 partitions, one replica"),
             Self::FsyncR3 => rate("one partition, three replicas"),
             Self::Consume => rate("one partition, in order, from the first record on"),
+            Self::ConsumeCold => rate("the same, with the files removed from the page cache"),
             Self::EndToEnd => [("e2e_p50", P50), ("e2e_p99", P99)]
                 .map(|(name, condition)| row(name, "ms", Better::Lower, condition, &peers))
                 .into(),
@@ -121,7 +129,7 @@ impl Shape {
         broker.create(&topic, if self == Self::FsyncR1x64 { 64 } else { 1 }).await?;
         let mut publisher = broker.publisher(&topic).await?;
         // Connections and leaders are found first.
-        if self != Self::Consume {
+        if !matches!(self, Self::Consume | Self::ConsumeCold) {
             load::publish(&mut publisher, DURATION / 4).await?;
         }
         let rate = match self {
@@ -130,6 +138,12 @@ impl Shape {
             }
             Self::Consume => {
                 load::fill(&mut publisher, CONSUMED_RECORDS).await?;
+                load::read(&mut broker.reader(&topic).await?, CONSUMED_RECORDS).await?
+            }
+            Self::ConsumeCold => {
+                // The later records push the first ones out of the broker's own cache.
+                load::fill(&mut publisher, 2 * CONSUMED_RECORDS).await?;
+                evict(&crate::data_folder()?)?;
                 load::read(&mut broker.reader(&topic).await?, CONSUMED_RECORDS).await?
             }
             Self::EndToEnd => {
@@ -171,6 +185,17 @@ pub(crate) fn targets(rows: &[Row]) -> Table {
         ]);
     }
     table
+}
+
+/// Removes the files in `folder` from the page cache.
+fn evict(folder: &Path) -> anyhow::Result<()> {
+    rustix::fs::syncfs(File::open(folder)?)?;
+    for path in crate::retention::files(folder)? {
+        // The broker may have removed it meanwhile.
+        let Ok(file) = File::open(path) else { continue };
+        rustix::fs::fadvise(file, 0, None, rustix::fs::Advice::DontNeed)?;
+    }
+    Ok(())
 }
 
 fn name(value: impl ValueEnum) -> String {
