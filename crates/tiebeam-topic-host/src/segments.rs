@@ -80,6 +80,12 @@ pub(crate) async fn remove(directories: Directories, replicas: Replicas, partiti
         let mut result = Ok(());
         for group in partitions.groups().into_iter().filter(|group| !removed.contains(group.id())) {
             let Some((segments, moved)) = group.read(Partition::segments) else { continue };
+            if segments.first_end() > Some(moved.start) && segments.has_oversized(moved.start) {
+                let segments = Arc::clone(&segments);
+                if let Err(error) = blocking(move || segments.split_at(moved.start)).await {
+                    tracing::debug!(group = %group.id(), %error, "segment can't be split yet");
+                }
+            }
             if segments.first_end().is_none_or(|end| end > moved.start) {
                 continue;
             }

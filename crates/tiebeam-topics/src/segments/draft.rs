@@ -5,7 +5,7 @@ use std::sync::Arc;
 
 use tiebeam_world::{read_lock, write_lock};
 
-use super::Segments;
+use super::{Segments, segment_bytes_max};
 use super::files::{DRAFT, LOG, SegmentId};
 use super::segment::{Segment, State};
 use super::writer::SegmentWriter;
@@ -90,6 +90,39 @@ impl Draft {
         let segment = writer.finish(files).inspect_err(|_| drop(files.remove_segment(file.id)))?;
         let replaced = write_lock(&segments.list).insert(segment);
         replaced.iter().try_for_each(|old| files.remove_segment(old.id))
+    }
+}
+
+impl Segments {
+    /// Returns whether the segment with `start` has deleted records, and is much larger than the topic's limits allow
+    /// now. That happens when a limit is lowered.
+    #[must_use]
+    pub fn has_oversized(&self, start: Offset) -> bool {
+        let is_oversized = |first: &Segment| first.whole.bytes / 2 > segment_bytes_max(&self.settings.get());
+        self.find(start).is_some_and(|first| first.base() < start && is_oversized(&first))
+    }
+
+    /// Copies the records from `start` on out of their segment if they are less than half of it, so that the rest can
+    /// be removed. Otherwise a lower limit would free nothing on a full disk, which takes no newer records. Blocks.
+    ///
+    /// # Errors
+    /// The error of the disk; the segment is unchanged then.
+    pub fn split_at(self: &Arc<Self>, start: Offset) -> io::Result<()> {
+        if self.find(start).is_none_or(|first| self.bytes_before(start) <= first.whole.bytes / 2) {
+            return Ok(());
+        }
+        self.seal()?;
+        let Some(first) = self.find(start) else { return Ok(()) };
+        let read = |offset| self.read(offset, SYNC_BYTES as usize).map_err(io::Error::other);
+        let mut next = read(start)?[0].base;
+        let mut draft = Draft::begin(Arc::clone(self), next, first.header.compacted_to)?;
+        while next < first.end() {
+            for batch in read(next)? {
+                next = batch.end();
+                draft.push(batch)?;
+            }
+        }
+        draft.commit()
     }
 }
 

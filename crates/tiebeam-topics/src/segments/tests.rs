@@ -160,6 +160,21 @@ fn only_segments_without_a_kept_record_are_removed() {
     assert_eq!(disk.paths().len(), 0);
 }
 
+/// Fails if a lowered limit frees nothing until newer records have filled the segment.
+#[test]
+fn segment_from_before_a_lower_limit_is_split_when_most_of_it_is_deleted() {
+    let (disk, segments) = filled(0..10);
+    assert!(!segments.has_oversized(at(7)));
+    segments.settings.set(TopicSettings { segment_bytes_max: 500, ..TopicSettings::default() });
+    for (start, bytes) in [(3, 1_680), (7, 504)] {
+        assert!(segments.has_oversized(at(start)));
+        segments.split_at(at(start)).unwrap();
+        segments.remove_before(at(start)).unwrap();
+        assert_eq!(segments.bytes(), bytes);
+    }
+    assert_eq!((read_all(&open(&disk.crash(1)).unwrap(), 7..10), disk.paths().len()), (batches(7..10), 2));
+}
+
 #[test]
 fn each_limit_begins_a_new_segment() {
     let defaults = TopicSettings { index_interval_bytes: 1, ..TopicSettings::default() };
