@@ -49,7 +49,9 @@ impl Rooms {
                 _ => {}
             }
             was_full = self.full_volume(cluster.node()).is_some();
-            let least = lock(&self.0).values().flat_map(|report| report.room_bytes.values().copied()).min();
+            // The memory for topics is so small that it would always shorten the pauses.
+            let on_disk = |(volume, bytes): (&Volume, &u64)| (*volume != Volume::Memory).then_some(*bytes);
+            let least = lock(&self.0).values().flat_map(|report| &report.room_bytes).filter_map(on_disk).min();
             let lasts = Duration::from_secs_f64(least.unwrap_or(u64::MAX) as f64 / BYTES_PER_SECOND_MAX);
             tiebeam_world::sleep(lasts.clamp(INTERVAL_MIN, INTERVAL_MAX)).await;
         }

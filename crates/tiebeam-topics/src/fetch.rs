@@ -93,7 +93,9 @@ pub async fn wait_past(group: &Group<Partition>, offset: Offset, wait: Duration)
         loop {
             // Subscribes before reading the end, so that a batch that is applied in between ends the wait.
             let applied = group.applied();
-            if group.read(Partition::end) > offset {
+            // The state has a batch a moment before its entry counts as applied, and can be read.
+            let is_readable = |at: &Partition| at.locations(offset, 1).iter().all(|batch| batch.index < applied);
+            if group.read(|partition| partition.end() > offset && is_readable(partition)) {
                 return;
             }
             group.applied_past(applied).await;

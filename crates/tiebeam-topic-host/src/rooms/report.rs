@@ -4,7 +4,6 @@ use std::collections::BTreeMap;
 
 use serde::{Deserialize, Serialize};
 use tiebeam_log::Groups;
-use tiebeam_storage::disk::Space;
 use tiebeam_topics::fetch::FetchServer;
 use tiebeam_topics::partition::Partition;
 use tiebeam_wire::codec;
@@ -47,10 +46,7 @@ impl Report {
             *unmoved.entry(volume).or_default() += bytes;
         }
         let mut room_bytes = BTreeMap::new();
-        // Memory that no topic uses would only shorten the pauses between reports.
-        let is_used =
-            |(volume, space): &(Volume, Space)| *volume != Volume::Memory || space.free_bytes < space.total_bytes;
-        for (volume, space) in directories.spaces().filter(is_used) {
+        for (volume, space) in directories.spaces() {
             let copies = unmoved.get(&volume).map_or(0, |bytes| UNMOVED_BYTES_MAX.min(*bytes));
             room_bytes.insert(volume, space.spare_bytes().saturating_sub(copies));
         }
