@@ -107,7 +107,7 @@ mod tests {
 
     /// Fails if records are given up while a replica that may have them is only unreachable.
     #[tokio::test(start_paused = true)]
-    async fn partition_is_lost_only_after_its_replicas_have_said_so_for_a_while() {
+    async fn partition_is_lost_only_after_its_replicas_have_reported_it_for_a_while() {
         use Rejoining::{AllAnswer, NoMajority, Unknown};
         let (replicas, group) = (MemoryReplicas::default(), GroupId(7));
         replicas.insert("t".into(), group);

@@ -10,13 +10,13 @@ use crate::site::{NodeFile, Process, Site};
 /// The bytes at the end of a log that was closed cleanly. Without them, the log is treated as after a power loss.
 const CLOSED_BYTES: usize = 33;
 
-/// Returns the non-empty files below `dir`, recursively. The file `cores` is left out, since it only has hints where to
-/// find other nodes.
+/// Returns the non-empty files below `dir`, recursively. The files `cores` and `ballast` are left out, since one only has
+/// hints where to find other nodes, and the other only takes space.
 fn files(dir: &Path) -> Vec<PathBuf> {
     let entries = fs::read_dir(dir).unwrap().map(|entry| entry.unwrap().path());
     let all = entries.flat_map(|path| if path.is_dir() { files(&path) } else { vec![path] });
-    // The node can run without these two: it logs that `starts` is damaged, and its replicas rejoin their groups.
-    let is_needed = |path: &PathBuf| !["cores", "starts"].iter().any(|name| path.ends_with(name));
+    // The node can run without these: it logs that `starts` is damaged, and its replicas rejoin their groups.
+    let is_needed = |path: &PathBuf| !["ballast", "cores", "starts"].iter().any(|name| path.ends_with(name));
     all.filter(|path| path.metadata().unwrap().len() > 0 && is_needed(path)).collect()
 }
 

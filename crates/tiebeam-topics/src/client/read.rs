@@ -10,7 +10,6 @@ use super::{Cursor, Start, Topics};
 use crate::Offset;
 use crate::batch::Record;
 use crate::catalog::{PartitionMeta, TopicError, TopicMeta};
-use crate::fetch::FetchClient;
 use crate::settings::Storage;
 
 /// How long a replica may take to apply a record that its leader has acknowledged.
@@ -146,9 +145,7 @@ impl Topics {
             cursor.0.keys().try_for_each(|partition| partition_of(&meta, *partition).map(drop))?;
             let bytes_max = (options.bytes_max / cursor.0.len().max(1)).max(FETCH_BYTES_MIN);
             let fetch = async |partition: u32, offset: Offset, wait: Duration| {
-                let (transport, client) = (self.inner.transport.clone(), self.inner.client.clone());
-                let meta = partition_of(&meta, partition)?;
-                let mut reader = FetchClient::new(transport, client, meta, bytes_max.try_into().unwrap_or(u32::MAX));
+                let mut reader = self.reader(partition_of(&meta, partition)?, bytes_max.try_into().unwrap_or(u32::MAX));
                 let batches = reader.fetch(offset, wait).await;
                 let batches = batches.map_err(|error| unavailable(topic, partition, error.to_string()))?;
                 let records =

@@ -95,22 +95,16 @@ pub(super) async fn run(
             }
         } else {
             let breaker = context.breaker.as_ref().map_or(BreakerState::Closed, |breaker| breaker.state(now));
-            while running.len() < concurrency
-                && let Some(attempt) = begin_attempt(context, source, &mut window, now)
-            {
-                running.push(attempt);
-            }
+            let free = concurrency.saturating_sub(running.len());
+            running.extend(std::iter::from_fn(|| begin_attempt(context, source, &mut window, now)).take(free));
             // Another worker may open the breaker at any time, so a record that is left also counts as a pause.
             if breaker == BreakerState::Open || running.len() < concurrency && window.has_ready(now) {
                 resume_at = Some(now + Duration::from_millis(1 + tiebeam_world::random() % BREAKER_POLL_MS_MAX));
             }
             let has_room = window.len() < WINDOW_RECORDS_MAX && window.bytes() < WINDOW_BYTES_MAX;
             let offset = window.end();
-            if has_room
-                && breaker != BreakerState::Open
-                && offset < source.end
-                && let Some(mut reader) = reader.take()
-            {
+            let may_fetch = has_room && breaker != BreakerState::Open && offset < source.end;
+            if let Some(mut reader) = reader.take_if(|_| may_fetch) {
                 fetching = async move { (source.fetch(context, &mut reader, offset).await, reader) }.boxed().fuse();
             }
         }

@@ -85,7 +85,7 @@ impl Segments {
             return drop(self.files.remove_segment(before.id));
         }
         let cut = |extension, len| self.files.disk.open(&self.files.path(before.id, extension))?.truncate(len);
-        if cut(INDEX, (1 + before.blocks) * ENTRY_BYTES).and(cut(LOG, before.whole.bytes)).is_err() {
+        if cut(INDEX, (1 + before.blocks) * ENTRY_BYTES).and_then(|()| cut(LOG, before.whole.bytes)).is_err() {
             self.set_state(before.id, State::Sealed);
         }
     }

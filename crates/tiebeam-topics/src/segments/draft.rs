@@ -5,10 +5,10 @@ use std::sync::Arc;
 
 use tiebeam_world::{read_lock, write_lock};
 
-use super::{Segments, segment_bytes_max};
 use super::files::{DRAFT, LOG, SegmentId};
 use super::segment::{Segment, State};
 use super::writer::SegmentWriter;
+use super::{Segments, segment_bytes_max};
 use crate::Offset;
 use crate::batch::StoredBatch;
 

@@ -50,7 +50,7 @@ async fn records_of_all_producers_get_the_codec_and_the_time_of_the_topic() {
     let (node, _dir) = site::start().await;
     create_with(&node, &[("compression.type", "lz4"), ("message.timestamp.type", "LogAppendTime")]).await;
     let mut client = Client::connect(node.kafka().unwrap()).await;
-    let told_ms = client.produce("orders", batch(&["kafka"])).await.log_append_time_ms;
+    let reported_ms = client.produce("orders", batch(&["kafka"])).await.log_append_time_ms;
     let topics = node.handle().topics();
     topics.publish("orders", OwnRecord { timestamp_ms: 1_000, ..OwnRecord::new("own") }).await.unwrap();
 
@@ -61,7 +61,7 @@ async fn records_of_all_producers_get_the_codec_and_the_time_of_the_topic() {
         assert_eq!((read.compression, read.records[0].timestamp_type), (Compression::Lz4, TimestampType::LogAppend));
         times.push(batch.max_timestamp_ms());
     }
-    assert!(times[0] == told_ms && times[1] > 1_700_000_000_000, "{times:?}, {told_ms}");
+    assert!(times[0] == reported_ms && times[1] > 1_700_000_000_000, "{times:?}, {reported_ms}");
     let cursor = topics.cursor("orders", Start::Beginning, None).await.unwrap();
     let page = topics.read("orders", &cursor, &ReadOptions::default()).await.unwrap();
     assert_eq!(page.records.iter().map(|(_, record)| record.timestamp_ms).collect::<Vec<_>>(), times);
