@@ -25,6 +25,9 @@ mod dynamic_supervisor;
 mod event_manager;
 #[path = "../../examples/22_guard.rs"]
 mod guard;
+#[cfg(feature = "node")]
+#[path = "../../examples/hot_and_cold.rs"]
+mod hot_and_cold;
 #[path = "../../examples/18_inspect.rs"]
 mod inspect;
 #[path = "../../examples/03_links_and_exits.rs"]
@@ -216,4 +219,10 @@ fn log_processor_runs() {
 fn crash_recovery_runs() {
     let mut this_test = std::process::Command::new(std::env::current_exe().unwrap());
     crash_recovery::run(this_test.args(["--exact", "examples::crash_recovery_runs"])).unwrap();
+}
+
+#[cfg(feature = "node")]
+#[test]
+fn hot_and_cold_runs() {
+    hot_and_cold::main().unwrap();
 }
