@@ -5,6 +5,7 @@ mod remove;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
+use std::sync::atomic::Ordering;
 use std::sync::{Arc, Mutex, RwLock};
 
 use bytes::Bytes;
@@ -290,14 +291,16 @@ impl Groups {
     }
 
     /// Returns for each replica its group, the number of applied entries, and the CRC-32C of its encoded state. This
-    /// takes as long as a snapshot of each. The numbers are reliable for groups that are idle.
+    /// takes as long as a snapshot of each. The numbers are reliable for groups that are idle. A replica that is
+    /// installing a snapshot is left out.
     pub fn checksums(&self) -> BoxFuture<'static, Vec<(GroupId, u64, u32)>> {
         let replicas: Vec<Arc<Replica>> = read_lock(&self.inner.open).values().cloned().collect();
         let checksum = |replica: Arc<Replica>| {
             let (applied, frozen) = (*replica.shared.applied().borrow(), replica.shared.read().freeze());
             (replica.id, applied, tiebeam_wire::checksum::crc32c(&frozen()))
         };
-        let all = tiebeam_world::blocking(move || replicas.into_iter().map(checksum).collect());
+        let is_settled = |replica: &Arc<Replica>| !replica.shared.is_installing.load(Ordering::Acquire);
+        let all = tiebeam_world::blocking(move || replicas.into_iter().filter(is_settled).map(checksum).collect());
         all.map(Result::unwrap_or_default).boxed()
     }
 }

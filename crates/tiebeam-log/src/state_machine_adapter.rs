@@ -3,6 +3,7 @@
 
 use std::any::Any;
 use std::io;
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Mutex, OnceLock, PoisonError, RwLock, RwLockReadGuard, RwLockWriteGuard};
 use std::time::Duration;
 
@@ -37,6 +38,8 @@ pub(crate) struct SharedState {
     pub(crate) snapshots: Arc<SnapshotProgress>,
     /// Why no further entry is applied, after an unknown command.
     pub(crate) halted: OnceLock<String>,
+    /// Whether the state is that of a received snapshot, which `applied` doesn't count yet.
+    pub(crate) is_installing: AtomicBool,
 }
 
 impl SharedState {
@@ -64,6 +67,7 @@ impl SharedState {
             answer_changes: watch::Sender::default(),
             snapshots: Arc::default(),
             halted: OnceLock::new(),
+            is_installing: AtomicBool::new(false),
         }
     }
 
@@ -86,6 +90,7 @@ impl SharedState {
 
     pub(crate) fn replace(&self, state: Box<dyn AnyStateMachine>) {
         self.applied.send_replace(0);
+        self.is_installing.store(false, Ordering::Release);
         *self.write() = state;
         self.wake_requests(None);
     }
@@ -175,6 +180,7 @@ impl StateMachineAdapter {
         self.last_applied = meta.last_log_id;
         self.membership = meta.membership;
         self.shared.applied.send_replace(self.last_applied.map_or(0, |id| id.index() + 1));
+        self.shared.is_installing.store(false, Ordering::Release);
         self.shared.wake_requests(None);
     }
 
@@ -246,6 +252,7 @@ impl RaftStateMachine<RaftTypes> for StateMachineAdapter {
         };
         let meta = Meta { last_log_id: meta.last_log_id, membership: meta.last_membership.clone() };
         let shared = Arc::clone(&self.shared);
+        shared.is_installing.store(true, Ordering::Release);
         // Restore the state first, because an unreadable snapshot must not become the newest one on the disk.
         let mut draft = run_blocking(move || {
             shared.restore(&draft.data().map_err(io::Error::other)?)?;
@@ -479,11 +486,14 @@ mod tests {
         draft.write(b"leader's").expect("there is room");
         disk.lack_handles(true);
         let Snapshot { meta: received, snapshot } = openraft_snapshot(&meta(9), SnapshotData::Received(draft));
+        let shared = Arc::clone(&machine.shared);
         let mut installed = Box::pin(machine.install_snapshot(&received, snapshot));
         let waits = tiebeam_world::timeout(SHORTAGE_PAUSE * 9, &mut installed).await;
         assert!(waits.is_err(), "{waits:?}");
+        assert!(shared.is_installing.load(Ordering::Acquire), "the state is ahead of the count of applied entries");
         disk.lack_handles(false);
         installed.await.expect("there are file handles again");
+        assert!(!shared.is_installing.load(Ordering::Acquire));
         assert_eq!(text(&machine), "leader's");
     }
 }
