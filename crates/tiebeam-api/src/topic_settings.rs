@@ -64,6 +64,6 @@ pub struct TopicSettingView {
     pub is_set: bool,
     /// The values that it takes.
     pub takes: String,
-    /// What it does.
+    /// The effect of the setting.
     pub description: String,
 }

@@ -15,7 +15,7 @@ use crate::retention::{size, wait_until_serving};
 
 const VALUE_BYTES: usize = 10_000;
 
-/// What the short-lived topic keeps. It gets a record for every fourth one of the other topic.
+/// The size limit of the short-lived topic. It gets a record for every fourth one of the other topic.
 const SHORT_BYTES: u64 = 50_000_000;
 
 const READ_MB_MAX: f64 = 300.0;

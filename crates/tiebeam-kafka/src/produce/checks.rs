@@ -11,7 +11,7 @@ const REJECTED_MAX: usize = 1_000;
 /// Records that a topic doesn't take.
 pub(super) struct Rejected {
     pub(super) code: ResponseError,
-    /// What is wrong with the first one.
+    /// The reason why the first one is refused.
     pub(super) reason: String,
     /// Their numbers, at most [`REJECTED_MAX`].
     pub(super) numbers: Vec<i32>,

@@ -2,7 +2,7 @@
 //!
 //! A core has ten tasks and reserves more than a megabyte. So a replica that has stayed quiesced for another
 //! [`GroupConfig::rest_after`](crate::GroupConfig::rest_after) hibernates: it ends its core and keeps only its state
-//! machine. Whoever needs the core next has a new one started from the log.
+//! machine. The next request that needs the core starts a new one from the log.
 //!
 //! To Raft this is a restart in which nothing was lost, and the other replicas don't know of it. A leader keeps its
 //! term. It may, unlike after a crash, because its whole log is on the disk and its state machine has every entry that

@@ -1,4 +1,4 @@
-//! What segments need to know of a batch. Its records aren't read, so they may be compressed.
+//! Reads the header of a batch for segments. Its records aren't read, so they may be compressed.
 
 use std::ops::Range;
 

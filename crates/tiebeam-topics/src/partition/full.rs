@@ -9,7 +9,7 @@ use super::Partition;
 use super::command::{self, AppendReply, appended_batch};
 use crate::settings::WhenFull;
 
-/// What has no room for a refused append. The same append can succeed later.
+/// The storage or partition that has no room for an append. The same append can succeed later.
 ///
 /// The refusal is an [`AppendReply::Invalid`] whose reason begins with a fixed text, because released clients can't
 /// decode another reply.

@@ -1,4 +1,4 @@
-//! What one replica of a partition knows beside the replicated state.
+//! The local state of a partition's replica, which isn't replicated.
 
 use std::fmt;
 use std::ops::Range;

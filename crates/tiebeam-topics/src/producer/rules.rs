@@ -1,4 +1,4 @@
-//! What a producer knows about the settings of its topic.
+//! A producer's copy of the settings of its topic.
 
 use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard};

@@ -18,7 +18,7 @@ pub(super) const ENTRY_BYTES: u64 = 28;
 
 const FORMAT: u64 = 1;
 
-/// What the batches of a segment don't tell.
+/// The metadata of a segment that can't be derived from its batches.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) struct Header {
     /// When the segment was created, in milliseconds since 1970.

@@ -9,7 +9,7 @@ use super::index::{ENTRY_BYTES, Entry, Header, Index};
 use crate::Offset;
 use crate::batch::StoredBatch;
 
-/// What a replica keeps in memory of a segment.
+/// The metadata of a segment, which a replica keeps in memory.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) struct Segment {
     pub(super) id: SegmentId,
@@ -21,7 +21,7 @@ pub(super) struct Segment {
     pub(super) state: State,
 }
 
-/// What may happen to a segment.
+/// Whether a segment takes more batches, and whether it needs a repair.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum State {
     /// It may get more batches while it is the last one.

@@ -14,7 +14,7 @@ use crate::partition::Retention;
 pub struct TopicSettings {
     /// Which records each partition keeps.
     pub retention: Retention,
-    /// What a partition does when it has reached [`Retention::max_bytes`].
+    /// The behaviour of a partition that has reached [`Retention::max_bytes`].
     pub when_full: WhenFull,
     /// Where the records are kept.
     pub storage: Storage,
@@ -55,7 +55,7 @@ pub struct TopicSettings {
     pub dirty_ratio_min: f64,
 }
 
-/// What a partition does when it has reached its size limit.
+/// The behaviour of a partition that has reached its size limit.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 #[non_exhaustive]
 pub enum WhenFull {

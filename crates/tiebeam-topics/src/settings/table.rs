@@ -29,7 +29,7 @@ pub struct Setting {
     pub values: Values,
     /// Its value unless one is set.
     pub default: &'static str,
-    /// What it does.
+    /// The effect of the setting.
     pub doc: &'static str,
     /// Puts a valid value into force.
     pub(super) apply: fn(&mut TopicSettings, &str),

@@ -22,7 +22,7 @@ pub(super) struct Written {
     pub(super) records: BTreeMap<GroupId, u64>,
 }
 
-/// What a flow writes to a topic.
+/// The output of a flow for one topic.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Contents {
     Results,

@@ -17,7 +17,7 @@ use crate::flow_metrics::FlowCounters;
 use crate::node_topics::NodeTopics;
 use crate::pipelines::state_format::StateFormat;
 
-/// What the producers of a partition's flow are named after. It never changes once a state is committed. The value is
+/// The naming scheme for the producers of a partition's flow. It never changes once a state is committed. The value is
 /// the format version of [`Committed`].
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Naming {
