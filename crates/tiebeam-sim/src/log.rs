@@ -7,7 +7,7 @@ use tiebeam_wire::NodeId;
 
 use crate::network::Delivery;
 
-/// The number of entries that are kept. Older ones only count in the hash.
+/// The number of datagrams that are kept, and the number of messages. Older ones only count in the hash.
 pub const ENTRIES_MAX: usize = 200_000;
 
 /// An event of the simulation.
@@ -75,14 +75,16 @@ impl fmt::Display for Entry {
 /// The log of one run.
 #[derive(Debug)]
 pub struct Log {
-    entries: VecDeque<Entry>,
+    /// Each entry with its position. Datagrams are far more, and would displace the messages that explain a failure.
+    datagrams: VecDeque<(u64, Entry)>,
+    messages: VecDeque<(u64, Entry)>,
     hash: u64,
     count: u64,
 }
 
 impl Default for Log {
     fn default() -> Self {
-        Self { entries: VecDeque::new(), hash: 0xcbf2_9ce4_8422_2325, count: 0 }
+        Self { datagrams: VecDeque::new(), messages: VecDeque::new(), hash: 0xcbf2_9ce4_8422_2325, count: 0 }
     }
 }
 
@@ -110,16 +112,19 @@ impl Log {
                 self.mix(u64::from(crc32c::crc32c(text.as_bytes())));
             }
         }
-        self.count += 1;
-        if self.entries.len() == ENTRIES_MAX {
-            self.entries.pop_front();
+        let kept = if matches!(entry.event, Event::Text(_)) { &mut self.messages } else { &mut self.datagrams };
+        if kept.len() == ENTRIES_MAX {
+            kept.pop_front();
         }
-        self.entries.push_back(entry);
+        kept.push_back((self.count, entry));
+        self.count += 1;
     }
 
-    /// Returns the last [`ENTRIES_MAX`] entries, in order.
+    /// Returns the last [`ENTRIES_MAX`] datagrams and messages, in order.
     pub fn entries(&self) -> impl Iterator<Item = &Entry> {
-        self.entries.iter()
+        let mut kept: Vec<_> = self.datagrams.iter().chain(&self.messages).collect();
+        kept.sort_by_key(|(position, _)| *position);
+        kept.into_iter().map(|(_, entry)| entry)
     }
 
     /// Returns the hash of all entries. Two runs with the same hash did the same.
