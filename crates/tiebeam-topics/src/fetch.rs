@@ -8,7 +8,7 @@
 //! |---|---|
 //! | it asks for a record that is gone | the first one that is kept |
 //! | it asks beyond the end | an empty answer, after up to 30 s |
-//! | a replica dies | the same offset from the next replica |
+//! | a replica dies or is removed | the same offset from the next replica |
 //! | a batch is damaged on disk or in transit | its checksum fails; the reader asks elsewhere and never skips it |
 
 mod ahead;

@@ -9,6 +9,7 @@ use tiebeam_cluster::{Cluster, Service};
 use tiebeam_log::Group;
 use tiebeam_wire::{GroupId, NodeId};
 use tiebeam_world::{read_lock, write_lock};
+use tokio::sync::watch;
 
 use super::{FetchReply, FetchRequest, read_bytes, wait_past};
 use crate::partition::Partition;
@@ -16,16 +17,25 @@ use crate::partition::Partition;
 /// The partitions of which this node holds a replica; serves their records to others. Cheap to clone.
 #[derive(Clone, Debug, Default)]
 pub struct FetchServer {
-    groups: Arc<RwLock<BTreeMap<GroupId, Group<Partition>>>>,
+    groups: Arc<RwLock<BTreeMap<GroupId, Served>>>,
+}
+
+#[derive(Debug)]
+struct Served {
+    group: Group<Partition>,
+    /// Dropping it ends the fetches that wait for a record.
+    present: watch::Sender<()>,
 }
 
 impl FetchServer {
     /// Serves `group` from now on.
     pub fn insert(&self, group: Group<Partition>) {
-        write_lock(&self.groups).insert(group.id(), group);
+        let mut groups = write_lock(&self.groups);
+        let present = groups.remove(&group.id()).map_or_else(|| watch::Sender::new(()), |served| served.present);
+        groups.insert(group.id(), Served { group, present });
     }
 
-    /// Stops serving the group. Fetches in progress are still answered.
+    /// Stops serving the group. Fetches that wait for a record are answered with [`FetchReply::NotHere`].
     pub fn remove(&self, group: GroupId) {
         write_lock(&self.groups).remove(&group);
     }
@@ -33,13 +43,19 @@ impl FetchServer {
     /// The replica of `group` on this node.
     #[must_use]
     pub fn find(&self, group: GroupId) -> Option<Group<Partition>> {
-        read_lock(&self.groups).get(&group).cloned()
+        read_lock(&self.groups).get(&group).map(|served| served.group.clone())
     }
 
     /// All partitions of which this node holds a replica, in order of group.
     #[must_use]
     pub fn groups(&self) -> Vec<Group<Partition>> {
-        read_lock(&self.groups).values().cloned().collect()
+        read_lock(&self.groups).values().map(|served| served.group.clone()).collect()
+    }
+
+    /// Returns the number of these partitions.
+    #[must_use]
+    pub fn count(&self) -> usize {
+        read_lock(&self.groups).len()
     }
 
     /// Answers the topics service of `cluster`. Every member may read all topics.
@@ -55,10 +71,16 @@ impl FetchServer {
     pub fn answer(self, body: Bytes) -> BoxFuture<'static, Result<Bytes, String>> {
         Box::pin(async move {
             let request = FetchRequest::decode(&body).map_err(|e| format!("fetch request can't be decoded: {e}"))?;
-            let Some(group) = self.find(request.group) else { return Ok(FetchReply::NotHere.encode()) };
+            let found =
+                read_lock(&self.groups).get(&request.group).map(|at| (at.group.clone(), at.present.subscribe()));
+            let Some((group, mut present)) = found else { return Ok(FetchReply::NotHere.encode()) };
             // Records before the start are deleted, so this waits for the first one after it.
             let from = request.offset.max(group.read(Partition::start));
-            let end = wait_past(&group, from, request.wait()).await;
+            let end = tokio::select! {
+                biased;
+                end = wait_past(&group, from, request.wait()) => end,
+                _ = present.changed() => return Ok(FetchReply::NotHere.encode()),
+            };
             let reply = match read_bytes(&group, from, request.bytes_max as usize).await {
                 Ok(bytes) => match group.read(Partition::start) {
                     // Checked after the records were read. If the start has moved meanwhile, the reader learns of it

@@ -93,6 +93,19 @@ async fn fetch_without_a_local_replica_is_answered_with_not_here() {
     assert!(server.clone().answer(vec![9, 9].into()).await.is_err());
 }
 
+/// Fails if readers of a deleted topic wait for the full time before they look for its successor.
+#[tokio::test]
+async fn waiting_fetch_ends_when_the_replica_is_removed() {
+    let cluster = cluster_with_records(1).await;
+    let node = &cluster.nodes[&SINGLE_NODE];
+    let group = node.partitions[0].id();
+    let request = FetchRequest { group, offset: Offset::new(1).unwrap(), bytes_max: 9, wait_ms: 30_000 };
+    let mut waiting = node.server.clone().answer(request.encode());
+    assert!((&mut waiting).now_or_never().is_none());
+    node.server.remove(group);
+    assert_eq!(FetchReply::decode(waiting.now_or_never().unwrap().unwrap()).unwrap(), FetchReply::NotHere);
+}
+
 /// The state beside the log is rebuilt from it, and leads to the same records.
 #[tokio::test]
 async fn partition_is_the_same_after_a_restart() {
