@@ -1,5 +1,7 @@
 //! Topics whose records are values of one type, as JSON.
 
+mod finite;
+
 use std::fmt;
 use std::future::{Future, IntoFuture};
 use std::marker::PhantomData;
@@ -73,9 +75,10 @@ impl<T> fmt::Debug for TypedTopic<T> {
 impl<T: Serialize + DeserializeOwned> TypedTopic<T> {
     /// Publishes a value as [`Topics::publish`] does, when the result is awaited.
     ///
-    /// A value whose JSON consumers couldn't decode, such as a float that is not a number, is refused.
+    /// A value is refused if consumers couldn't decode its JSON, or if it has a float that is infinite or not a number.
     pub fn publish(&self, value: &T) -> Publication<'_> {
         let json = serde_json::to_vec(value).and_then(|json| serde_json::from_slice::<T>(&json).map(|_| json));
+        let json = json.and_then(|json| finite::check(value, &json).map(|()| json));
         let refused =
             |error: serde_json::Error| PublishError::Encode { topic: self.name.clone(), source: error.into() };
         Publication { topics: &self.topics, topic: &self.name, record: json.map(Record::new).map_err(refused) }
