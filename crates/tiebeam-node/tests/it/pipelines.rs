@@ -6,6 +6,7 @@ use tiebeam_node::actor::ExitReason;
 use tiebeam_node::pipelines::{TopicFlow, TopicSpill, from_topic, to_topic};
 use tiebeam_node::topics::batch::Record;
 use tiebeam_node::topics::group::{ConsumeOptions, Delivery};
+use tiebeam_node::topics::settings::SettingChanges;
 use tiebeam_node::topics::{ReadOptions, Start, Topics};
 use tiebeam_pipeline::flow::Window;
 use tiebeam_pipeline::{
@@ -280,6 +281,24 @@ async fn flow_skips_nothing_of_a_source_that_was_created_again() {
         assert_eq!(sorted_values(topics, "copies", count).await, ["first", "second"][..count]);
         topics.delete("source").await.unwrap();
     }
+    node.stop().await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn flow_goes_on_after_a_timestamp_that_its_target_refuses() {
+    let node = Node::in_memory().await.unwrap();
+    let topics = node.handle().topics();
+    topics.create("source", 1).await.unwrap();
+    topics.create("copies", 1).await.unwrap();
+    topics
+        .alter_settings("copies", SettingChanges::new().set("message.timestamp.before.max.ms", 60_000))
+        .await
+        .unwrap();
+    for record in [Record { timestamp_ms: 7, ..Record::new("old") }, Record::new("fresh")] {
+        topics.publish("source", record).await.unwrap();
+    }
+    node.handle().run_consumer(TopicFlow::read("source", "copy").write_to(node.handle(), "copies")).await.unwrap();
+    assert_eq!(sorted_values(topics, "copies", 2).await, ["fresh", "old"]);
     node.stop().await;
 }
 

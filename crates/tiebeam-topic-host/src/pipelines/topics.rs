@@ -20,7 +20,8 @@ const PUBLISH_WAIT: Duration = Duration::from_millis(5);
 ///
 /// The offset of a record is committed when the pipeline has handled the record and all events that follow from it.
 /// After a crash, records without a committed offset are emitted again, so each record is handled at least once. A
-/// record that a stage gives up counts as handled; see [`Stage::on_failed`].
+/// record that a stage gives up counts as handled and becomes no dead letter, whatever its error; see
+/// [`Stage::on_failed`].
 ///
 /// The pipeline handles up to [`ConsumeOptions::concurrency`] records of a partition at once, but never two with the
 /// same key. Set a high value, since with the default of 1 it handles one record after the other.

@@ -3,11 +3,12 @@
 use std::collections::BTreeMap;
 
 use serde::{Deserialize, Serialize};
-use tiebeam_topics::batch::{LARGE_BATCH_BYTES_MAX, Record};
+use tiebeam_topics::batch::{LARGE_BATCH_BYTES_MAX, PushError, Record};
 use tiebeam_topics::consumer::{ProcessError, TopicPartition};
 use tiebeam_topics::partition_of;
-use tiebeam_topics::producer::{Producer, ProducerConfig};
+use tiebeam_topics::producer::{Producer, ProducerConfig, SendError};
 use tiebeam_wire::GroupId;
+use tiebeam_world::ClusterClock;
 
 use crate::node_topics::NodeTopics;
 
@@ -32,6 +33,7 @@ pub(super) enum Contents {
 /// The producer of one topic that belongs to one partition of the source.
 pub(super) struct Output {
     producer: Producer,
+    clock: ClusterClock,
     contents: Contents,
     source_partition: u32,
     /// How many records each partition had when the producer was opened. Earlier producers can't add any.
@@ -49,7 +51,13 @@ impl Output {
         // The topic's limit is the only one.
         let config = ProducerConfig { batch_bytes_max: LARGE_BATCH_BYTES_MAX, ..ProducerConfig::default() };
         let producer = node.producer(topic, producer, config).await?;
-        Ok(Self { producer, contents, source_partition: from.partition, appended: BTreeMap::new() })
+        Ok(Self {
+            producer,
+            clock: node.cluster.clock(),
+            contents,
+            source_partition: from.partition,
+            appended: BTreeMap::new(),
+        })
     }
 
     /// Writes those of `records` that the topic doesn't have yet, and waits until it has them.
@@ -66,7 +74,7 @@ impl Output {
             let appended = self.appended(to).await?;
             let before = written.records.entry(self.group(to)).or_default();
             if *before >= appended {
-                self.producer.send_to(to, record).await?;
+                self.send(to, record).await?;
             }
             *before += 1;
         }
@@ -87,6 +95,17 @@ impl Output {
         }
         self.use_all_partitions(written);
         Ok(())
+    }
+
+    /// Gives a record the present time if the topic refuses its timestamp. It would be refused at each attempt, and so
+    /// stop the flow for good.
+    async fn send(&self, partition: u32, record: Record) -> Result<(), SendError> {
+        match self.producer.send_to(partition, record.clone()).await {
+            Err(SendError::Record(PushError::TooOld { .. } | PushError::TooNew { .. })) => {
+                self.producer.send_to(partition, Record { timestamp_ms: self.clock.now_ms(), ..record }).await
+            }
+            sent => sent,
+        }
     }
 
     async fn appended(&mut self, partition: u32) -> Result<u64, ProcessError> {
