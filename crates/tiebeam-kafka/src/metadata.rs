@@ -15,6 +15,7 @@ use kafka_protocol::messages::{
 };
 use kafka_protocol::protocol::StrBytes;
 use tiebeam_topics::catalog::{PartitionMeta, TopicError, TopicMeta};
+use tiebeam_topics::delay::target_of;
 use tiebeam_topics::partition_of;
 use tiebeam_topics::settings::TopicSettings;
 use tiebeam_wire::NodeId;
@@ -22,6 +23,7 @@ use tiebeam_wire::NodeId;
 use crate::broker::Broker;
 use crate::brokers::{Advertised, broker_id};
 use crate::error_code::code_of;
+use crate::transactions::staged::check_not_internal;
 
 /// The kinds of coordinators: of groups, and of transactions.
 const COORDINATORS: [i8; 2] = [0, 1];
@@ -51,7 +53,11 @@ impl Broker {
         let asked = request.topics.filter(|topics| version >= ALL_IS_NULL || !topics.is_empty());
         let topics = match asked {
             None => match self.topics.list().await {
-                Ok(topics) => topics.iter().map(|topic| self.describe(topic, &brokers)).collect(),
+                // A consumer with a pattern would get delayed records early, and some ignore that a topic is internal.
+                Ok(topics) => {
+                    let listed = topics.iter().filter(|topic| target_of(&topic.name).is_none());
+                    listed.map(|topic| self.describe(topic, &brokers)).collect()
+                }
                 Err(error) => {
                     tracing::warn!(%error, "topics can't be listed for a Kafka client");
                     Vec::new()
@@ -92,7 +98,7 @@ impl Broker {
 
     async fn find_or_create(&self, topic: &str, may_create: bool) -> Result<TopicMeta, ResponseError> {
         match self.topics.find(topic).await {
-            Err(TopicError::NotFound(_)) if may_create => {}
+            Err(TopicError::NotFound(_)) if may_create && target_of(topic).is_none() => {}
             found => return found.map_err(|error| code_of(&error)),
         }
         match self.topics.create(topic, self.config.partitions).await {
@@ -138,7 +144,7 @@ impl Broker {
         });
         MetadataResponseTopic::default()
             .with_name(Some(TopicName(StrBytes::from_string(topic.name.clone()))))
-            .with_is_internal(topic.name == crate::transactions::staged::TOPIC)
+            .with_is_internal(check_not_internal(&topic.name).is_err())
             .with_partitions(partitions.collect())
     }
 

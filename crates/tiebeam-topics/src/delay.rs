@@ -20,11 +20,12 @@ use std::time::Duration;
 use futures::future::BoxFuture;
 use tiebeam_wire::ClusterVersion;
 
-use self::schedule::{INTAKE, QUEUES, Schedule};
+pub use self::schedule::QUEUES;
+use self::schedule::{INTAKE, Schedule};
 use crate::batch::Record;
-use crate::catalog::{NewTopic, Retention, TopicError};
+use crate::catalog::{NewTopic, Retention, TOPIC_NAME_BYTES_MAX, TopicError};
 use crate::client::check_publishable;
-use crate::{PublishError, Topics};
+use crate::{PublishError, TimestampLimits, Topics};
 
 /// The longest delay of a record; a longer one is refused.
 pub const DELAY_MAX: Duration = Duration::from_hours(366 * 24);
@@ -52,8 +53,9 @@ impl Topics {
     /// disks of a majority of replicas.
     ///
     /// No reader sees the record earlier, and it holds up no other record. It gets its offset when it is due, and its
-    /// timestamp too unless it has one. Records that are due within a second of each other may change their order. A
-    /// record may enter the topic twice if a node fails while it moves the record.
+    /// timestamp too unless it has one, which must be within the topic's limits at that time. Records that are due
+    /// within a second of each other may change their order. A record may enter the topic twice if a node fails while
+    /// it moves the record.
     ///
     /// # Errors
     /// [`PublishError`] says whether the record may be kept nevertheless.
@@ -83,21 +85,38 @@ impl Topics {
             }
             // The topic would refuse such records when they are due, and nobody could be told then.
             let target = self.entry(topic).await?;
-            for (number, (partition, record)) in records.iter().enumerate() {
-                check_publishable(&target, number, *partition, record, None)?;
-            }
-            let queues = delay_topic(topic);
-            match self.find(&queues).await {
-                Err(TopicError::NotFound(_)) => self.create_queues(topic).await?,
-                found => drop(found?),
-            }
             let time_ms = delay.as_micros().div_ceil(1_000) as i64;
+            let limits = TimestampLimits::of(&target.settings, || self.inner.client.clock().now_ms() + time_ms);
+            for (number, (partition, record)) in records.iter().enumerate() {
+                check_publishable(&target, number, *partition, record, limits.filter(|_| record.timestamp_ms > 0))?;
+            }
+            let queues = self.find_or_create_queues(topic).await?;
             let scheduled = records.into_iter().map(|(partition, record)| {
                 let schedule = Schedule { time_ms, timestamp_ms: record.timestamp_ms, partition };
                 (Some(INTAKE), schedule.attach(record))
             });
             self.publish_all(&queues, scheduled.collect()).await.map(drop)
         })
+    }
+
+    /// Returns the name of the topic in which the delayed records of `topic` wait.
+    async fn find_or_create_queues(&self, topic: &str) -> Result<String, PublishError> {
+        let (queues, name_bytes_max) = (delay_topic(topic), TOPIC_NAME_BYTES_MAX - PREFIX.len());
+        if topic.len() > name_bytes_max {
+            let reason = format!("topic {topic} can't have delayed records: its name is over {name_bytes_max} bytes");
+            return Err(TopicError::Invalid(reason).into());
+        }
+        match self.entry(&queues).await {
+            Ok(found) if found.meta.partitions.len() == QUEUES as usize => {}
+            // An earlier release didn't reserve the name.
+            Ok(_) => {
+                let reason = format!("topic {queues} can't hold delayed records; hint: tiebeam topic delete {queues}");
+                return Err(TopicError::Invalid(reason).into());
+            }
+            Err(TopicError::NotFound(_)) => self.create_queues(topic).await?,
+            Err(error) => return Err(error.into()),
+        }
+        Ok(queues)
     }
 
     async fn create_queues(&self, topic: &str) -> Result<(), PublishError> {

@@ -4,8 +4,8 @@ use std::collections::BTreeSet;
 use std::time::Duration;
 
 use tiebeam_node::local::{self, Ports};
-use tiebeam_node::topics::batch::Record;
-use tiebeam_node::topics::catalog::TopicError;
+use tiebeam_node::topics::batch::{PushError, Record};
+use tiebeam_node::topics::catalog::{Retention, TopicError};
 use tiebeam_node::topics::delay::{DELAY_MAX, delay_topic};
 use tiebeam_node::topics::settings::SettingChanges;
 use tiebeam_node::topics::{PublishError, Topics};
@@ -92,4 +92,67 @@ async fn delayed_records_survive_a_failover() {
     for node in nodes {
         node.stop().await;
     }
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn topic_of_delayed_records_can_only_be_deleted_and_needs_room_for_its_name() {
+    let node = Node::in_memory().await.unwrap();
+    let (topics, queues) = (node.handle().topics(), delay_topic("orders"));
+    topics.create("orders", 1).await.unwrap();
+    let created = topics.create(&queues, 1).await;
+    topics.publish_delayed("orders", "a", DAY).await.unwrap();
+    let limit = Retention { max_age_ms: Some(1_000), ..Retention::default() };
+    for refused in [created, topics.alter(&queues, limit).await, topics.add_partitions(&queues, 12).await] {
+        assert!(matches!(refused, Err(TopicError::Invalid(reason)) if reason.contains("is reserved")));
+    }
+    topics.delete(&queues).await.unwrap();
+
+    let long = "x".repeat(234);
+    topics.create(&long, 1).await.unwrap();
+    let refused = topics.publish_delayed(&long, "a", DAY).await.unwrap_err().to_string();
+    assert!(refused.ends_with("can't have delayed records: its name is over 233 bytes"), "{refused}");
+    node.stop().await;
+}
+
+/// Fails if a record is acknowledged and then never enters its topic.
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn timestamp_of_a_delayed_record_must_be_valid_when_it_is_due() {
+    let node = Node::in_memory().await.unwrap();
+    let topics = node.handle().topics();
+    topics.create("orders", 1).await.unwrap();
+    let now_ms = tiebeam_world::wall_clock_ms();
+    topics
+        .publish_delayed("orders", Record { timestamp_ms: 7, ..Record::new("old") }, Duration::from_secs(3))
+        .await
+        .unwrap();
+    topics
+        .alter_settings("orders", SettingChanges::new().set("message.timestamp.before.max.ms", 60_000))
+        .await
+        .unwrap();
+    let refused = topics.publish_delayed("orders", Record { timestamp_ms: now_ms, ..Record::new("a") }, DAY).await;
+    assert!(matches!(refused, Err(PublishError::Record { source: PushError::TooOld { .. }, .. })));
+    assert_eq!(text(&records(topics, "orders", 1).await[0].1), "old");
+    node.stop().await;
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn halted_partition_keeps_only_its_own_delayed_records_waiting() {
+    let node = Node::in_memory().await.unwrap();
+    let topics = node.handle().topics();
+    topics.create("orders", 2).await.unwrap();
+    let halt = SettingChanges::new().set("retention.bytes", 1 << 20).set("when.full", "halt");
+    topics.alter_settings("orders", halt).await.unwrap();
+    let filling = vec![(Some(0), Record::new(vec![b'x'; 100_000]))];
+    let is_full =
+        async || matches!(topics.publish_all("orders", filling.clone()).await, Err(PublishError::Full { .. }));
+    poll("partition halts", async || is_full().await.then_some(())).await;
+
+    for end in 1..=2 {
+        let orders = vec![(Some(0), Record::new("waits")), (Some(1), Record::new("enters"))];
+        topics.publish_all_delayed("orders", orders, Duration::ZERO).await.unwrap();
+        let entered = async || topics.status("orders").await.ok()?.partitions.pop()?.extent.ok();
+        poll("record enters", async || (entered().await?.end.get() == end).then_some(())).await;
+    }
+    wait_for_metric(&node, r#"tiebeam_topics_delayed_records{topic="orders"} 2"#).await;
+    node.stop().await;
 }

@@ -137,7 +137,7 @@ impl Broker {
         DescribeConfigsResponse::default().with_results(results)
     }
 
-    /// Replaces the settings of topics: those that aren't named get their defaults.
+    /// Replaces the settings of topics: those of Kafka that aren't named get their defaults.
     pub(crate) async fn alter_configs(&self, request: AlterConfigsRequest) -> AlterConfigsResponse {
         let mut results = Vec::with_capacity(request.resources.len());
         for resource in request.resources {
@@ -180,7 +180,7 @@ impl Broker {
             return Err((ResponseError::InvalidRequest, reason.to_owned()));
         }
         check_not_internal(topic)
-            .map_err(|code| (code, "the topic is internal: open transactions could lose their records".to_owned()))?;
+            .map_err(|code| (code, "the topic is internal: waiting records could be lost".to_owned()))?;
         let altered = self.topics.admin().alter_settings(topic, changes?, mode).await;
         altered.map(drop).map_err(|error| (code_of(&error), error.to_string()))
     }

@@ -142,7 +142,8 @@ impl Broker {
             let reason = "the cluster decides which nodes keep a partition; hint: leave the assignment out";
             return Err((ResponseError::InvalidReplicaAssignment, reason.to_owned()));
         }
-        check_not_internal(&name).map_err(|code| (code, "open transactions would lose their records".to_owned()))?;
+        check_not_internal(&name)
+            .map_err(|code| (code, "the topic is internal: waiting records would be lost".to_owned()))?;
         let found = self.topics.find(&name).await.map_err(|error| (code_of(&error), error.to_string()))?;
         let partitions = u32::try_from(count).unwrap_or(0);
         if partitions as usize <= found.partitions.len() {

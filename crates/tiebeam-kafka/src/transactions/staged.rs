@@ -85,9 +85,10 @@ pub(super) struct StagedReader {
     producer: String,
 }
 
-/// Refuses a change to the topic for staged records, as Kafka does for its internal topics.
+/// Refuses a change to the topics for staged and for delayed records, as Kafka does for its internal topics.
 pub(crate) fn check_not_internal(topic: &str) -> Result<(), ResponseError> {
-    if topic == TOPIC { Err(ResponseError::InvalidTopicException) } else { Ok(()) }
+    let is_internal = topic == TOPIC || tiebeam_topics::delay::target_of(topic).is_some();
+    if is_internal { Err(ResponseError::InvalidTopicException) } else { Ok(()) }
 }
 
 fn producer_name(producer: i64, epoch: i16) -> String {

@@ -14,6 +14,7 @@ use tiebeam_kv::{Compare, Op, Revision, Txn, TxnReply};
 use tiebeam_layout::{FIRST_TOPIC_GROUP, Layout};
 use tiebeam_log::GROUPS_MAX;
 use tiebeam_topics::catalog::{Mode, NewTopic, PartitionMeta, Retention, TOPIC_NAME_BYTES_MAX, TopicEntry, TopicMeta};
+use tiebeam_topics::delay::{QUEUES, target_of};
 use tiebeam_topics::settings::{SettingChanges, SettingError, TopicConfig};
 use tiebeam_wire::{ClusterVersion, GroupId, NodeId, codec};
 
@@ -59,6 +60,9 @@ impl Catalog {
             }
             let config = settings.apply(TopicConfig::default())?;
             config.check(replicas)?;
+            if partitions != QUEUES || config != TopicConfig::default() {
+                check_not_reserved(&name)?;
+            }
             loop {
                 if let Some(found) = self.read(&name).await? {
                     return check_same(&found.entry, partitions, replicas, &settings).map(|()| found.entry);
@@ -83,6 +87,7 @@ impl Catalog {
     /// more partitions.
     pub async fn add_partitions(&self, topic: &str, partitions: u32) -> Result<TopicMeta, CreateTopicError> {
         check_not_internal(topic)?;
+        check_not_reserved(topic)?;
         let layout = self.layout().await?;
         loop {
             let Cached { entry, revision, .. } = self.read_existing(topic).await?;
@@ -119,6 +124,7 @@ impl Catalog {
     ) -> BoxFuture<'a, Result<Arc<TopicEntry>, CreateTopicError>> {
         Box::pin(async move {
             check_not_internal(topic)?;
+            check_not_reserved(topic)?;
             if topic.len() > TOPIC_NAME_BYTES_MAX {
                 return Err(CreateTopicError::NotFound(topic.chars().take(TOPIC_NAME_BYTES_MAX).collect()));
             }
@@ -223,6 +229,11 @@ fn for_version(entry: TopicEntry, version: ClusterVersion) -> Result<TopicEntry,
     }
 }
 
+/// Refuses a topic in which delayed records wait. With other partitions or with limits it would lose them.
+fn check_not_reserved(topic: &str) -> Result<(), CreateTopicError> {
+    target_of(topic).map_or(Ok(()), |_| Err(CreateTopicError::Reserved(topic.to_owned())))
+}
+
 fn replicas(entry: &TopicEntry) -> usize {
     entry.meta.partitions.first().map_or(0, |partition| partition.replicas.len())
 }
@@ -238,7 +249,8 @@ fn check_same(
     if shape != (partitions as usize, replication) {
         return Err(CreateTopicError::Exists { topic, partitions: shape.0, replication: shape.1 });
     }
-    let other = settings.apply(found.config.clone())?.differences(&found.config).next();
+    // A fixed setting comes first: it may cause other differences, and no alteration can remove it.
+    let other = settings.apply(found.config.clone())?.differences(&found.config).min_by_key(|of| !of.is_fixed());
     other.map_or(Ok(()), |setting| Err(CreateTopicError::OtherSettings { topic, setting: setting.name }))
 }
 

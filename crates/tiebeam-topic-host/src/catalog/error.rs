@@ -1,7 +1,7 @@
 use tiebeam_kv::KvError;
 use tiebeam_log::{GROUPS_MAX, TransportError};
 use tiebeam_topics::catalog::{TOPIC_NAME_BYTES_MAX as NAME_BYTES_MAX, TopicError};
-use tiebeam_topics::settings::SettingError;
+use tiebeam_topics::settings::{Setting, SettingError};
 use tiebeam_wire::codec::DecodeError;
 use tiebeam_wire::{NodeId, UpgradeNeeded};
 
@@ -77,6 +77,9 @@ pub enum CreateTopicError {
     /// The topic is the one in which the cluster keeps open transactions, so it can't be changed or deleted.
     #[error("topic {0} is internal and can't be changed or deleted: Kafka's transactions would lose their records")]
     Internal(String),
+    /// The name is that of a topic in which delayed records wait, whose partitions and settings are fixed.
+    #[error("topic {0} is reserved for delayed records: it is created with the first one, and can only be deleted")]
+    Reserved(String),
     /// The topic is deleted, but a node still runs one of its partitions, or most replicas of one can't be reached.
     #[error(
         "topic {topic} is deleted, but node {node} hasn't confirmed that it has stopped its partitions, and may \
@@ -104,7 +107,7 @@ pub enum CreateTopicError {
     #[error(transparent)]
     Setting(#[from] SettingError),
     /// The topic exists with another value of a setting.
-    #[error("topic {topic} exists with another value of {setting}; hint: tiebeam topic alter {topic}")]
+    #[error("topic {topic} exists with another value of {setting}; hint: {}", how_to_change(.topic, .setting))]
     OtherSettings {
         /// The topic.
         topic: String,
@@ -117,6 +120,13 @@ pub enum CreateTopicError {
     /// A core would hold more partitions than the cluster's version allows.
     #[error(transparent)]
     Upgrade(UpgradeNeeded),
+}
+
+fn how_to_change(topic: &str, setting: &str) -> String {
+    match Setting::named(setting).is_ok_and(Setting::is_fixed) {
+        true => "it can't be changed, so choose another name or delete the topic".to_owned(),
+        false => format!("tiebeam topic alter {topic}"),
+    }
 }
 
 impl From<CreateTopicError> for TopicError {

@@ -3,7 +3,7 @@ use std::time::Duration;
 
 use futures::future::BoxFuture;
 use futures::future::try_join_all;
-use tiebeam_wire::UpgradeNeeded;
+use tiebeam_wire::{GroupId, UpgradeNeeded};
 use tiebeam_world::lock;
 
 use super::Topics;
@@ -175,7 +175,7 @@ impl Topics {
                 tokio::select! {
                     biased;
                     sent = sent => sent.map_err(|error| to_publish_error(topic, error)),
-                    error = self.wait_until_deleted(producer.topic()) => Err(error),
+                    error = self.wait_until_deleted(topic, producer.topic().partitions[0].group) => Err(error),
                 }
             };
             let timeout = if self.inner.is_patient { PATIENT_TIMEOUT } else { PUBLISH_TIMEOUT };
@@ -194,16 +194,62 @@ impl Topics {
         })
     }
 
-    /// Returns an error as soon as `topic` turns out to be deleted. It may have come from a cache, and the partitions
-    /// of a deleted topic never answer.
-    async fn wait_until_deleted(&self, topic: &TopicMeta) -> PublishError {
+    /// Publishes the records that their partitions take, and returns the outcome of each. It doesn't wait for room in a
+    /// full partition. A record whose timestamp the topic refuses gets the present time.
+    pub(crate) async fn publish_each(
+        &self,
+        topic: &str,
+        records: Vec<(Option<u32>, Record)>,
+    ) -> Result<Vec<Result<Position, PublishError>>, PublishError> {
+        let entry = self.entry(topic).await?;
+        let now = self.inner.client.clock().now_ms();
+        let timestamps = TimestampLimits::of(&entry.settings, || now);
+        let producer = self.producer(&entry.meta)?;
+        producer.set_settings(Arc::clone(&entry.settings));
+        producer.stop_when_full();
+        let sent = async {
+            let mut receipts = Vec::with_capacity(records.len());
+            for (number, (partition, mut record)) in records.into_iter().enumerate() {
+                if record.timestamp_ms <= 0
+                    || timestamps.is_some_and(|limits| limits.check(record.timestamp_ms).is_err())
+                {
+                    record.timestamp_ms = now;
+                }
+                receipts.push(match check_publishable(&entry, number, partition, &record, None) {
+                    Ok(()) => producer.send_checked(partition, record).await.map_err(|e| to_publish_error(topic, e)),
+                    Err(error) => Err(error),
+                });
+            }
+            let mut outcomes = Vec::with_capacity(receipts.len());
+            for receipt in receipts {
+                outcomes.push(match receipt {
+                    Ok(receipt) => receipt.wait().await.map_err(|error| to_publish_error(topic, error.into())),
+                    Err(error) => Err(error),
+                });
+            }
+            outcomes
+        };
+        let outcomes = tokio::select! {
+            biased;
+            outcomes = sent => outcomes,
+            error = self.wait_until_deleted(topic, producer.topic().partitions[0].group) => return Err(error),
+        };
+        if outcomes.iter().any(|outcome| matches!(outcome, Err(PublishError::Refused { .. }))) {
+            self.drop_producer(topic, &producer);
+        }
+        Ok(outcomes)
+    }
+
+    /// Returns an error as soon as `topic` turns out to have no partition with `group` any longer. That may have come
+    /// from a cache, and the partitions of a deleted topic never answer.
+    pub(crate) async fn wait_until_deleted(&self, topic: &str, group: GroupId) -> PublishError {
         loop {
             tiebeam_world::sleep(DELETION_CHECK_INTERVAL).await;
             // The cache expires within seconds, and keeps many waiting publishers from overloading the catalog.
-            match self.find(&topic.name).await {
+            match self.entry(topic).await {
                 Err(error @ TopicError::NotFound(_)) => return error.into(),
-                Ok(latest) if latest.partitions.first() != topic.partitions.first() => {
-                    return PublishError::Recreated { topic: topic.name.clone() };
+                Ok(latest) if latest.meta.partitions.iter().all(|partition| partition.group != group) => {
+                    return PublishError::Recreated { topic: topic.to_owned() };
                 }
                 // Publishing must continue while the catalog can't be read.
                 Ok(_) | Err(_) => {}

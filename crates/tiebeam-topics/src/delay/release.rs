@@ -24,7 +24,7 @@ const CHECK_INTERVAL: Duration = Duration::from_millis(500);
 /// How long a queue may take to delete records. Longer than a failover takes.
 const DELETE_TIMEOUT: Duration = Duration::from_secs(15);
 
-/// After how long a record that its topic refused is offered again.
+/// After how long a record that its partition refused, or had no room for, is offered again.
 const REFUSED_DELAY_MS: i64 = 64_000;
 
 /// Pauses after failures.
@@ -125,31 +125,31 @@ impl Queue {
             let mut schedule = Schedule { time_ms: REFUSED_DELAY_MS, timestamp_ms: record.timestamp_ms, partition };
             later.push((schedule.advance(INTAKE, now_ms), schedule.attach(record)));
         }
-        self.publish(&self.name, later).await
+        if later.is_empty() { Ok(()) } else { self.topics.publish_all(&self.name, later).await.map(drop) }
     }
 
     /// Publishes records to their topic. Returns those that it refuses, which must not hold up the others.
     async fn deliver(&self, due: Vec<(Option<u32>, Record)>) -> Result<Vec<(Option<u32>, Record)>, PublishError> {
-        let error = match self.publish(&self.target, due.clone()).await {
-            Ok(()) => return Ok(Vec::new()),
-            Err(error) if error.is_retryable() || matches!(error, PublishError::Topic(_)) => return Err(error),
-            Err(error) => error_chain(&error),
-        };
-        tracing::error!(
-            topic = self.target,
-            error,
-            "topic refuses delayed records; they are offered again each minute"
-        );
-        let mut refused = Vec::new();
-        for record in due {
-            if self.publish(&self.target, vec![record.clone()]).await.is_err() {
-                refused.push(record);
+        if due.is_empty() {
+            return Ok(due);
+        }
+        let outcomes = self.topics.publish_each(&self.target, due.clone()).await?;
+        let (mut refused, mut last_error) = (Vec::new(), None);
+        for (record, outcome) in due.into_iter().zip(outcomes) {
+            match outcome {
+                Ok(_) => {}
+                // Another node may lead this queue now.
+                Err(error @ PublishError::Refused { .. }) if error.is_retryable() => return Err(error),
+                Err(error) => {
+                    refused.push(record);
+                    last_error = Some(error);
+                }
             }
         }
+        if let Some(error) = last_error {
+            let (topic, error) = (&self.target, error_chain(&error));
+            tracing::error!(topic, error, "topic refuses delayed records; they are offered again each minute");
+        }
         Ok(refused)
-    }
-
-    async fn publish(&self, topic: &str, records: Vec<(Option<u32>, Record)>) -> Result<(), PublishError> {
-        if records.is_empty() { Ok(()) } else { self.topics.publish_all(topic, records).await.map(drop) }
     }
 }

@@ -4,8 +4,8 @@ use bytes::{Buf, BufMut};
 
 use crate::batch::Record;
 
-/// The partitions of a topic in which delayed records wait.
-pub(super) const QUEUES: u32 = 11;
+/// The number of partitions of a topic in which delayed records wait.
+pub const QUEUES: u32 = 11;
 
 /// The queue to which publishers write.
 pub(super) const INTAKE: u32 = 0;

@@ -113,6 +113,24 @@ async fn topic_that_a_client_asks_for_is_created() {
     node.stop().await;
 }
 
+/// Fails if a consumer with a pattern gets delayed records early, or if a client can spoil their topic.
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn topic_of_delayed_records_is_hidden() {
+    let (node, _dir) = site::start().await;
+    create(&node, "orders").await;
+    let (mut client, queues) = (Client::connect(node.kafka().unwrap()).await, "tiebeam.delayed.orders");
+    let topic = MetadataRequestTopic::default().with_name(Some(topic_name(queues)));
+    let asked = MetadataRequest::default().with_topics(Some(vec![topic])).with_allow_auto_topic_creation(true);
+    let answer = client.call(asked.clone(), 12).await;
+    assert_eq!(answer.topics[0].error_code, ResponseError::UnknownTopicOrPartition.code());
+
+    node.handle().topics().publish_delayed("orders", "later", Duration::from_hours(1)).await.unwrap();
+    assert_eq!(client.call(MetadataRequest::default().with_topics(None), 12).await.topics.len(), 1);
+    assert!(client.call(asked, 12).await.topics[0].is_internal);
+    assert_eq!(client.produce(queues, batch(&["a"])).await.error_code, ResponseError::InvalidTopicException.code());
+    node.stop().await;
+}
+
 /// Fails if records that can't be stored are acknowledged, or if they close the connection without an error.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn bad_records_are_refused_with_a_reason() {
