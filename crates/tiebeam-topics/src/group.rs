@@ -136,8 +136,12 @@ impl Topics {
     /// Returns a clone that gives each member that it starts a circuit breaker of its own, for all its partitions.
     ///
     /// While the breaker is open, the member neither fetches nor handles records. After [`BreakerConfig::open`] it
-    /// tries single records as probes. Only a failure with a closed breaker uses up one of a record's attempts, so an
-    /// outage doesn't fill the dead letters. A [`PermanentError`] doesn't count as a failure for the breaker.
+    /// tries single records as probes.
+    ///
+    /// An outage doesn't fill the dead letters: an error or a timeout uses up none of a record's attempts unless the
+    /// breaker is closed and fewer calls have failed in a row than a record has attempts. A record is spared so at
+    /// most 100 times, and never after a panic. The breaker ignores a [`PermanentError`], and failures of dead letters
+    /// that are sent again.
     #[must_use]
     pub fn with_breaker(&self, config: BreakerConfig) -> Self {
         Self { breaker: Some(config), ..self.clone() }
@@ -195,7 +199,9 @@ impl Topics {
         let topic = self.find(topic).await?;
         let partitions = topic.partitions.len() as u32;
         let counters = self.inner.counters.group(&topic.name, group);
-        let breaker = self.breaker.map(|config| GroupBreaker::new(&topic.name, group, config, Arc::clone(&counters)));
+        let attempts = options.retries.len() + 1;
+        let breaker =
+            self.breaker.map(|config| GroupBreaker::new(&topic.name, group, config, attempts, Arc::clone(&counters)));
         let breaker = breaker.transpose().map_err(ConsumeError::Breaker)?.map(Arc::new);
         let joined = self.inner.coordinator.join(&topic.name, group, partitions).await;
         let member = joined.map_err(|source| ConsumeError::Join { group: group.to_owned(), source })?;
@@ -205,6 +211,7 @@ impl Topics {
             clock: self.inner.client.clock(),
             counters,
             breaker,
+            first_group: topic.partitions.first().map(|first| first.group),
             topic: topic.name,
             group: group.to_owned(),
             dead_letters,

@@ -7,9 +7,10 @@ use std::time::Duration;
 use tiebeam_node::Node;
 use tiebeam_node::topics::batch::{BATCH_BYTES_MAX, Record};
 use tiebeam_node::topics::group::{
-    ATTEMPTS_HEADER, BreakerConfig, ConsumeError, ConsumeOptions, Consumption, Delivery, ERROR_HEADER, PermanentError,
-    VALUE_OMITTED_HEADER, dead_letter_topic,
+    ATTEMPTS_HEADER, BreakerConfig, ConsumeError, ConsumeOptions, Consumption, Delivery, ERROR_HEADER, GroupStart,
+    PermanentError, VALUE_OMITTED_HEADER, dead_letter_topic,
 };
+use tiebeam_node::topics::settings::SettingChanges;
 use tiebeam_node::topics::{PublishError, ReadOptions, Start, Topics};
 use tiebeam_node::wire::Role;
 use tokio::sync::mpsc::{Receiver, channel};
@@ -66,6 +67,8 @@ async fn typed_values_are_json_and_an_undecodable_record_is_a_dead_letter_at_onc
     topics.create("points", 1).await.unwrap();
     let points = topics.typed::<(String, f64)>("points");
     assert!(matches!(points.publish(&("nan".into(), f64::NAN)).await, Err(PublishError::Encode { .. })));
+    let optional = topics.typed::<Option<f64>>("points");
+    assert!(matches!(optional.publish(&Some(f64::NAN)).await, Err(PublishError::Encode { .. })));
     topics.publish("points", "not JSON").await.unwrap();
     points.publish(&("later".into(), 2.0)).delay(Duration::from_millis(1)).await.unwrap();
     records(topics, "points", 2).await;
@@ -154,7 +157,7 @@ async fn dead_letters_are_sent_again_to_their_group_alone() {
     audit.stop().await;
 
     let redrive = || file.run_ok(&["group", "redrive", "orders", "billing", "--dead-letter-topic", "failed"]);
-    assert_eq!(redrive(), "4 dead letters are sent to group billing again\n");
+    assert_eq!(redrive(), "4 dead letters wait for group billing; keep their topic until they are handled\n");
     drop(node);
     let _node = site.start(&file.text());
     let topics = topics_client(&site, "shop-2", &file);
@@ -165,9 +168,146 @@ async fn dead_letters_are_sent_again_to_their_group_alone() {
 
     let is_done = async || topics.group("failed", "orders:billing:redriven").await.ok();
     poll("letters are done", async || (is_done().await?.partitions[&0].offset.get() == 4).then_some(())).await;
-    assert_eq!(redrive(), "1 dead letters are sent to group billing again\n");
+    assert_eq!(redrive(), "1 dead letters wait for group billing; keep their topic until they are handled\n");
     assert_eq!(next(&mut received).await, first[2]);
     billing.stop().await;
     audit.stop().await;
     assert!(received.try_recv().is_err() && audited.try_recv().is_err());
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn group_that_begins_at_the_end_gets_all_records_of_a_topic_that_is_created_again() {
+    let node = Node::in_memory().await.unwrap();
+    let topics = node.handle().topics();
+    topics.create("orders", 1).await.unwrap();
+    topics.publish("orders", "before").await.unwrap();
+    let (sender, mut received) = channel(10);
+    let handler = move |order: Delivery| std::future::ready(sender.try_send(order).map_err(Into::into));
+    let options = ConsumeOptions { start: GroupStart::End, ..ConsumeOptions::default() };
+    let billing = topics.consume_with("orders", "billing", options, handler).await.unwrap();
+    let first = &topics.find("orders").await.unwrap().partitions[0];
+    poll("group has begun", async || topics.committed_offset(first, "billing").await.ok()?).await;
+
+    topics.delete("orders").await.unwrap();
+    topics.create("orders", 1).await.unwrap();
+    topics.publish("orders", "first").await.unwrap();
+    assert_eq!(text(&*next(&mut received).await), "first");
+    billing.stop().await;
+    node.stop().await;
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn dead_letters_are_sent_again_after_their_topic_was_deleted_during_a_redrive() {
+    let node = Node::in_memory().await.unwrap();
+    let topics = node.handle().topics();
+    topics.create("orders", 1).await.unwrap();
+    let (sender, mut calls) = channel(10);
+    // The test decides when and how each call ends.
+    let handler = move |order: Delivery| {
+        let (finish, is_handled) = tokio::sync::oneshot::channel::<bool>();
+        sender.try_send((order, finish)).unwrap();
+        async move { if is_handled.await? { Ok(()) } else { Err(PermanentError::new("no").into()) } }
+    };
+    let billing = topics.consume("orders", "billing", handler).await.unwrap();
+    let letters = dead_letter_topic("orders", "billing");
+    for value in ["first", "second"] {
+        topics.publish("orders", value).await.unwrap();
+        next(&mut calls).await.1.send(false).unwrap();
+        records(topics, &letters, 1).await;
+        poll("letter is sent", async || topics.redrive("orders", "billing", None).await.ok()).await;
+        let (again, finish) = next(&mut calls).await;
+        assert_eq!(text(&again), value);
+        topics.delete(&letters).await.unwrap();
+        finish.send(true).unwrap();
+    }
+    billing.stop().await;
+    node.stop().await;
+}
+
+/// Fails if a lone bad record blocks its key forever, or if it becomes a dead letter before the breaker opens.
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn breaker_spares_a_record_only_100_times_and_never_after_a_panic() {
+    let node = Node::in_memory().await.unwrap();
+    let topics = node.handle().topics();
+    topics.create("orders", 1).await.unwrap();
+    let orders = ["error", "panic", "good"].map(|value| (None, Record::new(value).with_key("ada")));
+    topics.publish_all("orders", orders.into()).await.unwrap();
+    let (sender, mut calls) = channel(1_000);
+    let handler = move |order: Delivery| {
+        sender.try_send(text(&order).to_owned()).unwrap();
+        assert_ne!(text(&order), "panic");
+        std::future::ready(if text(&order) == "good" { Ok(()) } else { Err("no".into()) })
+    };
+    let open = Duration::from_millis(1);
+    let config = BreakerConfig { failures_in_row: 90, failure_percent: 101, open, ..BreakerConfig::default() };
+    let options = ConsumeOptions { retries: vec![Duration::ZERO; 3], ..ConsumeOptions::default() };
+    let billing = topics.with_breaker(config).consume_with("orders", "billing", options, handler).await.unwrap();
+    for (value, count) in [("error", 104), ("panic", 4), ("good", 1)] {
+        for _ in 0..count {
+            assert_eq!(next(&mut calls).await, value);
+        }
+    }
+    records(topics, &dead_letter_topic("orders", "billing"), 2).await;
+    billing.stop().await;
+    node.stop().await;
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn dead_letters_that_fail_again_do_not_open_the_breaker() {
+    let node = Node::in_memory().await.unwrap();
+    let topics = node.handle().topics();
+    topics.create("orders", 1).await.unwrap();
+    topics.publish_all("orders", vec![(None, Record::new("bad")); 10]).await.unwrap();
+    let options = ConsumeOptions { retries: vec![Duration::ZERO], ..ConsumeOptions::default() };
+    let (handler, letters) = (|_| async { Err("no".into()) }, dead_letter_topic("orders", "billing"));
+    let billing = topics.consume_with("orders", "billing", options.clone(), handler).await.unwrap();
+    records(topics, &letters, 10).await;
+    billing.stop().await;
+
+    assert_eq!(topics.redrive("orders", "billing", None).await.unwrap(), 10);
+    let guarded = topics.with_breaker(BreakerConfig { open: Duration::from_hours(1), ..BreakerConfig::default() });
+    let billing = guarded.consume_with("orders", "billing", options, handler).await.unwrap();
+    assert_eq!(&records(topics, &letters, 20).await[19].1.header(ATTEMPTS_HEADER).unwrap()[..], b"2");
+    billing.stop().await;
+    node.stop().await;
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn default_dead_letter_topic_gets_room_for_a_large_record() {
+    let node = Node::in_memory().await.unwrap();
+    let topics = node.handle().topics();
+    let letters = dead_letter_topic("orders", "billing");
+    topics.create("orders", 1).await.unwrap();
+    topics.create(&letters, 1).await.unwrap();
+    topics.alter_settings("orders", SettingChanges::new().set("max.message.bytes", 5_000_000)).await.unwrap();
+    topics.publish("orders", "x".repeat(2_000_000)).await.unwrap();
+    let billing =
+        topics.consume("orders", "billing", |_| async { Err(PermanentError::new("no").into()) }).await.unwrap();
+    assert_eq!(records(topics, &letters, 1).await[0].1.value.as_ref().map(|value| value.len()), Some(2_000_000));
+    billing.stop().await;
+    node.stop().await;
+}
+
+/// Fails if a letter without a value gets that of another record at its offset.
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn letter_without_a_value_is_skipped_after_its_topic_was_created_again() {
+    let node = Node::in_memory().await.unwrap();
+    let topics = node.handle().topics();
+    topics.create("orders", 1).await.unwrap();
+    for order in [Record::new(vec![b'x'; BATCH_BYTES_MAX - 150]), Record::new("small")] {
+        topics.publish("orders", order).await.unwrap();
+    }
+    let (billing, _received) = member(topics, "billing", |_| true).await;
+    records(topics, "failed", 2).await;
+    billing.stop().await;
+    topics.delete("orders").await.unwrap();
+    topics.create("orders", 1).await.unwrap();
+    topics.publish("orders", "another").await.unwrap();
+
+    let (billing, mut received) = member(topics, "billing", |_| false).await;
+    assert_eq!(text(&*next(&mut received).await), "another");
+    poll("letters are sent", async || topics.redrive("orders", "billing", Some("failed")).await.ok()).await;
+    assert_eq!(text(&*next(&mut received).await), "small");
+    billing.stop().await;
+    node.stop().await;
 }

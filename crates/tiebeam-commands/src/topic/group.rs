@@ -82,7 +82,11 @@ pub(super) fn run(args: Args) -> Result<()> {
             let count = node.send(request)?;
             Ok(match output {
                 Output::Json => writeln!(stdout(), "{}", serde_json::to_string(&count)?),
-                Output::Table => writeln!(stdout(), "{} dead letters are sent to group {group} again", count.records),
+                Output::Table => writeln!(
+                    stdout(),
+                    "{} dead letters wait for group {group}; keep their topic until they are handled",
+                    count.records
+                ),
             }?)
         }
         GroupCommand::Delete { topic, group } => {

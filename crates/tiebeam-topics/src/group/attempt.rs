@@ -25,8 +25,8 @@ pub(super) enum Outcome {
     Handled,
     Failed(Delivery, String),
     FailedPermanently(Delivery, String),
-    /// It failed while the circuit breaker wasn't closed, which says nothing about the record.
-    NotCounted,
+    /// It failed in what the circuit breaker takes for an outage, which says little about the record.
+    FailedInOutage(Delivery, String),
 }
 
 impl Context {
@@ -37,7 +37,9 @@ impl Context {
         async move {
             let for_handler = delivery.clone();
             let handled = AssertUnwindSafe(async move { handler(for_handler).await }).catch_unwind();
-            let (health, error) = match tiebeam_world::timeout(timeout, handled).await {
+            let result = tiebeam_world::timeout(timeout, handled).await;
+            let has_panicked = matches!(result, Ok(Err(_)));
+            let (health, error) = match result {
                 Ok(Ok(Ok(()))) => (Health::Success, String::new()),
                 Ok(Ok(Err(error))) if is_permanent(&*error) => (Health::Ignored, error_chain(&*error)),
                 Ok(Ok(Err(error))) => (Health::Failure, error_chain(&*error)),
@@ -52,8 +54,8 @@ impl Context {
             let outcome = match health {
                 Health::Success => Outcome::Handled,
                 Health::Ignored => Outcome::FailedPermanently(delivery, error),
-                Health::Failure if is_counted => Outcome::Failed(delivery, error),
-                Health::Failure => Outcome::NotCounted,
+                Health::Failure if is_counted || has_panicked => Outcome::Failed(delivery, error),
+                Health::Failure => Outcome::FailedInOutage(delivery, error),
             };
             (offset, outcome)
         }
@@ -68,11 +70,10 @@ impl Context {
                 window.finish(offset);
                 return None;
             }
-            Outcome::NotCounted => {
-                window.put_back(offset);
-                return None;
+            Outcome::FailedInOutage(..) if window.put_back(offset) => return None,
+            Outcome::Failed(delivery, error) | Outcome::FailedInOutage(delivery, error) => {
+                (delivery, error, &self.options.retries[..])
             }
-            Outcome::Failed(delivery, error) => (delivery, error, &self.options.retries[..]),
             Outcome::FailedPermanently(delivery, error) => (delivery, error, &[][..]),
         };
         let failure = window.fail(offset, tiebeam_world::now(), retries);

@@ -17,6 +17,8 @@ const SLOTS_MAX: u32 = 1_000;
 pub(super) struct GroupBreaker {
     topic: String,
     group: String,
+    /// From this many failures in a row on, they use up no attempts, also before the breaker opens.
+    outage_failures_min: usize,
     state: Mutex<State>,
     counters: Arc<GroupCounters>,
 }
@@ -26,20 +28,24 @@ struct State {
     /// The breaker's time. It stands still while the breaker is half open: a probe may take as long as any other call
     /// of the handler, but [`Breaker`] would give it up after [`BreakerConfig::open`].
     now: Instant,
+    /// The failures since the last success.
+    failures_in_row: usize,
 }
 
 /// A permitted call of the handler. Dropping it reports that the call has no outcome.
 pub(super) struct Call {
     breaker: Arc<GroupBreaker>,
     permit: Option<Permit>,
+    is_dead_letter: bool,
 }
 
 impl GroupBreaker {
-    /// Makes a closed breaker. An error names the invalid setting.
+    /// Makes a closed breaker for records that have this many `attempts`. An error names the invalid setting.
     pub(super) fn new(
         topic: &str,
         group: &str,
         config: BreakerConfig,
+        attempts: usize,
         counters: Arc<GroupCounters>,
     ) -> Result<Self, &'static str> {
         if config.probes_max == 0 || config.successes_to_close == 0 {
@@ -51,8 +57,10 @@ impl GroupBreaker {
         if config.window.min(config.open) < Duration::from_millis(1) {
             return Err("window and open must be at least 1 ms");
         }
-        let state = Mutex::new(State { breaker: Breaker::new(config), now: tiebeam_world::now() });
-        Ok(Self { topic: topic.to_owned(), group: group.to_owned(), state, counters })
+        let state = Mutex::new(State { breaker: Breaker::new(config), now: tiebeam_world::now(), failures_in_row: 0 });
+        // A single failure is no sign of an outage.
+        let outage_failures_min = attempts.max(2);
+        Ok(Self { topic: topic.to_owned(), group: group.to_owned(), outage_failures_min, state, counters })
     }
 
     /// Returns the state at `now`.
@@ -65,15 +73,17 @@ impl GroupBreaker {
         let state = &mut *lock(&self.state);
         state.advance(now);
         let permit = state.breaker.try_call(state.now).ok()?;
-        Some(Call { breaker: Arc::clone(self), permit: Some(permit) })
+        Some(Call { breaker: Arc::clone(self), permit: Some(permit), is_dead_letter: false })
     }
 
-    /// Returns whether the breaker was closed before this outcome.
+    /// Returns whether there is no sign of an outage.
     fn record(&self, permit: Permit, outcome: Outcome, now: Instant) -> bool {
         let state = &mut *lock(&self.state);
         let was_closed = state.advance(now) == BreakerState::Closed;
-        if outcome == Outcome::Failure {
-            state.now = state.now.max(now);
+        match outcome {
+            Outcome::Success => state.failures_in_row = 0,
+            Outcome::Failure => (state.now, state.failures_in_row) = (state.now.max(now), state.failures_in_row + 1),
+            Outcome::Ignored => {}
         }
         state.breaker.record(state.now, permit, outcome);
         let is_closed = state.breaker.state(state.now) == BreakerState::Closed;
@@ -86,7 +96,7 @@ impl GroupBreaker {
             tracing::info!(topic, group, "circuit breaker closed");
             self.counters.breakers_open.fetch_sub(1, Ordering::Relaxed);
         }
-        was_closed
+        was_closed && state.failures_in_row < self.outage_failures_min
     }
 }
 
@@ -108,8 +118,17 @@ impl State {
 }
 
 impl Call {
-    /// Reports the outcome. Returns whether the breaker was closed until then, so that a failure uses up an attempt.
+    /// Marks the call as one with a record that has failed before, so that another failure is no sign of an outage.
+    pub(super) const fn of_dead_letter(mut self) -> Self {
+        self.is_dead_letter = true;
+        self
+    }
+
+    /// Reports the outcome. Returns whether a failure uses up an attempt.
     pub(super) fn finish(mut self, outcome: Outcome, now: Instant) -> bool {
+        if self.is_dead_letter && outcome == Outcome::Failure {
+            return true;
+        }
         self.permit.take().is_some_and(|permit| self.breaker.record(permit, outcome, now))
     }
 }
@@ -132,7 +151,7 @@ mod tests {
     async fn slow_probe_closes_the_breaker_and_dropped_probe_is_replaced() {
         let config = BreakerConfig { failures_in_row: 1, successes_to_close: 1, ..BreakerConfig::default() };
         let counters = Arc::new(GroupCounters::default());
-        let breaker = Arc::new(GroupBreaker::new("orders", "billing", config, Arc::clone(&counters)).unwrap());
+        let breaker = Arc::new(GroupBreaker::new("orders", "billing", config, 4, Arc::clone(&counters)).unwrap());
         let (start, open) = (tiebeam_world::now(), || counters.breakers_open.load(Ordering::Relaxed));
         let at = |pauses: u32| start + config.open * pauses;
         assert!(breaker.try_call(at(0)).unwrap().finish(Outcome::Failure, at(0)));

@@ -1,5 +1,6 @@
 use std::sync::Arc;
 
+use tiebeam_wire::GroupId;
 use tiebeam_world::ClusterClock;
 
 use super::breaker::GroupBreaker;
@@ -22,4 +23,6 @@ pub(super) struct Context {
     pub(super) counters: Arc<GroupCounters>,
     /// Partitions that the topic had when the group was joined. All records of later ones are new to the group.
     pub(super) partitions: u32,
+    /// The Raft group of its first partition then. With another one the topic has begun again, so all records are new.
+    pub(super) first_group: Option<GroupId>,
 }

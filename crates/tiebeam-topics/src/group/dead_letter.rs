@@ -7,7 +7,9 @@ use tiebeam_resilience::Backoff;
 
 use super::context::Context;
 use super::delivery::Delivery;
-use crate::batch::{BATCH_BYTES_MAX, HEADERS_MAX, Header, LARGE_BATCH_BYTES_MAX, PushError, Record};
+use crate::batch::{
+    BATCH_BYTES_MAX, BATCH_HEADER_BYTES, HEADERS_MAX, Header, LARGE_BATCH_BYTES_MAX, PushError, Record,
+};
 use crate::catalog::{NewTopic, Retention, TopicError};
 use crate::settings::SettingChanges;
 use crate::{Cursor, Offset, Position, PublishError, ReadError, ReadOptions};
@@ -26,6 +28,10 @@ pub const ERROR_HEADER: &str = "tiebeam-error";
 pub const ATTEMPTS_HEADER: &str = "tiebeam-attempts";
 /// Present if the record would be too large with these headers. Only the original record has the value then.
 pub const VALUE_OMITTED_HEADER: &str = "tiebeam-value-omitted";
+
+/// The timestamp of a record whose value is omitted. It tells the record from another one at its offset, after its
+/// topic has begun again.
+const ORIGIN_TIMESTAMP_HEADER: &str = "tiebeam-origin-timestamp";
 
 /// Most bytes of an error in a header.
 const ERROR_BYTES_MAX: usize = 1_024;
@@ -48,6 +54,8 @@ pub(super) async fn publish(context: &Context, failed: &Delivery, error: &str) {
     let Context { topics, dead_letters, .. } = context;
     let mut letter = letter(context, failed, error);
     let (mut attempt, mut is_shortened) = (0, false);
+    // A topic that the program has named may serve other purposes, so its settings stay.
+    let mut may_raise_limit = context.options.dead_letter_topic.is_none();
     loop {
         let error = match topics.publish(dead_letters, letter.clone()).await {
             Ok(at) => {
@@ -67,11 +75,28 @@ pub(super) async fn publish(context: &Context, failed: &Delivery, error: &str) {
                 letter.timestamp_ms = -1;
                 continue;
             }
-            // The record had almost the largest size, and the headers make it too large.
+            Err(PublishError::Record { source: PushError::TooLarge { size, .. }, .. })
+                if may_raise_limit && BATCH_HEADER_BYTES + size <= LARGE_BATCH_BYTES_MAX =>
+            {
+                let bytes_max = (BATCH_HEADER_BYTES + size).next_power_of_two().min(LARGE_BATCH_BYTES_MAX);
+                let settings = SettingChanges::new().set("max.message.bytes", bytes_max);
+                match topics.alter_settings(dead_letters, settings).await {
+                    Ok(_) => continue,
+                    // The cluster's version allows no other limit.
+                    Err(TopicError::Setting(_)) => {
+                        may_raise_limit = false;
+                        continue;
+                    }
+                    Err(error) => error.to_string(),
+                }
+            }
+            // The letter exceeds a limit that can't be raised.
             Err(PublishError::Record { .. }) if !is_shortened => {
                 (letter.value, is_shortened) = (None, true);
                 letter.headers.retain(|header| header.key.starts_with("tiebeam-"));
-                letter = letter.with_header(VALUE_OMITTED_HEADER, "true");
+                letter = letter
+                    .with_header(VALUE_OMITTED_HEADER, "true")
+                    .with_header(ORIGIN_TIMESTAMP_HEADER, failed.timestamp_ms.to_string());
                 continue;
             }
             // The key alone exceeds the limit of the dead-letter topic.
@@ -141,7 +166,10 @@ pub(super) async fn with_original_value(context: &Context, mut letter: Record) -
     let Position { partition, offset } = origin(&letter);
     let options = ReadOptions { records_max: 1, ..ReadOptions::default() };
     let mut page = context.topics.read(&context.topic, &Cursor([(partition, offset)].into()), &options).await?;
-    let Some((_, mut record)) = page.records.pop().filter(|(_, record)| record.offset == offset) else {
+    let timestamp_ms: Option<i64> = last_header(&letter, ORIGIN_TIMESTAMP_HEADER).and_then(|text| text.parse().ok());
+    let is_original =
+        |record: &Record| record.offset == offset && timestamp_ms.is_none_or(|at| at == record.timestamp_ms);
+    let Some((_, mut record)) = page.records.pop().filter(|(_, record)| is_original(record)) else {
         let Context { topic, group, .. } = context;
         tracing::warn!(topic, group, partition, %offset, "dead letter has no value and its record is deleted, skipping");
         return Ok(None);

@@ -3,7 +3,8 @@ use std::error::Error;
 use crate::consumer::ProcessError;
 
 /// An error of a handler that no further attempt can repair. The record goes to the dead letters at once, and doesn't
-/// count for a circuit breaker. It is also recognised as the source of another error.
+/// count for a circuit breaker. It is also recognised as the source of another error. A stage of a pipeline
+/// treats it as any other error.
 ///
 /// ```
 /// use tiebeam_topics::consumer::ProcessError;

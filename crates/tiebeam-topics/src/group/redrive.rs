@@ -30,7 +30,7 @@ impl Topics {
     /// `dead_letters` is the group's [`ConsumeOptions::dead_letter_topic`](super::ConsumeOptions::dead_letter_topic).
     /// The request is stored when this returns. A member takes it up within 5 s, or when one joins. Each record has all
     /// its attempts again, and has no order relative to those in the topic. The letters stay in their topic, but only
-    /// those of records that fail again are sent by the next call.
+    /// those of records that fail again are sent by the next call. Deleting that topic cancels the request.
     ///
     /// # Errors
     /// [`GroupError`]. Some letters may be sent then; calling this again sends the rest.
@@ -73,7 +73,7 @@ pub(super) async fn pending(context: &Context) -> Option<Source> {
             && let Some(end) = offset_of(&extent, &requested)
             && end > first_unhandled(&extent, &done)
         {
-            return Some(Source::dead_letters(partition, done, end));
+            return Some(Source::dead_letters(dead_letters.clone(), partition, done, end));
         }
     }
     None

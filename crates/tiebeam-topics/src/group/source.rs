@@ -12,6 +12,8 @@ use crate::{Offset, ReadError};
 
 /// A partition that a worker reads.
 pub(super) struct Source {
+    /// The topic of the partition.
+    pub(super) topic: String,
     pub(super) meta: PartitionMeta,
     /// The name under which the worker commits its offset there.
     pub(super) consumer: String,
@@ -35,16 +37,18 @@ impl Source {
     pub(super) async fn partition(context: &Context, partition: u32) -> Result<Self, ReadError> {
         let topic = context.topics.find(&context.topic).await?;
         let partitions = topic.partitions.len();
+        let has_begun_again = topic.partitions.first().map(|first| first.group) != context.first_group;
         let meta = topic.partitions.into_iter().nth(partition as usize);
         let meta = meta.ok_or(ReadError::Partition { topic: topic.name, partition, partitions })?;
-        let is_new = partition >= context.partitions;
+        let is_new = has_begun_again || partition >= context.partitions;
         let start = if is_new { GroupStart::Beginning } else { context.options.start };
-        Ok(Self { meta, consumer: context.group.clone(), start, end: Offset::MAX, partition: Some(partition) })
+        let (topic, consumer) = (context.topic.clone(), context.group.clone());
+        Ok(Self { topic, meta, consumer, start, end: Offset::MAX, partition: Some(partition) })
     }
 
     /// Selects the dead letters before `end`.
-    pub(super) const fn dead_letters(meta: PartitionMeta, consumer: String, end: Offset) -> Self {
-        Self { meta, consumer, start: GroupStart::Beginning, end, partition: None }
+    pub(super) const fn dead_letters(topic: String, meta: PartitionMeta, consumer: String, end: Offset) -> Self {
+        Self { topic, meta, consumer, start: GroupStart::Beginning, end, partition: None }
     }
 
     /// Waits for the records from `offset` on.

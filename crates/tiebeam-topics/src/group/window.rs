@@ -10,6 +10,10 @@ use tiebeam_wire::Instant;
 use crate::Offset;
 use crate::batch::Record;
 
+/// How often a record may fail without using up an attempt. A bad record that holds up all others looks like an outage,
+/// and would block its key forever.
+const PUT_BACKS_MAX: u32 = 100;
+
 /// Records between the first unfinished one and the next one to read.
 #[derive(Debug)]
 pub(super) struct Window {
@@ -33,6 +37,7 @@ struct Unfinished {
     record: Record,
     /// Attempts that were begun.
     attempts: u32,
+    put_backs: u32,
 }
 
 /// The consequence of a failed attempt.
@@ -94,7 +99,7 @@ impl Window {
         if is_first {
             self.ready.insert(offset);
         }
-        self.unfinished.insert(offset, Unfinished { record, attempts: 0 });
+        self.unfinished.insert(offset, Unfinished { record, attempts: 0, put_backs: 0 });
     }
 
     /// Counts the records before `offset` that were not added as done.
@@ -132,11 +137,14 @@ impl Window {
         Some((next.record.clone(), next.attempts))
     }
 
-    /// Makes a record ready again, as if its last attempt had not begun.
-    pub(super) fn put_back(&mut self, offset: Offset) {
-        let Some(record) = self.unfinished.get_mut(&offset) else { return };
-        record.attempts -= 1;
+    /// Makes a record ready again, as if its last attempt had not begun. Returns false, and changes nothing, after
+    /// [`PUT_BACKS_MAX`] times.
+    pub(super) fn put_back(&mut self, offset: Offset) -> bool {
+        let found = self.unfinished.get_mut(&offset);
+        let Some(record) = found.filter(|record| record.put_backs < PUT_BACKS_MAX) else { return false };
+        (record.attempts, record.put_backs) = (record.attempts - 1, record.put_backs + 1);
         self.ready.insert(offset);
+        true
     }
 
     /// When the next delayed record is due.

@@ -15,6 +15,7 @@ use tiebeam_wire::codec::DecodeError;
 use tokio::sync::watch;
 
 use super::attempt::Attempt;
+use super::breaker::Call;
 use super::context::Context;
 use super::options::GroupStart;
 use super::source::Source;
@@ -62,6 +63,8 @@ pub(super) enum WorkerError {
     Conflict { committed: Offset, here: Offset },
     #[error("partition refused the offset: {0}")]
     Refused(String),
+    #[error("topic {0} was deleted, or has lost its records in memory")]
+    Deleted(String),
     #[error("records can't be read")]
     Fetch(#[source] ProcessError),
 }
@@ -74,7 +77,7 @@ pub(super) async fn run(
     source: &Source,
     mut stopped: watch::Receiver<bool>,
 ) -> Result<(), WorkerError> {
-    let commits = Commits { context, consumer: &source.consumer, route: source.meta.route() };
+    let commits = Commits { context, topic: &source.topic, consumer: &source.consumer, route: source.meta.route() };
     let mut committed = commits.position(&source.meta, source.start).await?;
     let mut window = Window::new(committed);
     let mut running = Running::new();
@@ -151,12 +154,14 @@ fn begin_attempt(context: &Context, source: &Source, window: &mut Window, now: I
     if attempt == 1 && source.is_topic() {
         context.counters.latency.record(record.timestamp_ms, context.clock.now_ms());
     }
+    let call = if source.is_topic() { call } else { call.map(Call::of_dead_letter) };
     Some(context.handle(record.offset, source.delivery(record, attempt), call))
 }
 
 /// The group's offset in the partition's own log.
 struct Commits<'a> {
     context: &'a Context,
+    topic: &'a str,
     consumer: &'a str,
     route: Route,
 }
@@ -183,14 +188,22 @@ impl Commits<'_> {
     async fn commit(&self, expected: Offset, next: Offset) -> Result<Offset, WorkerError> {
         let consumer = self.consumer.to_owned();
         let command = Command::CommitConsumer { consumer, expected, next, state: Bytes::new() }.encode();
-        let answer = loop {
-            match self.context.topics.inner.client.propose(&self.route, command.clone(), ANSWER_TIMEOUT).await {
-                Ok(answer) => break answer,
-                // The commit may have succeeded. Only a repetition of it is recognised, so it has to be answered before
-                // the next one.
-                Err(error) => {
-                    tracing::warn!(group = self.context.group, %error, "offset isn't committed, trying again")
+        let Context { topics, group, .. } = self.context;
+        let answered = async {
+            loop {
+                match topics.inner.client.propose(&self.route, command.clone(), ANSWER_TIMEOUT).await {
+                    Ok(answer) => break answer,
+                    // The commit may have succeeded. Only a repetition of it is recognised, so it has to be answered
+                    // before the next one.
+                    Err(error) => tracing::warn!(group, %error, "offset isn't committed, trying again"),
                 }
+            }
+        };
+        let answer = tokio::select! {
+            biased;
+            answer = answered => answer,
+            _ = topics.wait_until_deleted(self.topic, self.route.group) => {
+                return Err(WorkerError::Deleted(self.topic.to_owned()));
             }
         };
         match decode_reply(&answer)? {
