@@ -21,7 +21,7 @@ pub struct TopicOptions {
     /// Settings for a common purpose.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub preset: Option<TopicPreset>,
-    /// Values of settings by their names, as texts, numbers or booleans.
+    /// Values of settings by their names, as texts, numbers, booleans or lists.
     #[serde(skip_serializing_if = "BTreeMap::is_empty")]
     pub settings: BTreeMap<String, serde_json::Value>,
 }

@@ -70,7 +70,8 @@ enum TopicCommand {
         directory: Option<String>,
     },
     /// Change settings of a topic, or add partitions. Only what is named changes, with one exception: without options
-    /// for other settings, --max-bytes, --max-age and --compact replace all three.
+    /// for other settings, --max-bytes, --max-age and --compact replace all three. A topic that is in
+    /// memory or halts keeps its size limit.
     #[command(after_help = "Example: tiebeam topic alter orders --max-bytes 10GB --max-age 7d")]
     Alter {
         topic: String,
@@ -130,11 +131,13 @@ impl Node {
                 show_topics(output, &[self.send(AlterTopic::new(topic, change))?])
             }
             TopicCommand::Alter { topic, partitions, limits, settings, reset } => {
-                let (preset, mut values) = (settings.preset, settings.values(settings::of_limits(limits.view())));
+                let (preset, mut values) = (settings.preset, settings.values([]));
                 for name in reset {
                     values.entry(name).or_default();
                 }
-                let mut all = self.send(AlterTopicSettings::new(&topic, values).preset(preset))?;
+                let RetentionView { max_bytes, max_age_ms, compact } = limits.view();
+                let request = AlterTopicSettings::new(&topic, values).preset(preset).compact(compact.then_some(true));
+                let mut all = self.send(request.max_bytes(max_bytes).max_age_ms(max_age_ms))?;
                 all.retain(|setting| setting.is_set);
                 settings::print(output, &all)?;
                 // Last, because it can't be undone.

@@ -121,7 +121,8 @@ impl Topics {
         self.inner.admin.create(topic).await
     }
 
-    /// Sets how many records each partition of a topic keeps. Excess records are deleted within a minute.
+    /// Sets how many records each partition of a topic keeps. Excess records are deleted within a minute. A topic that
+    /// is in memory or halts keeps its size limit unless `retention` has one.
     ///
     /// # Errors
     /// [`TopicError`].

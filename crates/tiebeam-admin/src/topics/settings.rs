@@ -5,6 +5,7 @@ use std::collections::BTreeMap;
 use serde_json::Value;
 use tiebeam_api::operations::{AlterTopicSettings, GetTopicSettings};
 use tiebeam_api::{TopicPreset, TopicSettingView};
+use tiebeam_topics::catalog::Retention;
 use tiebeam_topics::settings::{Preset, SETTINGS, Setting, SettingChanges, TopicConfig};
 
 use crate::call::Call;
@@ -15,7 +16,9 @@ pub(super) async fn list(call: Call, request: GetTopicSettings) -> Result<Vec<To
 }
 
 pub(super) async fn alter(call: Call, request: AlterTopicSettings) -> Result<Vec<TopicSettingView>, Problem> {
-    let changes = of_preset(request.preset).then(of_values(request.settings));
+    let compact = request.compact.unwrap_or_default();
+    let limits = Retention { max_bytes: request.max_bytes, max_age_ms: request.max_age_ms, compact };
+    let changes = of_preset(request.preset).add_retention(limits).then(of_values(request.settings));
     Ok(views(&call.source().topics().alter_settings(&request.topic, changes).await?.config))
 }
 
@@ -32,9 +35,16 @@ pub(super) fn of_preset(preset: Option<TopicPreset>) -> SettingChanges {
 pub(super) fn of_values(values: BTreeMap<String, Value>) -> SettingChanges {
     values.into_iter().fold(SettingChanges::new(), |changes, (name, value)| match value {
         Value::Null => changes.reset(&name),
-        Value::String(text) => changes.set(&name, text),
-        other => changes.set(&name, other),
+        other => changes.set(&name, text(other)),
     })
+}
+
+fn text(value: Value) -> String {
+    match value {
+        Value::String(text) => text,
+        Value::Array(items) => items.into_iter().map(text).collect::<Vec<_>>().join(","),
+        other => other.to_string(),
+    }
 }
 
 fn views(config: &TopicConfig) -> Vec<TopicSettingView> {
@@ -46,4 +56,16 @@ fn views(config: &TopicConfig) -> Vec<TopicSettingView> {
         description: setting.doc.to_owned(),
     };
     SETTINGS.iter().map(view).collect()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn list_can_be_an_array() {
+        let values = serde_json::from_str(r#"{"cleanup.policy": ["compact", "delete"]}"#).unwrap();
+        let config = of_values(values).apply(TopicConfig::default()).unwrap();
+        assert_eq!(config.get("cleanup.policy"), Some("compact,delete"));
+    }
 }

@@ -66,11 +66,17 @@ crate::operations! {
             topic: String,
         }
         optional {
-            /// Settings for a common purpose, which those of the body override.
+            /// Settings for a common purpose, which all others override.
             preset: TopicPreset,
+            /// A size limit in bytes that takes effect also in a compacted topic.
+            max_bytes: u64,
+            /// An age limit in milliseconds that takes effect also in a compacted topic.
+            max_age_ms: u64,
+            /// Whether compaction is turned on, within the limits that are in force.
+            compact: bool,
         }
         body {
-            /// The new values by their names, as texts, numbers or booleans; null gives a setting its default.
+            /// The new values by their names, as texts, numbers, booleans or lists; null gives a setting its default.
             settings: BTreeMap<String, serde_json::Value> as Json,
         }
     }

@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 
 use anyhow::Result;
 use serde_json::Value;
-use tiebeam_api::{RetentionView, TopicPreset, TopicSettingView};
+use tiebeam_api::{TopicPreset, TopicSettingView};
 
 use super::limit;
 use crate::output::{Output, show};
@@ -35,16 +35,6 @@ impl Settings {
         let given = named.filter_map(|(name, value)| Some((name.to_owned(), value?)));
         given.chain(self.set).map(|(name, value)| (name, Value::String(value))).collect()
     }
-}
-
-/// Returns the settings that `limits` stand for.
-pub(super) fn of_limits(limits: RetentionView) -> [(&'static str, Option<String>); 3] {
-    let policy = if limits.max_bytes.or(limits.max_age_ms).is_some() { "compact,delete" } else { "compact" };
-    [
-        ("cleanup.policy", limits.compact.then(|| policy.to_owned())),
-        ("retention.bytes", limits.max_bytes.map(|bytes| bytes.to_string())),
-        ("retention.ms", limits.max_age_ms.map(|ms| ms.to_string())),
-    ]
 }
 
 fn assignment(text: &str) -> Result<(String, String), String> {

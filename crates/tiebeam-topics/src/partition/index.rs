@@ -73,7 +73,7 @@ pub struct Retention {
     /// Age in milliseconds beyond which records are deleted; `None`: no limit. Records without a timestamp have no age,
     /// and those with a timestamp from the future age from their arrival.
     pub max_age_ms: Option<u64>,
-    /// Whether only the last record of each key stays, whatever its age. Such a topic has no limits.
+    /// Whether only the last record of each key stays, as long as the limits keep it.
     #[serde(skip)]
     pub compact: bool,
 }

@@ -1,7 +1,8 @@
 use super::config::TopicConfig;
+use super::effective::{Storage, WhenFull};
 use super::error::SettingError;
 use super::preset::Preset;
-use super::table::{CLEANUP_POLICY, RETENTION_BYTES, RETENTION_MS, SETTINGS, Setting};
+use super::table::{CLEANUP_POLICY, RETENTION_BYTES, RETENTION_MS, SETTINGS, Setting, WHEN_FULL};
 use super::values::{Values, items};
 use crate::partition::Retention;
 
@@ -14,7 +15,17 @@ use crate::partition::Retention;
 /// ```
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 #[must_use]
-pub struct SettingChanges(Vec<(String, Change)>);
+pub struct SettingChanges(Vec<Step>);
+
+#[derive(Clone, Debug, PartialEq, Eq)]
+enum Step {
+    Setting(String, Change),
+    ReplaceRetention(Retention),
+    AddRetention(Retention),
+}
+
+/// The settings that a [`Retention`] stands for.
+const OF_RETENTION: [&str; 3] = [CLEANUP_POLICY, RETENTION_BYTES, RETENTION_MS];
 
 #[derive(Clone, Debug, PartialEq, Eq)]
 enum Change {
@@ -40,9 +51,15 @@ impl SettingChanges {
         self.with(name, Change::Reset)
     }
 
-    /// Gives all settings their defaults, except for those that are fixed when a topic is created.
+    /// Gives all of Kafka's settings their defaults. `directory`, `storage` and `when.full` stay, and so does a size
+    /// limit that the topic needs, as with [`Self::retention`].
     pub fn reset_all(self) -> Self {
-        SETTINGS.iter().filter(|setting| !setting.is_fixed()).fold(self, |all, setting| all.reset(setting.name))
+        let is_reset = |of: &&Setting| !of.is_fixed() && of.name != WHEN_FULL && !OF_RETENTION.contains(&of.name);
+        SETTINGS
+            .iter()
+            .filter(is_reset)
+            .fold(self, |all, setting| all.reset(setting.name))
+            .retention(Retention::default())
     }
 
     /// Adds `items`, with commas between them, to the list `name`.
@@ -55,15 +72,24 @@ impl SettingChanges {
         self.with(name, Change::Subtract(items.to_owned()))
     }
 
-    /// Sets the values of `preset`.
+    /// Sets the values of `preset`. Its size limit takes effect also in a compacted topic.
     pub fn preset(self, preset: Preset) -> Self {
-        preset.values().into_iter().fold(self, |all, (name, value)| all.set(name, value))
+        let (max_bytes, others) = preset.values();
+        let limited = self.add_retention(Retention { max_bytes: Some(max_bytes), ..Retention::default() });
+        others.into_iter().fold(limited, |all, (name, value)| all.set(name, value))
     }
 
-    /// Replaces `cleanup.policy`, `retention.bytes` and `retention.ms` together.
-    pub fn retention(self, retention: Retention) -> Self {
-        let others = [CLEANUP_POLICY, RETENTION_BYTES, RETENTION_MS].into_iter().fold(self, Self::reset);
-        TopicConfig::from(retention).0.iter().fold(others, |all, (name, value)| all.set(name, value))
+    /// Replaces `cleanup.policy`, `retention.bytes` and `retention.ms` together. A topic that is in memory or halts
+    /// needs a size limit, so it keeps its own unless `retention` has one.
+    pub fn retention(mut self, retention: Retention) -> Self {
+        self.0.push(Step::ReplaceRetention(retention));
+        self
+    }
+
+    /// Puts the limits and the compaction that `retention` has into force. Those that it lacks stay as they are.
+    pub fn add_retention(mut self, retention: Retention) -> Self {
+        self.0.push(Step::AddRetention(retention));
+        self
     }
 
     /// Makes the changes of `later` after these.
@@ -73,7 +99,7 @@ impl SettingChanges {
     }
 
     fn with(mut self, name: &str, change: Change) -> Self {
-        self.0.push((name.to_owned(), change));
+        self.0.push(Step::Setting(name.to_owned(), change));
         self
     }
 
@@ -83,27 +109,68 @@ impl SettingChanges {
     /// [`SettingError`] for the first name or value that is refused.
     #[doc(hidden)]
     pub fn apply(&self, mut config: TopicConfig) -> Result<TopicConfig, SettingError> {
-        for (name, change) in &self.0 {
-            let setting = Setting::named(name)?;
-            let value = match change {
-                Change::Reset => None,
-                Change::Set(value) => Some(setting.parse(value)?),
-                _ if !matches!(setting.values, Values::ListOf(_)) => return Err(SettingError::NotAList(setting.name)),
-                Change::Append(list) => {
-                    let (old, list) = (config.value(setting), setting.parse(list)?);
-                    Some(items(old).chain(without(&list, old)).collect::<Vec<_>>().join(","))
+        for step in &self.0 {
+            match step {
+                Step::Setting(name, change) => change.apply(name, &mut config)?,
+                Step::ReplaceRetention(new) => {
+                    let max_bytes = new.max_bytes.or_else(|| self.needed_size_limit(&config));
+                    set_retention(Retention { max_bytes, ..*new }, &mut config)?;
                 }
-                Change::Subtract(list) => {
-                    Some(without(config.value(setting), &setting.parse(list)?).collect::<Vec<_>>().join(","))
+                Step::AddRetention(added) => {
+                    // These are the limits in force. One that was set beside `compact` alone must not begin to delete.
+                    let old = config.settings().retention;
+                    let new = Retention {
+                        max_bytes: added.max_bytes.or(old.max_bytes),
+                        max_age_ms: added.max_age_ms.or(old.max_age_ms),
+                        compact: added.compact || old.compact,
+                    };
+                    if *added != Retention::default() {
+                        set_retention(new, &mut config)?;
+                    }
                 }
-            };
-            match value {
-                Some(value) => config.0.insert(name.clone(), value),
-                None => config.0.remove(name),
-            };
+            }
         }
         Ok(config)
     }
+
+    /// Returns the size limit of `config` if the topic can't do without one. The limit of a topic that halts isn't
+    /// passed on to another `when.full`, under which it would delete records.
+    fn needed_size_limit(&self, config: &TopicConfig) -> Option<u64> {
+        let names_when_full = self.0.iter().any(|step| matches!(step, Step::Setting(name, _) if name == WHEN_FULL));
+        let settings = config.settings();
+        let is_needed =
+            settings.storage == Storage::Memory || (settings.when_full == WhenFull::Halt && !names_when_full);
+        settings.retention.max_bytes.filter(|_| is_needed)
+    }
+}
+
+impl Change {
+    fn apply(&self, name: &str, config: &mut TopicConfig) -> Result<(), SettingError> {
+        let setting = Setting::named(name)?;
+        let value = match self {
+            Self::Reset => None,
+            Self::Set(value) => Some(setting.parse(value)?),
+            _ if !matches!(setting.values, Values::ListOf(_)) => return Err(SettingError::NotAList(setting.name)),
+            Self::Append(list) => {
+                let (old, list) = (config.value(setting), setting.parse(list)?);
+                Some(items(old).chain(without(&list, old)).collect::<Vec<_>>().join(","))
+            }
+            Self::Subtract(list) => {
+                Some(without(config.value(setting), &setting.parse(list)?).collect::<Vec<_>>().join(","))
+            }
+        };
+        match value {
+            Some(value) => config.0.insert(name.to_owned(), value),
+            None => config.0.remove(name),
+        };
+        Ok(())
+    }
+}
+
+fn set_retention(retention: Retention, config: &mut TopicConfig) -> Result<(), SettingError> {
+    let values = TopicConfig::from(retention);
+    let change = |name| values.get(name).map_or(Change::Reset, |value| Change::Set(value.to_owned()));
+    OF_RETENTION.into_iter().try_for_each(|name| change(name).apply(name, config))
 }
 
 /// Returns the items of `list` that aren't in `others`.

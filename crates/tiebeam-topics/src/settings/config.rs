@@ -4,7 +4,7 @@ use serde::{Deserialize, Serialize};
 
 use super::effective::{Storage, TopicSettings, WhenFull};
 use super::error::SettingError;
-use super::table::{CLEANUP_POLICY, RETENTION_BYTES, RETENTION_MS, SETTINGS, STORAGE, Setting};
+use super::table::{CLEANUP_POLICY, LONG_MAX, RETENTION_BYTES, RETENTION_MS, SETTINGS, STORAGE, Setting};
 use crate::partition::Retention;
 
 /// The size limit of a partition in memory unless one is set: 64 MiB.
@@ -77,10 +77,12 @@ impl TopicConfig {
 impl From<Retention> for TopicConfig {
     fn from(Retention { max_bytes, max_age_ms, compact }: Retention) -> Self {
         let policy = if max_bytes.or(max_age_ms).is_some() { "compact,delete" } else { "compact" };
+        // A `Retention` may have larger numbers than Kafka's tools can read. No partition reaches either.
+        let text = |limit: u64| limit.min(LONG_MAX).to_string();
         let values = [
             (CLEANUP_POLICY, compact.then(|| policy.to_owned())),
-            (RETENTION_BYTES, max_bytes.map(|bytes| bytes.to_string())),
-            (RETENTION_MS, max_age_ms.map(|ms| ms.to_string())),
+            (RETENTION_BYTES, max_bytes.map(text)),
+            (RETENTION_MS, max_age_ms.map(text)),
         ];
         Self(values.into_iter().filter_map(|(name, value)| Some((name.to_owned(), value?))).collect())
     }

@@ -1,4 +1,4 @@
-use super::table::{RETENTION_BYTES, SEGMENT_BYTES, WHEN_FULL};
+use super::table::{SEGMENT_BYTES, WHEN_FULL};
 
 /// Values of settings for a common purpose. Sizes are those of each partition.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -15,7 +15,8 @@ pub enum Preset {
 }
 
 impl Preset {
-    pub(super) fn values(self) -> [(&'static str, String); 3] {
+    /// Returns the size limit in bytes, and the other settings.
+    pub(super) fn values(self) -> (u64, [(&'static str, String); 2]) {
         let (segments, segment_mib, when_full): (u64, u64, _) = match self {
             Self::Development => (3, 1, "wrap"),
             Self::HighThroughput => (10, 500, "wrap"),
@@ -23,10 +24,6 @@ impl Preset {
             Self::Compliance => (10, 1024, "halt"),
         };
         let segment_bytes = segment_mib * 1024 * 1024;
-        [
-            (RETENTION_BYTES, (segments * segment_bytes).to_string()),
-            (SEGMENT_BYTES, segment_bytes.to_string()),
-            (WHEN_FULL, when_full.to_owned()),
-        ]
+        (segments * segment_bytes, [(SEGMENT_BYTES, segment_bytes.to_string()), (WHEN_FULL, when_full.to_owned())])
     }
 }

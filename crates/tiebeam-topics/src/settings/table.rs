@@ -18,7 +18,7 @@ pub(super) const WHEN_FULL: &str = "when.full";
 const MIB: u64 = 1024 * 1024;
 /// The largest values of Kafka's types.
 const INT_MAX: u64 = i32::MAX as u64;
-const LONG_MAX: u64 = i64::MAX as u64;
+pub(super) const LONG_MAX: u64 = i64::MAX as u64;
 
 /// A setting of topics.
 #[derive(Debug)]
@@ -134,10 +134,10 @@ pub static SETTINGS: &[Setting] = &[
     },
     Setting {
         name: "max.message.bytes",
-        values: Integer(128, LARGE_BATCH_BYTES_MAX as u64),
+        values: Integer(128, 16 * MIB),
         default: "1048576",
-        doc: "the largest batch of records, as it is stored",
-        apply: |to, value| to.batch_bytes_max = number(value) as usize,
+        doc: "the largest batch of records, as it is stored; never more than 16703488 bytes",
+        apply: |to, value| to.batch_bytes_max = LARGE_BATCH_BYTES_MAX.min(number(value) as usize),
     },
     Setting {
         name: "message.format.version",
@@ -159,6 +159,17 @@ pub static SETTINGS: &[Setting] = &[
         default: "9223372036854775807",
         doc: "how far a producer's timestamp may lie in the past",
         apply: |to, value| to.timestamp_before_max = finite(value),
+    },
+    Setting {
+        name: "message.timestamp.difference.max.ms",
+        values: Integer(0, LONG_MAX),
+        default: "9223372036854775807",
+        doc: "how far a producer's timestamp may lie in the past or future, if that side has no limit of its own",
+        // The two settings for each side come earlier in this list.
+        apply: |to, value| {
+            to.timestamp_after_max = to.timestamp_after_max.or_else(|| finite(value));
+            to.timestamp_before_max = to.timestamp_before_max.or_else(|| finite(value));
+        },
     },
     Setting {
         name: "message.timestamp.type",
@@ -214,7 +225,7 @@ pub static SETTINGS: &[Setting] = &[
     },
     Setting {
         name: SEGMENT_BYTES,
-        values: Integer(1024, INT_MAX),
+        values: Integer(1024, 2048 * MIB),
         default: "134217728",
         doc: "the size at which a segment gets no further records",
         apply: |to, value| to.segment_bytes_max = number(value),

@@ -94,7 +94,8 @@ fn values_that_cannot_take_effect_are_refused_with_the_reason() {
         (&[("retention.msec", "5")][..], "setting \"retention.msec\" is not supported"),
         (&[("retention.ms", "-5")], "can't be \"-5\": expected a number from 0, or -1 for no limit"),
         (&[("retention.bytes", "9")], "expected a number from 1048576"),
-        (&[("max.message.bytes", "16703489")], "expected a number from 128 to 16703488"),
+        (&[("max.message.bytes", "16777217")], "expected a number from 128 to 16777216"),
+        (&[("retention.ms", "9223372036854775808")], "expected a number from 0, or -1"),
         (&[("min.cleanable.dirty.ratio", "NaN")], "expected a number from 0 to 1"),
         (&[("cleanup.policy", "compact,drop")], "expected a list of compact, delete"),
         (&[("directory", "../up")], "expected up to 64 letters"),
@@ -119,6 +120,56 @@ fn retention_replaces_only_its_three_settings() {
     let before = config(&[("cleanup.policy", "compact"), ("retention.ms", "5"), ("segment.ms", "7")]).unwrap();
     let changes = SettingChanges::new().retention(Retention { max_bytes: Some(1 << 20), ..Retention::default() });
     assert_eq!(changes.apply(before).ok(), config(&[("retention.bytes", "1048576"), ("segment.ms", "7")]).ok());
+}
+
+#[test]
+fn topic_that_needs_a_size_limit_keeps_it_unless_another_is_named() {
+    let age = Retention { max_age_ms: Some(5), ..Retention::default() };
+    let size = ("retention.bytes", "200000000");
+    for kind in [("storage", "memory"), ("when.full", "halt")] {
+        let after = |changes: SettingChanges| changes.apply(config(&[kind, size]).unwrap()).ok();
+        let with_age = config(&[kind, size, ("retention.ms", "5")]).ok();
+        assert_eq!(after(SettingChanges::new().retention(age)), with_age);
+        assert_eq!(after(SettingChanges::new().reset_all().set("retention.ms", 5)), with_age);
+        let larger = SettingChanges::new().reset_all().set("retention.bytes", 300_000_000);
+        assert_eq!(after(larger), config(&[kind, ("retention.bytes", "300000000")]).ok());
+    }
+    let wraps = SettingChanges::new().reset_all().set("when.full", "wrap");
+    assert_eq!(
+        wraps.apply(config(&[("when.full", "halt"), size]).unwrap()).ok(),
+        config(&[("when.full", "wrap")]).ok()
+    );
+}
+
+#[test]
+fn added_limits_take_effect_in_a_compacted_topic_and_change_no_others() {
+    let after = |before: &[(&str, &str)], changes: SettingChanges| {
+        let Retention { max_bytes, max_age_ms, compact } =
+            changes.apply(config(before).unwrap()).unwrap().settings().retention;
+        (max_bytes, max_age_ms, compact)
+    };
+    let add =
+        |max_age_ms, compact| SettingChanges::new().add_retention(Retention { max_bytes: None, max_age_ms, compact });
+    let (compact, age) = (("cleanup.policy", "compact"), ("retention.ms", "7"));
+    assert_eq!(after(&[compact], add(Some(1), false)), (None, Some(1), true));
+    assert_eq!(after(&[("cleanup.policy", "compact,delete"), age], add(None, true)), (None, Some(7), true));
+    assert_eq!(after(&[compact, age], SettingChanges::new().preset(Preset::Development)), (Some(3 << 20), None, true));
+}
+
+#[test]
+fn usual_values_of_other_systems_are_accepted() {
+    let values = [
+        ("max.message.bytes", "16777216"),
+        ("segment.bytes", "2147483648"),
+        ("message.timestamp.difference.max.ms", "5"),
+        ("message.timestamp.after.max.ms", "9"),
+    ];
+    let settings = config(&values).unwrap().settings();
+    assert_eq!((settings.batch_bytes_max, settings.segment_bytes_max), (16_703_488, 1 << 31));
+    let limits = [settings.timestamp_before_max, settings.timestamp_after_max];
+    assert_eq!(limits, [5, 9].map(|ms| Some(Duration::from_millis(ms))));
+    let longest = SettingChanges::new().retention(Retention { max_age_ms: Some(u64::MAX), ..Retention::default() });
+    assert_eq!(longest.apply(TopicConfig::default()).unwrap().get("retention.ms"), Some("9223372036854775807"));
 }
 
 #[test]

@@ -32,7 +32,7 @@ impl Values {
         let is_name = text.bytes().all(|b| b.is_ascii_alphanumeric() || matches!(b, b'.' | b'-' | b'_'));
         let is_valid = match self {
             Self::Integer(min, max) => text.parse::<u64>().is_ok_and(|number| (min..=max).contains(&number)),
-            Self::Limit(min) => text == "-1" || text.parse::<u64>().is_ok_and(|number| number >= min),
+            Self::Limit(min) => text == "-1" || Self::Integer(min, i64::MAX.cast_unsigned()).parse(text).is_some(),
             Self::Ratio => text.parse::<f64>().is_ok_and(|ratio| (0.0..=1.0).contains(&ratio)),
             Self::OneOf(words) => words.contains(&text),
             Self::ListOf(words) => {
