@@ -41,6 +41,11 @@ groups:
         annotations:
           summary: "Node {{ $labels.instance }} has no room for records, so its partitions refuse them"
           todo: Free space, delete a topic, or lower its limits; see docs/operations/disks.md.
+      - alert: TiebeamPartitionHalted
+        expr: tiebeam_topics_halted_partitions > 0
+        annotations:
+          summary: "Partitions that {{ $labels.instance }} leads have reached their size limit, and refuse records"
+          todo: tiebeam qa names the topic. Raise its limit (tiebeam topic alter), or delete records.
       - alert: TiebeamSegmentDamaged
         expr: tiebeam_topics_damaged_replicas > 0
         for: 10m

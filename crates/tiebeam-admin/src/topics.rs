@@ -8,7 +8,8 @@ use axum::http::StatusCode;
 use tiebeam_api::operations::{AlterTopic, CreateTopic, DeleteTopic, GetTopic, ListTopics};
 use tiebeam_api::{Deleted, RetentionView, TopicChange, TopicDetails, TopicOptions, TopicPartitionView, TopicView};
 use tiebeam_topics::catalog::{Mode, NewTopic, Retention, TopicError, TopicMeta};
-use tiebeam_topics::settings::SettingChanges;
+use tiebeam_topics::partition::Full;
+use tiebeam_topics::settings::{SettingChanges, TopicSettings};
 use tiebeam_topics::{PartitionStatus, TopicStatus, Topics};
 use tiebeam_world::error_chain;
 
@@ -29,17 +30,15 @@ async fn list(call: Call, _: ListTopics) -> Result<Vec<TopicView>, Problem> {
 }
 
 async fn describe(call: Call, request: GetTopic) -> Result<TopicDetails, Problem> {
-    Ok(details(call.source().topics().status(&request.topic).await?))
+    let topics = call.source().topics();
+    let settings = topics.settings(&request.topic).await?;
+    Ok(details(topics.status(&request.topic).await?, &settings))
 }
 
 async fn create(call: Call, request: CreateTopic) -> Result<TopicView, Problem> {
     let TopicOptions { partitions, replicas, retention, preset, settings, .. } = request.options;
     let new = NewTopic { name: request.topic, partitions, replicas, retention: limits(retention) };
-    let mut changes = settings::of_preset(preset);
-    if let Some(bytes) = retention.max_bytes {
-        changes = changes.set("retention.bytes", bytes);
-    }
-    let changes = changes.then(settings::of_values(settings));
+    let changes = settings::of_preset(preset).add_retention(new.retention).then(settings::of_values(settings));
     Ok(view(&call.source().topics().create_with_settings(new, changes).await?.meta))
 }
 
@@ -82,11 +81,11 @@ fn view(topic: &TopicMeta) -> TopicView {
     }
 }
 
-fn details(topic: TopicStatus) -> TopicDetails {
+fn details(topic: TopicStatus, settings: &TopicSettings) -> TopicDetails {
     let view = |(partition, found): (u32, PartitionStatus)| {
-        let (extent, error) = match found.extent {
-            Ok(extent) => (Some(extent), String::new()),
-            Err(error) => (None, error),
+        let (error, extent) = match found.extent {
+            Ok(extent) => (Full::halt_reason(settings, extent.bytes).unwrap_or_default(), Some(extent)),
+            Err(error) => (error, None),
         };
         // A leader that didn't answer may be dead.
         let leader = found.leader.filter(|_| extent.is_some()).map(|node| node.0);

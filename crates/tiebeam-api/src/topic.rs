@@ -45,7 +45,8 @@ pub struct RetentionView {
     pub compact: bool,
 }
 
-/// A change of a topic. The limits are set together, unless only partitions are added.
+/// A change of a topic. The limits are set together, unless only partitions are added. A topic that is in memory or
+/// halts keeps its size limit unless another is named.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(deny_unknown_fields)]
 pub struct TopicChange {
@@ -93,7 +94,7 @@ pub struct TopicPartitionView {
     /// Size of the records that are kept; none if the leader doesn't answer.
     #[serde(default)]
     pub bytes: Option<u64>,
-    /// Why there is no answer; empty if there is one.
+    /// Why there is no answer, or why the partition has halted; otherwise empty.
     #[serde(default)]
     pub error: String,
 }

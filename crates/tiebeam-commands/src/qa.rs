@@ -9,8 +9,8 @@ use anyhow::Result;
 use clap::{Args, ValueEnum};
 use serde::Serialize;
 use tiebeam_api::operations::{
-    GetCaller, GetChaos, GetCluster, GetKey, GetMetrics, GetUpgrade, GrantLease, ListDeadLetters, ListGroups,
-    ListPipelines, ListServices, PutKey, RevokeLease,
+    GetCaller, GetChaos, GetCluster, GetKey, GetMetrics, GetTopic, GetTopicSettings, GetUpgrade, GrantLease,
+    ListDeadLetters, ListGroups, ListPipelines, ListServices, ListTopics, PutKey, RevokeLease,
 };
 
 use self::checks::{Finding, Severity};
@@ -46,7 +46,7 @@ enum Section {
     Groups,
     /// Whether a key can be written, read and deleted, and how long that takes.
     Keys,
-    /// Consumer groups that fall behind, and dead letters.
+    /// Partitions that have halted, consumer groups that fall behind, and dead letters.
     Topics,
     /// Workflows that are stuck or have failed.
     Workflows,
@@ -146,12 +146,29 @@ impl Node {
             Section::Machine => checks::node_metrics(&self.send(GetMetrics::new())?),
             Section::Groups => checks::groups(&self.send(GetCluster::new())?),
             Section::Keys => vec![self.check_keys()?],
-            Section::Topics => checks::topics(&self.send(GetCluster::new())?, &self.send(ListGroups::new())?),
+            Section::Topics => {
+                let mut findings = self.check_halts()?;
+                findings.extend(checks::topics(&self.send(GetCluster::new())?, &self.send(ListGroups::new())?));
+                findings
+            }
             Section::Workflows => checks::workflows(&self.send(ListDeadLetters::new().limit(1_000))?),
             Section::Services => checks::services(&self.send(ListServices::new())?),
             Section::Pipelines => checks::pipelines(&self.send(ListPipelines::new())?),
             Section::Dashboard => checks::dashboard(&self.dashboard_page("/")?, &self.send(GetChaos::new())?),
         })
+    }
+
+    /// Finds the partitions that have halted at their size limit.
+    fn check_halts(&self) -> Result<Vec<Finding>> {
+        let mut findings = Vec::new();
+        for topic in self.send(ListTopics::new())?.into_iter().filter(|topic| topic.retention.max_bytes.is_some()) {
+            // Nodes of the previous release don't have this route.
+            let settings = self.send(GetTopicSettings::new(&topic.topic)).unwrap_or_default();
+            if settings.iter().any(|setting| setting.name == "when.full" && setting.value == "halt") {
+                findings.extend(checks::halts(&self.send(GetTopic::new(topic.topic))?));
+            }
+        }
+        Ok(findings)
     }
 
     /// Writes a key, reads it and deletes it. Its lease ends soon if this command is interrupted.

@@ -21,7 +21,7 @@ use kafka_protocol::protocol::StrBytes;
 use tiebeam_topics::batch::{EncodedBatch, ProducerStamp};
 use tiebeam_topics::catalog::PartitionMeta;
 use tiebeam_topics::partition::{AppendReply, Full};
-use tiebeam_topics::settings::{TimestampType, TopicSettings};
+use tiebeam_topics::settings::{TimestampType, TopicSettings, WhenFull};
 use tiebeam_topics::{Offset, TimestampLimits};
 use tokio::sync::OwnedSemaphorePermit;
 
@@ -150,7 +150,7 @@ impl Broker {
         }
         let count = batches.iter().map(|batch| u64::from(batch.records_count())).sum();
         let bytes = size(&batches) as u64;
-        let stored = self.append_batches(&partition, batches, timeout).await?;
+        let stored = self.append_batches(&partition, batches, Kind::Plain, timeout).await?;
         self.counters.produced_records.fetch_add(count, Ordering::Relaxed);
         self.counters.produced_bytes.fetch_add(bytes, Ordering::Relaxed);
         Ok(stored)
@@ -165,7 +165,8 @@ impl Broker {
         timeout: Duration,
     ) -> Result<Stored, Failure> {
         check_not_internal(topic)?;
-        let (_, settings) = self.partition_and_settings(topic, partition).await?;
+        let (target, settings) = self.partition_and_settings(topic, partition).await?;
+        self.check_not_halted(&target, &settings).await?;
         let (batches, _memory) = self.unpack(records, Kind::Transaction, &settings, timeout).await?;
         let staged = self.stage_batches(id, (topic, partition), batches, timeout).await;
         staged.map(|()| Stored::default()).map_err(|code| match code {
@@ -173,6 +174,17 @@ impl Broker {
             ResponseError::CoordinatorNotAvailable => ResponseError::RequestTimedOut.into(),
             code => code.into(),
         })
+    }
+
+    /// Refuses records of a transaction for a partition that has halted. Their commit can't be refused any more.
+    async fn check_not_halted(&self, partition: &PartitionMeta, settings: &TopicSettings) -> Result<(), Failure> {
+        if settings.when_full != WhenFull::Halt {
+            return Ok(());
+        }
+        let extent = self.topics.extent(partition).await.map_err(|_| ResponseError::RequestTimedOut)?;
+        let refusal =
+            |reason| Failure { code: ResponseError::PolicyViolation, reason: Some(reason), rejected: Vec::new() };
+        Full::halt_reason(settings, extent.bytes).map(refusal).map_or(Ok(()), Err)
     }
 
     /// Reads the batches that a producer sent, and checks them against the topic's settings. Returns them with the
@@ -217,6 +229,7 @@ impl Broker {
         &self,
         partition: &PartitionMeta,
         batches: Vec<EncodedBatch>,
+        kind: Kind,
         timeout: Duration,
     ) -> Result<Stored, Failure> {
         let lock = self.append_locks.of(partition.group);
@@ -235,7 +248,7 @@ impl Broker {
         let mut append_time_ms = batches.first().and_then(EncodedBatch::append_time_ms);
         while !rest.is_empty() {
             let (first, others) = rest.split_at(count_appendable(rest).await?.clamp(1, count_max));
-            match self.append_at_once(partition, first, timeout).await {
+            match self.append_at_once(partition, first, kind, timeout).await {
                 // An attempt before the cluster's upgrade may have stored some of them.
                 Err(failure) if failure.code == ResponseError::OutOfOrderSequenceNumber && first.len() > 1 => {
                     count_max = 1;
@@ -255,6 +268,7 @@ impl Broker {
         &self,
         partition: &PartitionMeta,
         batches: &[EncodedBatch],
+        kind: Kind,
         timeout: Duration,
     ) -> Result<Stored, Failure> {
         let append_time_ms = batches.first().and_then(EncodedBatch::append_time_ms);
@@ -269,7 +283,11 @@ impl Broker {
                 batch.clone().with_producer(batch.producer().map(|stamp| ProducerStamp { id, epoch, ..stamp }))
             };
             let stamped: Vec<EncodedBatch> = batches.iter().map(stamp).collect();
-            match self.topics.append_all(partition, &stamped, timeout).await {
+            let reply = match kind {
+                Kind::Plain => self.topics.append_all(partition, &stamped, timeout).await,
+                Kind::Transaction => self.topics.append_committed(partition, &stamped, timeout).await,
+            };
+            match reply {
                 // The partition may have forgotten an idle producer when it reached its limit.
                 Ok(AppendReply::Fenced { .. }) if !std::mem::replace(&mut has_reopened, true) => {
                     self.producers.forget(partition, client);

@@ -106,6 +106,10 @@ impl Subsystem for TopicHost {
         });
         let help = "Size of the records that the partition keeps, on each of its replicas.";
         scrape.gauges("tiebeam_topics_stored_bytes", help, ["topic", "partition"], rows);
+        let halted = self.led().filter(|partition| partition.group.read(Partition::is_halted)).count();
+        let help =
+            "Partitions that this node leads, and that refuse records because they have reached their size limit.";
+        scrape.gauge("tiebeam_topics_halted_partitions", help, halted);
         let held = self.fetch.groups();
         let bytes: u64 = held.iter().filter_map(|group| Some(group.read(Partition::segments)?.0.bytes())).sum();
         scrape.gauge("tiebeam_topics_segment_bytes", "Size of the segments of this node's replicas.", bytes);

@@ -56,7 +56,9 @@ pub use self::command::{
     APPEND_BYTES_MAX, AppendReply, Arrival, Command, CommitReply, Counters, Extent, OpenReply, Opened, Query,
     QueryReply, Status, TrimReply, USE_SEGMENTS, append,
 };
-pub(crate) use self::command::{IdleCommit, append_all, append_checked, count_appendable, decode_reply};
+pub(crate) use self::command::{
+    IdleCommit, append_all, append_checked, append_committed, count_appendable, decode_reply,
+};
 use self::consumers::Consumers;
 pub use self::consumers::{CONSUMERS_MAX, ConsumerState, STATE_BYTES_MAX, STATEFUL_CONSUMERS_MAX};
 pub use self::full::{Full, Room};
@@ -123,7 +125,7 @@ impl Partition {
     /// Returns the range of records, and the offset of each consumer.
     #[must_use]
     pub fn extent(&self) -> Extent {
-        let (start, end, bytes) = (self.start(), self.end(), self.index.bytes());
+        let (start, end, bytes) = (self.start(), self.end(), self.stored_bytes());
         Extent { start, end, bytes, consumers: self.consumers.offsets() }
     }
 

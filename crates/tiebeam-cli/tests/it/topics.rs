@@ -160,6 +160,40 @@ fn invalid_requests_are_refused_with_the_reason() {
     assert_eq!(topic(&file, &["consume", "orders"]), (0, kept.to_owned()), "{printed}");
 }
 
+/// Fails if a limit is accepted without taking effect, or if an option changes a limit that it doesn't name.
+#[test]
+fn limits_that_are_named_take_effect_and_a_halt_is_reported() {
+    let site = Site::new();
+    let file = site.node(1, Role::Core);
+    let _node = site.start(&file.text());
+    let run = |line: &str| topic(&file, &line.split(' ').collect::<Vec<_>>());
+    for (create, alter, keeps) in [
+        ("m --storage memory --max-bytes 200MB", "m --max-age 7d", "200MB a partition, 7d"),
+        ("a --compact --preset development", "a --set segment.ms=1h", "3MiB a partition, last record of each key"),
+        ("b --compact", "b --max-age 2d --set segment.ms=1h", "2d, last record of each key"),
+        ("c --compact --max-age 3d", "c --compact --set segment.ms=1h", "3d, last record of each key"),
+        ("h --max-bytes 1MiB --when-full halt", "h --max-age 9d", "1MiB a partition, 9d"),
+    ] {
+        assert_eq!((run(&format!("create {create}")).0, run(&format!("alter {alter}")).0), (0, 0), "{create}");
+        let list = run("list").1;
+        assert!(list.contains(keeps), "{create}: {list}");
+    }
+    let refused = run("create b --storage memory").1;
+    assert!(refused.contains("another value of storage; hint: it can't be changed"), "{refused}");
+
+    let qa = || {
+        let qa =
+            Command::new(EXE).args(["qa", "--section", "topics"]).env("TIEBEAM_NODE", file.http.to_string()).output();
+        String::from_utf8(qa.unwrap().stdout).unwrap()
+    };
+    for _ in 0..2 {
+        assert!(!run("describe h").1.contains("is full") && !qa().contains("refuses records"));
+        assert_eq!(topic_with(&file, &["produce", "h"], &vec![b'x'; 600_000]).0, 0);
+    }
+    assert!(run("describe h").1.contains("partition is full: it has reached its limit of 1048576 bytes"));
+    assert!(qa().contains("h refuses records in 1 of 1 partitions"), "{}", qa());
+}
+
 /// Fails if a change of one setting resets another, or if a refused one changes anything.
 #[test]
 fn settings_change_one_by_one_and_survive_a_restart() {
@@ -183,7 +217,8 @@ fn settings_change_one_by_one_and_survive_a_restart() {
         ("create cold --directory cold", "node 1 has no directory \"cold\""),
         ("alter audit --set storage=memory", "setting storage can't be changed after the topic is created"),
         ("alter audit --set segment.ms=5 --set segment.msec=5", "setting \"segment.msec\" is not supported"),
-        ("alter audit --partitions 2 --max-age 1d", "when.full=halt needs a size limit"),
+        ("alter audit --partitions 2 --max-bytes 1KB", "expected a number from 1048576"),
+        ("alter audit --reset retention.bytes", "when.full=halt needs a size limit"),
     ] {
         let (code, printed) = run(line);
         assert!(code == 1 && printed.contains(reason), "{line}: {printed}");

@@ -4,7 +4,9 @@ use std::collections::BTreeSet;
 use std::time::Duration;
 
 use serde::Serialize;
-use tiebeam_api::{ChaosView, ClusterView, GroupView, PipelineView, ServiceView, UpgradeView, WorkflowView};
+use tiebeam_api::{
+    ChaosView, ClusterView, GroupView, PipelineView, ServiceView, TopicDetails, UpgradeView, WorkflowView,
+};
 
 /// The load of a node at which a warning is reported.
 const LOAD_PERCENT_MAX: u32 = 90;
@@ -187,6 +189,18 @@ pub(super) fn keys(is_read: bool, took: Duration) -> Finding {
         ),
         ms => Finding::good(format!("a key was written, read and deleted in {ms} ms")),
     }
+}
+
+pub(super) fn halts(details: &TopicDetails) -> Option<Finding> {
+    // A partition whose leader answers has no other error.
+    let halted = details.partitions.iter().filter(|of| of.bytes.is_some() && !of.error.is_empty()).count();
+    let TopicDetails { topic, partitions } = details;
+    let what = format!(
+        "{topic} refuses records in {halted} of {} partitions, which are at their size limit",
+        partitions.len()
+    );
+    let hint = format!("raise the limit with tiebeam topic alter {topic}, or delete records");
+    (halted > 0).then(|| Finding::problem(what, hint))
 }
 
 pub(super) fn topics(view: &ClusterView, groups: &[GroupView]) -> Vec<Finding> {

@@ -11,6 +11,7 @@ use super::APPEND_TIMEOUT;
 use super::entry::{self, Entry, Progress, SequenceOrder, State};
 use super::staged::{ReadError, Staged, StagedContent};
 use crate::broker::Broker;
+use crate::records::Kind;
 
 /// How often a broker looks for abandoned transactions.
 const SCAN_INTERVAL: Duration = Duration::from_secs(3);
@@ -149,7 +150,7 @@ impl Broker {
         loop {
             let base_sequence = (progress.committed % SEQUENCE_MODULUS) as i32;
             let stamped = batch.clone().with_producer(Some(ProducerStamp { id, epoch, base_sequence }));
-            match self.append_batches(&at, vec![stamped], APPEND_TIMEOUT).await {
+            match self.append_batches(&at, vec![stamped], Kind::Transaction, APPEND_TIMEOUT).await {
                 Ok(_) => {
                     progress.committed += records;
                     return Ok(());

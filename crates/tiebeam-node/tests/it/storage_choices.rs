@@ -81,6 +81,7 @@ async fn halted_partition_refuses_records_until_its_limit_is_raised() {
         assert_eq!(accepted.unwrap(), offset);
     }
     assert_eq!(values(topics, 0).await.len(), 1, "the first record is still read, and fills its page");
+    assert!(metrics::get(node.http()).contains("\ntiebeam_topics_halted_partitions 1\n"));
 
     topics.alter_settings(TOPIC, SettingChanges::new().set("retention.bytes", "9000000")).await.unwrap();
     until("a record is accepted", async || publish(0, "later").await.is_ok()).await;

@@ -2,6 +2,7 @@
 
 use std::time::Duration;
 
+use bytes::Bytes;
 use serde::de::DeserializeOwned;
 use tiebeam_log::ClientError;
 use tiebeam_wire::{ClusterVersion, NodeId};
@@ -13,7 +14,7 @@ use crate::catalog::PartitionMeta;
 use crate::fetch::FetchClient;
 use crate::partition::{
     AppendReply, Command, CommitReply, Extent, OpenReply, Query, QueryReply, TrimReply, append, append_all,
-    append_checked, count_appendable, decode_reply,
+    append_checked, append_committed, count_appendable, decode_reply,
 };
 
 /// How long a partition may take to find the offset of a time.
@@ -118,13 +119,38 @@ impl Topics {
         batches: &[EncodedBatch],
         timeout: Duration,
     ) -> Result<AppendReply, String> {
+        self.append_as(append_checked, partition, batches, timeout).await
+    }
+
+    /// As [`Topics::append_all`], for batches of a transaction whose commit is decided. A partition that has halted at
+    /// its size limit takes them.
+    ///
+    /// # Errors
+    /// As [`Topics::append`].
+    pub async fn append_committed(
+        &self,
+        partition: &PartitionMeta,
+        batches: &[EncodedBatch],
+        timeout: Duration,
+    ) -> Result<AppendReply, String> {
+        self.append_as(append_committed, partition, batches, timeout).await
+    }
+
+    /// Appends with the command that `encode` makes, if the cluster's version has it.
+    async fn append_as(
+        &self,
+        encode: fn(&[EncodedBatch]) -> Bytes,
+        partition: &PartitionMeta,
+        batches: &[EncodedBatch],
+        timeout: Duration,
+    ) -> Result<AppendReply, String> {
         let count = self.count_appendable(batches, timeout).await?;
         if count == 0 || count < batches.len() {
             let reason = format!("{} batches can't be appended at once, only {count}", batches.len());
             return Ok(AppendReply::Invalid { reason });
         }
         let command = match self.cluster_version(timeout).await? >= ClusterVersion::V3 {
-            true => append_checked(batches),
+            true => encode(batches),
             false => append_all(batches),
         };
         self.propose(partition, command, timeout).await
@@ -250,7 +276,7 @@ impl Topics {
     async fn propose<T: DeserializeOwned>(
         &self,
         partition: &PartitionMeta,
-        command: bytes::Bytes,
+        command: Bytes,
         timeout: Duration,
     ) -> Result<T, String> {
         let answer = self.inner.client.propose(&partition.route(), command, timeout).await;

@@ -6,6 +6,7 @@ use tiebeam_world::ClusterClock;
 
 use super::Partition;
 use super::command::{self, AppendReply, Arrival, Command, IdleCommit, appended_batch};
+use super::full;
 use crate::TimestampLimits;
 use crate::batch::{Compression, EncodedBatch, RecordBatch};
 use crate::settings::{TimestampType, TopicSettings};
@@ -19,7 +20,7 @@ pub(super) fn check(partition: &Partition, command: &Bytes, version: ClusterVers
                 || Arrival::decode(command).is_some()
                 || IdleCommit::decode(command).is_some()));
     // The sender can't decode an empty reply, so it never mistakes it for a result.
-    if is_known { super::full::check(partition, command) } else { Err(Bytes::new()) }
+    if is_known { full::check(partition, command) } else { Err(Bytes::new()) }
 }
 
 /// Checks `command` as [`check`] does, and applies the topic's settings to an append. Returns the command for the log.
@@ -35,8 +36,12 @@ pub(super) fn prepare(
     }
     let checked = command::checked_append(&command);
     let is_checked = checked.is_some();
+    let is_committed = is_checked && command.first() == Some(&command::COMMITTED);
     let command = checked.unwrap_or(command);
-    check(partition, &command, version)?;
+    match is_committed {
+        true => full::check_storage(partition, &command)?,
+        false => check(partition, &command, version)?,
+    }
     let settings = partition.settings().get();
     let timestamps = TimestampLimits::of(&settings, || clock.now_ms());
     let may_exceed_limits = !is_checked && (command.len() > 1 + settings.batch_bytes_max || timestamps.is_some());
@@ -85,7 +90,7 @@ mod tests {
 
     use super::*;
     use crate::batch::{BatchBuilder, Record};
-    use crate::partition::{append, append_checked, decode_reply};
+    use crate::partition::{append, append_checked, append_committed, decode_reply};
 
     const HOUR_MS: i64 = 3_600_000;
 
@@ -120,6 +125,7 @@ mod tests {
             (append(&compressed), command(&[4], &compressed)),
             (append_checked(&[&plain]), command(&[6, 2], &plain)),
             (append_checked(&[&compressed]), command(&[6, 4], &compressed)),
+            (append_committed(&[&plain]), command(&[8, 2], &plain)),
         ] {
             assert_eq!(command, golden);
             let prepare = |version| Partition::default().prepare(command.clone(), version, &ClusterClock::default());

@@ -4,7 +4,8 @@
 //! as the producer sent it, so replicas and readers never encode it again. `[3][body]` is an [`Arrival`].
 //! `[4][batch][batch]..` appends one or several batches at once, which may be compressed or large. `[5]` is
 //! [`USE_SEGMENTS`]. `[6][append]` never enters the log: it tells the leader that the writer has checked the append
-//! against the topic's limits. `[7][body]` is an [`IdleCommit`].
+//! against the topic's limits. `[7][body]` is an [`IdleCommit`]. `[8][append]` is like `[6][append]`, for a part of a
+//! committed transaction.
 
 use bytes::{BufMut, Bytes, BytesMut};
 use serde::de::DeserializeOwned;
@@ -38,6 +39,9 @@ const CHECKED: u8 = 6;
 
 /// First byte of an [`IdleCommit`].
 const IDLE_COMMIT: u8 = 7;
+
+/// As [`CHECKED`], before an append of a transaction whose commit is decided.
+pub(super) const COMMITTED: u8 = 8;
 
 /// The most bytes of batches that are appended at once; nearly all that a log entry may have.
 pub const APPEND_BYTES_MAX: usize = 16_316 * 1024;
@@ -164,6 +168,12 @@ pub(crate) fn append_checked(batches: &[impl AsRef<EncodedBatch>]) -> Bytes {
     encode_append(&[CHECKED], batches)
 }
 
+/// As [`append_checked`], for batches of a transaction whose commit is decided. A partition that has halted takes them,
+/// since the transaction would otherwise stay visible only in part.
+pub(crate) fn append_committed(batches: &[impl AsRef<EncodedBatch>]) -> Bytes {
+    encode_append(&[COMMITTED], batches)
+}
+
 fn encode_append(prefix: &[u8], batches: &[impl AsRef<EncodedBatch>]) -> Bytes {
     let size: usize = batches.iter().map(|batch| batch.as_ref().bytes().len()).sum();
     let mut command = BytesMut::with_capacity(prefix.len() + 1 + size);
@@ -173,9 +183,9 @@ fn encode_append(prefix: &[u8], batches: &[impl AsRef<EncodedBatch>]) -> Bytes {
     command.freeze()
 }
 
-/// Returns the append within a command of [`append_checked`]; `None` if it is another command.
+/// Returns the append within a command of [`append_checked`] or [`append_committed`]; `None` if it is another command.
 pub(super) fn checked_append(command: &Bytes) -> Option<Bytes> {
-    matches!(command[..], [CHECKED, APPEND | APPEND_ALL, ..]).then(|| command.slice(1..))
+    matches!(command[..], [CHECKED | COMMITTED, APPEND | APPEND_ALL, ..]).then(|| command.slice(1..))
 }
 
 /// Returns the batches that `command` appends; `None` if it is another command. Replicas read the records of a plain
@@ -214,6 +224,11 @@ pub(crate) fn count_appendable(batches: &[EncodedBatch]) -> usize {
 /// Returns the bytes of the one batch that `command` appends; `None` if it is another command.
 pub(crate) fn appended_batch(command: &Bytes) -> Option<Bytes> {
     (command.first() == Some(&APPEND)).then(|| command.slice(1..))
+}
+
+/// Returns whether `command` appends one batch or several.
+pub(crate) fn is_append(command: &[u8]) -> bool {
+    matches!(command.first(), Some(&(APPEND | APPEND_ALL)))
 }
 
 /// Returns the batches that `command` appends at once, as [`split_batches`] does; `None` if it is another command.

@@ -6,8 +6,8 @@ use std::sync::Arc;
 use bytes::Bytes;
 
 use super::Partition;
-use super::command::{self, AppendReply, appended_batch};
-use crate::settings::WhenFull;
+use super::command::{self, AppendReply, is_append};
+use crate::settings::{TopicSettings, WhenFull};
 
 /// The storage or partition that has no room for an append. The same append can succeed later.
 ///
@@ -27,6 +27,17 @@ impl Full {
     #[must_use]
     pub fn of(reason: &str) -> Option<Self> {
         [Self::Storage, Self::Partition].into_iter().find(|full| reason.starts_with(full.prefix()))
+    }
+
+    /// Returns the reason for which a partition that keeps `bytes` refuses records under `settings`; `None` unless it
+    /// has halted.
+    #[must_use]
+    #[doc(hidden)]
+    pub fn halt_reason(settings: &TopicSettings, bytes: u64) -> Option<String> {
+        let limit =
+            settings.retention.max_bytes.filter(|limit| settings.when_full == WhenFull::Halt && bytes >= *limit)?;
+        let hint = "raise it with tiebeam topic alter, or delete records";
+        Some(format!("{}it has reached its limit of {limit} bytes; hint: {hint}", Self::Partition.prefix()))
     }
 
     const fn prefix(self) -> &'static str {
@@ -53,29 +64,54 @@ impl Partition {
         self.local.room = Some(room);
         self
     }
+
+    /// Returns whether the partition refuses records because it has reached its size limit.
+    #[must_use]
+    pub fn is_halted(&self) -> bool {
+        self.halt_reason().is_some()
+    }
+
+    fn halt_reason(&self) -> Option<String> {
+        let settings = self.settings().get();
+        // The index has an upper bound, which costs nothing to read.
+        Full::halt_reason(&settings, self.index.bytes()).and_then(|_| Full::halt_reason(&settings, self.stored_bytes()))
+    }
+
+    /// Returns the size of the batches that this replica keeps. The index has their sizes before compaction.
+    pub(super) fn stored_bytes(&self) -> u64 {
+        // These come first: batches that move meanwhile are counted twice instead of missed.
+        let unmoved = self.unmoved().map_or(0, |unmoved| unmoved.bytes);
+        let after_compaction = self.segments().and_then(|(segments, moved)| {
+            let is_compacted =
+                self.settings().get().retention.compact || segments.compacted_to(moved.start) > moved.start;
+            let all = is_compacted.then(|| segments.consecutive_from(moved.start))?;
+            let is_complete = all.last().map_or(moved.start, |last| last.offsets.end) >= moved.end;
+            is_complete.then(|| unmoved + all.iter().map(|segment| segment.bytes).sum::<u64>())
+        });
+        self.index.bytes().min(after_compaction.unwrap_or(u64::MAX))
+    }
 }
 
 /// Answers `command` instead of the log if it is an append without room. All other commands pass, so that consumers go
 /// on and records can be deleted.
 pub(super) fn check(partition: &Partition, command: &Bytes) -> Result<(), Bytes> {
-    if appended_batch(command).is_none() && command.first() != Some(&command::APPEND_ALL) {
+    if !is_append(command) {
         return Ok(());
     }
-    take_room(partition, command.len() as u64).map_err(|(full, why)| {
-        let refusal = || AppendReply::Invalid { reason: format!("{}{why}", full.prefix()) };
-        command::encode(&as_duplicate(partition, command).unwrap_or_else(refusal))
-    })
+    match partition.halt_reason() {
+        Some(reason) => Err(refusal(partition, command, reason)),
+        None => check_storage(partition, command),
+    }
 }
 
-fn take_room(partition: &Partition, bytes: u64) -> Result<(), (Full, String)> {
-    let settings = partition.settings().get();
-    if let (WhenFull::Halt, Some(limit)) = (settings.when_full, settings.retention.max_bytes)
-        && partition.index.bytes() >= limit
-    {
-        let hint = "raise it with tiebeam topic alter, or delete records";
-        return Err((Full::Partition, format!("it has reached its limit of {limit} bytes; hint: {hint}")));
-    }
-    partition.local.room.as_ref().map_or(Ok(()), |room| room.take(bytes)).map_err(|why| (Full::Storage, why))
+/// As [`check`], for an append that may exceed the partition's size limit.
+pub(super) fn check_storage(partition: &Partition, append: &Bytes) -> Result<(), Bytes> {
+    let taken = partition.local.room.as_ref().map_or(Ok(()), |room| room.take(append.len() as u64));
+    taken.map_err(|why| refusal(partition, append, format!("{}{why}", Full::Storage.prefix())))
+}
+
+fn refusal(partition: &Partition, append: &Bytes, reason: String) -> Bytes {
+    command::encode(&as_duplicate(partition, append).unwrap_or(AppendReply::Invalid { reason }))
 }
 
 /// Returns the reply to an append that is stored already. A refusal would make its producer take it for lost.
@@ -94,7 +130,6 @@ mod tests {
     use crate::Offset;
     use crate::batch::{BatchBuilder, ProducerStamp, Record};
     use crate::partition::{Command, append, decode_reply};
-    use crate::settings::TopicSettings;
 
     #[derive(Debug)]
     struct NoRoom;

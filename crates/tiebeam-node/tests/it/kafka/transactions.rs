@@ -18,7 +18,7 @@ use kafka_protocol::protocol::StrBytes;
 use kafka_protocol::records::{Compression, Record};
 use tiebeam_kafka::TRANSACTIONS_TOPIC;
 use tiebeam_node::Node;
-use tiebeam_node::topics::batch::LARGE_BATCH_BYTES_MAX;
+use tiebeam_node::topics::batch::{LARGE_BATCH_BYTES_MAX, Record as OwnRecord};
 use tiebeam_node::topics::catalog::{NewTopic, Retention, TopicError};
 use tiebeam_node::topics::settings::SettingChanges;
 use tiebeam_node::wire::codec;
@@ -288,6 +288,25 @@ async fn topic_of_staged_records_is_neither_changed_nor_deleted() {
 
     assert_eq!(producer.end(true).await, 0);
     assert_eq!(producer.stored().await, ["kept"]);
+    node.stop().await;
+}
+
+/// Fails if a commit waits for a partition that has halted, while other partitions may have their parts.
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn halted_partition_takes_a_decided_commit_and_refuses_to_stage_more() {
+    let (node, _dir) = site::start().await;
+    create_with(&node, &[("when.full", "halt"), ("retention.bytes", "1048576")]).await;
+    let mut producer = Producer::connect(&node).await;
+    producer.begin().await;
+    assert_eq!(producer.send(0, "credit").await, 0);
+    for _ in 0..2 {
+        node.handle().topics().publish(TOPIC, OwnRecord::new(vec![0; 600_000])).await.unwrap();
+    }
+    assert_eq!(producer.end(true).await, 0);
+    assert_eq!(decode(producer.client.fetch(TOPIC, 2, 0).await.records)[0].value.as_deref(), Some(&b"credit"[..]));
+    producer.begin().await;
+    assert_eq!(producer.send(1, "refused").await, ResponseError::PolicyViolation.code());
+    assert_eq!(producer.end(false).await, 0);
     node.stop().await;
 }
 
