@@ -10,7 +10,8 @@
 //!   compaction, whatever its timestamp. Readers that have seen the key's value need that time to see its deletion.
 //! - Such a record stays until every replica has it. A replica that lags behind gets compacted batches, so it would
 //!   otherwise keep the key's value for ever.
-//! - The last batch of a partition is never touched, nor are those that were appended together with it.
+//! - The last record of a partition stays, so that readers reach its end. In a log the whole last batch stays, and so
+//!   do those that were appended together with it.
 
 mod cleaner;
 mod rewrite;

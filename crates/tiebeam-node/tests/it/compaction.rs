@@ -44,11 +44,10 @@ async fn last_record_of_each_key_keeps_its_offset() {
         let record = |number: usize| (None, Record::new(number.to_string()).with_key(format!("key {}", number % KEYS)));
         topics.publish_all("prices", (first..first + 100).map(record).collect()).await.unwrap();
     }
-    // The last batch is never compacted.
     let compacted = async {
         loop {
             let found = read(topics).await;
-            if found.len() <= 100 {
+            if found.len() <= KEYS {
                 return found;
             }
             tiebeam_node::world::sleep(Duration::from_millis(200)).await;

@@ -1,6 +1,7 @@
 //! Decides when the segments of a replica are compacted, as Kafka's log cleaner does.
 
 use std::io;
+use std::ops::Range;
 use std::time::Duration;
 
 use futures::future::BoxFuture;
@@ -9,10 +10,15 @@ use tiebeam_log::Group;
 use super::rewrite::Rewrite;
 use super::{Bounds, Compacted, NEW_RECORDS_MIN, Tombstones};
 use crate::Offset;
+use crate::batch::RecordBatch;
+use crate::fetch::read_batches;
 use crate::hosting::blocking;
 use crate::partition::Partition;
 use crate::segments::segment_bytes_max;
 use crate::settings::TopicSettings;
+
+/// About how many bytes are read at a time in the search for the first record that is too young.
+const SEARCH_BYTES: usize = 64 * 1024;
 
 /// Compacts the segments of one replica. They record how far they are compacted; the times of waiting begin again when
 /// the node restarts.
@@ -23,6 +29,8 @@ pub struct Cleaner {
     has_no_tombstones: bool,
     /// When records were first seen that can be compacted.
     dirty_since_ms: Option<i64>,
+    /// The offset before which the last run has compared the keys.
+    keys_end: Offset,
 }
 
 /// The records that wait for their first compaction.
@@ -67,9 +75,11 @@ impl Cleaner {
         Box::pin(async move {
             let Some((segments, moved)) = group.read(Partition::segments) else { return Ok(None) };
             let clean = segments.compacted_to(moved.start);
-            let (keys_end, last_batch) =
-                group.read(|at| (old_end(at, settings, now_ms).min(bounds.end), at.last_batch()));
-            let records = keys_end.min(last_batch).since(clean);
+            let end = group.read(Partition::end);
+            let keys_end = old_end(group, clean..end.min(bounds.end), settings, now_ms).await?;
+            let last = Offset::ZERO.advance(end.get().saturating_sub(1));
+            // The last record never becomes clean, but it replaces an earlier one once.
+            let records = keys_end.min(last).since(clean).max(u64::from(keys_end > clean.max(self.keys_end)));
             if clean > moved.start && !self.has_no_tombstones {
                 self.tombstones.waiting.get_or_insert((clean, now_ms));
             }
@@ -81,6 +91,8 @@ impl Cleaner {
                 let bytes = all.saturating_sub(blocking(move || Ok(segments.bytes_before(clean))).await?);
                 let waited = Duration::from_millis(waited_ms.try_into().unwrap_or(0));
                 is_due |= Dirty { records, bytes, ratio: bytes as f64 / all.max(1) as f64, waited }.is_due(settings);
+                // A partition that has halted gets no more records that could make a run due.
+                is_due |= group.read(Partition::is_halted);
             }
             if !is_due {
                 return Ok(None);
@@ -90,8 +102,8 @@ impl Cleaner {
             }
             let expired = self.tombstones.expired;
             let rewrite = Rewrite::new(group.clone(), segments, segment_bytes_max(settings), expired);
-            let outcome = rewrite.run(moved.start, clean..keys_end, last_batch).await?;
-            (self.has_no_tombstones, self.dirty_since_ms) = (outcome.tombstones == 0, None);
+            let outcome = rewrite.run(moved.start, clean..keys_end, last).await?;
+            (self.has_no_tombstones, self.dirty_since_ms, self.keys_end) = (outcome.tombstones == 0, None, keys_end);
             if outcome.tombstones > 0 {
                 self.tombstones.waiting.get_or_insert((outcome.end, now_ms));
             }
@@ -100,10 +112,29 @@ impl Cleaner {
     }
 }
 
-/// Returns the offset before which all records are old enough to be compacted.
-fn old_end(partition: &Partition, settings: &TopicSettings, now_ms: i64) -> Offset {
-    let lag_ms = Some(millis(settings.compaction_lag_min)).filter(|lag_ms| *lag_ms > 0);
-    lag_ms.and_then(|lag_ms| partition.first_since(now_ms.saturating_sub(lag_ms))).unwrap_or_else(|| partition.end())
+/// Returns the first of `offsets` whose record is too young to be compacted; their end if there is none.
+async fn old_end(
+    group: &Group<Partition>,
+    offsets: Range<Offset>,
+    settings: &TopicSettings,
+    now_ms: i64,
+) -> io::Result<Offset> {
+    let lag_ms = millis(settings.compaction_lag_min);
+    if lag_ms == 0 {
+        return Ok(offsets.end);
+    }
+    let young_ms = now_ms.saturating_sub(lag_ms);
+    // The indexes are exact only to a block, in which a slow topic has the records of days.
+    let mut next = group.read(|at| at.first_since(young_ms)).map_or(offsets.end, |near| near.max(offsets.start));
+    while next < offsets.end {
+        let batches = read_batches(group, next, SEARCH_BYTES).await.map_err(io::Error::other)?;
+        let mut records = batches.iter().flat_map(RecordBatch::records);
+        if let Some(young) = records.find(|record| record.offset >= next && record.timestamp_ms >= young_ms) {
+            return Ok(young.offset.min(offsets.end));
+        }
+        next = batches.last().map_or(offsets.end, |batch| batch.end_offset());
+    }
+    Ok(offsets.end)
 }
 
 fn millis(duration: Duration) -> i64 {

@@ -48,8 +48,8 @@ impl Rewrite {
         Self { group, segments, segment_bytes_max, tombstones_expired, last, next, draft, outcome }
     }
 
-    /// Deletes the records from `start` to `last_batch` that those at the offsets `dirty` replace.
-    pub(super) async fn run(mut self, start: Offset, dirty: Range<Offset>, last_batch: Offset) -> io::Result<Outcome> {
+    /// Deletes the records from `start` up to `last`, without it, that those at the offsets `dirty` replace.
+    pub(super) async fn run(mut self, start: Offset, dirty: Range<Offset>, last: Offset) -> io::Result<Outcome> {
         self.segments = {
             let segments = Arc::clone(&self.segments);
             blocking(move || segments.seal().map(|()| segments)).await?
@@ -60,7 +60,7 @@ impl Rewrite {
         while self.next < dirty.end && self.last.0.len() < KEYS_PER_RUN_MAX {
             self = self.step(move |rewrite| rewrite.track_keys(dirty.end)).await?;
         }
-        self.outcome.end = self.next.min(last_batch);
+        self.outcome.end = self.next.min(last);
         let end = self.outcome.end;
         for segment in sealed.into_iter().take_while(|segment| segment.offsets.start < end) {
             if self.draft.as_ref().is_some_and(|draft| draft.bytes() + segment.bytes > self.segment_bytes_max) {

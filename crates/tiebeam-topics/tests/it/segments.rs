@@ -12,7 +12,7 @@ use tiebeam_topics::batch::{BatchBuilder, Record};
 use tiebeam_topics::compaction::{Bounds, Cleaner};
 use tiebeam_topics::fetch::{FetchError, read_batches};
 use tiebeam_topics::partition::{Command, Partition, USE_SEGMENTS, append};
-use tiebeam_topics::settings::TopicSettings;
+use tiebeam_topics::settings::{TopicSettings, WhenFull};
 use tiebeam_wire::NodeId;
 
 use crate::cluster::{Cluster, NodeStorage, wait_until, with_timeout};
@@ -237,4 +237,58 @@ async fn compaction_follows_its_lags_its_ratio_and_the_retention_of_tombstones()
     assert_eq!(run(&settings, 7_000, 9).await, [1, 3, 4], "the deletion is retained");
     assert_eq!(run(&settings, 7_001, 3).await, [1, 3, 4], "a replica lacks it");
     assert_eq!(run(&settings, 7_002, 9).await, [1, 4]);
+}
+
+/// Appends one batch of records with these timestamps, keys and sizes. A size of 0 deletes the key.
+async fn put_all(group: &Group<Partition>, records: &[(i64, &'static str, usize)]) {
+    let mut batch = BatchBuilder::default();
+    for &(timestamp_ms, key, bytes) in records {
+        let (key, value) = (Some(key.into()), (bytes > 0).then(|| vec![0; bytes].into()));
+        batch.push(&Record { timestamp_ms, key, value, ..Record::default() }).unwrap();
+    }
+    group.propose(append(&batch.build(None).unwrap())).await.unwrap();
+}
+
+const UNBOUNDED: Bounds = Bounds { end: Offset::MAX, replicated: Offset::MAX };
+
+/// Fails if a value outlives `max.compaction.lag.ms` because a young record is near it, or because it or its deletion
+/// is in the last batch.
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn deleted_value_is_erased_as_soon_as_its_deletion_is_old_enough() {
+    let cluster = start(&[MemDisk::new()]).await.unwrap();
+    let group = leader(&cluster).await;
+    group.propose(USE_SEGMENTS).await.unwrap();
+    let (mut cleaner, mut settings, lag) = (Cleaner::default(), TopicSettings::default(), Duration::from_millis(100));
+    (settings.compaction_lag_min, settings.compaction_lag_max) = (lag, Some(lag));
+    let mut run = async |now_ms| {
+        let has_run = cleaner.run_if_due(&group, &settings, UNBOUNDED, now_ms).await.unwrap().is_some();
+        (has_run, records(&group).await.unwrap().iter().map(|record| record.offset.get()).collect::<Vec<_>>())
+    };
+    for record in [(0, "a", 1), (0, "a", 0), (1_000, "b", 1)] {
+        put_all(&group, &[record]).await;
+    }
+    assert_eq!(run(1_000).await, (true, vec![1, 2]));
+    put_all(&group, &[(1_000, "c", 1), (1_000, "c", 0), (2_000, "b", 0)]).await;
+    assert_eq!(run(2_000).await, (true, vec![1, 2, 4, 5]), "the deletion of b is too young");
+    assert_eq!(run(3_000).await, (true, vec![1, 4, 5]));
+    assert_eq!(run(4_000).await, (false, vec![1, 4, 5]));
+}
+
+/// Fails if bytes that compaction has removed count against the limit, or if a halt keeps compaction from running.
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn compaction_ends_the_halt_of_a_partition() {
+    let cluster = start(&[MemDisk::new()]).await.unwrap();
+    let group = leader(&cluster).await;
+    group.propose(USE_SEGMENTS).await.unwrap();
+    for _ in 0..5 {
+        put_all(&group, &[(0, "a", 1_000)]).await;
+    }
+    let mut settings = TopicSettings::default();
+    (settings.retention.compact, settings.retention.max_bytes, settings.when_full) =
+        (true, Some(5_000), WhenFull::Halt);
+    cluster.settings.set(settings.clone());
+    assert!(group.read(Partition::is_halted));
+    Cleaner::default().run_if_due(&group, &settings, UNBOUNDED, 0).await.unwrap();
+    assert!(!group.read(Partition::is_halted));
+    assert!((1_000..2_000).contains(&group.read(Partition::extent).bytes));
 }
