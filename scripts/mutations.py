@@ -14,6 +14,7 @@ import time
 # The mistake, what it does, the crate and the test that is to notice it.
 MUTATIONS = [
     ("acknowledge-before-sync", "the log acknowledges what isn't on the disk", "tiebeam-storage", "power_loss_at_every_operation_keeps_what_was_acknowledged"),
+    ("blob-without-sync", "the log acknowledges an entry whose blob isn't on the disk", "tiebeam-storage", "power_loss_at_every_operation_keeps_what_was_acknowledged"),
     ("ignore-checksum", "damaged records are read", "tiebeam-storage", "flipped_bit_in_a_closed_log_is_found_and_named"),
     ("replace-newer-snapshot", "an older snapshot replaces a newer one", "tiebeam-storage", "outdated_draft_is_not_committed"),
     ("vote-without-memory", "a replica votes after it has lost its disk", "tiebeam-log", "replica_that_lost_its_disk_does_not_vote"),

@@ -4,7 +4,7 @@ use std::io::Write;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
-use anyhow::{Context, Result, anyhow, bail};
+use anyhow::{Context, Result, anyhow, bail, ensure};
 use clap::Subcommand;
 use comfy_table::{Table, presets};
 use serde::Serialize;
@@ -22,6 +22,9 @@ pub(crate) enum StorageCommand {
         /// The node's data directory.
         #[arg(long)]
         dir: PathBuf,
+        /// Also verify the segments in this directory, one of the node's topics.directories. May be repeated.
+        #[arg(long, value_name = "DIR")]
+        topics_dir: Vec<PathBuf>,
     },
     /// Set a stopped node's log, snapshots and segments aside, damaged or not. At its next start the node recovers its data from
     /// the other replicas. Data without another replica isn't recovered, and stays where it was set aside.
@@ -58,7 +61,7 @@ struct Line {
 
 pub(crate) fn run(command: &StorageCommand) -> Result<()> {
     let outcome = match command {
-        StorageCommand::Check { dir } => check(dir)?,
+        StorageCommand::Check { dir, topics_dir } => check(dir, topics_dir)?,
         StorageCommand::Repair { dir } => repair(dir)?,
         StorageCommand::Dump { dir, group, from, count } => return dump(dir, GroupId(*group), *from, *count),
     };
@@ -92,13 +95,17 @@ fn open(dir: &Path) -> Result<(Wal, Recovered, SnapshotStore)> {
     Ok((wal, recovered, SnapshotStore::open(dir, disk)?))
 }
 
-fn check(dir: &Path) -> Result<String> {
+fn check(dir: &Path, topics_dirs: &[PathBuf]) -> Result<String> {
     let (wal, recovered, snapshots) = open(dir)?;
     let mut table = Table::new();
     table.load_preset(presets::ASCII_MARKDOWN).set_header(["group", "first entry", "last entry", "snapshot bytes"]);
     for group in wal.groups() {
         let snapshot = snapshots.verify(group)?.map_or_else(String::new, |bytes| bytes.to_string());
         let log = wal.group(group);
+        // Opening the log has verified everything but the blobs.
+        for index in (log.first_index()..=log.last_index()).filter(|index| log.blob(*index).is_some()) {
+            log.read(index..index + 1, 0)?;
+        }
         table.add_row([group.0.to_string(), log.first_index().to_string(), log.last_index().to_string(), snapshot]);
     }
     let torn = recovered.torn.map_or_else(String::new, |torn| {
@@ -106,7 +113,11 @@ fn check(dir: &Path) -> Result<String> {
         format!("\n{path} ends with {bytes} unacknowledged bytes from offset {offset}: the node will truncate them")
     });
     let Recovered { segments, records, .. } = recovered;
-    let topics = check_topics(&dir.join(TOPICS_DIR))?;
+    let mut topics = check_topics(&dir.join(TOPICS_DIR))?;
+    for dir in topics_dirs {
+        ensure!(dir.is_dir(), "--topics-dir {} is no directory", dir.display());
+        topics += &check_topics(dir)?;
+    }
     Ok(format!("{table}\n{topics}{records} records in {segments} segments, all intact{torn}"))
 }
 

@@ -82,8 +82,15 @@ fn damage_segment(disk: &MemDisk) -> Option<PathBuf> {
     let mut paths = disk.paths();
     paths.retain(|path| path.iter().any(|part| part == TOPICS_DIR));
     let path = paths.get(random_in(0..paths.len().max(1) as u64) as usize)?;
-    match disk.contents(path)?.len() as u64 {
-        bytes if bytes > 0 && random_in(0..3) > 0 => disk.flip_bit(path, random_in(0..8 * bytes) as usize),
+    let contents = disk.contents(path)?;
+    // A bit of a file that the log still shares would be damage to the log, which needs an operator.
+    let is_blob_file = |other: &PathBuf| other.extension().is_some_and(|end| end == "blob");
+    let is_shared =
+        disk.paths().into_iter().filter(is_blob_file).any(|other| disk.contents(other).as_ref() == Some(&contents));
+    match contents.len() as u64 {
+        bytes if bytes > 0 && !is_shared && random_in(0..3) > 0 => {
+            disk.flip_bit(path, random_in(0..8 * bytes) as usize)
+        }
         _ => disk.lose(path),
     }
     Some(path.clone())

@@ -49,6 +49,16 @@ pub trait Disk: Debug + Send + Sync + 'static {
     /// Returns the error of the operating system.
     fn rename(&self, from: &Path, to: &Path) -> io::Result<()>;
 
+    /// Gives the file `from` the second name `to`, which must be new. Durable only after [`Disk::sync_dir`].
+    ///
+    /// # Errors
+    /// Returns the error of the operating system, for example if `to` is on another volume. The default returns
+    /// [`io::ErrorKind::Unsupported`].
+    fn link(&self, from: &Path, to: &Path) -> io::Result<()> {
+        let _ = (from, to);
+        Err(io::ErrorKind::Unsupported.into())
+    }
+
     /// Removes the file `path`. It can still be read through open handles. Durable only after [`Disk::sync_dir`].
     ///
     /// # Errors

@@ -19,7 +19,7 @@ use file::{Content, MemFile};
 /// An operation that changes the disk or makes a change durable.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Operation {
-    /// [`Disk::create`].
+    /// [`Disk::create`] or [`Disk::link`].
     Create,
     /// [`Disk::rename`].
     Rename,
@@ -278,6 +278,12 @@ impl Disk for MemDisk {
 
     fn rename(&self, from: &Path, to: &Path) -> io::Result<()> {
         self.lock().change_name(Operation::Rename, NameChange::Rename(from.to_owned(), to.to_owned()))
+    }
+
+    fn link(&self, from: &Path, to: &Path) -> io::Result<()> {
+        let mut inner = self.lock();
+        let id = inner.names.get(from).copied().ok_or(io::ErrorKind::NotFound)?;
+        inner.change_name(Operation::Create, NameChange::Create(to.to_owned(), id))
     }
 
     fn remove(&self, path: &Path) -> io::Result<()> {

@@ -87,6 +87,8 @@ pub(crate) enum RecordKind {
     /// Copies the entry at `index`, so that its old segment can be removed. From here on, the entry is read from this
     /// record.
     Moved = 10,
+    /// Appends an entry at `index`. `payload` has the location of the entry's blob, and the bytes before it.
+    EntryWithBlob = 11,
 }
 
 impl RecordKind {
@@ -102,6 +104,7 @@ impl RecordKind {
             8 => Self::SegmentDropped,
             9 => Self::Closed,
             10 => Self::Moved,
+            11 => Self::EntryWithBlob,
             _ => return None,
         })
     }

@@ -11,10 +11,12 @@
 //! purge  ─┘                       └───────────────────────────────────┘
 //! ```
 //!
-//! Entries may stay for ever, since the log of a topic's partition is its data. [`GroupLog::purge`] marks entries as
+//! Entries may stay for ever. [`GroupLog::purge`] marks entries as
 //! unneeded. A sealed segment is removed when no group needs an entry in it. If only a few entries in it are still
 //! needed, they are first copied to the current segment. Each segment starts with a checkpoint of all groups' bounds
 //! and state, so only entries keep old segments alive.
+//!
+//! The end of a large entry can be a [`Blob`], in a file that the group's owner may take over.
 //!
 //! # Invariants
 //! - A write is acknowledged only after it is durable. Acknowledged data is found again, or opening fails.
@@ -50,6 +52,7 @@ pub use deprecated::{ASIDE, LOCK, Torn};
 pub use set_aside::{DAMAGED_DIR_PREFIX, set_aside};
 pub use snapshot::{Snapshot, SnapshotDraft, SnapshotError, SnapshotReader, SnapshotStore};
 pub use wal::{
-    Blocked, Config, Corruption, Driver, Entry, GroupLog, LOCK_FILE, OpenError, QUEUE_BATCHES_MAX, ReadError,
-    Recovered, SEGMENT_BYTES_LIMIT, StateSlot, TornTail, WRITE_BYTES_MAX, Wal, WriteError,
+    BLOB_OWNER_BYTES, Blob, BlobPosition, Blocked, Config, Corruption, Driver, Entry, GroupLog, LOCK_FILE, OpenError,
+    QUEUE_BATCHES_MAX, ReadError, Recovered, SEGMENT_BYTES_LIMIT, StateSlot, TornTail, WRITE_BYTES_MAX, Wal,
+    WriteError,
 };

@@ -1,5 +1,6 @@
 //! The write-ahead log that all groups of a node share.
 
+mod blob;
 mod checkpoint;
 mod config;
 mod entry;
@@ -24,6 +25,7 @@ use std::thread::JoinHandle;
 use tiebeam_metrics::Scrape;
 use tiebeam_wire::{GroupId, Instant};
 
+pub use blob::{BLOB_OWNER_BYTES, Blob, BlobPosition};
 pub use config::{Config, QUEUE_BATCHES_MAX, SEGMENT_BYTES_LIMIT, WRITE_BYTES_MAX};
 pub use entry::Entry;
 pub use error::{Blocked, Corruption, OpenError, ReadError, WriteError};

@@ -248,6 +248,16 @@ pub async fn blocking<T: Send + 'static>(work: impl FnOnce() -> T + Send + 'stat
     Task { handle: tokio::task::spawn_blocking(work) }.await
 }
 
+/// As [`blocking`], for work on files.
+///
+/// # Errors
+/// The error of `work`, or one that says that it panicked.
+pub async fn blocking_io<T: Send + 'static>(
+    work: impl FnOnce() -> std::io::Result<T> + Send + 'static,
+) -> std::io::Result<T> {
+    blocking(work).await.map_err(std::io::Error::other)?
+}
+
 thread_local! {
     static RNG: RefCell<fastrand::Rng> = RefCell::new(fastrand::Rng::new());
 }

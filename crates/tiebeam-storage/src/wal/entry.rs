@@ -14,6 +14,6 @@ pub struct Entry {
 pub(crate) struct Location {
     pub(crate) segment: u64,
     pub(crate) offset: u32,
-    /// Length of the payload in bytes.
+    /// Length of the entry in bytes, with its blob if it has one.
     pub(crate) length: u32,
 }

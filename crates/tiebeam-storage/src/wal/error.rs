@@ -47,7 +47,7 @@ pub enum OpenError {
         /// What is damaged.
         reason: Corruption,
     },
-    /// A segment that is still needed is missing.
+    /// A segment or blob file that is still needed is missing.
     #[error(
         "segment {} is missing; hint: put it back, or run tiebeam storage repair, which sets the node's data aside \
          so that the node restores it from the other replicas",

@@ -1,10 +1,12 @@
-use std::collections::VecDeque;
+use std::collections::{BTreeMap, VecDeque};
+use std::ops::RangeBounds;
 use std::sync::{Mutex, MutexGuard};
 
 use bytes::Bytes;
-use tiebeam_wire::GroupId;
+use tiebeam_wire::{GroupId, Instant};
 
 use super::WriteError;
+use super::blob::BlobLocation;
 use super::entry::{Entry, Location};
 use super::state_slot::{Slots, StateSlot};
 use crate::format::RECORD_HEADER_BYTES;
@@ -50,6 +52,10 @@ pub(crate) struct GroupState {
     pub(crate) located_purged: u64,
     /// The locations of the entries above `located_purged` on the disk.
     pub(crate) located: VecDeque<Location>,
+    /// The blobs of those among them that have one, by index.
+    pub(crate) blobs: BTreeMap<u64, BlobLocation>,
+    /// When this process last wrote a blob of the group.
+    pub(crate) blob_written: Option<Instant>,
     /// The number of truncations and purges that are in the memory view but not in the disk view. While there are any,
     /// the views may have different entries with the same index.
     pub(crate) cuts_pending: u32,
@@ -60,6 +66,7 @@ pub(crate) struct GroupState {
 pub(crate) enum EntrySource {
     Memory(Bytes),
     Disk(Location),
+    DiskWithBlob(Location, BlobLocation),
 }
 
 impl GroupState {
@@ -145,7 +152,13 @@ impl GroupState {
         if index > recent_from {
             return EntrySource::Memory(self.recent[position(recent_from)].clone());
         }
-        EntrySource::Disk(self.located[position(self.located_purged)])
+        let location = self.located[position(self.located_purged)];
+        self.blobs.get(&index).map_or(EntrySource::Disk(location), |blob| EntrySource::DiskWithBlob(location, *blob))
+    }
+
+    /// Removes the blobs of the entries `indexes` from the disk view.
+    pub(crate) fn take_blobs(&mut self, indexes: impl RangeBounds<u64>) -> impl Iterator<Item = BlobLocation> {
+        self.blobs.extract_if(indexes, |_, _| true).map(|(_, blob)| blob)
     }
 
     /// Returns the lowest index from which all records together take at most `bytes_max`.

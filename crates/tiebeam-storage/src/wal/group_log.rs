@@ -2,6 +2,7 @@ use std::fmt;
 use std::ops::Range;
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
+use std::time::Duration;
 
 use bytes::Bytes;
 use tiebeam_wire::GroupId;
@@ -10,7 +11,7 @@ use super::group::{Group, GroupState};
 use super::open_log::OpenLog;
 use super::queue::{Change, Write};
 use super::read::read;
-use super::{Entry, ReadError, StateSlot, WRITE_BYTES_MAX, WriteError};
+use super::{BLOB_OWNER_BYTES, Blob, BlobPosition, Entry, ReadError, StateSlot, WRITE_BYTES_MAX, WriteError};
 use crate::format::RECORD_HEADER_BYTES;
 
 /// The log of one group within the node's [`super::Wal`]. Cheap to clone; all clones refer to the same log.
@@ -44,11 +45,34 @@ impl GroupLog {
         entries: Vec<Entry>,
         done: impl FnOnce(Result<(), WriteError>) + Send + 'static,
     ) -> Result<(), WriteError> {
+        self.append_with_blobs(entries, |_| None, done)
+    }
+
+    /// As [`GroupLog::append`], but writes the end of an entry to a blob file if `blob_of` says so. That is called for
+    /// each entry, in order. A batch needs one more sync for each such file. Readers get the whole entry.
+    ///
+    /// # Errors
+    /// Fails as [`GroupLog::append`] does.
+    ///
+    /// # Panics
+    /// If a blob is larger than its entry, or smaller than [`BLOB_OWNER_BYTES`].
+    pub fn append_with_blobs(
+        &self,
+        entries: Vec<Entry>,
+        mut blob_of: impl FnMut(&Entry) -> Option<Blob>,
+        done: impl FnOnce(Result<(), WriteError>) + Send + 'static,
+    ) -> Result<(), WriteError> {
+        let checked_blob = |entry: &Entry| {
+            let (blob, sizes) = (blob_of(entry)?, BLOB_OWNER_BYTES..=entry.payload.len());
+            assert!(sizes.contains(&blob.bytes), "blob has {} bytes, expected {sizes:?}", blob.bytes);
+            Some((entry.index, blob))
+        };
+        let blobs = entries.iter().filter_map(checked_blob).collect();
         let bytes = entries.iter().map(|entry| record_bytes(&entry.payload)).sum();
         self.write(bytes, done, |state| {
             let added = state.append(self.group.id, &entries)?;
             self.shared.cached_bytes.fetch_add(added, Ordering::Relaxed);
-            Ok(if entries.is_empty() { Change::Barrier } else { Change::Append(entries) })
+            Ok(if entries.is_empty() { Change::Barrier } else { Change::Append { entries, blobs } })
         })
     }
 
@@ -192,6 +216,22 @@ impl GroupLog {
         // Entries that were moved break the order of segments.
         let position = state.located.iter().rposition(|location| location.segment <= newest_old)?;
         Some(state.located_purged + position as u64 + 1).filter(|index| *index > state.purged)
+    }
+
+    /// Returns where the blob of entry `index` is, if it has one. The answer is about the entry that is durable.
+    #[must_use]
+    pub fn blob(&self, index: u64) -> Option<BlobPosition> {
+        let blob = self.group.lock().blobs.get(&index).copied()?;
+        Some(BlobPosition { path: self.shared.files.blob_path(blob.file), offset: blob.offset })
+    }
+
+    /// Returns the index of the last entry with a blob, unless the group got a blob within `pause`. A purge up to it
+    /// releases all of the group's blob files.
+    #[must_use]
+    pub fn last_blob_before(&self, pause: Duration) -> Option<u64> {
+        let state = self.group.lock();
+        let last = state.blobs.last_key_value().map(|(index, _)| *index).filter(|index| *index > state.purged)?;
+        state.blob_written.is_none_or(|written| tiebeam_world::now().since(written) >= pause).then_some(last)
     }
 
     /// Returns whether the log refuses writes, because it was closed or has failed.

@@ -3,6 +3,7 @@ use std::io;
 use std::path::PathBuf;
 use std::sync::{Arc, Mutex};
 
+use super::blob::blob_file_name;
 use crate::disk::{Disk, DiskFile};
 use crate::format::segment_name;
 
@@ -47,6 +48,15 @@ impl OpenFiles {
 
     pub(crate) fn path(&self, segment: u64) -> PathBuf {
         self.dir.join(segment_name(segment))
+    }
+
+    /// Opens a blob file. None stays open, since an open file keeps its space after it was removed.
+    pub(crate) fn open_blobs(&self, file: u64) -> io::Result<Arc<dyn DiskFile>> {
+        self.disk.open(&self.blob_path(file))
+    }
+
+    pub(crate) fn blob_path(&self, file: u64) -> PathBuf {
+        self.dir.join(blob_file_name(file))
     }
 
     fn lock(&self) -> std::sync::MutexGuard<'_, BTreeMap<u64, Arc<dyn DiskFile>>> {

@@ -7,7 +7,7 @@ use std::time::Duration;
 use bytes::Bytes;
 
 use super::group::Group;
-use super::{Config, Entry, QUEUE_BATCHES_MAX, StateSlot, WriteError};
+use super::{Blob, Config, Entry, QUEUE_BATCHES_MAX, StateSlot, WriteError};
 
 /// Called exactly once with the result of a write.
 pub(crate) type Callback = Box<dyn FnOnce(Result<(), WriteError>) + Send>;
@@ -18,7 +18,11 @@ pub(crate) type WakeWriter = Box<dyn Fn() + Send + Sync>;
 /// The change that a write makes.
 #[derive(Debug)]
 pub(crate) enum Change {
-    Append(Vec<Entry>),
+    Append {
+        entries: Vec<Entry>,
+        /// The blobs of some of the entries, by ascending index.
+        blobs: Vec<(u64, Blob)>,
+    },
     State(StateSlot, Bytes),
     Truncate {
         after: u64,

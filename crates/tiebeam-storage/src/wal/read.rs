@@ -6,6 +6,7 @@ use std::ops::Range;
 use bytes::Bytes;
 
 use super::ReadError;
+use super::blob::{BLOB_LOCATION_BYTES, BLOB_OWNER_BYTES, BlobLocation};
 use super::entry::{Entry, Location};
 use super::group::{EntrySource, Group};
 use super::open_log::OpenLog;
@@ -61,7 +62,7 @@ fn plan(group: &Group, range: &Range<u64>, bytes_max: usize) -> Result<Vec<Entry
         let found = state.find(index);
         bytes += match &found {
             EntrySource::Memory(payload) => payload.len(),
-            EntrySource::Disk(location) => location.length as usize,
+            EntrySource::Disk(location) | EntrySource::DiskWithBlob(location, _) => location.length as usize,
         };
         if bytes > bytes_max && !plan.is_empty() {
             break;
@@ -81,9 +82,35 @@ fn load(group: &Group, shared: &OpenLog, first: u64, plan: &[EntrySource]) -> Re
                 let run = run(*location, &plan[entries.len() + 1..]);
                 load_run(group, shared, index, &run, &mut entries)?;
             }
+            EntrySource::DiskWithBlob(location, blob) => {
+                entries.push(Entry { index, payload: load_with_blob(group, shared, index, *location, blob)? });
+            }
         }
     }
     Ok(entries)
+}
+
+fn load_with_blob(
+    group: &Group,
+    shared: &OpenLog,
+    index: u64,
+    location: Location,
+    blob: &BlobLocation,
+) -> Result<Bytes, ReadError> {
+    let inside_bytes = location.length as usize - blob.outside_bytes();
+    let record = Location { length: (BLOB_LOCATION_BYTES + inside_bytes) as u32, ..location };
+    let mut records = Vec::with_capacity(1);
+    load_run(group, shared, index, &[record], &mut records)?;
+    let mut payload = vec![0; location.length as usize];
+    let (inside, outside) = payload.split_at_mut(inside_bytes);
+    inside.copy_from_slice(&records[0].payload[BLOB_LOCATION_BYTES..]);
+    let read = shared.files.open_blobs(blob.file);
+    let path = shared.files.blob_path(blob.file);
+    match read.and_then(|file| file.read_at(outside, blob.offset + BLOB_OWNER_BYTES as u64)) {
+        Ok(()) if blob.matches(outside) => Ok(payload.into()),
+        Err(source) if source.kind() != io::ErrorKind::UnexpectedEof => Err(ReadError::Io { path, source }),
+        _ => Err(ReadError::Corrupt { group: group.id, index, path, offset: blob.offset }),
+    }
 }
 
 /// Returns `first` and the locations in `rest` that directly follow it in the same segment.
@@ -126,8 +153,8 @@ fn load_run(
         let from = usize::try_from(offset - start).expect("within the buffer");
         let record = buffer.slice(from..from + RECORD_HEADER_BYTES + location.length as usize);
         let head = verify(segment, offset, &record).ok_or_else(|| corrupt(index, offset))?;
-        if !matches!(head.kind, RecordKind::Entry | RecordKind::Moved) || (head.group, head.index) != (group.id, index)
-        {
+        let is_entry = matches!(head.kind, RecordKind::Entry | RecordKind::Moved | RecordKind::EntryWithBlob);
+        if !is_entry || (head.group, head.index) != (group.id, index) {
             return Err(corrupt(index, offset));
         }
         entries.push(Entry { index, payload: record.slice(RECORD_HEADER_BYTES..) });

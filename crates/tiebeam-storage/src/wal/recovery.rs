@@ -15,6 +15,7 @@ use std::path::{Path, PathBuf};
 use tiebeam_wire::GroupId;
 
 use super::OpenError;
+use super::blob::{blob_file_name, parse_blob_file_name};
 use super::group::GroupState;
 use super::segment::{Segment, start_segment};
 use crate::disk::{Disk, DiskFile};
@@ -68,14 +69,20 @@ pub(crate) struct RecoveredLog {
 pub(crate) fn recover(dir: &Path, disk: &dyn Disk) -> Result<RecoveredLog, OpenError> {
     let mut recovery =
         Recovery { dir, disk, replay: Replay::default(), recovered: Recovered::default(), last: None, last_batch: 0 };
-    let segments = recovery.list()?;
+    let (segments, blob_files) = (recovery.list(parse_segment_name)?, recovery.list(parse_blob_file_name)?);
     for (at, seq) in segments.iter().enumerate() {
         recovery.scan(*seq, at + 1 == segments.len())?;
     }
     recovery.check_segments(&segments)?;
     let groups = recovery.groups()?;
+    let unneeded = recovery.check_blob_files(&blob_files, &groups)?;
     recovery.clean(&segments)?;
-    recovery.finish(groups)
+    let log = recovery.finish(groups)?;
+    // Only now are the purges durable that have made these files unneeded.
+    for path in unneeded {
+        disk.remove(&path).map_err(|source| OpenError::Io { operation: "remove", path, source })?;
+    }
+    Ok(log)
 }
 
 struct Recovery<'a> {
@@ -90,9 +97,9 @@ struct Recovery<'a> {
 }
 
 impl Recovery<'_> {
-    fn list(&self) -> Result<Vec<u64>, OpenError> {
+    fn list(&self, parse: fn(&str) -> Option<u64>) -> Result<Vec<u64>, OpenError> {
         let names = self.disk.list(self.dir).map_err(|source| self.io("list", self.dir.to_owned(), source))?;
-        Ok(names.iter().filter_map(|name| parse_segment_name(name)).collect())
+        Ok(names.iter().filter_map(|name| parse(name)).collect())
     }
 
     fn scan(&mut self, seq: u64, is_last: bool) -> Result<(), OpenError> {
@@ -128,6 +135,21 @@ impl Recovery<'_> {
         match self.replay.segments.iter().find(|seq| files.binary_search(seq).is_err()) {
             Some(missing) => Err(OpenError::MissingSegment { path: self.path(*missing) }),
             None => Ok(()),
+        }
+    }
+
+    /// Checks that the files of all needed blobs exist, and returns the others. A blob is verified when it is read.
+    fn check_blob_files(
+        &self,
+        files: &[u64],
+        groups: &BTreeMap<GroupId, GroupState>,
+    ) -> Result<Vec<PathBuf>, OpenError> {
+        let needed: BTreeSet<u64> =
+            groups.values().flat_map(|group| group.blobs.values()).map(|blob| blob.file).collect();
+        let path = |file: &u64| self.dir.join(blob_file_name(*file));
+        match needed.iter().find(|file| files.binary_search(file).is_err()) {
+            Some(missing) => Err(OpenError::MissingSegment { path: path(missing) }),
+            None => Ok(files.iter().filter(|file| !needed.contains(file)).map(path).collect()),
         }
     }
 

@@ -1,3 +1,4 @@
+mod blobs;
 mod relocate;
 mod usage;
 
@@ -13,6 +14,7 @@ use std::time::Duration;
 use tiebeam_wire::GroupId;
 use tiebeam_world::error_chain;
 
+use super::blob::BlobLocation;
 use super::checkpoint::GroupCheckpoint;
 use super::entry::Location;
 use super::group::Group;
@@ -23,6 +25,7 @@ use super::segment::{Segment, StartStep, start_segment};
 use super::{OpenError, SEGMENT_BYTES_LIMIT, StateSlot, WriteError};
 use crate::disk::{Disk, is_shortage};
 use crate::format::{BatchBuilder, RecordKind};
+use blobs::BlobFiles;
 use usage::SegmentUsage;
 
 /// The length of the eviction queue. Beyond it, the oldest entries leave the cache early.
@@ -78,6 +81,9 @@ pub(crate) struct Writer {
     current: Segment,
     next_batch: u64,
     usage: SegmentUsage,
+    blob_files: BlobFiles,
+    /// The size of the blobs that this process has written for the current segment. They count as a part of it.
+    blob_bytes: u64,
     /// Whether the current batch started a new segment.
     has_rolled: bool,
     /// The content of a checkpoint at this moment.
@@ -92,8 +98,9 @@ impl Writer {
     pub(crate) fn new(shared: Arc<OpenLog>, disk: Arc<dyn Disk>, dir: PathBuf, recovered: RecoveredLog) -> Self {
         let mut usage = SegmentUsage::default();
         recovered.segments.iter().for_each(|seq| usage.add_segment(*seq));
-        let mut groups = BTreeMap::new();
+        let (mut groups, mut blob_files) = (BTreeMap::new(), BlobFiles::default());
         for (id, group) in recovered.groups {
+            group.blobs.values().for_each(|blob| blob_files.add(blob));
             for location in &group.located {
                 usage.add(location.segment, [location]);
             }
@@ -107,6 +114,8 @@ impl Writer {
             next_batch: recovered.next_batch,
             has_rolled: false,
             usage,
+            blob_files,
+            blob_bytes: 0,
             groups,
             eviction_queue: VecDeque::new(),
             buffer: Vec::new(),
@@ -135,7 +144,11 @@ impl Writer {
 
     /// Writes a batch, runs its callbacks, and cleans up segments and cache. Returns whether the log can continue.
     fn process_batch(&mut self, batch: Vec<Write>) -> bool {
-        let written = self.write(&batch).map(|locations| self.apply_batch(&batch, locations));
+        let written = self.write_blobs(&batch).and_then(|blobs| {
+            let locations = self.write(&batch, &blobs)?;
+            self.apply_batch(&batch, locations, blobs);
+            Ok(())
+        });
         let result = written.and_then(|()| self.replace_entries(&batch));
         let has_failed = self.stop_on_error(&result);
         complete_all(batch, &result);
@@ -145,7 +158,7 @@ impl Writer {
         self.evict();
         // Relocate entries after the callbacks, so that no caller waits for it.
         let relocated = if std::mem::take(&mut self.has_rolled) { self.relocate() } else { Ok(()) };
-        let dropped = relocated.and_then(|()| self.drop_segments());
+        let dropped = relocated.and_then(|()| self.drop_segments()).and_then(|()| self.drop_blob_files());
         !self.stop_on_error(&dropped)
     }
 
@@ -158,15 +171,17 @@ impl Writer {
         true
     }
 
-    /// Writes and syncs one batch. Returns the locations of its entries, in order.
-    fn write(&mut self, batch: &[Write]) -> Result<Vec<Location>, WriteError> {
+    /// Writes and syncs the records of one batch. Returns the locations of its entries, in order.
+    fn write(&mut self, batch: &[Write], blobs: &[BlobLocation]) -> Result<Vec<Location>, WriteError> {
         let bytes = batch.iter().map(|write| write.bytes).sum();
         let mut locations = Vec::new();
         self.write_records(bytes, |records| {
+            let mut blobs = blobs.iter();
             for write in batch {
-                push(records, write, &mut locations);
+                push(records, write, &mut blobs, &mut locations);
             }
         })?;
+        self.blob_bytes += blobs.iter().map(|blob| u64::from(blob.length)).sum::<u64>();
         for location in &mut locations {
             location.segment = self.current.seq;
         }
@@ -176,8 +191,8 @@ impl Writer {
     /// Writes and syncs the records that `fill` adds. Starts a new segment first if the current one has no room for
     /// `bytes`. The log's own short records pass 0 and never start a segment.
     fn write_records(&mut self, bytes: u64, fill: impl FnOnce(&mut BatchBuilder)) -> Result<(), WriteError> {
-        let is_full =
-            self.current.len + bytes > self.shared.config.segment_bytes_max && !self.current.has_only_checkpoint();
+        let is_full = self.current.len + self.blob_bytes + bytes > self.shared.config.segment_bytes_max
+            && !self.current.has_only_checkpoint();
         if is_full && bytes > 0 {
             self.roll()?;
         }
@@ -250,7 +265,7 @@ impl Writer {
             })?;
         let Some(begun) = begun else { return Ok(()) };
         self.shared.files.close(self.current.seq);
-        self.current = begun;
+        (self.current, self.blob_bytes) = (begun, 0);
         self.shared.current_segment.store(seq, Ordering::Relaxed);
         self.shared.files.insert(seq, Arc::clone(&self.current.file));
         self.next_batch += 1;
@@ -267,8 +282,8 @@ impl Writer {
     }
 
     /// Updates the disk view of all groups with a written batch.
-    fn apply_batch(&mut self, batch: &[Write], locations: Vec<Location>) {
-        let mut locations = locations.into_iter();
+    fn apply_batch(&mut self, batch: &[Write], locations: Vec<Location>, blobs: Vec<BlobLocation>) {
+        let (mut locations, mut blob_locations) = (locations.into_iter(), blobs.into_iter());
         for write in batch {
             let id = write.group.id;
             if matches!(write.change, Change::Barrier | Change::Replace(_)) {
@@ -279,7 +294,12 @@ impl Writer {
             let last = state.located_last();
             match &write.change {
                 Change::Barrier | Change::Replace(_) => {}
-                Change::Append(entries) => {
+                Change::Append { entries, blobs } => {
+                    for ((index, _), blob) in blobs.iter().zip(blob_locations.by_ref()) {
+                        self.blob_files.add(&blob);
+                        state.blobs.insert(*index, blob);
+                        state.blob_written = Some(tiebeam_world::now());
+                    }
                     let before = state.located.len();
                     state.located.extend(locations.by_ref().take(entries.len()));
                     self.usage.add(self.current.seq, state.located.range(before..));
@@ -291,6 +311,7 @@ impl Writer {
                     let keep =
                         usize::try_from(after - state.located_purged).expect("a position in a deque fits in usize");
                     self.usage.release(state.located.drain(keep..));
+                    self.blob_files.release(state.take_blobs(after + 1..));
                     checkpoint.last = *after;
                     state.cuts_pending -= 1;
                     self.eviction_queue.push_back((Arc::clone(&write.group), u64::MAX));
@@ -299,6 +320,7 @@ impl Writer {
                     let gone = usize::try_from(*upto.min(&last) - state.located_purged)
                         .expect("a position in a deque fits in usize");
                     self.usage.release(state.located.drain(..gone));
+                    self.blob_files.release(state.take_blobs(..=*upto));
                     state.located_purged = *upto;
                     checkpoint.purged = *upto;
                     checkpoint.last = last.max(*upto);
@@ -308,6 +330,7 @@ impl Writer {
                 }
                 Change::Remove => {
                     self.usage.release(state.located.drain(..));
+                    self.blob_files.release(state.take_blobs(..));
                     state.located_purged = 0;
                     state.cuts_pending -= 1;
                     drop(state);
@@ -350,14 +373,25 @@ impl Writer {
     }
 }
 
-fn push(records: &mut BatchBuilder, write: &Write, locations: &mut Vec<Location>) {
+fn push<'a>(
+    records: &mut BatchBuilder,
+    write: &Write,
+    blob_locations: &mut impl Iterator<Item = &'a BlobLocation>,
+    locations: &mut Vec<Location>,
+) {
     let group = write.group.id;
     match &write.change {
         // Replacements are written after this batch, because only then is it known which entries exist.
         Change::Barrier | Change::Replace(_) => {}
-        Change::Append(entries) => {
+        Change::Append { entries, blobs } => {
+            let mut blobs = blobs.iter().zip(blob_locations).peekable();
             for entry in entries {
-                let offset = records.push(RecordKind::Entry, group, entry.index, &entry.payload);
+                let offset = match blobs.next_if(|((index, _), _)| *index == entry.index) {
+                    Some((_, blob)) => {
+                        records.push(RecordKind::EntryWithBlob, group, entry.index, &blob.encode_with(&entry.payload))
+                    }
+                    None => records.push(RecordKind::Entry, group, entry.index, &entry.payload),
+                };
                 locations.push(Location {
                     segment: 0,
                     offset: u32::try_from(offset).expect("a segment and a write are at most 1 GiB each"),

@@ -1,5 +1,6 @@
 //! Tests the guarantees of the log and the snapshots on disks with injected faults.
 
+mod blobs;
 mod damage;
 mod failure;
 mod model;

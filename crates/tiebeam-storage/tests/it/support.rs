@@ -3,7 +3,7 @@ use std::sync::{Arc, mpsc};
 
 use bytes::Bytes;
 use tiebeam_storage::fault::MemDisk;
-use tiebeam_storage::{Config, Entry, GroupLog, OpenError, Recovered, StateSlot, Wal, WriteError};
+use tiebeam_storage::{Blob, Config, Entry, GroupLog, OpenError, Recovered, StateSlot, Wal, WriteError};
 use tiebeam_wire::GroupId;
 
 pub(crate) const GROUP: GroupId = GroupId(7);
@@ -133,7 +133,12 @@ impl Op {
                 let first = last(group) + 1;
                 let text = |index| Bytes::from(format!("{id}/{index}/v{version}{}", ".".repeat(*bytes)));
                 group.entries.extend((first..first + count).map(text));
-                log.append((first..first + count).map(|index| entry(index, text(index))).collect(), done)
+                let blob_of = |entry: &Entry| {
+                    let blob = Blob { bytes: *bytes, begins_file: entry.index.is_multiple_of(5) };
+                    (*bytes > 100 && !entry.index.is_multiple_of(3)).then_some(blob)
+                };
+                let entries = (first..first + count).map(|index| entry(index, text(index))).collect();
+                log.append_with_blobs(entries, blob_of, done)
             }
             Self::Truncate { back, .. } => {
                 let after = last(&known).saturating_sub(*back);

@@ -5,6 +5,7 @@ use tiebeam_wire::GroupId;
 
 use crate::format::{RecordHeader, RecordKind};
 use crate::wal::Corruption;
+use crate::wal::blob::BlobLocation;
 use crate::wal::checkpoint::{GroupCheckpoint, decode_segments};
 use crate::wal::entry::Location;
 use crate::wal::group::GroupState;
@@ -24,6 +25,7 @@ pub(super) struct Replay {
 struct ReplayedGroup {
     bounds: GroupCheckpoint,
     locations: BTreeMap<u64, Location>,
+    blobs: BTreeMap<u64, BlobLocation>,
 }
 
 /// A verified record.
@@ -98,11 +100,19 @@ impl Replay {
                 let location = Location { segment: seq, offset, length: head.length };
                 self.groups.entry(head.group).or_default().append(head.group, head.index, location)?;
             }
+            RecordKind::EntryWithBlob => {
+                let (blob, start) = BlobLocation::decode(&payload).ok_or(Corruption::Shape)?;
+                let length = u32::try_from(start.len() + blob.outside_bytes()).map_err(|_| Corruption::Shape)?;
+                let group = self.groups.entry(head.group).or_default();
+                group.append(head.group, head.index, Location { segment: seq, offset, length })?;
+                group.blobs.insert(head.index, blob);
+            }
             RecordKind::Moved => {
                 let group = self.groups.get_mut(&head.group).ok_or(Corruption::Shape)?;
                 let is_in_bounds = group.bounds.purged < head.index && head.index <= group.bounds.last;
                 is_in_bounds.then_some(()).ok_or(Corruption::Shape)?;
                 group.locations.insert(head.index, Location { segment: seq, offset, length: head.length });
+                group.blobs.remove(&head.index);
             }
             RecordKind::State => {
                 let slot = StateSlot::from_number(head.index).ok_or(Corruption::Shape)?;
@@ -154,6 +164,7 @@ impl ReplayedGroup {
         self.bounds.last = after;
         if let Some(first_gone) = after.checked_add(1) {
             self.locations.split_off(&first_gone);
+            self.blobs.split_off(&first_gone);
         }
     }
 
@@ -162,6 +173,7 @@ impl ReplayedGroup {
         self.bounds.last = self.bounds.last.max(upto);
         self.locations =
             upto.checked_add(1).map(|first_kept| self.locations.split_off(&first_kept)).unwrap_or_default();
+        self.blobs.retain(|index, _| *index > upto);
     }
 
     /// Adopts the bounds and values of a checkpoint.
@@ -181,6 +193,8 @@ impl ReplayedGroup {
         if self.locations.len() as u64 != last - purged {
             return Err(Corruption::Entry { group, index: purged + 1 + self.locations.len() as u64 });
         }
-        Ok(GroupState::recovered(purged, last, slots, self.locations.values().copied().collect()))
+        let mut state = GroupState::recovered(purged, last, slots, self.locations.values().copied().collect());
+        state.blobs.clone_from(&self.blobs);
+        Ok(state)
     }
 }

@@ -38,7 +38,10 @@ impl Writer {
         });
         for seq in chosen.collect::<Vec<_>>() {
             let moving = self.located_in(seq);
-            self.relocate_entries(seq, &moving)?;
+            // Blobs are to be written once, and their owner purges them soon.
+            if !moving.iter().any(has_blob) {
+                self.relocate_entries(seq, &moving)?;
+            }
         }
         Ok(())
     }
@@ -122,11 +125,17 @@ impl Writer {
             let mut state = group.lock();
             let at = position(entry, state.located_purged);
             state.located[at] = moved;
+            self.blob_files.release(state.blobs.remove(&entry.index));
             self.usage.add(segment, [&moved]);
         }
         self.usage.release(batch.iter().map(|moved| moved.before));
         Ok(())
     }
+}
+
+fn has_blob((group, located): &Moving) -> bool {
+    let state = group.lock();
+    located.iter().any(|(index, _)| state.blobs.contains_key(index))
 }
 
 /// Returns the position of `entry` among the locations of a group, which begin after the index `purged`.
