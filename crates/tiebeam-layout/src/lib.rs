@@ -24,6 +24,7 @@
 //!
 //! This crate opens no replicas. `tiebeam-node` does, since it knows what each group contains.
 
+mod departures;
 mod deprecated;
 mod layout;
 mod manager;

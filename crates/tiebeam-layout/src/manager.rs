@@ -10,12 +10,15 @@ use tiebeam_log::{Client, Group, Groups, Holders, Route};
 use tiebeam_wire::{GroupId, Instant, NodeId, Role};
 use tokio::sync::watch;
 
+use crate::departures::Departures;
 use crate::{InvalidChange, Layout};
 
 /// The key under which the layout is stored.
 const LAYOUT_KEY: &str = "layout";
 /// How often a node reads the layout, and how often a replica of `meta` compares the groups with it.
 const POLL_INTERVAL: Duration = Duration::from_secs(1);
+/// While nothing changes, a node compares so many replicas with the layout for each [`POLL_INTERVAL`].
+const REPLICAS_PER_POLL: usize = 1_000;
 /// The shortest pause between two reads.
 const POLL_PAUSE_MIN: Duration = Duration::from_millis(50);
 /// How often a change is tried when others change the layout at the same time.
@@ -238,10 +241,21 @@ impl LayoutManager {
         replace_after: Option<Duration>,
     ) -> BoxFuture<'static, ()> {
         Box::pin(async move {
-            let mut down_since = BTreeMap::new();
+            let (mut down_since, mut departures) = (BTreeMap::new(), Departures::default());
+            // The layout's revision, the number of replicas and the time when all were last found in place.
+            let mut in_place: Option<(Revision, usize, Instant)> = None;
             loop {
-                let current = self.layout();
-                let misplaced = groups.set_holders(|group, founders| Some(target_holders(&current, group, founders)));
+                let CurrentLayout { layout: current, revision, .. } = self.current.borrow().clone();
+                if revision > Revision(0) {
+                    departures.observe(&current.leaving, &self.cores_up(), tiebeam_world::now());
+                }
+                let (count, now) = (groups.count(), tiebeam_world::now());
+                let pause = POLL_INTERVAL * (count / REPLICAS_PER_POLL) as u32;
+                let mut misplaced = Vec::new();
+                if in_place.is_none_or(|last| (last.0, last.1) != (revision, count) || now.since(last.2) >= pause) {
+                    misplaced = groups.set_holders(|group, founders| Some(target_holders(&current, group, founders)));
+                    in_place = misplaced.is_empty().then_some((revision, count, now));
+                }
                 let has_changed = match misplaced.is_empty() {
                     true => false,
                     false => self.move_replicas(&groups, misplaced).await,
@@ -253,7 +267,7 @@ impl LayoutManager {
                     down_since.clear();
                     continue;
                 }
-                if let Err(error) = self.take_next_step(&groups).await {
+                if let Err(error) = self.take_next_step(&groups, &departures).await {
                     tracing::debug!(%error, "next step of the layout can't be taken yet");
                 }
                 if let Some(replace_after) = replace_after {
@@ -321,7 +335,7 @@ impl LayoutManager {
 
     /// Carries out the next step if the one before is complete: the members of `meta` have changed, and a majority
     /// knows the voters.
-    async fn take_next_step(&self, groups: &Groups) -> Result<(), ChangeError> {
+    async fn take_next_step(&self, groups: &Groups, departures: &Departures) -> Result<(), ChangeError> {
         let Some(pair) = self.kv.get(LAYOUT_KEY).await? else {
             return self.store(&self.layout(), Revision(0)).await.map(drop);
         };
@@ -339,7 +353,7 @@ impl LayoutManager {
             // A node that is up records by itself that it has left.
             None => {
                 let up = self.cores_up();
-                layout.with_departed(|node| !up.contains(node))
+                layout.with_departed(|node| !up.contains(node) && !departures.may_return(*node))
             }
         };
         if let Some(next) = next {

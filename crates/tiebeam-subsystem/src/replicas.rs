@@ -106,7 +106,8 @@ impl Replicas {
     }
 
     /// Returns how this node opens `group`; `None` if `layout` doesn't assign it to this node. A node that isn't among
-    /// its founders joins it later.
+    /// its founders joins it later. A node that is leaving opens the replicas on its disk, since they may not have moved
+    /// yet.
     #[must_use]
     pub fn assigned(
         &self,
@@ -118,7 +119,9 @@ impl Replicas {
         let me = self.inner.node;
         let is_founder = layout.founders_of(group, founders).contains(&me);
         let founding = if is_founder { config.founding } else { Founding::Never };
-        layout.replica_nodes(group, founders).contains(&me).then_some(GroupConfig { founding, ..config })
+        let (holders, leaving) = layout.locate(group, founders);
+        let is_moving = leaving.contains(&me) && self.inner.found.binary_search(&group).is_ok();
+        (holders.contains(&me) || is_moving).then_some(GroupConfig { founding, ..config })
     }
 
     /// Returns this node's replica of `id`, and opens it as [`Groups::open`] does unless it is open. `name` stands for

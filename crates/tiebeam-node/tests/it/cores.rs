@@ -1,9 +1,9 @@
 //! Replaces core nodes while the cluster runs, and checks that their data moves.
 
-use std::collections::BTreeMap;
-use std::sync::Arc;
+use std::path::Path;
 use std::time::Duration;
 
+use tiebeam_layout::Layout;
 use tiebeam_node::local::{self, Ports};
 use tiebeam_node::topics::Offset;
 use tiebeam_node::topics::batch::Record;
@@ -35,39 +35,80 @@ async fn read(handle: &Handle, count: usize) -> Vec<String> {
     found
 }
 
+fn founder_and_spare(dir: &Path) -> [Config; 2] {
+    let load = |laid_out: local::LocalNode| {
+        let mut config = Config::load(&laid_out.config, []).unwrap();
+        config.cluster.cores.retain(|id, _| id == "1");
+        config.node.drain_ms = 0;
+        config
+    };
+    let laid_out = local::lay_out(dir, 2, 0, Ports::Free, |_| String::new()).unwrap();
+    laid_out.into_iter().map(load).collect::<Vec<_>>().try_into().unwrap()
+}
+
+async fn start_all([founder, spare]: &[Config; 2]) -> [Node; 2] {
+    [Node::start(founder.clone(), Vec::new()).await.unwrap(), Node::start(spare.clone(), Vec::new()).await.unwrap()]
+}
+
+async fn replace(founder: &Node) {
+    let mut up = founder.handle().cluster().subscribe();
+    while founder.handle().cluster().members().iter().filter(|member| member.live).count() < 2 {
+        up.next().await;
+    }
+    founder.handle().layout().replace(NodeId(1), NodeId(2)).await.unwrap();
+}
+
+async fn wait_for_layout(node: &Node, is_wanted: impl Fn(&Layout) -> bool) {
+    let mut layout = node.handle().layout().layout();
+    while !is_wanted(&layout) {
+        layout = node.handle().layout().changed_from(Some(&layout)).await;
+    }
+}
+
 /// Replaces the only founding node. Fails if any data remains only there, or if the node leaves before the other one
 /// has all data.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn all_data_moves_to_the_replacement_before_the_old_node_leaves() {
     let dir = tempfile::tempdir().unwrap();
-    let mut nodes = Vec::new();
-    for laid_out in local::lay_out(dir.path(), 2, 0, Ports::Free, |_| String::new()).unwrap() {
-        let mut config = Config::load(&laid_out.config, []).unwrap();
-        // The other node is a spare.
-        let founders: BTreeMap<_, _> = config.cluster.cores.into_iter().filter(|(id, _)| id == "1").collect();
-        config.cluster.cores = founders;
-        config.node.drain_ms = 0;
-        nodes.push(Node::start(config, Vec::new()).await.unwrap());
-    }
-    let [old, new]: [Node; 2] = nodes.try_into().unwrap_or_else(|_| unreachable!("two were laid out"));
+    let [old, new] = start_all(&founder_and_spare(dir.path())).await;
     old.handle().catalog().create(TOPIC, 1, 1).await.unwrap();
     produce(old.handle(), 0..500).await;
     assert_eq!(old.handle().workflows().start("kept", "of nobody", "").await.unwrap(), Started::Now);
 
-    let mut up = old.handle().cluster().subscribe();
-    while old.handle().cluster().members().iter().filter(|member| member.live).count() < 2 {
-        up.next().await;
-    }
-    old.handle().layout().replace(NodeId(1), NodeId(2)).await.unwrap();
-    let mut layout = new.handle().layout().layout();
-    while !layout.removed.contains(&NodeId(1)) {
-        layout = new.handle().layout().changed_from(Some(&Arc::unwrap_or_clone(layout))).await;
-    }
+    replace(&old).await;
+    wait_for_layout(&new, |layout| layout.removed.contains(&NodeId(1))).await;
     old.stop().await;
 
     produce(new.handle(), 500..600).await;
     let expected: Vec<String> = (0..600).map(|value: u32| value.to_string()).collect();
     assert_eq!(read(new.handle(), 600).await, expected);
     assert!(new.handle().workflows().status("kept").await.unwrap().is_some());
+    new.stop().await;
+}
+
+/// Fails if the cluster removes a node that is away for a moment, or if that node forgets the replica that it still has.
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn node_that_restarts_while_it_leaves_still_moves_its_data() {
+    let dir = tempfile::tempdir().unwrap();
+    let mut configs = founder_and_spare(dir.path());
+    configs[1].topics.copy_bytes_per_second = 1024 * 1024;
+    let [old, new] = start_all(&configs).await;
+    old.handle().catalog().create(TOPIC, 1, 1).await.unwrap();
+    for _ in 0..100 {
+        old.handle().topics().publish(TOPIC, Record::new(vec![b'x'; 900_000])).await.unwrap();
+    }
+    replace(&old).await;
+    wait_for_layout(&new, |layout| !layout.voters.contains(&NodeId(1))).await;
+    tiebeam_world::sleep(Duration::from_secs(3)).await;
+    old.stop().await;
+    tiebeam_world::sleep(Duration::from_secs(3)).await;
+    assert!(new.handle().layout().layout().leaving.contains(&NodeId(1)), "the records can't have moved yet");
+    new.stop().await;
+
+    configs[1].topics = configs[0].topics.clone();
+    let [new, old] = start_all(&[configs[1].clone(), configs[0].clone()]).await;
+    wait_for_layout(&new, |layout| layout.removed.contains(&NodeId(1))).await;
+    old.stop().await;
+    assert_eq!(tiebeam_world::timeout(Duration::from_secs(60), read(new.handle(), 100)).await.unwrap().len(), 100);
     new.stop().await;
 }
