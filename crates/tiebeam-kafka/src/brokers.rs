@@ -59,6 +59,11 @@ pub(crate) struct Brokers {
 }
 
 impl Brokers {
+    /// Returns the nodes that are up, whether they are brokers or not.
+    pub(crate) fn live_nodes(&self) -> Vec<NodeId> {
+        self.cluster.members().into_iter().filter(|member| member.live).map(|member| member.node).collect()
+    }
+
     pub(crate) fn new(cluster: Cluster, me: Advertised) -> Self {
         let registration = Self::register(&cluster, &me).inspect_err(|error| {
             tracing::warn!(%error, "broker can't be registered, so other nodes don't advertise it to Kafka's clients");

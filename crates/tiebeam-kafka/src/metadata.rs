@@ -128,19 +128,20 @@ impl Broker {
     }
 
     fn describe(&self, topic: &TopicMeta, brokers: &BTreeMap<NodeId, Advertised>) -> MetadataResponseTopic {
+        let live = self.brokers.live_nodes();
         let partitions = (0..).zip(&topic.partitions).map(|(index, partition)| {
             let (replicas, leader) = self.topics.replicas(partition);
             // Any broker serves any partition, but the leader needs no forwarding.
             let leader = leader.filter(|leader| brokers.contains_key(leader));
             let leader =
                 leader.unwrap_or_else(|| preferred(brokers, &partition.group.0.to_be_bytes(), self.brokers.me()));
-            let replicas: Vec<BrokerId> = replicas.into_iter().map(|node| BrokerId(broker_id(node))).collect();
+            let ids = |node: &NodeId| BrokerId(broker_id(*node));
             MetadataResponsePartition::default()
                 .with_partition_index(index)
                 .with_leader_id(BrokerId(broker_id(leader)))
                 .with_leader_epoch(-1)
-                .with_isr_nodes(replicas.clone())
-                .with_replica_nodes(replicas)
+                .with_isr_nodes(replicas.iter().filter(|node| live.contains(node)).map(ids).collect())
+                .with_replica_nodes(replicas.iter().map(ids).collect())
         });
         MetadataResponseTopic::default()
             .with_name(Some(TopicName(StrBytes::from_string(topic.name.clone()))))

@@ -3,8 +3,8 @@
 //! Both decisions consider the number and the size of entries, so that the log stays in proportion to the state: a
 //! single key that is written repeatedly must not fill the disk.
 
-use std::sync::Mutex;
 use std::sync::atomic::{AtomicU64, Ordering};
+use std::sync::{Arc, Mutex};
 
 use bytes::Bytes;
 use tiebeam_world::lock;
@@ -28,6 +28,8 @@ pub(crate) struct SnapshotProgress {
     newest: watch::Sender<NewestSnapshot>,
     /// States that become snapshots later.
     candidates: Mutex<SnapshotCandidates>,
+    /// Each builder of a snapshot has a clone.
+    builders: Arc<()>,
 }
 
 /// The newest snapshot on the disk.
@@ -74,6 +76,15 @@ impl NewestSnapshot {
 }
 
 impl SnapshotProgress {
+    /// Counts a snapshot as being built until the result is dropped.
+    pub(crate) fn begin_building(&self) -> Arc<()> {
+        Arc::clone(&self.builders)
+    }
+
+    pub(crate) fn is_building(&self) -> bool {
+        Arc::strong_count(&self.builders) > 1
+    }
+
     /// Counts an applied command of `bytes`.
     pub(crate) fn count_applied(&self, bytes: usize) {
         self.applied_bytes.fetch_add(bytes as u64, Ordering::Relaxed);

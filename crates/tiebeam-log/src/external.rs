@@ -7,6 +7,7 @@ use std::sync::Arc;
 use bytes::Bytes;
 use futures::future::BoxFuture;
 use openraft::EntryPayload;
+use tiebeam_storage::{Blob, BlobPosition};
 use tiebeam_wire::NodeId;
 
 use crate::store::Store;
@@ -23,6 +24,13 @@ pub trait ExternalData: Send + Sync + 'static {
     /// Copies the missing data of `snapshot` from the replica on `leader`, and makes it durable. The future may be
     /// dropped at any time; the next call, perhaps with a newer snapshot, must continue from there.
     fn fetch(self: Arc<Self>, snapshot: Bytes, leader: NodeId) -> BoxFuture<'static, io::Result<()>>;
+
+    /// Returns the end of `command` that the log is to keep in a file which [`ExternalData::persist`] can take over, if
+    /// any. It is called for each command that this replica appends, in order, before the command is committed.
+    fn blob_of(&self, command: &Bytes) -> Option<Blob> {
+        let _ = command;
+        None
+    }
 }
 
 /// Reads commands from a replica's log. Cheap to clone.
@@ -42,5 +50,11 @@ impl LogReader {
             EntryPayload::Blank | EntryPayload::Membership(_) => None,
         });
         Ok(commands.collect())
+    }
+
+    /// Returns where the blob of the command at Raft index `index` is, if it has one.
+    #[must_use]
+    pub fn blob(&self, index: u64) -> Option<BlobPosition> {
+        self.0.blob(index)
     }
 }

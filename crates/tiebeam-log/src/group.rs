@@ -210,10 +210,16 @@ impl<S: StateMachine> Group<S> {
     }
 
     /// Returns whether this replica has entries outside the four newest segments of the node's log. Each start of the
-    /// node reads such segments.
+    /// node reads such segments. Blobs count too, 20 seconds after the last one.
     #[must_use]
     pub fn keeps_old_segments(&self) -> bool {
         self.replica.keeps_old_segments()
+    }
+
+    /// Returns whether this replica has caught up with its group since it was opened, or has found no leader for a while.
+    #[must_use]
+    pub fn has_caught_up(&self) -> bool {
+        self.replica.has_caught_up.load(std::sync::atomic::Ordering::Acquire)
     }
 
     /// Returns the cluster's version as far as it is known here; the real one may be higher. A command that came with a

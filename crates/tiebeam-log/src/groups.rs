@@ -224,8 +224,11 @@ impl Groups {
     }
 
     /// Returns whether any group still has a member on this node, according to the groups' leaders. If none has, the
-    /// node can be removed.
+    /// node can be removed. A group on the disk that isn't open counts as needed.
     pub fn is_needed(&self) -> BoxFuture<'_, bool> {
+        if self.stored().iter().any(|group| !read_lock(&self.inner.open).contains_key(group)) {
+            return std::future::ready(true).boxed();
+        }
         let ask = |replica: Arc<Replica>| async move { replica.is_needed().await }.boxed();
         let questions: Vec<_> = self.inner.replicas().into_iter().map(ask).collect();
         // Each question wakes a group, so the first yes ends them.
@@ -275,6 +278,24 @@ impl Groups {
         let help =
             "Replicas on this node. Quiesced ones have no timers; hibernating ones have also freed their memory.";
         scrape.gauges("tiebeam_log_replicas", help, ["state"], states.map(|(state, count)| ([state], count as u64)));
+    }
+
+    /// Declares that the node has opened the replicas that it had at its start. [`Groups::unfinished_start`] ignores
+    /// later ones.
+    pub fn finish_opening(&self) {
+        self.inner.recovery.finish_opening();
+    }
+
+    /// Returns why the other nodes can't rely on this one yet, if so: replicas are being opened, or are catching up.
+    #[must_use]
+    pub fn unfinished_start(&self) -> Option<String> {
+        self.inner.recovery.unfinished_start().filter(|_| self.count() > 0)
+    }
+
+    /// Returns the number of open replicas.
+    #[must_use]
+    pub fn count(&self) -> usize {
+        read_lock(&self.inner.open).len()
     }
 
     /// Returns the status of the node's replicas, in the order of their groups.

@@ -45,6 +45,8 @@ pub(crate) enum Kind {
     /// Asks for the sender's latest start that the receiver knows. May announce a new start, which the receiver then
     /// records.
     Start = 17,
+    /// Asks how many entries the replica has applied. From cluster version 3 on.
+    Applied = 18,
 }
 
 impl Kind {
@@ -67,6 +69,7 @@ impl Kind {
             Self::Wake,
             Self::IsAvailable,
             Self::Start,
+            Self::Applied,
         ];
         all.into_iter().find(|kind| *kind as u8 == byte)
     }

@@ -22,12 +22,11 @@ use openraft::raft::{
 use serde::Serialize;
 use serde::de::DeserializeOwned;
 use tiebeam_wire::{GroupId, NodeId, codec};
-use tiebeam_world::error_chain;
+use tiebeam_world::{blocking_io, error_chain};
 
 use crate::heartbeats::PendingReads;
 use crate::message::{Kind, SnapshotChunk, WIRE_VERSION, envelope};
 use crate::snapshot::{Meta, Snapshot, SnapshotData};
-use crate::state_machine_adapter::run_blocking;
 use crate::store::from_disk;
 use crate::transport::{Channel, Transport, TransportError};
 use crate::type_config::{LogId, Member, RaftTypes, Vote};
@@ -160,7 +159,7 @@ impl ReplicaClient {
         let SnapshotData::Stored(stored) = snapshot.snapshot else {
             return Err(unreadable_snapshot_error(&io::Error::other("snapshot to send is not saved")));
         };
-        let reader = run_blocking(move || {
+        let reader = blocking_io(move || {
             stored.read().map_err(io::Error::other)?.ok_or_else(|| io::Error::other("there is no snapshot to send"))
         });
         let mut reader = reader.await.map_err(|error| unreadable_snapshot_error(&error))?;
@@ -168,7 +167,7 @@ impl ReplicaClient {
         let meta: Meta = from_disk(reader.meta()).map_err(|error| unreadable_snapshot_error(&error))?;
         let (bytes_total, mut offset) = (reader.len(), 0);
         loop {
-            let read = run_blocking(move || {
+            let read = blocking_io(move || {
                 let mut part = vec![0; SNAPSHOT_CHUNK_BYTES];
                 let bytes = reader.read(&mut part).map_err(io::Error::other)?;
                 part.truncate(bytes);

@@ -24,10 +24,10 @@ use serde::{Deserialize, Serialize};
 use tiebeam_storage::disk::Disk;
 use tiebeam_wire::checksum::crc32c;
 use tiebeam_wire::{GroupId, Incarnation, NodeId, codec};
+use tiebeam_world::blocking_io;
 use tokio::sync::{Mutex, watch};
 
 use crate::message::{Kind, WIRE_VERSION, envelope};
-use crate::state_machine_adapter::run_blocking;
 use crate::transport::{Channel, Transport, TransportError};
 
 /// The name of the file in the node's data directory.
@@ -212,7 +212,7 @@ impl Starts {
         change(&mut changed);
         if changed != *record {
             let (dir, disk, bytes) = (self.dir.clone(), Arc::clone(&self.disk), encode(&changed));
-            run_blocking(move || replace(&dir, &bytes, &*disk)).await?;
+            blocking_io(move || replace(&dir, &bytes, &*disk)).await?;
             *record = changed;
         }
         Ok(())

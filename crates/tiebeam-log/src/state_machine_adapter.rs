@@ -13,7 +13,7 @@ use openraft::entry::RaftPayload;
 use openraft::storage::{EntryResponder, RaftStateMachine};
 use openraft::{EntryPayload, OptionalSend, RaftSnapshotBuilder};
 use tiebeam_storage::{GroupLog, SnapshotStore};
-use tiebeam_world::{error_chain, read_lock, write_lock};
+use tiebeam_world::{blocking_io, error_chain, read_lock, write_lock};
 use tokio::sync::watch;
 
 use crate::checkpoints::{Checkpoints, wait_until_flushed};
@@ -134,7 +134,7 @@ impl StateMachineAdapter {
         log: GroupLog,
         config: GroupConfig,
     ) -> io::Result<Self> {
-        run_blocking(move || {
+        blocking_io(move || {
             let group = log.id();
             let latest = snapshots.latest(group).map_err(io::Error::other)?;
             let checkpoints = match shared.read().needed_log() {
@@ -243,7 +243,19 @@ impl RaftStateMachine<RaftTypes> for StateMachineAdapter {
         let external = self.shared.read().external().map(|data| (data, LogReader(Store::new(self.log.clone(), 1))));
         let outdated = self.checkpoints.take_if(|_| needed == NeededLog::Nothing && progress.has_checkpoint());
         let frozen = Mutex::new(Some(frozen));
-        SnapshotBuilder { stored, checkpoint, outdated, external, progress, meta, applied_bytes, needed, frozen }
+        let _building = progress.begin_building();
+        SnapshotBuilder {
+            stored,
+            checkpoint,
+            outdated,
+            external,
+            progress,
+            meta,
+            applied_bytes,
+            needed,
+            frozen,
+            _building,
+        }
     }
 
     async fn install_snapshot(&mut self, meta: &SnapshotMeta, data: SnapshotData) -> io::Result<()> {
@@ -254,7 +266,7 @@ impl RaftStateMachine<RaftTypes> for StateMachineAdapter {
         let shared = Arc::clone(&self.shared);
         shared.is_installing.store(true, Ordering::Release);
         // Restore the state first, because an unreadable snapshot must not become the newest one on the disk.
-        let mut draft = run_blocking(move || {
+        let mut draft = blocking_io(move || {
             shared.restore(&draft.data().map_err(io::Error::other)?)?;
             Ok(draft)
         })
@@ -262,7 +274,7 @@ impl RaftStateMachine<RaftTypes> for StateMachineAdapter {
         let state_bytes = draft.len();
         loop {
             let new = meta.clone();
-            let (returned, committed) = run_blocking(move || {
+            let (returned, committed) = blocking_io(move || {
                 let committed = draft.commit(|newest| is_older(newest, &new));
                 Ok((draft, committed))
             })
@@ -312,6 +324,7 @@ pub(crate) struct SnapshotBuilder {
     needed: NeededLog,
     /// The state, until it is written. The mutex exists only because openraft requires `Sync`.
     frozen: Mutex<Option<Frozen>>,
+    _building: Arc<()>,
 }
 
 impl RaftSnapshotBuilder<RaftTypes> for SnapshotBuilder {
@@ -347,6 +360,8 @@ impl SnapshotBuilder {
     /// Returns the state that has become the newest snapshot, if any.
     async fn save(&mut self, frozen: Frozen) -> io::Result<Option<SnapshotCandidate>> {
         if let Some((data, log)) = self.external.take() {
+            // A command can be applied before this node has written it, and only then is its blob known.
+            log.0.wait_until_flushed().await;
             data.persist(log).await?;
         }
         let checkpoint = match self.checkpoint.take() {
@@ -355,7 +370,7 @@ impl SnapshotBuilder {
         };
         let (stored, progress, meta) = (self.stored.clone(), Arc::clone(&self.progress), self.meta.clone());
         let (applied_bytes, needed, outdated) = (self.applied_bytes, self.needed, self.outdated.take());
-        run_blocking(move || {
+        blocking_io(move || {
             let now = SnapshotCandidate { meta, applied_bytes, state: frozen() };
             if let Some(checkpoints) = checkpoint {
                 let state = (now.meta.clone(), Bytes::copy_from_slice(&now.state));
@@ -370,19 +385,13 @@ impl SnapshotBuilder {
     }
 }
 
-/// Runs blocking work on a thread of its own, so that it doesn't delay async tasks.
-pub(crate) async fn run_blocking<T: Send + 'static>(
-    work: impl FnOnce() -> io::Result<T> + Send + 'static,
-) -> io::Result<T> {
-    tiebeam_world::blocking(work).await.map_err(io::Error::other)?
-}
-
 #[cfg(test)]
 mod tests {
     use openraft::vote::RaftLeaderId;
     use tiebeam_storage::fault::MemDisk;
     use tiebeam_storage::{Config, Wal};
     use tiebeam_wire::GroupId;
+    use tiebeam_world::blocking_io;
 
     use super::*;
     use crate::RestoreError;

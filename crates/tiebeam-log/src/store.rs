@@ -2,9 +2,11 @@
 //!
 //! Raft counts its entries from 0, storage from 1 (0 means "none"): only [`storage_index`] translates.
 
-use std::fmt::Debug;
+use std::collections::BTreeMap;
+use std::fmt::{self, Debug};
 use std::io;
 use std::ops::{Bound, RangeBounds};
+use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
@@ -13,10 +15,12 @@ use openraft::{EntryPayload, OptionalSend, RaftLogReader};
 use serde::Serialize;
 use serde::de::DeserializeOwned;
 use tiebeam_storage::disk::is_shortage;
-use tiebeam_storage::{GroupLog, ReadError, StateSlot};
+use tiebeam_storage::{BlobPosition, GroupLog, ReadError, StateSlot};
 use tiebeam_wire::{NodeId, codec};
 use tokio::sync::oneshot;
 
+use crate::checkpoints::wait_until_flushed;
+use crate::external::ExternalData;
 use crate::type_config::{Command, Entry, LogId, RaftTypes, Vote};
 
 /// Version of entries, votes and log ids on disk.
@@ -25,15 +29,41 @@ const DISK_VERSION: u8 = 1;
 /// Pause before entries are read again, after the system had no file handle for their segment.
 const READ_PAUSE: Duration = Duration::from_millis(200);
 
-#[derive(Clone, Debug)]
+/// How long after its last blob a replica keeps those that a snapshot covers. Their files may be large, and keep the
+/// space of deleted records.
+const BLOB_IDLE_MAX: Duration = Duration::from_secs(20);
+
+#[derive(Clone)]
 pub(crate) struct Store {
     log: GroupLog,
     append_bytes_max: usize,
+    /// Chooses the blobs among appended commands.
+    external: Option<Arc<dyn ExternalData>>,
+}
+
+impl Debug for Store {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_struct("Store").field("log", &self.log).finish_non_exhaustive()
+    }
 }
 
 impl Store {
     pub(crate) const fn new(log: GroupLog, append_bytes_max: usize) -> Self {
-        Self { log, append_bytes_max }
+        Self { log, append_bytes_max, external: None }
+    }
+
+    pub(crate) fn with_external(self, external: Option<Arc<dyn ExternalData>>) -> Self {
+        Self { external, ..self }
+    }
+
+    /// Waits until all present entries are on the disk, and returns whether they are.
+    pub(crate) async fn wait_until_flushed(&self) -> bool {
+        wait_until_flushed(&self.log).await
+    }
+
+    /// Returns where the blob of the entry at Raft index `index` is, if it has one.
+    pub(crate) fn blob(&self, index: u64) -> Option<BlobPosition> {
+        self.log.blob(storage_index(index))
     }
 
     /// Reads entries from Raft index `from` on, below `end`; stops after `bytes_max`, but not before the first entry.
@@ -92,9 +122,9 @@ impl Store {
     }
 
     /// Returns how many entries, counted from the first one ever, must be purged so that the others are in the newest
-    /// `segments` segments of the node's log; `None` if they all are.
+    /// `segments` segments of the node's log, and have no old blobs; `None` if that is so.
     pub(crate) fn count_before_segments(&self, segments: u64) -> Option<u64> {
-        self.log.last_before_segments(segments)
+        self.log.last_before_segments(segments).max(self.log.last_blob_before(BLOB_IDLE_MAX))
     }
 
     /// Returns the first Raft index that isn't purged.
@@ -210,14 +240,20 @@ impl RaftLogStorage<RaftTypes> for Store {
         I: IntoIterator<Item = Entry> + OptionalSend,
         I::IntoIter: OptionalSend,
     {
-        let entries = entries
-            .into_iter()
-            .map(|e| tiebeam_storage::Entry { index: storage_index(e.log_id.index()), payload: to_disk(&e) })
-            .collect();
+        let mut blobs = BTreeMap::new();
+        let encode = |entry: Entry| {
+            let (index, payload) = (storage_index(entry.log_id.index()), to_disk(&entry));
+            if let (Some(external), EntryPayload::Normal(Command(command))) = (&self.external, &entry.payload) {
+                debug_assert!(payload.ends_with(command), "an encoded entry ends with its command");
+                blobs.extend(external.blob_of(command).map(|blob| (index, blob)));
+            }
+            tiebeam_storage::Entry { index, payload }
+        };
+        let entries = entries.into_iter().map(encode).collect();
         let done = move |result: Result<(), tiebeam_storage::WriteError>| {
             callback.io_completed(result.map_err(io::Error::other));
         };
-        self.log.append(entries, done).map_err(io::Error::other)
+        self.log.append_with_blobs(entries, |entry| blobs.remove(&entry.index), done).map_err(io::Error::other)
     }
 
     async fn truncate_after(&mut self, last_log_id: Option<LogId>) -> io::Result<()> {

@@ -203,6 +203,7 @@ impl AdminBackend {
         if let more @ 1.. = unwell.len().saturating_sub(UNWELL_GROUPS_MAX) {
             reasons.push(format!("{more} more groups are stopped or have no leader"));
         }
+        reasons.extend(self.hosted_groups().filter(|_| unwell.is_empty()).and_then(Groups::unfinished_start));
         if let Some(failure) = self.handle.cluster().failure() {
             live = false;
             reasons.push(describe(&Unready::new("a task of the cluster has failed").because(failure)));
@@ -315,6 +316,9 @@ impl Source for AdminBackend {
             memory_bytes: process::memory_bytes().unwrap_or(0),
             disk_bytes: disk.map_or(0, |disk| disk.total_bytes),
             disk_free_bytes: disk.map_or(0, |disk| disk.free_bytes),
+            refuses_records: false,
+            damaged_replicas: 0,
+            upgrade_lacks_bytes: 0,
         };
         self.subsystems.iter().for_each(|subsystem| subsystem.describe(&mut status));
         status

@@ -3,6 +3,7 @@
 use std::collections::BTreeSet;
 use std::pin::pin;
 use std::sync::Arc;
+use std::time::Duration;
 
 use futures::future::select;
 use futures::{StreamExt, stream};
@@ -29,6 +30,9 @@ use crate::volume::Volume;
 
 /// The number of partitions that are removed at the same time, so that they share the syncs of the log.
 const REMOVALS_MAX: usize = 32;
+
+/// How often the catalog is read while this node's replica of it is catching up.
+const CATCH_UP_PAUSE: Duration = Duration::from_millis(50);
 
 /// What a node needs to host partitions.
 #[derive(Clone)]
@@ -63,7 +67,7 @@ impl Partitions {
         drop(self.layout.changed_from(None).await);
         let mut hosted = BTreeSet::new();
         loop {
-            let layout = self.layout.layout();
+            let (layout, is_current) = (self.layout.layout(), meta.has_caught_up());
             let (mut known, revision) = meta.read(|state| {
                 let known = catalog::topics(state);
                 self.settings.update(state, &known.topics);
@@ -74,6 +78,13 @@ impl Partitions {
             let removed = self.remove_deleted(&known.deleted).await;
             hosted.retain(|group| !known.deleted.contains(*group));
             removed.and(self.host_all(&layout, &known.topics, &meta, revision, &mut hosted).await)?;
+            if !is_current {
+                tiebeam_world::sleep(CATCH_UP_PAUSE).await;
+                continue;
+            }
+            if meta.read(|state| catalog::unchanged_until(state, revision)).is_some() {
+                self.replicas.groups().finish_opening();
+            }
             select(pin!(self.layout.changed_from(Some(&layout))), pin!(until_topics_change(&meta, revision))).await;
         }
     }
@@ -161,7 +172,7 @@ impl Partitions {
             }
             store.open(&name, group, settings)
         };
-        crate::segments::blocking(open).await
+        tiebeam_world::blocking_io(open).await
     }
 
     /// Removes the partitions of deleted topics with their records. Returns the first error.

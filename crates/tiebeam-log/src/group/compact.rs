@@ -13,6 +13,9 @@ use super::replica::Replica;
 /// effect.
 const SNAPSHOT_TIMEOUT: Duration = Duration::from_secs(60);
 
+/// How long a replica waits until its core knows of a snapshot. One that has restarted meanwhile learns only of the next.
+const CORE_TIMEOUT: Duration = Duration::from_secs(5);
+
 /// Growing pauses after failed snapshots, because writing a large state takes long.
 const RETRY_PAUSE: Backoff = Backoff { first: Duration::from_secs(1), max: Duration::from_secs(60) };
 
@@ -71,7 +74,6 @@ impl Replica {
     /// Requests a snapshot, and returns whether an attempt to write one has ended without a failure.
     async fn attempt_snapshot(&self) -> bool {
         let progress = &self.shared.snapshots;
-        // The replica doesn't hibernate while this is held, so the same core learns of the snapshot.
         let Ok(raft) = self.raft().await else { return false };
         // The core ignores a request until it knows that the last snapshot is written.
         self.until_core_knows(progress.newest().applied()).await;
@@ -100,14 +102,17 @@ impl Replica {
         }
     }
 
-    /// Waits until the core knows of a snapshot of `applied` entries, or has ended.
+    /// Waits until the core knows of a snapshot of `applied` entries, or has ended, but not for long.
     async fn until_core_knows(&self, applied: u64) {
         let Ok(raft) = self.raft().await else { return };
         let mut metrics = raft.data_metrics();
-        while metrics.borrow_watched().snapshot.map_or(0, |id| id.index() + 1) < applied {
-            if metrics.changed().await.is_err() {
-                return;
+        let known = async {
+            while metrics.borrow_watched().snapshot.map_or(0, |id| id.index() + 1) < applied {
+                if metrics.changed().await.is_err() {
+                    return;
+                }
             }
-        }
+        };
+        let _ = tiebeam_world::timeout(CORE_TIMEOUT, known).await;
     }
 }

@@ -74,6 +74,7 @@ impl Started {
             replicated: hibernated.map_or(0, |state| state.entries),
         };
         let store = Store::new(parts.wal.group(id), parts.config.append_bytes_max);
+        let store = store.with_external(shared.read().external());
         let (lent, machine) = LentMachine::new(machine);
         let raft = filtered(Box::pin(openraft::Raft::new(parts.node.0, config, network, store, lent))).await;
         let raft = raft.map_err(|e| OpenError::Raft {
@@ -158,8 +159,9 @@ impl Replica {
             self.slot.clear_used();
             let before = self.idle_state();
             tiebeam_world::sleep(after).await;
-            // The next core counts every entry of the log as durable.
+            // The next core counts every entry of the log as durable, and wouldn't learn of a snapshot that is under way.
             if let Some(state) = before
+                && !self.shared.snapshots.is_building()
                 && !self.slot.is_used()
                 && wait_until_flushed(&self.parts.wal.group(self.id)).await
                 && self.is_quiesced()

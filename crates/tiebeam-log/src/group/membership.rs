@@ -218,7 +218,7 @@ impl Replica {
         known.into_iter().filter(|node| *node != self.parts.node).collect()
     }
 
-    async fn poll_others(&self, kind: Kind) -> Vec<Result<Bytes, TransportError>> {
+    pub(super) async fn poll_others(&self, kind: Kind) -> Vec<Result<Bytes, TransportError>> {
         let ask = |other| {
             let request = envelope(self.id, kind, &[]);
             self.parts.transport.request(other, Channel::Raft, request, ASK_TIMEOUT)
@@ -328,7 +328,7 @@ impl Replica {
 
     /// Returns whether this replica votes and no membership change is in progress. During a change, the old majority
     /// still counts.
-    fn is_voter(&self) -> bool {
+    pub(super) fn is_voter(&self) -> bool {
         matches!(&self.membership().get_joint_config()[..], [voters] if voters.contains(&self.parts.node.0))
     }
 
@@ -376,10 +376,11 @@ impl Replica {
         if holders.is_some() {
             *lock(&self.holders) = holders;
         }
+        if self.leadership().leader != Some(self.parts.node) {
+            return None;
+        }
         let membership = self.membership();
-        let leads = self.leadership().leader == Some(self.parts.node);
-        let is_held = is_held_by(&membership, &raw_ids(self.members()));
-        if leads && !is_held { *membership.log_id() } else { None }
+        membership.log_id().filter(|_| !is_held_by(&membership, &raw_ids(self.members())))
     }
 
     /// Takes the next step towards `members`, or the last known holders, as the only voters: new replicas first receive

@@ -1,64 +1,112 @@
-//! Measures how long the replicas on a node's disk take after its start until they are up to date.
+//! Tracks which replicas of a node haven't caught up with their groups since they were opened.
 
-use std::sync::atomic::{AtomicU64, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
 use tiebeam_metrics::Scrape;
+use tiebeam_wire::{ClusterVersion, codec};
 use tiebeam_world::lock;
-use tokio::sync::watch;
 
 use super::replica::Replica;
+use crate::message::{Kind, WIRE_VERSION};
+
+/// How long a replica with a log waits for a leader. Without one it has nothing to catch up with.
+const LEADER_TIMEOUT: Duration = Duration::from_secs(10);
 
 /// The recovery of all replicas of a node.
 #[derive(Default)]
 pub(crate) struct Recovery {
     pending: AtomicU64,
-    /// The time from opening the log until the latest replica had recovered.
+    /// Those of the pending replicas that were opened during the node's start.
+    pending_of_start: AtomicU64,
+    /// Whether the node has opened the replicas that it had at its start.
+    has_opened_all: AtomicBool,
+    /// The time from opening the log until the latest replica that it had was recovered.
     took: Mutex<Duration>,
 }
 
-/// The number of entries that were committed when a replica first heard from a leader.
-pub(super) type RecoveryTarget = watch::Sender<Option<u64>>;
-
 /// Counts a replica as recovering until it is dropped, which also happens if the replica is removed.
-struct Pending(Arc<Recovery>);
+struct Pending {
+    recovery: Arc<Recovery>,
+    is_of_start: bool,
+}
+
+impl Pending {
+    fn new(recovery: Arc<Recovery>) -> Self {
+        let is_of_start = !recovery.has_opened_all.load(Ordering::Acquire);
+        recovery.pending.fetch_add(1, Ordering::Relaxed);
+        recovery.pending_of_start.fetch_add(is_of_start.into(), Ordering::Relaxed);
+        Self { recovery, is_of_start }
+    }
+}
 
 impl Drop for Pending {
     fn drop(&mut self) {
-        self.0.pending.fetch_sub(1, Ordering::Relaxed);
+        self.recovery.pending.fetch_sub(1, Ordering::Relaxed);
+        self.recovery.pending_of_start.fetch_sub(self.is_of_start.into(), Ordering::Relaxed);
     }
 }
 
 impl Recovery {
+    pub(crate) fn finish_opening(&self) {
+        self.has_opened_all.store(true, Ordering::Release);
+    }
+
+    /// Returns why the node's start isn't complete, if it isn't.
+    pub(crate) fn unfinished_start(&self) -> Option<String> {
+        let has_opened_all = self.has_opened_all.load(Ordering::Acquire);
+        match self.pending_of_start.load(Ordering::Relaxed) {
+            0 => (!has_opened_all).then(|| "replicas are being opened".to_owned()),
+            1 => Some("1 replica hasn't caught up since the start".to_owned()),
+            count => Some(format!("{count} replicas haven't caught up since the start")),
+        }
+    }
+
     pub(crate) fn measure(&self, scrape: &mut Scrape) {
         let help = "Time from opening the log at the start until the latest of its replicas had caught up.";
         scrape.gauge("tiebeam_log_recovery_seconds", help, lock(&self.took).as_secs_f64());
-        let help = "Replicas that were opened from the log and have not caught up yet.";
+        let help = "Replicas that have not caught up, or do not vote yet, since they were opened.";
         scrape.gauge("tiebeam_log_recovering_replicas", help, self.pending.load(Ordering::Relaxed));
     }
 }
 
 impl Replica {
-    /// Takes note that a leader has `committed` entries.
-    pub(super) fn set_recovery_target(&self, committed: u64) {
-        self.recovery_target.send_if_modified(|target| target.is_none() && target.replace(committed).is_none());
+    /// Returns the task that waits until this replica votes, and has applied what the others had when it first heard
+    /// from a leader. `has_log` tells whether it was opened with entries.
+    pub(super) fn recover(self: Arc<Self>, has_log: bool) -> impl Future<Output = ()> {
+        let pending = Pending::new(Arc::clone(&self.parts.recovery));
+        async move {
+            let timeout = if has_log { LEADER_TIMEOUT } else { Duration::from_hours(24) };
+            if tiebeam_world::timeout(timeout, self.until_led()).await.is_ok() {
+                let target = self.recovery_target().await;
+                // The senders live as long as the replica, so no wait fails.
+                let _ = self.shared.applied().wait_for(|applied| *applied >= target).await;
+                let mut memberships = self.last_membership.subscribe();
+                while !self.is_voter() && self.is_holder() && memberships.changed().await.is_ok() {}
+                if has_log {
+                    *lock(&pending.recovery.took) = tiebeam_world::now().since(self.parts.wal.opened_at());
+                }
+            }
+            self.has_caught_up.store(true, Ordering::Release);
+            drop(pending);
+        }
     }
 
-    /// Returns the task that waits until this replica has caught up with its leader, or leads and has applied its log.
-    pub(super) fn measure_recovery(self: Arc<Self>) -> impl Future<Output = ()> {
-        self.parts.recovery.pending.fetch_add(1, Ordering::Relaxed);
-        let pending = Pending(Arc::clone(&self.parts.recovery));
-        async move {
-            let (mut targets, mut leadership) = (self.recovery_target.subscribe(), self.watch_leadership());
-            // The senders live as long as the replica, so no wait fails.
-            let target = tokio::select! {
-                target = targets.wait_for(Option::is_some) => target.ok().and_then(|target| *target),
-                _ = leadership.wait_for(|now| now.leader == Some(self.parts.node)) => None,
-            };
-            let target = target.unwrap_or_else(|| self.store().count());
-            let _ = self.shared.applied().wait_for(|applied| *applied >= target).await;
-            *lock(&pending.0.took) = tiebeam_world::now().since(self.parts.wal.opened_at());
+    /// Returns how many entries this replica must apply. A leader's heartbeats don't tell, since they announce no more
+    /// than their receiver has.
+    async fn recovery_target(&self) -> u64 {
+        if self.leadership().leader == Some(self.parts.node) {
+            return self.store().count();
         }
+        if self.parts.transport.cluster_version() < ClusterVersion::V3 {
+            return 0;
+        }
+        let answers = self.poll_others(Kind::Applied).await.into_iter().flatten();
+        answers.filter_map(|answer| codec::decode(WIRE_VERSION, &answer).ok()).max().unwrap_or(0)
+    }
+
+    fn is_holder(&self) -> bool {
+        self.members().contains(&self.parts.node)
     }
 }

@@ -22,7 +22,7 @@ use crate::group::error::{OpenError, ProposeError};
 use crate::group::lifecycle::Started;
 use crate::group::quiesce::Activity;
 use crate::group::raft_slot::{Raft, RaftSlot};
-use crate::group::recovery::{Recovery, RecoveryTarget};
+use crate::group::recovery::Recovery;
 use crate::group::status::{GroupStatus, Holders, Leadership, Term};
 use crate::group::timers::ElectionTimer;
 use crate::heartbeats::PendingReads;
@@ -86,7 +86,8 @@ pub(crate) struct Replica {
     /// The last term in which it began to transfer its leadership. It takes no more commands in that term.
     pub(super) transferred_term: AtomicU64,
     pub(super) proposal_batcher: ProposalBatcher,
-    pub(super) recovery_target: RecoveryTarget,
+    /// Whether it has caught up with its group since it was opened.
+    pub(super) has_caught_up: AtomicBool,
 }
 
 impl Replica {
@@ -94,7 +95,8 @@ impl Replica {
         let starting = parts.active.turn_to_start().await;
         let shared = Arc::new(SharedState::new((parts.new_state)()));
         let store = Store::new(parts.wal.group(id), parts.config.append_bytes_max);
-        let has_led = store.has_led(parts.node);
+        // A new replica gets entries as soon as its core runs.
+        let (has_led, has_log) = (store.has_led(parts.node), store.count() > 0);
         let core = Started::from_disk(id, &parts, &shared).await?;
         let replica = Arc::new(Self {
             id,
@@ -112,7 +114,7 @@ impl Replica {
             election_timer: ElectionTimer::new(),
             transferred_term: AtomicU64::new(0),
             proposal_batcher: ProposalBatcher::default(),
-            recovery_target: RecoveryTarget::default(),
+            has_caught_up: AtomicBool::new(false),
         });
         let mut tasks = vec![
             tiebeam_world::spawn("log.watch", Arc::clone(&replica).run_cores(core)).into_guard(),
@@ -120,10 +122,7 @@ impl Replica {
             tiebeam_world::spawn("log.join", Arc::clone(&replica).join_group(has_led).boxed()).into_guard(),
             tiebeam_world::spawn("log.prefer_leader", Arc::clone(&replica).transfer_to_preferred_leader()).into_guard(),
         ];
-        if store.count() > 0 {
-            let recovery = Arc::clone(&replica).measure_recovery().boxed();
-            tasks.push(tiebeam_world::spawn("log.recovery", recovery).into_guard());
-        }
+        tasks.push(tiebeam_world::spawn("log.recovery", Arc::clone(&replica).recover(has_log).boxed()).into_guard());
         if let Snapshots::Every(entries) = replica.parts.config.snapshots {
             tasks.push(tiebeam_world::spawn("log.compact", Arc::clone(&replica).compact(entries)).into_guard());
         }

@@ -10,14 +10,13 @@ use serde::Serialize;
 use serde::de::DeserializeOwned;
 use tiebeam_storage::SnapshotDraft;
 use tiebeam_wire::{NodeId, Role, codec};
-use tiebeam_world::error_chain;
+use tiebeam_world::{blocking_io, error_chain};
 
 use super::error::ProposeError;
 use super::replica::{LINEARIZE_TIMEOUT, Replica};
 use crate::message::{GroupReply, Kind, SnapshotChunk, WIRE_VERSION};
 use crate::raft_logging::filtered;
 use crate::snapshot::{IncomingSnapshot, SnapshotData, openraft_snapshot};
-use crate::state_machine_adapter::run_blocking;
 use crate::store::to_disk;
 use crate::transport::Asker;
 use crate::type_config::RaftTypes;
@@ -40,6 +39,7 @@ impl Replica {
         let raft = async || self.raft().await.map_err(|error| error.to_string());
         match kind {
             Kind::HasLog => Ok(codec::encode(WIRE_VERSION, &!self.store().is_blank()).into()),
+            Kind::Applied => Ok(codec::encode(WIRE_VERSION, &*self.shared.applied().borrow()).into()),
             Kind::IsAvailable => {
                 let is_available = self.takes_part() && self.leadership().stopped.is_none() && !self.is_blocked();
                 Ok(codec::encode(WIRE_VERSION, &is_available).into())
@@ -62,7 +62,6 @@ impl Replica {
             }
             Kind::Append => {
                 let append: AppendEntriesRequest<RaftTypes> = decode_request(body)?;
-                self.set_recovery_target(append.leader_commit.map_or(0, |id| id.index() + 1));
                 self.on_append(append.vote.leader_id().term);
                 // Heartbeats are accepted, so that this node doesn't become a candidate. Entries would wait in memory.
                 if !append.entries.is_empty()
@@ -188,7 +187,7 @@ impl Replica {
         };
         // After an error the leader starts again from the beginning, until there is space.
         let draft =
-            run_blocking(write).await.map_err(|error| format!("snapshot not stored: {}", error_chain(&error)))?;
+            blocking_io(write).await.map_err(|error| format!("snapshot not stored: {}", error_chain(&error)))?;
         if draft.len() < chunk.bytes_total {
             *incoming = Some(IncomingSnapshot { vote, draft });
             return Ok(Ok(SnapshotResponse::new(chunk.vote)));
@@ -204,7 +203,7 @@ impl Replica {
     async fn fetch_external(&self, draft: SnapshotDraft, leader: NodeId) -> Result<SnapshotDraft, String> {
         let Some(external) = self.shared.read().external() else { return Ok(draft) };
         let fetched = async {
-            let (state, draft) = run_blocking(move || Ok((draft.data().map_err(io::Error::other)?, draft))).await?;
+            let (state, draft) = blocking_io(move || Ok((draft.data().map_err(io::Error::other)?, draft))).await?;
             external.fetch(state.into(), leader).await.map(|()| draft)
         };
         let fetched = tiebeam_world::timeout(FETCH_TIMEOUT, fetched).await;

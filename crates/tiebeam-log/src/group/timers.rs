@@ -12,7 +12,7 @@ use std::time::Duration;
 
 use tiebeam_wire::Instant;
 use tiebeam_world::lock;
-use tokio::sync::Notify;
+use tokio::sync::watch;
 
 use super::replica::Replica;
 use crate::message::Kind;
@@ -20,12 +20,12 @@ use crate::message::Kind;
 /// When the election timeout of a replica begins.
 pub(super) struct ElectionTimer {
     start: Mutex<Instant>,
-    heard_leader: Notify,
+    heard_leader: watch::Sender<bool>,
 }
 
 impl ElectionTimer {
     pub(super) fn new() -> Self {
-        Self { start: Mutex::new(tiebeam_world::now()), heard_leader: Notify::new() }
+        Self { start: Mutex::new(tiebeam_world::now()), heard_leader: watch::Sender::new(false) }
     }
 
     /// Lets the timeout begin again after `delay`, unless it begins later anyway.
@@ -44,16 +44,17 @@ impl Replica {
     pub(super) fn on_append(&self, term: u64) {
         if term >= self.leadership().term {
             self.election_timer.restart_after(self.parts.config.election_timeout.1);
-            self.election_timer.heard_leader.notify_one();
+            self.election_timer.heard_leader.send_if_modified(|heard| !std::mem::replace(heard, true));
         }
     }
 
     /// Waits until this replica leads, or has heard from a leader since it was opened.
     pub(super) async fn until_led(&self) {
+        let mut heard_leader = self.election_timer.heard_leader.subscribe();
         tokio::select! {
             biased;
             () = self.until_elected() => {}
-            () = self.election_timer.heard_leader.notified() => {}
+            _ = heard_leader.wait_for(|heard| *heard) => {}
         }
     }
 

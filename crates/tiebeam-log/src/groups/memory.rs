@@ -13,12 +13,11 @@ use futures::future::BoxFuture;
 use tiebeam_storage::disk::Disk;
 use tiebeam_storage::{Config, SnapshotStore, StateSlot, Wal};
 use tiebeam_wire::GroupId;
-use tiebeam_world::{lock, read_lock};
+use tiebeam_world::{blocking_io, lock, read_lock};
 use tokio::sync::{OnceCell, oneshot};
 
 use super::{Groups, Inner};
 use crate::group::Rejoining;
-use crate::state_machine_adapter::run_blocking;
 
 /// The size of the log's files and of its cache. Both are small, because they take the same memory as the data.
 const SEGMENT_BYTES: usize = 4 * 1024 * 1024;
@@ -61,7 +60,7 @@ impl Groups {
     /// The error of either disk.
     pub fn keep_in_memory(&self, group: GroupId, memory: Arc<dyn Disk>) -> BoxFuture<'_, io::Result<()>> {
         Box::pin(async move {
-            self.inner.memory.storage.get_or_try_init(|| run_blocking(move || open(memory))).await?;
+            self.inner.memory.storage.get_or_try_init(|| blocking_io(move || open(memory))).await?;
             lock(&self.inner.memory.groups).insert(group);
             let (done, written) = oneshot::channel();
             let mark =

@@ -1,10 +1,13 @@
+use std::io;
 use std::sync::Arc;
 use std::time::Duration;
 
-use futures::future::join_all;
-use tiebeam_log::{Group, GroupConfig, ProposeError, Snapshots};
+use bytes::Bytes;
+use futures::future::{BoxFuture, join_all};
+use tiebeam_log::{ExternalData, Group, GroupConfig, LogReader, ProposeError, RestoreError, Snapshots, StateMachine};
 use tiebeam_metrics::Scrape;
 use tiebeam_wire::{GroupId, NodeId, Role};
+use tokio::sync::Semaphore;
 
 use crate::cluster::{Cluster, Journal, NODES, command, states};
 
@@ -176,4 +179,57 @@ async fn groups_quiesce_early_while_many_are_active() {
     };
     open_groups(&cluster, 140, &patient).await;
     until(|| NODES.into_iter().all(|node| count(&cluster, node, "active") <= 128)).await;
+}
+
+/// An empty state whose snapshots wait for a permit.
+#[derive(Clone)]
+struct Slow(Arc<Semaphore>);
+
+impl ExternalData for Slow {
+    fn persist(self: Arc<Self>, _: LogReader) -> BoxFuture<'static, io::Result<()>> {
+        Box::pin(async move { self.0.acquire().await.map(drop).map_err(io::Error::other) })
+    }
+
+    fn fetch(self: Arc<Self>, _: Bytes, _: NodeId) -> BoxFuture<'static, io::Result<()>> {
+        Box::pin(std::future::ready(Ok(())))
+    }
+}
+
+impl StateMachine for Slow {
+    fn apply(&mut self, _: u64, _: &Bytes) -> Bytes {
+        Bytes::new()
+    }
+
+    fn query(&self, _: &[u8]) -> Bytes {
+        Bytes::new()
+    }
+
+    fn snapshot(&self) -> Vec<u8> {
+        Vec::new()
+    }
+
+    fn restore(&mut self, _: &[u8]) -> Result<(), RestoreError> {
+        Ok(())
+    }
+
+    fn external(&self) -> Option<Arc<dyn ExternalData>> {
+        Some(Arc::new(self.clone()))
+    }
+}
+
+/// Fails if the core ends while nobody waits for its snapshot. The next core would never learn of that snapshot.
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn replica_does_not_hibernate_while_it_writes_a_snapshot() {
+    let ((cluster, node), slow) = (hibernating_cluster().await, Slow(Arc::new(Semaphore::new(0))));
+    let state = slow.clone();
+    let group = cluster.nodes[&node].groups.open(GroupId(100), &[node], config(), move || state.clone()).await.unwrap();
+    group.wait_until_leader().await;
+    group.propose(command(1)).await.unwrap();
+    assert!(tiebeam_world::timeout(Duration::from_millis(200), group.shorten_log()).await.is_err());
+    tiebeam_world::sleep(Duration::from_secs(1)).await;
+    assert_eq!(count(&cluster, node, "active") + count(&cluster, node, "quiesced"), 1);
+    slow.0.add_permits(1);
+    until_hibernating(&cluster, &[node]).await;
+    group.propose(command(2)).await.unwrap();
+    assert!(group.shorten_log().await);
 }

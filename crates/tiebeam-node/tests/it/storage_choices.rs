@@ -167,3 +167,27 @@ async fn topic_in_memory_survives_a_minority_and_begins_again_after_more_restart
     until("the replicas on the disk have recovered", async || has_recovered()).await;
     stop_all(nodes).await;
 }
+
+/// Fails if a node is ready before it has what it missed. An operator would then stop the next one too early.
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn node_is_ready_only_when_its_replicas_have_caught_up() {
+    let dir = tempfile::tempdir().unwrap();
+    let rate = |_: &_| "[topics]\ncopy_bytes_per_second = 16000000\n".to_owned();
+    let laid_out = local::lay_out(dir.path(), 3, 0, Ports::Free, rate).unwrap();
+    let configs: Vec<PathBuf> = laid_out.into_iter().map(|node| node.config).collect();
+    let mut nodes = start_all(&configs).await;
+    until("all are ready", async || nodes.iter().all(|node| node.health().ready)).await;
+    let topics = nodes[0].handle().topics().clone();
+    create(&topics, 1, SettingChanges::new()).await;
+    topics.publish(TOPIC, Record::new("first")).await.unwrap();
+    nodes.pop().unwrap().stop().await;
+    for _ in 0..80 {
+        topics.publish(TOPIC, Record::new(vec![7; 1_000_000])).await.unwrap();
+    }
+    nodes.push(start(&configs[2]).await);
+    until("the node is ready", async || nodes[2].health().ready).await;
+    let text = metrics::get(nodes[2].http());
+    let bytes = text.lines().find_map(|line| line.strip_prefix("tiebeam_topics_segment_bytes ")).unwrap();
+    assert!(bytes.parse::<u64>().unwrap() > 40_000_000, "{bytes} bytes are copied");
+    stop_all(nodes).await;
+}
