@@ -9,7 +9,7 @@ use std::time::Duration;
 use serde::{Deserialize, Serialize};
 use tiebeam_cluster::Cluster;
 use tiebeam_kv::{Kv, KvError};
-use tiebeam_storage::disk::{Disk, DiskLock, MemoryDisk, ReservingDisk, Space};
+use tiebeam_storage::disk::{Disk, DiskLock, MemoryDisk, Space};
 use tiebeam_subsystem::{InvalidValue, Section};
 use tiebeam_topics::hosting::{Copier, PartitionStore, TOPICS_DIR};
 use tiebeam_wire::NodeId;
@@ -19,6 +19,9 @@ use crate::volume::Volume;
 
 /// Keeps other nodes out of a directory. No topic can have this name.
 const LOCK_FILE: &str = "tiebeam+lock";
+
+/// Has an empty file for each name of a directory that the node has used. It is in the data directory.
+const USED_DIR: &str = "directories";
 
 /// The lowest rate at which segments are copied, in bytes a second.
 const COPY_RATE_MIN: u64 = 1024 * 1024;
@@ -137,7 +140,7 @@ impl Directories {
     ) -> Result<DirectoryGuard, DirectoryError> {
         let copier = Copier::new(Arc::new(cluster.clone()), section.copy_bytes_per_second);
         let store = |disk: &Arc<dyn Disk>, root: &Path, dir: PathBuf| {
-            let partitions = PartitionStore::new(Arc::new(ReservingDisk(Arc::clone(disk))), dir, copier.clone());
+            let partitions = PartitionStore::new(Arc::clone(disk), dir, copier.clone());
             Store { partitions, disk: Arc::clone(disk), root: root.to_owned() }
         };
         let memory: Arc<dyn Disk> = Arc::new(MemoryDisk::new(section.memory_bytes));
@@ -147,7 +150,7 @@ impl Directories {
         ]);
         let mut locks = Vec::new();
         for (name, dir) in &section.directories {
-            let lock = disk.create_dir(dir).and_then(|()| disk.lock(&dir.join(LOCK_FILE)));
+            let lock = lock_directory(&**disk, &data_dir.join(USED_DIR), name, dir);
             locks.push(lock.map_err(|source| DirectoryError { dir: dir.clone(), source })?);
             stores.insert(Volume::Directory(name.clone()), store(disk, dir, dir.clone()));
         }
@@ -170,6 +173,11 @@ impl Directories {
         self.stores.iter().filter_map(|(volume, store)| Some((volume.clone(), store.disk.space(&store.root).ok()?)))
     }
 
+    /// Returns how many bytes the data directory lacks to copy `batch_bytes` from the log to segments. Blocks.
+    pub(crate) fn lack_for_migration(&self, batch_bytes: u64) -> u64 {
+        self.stores.get(&Volume::Data).map_or(0, |store| lack_for_migration(&*store.disk, &store.root, batch_bytes))
+    }
+
     /// Writes the names to the key store, so that a topic is only created if its cores have its directory. Never
     /// returns.
     pub(crate) async fn announce(self, kv: Kv, node: NodeId) {
@@ -186,5 +194,61 @@ impl Directories {
             tiebeam_world::sleep(ANNOUNCE_PAUSE).await;
         }
         std::future::pending().await
+    }
+}
+
+/// Locks the directory `name` at `dir`. Refuses one that was used before and has lost its lock file: an empty mount point
+/// would hide the segments, and take new ones.
+fn lock_directory(disk: &dyn Disk, used: &Path, name: &str, dir: &Path) -> io::Result<Box<dyn DiskLock>> {
+    let lock_file = dir.join(LOCK_FILE);
+    if disk.open(&used.join(name)).is_ok() && disk.open(&lock_file).is_err_and(|e| e.kind() == io::ErrorKind::NotFound)
+    {
+        let hint = format!("mount its volume, or create the file {} if the volume is new", lock_file.display());
+        return Err(io::Error::other(format!("it isn't the directory that this node has used; hint: {hint}")));
+    }
+    disk.create_dir(dir)?;
+    let lock = disk.lock(&lock_file)?;
+    disk.sync_dir(dir)?;
+    disk.create_dir(used)?;
+    disk.create(&used.join(name))?;
+    disk.sync_dir(used).map(|()| lock)
+}
+
+fn lack_for_migration(disk: &dyn Disk, data_dir: &Path, batch_bytes: u64) -> u64 {
+    let spare = disk.space(data_dir).map_or(u64::MAX, Space::spare_bytes);
+    if batch_bytes <= spare {
+        return 0;
+    }
+    // The batches are smaller than they were if the log is compacted.
+    let log = data_dir.join("wal");
+    let size = |name: &String| disk.open(&log.join(name)).and_then(|file| file.len()).unwrap_or(0);
+    let log_bytes = disk.list(&log).map_or(u64::MAX, |names| names.iter().map(size).sum());
+    batch_bytes.min(log_bytes).saturating_sub(spare)
+}
+
+#[cfg(test)]
+mod tests {
+    use tiebeam_storage::disk::RealDisk;
+
+    use super::*;
+
+    #[test]
+    fn directory_whose_volume_is_gone_is_refused_until_it_is_declared_new() {
+        let root = tempfile::tempdir().unwrap();
+        let (used, cold) = (root.path().join("used"), root.path().join("cold"));
+        let open = || lock_directory(&RealDisk, &used, "cold", &cold).map(drop);
+        open().and_then(|()| open()).unwrap();
+        std::fs::remove_file(cold.join(LOCK_FILE)).unwrap();
+        assert!(open().unwrap_err().to_string().contains("mount its volume"));
+        std::fs::write(cold.join(LOCK_FILE), "").unwrap();
+        open().unwrap();
+    }
+
+    #[test]
+    fn migration_needs_room_beyond_the_reserve_for_the_batches_in_the_log() {
+        let disk = MemoryDisk::new(1_000);
+        disk.create("/node/wal/1".as_ref()).unwrap().write_at(&[0; 600], 0).unwrap();
+        let lacks = [150, 500, 9_000].map(|bytes| lack_for_migration(&disk, "/node".as_ref(), bytes));
+        assert_eq!(lacks, [0, 350, 450]);
     }
 }

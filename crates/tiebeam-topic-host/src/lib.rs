@@ -21,6 +21,7 @@ mod hosted_partition;
 mod local_settings;
 mod memory;
 mod node_topics;
+mod pace;
 mod partitions;
 pub mod pipelines;
 mod retention;

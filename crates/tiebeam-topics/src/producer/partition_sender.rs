@@ -2,14 +2,14 @@
 
 use std::convert::Infallible;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
-use std::sync::{Arc, OnceLock};
+use std::sync::{Arc, Mutex, OnceLock};
 use std::time::Duration;
 
 use bytes::Bytes;
 use serde::de::DeserializeOwned;
 use tiebeam_log::{Client, Route};
 use tiebeam_wire::{ClusterVersion, Instant};
-use tiebeam_world::TaskGuard;
+use tiebeam_world::{TaskGuard, lock};
 use tokio::sync::{Semaphore, SemaphorePermit, oneshot, watch};
 
 use super::buffer::{Buffer, Closed, Unsent};
@@ -21,6 +21,9 @@ use crate::partition::{AppendReply, Command, Full, OpenReply, Opened, append, ap
 
 /// How often a sender asks for the cluster's version while that is below 3.
 const VERSION_CHECK_INTERVAL: Duration = Duration::from_secs(5);
+
+/// How often a producer logs that it repeats a request.
+const WARNING_INTERVAL: Duration = Duration::from_secs(1);
 
 /// The state that the senders of all partitions share.
 pub(super) struct Context {
@@ -34,6 +37,8 @@ pub(super) struct Context {
     pub(super) stops_when_full: AtomicBool,
     /// Whether a sender has ended so, and wasn't replaced yet.
     pub(super) may_resume: AtomicBool,
+    /// When a repetition was last logged.
+    warned: Mutex<Option<Instant>>,
     records: AtomicU64,
     batches: AtomicU64,
     retries: AtomicU64,
@@ -53,11 +58,22 @@ impl Context {
             refresh: OnceLock::new(),
             stops_when_full,
             may_resume,
+            warned: Mutex::default(),
             records: zero(),
             batches: zero(),
             retries: zero(),
             duplicates: zero(),
         }
+    }
+
+    /// Returns whether a repetition is to be logged. A lost node makes all partitions repeat theirs at once.
+    fn may_warn(&self) -> bool {
+        let (mut warned, now) = (lock(&self.warned), tiebeam_world::now());
+        let is_due = warned.is_none_or(|warned| now.since(warned) >= WARNING_INTERVAL);
+        if is_due {
+            *warned = Some(now);
+        }
+        is_due
     }
 
     pub(super) fn counters(&self) -> ProducerCounters {
@@ -327,7 +343,9 @@ impl Worker {
                     return Err(self.refused(reason.to_owned()));
                 }
                 Err(error) => {
-                    tracing::warn!(%error, partition = self.partition, attempt, "no answer, sending again");
+                    if self.context.may_warn() {
+                        tracing::warn!(%error, partition = self.partition, attempt, "no answer, sending again");
+                    }
                     self.context.retries.fetch_add(1, Ordering::Relaxed);
                     tiebeam_world::sleep(retry.delay(attempt, tiebeam_world::random())).await;
                     attempt = attempt.saturating_add(1);
