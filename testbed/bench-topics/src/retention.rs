@@ -1,6 +1,8 @@
 //! Writes a lot of data to a topic with a small retention. Memory, disk use and restart time must not grow with the
 //! amount written.
 
+use std::collections::BTreeMap;
+use std::os::unix::fs::MetadataExt;
 use std::path::{Path, PathBuf};
 use std::time::{Duration, Instant};
 
@@ -97,7 +99,11 @@ pub(crate) async fn measure(folder: &Path, gigabytes: u64) -> anyhow::Result<()>
 
 /// Waits until the node has taken a record and given it back; returns how long that took.
 #[expect(clippy::disallowed_methods, reason = "a benchmark runs on real time")]
-pub(crate) async fn wait_until_serving(topics: &Topics, topic: &str, partition: &PartitionMeta) -> anyhow::Result<Duration> {
+pub(crate) async fn wait_until_serving(
+    topics: &Topics,
+    topic: &str,
+    partition: &PartitionMeta,
+) -> anyhow::Result<Duration> {
     let began = Instant::now();
     let mut batch = BatchBuilder::default();
     batch.push(&Record::new("still there"))?;
@@ -119,7 +125,9 @@ fn sample_usage(nodes: &Nodes) -> anyhow::Result<Peak> {
 
 /// Returns the total size of the files in a folder. A file that is removed meanwhile counts as empty.
 pub(crate) fn size(folder: &Path) -> anyhow::Result<u64> {
-    Ok(files(folder)?.iter().filter_map(|path| path.metadata().ok()).map(|metadata| metadata.len()).sum())
+    let found = files(folder)?.into_iter().filter_map(|path| path.metadata().ok());
+    // A file may have two names.
+    Ok(found.map(|file| (file.ino(), file.len())).collect::<BTreeMap<_, _>>().values().sum())
 }
 
 /// Returns the files in a folder and below it.

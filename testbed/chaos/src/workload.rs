@@ -4,6 +4,7 @@
 //! variant to [`Workload`].
 
 mod actors;
+mod cleanup;
 mod keys;
 mod topics;
 mod workflows;
@@ -26,6 +27,7 @@ use crate::testbed::Testbed;
 pub(crate) enum Workload {
     Keys,
     Topics,
+    Cleanup,
     Workflows,
     Actors,
 }
@@ -70,6 +72,7 @@ impl Workload {
         match self {
             Self::Keys => "keys",
             Self::Topics => "topics",
+            Self::Cleanup => "cleanup",
             Self::Workflows => "workflows",
             Self::Actors => "actors",
         }
@@ -80,6 +83,7 @@ impl Workload {
         match self {
             Self::Keys => 100.0,
             Self::Topics | Self::Actors => 50.0,
+            Self::Cleanup => 20.0,
             Self::Workflows => 3.0,
         }
     }
@@ -88,6 +92,7 @@ impl Workload {
         let started = match self {
             Self::Keys => keys::start(&setup),
             Self::Topics => topics::start(&setup).await,
+            Self::Cleanup => cleanup::start(&setup).await,
             Self::Workflows => workflows::start(&setup).await,
             Self::Actors => actors::start(&setup).await,
         };
@@ -98,6 +103,7 @@ impl Workload {
         Ok(match self {
             Self::Keys => keys::check(&read(history)?),
             Self::Topics => topics::check(&read(history)?),
+            Self::Cleanup => cleanup::check(&read(history)?),
             Self::Workflows => workflows::check(&read(history)?),
             Self::Actors => actors::check(&read(history)?),
         })
