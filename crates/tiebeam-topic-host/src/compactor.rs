@@ -8,7 +8,7 @@ use tiebeam_cluster::Cluster;
 use tiebeam_log::{Group, Groups};
 use tiebeam_topics::Offset;
 use tiebeam_topics::compaction::{Bounds, Cleaner, Compacted, Compaction};
-use tiebeam_topics::fetch::{FetchServer, replicated_end};
+use tiebeam_topics::fetch::{FetchServer, compacted_end, replicated_end};
 use tiebeam_topics::partition::Partition;
 use tiebeam_topics::settings::TopicSettings;
 use tiebeam_wire::{ClusterVersion, GroupId, NodeId};
@@ -75,13 +75,13 @@ impl Progress {
         if is_in_log && !self.log.is_due(group) {
             return Ok(None);
         }
-        let has_old_tombstones = if is_in_log {
-            self.log.has_old_tombstones(now_ms)
-        } else {
-            self.segments.has_old_tombstones(settings, now_ms)
+        let replicated = match is_in_log {
+            true if self.log.has_old_tombstones(now_ms) => replicated_end(cluster, nodes, group.id()).await,
+            false if self.segments.has_old_tombstones(settings, now_ms) => {
+                compacted_end(cluster, nodes, group.id()).await
+            }
+            _ => Offset::ZERO,
         };
-        let replicated =
-            if has_old_tombstones { replicated_end(cluster, nodes, group.id()).await } else { Offset::ZERO };
         let bounds = Bounds { end, replicated };
         match is_in_log {
             true => self.log.run_within(group, bounds, now_ms).await.map(Some).map_err(io::Error::other),

@@ -1,6 +1,6 @@
 //! Looks after the segments of this node's replicas: fills, removes, verifies and repairs them.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::io;
 use std::sync::Arc;
 use std::time::Duration;
@@ -14,16 +14,22 @@ use tiebeam_topics::fetch::FetchServer;
 use tiebeam_topics::hosting::Copier;
 use tiebeam_topics::partition::{Partition, Unmoved};
 use tiebeam_wire::{GroupId, Instant, NodeId};
-use tiebeam_world::error_chain;
+use tiebeam_world::{blocking_io, error_chain};
 
 use crate::catalog::{self, DeletedGroups};
 use crate::directories::Directories;
+use crate::pace::{are_many, paced};
+use crate::volume::Volume;
 
 /// How often the replicas are looked at.
 const CHECK_INTERVAL: Duration = Duration::from_millis(500);
 
 /// How long batches stay in the node's log alone, unless their topic's segments are younger.
 const UNMOVED_AGE_MAX: Duration = Duration::from_secs(60);
+
+/// The same for a few bytes on a node with many replicas. Each move wakes a replica, and takes several syncs.
+const FEW_BYTES_AGE_MAX: Duration = Duration::from_hours(1);
+const FEW_BYTES: u64 = 64 * 1024;
 
 /// More bytes than these wait only after a migration, because a replica's own snapshots come earlier.
 const UNMOVED_BYTES_MAX: u64 = 64 * 1024 * 1024;
@@ -43,10 +49,11 @@ const VERIFY_AGAIN_AFTER: Duration = Duration::from_hours(24);
 /// Moves batches from the node's log to segments, so that the log stays short. Never returns.
 pub(crate) async fn fill(replicas: FetchServer) {
     loop {
-        tiebeam_world::sleep(CHECK_INTERVAL).await;
-        let mut due = replicas.groups();
+        tiebeam_world::sleep(paced(CHECK_INTERVAL, &replicas)).await;
+        let (mut due, are_many) = (replicas.groups(), are_many(&replicas));
         due.retain(|group| {
-            group.read(Partition::uses_segments) && (group.read(is_overdue) || group.keeps_old_segments())
+            group.read(Partition::uses_segments)
+                && (group.read(|partition| is_overdue(partition, are_many)) || group.keeps_old_segments())
         });
         let moves = stream::iter(due).map(async |group: Group<Partition>| group.shorten_log().await);
         if moves.buffer_unordered(MOVES_MAX).collect::<Vec<bool>>().await.contains(&false) {
@@ -55,34 +62,57 @@ pub(crate) async fn fill(replicas: FetchServer) {
     }
 }
 
-fn is_overdue(partition: &Partition) -> bool {
+fn is_overdue(partition: &Partition, are_many: bool) -> bool {
     partition.unmoved().is_some_and(|Unmoved { bytes, since, .. }| {
-        let age_max = partition.settings().get().segment_age_max.min(UNMOVED_AGE_MAX);
+        let age_max = if are_many && bytes < FEW_BYTES { FEW_BYTES_AGE_MAX } else { UNMOVED_AGE_MAX };
+        let age_max = partition.settings().get().segment_age_max.min(age_max);
         bytes > UNMOVED_BYTES_MAX || tiebeam_world::now().since(since) >= age_max
     })
 }
 
-/// Removes the segments whose records or whose topic were deleted. Returns only with an error.
-pub(crate) async fn remove(directories: Directories, replicas: Replicas, partitions: FetchServer) -> io::Result<()> {
+/// Removes the files of deleted topics. Never returns.
+pub(crate) async fn remove_topics(directories: Directories, replicas: Replicas) {
     let meta: Group<KvState> = replicas.wait_for(GroupId::META).await;
-    let mut removed = DeletedGroups::default();
-    // For each replica with such segments: its start when they were first seen, and the time.
-    let mut waiting: BTreeMap<GroupId, (Offset, Instant)> = BTreeMap::new();
+    let (mut removed, mut is_logged) = (DeletedGroups::default(), false);
     loop {
         let deleted = meta.read(catalog::deleted_groups);
         if deleted != removed {
             let (directories, groups) = (directories.clone(), deleted.clone());
-            blocking(move || directories.all().try_for_each(|store| store.remove(|group| groups.contains(group))))
-                .await?;
-            waiting.retain(|group, _| !deleted.contains(*group));
-            removed = deleted;
+            let remove = move || {
+                directories.all().map(|store| store.remove(|group| groups.contains(group))).fold(Ok(()), Result::and)
+            };
+            match blocking_io(remove).await {
+                Ok(()) => (removed, is_logged) = (deleted, false),
+                Err(error) => {
+                    if !std::mem::replace(&mut is_logged, true) {
+                        tracing::error!(%error, "file of a deleted topic can't be removed, trying again");
+                    }
+                    tiebeam_world::sleep(RETRY_PAUSE).await;
+                }
+            }
         }
-        let mut result = Ok(());
-        for group in partitions.groups().into_iter().filter(|group| !removed.contains(group.id())) {
+        tiebeam_world::sleep(CHECK_INTERVAL).await;
+    }
+}
+
+/// Removes the segments whose records were deleted. Never returns.
+pub(crate) async fn remove(directories: Directories, replicas: Replicas, partitions: FetchServer) {
+    let meta: Group<KvState> = replicas.wait_for(GroupId::META).await;
+    // For each replica with such segments: its start when they were first seen, and the time.
+    let mut waiting: BTreeMap<GroupId, (Offset, Instant)> = BTreeMap::new();
+    // The replicas whose last removal has failed, which was logged.
+    let mut failed = BTreeSet::new();
+    loop {
+        let full = full_volumes(directories.clone()).await;
+        for group in partitions.groups() {
             let Some((segments, moved)) = group.read(Partition::segments) else { continue };
-            if segments.first_end() > Some(moved.start) && segments.has_oversized(moved.start) {
+            let settings = group.read(|partition| partition.settings().get());
+            // A full volume takes no newer records, which would let the segment expire as a whole.
+            let is_urgent =
+                !full.is_empty() && full.contains(&Volume::of(&settings)) && segments.has_deleted(moved.start);
+            if is_urgent || segments.has_oversized(moved.start) {
                 let segments = Arc::clone(&segments);
-                if let Err(error) = blocking(move || segments.split_at(moved.start)).await {
+                if let Err(error) = blocking_io(move || segments.split_at(moved.start)).await {
                     tracing::debug!(group = %group.id(), %error, "segment can't be split yet");
                 }
             }
@@ -90,14 +120,29 @@ pub(crate) async fn remove(directories: Directories, replicas: Replicas, partiti
                 continue;
             }
             let (start, since) = *waiting.entry(group.id()).or_insert_with(|| (moved.start, tiebeam_world::now()));
-            if tiebeam_world::now().since(since) >= group.read(|at| at.settings().get().file_delete_delay) {
-                waiting.remove(&group.id());
-                result = result.and(blocking(move || segments.remove_before(start)).await);
+            if tiebeam_world::now().since(since) < settings.file_delete_delay {
+                continue;
+            }
+            waiting.remove(&group.id());
+            match blocking_io(move || segments.remove_before(start)).await {
+                Ok(()) => drop(failed.remove(&group.id())),
+                Err(_) if meta.read(catalog::deleted_groups).contains(group.id()) => {}
+                Err(error) if failed.insert(group.id()) => {
+                    tracing::error!(%error, "segment with deleted records can't be removed, trying again");
+                }
+                Err(_) => {}
             }
         }
-        result?;
-        tiebeam_world::sleep(CHECK_INTERVAL).await;
+        waiting.retain(|group, _| partitions.find(*group).is_some());
+        tiebeam_world::sleep(paced(CHECK_INTERVAL, &partitions)).await;
     }
+}
+
+/// Returns the volumes that have only their reserve left.
+async fn full_volumes(directories: Directories) -> Vec<Volume> {
+    let measure =
+        move || directories.spaces().filter(|(_, space)| space.spare_bytes() == 0).map(|(at, _)| at).collect();
+    tiebeam_world::blocking(measure).await.unwrap_or_default()
 }
 
 /// Replaces damaged and missing segments by copies from other replicas. Never returns.
@@ -105,7 +150,7 @@ pub(crate) async fn repair(copier: Copier, node: NodeId, groups: Groups, replica
     // The replicas whose last repair has failed, which was logged.
     let mut failed = Vec::new();
     loop {
-        tiebeam_world::sleep(if failed.is_empty() { 2 * CHECK_INTERVAL } else { RETRY_PAUSE }).await;
+        tiebeam_world::sleep(if failed.is_empty() { paced(2 * CHECK_INTERVAL, &replicas) } else { RETRY_PAUSE }).await;
         let mut damaged = replicas.groups();
         // A replica that starts may not have applied the deletion of segments yet.
         damaged.retain(|group| group.read(is_damaged) && group.leader().is_some());
@@ -147,7 +192,7 @@ pub(crate) async fn verify(replicas: FetchServer) {
                 let mut next = segment.offsets.start;
                 while next < segment.offsets.end {
                     let segments = Arc::clone(&segments);
-                    let verified = blocking(move || segments.verify(next, VERIFY_BYTES).map_err(io::Error::other));
+                    let verified = blocking_io(move || segments.verify(next, VERIFY_BYTES).map_err(io::Error::other));
                     // The segment was removed, or is marked for its repair.
                     next = verified.await.unwrap_or(segment.offsets.end);
                     tiebeam_world::sleep(VERIFY_PAUSE).await;
@@ -167,11 +212,4 @@ pub(crate) fn replica_nodes(groups: &Groups) -> BTreeMap<GroupId, Vec<NodeId>> {
         (status.group, nodes)
     };
     groups.status().into_iter().map(with_nodes).collect()
-}
-
-/// Runs `work` on a thread of its own.
-pub(crate) async fn blocking<T: Send + 'static>(
-    work: impl FnOnce() -> io::Result<T> + Send + 'static,
-) -> io::Result<T> {
-    tiebeam_world::blocking(work).await.map_err(io::Error::other)?
 }

@@ -9,7 +9,8 @@
 //! - A record without a value deletes its key. It is deleted too, by default at the earliest a day after its first
 //!   compaction, whatever its timestamp. Readers that have seen the key's value need that time to see its deletion.
 //! - Such a record stays until every replica has it. A replica that lags behind gets compacted batches, so it would
-//!   otherwise keep the key's value for ever.
+//!   otherwise keep the key's value for ever. With segments it stays until every replica has also deleted that value,
+//!   since a repair joins the batches of different replicas.
 //! - The last record of a partition stays, so that readers reach its end. In a log the whole last batch stays, and so
 //!   do those that were appended together with it.
 
@@ -73,11 +74,12 @@ impl Tombstones {
         self.waiting.is_some_and(|(_, since_ms)| now_ms.saturating_sub(since_ms) > retention_ms)
     }
 
-    /// Lets the waiting ones expire if they are old and every replica has them. Returns whether they have.
+    /// Lets the waiting ones before `replicated` expire if they are old. Returns whether any have.
     fn expire(&mut self, retention_ms: i64, replicated: Offset, now_ms: i64) -> bool {
-        let is_old = self.are_old(retention_ms, now_ms);
-        let expired = self.waiting.take_if(|(before, _)| is_old && *before <= replicated);
-        expired.inspect(|(before, _)| self.expired = *before).is_some()
+        let Some((before, _)) = self.waiting.filter(|_| self.are_old(retention_ms, now_ms)) else { return false };
+        let has_more = before.min(replicated) > self.expired;
+        self.expired = self.expired.max(before.min(replicated));
+        self.waiting.take_if(|_| before <= replicated).is_some() || has_more
     }
 }
 
@@ -92,6 +94,7 @@ pub struct Bounds {
     /// replace others.
     pub end: Offset,
     /// The offset before which every replica has all records; see [`replicated_end`](crate::fetch::replicated_end).
+    /// With segments, that before which every replica is compacted; see [`compacted_end`](crate::fetch::compacted_end).
     /// Only needed if [`Compaction::has_old_tombstones`].
     pub replicated: Offset,
 }

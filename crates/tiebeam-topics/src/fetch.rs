@@ -24,7 +24,7 @@ use tiebeam_log::{CommandsError, Group};
 use tiebeam_wire::GroupId;
 
 pub use self::client::{FetchClient, FetchFailed};
-pub use self::probe::{replica_end, replicated_end};
+pub use self::probe::{compacted_end, replica_end, replicated_end};
 pub use self::protocol::{FetchReply, FetchRequest};
 pub use self::server::{FetchServer, FetchTransport};
 use crate::Offset;

@@ -3,23 +3,27 @@
 //! A replica's batches reach its segments in two ways: from its own log, before each of its snapshots, and from another
 //! replica, before it installs that one's snapshot or when a segment is damaged.
 
+mod blob_policy;
+mod catch_up;
 mod copier;
 mod mover;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::io;
 use std::path::{Path, PathBuf};
+use std::sync::atomic::AtomicBool;
 use std::sync::{Arc, Mutex, Weak};
 
 use tiebeam_storage::disk::Disk;
 use tiebeam_wire::GroupId;
 use tiebeam_world::lock;
 
+use self::catch_up::CatchUp;
 pub use self::copier::Copier;
 use self::mover::Mover;
 use crate::consumer::TopicPartition;
 use crate::partition::{Local, Partition};
-use crate::segments::{Segments, group_of, list_dir};
+use crate::segments::{Segments, group_of, list_dir, remove_file, with_path};
 use crate::settings::SharedSettings;
 
 /// The name of the directory for segments within a node's data directory.
@@ -32,12 +36,14 @@ pub struct PartitionStore {
     dir: PathBuf,
     copier: Copier,
     open: Arc<Mutex<BTreeMap<GroupId, Weak<Segments>>>>,
+    /// Whether a file of the log couldn't be linked into the directory.
+    lacks_links: Arc<AtomicBool>,
 }
 
 impl PartitionStore {
-    /// Keeps segments in `dir`, which is created with the first one.
+    /// Keeps segments in `dir`, which is created with the first one. Their batches leave half of the volume's reserve free.
     pub fn new(disk: Arc<dyn Disk>, dir: impl Into<PathBuf>, copier: Copier) -> Self {
-        Self { disk, dir: dir.into(), copier, open: Arc::default() }
+        Self { disk, dir: dir.into(), copier, open: Arc::default(), lacks_links: Arc::default() }
     }
 
     /// Opens the segments of a replica, and returns its empty state. The replica must be opened with clones of it.
@@ -48,7 +54,16 @@ impl PartitionStore {
         let segments = Arc::new(Segments::open(Arc::clone(&self.disk), self.dir_of(name), group, settings.clone())?);
         lock(&self.open).insert(group, Arc::downgrade(&segments));
         let (tail, copier) = (Arc::default(), self.copier.clone());
-        let mover = Mover { group, segments: Arc::clone(&segments), tail: Arc::clone(&tail), copier };
+        let mover = Mover {
+            group,
+            segments: Arc::clone(&segments),
+            tail: Arc::clone(&tail),
+            copier,
+            catch_up: Arc::new(Mutex::new(CatchUp::new(Arc::clone(&segments)))),
+            settings: settings.clone(),
+            blobs: Mutex::default(),
+            lacks_links: Arc::clone(&self.lacks_links),
+        };
         Ok(Partition::with_local(Local {
             settings,
             room: None,
@@ -79,18 +94,19 @@ impl PartitionStore {
     /// still run, but write no more files.
     ///
     /// # Errors
-    /// The error of the disk. A repeated call continues where this one has failed.
+    /// The first error of the disk, with its path, after all other files were removed.
     pub fn remove(&self, is_deleted: impl Fn(GroupId) -> bool) -> io::Result<()> {
         self.close(&is_deleted);
-        for (dir, names) in partition_dirs(&*self.disk, &self.dir)? {
+        let remove_in = |(dir, names): (PathBuf, Vec<String>)| {
             let deleted: Vec<&String> = names.iter().filter(|name| group_of(name).is_some_and(&is_deleted)).collect();
-            deleted.iter().try_for_each(|name| self.disk.remove(&dir.join(name)))?;
+            let result = deleted.iter().map(|name| remove_file(&*self.disk, &dir.join(name))).fold(Ok(()), Result::and);
             if !deleted.is_empty() {
                 // They stay if they have other files.
                 dir.ancestors().take(2).for_each(|dir| drop(self.disk.remove_dir(dir)));
             }
-        }
-        Ok(())
+            result
+        };
+        partition_dirs(&*self.disk, &self.dir).into_iter().map(|found| remove_in(found?)).fold(Ok(()), Result::and)
     }
 
     /// Lets the replicas of the `chosen` groups write no more files. Waits for writes that are under way.
@@ -113,7 +129,8 @@ impl PartitionStore {
 /// The error of the disk.
 pub fn open_all(disk: &Arc<dyn Disk>, dir: &Path) -> io::Result<Vec<Segments>> {
     let mut all = Vec::new();
-    for (dir, names) in partition_dirs(&**disk, dir)? {
+    for found in partition_dirs(&**disk, dir) {
+        let (dir, names) = found?;
         for group in names.iter().filter_map(|name| group_of(name)).collect::<BTreeSet<_>>() {
             all.push(Segments::open(Arc::clone(disk), dir.clone(), group, SharedSettings::default())?);
         }
@@ -121,22 +138,16 @@ pub fn open_all(disk: &Arc<dyn Disk>, dir: &Path) -> io::Result<Vec<Segments>> {
     Ok(all)
 }
 
-/// Returns the directories of all partitions in `root`, each with the names of its files.
-fn partition_dirs(disk: &dyn Disk, root: &Path) -> io::Result<Vec<(PathBuf, Vec<String>)>> {
-    let mut dirs = Vec::new();
-    // Only root may read that directory of a volume.
-    for topic in list_dir(disk, root)?.into_iter().filter(|name| name != "lost+found").map(|name| root.join(name)) {
-        for dir in list_dir(disk, &topic)?.into_iter().map(|number| topic.join(number)) {
-            let names = list_dir(disk, &dir)?;
-            dirs.push((dir, names));
+/// Returns the directories of all partitions in `root`, each with the names of its files, and an error for each
+/// directory that can't be listed.
+fn partition_dirs(disk: &dyn Disk, root: &Path) -> Vec<io::Result<(PathBuf, Vec<String>)>> {
+    let list = |dir: PathBuf| list_dir(disk, &dir).map_err(|error| with_path(&dir, &error)).map(|names| (dir, names));
+    let list_below = |found: io::Result<(PathBuf, Vec<String>)>| match found {
+        // Only root may read that directory of a volume.
+        Ok((dir, names)) => {
+            names.iter().filter(|name| *name != "lost+found").map(|name| list(dir.join(name))).collect()
         }
-    }
-    Ok(dirs)
-}
-
-/// Runs `work` on a thread of its own.
-pub(crate) async fn blocking<T: Send + 'static>(
-    work: impl FnOnce() -> io::Result<T> + Send + 'static,
-) -> io::Result<T> {
-    tiebeam_world::blocking(work).await.map_err(io::Error::other)?
+        Err(error) => vec![Err(error)],
+    };
+    list_below(list(root.to_owned())).into_iter().flat_map(list_below).collect()
 }

@@ -57,7 +57,7 @@ pub use self::command::{
     QueryReply, Status, TrimReply, USE_SEGMENTS, append,
 };
 pub(crate) use self::command::{
-    IdleCommit, append_all, append_checked, append_committed, count_appendable, decode_reply,
+    IdleCommit, append_all, append_checked, append_committed, appended_batch, count_appendable, decode_reply, is_append,
 };
 use self::consumers::Consumers;
 pub use self::consumers::{CONSUMERS_MAX, ConsumerState, STATE_BYTES_MAX, STATEFUL_CONSUMERS_MAX};
@@ -109,10 +109,20 @@ impl Partition {
     }
 
     /// Returns the offset before which all records exceed `retention` at `now_ms`, milliseconds since 1970; `None` if
-    /// they all stay.
+    /// they all stay. May read the indexes of two segments.
     #[must_use]
     pub fn expired(&self, retention: Retention, now_ms: i64) -> Option<Offset> {
-        self.index.expired(retention, now_ms)
+        let max_bytes = retention.max_bytes.filter(|max| self.index.bytes() > *max);
+        let max_bytes = max_bytes.map(|max| max.saturating_add(self.freed_bytes()));
+        self.index.expired(Retention { max_bytes, ..retention }, now_ms)
+    }
+
+    /// Returns the bytes that the index counts although this replica lacks them, above all because the topic is or was
+    /// compacted. Batches that move to segments meanwhile count too, which only delays a deletion.
+    fn freed_bytes(&self) -> u64 {
+        let Some((segments, moved)) = self.segments() else { return 0 };
+        let kept = segments.bytes_within(moved) + self.unmoved().map_or(0, |unmoved| unmoved.bytes);
+        self.index.bytes().saturating_sub(kept)
     }
 
     /// Returns whether records have timestamps far beyond `now_ms`. They would keep all later records from expiring,

@@ -14,12 +14,14 @@
 //!
 //! No file stays open, so the number of partitions isn't limited by that of file handles.
 
+mod adopt;
 mod append;
 mod draft;
 mod files;
 mod index;
 mod list;
 mod segment;
+mod split;
 #[cfg(test)]
 mod tests;
 mod writer;
@@ -27,16 +29,18 @@ mod writer;
 use std::io;
 use std::ops::Range;
 use std::path::{Path, PathBuf};
+use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard, RwLock};
 
 use tiebeam_storage::disk::{Disk, is_shortage};
 use tiebeam_wire::GroupId;
 use tiebeam_world::{lock, read_lock, write_lock};
 
-pub(crate) use self::append::segment_bytes_max;
+pub(crate) use self::adopt::NotAdopted;
+pub(crate) use self::append::{segment_age_max, segment_bytes_max};
 pub(crate) use self::draft::Draft;
 use self::files::{DRAFT, Files, INDEX, LOG, SegmentId};
-pub(crate) use self::files::{group_of, list as list_dir};
+pub(crate) use self::files::{group_of, list as list_dir, remove as remove_file, with_path};
 use self::index::Header;
 pub use self::list::Missing;
 use self::list::SegmentList;
@@ -50,7 +54,11 @@ use crate::settings::SharedSettings;
 pub struct Segments {
     files: Files,
     settings: SharedSettings,
+    /// Half of the volume's reserve. A segment of at most this size can be split, compacted or repaired on a full volume.
+    volume_bytes_max: u64,
     list: RwLock<SegmentList>,
+    /// The offset before which all records are known to be deleted. A lagging replica may not have applied that yet.
+    deleted_before: AtomicU64,
     /// Locked while files change. Readers don't wait for it.
     changes: Mutex<Changes>,
 }
@@ -60,6 +68,8 @@ struct Changes {
     next_generation: u64,
     /// Whether the partition was deleted or the node has stopped, so that no file may be created.
     is_closed: bool,
+    /// The segment that is also a blob file of the log and may still grow, and that file.
+    linked: Option<(SegmentId, PathBuf)>,
 }
 
 /// Describes a segment.
@@ -123,7 +133,10 @@ impl Segments {
             }
         }
         let next_generation = found.last().map_or(0, |(id, _)| id.generation + 1);
-        Ok(Self { files, settings, list: list.into(), changes: Changes { next_generation, is_closed: false }.into() })
+        let changes = Changes { next_generation, is_closed: false, linked: None };
+        let volume_bytes_max = files.space().map_or(u64::MAX, |space| space.reserve_bytes() / 2);
+        let (list, deleted_before, changes) = (list.into(), AtomicU64::new(0), changes.into());
+        Ok(Self { files, settings, volume_bytes_max, list, deleted_before, changes })
     }
 
     /// Returns the directory of the segments.
@@ -156,10 +169,22 @@ impl Segments {
         read_lock(&self.list).consecutive_from(offset).map(describe).collect()
     }
 
-    /// Returns the first of the `wanted` offsets that no segment has, or whose segment has failed a read.
+    /// Returns the first of the `wanted` offsets that no segment has, or whose segment has failed a read. Deleted
+    /// records aren't missing.
     #[must_use]
     pub fn first_missing(&self, wanted: Range<Offset>) -> Option<Missing> {
-        read_lock(&self.list).first_missing(wanted)
+        let list = read_lock(&self.list);
+        list.first_missing(wanted.start.max(self.deleted_before())..wanted.end)
+    }
+
+    /// Returns the highest offset that was given to [`Segments::remove_before`].
+    pub(crate) fn deleted_before(&self) -> Offset {
+        Offset::ZERO.advance(self.deleted_before.load(Ordering::Relaxed))
+    }
+
+    /// Returns the end of the first segment that has `offset` or a later one.
+    pub(crate) fn end_after(&self, offset: Offset) -> Option<Offset> {
+        read_lock(&self.list).all().iter().map(Segment::end).find(|end| *end > offset)
     }
 
     /// Returns the offset after the first segment; `None` if there is no segment.
@@ -168,20 +193,21 @@ impl Segments {
         read_lock(&self.list).all().first().map(Segment::end)
     }
 
-    /// Removes the segments that end at or before `start`. Blocks.
+    /// Removes the segments that end at or before `start`. The deletion of these records must be committed. Blocks.
     ///
     /// # Errors
-    /// The error of the disk. A repeated call continues where this one has failed.
+    /// The first error of the disk, after all other segments were removed.
     pub fn remove_before(&self, start: Offset) -> io::Result<()> {
         let _changes = self.changes()?;
+        self.deleted_before.fetch_max(start.get(), Ordering::Relaxed);
+        let mut result = Ok(());
         // This also finds files without an intact batch, which aren't in the list.
         for (id, _) in self.files.list()?.into_iter().filter(|(id, extension)| *extension == LOG && id.base < start) {
             if write_lock(&self.list).get_mut(id).is_none_or(|segment| segment.end() <= start) {
-                self.files.remove_segment(id)?;
-                write_lock(&self.list).remove(id);
+                result = result.and(self.files.remove_segment(id).map(|()| write_lock(&self.list).remove(id)));
             }
         }
-        Ok(())
+        result
     }
 
     /// Verifies about `bytes_max` bytes of batches from the one that holds `offset` on, and returns the offset at which
@@ -273,9 +299,24 @@ impl Segments {
         earlier.map(|segment| segment.whole).chain(within).map(|entry| entry.bytes).sum()
     }
 
+    /// Returns the size of the batches at `offsets`, exact to a block. Reads the indexes of the segments at both ends.
+    pub(crate) fn bytes_within(&self, offsets: Range<Offset>) -> u64 {
+        let mut all = read_lock(&self.list).all().to_vec();
+        all.retain(|segment| offsets.start < segment.end() && segment.base() < offsets.end);
+        let bytes = |segment: &Segment| {
+            if offsets.start <= segment.base() && segment.end() <= offsets.end {
+                return Some(segment.whole.bytes);
+            }
+            let before = |offset| segment.bytes_before(&self.files, offset).ok();
+            before(offsets.end.min(segment.end()))?.checked_sub(before(offsets.start)?)
+        };
+        all.iter().filter_map(bytes).sum()
+    }
+
     /// Lets the next batch begin a new segment, so that the present ones can be replaced. Blocks.
     pub(crate) fn seal(&self) -> io::Result<()> {
-        let _changes = self.changes()?;
+        let mut changes = self.changes()?;
+        changes.linked = None;
         let last = read_lock(&self.list).all().last().copied();
         last.iter().for_each(|last| self.set_state(last.id, State::Sealed));
         Ok(())

@@ -59,6 +59,11 @@ impl StoredBatch {
         array(&self.bytes, at::COUNT) == [0; 4]
     }
 
+    /// Returns whether compaction has removed any of its records.
+    pub(crate) fn is_compacted(&self) -> bool {
+        u64::from(u32::from_be_bytes(array(&self.bytes, at::COUNT))) < self.end().since(self.base)
+    }
+
     pub(crate) fn max_timestamp_ms(&self) -> i64 {
         i64::from_be_bytes(array(&self.bytes, at::MAX_TIMESTAMP))
     }

@@ -6,13 +6,13 @@ use std::time::Duration;
 
 use futures::future::BoxFuture;
 use tiebeam_log::Group;
+use tiebeam_world::blocking_io;
 
 use super::rewrite::Rewrite;
 use super::{Bounds, Compacted, NEW_RECORDS_MIN, Tombstones};
 use crate::Offset;
 use crate::batch::RecordBatch;
 use crate::fetch::read_batches;
-use crate::hosting::blocking;
 use crate::partition::Partition;
 use crate::segments::segment_bytes_max;
 use crate::settings::TopicSettings;
@@ -31,6 +31,30 @@ pub struct Cleaner {
     dirty_since_ms: Option<i64>,
     /// The offset before which the last run has compared the keys.
     keys_end: Offset,
+    ages: Ages,
+}
+
+/// Knows records to be old enough for their compaction, whatever their timestamps.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+struct Ages {
+    lag_min: Duration,
+    /// The records before this offset are at least as old as `lag_min`.
+    old_end: Offset,
+    /// The end of the partition at an earlier time, and that time.
+    seen: Option<(Offset, i64)>,
+}
+
+impl Ages {
+    /// Notes the `end` of the partition, and returns the offset before which all records are known to be old enough.
+    fn advance(&mut self, end: Offset, lag_min: Duration, now_ms: i64) -> Offset {
+        if std::mem::replace(&mut self.lag_min, lag_min) < lag_min {
+            self.old_end = Offset::ZERO;
+        }
+        let waited = self.seen.take_if(|(_, since_ms)| now_ms.saturating_sub(*since_ms) > millis(lag_min));
+        self.old_end = self.old_end.max(waited.map_or(Offset::ZERO, |(end, _)| end));
+        self.seen.get_or_insert((end, now_ms));
+        self.old_end
+    }
 }
 
 /// The records that wait for their first compaction.
@@ -76,7 +100,9 @@ impl Cleaner {
             let Some((segments, moved)) = group.read(Partition::segments) else { return Ok(None) };
             let clean = segments.compacted_to(moved.start);
             let end = group.read(Partition::end);
-            let keys_end = old_end(group, clean..end.min(bounds.end), settings, now_ms).await?;
+            let old = clean.max(self.ages.advance(end, settings.compaction_lag_min, now_ms));
+            let keys_end = old_end(group, old..end.min(bounds.end), settings, now_ms).await?;
+            self.ages.old_end = self.ages.old_end.max(keys_end);
             let last = Offset::ZERO.advance(end.get().saturating_sub(1));
             // The last record never becomes clean, but it replaces an earlier one once.
             let records = keys_end.min(last).since(clean).max(u64::from(keys_end > clean.max(self.keys_end)));
@@ -88,7 +114,7 @@ impl Cleaner {
                 let waited_ms = now_ms.saturating_sub(*self.dirty_since_ms.get_or_insert(now_ms));
                 let all = segments.bytes() + group.read(Partition::unmoved).map_or(0, |unmoved| unmoved.bytes);
                 let segments = segments.clone();
-                let bytes = all.saturating_sub(blocking(move || Ok(segments.bytes_before(clean))).await?);
+                let bytes = all.saturating_sub(blocking_io(move || Ok(segments.bytes_before(clean))).await?);
                 let waited = Duration::from_millis(waited_ms.try_into().unwrap_or(0));
                 is_due |= Dirty { records, bytes, ratio: bytes as f64 / all.max(1) as f64, waited }.is_due(settings);
                 // A partition that has halted gets no more records that could make a run due.
@@ -101,7 +127,8 @@ impl Cleaner {
                 return Err(io::Error::other("the newest records aren't in segments yet"));
             }
             let expired = self.tombstones.expired;
-            let rewrite = Rewrite::new(group.clone(), segments, segment_bytes_max(settings), expired);
+            let bytes_max = segments.bytes_max(settings);
+            let rewrite = Rewrite::new(group.clone(), segments, bytes_max, expired);
             let outcome = rewrite.run(moved.start, clean..keys_end, last).await?;
             (self.has_no_tombstones, self.dirty_since_ms, self.keys_end) = (outcome.tombstones == 0, None, keys_end);
             if outcome.tombstones > 0 {

@@ -6,12 +6,12 @@ use std::ops::Range;
 use std::sync::Arc;
 
 use tiebeam_log::Group;
+use tiebeam_world::blocking_io;
 
 use super::{BYTES_AT_ONCE, Compacted, KEYS_PER_RUN_MAX, LastWrites, is_tombstone};
 use crate::Offset;
 use crate::batch::{Record, RecordBatch, StoredBatch};
 use crate::fetch::decode;
-use crate::hosting::blocking;
 use crate::partition::Partition;
 use crate::segments::{Draft, Segments};
 
@@ -52,7 +52,7 @@ impl Rewrite {
     pub(super) async fn run(mut self, start: Offset, dirty: Range<Offset>, last: Offset) -> io::Result<Outcome> {
         self.segments = {
             let segments = Arc::clone(&self.segments);
-            blocking(move || segments.seal().map(|()| segments)).await?
+            blocking_io(move || segments.seal().map(|()| segments)).await?
         };
         // Later segments may still grow.
         let sealed = self.segments.consecutive_from(start);
@@ -75,7 +75,7 @@ impl Rewrite {
     }
 
     async fn step(mut self, work: impl FnOnce(&mut Self) -> io::Result<()> + Send + 'static) -> io::Result<Self> {
-        blocking(move || work(&mut self).map(|()| self)).await
+        blocking_io(move || work(&mut self).map(|()| self)).await
     }
 
     /// Notes the keys of the next records before `end`.

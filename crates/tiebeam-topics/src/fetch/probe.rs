@@ -1,10 +1,11 @@
-//! Asks single replicas how far their logs reach.
+//! Asks single replicas how far their logs reach, and how far they are compacted.
 
 use std::time::Duration;
 
 use futures::future::join_all;
-use tiebeam_wire::{GroupId, NodeId};
+use tiebeam_wire::{GroupId, NodeId, codec};
 
+use super::protocol::COMPACTION_PROBE;
 use super::{FetchReply, FetchRequest, FetchTransport};
 use crate::Offset;
 
@@ -36,4 +37,13 @@ pub async fn replica_end(
 pub async fn replicated_end(transport: &dyn FetchTransport, nodes: &[NodeId], group: GroupId) -> Offset {
     let ends = join_all(nodes.iter().map(|node| replica_end(transport, *node, group))).await;
     ends.into_iter().map(|end| end.ok().flatten().unwrap_or_default()).min().unwrap_or_default()
+}
+
+/// Returns the offset before which each of `nodes` has compacted its segments of `group`. A node that doesn't answer
+/// counts as having compacted none.
+pub async fn compacted_end(transport: &dyn FetchTransport, nodes: &[NodeId], group: GroupId) -> Offset {
+    let ask = |node: &NodeId| transport.fetch(*node, codec::encode(COMPACTION_PROBE, &group).into(), PROBE_TIMEOUT);
+    let answers = join_all(nodes.iter().map(ask)).await.into_iter();
+    let ends = answers.map(|answer| codec::decode::<Offset>(COMPACTION_PROBE, &answer.ok()?).ok());
+    ends.min().flatten().unwrap_or_default()
 }

@@ -12,6 +12,9 @@ use crate::Offset;
 
 const VERSION: u8 = 1;
 
+/// The first byte of a request with a group, and of the answer with the offset before which its replica is compacted.
+pub(super) const COMPACTION_PROBE: u8 = 0xf3;
+
 /// Asks a node for records of a partition of which it holds a replica.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct FetchRequest {

@@ -7,10 +7,11 @@ use futures::FutureExt;
 use futures::future::BoxFuture;
 use tiebeam_cluster::{Cluster, Service};
 use tiebeam_log::Group;
-use tiebeam_wire::{GroupId, NodeId};
+use tiebeam_wire::{GroupId, NodeId, codec};
 use tiebeam_world::{read_lock, write_lock};
 use tokio::sync::watch;
 
+use super::protocol::COMPACTION_PROBE;
 use super::{FetchReply, FetchRequest, read_bytes, wait_past};
 use crate::partition::Partition;
 
@@ -70,6 +71,11 @@ impl FetchServer {
     /// A message for the client if `body` is not a valid request.
     pub fn answer(self, body: Bytes) -> BoxFuture<'static, Result<Bytes, String>> {
         Box::pin(async move {
+            if let Ok(group) = codec::decode(COMPACTION_PROBE, &body) {
+                let segments = self.find(group).and_then(|group| group.read(Partition::segments));
+                let end = segments.map(|(segments, moved)| segments.compacted_to(moved.start));
+                return Ok(codec::encode(COMPACTION_PROBE, &end.unwrap_or_default()).into());
+            }
             let request = FetchRequest::decode(&body).map_err(|e| format!("fetch request can't be decoded: {e}"))?;
             let found =
                 read_lock(&self.groups).get(&request.group).map(|at| (at.group.clone(), at.present.subscribe()));

@@ -8,15 +8,15 @@ use std::{fmt, io};
 use futures::future::BoxFuture;
 use tiebeam_log::Group;
 use tiebeam_wire::{GroupId, Instant, NodeId};
-use tiebeam_world::lock;
+use tiebeam_world::{blocking_io, lock};
 use tokio::sync::Semaphore;
 
-use super::blocking;
+use super::catch_up::{CatchUp, Fetched};
 use crate::Offset;
 use crate::batch::StoredBatch;
 use crate::fetch::{FetchReply, FetchRequest, FetchTransport};
 use crate::partition::Partition;
-use crate::segments::{Draft, Missing, Segments, segment_bytes_max};
+use crate::segments::{Draft, Missing, Segments};
 
 /// About how many bytes are requested at a time.
 const REQUEST_BYTES: u32 = 2 * 1024 * 1024;
@@ -48,8 +48,8 @@ impl Copier {
         Self { inner: Arc::new(Inner { transport, bytes_per_second: bytes_per_second.max(1), requests, paid_at }) }
     }
 
-    /// Replaces the first segment that this node's replica of `group` lacks or that is damaged, by a copy from the
-    /// first of `nodes` that has it. Returns its offsets; `None` if nothing is missing.
+    /// Replaces the first segment that this node's replica of `group` lacks or that is damaged, by a copy. Each part
+    /// comes from the first of `nodes` that has it. Returns its offsets; `None` if nothing is missing.
     ///
     /// # Errors
     /// The error of the last attempt. The segments are unchanged then.
@@ -62,40 +62,30 @@ impl Copier {
             let Some((segments, moved)) = group.read(Partition::segments) else { return Ok(None) };
             let Some(missing) = segments.first_missing(moved) else { return Ok(None) };
             let bytes_max = match missing {
-                Missing::Gap(_) => segment_bytes_max(&group.read(|partition| partition.settings().get())),
+                Missing::Gap(_) => segments.bytes_max(&group.read(|partition| partition.settings().get())),
                 // It is replaced as a whole.
                 Missing::Damaged(_) => u64::MAX,
             };
-            let mut result = Err(io::Error::other("the partition has no other replica"));
-            for node in nodes {
-                result = self.replace(group.id(), &segments, (missing.offsets(), bytes_max), *node).await.map(Some);
-                if result.is_ok() {
-                    break;
-                }
-            }
-            result
+            self.replace(group.id(), &segments, (missing.offsets(), bytes_max), nodes.to_vec()).await.map(Some)
         })
     }
 
-    /// Appends those of the `wanted` batches that lie beyond the segments.
+    /// Copies those of the `wanted` batches that the segments lack, and removes the segments before them.
     pub(super) async fn catch_up(
         &self,
         group: GroupId,
-        segments: &Arc<Segments>,
+        progress: &Arc<Mutex<CatchUp>>,
         wanted: Range<Offset>,
         from: NodeId,
     ) -> io::Result<()> {
+        let (mut fetched, end) = (Fetched { deleted_before: wanted.start, batches: Vec::new() }, wanted.end);
         loop {
-            let missing = segments.end().max(wanted.start)..wanted.end;
+            let progress = Arc::clone(progress);
+            let missing = blocking_io(move || lock(&progress).store(fetched, end)).await?;
             if missing.is_empty() {
                 return Ok(());
             }
-            let (batches, segments) = (self.fetch(group, missing, from).await?, Arc::clone(segments));
-            // The log that follows the snapshot deletes the rest.
-            if batches.is_empty() {
-                return Ok(());
-            }
-            blocking(move || segments.append(&batches)).await?;
+            fetched = self.fetch(group, missing, from).await?;
         }
     }
 
@@ -105,26 +95,55 @@ impl Copier {
         group: GroupId,
         segments: &Arc<Segments>,
         (wanted, bytes_max): (Range<Offset>, u64),
-        from: NodeId,
+        mut nodes: Vec<NodeId>,
     ) -> io::Result<Range<Offset>> {
         let (mut draft, mut next) = (None::<Draft>, wanted.start);
         while next < wanted.end && draft.as_ref().is_none_or(|draft| draft.bytes() < bytes_max) {
-            let batches = self.fetch(group, next..wanted.end, from).await?;
-            let base = batches.first().map(|first| first.base).filter(|base| *base <= next);
-            let base = base.ok_or_else(|| io::Error::other(format!("{from} has deleted offset {next}")))?;
+            let batches = self.fetch_from_any(group, segments, next..wanted.end, &mut nodes).await?;
+            let (base, segments) = (batches[0].base, Arc::clone(segments));
             next = batches.last().map_or(next, StoredBatch::end);
-            let segments = Arc::clone(segments);
             let write = move || {
                 let mut draft = draft.map_or_else(|| Draft::begin(segments, base, Offset::ZERO), Ok)?;
                 batches.into_iter().try_for_each(|batch| draft.push(batch)).map(|()| Some(draft))
             };
-            draft = blocking(write).await?;
+            draft = blocking_io(write).await?;
         }
-        blocking(move || draft.map_or(Ok(()), Draft::commit)).await.map(|()| wanted.start..next)
+        blocking_io(move || draft.map_or(Ok(()), Draft::commit)).await.map(|()| wanted.start..next)
+    }
+
+    /// Returns the first of the `wanted` batches, at least one. Moves the `nodes` that fail to the end.
+    async fn fetch_from_any(
+        &self,
+        group: GroupId,
+        own: &Arc<Segments>,
+        wanted: Range<Offset>,
+        nodes: &mut [NodeId],
+    ) -> io::Result<Vec<StoredBatch>> {
+        let (mut error, mut is_damaged) = (io::Error::other("the partition has no other replica"), false);
+        for _ in 0..nodes.len() {
+            error = match self.fetch(group, wanted.clone(), nodes[0]).await {
+                Ok(fetched) if fetched.deleted_before <= wanted.start => return Ok(fetched.batches),
+                Ok(_) => io::Error::other(format!("{} has deleted offset {}", nodes[0], wanted.start)),
+                Err(error) => error,
+            };
+            is_damaged |= error.kind() == io::ErrorKind::InvalidData;
+            nodes.rotate_left(1);
+        }
+        // Copying the own batches is futile while the other replicas are only down.
+        if !is_damaged {
+            return Err(error);
+        }
+        let own = Arc::clone(own);
+        let read = move || {
+            let batches = own.read(wanted.start, REQUEST_BYTES as usize).map_err(|_| error)?;
+            Ok(batches.into_iter().filter_map(|batch| within(batch, &wanted)).collect())
+        };
+        blocking_io(read).await
     }
 
     /// Returns the first of the `wanted` batches that `from` hasn't deleted, verified; none if it has deleted all.
-    async fn fetch(&self, group: GroupId, wanted: Range<Offset>, from: NodeId) -> io::Result<Vec<StoredBatch>> {
+    /// Fails with [`io::ErrorKind::InvalidData`] if `from` can't read them.
+    async fn fetch(&self, group: GroupId, wanted: Range<Offset>, from: NodeId) -> io::Result<Fetched> {
         let Inner { transport, bytes_per_second, requests, paid_at } = &*self.inner;
         let _request = requests.acquire().await.map_err(io::Error::other)?;
         let due = *lock(paid_at);
@@ -137,30 +156,34 @@ impl Copier {
         let cost = Duration::from_secs_f64(answer.len() as f64 / *bytes_per_second as f64);
         let mut paid_at = lock(paid_at);
         *paid_at = began.max(*paid_at) + cost;
-        let (mut bytes, start) = match FetchReply::decode(answer).map_err(|error| failed(&error))? {
-            FetchReply::Batches { bytes, .. } => (bytes, wanted.start),
+        let (mut bytes, deleted_before) = match FetchReply::decode(answer).map_err(|error| failed(&error))? {
+            FetchReply::Batches { bytes, .. } => (bytes, Offset::ZERO),
             FetchReply::Trimmed { bytes, start, .. } => (bytes, start),
             FetchReply::NotHere => return Err(failed(&"it holds no replica")),
-            FetchReply::Failed(reason) => return Err(failed(&reason)),
+            FetchReply::Failed(reason) => return Err(io::Error::new(io::ErrorKind::InvalidData, failed(&reason))),
         };
         drop(paid_at);
+        let (start, mut batches) = (wanted.start.max(deleted_before), Vec::<StoredBatch>::new());
         if start >= wanted.end {
-            return Ok(Vec::new());
+            return Ok(Fetched { deleted_before, batches });
         }
-        let mut batches: Vec<StoredBatch> = Vec::new();
         while let Some(batch) = StoredBatch::take_verified(&mut bytes).filter(|batch| batch.base < wanted.end) {
             if batches.last().map_or(batch.base > start, |before| before.end() != batch.base) {
                 break;
             }
-            // Replicas join batches without records in different ways.
-            let offsets = batch.base.max(wanted.start)..batch.end().min(wanted.end);
-            batches.extend(if batch.is_empty() { StoredBatch::empty(offsets) } else { Some(batch) });
+            batches.extend(within(batch, &wanted));
         }
         match batches.last() {
-            Some(last) if last.end() > wanted.start => Ok(batches),
+            Some(last) if last.end() > wanted.start => Ok(Fetched { deleted_before, batches }),
             _ => Err(failed(&format!("it has no intact batch at offset {start}"))),
         }
     }
+}
+
+/// Cuts a batch without records to the `wanted` offsets, because replicas join such batches in different ways.
+fn within(batch: StoredBatch, wanted: &Range<Offset>) -> Option<StoredBatch> {
+    let offsets = batch.base.max(wanted.start)..batch.end().min(wanted.end);
+    if batch.is_empty() { StoredBatch::empty(offsets) } else { Some(batch).filter(|_| !offsets.is_empty()) }
 }
 
 impl fmt::Debug for Copier {

@@ -3,6 +3,7 @@
 use std::io;
 use std::time::Duration;
 
+use tiebeam_storage::disk::Disk;
 use tiebeam_world::{read_lock, write_lock};
 
 use super::files::{INDEX, LOG};
@@ -21,18 +22,24 @@ const SEGMENTS_PER_LIMIT: u64 = 8;
 const DERIVED_BYTES_MIN: u64 = 1024 * 1024;
 const DERIVED_AGE_MIN: Duration = Duration::from_secs(1);
 
-/// Returns the size in bytes that a segment exceeds only if it has a single batch.
+/// Returns the size of segments that a topic asks for.
 pub(crate) fn segment_bytes_max(settings: &TopicSettings) -> u64 {
     let derived = settings.retention.max_bytes.map(|bytes| (bytes / SEGMENTS_PER_LIMIT).max(DERIVED_BYTES_MIN));
     settings.segment_bytes_max.min(derived.unwrap_or(u64::MAX))
 }
 
-fn segment_age_max(settings: &TopicSettings) -> Duration {
+/// Returns the age at which a segment gets no more batches.
+pub(crate) fn segment_age_max(settings: &TopicSettings) -> Duration {
     let derived = |ms| Duration::from_millis(ms / SEGMENTS_PER_LIMIT).max(DERIVED_AGE_MIN);
     settings.segment_age_max.min(settings.retention.max_age_ms.map_or(Duration::MAX, derived))
 }
 
 impl Segments {
+    /// Returns the size in bytes that a new segment exceeds only if it has a single batch.
+    pub(crate) fn bytes_max(&self, settings: &TopicSettings) -> u64 {
+        segment_bytes_max(settings).min(self.volume_bytes_max)
+    }
+
     /// Appends `batches` in the order of their offsets, and makes them durable. Leaves out those before the end of the
     /// last segment, so a call can be repeated. Blocks.
     pub(crate) fn append(&self, batches: &[StoredBatch]) -> io::Result<()> {
@@ -42,7 +49,8 @@ impl Segments {
         let mut rest = &batches[batches.partition_point(|batch| batch.end() <= end)..];
         while let Some(first) = rest.first() {
             let last = read_lock(&self.list).all().last().copied();
-            let segment = match last.filter(|last| self.is_young(last, &settings) && takes(last, first, &settings)) {
+            let is_continued = |last: &Segment| self.is_young(last, &settings) && self.takes(last, first, &settings);
+            let segment = match last.filter(is_continued) {
                 Some(last) => last,
                 None if first.base < self.end() => {
                     return Err(io::Error::other(format!("batch at {} begins within a segment", first.base)));
@@ -65,11 +73,12 @@ impl Segments {
     ) -> io::Result<(Segment, usize)> {
         let path = self.files.path(segment.id, LOG);
         let file = match segment.blocks {
-            0 => self.files.create_dir().and_then(|()| self.files.disk.create(&path))?,
-            _ => self.files.disk.open(&path)?,
+            0 => self.files.create_dir().and_then(|()| self.files.reserving().create(&path))?,
+            _ => self.files.reserving().open(&path)?,
         };
         let (mut writer, mut count) = (SegmentWriter::new(segment, file, settings.index_interval_bytes), 0);
-        while let Some(batch) = batches.get(count).filter(|batch| count == 0 || takes(&writer.segment, batch, settings))
+        while let Some(batch) =
+            batches.get(count).filter(|batch| count == 0 || self.takes(&writer.segment, batch, settings))
         {
             writer.push(batch)?;
             count += 1;
@@ -98,12 +107,12 @@ impl Segments {
         // The node's own clock is good enough, because this deletes nothing.
         Duration::from_millis(tiebeam_world::wall_clock_ms().abs_diff(segment.header.created_ms)) < age_max
     }
-}
 
-/// Returns whether `batch` follows `segment` and fits into it.
-fn takes(segment: &Segment, batch: &StoredBatch, settings: &TopicSettings) -> bool {
-    segment.state == State::Open
-        && segment.end() == batch.base
-        && segment.whole.bytes + batch.bytes.len() as u64 <= segment_bytes_max(settings)
-        && (segment.blocks + 2) * ENTRY_BYTES <= settings.index_bytes_max
+    /// Returns whether `batch` follows `segment` and fits into it.
+    fn takes(&self, segment: &Segment, batch: &StoredBatch, settings: &TopicSettings) -> bool {
+        segment.state == State::Open
+            && segment.end() == batch.base
+            && segment.whole.bytes + batch.bytes.len() as u64 <= self.bytes_max(settings)
+            && (segment.blocks + 2) * ENTRY_BYTES <= settings.index_bytes_max
+    }
 }

@@ -1,19 +1,20 @@
-//! A segment that replaces others at once, after a compaction or a repair.
+//! A segment that replaces others at once, after a compaction, a copy or a split.
 
 use std::io;
 use std::sync::Arc;
 
+use tiebeam_storage::disk::Disk;
 use tiebeam_world::{read_lock, write_lock};
 
+use super::Segments;
 use super::files::{DRAFT, LOG, SegmentId};
-use super::segment::{Segment, State};
+use super::segment::State;
 use super::writer::SegmentWriter;
-use super::{Segments, segment_bytes_max};
 use crate::Offset;
 use crate::batch::StoredBatch;
 
 /// How many bytes are written before each sync. The log shares the disk, and its next sync waits for these writes.
-const SYNC_BYTES: u64 = 8 * 1024 * 1024;
+pub(super) const SYNC_BYTES: u64 = 8 * 1024 * 1024;
 
 /// Collects consecutive batches under a temporary name. Dropping it removes them. All methods block.
 #[derive(Debug)]
@@ -23,6 +24,8 @@ pub(crate) struct Draft {
     /// The last batches if they have no records, as one batch.
     empty: Option<StoredBatch>,
     synced_bytes: u64,
+    /// The segments when it was begun. It replaces no later one, whose records it may not have seen.
+    replaceable: Vec<SegmentId>,
 }
 
 #[derive(Debug)]
@@ -34,12 +37,28 @@ struct DraftFile {
 impl Draft {
     /// Begins a segment at `base`. A compaction names the offset before which it leaves one record for each key.
     pub(crate) fn begin(segments: Arc<Segments>, base: Offset, compacted_to: Offset) -> io::Result<Self> {
+        Self::begin_on(&segments.files.reserving(), segments, base, compacted_to)
+    }
+
+    /// As [`Draft::begin`], on a view of the segments' disk.
+    pub(super) fn begin_on(
+        disk: &dyn Disk,
+        segments: Arc<Segments>,
+        base: Offset,
+        compacted_to: Offset,
+    ) -> io::Result<Self> {
+        let replaceable = read_lock(&segments.list).all().iter().map(|old| old.id).collect();
         let mut segment = segments.changes()?.new_segment(base);
         (segment.header.compacted_to, segment.state) = (compacted_to, State::Sealed);
         segments.files.create_dir()?;
-        let file = segments.files.disk.create(&segments.files.path(segment.id, DRAFT))?;
+        let file = disk.create(&segments.files.path(segment.id, DRAFT))?;
         let writer = SegmentWriter::new(segment, file, segments.settings.get().index_interval_bytes);
-        Ok(Self { file: DraftFile { segments, id: segment.id }, writer, empty: None, synced_bytes: 0 })
+        Ok(Self { file: DraftFile { segments, id: segment.id }, writer, empty: None, synced_bytes: 0, replaceable })
+    }
+
+    /// Returns the offset after its last batch.
+    pub(crate) fn end(&self) -> Offset {
+        self.empty.as_ref().map_or(self.writer.segment.end(), StoredBatch::end)
     }
 
     /// Returns the size of its batches.
@@ -72,7 +91,7 @@ impl Draft {
     /// Makes the segment durable, and removes those with the same offsets. After a crash there is either this segment
     /// or all of those.
     pub(crate) fn commit(self) -> io::Result<()> {
-        let Self { file, mut writer, empty, .. } = self;
+        let Self { file, mut writer, empty, replaceable, .. } = self;
         empty.iter().try_for_each(|batch| writer.push(batch))?;
         if writer.segment.whole.bytes == 0 {
             return Ok(());
@@ -80,9 +99,9 @@ impl Draft {
         writer.sync()?;
         let (segments, files) = (&file.segments, &file.segments.files);
         let _changes = segments.changes()?;
-        let is_newest = |old: &Segment| old.id.generation < file.id.generation || !overlap(old, &writer.segment);
         let list = read_lock(&segments.list);
-        if !list.accepts(&writer.segment) || !list.all().iter().all(is_newest) {
+        let is_unchanged = list.overlapping(&writer.segment).iter().all(|old| replaceable.contains(&old.id));
+        if !is_unchanged || !list.accepts(&writer.segment) {
             return Err(io::Error::other("the segments that it replaces have changed"));
         }
         drop(list);
@@ -91,43 +110,6 @@ impl Draft {
         let replaced = write_lock(&segments.list).insert(segment);
         replaced.iter().try_for_each(|old| files.remove_segment(old.id))
     }
-}
-
-impl Segments {
-    /// Returns whether the segment with `start` has deleted records, and is much larger than the topic's limits allow
-    /// now. That happens when a limit is lowered.
-    #[must_use]
-    pub fn has_oversized(&self, start: Offset) -> bool {
-        let is_oversized = |first: &Segment| first.whole.bytes / 2 > segment_bytes_max(&self.settings.get());
-        self.find(start).is_some_and(|first| first.base() < start && is_oversized(&first))
-    }
-
-    /// Copies the records from `start` on out of their segment if they are less than half of it, so that the rest can
-    /// be removed. Otherwise a lower limit would free nothing on a full disk, which takes no newer records. Blocks.
-    ///
-    /// # Errors
-    /// The error of the disk; the segment is unchanged then.
-    pub fn split_at(self: &Arc<Self>, start: Offset) -> io::Result<()> {
-        if self.find(start).is_none_or(|first| self.bytes_before(start) <= first.whole.bytes / 2) {
-            return Ok(());
-        }
-        self.seal()?;
-        let Some(first) = self.find(start) else { return Ok(()) };
-        let read = |offset| self.read(offset, SYNC_BYTES as usize).map_err(io::Error::other);
-        let mut next = read(start)?[0].base;
-        let mut draft = Draft::begin(Arc::clone(self), next, first.header.compacted_to)?;
-        while next < first.end() {
-            for batch in read(next)? {
-                next = batch.end();
-                draft.push(batch)?;
-            }
-        }
-        draft.commit()
-    }
-}
-
-fn overlap(one: &Segment, other: &Segment) -> bool {
-    one.base() < other.end() && other.base() < one.end()
 }
 
 impl Drop for DraftFile {

@@ -7,7 +7,7 @@ use std::io;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
-use tiebeam_storage::disk::Disk;
+use tiebeam_storage::disk::{Disk, ReservingDisk, Space};
 use tiebeam_wire::GroupId;
 
 use crate::Offset;
@@ -42,6 +42,17 @@ impl Files {
         self.dir.join(format!("{:020}-{}-{}.{extension}", id.base.get(), self.group.0, id.generation))
     }
 
+    /// Returns the disk on which batches are written. Indexes may use the reserve, since a start can't do without them.
+    pub(super) fn reserving(&self) -> ReservingDisk {
+        ReservingDisk(Arc::clone(&self.disk))
+    }
+
+    /// Returns the space of the volume, if it reports any.
+    pub(super) fn space(&self) -> Option<Space> {
+        let mut spaces = self.dir.ancestors().map(|dir| self.disk.space(dir));
+        spaces.find(|space| !space.as_ref().is_err_and(|error| error.kind() == io::ErrorKind::NotFound))?.ok()
+    }
+
     /// Returns all files with their extensions, the oldest generation first.
     pub(super) fn list(&self) -> io::Result<Vec<(SegmentId, &'static str)>> {
         let names = list(&*self.disk, &self.dir)?;
@@ -59,10 +70,7 @@ impl Files {
 
     /// Removes a file, unless it is gone.
     pub(super) fn remove(&self, id: SegmentId, extension: &str) -> io::Result<()> {
-        match self.disk.remove(&self.path(id, extension)) {
-            Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(()),
-            removed => removed,
-        }
+        remove(&*self.disk, &self.path(id, extension))
     }
 
     /// Removes a segment with its index.
@@ -77,6 +85,19 @@ pub(crate) fn list(disk: &dyn Disk, dir: &Path) -> io::Result<Vec<String>> {
         Err(error) if matches!(error.kind(), io::ErrorKind::NotFound | io::ErrorKind::NotADirectory) => Ok(Vec::new()),
         listed => listed,
     }
+}
+
+/// Removes the file `path`, unless it is gone.
+pub(crate) fn remove(disk: &dyn Disk, path: &Path) -> io::Result<()> {
+    match disk.remove(path) {
+        Err(error) if error.kind() != io::ErrorKind::NotFound => Err(with_path(path, &error)),
+        _ => Ok(()),
+    }
+}
+
+/// Returns `error` with the file or directory to which it refers.
+pub(crate) fn with_path(path: &Path, error: &io::Error) -> io::Error {
+    io::Error::new(error.kind(), format!("{}: {error}", path.display()))
 }
 
 /// Returns the group to which the file `name` belongs; `None` if it is no file of a partition.

@@ -46,6 +46,11 @@ impl SegmentList {
         self.0.retain(|segment| segment.id != id);
     }
 
+    /// Returns the segments that have any of the offsets of `new`.
+    pub(super) fn overlapping(&self, new: &Segment) -> &[Segment] {
+        &self.0[self.overlapped_by(new)]
+    }
+
     /// Returns the first of `wanted` offsets that no segment has, or that a damaged one has.
     pub(super) fn first_missing(&self, wanted: Range<Offset>) -> Option<Missing> {
         let mut next = wanted.start;

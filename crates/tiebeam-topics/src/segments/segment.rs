@@ -66,6 +66,11 @@ impl Segment {
         index.after(index.count_while(earlier)?)
     }
 
+    /// Returns the size of its blocks that end at or before `offset`.
+    pub(super) fn bytes_before(&self, files: &Files, offset: Offset) -> io::Result<u64> {
+        Ok(self.skip_blocks(files, |entry| entry.end <= offset)?.bytes)
+    }
+
     /// Reads verified batches from the one that holds `offset` on: at least one, and beyond that at most `bytes_max`.
     /// Stops before a damaged one.
     pub(super) fn read(

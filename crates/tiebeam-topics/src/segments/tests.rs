@@ -1,5 +1,6 @@
 use std::collections::BTreeMap;
 
+use tiebeam_storage::disk::MemoryDisk;
 use tiebeam_storage::fault::{MemDisk, Moment};
 
 use super::*;
@@ -160,19 +161,101 @@ fn only_segments_without_a_kept_record_are_removed() {
     assert_eq!(disk.paths().len(), 0);
 }
 
+/// Lowers the size of segments to three batches, and frees the records before offset 3.
+fn split(segments: &Arc<Segments>) -> io::Result<()> {
+    segments.settings.set(TopicSettings {
+        segment_bytes_max: 500,
+        index_interval_bytes: 500,
+        ..TopicSettings::default()
+    });
+    segments.split_at(at(3)).and_then(|()| segments.remove_before(at(3)))
+}
+
 /// Fails if a lowered limit frees nothing until newer records have filled the segment.
 #[test]
-fn segment_from_before_a_lower_limit_is_split_when_most_of_it_is_deleted() {
+fn segment_from_before_a_lower_limit_is_split_into_small_ones() {
     let (disk, segments) = filled(0..10);
     assert!(!segments.has_oversized(at(7)));
     segments.settings.set(TopicSettings { segment_bytes_max: 500, ..TopicSettings::default() });
-    for (start, bytes) in [(3, 1_680), (7, 504)] {
-        assert!(segments.has_oversized(at(start)));
-        segments.split_at(at(start)).unwrap();
-        segments.remove_before(at(start)).unwrap();
-        assert_eq!(segments.bytes(), bytes);
+    assert!(segments.has_oversized(at(7)));
+    split(&segments).unwrap();
+    assert_eq!((bases(&segments, 3), segments.bytes(), segments.has_oversized(at(7))), (vec![3, 6], 1_176, false));
+    segments.remove_before(at(7)).unwrap();
+    assert_eq!((read_all(&open(&disk.crash(1)).unwrap(), 7..10), segments.bytes()), (batches(7..10), 672));
+}
+
+#[test]
+fn split_continues_after_a_power_loss_at_every_operation() {
+    let (before, _) = filled(0..10);
+    for cut in 0.. {
+        let disk = before.kill();
+        let segments = open(&disk).unwrap();
+        disk.cut_power_at(cut, Moment::After);
+        let is_done = split(&segments).is_ok();
+        for seed in 0..8 {
+            let segments = open(&disk.crash(seed)).unwrap();
+            assert_eq!(segments.bytes_within(at(3)..at(10)), 1_176, "cut {cut}, seed {seed}");
+            split(&segments).unwrap();
+            assert_eq!(
+                (read_all(&segments, 3..10), segments.bytes()),
+                (batches(3..10), 1_176),
+                "cut {cut}, seed {seed}"
+            );
+        }
+        if is_done {
+            return assert!(cut > 5, "only {cut} operations");
+        }
     }
-    assert_eq!((read_all(&open(&disk.crash(1)).unwrap(), 7..10), disk.paths().len()), (batches(7..10), 2));
+}
+
+/// Opens segments with the default limits, on a volume that then takes ten batches in each.
+fn open_small(disk: &Arc<MemoryDisk>) -> Arc<Segments> {
+    let settings = SharedSettings::default();
+    settings.set(TopicSettings { index_interval_bytes: 500, ..TopicSettings::default() });
+    Arc::new(Segments::open(disk.clone(), DIR.into(), GroupId(7), settings).unwrap())
+}
+
+/// Returns a volume with 25 batches, whose free space is less than half of its reserve of 3,400 bytes.
+fn nearly_full() -> Arc<MemoryDisk> {
+    let disk = Arc::new(MemoryDisk::new(13_600));
+    open_small(&disk).append(&batches(0..25)).unwrap();
+    let free = disk.space("/".as_ref()).unwrap().free_bytes;
+    disk.create("/other".as_ref()).unwrap().truncate(free - 1_600).unwrap();
+    disk
+}
+
+#[test]
+fn start_completes_an_index_on_a_volume_that_takes_no_batches() {
+    let disk = nearly_full();
+    disk.open(path(20, 2, "index").as_ref()).unwrap().truncate(2 * 28).unwrap();
+    disk.remove(path(0, 0, "index").as_ref()).unwrap();
+    let segments = open_small(&disk);
+    assert_eq!(read_all(&segments, 0..25), batches(0..25));
+    assert_eq!(segments.append(&batches(25..26)).unwrap_err().kind(), io::ErrorKind::StorageFull);
+}
+
+/// Fails if a segment is too large for the reserve, or if its split can't use the reserve or uses all of it.
+#[test]
+fn deleted_records_are_freed_on_a_volume_that_takes_no_batches() {
+    let segments = open_small(&nearly_full());
+    assert_eq!(bases(&segments, 0), [0, 10, 20]);
+    assert_eq!(segments.split_at(at(3)).unwrap_err().kind(), io::ErrorKind::StorageFull);
+    segments.split_at(at(6)).unwrap();
+    segments.remove_before(at(6)).unwrap();
+    assert_eq!((read_all(&segments, 6..25), segments.bytes()), (batches(6..25), 19 * 168));
+}
+
+/// Fails if a compaction can bring back the records of a segment that a copy has replaced meanwhile.
+#[test]
+fn draft_replaces_no_segment_that_was_committed_after_it_began() {
+    let (_, segments) = filled(0..10);
+    let [first, second] = [(); 2].map(|()| {
+        let mut draft = Draft::begin(Arc::clone(&segments), at(0), at(0)).unwrap();
+        batches(0..10).into_iter().for_each(|batch| draft.push(batch).unwrap());
+        draft
+    });
+    first.commit().unwrap();
+    assert!(second.commit().is_err());
 }
 
 #[test]

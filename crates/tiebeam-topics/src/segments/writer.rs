@@ -4,6 +4,7 @@ use std::io;
 use std::sync::Arc;
 
 use bytes::Bytes;
+use tiebeam_storage::BLOB_OWNER_BYTES;
 use tiebeam_storage::disk::{DiskFile, is_shortage};
 
 use super::files::{Files, INDEX, LOG, SegmentId};
@@ -42,13 +43,27 @@ impl SegmentWriter {
 
     /// Adds the batch that follows the last one.
     pub(super) fn push(&mut self, batch: &StoredBatch) -> io::Result<()> {
+        self.check_follows(batch)?;
+        batch.write_to(&mut self.buffer);
+        self.count(batch);
+        if self.buffer.len() >= BUFFER_BYTES { self.flush() } else { Ok(()) }
+    }
+
+    /// Adds the batch that follows the last one and is in the file already, by writing its base offset.
+    pub(super) fn push_in_place(&mut self, batch: &StoredBatch) -> io::Result<()> {
+        self.check_follows(batch)?;
+        let base: [u8; BLOB_OWNER_BYTES] = batch.base.get().to_be_bytes();
+        self.file.write_at(&base, self.segment.whole.bytes)?;
+        self.count(batch);
+        Ok(())
+    }
+
+    fn check_follows(&self, batch: &StoredBatch) -> io::Result<()> {
         if batch.base != self.segment.end() {
             let reason = format!("batch at offset {} doesn't follow offset {}", batch.base, self.segment.end());
             return Err(io::Error::new(io::ErrorKind::InvalidData, reason));
         }
-        batch.write_to(&mut self.buffer);
-        self.count(batch);
-        if self.buffer.len() >= BUFFER_BYTES { self.flush() } else { Ok(()) }
+        Ok(())
     }
 
     /// Makes the batches durable, but not the name of a new file.
@@ -151,6 +166,9 @@ fn batch_after(file: &dyn DiskFile, before: Entry, len: u64) -> io::Result<Optio
         let mut bytes = vec![0; (size as u64).min(len - before.bytes) as usize];
         file.read_at(&mut bytes, before.bytes).map(|()| bytes.into())
     };
-    let Some(size) = StoredBatch::size(&read(BATCH_HEADER_BYTES)?) else { return Ok(None) };
-    Ok(StoredBatch::take_verified(&mut read(size)?).filter(|batch| batch.base == before.end))
+    let header = read(BATCH_HEADER_BYTES)?;
+    match StoredBatch::size(&header).filter(|_| header.starts_with(&before.end.get().to_be_bytes())) {
+        Some(size) => Ok(StoredBatch::take_verified(&mut read(size)?)),
+        None => Ok(None),
+    }
 }

@@ -1,5 +1,6 @@
 //! Partitions whose replicas move their batches from the log to segments.
 
+use std::collections::BTreeSet;
 use std::ops::Range;
 use std::path::PathBuf;
 use std::sync::Arc;
@@ -8,14 +9,16 @@ use std::time::Duration;
 use tiebeam_log::Group;
 use tiebeam_storage::fault::{MemDisk, Moment};
 use tiebeam_topics::Offset;
-use tiebeam_topics::batch::{BatchBuilder, Record};
+use tiebeam_topics::batch::{BatchBuilder, ProducerStamp, Record};
 use tiebeam_topics::compaction::{Bounds, Cleaner};
-use tiebeam_topics::fetch::{FetchError, read_batches};
-use tiebeam_topics::partition::{Command, Partition, USE_SEGMENTS, append};
+use tiebeam_topics::fetch::{FetchError, compacted_end, read_batches};
+use tiebeam_topics::hosting::{Copier, PartitionStore};
+use tiebeam_topics::partition::{Command, Partition, Retention, USE_SEGMENTS, append};
 use tiebeam_topics::settings::{TopicSettings, WhenFull};
 use tiebeam_wire::NodeId;
 
 use crate::cluster::{Cluster, NodeStorage, wait_until, with_timeout};
+use crate::mesh::Mesh;
 
 const NODES: [NodeId; 3] = [NodeId(1), NodeId(2), NodeId(3)];
 
@@ -135,6 +138,12 @@ async fn damaged_and_lost_segments_are_copied_again() {
     assert_eq!(segment_files(&disks[0]).len(), files.len());
 }
 
+async fn until_off(disk: &MemDisk) {
+    while !disk.is_off() {
+        tiebeam_world::sleep(Duration::from_millis(1)).await;
+    }
+}
+
 /// Takes over `disk` with 50 records in its log, moves them to segments and deletes ten. Returns whether it completed.
 async fn migrate(disk: &MemDisk) -> bool {
     let Some(cluster) = start(std::slice::from_ref(disk)).await else { return false };
@@ -147,14 +156,9 @@ async fn migrate(disk: &MemDisk) -> bool {
         group.propose(Command::DeleteRecords { before: at(25) }.encode()).await.ok()?;
         group.read(Partition::segments)?.0.remove_before(at(25)).ok()
     };
-    let power_lost = async {
-        while !disk.is_off() {
-            tiebeam_world::sleep(Duration::from_millis(1)).await;
-        }
-    };
     let is_done = tokio::select! {
         done = work => done.is_some(),
-        () = power_lost => false,
+        () = until_off(disk) => false,
     };
     node.groups.stop().await;
     is_done && !disk.is_off()
@@ -291,4 +295,290 @@ async fn compaction_ends_the_halt_of_a_partition() {
     Cleaner::default().run_if_due(&group, &settings, UNBOUNDED, 0).await.unwrap();
     assert!(!group.read(Partition::is_halted));
     assert!((1_000..2_000).contains(&group.read(Partition::extent).bytes));
+}
+
+/// Starts three nodes that have the records up to offset 60 in their segments. The first record is `first`.
+async fn start_with_segments(disks: &[MemDisk; 3], first: bytes::Bytes) -> (Cluster, Group<Partition>) {
+    let cluster = start(disks).await.unwrap();
+    let mut settings = TopicSettings::clone(&cluster.settings.get());
+    settings.index_interval_bytes = 1_000;
+    cluster.settings.set(settings);
+    let group = leader(&cluster).await;
+    group.propose(USE_SEGMENTS).await.unwrap();
+    group.propose(first).await.unwrap();
+    publish(&group, 1..60).await;
+    move_all(&cluster, 60).await;
+    (cluster, group)
+}
+
+/// Lets all nodes move the records before `end` to their segments.
+async fn move_all(cluster: &Cluster, end: u64) {
+    for node in cluster.nodes.values() {
+        wait_until(&node.partitions[0], |partition| partition.end() == at(end)).await;
+        assert!(node.partitions[0].shorten_log().await);
+    }
+}
+
+/// Waits until no log has the entries that follow offset 60. A leader keeps them while it tries to send them.
+async fn until_purged(cluster: &Cluster) {
+    let purged = async {
+        while cluster.nodes.values().any(|node| node.partitions[0].commands(90, 1).is_ok()) {
+            tiebeam_world::sleep(Duration::from_millis(5)).await;
+        }
+    };
+    with_timeout(purged).await;
+}
+
+fn follower(group: &Group<Partition>) -> NodeId {
+    *NODES.iter().find(|node| Some(**node) != group.leader()).unwrap()
+}
+
+/// Fails if the replica needs room for its deleted records beside the new ones, or takes them for lost.
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn lagging_replica_removes_its_deleted_segments_before_it_copies() {
+    let (mut cluster, group) = start_with_segments(&[(); 3].map(|()| MemDisk::new()), numbered(0)).await;
+    let away = follower(&group);
+    cluster.stop_node(away).await;
+    publish(&group, 60..200).await;
+    group.propose(Command::DeleteRecords { before: at(100) }.encode()).await.unwrap();
+    move_all(&cluster, 200).await;
+    until_purged(&cluster).await;
+    cluster.copy_bytes_per_second = 50_000;
+    cluster.start_node(away).await;
+    let copy = &cluster.nodes[&away].partitions[0];
+    wait_until(copy, |partition| partition.end() >= at(60)).await;
+    let (segments, _) = copy.read(Partition::segments).unwrap();
+    let has_copied = async {
+        while segments.end() <= at(100) {
+            tiebeam_world::sleep(Duration::from_millis(5)).await;
+        }
+    };
+    with_timeout(has_copied).await;
+    assert!(segments.first_end() > Some(at(100)));
+    assert_eq!(segments.first_missing(at(0)..at(60)), None);
+    assert_has(copy, 100..200).await;
+}
+
+fn keyed(key: &'static str, value: Option<&'static str>) -> bytes::Bytes {
+    batch_of(&Record { key: Some(key.into()), value: value.map(Into::into), ..Record::default() })
+}
+
+/// Returns settings by which each run of a cleaner is due, and tombstones expire at once.
+fn eager() -> TopicSettings {
+    let mut settings = TopicSettings::default();
+    (settings.compaction_lag_max, settings.tombstone_retention) = (Some(Duration::ZERO), Duration::ZERO);
+    settings
+}
+
+async fn keyed_offsets(group: &Group<Partition>) -> Vec<u64> {
+    records(group)
+        .await
+        .unwrap()
+        .iter()
+        .filter(|record| record.key.is_some())
+        .map(|record| record.offset.get())
+        .collect()
+}
+
+/// Fails if a tombstone goes while a replica has the value: a repair could then join the two replicas' batches.
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn tombstone_stays_until_every_replica_has_deleted_the_value() {
+    let (cluster, group) = start_with_segments(&[(); 3].map(|()| MemDisk::new()), keyed("gone", Some("secret"))).await;
+    group.propose(keyed("gone", None)).await.unwrap();
+    publish(&group, 61..63).await;
+    move_all(&cluster, 63).await;
+    let mut cleaners = [Cleaner::default(); 3];
+    let mut run = async |number: usize, now_ms| {
+        let replica = &cluster.nodes[&NODES[number]].partitions[0];
+        let bounds = Bounds { end: Offset::MAX, replicated: compacted_end(&cluster.mesh, &NODES, group.id()).await };
+        cleaners[number].run_if_due(replica, &eager(), bounds, now_ms).await.unwrap();
+        keyed_offsets(replica).await
+    };
+    assert_eq!([run(1, 0).await, run(2, 0).await], [[60], [60]]);
+    publish(&group, 63..70).await;
+    move_all(&cluster, 70).await;
+    assert_eq!([run(1, 1).await, run(2, 1).await], [[60], [60]], "the first replica still has the value");
+    assert_eq!(run(0, 1).await, [60]);
+    assert!(run(1, 2).await.is_empty());
+    assert_eq!(compacted_end(&cluster.mesh, &[NODES[0], NodeId(9)], group.id()).await, Offset::ZERO);
+}
+
+/// Fails if a replica with an older copy of its disk keeps a value whose tombstone the others have removed.
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn outdated_replica_replaces_its_segments_before_it_takes_compacted_ones() {
+    let disks = [(); 3].map(|()| MemDisk::new());
+    let (mut cluster, group) = start_with_segments(&disks, keyed("gone", Some("secret"))).await;
+    let away = follower(&group);
+    cluster.stop_node(away).await;
+    publish(&group, 60..100).await;
+    group.propose(keyed("gone", None)).await.unwrap();
+    publish(&group, 101..160).await;
+    move_all(&cluster, 160).await;
+    until_purged(&cluster).await;
+    for replica in cluster.nodes.values().map(|node| &node.partitions[0]) {
+        let mut cleaner = Cleaner::default();
+        for now_ms in 0..2 {
+            cleaner.run_if_due(replica, &eager(), UNBOUNDED, now_ms).await.unwrap();
+        }
+        assert!(keyed_offsets(replica).await.is_empty());
+    }
+    cluster.start_node(away).await;
+    let copy = &cluster.nodes[&away].partitions[0];
+    wait_until(copy, |partition| partition.end() == at(160)).await;
+    let offsets = async |copy: Group<Partition>| {
+        records(&copy).await.unwrap().iter().map(|record| record.offset.get()).collect::<Vec<_>>()
+    };
+    let expected: Vec<u64> = (1..100).chain(101..160).collect();
+    assert_eq!(offsets(copy.clone()).await, expected);
+    cluster.stop_node(away).await;
+    cluster.start_node(away).await;
+    assert_eq!(offsets(cluster.nodes[&away].partitions[0].clone()).await, expected);
+}
+
+/// Fails if a repair needs a replica whose whole segment is intact.
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn replicas_with_damage_in_different_batches_repair_each_other() {
+    let disks = [(); 3].map(|()| MemDisk::new());
+    let (cluster, _) = start_with_segments(&disks, numbered(0)).await;
+    for (disk, byte) in disks.iter().zip([2_500, 18_500, 10_500]) {
+        disk.flip_bit(&segment_files(disk)[0], 8 * byte);
+    }
+    for (own, others) in [(0, &NODES[1..2]), (1, &[NODES[2], NODES[0]][..])] {
+        let node = &cluster.nodes[&NODES[own]];
+        assert!(records(&node.partitions[0]).await.is_err());
+        assert!(node.copier.repair(&node.partitions[0], others).await.unwrap().is_some());
+        assert_has(&node.partitions[0], 0..60).await;
+    }
+}
+
+#[tokio::test]
+async fn file_that_can_not_be_removed_is_named_and_the_others_go() {
+    let disk = MemDisk::new();
+    let paths =
+        ["a/0/0-100-0.index", "a/0/0-100-0.log", "b/0/0-101-0.log"].map(|name| PathBuf::from("/topics").join(name));
+    paths.iter().for_each(|path| disk.put(path, b"bytes"));
+    let store = PartitionStore::new(Arc::new(disk.clone()), "/topics", Copier::new(Arc::new(Mesh::default()), 1));
+    disk.fail_at(disk.operations().len());
+    let error = store.remove(|_| true).unwrap_err().to_string();
+    assert!(error.starts_with("/topics/a/0/0-100-0.index: "), "{error}");
+    assert_eq!(disk.paths(), paths[..1]);
+}
+
+/// Fails if a size limit deletes the records of a topic that was compacted, because of bytes that are gone already.
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn size_limit_counts_only_what_compaction_has_left() {
+    let cluster = start(&[MemDisk::new()]).await.unwrap();
+    let group = leader(&cluster).await;
+    group.propose(USE_SEGMENTS).await.unwrap();
+    for key in ["a", "b", "b", "b", "b", "b", "b", "c"] {
+        put_all(&group, &[(0, key, 600_000)]).await;
+    }
+    let expired = |max_bytes| {
+        let limit = Retention { max_bytes: Some(max_bytes), ..Retention::default() };
+        group.read(|partition| partition.expired(limit, 0))
+    };
+    assert_eq!(expired(2_000_000), Some(at(6)));
+    Cleaner::default().run_if_due(&group, &eager(), UNBOUNDED, 0).await.unwrap();
+    assert_eq!([2_000_000, 1_500_000].map(expired), [None, Some(at(2))]);
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn timestamp_from_the_future_delays_compaction_only_by_the_lag() {
+    let cluster = start(&[MemDisk::new()]).await.unwrap();
+    let group = leader(&cluster).await;
+    group.propose(USE_SEGMENTS).await.unwrap();
+    for record in [(i64::MAX / 2, "a", 1), (0, "b", 1), (0, "b", 1)] {
+        put_all(&group, &[record]).await;
+    }
+    let (mut cleaner, mut settings) = (Cleaner::default(), eager());
+    settings.compaction_lag_min = Duration::from_millis(100);
+    for (now_ms, expected) in [(1_000, &[0, 1, 2][..]), (1_100, &[0, 1, 2]), (1_101, &[0, 2])] {
+        cleaner.run_if_due(&group, &settings, UNBOUNDED, now_ms).await.unwrap();
+        assert_eq!(keyed_offsets(&group).await, expected);
+    }
+}
+
+/// Returns the command that appends a record of 6 kB, which is large for segments of 22 kB.
+fn large(offset: u64) -> bytes::Bytes {
+    batch_of(&Record { timestamp_ms: offset.cast_signed(), ..Record::new(vec![b'A' + offset as u8; 6_000]) })
+}
+
+/// Returns in how many files the large record at `offset` is. A file with two names counts once.
+fn copies(disk: &MemDisk, offset: u64) -> usize {
+    let value = vec![b'A' + offset as u8; 6_000];
+    let files = disk.paths().into_iter().filter_map(|path| disk.contents(path));
+    files.filter(|file| file.windows(value.len()).any(|part| part == value)).collect::<BTreeSet<_>>().len()
+}
+
+/// Fails if a run of large batches is copied from the log, or if a segment serves a batch that the partition refused.
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn large_batches_are_written_once_on_each_replica() {
+    let disks = [(); 3].map(|()| MemDisk::new());
+    let mut cluster = start(&disks).await.unwrap();
+    let group = leader(&cluster).await;
+    group.propose(USE_SEGMENTS).await.unwrap();
+    let refused = {
+        let mut batch = BatchBuilder::default();
+        batch.push(&Record::new(vec![0; 6_000])).unwrap();
+        append(&batch.build(Some(ProducerStamp { id: 7, epoch: 0, base_sequence: 5 })).unwrap())
+    };
+    for offset in 0..20 {
+        if offset == 16 {
+            group.propose(refused.clone()).await.unwrap();
+        }
+        group.propose(large(offset)).await.unwrap();
+        for node in cluster.nodes.values() {
+            wait_until(&node.partitions[0], |partition| partition.end() > at(offset)).await;
+            assert!(node.partitions[0].shorten_log().await);
+        }
+    }
+    for disk in &disks {
+        assert_eq!((3..16).map(|offset| copies(disk, offset)).collect::<Vec<_>>(), [1; 13]);
+        assert!(segment_files(disk).len() <= 9, "segments grow in place: {:?}", segment_files(disk));
+    }
+    for node in NODES {
+        cluster.stop_node(node).await;
+        cluster.start_node(node).await;
+        assert_has(&cluster.nodes[&node].partitions[0], 0..20).await;
+    }
+}
+
+/// Fails if a batch is acknowledged before its blob is durable, or if the log drops a file before a segment has it.
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn power_loss_at_every_moment_of_large_batches_keeps_the_records() {
+    for cut in 0.. {
+        let (disk, mut acknowledged) = (MemDisk::new(), 0);
+        let cluster = start(std::slice::from_ref(&disk)).await.unwrap();
+        let group = leader(&cluster).await;
+        group.propose(USE_SEGMENTS).await.unwrap();
+        disk.cut_power_at(disk.operations().len() + cut, Moment::After);
+        let work = async {
+            while acknowledged < 8 && group.propose(large(acknowledged)).await.is_ok() {
+                acknowledged += 1;
+                if acknowledged % 2 == 0 && !group.shorten_log().await {
+                    break;
+                }
+            }
+        };
+        tokio::select! {
+            () = work => {}
+            () = until_off(&disk) => {}
+        }
+        let is_done = !disk.is_off();
+        cluster.nodes[&NODES[0]].groups.stop().await;
+        for crash in 0..2 {
+            let mut cluster = start(&[disk.crash(2 * cut as u64 + crash)]).await.expect("a power loss is not damage");
+            let group = leader(&cluster).await;
+            group.propose(USE_SEGMENTS).await.unwrap();
+            let end = group.read(Partition::end).get();
+            assert!((acknowledged..=acknowledged + 1).contains(&end), "cut {cut}: {end} of {acknowledged} records");
+            group.propose(large(end)).await.unwrap();
+            assert!(group.shorten_log().await);
+            assert_has(&group, 0..end + 1).await;
+            cluster.stop_node(NODES[0]).await;
+        }
+        if is_done {
+            return assert!(disk.paths().iter().any(|path| path.extension().is_some_and(|end| end == "blob")));
+        }
+    }
 }

@@ -1,0 +1,98 @@
+//! Stores the batches that a replica copies from its leader before it installs a snapshot.
+//!
+//! The leader may have compacted a record away that deletes a key. A replica that was restored from an older copy of its
+//! disk still has that key's value, and would keep it for ever. So compacted batches never follow a replica's own
+//! segments: it first replaces these by copies, one by one.
+
+use std::io;
+use std::ops::Range;
+use std::sync::Arc;
+
+use crate::Offset;
+use crate::batch::StoredBatch;
+use crate::segments::{Draft, Segments};
+
+/// The answer of another replica.
+#[derive(Debug)]
+pub(super) struct Fetched {
+    /// The offset before which the records are deleted, as far as the answer tells.
+    pub(super) deleted_before: Offset,
+    pub(super) batches: Vec<StoredBatch>,
+}
+
+/// The progress of one replica. It outlives an attempt, since that may end in the middle of a segment. All methods block.
+#[derive(Debug)]
+pub(super) struct CatchUp {
+    segments: Arc<Segments>,
+    /// The offset before which all kept batches were copied since the replica was opened.
+    copied_to: Offset,
+    /// Whether the segments after that offset are being replaced.
+    is_replacing: bool,
+    draft: Option<Draft>,
+}
+
+impl CatchUp {
+    pub(super) const fn new(segments: Arc<Segments>) -> Self {
+        Self { segments, copied_to: Offset::ZERO, is_replacing: false, draft: None }
+    }
+
+    /// Stores an answer, and returns the offsets before `end` that are to be fetched next.
+    pub(super) fn store(&mut self, fetched: Fetched, end: Offset) -> io::Result<Range<Offset>> {
+        let Fetched { deleted_before, batches } = fetched;
+        // The disk may have no room for the new records beside the deleted ones.
+        if deleted_before > self.segments.deleted_before() {
+            self.segments.remove_before(deleted_before)?;
+        }
+        let start = self.segments.deleted_before();
+        self.copied_to = self.copied_to.max(start);
+        self.draft.take_if(|draft| draft.end() < start);
+        let has_own = self.copied_to < self.segments.end();
+        if self.is_replacing {
+            self.replace(batches)?;
+        } else if has_own && batches.iter().any(StoredBatch::is_compacted) {
+            self.is_replacing = true;
+        } else {
+            let appended = self.segments.append(&batches);
+            if !has_own {
+                self.copied_to = self.copied_to.max(self.segments.end());
+            }
+            appended?;
+        }
+        match self.segments.end_after(self.copied_to).filter(|_| self.is_replacing) {
+            Some(until) => Ok(self.next()..until),
+            None => {
+                self.stop_replacing();
+                Ok(self.segments.end().max(start)..end)
+            }
+        }
+    }
+
+    /// Drops the copy of a segment that isn't complete.
+    pub(super) fn stop_replacing(&mut self) {
+        (self.is_replacing, self.draft) = (false, None);
+    }
+
+    fn next(&self) -> Offset {
+        self.draft.as_ref().map_or(self.copied_to, Draft::end)
+    }
+
+    /// Adds `batches` to the copy of the first own segment, and replaces that once the copy is complete.
+    fn replace(&mut self, batches: Vec<StoredBatch>) -> io::Result<()> {
+        let Some(until) = self.segments.end_after(self.copied_to) else { return Ok(()) };
+        for batch in batches {
+            // An attempt that has ended may still deliver other offsets.
+            if (batch.base..batch.end()).contains(&self.next()) {
+                let begin = || Draft::begin(Arc::clone(&self.segments), batch.base, Offset::ZERO);
+                let mut draft = self.draft.take().map_or_else(begin, Ok)?;
+                draft.push(batch)?;
+                self.draft = Some(draft);
+            }
+        }
+        if let Some(draft) = self.draft.take_if(|draft| draft.end() >= until) {
+            let end = draft.end();
+            draft.commit()?;
+            self.copied_to = end;
+        }
+        Ok(())
+    }
+}
