@@ -197,6 +197,15 @@ pub struct NodeStatus {
     /// How much the node may still write to that disk.
     #[serde(default)]
     pub disk_free_bytes: u64,
+    /// Whether a volume or the memory for topics has only its reserve left, so that the node's partitions refuse records.
+    #[serde(default)]
+    pub refuses_records: bool,
+    /// The number of its replicas with a damaged or missing segment that wasn't copied again yet.
+    #[serde(default)]
+    pub damaged_replicas: u64,
+    /// How much more free space it needs before the cluster's version can be raised.
+    #[serde(default)]
+    pub upgrade_lacks_bytes: u64,
 }
 
 impl NodeStatus {

@@ -20,6 +20,7 @@ use tiebeam_world::lock;
 
 use self::report::Report;
 pub(crate) use self::report::{CoreStorage, REPORT_REQUEST};
+use crate::pace::{are_many, paced};
 use crate::volume::Volume;
 
 /// The pauses between reports. They shrink with the room, which must last for a pause at [`BYTES_PER_SECOND_MAX`].
@@ -40,9 +41,13 @@ pub(crate) struct Rooms(Arc<Mutex<BTreeMap<NodeId, Report>>>);
 impl Rooms {
     /// Keeps the reports up to date. Never returns.
     pub(crate) async fn follow(self, cluster: Cluster, storage: CoreStorage) {
-        let mut was_full = false;
+        let (mut was_full, mut unmoved, mut counted) = (false, storage.unmoved(), tiebeam_world::now());
         loop {
-            join(self.measure_own(cluster.node(), storage.clone()), self.ask_others(&cluster)).await;
+            let now = tiebeam_world::now();
+            if !are_many(&storage.partitions) || now.since(counted) >= paced(INTERVAL_MAX, &storage.partitions) {
+                (unmoved, counted) = (storage.unmoved(), now);
+            }
+            join(self.measure_own(cluster.node(), storage.clone(), unmoved.clone()), self.ask_others(&cluster)).await;
             match (was_full, self.full_volume(cluster.node())) {
                 (false, Some(volume)) => tracing::error!("records are refused: {}", refusal(&volume, cluster.node())),
                 (true, None) => tracing::info!("node has room for records again"),
@@ -57,8 +62,8 @@ impl Rooms {
         }
     }
 
-    async fn measure_own(&self, node: NodeId, storage: CoreStorage) {
-        if let Ok(report) = tiebeam_world::blocking(move || Report::measure(&storage)).await {
+    async fn measure_own(&self, node: NodeId, storage: CoreStorage, unmoved: BTreeMap<Volume, u64>) {
+        if let Ok(report) = tiebeam_world::blocking(move || Report::measure(&storage, &unmoved)).await {
             lock(&self.0).insert(node, report);
         }
     }
@@ -94,7 +99,8 @@ impl Rooms {
         Arc::new(PartitionRoom { rooms: self.clone(), partition: partition.clone(), volume, layout })
     }
 
-    fn full_volume(&self, node: NodeId) -> Option<Volume> {
+    /// Returns the first volume of `node` that has no room for records.
+    pub(crate) fn full_volume(&self, node: NodeId) -> Option<Volume> {
         let reports = lock(&self.0);
         reports.get(&node)?.room_bytes.iter().find(|(_, bytes)| **bytes == 0).map(|(volume, _)| volume.clone())
     }

@@ -7,7 +7,7 @@ use tiebeam_metrics::Scrape;
 use tiebeam_subsystem::{Branch, Context, Replicas, Subsystem, Subtree, Tree, task, try_task};
 use tiebeam_topics::fetch::FetchServer;
 use tiebeam_topics::partition::Partition;
-use tiebeam_wire::NodeId;
+use tiebeam_wire::{ClusterVersion, NodeId};
 
 use crate::directories::Directories;
 use crate::hosted_partition::HostedPartition;
@@ -131,6 +131,15 @@ impl Subsystem for TopicHost {
             }
         };
         status.partitions = self.led().map(describe).collect();
+        status.refuses_records = self.rooms.full_volume(self.node.cluster.node()).is_some();
+        let held = self.fetch.groups();
+        status.damaged_replicas = held.iter().filter(|group| group.read(segments::is_damaged)).count() as u64;
+        if let Some((_, directories)) =
+            self.storage.as_ref().filter(|_| self.node.cluster.version() < ClusterVersion::V3)
+        {
+            let bytes = held.iter().map(|group| group.read(|partition| partition.extent().bytes)).sum();
+            status.upgrade_lacks_bytes = directories.lack_for_migration(bytes);
+        }
     }
 
     fn operations(&self) -> Operations {
@@ -144,14 +153,15 @@ impl Subsystem for TopicHost {
 
 /// Returns the processes that look after the segments of `node`.
 fn segment_tasks(node: NodeId, partitions: &Partitions) -> Subtree {
-    let [a, b, c, d, e] = [(); 5].map(|()| partitions.clone());
+    let [a, b, c, d, e, f] = [(); 6].map(|()| partitions.clone());
     let repair =
         move || segments::repair(d.directories.copier.clone(), node, d.replicas.groups().clone(), d.fetch.clone());
     let tasks = Subtree::new("segments", Strategy::OneForOne);
     tasks
         .child(task("directories", move || a.directories.clone().announce(a.catalog.kv().clone(), node)))
         .child(task("fill", move || segments::fill(b.fetch.clone())))
-        .child(try_task("remove", move || segments::remove(c.directories.clone(), c.replicas.clone(), c.fetch.clone())))
+        .child(task("deletions", move || segments::remove_topics(f.directories.clone(), f.replicas.clone())))
+        .child(task("remove", move || segments::remove(c.directories.clone(), c.replicas.clone(), c.fetch.clone())))
         .child(task("repair", repair))
         .child(task("verify", move || segments::verify(e.fetch.clone())));
     tasks

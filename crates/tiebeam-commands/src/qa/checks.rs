@@ -103,6 +103,16 @@ pub(super) fn nodes(view: &ClusterView) -> Vec<Finding> {
         }
     }
     for status in view.members.iter().filter_map(|member| member.status.as_ref()) {
+        // The asked node's own room is checked with its metrics.
+        if status.refuses_records && status.id != view.seen_by {
+            let what = format!("{} has no room for records, so its topics refuse them", status.name);
+            findings.push(Finding::problem(what, "free space, delete a topic, or lower its limits"));
+        }
+        if status.damaged_replicas > 0 {
+            let what =
+                format!("{} has damaged or missing segments in {} replicas", status.name, status.damaged_replicas);
+            findings.push(Finding::problem(what, "start the other replicas; its log names the directories"));
+        }
         if status.is_disk_almost_full() {
             let what = format!("less than a tenth of the disk of {} is free", status.name);
             findings.push(Finding::warning(what, "free space, or keep the records of topics for a shorter time"));
@@ -324,6 +334,17 @@ mod tests {
             ]
         );
         assert!(findings.iter().all(|finding| !finding.hint.is_empty()));
+    }
+
+    #[test]
+    fn full_and_damaged_storage_of_another_node_are_problems() {
+        let status = json!({ "id": 2, "name": "core-2", "role": "core", "incarnation": 1, "uptime_ms": 1, "processes": 1,
+            "groups": [], "partitions": [], "workflows": [], "refuses_records": true, "damaged_replicas": 2 });
+        let expected = [
+            (Severity::Problem, "core-2 has no room for records, so its topics refuse them"),
+            (Severity::Problem, "core-2 has damaged or missing segments in 2 replicas"),
+        ];
+        assert_eq!(found(&nodes(&view(json!([member(2, json!({ "status": status }))])))), expected);
     }
 
     #[test]

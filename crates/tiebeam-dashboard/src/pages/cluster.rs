@@ -267,6 +267,9 @@ mod tests {
             memory_bytes: 150 << 20,
             disk_bytes: 100 << 30,
             disk_free_bytes: 9 << 30,
+            refuses_records: false,
+            damaged_replicas: 0,
+            upgrade_lacks_bytes: 0,
         };
         let first = MemberView { status: Some(status), ..member(1, true) };
         let view = ClusterView { cluster: "<b>".to_owned(), seen_by: 1, members: vec![first, member(2, false)] };

@@ -2,7 +2,10 @@
 
 use std::collections::BTreeMap;
 
-use tiebeam_api::{NodeVersionView, UpgradeView};
+use bytes::Bytes;
+use futures::future::join_all;
+use tiebeam_api::{NodeStatus, NodeVersionView, UpgradeView};
+use tiebeam_cluster::Service;
 use tiebeam_wire::{ClusterVersion, NodeId, Role};
 
 use super::{Outcome, Probes};
@@ -30,8 +33,25 @@ impl Probes {
             NodeVersionView { id, name, role, version, supported, clock_skew_ms, waits_for_time }
         };
         let nodes: Vec<NodeVersionView> = outcomes.into_iter().map(view).collect();
-        let obstacles = nodes.iter().filter_map(obstacle).collect();
+        let mut obstacles: Vec<String> = nodes.iter().filter_map(obstacle).collect();
+        if self.cluster.version() < ClusterVersion::V3 {
+            let cores = nodes.iter().filter(|node| obstacle(node).is_none()).map(|node| NodeId(node.id));
+            let asked: Vec<_> =
+                cores.filter(|node| roles[node] == Role::Core).map(|core| self.lack_of_room(core)).collect();
+            obstacles.extend(join_all(asked).await.into_iter().flatten());
+        }
         UpgradeView { version: self.cluster.version().0, newest: ClusterVersion::NEWEST.0, nodes, obstacles }
+    }
+
+    /// Returns the obstacle if `core` has no room to move its records to segments. It would refuse all records then.
+    async fn lack_of_room(&self, core: NodeId) -> Option<String> {
+        let answer = self.cluster.request(core, Service::ADMIN, Bytes::new(), super::ANSWER_TIMEOUT).await;
+        let Some(status) = answer.ok().and_then(|answer| serde_json::from_slice::<NodeStatus>(&answer).ok()) else {
+            return Some(format!("core {} doesn't report its free space", core.0));
+        };
+        let (id, megabytes) = (core.0, status.upgrade_lacks_bytes.div_ceil(1_000_000));
+        (megabytes > 0)
+            .then(|| format!("core {id} needs {megabytes} MB more free space to move its records to segments"))
     }
 
     /// Raises the version to the newest, if all nodes support it. Succeeds once all of them use it, and all cores have
@@ -48,8 +68,8 @@ impl Probes {
         if !before.obstacles.is_empty() {
             let obstacles = before.obstacles.join("; ");
             return Err(format!(
-                "cluster version can't be raised to {newest}: {obstacles}; hint: upgrade and start these nodes, or \
-                 remove them with `tiebeam cluster remove`"
+                "cluster version can't be raised to {newest}: {obstacles}; hint: upgrade and start these nodes, make \
+                 room on them, or remove them with `tiebeam cluster remove`"
             ));
         }
         self.versions.adopt(newest).await;

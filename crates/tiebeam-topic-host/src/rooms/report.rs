@@ -36,15 +36,25 @@ pub(crate) struct CoreStorage {
     pub(crate) partitions: FetchServer,
 }
 
-impl Report {
-    /// Measures the volumes of this node. Blocks.
-    pub(super) fn measure(CoreStorage { groups, directories, partitions }: &CoreStorage) -> Self {
-        // The log shrinks only after its batches were copied, so the copies need room, too.
+impl CoreStorage {
+    /// Returns for each volume the size of the batches that are still to move from the log to its segments.
+    pub(super) fn unmoved(&self) -> BTreeMap<Volume, u64> {
         let mut unmoved: BTreeMap<Volume, u64> = BTreeMap::new();
         let waiting = |at: &Partition| at.unmoved().map(|batches| (Volume::of(&at.settings().get()), batches.bytes));
-        for (volume, bytes) in partitions.groups().iter().filter_map(|group| group.read(waiting)) {
+        for (volume, bytes) in self.partitions.groups().iter().filter_map(|group| group.read(waiting)) {
             *unmoved.entry(volume).or_default() += bytes;
         }
+        unmoved
+    }
+}
+
+impl Report {
+    /// Measures the volumes of this node. The log shrinks only after its `unmoved` batches were copied, so the copies
+    /// need room, too. Blocks.
+    pub(super) fn measure(
+        CoreStorage { groups, directories, .. }: &CoreStorage,
+        unmoved: &BTreeMap<Volume, u64>,
+    ) -> Self {
         let mut room_bytes = BTreeMap::new();
         for (volume, space) in directories.spaces() {
             let copies = unmoved.get(&volume).map_or(0, |bytes| UNMOVED_BYTES_MAX.min(*bytes));
