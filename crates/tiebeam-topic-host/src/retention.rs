@@ -18,6 +18,7 @@ use tiebeam_topics::settings::{TopicSettings, WhenFull};
 use tiebeam_wire::{ClusterVersion, GroupId, NodeId};
 
 use crate::catalog::{Catalog, CreateTopicError};
+use crate::pace::paced;
 
 /// How often the leader of a partition looks for such records.
 const CHECK_INTERVAL: Duration = Duration::from_secs(1);
@@ -36,7 +37,7 @@ const CLOCK_LAG_MS_MAX: i64 = 60_000;
 /// writes the decision to the log, so that all replicas remove the same records.
 pub(crate) async fn enforce(node: NodeId, catalog: Catalog, replicas: FetchServer) {
     loop {
-        tiebeam_world::sleep(CHECK_INTERVAL).await;
+        tiebeam_world::sleep(paced(CHECK_INTERVAL, &replicas)).await;
         let mut led = replicas.groups();
         led.retain(|group| group.leader() == Some(node));
         let missing: Vec<_> = led.iter().filter_map(|group| Some(propose(group, missing_command(group)?))).collect();

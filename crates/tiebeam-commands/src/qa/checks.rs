@@ -229,12 +229,15 @@ pub(super) fn topics(view: &ClusterView, groups: &[GroupView]) -> Vec<Finding> {
         }
     }
     let partitions = view.partitions();
-    let letters =
-        partitions.iter().filter(|partition| partition.topic.ends_with(".dead-letter") && partition.end_offset > 0);
+    let letters = partitions.iter().filter(|partition| {
+        let redriven = partition.consumers.iter().filter(|consumer| consumer.name.ends_with(":redriven"));
+        let handled = redriven.map(|consumer| consumer.offset).max().unwrap_or(0);
+        partition.topic.ends_with(".dead-letter") && partition.end_offset > handled
+    });
     for topic in letters.map(|partition| &partition.topic).collect::<BTreeSet<_>>() {
         findings.push(Finding::warning(
             format!("{topic} has records that no consumer could handle"),
-            "the dashboard can publish them again",
+            "mend the cause, then run tiebeam group redrive",
         ));
     }
     or_good(findings, format!("{} partitions, and no group falls behind", partitions.len()))
