@@ -391,7 +391,6 @@ mod tests {
     use tiebeam_storage::fault::MemDisk;
     use tiebeam_storage::{Config, Wal};
     use tiebeam_wire::GroupId;
-    use tiebeam_world::blocking_io;
 
     use super::*;
     use crate::RestoreError;

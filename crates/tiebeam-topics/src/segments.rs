@@ -204,7 +204,8 @@ impl Segments {
         // This also finds files without an intact batch, which aren't in the list.
         for (id, _) in self.files.list()?.into_iter().filter(|(id, extension)| *extension == LOG && id.base < start) {
             if write_lock(&self.list).get_mut(id).is_none_or(|segment| segment.end() <= start) {
-                result = result.and(self.files.remove_segment(id).map(|()| write_lock(&self.list).remove(id)));
+                let removed = self.files.remove_segment(id).map(|()| write_lock(&self.list).remove(id));
+                result = result.and(removed);
             }
         }
         result

@@ -58,7 +58,7 @@ impl Draft {
 
     /// Returns the offset after its last batch.
     pub(crate) fn end(&self) -> Offset {
-        self.empty.as_ref().map_or(self.writer.segment.end(), StoredBatch::end)
+        self.empty.as_ref().map_or_else(|| self.writer.segment.end(), StoredBatch::end)
     }
 
     /// Returns the size of its batches.

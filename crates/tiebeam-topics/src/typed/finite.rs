@@ -68,6 +68,14 @@ mod tests {
 
     use super::*;
 
+    /// Fails without the feature `float_roundtrip` of `serde_json`.
+    #[test]
+    fn float_is_read_as_it_was_written() {
+        let float = 957.116_281_460_226_9_f64;
+        let read: f64 = serde_json::from_slice(&serde_json::to_vec(&float).unwrap()).unwrap();
+        assert_eq!(read.to_bits(), float.to_bits());
+    }
+
     #[test]
     fn only_floats_that_json_lacks_are_refused() {
         let passes = |float: f32| {
