@@ -317,9 +317,9 @@ fill-disk)
     size=$(df --output=size --block-size=1M "$data" | tail -n 1)
     [ "$size" -le 4096 ] || fail "the disk of $1 has $((size / 1024)) GB and other programs' files; hint: put the node's directory on a small file system, as make testbed-up does for root"
     note fill-disk "$1" "$data/filled-by-partition.sh"
-    # Nearly all at once: the node may write at the same time.
+    # Nearly all at once. This fails if the node has taken space meanwhile, and dd then fills all of it.
     room=$(df --output=avail --block-size=1M "$data" | tail -n 1)
-    [ "$room" -lt 3 ] || fallocate --length "$((room - 2))M" "$data/filled-by-partition.sh"
+    [ "$room" -lt 3 ] || fallocate --length "$((room - 2))M" "$data/filled-by-partition.sh" 2>/dev/null || true
     # Fill the remaining space. The command fails when the disk is full, as intended.
     dd if=/dev/zero of="$data/filled-by-partition.sh" bs=64K oflag=append conv=notrunc 2>/dev/null || true
     echo "the disk of $1 is full; $(undone_by)"

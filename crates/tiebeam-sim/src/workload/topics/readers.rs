@@ -26,7 +26,7 @@ async fn read_partition(client: &Client, handle: &Handle, partition: u32) {
     let mut next = Offset::ZERO;
     loop {
         client.partition(partition, |partition| partition.readers.insert(client.node_ctx.node(), next.get()));
-        sleep_ms_in(0..4_000).await;
+        pause(client, partition, next, 4_000).await;
         let wait = Duration::from_millis(pick(&[0, 2_000]));
         let options = ReadOptions { records_max: pick(&[7, 1_000, 1_000]), wait, ..ReadOptions::default() };
         let acknowledged = client.partition(partition, |partition| partition.acknowledged);
@@ -57,7 +57,7 @@ async fn read_replica(client: &Client, handle: &Handle, partition: u32, meta: &P
             continue;
         }
         client.partition(partition, |partition| partition.replicas.insert(node, next.get()));
-        sleep_ms_in(0..2_000).await;
+        pause(client, partition, next, 2_000).await;
         let Ok(batches) = reader.fetch(next, Duration::from_secs(2)).await else { continue };
         skip(client, partition, &mut next, reader.trimmed().unwrap_or(Offset::ZERO));
         let from = next;
@@ -65,6 +65,13 @@ async fn read_replica(client: &Client, handle: &Handle, partition: u32, meta: &P
             advance(client, partition, &mut next, &record);
         }
     }
+}
+
+/// Waits up to `ms_max` between two reads. A read ends with its segment, and there are hundreds, so a reader that is
+/// behind hurries once the faults have ended.
+async fn pause(client: &Client, partition: u32, next: Offset, ms_max: u64) {
+    let is_behind = next.get() < client.partition(partition, |partition| partition.log.end());
+    sleep_ms_in(0..if is_behind && client.node_ctx.env.is_healed() { 200 } else { ms_max }).await;
 }
 
 /// Sends all fetch requests to the node itself.
