@@ -24,7 +24,7 @@ use crate::clock;
 use crate::history::History;
 
 /// The limit of the topic that deletes by size.
-const KEPT_BYTES: u64 = 1024 * 1024;
+const KEPT_BYTES: u64 = 3 * 1024 * 1024;
 const SEGMENT_BYTES: u64 = 64 * 1024;
 /// Most records have one of so many keys.
 const KEYS: u64 = 50;

@@ -6,7 +6,10 @@ use super::{Event, KEPT_BYTES, Policy, key, value};
 use crate::workload::Findings;
 
 /// A topic that got so many bytes must have deleted at least half of them.
-const CLEANED_FROM_BYTES: u64 = 8 * KEPT_BYTES;
+const CLEANED_FROM_BYTES: u64 = 3 * KEPT_BYTES;
+
+/// A limit is exact to about 1 MiB, and also counts keys and headers.
+const KEPT_BYTES_MIN: u64 = KEPT_BYTES - 1280 * 1024;
 
 /// The numbers of records by their offsets.
 type Records = BTreeMap<u64, u64>;
@@ -36,8 +39,7 @@ pub(crate) fn check(history: &[Event]) -> Findings {
 fn violations(policy: Policy, published: &Records, kept: &Records) -> Vec<String> {
     let newest: BTreeMap<u64, u64> = kept.iter().map(|(offset, number)| (key(*number), *offset)).collect();
     let (start, kept_bytes) = (kept.keys().next().copied(), bytes(kept));
-    // The limit also counts keys and headers.
-    let is_full = kept_bytes >= KEPT_BYTES * 3 / 4;
+    let is_full = kept_bytes >= KEPT_BYTES_MIN;
     let may_be_gone = |offset: u64, number: u64| match policy {
         Policy::Compact => newest.get(&key(number)).is_some_and(|newest| *newest > offset),
         Policy::Delete => is_full && Some(offset) < start,
@@ -88,7 +90,7 @@ mod tests {
 
     #[test]
     fn retention_may_remove_only_the_oldest_records_beyond_its_limit() {
-        let (all, mut kept) = (records(0..3_000), records(2_600..3_000));
+        let (all, mut kept) = (records(0..3_000), records(2_400..3_000));
         assert_eq!(violations(Policy::Delete, &all, &kept), [""; 0]);
         kept.remove(&2_700);
         assert_eq!(violations(Policy::Delete, &all, &kept), ["record 2700 at 2700 is lost"]);
