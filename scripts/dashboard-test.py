@@ -224,15 +224,16 @@ def act(cluster, browser):
     assert "open" not in browser.text("#keys")
     operate_many(browser)
     repair_a_record(browser)
+    publish_and_find(browser)
     start_from_definition(browser)
     save_a_view(browser)
     run_a_pipeline(cluster, browser)
     break_things(browser)
     if cluster.cores > 1:
         browser.open("")
-        browser.click("step down")
-        browser.click("Hand over leadership")
-        browser.until("handed its groups over")
+        browser.click("Transfer leadership from")
+        browser.click("Transfer leadership now")
+        browser.until("has transferred its leadership")
 
 
 def operate_many(browser):
@@ -276,6 +277,21 @@ def repair_a_record(browser):
     browser.until('{"order": 3}')
 
 
+def publish_and_find(browser):
+    """Publishes a record, and finds it by its text."""
+    browser.open("topic?name=payments")
+    browser.click("Publish a record…")
+    browser.type(".actions input[name=key]", "customer-<b>")
+    browser.type("textarea[name=value]", "refund\nby hand")
+    browser.click("Publish this record")
+    browser.until("The record was published")
+    browser.open("topic?name=payments")
+    browser.find("input[name=text]").send_keys("REFUND", Keys.ENTER)
+    browser.until("Found 1 in 1 records")
+    assert "customer-<b>" in browser.text("#records")
+    browser.shot("search")
+
+
 def start_from_definition(browser):
     browser.open("definition?name=order")
     browser.click("Start an instance…")
@@ -310,7 +326,7 @@ def run_a_pipeline(cluster, browser):
     browser.until("handles", "[data-trace] tbody")
     browser.shot("trace")
     browser.open("demo")
-    browser.click("Start no more")
+    browser.click("Stop starting workflows")
     browser.until("No more workflows are started")
     browser.until("Start them")
 
@@ -336,7 +352,7 @@ def break_things(browser):
     browser.click("Start chaos mode…")
     Select(browser.find("select[name=level]")).select_by_value("aggressive")
     browser.shot("chaos-start")
-    browser.click("Start to break things")
+    browser.click("Start injecting faults")
     browser.until("Chaos mode has started")
     browser.open("demo")
     browser.type("input[name=count]", "50")
@@ -466,7 +482,7 @@ def use_keys(browser):
     browser.open("")
     body = browser.find("body")
     body.send_keys("g", "w")
-    browser.until("started ever")
+    browser.until("started in total")
     browser.find("body").send_keys("/")
     assert browser.driver.switch_to.active_element.get_attribute("name") == "search"
     browser.driver.switch_to.active_element.send_keys("order-1", Keys.ENTER)

@@ -3,13 +3,14 @@
 use tiebeam_admin::{ServerState, Source};
 use tiebeam_demo_workflows::Demo;
 
-use crate::rates::Rates;
+use crate::history::History;
+use crate::report::Report;
 
 /// The node whose pages are rendered, and what the dashboard remembers between requests. Cheap to clone.
 #[derive(Clone)]
 pub struct Context {
     pub(crate) server: ServerState,
-    pub(crate) rates: Rates,
+    pub(crate) history: History,
     pub(crate) demo: Demo,
 }
 
@@ -24,5 +25,10 @@ impl Context {
     #[must_use]
     pub fn source(&self) -> &dyn Source {
         self.server.source()
+    }
+
+    /// Asks the nodes for their state.
+    pub(crate) async fn report(&self) -> Report {
+        self.history.report(self.source()).await
     }
 }

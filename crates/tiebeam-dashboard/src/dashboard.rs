@@ -16,16 +16,16 @@ use futures::future::BoxFuture;
 use maud::html;
 use serde_json::json;
 use tiebeam_admin::problem::{self, PROBLEM_JSON};
-use tiebeam_admin::{Access, AccessRole, Caller, Routes, ServerState, event_stream};
+use tiebeam_admin::{Access, AccessRole, Caller, Routes, ServerState, Source, event_stream};
 use tiebeam_demo_workflows::Demo;
 
 use crate::address::Address;
 use crate::context::Context;
 use crate::form::{Done, Fields};
+use crate::history::History;
 use crate::live::{LivePages, Part};
 use crate::page::{Page, Pages};
 use crate::page_error::PageError;
-use crate::rates::Rates;
 use crate::view::View;
 use crate::{frame, pages, sign_in};
 
@@ -34,7 +34,7 @@ use crate::{frame, pages, sign_in};
 pub struct Dashboard {
     pages: Arc<Pages>,
     live: LivePages,
-    rates: Rates,
+    history: History,
     demo: Demo,
 }
 
@@ -55,7 +55,7 @@ impl Dashboard {
         if let Some(duplicate) = pages.duplicate() {
             panic!("the dashboard's {duplicate} is declared twice");
         }
-        Self { pages: Arc::new(pages), live: LivePages::default(), rates: Rates::default(), demo: Demo::default() }
+        Self { pages: Arc::new(pages), live: LivePages::default(), history: History::default(), demo: Demo::default() }
     }
 
     /// Returns the routes for [`Bound::into_server`](tiebeam_admin::Bound::into_server).
@@ -89,8 +89,18 @@ impl Dashboard {
         Box::pin(self.live.run())
     }
 
+    /// As [`run`](Self::run), and records the last minutes of a small cluster while no page is open, so that charts are
+    /// filled from the start.
+    #[must_use]
+    pub fn run_with_history(&self, source: Arc<dyn Source>) -> BoxFuture<'static, ()> {
+        let (live, history) = (self.live.run(), self.history.clone().run(source));
+        Box::pin(async move {
+            futures::future::join(live, history).await;
+        })
+    }
+
     fn context(&self, server: ServerState) -> Context {
-        Context { server, rates: self.rates.clone(), demo: self.demo.clone() }
+        Context { server, history: self.history.clone(), demo: self.demo.clone() }
     }
 
     fn page(&self, name: &str) -> Result<&Page, PageError> {
@@ -104,7 +114,7 @@ impl Dashboard {
     /// Returns the parts of a page. An error is a part that has the reason.
     async fn parts(&self, context: &Context, address: &Address) -> Result<Vec<Part>, Part> {
         let view = self.view(context, address).await;
-        let error = |error: PageError| html! { p.problem { "These data are old: " (error) } }.into_string();
+        let error = |error: PageError| html! { p.problem { "This page is out of date: " (error) } }.into_string();
         view.map(|view| view.parts).map_err(|reason| Part { id: "error", html: Arc::from(error(reason)) })
     }
 

@@ -96,6 +96,11 @@ pub fn grouped(value: u64) -> String {
     text
 }
 
+/// Formats a rate: `0.4`, `7`, `1,234`.
+pub(crate) fn decimal(value: f64) -> String {
+    if value < 10.0 { format!("{value:.1}").trim_end_matches(".0").to_owned() } else { grouped(value.round() as u64) }
+}
+
 /// Formats a size with three digits: `1.23 MiB`.
 pub fn size(bytes: u64) -> String {
     const UNITS: [&str; 5] = ["KiB", "MiB", "GiB", "TiB", "PiB"];
@@ -131,6 +136,13 @@ pub fn time(at_ms: i64) -> Markup {
     }
     let full = tiebeam_states::format_timestamp(at_ms);
     html! { time datetime=(full) title=(format!("{full} (UTC)")) { (seconds(&full)) } }
+}
+
+/// Reads a time as pages show it, or in ISO 8601, into milliseconds since 1970. All after the day may be missing.
+pub(crate) fn parse_time(text: &str) -> Option<i64> {
+    let text = text.trim().replacen(' ', "T", 1);
+    // A year alone would be mistaken for an offset, and the other way round.
+    tiebeam_states::parse_timestamp(&text).filter(|_| text.len() >= "2025-12-31".len())
 }
 
 /// The time of day in UTC, to the millisecond.
@@ -182,11 +194,7 @@ pub(crate) struct Nodes<'a>(pub(crate) &'a ClusterView);
 impl Nodes<'_> {
     pub(crate) fn name(self, id: u64) -> String {
         let member = self.0.members.iter().find(|member| member.id == id);
-        member.map_or_else(|| format!("n{id}"), |member| member.name.clone())
-    }
-
-    pub(crate) fn names(self, ids: &[u64]) -> String {
-        ids.iter().map(|id| self.name(*id)).collect::<Vec<_>>().join(", ")
+        member.map_or_else(|| format!("node {id}"), |member| member.name.clone())
     }
 }
 
@@ -211,6 +219,15 @@ mod tests {
             ["0 ms", "999 ms", "3.2 s", "4 min 10 s", "2 h 5 min", "3 d 4 h"]
         );
         assert_eq!(seconds(&tiebeam_states::format_timestamp(1_766_320_265_123)), "2025-12-21 12:31:05");
+        assert_eq!([0.0, 0.44, 7.0, 9.99, 1_234.5].map(decimal), ["0", "0.4", "7", "10", "1,235"]);
+    }
+
+    #[test]
+    fn time_is_read_as_it_is_shown() {
+        for text in ["2025-12-21 12:31:05", " 2025-12-21T13:31:05+01:00"] {
+            assert_eq!(parse_time(text), Some(1_766_320_265_000), "{text}");
+        }
+        assert_eq!(["1970-01-02", "2025", "2025-02-30"].map(parse_time), [Some(86_400_000), None, None]);
     }
 
     /// Fails if user data can add elements to a page, or if bytes that are not UTF-8 are lost.

@@ -27,6 +27,11 @@ impl Fields {
         value.trim().parse().map_err(|_| PageError::Invalid(format!("{name} is {value:?}, expected a number")))
     }
 
+    /// Returns a field that is a number, or empty.
+    pub(crate) fn optional_number<T: FromStr>(&self, name: &str) -> Result<Option<T>, PageError> {
+        (!self.get(name).trim().is_empty()).then(|| self.number(name)).transpose()
+    }
+
     /// Returns a field; a missing one is empty.
     pub fn get(&self, name: &str) -> &str {
         self.fields.iter().find(|(known, _)| known == name).map_or("", |(_, value)| value)

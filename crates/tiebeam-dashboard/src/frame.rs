@@ -121,7 +121,7 @@ fn navigation(entries: &[Entry], section: &str) -> Markup {
 fn keys(entries: &[Entry]) -> Markup {
     html! {
         dialog #keys aria-labelledby="keys-title" {
-            h2 #keys-title { "Keys" }
+            h2 #keys-title { "Keyboard shortcuts" }
             dl {
                 dt { kbd { "/" } } dd { "search or filter" }
                 dt { kbd { "n" } } dd { "next page of a list" }

@@ -23,16 +23,18 @@
 //! ```
 
 mod address;
+mod chart;
 mod context;
 mod dashboard;
 pub mod elements;
 mod form;
 mod frame;
+mod history;
 mod live;
 mod page;
 mod page_error;
 pub mod pages;
-mod rates;
+mod report;
 mod sign_in;
 mod view;
 

@@ -6,19 +6,25 @@ mod api;
 mod audit;
 mod chaos;
 mod cluster;
+mod consumer_group;
 mod dead_letters;
 mod definition;
 mod demo;
 mod dry_run;
 mod graph;
+mod health;
 mod keys;
 mod pipelines;
+mod publish;
+mod raft_groups;
 mod records;
 mod saved_views;
+mod search;
 mod services;
 mod settings;
 mod steps;
 mod timeline;
+mod topic;
 mod topics;
 mod workflow;
 mod workflows;
@@ -67,28 +73,40 @@ pub(crate) fn base() -> Pages {
     .with_notices(&[
         ("chaos-started", "Chaos mode has started."),
         ("chaos-stopped", "Chaos mode has ended."),
-        ("stepped-down", "This node handed its groups over to other nodes."),
+        ("stepped-down", "This node has transferred its leadership to other nodes."),
     ])
 }
 
-/// Returns the pages of topics, their records, and pipelines.
+/// Returns the pages of topics, their records and consumer groups, and of pipelines.
 #[must_use]
 pub fn topics() -> Pages {
     Pages::from_iter([
-        Page::new("topics", VIEWER, |context, at| topics::list(context, at).boxed()).in_navigation(
+        Page::new("topics", VIEWER, |context, at| topics::list(context, at).map(Ok).boxed()).in_navigation(
             Group::Data,
             "Topics",
             Some('t'),
         ),
-        Page::new("topic", VIEWER, |context, at| topics::detail(context, at).boxed())
-            .on_submit(OPERATOR, |context, at, _| records::change(context, at).boxed()),
+        Page::new("topic", VIEWER, |context, at| topic::detail(context, at).boxed()).on_submit(
+            OPERATOR,
+            |context, at, fields| match at.get("do") {
+                Some("add") => publish::add(context, at, fields).boxed(),
+                _ => records::change(context, at).boxed(),
+            },
+        ),
+        Page::new("records", VIEWER, |context, at| search::view(context, at).boxed()),
+        Page::new("group", VIEWER, |context, at| consumer_group::detail(context, at).boxed())
+            .on_submit(OPERATOR, |context, at, fields| consumer_group::reset(context, at, fields).boxed()),
         Page::new("pipelines", VIEWER, |context, _| async { Ok(pipelines::view(context)) }.boxed()).in_navigation(
             Group::Data,
             "Pipelines",
             Some('p'),
         ),
     ])
-    .with_notices(&[("published", "The record was published again in the topic that it came from.")])
+    .with_notices(&[
+        ("published", "The record was published again in the topic that it came from."),
+        ("record-added", "The record was published."),
+        ("group-reset", "The group's offsets were reset."),
+    ])
 }
 
 /// Returns the pages of keys and settings.

@@ -96,7 +96,9 @@ impl Foundation<'_> {
         let addresses = (server.address(), server.url());
         // The socket stays bound while the listener restarts, so clients only wait.
         let admin = Subtree::new("admin", Strategy::OneForOne);
-        admin.child(task("dashboard", move || dashboard.run())).child(task("listener", move || server.run()));
+        let source = Arc::clone(self.status);
+        admin.child(task("dashboard", move || dashboard.run_with_history(source.clone())));
+        admin.child(task("listener", move || server.run()));
         if let Some(https) = https {
             admin.child(task("certificate", move || https.run()));
         }

@@ -57,4 +57,4 @@ pub mod value;
 mod work;
 
 pub use self::cursor::SyntaxError;
-pub use self::timestamp::format as format_timestamp;
+pub use self::timestamp::{format as format_timestamp, parse_partial as parse_timestamp};

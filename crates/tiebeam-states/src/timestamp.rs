@@ -77,8 +77,9 @@ pub(crate) fn parse(text: &str) -> Option<i64> {
     parse_date(date, 3)?.checked_add(parse_time(time, true)?)
 }
 
-/// As [`parse`], but month, day, time and offset may be missing.
-pub(crate) fn parse_partial(text: &str) -> Option<i64> {
+/// Reads an ISO 8601 date and time into milliseconds since 1970. Month, day, time and offset may be missing.
+#[must_use]
+pub fn parse_partial(text: &str) -> Option<i64> {
     match text.split_once('T') {
         Some((date, time)) => parse_date(date, 1)?.checked_add(parse_time(time, false)?),
         None => parse_date(text.strip_suffix('Z').unwrap_or(text), 1),

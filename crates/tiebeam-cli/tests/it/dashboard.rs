@@ -17,14 +17,14 @@ fn send(http: SocketAddr, request: &str, headers: &str, body: &str) -> TcpStream
     stream
 }
 
-fn http_request(http: SocketAddr, request: &str, headers: &str, body: &str) -> String {
+pub(crate) fn http_request(http: SocketAddr, request: &str, headers: &str, body: &str) -> String {
     let mut answer = String::new();
     send(http, request, &format!("Connection: close\r\n{headers}"), body).read_to_string(&mut answer).unwrap();
     answer
 }
 
 /// Submits a form as a browser does.
-fn submit(node: &NodeFile, path: &str, fields: &str) -> String {
+pub(crate) fn submit(node: &NodeFile, path: &str, fields: &str) -> String {
     let headers = format!(
         "Origin: http://{}\r\nSec-Fetch-Site: same-origin\r\nContent-Type: application/x-www-form-urlencoded\r\n",
         node.http
@@ -55,6 +55,8 @@ fn pages_are_shown_only_to_authorized_users() {
         ("/actor?pid=1", "400"),
         ("/key", "400"),
         ("/topic?name=x", "404"),
+        ("/records?topic=x", "404"),
+        ("/group?topic=x&name=y", "404"),
         ("/definition?name=x", "404"),
         ("/setting?path=x", "404"),
     ] {
@@ -75,7 +77,7 @@ fn forms_are_accepted_only_from_the_same_origin() {
     let revision = revision(&http_request(node.http, "GET /key?name=shop/a", "", ""));
     let delete = format!("/key?name=shop/a&do=delete&revision={revision}");
     for foreign in ["Origin: http://other.example\r\n", "Sec-Fetch-Site: cross-site\r\nSec-Fetch-Mode: navigate\r\n"] {
-        for path in [delete.as_str(), "/workflow?id=a&do=cancel", "/step-down"] {
+        for path in [delete.as_str(), "/workflow?id=a&do=cancel", "/group?topic=a&name=b&do=reset", "/step-down"] {
             let answer = http_request(node.http, &format!("POST {path}"), foreign, "");
             assert!(answer.starts_with("HTTP/1.1 403"), "{path} with {foreign}: {answer}");
         }

@@ -107,7 +107,7 @@ fn render_crashes(address: &Address, members: &ClusterView, node: u64, crashes: 
     let table = html! {
         @if rows.is_empty() { (empty("No crashes", "Actors of this node that end with a panic or an error appear here.")) }
         @else { div.scroll { table {
-            thead { tr { th { "Time" } th { "Actor" } th { "Name" } th { "Pid" } th { "Reason" } th { "Was handling" } th.n { "Queue" } th { "State" } } }
+            thead { tr { th { "Time" } th { "Actor" } th { "Name" } th { "Pid" } th { "Reason" } th { "Last message" } th.n { "Queue" } th { "State" } } }
             tbody { @for crash in rows { tr data-key=(crash.pid) {
                 td { (time(crash.at_ms)) }
                 td title=(crash.kind) { (short_type_name(&crash.kind)) }
@@ -188,7 +188,7 @@ fn table(rows: &[Row<'_>]) -> Markup {
         div.scroll { table {
             thead { tr { th { "Actor" } th { "Name" } th { "Pid" } th { "State" } th.n { "Queue" } th.n { "Busy" }
                          th.n { "Restarts" } th { "Last failure" } th.n { "Handled" } th.n { "Refused" }
-                         th.n { "Dropped" } th { "Handles now" } } }
+                         th.n { "Dropped" } th { "Current message" } } }
             tbody { @for row in rows { @match row {
                 Row::More(depth, more, parent) => tr data-key={ "more-" (parent) } {
                     td.(indent(*depth)) colspan="12" { a href=(actor_link(parent)) { (grouped(*more as u64)) " more" } }
@@ -273,7 +273,7 @@ fn render_detail(actor: &ActorView, state: Option<&str>) -> View {
             dt { "Type" } dd.mono { (actor.kind) }
             dt { "Pid" } dd { code { (actor.pid) } " " (copy_button()) }
             dt { "Names" } dd { @if actor.names.is_empty() { (unknown()) } @else { (actor.names.join(", ")) } }
-            dt { "State" } dd { (status(actor)) @if let Some(message) = &actor.handling { ", handles " code { (message) } } }
+            dt { "State" } dd { (status(actor)) @if let Some(message) = &actor.handling { ", handling " code { (message) } } }
             dt { "Started by" } dd { @if let Some(parent) = &actor.parent { (pids(std::slice::from_ref(parent))) } @else { (unknown()) } }
             dt { "Messages" } dd { (grouped(actor.queue_len)) " waiting, " (grouped(actor.handled)) " handled, " (grouped(actor.refused))
                                    " refused, " (grouped(actor.dropped)) " dropped" }
@@ -290,14 +290,14 @@ fn render_detail(actor: &ActorView, state: Option<&str>) -> View {
                 thead { tr { th { "Id" } th { "Pid" } th { "Restart" } } }
                 tbody { @for child in ties.children.iter().take(RELATED_ACTORS_MAX) { tr data-key=(child.id) {
                     td { (child.id) }
-                    td.mono { @if let Some(pid) = &child.pid { a href=(actor_link(pid)) { (pid) } } @else { "doesn't run" } }
+                    td.mono { @if let Some(pid) = &child.pid { a href=(actor_link(pid)) { (pid) } } @else { "not running" } }
                     td { (child.restart) }
                 } } }
             } }
             @if ties.children.len() > RELATED_ACTORS_MAX { p.soft { (ties.children.len() - RELATED_ACTORS_MAX) " more" } }
         }
     };
-    let state = html! { @if let Some(state) = state { h2 { "State that it reports" } pre tabindex="0" { (state) } } };
+    let state = html! { @if let Some(state) = state { h2 { "Reported state" } pre tabindex="0" { (state) } } };
     View::new("actors", short_type_name(&actor.kind))
         .part("facts", facts)
         .part("children", children)
@@ -312,7 +312,7 @@ fn trace(pid: &str) -> Markup {
         div.trace data-trace=(source) hidden {
             h2 { "Trace" }
             p { button type="button" { "Show the next " (TRACED_MAX) " messages" } }
-            table { thead { tr { th.n { "After" } th { "Event" } th { "What" } } } tbody data-keep {} }
+            table { thead { tr { th.n { "Elapsed" } th { "Event" } th { "Details" } } } tbody data-keep {} }
         }
     }
 }

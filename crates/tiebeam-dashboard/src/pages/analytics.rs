@@ -62,9 +62,9 @@ fn totals(sample: &Sample) -> Markup {
             (tile("started", grouped(counts.started), Tone::Neutral, "workflows"))
             (tile("completed", grouped(counts.completed), Tone::Neutral, "workflows?status=completed"))
             (tile("failed or compensated", grouped(counts.failed + counts.compensated), if counts.failed > 0 { Tone::Bad } else { Tone::Neutral }, &failed))
-            (tile("half took up to", took(50), Tone::Neutral, "#definitions"))
-            (tile("95 % took up to", took(95), Tone::Neutral, "#definitions"))
-            (tile("99 % took up to", took(99), Tone::Neutral, "#definitions"))
+            (tile("median duration", took(50), Tone::Neutral, "#definitions"))
+            (tile("95th percentile", took(95), Tone::Neutral, "#definitions"))
+            (tile("99th percentile", took(99), Tone::Neutral, "#definitions"))
         }
     }
 }
@@ -116,8 +116,8 @@ fn definitions(sample: &Sample) -> Markup {
         h2 { "By definition" }
         p.soft { "Of the newest " (grouped(sample.instances.len() as u64)) " instances." }
         div.scroll { table {
-            thead { tr { th { "Definition" } th.n { "Instances" } th.n { "Completed" } th.n { "Failed" } th.n { "Half took up to" }
-                         th.n { "95 % took up to" } th.n { "Attempts" } } }
+            thead { tr { th { "Definition" } th.n { "Instances" } th.n { "Completed" } th.n { "Failed" } th.n { "Median duration" }
+                         th.n { "95th percentile" } th.n { "Step attempts" } } }
             tbody { @for (name, instances) in definitions.iter().take(DEFINITIONS_MAX) {
                 @let durations = Durations::of(instances.iter().copied());
                 @let finished = instances.iter().filter(|one| one.view.status.is_finished()).count();

@@ -62,7 +62,7 @@ fn workflows(view: &ChaosView) -> Markup {
             (tile("failed", grouped(view.ended - view.completed), tone, "workflows?status=failed"))
             (tile("running", grouped(view.running), Tone::Neutral, "workflows?status=running"))
         }
-        p.soft { "Nothing runs? " a href="demo" { "Start some workflows" } "." }
+        p.soft { "No workflows running? " a href="demo" { "Start some workflows" } "." }
     }
 }
 
@@ -82,7 +82,7 @@ fn actions(view: &ChaosView, is_allowed: bool) -> Markup {
                         option value=(minutes) selected[minutes == 10] { (minutes) @if minutes == 1 { " minute" } @else { " minutes" } }
                     } } }
                     p { "Calls and requests may fail or wait for a moment on nodes that allow it." }
-                    button.danger { "Start to break things" }
+                    button.danger { "Start injecting faults" }
                 }
             } }
         }

@@ -1,94 +1,111 @@
-//! The first page: the cluster's problems, its totals, its nodes, and the leaders of its groups.
+//! The first page: the cluster's problems, its totals, its last minutes, its nodes and its Raft groups.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
+use std::sync::Arc;
 
 use maud::{Markup, html};
-use tiebeam_api::{ClusterView, GroupStatus, Health, MemberView};
+use tiebeam_api::{ClusterView, Health, MemberView, ProblemKind, TopicHealth};
 
+use super::{health, raft_groups};
 use crate::address::link;
+use crate::chart::{self, Line};
 use crate::context::Context;
-use crate::elements::{Nodes, Tone, grouped, size, state, tile, time, unknown};
+use crate::elements::{Nodes, Tone, count, grouped, size, state, tile, time, unknown};
+use crate::history::Sample;
+use crate::report::Report;
 use crate::view::View;
 
-/// The maximum number of reasons and groups that are listed as problems.
-const PROBLEMS_MAX: usize = 12;
-
-/// The maximum number of groups in a table. If there are more, those that need attention come first.
-const ROWS_MAX: usize = 256;
-
 pub(super) async fn view(context: &Context) -> View {
-    let view = context.source().cluster().await;
-    render(&view, &context.source().health())
+    let report = context.report().await;
+    render(&report, &context.source().health(), &context.history.samples())
 }
 
-fn render(view: &ClusterView, health: &Health) -> View {
+fn render(report: &Report, own: &Health, samples: &[Arc<Sample>]) -> View {
+    let view = &report.view;
     let page = View::new("", format!("Cluster {}", view.cluster));
-    page.part("problems", problems(view, health))
-        .part("work", totals(view))
-        .part("nodes", nodes(view))
-        .part("groups", groups(view))
+    page.part("problems", problems(report, own))
+        .part("work", totals(report))
+        .part("charts", charts(samples))
+        .part("nodes", nodes(report))
+        .part("groups", raft_groups::all(report))
         .part("actions", step_down(view))
         .part("seen-by", html! { footer { "As node " (Nodes(view).name(view.seen_by)) " sees it." } })
 }
 
-fn problems(view: &ClusterView, health: &Health) -> Markup {
+/// Lists the cluster's problems. `own` is the health of this node, which is newer than what gossip says about it.
+fn problems(Report { view, health }: &Report, own: &Health) -> Markup {
     let this = Nodes(view).name(view.seen_by);
-    let mut problems: Vec<String> = Vec::new();
-    if health.standing == "cut off" {
-        problems.push(format!(
-            "Node {this} is cut off from the majority: other nodes may know more, and it takes no writes"
-        ));
-    }
-    let down = view.members.iter().filter(|member| !member.up);
-    problems.extend(down.map(|member| format!("Node {} is down, or can't be reached from {this}", member.name)));
-    problems.extend(health.reasons.iter().map(|reason| format!("Node {this} isn't ready: {reason}")));
-    let others = view.members.iter().filter(|member| member.up && member.id != view.seen_by);
-    for member in others.filter(|member| member.ready == Some(false)) {
-        problems.push(format!("Node {} isn't ready: {}", member.name, member.unready_why));
-    }
-    for group in view.groups() {
-        match &group.stopped {
-            Some(reason) => problems.push(format!("A replica of group {} has stopped: {reason}", group.name)),
-            None if group.leader.is_none() => problems.push(format!("Group {} has no leader", group.name)),
-            None => {}
-        }
-    }
-    let more = problems.len().saturating_sub(PROBLEMS_MAX);
+    let is_listed =
+        health.problems.iter().any(|of| of.kind == ProblemKind::NodeNotReady && of.node == Some(view.seen_by));
+    let own = if own.standing == "cut off" {
+        let what = format!("{this} is cut off from the majority: other nodes may know more, and it takes no writes");
+        let hint = "open the dashboard of another node; start the cores that are down, or check the network";
+        Some(health::problem(ProblemKind::NodeNotReady, &what, hint, None))
+    } else {
+        let what = own.reasons.first().filter(|_| !is_listed).map(|reason| format!("{this} isn't ready: {reason}"));
+        what.map(|what| health::problem(ProblemKind::NodeNotReady, &what, "look at its log", None))
+    };
     html! {
-        @for problem in problems.iter().take(PROBLEMS_MAX) { p.problem { (problem) } }
-        @if more > 0 { p.soft { "and " (more) " more" } }
+        @if let Some(own) = &own { (own) }
+        (health::problems(health.problems.iter().map(|problem| (problem, problem.topic.as_deref()))))
+        @if own.is_none() && health.problems.is_empty() { p.notice { "No problems: all nodes are up, and all replicas are in sync." } }
     }
 }
 
-fn totals(view: &ClusterView) -> Markup {
+fn totals(Report { view, health }: &Report) -> Markup {
     let counts = view.workflows();
-    let records: u64 = view.partitions().iter().map(|partition| partition.end_offset).sum();
     let up = view.members.iter().filter(|member| member.up).count();
-    let tone = |value: u64, bad: Tone| if value == 0 { Tone::Neutral } else { bad };
-    let nodes = if up == view.members.len() { Tone::Neutral } else { Tone::Bad };
+    let partitions = || health.groups.iter().filter(|group| group.topic.is_some());
+    let online = partitions().filter(|group| !group.is(ProblemKind::Offline)).count();
+    let share = |name: &str, part: usize, all: usize, to: &str| {
+        let tone = if part == all { Tone::Neutral } else { Tone::Bad };
+        tile(name, format!("{} of {}", grouped(part as u64), grouped(all as u64)), tone, to)
+    };
+    let bound =
+        if health.topics.iter().all(|topic| topic.reported_partitions == topic.partitions) { "" } else { "at least " };
+    let sum = |value: fn(&TopicHealth) -> u64| health.topics.iter().map(value).sum::<u64>();
+    let tone = |value: u64| if value == 0 { Tone::Neutral } else { Tone::Bad };
     let of = |status: &str| link("workflows", &[("status", status)]);
     html! {
         div.sections {
             section { h2 { "Cluster" } ul.tiles {
-            (tile("nodes up", format!("{up} of {}", view.members.len()), nodes, "#nodes"))
-            (tile("records in topics", grouped(records), Tone::Neutral, "topics"))
+            (share("nodes up", up, view.members.len(), "#nodes"))
+            (share("partitions online", online, partitions().count(), "topics"))
+            (tile("records in topics", format!("{bound}{}", grouped(sum(|topic| topic.records))), Tone::Neutral, "topics"))
+            (tile("size of topics", format!("{bound}{}", size(sum(|topic| topic.bytes))), Tone::Neutral, "topics"))
             } }
             section { h2 { "Workflows" } ul.tiles {
             (tile("running", grouped(counts.running), Tone::Neutral, &of("running")))
             (tile("completed", grouped(counts.completed), Tone::Neutral, &of("completed")))
             (tile("compensated", grouped(counts.compensated), Tone::Neutral, &of("compensated")))
-            (tile("failed", grouped(counts.failed), tone(counts.failed, Tone::Bad), &of("failed")))
-            (tile("stuck", grouped(counts.stuck), tone(counts.stuck, Tone::Bad), &of("stuck")))
-            (tile("retries in code", grouped(counts.retries), Tone::Neutral, "analytics"))
+            (tile("failed", grouped(counts.failed), tone(counts.failed), &of("failed")))
+            (tile("stuck", grouped(counts.stuck), tone(counts.stuck), &of("stuck")))
+            (tile("step retries in Rust workflows", grouped(counts.retries), Tone::Neutral, "analytics"))
             } }
         }
     }
 }
 
-fn nodes(view: &ClusterView) -> Markup {
-    let mut leads: BTreeMap<u64, usize> = BTreeMap::new();
-    for leader in view.groups().iter().filter_map(|group| group.leader) {
-        *leads.entry(leader).or_default() += 1;
+fn charts(samples: &[Arc<Sample>]) -> Markup {
+    let workflows = Line::new("per second", Tone::Busy, samples, |sample| Some(sample.workflow_rate));
+    let mut groups = vec![Line::new("groups", Tone::Warning, samples, |sample| Some(sample.unhealthy_groups as f64))];
+    let offline = Line::new("offline", Tone::Bad, samples, |sample| Some(sample.offline_groups as f64));
+    groups.extend(Some(offline).filter(|offline| offline.peak() > 0.0));
+    html! {
+        h2 { "Last minutes" }
+        div.charts {
+            (chart::traffic(samples, None))
+            (chart::draw("New workflows", &[workflows]))
+            (chart::draw("Raft groups with problems", &groups))
+        }
+    }
+}
+
+fn nodes(Report { view, health }: &Report) -> Markup {
+    let (mut leads, mut replicas) = (BTreeMap::<u64, u64>::new(), BTreeMap::<u64, u64>::new());
+    for group in &health.groups {
+        group.leader.iter().for_each(|leader| *leads.entry(*leader).or_default() += 1);
+        group.replicas.iter().for_each(|replica| *replicas.entry(replica.node).or_default() += 1);
     }
     let has_zones = view.members.iter().any(|member| !member.zone.is_empty());
     html! {
@@ -96,26 +113,39 @@ fn nodes(view: &ClusterView) -> Markup {
         div.scroll { table {
             thead { tr { th { "Node" } th { "Role" } th { "State" } th { "Version" } th { "Started" } th { "Address" }
                          @if has_zones { th { "Zone" } }
-                         th.n { "Leads" } th.n { "Actors" } th.n { "Memory" } th.n { "Disk free" } th.n { "Load" } } }
+                         th.n { "Replicas" } th.n { "Leaders" } th.n { "Actors" } th.n { "Memory" } th.n { "Disk free" } th.n { "Load" } } }
             tbody { @for member in &view.members {
                 tr data-key=(member.id) {
                     td { a href=(link("actors", &[("node", &member.name)])) { (member.name) } }
-                    td.w { (member.role) @if !member.duty.is_empty() { span.soft { ", " (member.duty) } } }
+                    td.w { (member.role) @if !member.duty.is_empty() { span.soft { ", " (duty(&member.duty)) } } }
                     td { (node_state(member)) }
                     td { (member.version) }
                     // Incarnations are the seconds of the start, or a little more if a node starts several times in
                     // one.
                     td { (time(i64::try_from(member.incarnation).unwrap_or(0).saturating_mul(1000))) }
                     td.mono { (member.address) }
-                    @if has_zones { td { (member.zone) } }
-                    td.n { (leads.get(&member.id).copied().unwrap_or(0)) }
+                    @if has_zones { td.w { (member.zone) } }
+                    @for of in [&replicas, &leads] { td.n { (count(of.get(&member.id).copied().unwrap_or(0))) } }
                     td.n { @if let Some(status) = &member.status { (grouped(status.processes)) } @else { (unknown()) } }
                     td.n { @match &member.status { Some(status) if status.memory_bytes > 0 => (size(status.memory_bytes)), _ => (unknown()) } }
                     td.n { (disk_free(member)) }
-                    td.n { meter max="100" high="80" optimum="0" value=(member.load_percent.min(100)) aria-hidden="true" {} span.percent { (member.load_percent) " %" } }
+                    td.n { @if member.up {
+                        meter max="100" high="80" optimum="0" value=(member.load_percent.min(100)) aria-hidden="true" {} span.percent { (member.load_percent) " %" }
+                    } @else { (unknown()) } }
                 }
             } }
         } }
+    }
+}
+
+/// Returns the usual word for the part that a core has in votes.
+fn duty(duty: &str) -> &str {
+    match duty {
+        "votes" => "voter",
+        "stores" => "non-voter",
+        "joins" => "joining",
+        "leaves" => "leaving",
+        other => other,
     }
 }
 
@@ -138,58 +168,6 @@ fn node_state(member: &MemberView) -> Markup {
     }
 }
 
-/// Lists the groups by their use. The lists are folded, and a summary says which need attention.
-fn groups(view: &ClusterView) -> Markup {
-    let topics: BTreeSet<&str> = view.partitions().iter().map(|partition| partition.topic.as_str()).collect();
-    let (mut keys, mut workflows, mut partitions) = (Vec::new(), Vec::new(), Vec::new());
-    for group in view.groups() {
-        match group.name.rsplit_once('/') {
-            None => keys.push(group),
-            Some(("workflow", _)) if !topics.contains("workflow") => workflows.push(group),
-            Some(_) => partitions.push(group),
-        }
-    }
-    html! {
-        h2 { "Groups" }
-        p.soft { "Each group replicates a part of the data by Raft; its leader takes the writes." }
-        (fold(view, "keys", "Keys and settings", &keys))
-        (fold(view, "workflows", "Workflows", &workflows))
-        (fold(view, "topics", "Topics", &partitions))
-    }
-}
-
-fn fold(view: &ClusterView, key: &str, name: &str, groups: &[&GroupStatus]) -> Markup {
-    let nodes = Nodes(view);
-    let mut leaders: BTreeMap<u64, usize> = BTreeMap::new();
-    for leader in groups.iter().filter_map(|group| group.leader) {
-        *leaders.entry(leader).or_default() += 1;
-    }
-    let leader_counts: Vec<_> =
-        leaders.iter().map(|(node, count)| format!("{} leads {count}", nodes.name(*node))).collect();
-    let is_healthy =
-        |group: &GroupStatus| group.leader.is_some() && group.stopped.is_none() && group.moves_to().is_none();
-    let unhealthy = groups.iter().filter(|group| !is_healthy(group)).count();
-    let mut shown = groups.to_vec();
-    if shown.len() > ROWS_MAX {
-        shown.sort_by_key(|group| is_healthy(group));
-        shown.truncate(ROWS_MAX);
-    }
-    let more = groups.len() - shown.len();
-    html! {
-        @if !groups.is_empty() {
-            details.fold data-key=(key) {
-                summary { b { (name) } span.soft { " – " (groups.len()) @if groups.len() == 1 { " group, " } @else { " groups, " }
-                          (leader_counts.join(", ")) } @if unhealthy > 0 { " " (state(Tone::Warning, &format!("{unhealthy} need attention"))) } }
-                div.scroll { table {
-                    thead { tr { th { "Group" } th { "Leader" } th { "Replicas" } th.n { "Term" } th.n { "Entries applied" } } }
-                    tbody { @for group in &shown { (row(nodes, group)) } }
-                } }
-                @if more > 0 { p.soft { "and " (more) " more; " code { "tiebeam cluster status" } " lists all" } }
-            }
-        }
-    }
-}
-
 /// Renders a form that transfers the leadership of this node's groups. A node can't do that for the groups of another
 /// one.
 fn step_down(view: &ClusterView) -> Markup {
@@ -198,101 +176,67 @@ fn step_down(view: &ClusterView) -> Markup {
     html! {
         @if others && view.groups().iter().any(|group| group.leader == Some(view.seen_by)) {
             div.actions.administration { details data-key="step-down" {
-                summary { "Have " (this) " step down…" }
+                summary { "Transfer leadership from " (this) "…" }
                 form method="post" action="step-down" {
-                    p { "Other nodes lead all groups of " (this) " from then on, as before work on its machine. Writes wait for a moment." }
-                    button.danger { "Hand over leadership" }
+                    p { "Other nodes become the leaders of the groups that " (this) " leads. Do this before you work on its machine. Writes wait for a moment." }
+                    button.danger { "Transfer leadership now" }
                 }
             } }
         }
     }
 }
 
-fn row(nodes: Nodes<'_>, group: &GroupStatus) -> Markup {
-    html! {
-        tr data-key=(group.group) {
-            td { (group.name) }
-            td {
-                @if let Some(reason) = &group.stopped { (state(Tone::Bad, "stopped")) " " (reason) }
-                @else if let Some(leader) = group.leader { (nodes.name(leader)) }
-                @else { (state(Tone::Bad, "none")) }
-            }
-            td { (nodes.names(&group.members)) @if let Some(holders) = group.moves_to() { " → " (nodes.names(holders)) } }
-            td.n { (group.term) }
-            td.n { (grouped(group.applied)) }
-        }
-    }
-}
-
 #[cfg(test)]
 mod tests {
-    use tiebeam_api::NodeStatus;
-
     use super::*;
+    use crate::report::examples::{core, degraded, view};
 
-    fn member(id: u64, up: bool) -> MemberView {
-        let json = serde_json::json!({ "id": id, "name": format!("core-{id}"), "role": "core", "address": "10.0.0.1:4400",
-                                       "incarnation": 1_766_320_265, "up": up, "status": null, "version": "0.1.0" });
-        serde_json::from_value(json).expect("it is a member")
-    }
-
-    fn group(id: u64, name: &str, leader: Option<u64>) -> GroupStatus {
-        let json = serde_json::json!({ "group": id, "name": name, "members": [1, 2], "term": 3, "leader": leader, "applied": 1234,
-                                       "stopped": null });
-        serde_json::from_value(json).expect("it is a group")
-    }
-
-    fn health(quorum: &str) -> Health {
-        Health { ready: true, live: true, node: 1, reasons: Vec::new(), standing: quorum.to_owned() }
+    fn own(quorum: &str, reasons: &[&str]) -> Health {
+        let reasons: Vec<_> = reasons.iter().map(ToString::to_string).collect();
+        Health { ready: reasons.is_empty(), live: true, node: 1, reasons, standing: quorum.to_owned() }
     }
 
     fn part(view: &View, id: &str) -> String {
         view.parts.iter().find(|part| part.id == id).expect("the part is there").html.to_string()
     }
 
-    /// Fails if a split, a node that is down or a group without a leader isn't the first thing that people see.
+    /// Fails if a split, a node that is down or a partition without a leader isn't the first thing that people see.
     #[test]
     fn problems_are_described_at_the_top_of_the_page() {
-        let status = NodeStatus {
-            id: 1,
-            name: "core-1".to_owned(),
-            role: "core".to_owned(),
-            incarnation: 1,
-            uptime_ms: 1,
-            processes: 5,
-            groups: vec![group(1, "meta", Some(1)), group(2, "workflow/0", None), group(3, "orders/0", Some(1))],
-            partitions: Vec::new(),
-            workflows: Vec::new(),
-            chaos: None,
-            memory_bytes: 150 << 20,
-            disk_bytes: 100 << 30,
-            disk_free_bytes: 9 << 30,
-            refuses_records: false,
-            damaged_replicas: 0,
-            upgrade_lacks_bytes: 0,
-        };
-        let first = MemberView { status: Some(status), ..member(1, true) };
-        let view = ClusterView { cluster: "<b>".to_owned(), seen_by: 1, members: vec![first, member(2, false)] };
-        let page = render(&view, &health("cut off"));
+        let (mut report, _) = degraded(3);
+        let status = report.view.members[0].status.as_mut().expect("core-1 is up");
+        (status.disk_bytes, status.disk_free_bytes) = (100 << 30, 9 << 30);
+        let page = render(&report, &own("cut off", &[]), &[]);
         assert_eq!(page.parts[0].id, "problems");
         let problems = part(&page, "problems");
-        for problem in ["core-1 is cut off", "core-2 is down", "Group workflow/0 has no leader"] {
-            assert!(problems.contains(problem), "{problems}");
+        let expected = [
+            "core-1 is cut off",
+            "core-2 is down",
+            "orders/2 is offline",
+            "start core-2",
+            "topic?name=orders",
+            "&lt;billing&gt;",
+        ];
+        for text in expected {
+            assert!(problems.contains(text), "{text}: {problems}");
         }
+        assert!(part(&page, "work").contains("at least 2,000"), "the offline partition is missing in the sum");
+        assert!(!problems.contains("No problems") && part(&page, "work").contains("2 of 3"));
         assert!(
             part(&page, "nodes").contains("2025-12-21 12:31:05"),
             "the incarnation is shown as the time of the start"
         );
         let almost_full = state(Tone::Warning, "9.00 GiB").into_string();
         assert!(part(&page, "nodes").contains(&almost_full), "the disk is almost full");
-        let groups = part(&page, "groups");
-        assert!(groups.contains("core-1 leads 1") && groups.contains("1 need attention"), "{groups}");
-        assert!(!groups.contains("<details open"), "groups are folded");
     }
 
     #[test]
     fn healthy_cluster_has_no_problems() {
-        let view = ClusterView { cluster: "skies".to_owned(), seen_by: 1, members: vec![member(1, true)] };
-        assert_eq!(part(&render(&view, &health("majority")), "problems"), "");
+        let report = Report::new(view(&[core(1, Some((Vec::new(), Vec::new())))]), &[]);
+        let page = render(&report, &own("majority", &[]), &[]);
+        assert!(part(&page, "problems").contains("No problems"));
+        assert!(page.parts.iter().all(|part| !part.html.contains("offline")));
+        let unready = part(&render(&report, &own("majority", &["node is about to leave"]), &[]), "problems");
+        assert!(unready.contains("about to leave") && !unready.contains("No problems"), "{unready}");
     }
 }

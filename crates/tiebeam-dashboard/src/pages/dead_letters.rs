@@ -23,8 +23,8 @@ pub(super) async fn list(context: &Context, address: &Address) -> Result<View, P
 fn render(address: &Address, instances: &[InstanceDetails], view: &ClusterView) -> View {
     let instances = html! {
         h2 { "Workflows" }
-        p.soft { "Failed or stuck, and nobody has dealt with them." }
-        @if instances.is_empty() { (empty("No workflow needs you", "Workflows that fail or get stuck appear here until somebody retries or resolves them.")) }
+        p.soft { "Workflows that have failed or are stuck, and that nobody has resolved." }
+        @if instances.is_empty() { (empty("No unresolved workflows", "Workflows that fail or get stuck appear here until somebody retries or resolves them.")) }
         @else { form method="post" { (bulk_actions()) (workflows::table(address, instances, true)) } }
     };
     View::new("dead-letters", "Dead letters").part("instances", instances).part("topics", topics(view))
@@ -78,11 +78,11 @@ fn topics(view: &ClusterView) -> Markup {
     }
     html! {
         h2 { "Records" }
-        p.soft { "Consumer groups put records here whose attempts are used up." }
-        @if topics.is_empty() { (empty("No record was given up", html! { "They are kept in topics that end with " code { (DEAD_LETTERS) } "." })) }
+        p.soft { "Consumer groups put a record here when its last attempt has failed." }
+        @if topics.is_empty() { (empty("No dead-letter records", html! { "They are kept in topics that end with " code { (DEAD_LETTERS) } "." })) }
         @else {
             table.narrow {
-                thead { tr { th { "Topic" } th.n { "Records ever" } } }
+                thead { tr { th { "Topic" } th.n { "Records written" } } }
                 tbody { @for (topic, records) in topics { tr data-key=(topic) { td { (topic_link(topic)) } td.n { (grouped(records)) } } } }
             }
         }
@@ -97,8 +97,8 @@ mod tests {
     fn page_without_dead_letters_shows_placeholders() {
         let page = render(&Address::default(), &[], &ClusterView::default());
         assert!(
-            page.parts[0].html.contains("No workflow needs you")
-                && page.parts[1].html.contains("No record was given up")
+            page.parts[0].html.contains("No unresolved workflows")
+                && page.parts[1].html.contains("No dead-letter records")
         );
     }
 }

@@ -34,7 +34,7 @@ fn render(progress: Option<Progress>, newest: &[InstanceDetails]) -> View {
             p { a href=(link("workflows", &[("definition", DEFINITION)])) { "All of them" } ", "
                 a href=(link("definition", &[("name", DEFINITION)])) { "graph and source" } ", "
                 a href="pipelines" { "the pipeline that starts them" } ", "
-                a href="chaos" { "break things while they run" } }
+                a href="chaos" { "inject faults while they run" } }
         }
     };
     View::new("demo", "Demo")
@@ -58,7 +58,7 @@ fn progress_tiles(progress: Progress) -> Markup {
 fn actions(is_running: bool) -> Markup {
     html! {
         @if is_running {
-            div.actions { form.plain method="post" action="demo?do=stop" { button { "Start no more" } } }
+            div.actions { form.plain method="post" action="demo?do=stop" { button { "Stop starting workflows" } } }
         }
         @else {
             form.filter method="post" action="demo?do=start" {

@@ -60,7 +60,7 @@ pub(super) fn render(
         form.filter action="workflow#what-if" {
             input type="hidden" name="id" value=(address.get("id").unwrap_or_default());
             label { "Task" select name="event" { @for (number, entry) in &ends {
-                option value=(number) selected[chosen == Some(number)] { (number) ": " (entry.name) ", " (entry.event) }
+                option value=(number) selected[chosen == Some(number)] { (entry.name) ", " (entry.event) " (event " (number) ")" }
             } } }
             label { "Fails with the error" input name="error" size="18" value=(address.get("error").unwrap_or_default()); }
             label { "or has the result" input.mono name="result" size="28" placeholder="{}" value=(address.get("result").unwrap_or_default()); }

@@ -94,7 +94,7 @@ fn render(address: &Address, prefix: &str, listing: &Listing) -> View {
             (empty("No keys here", html! { "Write one with " code { "tiebeam kv put KEY VALUE" } ". Slashes in names make folders." }))
         } @else {
             div.scroll { table {
-                thead { tr { th { "Key" } th { "Value" } th.n { "Size" } th.n { "Revision" } th { "Lease" } } }
+                thead { tr { th { "Key" } th.wide { "Value" } th.n { "Size" } th.n { "Revision" } th { "Lease" } } }
                 tbody { @for row in &listing.rows { (self::row(prefix, row)) } }
             } }
         }
@@ -106,7 +106,7 @@ fn render(address: &Address, prefix: &str, listing: &Listing) -> View {
 fn filter(prefix: &str) -> Markup {
     html! {
         form.filter {
-            label { "Begins with" input type="search" name="prefix" value=(prefix); }
+            label { "Key begins with" input type="search" name="prefix" value=(prefix); }
             button { "Show" }
         }
     }
@@ -178,7 +178,7 @@ fn render_detail(pair: &Pair, is_reserved: bool) -> View {
     let value = html! {
         dl.facts {
             dt { "Folder" } dd { a href=(link("keys", &[("prefix", folder)])) { @if folder.is_empty() { "all keys" } @else { (folder) } } }
-            dt { "Revision" } dd { (revision) ", created at " (pair.created.0) }
+            dt { "Revision" } dd { (revision) "; created at revision " (pair.created.0) }
             dt { "Lease" } dd { @if let Some(lease) = pair.lease { (lease.0) } @else { (unknown()) } }
             dt { "Size" } dd { (size(pair.value.len() as u64)) }
         }

@@ -24,8 +24,8 @@ fn render(node: &str, pipelines: &[PipelineView]) -> View {
                 h2 { (pipeline.name) }
                 @if let Some(svg) = graph::stages::draw(pipeline) { div.graph tabindex="0" { (svg) } }
                 div.scroll { table {
-                    thead { tr { th { "Stage" } th { "Gets events from" } th { "State" } th.n { "Workers" } th.n { "Handled" } th.n { "Emitted" }
-                                 th.n { "Failed" } th.n { "Late" } th.n { "Waiting" } th.n { "Buffered" } th.n { "Demand" } th.n { "Busy for" }
+                    thead { tr { th { "Stage" } th { "Input from" } th { "State" } th.n { "Workers" } th.n { "Handled" } th.n { "Emitted" }
+                                 th.n { "Failed" } th.n { "Late" } th.n { "Waiting" } th.n { "Buffered" } th.n { "Demand" } th.n { "Busy time" }
                                  th.n title="From a producer until all stages have handled its events" { "Latency p50/p99" } } }
                     tbody { @for stage in &pipeline.stages { (row(stage)) } }
                 } }
@@ -41,8 +41,8 @@ fn row(stage: &StageView) -> Markup {
     // Events wait at a stage that is slower than the stages before it.
     let (tone, word) = match (is_finished, stage.waiting) {
         (true, _) => (Tone::Neutral, "finished"),
-        (false, 0) => (Tone::Good, "runs"),
-        (false, _) => (Tone::Busy, "events wait"),
+        (false, 0) => (Tone::Good, "running"),
+        (false, _) => (Tone::Busy, "events waiting"),
     };
     html! {
         tr data-key=(stage.name) {
@@ -76,7 +76,7 @@ mod tests {
         }] });
         let page = render("core-1", &[serde_json::from_value(json).expect("it is a pipeline")]);
         let html = &page.parts[0].html;
-        assert!(html.contains("&lt;words&gt;") && html.contains("events wait") && html.contains("2.5 s"), "{html}");
+        assert!(html.contains("&lt;words&gt;") && html.contains("events waiting") && html.contains("2.5 s"), "{html}");
         assert!(html.contains("0.25 / 12.00 ms"), "{html}");
         assert!(render("core-1", &[]).parts[0].html.contains("No pipelines run here"));
     }

@@ -6,14 +6,15 @@ use tiebeam_topics::group::{
     ATTEMPTS_HEADER, ERROR_HEADER, GROUP_HEADER, ORIGIN_OFFSET_HEADER, ORIGIN_PARTITION_HEADER, ORIGIN_TOPIC_HEADER,
     VALUE_OMITTED_HEADER,
 };
-use tiebeam_topics::{Cursor, Page, ReadError, ReadOptions, Start, TopicStatus, Topics};
+use tiebeam_topics::{Cursor, Offset, Page, ReadError, ReadOptions, Start, Topics};
 
-use super::topics::topic_error;
+use super::topics::{OPTIONAL_TIMEOUT, topic_error};
 use crate::address::{Address, link};
 use crate::context::Context;
-use crate::elements::{data, empty, grouped, pager, time, topic_link, unknown};
+use crate::elements::{data, empty, excerpt, grouped, pager, time, topic_link, unknown};
 use crate::form::Done;
 use crate::page_error::PageError;
+use crate::report::{Partition, select};
 
 /// The maximum number of records of a page.
 const RECORDS_MAX: usize = 25;
@@ -24,41 +25,60 @@ const BYTES_MAX: usize = 256 * 1024;
 /// The longest value that is shown in a list, in bytes. The page of a single record has all of it.
 const VALUE_BYTES_MAX: usize = 2 * 1024;
 
+/// Some records of a topic.
+#[derive(Debug)]
+pub(super) struct Records {
+    /// The records, or why they can't be read now.
+    page: Result<Page, String>,
+    /// The number of partitions that may have records and weren't read: offline ones, and those beyond the limit.
+    left_out: usize,
+}
+
 /// Reads the records that the address asks for; by default the newest.
-pub(super) async fn read(topics: &Topics, address: &Address, topic: &TopicStatus) -> Result<Page, PageError> {
-    let partition = address.number::<u32>("partition")?;
-    let cursor = match address.get("from") {
-        None => newest(topic, partition),
-        Some(from) => {
-            let start: Start =
-                from.parse().map_err(|error: tiebeam_topics::InvalidStart| PageError::Invalid(error.to_string()))?;
-            topics.cursor(&topic.topic, start, partition).await.map_err(|error| page_error(&error))?
-        }
-    };
-    if cursor.0.is_empty() {
-        return Ok(Page::default());
+pub(super) async fn read(topics: &Topics, address: &Address, all: &[Partition<'_>]) -> Result<Records, PageError> {
+    let start = address.get("from").map(parse_start).transpose()?;
+    if let Some(Start::Cursor(cursor)) = &start {
+        select(all, cursor.0.keys().next_back().copied())?;
     }
+    let (cursor, left_out) = cursor(start.as_ref(), select(all, address.number("partition")?)?);
     let records_max = if address.get("one").is_some() { 1 } else { RECORDS_MAX };
     let options = ReadOptions { records_max, bytes_max: BYTES_MAX, ..ReadOptions::default() };
-    let mut page = topics.read(&topic.topic, &cursor, &options).await.map_err(|error| page_error(&error))?;
-    page.records.sort_by_key(|(partition, record)| (record.timestamp_ms, *partition, record.offset));
-    Ok(page)
+    let read = topics.read(address.require("name")?, &cursor, &options);
+    let page = match tiebeam_world::timeout(OPTIONAL_TIMEOUT, read).await {
+        Ok(Ok(mut page)) => {
+            page.records.sort_by_key(|(partition, record)| (record.timestamp_ms, *partition, record.offset));
+            Ok(page)
+        }
+        Ok(Err(error)) => Err(error.to_string()),
+        Err(_) => Err(format!("a partition gave no answer within {} s", OPTIONAL_TIMEOUT.as_secs())),
+    };
+    Ok(Records { page, left_out })
 }
 
-/// Returns where the last records of each partition begin, an equal share for each.
-fn newest(topic: &TopicStatus, partition: Option<u32>) -> Cursor {
-    let wanted = (0..).zip(&topic.partitions).filter(|(number, _)| partition.is_none_or(|wanted| wanted == *number));
-    let extents: Vec<_> = wanted.filter_map(|(number, of)| Some((number, of.extent.as_ref().ok()?))).collect();
-    let filled = extents.iter().filter(|(_, extent)| extent.end > extent.start).count();
-    let share = (RECORDS_MAX / filled.max(1)).max(1) as u64;
-    let from = |end: tiebeam_topics::Offset| tiebeam_topics::Offset::new(end.get().saturating_sub(share));
-    let offsets = extents
-        .into_iter()
-        .map(|(number, extent)| (number, from(extent.end).unwrap_or(extent.start).max(extent.start)));
-    Cursor(offsets.collect())
+fn parse_start(text: &str) -> Result<Start, PageError> {
+    text.parse().map_err(|error: tiebeam_topics::InvalidStart| PageError::Invalid(error.to_string()))
 }
 
-fn page_error(error: &ReadError) -> PageError {
+/// Returns where to read, and how many partitions are left out. It has no more partitions than a page has records,
+/// since each read wakes a replica. Without `start`, each partition gives an equal share of its last records.
+fn cursor(start: Option<&Start>, partitions: &[Partition<'_>]) -> (Cursor, usize) {
+    let is_named = |number: u32| !matches!(start, Some(Start::Cursor(cursor)) if !cursor.0.contains_key(&number));
+    let wanted: Vec<_> = partitions.iter().filter(|of| is_named(of.number) && !of.is_empty()).collect();
+    let share = (RECORDS_MAX / wanted.len().max(1)).max(1) as u64;
+    let offset = |partition: &Partition<'_>| match start {
+        None => Offset::new(partition.status?.end_offset.saturating_sub(share)),
+        Some(Start::Beginning) => Some(Offset::ZERO),
+        Some(Start::End) => Offset::new(partition.status?.end_offset),
+        Some(Start::Offset(offset)) => Some(*offset),
+        Some(Start::Cursor(cursor)) => cursor.0.get(&partition.number).copied(),
+    };
+    let offsets = wanted.iter().filter(|of| !of.is_offline()).filter_map(|of| Some((of.number, offset(of)?)));
+    let cursor = Cursor(offsets.take(RECORDS_MAX).collect());
+    let left_out = wanted.len() - cursor.0.len();
+    (cursor, left_out)
+}
+
+pub(super) fn read_error(error: &ReadError) -> PageError {
     match error {
         ReadError::Topic(error) => topic_error(error),
         ReadError::Partition { .. } => PageError::Invalid(error.to_string()),
@@ -66,55 +86,92 @@ fn page_error(error: &ReadError) -> PageError {
     }
 }
 
-pub(super) fn render(address: &Address, page: &Page) -> Markup {
-    let is_one = address.get("one").is_some();
-    let next = address.with(&[("from", &page.next.to_string())]);
+pub(super) fn render(address: &Address, Records { page, left_out }: &Records) -> Markup {
+    let (topic, is_one) = (address.get("name").unwrap_or_default(), address.get("one").is_some());
     let newest = address.get("from").map(|_| address.with(&[("from", ""), ("one", "")]));
     html! {
         h2 #records-title { @if is_one { "Record" } @else if address.get("from").is_none() { "Newest records" } @else { "Records" } }
-        form.filter action="topic" {
-            input type="hidden" name="name" value=(address.get("name").unwrap_or_default());
-            label { "Partition" input name="partition" inputmode="numeric" size="5" placeholder="all" value=(address.get("partition").unwrap_or_default()); }
-            label { "From" input name="from" size="16" placeholder="newest" list="places" value=(address.get("from").unwrap_or_default()); }
-            datalist id="places" { option value="beginning" {} option value="end" {} }
-            button { "Show" }
+        @if !is_one {
+            form.filter action="topic#records" {
+                input type="hidden" name="name" value=(topic);
+                label { "Partition" input name="partition" inputmode="numeric" size="5" placeholder="all" value=(address.get("partition").unwrap_or_default()); }
+                label { "From offset" input name="from" size="16" placeholder="newest" list="places" value=(address.get("from").unwrap_or_default()); }
+                datalist id="places" { option value="beginning" {} }
+                button { "Show" }
+            }
         }
-        @if page.records.is_empty() { (empty("No records from here on", "New ones appear by themselves.")) }
-        @else {
-            div.scroll { table {
-                thead { tr { th.n { "Partition" } th.n { "Offset" } th { "Time" } th { "Key" } th { "Value" } } }
-                tbody { @for (partition, record) in &page.records { (row(address, *partition, record, is_one)) } }
-            } }
+        @if *left_out > 0 {
+            p.warning { (grouped(*left_out as u64)) @if *left_out == 1 { " partition is" } @else { " partitions are" }
+                        " left out: this list reads up to " (RECORDS_MAX) " that are online." }
         }
-        (pager(newest, (!page.records.is_empty() && address.get("from").is_some()).then_some(next)))
+        @match page {
+            Err(reason) => p.problem { "The records can't be read now: " (reason) },
+            Ok(page) if page.records.is_empty() => { @if *left_out == 0 { (empty("No records from here on", "New ones appear by themselves.")) } }
+            Ok(page) if is_one => { @for (partition, record) in &page.records { (single(address, *partition, record)) } }
+            Ok(page) => {
+                (table(&page.records.iter().map(|(partition, record)| row(topic, *partition, record)).collect::<Vec<_>>()))
+                (pager(newest, address.get("from").map(|_| address.with(&[("from", &page.next.to_string())]))))
+            }
+        }
+        @if is_one { nav.pager aria-label="Pages" { a href=(link("topic", &[("name", topic)])) { "Back to the topic" } } }
     }
 }
 
-fn row(address: &Address, partition: u32, record: &Record, is_one: bool) -> Markup {
-    let offset = record.offset.to_string();
-    let topic = address.get("name").unwrap_or_default();
-    let one =
-        link("topic", &[("name", topic), ("partition", &partition.to_string()), ("from", &offset), ("one", "yes")]);
+/// Links to the page of one record.
+pub(super) fn record_link(topic: &str, partition: u32, offset: Offset) -> String {
+    let (partition, offset) = (partition.to_string(), offset.to_string());
+    link("topic", &[("name", topic), ("partition", &partition), ("from", &offset), ("one", "yes")])
+}
+
+pub(super) fn table(rows: &[Markup]) -> Markup {
     html! {
-        tr data-key={ (partition) ":" (offset) } {
+        div.scroll { table {
+            thead { tr { th.n { "Partition" } th.n { "Offset" } th { "Time" } th { "Key" } th.wide { "Value" } } }
+            tbody { @for row in rows { (row) } }
+        } }
+    }
+}
+
+pub(super) fn row(topic: &str, partition: u32, record: &Record) -> Markup {
+    let one = record_link(topic, partition, record.offset);
+    html! {
+        tr data-key={ (partition) ":" (record.offset.get()) } {
             td.n { (partition) }
-            td.n { a href=(one) { (offset) } }
+            td.n { a href=(one) { (grouped(record.offset.get())) } }
             td { (time(record.timestamp_ms)) }
-            td.mono { @if let Some(key) = &record.key { (String::from_utf8_lossy(key)) } @else { (unknown()) } }
+            td.mono { @if let Some(key) = &record.key {
+                @let key = excerpt(&String::from_utf8_lossy(key));
+                span.key title=(key) { (key) }
+            } @else { (unknown()) } }
             td {
                 (failure(&record.headers))
                 @match &record.value {
                     None => (unknown()),
-                    Some(value) if is_one => (data(value)),
                     Some(value) if value.len() <= VALUE_BYTES_MAX => (line(value)),
                     Some(value) => {
                         (line(&value[..cut_position(value)])) " "
                         a href=(one) { "all " (grouped(value.len() as u64)) " bytes" }
                     }
                 }
-                @if is_one { (headers(&record.headers)) (publish_again(address, &record.headers)) }
             }
         }
+    }
+}
+
+/// Shows all of a record.
+fn single(address: &Address, partition: u32, record: &Record) -> Markup {
+    html! {
+        dl.facts {
+            dt { "Partition" } dd { (partition) }
+            dt { "Offset" } dd { (grouped(record.offset.get())) }
+            dt { "Time" } dd { (time(record.timestamp_ms)) }
+            dt { "Key" } dd.mono { @if let Some(key) = &record.key { (String::from_utf8_lossy(key)) } @else { (unknown()) } }
+        }
+        (failure(&record.headers))
+        h3 { "Value" }
+        @if let Some(value) = &record.value { (data(value)) } @else { p.soft { "none" } }
+        (headers(&record.headers))
+        (publish_again(address, &record.headers))
     }
 }
 
@@ -166,7 +223,7 @@ fn publish_again(address: &Address, headers: &[Header]) -> Markup {
 pub(super) async fn change(context: &Context, address: &Address) -> Result<Done, PageError> {
     let (topics, name) = (context.source().topics(), address.require("name")?);
     if address.require("do")? != "publish" {
-        return Err(PageError::Invalid("the only action on a record is publish".to_owned()));
+        return Err(PageError::Invalid("the actions on a topic are add and publish".to_owned()));
     }
     let (partition, offset) = (address.require("partition")?, address.require("from")?);
     let letter = read_one(&topics, name, partition, offset).await?;
@@ -185,11 +242,10 @@ pub(super) async fn change(context: &Context, address: &Address) -> Result<Done,
 }
 
 async fn read_one(topics: &Topics, topic: &str, partition: &str, offset: &str) -> Result<Record, PageError> {
-    let start: Result<Start, _> = format!("{partition}:{offset}").parse();
-    let start = start.map_err(|error: tiebeam_topics::InvalidStart| PageError::Invalid(error.to_string()))?;
-    let cursor = topics.cursor(topic, start, None).await.map_err(|error| page_error(&error))?;
+    let start = parse_start(&format!("{partition}:{offset}"))?;
+    let cursor = topics.cursor(topic, start, None).await.map_err(|error| read_error(&error))?;
     let options = ReadOptions { records_max: 1, ..ReadOptions::default() };
-    let page = topics.read(topic, &cursor, &options).await.map_err(|error| page_error(&error))?;
+    let page = topics.read(topic, &cursor, &options).await.map_err(|error| read_error(&error))?;
     let record = page.records.into_iter().map(|(_, record)| record).find(|record| record.offset.to_string() == offset);
     record.ok_or_else(|| PageError::NotFound(format!("topic {topic} has no record {offset} in partition {partition}")))
 }
@@ -209,11 +265,25 @@ fn headers(headers: &[Header]) -> Markup {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::report::examples::degraded;
 
     fn page(record: Record, query: &str) -> String {
         let uri = format!("/topic?name=t&{query}").parse().expect("the address is valid");
         let page = Page { records: vec![(0, record)], next: Cursor::default() };
-        render(&Address::new("topic", &uri), &page).into_string()
+        render(&Address::new("topic", &uri), &Records { page: Ok(page), left_out: 0 }).into_string()
+    }
+
+    /// Fails if a page would wait for an offline partition, or wake a thousand replicas.
+    #[test]
+    fn only_a_few_partitions_with_leaders_are_read() {
+        let (report, topic) = degraded(3);
+        let (newest, left_out) = cursor(None, &report.partitions(&topic));
+        assert_eq!((newest.to_string().as_str(), left_out), ("0:1002,1:1002", 1));
+        let (report, topic) = degraded(1_000);
+        let (all, left_out) = cursor(Some(&Start::Beginning), &report.partitions(&topic));
+        assert_eq!((all.0.len(), left_out), (RECORDS_MAX, 975));
+        let named = cursor(Some(&parse_start("40:17").expect("it is a cursor")), &report.partitions(&topic));
+        assert_eq!((named.0.to_string().as_str(), named.1), ("40:17", 0));
     }
 
     /// Fails if a record can add elements to a page, or if a large one makes every list large.

@@ -45,7 +45,7 @@ fn service(members: &ClusterView, name: &str, instances: &[Instance]) -> Markup 
     html! {
         h2 { (name) " " span.soft { (passing) " of " (instances.len()) " pass their checks" } }
         div.scroll { table {
-            thead { tr { th { "Instance" } th { "Health" } th { "Since" } th { "Node" } th { "Where" } th { "Version" } th { "Zone" }
+            thead { tr { th { "Instance" } th { "Health" } th { "Since" } th { "Node" } th { "Address" } th { "Version" } th { "Zone" }
                          th.n { "Weight" } } }
             tbody { @for instance in instances.iter().take(INSTANCES_MAX) { (row(members, instance)) } }
         } }

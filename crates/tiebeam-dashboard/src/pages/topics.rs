@@ -1,70 +1,92 @@
-//! All topics, and one with its partitions, its consumer groups and its records.
+//! All topics, with their states, sizes and rates.
 
+use std::cmp::Reverse;
 use std::collections::BTreeMap;
+use std::time::Duration;
 
 use maud::{Markup, html};
-use tiebeam_api::PartitionStatus;
-use tiebeam_topics::catalog::TopicMeta;
-use tiebeam_topics::settings::{SETTINGS, TopicConfig};
-use tiebeam_topics::{GroupStatus, TopicStatus};
+use tiebeam_api::{PartitionStatus, TopicHealth};
+use tiebeam_topics::catalog::{Retention, TopicError, TopicMeta};
+use tiebeam_topics::settings::TopicConfig;
 
-use super::records;
-use crate::address::Address;
+use super::health;
+use crate::address::{Address, link};
 use crate::context::Context;
-use crate::elements::{Nodes, Tone, duration, empty, grouped, pager, size, state, topic_link, unknown};
+use crate::elements::{Tone, decimal, duration, empty, grouped, pager, size, state, topic_link, unknown};
 use crate::page_error::PageError;
+use crate::report::{Report, lags};
 use crate::view::View;
 
 /// The maximum number of topics of a page.
 const ROWS_MAX: usize = 100;
 
+/// The maximum number of consumer groups in the row of a topic: those with the largest lag.
+const GROUPS_MAX: usize = 3;
+
+/// How long a page waits for data that it can do without. In an incident, the rest of the page matters more.
+pub(super) const OPTIONAL_TIMEOUT: Duration = Duration::from_secs(2);
+
 /// The suffix of the names of dead-letter topics.
 pub(super) const DEAD_LETTERS: &str = ".dead-letter";
 
-pub(super) async fn list(context: &Context, address: &Address) -> Result<View, PageError> {
-    let topics = context.source().topics().list().await.map_err(|error| PageError::unavailable(&error))?;
-    let view = context.source().cluster().await;
-    let reported = reported(&view.partitions());
-    let totals = reported.iter().map(|(topic, reported)| ((*topic).to_owned(), reported.records)).collect();
-    let rates = context.rates.update(totals, tiebeam_world::now()).unwrap_or_default();
-    Ok(render(address, &topics, &reported, &rates))
+pub(super) async fn list(context: &Context, address: &Address) -> View {
+    let topics = context.source().topics();
+    let catalog = tiebeam_world::timeout(OPTIONAL_TIMEOUT, topics.list());
+    let (catalog, report) = futures::future::join(catalog, context.report()).await;
+    render(address, catalog.ok().and_then(Result::ok).as_deref(), &report, &context.history.rates())
 }
 
-/// The totals that the leaders of a topic's partitions report.
-#[derive(Debug, Default)]
-struct TopicTotals {
-    partitions: usize,
-    records: u64,
-    /// Records that each group has not handled.
-    lags: BTreeMap<String, u64>,
-}
-
-fn reported<'a>(partitions: &[&'a PartitionStatus]) -> BTreeMap<&'a str, TopicTotals> {
-    let mut topics: BTreeMap<&str, TopicTotals> = BTreeMap::new();
-    for partition in partitions {
-        let topic = topics.entry(&partition.topic).or_default();
-        topic.partitions += 1;
-        topic.records += partition.end_offset;
-        for consumer in &partition.consumers {
-            *topic.lags.entry(consumer.name.clone()).or_default() +=
-                partition.end_offset.saturating_sub(consumer.offset);
+/// Finds a topic for a page, with its settings. If the catalog doesn't answer, the nodes' reports do without them.
+pub(super) async fn find(context: &Context, name: &str) -> Result<(Report, TopicMeta, Option<TopicConfig>), PageError> {
+    let topics = context.source().topics();
+    let entry = tiebeam_world::timeout(OPTIONAL_TIMEOUT, topics.entry(name));
+    match futures::future::join(entry, context.report()).await {
+        (Ok(Ok(entry)), report) => Ok((report, entry.meta.clone(), Some(entry.config.clone()))),
+        (Ok(Err(error)), _) if !error.is_retryable() => Err(topic_error(&error)),
+        (_, report) => {
+            let unknown = || PageError::Unavailable(format!("topic {name:?} can't be looked up now"));
+            let meta = report.topic(name).ok_or_else(unknown)?;
+            Ok((report, meta, None))
         }
     }
-    topics
 }
 
-fn render(
-    address: &Address,
-    topics: &[TopicMeta],
-    reported: &BTreeMap<&str, TopicTotals>,
-    rates: &BTreeMap<String, u64>,
-) -> View {
+/// What is known about a topic.
+#[derive(Debug, Default)]
+struct Row<'a> {
+    retention: Option<Retention>,
+    health: Option<&'a TopicHealth>,
+    replicas: Option<usize>,
+    partitions: Vec<&'a PartitionStatus>,
+}
+
+/// Returns the topics of the catalog, or without it those that the nodes know.
+fn rows<'a>(catalog: Option<&'a [TopicMeta]>, report: &'a Report) -> BTreeMap<&'a str, Row<'a>> {
+    let mut rows: BTreeMap<&str, Row<'_>> = BTreeMap::new();
+    for topic in catalog.unwrap_or_default() {
+        rows.entry(&topic.name).or_default().retention = Some(topic.retention);
+    }
+    for topic in &report.health.topics {
+        rows.entry(&topic.topic).or_default().health = Some(topic);
+    }
+    for partition in report.view.partitions() {
+        rows.entry(&partition.topic).or_default().partitions.push(partition);
+    }
+    for group in report.health.groups.iter().filter(|group| group.partition == Some(0)) {
+        let Some(topic) = &group.topic else { continue };
+        rows.entry(topic).or_default().replicas = Some(group.replicas.iter().filter(|replica| replica.stays).count());
+    }
+    rows.retain(|_, row| catalog.is_none() || row.retention.is_some());
+    rows
+}
+
+fn render(address: &Address, catalog: Option<&[TopicMeta]>, report: &Report, rates: &BTreeMap<String, f64>) -> View {
     let search = address.get("search").unwrap_or_default();
     let after = address.get("after").unwrap_or_default();
-    let found = topics.iter().filter(|topic| topic.name.contains(search) && topic.name.as_str() > after);
+    let found = rows(catalog, report).into_iter().filter(|(name, _)| name.contains(search) && *name > after);
     let found: Vec<_> = found.take(ROWS_MAX + 1).collect();
     let rows = &found[..found.len().min(ROWS_MAX)];
-    let next = rows.last().filter(|_| found.len() > ROWS_MAX).map(|last| address.with(&[("after", &last.name)]));
+    let next = rows.last().filter(|_| found.len() > ROWS_MAX).map(|(last, _)| address.with(&[("after", *last)]));
     let first = address.get("after").map(|_| address.with(&[("after", "")]));
     let filter = html! {
         form.filter {
@@ -73,12 +95,13 @@ fn render(
         }
     };
     let content = html! {
+        @if catalog.is_none() { p.problem { "The list of topics can't be read now. These are the topics that the nodes know." } }
         @if rows.is_empty() { (empty("No topics", html! { "Create one with " code { "tiebeam topic create NAME" } "." })) }
         @else {
             div.scroll { table {
-                thead { tr { th { "Topic" } th.n { "Partitions" } th.n { "Replicas" } th.n { "Records ever" } th.n { "New per second" } th { "Groups and their lag" }
-                             th { "Keeps" } } }
-                tbody { @for topic in rows { (row(topic, reported.get(topic.name.as_str()), rates.get(&topic.name))) } }
+                thead { tr { th { "Topic" } th { "State" } th.n { "Partitions" } th.n { "Replicas" } th.n { "Records" } th.n { "Size" }
+                             th.n { "Records per second" } th { "Consumer groups" } th { "Retention" } } }
+                tbody { @for (name, topic) in rows { (row(name, topic, rates.get(*name).copied())) } }
             } }
         }
         (pager(first, next))
@@ -86,114 +109,62 @@ fn render(
     View::new("topics", "Topics").part("filter", filter).part("topics", content)
 }
 
-fn row(topic: &TopicMeta, reported: Option<&TopicTotals>, rate: Option<&u64>) -> Markup {
-    let missing =
-        topic.partitions.len() - reported.map_or(0, |reported| reported.partitions.min(topic.partitions.len()));
-    let lags = reported.map(|reported| &reported.lags);
+fn row(name: &str, topic: &Row<'_>, rate: Option<f64>) -> Markup {
+    let mut lags: Vec<_> = lags(&topic.partitions).into_iter().collect();
+    lags.sort_by_key(|(_, lag)| Reverse(*lag));
     html! {
-        tr data-key=(topic.name) {
-            td { (topic_link(&topic.name)) @if topic.name.ends_with(DEAD_LETTERS) { " " (state(Tone::Warning, "dead letters")) } }
-            td.n { (topic.partitions.len()) @if missing > 0 { " " (state(Tone::Bad, &format!("{missing} without a leader"))) } }
-            td.n { (topic.partitions.first().map_or(0, |partition| partition.replicas.len())) }
-            td.n { @if let Some(reported) = reported { (grouped(reported.records)) } @else { (unknown()) } }
-            td.n { @if let Some(rate) = rate { (grouped(*rate)) } @else { (unknown()) } }
-            td { @for (group, lag) in lags.into_iter().flatten() { div { (group) ": " (grouped(*lag)) } } }
-            td.w { (retention(topic)) }
+        tr data-key=(name) {
+            td { (topic_link(name)) @if name.ends_with(DEAD_LETTERS) { " " (state(Tone::Warning, "dead letters")) } }
+            td { @if let Some(of) = topic.health { (health::condition(&of.conditions)) } @else { (unknown()) } }
+            td.n { @if let Some(of) = topic.health { (grouped(of.partitions.into())) } @else { (unknown()) } }
+            td.n { @if let Some(replicas) = topic.replicas { (replicas) } @else { (unknown()) } }
+            td.n { (sum(topic.health, |of| grouped(of.records))) }
+            td.n { (sum(topic.health, |of| size(of.bytes))) }
+            td.n { @if let Some(rate) = rate { (decimal(rate)) } @else { (unknown()) } }
+            td.w {
+                @if lags.is_empty() { (unknown()) }
+                @for (group, lag) in lags.iter().take(GROUPS_MAX) { div { (group_link(name, group)) span.soft { " lag " } (grouped(*lag)) } }
+                @if lags.len() > GROUPS_MAX { div.soft { "and " (lags.len() - GROUPS_MAX) " more" } }
+            }
+            td { @if let Some(kept) = topic.retention { (retention(kept)) } @else { (unknown()) } }
         }
     }
 }
 
-fn retention(topic: &TopicMeta) -> String {
-    let kept = topic.retention;
+/// Writes a sum over the partitions of a topic, and says if some are missing in it.
+pub(super) fn sum(topic: Option<&TopicHealth>, write: impl Fn(&TopicHealth) -> String) -> String {
+    match topic.filter(|topic| topic.reported_partitions > 0) {
+        None => "–".to_owned(),
+        Some(topic) if topic.reported_partitions < topic.partitions => format!("at least {}", write(topic)),
+        Some(topic) => write(topic),
+    }
+}
+
+/// Links to a consumer group.
+pub(super) fn group_link(topic: &str, group: &str) -> Markup {
+    html! { a.key href=(link("group", &[("topic", topic), ("name", group)])) title=(group) { (group) } }
+}
+
+fn retention(kept: Retention) -> String {
     let age = kept.max_age_ms.map(|age| duration(i64::try_from(age).unwrap_or(i64::MAX)));
+    let bytes = kept.max_bytes.map(|bytes| format!("{} per partition", size(bytes)));
     let last = kept.compact.then(|| "last record of each key".to_owned());
-    let limits: Vec<_> = kept.max_bytes.map(size).into_iter().chain(age).chain(last).collect();
-    if limits.is_empty() { "everything".to_owned() } else { limits.join(", ") }
+    let limits: Vec<_> = bytes.into_iter().chain(age).chain(last).collect();
+    if limits.is_empty() { "unlimited".to_owned() } else { limits.join(", ") }
 }
 
-pub(super) async fn detail(context: &Context, address: &Address) -> Result<View, PageError> {
-    let (topics, name) = (context.source().topics(), address.require("name")?);
-    let status = topics.status(name).await.map_err(|error| topic_error(&error))?;
-    let entry = topics.entry(name).await.map_err(|error| topic_error(&error))?;
-    let groups = topics.groups(name).await.map_err(|error| PageError::unavailable(&error))?;
-    let records = records::read(&topics, address, &status).await?;
-    let members = context.source().cluster().await;
-    Ok(View::of("topics", name)
-        .part("groups", groups_table(&groups))
-        .part("partitions", partitions(Nodes(&members), &status))
-        .part("records", records::render(address, &records))
-        .part("settings", settings(&entry.config)))
-}
-
-pub(super) fn topic_error(error: &tiebeam_topics::catalog::TopicError) -> PageError {
+pub(super) fn topic_error(error: &TopicError) -> PageError {
     match error {
-        tiebeam_topics::catalog::TopicError::NotFound(_) => PageError::NotFound(error.to_string()),
+        TopicError::NotFound(_) => PageError::NotFound(error.to_string()),
+        TopicError::Invalid(_) => PageError::Invalid(error.to_string()),
         _ => PageError::unavailable(error),
-    }
-}
-
-fn groups_table(groups: &[GroupStatus]) -> Markup {
-    html! {
-        h2 { "Consumer groups" }
-        @if groups.is_empty() { p.soft { "No group consumes this topic." } }
-        @else {
-            div.scroll { table {
-                thead { tr { th { "Group" } th.n { "Lag" } th.n { "Members" } th { "Lag per partition" } } }
-                tbody { @for group in groups { tr data-key=(group.group) {
-                    td { (group.group) }
-                    td.n { (grouped(group.partitions.values().map(|at| at.lag).sum())) }
-                    td.n title=(group.members.join(", ")) { (group.members.len()) }
-                    td { @for (partition, at) in group.partitions.iter().filter(|(_, at)| at.lag > 0).take(ROWS_MAX) {
-                        (partition) ": " (grouped(at.lag)) "  "
-                    } }
-                } } }
-            } }
-        }
-    }
-}
-
-fn partitions(nodes: Nodes<'_>, topic: &TopicStatus) -> Markup {
-    html! {
-        h2 { "Partitions" }
-        div.scroll { table {
-            thead { tr { th.n { "Partition" } th { "Leader" } th { "Replicas" } th.n { "First offset" } th.n { "Next offset" }
-                         th.n { "Records" } th.n { "Size" } } }
-            tbody { @for (number, partition) in topic.partitions.iter().enumerate() { tr data-key=(number) {
-                td.n { (number) }
-                td.w { @if let Some(leader) = partition.leader { (nodes.name(leader.0)) } @else { (state(Tone::Bad, "none")) } }
-                td { (nodes.names(&partition.replicas.iter().map(|node| node.0).collect::<Vec<_>>())) }
-                @match &partition.extent {
-                    Ok(extent) => {
-                        td.n { (extent.start) } td.n { (extent.end) }
-                        td.n { (grouped(extent.end.since(extent.start))) } td.n { (size(extent.bytes)) }
-                    }
-                    Err(error) => td colspan="4" { (state(Tone::Bad, "no answer")) " " (error) }
-                }
-            } } }
-        } }
-    }
-}
-
-fn settings(config: &TopicConfig) -> Markup {
-    html! {
-        h2 { "Settings" }
-        div.scroll { table {
-            thead { tr { th { "Setting" } th { "Value" } th { "Meaning" } } }
-            tbody { @for setting in SETTINGS { tr data-key=(setting.name) {
-                td.w { (setting.name) }
-                td.w { @if let Some(value) = config.get(setting.name) { strong { (value) } }
-                       @else { span.soft { (config.value(setting)) " (default)" } } }
-                td { (setting.doc.replace('`', "")) }
-            } } }
-        } }
     }
 }
 
 #[cfg(test)]
 mod tests {
-    use tiebeam_topics::catalog::Retention;
-
     use super::*;
+    use crate::report::examples::{degraded, view};
 
     fn topic(name: &str) -> TopicMeta {
         TopicMeta { name: name.to_owned(), partitions: Vec::new(), retention: Retention::default() }
@@ -201,13 +172,8 @@ mod tests {
 
     fn page(topics: &[TopicMeta], query: &str) -> String {
         let uri = format!("/topics?{query}").parse().expect("the address is valid");
-        render(&Address::new("topics", &uri), topics, &BTreeMap::new(), &BTreeMap::new()).parts[1].html.to_string()
-    }
-
-    #[test]
-    fn settings_that_were_set_stand_out_from_the_defaults() {
-        let html = settings(&Retention { max_age_ms: Some(60_000), ..Retention::default() }.into()).into_string();
-        assert!(html.contains("<strong>60000</strong>") && html.contains(">CreateTime (default)<"), "{html}");
+        let report = Report::new(view(&[]), &[]);
+        render(&Address::new("topics", &uri), Some(topics), &report, &BTreeMap::new()).parts[1].html.to_string()
     }
 
     /// Fails if a topic is in no page or in two.
@@ -220,5 +186,15 @@ mod tests {
         assert!(last.contains(">t900<") && last.contains(">t999<") && !last.contains("Next page"));
         assert!(page(&topics, "search=t5&after=t598").contains(">t599<"));
         assert!(page(&[], "").contains("No topics"));
+    }
+
+    #[test]
+    fn state_size_rate_and_lag_are_shown_also_without_the_catalog() {
+        let rates = [("orders".to_owned(), 1_234.4)].into();
+        let page = render(&Address::default(), None, &degraded(3).0, &rates);
+        let html = &page.parts[1].html;
+        for text in ["can't be read", ">offline<", "at least 2.00 KiB", ">1,234<", "&lt;billing&gt;", ">1,729<"] {
+            assert!(html.contains(text), "{text}: {html}");
+        }
     }
 }

@@ -111,7 +111,7 @@ fn facts(details: &InstanceDetails) -> Markup {
             dt { "Started" } dd { (time(details.started_ms)) }
             dt { "Ended" } dd { @if details.finished_ms > 0 { (time(details.finished_ms)) ", after " (duration(details.finished_ms - details.started_ms)) }
                                 @else { (unknown()) } }
-            dt { "Attempts of steps" } dd { (view.attempts) }
+            dt { "Step attempts" } dd { (view.attempts) }
         }
     }
 }
@@ -132,7 +132,7 @@ fn actions(details: &InstanceDetails, pending: &[Step<'_>]) -> Markup {
                     button.main { "Send signal" }
                 } }
                 details data-key="cancel" { summary { "Cancel…" } form method="post" action=(to("cancel")) {
-                    p { "Ends the workflow. Code undoes its steps first." }
+                    p { "Ends the workflow. One that is written in Rust runs its compensations first." }
                     label { "Reason" input name="reason"; }
                     button.danger { "Cancel this workflow" }
                 } }
@@ -169,7 +169,7 @@ fn replay(address: &Address, id: &str, count: usize, at: usize) -> Markup {
                 button type="button" data-act="first" title="To the beginning" { "|◀" span.hidden { " first" } }
                 button type="button" data-act="back" title="One event back (←)" { "◀" span.hidden { " back" } }
                 button.main type="button" data-keep data-act="play" title="Play or pause (Space)" { "Play" }
-                button type="button" data-act="next" title="One event on (→)" { "▶" span.hidden { " next" } }
+                button type="button" data-act="next" title="One event forward (→)" { "▶" span.hidden { " next" } }
                 button type="button" data-act="last" title="To the end" { "▶|" span.hidden { " last" } }
                 input type="range" min="0" max=(count) value=(at) aria-label="Event";
                 label { span.hidden { "Speed " } select aria-label="Speed" { @for speed in ["0.5", "1", "2", "4"] {
@@ -179,7 +179,7 @@ fn replay(address: &Address, id: &str, count: usize, at: usize) -> Markup {
             }
             div.columns #replay-state hidden data-id=(id) {
                 section { h3 { "Before this event" } pre data-keep tabindex="0" {} }
-                section { h3 { "After it" } pre data-keep tabindex="0" {} }
+                section { h3 { "After this event" } pre data-keep tabindex="0" {} }
             }
             noscript { nav.pager aria-label="Replay" {
                 "Event " (at) " of " (count)
@@ -234,7 +234,7 @@ fn events_table(
     Ok(html! {
         (tabs)
         div.scroll { table {
-            thead { tr { th.n { "#" } th { "Time" } th.n { "After start" } th { "Event" } th { "Step" } th { "Node" } th.line { "Details" } } }
+            thead { tr { th.n { "#" } th { "Time" } th.n { "Elapsed" } th { "Event" } th { "Step" } th { "Node" } th.line { "Details" } } }
             tbody { @for (number, event) in (1..).zip(events).skip(after).take(EVENTS_MAX) {
                 tr.now[number == at && at < events.len()] data-key={ "e" (number) } {
                     td.n { (number) }
@@ -265,7 +265,7 @@ fn steps_table(steps: &[Step<'_>]) -> Markup {
     };
     html! {
         div.scroll { table {
-            thead { tr { th { "Step" } th { "State" } th.n { "Attempts" } th { "Began" } th.n { "Took" } th { "Task" } th { "Last error" } } }
+            thead { tr { th { "Step" } th { "State" } th.n { "Attempts" } th { "Started" } th.n { "Duration" } th { "Task" } th { "Last error" } } }
             tbody { @for step in steps.iter().take(STEPS_MAX) { tr data-key={ "s" (step.name) } {
                 td.name { (step.name) }
                 td { (state(tone(step.mark), step.mark.as_str())) }

@@ -148,7 +148,7 @@ fn render(
 fn cancel_selected(address: &Address) -> Markup {
     html! {
         div.actions { details data-key="cancel" { summary { "Cancel selected…" } div.form {
-            p { "Ends the workflows. Code undoes its steps first." }
+            p { "Ends the workflows. Those written in Rust run their compensations first." }
             label { "Reason" input name="reason"; }
             button.danger formaction=(address.with(&[("do", "cancel")])) { "Cancel the selected workflows" }
         } } }
@@ -177,7 +177,7 @@ fn counts(address: &Address, counts: &WorkflowCounts) -> Markup {
     };
     html! {
         ul.tiles aria-label="Workflows by status" {
-            (filter_tile("started ever", grouped(counts.started), Tone::Neutral, "workflows", shown.is_none().then_some("true")))
+            (filter_tile("started in total", grouped(counts.started), Tone::Neutral, "workflows", shown.is_none().then_some("true")))
             (tile("running", counts.running, Tone::Neutral))
             (tile("completed", counts.completed, Tone::Neutral))
             (tile("compensated", counts.compensated, Tone::Neutral))
@@ -221,7 +221,7 @@ pub(super) fn table(address: &Address, instances: &[InstanceDetails], is_form: b
     let first = address.get("before_ms").map(|_| address.with(&[("before_ms", ""), ("before", "")]));
     html! {
         div.scroll { table {
-            thead { tr { @if is_form { th { input.scripted type="checkbox" data-all aria-label="Select all"; } } th { "Workflow" } th { "Definition" } th { "Status" } th { "Started" } th.n { "Took" } th.n { "Attempts" }
+            thead { tr { @if is_form { th { input.scripted type="checkbox" data-all aria-label="Select all"; } } th { "Workflow" } th { "Definition" } th { "Status" } th { "Started" } th.n { "Duration" } th.n { "Attempts" }
                          th { "Error" } } }
             tbody { @for instance in rows { (row(instance, is_form)) } }
         } }
@@ -260,7 +260,7 @@ pub(super) fn definition_link(name: &str, version: u32) -> String {
 pub(super) fn definition(name: &str, version: u32) -> Markup {
     html! {
         @if version > 0 { a href=(definition_link(name, version)) { (name) } span.soft { " v" (version) } }
-        @else { (name) @if !name.is_empty() { span.soft { " (code)" } } }
+        @else { (name) @if !name.is_empty() { span.soft { " (Rust)" } } }
     }
 }
 

@@ -56,9 +56,9 @@ fn handled(stage: &StageView) -> String {
 fn waiting(stage: &StageView) -> String {
     match (stage.waiting, stage.buffered) {
         (0, 0) => format!("demand {}", grouped(stage.demand as u64)),
-        (waiting, 0) => format!("{} wait", grouped(waiting as u64)),
+        (waiting, 0) => format!("{} waiting", grouped(waiting as u64)),
         (0, buffered) => format!("{} buffered", grouped(buffered as u64)),
-        (waiting, buffered) => format!("{} wait, {} buffered", grouped(waiting as u64), grouped(buffered as u64)),
+        (waiting, buffered) => format!("{} waiting, {} buffered", grouped(waiting as u64), grouped(buffered as u64)),
     }
 }
 

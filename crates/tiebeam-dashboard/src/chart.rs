@@ -1,0 +1,123 @@
+//! Draws the last minutes as lines in SVG.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use maud::{Markup, html};
+
+use crate::elements::{Tone, decimal, unknown};
+use crate::history::{PAUSE_MAX, Sample, WINDOW};
+
+const LEFT: f64 = 1.0;
+const RIGHT: f64 = 279.0;
+const TOP: f64 = 16.0;
+const BOTTOM: f64 = 76.0;
+
+/// The periods that a chart shows. It takes the shortest one that has room for its samples.
+const PERIODS: [Duration; 3] = [Duration::from_secs(120), Duration::from_secs(300), WINDOW];
+
+/// A line of a chart.
+#[derive(Debug)]
+pub(crate) struct Line {
+    /// What follows the present value, such as a unit.
+    name: &'static str,
+    tone: Tone,
+    /// Each value with its age at the newest sample, the oldest first.
+    points: Vec<(Duration, f64)>,
+}
+
+impl Line {
+    /// Makes a line through the samples that have a value.
+    pub(crate) fn new(
+        name: &'static str,
+        tone: Tone,
+        samples: &[Arc<Sample>],
+        value: impl Fn(&Sample) -> Option<f64>,
+    ) -> Self {
+        let point = |sample: &Arc<Sample>| Some((samples.last()?.at.since(sample.at), value(sample)?));
+        Self { name, tone, points: samples.iter().filter_map(point).collect() }
+    }
+
+    /// Returns the largest value.
+    pub(crate) fn peak(&self) -> f64 {
+        self.points.iter().map(|(_, value)| *value).fold(0.0, f64::max)
+    }
+
+    fn present(&self) -> Option<f64> {
+        self.points.last().filter(|(age, _)| age.is_zero()).map(|(_, value)| *value)
+    }
+
+    fn path(&self, period: Duration, top: f64) -> String {
+        let (mut path, mut before) = (String::new(), None::<Duration>);
+        for (age, value) in &self.points {
+            let x = RIGHT - (RIGHT - LEFT) * age.as_secs_f64() / period.as_secs_f64();
+            let y = BOTTOM - (BOTTOM - TOP) * value / top;
+            let continues = before.replace(*age).is_some_and(|before| before.saturating_sub(*age) <= PAUSE_MAX);
+            // `h0` makes a single point visible.
+            path += &if continues { format!("L{x:.1} {y:.1}") } else { format!("M{x:.1} {y:.1}h0") };
+        }
+        path
+    }
+}
+
+/// Draws the charts of the records that are written, and of the lag of their consumers.
+pub(crate) fn traffic(samples: &[Arc<Sample>], topic: Option<&str>) -> Markup {
+    let of = |sample: &Sample| topic.map_or(Some(sample.traffic), |topic| sample.topic(topic));
+    let rate = Line::new("per second", Tone::Busy, samples, |sample| Some(of(sample)?.rate));
+    let lag = Line::new("records", Tone::Busy, samples, |sample| Some(of(sample)?.lag as f64));
+    html! { (draw("New records", &[rate])) (draw("Lag of consumer groups", &[lag])) }
+}
+
+/// Draws a chart, with the present values above it.
+pub(crate) fn draw(title: &str, lines: &[Line]) -> Markup {
+    let oldest = lines.iter().filter_map(|line| line.points.first()).map(|(age, _)| *age).max();
+    let period = PERIODS.into_iter().find(|period| oldest <= Some(*period)).unwrap_or(WINDOW);
+    let peak = lines.iter().map(Line::peak).fold(0.0, f64::max);
+    let (top, minutes) = (round_up(peak), period.as_secs() / 60);
+    html! {
+        figure {
+            figcaption { span.soft { (title) } div { @for line in lines {
+                span.value { b.(line.tone.class()) { @if let Some(value) = line.present() { (decimal(value)) } @else { (unknown()) } } " " (line.name) }
+            } } }
+            svg.chart viewBox="0 0 280 94" role="img" aria-label={ (title) ": at most " (decimal(peak)) " in the last " (minutes) " minutes" } {
+                @for y in [TOP, BOTTOM] { line x1=(LEFT) x2=(RIGHT) y1=(y) y2=(y) {} }
+                @if oldest.is_some() { text.soft x=(LEFT) y=(TOP - 4.0) { (decimal(top)) } }
+                @else { text.soft x=(RIGHT / 2.0) y="50" text-anchor="middle" { "No data yet" } }
+                text.soft x=(LEFT) y="91" { (minutes) " minutes ago" }
+                text.soft x=(RIGHT) y="91" text-anchor="end" { "now" }
+                @for line in lines { path.series.(line.tone.class()) d=(line.path(period, top)) {} }
+            }
+        }
+    }
+}
+
+/// Returns the least of 1, 2, 5, 10, 20 and so on that isn't below `value`.
+fn round_up(value: f64) -> f64 {
+    let mut steps = (0..20).flat_map(|power| [1.0, 2.0, 5.0].map(|step| step * 10_f64.powi(power)));
+    steps.find(|step| *step >= value).unwrap_or(value)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn chart(points: &[(u64, f64)]) -> String {
+        let points = points.iter().map(|(age, value)| (Duration::from_secs(*age), *value)).collect();
+        draw("New records", &[Line { name: "per second", tone: Tone::Busy, points }]).into_string()
+    }
+
+    #[test]
+    fn line_is_scaled_and_has_a_gap_where_samples_are_missing() {
+        let chart = chart(&[(120, 0.0), (90, 1_000.0), (30, 500.0), (0, 1_500.0)]);
+        assert!(chart.contains(r#"d="M1.0 76.0h0L70.5 46.0M209.5 61.0h0L279.0 31.0""#), "{chart}");
+        assert!(chart.contains(">2,000<") && chart.contains(">1,500</b> per second"), "{chart}");
+        assert!(chart.contains("2 minutes ago"), "{chart}");
+    }
+
+    #[test]
+    fn old_value_is_not_shown_as_the_present_one() {
+        let old = chart(&[(400, 7.0)]);
+        assert!(old.contains("10 minutes ago") && !old.contains(">7</b>"), "{old}");
+        assert!(chart(&[]).contains("No data yet"));
+    }
+}

@@ -1,0 +1,105 @@
+//! Shows the cluster's model of health: problems, and the states of groups and replicas.
+
+use std::collections::BTreeMap;
+
+use maud::{Markup, html};
+use tiebeam_api::{GroupHealth, HealthProblem, ProblemKind, ReplicaHealth, ReplicaState};
+
+use crate::address::link;
+use crate::elements::{Nodes, Tone, state};
+
+/// The number of problems that are shown at once. The others are folded.
+const PROBLEMS_SHOWN: usize = 7;
+
+/// How many of those are of one kind, so that many offline topics don't hide the node that is down.
+const OF_A_KIND_SHOWN: usize = 3;
+
+/// Lists problems, each with what to do, and with a link to the topic beside it.
+pub(super) fn problems<'a>(problems: impl Iterator<Item = (&'a HealthProblem, Option<&'a str>)>) -> Markup {
+    let (mut shown, mut folded, mut counts) = (Vec::new(), Vec::new(), BTreeMap::<ProblemKind, usize>::new());
+    for (of, topic) in problems {
+        let count = counts.entry(of.kind).or_default();
+        *count += 1;
+        let rows = if *count <= OF_A_KIND_SHOWN && shown.len() < PROBLEMS_SHOWN { &mut shown } else { &mut folded };
+        rows.push(problem(of.kind, &of.what, &of.hint, topic));
+    }
+    html! {
+        @for row in &shown { (row) }
+        @if !folded.is_empty() {
+            details.fold data-key="more-problems" {
+                summary { (folded.len()) @if folded.len() == 1 { " more problem" } @else { " more problems" } }
+                @for row in &folded { (row) }
+            }
+        }
+    }
+}
+
+/// Renders one problem.
+pub(super) fn problem(kind: ProblemKind, what: &str, hint: &str, topic: Option<&str>) -> Markup {
+    html! {
+        div.problem.finding.minor[!kind.is_critical()] {
+            (state(tone(kind), &kind.to_string()))
+            div {
+                b { (what) }
+                div.soft { "What to do: " (hint)
+                    @if let Some(topic) = topic { " · " a href=(link("topic", &[("name", topic)])) { "Open " (topic) } } }
+            }
+        }
+    }
+}
+
+fn tone(kind: ProblemKind) -> Tone {
+    if kind.is_critical() { Tone::Bad } else { Tone::Warning }
+}
+
+/// Renders the worst of the conditions of a topic or a group.
+pub(super) fn condition(conditions: &[ProblemKind]) -> Markup {
+    conditions.first().map_or_else(|| state(Tone::Good, "healthy"), |worst| state(tone(*worst), &worst.to_string()))
+}
+
+/// Returns whether a replica of the group is being added or removed.
+pub(super) fn is_moving(group: &GroupHealth) -> bool {
+    group.replicas.iter().any(|replica| replica.votes != replica.stays)
+}
+
+/// Renders three cells: the state of a group, its leader and its replicas.
+pub(super) fn cells(nodes: Nodes<'_>, group: &GroupHealth) -> Markup {
+    html! {
+        td title=(group.summary()) { (condition(&group.conditions)) }
+        td.w { @if let Some(leader) = group.leader { (nodes.name(leader)) }
+               @else if group.is(ProblemKind::Offline) { span.bad { "no leader" } }
+               @else { span.soft { "unknown" } } }
+        td { @for of in &group.replicas { (replica(nodes, *of)) " " } }
+    }
+}
+
+fn replica(nodes: Nodes<'_>, replica: ReplicaHealth) -> Markup {
+    let tone = match replica.state {
+        ReplicaState::InSync => Tone::Neutral,
+        ReplicaState::CatchingUp | ReplicaState::Empty => Tone::Busy,
+        ReplicaState::Stopped | ReplicaState::Down => Tone::Bad,
+        _ => Tone::Warning,
+    };
+    html! {
+        span.replica { (nodes.name(replica.node)) " " span.(tone.class()) { (replica.state)
+            @if !replica.stays { ", leaving" } @else if !replica.votes { ", joining" } } }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use tiebeam_api::ExpectedGroup;
+
+    use super::*;
+    use crate::report::Report;
+    use crate::report::examples::{core, view};
+
+    #[test]
+    fn many_offline_topics_do_not_hide_the_node_that_is_down() {
+        let groups: Vec<_> = (0..10).map(|id| ExpectedGroup::of_topic(id, &format!("t{id}"), 0, [2])).collect();
+        let report = Report::new(view(&[core(2, None)]), &groups);
+        let html = problems(report.health.problems.iter().map(|problem| (problem, None))).into_string();
+        let (shown, folded) = html.split_once("7 more problems").expect("the others are folded");
+        assert!(shown.contains("core-2 is down") && shown.contains("t2/0") && folded.contains("t9/0"), "{html}");
+    }
+}
