@@ -92,7 +92,21 @@ advisories: ## look for security advisories about the dependencies; needs the in
 	target/tools/lints/cargo-deny --locked check advisories
 
 ##@ Tests of running nodes
-.PHONY: dashboard api-test kafka-conformance workflow-cases histories rolling workflow-kills
+.PHONY: backup-integration dashboard api-test kafka-conformance workflow-cases histories rolling workflow-kills
+
+.PHONY: test-integrations alerts-integration
+
+test-integrations: alerts-integration backup-integration ## run the tests that need large real parts, and install those
+
+alerts-integration: ## cause the fault of each alert on real nodes, and see it fire in a real Prometheus
+	scripts/setup-tests.sh
+	cargo build --locked -p tiebeam-cli
+	scripts/alerts-test.py --binary $(TARGET)/debug/tiebeam $(ARGS)
+
+backup-integration: ## back up a small cluster under load to a real S3 server, restore it with another size, and compare
+	cargo build --locked -p tiebeam-cli
+	if scripts/setup-s3.sh; then scripts/backup-test.py --bin $(TARGET)/debug/tiebeam --gb 0.1 --workflows 1000 --cores 1 3; \
+		else echo "skipped: backups to S3, because there is no server"; fi
 
 dashboard: ## click through the dashboard in headless Chromium; screenshots in target/screenshots
 	scripts/setup-browser.sh
@@ -187,7 +201,12 @@ bench-workflow: ## measure workflows of five steps, started over HTTP; table, an
 	$(TARGET)/release/bench-workflow
 
 ##@ Tests at scale
-.PHONY: crowd large-store many-partitions restart retention workflow-scale
+.PHONY: backup-scale crowd large-store many-partitions planner-scale grow-and-shrink zone-failures restart retention workflow-scale
+
+backup-scale: ## back up 5 GB and 100,000 workflows under load to a real S3 server, restore and compare; ARGS="--gb 1"
+	scripts/setup-s3.sh
+	cargo build --release --locked -p tiebeam-cli
+	scripts/backup-test.py --bin $(TARGET)/release/tiebeam $(ARGS)
 
 crowd: ## show a million actors and a tree of 100,000 start and end, and a flood at each kind of full mailbox
 	cargo build --release --locked --manifest-path testbed/bench-actor/Cargo.toml --target-dir $(TARGET)
@@ -200,6 +219,17 @@ large-store: ## write 200,000 and 2,000,000 keys to three nodes, restart one, an
 many-partitions: ## create 4,000 partitions on three nodes, let them idle, and kill a node; time, memory and processor
 	cargo build --release --locked -p tiebeam-cli
 	scripts/many-partitions.py --bin $(TARGET)/release/tiebeam $(ARGS)
+
+planner-scale: ## plan the moves of 50,000 replicas on 100 cores after growth, loss, drain and new zones; time and moves
+	cargo run --release --locked -p tiebeam-layout --example planner_scale
+
+grow-and-shrink: ## grow one core to three and six, and shrink to three, under load and killing the controller; balance and waits
+	cargo build --release --locked -p tiebeam-cli
+	scripts/grow-and-shrink.py --bin $(TARGET)/release/tiebeam $(ARGS)
+
+zone-failures: ## kill each zone of six cores in three zones in turn; how soon keys, topics and workflows serve again
+	cargo build --release --locked -p tiebeam-cli
+	scripts/zone-failures.py --bin $(TARGET)/release/tiebeam $(ARGS)
 
 restart: ## keep GB gigabytes beside a topic that keeps little, kill the node, and print what its disk and its start take
 	cargo build --release --locked --manifest-path testbed/bench-topics/Cargo.toml --target-dir $(TARGET)

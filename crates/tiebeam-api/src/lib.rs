@@ -10,13 +10,17 @@
 mod actor;
 mod analytics;
 mod audit;
+mod backup;
 mod chaos;
+mod health;
 mod key;
 pub mod openapi;
 pub mod operation;
 pub mod operations;
 mod pipeline;
 mod problem;
+mod recovery;
+mod rebalance;
 mod service;
 mod setting;
 mod supervision;
@@ -37,7 +41,12 @@ pub use self::analytics::{
     DurationPercentiles, ExportFormat, ExportedWorkflow, TrendBucket, WorkflowSummary, WorkflowTrends,
 };
 pub use self::audit::AuditEntry;
+pub use self::backup::{BackupJobKind, BackupJobStatus, BackupJobView, BackupView};
 pub use self::chaos::{ChaosCounts, ChaosLevel, ChaosNodeView, ChaosRun, ChaosView, ParseChaosLevelError};
+pub use self::health::{
+    ClusterHealth, ExpectedGroup, GroupHealth, HealthProblem, ProblemKind, ReplicaHealth, ReplicaState, StopCheck,
+    TopicHealth, UnreadPartitions,
+};
 pub use self::key::{
     KeyPage, KeyView, LeaseView, RESERVED_PREFIXES, RevisionView, Transaction, TransactionCondition,
     TransactionOperation, TransactionResult,
@@ -45,6 +54,8 @@ pub use self::key::{
 pub use self::operation::{Declaration, Operation, Role};
 pub use self::pipeline::{PipelineView, StageView};
 pub use self::problem::ProblemDetails;
+pub use self::recovery::{RecoveredGroup, RecoveryRequest, RecoveryView};
+pub use self::rebalance::{CoreLoadView, MoveView, RebalanceView};
 pub use self::service::{InstanceView, NewInstance, ServiceView};
 pub use self::setting::{SettingVersion, SettingView, StoredSetting};
 pub use self::supervision::{SupervisedView, TreeLine, actor_tree};
@@ -115,6 +126,12 @@ pub struct PartitionStatus {
     pub duplicates: u64,
     /// Its consumers, in order of name.
     pub consumers: Vec<ConsumerStatus>,
+    /// The offset of the oldest record that is kept.
+    #[serde(default)]
+    pub start_offset: u64,
+    /// The size of the records that are kept.
+    #[serde(default)]
+    pub bytes: u64,
 }
 
 /// The number of workflow instances by state.
@@ -206,6 +223,9 @@ pub struct NodeStatus {
     /// How much more free space it needs before the cluster's version can be raised.
     #[serde(default)]
     pub upgrade_lacks_bytes: u64,
+    /// The ids of the groups whose replicas on this node know that they lack data, or don't vote yet.
+    #[serde(default)]
+    pub catching_up: Vec<u64>,
 }
 
 impl NodeStatus {
@@ -328,8 +348,8 @@ const fn default_true() -> bool {
 /// The answer of `/api/health` and `/api/live`: HTTP 200 if the node is `ready` or `live`, else 503.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct Health {
-    /// Readiness: whether the node accepts requests. It then knows the leader of each of its groups, no replica has
-    /// stopped, the disk has space, and the node isn't cut off.
+    /// Readiness: whether the node accepts requests. Its replicas have then caught up since its start and vote,
+    /// none has stopped, the disk has space, and the node isn't cut off.
     pub ready: bool,
     /// Liveness: whether the node can become ready without a restart. That is also the case with a full disk or without
     /// a majority.

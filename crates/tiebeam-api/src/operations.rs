@@ -2,9 +2,13 @@
 
 mod actors;
 mod analytics;
+mod backups;
 mod cluster;
+mod health;
 mod keys;
 mod node;
+mod recovery;
+mod rebalance;
 mod services;
 mod settings;
 mod topics;
@@ -12,9 +16,13 @@ mod workflows;
 
 pub use self::actors::*;
 pub use self::analytics::*;
+pub use self::backups::*;
 pub use self::cluster::*;
+pub use self::health::*;
 pub use self::keys::*;
 pub use self::node::*;
+pub use self::recovery::*;
+pub use self::rebalance::*;
 pub use self::services::*;
 pub use self::settings::*;
 pub use self::topics::*;

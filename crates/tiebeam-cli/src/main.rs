@@ -17,7 +17,7 @@ use clap::{CommandFactory, FromArgMatches, Parser, Subcommand};
 use tiebeam_commands::exit::{FAILED, print_error};
 use tiebeam_commands::global::GlobalArgs;
 use tiebeam_commands::{
-    actor, audit, ca, chaos, cluster, config, http, kv, pipeline, qa, service, topic, upgrade, workflow,
+    actor, audit, backup, ca, chaos, cluster, config, http, kv, pipeline, qa, service, topic, upgrade, workflow,
 };
 use tiebeam_node::StartError;
 
@@ -62,6 +62,8 @@ enum Command {
     /// Find what is wrong with workflow definitions in Amazon States Language before they run.
     #[command(after_help = "Example: tiebeam audit --strict order.asl.json")]
     Audit(audit::Args),
+    /// Back up keys, topics and workflows, and restore them.
+    Backup(backup::BackupArgs),
     /// Inject faults into the running cluster, to check that its work continues.
     Chaos(chaos::ChaosArgs),
     /// See the cluster: its groups and members.
@@ -153,6 +155,7 @@ fn run(command: Command) -> Result<ExitCode> {
         }
         Command::Access(command) => access::run(&command)?,
         Command::Actor(args) => return actor::run(args),
+        Command::Backup(args) => return backup::run(args),
         Command::Chaos(args) => return chaos::run(args),
         Command::Qa(args) => return qa::run(args),
         Command::Audit(args) => return audit::run(&args),

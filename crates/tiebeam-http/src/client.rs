@@ -14,9 +14,11 @@ use rustls::{ClientConfig, RootCertStore};
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(10);
 
 /// A client for `http://` and `https://`.
-pub(crate) type HttpClient<R = GaiResolver> = Client<HttpsConnector<HttpConnector<R>>, Full<Bytes>>;
+pub type HttpClient<R = GaiResolver> = Client<HttpsConnector<HttpConnector<R>>, Full<Bytes>>;
 
-pub(crate) fn client() -> HttpClient {
+/// Makes a client that trusts this machine's certificate authorities, and follows no redirects.
+#[must_use]
+pub fn client() -> HttpClient {
     client_with_resolver(GaiResolver::new())
 }
 
@@ -33,7 +35,7 @@ where
     let builder = match builder.with_provider_and_native_roots(Arc::clone(&provider)) {
         Ok(builder) => builder,
         Err(error) => {
-            tracing::warn!(%error, "this machine has no certificate authorities, so tasks with https:// will fail");
+            tracing::warn!(%error, "this machine has no certificate authorities, so requests to https:// will fail");
             let config = ClientConfig::builder_with_provider(provider).with_safe_default_protocol_versions();
             let config = config.expect("ring has the default versions").with_root_certificates(RootCertStore::empty());
             HttpsConnectorBuilder::new().with_tls_config(config.with_no_client_auth())

@@ -18,6 +18,7 @@ use std::path::PathBuf;
 
 use serde::{Deserialize, Serialize};
 use tiebeam_admin::{AccessRuleError, AccessRules};
+pub use tiebeam_backup::BackupSection;
 use tiebeam_cluster::quorum::SplitStrategy;
 use tiebeam_cluster::services::WhenCutOff;
 use tiebeam_cluster::{EdgeTopology, Seed};
@@ -51,6 +52,8 @@ pub struct Config {
     pub topics: TopicsSection,
     /// `[kafka]`
     pub kafka: KafkaSection,
+    /// `[backup]`
+    pub backup: BackupSection,
     /// `[access]`
     pub access: AccessSection,
     /// `[tasks]`
@@ -67,12 +70,13 @@ pub struct Config {
 /// Hides the settings of applications, which may be secret.
 impl fmt::Debug for Config {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let Self { node, listen, tls, https, cluster, join, topics, kafka, access, tasks, chaos, traces, apps } = self;
+        let Self { node, listen, tls, https, cluster, join, topics, kafka, backup, access, tasks, chaos, traces, apps } =
+            self;
         let mut debug = f.debug_struct("Config");
         debug.field("node", node).field("listen", listen).field("tls", tls).field("cluster", cluster);
         debug.field("join", join).field("kafka", kafka).field("access", access).field("chaos", chaos);
         debug.field("tasks", tasks).field("traces", traces).field("https", https).field("topics", topics);
-        debug.field("apps", &apps.keys()).finish()
+        debug.field("backup", backup).field("apps", &apps.keys()).finish()
     }
 }
 
@@ -328,8 +332,8 @@ impl Default for TracesSection {
 
 impl Config {
     /// Returns the sections that belong to subsystems.
-    fn sections(&self) -> [&dyn Section; 3] {
-        [&self.topics, &self.kafka, &self.tasks]
+    fn sections(&self) -> [&dyn Section; 4] {
+        [&self.topics, &self.kafka, &self.tasks, &self.backup]
     }
 
     /// Returns who may use the HTTP address from other machines.

@@ -41,11 +41,13 @@ mod error;
 mod foundation;
 mod handle;
 mod hangup;
+mod health_cache;
 mod health_reporter;
 mod https;
 mod issuer;
 mod known_cores;
 pub mod local;
+mod lost_cores;
 mod node;
 pub mod pipelines;
 mod probes;
@@ -61,8 +63,8 @@ mod workflow_app;
 pub use app::{AppError, Application};
 pub use client::Client;
 pub use config::{
-    AccessSection, ChaosSection, ClusterSection, Config, ConfigError, HttpsSection, JoinSection, KafkaSection,
-    ListenSection, NAME_BYTES_MAX, NodeSection, TasksSection, TlsSection, TopicsSection, TracesSection,
+    AccessSection, BackupSection, ChaosSection, ClusterSection, Config, ConfigError, HttpsSection, JoinSection,
+    KafkaSection, ListenSection, NAME_BYTES_MAX, NodeSection, TasksSection, TlsSection, TopicsSection, TracesSection,
 };
 pub use data_dir::DataDirError;
 pub use embedded::EmbeddedError;
@@ -96,7 +98,7 @@ pub use tiebeam_net::{Entrance, EntranceError};
 pub use tiebeam_pipeline as pipeline;
 pub use tiebeam_shared_data as shared_data;
 pub use tiebeam_storage as storage;
-pub use tiebeam_topic_host::{Catalog, CreateTopicError, TopicAccess};
+pub use tiebeam_topic_host::{Catalog, CreateTopicError, DirectoryError, TopicAccess};
 pub use tiebeam_topics::consumer::{BoxProcessor, ConsumerSpec};
 pub use tiebeam_wire as wire;
 pub use tiebeam_workflow as workflow;

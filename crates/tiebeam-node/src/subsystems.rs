@@ -4,12 +4,16 @@ mod apps;
 mod kafka;
 mod keys;
 mod layout;
+mod recovery;
+#[cfg(test)]
+mod round_trips;
 mod workflows;
 
 use std::net::SocketAddr;
 use std::sync::Arc;
 use std::time::Duration;
 
+use tiebeam_backup::Backups;
 use tiebeam_subsystem::{Replicas, Subsystem, Tree};
 use tiebeam_topic_host::{Directories, TopicHost};
 use tiebeam_workflow::Registry;
@@ -20,6 +24,7 @@ pub(crate) use self::kafka::KafkaListener;
 pub use self::kafka::KafkaSection;
 use self::keys::KeyStore;
 use self::layout::LayoutController;
+use self::recovery::Recovery;
 pub(crate) use self::workflows::WorkflowHost;
 pub use self::workflows::{TasksSection, api_counts};
 use crate::app::Application;
@@ -34,6 +39,7 @@ pub(crate) struct Subsystems {
     /// `None` on an edge.
     pub(crate) replicas: Option<Replicas>,
     pub(crate) apps: Apps,
+    pub(crate) recovery: Recovery,
     /// The address for Kafka's clients, if they can connect.
     pub(crate) kafka: Option<SocketAddr>,
 }
@@ -54,6 +60,7 @@ impl Subsystems {
         let replace_after = Duration::from_millis(config.cluster.replace_after_ms);
         let kafka = kafka.map(|listener| Kafka::new(listener, context, handle.topics().clone()));
         let address = kafka.as_ref().map(Kafka::address);
+        let recovery = Recovery::new(context, replicas.clone(), &config.node.dir)?;
 
         // Replicas open in this order, and so do the children that share a branch.
         let mut all: Vec<Box<dyn Subsystem>> = vec![
@@ -67,9 +74,12 @@ impl Subsystems {
                 register,
             )?),
             Box::new(LayoutController::new(context, replicas.clone(), replace_after)),
+            Box::new(recovery.clone()),
             Box::new(apps.clone()),
         ];
         all.extend(kafka.map(|kafka| Box::new(kafka) as _));
+        let sources = all.iter().filter_map(|subsystem| subsystem.backup()).collect();
+        all.push(Box::new(Backups::new(&config.backup, context, sources)));
 
         for subsystem in &mut all {
             subsystem.open().await?;
@@ -78,7 +88,7 @@ impl Subsystems {
         if replicas.is_some() {
             apps.run_consumers().await?;
         }
-        Ok(Self { all, tree, replicas, apps, kafka: address })
+        Ok(Self { all, tree, replicas, apps, recovery, kafka: address })
     }
 
     pub(crate) fn iter(&self) -> impl Iterator<Item = &dyn Subsystem> {

@@ -11,6 +11,7 @@
 //! - Any process of the tree may be killed, the root too. A supervisor comes back with all children that it was given.
 //! - Processes own no state that must last. [`Replicas`] stay open until the node stops, whatever happens in the tree.
 
+pub mod backup;
 mod context;
 mod replicas;
 mod section;
@@ -21,7 +22,7 @@ mod tree;
 mod unready;
 
 pub use context::Context;
-pub use replicas::{ReplicaError, Replicas};
+pub use replicas::{MovedReplicas, ReplicaError, Replicas};
 pub use section::{InvalidValue, Section};
 pub use subsystem::Subsystem;
 pub use subtree::Subtree;

@@ -1,10 +1,13 @@
+use std::sync::Arc;
+
 use futures::FutureExt;
 use futures::future::BoxFuture;
 use tiebeam_admin::Operations;
-use tiebeam_api::NodeStatus;
+use tiebeam_api::{ExpectedGroup, NodeStatus};
 use tiebeam_dashboard::Pages;
 use tiebeam_metrics::Scrape;
 
+use crate::backup::BackupSource;
 use crate::replicas::ReplicaError;
 use crate::tree::Tree;
 use crate::unready::Unready;
@@ -40,6 +43,12 @@ pub trait Subsystem: Send + Sync + 'static {
         let _ = status;
     }
 
+    /// Returns the subsystem's Raft groups in the whole cluster, so that one is missed if no node reports it. Default:
+    /// none.
+    fn expected_groups(&self) -> BoxFuture<'_, Vec<ExpectedGroup>> {
+        async { Vec::new() }.boxed()
+    }
+
     /// Returns the subsystem's admin operations. Every node serves them, also one that holds none of its data. Default:
     /// none.
     fn operations(&self) -> Operations {
@@ -49,5 +58,10 @@ pub trait Subsystem: Send + Sync + 'static {
     /// Returns the subsystem's pages of the dashboard. Default: none.
     fn pages(&self) -> Pages {
         Pages::default()
+    }
+
+    /// Returns how the subsystem's data gets into backups and out of them. Default: it stores nothing.
+    fn backup(&self) -> Option<Arc<dyn BackupSource>> {
+        None
     }
 }

@@ -17,18 +17,19 @@ pub use tiebeam_admin_client::{
 pub mod operations {
     #[doc(inline)]
     pub use tiebeam_admin_client::api::operations::{
-        AddCore, AlterTopic, AlterTopicSettings, CallerView, CancelWorkflow, ChangeDeadLetters, ChangeWorkflows,
-        ComputeChecksums, ControlActor, CopyKeys, CreateTopic, DeleteGroup, DeleteKey, DeleteTopic, DeployDefinition,
-        DeregisterInstance, DryRunWorkflow, ExportWorkflows, FinalizeUpgrade, ForkWorkflow, GetActor, GetApplication,
-        GetCaller, GetChaos, GetCluster, GetDefinition, GetGroup, GetHealth, GetKey, GetLiveness, GetMetrics,
-        GetOpenapi, GetTopic, GetTopicSettings, GetUpgrade, GetWorkflow, GetWorkflowAnswer, GetWorkflowHistory,
-        GetWorkflowSummary, GetWorkflowTrends, GrantLease, InspectActor, ListActors, ListAuditEntries, ListCrashes,
-        ListDeadLetters, ListDefinitions, ListGroups, ListInstances, ListKeys, ListPipelines, ListServices,
-        ListSettingVersions, ListSupervised, ListTopicGroups, ListTopics, ListWorkflows, PublishDelayedRecords,
-        PublishRecords, PutKey, ReadRecords, RedriveGroup, RegisterInstance, RemoveDefinition, RemoveNode,
-        RemoveSchema, RemoveSetting, RenewInstance, RenewLease, ResetGroup, ResolveWorkflow, RetryWorkflow,
+        AddCore, AlterTopic, AlterTopicSettings, CallerView, CanStopNode, CancelWorkflow, ChangeDeadLetters,
+        ChangeWorkflows, ComputeChecksums, ControlActor, CopyKeys, CreateBackup, CreateTopic, DeleteGroup, DeleteKey,
+        DeleteTopic, DeployDefinition, DeregisterInstance, DryRunWorkflow, ExportWorkflows, FinalizeUpgrade,
+        ForkWorkflow, GetActor, GetApplication, GetCaller, GetChaos, GetCluster, GetClusterHealth, GetDefinition,
+        GetGroup, GetHealth, GetKey, GetLiveness, GetMetrics, GetOpenapi, GetTopic, GetTopicSettings, GetUpgrade,
+        GetWorkflow, GetWorkflowAnswer, GetWorkflowHistory, GetWorkflowSummary, GetWorkflowTrends, GrantLease,
+        InspectActor, ListActors, ListAuditEntries, ListBackupJobs, ListBackups, ListCrashes, ListDeadLetters,
+        ListDefinitions, ListGroups, ListInstances, ListKeys, ListPipelines, ListServices, ListSettingVersions,
+        ListSupervised, ListTopicGroups, ListTopics, ListWorkflows, PublishDelayedRecords, PublishRecords, PutKey,
+        ReadRecords, RecoverCluster, RedriveGroup, RegisterInstance, RemoveDefinition, RemoveNode, RemoveSchema,
+        RemoveSetting, RenewInstance, RenewLease, ResetGroup, ResolveWorkflow, RestoreBackup, RetryWorkflow,
         RevokeLease, RollBackSetting, RunTransaction, SetSchema, SetSetting, SignalWorkflow, StartChaos, StartWorkflow,
-        StepDown, StopChaos, TraceActor, WatchKeys,
+        StepDown, StopChaos, TraceActor, VerifyBackup, WatchKeys,
     };
 }
 
@@ -37,15 +38,18 @@ pub mod api {
     #[doc(inline)]
     pub use tiebeam_admin_client::api::{
         ActorControl, ActorDetail, ActorEvent, ActorRank, ActorState, ActorTies, ActorView, AnswerView, AuditEntry,
-        BulkAction, BulkView, ChaosCounts, ChaosLevel, ChaosNodeView, ChaosRun, ChaosView, ChildView, ClusterView,
-        ConsumerStatus, CrashView, Data, DefinitionView, DelayedRecords, Deleted, DeployedView, DryRunView,
-        DurationPercentiles, ExportFormat, ExportedWorkflow, GroupPartitionView, GroupReset, GroupStatus, GroupView,
-        HeaderView, Health, InstanceView, KeyPage, KeyView, LeaseView, MemberView, NewInstance, NewRecord, NewRecords,
-        NewTopic, NodeStatus, NodeVersionView, ParseChaosLevelError, PartitionStatus, PipelineView, PlaceView,
-        ProblemDetails, RecordCount, RecordPosition, RecordView, RecordsPage, RefusedInstanceView, RetentionView,
-        RevisionView, ServiceView, SettingVersion, SettingView, StageView, StartedView, StateChecksum, StoredSetting,
-        SupervisedView, TopicChange, TopicDetails, TopicOptions, TopicPartitionView, TopicPreset, TopicSettingView,
-        TopicView, Transaction, TransactionCondition, TransactionOperation, TransactionResult, TrendBucket,
-        UpgradeView, WorkflowCounts, WorkflowEvent, WorkflowPartition, WorkflowSummary, WorkflowTrends, WorkflowView,
+        BackupJobKind, BackupJobStatus, BackupJobView, BackupView, BulkAction, BulkView, ChaosCounts, ChaosLevel,
+        ChaosNodeView, ChaosRun, ChaosView, ChildView, ClusterHealth, ClusterView, ConsumerStatus, CoreLoadView,
+        CrashView, Data, DefinitionView, DelayedRecords, Deleted, DeployedView, DryRunView, DurationPercentiles,
+        ExpectedGroup, ExportFormat, ExportedWorkflow, GroupHealth, GroupPartitionView, GroupReset, GroupStatus,
+        GroupView, HeaderView, Health, HealthProblem, InstanceView, KeyPage, KeyView, LeaseView, MemberView, MoveView,
+        NewInstance, NewRecord, NewRecords, NewTopic, NodeStatus, NodeVersionView, ParseChaosLevelError,
+        PartitionStatus, PipelineView, PlaceView, ProblemDetails, ProblemKind, RebalanceView, RecordCount,
+        RecordPosition, RecordView, RecordsPage, RecoveredGroup, RecoveryRequest, RecoveryView, RefusedInstanceView,
+        ReplicaHealth, ReplicaState, RetentionView, RevisionView, ServiceView, SettingVersion, SettingView, StageView,
+        StartedView, StateChecksum, StopCheck, StoredSetting, SupervisedView, TopicChange, TopicDetails, TopicHealth,
+        TopicOptions, TopicPartitionView, TopicPreset, TopicSettingView, TopicView, Transaction, TransactionCondition,
+        TransactionOperation, TransactionResult, TrendBucket, UnreadPartitions, UpgradeView, WorkflowCounts,
+        WorkflowEvent, WorkflowPartition, WorkflowSummary, WorkflowTrends, WorkflowView,
     };
 }

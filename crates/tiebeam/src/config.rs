@@ -20,6 +20,7 @@ pub use tiebeam_net::{Cookie, CookieTooShort, Credentials, CredentialsError, Ide
 pub use tiebeam_node::toml;
 #[doc(inline)]
 pub use tiebeam_node::{
-    AccessSection, ChaosSection, ClusterSection, Config, ConfigError, HttpsSection, JoinSection, KafkaSection,
-    ListenSection, NodeSection, TasksSection, TlsSection, TopicsSection, TracesSection, local,
+    AccessSection, BackupSection, ChaosSection, ClusterSection, Config, ConfigError, DirectoryError, HttpsSection,
+    JoinSection, KafkaSection, ListenSection, NodeSection, TasksSection, TlsSection, TopicsSection, TracesSection,
+    local,
 };

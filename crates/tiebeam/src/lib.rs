@@ -59,6 +59,8 @@
 //! `docs/guides/from-erlang.md` and `docs/guides/from-tokio.md` start from what you already know.
 //! `docs/guarantees.md` lists what programs may rely on.
 //!
+//! The feature `backup` includes `node`, and lets nodes write backups to a directory or to S3.
+//!
 //! By default this crate runs the actors and [pipelines](pipeline) of one process. The feature `node` adds clusters, in
 //! which actors on different nodes are started, called, linked and monitored in the same way:
 //!

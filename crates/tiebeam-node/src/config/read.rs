@@ -15,7 +15,14 @@ use super::known_keys::{known_keys, most_similar};
 const KAFKA_LISTEN: SocketAddr = SocketAddr::new(IpAddr::V4(Ipv4Addr::LOCALHOST), 9092);
 
 /// Keys whose values must not appear in errors.
-const SECRET_KEYS: [&str; 4] = ["cluster.cookie", "cluster.cookie_previous", "kafka.users", "access.tokens"];
+const SECRET_KEYS: [&str; 6] = [
+    "cluster.cookie",
+    "cluster.cookie_previous",
+    "kafka.users",
+    "access.tokens",
+    "backup.access_key_id",
+    "backup.secret_access_key",
+];
 
 /// Why a configuration is refused. Errors never contain secrets.
 #[derive(Debug, thiserror::Error)]

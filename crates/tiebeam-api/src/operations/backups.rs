@@ -1,0 +1,59 @@
+use crate::operation::format::Json;
+use crate::{BackupJobView, BackupView};
+
+crate::operations! {
+    tag = "backups";
+
+    /// Returns a page of the backups in this node's repository, the newest first.
+    ListBackups: GET "/api/backups" -> Json<Vec<BackupView>> {
+        role: Viewer,
+        optional {
+            /// The id of the last backup of the page before.
+            before: String,
+            /// The largest number of backups, at most 1,000. Default: 100.
+            limit: u32,
+        }
+    }
+
+    /// Starts a backup on this node.
+    ///
+    /// The answer comes when the job has begun. The list of jobs shows how it ends.
+    CreateBackup: POST "/api/backups" -> Json<BackupJobView> {
+        role: Administrator,
+        optional {
+            /// Whether all data is read and sent, also what the previous backup has. Default: false.
+            full: bool,
+        }
+    }
+
+    /// Starts to check every byte of a backup.
+    VerifyBackup: POST "/api/backups/{id}/verify" -> Json<BackupJobView> {
+        role: Administrator,
+        path {
+            /// The id of the backup.
+            id: String,
+        }
+    }
+
+    /// Starts to restore a backup into an empty cluster, or one of its topics into any cluster.
+    ///
+    /// The same request continues a restore that has failed or was interrupted.
+    RestoreBackup: POST "/api/backups/{id}/restore" -> Json<BackupJobView> {
+        role: Administrator,
+        path {
+            /// The id of the backup.
+            id: String,
+        }
+        optional {
+            /// The only topic to restore, with its groups.
+            topic: String,
+            /// The name that this topic gets. Default: the one that it had.
+            target: String,
+        }
+    }
+
+    /// Returns the cluster's last 50 backups, verifications and restores with their progress, the newest first.
+    ListBackupJobs: GET "/api/backup-jobs" -> Json<Vec<BackupJobView>> {
+        role: Viewer,
+    }
+}

@@ -1,0 +1,118 @@
+//! Runs one job, shows its progress, and records its outcome.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use futures::FutureExt as _;
+use tiebeam_api::{BackupJobStatus, BackupJobView};
+use tiebeam_subsystem::Context;
+use tiebeam_subsystem::backup::{BackupError, BackupSource};
+
+use crate::lock::while_reading;
+use crate::progress::{Progress, truncated};
+use crate::repository::Repository;
+use crate::restore::Restorer;
+use crate::retention::Retention;
+use crate::section::BackupSection;
+use crate::state::Claim;
+use crate::writer::{Mode, NewBackup};
+use crate::{store, verify, writer};
+
+/// How often a job shows its progress.
+const PUBLISH_INTERVAL: Duration = Duration::from_secs(1);
+
+/// What a job does.
+#[derive(Clone, Debug)]
+pub(crate) enum Request {
+    Backup(Mode),
+    Verify,
+    /// With the topic's name in the backup and its new name, or everything.
+    Restore(Option<(String, String)>),
+}
+
+/// What all jobs of a node use.
+pub(crate) struct Environment {
+    pub(crate) section: BackupSection,
+    pub(crate) context: Context,
+    /// In the order in which they are restored.
+    pub(crate) sources: Vec<Arc<dyn BackupSource>>,
+}
+
+/// A job that the cluster has recorded as running.
+pub(crate) struct Job {
+    pub(crate) request: Request,
+    pub(crate) claim: Claim,
+    pub(crate) progress: Progress,
+}
+
+impl Job {
+    pub(crate) async fn run(self, environment: &Environment) {
+        let BackupJobView { kind, backup, .. } = self.progress.view();
+        tracing::info!(%kind, backup, "job has begun");
+        let result = tokio::select! {
+            biased;
+            lost = self.claim.lost() => Err(lost),
+            result = self.work(environment, &backup).boxed() => result,
+            never = self.publish_progress() => match never {},
+        };
+        let mut view = self.progress.view();
+        view.finished_ms = environment.context.cluster.clock().now_ms();
+        view.activity.clear();
+        match result {
+            Ok(()) => {
+                tracing::info!(%kind, backup, view.bytes, view.sent_bytes, "job has succeeded");
+                view.status = BackupJobStatus::Succeeded;
+            }
+            Err(error) => {
+                tracing::error!(%kind, backup, %error, "job has failed");
+                (view.status, view.error) = (BackupJobStatus::Failed, truncated(error.to_string()));
+            }
+        }
+        if let Err(error) = self.claim.finish(view).await {
+            tracing::warn!(%kind, backup, %error, "outcome of the job isn't recorded, so it counts as interrupted");
+        }
+    }
+
+    async fn publish_progress(&self) -> std::convert::Infallible {
+        let mut published = self.progress.view();
+        loop {
+            tiebeam_world::sleep(PUBLISH_INTERVAL).await;
+            let view = self.progress.view();
+            // If failures last, the claim ends.
+            if view != published && self.claim.publish(&view).await.is_ok() {
+                published = view;
+            }
+        }
+    }
+
+    async fn work(&self, environment: &Environment, backup: &str) -> Result<(), BackupError> {
+        let (Environment { section, context, sources }, Self { claim, progress, .. }) = (environment, self);
+        let repository = &Repository { store: store::open(section).await? };
+        let (cluster_id, cluster_version) = (claim.state().cluster_id, context.cluster.version().0);
+        match self.request.clone() {
+            Request::Backup(mode) => {
+                let clock = context.cluster.clock();
+                let new = NewBackup { id: backup, cluster_id, cluster_version, mode, clock, sources };
+                writer::write(repository, &new, progress).boxed().await?;
+                progress.report("removing old backups");
+                let after_ms = match (section.keep_ms, new.clock.verified_now_ms()) {
+                    (0, _) => i64::MAX,
+                    (keep_ms, Some(now_ms)) => now_ms.saturating_sub_unsigned(keep_ms),
+                    (_, None) => i64::MIN,
+                };
+                let retention = Retention { cluster_id, count: section.keep as usize, after_ms };
+                if let Err(error) = retention.enforce(repository).boxed().await {
+                    progress.warn(format!("old data stays in the repository until a later backup: {error}"));
+                }
+                Ok(())
+            }
+            Request::Verify => {
+                while_reading(&*repository.store, progress, verify::verify(repository, backup, progress).boxed()).await
+            }
+            Request::Restore(topic) => {
+                let restorer = Restorer { repository, backup, topic, cluster_version, sources, claim, progress };
+                while_reading(&*repository.store, progress, restorer.run().boxed()).await
+            }
+        }
+    }
+}

@@ -1,0 +1,128 @@
+//! Restores a backup, or continues a restore that was interrupted.
+
+use std::sync::Arc;
+
+use bytes::Bytes;
+use tiebeam_subsystem::backup::{BackupError, BackupSource, Restore, RestoreScope};
+
+use crate::manifest::{Contents, Manifest};
+use crate::progress::Progress;
+use crate::reader::SourceReader;
+use crate::repository::{PINS, Repository};
+use crate::retention::pin_name;
+use crate::state::{Claim, UnfinishedRestore};
+use crate::verify::damage;
+
+/// The source that can restore a single topic.
+const TOPICS: &str = "topics";
+/// How many unfinished restores of topics are remembered.
+const UNFINISHED_MAX: usize = 100;
+
+/// One attempt of a restore.
+pub(crate) struct Restorer<'a> {
+    pub(crate) repository: &'a Repository,
+    pub(crate) backup: &'a str,
+    /// The topic's name in the backup, and its new name; none to restore everything.
+    pub(crate) topic: Option<(String, String)>,
+    pub(crate) cluster_version: u32,
+    pub(crate) sources: &'a [Arc<dyn BackupSource>],
+    pub(crate) claim: &'a Claim,
+    pub(crate) progress: &'a Progress,
+}
+
+impl Restorer<'_> {
+    pub(crate) async fn run(&self) -> Result<(), BackupError> {
+        let Self { repository, backup, claim, progress, .. } = *self;
+        let manifest = repository.manifest(backup).await?;
+        let readers = self.readers(&manifest)?;
+        if self.topic.is_none() {
+            self.check_packs(&manifest.contents).await?;
+            progress.set_total(manifest.summary.bytes);
+        }
+        let earlier = claim.state().restores.into_iter().find(|one| one.backup == backup && one.topic == self.topic);
+        let scope = self.topic.clone().map(|(name, target)| RestoreScope::Topic { name, target });
+        let id = earlier.as_ref().map_or_else(tiebeam_world::random, |earlier| earlier.id);
+        let mut restore = Restore::new(id, scope.unwrap_or(RestoreScope::Everything));
+        restore.resumed = earlier.is_some();
+        if !restore.resumed {
+            progress.report("checking the cluster");
+            for (source, reader) in &readers {
+                source.check_restore(reader, &restore).await?;
+            }
+            claim.update(|state| self.remember(&mut state.restores, id)).await?;
+        }
+        // This fails where the repository can only be read; the missing lock has caused a warning then.
+        let _ = repository.store.put(PINS, &pin_name(backup, id), Bytes::new()).await;
+
+        let restored = earlier.map(|earlier| earlier.restored).unwrap_or_default();
+        for (source, reader) in &readers {
+            if restored.iter().any(|name| name == source.name()) {
+                progress.add_done(reader.pieces.values().map(|blob| u64::from(blob.bytes)).sum());
+                continue;
+            }
+            progress.report(source.name());
+            source.restore(reader, &restore).await?;
+            let add = |one: &mut UnfinishedRestore| one.restored.push(source.name().to_owned());
+            claim.update(|state| state.restores.iter_mut().filter(|one| one.id == id).for_each(add)).await?;
+        }
+        progress.report("putting the data to use");
+        for (source, _) in &readers {
+            source.finish_restore(&restore).await?;
+        }
+        claim.update(|state| state.restores.retain(|one| one.id != id)).await?;
+        // Otherwise it expires.
+        let _ = repository.store.delete(PINS, &pin_name(backup, id)).await;
+        Ok(())
+    }
+
+    /// Returns the sources that take part, in their order, with their pieces.
+    fn readers<'a>(&'a self, manifest: &'a Manifest) -> Result<Vec<Part<'a>>, BackupError> {
+        let Self { repository, backup, progress, .. } = *self;
+        let (needed, version) = (manifest.summary.cluster_version, self.cluster_version);
+        if needed > version {
+            return Err(BackupError::Refused(format!(
+                "backup {backup} is of cluster version {needed}, but this cluster has version {version}; hint: \
+                 upgrade it"
+            )));
+        }
+        let is_wanted = |name: &str| self.topic.is_none() || name == TOPICS;
+        let is_known = |name: &str| self.sources.iter().any(|source| source.name() == name);
+        if let Some(name) = manifest.contents.sources.keys().find(|name| is_wanted(name) && !is_known(name)) {
+            return Err(BackupError::Refused(format!(
+                "backup {backup} has data of {name:?}, which this node can't restore; hint: use the release \
+                 that made it"
+            )));
+        }
+        let wanted = self.sources.iter().filter(|source| is_wanted(source.name()));
+        let part = |source: &'a Arc<dyn BackupSource>| {
+            let pieces = manifest.contents.sources.get(source.name())?;
+            Some((&**source, SourceReader { repository, pieces, progress }))
+        };
+        let parts: Vec<_> = wanted.filter_map(part).collect();
+        if parts.is_empty() {
+            return Err(BackupError::Refused(format!("backup {backup} has no such data")));
+        }
+        Ok(parts)
+    }
+
+    /// Finds missing packs while the cluster is still empty.
+    async fn check_packs(&self, contents: &Contents) -> Result<(), BackupError> {
+        let incomplete = self.repository.incomplete_packs(contents).await?;
+        if incomplete.is_empty() {
+            Ok(())
+        } else {
+            Err(damage(self.backup, contents, &incomplete, "use another backup"))
+        }
+    }
+
+    /// Adds this restore. It replaces one that had the same target, which must have been deleted since.
+    fn remember(&self, restores: &mut Vec<UnfinishedRestore>, id: u64) {
+        let target = |topic: &Option<(String, String)>| topic.as_ref().map(|(_, target)| target.clone());
+        restores.retain(|one| target(&one.topic) != target(&self.topic));
+        let (backup, topic) = (self.backup.to_owned(), self.topic.clone());
+        restores.insert(0, UnfinishedRestore { id, backup, topic, restored: Vec::new() });
+        restores.truncate(UNFINISHED_MAX);
+    }
+}
+
+type Part<'a> = (&'a dyn BackupSource, SourceReader<'a>);

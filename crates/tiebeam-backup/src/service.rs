@@ -1,0 +1,186 @@
+//! Starts jobs, on request and on a schedule.
+
+use std::sync::atomic::{AtomicU64, Ordering};
+use std::sync::{Arc, Mutex};
+use std::time::Duration;
+
+use tiebeam_api::{BackupJobKind, BackupJobView};
+use tiebeam_metrics::Scrape;
+use tiebeam_subsystem::backup::BackupError;
+use tiebeam_wire::{ClusterVersion, Role};
+use tiebeam_world::lock;
+use tokio::sync::mpsc;
+
+use crate::job::{Environment, Job, Request};
+use crate::progress::Progress;
+use crate::repository::{self, Repository};
+use crate::state::{Claim, Snapshot};
+use crate::store;
+use crate::writer::Mode;
+
+/// How often a core with a repository reads the state of backups, for its metrics and its schedule.
+const POLL_INTERVAL: Duration = Duration::from_secs(2);
+
+/// The backups of one node. It outlives the node's processes.
+pub(crate) struct Service {
+    environment: Environment,
+    /// Holds the job between its claim and its start. The claim ensures that there is only one.
+    queue: mpsc::Sender<Job>,
+    queued: tokio::sync::Mutex<mpsc::Receiver<Job>>,
+    /// What was read last. Only metrics use it.
+    seen: Mutex<Snapshot>,
+    started_ms: i64,
+    sent_bytes: Arc<AtomicU64>,
+}
+
+impl Service {
+    pub(crate) fn new(environment: Environment) -> Self {
+        let (queue, queued) = mpsc::channel(1);
+        let started_ms = environment.context.cluster.clock().now_ms();
+        Self {
+            environment,
+            queue,
+            queued: queued.into(),
+            seen: Mutex::default(),
+            started_ms,
+            sent_bytes: Arc::default(),
+        }
+    }
+
+    /// Returns whether this node runs jobs.
+    pub(crate) fn runs_jobs(&self) -> bool {
+        !self.environment.section.location.is_empty() && self.environment.context.cluster.role() == Role::Core
+    }
+
+    pub(crate) async fn repository(&self) -> Result<Repository, BackupError> {
+        if self.environment.section.location.is_empty() {
+            return Err(self.no_repository());
+        }
+        Ok(Repository { store: store::open(&self.environment.section).await? })
+    }
+
+    pub(crate) async fn read(&self) -> Result<Snapshot, BackupError> {
+        let snapshot = Snapshot::read(&self.environment.context.kv).await?;
+        if self.runs_jobs() {
+            lock(&self.seen).clone_from(&snapshot);
+        }
+        Ok(snapshot)
+    }
+
+    pub(crate) fn new_backup_id(&self) -> String {
+        repository::new_id(self.now_ms())
+    }
+
+    /// Starts a job for the backup `id` on this node.
+    pub(crate) async fn start(&self, request: Request, id: String) -> Result<BackupJobView, BackupError> {
+        if !self.runs_jobs() {
+            return Err(self.no_repository());
+        }
+        let started = self.try_start(request, id, self.read().await?).await?;
+        started.ok_or_else(|| BackupError::Refused("another job has just begun; hint: tiebeam backup jobs".to_owned()))
+    }
+
+    /// Returns none if another job has begun since `seen` was read.
+    async fn try_start(
+        &self,
+        request: Request,
+        id: String,
+        seen: Snapshot,
+    ) -> Result<Option<BackupJobView>, BackupError> {
+        self.check(&request, &id, &seen).map_err(BackupError::Refused)?;
+        let context = &self.environment.context;
+        let mut view = BackupJobView::default();
+        view.id = seen.state.jobs.first().map_or(1, |newest| newest.id + 1);
+        view.kind = match request {
+            Request::Backup(_) => BackupJobKind::Backup,
+            Request::Verify => BackupJobKind::Verify,
+            Request::Restore(_) => BackupJobKind::Restore,
+        };
+        (view.backup, view.node, view.started_ms) = (id, context.name.to_string(), self.now_ms());
+        let Some(claim) = Claim::take(&context.kv, seen, &view).await? else { return Ok(None) };
+        let progress = Progress::new(view.clone(), Arc::clone(&self.sent_bytes));
+        let is_queued = self.queue.try_send(Job { request, claim, progress }).is_ok();
+        let stopped = || BackupError::Failed(format!("node {} runs no jobs now; hint: ask another core", context.name));
+        is_queued.then_some(Some(view)).ok_or_else(stopped)
+    }
+
+    fn check(&self, request: &Request, id: &str, seen: &Snapshot) -> Result<(), String> {
+        let version = self.environment.context.cluster.version();
+        version.require(ClusterVersion::V3, "a backup or restore").map_err(|error| error.to_string())?;
+        if let Some(BackupJobView { kind, backup, node, .. }) = &seen.running {
+            return Err(format!("a job is running on {node}: {kind} {backup}; hint: see `tiebeam backup jobs`"));
+        }
+        let Some(unfinished) = seen.state.restores.iter().find(|one| one.topic.is_none()) else { return Ok(()) };
+        match (request, &unfinished.backup) {
+            (Request::Verify, _) => Ok(()),
+            (Request::Restore(None), backup) if backup == id => Ok(()),
+            (_, backup) => Err(format!(
+                "restore of backup {backup} hasn't finished; hint: run `tiebeam backup restore {backup}` again, or \
+                 begin with a new cluster"
+            )),
+        }
+    }
+
+    /// Runs the jobs that this node starts.
+    pub(crate) async fn run_jobs(self: Arc<Self>) {
+        let mut queued = self.queued.lock().await;
+        while let Some(job) = queued.recv().await {
+            job.run(&self.environment).await;
+        }
+    }
+
+    /// Starts a backup whenever one is due and no other core is faster.
+    pub(crate) async fn run_schedule(self: Arc<Self>) {
+        let pause = match self.environment.section.interval_ms {
+            0 => POLL_INTERVAL,
+            interval_ms => POLL_INTERVAL.min(Duration::from_millis(interval_ms / 4)),
+        };
+        let mut logged = None;
+        loop {
+            let error = self.start_if_due().await.err();
+            if let Some(error) = error.as_ref().filter(|_| error != logged) {
+                tracing::warn!(%error, "no backup can be started");
+            }
+            logged = error;
+            tiebeam_world::sleep(pause).await;
+        }
+    }
+
+    async fn start_if_due(&self) -> Result<(), BackupError> {
+        let Environment { section, context, .. } = &self.environment;
+        let seen = self.read().await?;
+        let now_ms = context.cluster.clock().verified_now_ms();
+        if section.interval_ms > 0 && now_ms.is_some_and(|now_ms| seen.is_due(now_ms, section.interval_ms)) {
+            self.try_start(Request::Backup(Mode::Incremental), self.new_backup_id(), seen).await?;
+        }
+        Ok(())
+    }
+
+    pub(crate) fn measure(&self, scrape: &mut Scrape) {
+        let seen = lock(&self.seen);
+        let (success_ms, interval_ms) = (seen.state.success_ms, self.environment.section.interval_ms);
+        let help = "When the newest successful backup of the cluster began, in seconds since 1970; 0 if there is none.";
+        scrape.gauge("tiebeam_backup_last_success_timestamp_seconds", help, success_ms.max(0) as u64 / 1_000);
+        let age_ms = self.now_ms().abs_diff(if success_ms == 0 { self.started_ms } else { success_ms });
+        let is_overdue = self.runs_jobs() && interval_ms > 0 && age_ms / 2 > interval_ms;
+        let help = "1 if backups have a schedule, and none has succeeded for two intervals.";
+        scrape.gauge("tiebeam_backup_overdue", help, u32::from(is_overdue));
+        let help = "1 if the newest backup of the cluster has failed or was interrupted.";
+        scrape.gauge("tiebeam_backup_last_failed", help, u32::from(seen.has_failed()));
+        let help = "1 while the cluster runs a backup, a verification or a restore.";
+        scrape.gauge("tiebeam_backup_running", help, u32::from(seen.running.is_some()));
+        let help = "Bytes that this node has sent to the repository of backups.";
+        scrape.counter("tiebeam_backup_sent_bytes_total", help, self.sent_bytes.load(Ordering::Relaxed));
+    }
+
+    fn now_ms(&self) -> i64 {
+        self.environment.context.cluster.clock().now_ms()
+    }
+
+    fn no_repository(&self) -> BackupError {
+        BackupError::Refused(format!(
+            "node {} is not a core with a repository; hint: ask a core whose configuration has backup.location",
+            self.environment.context.name
+        ))
+    }
+}

@@ -1,0 +1,150 @@
+//! Tests `tiebeam backup` against real nodes, with a directory as the repository.
+
+use std::io::Write as _;
+use std::path::{Path, PathBuf};
+use std::process::{Command, Stdio};
+use std::time::Duration;
+
+use tiebeam_api::{BackupJobView, BackupView};
+use tiebeam_node::wire::Role;
+
+use crate::site::{EXE, NodeFile, Process, Site};
+
+const WAITS: &str = "StartAt: A\nStates:\n  A: {Type: Task, Resource: 'signal:go', TimeoutSeconds: 3600, End: true}\n";
+
+/// A cluster of one core.
+struct Cluster {
+    _process: Process,
+    node: NodeFile,
+    site: Site,
+}
+
+impl Cluster {
+    fn start(repository: &Path, more: &str) -> Self {
+        let site = Site::new();
+        let node = site.node(1, Role::Core);
+        let process = site.start(&format!("{}[backup]\nlocation = {repository:?}\n{more}", node.text()));
+        node.run_ok(&["backup", "jobs"]);
+        Self { _process: process, node, site }
+    }
+
+    /// Writes a key, records and a workflow that waits, and returns the id of their backup.
+    fn fill_and_back_up(&self) -> String {
+        let definition = self.site.path("waits.asl.yaml");
+        std::fs::write(&definition, WAITS).unwrap();
+        self.node.run_ok(&["kv", "put", "greeting", "hello"]);
+        self.node.run_ok(&["topic", "create", "orders"]);
+        self.node.run_ok(&["workflow", "deploy", definition.to_str().unwrap()]);
+        self.node.run_ok(&["workflow", "start", "waits", "--id", "w"]);
+        // Random enough for a pack of its own.
+        let number = |_| format!("{:016x}", tiebeam_world::random());
+        let lines: String = (0..100).map(|_| (0..500).map(number).collect::<String>() + "\n").collect();
+        let mut produce = Command::new(EXE);
+        produce.args(["topic", "produce", "orders", "--node", &self.node.http.to_string()]);
+        let mut produce = produce.stdin(Stdio::piped()).spawn().unwrap();
+        produce.stdin.take().unwrap().write_all(lines.as_bytes()).unwrap();
+        assert!(produce.wait().unwrap().success());
+        let job: BackupJobView = serde_json::from_str(&self.run(&["backup", "create", "--output", "json"])).unwrap();
+        job.backup
+    }
+
+    /// Runs a command once.
+    fn run(&self, arguments: &[&str]) -> String {
+        let (code, printed) = self.node.tiebeam(arguments);
+        assert_eq!(code, 0, "{arguments:?}: {printed}");
+        printed
+    }
+
+    fn assert_refused(&self, arguments: &[&str], reason: &str) {
+        let (code, printed) = self.node.tiebeam(arguments);
+        assert!(code == 1 && printed.contains(reason), "{arguments:?}: {printed}");
+    }
+
+    fn records(&self, topic: &str) -> String {
+        self.node.run_ok(&["topic", "consume", topic, "--from", "beginning"])
+    }
+
+    fn backups(&self) -> Vec<BackupView> {
+        let printed = self.node.run_ok(&["backup", "list", "--output", "json"]);
+        printed.lines().map(|line| serde_json::from_str(line).unwrap()).collect()
+    }
+}
+
+#[expect(clippy::disallowed_methods, reason = "the test waits for real processes")]
+fn until(what: &str, holds: impl Fn() -> bool) {
+    let began = std::time::Instant::now();
+    while !holds() {
+        assert!(began.elapsed() < Duration::from_secs(120), "{what}");
+        std::thread::sleep(Duration::from_millis(200));
+    }
+}
+
+/// Flips a bit in the largest pack, or flips it back.
+fn flip_bit(repository: &Path) {
+    let packs = std::fs::read_dir(repository.join("packs")).unwrap().map(|entry| entry.unwrap().path());
+    let largest: PathBuf = packs.max_by_key(|path| path.metadata().unwrap().len()).unwrap();
+    let mut bytes = std::fs::read(&largest).unwrap();
+    bytes[1_000] ^= 1;
+    std::fs::write(largest, bytes).unwrap();
+}
+
+#[test]
+fn restore_that_failed_at_a_flipped_bit_continues_and_its_workflow_finishes() {
+    let repository = tempfile::tempdir().unwrap();
+    let old = Cluster::start(repository.path(), "");
+    let (id, records) = (old.fill_and_back_up(), old.records("orders"));
+    old.run(&["backup", "verify"]);
+    drop(old);
+
+    let new = Cluster::start(repository.path(), "");
+    let [listed] = new.backups().try_into().unwrap();
+    assert_eq!((&listed.id, listed.is_own, listed.counts["records"]), (&id, false, 100));
+    flip_bit(repository.path());
+    new.assert_refused(&["backup", "verify", &id], "is damaged");
+    new.assert_refused(&["backup", "restore", &id], "is damaged");
+    new.assert_refused(&["backup", "create"], "hasn't finished");
+    flip_bit(repository.path());
+    new.run(&["backup", "restore", &id]);
+
+    assert_eq!(new.run(&["kv", "get", "greeting"]), "hello");
+    assert!(new.records("orders") == records && records.lines().count() == 100);
+    new.node.run_ok(&["workflow", "signal", "w", "go"]);
+    until("the workflow finishes", || new.node.run_ok(&["workflow", "show", "w"]).contains("completed"));
+    assert_eq!(std::fs::read_dir(repository.path().join("pins")).unwrap().count(), 0);
+    new.run(&["backup", "create"]);
+}
+
+#[test]
+fn running_cluster_takes_one_topic_under_a_new_name_but_nothing_is_overwritten() {
+    let repository = tempfile::tempdir().unwrap();
+    let cluster = Cluster::start(repository.path(), "");
+    let id = cluster.fill_and_back_up();
+    cluster.run(&["kv", "put", "greeting", "newer"]);
+    cluster.assert_refused(&["backup", "restore", &id], "empty");
+    cluster.assert_refused(&["backup", "restore", &id, "--topic", "orders"], "orders");
+    cluster.assert_refused(&["backup", "restore", &id, "--topic", "unknown"], "unknown");
+    cluster.assert_refused(&["backup", "restore", "20200101-000000-00000000"], "there is no backup");
+    cluster.assert_refused(&["backup", "verify", "../packs/a"], "is not the id of a backup");
+    cluster.run(&["backup", "restore", &id, "--topic", "orders", "--as", "copy"]);
+    assert!(cluster.records("copy") == cluster.records("orders"));
+    assert_eq!(cluster.run(&["kv", "get", "greeting"]), "newer");
+
+    cluster.run(&["topic", "delete", "copy"]);
+    cluster.run(&["backup", "create"]);
+    cluster.run(&["backup", "create", "--full"]);
+    let mut sent: Vec<u64> = cluster.backups().iter().map(|backup| backup.sent_bytes).collect();
+    sent.sort_unstable();
+    assert!(sent[0] < 10_000 && sent[1] > 400_000, "{sent:?}");
+}
+
+#[test]
+fn schedule_makes_backups_and_keeps_the_newest() {
+    let repository = tempfile::tempdir().unwrap();
+    let cluster = Cluster::start(repository.path(), "interval_ms = 1000\nkeep = 2\n");
+    until("two of at least four backups are left", || {
+        cluster.node.run_ok(&["backup", "jobs"]).matches("succeeded").count() >= 4 && cluster.backups().len() == 2
+    });
+    let metrics =
+        ureq::get(format!("http://{}/metrics", cluster.node.http)).call().unwrap().body_mut().read_to_string();
+    assert!(!metrics.unwrap().contains("tiebeam_backup_last_success_timestamp_seconds 0"));
+}
