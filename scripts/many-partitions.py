@@ -21,6 +21,7 @@ import time
 from collections.abc import Callable
 
 from local_cluster import Cluster
+from report import Report
 
 TOPIC_PARTITIONS_MAX = 1_000
 TARGET_PARTITIONS = 4_000
@@ -66,19 +67,6 @@ class Node:
     def cpu_seconds(self) -> float:
         fields = pathlib.Path(f"/proc/{self.pid}/stat").read_text().rsplit(")", 1)[1].split()
         return (int(fields[11]) + int(fields[12])) / os.sysconf("SC_CLK_TCK")
-
-
-@dataclasses.dataclass
-class Report:
-    scale: float
-    missed: bool = False
-
-    def add(self, what: str, value: float, unit: str, target: float | None = None) -> None:
-        verdict = ""
-        if target is not None:
-            self.missed |= value > target * self.scale
-            verdict = f"target {target * self.scale:g}" + (": MISSED" if value > target * self.scale else "")
-        print(f"{what:<48}{value:>9.2f} {unit:<11}{verdict}", flush=True)
 
 
 def running(cluster: Cluster) -> dict[str, Node]:
