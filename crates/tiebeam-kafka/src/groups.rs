@@ -4,7 +4,7 @@
 //! partitions store them.
 
 mod members;
-mod offset_metadata;
+pub(crate) mod offset_metadata;
 mod offsets;
 
 use std::time::Duration;

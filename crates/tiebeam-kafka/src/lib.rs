@@ -50,7 +50,9 @@ mod transactions;
 pub use self::brokers::{Advertised, InvalidAdvertised};
 pub use self::config::KafkaConfig;
 pub use self::connection::REQUEST_BYTES_MAX;
+#[doc(hidden)]
+pub use self::groups::offset_metadata::{PREFIX as OFFSET_METADATA_PREFIX, rename_topic as rename_in_offset_metadata};
 pub use self::server::{Bound, CONNECTIONS_MAX, ListenError, Part, Server};
 pub use self::tls::{Tls, TlsError};
-pub use self::transactions::deletable_before;
 pub use self::transactions::staged::TOPIC as TRANSACTIONS_TOPIC;
+pub use self::transactions::{deletable_before, wait_for_commits};

@@ -16,6 +16,7 @@
 //! - The coordinator of an id finishes decided transactions, and aborts those that take too long.
 //! - A producer that restarts with its transactional id fences its predecessor.
 
+mod commits;
 mod entry;
 mod finish;
 mod locks;
@@ -43,6 +44,7 @@ use tiebeam_topics::catalog::PartitionMeta;
 use tiebeam_topics::partition::NAME_BYTES_MAX;
 use tiebeam_world::now;
 
+pub use self::commits::wait_for_commits;
 use self::entry::{Entry, State};
 pub(crate) use self::finish::end_abandoned;
 pub(crate) use self::locks::TransactionLocks;

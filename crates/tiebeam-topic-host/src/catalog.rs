@@ -1,9 +1,10 @@
 //! The catalog of topics in the key store.
 //!
 //! ```text
-//! topics/NAME               a topic's settings, the Raft group of each partition, and the nodes that hold replicas
+//! topics/NAME               a topic's settings, the Raft group of each partition, and the nodes that founded it
 //! groups/next               the id of the next group
 //! groups/deleted            the groups of deleted topics
+//! groups/replicas/NAME      the number of replicas that a topic is to have
 //! groups/directories/NODE   the names of a core's directories for segments, one a line
 //! ```
 
@@ -13,6 +14,8 @@ mod changes;
 mod deleted_groups;
 mod error;
 mod removal;
+mod restore;
+mod replication;
 
 use std::fmt;
 use std::sync::Arc;
@@ -22,7 +25,7 @@ use futures::FutureExt;
 use futures::future::{BoxFuture, join};
 use tiebeam_kafka::TRANSACTIONS_TOPIC;
 use tiebeam_kv::{Compare, Keys, Kv, KvState, Op, Revision, Txn, TxnReply};
-use tiebeam_layout::{Layout, LayoutManager};
+use tiebeam_layout::{ChangeError, Layout, LayoutManager};
 use tiebeam_log::Client;
 use tiebeam_topics::catalog::{TopicEntry, TopicMeta};
 use tiebeam_topics::fetch::FetchTransport;
@@ -32,6 +35,7 @@ use tiebeam_wire::codec;
 use self::cache::{Cache, Cached, DELETION_DELAY};
 pub(crate) use self::deleted_groups::DeletedGroups;
 pub use self::error::CreateTopicError;
+pub(crate) use self::replication::group_specs;
 
 /// The format version of the values under `groups/`.
 const VERSION: u8 = 1;
@@ -40,8 +44,6 @@ const PREFIX: &str = "topics/";
 const DELETED_GROUPS: &str = "groups/deleted";
 /// With a node's id after it, the key of the names of that core's directories.
 pub(crate) const DIRECTORIES: &str = "groups/directories/";
-/// The key of the cluster's [`Layout`], in JSON.
-const LAYOUT: &str = "layout";
 /// How often, and with which pause, a client looks for the layout of a cluster that is still being founded.
 const LAYOUT_ATTEMPTS: u32 = 20;
 const LAYOUT_PAUSE: Duration = Duration::from_millis(500);
@@ -90,11 +92,19 @@ impl Catalog {
         })
     }
 
+    /// Returns a layout that reflects every change that was stored before.
+    async fn latest_layout(&self) -> Result<Arc<Layout>, CreateTopicError> {
+        match &self.layout {
+            Some(layout) => layout.latest().await.map_err(unreadable_layout),
+            None => self.layout().await,
+        }
+    }
+
     /// Reads the layout from the key store. A new cluster writes it soon after its start.
     async fn read_layout(&self) -> Result<Layout, CreateTopicError> {
         for _ in 0..LAYOUT_ATTEMPTS {
-            if let Some(pair) = self.kv.get(LAYOUT).await? {
-                return serde_json::from_slice(&pair.value).map_err(CreateTopicError::Layout);
+            if let Some(layout) = tiebeam_layout::read_layout(&self.kv).await.map_err(unreadable_layout)? {
+                return Ok(layout);
             }
             tiebeam_world::sleep(LAYOUT_PAUSE).await;
         }
@@ -125,6 +135,7 @@ impl Catalog {
                 compare: vec![Compare::changed(key(topic), revision), Compare::changed(DELETED_GROUPS, deleted_at)],
                 ..Txn::of(vec![
                     Op::Delete(Keys::One(key(topic))),
+                    Op::Delete(Keys::One(replication::replicas_key(topic))),
                     Op::put(DELETED_GROUPS, codec::encode(VERSION, &deleted)),
                 ])
             };
@@ -165,7 +176,7 @@ impl Catalog {
             after.clone_from(&last.key);
             for pair in page.pairs {
                 let entry = entry(&pair.key[PREFIX.len()..], &pair.value)?;
-                topics.push((entry.meta, Arc::unwrap_or_clone(entry.settings)));
+                topics.push((self.located(entry.meta), Arc::unwrap_or_clone(entry.settings)));
             }
         }
     }
@@ -192,7 +203,7 @@ impl Catalog {
                 tracing::debug!(topic, %error, "topic can't be looked up, its cached entry is used");
                 Ok(Some(cached.entry))
             }
-            (found, _) => Ok(found?.map(|found| found.entry)),
+            (found, _) => found?.map(|found| restore::check_restored(found.entry)).transpose(),
         }
     }
 
@@ -221,6 +232,14 @@ impl Catalog {
     pub(crate) fn evict_changed(&self, state: &KvState) {
         let latest = |cached: &Cached| state.get(&key(&cached.entry.meta.name));
         self.cache.retain(|cached| latest(cached).is_none_or(|pair| pair.revision <= cached.revision));
+    }
+}
+
+fn unreadable_layout(error: ChangeError) -> CreateTopicError {
+    match error {
+        ChangeError::Kv(error) => CreateTopicError::Kv(error),
+        ChangeError::Layout(error) => CreateTopicError::Layout(error),
+        _ => CreateTopicError::Young,
     }
 }
 

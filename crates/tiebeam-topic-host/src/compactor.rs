@@ -44,7 +44,7 @@ pub(crate) async fn compact(catalog: Catalog, replicas: FetchServer, groups: Gro
         }
         // The key store may be unavailable for a moment, so try again later.
         let Ok(mut settings) = read_settings(&catalog).await else { continue };
-        settings.retain(|_, settings| settings.retention.compact);
+        settings.retain(|_, settings| settings.retention.compact && settings.restore.is_none());
         all.retain(|group, _| settings.contains_key(group));
         let nodes = replica_nodes(&groups);
         for (end, group) in held {

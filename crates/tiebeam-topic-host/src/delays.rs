@@ -22,6 +22,9 @@ pub(crate) async fn release(node: NodeTopics) {
         let mut before = std::mem::take(&mut running);
         for HostedPartition { name, group } in node.consumers.partitions_where(|topic| target_of(topic).is_some()) {
             let Some(target) = target_of(&name.topic) else { continue };
+            if group.read(|queue| queue.settings().get().restore.is_some()) {
+                continue;
+            }
             let id = group.id();
             let start = || node.topics().release_delayed(target, name.partition, move || group.leader() == Some(me));
             running.insert(id, before.remove(&id).unwrap_or_else(start));

@@ -6,15 +6,18 @@
 //! - The [`Catalog`] keeps the topics in the key store, and the coordinator keeps the members of consumer groups there.
 //! - The [`TopicHost`] is the node's subsystem. On a core it opens and removes partitions as the catalog changes, runs
 //!   consumers beside them, looks after their segments, and enforces retention and compaction.
+//! - [`TopicBackup`] exports topics to backups, and restores them.
 //! - [`pipelines`] has topics as sources and destinations of pipelines, and flows from topic to topic.
 
 mod announced;
+mod backup;
 mod catalog;
 mod compactor;
 mod consumers;
 mod coordinator;
 mod delays;
 mod directories;
+mod expected;
 mod fetch_service;
 mod flow_metrics;
 mod hosted_partition;
@@ -28,9 +31,11 @@ mod retention;
 mod rooms;
 mod segments;
 mod staged;
+mod topic_groups;
 mod topic_host;
 mod volume;
 
+pub use backup::TopicBackup;
 pub use catalog::{Catalog, CreateTopicError, PARTITIONS_MAX};
 pub use directories::{Directories, DirectoryError, DirectoryGuard, TopicsSection};
 pub use node_topics::{NodeTopics, TopicAccess, topics_of_client};

@@ -73,7 +73,7 @@ async fn remove_expired(led: &[Group<Partition>], catalog: &Catalog) -> Result<(
         return Ok(());
     }
     let current = read_settings(catalog).await?;
-    candidates.retain(|(group, settings, _)| current.get(&group.id()) == Some(settings));
+    candidates.retain(|(group, settings, _)| current.get(&group.id()) == Some(settings) && settings.restore.is_none());
     let removals: Vec<_> = candidates.into_iter().map(|(group, _, cut)| remove(group, cut, catalog)).collect();
     stream::iter(removals).buffer_unordered(PROPOSALS_MAX).count().await;
     Ok(())

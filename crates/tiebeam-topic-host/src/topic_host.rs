@@ -1,14 +1,19 @@
+use std::sync::Arc;
+
+use futures::future::BoxFuture;
 use tiebeam_actor::Strategy;
 use tiebeam_admin::{Operations, operations};
-use tiebeam_api::{ConsumerStatus, NodeStatus, PartitionStatus};
+use tiebeam_api::{ConsumerStatus, ExpectedGroup, NodeStatus, PartitionStatus};
 use tiebeam_dashboard::Pages;
-use tiebeam_layout::LayoutManager;
+use tiebeam_layout::{GroupSource, LayoutManager};
 use tiebeam_metrics::Scrape;
+use tiebeam_subsystem::backup::BackupSource;
 use tiebeam_subsystem::{Branch, Context, Replicas, Subsystem, Subtree, Tree, task, try_task};
 use tiebeam_topics::fetch::FetchServer;
 use tiebeam_topics::partition::Partition;
-use tiebeam_wire::{ClusterVersion, NodeId};
+use tiebeam_wire::{ClusterVersion, GroupId, NodeId};
 
+use crate::backup::TopicBackup;
 use crate::directories::Directories;
 use crate::hosted_partition::HostedPartition;
 use crate::local_settings::LocalSettings;
@@ -16,7 +21,8 @@ use crate::memory::MemoryReplicas;
 use crate::node_topics::NodeTopics;
 use crate::partitions::Partitions;
 use crate::rooms::{CoreStorage, Rooms};
-use crate::{compactor, delays, fetch_service, retention, segments};
+use crate::topic_groups::TopicGroups;
+use crate::{compactor, delays, expected, fetch_service, retention, segments};
 
 /// The subsystem of topics. Every node serves their operations and pages; a core also holds partitions.
 #[derive(Debug)]
@@ -27,6 +33,8 @@ pub struct TopicHost {
     storage: Option<(Replicas, Directories)>,
     fetch: FetchServer,
     rooms: Rooms,
+    /// The controller knows the partitions for as long as this lives.
+    _groups: Arc<TopicGroups>,
 }
 
 impl TopicHost {
@@ -35,8 +43,11 @@ impl TopicHost {
     pub fn new(context: &Context, storage: Option<(Replicas, Directories)>, node: NodeTopics) -> Self {
         let fetch = FetchServer::default();
         let rooms = Rooms::default();
-        fetch_service::serve(&context.cluster, fetch.clone(), rooms.clone());
-        Self { node, layout: context.layout.clone(), storage, fetch, rooms }
+        fetch_service::serve(&context.cluster, fetch.clone(), rooms.clone(), context.layout.clone());
+        let (me, layout) = (context.cluster.node(), context.layout.clone());
+        let groups = Arc::new(TopicGroups { node: me, layout, partitions: fetch.clone(), rooms: rooms.clone() });
+        context.layout.add_source(&(Arc::clone(&groups) as Arc<dyn GroupSource>));
+        Self { node, layout: context.layout.clone(), storage, fetch, rooms, _groups: groups }
     }
 
     /// Returns the partitions that this node leads. Followers are left out, so that each partition is counted once.
@@ -53,6 +64,7 @@ impl Subsystem for TopicHost {
         let (layout, fetch) = (self.layout.clone(), self.fetch.clone());
         let (settings, rooms, directories) = (LocalSettings::default(), self.rooms.clone(), directories.clone());
         let partitions = Partitions {
+            node: self.node.cluster.node(),
             layout,
             replicas: replicas.clone(),
             catalog,
@@ -120,7 +132,7 @@ impl Subsystem for TopicHost {
 
     fn describe(&self, status: &mut NodeStatus) {
         let describe = |partition: HostedPartition| {
-            let status = partition.group.read(Partition::status);
+            let (status, extent) = partition.group.read(|state| (state.status(), state.extent()));
             let consumers = status.consumers.into_iter();
             PartitionStatus {
                 topic: partition.name.topic.to_string(),
@@ -128,6 +140,8 @@ impl Subsystem for TopicHost {
                 end_offset: status.end.get(),
                 duplicates: status.counters.duplicates,
                 consumers: consumers.map(|(name, offset)| ConsumerStatus { name, offset: offset.get() }).collect(),
+                start_offset: extent.start.get(),
+                bytes: extent.bytes,
             }
         };
         status.partitions = self.led().map(describe).collect();
@@ -142,8 +156,17 @@ impl Subsystem for TopicHost {
         }
     }
 
+    fn expected_groups(&self) -> BoxFuture<'_, Vec<ExpectedGroup>> {
+        let meta = self.storage.as_ref().and_then(|(replicas, _)| replicas.get(GroupId::META));
+        Box::pin(expected::partitions(self.node.topics(), meta))
+    }
+
     fn operations(&self) -> Operations {
         operations::topics()
+    }
+
+    fn backup(&self) -> Option<Arc<dyn BackupSource>> {
+        Some(Arc::new(TopicBackup::new(self.node.clone())))
     }
 
     fn pages(&self) -> Pages {

@@ -2,13 +2,16 @@
 
 mod cursor;
 mod groups;
+mod members;
 mod metrics;
+mod offline;
 mod offset_check;
 mod partition;
 mod publish;
 mod read;
 mod settings;
 mod status;
+mod transfer;
 
 use std::collections::HashMap;
 use std::fmt;
@@ -21,11 +24,14 @@ use tiebeam_resilience::BreakerConfig;
 pub use self::cursor::{Cursor, InvalidStart, Start};
 pub use self::groups::{GroupError, GroupOffset, GroupStatus};
 pub(crate) use self::metrics::{Counters, GroupCounters};
+use self::offline::Availability;
+pub use self::offline::{HealthSource, ReplicaSet, ReplicaSets};
 pub use self::partition::CommitError;
 pub use self::publish::PublishError;
 pub(crate) use self::publish::check_publishable;
 pub use self::read::{Page, ReadError, ReadOptions};
 pub use self::status::{PartitionStatus, TopicStatus};
+pub use self::transfer::PartitionRestore;
 use crate::catalog::{NewTopic, Retention, TOPIC_NAME_BYTES_MAX, TopicAdmin, TopicError, TopicMeta};
 use crate::fetch::FetchTransport;
 use crate::group::Coordinator;
@@ -50,6 +56,7 @@ pub(crate) struct Inner {
     /// One producer for each topic that was published to.
     producers: Mutex<HashMap<String, Producer>>,
     pub(crate) counters: Counters,
+    availability: Arc<Availability>,
 }
 
 impl fmt::Debug for Topics {
@@ -72,9 +79,17 @@ impl Topics {
         coordinator: Arc<dyn Coordinator>,
         producer_name: String,
     ) -> Self {
-        let (producers, counters) = (Mutex::default(), Counters::default());
-        let inner =
-            Inner { client, transport, admin, coordinator, producer_name, is_patient: false, producers, counters };
+        let inner = Inner {
+            client,
+            transport,
+            admin,
+            coordinator,
+            producer_name,
+            is_patient: false,
+            producers: Mutex::default(),
+            counters: Counters::default(),
+            availability: Arc::default(),
+        };
         Self { inner: Arc::new(inner), breaker: None }
     }
 
@@ -91,6 +106,7 @@ impl Topics {
             is_patient: true,
             producers: Mutex::default(),
             counters: Counters::default(),
+            availability: Arc::clone(&self.inner.availability),
         };
         Self { inner: Arc::new(inner), breaker: None }
     }

@@ -49,10 +49,14 @@ pub mod settings;
 mod timestamps;
 mod typed;
 
+#[doc(hidden)]
+pub use client::PartitionRestore;
 pub use client::{
     CommitError, Cursor, GroupError, GroupOffset, GroupStatus, InvalidStart, Page, PartitionStatus, PublishError,
     ReadError, ReadOptions, Start, TopicStatus, Topics,
 };
+#[doc(hidden)]
+pub use client::{HealthSource, ReplicaSet, ReplicaSets};
 pub use offset::{Offset, Position};
 pub use partitioner::partition_of;
 #[doc(hidden)]

@@ -21,6 +21,8 @@
 //! | arrival | records before an offset age from the given time at the latest |
 //! | use segments | from now on a snapshot covers the records, and each replica has them in its segments |
 //! | delete records | no record before an offset is served any longer |
+//! | restore batches | they are kept at the offsets in their headers, if those follow the end |
+//! | restore progress | consumers and producers are added, unless they are known |
 //!
 //! Every command may come twice; the second time changes nothing.
 //!
@@ -32,6 +34,7 @@
 #![doc = include_str!("partition.md")]
 
 mod admission;
+mod backup;
 mod command;
 mod consumers;
 mod full;
@@ -41,6 +44,7 @@ mod name;
 mod producers;
 mod snapshot;
 mod tail;
+mod transfer;
 
 use std::sync::Arc;
 
@@ -57,7 +61,8 @@ pub use self::command::{
     QueryReply, Status, TrimReply, USE_SEGMENTS, append,
 };
 pub(crate) use self::command::{
-    IdleCommit, append_all, append_checked, append_committed, appended_batch, count_appendable, decode_reply, is_append,
+    IdleCommit, RESTORE_BATCHES, append_all, append_checked, append_committed, appended_batch, count_appendable,
+    decode_reply, is_append,
 };
 use self::consumers::Consumers;
 pub use self::consumers::{CONSUMERS_MAX, ConsumerState, STATE_BYTES_MAX, STATEFUL_CONSUMERS_MAX};
@@ -70,6 +75,9 @@ use self::producers::Producers;
 pub use self::producers::{PRODUCERS_MAX, RECENT_BATCHES, TEMPORARY_PREFIX};
 pub(crate) use self::tail::Tail;
 pub use self::tail::Unmoved;
+#[doc(hidden)]
+pub use self::transfer::Contents;
+pub(crate) use self::transfer::{ExportQuery, RestoreProgress};
 use crate::Offset;
 use crate::batch::EncodedBatch;
 
@@ -221,6 +229,12 @@ impl Partition {
         {
             return refused;
         }
+        self.keep(index, batches, offsets)
+    }
+
+    /// Gives the batches of one entry the next `offsets` offsets.
+    fn keep(&mut self, index: u64, batches: &[EncodedBatch], offsets: u32) -> AppendReply {
+        let base_offset = self.end();
         let bytes = batches.iter().map(|batch| batch.bytes().len() as u64).sum();
         let max_timestamp_ms = batches.iter().map(EncodedBatch::max_timestamp_ms).fold(i64::MIN, i64::max);
         self.index.push(index, offsets, bytes, max_timestamp_ms);
@@ -315,6 +329,9 @@ impl StateMachine for Partition {
             let kept = self.start()..self.end();
             return Ok(command::encode(&self.consumers.commit_idle(commit, kept)));
         }
+        if let Some(reply) = self.apply_restore(index, command) {
+            return Ok(reply);
+        }
         Ok(self.command(command::decode(command)?))
     }
 
@@ -337,7 +354,7 @@ impl StateMachine for Partition {
             Ok(Query::Consumer { consumer }) => {
                 command::encode(&QueryReply::Consumer(self.consumer(&consumer).cloned()))
             }
-            Err(_) => Bytes::new(),
+            Err(_) => self.answer_export(request).unwrap_or_default(),
         }
     }
 

@@ -7,6 +7,7 @@ mod fork;
 mod inspect;
 mod operate;
 mod tasks;
+mod transfer;
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -25,6 +26,7 @@ pub use self::deploy::{DeployError, Deployed, StartDeployedError};
 pub use self::fork::ForkError;
 pub use self::operate::OperateError;
 pub use self::tasks::TakenTask;
+pub use self::transfer::{PartitionExport, PartitionRestore, TransferError};
 use crate::command::{Command, Refusal, Reply, StartInstance};
 use crate::event::Event;
 use crate::limits::{BATCH_BYTES_MAX, BATCH_COMMANDS_MAX, PARTITIONS};

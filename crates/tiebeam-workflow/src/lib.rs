@@ -46,6 +46,7 @@ pub use client::{
     BulkAction, BulkOutcome, DeployError, Deployed, ForkError, NewInstance, OperateError, StartDeployedError,
     StartError, Started, TakenTask, Workflows, WorkflowsError, partition_of,
 };
+pub use client::{PartitionExport, PartitionRestore, TransferError};
 pub use command::{Append, Command, Definition, Fork, Message, Refusal, Reply, Sleep, StartInstance, TaskReport};
 pub use definition::{DefinitionProblem, parse_definition};
 pub use dry_run::{DryRun, DryRunError, TaskOutcome};
@@ -53,7 +54,7 @@ pub use engine::{Config, Engine, EngineArgs};
 pub use event::{Event, RecordedEvent, StepId};
 pub use failure::Failure;
 pub use history::{HistoryEntry, HistoryError};
-pub use partition::Partition;
+pub use partition::{Contents, Partition};
 pub use query::{
     Answer, Counts, DefinitionSummary, InstanceDetails, InstanceFilter, InstanceView, OpenTask, Query, Status,
 };

@@ -97,6 +97,9 @@ pub const PAGE_MAX: u32 = 1_000;
 /// Bytes of events after which a page of a journal is closed.
 pub const PAGE_BYTES_MAX: usize = 1024 * 1024;
 
+/// Largest state of a partition in a backup, in bytes. If exceeded: the backup fails.
+pub const SNAPSHOT_BYTES_MAX: u64 = 3 * 1024 * 1024 * 1024;
+
 /// Truncates `text` to [`ERROR_BYTES_MAX`].
 pub(crate) fn truncate_error(text: String) -> String {
     truncate_to(text, ERROR_BYTES_MAX)

@@ -10,12 +10,14 @@ mod archive;
 mod awaited;
 mod checks;
 mod definitions;
+mod export;
 mod fork;
 mod inbox;
 mod instance;
 mod instances;
 mod open_tasks;
 mod operations;
+mod restoration;
 mod retention;
 mod snapshot;
 
@@ -30,11 +32,17 @@ use self::archive::Archive;
 pub(crate) use self::awaited::AwaitedTasks;
 use self::checks::{check_definition, check_events, check_size, size_refusal};
 use self::definitions::Definitions;
+pub use self::export::Contents;
+use self::export::ExportSlot;
+pub(crate) use self::export::{ExportAnswer, ExportQuery};
 pub(crate) use self::inbox::{Inbox, Received};
 use self::instance::Instance;
 pub(crate) use self::instance::{LoadedInstance, Start};
 use self::instances::Instances;
 use self::open_tasks::OpenTasks;
+use self::restoration::Restoration;
+pub(crate) use self::restoration::{RestoreCommand, RestoreReply, RestoreStep};
+pub(crate) use self::snapshot::first_value_bytes;
 use crate::command::{Append, Command, Definition, LONG_REASON_VERSION, Refusal, Reply, Sleep, StartInstance};
 use crate::event::Event;
 use crate::limits::{
@@ -65,6 +73,8 @@ pub struct Partition {
     counts: Counts,
     /// Instances that have ended or become stuck.
     ended: ChangeCounter,
+    restoration: Restoration,
+    export: ExportSlot,
 }
 
 /// Counts changes that queries may wait for. It isn't replicated, so it is ignored when states are compared.
@@ -92,12 +102,19 @@ impl StateMachine for Partition {
     }
 
     fn try_apply(&mut self, _index: u64, command: &Bytes) -> Result<Bytes, UnknownCommand> {
+        self.export.expire();
+        if let Some(command) = RestoreCommand::decode(command) {
+            return Ok(self.apply_restore(command).encode());
+        }
         let reason_bytes_max =
             if command.first() == Some(&LONG_REASON_VERSION) { REASON_BYTES_MAX } else { ERROR_BYTES_MAX };
         Ok(self.execute_within(Command::decode(command)?, reason_bytes_max).encode())
     }
 
     fn admit(&self, command: &Bytes, version: ClusterVersion) -> Result<(), Bytes> {
+        if version >= ClusterVersion::V3 && RestoreCommand::decode(command).is_some() {
+            return Ok(());
+        }
         let refuse = |error: DecodeError| Reply::Refused(Refusal::Undecodable(error.to_string())).encode();
         let decoded = Command::decode(command).map_err(refuse)?;
         // The leader encodes commands again when it batches them, so their content counts as well as their version.
@@ -110,6 +127,9 @@ impl StateMachine for Partition {
     }
 
     fn query(&self, request: &[u8]) -> Bytes {
+        if let Some(answer) = self.answer_export(request) {
+            return answer;
+        }
         let answer = match Query::decode(request) {
             Ok(query) => self.answer(query),
             Err(error) => Answer::Refused(error.to_string()),
@@ -350,6 +370,7 @@ impl Partition {
 
     /// Returns at most `limit` instances of the run queue, from the queue number `from` on.
     pub(crate) fn queued(&self, from: u64, limit: usize) -> Vec<(u64, String)> {
+        let limit = if self.is_paused() { 0 } else { limit };
         self.run_queue.range(from..).take(limit).map(|(queue_number, id)| (*queue_number, id.clone())).collect()
     }
 
@@ -360,7 +381,7 @@ impl Partition {
 
     /// Returns when the next sleeping instance wakes, in milliseconds since 1970.
     pub(crate) fn next_wake_ms(&self) -> Option<i64> {
-        self.sleeping.first().map(|(due_ms, _)| *due_ms)
+        self.sleeping.first().map(|(due_ms, _)| *due_ms).filter(|_| !self.is_paused())
     }
 
     /// Returns the number of messages received for all instances. The engine compares it with an earlier value to
@@ -384,7 +405,7 @@ impl Partition {
     pub(crate) fn stuck(&self) -> Vec<(String, u32)> {
         let stuck = self.unfinished.iter().filter(|(_, entry)| entry.status() == Status::Stuck);
         // With the count, a partition without such instances isn't searched.
-        let stuck = stuck.take(usize::try_from(self.counts.stuck).unwrap_or(usize::MAX));
+        let stuck = stuck.take(if self.is_paused() { 0 } else { self.counts.stuck.try_into().unwrap_or(usize::MAX) });
         stuck.map(|(id, entry)| (id.clone(), entry.instance().position())).collect()
     }
 

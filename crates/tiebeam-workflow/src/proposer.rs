@@ -12,6 +12,7 @@ use tokio::sync::{mpsc, oneshot};
 
 use crate::command::{Command, Reply};
 use crate::limits::{BATCH_BYTES_MAX, BATCH_COMMANDS_MAX};
+use crate::partition::Partition;
 use crate::replica::Replica;
 
 /// The maximum number of waiting commands. [`Proposer::propose`] waits until there is room.
@@ -19,6 +20,9 @@ const QUEUE_MAX: usize = 4_096;
 
 /// Pauses before a command is proposed again.
 const RETRY: Backoff = Backoff { first: Duration::from_millis(20), max: Duration::from_secs(1) };
+
+/// How often the proposer looks whether a backup still holds the partition.
+const HOLD_PAUSE: Duration = Duration::from_millis(2);
 
 /// A command whose outcome is unknown: it may have been committed or not.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
@@ -82,6 +86,10 @@ async fn run_proposer<R: Replica>(replica: R, term: u64, mut queued: mpsc::Recei
             pending.push_back(next);
         }
         let (commands, waiting) = batch(&mut pending);
+        // This comes after the batch is complete, so that a backup has nothing that was decided during its hold.
+        while replica.read(Partition::is_held) {
+            tiebeam_world::sleep(HOLD_PAUSE).await;
+        }
         match commit(&replica, term, commands).await {
             Ok(replies) => waiting.into_iter().zip(replies).for_each(|(to, reply)| drop(to.send(Ok(reply)))),
             Err(error) => waiting.into_iter().for_each(|to| drop(to.send(Err(error.clone())))),

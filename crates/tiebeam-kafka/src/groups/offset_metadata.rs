@@ -14,7 +14,8 @@ use tiebeam_topics::Offset;
 /// The largest metadata in bytes; Kafka's default of `offset.metadata.max.bytes`.
 pub(super) const METADATA_BYTES_MAX: usize = 4_096;
 
-const PREFIX: &str = "kafka/offsets/";
+/// The prefix of all keys.
+pub const PREFIX: &str = "kafka/offsets/";
 
 /// The committed offsets of a group with their metadata, by topic and partition.
 pub(super) type OffsetMetadata = BTreeMap<(String, i32), (Offset, String)>;
@@ -37,6 +38,13 @@ pub(super) async fn read(kv: &Kv, group: &str) -> Result<OffsetMetadata, KvError
 
 pub(crate) async fn delete(kv: &Kv, group: &str) -> Result<(), KvError> {
     kv.delete(Keys::Prefix(format!("{PREFIX}{group}/"))).await.map(drop)
+}
+
+/// Returns `key` with the name that `rename` gives to its topic; `None` if that gives it none.
+pub fn rename_topic(key: &str, rename: impl FnOnce(&str) -> Option<String>) -> Option<String> {
+    let (rest, partition) = key.rsplit_once('/')?;
+    let (prefix_and_group, topic) = rest.rsplit_once('/')?;
+    Some(format!("{prefix_and_group}/{}/{partition}", rename(topic)?))
 }
 
 fn value(offset: Offset, text: &str) -> String {

@@ -3,6 +3,7 @@ use std::collections::BTreeMap;
 use futures::future::BoxFuture;
 
 use super::{Kv, KvError, LIST_PAGE_PAIRS, Page, TIMEOUT};
+use crate::change::Changes;
 use crate::message::{Query, QueryReply};
 use crate::txn::{Keys, Pair, Revision};
 
@@ -38,6 +39,20 @@ impl Kv {
         })
     }
 
+    /// Returns about a megabyte of the changes of `keys` after a revision, and the revision up to which they are
+    /// complete. The read is linearizable.
+    ///
+    /// # Errors
+    /// Returns [`KvError::Compacted`] if the store has dropped the next one, or another [`KvError`].
+    #[doc(hidden)]
+    pub async fn changes_after(&self, keys: &Keys, after: Revision) -> Result<(Revision, Vec<Changes>), KvError> {
+        match self.query(&Query::Changes { keys: Some(keys.clone()), after, waits: false }, TIMEOUT).await? {
+            QueryReply::Changes { upto, changes } => Ok((upto, changes)),
+            QueryReply::Compacted { first } => Err(KvError::Compacted { first }),
+            other => Err(KvError::Refused(format!("unexpected answer: {other:?}"))),
+        }
+    }
+
     /// Applies the store's changes after a revision to `pairs_by_key`, and returns the revision reached.
     async fn apply_changes(
         &self,
@@ -45,12 +60,7 @@ impl Kv {
         keys: &Keys,
         after: Revision,
     ) -> Result<Revision, KvError> {
-        let query = Query::Changes { keys: Some(keys.clone()), after, waits: false };
-        let (upto, changes) = match self.query(&query, TIMEOUT).await? {
-            QueryReply::Changes { upto, changes } => (upto, changes),
-            QueryReply::Compacted { first } => return Err(KvError::Compacted { first }),
-            other => return Err(KvError::Refused(format!("unexpected answer: {other:?}"))),
-        };
+        let (upto, changes) = self.changes_after(keys, after).await?;
         for batch in changes {
             let revision = batch.revision;
             for change in batch.changes {

@@ -1,17 +1,25 @@
 //! Runs the key store.
 
+mod backup;
+
+use std::sync::Arc;
+
 use futures::FutureExt;
 use futures::future::BoxFuture;
 use tiebeam_actor::Strategy;
 use tiebeam_admin::{Operations, operations};
+use tiebeam_api::ExpectedGroup;
 use tiebeam_dashboard::Pages;
 use tiebeam_kv::KvState;
 use tiebeam_log::{Founding, Group, GroupConfig};
 use tiebeam_metrics::Scrape;
+use tiebeam_subsystem::backup::BackupSource;
 use tiebeam_subsystem::{Branch, Context, ReplicaError, Replicas, Subsystem, Subtree, Tree, task, try_task};
 use tiebeam_wire::{GroupId, NodeId};
 
-/// The subsystem of keys and settings. Every node serves their operations and pages; a voter also has a replica.
+pub(super) use self::backup::KeyBackup;
+
+/// The subsystem of keys and settings. Every node serves their operations and pages; a core also has a replica.
 pub(crate) struct KeyStore {
     context: Context,
     /// `None` on an edge.
@@ -45,13 +53,13 @@ impl Subsystem for KeyStore {
     fn supervise(&mut self, tree: &Tree) {
         let Some(replicas) = self.replicas.clone() else { return };
         let keys = Subtree::new("keys", Strategy::OneForOne);
-        // A spare core gets its replica when it becomes a voter.
+        // A spare core gets its replica when it is added.
         if self.meta().is_none() {
             let (layout, replicas) = (self.context.layout.clone(), replicas.clone());
             keys.child(try_task("join", move || {
                 let (layout, replicas) = (layout.clone(), replicas.clone());
                 async move {
-                    let voters = layout.wait_until_voter().await.into_iter().collect();
+                    let voters = layout.wait_until_member().await.into_iter().collect();
                     open_meta(&replicas, voters, Founding::Never).await
                 }
             }));
@@ -70,8 +78,18 @@ impl Subsystem for KeyStore {
         }
     }
 
+    fn expected_groups(&self) -> BoxFuture<'_, Vec<ExpectedGroup>> {
+        let layout = self.context.layout.layout();
+        let meta = ExpectedGroup::new(GroupId::META.0, "meta", layout.voters.iter().map(|node| node.0));
+        async { vec![meta] }.boxed()
+    }
+
     fn operations(&self) -> Operations {
         operations::keys().merge(operations::settings())
+    }
+
+    fn backup(&self) -> Option<Arc<dyn BackupSource>> {
+        Some(Arc::new(KeyBackup(self.context.kv.clone())))
     }
 
     fn pages(&self) -> Pages {

@@ -1,19 +1,23 @@
 //! Opens workflow partitions, each with the engine that runs its instances.
 
+mod backup;
 mod retention;
 
 use std::sync::Arc;
+use std::time::Duration;
 
 use futures::FutureExt;
 use futures::future::BoxFuture;
 use serde::{Deserialize, Serialize};
 use tiebeam_actor::{ChildError, Strategy};
 use tiebeam_admin::{Operations, operations};
-use tiebeam_api::{NodeStatus, WorkflowCounts, WorkflowPartition};
+use tiebeam_api::{ExpectedGroup, NodeStatus, WorkflowCounts, WorkflowPartition};
 use tiebeam_dashboard::Pages;
 use tiebeam_http::{AllowedHosts, HttpTasks, InvalidHost};
-use tiebeam_layout::{Layout, workflow_group};
+use tiebeam_kv::KvState;
+use tiebeam_layout::{GroupSource, GroupSpec, Layout, LayoutManager, workflow_group};
 use tiebeam_log::{Group, GroupConfig};
+use tiebeam_subsystem::backup::BackupSource;
 use tiebeam_subsystem::{
     Branch, Context, InvalidValue, ReplicaError, Replicas, Section, Subsystem, Subtree, Tree, try_task,
 };
@@ -21,7 +25,11 @@ use tiebeam_wire::GroupId;
 use tiebeam_workflow::limits::PARTITIONS;
 use tiebeam_workflow::{EngineArgs, Partition, Registry, Workflows};
 
+pub(super) use self::backup::WorkflowBackup;
 use self::retention::RetentionSettings;
+
+/// The pause before the latest layout is read again, while `meta` has no leader.
+const RETRY_PAUSE: Duration = Duration::from_millis(250);
 
 /// The HTTP requests that tasks of workflows send from this node.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
@@ -43,6 +51,8 @@ impl Section for TasksSection {
 
 /// The subsystem of workflows. Every node serves their operations and pages; a core also runs them.
 pub(crate) struct WorkflowHost {
+    layout: LayoutManager,
+    workflows: Workflows,
     /// `None` on an edge.
     partitions: Option<Partitions>,
 }
@@ -53,6 +63,16 @@ struct Partitions {
     replicas: Replicas,
     registry: Arc<Registry>,
     engines: Subtree,
+    /// The controller knows the partitions for as long as this lives.
+    _source: Arc<dyn GroupSource>,
+}
+
+struct WorkflowGroups;
+
+impl GroupSource for WorkflowGroups {
+    fn groups(&self, _: &KvState) -> Vec<GroupSpec> {
+        (0..PARTITIONS).map(GroupSpec::of_workflows).collect()
+    }
 }
 
 /// Why a partition doesn't run.
@@ -76,21 +96,31 @@ impl WorkflowHost {
         workflows: Workflows,
         register: impl FnOnce(&mut Registry),
     ) -> Result<Self, InvalidHost> {
-        let Some(replicas) = replicas else { return Ok(Self { partitions: None }) };
+        let layout = context.layout.clone();
+        let Some(replicas) = replicas else { return Ok(Self { layout, workflows, partitions: None }) };
         let mut registry = Registry::new();
         registry.set_task_runner(Arc::new(HttpTasks::new(AllowedHosts::new(&section.hosts)?)));
-        registry.set_workflows(workflows);
+        registry.set_workflows(workflows.clone());
         registry.set_retention(Arc::new(RetentionSettings { kv: context.kv.clone() }));
         register(&mut registry);
+        let source: Arc<dyn GroupSource> = Arc::new(WorkflowGroups);
+        context.layout.add_source(&source);
         let (registry, engines) = (Arc::new(registry), Subtree::new("engines", Strategy::OneForOne));
-        Ok(Self { partitions: Some(Partitions { context: context.clone(), replicas, registry, engines }) })
+        Ok(Self {
+            layout,
+            workflows,
+            partitions: Some(Partitions { context: context.clone(), replicas, registry, engines, _source: source }),
+        })
     }
 }
 
 impl Subsystem for WorkflowHost {
     fn open(&self) -> BoxFuture<'_, Result<(), ReplicaError>> {
         async move {
-            let Some(partitions) = &self.partitions else { return Ok(()) };
+            let Some(partitions) = self.partitions.as_ref().filter(|of| !of.context.layout.may_found_over_zones())
+            else {
+                return Ok(());
+            };
             // Until the stored layout is known, this node opens only the groups that it already has or founds.
             let (found, is_founder) = (partitions.replicas.found_at_start(), partitions.replicas.is_founder());
             let is_held = |group: &GroupId| if found.is_empty() { is_founder } else { found.contains(group) };
@@ -124,8 +154,22 @@ impl Subsystem for WorkflowHost {
         status.workflows = (0..PARTITIONS).filter_map(led).collect();
     }
 
+    fn expected_groups(&self) -> BoxFuture<'_, Vec<ExpectedGroup>> {
+        let layout = self.layout.layout();
+        let expected = |number| {
+            let (group, name) = (workflow_group(number), format!("workflow/{number}"));
+            ExpectedGroup::new(group.0, name, layout.locate(group, &[]).0.into_iter().map(|node| node.0))
+        };
+        let all = (0..PARTITIONS).map(expected).collect();
+        std::future::ready(all).boxed()
+    }
+
     fn operations(&self) -> Operations {
         operations::workflows()
+    }
+
+    fn backup(&self) -> Option<Arc<dyn BackupSource>> {
+        Some(Arc::new(WorkflowBackup(self.workflows.clone())))
     }
 
     fn pages(&self) -> Pages {
@@ -137,18 +181,36 @@ impl Partitions {
     /// Runs the partitions that the layout assigns to this node. Returns only with an error.
     async fn follow(self) -> Result<(), RunError> {
         // A spare core has no replicas until it has one of the key store.
-        self.replicas.wait_for::<tiebeam_kv::KvState>(GroupId::META).await;
+        self.replicas.wait_for::<KvState>(GroupId::META).await;
         drop(self.context.layout.changed_from(None).await);
         loop {
-            let layout = self.context.layout.layout();
+            let (manager, first) = (&self.context.layout, workflow_group(0));
+            let may_found = |layout: &Layout, number| self.replicas.may_found(layout, workflow_group(number), &[]);
+            let (mut layout, mut is_outdated) = (manager.layout(), false);
+            if (0..PARTITIONS).any(|number| may_found(&layout, number)) {
+                match self.replicas.latest_layout(manager).await {
+                    Some(latest) => layout = latest,
+                    None => is_outdated = true,
+                }
+            }
             for number in 0..PARTITIONS {
+                if is_outdated && may_found(&layout, number) {
+                    continue;
+                }
                 let Some(group) = self.open(&layout, number).await? else { continue };
                 match self.engines.add(self.engine(number, group)).await {
                     Ok(()) | Err(ChildError::Exists { .. }) => {}
                     Err(error) => return Err(RunError::Engine(number, error)),
                 }
             }
-            drop(self.context.layout.changed_from(Some(&layout)).await);
+            let is_own = |group: GroupId| (first..workflow_group(PARTITIONS)).contains(&group);
+            let release = |group: GroupId| self.engines.remove(&(group.0 - first.0).to_string());
+            let moved = self.replicas.remove_moved(manager, is_own, release).await?;
+            let changed = manager.changed_from(Some(&layout));
+            match is_outdated || moved.is_pending {
+                true => drop(tiebeam_world::timeout(RETRY_PAUSE, changed).await),
+                false => drop(changed.await),
+            }
         }
     }
 
@@ -159,7 +221,7 @@ impl Partitions {
         // nevertheless.
         let timing = GroupConfig { rest_after: GroupConfig::default().rest_after, ..GroupConfig::fast() };
         let Some(config) = self.replicas.assigned(layout, id, &[], timing) else { return Ok(None) };
-        self.replicas.open(format!("workflow/{number}"), id, layout.founders_of(id, &[]), config).await.map(Some)
+        self.replicas.open(format!("workflow/{number}"), id, Replicas::members(layout, id, &[]), config).await.map(Some)
     }
 
     fn engine(&self, number: u32, group: Group<Partition>) -> tiebeam_actor::ChildSpec {

@@ -9,6 +9,7 @@ use tiebeam_topics::catalog::{
 };
 use tiebeam_topics::settings::SettingChanges;
 
+use super::restore::check_restored;
 use super::{Catalog, CreateTopicError};
 
 impl catalog::Catalog for Catalog {
@@ -25,7 +26,7 @@ impl catalog::Catalog for Catalog {
     }
 
     fn latest_entry<'a>(&'a self, name: &'a str) -> BoxFuture<'a, Result<Option<Arc<TopicEntry>>, CatalogError>> {
-        async move { Ok(self.read(name).await.map_err(unreadable)?.map(|found| found.entry)) }.boxed()
+        async move { self.stored(name).await.and_then(|found| found.map(check_restored).transpose()).map_err(unreadable) }.boxed()
     }
 }
 
@@ -49,6 +50,14 @@ impl TopicAdmin for Catalog {
 
     fn delete<'a>(&'a self, topic: &'a str) -> BoxFuture<'a, Result<(), TopicError>> {
         async move { Ok(Self::delete(self, topic).await?) }.boxed()
+    }
+
+    fn replication<'a>(&'a self, topic: &'a str) -> BoxFuture<'a, Result<Option<usize>, TopicError>> {
+        async move { Ok(self.asked_replicas(topic).await?) }.boxed()
+    }
+
+    fn set_replicas<'a>(&'a self, topic: &'a str, count: usize) -> BoxFuture<'a, Result<usize, TopicError>> {
+        async move { Ok(Self::set_replicas(self, topic, count).await?) }.boxed()
     }
 
     fn create_with_settings(

@@ -84,11 +84,15 @@ impl Cache {
         lock(&self.state).topics.get(topic).cloned()
     }
 
-    /// Keeps `new`, unless its answer was overtaken by a later change or by the topic's deletion.
+    /// Keeps `new`, unless its answer was overtaken by a later change or by the topic's deletion. A topic that is being
+    /// restored isn't kept, since no lookup may return it.
     pub(super) fn insert(&self, new: Cached) {
         let mut state = lock(&self.state);
         let name = &new.entry.meta.name;
-        if !new.is_among(&state.deleted) && state.topics.get(name).is_none_or(|old| old.revision <= new.revision) {
+        if new.entry.settings.restore.is_some() {
+            state.topics.remove(name);
+        } else if !new.is_among(&state.deleted) && state.topics.get(name).is_none_or(|old| old.revision <= new.revision)
+        {
             state.topics.insert(name.clone(), new);
         }
     }

@@ -7,7 +7,6 @@ mod renewal;
 use std::cmp::Reverse;
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
-use std::time::Duration;
 
 use futures::future::BoxFuture;
 use tiebeam_kv::{Compare, Op, Revision, Txn, TxnReply};
@@ -16,9 +15,10 @@ use tiebeam_log::GROUPS_MAX;
 use tiebeam_topics::catalog::{Mode, NewTopic, PartitionMeta, Retention, TOPIC_NAME_BYTES_MAX, TopicEntry, TopicMeta};
 use tiebeam_topics::delay::{QUEUES, target_of};
 use tiebeam_topics::settings::{SettingChanges, SettingError, TopicConfig};
-use tiebeam_wire::{ClusterVersion, GroupId, NodeId, codec};
+use tiebeam_wire::{ClusterVersion, NodeId, codec};
 
 use super::cache::Cached;
+use super::replication::{self, REPLICAS_DEFAULT, VERSION_TIMEOUT, founders, wanted_for};
 use super::{Catalog, CreateTopicError, DIRECTORIES, PARTITIONS_MAX, VERSION, check_not_internal, decode, key};
 
 /// The key of the next unused group id.
@@ -27,10 +27,6 @@ const NEXT_GROUP: &str = "groups/next";
 const OWN_GROUPS: usize = 1 + tiebeam_workflow::limits::PARTITIONS as usize;
 /// The most groups that a core may hold before cluster version 3. Older programs can't open more.
 const VERSION_2_GROUPS_MAX: usize = 256;
-/// The number of replicas of a new topic by default.
-const REPLICAS_DEFAULT: usize = 3;
-/// How long a client waits for a node to name the cluster's version.
-const VERSION_TIMEOUT: Duration = Duration::from_secs(15);
 
 impl Catalog {
     /// Creates `topic`. Does nothing if it exists with as many partitions and replicas. The nodes open its partitions
@@ -53,22 +49,34 @@ impl Catalog {
         Box::pin(async move {
             let NewTopic { name, partitions, replicas, retention } = topic;
             let layout = self.layout().await?;
-            let replicas = replicas.unwrap_or_else(|| layout.cores.len().min(REPLICAS_DEFAULT));
-            check(&name, partitions, replicas, layout.cores.len())?;
+            let (cores, wanted) = (layout.cores.len(), wanted_for(replicas));
+            let asked = replicas.unwrap_or_else(|| cores.min(REPLICAS_DEFAULT));
+            check(&name, partitions, asked, cores)?;
+            let can_move = self.cluster_version().await? >= ClusterVersion::V3;
+            let replicas = if can_move { wanted.min(cores) } else { asked };
             if retention != Retention::default() {
                 settings = SettingChanges::new().retention(retention).then(settings);
             }
             let config = settings.apply(TopicConfig::default())?;
             config.check(replicas)?;
-            if partitions != QUEUES || config != TopicConfig::default() {
+            if partitions != QUEUES || config.clone().with_restore(None) != TopicConfig::default() {
                 check_not_reserved(&name)?;
             }
             loop {
                 if let Some(found) = self.read(&name).await? {
-                    return check_same(&found.entry, partitions, replicas, &settings).map(|()| found.entry);
+                    // A program that creates its topics at each start must go on after their replicas have changed.
+                    let has = match founders(&found.entry.meta).len() == asked {
+                        true => replicas,
+                        false => self.wanted_replicas(&layout, &found.entry.meta).await?.min(cores),
+                    };
+                    check_same((&found.entry, has), partitions, replicas, &settings)?;
+                    let mut entry = Arc::unwrap_or_clone(found.entry);
+                    entry.meta = self.located(entry.meta);
+                    return Ok(Arc::new(entry));
                 }
                 let empty = self.for_cluster_version(TopicEntry::new(name.clone(), Vec::new(), config.clone())).await?;
-                let (entry, txn) = self.grow(&layout, empty, partitions, replicas).await?;
+                let (entry, mut txn) = self.grow(&layout, empty, partitions, replicas).await?;
+                txn.then.extend(can_move.then(|| replication::put(&name, wanted)));
                 if mode == Mode::Validate {
                     return Ok(Arc::new(entry));
                 }
@@ -91,18 +99,19 @@ impl Catalog {
         let layout = self.layout().await?;
         loop {
             let Cached { entry, revision, .. } = self.read_existing(topic).await?;
-            let (count, replicas) = (entry.meta.partitions.len() as u32, replicas(&entry).min(layout.cores.len()));
+            let replicas = self.wanted_replicas(&layout, &entry.meta).await?.min(layout.cores.len());
+            let count = entry.meta.partitions.len() as u32;
             check(topic, partitions, replicas, layout.cores.len())?;
             let fewer = || CreateTopicError::Fewer { topic: topic.to_owned(), partitions: count, asked: partitions };
             let more = partitions.checked_sub(count).ok_or_else(fewer)?;
             if more == 0 {
-                return Ok(entry.meta.clone());
+                return Ok(self.located(entry.meta.clone()));
             }
             entry.config.check(replicas)?;
             let (grown, txn) = self.grow(&layout, Arc::unwrap_or_clone(entry), more, replicas).await?;
             if let Some(grown) = self.write(grown, revision, txn).await? {
                 tracing::info!(topic, partitions, "partitions added to a topic");
-                return Ok(grown.meta.clone());
+                return Ok(self.located(grown.meta.clone()));
             }
         }
     }
@@ -113,7 +122,8 @@ impl Catalog {
     /// Returns [`CreateTopicError::NotFound`], [`CreateTopicError::Internal`], [`CreateTopicError::Setting`],
     /// [`CreateTopicError::Kv`] or [`CreateTopicError::Entry`].
     pub async fn alter(&self, topic: &str, retention: Retention) -> Result<TopicMeta, CreateTopicError> {
-        Ok(self.alter_entry(topic, SettingChanges::new().retention(retention), Mode::Apply).await?.meta.clone())
+        let entry = self.alter_entry(topic, SettingChanges::new().retention(retention), Mode::Apply).await?;
+        Ok(self.located(entry.meta.clone()))
     }
 
     pub(super) fn alter_entry<'a>(
@@ -134,7 +144,8 @@ impl Catalog {
                 if let Some(fixed) = config.differences(&old.config).find(|setting| setting.is_fixed()) {
                     return Err(SettingError::Fixed(fixed.name).into());
                 }
-                config.check(replicas(&old))?;
+                let layout = self.layout().await?;
+                config.check(self.wanted_replicas(&layout, &old.meta).await?.min(layout.cores.len()))?;
                 let new = TopicEntry::new(topic.to_owned(), old.meta.partitions.clone(), config);
                 let new = self.for_cluster_version(new).await?;
                 if mode == Mode::Validate || new.config == old.config {
@@ -172,7 +183,7 @@ impl Catalog {
             None => (FIRST_TOPIC_GROUP.0, Revision::default()),
         };
         let next = first + u64::from(count);
-        let added: Vec<_> = (first..next).map(|group| assign_replicas(layout, GroupId(group), replicas)).collect();
+        let added = self.place(layout, &entry, first..next, replicas).await?;
         // No core can be full before the cluster has had that many partitions.
         if (next - FIRST_TOPIC_GROUP.0) as usize + OWN_GROUPS > VERSION_2_GROUPS_MAX {
             let version = self.client.cluster_version(VERSION_TIMEOUT).await.map_err(CreateTopicError::Version)?;
@@ -234,18 +245,14 @@ fn check_not_reserved(topic: &str) -> Result<(), CreateTopicError> {
     target_of(topic).map_or(Ok(()), |_| Err(CreateTopicError::Reserved(topic.to_owned())))
 }
 
-fn replicas(entry: &TopicEntry) -> usize {
-    entry.meta.partitions.first().map_or(0, |partition| partition.replicas.len())
-}
-
-/// Checks that an existing topic is what a creation asks for.
+/// Checks that an existing topic, which `has` so many replicas, is what a creation asks for.
 fn check_same(
-    found: &TopicEntry,
+    (found, has): (&TopicEntry, usize),
     partitions: u32,
     replication: usize,
     settings: &SettingChanges,
 ) -> Result<(), CreateTopicError> {
-    let (topic, shape) = (found.meta.name.clone(), (found.meta.partitions.len(), replicas(found)));
+    let (topic, shape) = (found.meta.name.clone(), (found.meta.partitions.len(), has));
     if shape != (partitions as usize, replication) {
         return Err(CreateTopicError::Exists { topic, partitions: shape.0, replication: shape.1 });
     }
@@ -268,12 +275,6 @@ fn check(topic: &str, partitions: u32, replication: usize, cores: usize) -> Resu
         return Err(CreateTopicError::Replication { topic: topic(), replication, cores });
     }
     Ok(())
-}
-
-/// Assigns the replicas of a new partition to cores, in a round-robin that continues from topic to topic.
-fn assign_replicas(layout: &Layout, group: GroupId, replicas: usize) -> PartitionMeta {
-    let start = ((group.0 - FIRST_TOPIC_GROUP.0) % layout.cores.len().max(1) as u64) as usize;
-    PartitionMeta { group, replicas: layout.cores.iter().copied().cycle().skip(start).take(replicas).collect() }
 }
 
 /// Returns an error if a core would hold more groups than it can open because `topic` gets the `added` partitions.
@@ -305,7 +306,10 @@ fn check_capacity(
 
 #[cfg(test)]
 mod tests {
+    use tiebeam_wire::GroupId;
+
     use super::*;
+    use crate::catalog::replication::assign_replicas;
 
     /// Fails if a node of the previous release could get an entry that it can't decode.
     #[test]

@@ -55,6 +55,19 @@ pub enum CreateTopicError {
         /// The number of groups that it would hold.
         groups: usize,
     },
+    /// Too few of the cores that could hold the topic are up.
+    #[error(
+        "topic {topic} can't get a majority of its {replicas} replicas, since {up} cores that can hold it are up; \
+         hint: start the other cores, or ask for fewer replicas"
+    )]
+    CoresDown {
+        /// The topic.
+        topic: String,
+        /// The number of its replicas.
+        replicas: usize,
+        /// The number of cores that could get one.
+        up: usize,
+    },
     /// The core nodes have not founded the cluster yet.
     #[error("cluster is still being founded; hint: try again when its core nodes are up")]
     Young,
@@ -117,9 +130,12 @@ pub enum CreateTopicError {
     /// No node says which version the cluster has.
     #[error("version of the cluster can't be read")]
     Version(#[source] TransportError),
-    /// A core would hold more partitions than the cluster's version allows.
+    /// The cluster's version doesn't allow so many partitions on a core, or another number of replicas.
     #[error(transparent)]
     Upgrade(UpgradeNeeded),
+    /// The topic can't be used before its restore has ended.
+    #[error("topic {0} is being restored; hint: wait for that, run an interrupted restore again, or delete the topic")]
+    Restoring(String),
 }
 
 fn how_to_change(topic: &str, setting: &str) -> String {
@@ -142,7 +158,9 @@ impl From<CreateTopicError> for TopicError {
             | CreateTopicError::NotStopped { .. }
             | CreateTopicError::Entry { .. }
             | CreateTopicError::Version(_)
+            | CreateTopicError::CoresDown { .. }
             | CreateTopicError::Young
+            | CreateTopicError::Restoring(_)
             | CreateTopicError::Layout(_) => Self::Unavailable(Box::new(error)),
             _ => Self::Invalid(error.to_string()),
         }

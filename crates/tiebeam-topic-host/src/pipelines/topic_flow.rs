@@ -23,6 +23,7 @@ use tiebeam_topics::consumer::{BoxProcessor, ConsumerSpec};
 use self::operators::{BoxOperator, ByKey, Convert, Source};
 pub use self::windowed::WindowedTopicFlow;
 use self::writer::{ExactlyOnce, Plan};
+pub(crate) use self::writer::{flow_producer, with_groups_replaced};
 use crate::node_topics::TopicAccess;
 
 /// Computes the records of one topic from those of another one. Each record counts exactly once, even if nodes fail.

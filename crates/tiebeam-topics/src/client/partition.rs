@@ -273,7 +273,7 @@ impl Topics {
         }
     }
 
-    async fn propose<T: DeserializeOwned>(
+    pub(super) async fn propose<T: DeserializeOwned>(
         &self,
         partition: &PartitionMeta,
         command: Bytes,

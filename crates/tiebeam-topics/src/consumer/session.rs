@@ -17,6 +17,9 @@ use crate::partition::{Command, CommitReply, IdleCommit, Partition, decode_reply
 /// Pauses between requests to the log.
 const RETRY: Backoff = Backoff { first: Duration::from_millis(20), max: Duration::from_secs(1) };
 
+/// How often a consumer looks whether the restore of its topic has ended.
+const RESTORE_PAUSE: Duration = Duration::from_millis(250);
+
 /// Why a consumer failed. Each error ends the consumer, which restarts from the committed state.
 #[derive(Debug, thiserror::Error)]
 #[non_exhaustive]
@@ -111,6 +114,9 @@ pub(super) struct ConsumerSession<P> {
 impl<P: Processor> ConsumerSession<P> {
     /// Restores the committed state in `processor`.
     pub(super) async fn start(assignment: Assignment, term: Term, processor: P) -> Result<Self, ConsumerSessionError> {
+        while assignment.group.read(|partition| partition.settings().get().restore.is_some()) {
+            tiebeam_world::sleep(RESTORE_PAUSE).await;
+        }
         // Without this, a new leader's replica could still have the state before the last commit.
         assignment.retry_while_leader(term, || assignment.group.linearize()).await?;
         let committed = assignment.group.read(|partition| partition.consumer(&assignment.consumer).cloned());

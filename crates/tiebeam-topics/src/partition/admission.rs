@@ -7,17 +7,22 @@ use tiebeam_world::ClusterClock;
 use super::Partition;
 use super::command::{self, AppendReply, Arrival, Command, IdleCommit, appended_batch};
 use super::full;
+use super::transfer::RestoreProgress;
 use crate::TimestampLimits;
 use crate::batch::{Compression, EncodedBatch, RecordBatch};
 use crate::settings::{TimestampType, TopicSettings};
 
 /// Checks `command` in a cluster of `version`. The error is the reply for the client.
 pub(super) fn check(partition: &Partition, command: &Bytes, version: ClusterVersion) -> Result<(), Bytes> {
+    if version >= ClusterVersion::V3 && command.first() == Some(&command::RESTORE_BATCHES) {
+        return full::check_storage(partition, command);
+    }
     let is_known = appended_batch(command).is_some()
         || command::decode::<Command>(command).is_ok()
         || (version >= ClusterVersion::V3
             && (command.first() == Some(&command::APPEND_ALL)
                 || Arrival::decode(command).is_some()
+                || RestoreProgress::decode(command).is_some()
                 || IdleCommit::decode(command).is_some()));
     // The sender can't decode an empty reply, so it never mistakes it for a result.
     if is_known { full::check(partition, command) } else { Err(Bytes::new()) }

@@ -1,11 +1,11 @@
 //! The commands, queries and replies of a partition, as bytes in its log and between nodes.
 //!
-//! Six forms share the log. `[1][body]` is a [`Command`] through the codec. `[2][batch]` is an append with the batch
+//! These forms share the log. `[1][body]` is a [`Command`] through the codec. `[2][batch]` is an append with the batch
 //! as the producer sent it, so replicas and readers never encode it again. `[3][body]` is an [`Arrival`].
 //! `[4][batch][batch]..` appends one or several batches at once, which may be compressed or large. `[5]` is
 //! [`USE_SEGMENTS`]. `[6][append]` never enters the log: it tells the leader that the writer has checked the append
 //! against the topic's limits. `[7][body]` is an [`IdleCommit`]. `[8][append]` is like `[6][append]`, for a part of a
-//! committed transaction.
+//! committed transaction. `[9][batch][batch]..` and `[10][body]` are the commands of a restore.
 
 use bytes::{BufMut, Bytes, BytesMut};
 use serde::de::DeserializeOwned;
@@ -42,6 +42,9 @@ const IDLE_COMMIT: u8 = 7;
 
 /// As [`CHECKED`], before an append of a transaction whose commit is decided.
 pub(super) const COMMITTED: u8 = 8;
+
+/// First byte of batches that keep the offsets in their headers. Needs cluster version 3. Answered by [`AppendReply`].
+pub(crate) const RESTORE_BATCHES: u8 = 9;
 
 /// The most bytes of batches that are appended at once; nearly all that a log entry may have.
 pub const APPEND_BYTES_MAX: usize = 16_316 * 1024;
@@ -195,7 +198,8 @@ pub(super) fn decode_append(command: &Bytes) -> Option<Result<Vec<EncodedBatch>,
     let Some(batch) = appended_batch(command) else {
         let check =
             |batches: Vec<(u32, Bytes)>| batches.into_iter().map(|(_, bytes)| EncodedBatch::new(bytes)).collect();
-        return appended_batches(command).map(|batches| batches.and_then(check).map_err(invalid));
+        let batches = is_append(command).then(|| appended_batches(command))??;
+        return Some(batches.and_then(check).map_err(invalid));
     };
     Some(EncodedBatch::new(batch).map_err(invalid).and_then(|batch| match batch.is_plain() {
         true => Ok(vec![RecordBatch::try_from(batch).map_err(invalid)?.into()]),
@@ -231,9 +235,9 @@ pub(crate) fn is_append(command: &[u8]) -> bool {
     matches!(command.first(), Some(&(APPEND | APPEND_ALL)))
 }
 
-/// Returns the batches that `command` appends at once, as [`split_batches`] does; `None` if it is another command.
+/// Returns the batches that `command` adds at once, as [`split_batches`] does; `None` if it is another command.
 pub(crate) fn appended_batches(command: &Bytes) -> Option<Result<Vec<(u32, Bytes)>, BatchError>> {
-    (command.first() == Some(&APPEND_ALL)).then(|| split_batches(command.slice(1..)))
+    matches!(command.first(), Some(&(APPEND_ALL | RESTORE_BATCHES))).then(|| split_batches(command.slice(1..)))
 }
 
 /// The reply to an append.

@@ -135,6 +135,19 @@ impl Consumers {
         CommitReply::Committed
     }
 
+    /// Adds a consumer from a backup to a partition that ends at `end`, unless it has one of that name.
+    pub(super) fn restore(&mut self, name: String, consumer: ConsumerState, end: Offset) -> Result<(), String> {
+        if self.0.contains_key(&name) {
+            return Ok(());
+        }
+        if !is_name(&name) || self.0.len() >= CONSUMERS_MAX || !(consumer.from..=end).contains(&consumer.offset) {
+            return Err(format!("consumer {name:?} at offset {} doesn't fit a partition up to {end}", consumer.offset));
+        }
+        self.invalid_state_reason(&name, &consumer.state).map_or(Ok(()), Err)?;
+        self.0.insert(name, consumer);
+        Ok(())
+    }
+
     pub(super) fn remove(&mut self, consumer: &str) {
         self.0.remove(consumer);
     }

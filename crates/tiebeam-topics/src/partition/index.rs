@@ -125,6 +125,11 @@ impl Index {
         }
     }
 
+    /// Lets an index that never had a record begin at `offset`.
+    pub(super) const fn begin_at(&mut self, offset: Offset) {
+        self.end = offset;
+    }
+
     pub(super) const fn last_index(&self) -> u64 {
         self.last_index
     }

@@ -140,6 +140,30 @@ impl Producers {
         producer.map_or(0, |producer| producer.appended)
     }
 
+    /// Returns the producers that aren't temporary, each with the number of its records.
+    pub(super) fn named(&self) -> Vec<(String, u64)> {
+        let names = self.ids.keys().filter(|name| !name.starts_with(TEMPORARY_PREFIX));
+        names.map(|name| (name.clone(), self.appended(name))).collect()
+    }
+
+    /// Adds a producer from a backup to a partition that ends at `end`, unless it has one of that name.
+    pub(super) fn restore(&mut self, name: String, appended: u64, end: Offset) -> Result<(), String> {
+        if self.ids.contains_key(&name) {
+            return Ok(());
+        }
+        if appended > end.get() {
+            return Err(format!("producer {name:?} with {appended} records doesn't fit a partition up to {end}"));
+        }
+        let id = match self.open(name, 0) {
+            OpenReply::Opened(opened) => opened.producer_id,
+            OpenReply::Refused { reason } => return Err(reason),
+        };
+        self.by_id
+            .entry(id)
+            .and_modify(|producer| (producer.appended, producer.openings) = (appended, VecDeque::new()));
+        Ok(())
+    }
+
     pub(super) fn count(&self) -> u32 {
         self.by_id.len() as u32
     }

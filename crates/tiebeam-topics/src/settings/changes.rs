@@ -22,6 +22,7 @@ enum Step {
     Setting(String, Change),
     ReplaceRetention(Retention),
     AddRetention(Retention),
+    ReplaceAll(TopicConfig),
 }
 
 /// The settings that a [`Retention`] stands for.
@@ -92,6 +93,13 @@ impl SettingChanges {
         self
     }
 
+    /// Replaces all settings by those of `config`.
+    #[doc(hidden)]
+    pub fn replace_all(mut self, config: TopicConfig) -> Self {
+        self.0.push(Step::ReplaceAll(config));
+        self
+    }
+
     /// Makes the changes of `later` after these.
     pub fn then(mut self, later: Self) -> Self {
         self.0.extend(later.0);
@@ -112,6 +120,7 @@ impl SettingChanges {
         for step in &self.0 {
             match step {
                 Step::Setting(name, change) => change.apply(name, &mut config)?,
+                Step::ReplaceAll(new) => config.clone_from(new),
                 Step::ReplaceRetention(new) => {
                     let max_bytes = new.max_bytes.or_else(|| self.needed_size_limit(&config));
                     set_retention(Retention { max_bytes, ..*new }, &mut config)?;

@@ -10,6 +10,9 @@ use crate::partition::Retention;
 /// The size limit of a partition in memory unless one is set: 64 MiB.
 const MEMORY_BYTES_DEFAULT: &str = "67108864";
 
+/// The name under which a topic stores [`TopicSettings::restore`]. It is no setting, so users can't set it.
+const RESTORE: &str = "restore";
+
 /// The settings of a topic as they were set, by their names.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct TopicConfig(pub(super) BTreeMap<String, String>);
@@ -31,12 +34,22 @@ impl TopicConfig {
     /// Returns the values that are in force.
     #[must_use]
     pub fn settings(&self) -> TopicSettings {
-        let mut settings = TopicSettings::default();
+        let restore = self.get(RESTORE).and_then(|id| id.parse().ok());
+        let mut settings = TopicSettings { restore, ..TopicSettings::default() };
         SETTINGS.iter().for_each(|setting| (setting.apply)(&mut settings, self.value(setting)));
         if self.get(CLEANUP_POLICY).is_some_and(|policy| !policy.contains("delete")) {
             settings.retention = Retention { max_bytes: None, max_age_ms: None, ..settings.retention };
         }
         settings
+    }
+
+    /// Sets or removes [`TopicSettings::restore`].
+    #[must_use]
+    #[doc(hidden)]
+    pub fn with_restore(mut self, id: Option<u64>) -> Self {
+        self.0.remove(RESTORE);
+        self.0.extend(id.map(|id| (RESTORE.to_owned(), id.to_string())));
+        self
     }
 
     /// Returns the settings that have another value in `other`. It doesn't matter whether a default was set.

@@ -53,6 +53,9 @@ pub struct TopicSettings {
     pub compaction_lag_max: Option<Duration>,
     /// The share of a partition's bytes that must be new before it is compacted, from 0 to 1. Default 0.5.
     pub dirty_ratio_min: f64,
+    /// The id of the restore that is filling the topic. Nothing reads, writes or deletes its records meanwhile.
+    #[doc(hidden)]
+    pub restore: Option<u64>,
 }
 
 /// The behaviour of a partition that has reached its size limit.
@@ -113,6 +116,7 @@ impl Default for TopicSettings {
             compaction_lag_min: Duration::ZERO,
             compaction_lag_max: None,
             dirty_ratio_min: 0.5,
+            restore: None,
         }
     }
 }

@@ -66,6 +66,7 @@ fn each_field_has_a_setting_that_reads_back() {
         compaction_lag_min: ms(4),
         compaction_lag_max: Some(ms(5)),
         dirty_ratio_min: 0.25,
+        restore: None,
     };
     assert_eq!(config.settings(), expected);
     values.iter().for_each(|(name, value)| assert_eq!(config.get(name), Some(*value)));

@@ -8,9 +8,9 @@ use crate::query::Status;
 use crate::retention::RetentionRules;
 
 impl Partition {
-    /// Whether there are finished instances.
+    /// Whether there are finished instances that may be removed.
     pub(crate) fn has_finished(&self) -> bool {
-        self.archive.len() > 0
+        self.archive.len() > 0 && !self.is_paused()
     }
 
     /// Returns at most `limit` finished instances that the rules don't keep.

@@ -3,7 +3,8 @@
 //!
 //! `[length u32 LE][value]*`: the head, the definitions in order of name, the unfinished instances in order of id, the
 //! finished ones in the order in which they finished. Each value begins with the version of the format. Version 1 had
-//! no definitions, no times and no histories of finished instances.
+//! no definitions, no times and no histories of finished instances. A partition that was restored from a backup has one
+//! more value, of version 3.
 
 use std::borrow::Cow;
 
@@ -17,6 +18,7 @@ use super::archive::{Finished, FinishedV1};
 use super::definitions::Versions;
 use super::inbox::Inbox;
 use super::instance::{Instance, Journal, Start};
+use super::restoration::{self, Restoration};
 use crate::event::Event;
 use crate::query::{Counts, Status};
 
@@ -96,7 +98,15 @@ pub(super) fn write(partition: &Partition) -> Vec<u8> {
     for finished in partition.archive.iter() {
         put(&mut out, &finished);
     }
+    if partition.restoration != Restoration::None {
+        put_as(restoration::VERSION, &mut out, &partition.restoration);
+    }
     out
+}
+
+/// Returns the size of the value that `bytes` begin with, including its length; `None` if they end within the length.
+pub(crate) fn first_value_bytes(bytes: &[u8]) -> Option<usize> {
+    bytes.first_chunk().map(|length| LENGTH_BYTES + u32::from_le_bytes(*length) as usize)
 }
 
 pub(super) fn read(mut bytes: &[u8]) -> Result<Partition, DecodeError> {
@@ -124,6 +134,9 @@ fn read_newest(bytes: &mut &[u8]) -> Result<Partition, DecodeError> {
     for _ in 0..finished {
         let (id, finished): (String, Finished) = take(VERSION, bytes)?;
         partition.archive.add(id, finished);
+    }
+    if bytes.get(LENGTH_BYTES) == Some(&restoration::VERSION) {
+        partition.restoration = take(restoration::VERSION, bytes)?;
     }
     Ok(partition)
 }
@@ -163,7 +176,11 @@ impl Partition {
 }
 
 fn put<T: Serialize>(out: &mut Vec<u8>, value: &T) {
-    let bytes = codec::encode(VERSION, value);
+    put_as(VERSION, out, value);
+}
+
+fn put_as<T: Serialize>(version: u8, out: &mut Vec<u8>, value: &T) {
+    let bytes = codec::encode(version, value);
     let length = u32::try_from(bytes.len()).expect("limits keep every instance far below 4 GiB");
     out.extend_from_slice(&length.to_le_bytes());
     out.extend_from_slice(&bytes);

@@ -9,7 +9,7 @@ use serde::{Deserialize, Serialize};
 use tiebeam_topics::batch::Record;
 use tiebeam_topics::consumer::{ProcessError, Processor, TopicPartition};
 use tiebeam_topics::partition::STATE_BYTES_MAX;
-use tiebeam_wire::{ClusterVersion, codec};
+use tiebeam_wire::{ClusterVersion, GroupId, codec};
 
 use super::operators::{BoxOperator, Input, Late, Operator};
 use super::output::{Contents, Output, Written};
@@ -66,8 +66,22 @@ impl Naming {
         }
         // Not from the catalog, whose cache may still have the deleted topic.
         let hosted = node.consumers.partitions().into_iter().find(|hosted| hosted.name == *source);
-        Ok(format!("flow/{flow}/#{}", hosted.ok_or("partition was removed from this node")?.group.id().0))
+        Ok(flow_producer(flow, hosted.ok_or("partition was removed from this node")?.group.id()))
     }
+}
+
+/// Returns the name of the producers of a flow for the partition `source`.
+pub(crate) fn flow_producer(flow: &str, source: GroupId) -> String {
+    format!("flow/{flow}/#{}", source.0)
+}
+
+/// Returns the state of a flow whose partitions have become the `new` groups. It forgets what it has written to others.
+pub(crate) fn with_groups_replaced(state: &Bytes, new: &BTreeMap<GroupId, GroupId>) -> Bytes {
+    let decode = |naming: Naming| codec::decode::<Committed>(naming as u8, state).ok();
+    let Some(mut committed) = decode(Naming::Group).or_else(|| decode(Naming::Partition)) else { return state.clone() };
+    let records = committed.written.records.into_iter();
+    committed.written.records = records.filter_map(|(group, count)| Some((*new.get(&group)?, count))).collect();
+    codec::encode(Naming::Group as u8, &committed).into()
 }
 
 impl ExactlyOnce {
@@ -187,7 +201,7 @@ fn encode_state<T>(
 mod tests {
     use serde::de::DeserializeOwned;
     use serde_json::json;
-    use tiebeam_wire::{GroupId, value};
+    use tiebeam_wire::value;
 
     use super::super::operators::{ByKey, Source};
     use super::*;

@@ -110,3 +110,23 @@ async fn cancelled_code_is_compensated() {
     );
     assert_eq!(log.read(|p| p.view("i")).unwrap().status, Status::Compensated);
 }
+
+/// Fails if a journal could grow between the hold and the copy of a backup, which would break its consistent cut.
+#[tokio::test(start_paused = true)]
+async fn engine_records_nothing_while_a_backup_holds_its_partition() {
+    use tiebeam_log::StateMachine;
+
+    use crate::partition::ExportQuery;
+    use crate::replica::Replica;
+
+    let log = MemoryLog::new();
+    log.start("i", "w", b"");
+    log.lead(1);
+    log.read(|partition| partition.query(&ExportQuery::Hold { token: 1 }.encode()));
+    let _engine = engine(&log, registry(|_| async { Ok(Bytes::new()) }), Config::default()).await;
+    tiebeam_world::sleep(Duration::from_secs(1)).await;
+    assert!(log.records().is_empty());
+    log.read(|partition| partition.query(&ExportQuery::Freeze { token: 1 }.encode()));
+    tiebeam_world::sleep(Duration::from_secs(1)).await;
+    assert_eq!(log.read(|partition| partition.counts().completed), 1);
+}

@@ -1,0 +1,84 @@
+use std::sync::atomic::{AtomicBool, Ordering};
+
+use bytes::Bytes;
+use serde_json::json;
+use tiebeam_kv::{Keys, Kv, LEASE_MAX, Op, Txn};
+use tiebeam_subsystem::backup::RestoreScope;
+
+use super::{Cluster, Saved, assert_refused};
+use crate::subsystems::keys::KeyBackup;
+
+const KEYS: u32 = 5_000;
+
+fn key(number: u32) -> String {
+    format!("k/{number:04}")
+}
+
+async fn fill(kv: &Kv) {
+    for first in (0..KEYS).step_by(100) {
+        kv.txn(&Txn::of((first..first + 100).map(|n| Op::put(key(n), n.to_string())).collect())).await.unwrap();
+    }
+}
+
+async fn pairs(kv: &Kv) -> Vec<(String, Bytes)> {
+    kv.list("k/").await.unwrap().into_iter().map(|pair| (pair.key, pair.value)).collect()
+}
+
+/// One transaction changes keys that the backup has read and keys that it hasn't. Fails if it is restored in part.
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn keys_of_one_revision_and_the_history_of_settings_are_restored() {
+    let (old, new) = (Cluster::start(1, &[]).await, Cluster::start(1, &[]).await);
+    let (kv, settings) = (old.handle().kv().clone(), old.handle().settings());
+    fill(&kv).await;
+    for value in [1, 2] {
+        settings.set(None, "shop/limit", Some(json!(value)), "ann").await.unwrap();
+    }
+    let lease = kv.lease(LEASE_MAX).await.unwrap();
+    kv.txn(&Txn::of(vec![Op::Put { key: "alive".to_owned(), value: "1".into(), lease: Some(lease.id()) }]))
+        .await
+        .unwrap();
+    old.handle().topics().create("orders", 1).await.unwrap();
+    let (writer, has_written) = (kv.clone(), AtomicBool::new(false));
+    let hook: super::Hook = Box::new(move |_| {
+        let (kv, is_first) = (writer.clone(), !has_written.swap(true, Ordering::Relaxed));
+        Box::pin(async move {
+            let changes = [0, KEYS - 2].map(|n| [Op::put(key(n), "new"), Op::Delete(Keys::One(key(n + 1)))]);
+            if is_first {
+                kv.txn(&Txn::of(changes.concat())).await.unwrap();
+            }
+            Ok(())
+        })
+    });
+    let saved = Saved { hook: Some(hook), ..Saved::default() }.export(&KeyBackup(kv.clone())).await;
+
+    let target = KeyBackup(new.handle().kv().clone());
+    saved.restore(&target, RestoreScope::Everything).await.unwrap();
+    assert_eq!(target.0.get(&key(0)).await.unwrap().unwrap().value, "new");
+    assert_eq!(pairs(&target.0).await, pairs(&kv).await);
+    let versions = new.handle().settings().versions(None, "shop/limit").await.unwrap();
+    assert_eq!((versions.len(), &versions), (2, &settings.versions(None, "shop/limit").await.unwrap()));
+    for left_out in ["alive", "topics/orders", "groups/next"] {
+        assert_eq!(target.0.get(left_out).await.unwrap(), None);
+    }
+    assert_refused(saved.restore(&target, RestoreScope::Everything).await, "cluster isn't empty: it has keys");
+    old.stop().await;
+    new.stop().await;
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn new_key_changes_only_its_own_piece() {
+    let cluster = Cluster::start(1, &[]).await;
+    let source = KeyBackup(cluster.handle().kv().clone());
+    fill(&source.0).await;
+    let first = Saved::default().export(&source).await;
+    source.0.put("a", "first of all").await.unwrap();
+    let second = first.next().export(&source).await;
+    assert_eq!(second.counted("keys"), u64::from(KEYS) + 1);
+    assert!(
+        (1..first.new_bytes() / 3).contains(&second.new_bytes()),
+        "{} of {}",
+        second.new_bytes(),
+        first.new_bytes()
+    );
+    cluster.stop().await;
+}

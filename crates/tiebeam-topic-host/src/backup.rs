@@ -1,0 +1,75 @@
+//! Topics in backups: their settings, their records at the original offsets, and their consumers and producers.
+//!
+//! A backup isn't taken at one moment, so its order decides what holds after a restore:
+//!
+//! 1. **Consumers**, before anything else in the backup. Whatever a consumer did before it committed is in the backup,
+//!    and no offset lies beyond the records.
+//! 2. **Queues of delayed records**, in the order in which a record passes them. It is found at least once.
+//! 3. **The ends of all other partitions**, together with the counts of their producers. The source of a flow follows
+//!    its target, so the target has no result whose cause is missing, and the flow skips exactly those that it has.
+//!
+//! Topics in memory are saved without records. The staged records of Kafka's transactions are left out.
+
+mod export;
+mod format;
+mod records;
+mod restore;
+
+use futures::FutureExt;
+use futures::future::BoxFuture;
+use tiebeam_subsystem::backup::{BackupError, BackupReader, BackupSource, BackupWriter, Restore};
+
+use self::export::Export;
+use self::restore::Import;
+use crate::node_topics::NodeTopics;
+
+/// Exports the topics of a cluster to backups, and restores them.
+#[derive(Debug)]
+pub struct TopicBackup(NodeTopics);
+
+impl TopicBackup {
+    /// Makes the source for any node.
+    #[must_use]
+    pub const fn new(node: NodeTopics) -> Self {
+        Self(node)
+    }
+}
+
+impl BackupSource for TopicBackup {
+    fn name(&self) -> &'static str {
+        "topics"
+    }
+
+    fn prepare_export<'a>(&'a self, to: &'a dyn BackupWriter) -> BoxFuture<'a, Result<(), BackupError>> {
+        async move { Export::new(&self.0, to).await?.consumers().await }.boxed()
+    }
+
+    fn export<'a>(&'a self, to: &'a dyn BackupWriter) -> BoxFuture<'a, Result<(), BackupError>> {
+        async move {
+            tiebeam_kafka::wait_for_commits(self.0.catalog().kv()).await.map_err(BackupError::Failed)?;
+            Export::new(&self.0, to).await?.topics().await
+        }
+        .boxed()
+    }
+
+    fn check_restore<'a>(
+        &'a self,
+        from: &'a dyn BackupReader,
+        restore: &'a Restore,
+    ) -> BoxFuture<'a, Result<(), BackupError>> {
+        async move { Import::new(&self.0, from, restore).await?.check().await }.boxed()
+    }
+
+    fn restore<'a>(
+        &'a self,
+        from: &'a dyn BackupReader,
+        restore: &'a Restore,
+    ) -> BoxFuture<'a, Result<(), BackupError>> {
+        async move { Import::new(&self.0, from, restore).await?.run().await }.boxed()
+    }
+
+    fn finish_restore<'a>(&'a self, restore: &'a Restore) -> BoxFuture<'a, Result<(), BackupError>> {
+        let released = self.0.catalog().release_restored(restore.id);
+        released.map(|result| result.map_err(|error| BackupError::failed("topics can't be released", &error))).boxed()
+    }
+}

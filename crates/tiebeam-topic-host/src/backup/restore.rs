@@ -1,0 +1,216 @@
+//! Creates the topics of a backup, and fills them. They stay closed to everything else until the restore has ended.
+
+use std::collections::BTreeMap;
+
+use bytes::Bytes;
+use futures::future::BoxFuture;
+use futures::{FutureExt, StreamExt, TryStreamExt, stream};
+use tiebeam_kafka::{TRANSACTIONS_TOPIC, rename_in_offset_metadata};
+use tiebeam_kv::{Op, Txn};
+use tiebeam_subsystem::backup::{BackupError, BackupReader, Restore, RestoreScope};
+use tiebeam_topics::batch::EncodedBatch;
+use tiebeam_topics::catalog::{Mode, PartitionMeta, TopicError};
+use tiebeam_topics::delay::{delay_topic, target_of};
+use tiebeam_topics::partition::ConsumerState;
+use tiebeam_topics::settings::Storage;
+use tiebeam_wire::GroupId;
+
+use super::export::run_all;
+use super::format::{self, KAFKA_OFFSETS, RecordsName, SavedPartition, SavedProducer, SavedTopic, TOPICS};
+use crate::catalog::CreateTopicError;
+use crate::node_topics::NodeTopics;
+use crate::pipelines::{flow_producer, with_groups_replaced};
+
+/// How many partitions are filled at a time, and how many pieces each reads ahead.
+const PARTITIONS_MAX: usize = 8;
+const PIECES_AHEAD: usize = 2;
+
+/// How many small pieces are read at a time.
+const READS_MAX: usize = 16;
+
+pub(super) struct Import<'a> {
+    node: &'a NodeTopics,
+    from: &'a dyn BackupReader,
+    restore: &'a Restore,
+    /// By the names that they get.
+    topics: BTreeMap<String, SavedTopic>,
+}
+
+/// The new group of each partition that gets records, by its group in the backup.
+type Groups = BTreeMap<GroupId, GroupId>;
+
+impl<'a> Import<'a> {
+    /// Reads which topics are restored.
+    pub(super) async fn new(
+        node: &'a NodeTopics,
+        from: &'a dyn BackupReader,
+        restore: &'a Restore,
+    ) -> Result<Self, BackupError> {
+        let saved: Vec<String> = from.list(TOPICS).into_iter().map(|of| of.name[TOPICS.len()..].to_owned()).collect();
+        let names = match &restore.scope {
+            RestoreScope::Everything => saved.into_iter().map(|name| (name.clone(), name)).collect(),
+            RestoreScope::Topic { name, target } => names_for_one(&saved, name, target)?,
+            other => return Err(BackupError::Refused(format!("topics can't be restored as {other:?}"))),
+        };
+        let read = |(name, target): (String, String)| {
+            async move { Ok((target, format::read(from, &format!("{TOPICS}{name}")).await?)) }.boxed()
+        };
+        let reads: Vec<BoxFuture<'_, Result<(String, SavedTopic), BackupError>>> =
+            names.into_iter().map(read).collect();
+        let topics = stream::iter(reads).buffered(READS_MAX).try_collect().await?;
+        Ok(Self { node, from, restore, topics })
+    }
+
+    /// Refuses to overwrite a topic, and topics that this cluster can't have.
+    pub(super) async fn check(&self) -> Result<(), BackupError> {
+        let existing = self.node.catalog().entries().await;
+        let mut existing = existing.map_err(|error| BackupError::failed("topics can't be listed", &error))?;
+        existing.retain(|topic| topic.meta.name != TRANSACTIONS_TOPIC);
+        if let Some(first) = existing.first().filter(|_| self.restore.scope == RestoreScope::Everything) {
+            return Err(BackupError::Refused(format!(
+                "cluster isn't empty: it has topics, such as {}; hint: restore into a new cluster before applications \
+                 start, or restore single topics",
+                first.meta.name
+            )));
+        }
+        if let Some(taken) = existing.iter().find(|topic| self.topics.contains_key(&topic.meta.name)) {
+            return Err(exists(&taken.meta.name));
+        }
+        for (name, saved) in &self.topics {
+            self.create(name, saved, Mode::Validate).await?;
+        }
+        Ok(())
+    }
+
+    pub(super) async fn run(&self) -> Result<(), BackupError> {
+        let mut partitions = Vec::new();
+        for (name, saved) in &self.topics {
+            self.from.report(format!("creating topic {name}"));
+            let created = self.create(name, saved, Mode::Apply).await?;
+            if saved.config.settings().storage != Storage::Memory {
+                partitions
+                    .extend(saved.partitions.iter().zip(created).enumerate().map(|(number, of)| (name, number, of)));
+            }
+        }
+        let groups: Groups = partitions.iter().map(|(_, _, (saved, new))| (saved.group, new.group)).collect();
+        let mut jobs = Vec::new();
+        for (name, number, (saved, new)) in &partitions {
+            let groups = &groups;
+            let fill = async move {
+                self.records(name, saved, new).await?;
+                self.progress(saved, new, groups).await
+            };
+            let explain = move |error: BackupError| match error {
+                BackupError::Failed(why) => BackupError::Failed(format!("partition {number} of topic {name}: {why}")),
+                error => error,
+            };
+            jobs.push(fill.map(move |result| result.map_err(explain)).boxed());
+        }
+        run_all(jobs, PARTITIONS_MAX).await?;
+        self.offset_metadata().await
+    }
+
+    /// Creates a topic unless an earlier attempt has, and returns its partitions.
+    async fn create(&self, name: &str, saved: &SavedTopic, mode: Mode) -> Result<Vec<PartitionMeta>, BackupError> {
+        let (config, partitions) = (saved.config.clone().with_restore(Some(self.restore.id)), saved.partitions.len());
+        match self.node.catalog().create_for_restore(name, partitions as u32, saved.replicas, config, mode).await {
+            Ok(entry) if entry.settings.restore == Some(self.restore.id) => Ok(entry.meta.partitions.clone()),
+            Ok(_) | Err(CreateTopicError::Exists { .. } | CreateTopicError::OtherSettings { .. }) => Err(exists(name)),
+            Err(error) => Err(match TopicError::from(error) {
+                error if error.is_retryable() => BackupError::failed(format!("topic {name} can't be created"), &error),
+                error => BackupError::Refused(format!("topic {name} can't be restored: {error}")),
+            }),
+        }
+    }
+
+    async fn records(&self, topic: &str, saved: &SavedPartition, new: &PartitionMeta) -> Result<(), BackupError> {
+        let restore = self.node.topics().restore_partition(new, saved.start..saved.end).await;
+        let mut restore = restore.map_err(BackupError::Failed)?;
+        let (mut names, mut next) = (Vec::new(), restore.needed_from());
+        for piece in self.from.list(&RecordsName::prefix(saved.group)) {
+            match RecordsName::parse(&piece.name) {
+                Some(name) if name.to <= next => {}
+                Some(name) if name.from <= next => {
+                    next = name.to;
+                    names.push(piece.name);
+                }
+                _ => break,
+            }
+        }
+        // The last record of a partition is never compacted, so the pieces reach its end.
+        if next < saved.end {
+            let group = saved.group;
+            return Err(BackupError::Damaged(format!(
+                "backup lacks the records of group {group} from offset {next} on"
+            )));
+        }
+        let reads: Vec<_> = names.iter().map(|name| self.from.get(name)).collect();
+        let mut pieces = stream::iter(reads).buffered(PIECES_AHEAD);
+        while let Some(mut bytes) = pieces.try_next().await? {
+            self.from.report(format!("topic {topic}"));
+            let damaged =
+                |error| BackupError::Damaged(format!("records of group {} are damaged: {error}", saved.group));
+            while let Some(batch) = EncodedBatch::take_first(&mut bytes).map_err(damaged)? {
+                restore.push(&batch).await.map_err(BackupError::Failed)?;
+            }
+        }
+        restore.finish().await.map_err(BackupError::Failed)
+    }
+
+    /// Restores the consumers and producers. A flow knows its partitions by their groups, which are other ones now.
+    async fn progress(&self, saved: &SavedPartition, new: &PartitionMeta, groups: &Groups) -> Result<(), BackupError> {
+        let topics = self.node.topics();
+        for piece in self.from.list(&format::consumers_prefix(saved.group)) {
+            let mut consumers: Vec<(String, ConsumerState)> = format::read(self.from, &piece.name).await?;
+            for (_, flow) in consumers.iter_mut().filter(|(name, _)| saved.flows.contains(name)) {
+                flow.state = with_groups_replaced(&flow.state, groups);
+            }
+            topics.restore_progress(new, consumers, Vec::new()).await.map_err(BackupError::Failed)?;
+        }
+        for piece in self.from.list(&format::producers_name(saved.group)) {
+            let producers: Vec<(SavedProducer, u64)> = format::read(self.from, &piece.name).await?;
+            let renamed = producers.into_iter().filter_map(|(producer, appended)| match producer {
+                SavedProducer::Named(name) => Some((name, appended)),
+                SavedProducer::Flow { flow, source } => Some((flow_producer(&flow, *groups.get(&source)?), appended)),
+            });
+            let renamed = renamed.collect();
+            topics.restore_progress(new, Vec::new(), renamed).await.map_err(BackupError::Failed)?;
+        }
+        Ok(())
+    }
+
+    async fn offset_metadata(&self) -> Result<(), BackupError> {
+        let names: BTreeMap<&str, &String> = self.topics.iter().map(|(name, of)| (of.name.as_str(), name)).collect();
+        for piece in self.from.list(KAFKA_OFFSETS) {
+            let mut puts = Vec::new();
+            for (key, value) in format::read::<Vec<(String, Bytes)>>(self.from, &piece.name).await? {
+                let key = rename_in_offset_metadata(&key, |topic| names.get(topic).map(ToString::to_string));
+                puts.extend(key.map(|key| Op::put(key, value)));
+            }
+            if puts.is_empty() {
+                continue;
+            }
+            let stored = self.node.catalog().kv().txn(&Txn::of(puts)).await;
+            stored.map_err(|error| BackupError::failed("metadata of offsets can't be stored", &error))?;
+        }
+        Ok(())
+    }
+}
+
+/// Returns the names in the backup and the new ones, for one topic and its delayed records.
+fn names_for_one(saved: &[String], name: &str, target: &str) -> Result<Vec<(String, String)>, BackupError> {
+    if let Some(internal) = [name, target].into_iter().find(|of| *of == TRANSACTIONS_TOPIC || target_of(of).is_some()) {
+        return Err(BackupError::Refused(format!(
+            "topic {internal} is internal and can't be restored alone; hint: delayed records come with their topic"
+        )));
+    }
+    if !saved.iter().any(|saved| saved == name) {
+        return Err(BackupError::Refused(format!("backup has no topic {name:?}")));
+    }
+    let both = [(name.to_owned(), target.to_owned()), (delay_topic(name), delay_topic(target))];
+    Ok(both.into_iter().filter(|(name, _)| saved.contains(name)).collect())
+}
+
+fn exists(topic: &str) -> BackupError {
+    BackupError::Refused(format!("topic {topic} exists; hint: restore it under another name, or delete it first"))
+}

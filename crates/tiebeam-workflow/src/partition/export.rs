@@ -1,0 +1,185 @@
+//! Gives a backup the state of a partition, as part of one consistent cut through all partitions.
+//!
+//! The backup first **holds** all partitions: their engines propose nothing more. Then it **freezes** each one: the
+//! leader copies its state, and its engine continues. So every event in a copy was decided before the first copy was
+//! made, and what it reports as done, such as the start of a child, is in the other copies.
+//!
+//! None of this is replicated. If the leader changes, the backup begins again.
+
+use std::sync::Mutex;
+use std::time::Duration;
+
+use bytes::Bytes;
+use serde::{Deserialize, Serialize};
+use tiebeam_wire::{Instant, codec};
+use tiebeam_world::{lock, now};
+
+use super::restoration::Restoration;
+use super::{Partition, snapshot};
+
+/// First byte of an [`ExportQuery`] and its answer. Other queries begin with 1.
+const VERSION: u8 = 3;
+
+/// How long an engine waits for a backup that doesn't continue.
+const HOLD_MAX: Duration = Duration::from_secs(5);
+
+/// How long a copy is kept that nobody reads.
+const IDLE_MAX: Duration = Duration::from_secs(300);
+
+/// The most bytes of one answer.
+const READ_BYTES: usize = 1024 * 1024;
+
+/// A step of the export that `token` identifies. Each may be repeated.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub(crate) enum ExportQuery {
+    /// Counts what the partition has now.
+    Contents,
+    Hold {
+        token: u64,
+    },
+    Freeze {
+        token: u64,
+    },
+    /// Reads the snapshot of the copy from a position on. The answer is empty at its end.
+    Read {
+        token: u64,
+        at: u64,
+    },
+    Release {
+        token: u64,
+    },
+}
+
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub(crate) enum ExportAnswer {
+    Done,
+    Contents(Contents),
+    Bytes(Bytes),
+    /// This replica doesn't have the export, or its hold has ended too early.
+    Lost,
+}
+
+/// What a workflow partition has.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[non_exhaustive]
+#[doc(hidden)]
+pub struct Contents {
+    /// Instances, finished or not.
+    pub instances: u64,
+    /// Definitions that are deployed in it.
+    pub definitions: u64,
+}
+
+/// The export that this replica takes part in. Copies and comparisons of the state ignore it.
+#[derive(Debug, Default)]
+pub(super) struct ExportSlot(Mutex<Option<Export>>);
+
+#[derive(Debug)]
+struct Export {
+    token: u64,
+    until: Instant,
+    stage: Stage,
+}
+
+#[derive(Debug)]
+enum Stage {
+    /// With the term of the last record. If that changes, another leader has written during the hold.
+    Held {
+        term: u64,
+    },
+    /// Encoding takes longer than copying, so it waits until the other partitions are frozen.
+    Frozen(Box<Partition>),
+    Encoded(Bytes),
+}
+
+impl ExportQuery {
+    pub(crate) fn encode(&self) -> Vec<u8> {
+        codec::encode(VERSION, self)
+    }
+}
+
+impl ExportAnswer {
+    pub(crate) fn decode(bytes: &[u8]) -> Result<Self, codec::DecodeError> {
+        codec::decode(VERSION, bytes)
+    }
+}
+
+impl ExportSlot {
+    /// Ends an export whose backup is gone.
+    pub(super) fn expire(&self) {
+        lock(&self.0).take_if(|export| export.until <= now());
+    }
+}
+
+impl Clone for ExportSlot {
+    fn clone(&self) -> Self {
+        Self::default()
+    }
+}
+
+impl PartialEq for ExportSlot {
+    fn eq(&self, _: &Self) -> bool {
+        true
+    }
+}
+
+impl Eq for ExportSlot {}
+
+impl Partition {
+    /// Returns whether the engine must wait before it proposes anything.
+    pub(crate) fn is_held(&self) -> bool {
+        self.export.expire();
+        matches!(*lock(&self.export.0), Some(Export { stage: Stage::Held { .. }, .. }))
+    }
+
+    pub(super) fn contents(&self) -> Contents {
+        let instances = (self.unfinished.len() + self.archive.len()) as u64;
+        Contents { instances, definitions: self.definitions.owned(None).count() as u64 }
+    }
+
+    /// Answers an [`ExportQuery`]; `None` if `request` is another query.
+    pub(super) fn answer_export(&self, request: &[u8]) -> Option<Bytes> {
+        let query = codec::decode(VERSION, request).ok()?;
+        self.export.expire();
+        let mut slot = lock(&self.export.0);
+        let answer = match query {
+            ExportQuery::Contents => Some(ExportAnswer::Contents(self.contents())),
+            ExportQuery::Hold { token } => {
+                slot.take_if(|export| export.token != token);
+                let stage = Stage::Held { term: self.term };
+                slot.get_or_insert_with(|| Export { token, until: now() + HOLD_MAX, stage });
+                Some(ExportAnswer::Done)
+            }
+            ExportQuery::Freeze { token } => {
+                slot.as_mut().filter(|of| of.token == token).and_then(|of| of.freeze(self))
+            }
+            ExportQuery::Read { token, at } => slot.as_mut().filter(|of| of.token == token).and_then(|of| of.read(at)),
+            ExportQuery::Release { token } => {
+                slot.take_if(|export| export.token == token);
+                Some(ExportAnswer::Done)
+            }
+        };
+        Some(codec::encode(VERSION, &answer.unwrap_or(ExportAnswer::Lost)).into())
+    }
+}
+
+impl Export {
+    fn freeze(&mut self, partition: &Partition) -> Option<ExportAnswer> {
+        if matches!(self.stage, Stage::Held { term } if term == partition.term) {
+            let copy = Partition { restoration: Restoration::None, ..partition.clone() };
+            (self.stage, self.until) = (Stage::Frozen(Box::new(copy)), now() + IDLE_MAX);
+        }
+        let Stage::Frozen(copy) = &self.stage else { return None };
+        Some(ExportAnswer::Contents(copy.contents()))
+    }
+
+    fn read(&mut self, at: u64) -> Option<ExportAnswer> {
+        if let Stage::Frozen(copy) = &self.stage {
+            self.stage = Stage::Encoded(snapshot::write(copy).into());
+        }
+        let Stage::Encoded(bytes) = &self.stage else { return None };
+        self.until = now() + IDLE_MAX;
+        let from = usize::try_from(at).ok().filter(|from| *from <= bytes.len())?;
+        Some(ExportAnswer::Bytes(bytes.slice(from..bytes.len().min(from + READ_BYTES))))
+    }
+}

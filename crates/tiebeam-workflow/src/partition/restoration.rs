@@ -1,0 +1,245 @@
+//! Fills an empty partition from a backup.
+//!
+//! The snapshot arrives in parts, and replaces the state when it is complete. No instance runs until the restore starts
+//! the partition, since a parent would otherwise miss its child in a partition that isn't restored yet.
+
+use bytes::Bytes;
+use serde::{Deserialize, Serialize};
+use tiebeam_wire::codec::{self, DecodeError};
+
+use super::export::Contents;
+use super::{ChangeCounter, Partition, snapshot};
+use crate::limits::SNAPSHOT_BYTES_MAX;
+
+/// First byte of a [`RestoreCommand`], of its reply, and of the [`Restoration`] in a snapshot.
+pub(super) const VERSION: u8 = 3;
+
+/// A step of the restore `id`. Each may be repeated. Needs cluster version 3.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub(crate) struct RestoreCommand {
+    pub(crate) id: u64,
+    pub(crate) step: RestoreStep,
+}
+
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub(crate) enum RestoreStep {
+    /// Adds the bytes of the snapshot from a position on.
+    Part { at: u64, bytes: Bytes },
+    /// Replaces the state by the snapshot, which has this size.
+    Install { bytes: u64 },
+    /// Lets the instances run.
+    Start,
+}
+
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub(crate) enum RestoreReply {
+    Received,
+    Installed,
+    /// The partition has data of its own. Nothing changed.
+    NotEmpty,
+    /// With a human-readable reason. Nothing changed.
+    Invalid(String),
+}
+
+/// The last restore of a partition.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub(super) enum Restoration {
+    #[default]
+    None,
+    Receiving {
+        id: u64,
+        parts: Vec<Bytes>,
+    },
+    Paused {
+        id: u64,
+    },
+    Started {
+        id: u64,
+    },
+}
+
+impl RestoreCommand {
+    pub(crate) fn encode(&self) -> Bytes {
+        codec::encode(VERSION, self).into()
+    }
+
+    /// Reads `command`; `None` if it is another command.
+    pub(super) fn decode(command: &[u8]) -> Option<Self> {
+        codec::decode(VERSION, command).ok()
+    }
+}
+
+impl RestoreReply {
+    pub(super) fn encode(&self) -> Bytes {
+        codec::encode(VERSION, self).into()
+    }
+
+    pub(crate) fn decode(bytes: &[u8]) -> Result<Self, DecodeError> {
+        codec::decode(VERSION, bytes)
+    }
+}
+
+impl Partition {
+    /// Returns whether the instances wait for the end of their restore.
+    pub(super) const fn is_paused(&self) -> bool {
+        matches!(self.restoration, Restoration::Paused { .. })
+    }
+
+    pub(super) fn apply_restore(&mut self, RestoreCommand { id, step }: RestoreCommand) -> RestoreReply {
+        if matches!(self.restoration, Restoration::Paused { id: of } | Restoration::Started { id: of } if of == id) {
+            if step == RestoreStep::Start {
+                self.restoration = Restoration::Started { id };
+            }
+            return RestoreReply::Installed;
+        }
+        if self.contents() != Contents::default() {
+            return RestoreReply::NotEmpty;
+        }
+        let mut parts = match &self.restoration {
+            Restoration::Receiving { id: of, parts } if *of == id => parts.clone(),
+            _ => Vec::new(),
+        };
+        let received: u64 = parts.iter().map(|part| part.len() as u64).sum();
+        match step {
+            RestoreStep::Part { at, bytes } if at.saturating_add(bytes.len() as u64) <= received => {}
+            RestoreStep::Part { at, bytes } if at == received && at + bytes.len() as u64 <= SNAPSHOT_BYTES_MAX => {
+                parts.push(bytes);
+                self.restoration = Restoration::Receiving { id, parts };
+            }
+            RestoreStep::Install { bytes } if bytes == received => {
+                return match snapshot::read(&parts.concat()) {
+                    Ok(restored) => self.install(id, restored),
+                    Err(error) => RestoreReply::Invalid(format!("snapshot can't be read: {error}")),
+                };
+            }
+            _ => return RestoreReply::Invalid(format!("step doesn't follow the {received} bytes that have arrived")),
+        }
+        RestoreReply::Received
+    }
+
+    /// Takes over the data of `restored`. The term stays, since that of another cluster would fence this one's leaders.
+    /// The other numbers only grow, since a running engine and waiting queries compare them with earlier values.
+    fn install(&mut self, id: u64, restored: Self) -> RestoreReply {
+        *self = Self {
+            term: self.term,
+            next_queue_number: self.next_queue_number.max(restored.next_queue_number),
+            messages: self.messages.saturating_add(restored.messages),
+            ended: ChangeCounter(self.ended.0.wrapping_add(self.open_tasks.changes()).wrapping_add(1)),
+            restoration: Restoration::Paused { id },
+            ..restored
+        };
+        for instance in std::mem::take(&mut self.run_queue).into_values() {
+            self.requeue(&instance);
+        }
+        RestoreReply::Installed
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use tiebeam_log::StateMachine;
+    use tiebeam_wire::ClusterVersion;
+
+    use super::*;
+    use crate::command::{Append, Command, Reply, Sleep};
+    use crate::partition::{ExportAnswer, ExportQuery};
+
+    fn start(partition: &mut Partition, id: &str) {
+        partition.execute(Command::Start { id: id.to_owned(), definition: "d".to_owned(), input: Bytes::new() });
+    }
+
+    fn sleep(partition: &mut Partition, id: &str, term: u64) -> Reply {
+        let (id, events, received, sleep) =
+            (id.to_owned(), Vec::new(), Vec::new(), Some(Sleep { until_ms: 9, seen: 0 }));
+        partition.execute(Command::Append(Append { id, position: 0, term, node: 1, at_ms: 1, events, received, sleep }))
+    }
+
+    fn ask(partition: &Partition, query: ExportQuery) -> ExportAnswer {
+        ExportAnswer::decode(&partition.query(&query.encode())).unwrap()
+    }
+
+    fn apply(partition: &mut Partition, step: RestoreStep) -> RestoreReply {
+        RestoreReply::decode(&partition.apply(1, &RestoreCommand { id: 7, step }.encode())).unwrap()
+    }
+
+    /// Exports a partition with a queued and a sleeping instance, to which a leader of term 50 has written.
+    fn exported() -> Bytes {
+        let mut source = Partition::new();
+        ["queued", "asleep"].into_iter().for_each(|id| start(&mut source, id));
+        sleep(&mut source, "asleep", 50);
+        ask(&source, ExportQuery::Hold { token: 1 });
+        assert!(source.is_held());
+        ask(&source, ExportQuery::Freeze { token: 1 });
+        assert!(!source.is_held());
+        start(&mut source, "too late");
+        let ExportAnswer::Bytes(bytes) = ask(&source, ExportQuery::Read { token: 1, at: 0 }) else { panic!("lost") };
+        bytes
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn restored_instances_wait_for_the_start_and_every_step_may_be_repeated() {
+        let (bytes, mut target) = (exported(), Partition::new());
+        let part = |from: usize, to| RestoreStep::Part { at: from as u64, bytes: bytes.slice(from..to) };
+        let install = RestoreStep::Install { bytes: bytes.len() as u64 };
+        for early in [part(5, bytes.len()), install.clone(), RestoreStep::Start] {
+            assert!(matches!(apply(&mut target, early), RestoreReply::Invalid(_)));
+        }
+        for step in [part(0, 5), part(0, 5), part(5, bytes.len()), install.clone(), part(0, 5), install] {
+            assert!(matches!(apply(&mut target, step), RestoreReply::Received | RestoreReply::Installed));
+            let mut copy = Partition::new();
+            copy.restore(&target.snapshot()).unwrap();
+            assert_eq!(copy, target);
+            assert_eq!((target.queued(0, 9), target.next_wake_ms()), (Vec::new(), None));
+        }
+        assert_eq!(apply(&mut target, RestoreStep::Start), RestoreReply::Installed);
+        target.check();
+        assert_eq!((target.queued(0, 9), target.next_wake_ms()), (vec![(2, "queued".to_owned())], Some(9)));
+        assert_eq!(target.status("too late"), None);
+        assert_eq!(sleep(&mut target, "queued", 1), Reply::Recorded { position: 0 }, "old term fences nobody");
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn restore_never_replaces_an_instance() {
+        let (bytes, mut target) = (exported(), Partition::new());
+        apply(&mut target, RestoreStep::Part { at: 0, bytes: bytes.clone() });
+        start(&mut target, "own");
+        let reply = apply(&mut target, RestoreStep::Install { bytes: bytes.len() as u64 });
+        assert_eq!(reply, RestoreReply::NotEmpty);
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn hold_that_has_expired_or_was_passed_by_another_leader_freezes_nothing() {
+        let mut partition = Partition::new();
+        start(&mut partition, "a");
+        ask(&partition, ExportQuery::Hold { token: 1 });
+        sleep(&mut partition, "a", 2);
+        assert_eq!(ask(&partition, ExportQuery::Freeze { token: 1 }), ExportAnswer::Lost);
+        ask(&partition, ExportQuery::Hold { token: 2 });
+        tiebeam_world::sleep(std::time::Duration::from_secs(6)).await;
+        assert!(!partition.is_held());
+        assert_eq!(ask(&partition, ExportQuery::Freeze { token: 2 }), ExportAnswer::Lost);
+    }
+
+    /// Sent between nodes, and stored in logs and snapshots: a change of the format needs a new version.
+    #[test]
+    fn restore_commands_are_golden_and_need_cluster_version_3() {
+        let part = RestoreStep::Part { at: 0, bytes: Bytes::from_static(b"s") };
+        let mut partition = Partition::new();
+        for (step, golden) in [
+            (part, &[3, 7, 0, 0, 1, b's'][..]),
+            (RestoreStep::Install { bytes: 9 }, &[3, 7, 1, 9]),
+            (RestoreStep::Start, &[3, 7, 2]),
+        ] {
+            let command = RestoreCommand { id: 7, step }.encode();
+            assert_eq!(command, golden);
+            assert!(partition.admit(&command, ClusterVersion::V2).is_err());
+            assert_eq!(partition.admit(&command, ClusterVersion::V3), Ok(()));
+            partition.apply(1, &command);
+        }
+        assert_eq!(
+            partition.snapshot(),
+            [&Partition::new().snapshot()[..], &[6, 0, 0, 0, 3, 1, 7, 1, 1, b's']].concat()
+        );
+        assert_eq!(ExportQuery::Read { token: 5, at: 6 }.encode(), [3, 3, 5, 6]);
+    }
+}
