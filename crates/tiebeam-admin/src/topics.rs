@@ -5,7 +5,7 @@ mod records;
 mod settings;
 
 use axum::http::StatusCode;
-use tiebeam_api::operations::{AlterTopic, CreateTopic, DeleteTopic, GetTopic, ListTopics};
+use tiebeam_api::operations::{AlterTopic, CreateTopic, DeleteTopic, GetTopic, ListTopics, SetTopicReplicas};
 use tiebeam_api::{Deleted, RetentionView, TopicChange, TopicDetails, TopicOptions, TopicPartitionView, TopicView};
 use tiebeam_topics::catalog::{Mode, NewTopic, Retention, TopicError, TopicMeta};
 use tiebeam_topics::partition::Full;
@@ -21,7 +21,7 @@ use crate::problem::Problem;
 #[must_use]
 pub fn operations() -> Operations {
     let topics = Operations::default().with(list).with(describe).with(create).with(alter).with(delete);
-    let topics = topics.with(settings::list).with(settings::alter);
+    let topics = topics.with(set_replicas).with(settings::list).with(settings::alter);
     topics.with(records::read).with(records::publish).with(records::publish_delayed).merge(groups::operations())
 }
 
@@ -44,6 +44,12 @@ async fn create(call: Call, request: CreateTopic) -> Result<TopicView, Problem> 
 
 async fn alter(call: Call, request: AlterTopic) -> Result<TopicView, Problem> {
     Ok(view(&apply_change(&call.source().topics(), &request.topic, request.change).await?))
+}
+
+async fn set_replicas(call: Call, request: SetTopicReplicas) -> Result<TopicView, Problem> {
+    let topics = call.source().topics();
+    let replicas = topics.admin().set_replicas(&request.topic, request.count).await?;
+    Ok(TopicView { replicas, ..view(&topics.find_latest(&request.topic).await?) })
 }
 
 async fn apply_change(topics: &Topics, topic: &str, change: TopicChange) -> Result<TopicMeta, TopicError> {

@@ -256,7 +256,7 @@ pub struct MemberView {
     /// The version of its program, from gossip; empty if unknown.
     #[serde(default)]
     pub version: String,
-    /// Its zone, from gossip; empty if it has none.
+    /// Its zone; empty if it has none.
     #[serde(default)]
     pub zone: String,
     /// Whether it is ready, from gossip; none if unknown.

@@ -1,4 +1,4 @@
-//! `tiebeam node`: runs a node, checks its health, or makes its directory.
+//! `tiebeam node`: runs a node, checks its health, drains it, or makes its directory.
 
 use std::io::Write;
 use std::path::PathBuf;
@@ -7,13 +7,16 @@ use std::sync::Arc;
 
 use anyhow::Result;
 use clap::Subcommand;
-use tiebeam_commands::health;
+use tiebeam_commands::{health, rebalance};
 use tiebeam_node::{Application, Program, ProgramError};
 
 use crate::join;
 
 #[derive(Debug, Subcommand)]
 pub(crate) enum NodeCommand {
+    /// Move all replicas off a core node. It stays in the cluster, and gets no new ones.
+    #[command(after_help = "Example: tiebeam node drain 4 --wait")]
+    Drain(rebalance::DrainArgs),
     /// Ask a node whether it is ready for requests: status 0 if it is, else 1, as health checks of containers want it.
     #[command(after_help = "Example: tiebeam node health --live")]
     Health(health::Args),
@@ -36,12 +39,13 @@ pub(crate) enum NodeCommand {
 impl NodeCommand {
     /// Whether the command sends a request to a running node.
     pub(crate) const fn asks_node(&self) -> bool {
-        matches!(self, Self::Health(_))
+        matches!(self, Self::Drain(_) | Self::Health(_))
     }
 }
 
 pub(crate) fn run(command: NodeCommand) -> Result<ExitCode> {
     match command {
+        NodeCommand::Drain(args) => return rebalance::drain(args),
         NodeCommand::Health(args) => return health::run(args),
         NodeCommand::Join(args) => writeln!(std::io::stdout(), "{}", join::join(&args)?)?,
         NodeCommand::Run { config, exit_with_stdin } => run_node(config, exit_with_stdin)?,

@@ -1,6 +1,7 @@
 //! `tiebeam cluster`: writes a cluster's configuration, shows the cluster, and changes its voters.
 
 mod init;
+mod recover;
 
 use std::io::{IsTerminal as _, Write};
 use std::process::ExitCode;
@@ -14,6 +15,7 @@ use tiebeam_api::{ClusterView, CoreChange};
 
 use crate::http::{self, Node};
 use crate::output::{Output, show, stdout};
+use crate::rebalance::{Goal, RebalanceArgs};
 
 /// How often `--wait` checks the groups.
 const POLL_INTERVAL: Duration = Duration::from_millis(500);
@@ -38,13 +40,23 @@ enum ClusterCommand {
         after_help = "Example: tiebeam cluster init --name skies --cores 1=core-1,2=core-2,3=core-3 --edges 4=edge-1"
     )]
     Init(init::Args),
-    /// Print the Raft groups with their contents, voters and leaders.
+    /// Print the Raft groups with their contents, voters, leaders and health.
     #[command(after_help = "Example: tiebeam cluster status")]
     Status,
+    /// Exit with 0 if a node can be stopped now, or else with 1, naming the groups that would be offline without it.
+    #[command(after_help = "Example: tiebeam cluster can-stop core-2 --wait")]
+    CanStop {
+        /// The id or the name of the node.
+        #[arg(value_name = "NODE")]
+        member: String,
+        /// Return when it can be stopped.
+        #[arg(long)]
+        wait: bool,
+    },
     /// Print the members: where they are, and whether they are up and ready.
     #[command(after_help = "Example: tiebeam cluster members")]
     Members,
-    /// Make a spare a voter. A spare is a core node that is up and holds no replicas yet.
+    /// Let a spare take its share of the replicas, and vote unless enough cores do. A spare is a core node that is up and holds no replicas yet.
     #[command(after_help = "Example: tiebeam cluster add 4 --wait")]
     Add {
         id: u64,
@@ -58,7 +70,7 @@ enum ClusterCommand {
         #[command(flatten)]
         wait: Wait,
     },
-    /// Replace a voter with a spare. The old node is removed permanently.
+    /// Replace a core with a spare. The old node is removed permanently.
     #[command(after_help = "Example: tiebeam cluster replace 3 4 --wait")]
     Replace {
         old: u64,
@@ -66,6 +78,13 @@ enum ClusterCommand {
         #[command(flatten)]
         wait: Wait,
     },
+    /// Continue from the surviving cores after groups have lost their majority for good. Prints what would be done and
+    /// what may be lost; only --confirm does it.
+    #[command(after_help = "Example: tiebeam cluster recover --lost 1,2 --confirm")]
+    Recover(recover::Args),
+    /// Even out the replicas and leaders of the cores, and print them with the moves.
+    #[command(after_help = "Example: tiebeam cluster rebalance --dry-run")]
+    Rebalance(RebalanceArgs),
     /// Transfer this node's leaderships to other nodes, before maintenance or to reduce its load.
     #[command(after_help = "Example: tiebeam cluster step-down --node 10.0.0.1:4000")]
     StepDown,
@@ -91,11 +110,15 @@ pub fn run(args: ClusterArgs) -> Result<ExitCode> {
     http::exit_code(match command {
         ClusterCommand::Init(_) if output == Output::Json => Err(anyhow!("cluster init has no output in JSON")),
         ClusterCommand::Init(args) => init::run(&args).and_then(|nodes| print(&nodes)),
-        ClusterCommand::Status => node.node()?.send(GetCluster::new()).and_then(|view| show_groups(output, &view)),
+        ClusterCommand::Status => node.node()?.show_groups(output),
+        ClusterCommand::CanStop { member, wait: false } => node.node()?.can_stop(&member, output),
+        ClusterCommand::CanStop { member, wait: true } => node.node()?.wait_until_can_stop(&member, output),
         ClusterCommand::Members => node.node()?.send(GetCluster::new()).and_then(|view| show_members(output, &view)),
         ClusterCommand::Add { id, wait } => change(&node.node()?, CoreChange::Add(id), wait),
         ClusterCommand::Remove { id, wait } => change(&node.node()?, CoreChange::Remove(id), wait),
         ClusterCommand::Replace { old, new, wait } => change(&node.node()?, CoreChange::Replace { old, new }, wait),
+        ClusterCommand::Recover(args) => recover::run(&node.node()?, output, &args),
+        ClusterCommand::Rebalance(args) => node.node()?.rebalance(args, output),
         ClusterCommand::StepDown => node.node()?.send(StepDown::new()),
     })
 }
@@ -113,9 +136,17 @@ fn change(node: &Node, change: CoreChange, Wait { wait }: Wait) -> Result<()> {
         CoreChange::Remove(id) => node.send(RemoveNode::new(id))?,
         CoreChange::Replace { old, new } => node.send(AddCore::new(new).of(old))?,
     }
-    if wait { until_finished(node, change) } else { Ok(()) }
+    match change {
+        _ if !wait => Ok(()),
+        _ if !node.has_controller()? => until_finished(node, change),
+        CoreChange::Add(_) => node.wait_for_replicas(Goal::Even).map(drop),
+        CoreChange::Remove(old) | CoreChange::Replace { old, .. } => {
+            node.wait_for_replicas(Goal::Removed(old)).map(drop)
+        }
+    }
 }
 
+/// Waits for a change in a cluster that has no controller.
 fn until_finished(node: &Node, change: CoreChange) -> Result<()> {
     let mut before = 0;
     loop {
@@ -151,22 +182,6 @@ fn unfinished(view: &ClusterView, change: CoreChange) -> usize {
 
 fn print(table: &Table) -> Result<()> {
     Ok(writeln!(stdout(), "{table}")?)
-}
-
-fn show_groups(output: Output, view: &ClusterView) -> Result<()> {
-    show(output, &["group", "holds", "voters", "leader", "term", "entries", "stopped"], &view.groups(), |group| {
-        let ids = |nodes: &[u64]| nodes.iter().map(u64::to_string).collect::<Vec<_>>().join(" ");
-        let to = group.moves_to().map_or_else(String::new, |holders| format!(" -> {}", ids(holders)));
-        [
-            group.group.to_string(),
-            group.name.clone(),
-            ids(&group.members) + &to,
-            group.leader.map_or_else(|| "none".to_owned(), |leader| leader.to_string()),
-            group.term.to_string(),
-            group.applied.to_string(),
-            group.stopped.clone().unwrap_or_default(),
-        ]
-    })
 }
 
 fn show_members(output: Output, view: &ClusterView) -> Result<()> {

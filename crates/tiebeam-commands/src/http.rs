@@ -98,6 +98,14 @@ impl Node {
         self.runtime.block_on(self.client.send(operation)).map_err(|error| self.explain(&error))
     }
 
+    /// As [`Node::send`], for a caller that expects some kinds of errors.
+    pub(crate) fn try_send<O: Operation<Answer: Answer>>(
+        &self,
+        operation: O,
+    ) -> Result<<O::Answer as Answer>::Value, (ErrorKind, anyhow::Error)> {
+        self.runtime.block_on(self.client.send(operation)).map_err(|error| (error.kind(), self.explain(&error)))
+    }
+
     /// Waits for the next event of a stream; none if the stream is complete.
     pub(crate) fn next_event<T: DeserializeOwned>(&self, events: &mut EventStream<T>) -> Result<Option<T>, Error> {
         self.runtime.block_on(events.next())

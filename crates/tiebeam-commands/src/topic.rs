@@ -13,13 +13,14 @@ use std::process::ExitCode;
 use anyhow::{Context, Result};
 use clap::{Args, Subcommand};
 use tiebeam_api::operations::{
-    AlterTopic, AlterTopicSettings, CreateTopic, DeleteTopic, GetTopic, GetTopicSettings, ListTopics,
+    AlterTopic, AlterTopicSettings, CreateTopic, DeleteTopic, GetTopicSettings, ListTopics, SetTopicReplicas,
 };
-use tiebeam_api::{RetentionView, TopicChange, TopicOptions, TopicPartitionView, TopicView};
+use tiebeam_api::{RetentionView, TopicChange, TopicOptions, TopicView};
 
 pub use self::group::Args as GroupArgs;
 use crate::http::{self, Node};
 use crate::output::{Output, show, stdout};
+use crate::rebalance::Goal;
 
 /// The commands about topics.
 #[derive(Debug, Subcommand)]
@@ -55,7 +56,7 @@ enum TopicCommand {
         /// How many partitions it gets, at most 1,000. Records with the same key are in the same one.
         #[arg(long, default_value_t = 1)]
         partitions: u32,
-        /// How many core nodes keep each partition; without it three, or all if there are fewer.
+        /// How many core nodes keep each partition; without it three, or all while there are fewer. Two become three.
         #[arg(long)]
         replicas: Option<usize>,
         #[command(flatten)]
@@ -69,7 +70,7 @@ enum TopicCommand {
         #[arg(long, value_name = "NAME")]
         directory: Option<String>,
     },
-    /// Change settings of a topic, or add partitions. Only what is named changes, with one exception: without options
+    /// Change settings of a topic or its replicas, or add partitions. Only what is named changes, with one exception: without options
     /// for other settings, --max-bytes, --max-age and --compact replace all three. A topic that is in
     /// memory or halts keeps its size limit.
     #[command(after_help = "Example: tiebeam topic alter orders --max-bytes 10GB --max-age 7d")]
@@ -78,6 +79,12 @@ enum TopicCommand {
         /// How many partitions it shall have. A key may get into another partition than before from then on.
         #[arg(long)]
         partitions: Option<u32>,
+        /// How many core nodes keep each partition. Two become three.
+        #[arg(long)]
+        replicas: Option<usize>,
+        /// Return when each partition has that many replicas. They go on moving if this is interrupted.
+        #[arg(long, requires = "replicas")]
+        wait: bool,
         #[command(flatten)]
         limits: limit::Limits,
         #[command(flatten)]
@@ -89,7 +96,7 @@ enum TopicCommand {
     /// Print all settings of a topic; with --output json also what they do.
     #[command(after_help = "Example: tiebeam topic settings orders")]
     Settings { topic: String },
-    /// Print the partitions of a topic with their leaders, replicas and offsets.
+    /// Print the partitions of a topic with their leaders, replicas, offsets and health.
     #[command(after_help = "Example: tiebeam topic describe orders")]
     Describe { topic: String },
     /// Delete a topic with all its records and the offsets of its consumers.
@@ -121,16 +128,29 @@ impl Node {
                 (options.partitions, options.replicas) = (partitions, replicas);
                 (options.retention, options.preset) = (limits.view(), settings.preset);
                 options.settings = settings.values([("storage", storage), ("directory", directory)]);
-                show_topics(output, &[self.send(CreateTopic::new(topic, options))?])
+                show_replicated(output, self.send(CreateTopic::new(topic, options))?, replicas)
             }
-            TopicCommand::Alter { topic, partitions, limits, settings, reset }
+            TopicCommand::Alter { topic, partitions, replicas: Some(count), wait, limits, settings, reset } => {
+                let altered = self.send(SetTopicReplicas::new(&topic, count))?;
+                let has_limits = limits.view() != RetentionView::default();
+                if partitions.is_some() || has_limits || !settings.is_empty() || !reset.is_empty() {
+                    let topic = topic.clone();
+                    let rest = TopicCommand::Alter { topic, partitions, replicas: None, wait, limits, settings, reset };
+                    self.topic(rest, output).context("the number of replicas is changed, but the rest can't be")?;
+                    note_replicas(&altered, Some(count))?;
+                } else {
+                    show_replicated(output, altered, Some(count))?;
+                }
+                if wait { self.wait_for_replicas(Goal::Topic(&topic)).map(drop) } else { Ok(()) }
+            }
+            TopicCommand::Alter { topic, partitions, limits, settings, reset, .. }
                 if settings.is_empty() && reset.is_empty() =>
             {
                 let RetentionView { max_bytes, max_age_ms, compact } = limits.view();
                 let change = TopicChange { partitions, max_bytes, max_age_ms, compact };
                 show_topics(output, &[self.send(AlterTopic::new(topic, change))?])
             }
-            TopicCommand::Alter { topic, partitions, limits, settings, reset } => {
+            TopicCommand::Alter { topic, partitions, limits, settings, reset, .. } => {
                 let (preset, mut values) = (settings.preset, settings.values([]));
                 for name in reset {
                     values.entry(name).or_default();
@@ -148,17 +168,7 @@ impl Node {
                 Ok(())
             }
             TopicCommand::Settings { topic } => settings::print(output, &self.send(GetTopicSettings::new(topic))?),
-            TopicCommand::Describe { topic } => {
-                let details = self.send(GetTopic::new(topic))?;
-                let head = ["partition", "leader", "replicas", "start offset", "end offset", "bytes", "error"];
-                show(output, &head, &details.partitions, |of: &TopicPartitionView| {
-                    let number = |number: Option<u64>| number.map_or_else(|| "unknown".to_owned(), |n| n.to_string());
-                    let replicas: Vec<String> = of.replicas.iter().map(u64::to_string).collect();
-                    let (partition, leader, bytes) = (of.partition.to_string(), number(of.leader), number(of.bytes));
-                    let (start, end) = (number(of.start_offset), number(of.end_offset));
-                    [partition, leader, replicas.join(" "), start, end, bytes, of.error.clone()]
-                })
-            }
+            TopicCommand::Describe { topic } => self.describe_topic(&topic, output),
             TopicCommand::Delete { topic } => {
                 self.send(DeleteTopic::new(&topic))?;
                 Ok(writeln!(stdout(), "topic {topic} is deleted")?)
@@ -167,6 +177,21 @@ impl Node {
             TopicCommand::Consume(args) => self.consume(&args, output),
         }
     }
+}
+
+fn show_replicated(output: Output, topic: TopicView, asked: Option<usize>) -> Result<()> {
+    note_replicas(&topic, asked)?;
+    show_topics(output, &[topic])
+}
+
+/// Says on standard error why `topic` has another number of replicas than was `asked` for.
+fn note_replicas(TopicView { topic, replicas, .. }: &TopicView, asked: Option<usize>) -> Result<()> {
+    let reason = match asked {
+        Some(2) if *replicas == 3 => "two survive no failure, since both are needed for a majority",
+        Some(asked) if *replicas < asked => "it gets the others when enough cores are up",
+        _ => return Ok(()),
+    };
+    Ok(writeln!(std::io::stderr(), "note: topic {topic} has {replicas} replicas: {reason}")?)
 }
 
 fn show_topics(output: Output, topics: &[TopicView]) -> Result<()> {

@@ -3,8 +3,8 @@ use std::collections::BTreeSet;
 use serde::{Deserialize, Serialize};
 use tiebeam_wire::{GroupId, NodeId};
 
-/// The largest number of core nodes. Each of them receives every entry of `meta`.
-pub const CORE_NODES_MAX: usize = 9;
+use crate::error::{CORE_NODES_MAX, InvalidChange};
+use crate::placement::Placement;
 
 /// The group of the first workflow partition. The other partitions use the next ids.
 const FIRST_WORKFLOW_GROUP: u64 = 2;
@@ -13,7 +13,7 @@ const FIRST_WORKFLOW_GROUP: u64 = 2;
 pub const FIRST_TOPIC_GROUP: GroupId = GroupId(1_000);
 
 /// The largest number of replicas of a workflow partition. Three replicas survive the loss of one.
-const WORKFLOW_REPLICAS_MAX: usize = 3;
+pub(crate) const WORKFLOW_REPLICAS_MAX: usize = 3;
 
 /// Returns the group of a workflow partition.
 #[must_use]
@@ -25,16 +25,16 @@ pub const fn workflow_group(partition: u32) -> GroupId {
 /// it.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Layout {
-    /// The nodes that are to vote. Commands change this set.
+    /// The nodes that hold replicas, and of which up to nine vote. Commands change this set.
     pub cores: BTreeSet<NodeId>,
-    /// The nodes that vote now. This set follows `cores`, one node at a time.
+    /// The nodes that vote now. This set follows [`Layout::intended_voters`], one node at a time.
     pub voters: BTreeSet<NodeId>,
     /// Counts the changes of `voters`.
     pub version: u64,
     /// The nodes that founded the cluster and the groups of workflows.
     #[serde(default)]
     pub founders: BTreeSet<NodeId>,
-    /// All changes of `cores` since the cluster was founded, in order. Replacing a machine each day adds 30 KB a year.
+    /// The changes of `cores` before cluster version 3, in order.
     #[serde(default)]
     pub changes: Vec<Change>,
     /// The nodes that are to leave for good as soon as no group needs them.
@@ -43,9 +43,12 @@ pub struct Layout {
     /// The nodes that have left for good. Their ids are never accepted again.
     #[serde(default)]
     pub removed: BTreeSet<NodeId>,
+    /// What the controller knows and has decided, from cluster version 3 on.
+    #[serde(default, skip_serializing_if = "Placement::is_empty")]
+    pub placement: Placement,
 }
 
-/// A change of `cores`. The placement of replicas is derived from these changes.
+/// A change of `cores`. The placement of groups that have no assignment is derived from these changes.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum Change {
     /// A core was added. Groups with too few replicas get one here.
@@ -62,37 +65,6 @@ pub enum Change {
     },
 }
 
-/// Why a change of the layout is refused.
-#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
-#[non_exhaustive]
-pub enum InvalidChange {
-    /// The node must be up to receive replicas.
-    #[error("node {0} is not a core node that is up; hint: start it with a certificate of role core")]
-    Away(NodeId),
-    /// The node was removed for good.
-    #[error("node {0} was removed, and node ids are never reused; hint: give the machine a new id")]
-    Gone(NodeId),
-    /// No node with this id is known.
-    #[error("node {0} is unknown")]
-    Unknown(NodeId),
-    /// Each further core makes every write slower.
-    #[error("cluster already has {CORE_NODES_MAX} cores, which is the limit")]
-    TooMany,
-    /// A cluster needs at least one core.
-    #[error("node {0} is the only core")]
-    Last(NodeId),
-    /// A set of voters on the way would have no majority, and the cluster could not recover.
-    #[error("group {group} would lose its majority: of its voters {voters:?} only {up:?} are up")]
-    Lost {
-        /// The group.
-        group: &'static str,
-        /// The voters at that step.
-        voters: Vec<u64>,
-        /// The voters that are up.
-        up: Vec<u64>,
-    },
-}
-
 /// Whether a core node votes, and whether that is about to change.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum VoterStatus {
@@ -102,7 +74,7 @@ pub enum VoterStatus {
     Joins,
     /// The node votes, but is about to stop.
     Leaves,
-    /// The node doesn't vote. It can replace a core that is lost.
+    /// The node doesn't vote. Unless it is among the layout's cores, it can replace one that is lost.
     Spare,
 }
 
@@ -113,13 +85,14 @@ impl Layout {
         Self { voters: cores.clone(), founders: cores.clone(), cores, ..Self::default() }
     }
 
-    /// Makes `node` a core that votes. `up` are the core nodes that are up. This change and the others are idempotent.
+    /// Makes `node` a core. `up` are the core nodes that are up. This change and the others are idempotent.
     ///
     /// # Errors
     /// Returns [`InvalidChange`]. The layout is unchanged then.
     pub fn add(&self, node: NodeId, up: &BTreeSet<NodeId>) -> Result<Self, InvalidChange> {
         let mut next = self.clone();
         next.add_core(node, up)?;
+        next.choose_voters();
         next.check_quorums(up)
     }
 
@@ -133,6 +106,7 @@ impl Layout {
         if next.cores.is_empty() {
             return Err(InvalidChange::Last(node));
         }
+        next.choose_voters();
         next.check_quorums(up)
     }
 
@@ -147,7 +121,70 @@ impl Layout {
         }
         next.remove_core(old, Some(new));
         next.add_core(new, up)?;
+        next.choose_voters();
         next.check_quorums(up)
+    }
+
+    /// Marks the core `node` as one that is to hold no replicas.
+    pub(crate) fn drain(&self, node: NodeId, up: &BTreeSet<NodeId>) -> Result<Self, InvalidChange> {
+        self.change_draining(node, up, |draining| draining.insert(node))
+    }
+
+    /// Lets the core `node` hold replicas again.
+    pub(crate) fn cancel_drain(&self, node: NodeId, up: &BTreeSet<NodeId>) -> Result<Self, InvalidChange> {
+        self.change_draining(node, up, |draining| draining.remove(&node))
+    }
+
+    fn change_draining(
+        &self,
+        node: NodeId,
+        up: &BTreeSet<NodeId>,
+        change: impl FnOnce(&mut BTreeSet<NodeId>) -> bool,
+    ) -> Result<Self, InvalidChange> {
+        if !self.cores.contains(&node) {
+            return Err(InvalidChange::NoCore(node));
+        }
+        let mut next = self.clone();
+        next.placement.is_rebalancing |= change(&mut next.placement.draining);
+        next.choose_voters();
+        next.check_quorums(up)
+    }
+
+    /// Returns the layout in which the nodes `lost` are removed, whatever they vote in or hold.
+    pub(crate) fn without(&self, lost: &BTreeSet<NodeId>) -> Self {
+        let mut next = self.clone();
+        lost.iter().for_each(|node| next.remove_core(*node, None));
+        (next.voters, next.leaving, next.removed) = (&next.voters - lost, &next.leaving - lost, &next.removed | lost);
+        next.placement.retain(&(&next.cores | &next.leaving));
+        next
+    }
+
+    /// Lets only the controller move replicas from now on. Needs cluster version 3.
+    pub(crate) fn take_control(&mut self) {
+        if !std::mem::replace(&mut self.placement.is_controlled, true) {
+            self.placement.draining.extend(&self.leaving);
+        }
+    }
+
+    /// Chooses the cores that are to vote. Without a controller all do.
+    pub(crate) fn choose_voters(&mut self) {
+        if self.placement.is_controlled {
+            self.placement.choose_voters(&self.cores, &self.voters);
+        }
+    }
+
+    /// Returns the cores that are to vote in `meta`.
+    #[must_use]
+    pub fn intended_voters(&self) -> BTreeSet<NodeId> {
+        &self.cores - &self.placement.non_voters
+    }
+
+    /// Returns the nodes that are to get the log of `meta` without voting: they read their topics from it.
+    pub(crate) fn learners(&self) -> BTreeSet<NodeId> {
+        match self.placement.is_controlled {
+            true => &(&self.cores | &self.placement.draining) - &self.voters,
+            false => BTreeSet::new(),
+        }
     }
 
     /// Returns a node that can replace a lost core: it is up, and has never been a core.
@@ -172,6 +209,10 @@ impl Layout {
         if !up.contains(&node) && !self.cores.contains(&node) {
             return Err(InvalidChange::Away(node));
         }
+        if self.placement.is_controlled {
+            self.placement.is_rebalancing |= self.cores.insert(node);
+            return Ok(());
+        }
         if self.cores.insert(node) {
             self.changes.push(Change::Came(node));
         }
@@ -179,7 +220,11 @@ impl Layout {
     }
 
     fn remove_core(&mut self, node: NodeId, heir: Option<NodeId>) {
-        if self.cores.remove(&node) {
+        let was_core = self.cores.remove(&node);
+        if was_core && self.placement.is_controlled {
+            self.placement.draining.insert(node);
+            self.placement.is_rebalancing = true;
+        } else if was_core {
             self.changes.push(Change::Went { node, heir, others: self.cores.clone() });
         }
         if !self.removed.contains(&node) {
@@ -188,7 +233,7 @@ impl Layout {
     }
 
     /// Checks that each set of voters on the way to the new layout has a majority that is up.
-    fn check_quorums(self, up: &BTreeSet<NodeId>) -> Result<Self, InvalidChange> {
+    pub(crate) fn check_quorums(self, up: &BTreeSet<NodeId>) -> Result<Self, InvalidChange> {
         let mut step = self.clone();
         loop {
             let up_count = step.voters.intersection(up).count();
@@ -209,9 +254,9 @@ impl Layout {
     /// are removed.
     #[must_use]
     pub fn next_voters(&self, up: &BTreeSet<NodeId>) -> Option<BTreeSet<NodeId>> {
-        let mut next = self.voters.clone();
-        let mut old = self.voters.difference(&self.cores);
-        let mut new = self.cores.difference(&self.voters).peekable();
+        let (mut next, intended) = (self.voters.clone(), self.intended_voters());
+        let mut old = self.voters.difference(&intended);
+        let mut new = intended.difference(&self.voters).peekable();
         if let Some(dead) = old.clone().find(|node| !up.contains(node)) {
             next.remove(dead);
         } else if new.peek().is_some() {
@@ -226,26 +271,27 @@ impl Layout {
     /// none if there are no such nodes.
     #[must_use]
     pub fn with_departed(&self, is_free: impl Fn(&NodeId) -> bool) -> Option<Self> {
-        let gone: BTreeSet<_> = self.leaving.difference(&self.voters).copied().filter(is_free).collect();
+        let emptied = &self.leaving - &self.placement.draining;
+        let gone: BTreeSet<_> = emptied.difference(&self.voters).copied().filter(is_free).collect();
         let next = Self { leaving: &self.leaving - &gone, removed: &self.removed | &gone, ..self.clone() };
         (!gone.is_empty()).then_some(next)
     }
 
     /// Returns the nodes that are to hold `group`. `founders` are the nodes on which it was created; for the cluster's
     /// own groups the layout knows them.
-    ///
-    /// A core that stays keeps its replicas. Only groups that lose a node move, and they have fewer replicas until a
-    /// core is free for them.
     #[must_use]
     pub fn replica_nodes(&self, group: GroupId, founders: &[NodeId]) -> Vec<NodeId> {
         self.locate(group, founders).0
     }
 
-    /// Returns the nodes that are to hold `group`, and the nodes that are leaving and may still hold it.
+    /// Returns the nodes that are to hold `group`, and the other nodes that may hold it until it has moved.
     #[must_use]
     pub fn locate(&self, group: GroupId, founders: &[NodeId]) -> (Vec<NodeId>, Vec<NodeId>) {
         if group == GroupId::META {
             return (self.voters.iter().copied().collect(), Vec::new());
+        }
+        if let Some(assignment) = self.placement.assignments.get(group) {
+            return (assignment.nodes.clone(), assignment.before());
         }
         let mut before = Vec::new();
         let mut holders = self.founders_of(group, founders);
@@ -270,20 +316,46 @@ impl Layout {
         (holders, before)
     }
 
+    /// Returns whether the controller has chosen the nodes of `group`. The group exists then, and is never founded again.
+    #[must_use]
+    pub fn is_assigned(&self, group: GroupId) -> bool {
+        self.placement.assignments.get(group).is_some()
+    }
+
+    /// Returns whether the controller has chosen the nodes of any group.
+    #[must_use]
+    pub fn has_assignments(&self) -> bool {
+        self.placement.assignments.iter().next().is_some()
+    }
+
+    /// Returns whether `group` has completed a move, and `node` is no member of it.
+    #[must_use]
+    pub fn has_moved_off(&self, group: GroupId, node: NodeId) -> bool {
+        self.placement.assignments.get(group).is_some_and(|at| !at.is_moving() && !at.nodes.contains(&node))
+    }
+
     /// Returns the nodes on which `group` was created. For a topic's group these are `founders`.
     #[must_use]
     pub fn founders_of(&self, group: GroupId, founders: &[NodeId]) -> Vec<NodeId> {
         if group >= FIRST_TOPIC_GROUP {
             return founders.to_vec();
         }
-        let count = self.founders.len().min(WORKFLOW_REPLICAS_MAX);
-        rotated(&self.founders, group.0.saturating_sub(FIRST_WORKFLOW_GROUP)).take(count).collect()
+        let (partition, zones) = (group.0.saturating_sub(FIRST_WORKFLOW_GROUP), &self.placement.founder_zones);
+        if zones.is_empty() {
+            return rotated(&self.founders, partition).take(self.founders.len().min(WORKFLOW_REPLICAS_MAX)).collect();
+        }
+        // The zones take turns, and so do the nodes of each zone.
+        let node = |turn: usize| {
+            let zone = &zones[turn % zones.len()];
+            zone[turn / zones.len() % zone.len()]
+        };
+        (partition as usize * WORKFLOW_REPLICAS_MAX..).take(WORKFLOW_REPLICAS_MAX).map(node).collect()
     }
 
     /// Returns whether the core node `node` votes, and whether that is about to change.
     #[must_use]
     pub fn voter_status(&self, node: NodeId) -> VoterStatus {
-        match (self.voters.contains(&node), self.cores.contains(&node)) {
+        match (self.voters.contains(&node), self.cores.contains(&node) && !self.placement.non_voters.contains(&node)) {
             (true, true) => VoterStatus::Votes,
             (false, true) => VoterStatus::Joins,
             (true, false) => VoterStatus::Leaves,
@@ -375,6 +447,40 @@ mod tests {
         assert_eq!(holders(&one, workflow_group(5), &[]), [1]);
         let grown = one.add(NodeId(2), &nodes(&[1, 2])).unwrap();
         assert_eq!(holders(&grown, workflow_group(5), &[]), [1, 2]);
+    }
+
+    #[test]
+    fn workflows_are_founded_in_three_zones_each() {
+        let mut five = Layout::founded(nodes(&[1, 2, 3, 4, 5]));
+        five.placement.zones = (1..).map(NodeId).zip(["a", "a", "b", "b", "c"].map(str::to_owned)).collect();
+        five.placement.found_over_zones(&five.founders);
+        assert_eq!([0, 1].map(|partition| holders(&five, workflow_group(partition), &[])), [[1, 3, 5], [2, 4, 5]]);
+    }
+
+    /// The key store contains these bytes. Nodes of version 2 must find nothing new in them.
+    #[test]
+    fn encoding_matches_golden_bytes() {
+        let mut layout = Layout::founded(nodes(&[1]));
+        let plain = r#"{"cores":[1],"voters":[1],"version":0,"founders":[1],"changes":[],"leaving":[],"removed":[]"#;
+        assert_eq!(serde_json::to_string(&layout).unwrap(), format!("{plain}}}"));
+        layout.take_control();
+        layout.placement.zones.insert(NodeId(1), "a".to_owned());
+        let placement = concat!(
+            r#"{"is_controlled":true,"is_rebalancing":false,"zones":{"1":"a"},"draining":[],"lost":[],"full":[],"#,
+            r#""non_voters":[],"founder_zones":[],"assignments":{"version":0,"shards":{}}}"#
+        );
+        assert_eq!(serde_json::to_string(&layout).unwrap(), format!(r#"{plain},"placement":{placement}}}"#));
+    }
+
+    #[test]
+    fn tenth_core_is_refused_without_a_controller_and_does_not_vote_with_one() {
+        let up = nodes(&[1, 2, 3, 4, 5, 6, 7, 8, 9, 10]);
+        let mut nine = Layout::founded(&up - &nodes(&[10]));
+        assert_eq!(nine.add(NodeId(10), &up), Err(InvalidChange::TooMany));
+        nine.take_control();
+        let ten = nine.add(NodeId(10), &up).unwrap();
+        assert_eq!((ten.next_voters(&up), ten.learners()), (None, nodes(&[10])));
+        assert_eq!(ten.remove(NodeId(1), &up).unwrap().intended_voters(), &up - &nodes(&[1]));
     }
 
     #[test]

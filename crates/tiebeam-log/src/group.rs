@@ -3,6 +3,7 @@
 mod batching;
 mod compact;
 mod error;
+mod force;
 mod lifecycle;
 mod membership;
 mod quiesce;
@@ -27,10 +28,11 @@ use tiebeam_world::ClusterClock;
 pub use self::batching::{BatchedReply, BatchingGuard};
 pub(crate) use self::error::ChangeError;
 pub use self::error::{OpenError, ProposeError};
+pub use self::force::{ForceError, ForceVoter, LogPosition};
 pub use self::membership::Rejoining;
 pub(crate) use self::recovery::Recovery;
 pub(crate) use self::replica::{Parts, Replica};
-pub use self::status::{GroupStatus, Holders, Term};
+pub use self::status::{GroupStatus, Holders, LedGroup, Term};
 use crate::StateMachine;
 
 /// The maximum size of the entries that one call of [`Group::commands`] reads, in bytes.

@@ -1,11 +1,14 @@
 //! All replicas of a node, and the requests of other nodes to them.
 
+mod force;
+mod health;
 mod memory;
+mod placement;
 mod remove;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
-use std::sync::atomic::Ordering;
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Mutex, RwLock};
 
 use bytes::Bytes;
@@ -16,6 +19,7 @@ use tiebeam_storage::{SnapshotStore, Wal};
 use tiebeam_wire::{GroupId, NodeId, Role, codec};
 use tiebeam_world::{TaskGuard, lock, read_lock, write_lock};
 
+pub use self::force::{ReplicaLog, ReplicaLogState};
 use self::memory::Memory;
 use crate::StateMachine;
 use crate::active_replicas::ActiveReplicas;
@@ -23,6 +27,7 @@ use crate::config::{GROUPS_MAX, GroupConfig};
 use crate::group::{ChangeError, Group, GroupStatus, Holders, OpenError, Parts, Recovery, Replica};
 use crate::heartbeats::{HeartbeatAnswers, HeartbeatBatcher, PendingReads};
 use crate::message::{Kind, WIRE_VERSION, open_envelope};
+use crate::placement_rules::PlacementRules;
 use crate::starts::Starts;
 use crate::transport::{Asker, Channel, Transport};
 use crate::type_config::LogId;
@@ -58,8 +63,11 @@ struct Inner {
     /// The time from proposal to application of entries proposed here, in seconds.
     committed: Arc<Histogram>,
     active: Arc<ActiveReplicas>,
+    rules: Arc<PlacementRules>,
     /// None if the disk isn't verified.
     starts: Option<Arc<Starts>>,
+    /// See [`Parts::has_all_logs`].
+    has_all_logs: Arc<AtomicBool>,
     verification: Mutex<Option<TaskGuard>>,
     open: RwLock<BTreeMap<GroupId, Arc<Replica>>>,
 }
@@ -114,8 +122,10 @@ impl Groups {
             heartbeats: HeartbeatBatcher::new(Arc::clone(&transport)),
             committed: Arc::new(Histogram::seconds()),
             active: Arc::default(),
+            rules: Arc::default(),
             transport: Arc::clone(&transport),
             starts,
+            has_all_logs: Arc::default(),
             verification: Mutex::default(),
             open: RwLock::new(BTreeMap::new()),
         });
@@ -176,7 +186,9 @@ impl Groups {
             reads: Arc::new(PendingReads::new(Arc::clone(&inner.heartbeats))),
             committed: Arc::clone(&inner.committed),
             active: Arc::clone(&inner.active),
+            rules: Arc::clone(&inner.rules),
             starts: inner.starts.clone(),
+            has_all_logs: Arc::clone(&inner.has_all_logs),
             new_state: Box::new(move || Box::new(new_state())),
         };
         inner.open_replica(group, parts).await.map(Group::new)
@@ -238,6 +250,7 @@ impl Groups {
     /// Transfers the leadership of all groups that this node leads to other replicas, within half a second for each 256
     /// groups. Call it before [`Groups::stop`]; otherwise the others need an election timeout to notice.
     pub fn transfer_leadership(&self) -> BoxFuture<'_, ()> {
+        *lock(&self.inner.rules.stepped_down_at) = Some(tiebeam_world::now());
         let transfer = |replica: Arc<Replica>| async move { replica.transfer_leadership().await };
         stream::iter(self.inner.replicas()).for_each_concurrent(CONCURRENT_GROUPS_MAX, transfer).boxed()
     }
@@ -289,7 +302,7 @@ impl Groups {
     /// Returns why the other nodes can't rely on this one yet, if so: replicas are being opened, or are catching up.
     #[must_use]
     pub fn unfinished_start(&self) -> Option<String> {
-        self.inner.recovery.unfinished_start().filter(|_| self.count() > 0)
+        self.inner.recovery.unfinished_start()
     }
 
     /// Returns the number of open replicas.

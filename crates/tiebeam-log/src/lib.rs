@@ -22,6 +22,7 @@
 //! | [`Groups::keep_in_memory`] | the replica is empty after each start, and rejoins in the same way |
 //! | a disk was restored from an older copy, and another node knows of a later start | the same ([`Groups::start_verified`]) |
 //! | repeated calls of [`Groups::set_holders`] and [`Groups::move_replicas`] | exactly the named nodes become voters |
+//! | [`Groups::force_voter`] | a group that has lost its majority for good continues from one replica, and loses what that one lacks |
 //! | [`Groups::transfer_leadership`] | other nodes take over leadership before this node stops, so that no election is needed |
 //!
 //! # Invariants
@@ -50,6 +51,7 @@ mod groups;
 mod heartbeats;
 mod message;
 mod network;
+mod placement_rules;
 mod raft_logging;
 mod snapshot;
 mod snapshot_candidates;
@@ -68,10 +70,10 @@ pub use config::{Founding, GROUPS_MAX, GroupConfig, Snapshots};
 pub use deprecated::{Loss, Outside, pass_on};
 pub use external::{ExternalData, LogReader};
 pub use group::{
-    BatchedReply, BatchingGuard, Commands, CommandsError, Group, GroupStatus, Holders, OpenError, ProposeError,
-    Rejoining, Term,
+    BatchedReply, BatchingGuard, Commands, CommandsError, ForceError, ForceVoter, Group, GroupStatus, Holders,
+    LedGroup, LogPosition, OpenError, ProposeError, Rejoining, Term,
 };
-pub use groups::{Groups, Misplaced};
+pub use groups::{Groups, Misplaced, ReplicaLog, ReplicaLogState};
 pub use message::COMMAND_BYTES_MAX;
 pub use raft_logging::show_raft_log;
 pub use starts::{STARTS_FILE, Starts};

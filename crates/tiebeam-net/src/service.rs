@@ -44,6 +44,10 @@ impl Service {
     pub const PASS: Self = Self(17);
     /// Requests of all services that belong to a traced request. Each is also checked against its own service.
     pub const TRACED: Self = Self(18);
+    /// Recovery from a lost majority. Only cores may send these requests.
+    pub const RECOVERY: Self = Self(30);
+    /// Requests of the controller of replicas to the cores, and of other nodes to it. From cluster version 3 on.
+    pub const LAYOUT: Self = Self(19);
     /// The first number that applications may use for their own services.
     pub const APPLICATION: Self = Self(1024);
 
@@ -51,8 +55,8 @@ impl Service {
     ///
     /// | Service | core | edge | admin |
     /// |---|---|---|---|
-    /// | gossip, actor, share, rpc, certificate, lease, relay | yes | yes | no |
-    /// | raft | yes | no | no |
+    /// | gossip, actor, share, rpc, certificate, lease, relay, layout | yes | yes | no |
+    /// | raft, recovery | yes | no | no |
     /// | inspect | yes | no | yes |
     /// | pass | no | no | yes |
     /// | group, topics, workflow, admin, an application's, request, answer, traced | yes | yes | yes |
@@ -60,9 +64,10 @@ impl Service {
     #[must_use]
     pub const fn admits(self, role: Role) -> bool {
         match self {
-            Self::RAFT => matches!(role, Role::Core),
+            Self::RAFT | Self::RECOVERY => matches!(role, Role::Core),
             Self::INSPECT => matches!(role, Role::Core | Role::Admin),
             Self::PASS => matches!(role, Role::Admin),
+            Self::LAYOUT => matches!(role, Role::Core | Role::Edge),
             Self::GOSSIP | Self::ACTOR | Self::SHARE | Self::RPC | Self::CERTIFICATE | Self::LEASE | Self::RELAY => {
                 matches!(role, Role::Core | Role::Edge)
             }
@@ -92,6 +97,8 @@ impl Service {
             Self::INSPECT => Some("inspect"),
             Self::PASS => Some("pass"),
             Self::TRACED => Some("traced"),
+            Self::LAYOUT => Some("layout"),
+            Self::RECOVERY => Some("recovery"),
             _ => None,
         }
     }
@@ -122,9 +129,11 @@ mod tests {
     fn services_admit_the_documented_roles() {
         let row = |service: Service| [Role::Core, Role::Edge, Role::Admin].map(|role| service.admits(role));
         assert_eq!(row(Service::RAFT), [true, false, false]);
+        assert_eq!(row(Service::RECOVERY), [true, false, false]);
         assert_eq!(row(Service::GOSSIP), [true, true, false]);
         assert_eq!(row(Service::INSPECT), [true, false, true]);
         assert_eq!(row(Service::PASS), [false, false, true]);
+        assert_eq!(row(Service::LAYOUT), [true, true, false]);
         for service in
             [Service::ACTOR, Service::SHARE, Service::RPC, Service::CERTIFICATE, Service::LEASE, Service::RELAY]
         {

@@ -1,5 +1,7 @@
+mod moved;
+
 use std::any::Any;
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::{fmt, io};
 
@@ -7,8 +9,10 @@ use futures::future::BoxFuture;
 use tiebeam_layout::Layout;
 use tiebeam_log::{Founding, Group, GroupConfig, Groups, OpenError, StateMachine};
 use tiebeam_wire::{GroupId, NodeId};
+use tiebeam_world::lock;
 use tokio::sync::{Mutex, RwLock, watch};
 
+pub use self::moved::MovedReplicas;
 use crate::task::uninterrupted;
 
 /// The number of groups that can be opened or removed at the same time.
@@ -32,6 +36,8 @@ struct Inner {
     founders: Vec<NodeId>,
     /// The groups that were on the disk at the start.
     found: Vec<GroupId>,
+    /// Those groups and the ones that were closed since, without those that were removed.
+    with_log: std::sync::Mutex<BTreeSet<GroupId>>,
     open: watch::Sender<BTreeMap<GroupId, Open>>,
     /// Whether the replicas were stopped. Each change holds this lock for reading.
     is_stopped: RwLock<bool>,
@@ -59,7 +65,7 @@ pub enum ReplicaError {
         source: OpenError,
     },
     /// Its files can't be removed.
-    #[error("replica of the deleted group {group} can't be removed")]
+    #[error("replica of the deleted or moved group {group} can't be removed")]
     Remove {
         /// The group.
         group: GroupId,
@@ -78,7 +84,8 @@ impl Replicas {
     pub fn new(node: NodeId, groups: Groups, founders: Vec<NodeId>) -> Self {
         let (found, open) = (groups.stored(), watch::Sender::default());
         let (is_stopped, changes) = Default::default();
-        Self { inner: Arc::new(Inner { node, groups, founders, found, open, is_stopped, changes }) }
+        let with_log = std::sync::Mutex::new(found.iter().copied().collect());
+        Self { inner: Arc::new(Inner { node, groups, founders, found, with_log, open, is_stopped, changes }) }
     }
 
     /// Returns the groups, for their status and their leadership.
@@ -105,9 +112,22 @@ impl Replicas {
         &self.inner.found
     }
 
-    /// Returns how this node opens `group`; `None` if `layout` doesn't assign it to this node. A node that isn't among
-    /// its founders joins it later. A node that is leaving opens the replicas on its disk, since they may not have moved
-    /// yet.
+    /// Returns whether this node had a replica of `group` at its start or has closed one, and hasn't removed it since.
+    #[must_use]
+    pub fn had_log(&self, group: GroupId) -> bool {
+        lock(&self.inner.with_log).contains(&group)
+    }
+
+    /// Returns the members with which to open `group`: its founders, or its nodes if it has moved.
+    #[must_use]
+    pub fn members(layout: &Layout, group: GroupId, founders: &[NodeId]) -> Vec<NodeId> {
+        let (holders, before) = layout.locate(group, founders);
+        if layout.is_assigned(group) { [holders, before].concat() } else { layout.founders_of(group, founders) }
+    }
+
+    /// Returns how this node opens `group`; `None` if `layout` doesn't assign it to this node. Only a founder of a group
+    /// that has never moved may found it. A node from which a group moves opens the replica on its disk until the move
+    /// is complete.
     #[must_use]
     pub fn assigned(
         &self,
@@ -117,10 +137,10 @@ impl Replicas {
         config: GroupConfig,
     ) -> Option<GroupConfig> {
         let me = self.inner.node;
-        let is_founder = layout.founders_of(group, founders).contains(&me);
+        let is_founder = !layout.is_assigned(group) && layout.founders_of(group, founders).contains(&me);
         let founding = if is_founder { config.founding } else { Founding::Never };
         let (holders, leaving) = layout.locate(group, founders);
-        let is_moving = leaving.contains(&me) && self.inner.found.binary_search(&group).is_ok();
+        let is_moving = leaving.contains(&me) && self.had_log(group);
         (holders.contains(&me) || is_moving).then_some(GroupConfig { founding, ..config })
     }
 
@@ -210,7 +230,9 @@ impl Replicas {
         Box::pin(uninterrupted(async move {
             let _change = replicas.begin_change(group).await?;
             replicas.inner.open.send_modify(|all| drop(all.remove(&group)));
-            replicas.groups().remove(group).await.map_err(|source| ReplicaError::Remove { group, source })
+            replicas.groups().remove(group).await.map_err(|source| ReplicaError::Remove { group, source })?;
+            lock(&replicas.inner.with_log).remove(&group);
+            Ok(())
         }))
     }
 

@@ -14,8 +14,8 @@ mod changes;
 mod deleted_groups;
 mod error;
 mod removal;
-mod restore;
 mod replication;
+mod restore;
 
 use std::fmt;
 use std::sync::Arc;

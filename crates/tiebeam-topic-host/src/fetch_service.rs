@@ -9,8 +9,9 @@ use bytes::{Buf, BufMut, Bytes, BytesMut};
 use futures::FutureExt;
 use futures::future::BoxFuture;
 use tiebeam_cluster::{Cluster, PeerIdentity, Service};
+use tiebeam_layout::LayoutManager;
 use tiebeam_net::AdminConnector;
-use tiebeam_topics::fetch::{FetchServer, FetchTransport};
+use tiebeam_topics::fetch::{FetchRequest, FetchServer, FetchTransport};
 use tiebeam_wire::{NodeId, Role};
 
 use crate::rooms::{REPORT_REQUEST, Rooms};
@@ -47,21 +48,34 @@ impl FetchTransport for ClientTransport {
 
 /// Answers the fetch requests of other nodes from this node's `replicas`, and forwards those of clients. Also
 /// answers requests for this node's report in `rooms`.
-pub(crate) fn serve(cluster: &Cluster, replicas: FetchServer, rooms: Rooms) {
+pub(crate) fn serve(cluster: &Cluster, replicas: FetchServer, rooms: Rooms, layout: LayoutManager) {
     let forwarding = cluster.clone();
     let answer = move |from: PeerIdentity, mut body: Bytes| {
         if from.role == Role::Core && body == REPORT_REQUEST {
             return std::future::ready(Ok(rooms.answer(forwarding.node()).into())).boxed();
         }
-        let (cluster, replicas) = (forwarding.clone(), replicas.clone());
+        let (cluster, replicas, layout) = (forwarding.clone(), replicas.clone(), layout.clone());
         async move {
             if from.role != Role::Admin {
                 return replicas.answer(body).await;
             }
             let to = NodeId(body.try_get_u64_le().map_err(|_| "request is too short".to_owned())?);
+            let to = successor(&layout, to, &body).unwrap_or(to);
             cluster.request(to, Service::TOPICS, body, FORWARD_TIMEOUT).await.map_err(|error| error.to_string())
         }
         .boxed()
     };
     cluster.serve(Service::TOPICS, Arc::new(answer));
+}
+
+/// Returns the node to ask in place of `addressed`, if the partition has moved and that one is down or has lost its
+/// replica. A client knows only the nodes on which the partition was created.
+fn successor(manager: &LayoutManager, addressed: NodeId, request: &[u8]) -> Option<NodeId> {
+    let layout = manager.layout();
+    let group = FetchRequest::decode(request).ok().map(|request| request.group).filter(|of| layout.is_assigned(*of))?;
+    let ((holders, before), up) = (layout.locate(group, &[]), manager.cores_up());
+    // The nodes that a partition is leaving have all records.
+    let mut nodes = [before, holders].concat();
+    nodes.retain(|node| up.contains(node));
+    nodes.first().copied().filter(|_| !nodes.contains(&addressed))
 }

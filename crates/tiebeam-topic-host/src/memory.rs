@@ -98,7 +98,7 @@ impl MemoryReplicas {
 }
 
 fn has_restarted(replicas: &Replicas, group: GroupId) -> bool {
-    replicas.found_at_start().binary_search(&group).is_ok()
+    replicas.had_log(group)
 }
 
 #[cfg(test)]

@@ -9,7 +9,7 @@ use futures::future::select;
 use futures::{StreamExt, stream};
 use tiebeam_actor::ChildError;
 use tiebeam_kv::{KvState, Revision};
-use tiebeam_layout::{Layout, LayoutManager};
+use tiebeam_layout::{FIRST_TOPIC_GROUP, Layout, LayoutManager, workflow_group};
 use tiebeam_log::{Group, GroupConfig};
 use tiebeam_subsystem::{ReplicaError, Replicas};
 use tiebeam_topics::catalog::{PartitionMeta, TopicMeta};
@@ -17,7 +17,7 @@ use tiebeam_topics::consumer::TopicPartition;
 use tiebeam_topics::fetch::FetchServer;
 use tiebeam_topics::partition::Partition;
 use tiebeam_topics::settings::SharedSettings;
-use tiebeam_wire::GroupId;
+use tiebeam_wire::{GroupId, NodeId};
 
 use crate::catalog::{self, Catalog, DeletedGroups};
 use crate::consumers::Consumers;
@@ -34,9 +34,13 @@ const REMOVALS_MAX: usize = 32;
 /// How often the catalog is read while this node's replica of it is catching up.
 const CATCH_UP_PAUSE: Duration = Duration::from_millis(50);
 
+/// The pause before the latest layout is read again, while `meta` has no leader.
+const RETRY_PAUSE: Duration = Duration::from_millis(250);
+
 /// What a node needs to host partitions.
 #[derive(Clone)]
 pub(crate) struct Partitions {
+    pub(crate) node: NodeId,
     pub(crate) layout: LayoutManager,
     pub(crate) replicas: Replicas,
     pub(crate) catalog: Catalog,
@@ -55,6 +59,8 @@ pub(crate) enum HostError {
     Replica(#[from] ReplicaError),
     #[error("segments of {0} can't be opened")]
     Segments(TopicPartition, #[source] std::io::Error),
+    #[error("segments of partitions that have moved can't be removed")]
+    Moved(#[source] std::io::Error),
     #[error("consumer of {0} can't be started")]
     Consumer(TopicPartition, #[source] ChildError),
 }
@@ -65,9 +71,10 @@ impl Partitions {
     pub(crate) async fn follow(self) -> Result<(), HostError> {
         let meta: Group<KvState> = self.replicas.wait_for(GroupId::META).await;
         drop(self.layout.changed_from(None).await);
-        let mut hosted = BTreeSet::new();
+        // A crash may have left the segments of a replica whose log was removed.
+        let (mut hosted, mut has_leftovers, mut has_opened) = (BTreeSet::new(), true, false);
         loop {
-            let (layout, is_current) = (self.layout.layout(), meta.has_caught_up());
+            let is_current = meta.has_caught_up();
             let (mut known, revision) = meta.read(|state| {
                 let known = catalog::topics(state);
                 self.settings.update(state, &known.topics);
@@ -77,23 +84,86 @@ impl Partitions {
             known.topics.sort_by_key(|topic| topic.partitions.first().map(|partition| partition.group));
             let removed = self.remove_deleted(&known.deleted).await;
             hosted.retain(|group| !known.deleted.contains(*group));
-            removed.and(self.host_all(&layout, &known.topics, &meta, revision, &mut hosted).await)?;
+            let (layout, is_usable) = self.layout_for(&known.topics, has_opened).await;
+            let opened = self.host_all((&layout, is_usable), &known.topics, &meta, revision, &mut hosted).await;
+            let is_complete = self.remove_moved(&mut hosted, &mut has_leftovers).await;
+            let is_complete = removed.and(opened).and(is_complete)? && is_usable;
             if !is_current {
                 tiebeam_world::sleep(CATCH_UP_PAUSE).await;
                 continue;
             }
-            if meta.read(|state| catalog::unchanged_until(state, revision)).is_some() {
+            let is_unchanged = meta.read(|state| catalog::unchanged_until(state, revision)).is_some();
+            if !has_opened && is_complete && is_unchanged && self.has_workflows(&layout).await {
                 self.replicas.groups().finish_opening();
+                has_opened = true;
             }
-            select(pin!(self.layout.changed_from(Some(&layout))), pin!(until_topics_change(&meta, revision))).await;
+            let changed = async {
+                select(pin!(self.layout.changed_from(Some(&layout))), pin!(until_topics_change(&meta, revision))).await;
+            };
+            match is_complete && has_opened {
+                true => changed.await,
+                false => drop(tiebeam_world::timeout(RETRY_PAUSE, changed).await),
+            }
         }
     }
 
+    /// Returns the layout by which to host `topics`, and whether it is new enough for all of them. It must be the latest
+    /// one to found a partition, and at the start of a node that has no data.
+    async fn layout_for(&self, topics: &[TopicMeta], has_opened: bool) -> (Arc<Layout>, bool) {
+        let layout = self.layout.layout();
+        let mut partitions = topics.iter().flat_map(|topic| &topic.partitions);
+        let may_found = partitions.any(|at| self.replicas.may_found(&layout, at.group, &at.replicas));
+        if !may_found && (has_opened || !self.replicas.found_at_start().is_empty()) {
+            return (layout, true);
+        }
+        self.replicas.latest_layout(&self.layout).await.map_or((layout, false), |latest| (latest, true))
+    }
+
+    /// Returns whether the partitions of workflows that `layout` assigns to this node are open, or are so in a moment.
+    async fn has_workflows(&self, layout: &Layout) -> bool {
+        let opened = async {
+            for group in (0..tiebeam_workflow::limits::PARTITIONS).map(workflow_group) {
+                if layout.replica_nodes(group, &[]).contains(&self.node) {
+                    self.replicas.wait_for::<tiebeam_workflow::Partition>(group).await;
+                }
+            }
+        };
+        tiebeam_world::timeout(RETRY_PAUSE, opened).await.is_ok()
+    }
+
+    /// Removes the partitions that have moved to other nodes, with their records, and takes them out of `hosted`.
+    /// `has_leftovers` tells whether there may be segments of such partitions. Returns false if it must be repeated.
+    async fn remove_moved(&self, hosted: &mut BTreeSet<GroupId>, has_leftovers: &mut bool) -> Result<bool, HostError> {
+        let release = |group| async move {
+            self.consumers.remove_partition(group).await;
+            self.fetch.remove(group);
+        };
+        let moved = self.replicas.remove_moved(&self.layout, |group| group >= FIRST_TOPIC_GROUP, release).await?;
+        let closed: BTreeSet<GroupId> = moved.closed.into_iter().collect();
+        hosted.retain(|group| !closed.contains(group));
+        *has_leftovers = (*has_leftovers || !closed.is_empty()) && self.layout.layout().has_assignments();
+        if !*has_leftovers {
+            return Ok(!moved.is_pending);
+        }
+        let (latest, stored) = (self.replicas.latest_layout(&self.layout).await, self.replicas.stored().await);
+        *has_leftovers = latest.is_none();
+        let (directories, node) = (self.directories.clone(), self.node);
+        let remove = move || {
+            let has_moved = |group| latest.as_ref().is_some_and(|layout| layout.has_moved_off(group, node));
+            directories.all().try_for_each(|store| {
+                store.close(|group| closed.contains(&group));
+                store.remove(|group| has_moved(group) && stored.binary_search(&group).is_err())
+            })
+        };
+        tiebeam_world::blocking_io(remove).await.map_err(HostError::Moved)?;
+        Ok(!moved.is_pending && !*has_leftovers)
+    }
+
     /// Hosts the assigned partitions that aren't in `hosted`, and adds them to it. Returns the first error. Ends
-    /// early if the catalog has changed since `revision`.
+    /// early if the catalog has changed since `revision`. Founds none unless the layout `is_usable` for that.
     async fn host_all(
         &self,
-        layout: &Layout,
+        (layout, is_usable): (&Layout, bool),
         topics: &[TopicMeta],
         meta: &Group<KvState>,
         mut revision: Revision,
@@ -103,7 +173,7 @@ impl Partitions {
         for topic in topics {
             for (number, partition) in (0..).zip(&topic.partitions) {
                 let PartitionMeta { group, replicas } = partition;
-                if hosted.contains(group) {
+                if hosted.contains(group) || (!is_usable && self.replicas.may_found(layout, *group, replicas)) {
                     continue;
                 }
                 let Some(config) = self.replicas.assigned(layout, *group, replicas, Partition::group_config()) else {
@@ -116,7 +186,8 @@ impl Partitions {
                     None => return result,
                 }
                 let name = TopicPartition { topic: Arc::from(topic.name.as_str()), partition: number };
-                match self.host(name, partition, config, self.settings.of(topic)).await {
+                let partition = PartitionMeta { group: *group, replicas: Replicas::members(layout, *group, replicas) };
+                match self.host(name, &partition, config, self.settings.of(topic)).await {
                     Ok(()) => drop(hosted.insert(*group)),
                     Err(error) => result = result.and(Err(error)),
                 }
@@ -165,7 +236,7 @@ impl Partitions {
         settings: SharedSettings,
     ) -> std::io::Result<Partition> {
         let (store, name) = (self.directories.find(&Volume::of(&settings.get()))?.clone(), name.clone());
-        let has_log = self.replicas.found_at_start().binary_search(&group).is_ok();
+        let has_log = self.replicas.had_log(group);
         let open = move || {
             if !has_log {
                 store.set_aside(&name, group)?;

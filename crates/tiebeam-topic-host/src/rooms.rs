@@ -99,6 +99,11 @@ impl Rooms {
         Arc::new(PartitionRoom { rooms: self.clone(), partition: partition.clone(), volume, layout })
     }
 
+    /// Returns how many more bytes of records the data directory of `node` can take, if that is known.
+    pub(crate) fn disk_room_bytes(&self, node: NodeId) -> Option<u64> {
+        lock(&self.0).get(&node)?.room_bytes.get(&Volume::Data).copied()
+    }
+
     /// Returns the first volume of `node` that has no room for records.
     pub(crate) fn full_volume(&self, node: NodeId) -> Option<Volume> {
         let reports = lock(&self.0);

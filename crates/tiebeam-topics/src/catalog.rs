@@ -48,7 +48,7 @@ pub struct TopicMeta {
 pub struct PartitionMeta {
     /// The replicated log that is the partition.
     pub group: GroupId,
-    /// The nodes that had its first replicas. Replicas move when cores leave, so the layout has the current ones.
+    /// The nodes that had its first replicas. Replicas move, so the layout has the current ones.
     pub replicas: Vec<NodeId>,
 }
 
@@ -191,7 +191,8 @@ pub struct NewTopic {
     pub name: String,
     /// How many partitions it gets.
     pub partitions: u32,
-    /// How many core nodes keep each partition; `None`: three, or all if the cluster has fewer.
+    /// How many core nodes keep each partition; `None`: three, or all while the cluster has fewer. Two become three
+    /// too, since two replicas survive no failure.
     pub replicas: Option<usize>,
     /// How many records each partition keeps.
     pub retention: Retention,
@@ -213,6 +214,21 @@ pub trait TopicAdmin: Catalog {
 
     /// Deletes a topic with all its records and the offsets of its consumers.
     fn delete<'a>(&'a self, topic: &'a str) -> BoxFuture<'a, Result<(), TopicError>>;
+
+    /// Returns the [`NewTopic::replicas`] with which a new topic gets as many replicas as `topic` is to have.
+    fn replication<'a>(&'a self, topic: &'a str) -> BoxFuture<'a, Result<Option<usize>, TopicError>> {
+        Box::pin(async move {
+            let found = self.latest_topic(topic).await.map_err(|error| TopicError::Unavailable(Box::new(error)))?;
+            let found = found.ok_or_else(|| TopicError::NotFound(topic.to_owned()))?;
+            Ok(found.partitions.first().map(|partition| partition.replicas.len()))
+        })
+    }
+
+    /// Sets the number of replicas of each partition of a topic, and returns it: two become three if the cluster has
+    /// three cores. Replicas are added or removed afterwards. The default refuses.
+    fn set_replicas<'a>(&'a self, _topic: &'a str, _count: usize) -> BoxFuture<'a, Result<usize, TopicError>> {
+        Box::pin(async { Err(TopicError::Invalid("this catalog can't change the number of replicas".to_owned())) })
+    }
 
     /// As [`TopicAdmin::create`], with settings that override the topic's retention. The default refuses.
     fn create_with_settings(

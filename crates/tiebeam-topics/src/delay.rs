@@ -125,7 +125,7 @@ impl Topics {
         version
             .map_err(|error| TopicError::Unavailable(error.into()))?
             .require(ClusterVersion::V3, "delaying records")?;
-        let replicas = self.find_latest(topic).await?.partitions.first().map(|partition| partition.replicas.len());
+        let replicas = self.admin().replication(topic).await?;
         let new = NewTopic { name: delay_topic(topic), partitions: QUEUES, replicas, retention: Retention::default() };
         Ok(self.create_with(new).await.map(drop)?)
     }

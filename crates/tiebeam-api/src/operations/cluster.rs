@@ -9,7 +9,7 @@ crate::operations! {
         role: Public,
     }
 
-    /// Makes a core node a voter.
+    /// Lets a core node hold replicas, and vote unless enough others do.
     ///
     /// The answer comes when the change is stored. Replicas move afterwards.
     AddCore: PUT "/api/cores/{node}" -> NoContent {

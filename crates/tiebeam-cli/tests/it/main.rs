@@ -24,6 +24,7 @@ mod join;
 mod kafka_cluster;
 mod kv;
 mod partition;
+mod placement;
 mod pods;
 mod proxy;
 mod recover;

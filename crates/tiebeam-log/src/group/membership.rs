@@ -31,12 +31,12 @@ use openraft::errors::{ClientWriteError, InitializeError, RaftError};
 use openraft::raft::Precondition;
 use openraft::{ChangeMembers, LogIdOptionExt, ReadPolicy};
 use tiebeam_resilience::Backoff;
-use tiebeam_wire::{NodeId, codec};
+use tiebeam_wire::{ClusterVersion, GroupId, NodeId, codec};
 use tiebeam_world::lock;
 
 use super::error::{ChangeError, ProposeError};
 use super::replica::Replica;
-use super::status::{Holders, Term};
+use super::status::{Holders, LedGroup, Term};
 use crate::active_replicas::log_lifecycle;
 use crate::config::Founding;
 use crate::message::{GroupReply, Kind, WIRE_VERSION, envelope};
@@ -56,6 +56,9 @@ const ABSENT_TIMEOUT: Duration = Duration::from_secs(2);
 /// later costs two changes of the membership.
 const UNOPENED_TIMEOUT: Duration = Duration::from_secs(10);
 
+/// How long a replica that votes alone waits for another node to verify its disk. There may be no other node any more.
+const VERIFICATION_TIMEOUT: Duration = Duration::from_secs(2);
+
 /// Pauses between requests to the others.
 const ASK_BACKOFF: Backoff = Backoff { first: Duration::from_millis(50), max: Duration::from_millis(500) };
 const ASK_TIMEOUT: Duration = Duration::from_secs(1);
@@ -63,7 +66,7 @@ const ASK_TIMEOUT: Duration = Duration::from_secs(1);
 /// How long a replica tries to reach the leader before it asks the others again.
 const LEADER_TIMEOUT: Duration = Duration::from_secs(10);
 
-/// A replica that lacks at most this many entries may vote and lead.
+/// A replica that lacks at most this many entries may lead.
 const LAG_MAX: u64 = 1_000;
 
 /// How long a leader waits for a new replica before it turns to other groups.
@@ -106,6 +109,8 @@ pub enum Rejoining {
 struct OtherLogs {
     /// How many replicas have an empty log.
     empty: usize,
+    /// How many of those belong to founders of the group.
+    empty_founders: usize,
     /// Whether any replica has entries.
     any_has_entries: bool,
     /// How many replicas have answered.
@@ -141,14 +146,14 @@ impl Replica {
             let waited = tiebeam_world::now().since(began);
             if others.any_has_entries {
                 self.rejoin().await;
-                is_outdated &= !self.takes_part();
             } else if !is_outdated
                 && waited >= FOUNDER_TIMEOUT * self.founder_rank()
-                && self.may_found(&others, waited)
+                && self.may_found(&others, waited).await
                 && self.found_group().await
             {
                 return;
             }
+            is_outdated &= !self.takes_part();
             if round == 20 {
                 tracing::warn!(
                     group = %self.id,
@@ -173,13 +178,19 @@ impl Replica {
     /// Returns whether this disk was restored from an older copy and the replica hasn't rejoined since. A replica
     /// without a log or without other members is never outdated, because it has nothing to lose.
     async fn is_outdated(&self) -> bool {
-        match &self.parts.starts {
-            Some(starts) if self.store().takes_part() && !self.others().is_empty() => starts.is_outdated(self.id).await,
-            _ => false,
+        let has_others = self.store().takes_part() && !self.others().is_empty();
+        let Some(starts) = self.parts.starts.as_ref().filter(|_| has_others) else { return false };
+        loop {
+            match tiebeam_world::timeout(VERIFICATION_TIMEOUT, starts.is_outdated(self.id)).await {
+                Ok(is_outdated) => return is_outdated,
+                // The configuration may still name founders that are gone for good.
+                Err(_) if self.is_only_voter() => return false,
+                Err(_) => {}
+            }
         }
     }
 
-    fn allow_elections(&self) {
+    pub(super) fn allow_elections(&self) {
         self.may_campaign.store(true, Ordering::Release);
         if let Some(raft) = self.slot.running() {
             raft.runtime_config().elect(true);
@@ -201,14 +212,38 @@ impl Replica {
         u32::try_from((position + count - self.id.0 % count) % count).unwrap_or(0)
     }
 
-    fn may_found(&self, others: &OtherLogs, waited: Duration) -> bool {
+    /// Only founders can tell that the group is new. The replicas on the nodes that have taken their place are empty in
+    /// any case.
+    async fn may_found(&self, others: &OtherLogs, waited: Duration) -> bool {
         let (count, empty) = (self.others().len() + 1, others.empty + 1);
+        let founders = self.founders().len();
+        let empty_founders = others.empty_founders + usize::from(self.founders().contains(&self.parts.node));
         let timeout = if others.any_is_unopened { UNOPENED_TIMEOUT } else { ABSENT_TIMEOUT };
         match self.parts.config.founding {
             Founding::Never => false,
-            Founding::Majority if waited >= timeout => empty > count / 2,
-            Founding::Everyone | Founding::Majority => empty == count,
+            _ if empty == count && empty_founders == founders => true,
+            _ if waited < timeout => false,
+            Founding::Majority => empty > count / 2 && empty_founders > founders / 2,
+            // Each committed entry was on a majority of the founders.
+            Founding::Everyone => self.never_had_log() && self.founders_without_past().await > founders / 2,
         }
+    }
+
+    /// Returns whether this replica is certain that it never had an entry. An empty disk alone doesn't prove that.
+    pub(super) fn never_had_log(&self) -> bool {
+        self.parts.has_all_logs.load(Ordering::Acquire) && self.store().is_blank()
+    }
+
+    /// Counts the founders that [never had a log](Self::never_had_log).
+    async fn founders_without_past(&self) -> usize {
+        let answers = self.poll(self.founders(), Kind::NeverHadLog).await;
+        answers.iter().flatten().filter(|answer| codec::decode(WIRE_VERSION, answer).unwrap_or(false)).count()
+    }
+
+    /// Returns whether this empty replica gets a log by itself: another one has entries, or the group can be founded.
+    pub(super) async fn needs_no_force(&self) -> bool {
+        let others = self.other_logs().await;
+        others.any_has_entries || self.may_found(&others, Duration::MAX).await
     }
 
     /// Returns the other nodes that may have a replica of the group.
@@ -219,20 +254,28 @@ impl Replica {
     }
 
     pub(super) async fn poll_others(&self, kind: Kind) -> Vec<Result<Bytes, TransportError>> {
-        let ask = |other| {
+        self.poll(&self.others(), kind).await
+    }
+
+    async fn poll(&self, nodes: &[NodeId], kind: Kind) -> Vec<Result<Bytes, TransportError>> {
+        let ask = |node: &NodeId| {
             let request = envelope(self.id, kind, &[]);
-            self.parts.transport.request(other, Channel::Raft, request, ASK_TIMEOUT)
+            self.parts.transport.request(*node, Channel::Raft, request, ASK_TIMEOUT)
         };
-        futures::future::join_all(self.others().into_iter().map(ask)).await
+        futures::future::join_all(nodes.iter().map(ask)).await
     }
 
     async fn other_logs(&self) -> OtherLogs {
-        let answers = self.poll_others(Kind::HasLog).await;
+        let asked = self.others();
+        let answers = self.poll(&asked, Kind::HasLog).await;
+        let is_empty = |answer: &Bytes| matches!(codec::decode(WIRE_VERSION, answer), Ok(false));
+        let of_founders = asked.iter().zip(&answers).filter(|(node, _)| self.founders().contains(node));
         let has_log: Vec<bool> =
             answers.iter().flatten().filter_map(|answer| codec::decode(WIRE_VERSION, answer).ok()).collect();
         OtherLogs {
             answers: has_log.len(),
             empty: has_log.iter().filter(|has_log| !**has_log).count(),
+            empty_founders: of_founders.filter(|(_, answer)| answer.as_ref().is_ok_and(is_empty)).count(),
             any_has_entries: has_log.contains(&true),
             any_is_unopened: answers.iter().any(|answer| matches!(answer, Err(TransportError::Refused { .. }))),
         }
@@ -255,6 +298,7 @@ impl Replica {
 
     /// Founds the group; returns whether it exists now.
     async fn found_group(&self) -> bool {
+        self.note_founding();
         self.poll_others(Kind::AcceptFounding).await;
         let members = &self.parts.members;
         let nodes: BTreeMap<u64, Member> = members.iter().map(|m| (m.0, Member)).collect();
@@ -272,8 +316,21 @@ impl Replica {
         true
     }
 
+    /// The cluster begins with `meta`, which is founded only when the disks of all its founders are empty.
+    fn note_founding(&self) {
+        if self.id == GroupId::META && self.store().is_blank() && self.founders().len() > 1 {
+            self.parts.has_all_logs.store(true, Ordering::Release);
+        }
+    }
+
+    /// Answers the replica that founds the group; returns whether this one takes part.
+    pub(super) async fn on_founding(&self) -> std::io::Result<bool> {
+        self.note_founding();
+        self.accept_founding().await
+    }
+
     /// Makes this replica take part in a group that is being founded; returns whether it takes part.
-    pub(super) async fn accept_founding(&self) -> std::io::Result<bool> {
+    async fn accept_founding(&self) -> std::io::Result<bool> {
         let store = self.store();
         if store.is_blank() && !self.takes_part() {
             store.save_first_vote(self.parts.node).await?;
@@ -373,14 +430,48 @@ impl Replica {
     /// Records the nodes that are to hold the group, if `holders` is given. Returns the entry of the current membership
     /// if this replica leads and other nodes hold the group.
     pub(crate) fn set_holders(&self, holders: Option<Holders>) -> Option<LogId> {
-        if holders.is_some() {
+        if holders.is_some() && *lock(&self.holders) != holders {
             *lock(&self.holders) = holders;
+            // A task that waits for this replica to vote must learn that it is no longer to.
+            self.last_membership.send_modify(|_| {});
         }
         if self.leadership().leader != Some(self.parts.node) {
             return None;
         }
         let membership = self.membership();
-        membership.log_id().filter(|_| !is_held_by(&membership, &raw_ids(self.members())))
+        membership.log_id().filter(|_| !self.is_held_by(&membership, &raw_ids(self.members())))
+    }
+
+    /// Returns whether exactly the nodes in `wanted` vote, and there are no other members than the group's learners.
+    fn is_held_by(&self, membership: &StoredMembership, wanted: &BTreeSet<u64>) -> bool {
+        let [voters] = &membership.get_joint_config()[..] else { return false };
+        voters == wanted && membership.membership().learner_ids().eq(self.learners_beside(wanted))
+    }
+
+    /// Returns the nodes that are to get the log without being among `voters`.
+    fn learners_beside(&self, voters: &BTreeSet<u64>) -> BTreeSet<u64> {
+        let learners = lock(&self.parts.rules.learners);
+        learners.get(&self.id).into_iter().flatten().map(|node| node.0).filter(|id| !voters.contains(id)).collect()
+    }
+
+    /// Returns the group's voters if this replica believes that it leads.
+    pub(crate) fn led(&self) -> Option<LedGroup> {
+        let leadership = self.leadership();
+        if leadership.leader != Some(self.parts.node) || leadership.stopped.is_some() {
+            return None;
+        }
+        let voters = self.membership().get_joint_config().last()?.iter().copied().map(NodeId).collect();
+        Some(LedGroup { group: self.id, term: leadership.term, voters })
+    }
+
+    /// Returns whether this replica leads, and has applied a membership of exactly `voters`.
+    pub(crate) async fn is_committed_to(&self, voters: BTreeSet<NodeId>) -> bool {
+        let voters = raw_ids(voters);
+        let is_applied = || {
+            let (membership, applied) = (self.membership(), *self.shared.applied().borrow());
+            self.is_held_by(&membership, &voters) && membership.log_id().index().is_some_and(|index| index < applied)
+        };
+        self.led().is_some() && is_applied() && self.linearize(ReadPolicy::ReadIndex).await.is_ok() && is_applied()
     }
 
     /// Takes the next step towards `members`, or the last known holders, as the only voters: new replicas first receive
@@ -394,11 +485,11 @@ impl Replica {
         async move {
             let wanted = raw_ids(members.unwrap_or_else(|| self.members()));
             let membership = self.membership();
-            if is_held_by(&membership, &wanted) {
+            if self.is_held_by(&membership, &wanted) {
                 return Ok(false);
             }
             let step = async {
-                let change = self.next_change(&membership, wanted).await?;
+                let Some(change) = self.next_change(&membership, wanted).await? else { return Ok(()) };
                 self.change(change, Some(Precondition::LastMembershipLogId { last_membership_log_id: Some(since) }))
                     .await
             };
@@ -408,25 +499,60 @@ impl Replica {
         .boxed()
     }
 
-    async fn next_change(&self, held: &StoredMembership, wanted: BTreeSet<u64>) -> Result<Change, ChangeError> {
+    /// Returns the next change; `None` if the step was a transfer of the leadership.
+    async fn next_change(&self, held: &StoredMembership, wanted: BTreeSet<u64>) -> Result<Option<Change>, ChangeError> {
         let [voters] = &held.get_joint_config()[..] else {
             // An earlier leader began a change. An empty change completes it.
-            return Ok(Change::AddVoterIds(BTreeSet::new()));
+            return Ok(Some(Change::AddVoterIds(BTreeSet::new())));
         };
         for id in wanted.difference(voters).copied() {
             if !self.is_available(NodeId(id)).await {
                 return Err(ChangeError::NotYet(format!("node {id} is unreachable, or can't take part yet")));
             }
             if held.get_node(&id).is_none() {
-                return Ok(Change::AddNodes(BTreeMap::from([(id, Member)])));
+                return Ok(Some(Change::AddNodes(BTreeMap::from([(id, Member)]))));
             }
             self.wait_until_caught_up(NodeId(id)).await?;
         }
         if *voters != wanted {
             self.require_majority(&wanted).await?;
-            return Ok(Change::ReplaceAllVoters(wanted));
+            return Ok(self.next_voters(voters, wanted).await.map(Change::ReplaceAllVoters));
         }
-        Ok(Change::RemoveNodes(held.membership().learner_ids().collect()))
+        let (learners, wanted) = (held.membership().learner_ids().collect(), self.learners_beside(voters));
+        let surplus: BTreeSet<u64> = &learners - &wanted;
+        if !surplus.is_empty() {
+            return Ok(Some(Change::RemoveNodes(surplus)));
+        }
+        for id in wanted.difference(&learners).copied() {
+            if self.is_available(NodeId(id)).await {
+                return Ok(Some(Change::AddNodes(BTreeMap::from([(id, Member)]))));
+            }
+        }
+        Err(ChangeError::NotYet("no missing learner can take part yet".to_owned()))
+    }
+
+    /// Returns the next voters on the way to `wanted`; `None` if it has transferred the leadership instead.
+    ///
+    /// A leader that removed itself would leave the group without one for an election timeout. So it stays until the
+    /// new voters vote, and lets one of them remove it.
+    async fn next_voters(&self, voters: &BTreeSet<u64>, mut wanted: BTreeSet<u64>) -> Option<BTreeSet<u64>> {
+        let me = self.parts.node.0;
+        if wanted.contains(&me) || self.parts.transport.cluster_version() < ClusterVersion::V3 {
+            return Some(wanted);
+        }
+        if !wanted.is_subset(voters) {
+            wanted.insert(me);
+            return Some(wanted);
+        }
+        // The first to be asked differs from group to group, which spreads the leaders.
+        let first = (self.id.0 % wanted.len().max(1) as u64) as usize;
+        let successors: Vec<u64> = wanted.iter().copied().cycle().skip(first).take(wanted.len()).collect();
+        for id in successors {
+            if self.transfer_if_possible(NodeId(id)).await {
+                return None;
+            }
+        }
+        Some(wanted)
     }
 
     /// Refuses a change if no majority of the new voters is available, because it could neither complete nor be
@@ -442,10 +568,12 @@ impl Replica {
 
     /// Waits a moment until `node` has the entries that exist now. Under constant writes it may never have all.
     async fn wait_until_caught_up(&self, node: NodeId) -> Result<(), ChangeError> {
+        self.wake();
         let raft = self.raft().await?;
         let mut metrics = raft.metrics();
         let (_, last) = self.progress(node);
-        let lacks = || self.progress(node).0.is_none_or(|has| has + LAG_MAX < last);
+        // Few entries may be many bytes, and writes wait for a new voter that is part of every majority.
+        let lacks = || self.progress(node).0.is_none_or(|has| has < last);
         let ready = async { while lacks() && metrics.changed().await.is_ok() {} };
         if tiebeam_world::timeout(READY_TIMEOUT, ready).await.is_ok() {
             return Ok(());
@@ -493,14 +621,24 @@ impl Replica {
                 }
                 continue;
             }
+            if self.id != GroupId::META && self.parts.rules.caller_spreads_leaders.load(Ordering::Relaxed) {
+                return;
+            }
             let voters = self.voters();
             let preferred = voters.get((self.id.0 % voters.len().max(1) as u64) as usize).copied();
-            if let Some(preferred) = preferred.filter(|preferred| *preferred != self.parts.node)
-                && Box::pin(self.could_lead(preferred)).await
-            {
-                Box::pin(self.transfer_leadership_to(preferred)).await;
+            if let Some(preferred) = preferred {
+                Box::pin(self.transfer_if_possible(preferred)).await;
             }
         }
+    }
+
+    /// Transfers the leadership to `to` if that is another voter and can take over. Returns whether it tried.
+    pub(crate) async fn transfer_if_possible(&self, to: NodeId) -> bool {
+        let is_possible = to != self.parts.node && self.voters().contains(&to) && self.could_lead(to).await;
+        if is_possible {
+            self.transfer_leadership_to(to).await;
+        }
+        is_possible
     }
 
     /// Returns whether `node` is available and has almost all entries.
@@ -556,10 +694,4 @@ impl Replica {
 
 fn raw_ids(nodes: BTreeSet<NodeId>) -> BTreeSet<u64> {
     nodes.into_iter().map(|node| node.0).collect()
-}
-
-/// Returns whether exactly the nodes in `wanted` are members, and all of them vote.
-fn is_held_by(membership: &StoredMembership, wanted: &BTreeSet<u64>) -> bool {
-    let [voters] = &membership.get_joint_config()[..] else { return false };
-    voters == wanted && membership.membership().learner_ids().next().is_none()
 }

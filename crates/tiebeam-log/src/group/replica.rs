@@ -27,6 +27,7 @@ use crate::group::status::{GroupStatus, Holders, Leadership, Term};
 use crate::group::timers::ElectionTimer;
 use crate::heartbeats::PendingReads;
 use crate::message::COMMAND_BYTES_MAX;
+use crate::placement_rules::PlacementRules;
 use crate::raft_logging::filtered;
 use crate::snapshot::IncomingSnapshot;
 use crate::starts::Starts;
@@ -57,8 +58,12 @@ pub(crate) struct Parts {
     pub(crate) reads: Arc<PendingReads>,
     pub(crate) committed: Arc<Histogram>,
     pub(crate) active: Arc<ActiveReplicas>,
+    pub(crate) rules: Arc<PlacementRules>,
     /// None if the disk isn't verified.
     pub(crate) starts: Option<Arc<Starts>>,
+    /// Whether the node has run since the cluster was founded, and has removed no replica. Then none of its empty
+    /// replicas has ever had an entry.
+    pub(crate) has_all_logs: Arc<AtomicBool>,
     pub(crate) new_state: Box<dyn Fn() -> Box<dyn AnyStateMachine> + Send + Sync>,
 }
 

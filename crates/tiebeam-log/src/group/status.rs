@@ -35,6 +35,18 @@ pub struct Holders {
     pub before: BTreeSet<NodeId>,
 }
 
+/// A group that this node leads.
+#[derive(Clone, Debug, PartialEq, Eq)]
+#[non_exhaustive]
+pub struct LedGroup {
+    /// The group.
+    pub group: GroupId,
+    /// The term in which it leads.
+    pub term: u64,
+    /// The voters, in order; during a change, the new ones.
+    pub voters: Vec<NodeId>,
+}
+
 /// A term in which this replica leads.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub struct Term(pub u64);

@@ -1,6 +1,7 @@
 //! Removes the replicas of deleted groups from a node.
 
 use std::io;
+use std::sync::atomic::Ordering;
 
 use futures::future::BoxFuture;
 use tiebeam_storage::Wal;
@@ -20,13 +21,14 @@ impl Groups {
     /// Stops this node's replica of `group`, if it is open, and removes its log, snapshots and checkpoints from the
     /// disk.
     ///
-    /// Call this only for a group that was deleted on all nodes, because the other replicas aren't asked whether they
-    /// need this one.
+    /// Call this only for a group that was deleted on all nodes or has removed this member, because the other replicas
+    /// aren't asked whether they need this one.
     ///
     /// # Errors
     /// The error of the disk. The replica is stopped then; a repeated call continues where this one failed.
     pub fn remove(&self, group: GroupId) -> BoxFuture<'_, io::Result<()>> {
         Box::pin(async move {
+            self.inner.has_all_logs.store(false, Ordering::Release);
             let replica = write_lock(&self.inner.open).remove(&group);
             if let Some(replica) = replica {
                 replica.stop().await;

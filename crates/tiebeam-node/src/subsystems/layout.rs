@@ -1,42 +1,87 @@
-//! Carries out changes of the cluster's cores.
+//! Carries out changes of the cluster's cores, and places replicas on them.
 
 use std::time::Duration;
 
-use tiebeam_layout::LayoutManager;
+use futures::future::join;
+use tiebeam_admin::{Call, Operations, Problem};
+use tiebeam_api::RebalanceView;
+use tiebeam_api::operations::{CancelDrain, DrainCore, GetRebalance, Rebalance};
+use tiebeam_layout::{ChangeError, Controller, LayoutManager};
 use tiebeam_subsystem::{Branch, Context, Replicas, Subsystem, Tree, task};
-use tiebeam_wire::GroupId;
+use tiebeam_wire::{GroupId, NodeId};
+use tiebeam_world::error_chain;
 
-/// The subsystem that moves replicas to the cores that the layout names, and replaces lost cores by spares.
+/// The subsystem that chooses the cores of each group, moves its replicas there, and replaces lost cores by spares.
 pub(crate) struct LayoutController {
     layout: LayoutManager,
     /// `None` on an edge.
-    replicas: Option<Replicas>,
+    core: Option<(Replicas, Controller)>,
     /// `None` if cores are only replaced manually.
     replace_after: Option<Duration>,
 }
 
 impl LayoutController {
     pub(crate) fn new(context: &Context, replicas: Option<Replicas>, replace_after: Duration) -> Self {
-        let replace_after = Some(replace_after).filter(|after| !after.is_zero());
-        Self { layout: context.layout.clone(), replicas, replace_after }
+        let (layout, replace_after) = (context.layout.clone(), Some(replace_after).filter(|after| !after.is_zero()));
+        layout.expect_controller();
+        let with_controller = |replicas: Replicas| {
+            let controller = Controller::new(layout.clone(), replicas.groups().clone(), replace_after);
+            (replicas, controller)
+        };
+        let core = replicas.map(with_controller);
+        Self { layout, core, replace_after }
     }
 }
 
 impl Subsystem for LayoutController {
     fn supervise(&mut self, tree: &Tree) {
-        let Some(replicas) = self.replicas.clone() else { return };
+        let Some((replicas, controller)) = self.core.clone() else { return };
         let (layout, groups) = (self.layout.clone(), replicas.groups().clone());
         let departure = move || layout.clone().leave_when_unneeded(groups.clone());
         let (layout, replace_after) = (self.layout.clone(), self.replace_after);
         let controller = move || {
-            let (layout, replicas) = (layout.clone(), replicas.clone());
+            let (layout, replicas, controller) = (layout.clone(), replicas.clone(), controller.clone());
             async move {
                 let meta = replicas.wait_for(GroupId::META).await;
-                layout.reconcile(replicas.groups().clone(), meta, replace_after).await;
+                let moves = layout.reconcile(replicas.groups().clone(), meta.clone(), replace_after);
+                join(moves, controller.run(meta)).await;
             }
         };
         tree.branch(Branch::Orchestration)
             .child(task("replica-controller", controller))
             .child(task("departure", departure));
+    }
+
+    fn operations(&self) -> Operations {
+        let [a, b, c, d] = [(); 4].map(|()| self.layout.clone());
+        Operations::default()
+            .with(move |call, request| status(a.clone(), call, request))
+            .with(move |_, _: Rebalance| {
+                let layout = b.clone();
+                async move { layout.rebalance().await.map_err(problem) }
+            })
+            .with(move |_, request: DrainCore| {
+                let layout = c.clone();
+                async move { layout.drain(NodeId(request.node)).await.map_err(problem) }
+            })
+            .with(move |_, request: CancelDrain| {
+                let layout = d.clone();
+                async move { layout.cancel_drain(NodeId(request.node)).await.map_err(problem) }
+            })
+    }
+}
+
+async fn status(layout: LayoutManager, call: Call, request: GetRebalance) -> Result<RebalanceView, Problem> {
+    if let Some(topic) = &request.topic {
+        let topics = call.source().topics();
+        topics.find_latest(topic).await?;
+    }
+    layout.rebalance_status(request.topic).await.map_err(problem)
+}
+
+fn problem(error: ChangeError) -> Problem {
+    match error {
+        ChangeError::Refused(_) | ChangeError::Upgrade(_) => Problem::conflict(error),
+        _ => Problem::unavailable(error_chain(&error)),
     }
 }

@@ -114,7 +114,7 @@ pub(super) async fn publish(context: &Context, failed: &Delivery, error: &str) {
 
 async fn create(context: &Context) -> Result<(), TopicError> {
     let origin = context.topics.entry(&context.topic).await?;
-    let replicas = origin.meta.partitions.first().map(|partition| partition.replicas.len());
+    let replicas = context.topics.admin().replication(&context.topic).await?;
     let (name, retention) = (context.dead_letters.clone(), Retention::default());
     let new = NewTopic { name, partitions: 1, replicas, retention };
     let created = match origin.settings.batch_bytes_max {

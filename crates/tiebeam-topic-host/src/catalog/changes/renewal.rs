@@ -5,7 +5,7 @@ use std::sync::Arc;
 use tiebeam_kv::{Compare, Op, Txn};
 use tiebeam_wire::{GroupId, codec};
 
-use super::{NEXT_GROUP, assign_replicas, replicas};
+use super::NEXT_GROUP;
 use crate::catalog::cache::Cached;
 use crate::catalog::{Catalog, CreateTopicError, DELETED_GROUPS, VERSION, decode};
 
@@ -19,15 +19,13 @@ impl Catalog {
             let has_lost = |found: &Cached| found.entry.meta.partitions.iter().any(|at| at.group == lost);
             let Some(Cached { entry, revision, .. }) = self.read(topic).await?.filter(has_lost) else { return Ok(()) };
             let Some(ids) = self.kv.get(NEXT_GROUP).await? else { return Ok(()) };
-            let mut next: u64 = decode(topic, &ids.value)?;
+            let first: u64 = decode(topic, &ids.value)?;
+            let next = first + entry.meta.partitions.len() as u64;
             let (mut deleted, deleted_at) = self.read_deleted(topic).await?;
-            let count = replicas(&entry).min(layout.cores.len());
+            let count = self.wanted_replicas(&layout, &entry.meta).await?.min(layout.cores.len());
             let mut entry = Arc::unwrap_or_clone(entry);
-            for partition in &mut entry.meta.partitions {
-                deleted.insert(partition.group);
-                *partition = assign_replicas(&layout, GroupId(next), count);
-                next += 1;
-            }
+            entry.meta.partitions.iter().for_each(|partition| deleted.insert(partition.group));
+            entry.meta.partitions = self.place(&layout, &entry, first..next, count).await?;
             let txn = Txn {
                 compare: vec![Compare::changed(NEXT_GROUP, ids.revision), Compare::changed(DELETED_GROUPS, deleted_at)],
                 ..Txn::of(vec![

@@ -1,0 +1,186 @@
+//! Runs rounds of the controller against groups that move as soon as they are told to.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
+use std::time::Duration;
+
+use tiebeam_wire::{GroupId, Instant, NodeId};
+
+use super::decision::{Decision, LARGE_MOVES_PER_CORE_MAX, MOVES_PER_CORE_MAX};
+use super::leaders::LeaderBalancer;
+use super::survey::{Presence, Survey};
+use super::view;
+use crate::group_source::GroupSpec;
+use crate::layout::Layout;
+use crate::protocol::{Led, Report};
+
+const LOST_AFTER: Duration = Duration::from_secs(100);
+
+struct Model {
+    layout: Layout,
+    up: BTreeSet<NodeId>,
+    stepped_down: BTreeSet<NodeId>,
+    specs: Vec<GroupSpec>,
+    /// The voters of each group; the first that is up leads.
+    voters: BTreeMap<GroupId, Vec<NodeId>>,
+    bytes: u64,
+    presence: Presence,
+    balancer: LeaderBalancer,
+    now: Instant,
+}
+
+fn nodes(ids: &[u64]) -> Vec<NodeId> {
+    ids.iter().copied().map(NodeId).collect()
+}
+
+impl Model {
+    /// Makes `cores` cores with a topic of `partitions` partitions on the nodes `founders`.
+    fn new(cores: u64, partitions: u32, founders: &[u64]) -> Self {
+        let up: BTreeSet<NodeId> = (1..=cores).map(NodeId).collect();
+        let spec = |n: u32| GroupSpec::of_topic("t".into(), n, GroupId(1_000 + u64::from(n)), nodes(founders));
+        let specs: Vec<GroupSpec> = (0..partitions).map(spec).collect();
+        let voters = specs.iter().map(|spec| (spec.id, spec.founders.clone())).collect();
+        let (presence, balancer, stepped_down, now) = Default::default();
+        Self { layout: Layout::founded(up.clone()), up, stepped_down, specs, voters, bytes: 0, presence, balancer, now }
+    }
+
+    /// Decides a round one second after the last, and stores its layout.
+    fn decide(&mut self) -> (Survey, Decision) {
+        self.now = self.now + Duration::from_secs(1);
+        self.presence.observe(&self.layout, &self.up, self.now);
+        let report = |node: &NodeId| Report { has_stepped_down: self.stepped_down.contains(node), ..Report::default() };
+        let mut reports: BTreeMap<NodeId, Report> = self.up.iter().map(|node| (*node, report(node))).collect();
+        for (group, voters) in &self.voters {
+            let Some(leader) = voters.iter().find(|node| self.up.contains(node)) else { continue };
+            let report = reports.get_mut(leader).unwrap();
+            report.led.push(Led { group: *group, term: 1, voters: voters.clone(), bytes: self.bytes });
+            let assignment = self.layout.placement.assignments.get(*group);
+            report.confirmed.extend(assignment.filter(|assignment| assignment.nodes == *voters).map(|_| *group));
+        }
+        let survey = Survey::new(Arc::new(self.layout.clone()), self.specs.clone(), reports, &self.presence, self.now);
+        let decision = Decision::new(&survey, &[], Some(LOST_AFTER), &mut self.balancer);
+        self.layout = decision.next.clone();
+        (survey, decision)
+    }
+
+    /// Runs `rounds` rounds and carries them out. Returns the number of transfers.
+    fn run(&mut self, rounds: usize) -> usize {
+        let mut transfers = 0;
+        for _ in 0..rounds {
+            let (_, decision) = self.decide();
+            for transfer in decision.due_transfers() {
+                self.voters.get_mut(&transfer.group).unwrap().sort_by_key(|node| *node != transfer.to);
+                transfers += 1;
+            }
+            for (group, assignment) in self.layout.placement.assignments.iter().filter(|(_, at)| at.is_moving()) {
+                self.voters.insert(group, assignment.nodes.clone());
+            }
+        }
+        transfers
+    }
+
+    fn replicas(&self, node: u64) -> usize {
+        self.voters.values().filter(|voters| voters.contains(&NodeId(node))).count()
+    }
+
+    fn leaders(&self, node: u64) -> usize {
+        self.voters.values().filter(|voters| voters[0] == NodeId(node)).count()
+    }
+
+    fn moving(&self) -> usize {
+        self.layout.placement.assignments.iter().filter(|(_, assignment)| assignment.is_moving()).count()
+    }
+}
+
+#[test]
+fn replicas_are_evened_out_only_when_asked_and_then_come_to_rest() {
+    let mut model = Model::new(6, 60, &[1, 2, 3]);
+    model.run(5);
+    assert!(model.layout.placement.is_empty(), "nothing is written");
+    model.layout.placement.is_rebalancing = true;
+    model.run(30);
+    assert_eq!([1, 2, 3, 4, 5, 6].map(|node| (model.replicas(node), model.leaders(node))), [(30, 10); 6]);
+    let at_rest = model.layout.clone();
+    assert_eq!((model.run(100), model.layout.placement.is_rebalancing), (0, false));
+    assert_eq!(model.layout, at_rest);
+}
+
+#[test]
+fn core_takes_part_in_a_few_moves_at_a_time() {
+    for (bytes, limit) in [(0, MOVES_PER_CORE_MAX), (1 << 30, LARGE_MOVES_PER_CORE_MAX)] {
+        let mut model = Model::new(3, 100, &[1]);
+        model.specs.iter_mut().for_each(|spec| spec.replicas = 3);
+        model.bytes = bytes;
+        model.decide();
+        // A new controller knows the moves from the layout.
+        (model.presence, model.balancer) = Default::default();
+        model.decide();
+        assert_eq!(model.moving(), limit);
+    }
+}
+
+/// Fails if the old node could delete the only replica, or the target its part while it may be a member.
+#[test]
+fn move_to_a_core_that_goes_down_turns_back_and_no_replica_is_given_up_meanwhile() {
+    let (mut model, group) = (Model::new(2, 1, &[1]), GroupId(1_000));
+    model.layout = model.layout.drain(NodeId(1), &model.up).unwrap();
+    model.decide();
+    assert_eq!(model.layout.locate(group, &[]), (nodes(&[2]), nodes(&[1])));
+    model.up.remove(&NodeId(2));
+    while model.layout.replica_nodes(group, &[]) == nodes(&[2]) {
+        assert!(!model.layout.has_moved_off(group, NodeId(1)) && model.now.since(Instant::default()).as_secs() < 60);
+        model.decide();
+    }
+    assert_eq!(model.layout.locate(group, &[]), (nodes(&[1]), nodes(&[2])));
+    model.decide();
+    assert_eq!([1, 2].map(|node| model.layout.has_moved_off(group, NodeId(node))), [false, true]);
+}
+
+#[test]
+fn replicas_of_a_core_are_replaced_only_once_it_is_lost_and_it_gets_some_when_it_returns() {
+    let mut model = Model::new(4, 8, &[1, 2, 3]);
+    model.up.remove(&NodeId(3));
+    model.run(90);
+    assert_eq!(model.replicas(3), 8);
+    model.run(20);
+    assert_eq!((model.replicas(3), model.replicas(4)), (0, 8));
+    model.up.insert(NodeId(3));
+    model.run(20);
+    assert_eq!([1, 2, 3, 4].map(|node| model.replicas(node)), [6; 4]);
+}
+
+#[test]
+fn node_with_an_only_replica_does_not_leave_while_it_is_down() {
+    let mut model = Model::new(3, 1, &[3]);
+    model.up.remove(&NodeId(3));
+    model.layout.take_control();
+    model.layout = model.layout.remove(NodeId(3), &model.up).unwrap();
+    model.layout.voters.remove(&NodeId(3));
+    let (survey, _) = model.decide();
+    assert!(view::needs_return(&survey, NodeId(3)).unwrap().contains("the only replica of partitions of topic t;"));
+    assert_eq!(model.layout.with_departed(|_| true), None);
+    model.up.insert(NodeId(3));
+    model.run(5);
+    assert_eq!(model.replicas(3), 0);
+    assert!(model.layout.with_departed(|_| true).is_some());
+}
+
+#[test]
+fn leaders_are_evened_out_after_a_calm_time_but_not_onto_a_core_that_has_stepped_down() {
+    let mut model = Model::new(3, 30, &[1, 2, 3]);
+    model.stepped_down.insert(NodeId(3));
+    assert_eq!(model.run(25), 0);
+    model.run(15);
+    assert_eq!([1, 2, 3].map(|node| model.leaders(node)), [15, 15, 0]);
+    model.stepped_down.clear();
+    model.run(5);
+    assert_eq!([1, 2, 3].map(|node| model.leaders(node)), [10; 3]);
+}
+
+/// Fails if groups were woken for ever by transfers that don't succeed.
+#[test]
+fn transfers_that_bring_no_progress_are_paused() {
+    let mut model = Model::new(3, 30, &[1, 2, 3]);
+    let tried = (0..200).filter(|_| !model.decide().1.due_transfers().is_empty()).count();
+    assert_eq!(tried, 10);
+}
