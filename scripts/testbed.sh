@@ -5,6 +5,8 @@
 #   scripts/testbed.sh add ID=NAME [PROGRAM] starts one more: 6=edge-3, or 6=core-4, a spare that votes after `tiebeam cluster add 6`;
 #                                            PROGRAM, a static binary, runs as this node with the arguments of tiebeam
 #   scripts/testbed.sh remove NAME           removes a node with its data, as if its machine were lost
+#   scripts/testbed.sh mount-backups         gives all core nodes one directory for backups, and restarts them in turn
+#   scripts/testbed.sh renew                 replaces all nodes by a new cluster of five; only the backups stay
 #   scripts/testbed.sh down                  removes them all with their data
 #   scripts/testbed.sh wait                  returns when all nodes are ready
 #   scripts/testbed.sh admin ARGUMENTS..     runs tiebeam as an administrator: cluster status, kv list, ..;
@@ -24,6 +26,8 @@ disk_mb=${TESTBED_DISK_MB:-1024}
 state=/run/$project
 [ "$(id -u)" = 0 ] || state=${XDG_RUNTIME_DIR:-/tmp}/$project
 extension=$state/docker-compose.yml
+# The core nodes mount this directory if it exists.
+backups=$state-backups
 
 compose() {
     [ -f "$extension" ] || fail "the testbed doesn't run; hint: make testbed-up"
@@ -32,7 +36,7 @@ compose() {
 
 # Writes what the file in cluster/compose doesn't have, for the nodes in the list.
 write_extension() {
-    local node id name edges='' spares='' nodes program
+    local node id name edges='' spares='' nodes program volumes
     mapfile -t nodes <"$state/nodes"
     for node in "${nodes[@]}"; do
         case $node in
@@ -64,8 +68,15 @@ write_extension() {
     restart: unless-stopped
     stop_grace_period: 30s
     labels: { tiebeam.role: ${name%-*} }
-    volumes: ["$name:/var/lib/tiebeam"$([ ! -f "$program" ] || echo ", \"$program:/program:ro\"")]
 NODE
+            volumes="\"$name:/var/lib/tiebeam\""
+            if [ -f "$program" ]; then
+                volumes+=", \"$program:/program:ro\""
+            elif [ -d "$backups" ] && [ "${name%-*}" = core ]; then
+                volumes+=", \"$backups:/backups\""
+                echo "    environment: { TIEBEAM_BACKUP_LOCATION: /backups }"
+            fi
+            echo "    volumes: [$volumes]"
             echo "    networks: { default: { ipv4_address: $network.$((10 + id)) } }"
         done
         # Addresses that aren't fixed come from the upper half: no other container must take that of a dead node.
@@ -173,7 +184,24 @@ remove() {
     echo "$1 is gone with its data"
 }
 
-down() {
+mount_backups() {
+    local name
+    [ -f "$extension" ] || fail "the testbed doesn't run; hint: make testbed-up"
+    # The nodes run as another user.
+    install -d -m 777 "$backups"
+    write_extension
+    for name in $(names | grep '^core-'); do
+        admin cluster can-stop "$name" --wait
+        compose up --detach --no-deps "$name"
+        wait_until_healthy
+    done
+}
+
+remove_backups() {
+    rm -rf "$backups" 2>/dev/null || echo "warning: the files in $backups belong to the user of the nodes; remove them as root" >&2
+}
+
+remove_cluster() {
     [ -f "$extension" ] || { echo "the testbed doesn't run"; return; }
     scripts/partition.sh --project "$project" heal >/dev/null 2>&1 || true
     COMPOSE_PROFILES=monitoring,admin compose down --volumes --remove-orphans --timeout 30
@@ -191,7 +219,9 @@ case $command in
 up) up "$@" ;;
 add) add "$@" ;;
 remove) remove "$@" ;;
-down) down ;;
+mount-backups) mount_backups ;;
+renew) remove_cluster; up ;;
+down) remove_cluster; remove_backups ;;
 compose) compose "$@" ;;
 admin) admin "$@" ;;
 wait) wait_until_healthy ;;

@@ -5,6 +5,7 @@
 set -euo pipefail
 
 cd "$(dirname "$0")/../.."
+command -v jq >/dev/null || { echo "error: the procedures need jq; hint: apt-get install jq" >&2; exit 1; }
 page=docs/operations/procedures.md
 # The page upgrades to an image of this name; without another one it is the same program again.
 docker image inspect tiebeam:next >/dev/null 2>&1 || docker tag "${TIEBEAM_IMAGE:-tiebeam:latest}" tiebeam:next
