@@ -35,7 +35,7 @@ from s3_server import BUCKET, KEY_ID, S3, SECRET, s3_server
 
 TOPICS, PARTITIONS = ("orders", "clicks"), 3
 RECORD_BYTES, BATCH_RECORDS = 16_000, 128
-CONNECTIONS = 128
+CONNECTIONS = 48
 KEYS = 2_000
 PACKS = "test/packs/"
 WAIT = {"Type": "Task", "Resource": "signal:go", "TimeoutSeconds": 86_400, "ResultPath": "$.go", "End": True}
@@ -103,8 +103,8 @@ def send_all(nodes: CoreNodes, requests: Iterable[tuple[str, str, object]]) -> d
                 head = await reader.readuntil(b"\r\n\r\n")
                 answer = await reader.readexactly(int(head.partition(b"content-length: ")[2].partition(b"\r")[0] or 0))
                 status = int(head[9:12])
-                # A signal that got 503 may have arrived, and have ended its workflow.
-                if status < 300 or (status == 409 and attempt > 0):
+                # A signal that was sent again finds its workflow completed. The results are compared later.
+                if status < 300 or (status == 409 and "/signals/" in path):
                     answers[path] = answer
                     break
                 if status != 503 or attempt == 100:

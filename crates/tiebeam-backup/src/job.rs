@@ -60,7 +60,7 @@ impl Job {
         view.activity.clear();
         match result {
             Ok(()) => {
-                tracing::info!(%kind, backup, view.bytes, view.sent_bytes, "job has succeeded");
+                tracing::info!(%kind, backup, bytes = view.bytes, sent_bytes = view.sent_bytes, "job has succeeded");
                 view.status = BackupJobStatus::Succeeded;
             }
             Err(error) => {

@@ -135,13 +135,13 @@ impl Service {
             0 => POLL_INTERVAL,
             interval_ms => POLL_INTERVAL.min(Duration::from_millis(interval_ms / 4)),
         };
-        let mut logged = None;
+        let mut is_failing = false;
         loop {
             let error = self.start_if_due().await.err();
-            if let Some(error) = error.as_ref().filter(|_| error != logged) {
-                tracing::warn!(%error, "no backup can be started");
+            if let Some(error) = error.as_ref().filter(|_| !is_failing) {
+                tracing::warn!(%error, "no backup can be started, trying again");
             }
-            logged = error;
+            is_failing = error.is_some();
             tiebeam_world::sleep(pause).await;
         }
     }
