@@ -20,6 +20,49 @@ groups:
         annotations:
           summary: "Group {{ $labels.group }} has no leader, so nothing is written to it"
           todo: A majority of its replicas is down or can't reach each other.
+      - alert: TiebeamGroupsOffline
+        # Unlike the rule above, this one also sees a group whose replicas are all down. A node that is cut off counts too many.
+        expr: min(tiebeam_health_groups{condition="offline"}) > 0
+        for: 1m
+        annotations:
+          summary: "{{ $value }} partitions or other groups are offline"
+          todo: tiebeam qa names them, and the nodes to start; see docs/operations/health.md.
+      - alert: TiebeamUnderReplicated
+        expr: min(tiebeam_health_groups{condition="under_replicated"}) > 0
+        for: 10m
+        annotations:
+          summary: "{{ $value }} groups have fewer replicas in sync than they should"
+          todo: tiebeam qa names the nodes. Start or replace them, and ask tiebeam cluster can-stop before you stop another one.
+      - alert: TiebeamCatchingUp
+        expr: max(tiebeam_health_groups{condition="catching_up"}) > 0
+        for: 2h
+        annotations:
+          summary: "Replicas of {{ $value }} groups are still catching up"
+          todo: tiebeam cluster status names them. See whether topics.copy_bytes_per_second exceeds the rate at which topics grow.
+      - alert: TiebeamSingleZone
+        expr: max(tiebeam_health_groups{condition="single_zone"}) > 0
+        for: 1h
+        annotations:
+          summary: "{{ $value }} groups have all their replicas in one zone"
+          todo: Start the cores of the other zones; tiebeam cluster rebalance says what it waits for.
+      - alert: TiebeamPartitionsUnread
+        expr: max by (topic, consumer) (tiebeam_health_unread_records) > 0
+        for: 30m
+        annotations:
+          summary: "{{ $value }} records of {{ $labels.topic }} wait in partitions in which {{ $labels.consumer }} has never committed"
+          todo: tiebeam group describe shows the partitions. Check the group's consumers, or delete the group.
+      - alert: TiebeamBackupFailed
+        expr: max(tiebeam_backup_last_failed) == 1
+        for: 15m
+        annotations:
+          summary: The newest backup has failed
+          todo: The log of the cores says why; see docs/operations/backups.md.
+      - alert: TiebeamBackupOverdue
+        expr: max(tiebeam_backup_overdue) == 1
+        for: 5m
+        annotations:
+          summary: No backup has succeeded for two intervals of the schedule
+          todo: Run tiebeam backup create, which says what fails; see docs/operations/backups.md.
       - alert: TiebeamReplicaStopped
         expr: tiebeam_log_stopped == 1
         annotations:

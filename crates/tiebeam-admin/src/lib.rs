@@ -18,6 +18,7 @@ mod cluster;
 mod connections;
 pub mod event_stream;
 mod explain;
+mod health;
 mod keys;
 mod metrics;
 mod node;

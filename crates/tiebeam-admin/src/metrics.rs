@@ -1,13 +1,13 @@
 //! Renders the node's metrics for Prometheus.
 
-use tiebeam_api::{ConsumerStatus, GroupStatus, NodeStatus, PartitionStatus, WorkflowCounts};
+use tiebeam_api::{ClusterHealth, ConsumerStatus, GroupStatus, NodeStatus, PartitionStatus, WorkflowCounts};
 use tiebeam_metrics::{PROGRAM, Scrape};
 
 use crate::connections::Connections;
 use crate::source::Source;
 
 /// Renders all metrics of the node, and those that its program records.
-pub(crate) fn render(source: &dyn Source, connections: &Connections) -> String {
+pub(crate) fn render(source: &dyn Source, connections: &Connections, health: Option<&ClusterHealth>) -> String {
     let mut scrape = Scrape::default();
     let status = source.status();
     let uptime = status.uptime_ms as f64 / 1e3;
@@ -18,6 +18,7 @@ pub(crate) fn render(source: &dyn Source, connections: &Connections) -> String {
     groups(&mut scrape, &status);
     partitions(&mut scrape, &status.partitions);
     workflows(&mut scrape, &status);
+    crate::health::measure(health, &mut scrape);
     PROGRAM.measure(&mut scrape);
     scrape.into_text()
 }

@@ -37,9 +37,10 @@ fn health(call: &Call) -> Health {
 }
 
 async fn render_metrics(call: Call, _: GetMetrics) -> Result<String, Problem> {
+    let health = call.source().health_for_metrics().await;
     // Rendering visits every actor, so it must not block an async worker.
-    let text = tiebeam_world::blocking(move || metrics::render(call.source(), &call.server().connections)).await;
-    text.map_err(Problem::internal)
+    let render = move || metrics::render(call.source(), &call.server().connections, health.as_deref());
+    tiebeam_world::blocking(render).await.map_err(Problem::internal)
 }
 
 async fn application(call: Call, GetApplication { name, .. }: GetApplication) -> Result<Value, Problem> {

@@ -13,7 +13,7 @@ pub use crate::workflows::operations as workflows;
 /// Returns the operations that every node has: health, metrics, the cluster, chaos mode, actors and services.
 #[must_use]
 pub fn own() -> Operations {
-    let cluster = crate::cluster::operations().merge(crate::chaos::operations());
+    let cluster = crate::cluster::operations().merge(crate::chaos::operations()).merge(crate::health::operations());
     crate::node::operations().merge(cluster).merge(actors()).merge(services())
 }
 

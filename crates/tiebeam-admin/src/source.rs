@@ -1,8 +1,13 @@
 //! What the server needs from the node.
 
+use std::sync::Arc;
+
 use futures::future::BoxFuture;
 use tiebeam_actor::System;
-use tiebeam_api::{ClusterView, CoreChange, Health, NodeStatus, PipelineView, StateChecksum, UpgradeView};
+use tiebeam_api::{
+    ClusterHealth, ClusterView, CoreChange, ExpectedGroup, Health, NodeStatus, PipelineView, RecoveryRequest,
+    RecoveryView, StateChecksum, UpgradeView,
+};
 use tiebeam_cluster::{Inspect, Services};
 use tiebeam_kv_client::Kv;
 use tiebeam_metrics::Scrape;
@@ -11,6 +16,7 @@ use tiebeam_wire::NodeId;
 use tiebeam_workflow::Workflows;
 
 use crate::access::AccessControl;
+use crate::problem::Problem;
 
 const NO_VERSION: &str = "this node keeps no cluster version";
 
@@ -69,12 +75,32 @@ pub trait Source: Send + Sync + 'static {
     fn finalize_upgrade(&self) -> BoxFuture<'_, Result<(), String>> {
         Box::pin(async { Err(NO_VERSION.to_owned()) })
     }
+    /// Plans or carries out the recovery from a lost majority. Default: refused.
+    fn recover(&self, _request: RecoveryRequest) -> BoxFuture<'_, Result<RecoveryView, Problem>> {
+        Box::pin(async { Err(Problem::not_found("this node has no replicas to recover")) })
+    }
     /// Computes the checksums of this node's replicas. Default: none.
     fn state_checksums(&self) -> BoxFuture<'_, Vec<StateChecksum>> {
         Box::pin(async { Vec::new() })
     }
     /// Returns the cluster as this node sees it. Asks the other members, and waits for them for a limited time.
     fn cluster(&self) -> BoxFuture<'_, ClusterView>;
+    /// Returns the Raft groups that ought to exist. Wakes no replica of a partition. Default: none.
+    fn expected_groups(&self) -> BoxFuture<'_, Vec<ExpectedGroup>> {
+        Box::pin(async { Vec::new() })
+    }
+    /// Returns the health of the cluster for the metrics, which may be some seconds old; none if this node leaves them
+    /// to others, as it does by default.
+    fn health_for_metrics(&self) -> BoxFuture<'_, Option<Arc<ClusterHealth>>> {
+        Box::pin(async { None })
+    }
+    /// Returns the health of the cluster. Asks the other members, as [`cluster`](Self::cluster) does.
+    fn cluster_health(&self) -> BoxFuture<'_, ClusterHealth> {
+        Box::pin(async move {
+            let (view, expected) = futures::future::join(self.cluster(), self.expected_groups()).await;
+            ClusterHealth::assess(&view, &expected)
+        })
+    }
 }
 
 /// A client of the key store, and the prefixes that requests must not change.

@@ -207,7 +207,7 @@ pub struct GroupView {
     pub members: Vec<String>,
     /// Records in all partitions that are kept and that it has not handled.
     pub lag: u64,
-    /// Its progress in each partition in which it has committed an offset, in order of number.
+    /// Its progress in each partition in which it has committed an offset or in which records wait, in order of number.
     pub partitions: Vec<GroupPartitionView>,
 }
 
@@ -216,7 +216,7 @@ pub struct GroupView {
 pub struct GroupPartitionView {
     /// The partition's number.
     pub partition: u32,
-    /// The next record that the group handles.
+    /// The next record that the group handles. If it has never committed here, that is the oldest one.
     pub offset: u64,
     /// The offset that the next record of the partition will get.
     pub end_offset: u64,

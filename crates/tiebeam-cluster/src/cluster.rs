@@ -334,6 +334,13 @@ impl Cluster {
         self.node.clock.clone()
     }
 
+    /// Returns whether `node` is up. Cheaper than [`Cluster::members`].
+    #[must_use]
+    #[doc(hidden)]
+    pub fn is_up(&self, node: NodeId) -> bool {
+        node == self.node() || self.node.view().live.contains_key(&node)
+    }
+
     /// Returns the address at which `node` listens, if this node knows it.
     #[must_use]
     pub fn address_of(&self, node: NodeId) -> Option<SocketAddr> {

@@ -42,11 +42,11 @@ enum Section {
     Nodes,
     /// Files, disk and certificate of the node that is asked.
     Machine,
-    /// Whether each Raft group has a leader and all of its replicas.
+    /// Whether each Raft group has a leader and all of its replicas, in several zones.
     Groups,
     /// Whether a key can be written, read and deleted, and how long that takes.
     Keys,
-    /// Partitions that have halted, consumer groups that fall behind, and dead letters.
+    /// Partitions that are offline, unread or halted, consumer groups that fall behind, and dead letters.
     Topics,
     /// Workflows that are stuck or have failed.
     Workflows,
@@ -77,7 +77,7 @@ pub fn run(args: QaArgs) -> Result<ExitCode> {
             Ok(findings) => findings,
             // If the node can't be reached, no other check can succeed.
             Err(error) if http::is_not_reachable(&error) => return http::exit_code(Err(error)),
-            Err(error) => vec![Finding::problem(format!("can't be checked: {error:#}"), "look at the node's log")],
+            Err(error) => vec![Finding::unchecked(&error)],
         };
         let count = |severity| findings.iter().filter(|finding| finding.severity == severity).count();
         (problems, warnings) = (problems + count(Severity::Problem), warnings + count(Severity::Warning));
@@ -144,12 +144,17 @@ impl Node {
                 findings
             }
             Section::Machine => checks::node_metrics(&self.send(GetMetrics::new())?),
-            Section::Groups => checks::groups(&self.send(GetCluster::new())?),
+            Section::Groups => checks::groups(&self.cluster_health()?),
             Section::Keys => vec![self.check_keys()?],
             Section::Topics => {
-                let mut findings = self.check_halts()?;
-                findings.extend(checks::topics(&self.send(GetCluster::new())?, &self.send(ListGroups::new())?));
-                findings
+                let mut findings = checks::partitions(&self.cluster_health()?);
+                // These need the key store, whose failure must not hide the partitions that are offline.
+                let others = self.check_halts().and_then(|mut others| {
+                    others.extend(checks::topics(&self.send(GetCluster::new())?, &self.send(ListGroups::new())?));
+                    Ok(others)
+                });
+                findings.extend(others.unwrap_or_else(|error| vec![Finding::unchecked(&error)]));
+                checks::or_good(findings, "no partition is offline, and no group falls behind")
             }
             Section::Workflows => checks::workflows(&self.send(ListDeadLetters::new().limit(1_000))?),
             Section::Services => checks::services(&self.send(ListServices::new())?),

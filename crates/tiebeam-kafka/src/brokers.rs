@@ -59,9 +59,9 @@ pub(crate) struct Brokers {
 }
 
 impl Brokers {
-    /// Returns the nodes that are up, whether they are brokers or not.
-    pub(crate) fn live_nodes(&self) -> Vec<NodeId> {
-        self.cluster.members().into_iter().filter(|member| member.live).map(|member| member.node).collect()
+    /// Returns whether `node` is up, be it a broker or not.
+    pub(crate) fn is_up(&self, node: NodeId) -> bool {
+        self.cluster.is_up(node)
     }
 
     pub(crate) fn new(cluster: Cluster, me: Advertised) -> Self {

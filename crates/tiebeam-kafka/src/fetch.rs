@@ -114,7 +114,10 @@ impl Broker {
 
     async fn read_now(&self, wanted: &PartitionFetch) -> Result<Fetched, ResponseError> {
         match &wanted.partition {
-            Ok(partition) => self.read(partition, wanted.offset, wanted.bytes_max, Duration::ZERO).await,
+            Ok(partition) => {
+                let read = self.read(partition, wanted.offset, wanted.bytes_max, Duration::ZERO);
+                self.topics.unless_offline(partition, read).await.unwrap_or(Err(ResponseError::NotLeaderOrFollower))
+            }
             Err(code) => Err(*code),
         }
     }

@@ -16,9 +16,9 @@ use kafka_protocol::messages::{
 use kafka_protocol::protocol::StrBytes;
 use tiebeam_topics::catalog::{PartitionMeta, TopicError, TopicMeta};
 use tiebeam_topics::delay::target_of;
-use tiebeam_topics::partition_of;
 use tiebeam_topics::settings::TopicSettings;
-use tiebeam_wire::NodeId;
+use tiebeam_topics::{ReplicaSet, partition_of};
+use tiebeam_wire::{GroupId, NodeId};
 
 use crate::broker::Broker;
 use crate::brokers::{Advertised, broker_id};
@@ -48,6 +48,7 @@ impl Broker {
     }
 
     pub(crate) async fn metadata(&self, request: MetadataRequest, version: i16) -> MetadataResponse {
+        let health = self.topics.replica_sets().await;
         let brokers = self.brokers.all();
         let may_create = self.config.create_topics && request.allow_auto_topic_creation;
         let asked = request.topics.filter(|topics| version >= ALL_IS_NULL || !topics.is_empty());
@@ -56,7 +57,7 @@ impl Broker {
                 // A consumer with a pattern would get delayed records early, and some ignore that a topic is internal.
                 Ok(topics) => {
                     let listed = topics.iter().filter(|topic| target_of(&topic.name).is_none());
-                    listed.map(|topic| self.describe(topic, &brokers)).collect()
+                    listed.map(|topic| self.describe(topic, &brokers, &health)).collect()
                 }
                 Err(error) => {
                     tracing::warn!(%error, "topics can't be listed for a Kafka client");
@@ -74,7 +75,7 @@ impl Broker {
                         None => Err(ResponseError::UnknownTopicId),
                     };
                     topics.push(match described {
-                        Ok(topic) => self.describe(&topic, &brokers),
+                        Ok(topic) => self.describe(&topic, &brokers, &health),
                         Err(code) => {
                             let topic = MetadataResponseTopic::default().with_error_code(code.code());
                             topic.with_name(asked.name).with_topic_id(asked.topic_id)
@@ -127,21 +128,36 @@ impl Broker {
         }
     }
 
-    fn describe(&self, topic: &TopicMeta, brokers: &BTreeMap<NodeId, Advertised>) -> MetadataResponseTopic {
-        let live = self.brokers.live_nodes();
+    fn describe(
+        &self,
+        topic: &TopicMeta,
+        brokers: &BTreeMap<NodeId, Advertised>,
+        health: &BTreeMap<GroupId, ReplicaSet>,
+    ) -> MetadataResponseTopic {
+        let ids = |nodes: &[NodeId]| -> Vec<BrokerId> { nodes.iter().map(|node| BrokerId(broker_id(*node))).collect() };
         let partitions = (0..).zip(&topic.partitions).map(|(index, partition)| {
-            let (replicas, leader) = self.topics.replicas(partition);
+            let (assigned, hint) = self.topics.replicas(partition);
+            // The health says nothing useful about a partition that is being founded.
+            let known = health.get(&partition.group).filter(|set| set.is_offline || !set.in_sync.is_empty());
+            let replicas = known.map_or(&assigned, |set| &set.replicas);
+            let (mut in_sync, down): (Vec<NodeId>, Vec<NodeId>) =
+                replicas.iter().copied().partition(|node| self.brokers.is_up(*node));
+            in_sync.retain(|node| known.is_none_or(|set| set.in_sync.contains(node)));
+            let described = MetadataResponsePartition::default().with_partition_index(index).with_leader_epoch(-1);
+            let described = described.with_replica_nodes(ids(replicas)).with_isr_nodes(ids(&in_sync));
+            let described = described.with_offline_replicas(ids(&down));
+            if known.is_some_and(|set| set.is_offline) {
+                // Clients then hold back its requests, which would delay those of other partitions on one connection.
+                return described
+                    .with_error_code(ResponseError::LeaderNotAvailable.code())
+                    .with_leader_id(BrokerId(-1));
+            }
             // Any broker serves any partition, but the leader needs no forwarding.
-            let leader = leader.filter(|leader| brokers.contains_key(leader));
+            let mut leaders = hint.into_iter().chain(known.and_then(|set| set.leader));
+            let leader = leaders.find(|leader| brokers.contains_key(leader));
             let leader =
                 leader.unwrap_or_else(|| preferred(brokers, &partition.group.0.to_be_bytes(), self.brokers.me()));
-            let ids = |node: &NodeId| BrokerId(broker_id(*node));
-            MetadataResponsePartition::default()
-                .with_partition_index(index)
-                .with_leader_id(BrokerId(broker_id(leader)))
-                .with_leader_epoch(-1)
-                .with_isr_nodes(replicas.iter().filter(|node| live.contains(node)).map(ids).collect())
-                .with_replica_nodes(replicas.iter().map(ids).collect())
+            described.with_leader_id(BrokerId(broker_id(leader)))
         });
         MetadataResponseTopic::default()
             .with_name(Some(TopicName(StrBytes::from_string(topic.name.clone()))))

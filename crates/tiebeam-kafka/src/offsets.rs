@@ -36,6 +36,9 @@ impl Broker {
     /// Returns an offset and the time of its record; -1 for each if there is none.
     async fn offset_at(&self, topic: &str, partition: i32, timestamp: i64) -> Result<(i64, i64), ResponseError> {
         let partition = self.partition(topic, partition).await?;
+        if self.topics.is_offline(&partition).await {
+            return Err(ResponseError::NotLeaderOrFollower);
+        }
         let unavailable = |reason| {
             tracing::debug!(topic, reason, "offsets of a partition can't be read for a Kafka client");
             ResponseError::NotLeaderOrFollower

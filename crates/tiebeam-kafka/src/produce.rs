@@ -143,6 +143,9 @@ impl Broker {
     async fn append(&self, topic: &str, partition: i32, records: Bytes, timeout: Duration) -> Result<Stored, Failure> {
         check_not_internal(topic)?;
         let (partition, settings) = self.partition_and_settings(topic, partition).await?;
+        if self.topics.is_offline(&partition).await {
+            return Err(ResponseError::NotLeaderOrFollower.into());
+        }
         let (mut batches, _memory) = self.unpack(records, Kind::Plain, &settings, timeout).await?;
         if settings.timestamp_type == TimestampType::Broker {
             let now_ms = self.clock.now_ms();
@@ -150,7 +153,9 @@ impl Broker {
         }
         let count = batches.iter().map(|batch| u64::from(batch.records_count())).sum();
         let bytes = size(&batches) as u64;
-        let stored = self.append_batches(&partition, batches, Kind::Plain, timeout).await?;
+        // The connection's other requests wait for this one. The records may be stored, as after any timeout.
+        let append = std::pin::pin!(self.append_batches(&partition, batches, Kind::Plain, timeout));
+        let stored = self.topics.unless_offline(&partition, append).await.ok_or(ResponseError::RequestTimedOut)??;
         self.counters.produced_records.fetch_add(count, Ordering::Relaxed);
         self.counters.produced_bytes.fetch_add(bytes, Ordering::Relaxed);
         Ok(stored)

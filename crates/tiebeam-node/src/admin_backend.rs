@@ -10,9 +10,10 @@ use bytes::Bytes;
 use futures::FutureExt;
 use futures::future::BoxFuture;
 use tiebeam_actor::System;
-use tiebeam_admin::{AccessControl, AccessRules, KeyAccess, Remote, Source};
+use tiebeam_admin::{AccessControl, AccessRules, KeyAccess, Problem, Remote, Source};
 use tiebeam_api::{
-    ClusterView, CoreChange, GroupStatus, Health, MemberView, NodeStatus, PipelineView, StateChecksum, UpgradeView,
+    ClusterHealth, ClusterView, CoreChange, ExpectedGroup, GroupStatus, Health, MemberView, NodeStatus, PipelineView,
+    RecoveryRequest, RecoveryView, StateChecksum, UpgradeView,
 };
 use tiebeam_cluster::probe::Probe;
 use tiebeam_cluster::{Cluster, Inspect, Member, PeerIdentity, QuorumStatus, Readiness, Seed, Service, Services};
@@ -21,13 +22,14 @@ use tiebeam_log::Groups;
 use tiebeam_metrics::Scrape;
 use tiebeam_storage::disk::{Disk, RealDisk};
 use tiebeam_subsystem::{Replicas, Unready};
-use tiebeam_topics::Topics;
+use tiebeam_topics::{HealthSource, ReplicaSets, Topics};
 use tiebeam_wire::{GroupId, Instant, NodeId, Role};
 use tiebeam_workflow::Workflows;
 
 use crate::chaos::Faults;
 use crate::config::Config;
 use crate::handle::Handle;
+use crate::health_cache::{CachedHealth, HealthCache, WeakHealthSource};
 use crate::probes::{ADMINISTRATORS_ONLY, Probes};
 use crate::subsystems::Subsystems;
 use crate::{pipelines, process};
@@ -35,11 +37,14 @@ use crate::{pipelines, process};
 /// How long a member may take to report its status. After that, the cluster's view has no status for it.
 const ANSWER_TIMEOUT: Duration = Duration::from_millis(400);
 
+/// How much longer it may take for each replica. A core has about as many as this one.
+const ANSWER_TIME_PER_REPLICA: Duration = Duration::from_micros(200);
+
 /// The number of failing children that the health names.
 const FAILURES_MAX: usize = 10;
 
-/// The number of groups that the health names, of those that are stopped or have no leader.
-const UNWELL_GROUPS_MAX: usize = 32;
+/// The number of stopped replicas that the health names.
+const STOPPED_REPLICAS_MAX: usize = 32;
 
 /// Implements the admin API's [`Source`] for a node.
 pub(crate) struct AdminBackend {
@@ -58,11 +63,12 @@ pub(crate) struct AdminBackend {
     is_stopping: AtomicBool,
     probes: Arc<Probes>,
     subsystems: Subsystems,
+    health_cache: HealthCache,
 }
 
 impl AdminBackend {
     pub(crate) fn new(config: &Config, handle: Handle, probes: Arc<Probes>, subsystems: Subsystems) -> Arc<Self> {
-        Arc::new(Self {
+        let backend = Arc::new(Self {
             name: config.node.name.clone(),
             role: config.node.role.clone(),
             cluster_name: config.cluster.name.clone(),
@@ -76,7 +82,10 @@ impl AdminBackend {
             is_stopping: AtomicBool::new(false),
             probes,
             subsystems,
-        })
+            health_cache: HealthCache::default(),
+        });
+        backend.handle.topics().set_health_source(Arc::new(WeakHealthSource(Arc::downgrade(&backend))));
+        backend
     }
 
     pub(crate) const fn subsystems(&self) -> &Subsystems {
@@ -192,18 +201,20 @@ impl AdminBackend {
                 reasons.push(format!("cut off: {reached} of {voters} core nodes are reached"))
             }
         }
-        let mut unwell = self.hosted_groups().map(Groups::status).unwrap_or_default();
-        unwell.retain(|group| group.stopped.is_some() || group.leader.is_none());
-        unwell.sort_by_key(|group| group.stopped.is_none());
-        live &= unwell.iter().all(|group| group.stopped.is_none());
-        reasons.extend(unwell.iter().take(UNWELL_GROUPS_MAX).map(|group| match &group.stopped {
-            Some(stopped) => format!("replica of {} is stopped: {stopped}", self.group_name(group.group)),
-            None => format!("{} has no leader", self.group_name(group.group)),
+        let mut stopped = self.hosted_groups().map(Groups::status).unwrap_or_default();
+        // Other groups without a leader don't count, nor does a new replica of `meta`: the node serves the rest.
+        let meta = stopped.iter().find(|group| group.group == GroupId::META && group.members.contains(&self.node()));
+        reasons.extend(meta.filter(|meta| meta.leader.is_none()).map(|_| "meta has no leader".to_owned()));
+        stopped.retain(|group| group.stopped.is_some());
+        live &= stopped.is_empty();
+        reasons.extend(stopped.iter().take(STOPPED_REPLICAS_MAX).map(|group| {
+            let why = group.stopped.as_deref().unwrap_or_default();
+            format!("replica of {} is stopped: {why}", self.group_name(group.group))
         }));
-        if let more @ 1.. = unwell.len().saturating_sub(UNWELL_GROUPS_MAX) {
-            reasons.push(format!("{more} more groups are stopped or have no leader"));
+        if let more @ 1.. = stopped.len().saturating_sub(STOPPED_REPLICAS_MAX) {
+            reasons.push(format!("{more} more replicas are stopped"));
         }
-        reasons.extend(self.hosted_groups().filter(|_| unwell.is_empty()).and_then(Groups::unfinished_start));
+        reasons.extend(self.hosted_groups().and_then(Groups::unfinished_start));
         if let Some(failure) = self.handle.cluster().failure() {
             live = false;
             reasons.push(describe(&Unready::new("a task of the cluster has failed").because(failure)));
@@ -219,6 +230,31 @@ impl AdminBackend {
         Health { ready: reasons.is_empty(), live, node: self.node().0, reasons, standing: quorum.to_owned() }
     }
 
+    /// Completes the start of a core that the stored layout gives no replicas, so that those that it gets later don't
+    /// make it unready. Any other core isn't ready until it has opened its replicas, also if its disk is empty.
+    pub(crate) async fn finish_start_of_spare(&self) {
+        let Some(groups) = self.hosted_groups() else { return };
+        let (layout, me) = (self.handle.layout().changed_from(None).await, self.node());
+        if !layout.cores.contains(&me) && !layout.voters.contains(&me) && groups.count() == 0 {
+            groups.finish_opening();
+        }
+    }
+
+    /// Returns the cluster's health, in which only cores are asked.
+    fn cached_health(&self) -> BoxFuture<'_, CachedHealth> {
+        let view = async move {
+            let mut members = self.handle.cluster().members();
+            members.retain(|member| member.role == Role::Core);
+            self.view_of(members).await
+        };
+        self.health_cache.get(self.handle.cluster(), self, view).boxed()
+    }
+
+    async fn view_of(&self, members: Vec<Member>) -> ClusterView {
+        let members = futures::future::join_all(members.into_iter().map(|m| self.member_view(m))).await;
+        ClusterView { cluster: self.cluster_name.clone(), seen_by: self.node().0, members }
+    }
+
     async fn member_view(&self, member: Member) -> MemberView {
         let answer = async {
             if member.node == self.node() {
@@ -227,11 +263,16 @@ impl AdminBackend {
             if !member.live {
                 return None;
             }
-            let request = self.handle.cluster().request(member.node, Service::ADMIN, Bytes::new(), ANSWER_TIMEOUT);
+            let replicas = self.hosted_groups().map_or(0, Groups::count) as u32;
+            let timeout = ANSWER_TIMEOUT + ANSWER_TIME_PER_REPLICA * replicas;
+            let request = self.handle.cluster().request(member.node, Service::ADMIN, Bytes::new(), timeout);
             serde_json::from_slice(&request.await.ok()?).ok()
         };
         let status: Option<NodeStatus> = answer.await;
-        let duty = match (member.role, self.handle.layout().layout().voter_status(member.node)) {
+        let layout = self.handle.layout().layout();
+        let duty = match (member.role, layout.voter_status(member.node)) {
+            (Role::Core, VoterStatus::Spare | VoterStatus::Leaves) if layout.cores.contains(&member.node) => "stores",
+            (Role::Core, VoterStatus::Spare) if layout.placement.draining.contains(&member.node) => "leaves",
             (Role::Core, VoterStatus::Votes) => "votes",
             (Role::Core, VoterStatus::Joins) => "joins",
             (Role::Core, VoterStatus::Leaves) => "leaves",
@@ -243,6 +284,8 @@ impl AdminBackend {
             Readiness::Ready => (Some(true), String::new()),
             Readiness::NotReady(why) => (Some(false), why),
         };
+        // Gossip forgets the zone of a node that is down.
+        let stored_zone = layout.placement.zones.get(&member.node).filter(|_| member.info.zone.is_empty());
         MemberView {
             id: member.node.0,
             name: member.name,
@@ -252,7 +295,7 @@ impl AdminBackend {
             up: member.live || member.node == self.node(),
             status,
             version: member.info.version,
-            zone: member.info.zone,
+            zone: stored_zone.cloned().unwrap_or(member.info.zone),
             ready,
             unready_why,
             load_percent: member.info.load_percent,
@@ -319,6 +362,7 @@ impl Source for AdminBackend {
             refuses_records: false,
             damaged_replicas: 0,
             upgrade_lacks_bytes: 0,
+            catching_up: self.hosted_groups().into_iter().flat_map(Groups::catching_up).map(|group| group.0).collect(),
         };
         self.subsystems.iter().for_each(|subsystem| subsystem.describe(&mut status));
         status
@@ -374,6 +418,10 @@ impl Source for AdminBackend {
         self.probes.finalize().boxed()
     }
 
+    fn recover(&self, request: RecoveryRequest) -> BoxFuture<'_, Result<RecoveryView, Problem>> {
+        self.subsystems().recovery.recover(request)
+    }
+
     fn state_checksums(&self) -> BoxFuture<'_, Vec<StateChecksum>> {
         let checksums = self.hosted_groups().map(Groups::checksums);
         async move {
@@ -416,11 +464,32 @@ impl Source for AdminBackend {
     }
 
     fn cluster(&self) -> BoxFuture<'_, ClusterView> {
+        self.view_of(self.handle.cluster().members()).boxed()
+    }
+
+    fn expected_groups(&self) -> BoxFuture<'_, Vec<ExpectedGroup>> {
+        let of_each: Vec<_> = self.subsystems.iter().map(|subsystem| subsystem.expected_groups()).collect();
+        futures::future::join_all(of_each).map(|groups| groups.into_iter().flatten().collect()).boxed()
+    }
+
+    fn health_for_metrics(&self) -> BoxFuture<'_, Option<Arc<ClusterHealth>>> {
         async move {
-            let members = self.handle.cluster().members();
-            let members = futures::future::join_all(members.into_iter().map(|m| self.member_view(m))).await;
-            ClusterView { cluster: self.cluster_name.clone(), seen_by: self.node().0, members }
+            // If every node asked all cores at each scrape, the work would grow with the square of their number.
+            if !self.handle.layout().layout().voters.contains(&self.node()) {
+                return None;
+            }
+            Some(self.cached_health().await.health)
         }
         .boxed()
+    }
+}
+
+impl HealthSource for AdminBackend {
+    fn is_up(&self, node: NodeId) -> bool {
+        self.handle.cluster().is_up(node)
+    }
+
+    fn replica_sets(&self) -> BoxFuture<'_, ReplicaSets> {
+        self.cached_health().map(|cached| cached.replica_sets).boxed()
     }
 }

@@ -16,6 +16,10 @@ const WEIGHT_PERCENT: u64 = 30;
 
 /// Reports the node's health and load. Never returns.
 pub(crate) async fn run(cluster: Cluster, status: Arc<AdminBackend>) {
+    futures::future::join(status.finish_start_of_spare(), report(&cluster, &status)).await;
+}
+
+async fn report(cluster: &Cluster, status: &AdminBackend) {
     let mut load = LoadAverage::new(tiebeam_world::now(), busy_nanos());
     loop {
         let health = status.health();

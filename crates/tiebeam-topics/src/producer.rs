@@ -355,7 +355,7 @@ impl Producer {
         Ok(Receipt { producer: self.clone(), partition, offset })
     }
 
-    fn partition_for(&self, record: &Record) -> u32 {
+    pub(crate) fn partition_for(&self, record: &Record) -> u32 {
         match &record.key {
             Some(key) => partition_of(key, self.partitions()),
             None => (self.inner.round_robin.fetch_add(1, Ordering::Relaxed) % u64::from(self.partitions())) as u32,

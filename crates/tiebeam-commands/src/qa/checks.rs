@@ -5,7 +5,8 @@ use std::time::Duration;
 
 use serde::Serialize;
 use tiebeam_api::{
-    ChaosView, ClusterView, GroupView, PipelineView, ServiceView, TopicDetails, UpgradeView, WorkflowView,
+    ChaosView, ClusterHealth, ClusterView, GroupView, HealthProblem, PipelineView, ProblemKind, ServiceView,
+    TopicDetails, UpgradeView, WorkflowView,
 };
 
 /// The load of a node at which a warning is reported.
@@ -54,10 +55,21 @@ impl Finding {
     pub(super) fn problem(what: impl Into<String>, hint: impl Into<String>) -> Self {
         Self::new(Severity::Problem, what, hint)
     }
+
+    pub(super) fn unchecked(error: &anyhow::Error) -> Self {
+        Self::problem(format!("can't be checked: {error:#}"), "look at the node's log")
+    }
+}
+
+impl From<&HealthProblem> for Finding {
+    fn from(problem: &HealthProblem) -> Self {
+        let severity = if problem.kind.is_critical() { Severity::Problem } else { Severity::Warning };
+        Self::new(severity, &problem.what, &problem.hint)
+    }
 }
 
 /// Adds a positive finding if there are no others.
-fn or_good(findings: Vec<Finding>, what: impl Into<String>) -> Vec<Finding> {
+pub(super) fn or_good(findings: Vec<Finding>, what: impl Into<String>) -> Vec<Finding> {
     if findings.is_empty() { vec![Finding::good(what)] } else { findings }
 }
 
@@ -89,34 +101,19 @@ pub(super) fn versions_and_clocks(view: &UpgradeView) -> Vec<Finding> {
 }
 
 pub(super) fn nodes(view: &ClusterView) -> Vec<Finding> {
-    let mut findings = Vec::new();
-    for member in &view.members {
-        let name = &member.name;
-        if !member.up {
-            let hint = format!("start it; if it never comes back: tiebeam cluster remove {}, or replace", member.id);
-            findings.push(Finding::problem(format!("{name} is down, or can't be reached"), hint));
-        } else if member.ready == Some(false) {
-            findings.push(Finding::problem(format!("{name} isn't ready: {}", member.unready_why), "look at its log"));
-        } else if member.load_percent >= LOAD_PERCENT_MAX {
-            let hint = format!("tiebeam actor top --of {name} names the busiest actors");
-            findings.push(Finding::warning(format!("{name} has a load of {} %", member.load_percent), hint));
-        }
-    }
-    for status in view.members.iter().filter_map(|member| member.status.as_ref()) {
+    let mut problems = ClusterHealth::assess(view, &[]).problems;
+    problems.retain(|problem| match problem.node {
         // The asked node's own room is checked with its metrics.
-        if status.refuses_records && status.id != view.seen_by {
-            let what = format!("{} has no room for records, so its topics refuse them", status.name);
-            findings.push(Finding::problem(what, "free space, delete a topic, or lower its limits"));
-        }
-        if status.damaged_replicas > 0 {
-            let what =
-                format!("{} has damaged or missing segments in {} replicas", status.name, status.damaged_replicas);
-            findings.push(Finding::problem(what, "start the other replicas; its log names the directories"));
-        }
-        if status.is_disk_almost_full() {
-            let what = format!("less than a tenth of the disk of {} is free", status.name);
-            findings.push(Finding::warning(what, "free space, or keep the records of topics for a shorter time"));
-        }
+        Some(node) if problem.kind == ProblemKind::StorageFull => node != view.seen_by,
+        // A core that it hasn't seen is checked with the versions.
+        Some(node) => view.members.iter().any(|member| member.id == node),
+        None => !problem.kind.is_about_data(),
+    });
+    let mut findings: Vec<Finding> = problems.iter().map(Finding::from).collect();
+    for member in view.members.iter().filter(|member| member.up && member.load_percent >= LOAD_PERCENT_MAX) {
+        let (name, load) = (&member.name, member.load_percent);
+        let hint = format!("tiebeam actor top --of {name} names the busiest actors");
+        findings.push(Finding::warning(format!("{name} has a load of {load} %"), hint));
     }
     let versions: BTreeSet<&str> =
         view.members.iter().filter(|member| member.up).map(|member| &*member.version).collect();
@@ -164,30 +161,19 @@ pub(super) fn node_metrics(metrics: &str) -> Vec<Finding> {
     or_good(findings, "disk, open files and certificate are fine")
 }
 
-pub(super) fn groups(view: &ClusterView) -> Vec<Finding> {
-    let name = |id: &u64| {
-        view.members
-            .iter()
-            .find(|member| member.id == *id)
-            .map_or_else(|| format!("n{id}"), |member| member.name.clone())
-    };
-    let groups = view.groups();
-    let finding = |group: &&tiebeam_api::GroupStatus| {
-        let replicas = group.members.iter().map(name).collect::<Vec<_>>().join(", ");
-        match (&group.stopped, group.leader, group.moves_to()) {
-            (Some(why), ..) => Some(Finding::problem(
-                format!("a replica of {} has stopped: {why}", group.name),
-                "restart its node, and look at its log",
-            )),
-            (_, None, _) => Some(Finding::problem(
-                format!("{} has no leader", group.name),
-                format!("a majority of {replicas} must be up"),
-            )),
-            (.., Some(_)) => Some(Finding::warning(format!("replicas of {} are moving", group.name), "")),
-            _ => None,
-        }
-    };
-    or_good(groups.iter().filter_map(finding).collect(), format!("{} groups have a leader", groups.len()))
+pub(super) fn groups(health: &ClusterHealth) -> Vec<Finding> {
+    let problems = health.problems.iter().filter(|of| of.kind.is_about_data() && of.kind != ProblemKind::Unread);
+    let what = format!("{} groups have a leader and all their replicas", health.groups.len());
+    or_good(problems.map(Finding::from).collect(), what)
+}
+
+/// Finds the topics whose records don't reach their readers. Their replicas are checked with the groups.
+pub(super) fn partitions(health: &ClusterHealth) -> Vec<Finding> {
+    let problems = health.problems.iter().filter(|problem| match problem.kind {
+        ProblemKind::Offline => problem.topic.is_some(),
+        kind => kind == ProblemKind::Unread,
+    });
+    problems.map(Finding::from).collect()
 }
 
 pub(super) fn keys(is_read: bool, took: Duration) -> Finding {
@@ -240,7 +226,7 @@ pub(super) fn topics(view: &ClusterView, groups: &[GroupView]) -> Vec<Finding> {
             "mend the cause, then run tiebeam group redrive",
         ));
     }
-    or_good(findings, format!("{} partitions, and no group falls behind", partitions.len()))
+    findings
 }
 
 pub(super) fn workflows(dead_letters: &[WorkflowView]) -> Vec<Finding> {
@@ -300,9 +286,11 @@ mod tests {
     }
 
     fn member(id: u64, more: serde_json::Value) -> serde_json::Value {
+        let status = json!({ "id": id, "name": "", "role": "core", "incarnation": 1, "uptime_ms": 1, "processes": 1,
+            "groups": [], "partitions": [], "workflows": [] });
         let mut member = json!({ "id": id, "name": format!("core-{id}"), "role": "core",
             "address": "10.0.0.1:4400", "incarnation": 1,
-                                 "up": true, "status": null, "version": "1", "ready": true, "duty": "votes" });
+                                 "up": true, "status": status, "version": "1", "ready": true, "duty": "votes" });
         member.as_object_mut().unwrap().extend(more.as_object().unwrap().clone());
         member
     }
@@ -369,10 +357,14 @@ mod tests {
                 "processes": 1, "groups": [group],
                                 "partitions": [], "workflows": [] } })
         };
-        let judged = |leader| groups(&view(json!([member(1, status(leader)), member(2, json!({}))])));
-        assert_eq!(judged(Some(1))[0].severity, Severity::Good);
-        let none = &judged(None)[0];
-        assert_eq!((none.severity, &*none.hint), (Severity::Problem, "a majority of core-1, core-2 must be up"));
+        let judged = |leader, up| {
+            let second = member(2, json!({ "up": up, "status": null }));
+            groups(&ClusterHealth::assess(&view(json!([member(1, status(leader)), second])), &[]))
+        };
+        assert_eq!(judged(Some(1), true)[0].severity, Severity::Good);
+        assert_eq!(judged(None, true)[0].severity, Severity::Problem);
+        let none = &judged(Some(1), false)[0];
+        assert_eq!((none.severity, &*none.hint), (Severity::Problem, "start core-2"));
     }
 
     #[test]

@@ -3,12 +3,12 @@
 use std::collections::BTreeMap;
 use std::io::Write;
 
-use anyhow::{Context, Result};
-use tiebeam_api::operations::ReadRecords;
+use anyhow::{Context, Result, ensure};
+use tiebeam_api::operations::{GetTopic, ReadRecords};
 use tiebeam_api::{Data, RecordView, RecordsPage};
 
 use crate::http::Node;
-use crate::output::{Output, stdout};
+use crate::output::{Output, printable, stdout};
 
 /// How long the node waits for records before it answers that there are none.
 const WAIT_MS: u64 = 10_000;
@@ -36,15 +36,29 @@ pub(super) struct Args {
 
 impl Node {
     pub(super) fn consume(&self, args: &Args, output: Output) -> Result<()> {
-        let end = match args.follow {
-            true => None,
-            false => Some(offsets(&self.page(args, "end", 0, 0)?.next)?),
+        let (mut missing, mut has_warned) = (Vec::new(), false);
+        let end = match (!args.follow).then(|| self.page(args, "end", 0, 0)) {
+            None => None,
+            Some(Ok(page)) => Some(offsets(&page.next)?),
+            Some(Err(error)) => {
+                let ends;
+                (ends, missing) = self.partial_ends(args).ok_or(error)?;
+                Some(ends)
+            }
         };
         let mut out = std::io::BufWriter::new(stdout());
         let mut left = args.count.unwrap_or(u64::MAX);
         let mut next = self.page(args, &args.from, 0, 0)?.next;
         while left > 0 && end.as_ref().is_none_or(|end| is_before(&next, end)) {
-            let page = self.page(args, &next, PAGE.min(left), if args.follow { WAIT_MS } else { 0 })?;
+            let page = match self.page(args, &next, PAGE.min(left), if args.follow { WAIT_MS } else { 0 }) {
+                Err(error) if args.follow && self.partial_ends(args).is_some() => {
+                    if !std::mem::replace(&mut has_warned, true) {
+                        writeln!(std::io::stderr(), "warning: {}", printable(&format!("{error:#}")))?;
+                    }
+                    continue;
+                }
+                page => page?,
+            };
             for record in &page.records {
                 let is_wanted =
                     end.as_ref().is_none_or(|end| end.get(&record.partition).is_none_or(|end| record.offset < *end));
@@ -57,7 +71,21 @@ impl Node {
             out.flush()?;
             next = page.next;
         }
+        let (topic, hint) = (&args.topic, "tiebeam topic describe says why");
+        ensure!(
+            left == 0 || missing.is_empty(),
+            "partitions {missing:?} of {topic} don't answer, so only the others were read to their end; hint: {hint}"
+        );
         Ok(())
+    }
+
+    /// Returns the ends of the partitions that answer, and the other partitions, if the command reads some of each.
+    fn partial_ends(&self, args: &Args) -> Option<(BTreeMap<u32, u64>, Vec<u32>)> {
+        let mut all = self.send(GetTopic::new(&args.topic)).ok()?.partitions;
+        all.retain(|of| args.partition.is_none_or(|partition| partition == of.partition));
+        let ends: BTreeMap<_, _> = all.iter().filter_map(|of| Some((of.partition, of.end_offset?))).collect();
+        let missing: Vec<_> = all.iter().filter(|of| of.end_offset.is_none()).map(|of| of.partition).collect();
+        (!ends.is_empty() && !missing.is_empty()).then_some((ends, missing))
     }
 
     fn page(&self, args: &Args, from: &str, limit: u64, wait_ms: u64) -> Result<RecordsPage> {

@@ -106,6 +106,9 @@ impl Broker {
         text: &str,
     ) -> Result<(), ResponseError> {
         let (at, to) = self.parse_offset((topic, partition), offset, text).await?;
+        if self.topics.is_offline(&at).await {
+            return Err(ResponseError::CoordinatorNotAvailable);
+        }
         let known = self.coordinator.cached_offset(group, at.group);
         let committed = self.topics.commit_offset(&at, group, known, to, COMMIT_TIMEOUT).await;
         self.coordinator.cache_offset(group, at.group, committed.is_ok().then_some(to));
@@ -219,6 +222,9 @@ impl Broker {
         partition: i32,
     ) -> Result<Option<Offset>, ResponseError> {
         let at = self.partition(topic, partition).await?;
+        if self.topics.is_offline(&at).await {
+            return Err(ResponseError::CoordinatorLoadInProgress);
+        }
         let offset = self.topics.committed_offset(&at, group).await.map_err(|reason| {
             tracing::debug!(group, topic, partition, reason, "offset can't be read for a Kafka client");
             // Consumers retry after this code.

@@ -5,14 +5,18 @@ use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
 use tiebeam_metrics::Scrape;
-use tiebeam_wire::{ClusterVersion, codec};
+use tiebeam_wire::{ClusterVersion, GroupId, NodeId, codec};
 use tiebeam_world::lock;
 
 use super::replica::Replica;
 use crate::message::{Kind, WIRE_VERSION};
+use crate::transport::TransportError;
 
 /// How long a replica with a log waits for a leader. Without one it has nothing to catch up with.
 const LEADER_TIMEOUT: Duration = Duration::from_secs(10);
+
+/// How often a replica that delays its node's start checks whether its group has a majority.
+const MAJORITY_INTERVAL: Duration = Duration::from_secs(5);
 
 /// The recovery of all replicas of a node.
 #[derive(Default)]
@@ -39,12 +43,17 @@ impl Pending {
         recovery.pending_of_start.fetch_add(is_of_start.into(), Ordering::Relaxed);
         Self { recovery, is_of_start }
     }
+
+    /// Lets the node's start complete without this replica.
+    fn release_start(&mut self) {
+        self.recovery.pending_of_start.fetch_sub(std::mem::take(&mut self.is_of_start).into(), Ordering::Relaxed);
+    }
 }
 
 impl Drop for Pending {
     fn drop(&mut self) {
         self.recovery.pending.fetch_sub(1, Ordering::Relaxed);
-        self.recovery.pending_of_start.fetch_sub(self.is_of_start.into(), Ordering::Relaxed);
+        self.release_start();
     }
 }
 
@@ -75,21 +84,72 @@ impl Replica {
     /// Returns the task that waits until this replica votes, and has applied what the others had when it first heard
     /// from a leader. `has_log` tells whether it was opened with entries.
     pub(super) fn recover(self: Arc<Self>, has_log: bool) -> impl Future<Output = ()> {
-        let pending = Pending::new(Arc::clone(&self.parts.recovery));
+        let mut pending = Pending::new(Arc::clone(&self.parts.recovery));
         async move {
-            let timeout = if has_log { LEADER_TIMEOUT } else { Duration::from_hours(24) };
-            if tiebeam_world::timeout(timeout, self.until_led()).await.is_ok() {
-                let target = self.recovery_target().await;
-                // The senders live as long as the replica, so no wait fails.
-                let _ = self.shared.applied().wait_for(|applied| *applied >= target).await;
-                let mut memberships = self.last_membership.subscribe();
-                while !self.is_voter() && self.is_holder() && memberships.changed().await.is_ok() {}
-                if has_log {
-                    *lock(&pending.recovery.took) = tiebeam_world::now().since(self.parts.wal.opened_at());
+            let recovery = Arc::clone(&pending.recovery);
+            // A node must serve its other groups while one is offline. Without `meta` it knows none of them.
+            let release = async {
+                if pending.is_of_start && self.id != GroupId::META {
+                    self.until_without_majority(has_log).await;
+                    pending.release_start();
                 }
+                std::future::pending::<()>().await;
+            };
+            tokio::select! {
+                biased;
+                () = self.catch_up(has_log, &recovery) => {}
+                () = release => {}
             }
             self.has_caught_up.store(true, Ordering::Release);
             drop(pending);
+        }
+    }
+
+    /// Returns whether this replica has caught up since it was opened, and remembers its votes.
+    pub(crate) fn is_recovered(&self) -> bool {
+        self.has_caught_up.load(Ordering::Acquire) && self.takes_part()
+    }
+
+    async fn catch_up(&self, has_log: bool, recovery: &Recovery) {
+        if !has_log {
+            self.until_led().await;
+        } else if tiebeam_world::timeout(LEADER_TIMEOUT, self.until_led()).await.is_err() {
+            return;
+        }
+        let target = self.recovery_target().await;
+        // The senders live as long as the replica, so no wait fails.
+        let _ = self.shared.applied().wait_for(|applied| *applied >= target).await;
+        let mut memberships = self.last_membership.subscribe();
+        while !self.is_voter() && self.is_holder() && memberships.changed().await.is_ok() {}
+        if has_log {
+            *lock(&recovery.took) = tiebeam_world::now().since(self.parts.wal.opened_at());
+        }
+    }
+
+    /// Waits until too many voters are unreachable or empty for the group to have a leader. A slow one doesn't count.
+    async fn until_without_majority(&self, has_log: bool) {
+        loop {
+            tiebeam_world::sleep(MAJORITY_INTERVAL).await;
+            // Until then this node may not have reached the cluster.
+            if !self.parts.recovery.has_opened_all.load(Ordering::Acquire) {
+                continue;
+            }
+            let (others, answers) = (self.others(), self.poll_others(Kind::HasLog).await);
+            let mut lacking: Vec<NodeId> = (!has_log).then_some(self.parts.node).into_iter().collect();
+            for (node, answer) in others.iter().zip(answers) {
+                let is_lacking = match answer {
+                    Ok(answer) => matches!(codec::decode::<bool>(WIRE_VERSION, &answer), Ok(false)),
+                    Err(error) => matches!(error, TransportError::Unreachable(_)),
+                };
+                lacking.extend(is_lacking.then_some(*node));
+            }
+            let mut voters = self.voters();
+            if voters.is_empty() {
+                voters = others.into_iter().chain([self.parts.node]).collect();
+            }
+            if 2 * voters.iter().filter(|voter| lacking.contains(voter)).count() >= voters.len() {
+                return;
+            }
         }
     }
 

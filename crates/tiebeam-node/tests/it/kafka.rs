@@ -3,6 +3,7 @@
 mod client;
 mod cluster;
 mod groups;
+mod health;
 mod pitfalls;
 mod records;
 mod settings;

@@ -22,14 +22,14 @@ pub struct GroupStatus {
     pub group: String,
     /// The names of its members.
     pub members: Vec<String>,
-    /// Its progress in each partition in which it has committed an offset.
+    /// Its progress in each partition in which it has committed an offset, or in which records wait for it.
     pub partitions: BTreeMap<u32, GroupOffset>,
 }
 
 /// The progress of a group in a partition.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct GroupOffset {
-    /// The next record that it handles.
+    /// The next record that it handles. If it has never committed here, that is the oldest one.
     pub offset: Offset,
     /// The offset that the next record of the partition will get.
     pub end: Offset,
@@ -130,8 +130,12 @@ impl Topics {
         Box::pin(async move {
             let TopicStatus { topic, partitions } = self.status(topic).await?;
             let mut groups: BTreeMap<String, BTreeMap<u32, GroupOffset>> = BTreeMap::new();
+            let mut unread = Vec::new();
             for (partition, found) in (0..).zip(partitions) {
                 let Ok(Extent { start, end, consumers, .. }) = found.extent else { continue };
+                unread.extend(
+                    (start < end).then(|| (partition, GroupOffset { offset: start, end, lag: end.since(start) })),
+                );
                 for (group, offset) in consumers {
                     let lag = end.since(offset.max(start));
                     groups.entry(group).or_default().insert(partition, GroupOffset { offset, end, lag });
@@ -142,11 +146,11 @@ impl Topics {
                 groups.entry(group.clone()).or_default();
                 members.entry(group).or_default().push(member);
             }
-            let status = |(group, partitions): (String, _)| GroupStatus {
+            let status = |(group, committed): (String, BTreeMap<u32, GroupOffset>)| GroupStatus {
                 topic: topic.clone(),
                 members: members.remove(&group).unwrap_or_default(),
                 group,
-                partitions,
+                partitions: unread.iter().copied().chain(committed).collect(),
             };
             Ok(groups.into_iter().map(status).collect())
         })
@@ -165,13 +169,13 @@ impl Topics {
         partition: Option<u32>,
     ) -> BoxFuture<'a, Result<GroupStatus, GroupError>> {
         Box::pin(async move {
-            let found = self.require_inactive(topic, group).await?;
+            self.require_inactive(topic, group).await?;
             let meta = self.find(topic).await?;
             for (partition, to) in self.cursor(topic, start, partition).await?.0 {
                 let at = &meta.partitions[partition as usize];
                 let unavailable = |reason| GroupError::Unavailable { topic: topic.to_owned(), partition, reason };
-                let Extent { start, end, .. } = self.extent(at).await.map_err(unavailable)?;
-                let expected = found.partitions.get(&partition).map(|now| now.offset);
+                let Extent { start, end, consumers, .. } = self.extent(at).await.map_err(unavailable)?;
+                let expected = consumers.into_iter().find_map(|(name, offset)| (name == group).then_some(offset));
                 let command = Command::MoveConsumer { consumer: group.to_owned(), expected, to: to.clamp(start, end) };
                 self.propose_group_change(&meta, partition, &command).await?;
             }
@@ -214,10 +218,10 @@ impl Topics {
         found.ok_or_else(|| GroupError::NotFound { topic: topic.to_owned(), group: group.to_owned() })
     }
 
-    async fn require_inactive(&self, topic: &str, group: &str) -> Result<GroupStatus, GroupError> {
+    async fn require_inactive(&self, topic: &str, group: &str) -> Result<(), GroupError> {
         let found = self.group(topic, group).await?;
         match found.members.is_empty() {
-            true => Ok(found),
+            true => Ok(()),
             false => Err(GroupError::Active { group: found.group, members: found.members }),
         }
     }

@@ -1,3 +1,4 @@
+use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -132,7 +133,8 @@ impl Topics {
     /// position.
     ///
     /// Records with equal keys get into the same partition and keep their order. A record without a timestamp gets the
-    /// present time. Dropping the future leaves the record published or not.
+    /// present time. On a node, a record without a key avoids offline partitions. Dropping the future leaves
+    /// the record published or not.
     ///
     /// # Errors
     /// [`PublishError`] says whether the record may be kept nevertheless.
@@ -164,13 +166,7 @@ impl Topics {
             }
             let producer = self.producer(meta)?;
             producer.set_settings(Arc::clone(settings));
-            let sent = async {
-                let mut receipts = Vec::with_capacity(records.len());
-                for (partition, record) in records {
-                    receipts.push(producer.send_checked(partition, record).await?.wait());
-                }
-                Ok::<_, SendError>(try_join_all(receipts).await?)
-            };
+            let sent = self.send_all(&producer, records);
             let sent = async {
                 tokio::select! {
                     biased;
@@ -192,6 +188,46 @@ impl Topics {
                 Err(_) => Err(PublishError::Timeout { topic: topic.to_owned(), waited: timeout }),
             }
         })
+    }
+
+    /// Sends `records`, and waits for their positions. Those for offline partitions stay out of the producer's buffer
+    /// until these are back, because all partitions share it.
+    async fn send_all(
+        &self,
+        producer: &Producer,
+        records: Vec<(Option<u32>, Record)>,
+    ) -> Result<Vec<Position>, SendError> {
+        let partitions = &producer.topic().partitions;
+        let mut offline: BTreeMap<u32, bool> = BTreeMap::new();
+        let (mut receipts, mut postponed) = (Vec::with_capacity(records.len()), Vec::new());
+        for (number, (named, record)) in records.into_iter().enumerate() {
+            // Without a key or a partition, any partition will do.
+            let mut choices = if named.is_none() && record.key.is_none() { partitions.len() } else { 1 };
+            let mut partition = named.unwrap_or_else(|| producer.partition_for(&record));
+            let is_offline = loop {
+                let is_offline = match offline.get(&partition).copied() {
+                    Some(is_offline) => is_offline,
+                    None => self.is_offline(&partitions[partition as usize]).await,
+                };
+                offline.insert(partition, is_offline);
+                choices -= 1;
+                if !is_offline || choices == 0 {
+                    break is_offline;
+                }
+                partition = (partition + 1) % partitions.len() as u32;
+            };
+            match is_offline {
+                true => postponed.push((number, partition, record)),
+                false => receipts.push((number, producer.send_checked(Some(partition), record).await?)),
+            }
+        }
+        for (number, partition, record) in postponed {
+            self.until_online(&partitions[partition as usize]).await;
+            receipts.push((number, producer.send_checked(Some(partition), record).await?));
+        }
+        receipts.sort_by_key(|(number, _)| *number);
+        let waits: Vec<_> = receipts.into_iter().map(|(_, receipt)| receipt.wait()).collect();
+        Ok(try_join_all(waits).await?)
     }
 
     /// Publishes the records that their partitions take, and returns the outcome of each. It doesn't wait for room in a

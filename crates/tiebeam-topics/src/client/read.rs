@@ -6,10 +6,12 @@ use futures::future::BoxFuture;
 use futures::future::join_all;
 use futures::stream::FuturesUnordered;
 
+use super::offline::OFFLINE;
 use super::{Cursor, Start, Topics};
 use crate::Offset;
 use crate::batch::Record;
 use crate::catalog::{PartitionMeta, TopicError, TopicMeta};
+use crate::partition::Extent;
 use crate::settings::Storage;
 
 /// How long a replica may take to apply a record that its leader has acknowledged.
@@ -116,7 +118,7 @@ impl Topics {
                 }
                 Start::End => {
                     let ends = partitions.map(async |partition| {
-                        let extent = self.extent(partition_of(&meta, partition)?).await;
+                        let extent = self.extent_unless_offline(partition_of(&meta, partition)?).await;
                         let extent = extent.map_err(|reason| unavailable(topic, partition, reason))?;
                         Ok::<_, ReadError>((partition, extent.end))
                     });
@@ -130,7 +132,8 @@ impl Topics {
     /// Reads the records from `cursor` on, up to the limits of one page. Every record that was acknowledged before is
     /// seen.
     ///
-    /// A partition that doesn't answer is left out as long as others have something to read.
+    /// A partition that doesn't answer is left out as long as others have something to read. It doesn't delay them once
+    /// it is known to be offline.
     ///
     /// # Errors
     /// [`ReadError`].
@@ -139,6 +142,33 @@ impl Topics {
         topic: &'a str,
         cursor: &'a Cursor,
         options: &'a ReadOptions,
+    ) -> BoxFuture<'a, Result<Page, ReadError>> {
+        Box::pin(async move {
+            match self.read_page(topic, cursor, options, Offline::Skip).await {
+                // There is nothing to delay, and the partition may be about to return.
+                Err(ReadError::Unavailable { reason, .. }) if reason == OFFLINE && options.wait.is_zero() => {
+                    self.read_page(topic, cursor, options, Offline::Await).await
+                }
+                result => result,
+            }
+        })
+    }
+
+    async fn extent_for_read(&self, partition: &PartitionMeta, offline: Offline) -> Result<Extent, String> {
+        let extent = match offline {
+            Offline::Skip if self.is_silent(partition) => Err(OFFLINE.to_owned()),
+            Offline::Skip => self.extent_unless_offline(partition).await,
+            Offline::Await => self.extent(partition).await,
+        };
+        extent.inspect_err(|_| self.remember_silence(partition))
+    }
+
+    fn read_page<'a>(
+        &'a self,
+        topic: &'a str,
+        cursor: &'a Cursor,
+        options: &'a ReadOptions,
+        offline: Offline,
     ) -> BoxFuture<'a, Result<Page, ReadError>> {
         Box::pin(async move {
             let meta = self.find(topic).await?;
@@ -156,7 +186,7 @@ impl Topics {
                 Ok::<_, ReadError>(Fetched { partition, from, records })
             };
             let available = cursor.0.iter().map(async |(partition, offset)| {
-                let extent = self.extent(partition_of(&meta, *partition)?).await;
+                let extent = self.extent_for_read(partition_of(&meta, *partition)?, offline).await;
                 let extent = extent.map_err(|reason| unavailable(topic, *partition, reason))?;
                 // Such a cursor is from before a restart that has emptied the topic.
                 let is_outdated = *offset > extent.end && self.settings(topic).await?.storage == Storage::Memory;
@@ -198,12 +228,16 @@ impl Topics {
                     }
                 }
             }
-            match failed {
-                Some(error) if found.is_empty() => Err(error),
-                _ => Ok(page(found, &cursor, options)),
-            }
+            failed.filter(|_| found.is_empty()).map_or_else(|| Ok(page(found, &cursor, options)), Err)
         })
     }
+}
+
+/// What a read does with a partition that is known to be offline.
+#[derive(Clone, Copy)]
+enum Offline {
+    Skip,
+    Await,
 }
 
 /// The records that a replica returned.

@@ -5,6 +5,7 @@ use futures::future::join_all;
 use tiebeam_wire::NodeId;
 
 use super::Topics;
+use super::offline::OFFLINE;
 use crate::catalog::{PartitionMeta, TopicError};
 use crate::partition::{Extent, Query, QueryReply};
 
@@ -32,7 +33,7 @@ pub struct PartitionStatus {
 }
 
 impl Topics {
-    /// Asks the leader of each partition for its status. Takes 5 s at most.
+    /// Asks the leader of each partition for its status. Takes 5 s at most; a node doesn't wait for an offline one.
     ///
     /// # Errors
     /// [`TopicError`] if the topic can't be found. A partition that doesn't answer is part of the answer.
@@ -45,10 +46,15 @@ impl Topics {
     }
 
     async fn partition_status(&self, partition: &PartitionMeta) -> PartitionStatus {
-        let extent = self.extent(partition).await;
+        let extent = self.extent_unless_offline(partition).await;
         let route = partition.route();
         let leader = self.inner.client.leader_hint(route.group);
         PartitionStatus { replicas: self.inner.client.replicas(&route), leader, extent }
+    }
+
+    /// As [`Topics::extent`], but fails as soon as the partition is known to be offline.
+    pub(super) async fn extent_unless_offline(&self, partition: &PartitionMeta) -> Result<Extent, String> {
+        self.unless_offline(partition, self.extent(partition)).await.unwrap_or_else(|| Err(OFFLINE.to_owned()))
     }
 
     /// Asks the leader of a partition for the range of its records. The answer includes every record that was

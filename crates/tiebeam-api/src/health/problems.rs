@@ -1,0 +1,154 @@
+//! Puts what is wrong into words, with one problem for each node or topic instead of one for each partition.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use super::{GroupHealth, HealthProblem, ProblemKind, ReplicaState, TopicHealth};
+use crate::{ClusterView, MemberView};
+
+/// The number of problems of one kind that are listed. One more counts the rest.
+const PROBLEMS_MAX: usize = 20;
+
+/// The number of nodes that a hint names.
+const NODES_MAX: usize = 10;
+
+pub(super) fn list(view: &ClusterView, groups: &[GroupHealth], topics: &[TopicHealth]) -> Vec<HealthProblem> {
+    let mut all: Vec<_> = view.members.iter().flat_map(of_node).collect();
+    // The members lack a core that this node hasn't seen since its start.
+    let down: BTreeSet<u64> = groups.iter().flat_map(|group| group.nodes(ReplicaState::Down)).collect();
+    let unseen = down.into_iter().filter(|node| view.members.iter().all(|member| member.id != *node));
+    all.extend(unseen.map(|node| node_down(node, &node_name(view, node))));
+    all.extend(of_groups(view, groups));
+    all.extend(topics.iter().flat_map(of_consumers));
+    all.sort_by_key(|problem| problem.kind);
+
+    let mut listed = Vec::new();
+    for of_kind in all.chunk_by(|a, b| a.kind == b.kind) {
+        listed.extend(of_kind.iter().take(PROBLEMS_MAX).cloned());
+        if let Some(next) = of_kind.get(PROBLEMS_MAX) {
+            let what = format!("{} more problems of this kind: {}", of_kind.len() - PROBLEMS_MAX, next.kind);
+            let hint = "tiebeam cluster status, cluster members and group list show everything";
+            listed.push(problem(next.kind, what, hint));
+        }
+    }
+    listed
+}
+
+fn problem(kind: ProblemKind, what: String, hint: impl Into<String>) -> HealthProblem {
+    HealthProblem { kind, node: None, topic: None, what, hint: hint.into() }
+}
+
+fn node_name(view: &ClusterView, node: u64) -> String {
+    let member = view.members.iter().find(|member| member.id == node);
+    member.map_or_else(|| format!("core {node}"), |member| member.name.clone())
+}
+
+fn node_down(node: u64, name: &str) -> HealthProblem {
+    let hint = format!("start it; if it never comes back: tiebeam cluster remove {node}, or replace");
+    let what = format!("{name} is down, or can't be reached");
+    HealthProblem { node: Some(node), ..problem(ProblemKind::NodeDown, what, hint) }
+}
+
+fn of_node(member: &MemberView) -> Vec<HealthProblem> {
+    let name = &member.name;
+    if !member.up {
+        return vec![node_down(member.id, name)];
+    }
+    let mut problems = Vec::new();
+    let mut add = |kind, what, hint: &str| {
+        problems.push(HealthProblem { node: Some(member.id), ..problem(kind, what, hint) });
+    };
+    if member.ready == Some(false) {
+        add(ProblemKind::NodeNotReady, format!("{name} isn't ready: {}", member.unready_why), "look at its log");
+    }
+    if let Some(status) = &member.status {
+        if status.refuses_records {
+            let what = format!("{name} has no room for records, so its topics refuse them");
+            add(ProblemKind::StorageFull, what, "free space, delete a topic, or lower its limits");
+        }
+        if status.damaged_replicas > 0 {
+            let what = format!("{name} has damaged or missing segments in {} replicas", status.damaged_replicas);
+            add(ProblemKind::Damaged, what, "start the other replicas; its log names the directories");
+        }
+        if status.is_disk_almost_full() {
+            let what = format!("less than a tenth of the disk of {name} is free");
+            add(ProblemKind::DiskAlmostFull, what, "free space, or keep the records of topics for a shorter time");
+        }
+    } else if member.role == "core" {
+        let what = format!("{name} didn't report its status in time, so the state of its replicas is unknown");
+        add(ProblemKind::NodeSilent, what, "ask again; if this lasts, look at its load and its log");
+    }
+    problems
+}
+
+fn of_groups(view: &ClusterView, groups: &[GroupHealth]) -> Vec<HealthProblem> {
+    // `meta` and the workflows come before the topics.
+    let mut subjects: BTreeMap<(Option<&str>, &str), Vec<&GroupHealth>> = BTreeMap::new();
+    for group in groups {
+        let prefix = group.name.rsplit_once('/').map_or(&*group.name, |(prefix, _)| prefix);
+        subjects.entry((group.topic.as_deref(), prefix)).or_default().push(group);
+    }
+    let mut problems = Vec::new();
+    for ((topic, prefix), all) in subjects {
+        let mut affected: BTreeMap<ProblemKind, Vec<&GroupHealth>> = BTreeMap::new();
+        for group in &all {
+            for kind in &group.conditions {
+                if *kind != ProblemKind::UnderReplicated || !group.is(ProblemKind::Offline) {
+                    affected.entry(*kind).or_default().push(*group);
+                }
+            }
+        }
+        for (kind, groups) in affected {
+            let subject = match (&groups[..], topic) {
+                ([one], _) if one.name == "meta" => "meta, which holds the keys,".to_owned(),
+                ([one], _) => one.name.clone(),
+                (_, Some(topic)) => format!("{} of {} partitions of {topic}", groups.len(), all.len()),
+                (_, None) => format!("{} of {} {prefix} partitions", groups.len(), all.len()),
+            };
+            let (is, has) = if groups.len() == 1 { ("is", "has") } else { ("are", "have") };
+            let what = match kind {
+                ProblemKind::Offline => format!("{subject} {is} offline and {has} no leader"),
+                ProblemKind::Stopped => format!("{subject} {has} a replica that has stopped"),
+                ProblemKind::CatchingUp => format!("{subject} {has} a replica that is catching up"),
+                ProblemKind::SingleZone => format!("{subject} {has} all replicas in one zone"),
+                _ => format!("{subject} {is} {kind}"),
+            };
+            let hint = hint(view, kind, &groups);
+            problems.push(HealthProblem { topic: topic.map(str::to_owned), ..problem(kind, what, hint) });
+        }
+    }
+    problems
+}
+
+fn hint(view: &ClusterView, kind: ProblemKind, groups: &[&GroupHealth]) -> String {
+    let nodes = |states: &[ReplicaState]| {
+        let replicas = groups.iter().flat_map(|group| &group.replicas);
+        let nodes: BTreeSet<_> = replicas.filter(|of| states.contains(&of.state)).map(|of| of.node).collect();
+        nodes.into_iter().take(NODES_MAX).map(|node| node_name(view, node)).collect::<Vec<_>>().join(", ")
+    };
+    let (down, stopped) = (nodes(&[ReplicaState::Down]), nodes(&[ReplicaState::Stopped]));
+    match kind {
+        ProblemKind::SingleZone => "tiebeam cluster rebalance spreads them over the cores that are up".to_owned(),
+        ProblemKind::Offline | ProblemKind::UnderReplicated if !down.is_empty() => format!("start {down}"),
+        _ if !stopped.is_empty() && kind != ProblemKind::CatchingUp => {
+            format!("restart {stopped}; tiebeam cluster status says why the replica has stopped")
+        }
+        ProblemKind::Offline => "an election takes seconds; if this lasts, look at the logs of the cores".to_owned(),
+        _ => {
+            let behind = nodes(&[ReplicaState::CatchingUp, ReplicaState::Empty]);
+            format!("wait for {behind}, and ask tiebeam cluster can-stop before you stop a node")
+        }
+    }
+}
+
+fn of_consumers(health: &TopicHealth) -> impl Iterator<Item = HealthProblem> {
+    let TopicHealth { topic, partitions, .. } = health;
+    health.unread.iter().map(move |unread| {
+        let (group, count, records) = (&unread.group, unread.partitions, unread.records);
+        let what = format!(
+            "group {group} has never committed in {count} of {partitions} partitions of {topic}, \
+             where {records} records wait"
+        );
+        let hint = format!("check its consumers; tiebeam group describe {topic} {group} shows the partitions");
+        HealthProblem { topic: Some(topic.clone()), ..problem(ProblemKind::Unread, what, hint) }
+    })
+}

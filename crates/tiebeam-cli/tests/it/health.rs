@@ -1,0 +1,182 @@
+//! What commands, metrics and probes say while cores are down or catch up.
+#![expect(clippy::disallowed_methods, reason = "the tests wait for real processes")]
+
+use std::collections::BTreeMap;
+use std::time::{Duration, Instant};
+
+use serde_json::Value;
+use tiebeam_node::topics::batch::Record;
+use tiebeam_node::topics::{ReadOptions, Start};
+use tiebeam_node::wire::Role;
+
+use crate::site::{NodeFile, Process, Site};
+use crate::topics::topic_with;
+use crate::topics_groups::topics_client;
+
+/// Longest wait for a state. It only affects how long a failing test takes.
+const TIMEOUT: Duration = Duration::from_secs(120);
+
+/// Starts three cores, of which the first `founders` found the cluster, and waits until they are ready.
+fn start(site: &Site, founders: usize) -> ([NodeFile; 3], [Process; 3]) {
+    let mut files = [1, 2, 3].map(|id| site.node(id, Role::Core));
+    let cores: BTreeMap<_, _> = files[..founders].iter().map(|file| (file.id, file.quic)).collect();
+    files.iter_mut().for_each(|file| file.cores.clone_from(&cores));
+    let processes = files.each_ref().map(|file| site.start(&file.text()));
+    until("all cores are ready", || files.iter().all(is_ready));
+    (files, processes)
+}
+
+fn until(what: &str, holds: impl Fn() -> bool) {
+    let began = Instant::now();
+    while !holds() {
+        assert!(began.elapsed() < TIMEOUT, "not in time: {what}");
+        std::thread::sleep(Duration::from_millis(20));
+    }
+}
+
+fn get(file: &NodeFile, path: &str) -> Option<String> {
+    let agent = ureq::Agent::from(ureq::Agent::config_builder().proxy(None).build());
+    agent.get(format!("http://{}{path}", file.http)).call().ok()?.body_mut().read_to_string().ok()
+}
+
+fn is_ready(file: &NodeFile) -> bool {
+    get(file, "/api/health").is_some()
+}
+
+/// Creates `scratch` with one partition on each core and ten records in each. Returns the partition on core 3.
+fn create_scratch(file: &NodeFile) -> u32 {
+    file.run_ok(&["topic", "create", "scratch", "--partitions", "3", "--replicas", "1"]);
+    assert_eq!(topic_with(file, &["produce", "scratch"], "x\n".repeat(30).as_bytes()).0, 0);
+    let described = file.run_ok(&["topic", "describe", "scratch", "--output", "json"]);
+    let mut partitions = described.lines().map(|line| serde_json::from_str::<Value>(line).unwrap());
+    partitions.position(|partition| partition["leader"] == 3).unwrap() as u32
+}
+
+/// Returns the cells of the row of a table whose cell number `column` is `key`.
+fn row<'a>(table: &'a str, column: usize, key: &str) -> Vec<&'a str> {
+    let mut rows = table.lines().map(|line| line.split('|').skip(1).map(str::trim).collect::<Vec<_>>());
+    rows.find(|cells| cells.get(column) == Some(&key)).unwrap_or_else(|| panic!("no {key} in\n{table}"))
+}
+
+/// Fails if a partition of which no node reports anything is forgotten, or if the other nodes suffer from it.
+#[test]
+fn offline_partition_is_named_everywhere_and_the_others_go_on() {
+    let site = Site::new();
+    let (files, [_first, _second, third]) = start(&site, 3);
+    let (file, lost) = (&files[0], create_scratch(&files[0]));
+    let name = format!("scratch/{lost}");
+    let (code, refusal) = file.tiebeam(&["cluster", "can-stop", "core-3"]);
+    assert!(code == 1 && refusal.contains(&format!("{name} would be offline")), "{refusal}");
+    let (code, unknown) = file.tiebeam(&["cluster", "can-stop", "core-9"]);
+    assert!(code == 1 && unknown.contains("\"core-9\" is unknown"), "{unknown}");
+
+    drop(third);
+    let gauges =
+        ["offline\"} 1\n", "under_replicated\"} 18\n"].map(|end| format!("tiebeam_health_groups{{condition=\"{end}"));
+    until("the metrics count it", || {
+        get(file, "/metrics").is_some_and(|text| gauges.iter().all(|of| text.contains(of)))
+    });
+    let (code, qa) = file.tiebeam(&["qa"]);
+    for section in ["groups", "topics"] {
+        assert!(
+            code == 1 && qa.contains(&format!("{section}     problem {name} is offline and has no leader")),
+            "{qa}"
+        );
+    }
+    assert!(qa.contains("warning 16 of 16 workflow partitions are under-replicated"), "{qa}");
+    let status = file.run_ok(&["cluster", "status"]);
+    assert_eq!(row(&status, 1, &name)[2..9], ["3", "none", "0", "0", "", "offline", "3 down"]);
+    assert_eq!(row(&status, 1, "meta")[7..9], ["under-replicated", "3 down"]);
+    let described = file.run_ok(&["topic", "describe", "scratch"]);
+    let cells = row(&described, 0, &lost.to_string());
+    assert!(cells[1] == "none" && cells[6].starts_with("partition is offline") && cells[7] == "offline", "{described}");
+    let (code, refusal) = file.tiebeam(&["cluster", "can-stop", "2"]);
+    assert!(code == 1 && refusal.contains("without it meta, workflow/0"), "{refusal}");
+    until("the others are ready", || files[..2].iter().all(is_ready));
+
+    assert_eq!(topic_with(file, &["produce", "scratch"], "y\n".repeat(30).as_bytes()).0, 0);
+    let (code, read) = file.tiebeam(&["topic", "consume", "scratch"]);
+    assert_eq!((code, read.lines().filter(|line| ["x", "y"].contains(line)).count()), (1, 50), "{read}");
+    assert!(read.contains(&format!("partitions [{lost}] of scratch don't answer")), "{read}");
+
+    let _third = site.start(&files[2].text());
+    until("all is well", || file.tiebeam(&["qa", "--section", "groups"]).1.contains("all is well"));
+    assert_eq!(topic_with(file, &["produce", "scratch", "--partition", &lost.to_string()], b"z\n").0, 0);
+}
+
+/// Fails if each page waited 5 s for the offline partition: the pages would take longer than the test may.
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn program_outside_the_cluster_waits_only_once_for_an_offline_partition() {
+    let site = Site::new();
+    let (files, [_first, _second, third]) = start(&site, 3);
+    let alive = (create_scratch(&files[0]) + 1) % 3;
+    drop(third);
+    let topics = topics_client(&site, "reader", &files[0]);
+    let read = async {
+        topics.publish_all("scratch", vec![(Some(alive), Record::new("y")); 30]).await.unwrap();
+        let mut cursor = topics.cursor("scratch", Start::Beginning, None).await.unwrap();
+        for _ in 0..50 {
+            let options = ReadOptions { records_max: 1, ..ReadOptions::default() };
+            let page = topics.read("scratch", &cursor, &options).await.unwrap();
+            assert_eq!(page.records.len(), 1);
+            cursor = page.next;
+        }
+    };
+    tiebeam_world::timeout(TIMEOUT, read).await.unwrap();
+}
+
+/// Fails if a core with an empty disk is ready before it votes in all its groups. One that isn't a founder has no
+/// replica at all at first.
+#[test]
+fn wiped_core_is_ready_only_when_the_next_one_can_stop() {
+    for founders in [3, 1] {
+        let site = Site::new();
+        let (files, [_first, second, third]) = start(&site, founders);
+        for file in &files[founders..] {
+            std::thread::scope(|scope| {
+                let added = scope.spawn(|| files[0].run_ok(&["cluster", "add", &file.id.to_string(), "--wait"]));
+                while !added.is_finished() {
+                    // Its replicas arrive after its start, so they don't count.
+                    let reasons = file.tiebeam(&["node", "health"]).1;
+                    assert!(!reasons.contains("caught up") && !reasons.contains("opened"), "{reasons}");
+                    std::thread::sleep(Duration::from_millis(50));
+                }
+            });
+        }
+        files[0].run_ok(&["topic", "create", "orders"]);
+        let records = format!("{}\n", "x".repeat(50_000)).repeat(100);
+        assert_eq!(topic_with(&files[0], &["produce", "orders"], records.as_bytes()).0, 0);
+        assert_eq!(
+            files[0].run_ok(&["cluster", "can-stop", "core-3", "--wait"]).lines().next(),
+            Some("node core-3 can be stopped")
+        );
+
+        drop(third);
+        std::fs::remove_dir_all(&files[2].dir).unwrap();
+        let _third = site.start(&files[2].text());
+        until("the wiped core is ready", || is_ready(&files[2]));
+        drop(second);
+        assert_eq!(topic_with(&files[0], &["produce", "orders"], b"y\n").0, 0, "{founders} founders");
+        files[0].run_ok(&["kv", "put", "a", "1"]);
+    }
+}
+
+/// Fails if a core waits for a replica that has nothing to catch up with, and so never serves its other groups.
+#[test]
+fn wiped_core_gets_ready_although_one_of_its_groups_is_offline() {
+    let site = Site::new();
+    let mut files = [1, 2, 3, 4, 5].map(|id| site.node(id, Role::Core));
+    let cores: BTreeMap<_, _> = files.iter().map(|file| (file.id, file.quic)).collect();
+    files.iter_mut().for_each(|file| file.cores.clone_from(&cores));
+    let mut processes = files.each_ref().map(|file| Some(site.start(&file.text())));
+    until("all cores are ready", || files.iter().all(is_ready));
+    let status = files[0].run_ok(&["cluster", "status"]);
+    let voters: Vec<usize> =
+        row(&status, 1, "workflow/0")[2].split(' ').take(3).map(|id| id.parse().unwrap()).collect();
+    let (wiped, dead) = (&files[voters[0] - 1], voters[1] - 1);
+    (processes[voters[0] - 1], processes[dead]) = (None, None);
+    std::fs::remove_dir_all(&wiped.dir).unwrap();
+    let _wiped = site.start(&wiped.text());
+    until("the wiped core is ready", || is_ready(wiped));
+    assert!(row(&wiped.run_ok(&["cluster", "status"]), 1, "workflow/0")[7].starts_with("offline"));
+}

@@ -1,0 +1,30 @@
+//! Lists the partitions that ought to exist, for the cluster's health.
+
+use std::time::Duration;
+
+use tiebeam_api::ExpectedGroup;
+use tiebeam_kv::KvState;
+use tiebeam_log::Group;
+use tiebeam_topics::Topics;
+
+use crate::catalog;
+
+/// How long a node waits for the catalog if it has no current copy.
+const LIST_TIMEOUT: Duration = Duration::from_secs(1);
+
+/// Returns the partitions of all topics. `meta` is this node's replica of the key store, which needs no majority.
+pub(crate) async fn partitions(topics: &Topics, meta: Option<Group<KvState>>) -> Vec<ExpectedGroup> {
+    let listed = match meta.as_ref().is_some_and(Group::has_caught_up) {
+        true => None,
+        false => tiebeam_world::timeout(LIST_TIMEOUT, topics.list()).await.ok().and_then(Result::ok),
+    };
+    let all = listed.or_else(|| Some(meta?.read(catalog::topics).topics)).unwrap_or_default();
+    let mut expected = Vec::new();
+    for topic in all {
+        for (number, partition) in (0..).zip(&topic.partitions) {
+            let nodes = topics.replicas(partition).0.into_iter().map(|node| node.0);
+            expected.push(ExpectedGroup::of_topic(partition.group.0, &topic.name, number, nodes));
+        }
+    }
+    expected
+}

@@ -1,0 +1,33 @@
+# For `promtool test rules`: the alerts whose faults alerts-test.py can't cause. Each instance `good` must stay quiet.
+rule_files: [../docs/operations/alerts.yml]
+tests:
+  - interval: 1m
+    input_series:
+      - {series: 'tiebeam_storage_sync_seconds_bucket{instance="slow",le="0.1"}', values: 0+0x20}
+      - {series: 'tiebeam_storage_sync_seconds_bucket{instance="slow",le="1"}', values: 0+100x20}
+      - {series: 'tiebeam_storage_sync_seconds_bucket{instance="slow",le="+Inf"}', values: 0+100x20}
+      - {series: 'tiebeam_storage_sync_seconds_bucket{instance="good",le="0.1"}', values: 0+100x20}
+      - {series: 'tiebeam_storage_sync_seconds_bucket{instance="good",le="1"}', values: 0+100x20}
+      - {series: 'tiebeam_storage_sync_seconds_bucket{instance="good",le="+Inf"}', values: 0+100x20}
+    alert_rule_test:
+      - alertname: TiebeamDiskSlow
+        eval_time: 15m
+        exp_alerts:
+          - exp_labels: {instance: slow}
+            exp_annotations:
+              summary: One of a hundred syncs on slow takes 991ms
+              todo: Every acknowledged write waits for that. Look who else uses the disk, or take a faster one.
+  - interval: 1m
+    input_series:
+      - {series: 'tiebeam_actor_refused_messages_total{instance="busy"}', values: 0+50x20}
+      - {series: 'tiebeam_actor_dropped_messages_total{instance="busy"}', values: 0+50x20}
+      - {series: 'tiebeam_actor_refused_messages_total{instance="good"}', values: 900+1x20}
+      - {series: 'tiebeam_actor_dropped_messages_total{instance="good"}', values: 0+0x20}
+    alert_rule_test:
+      - alertname: TiebeamMessagesLost
+        eval_time: 15m
+        exp_alerts:
+          - exp_labels: {instance: busy}
+            exp_annotations:
+              summary: Actors on busy get more messages than they can handle
+              todo: Find the process whose mailbox is full, and give it help or less to do.
