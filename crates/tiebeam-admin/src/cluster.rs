@@ -2,7 +2,7 @@
 
 use tiebeam_api::CoreChange;
 use tiebeam_api::operations::{
-    AddCore, ComputeChecksums, FinalizeUpgrade, GetCluster, GetUpgrade, RemoveNode, StepDown,
+    AddCore, ComputeChecksums, FinalizeUpgrade, GetCluster, GetUpgrade, RecoverCluster, RemoveNode, StepDown,
 };
 
 use crate::call::Call;
@@ -15,6 +15,7 @@ pub(crate) fn operations() -> Operations {
         .with(add_core)
         .with(remove_node)
         .with(step_down)
+        .with(async |call: Call, recover: RecoverCluster| call.source().recover(recover.request).await)
         .with(async |call: Call, _: GetUpgrade| call.source().upgrade_status().await.map_err(Problem::not_found))
         .with(async |call: Call, _: FinalizeUpgrade| call.source().finalize_upgrade().await.map_err(Problem::conflict))
         .with(async |call: Call, _: ComputeChecksums| Ok(call.source().state_checksums().await))

@@ -27,6 +27,9 @@ pub const STORE_BYTES_MAX: u64 = 2 * 1024 * 1024 * 1024;
 /// What a key takes beside its name and value, in bytes.
 const KEY_OVERHEAD_BYTES: usize = 100;
 
+/// [`Command::SkipRevisions`] continues at the next multiple of this. No store reaches it by its own changes.
+const REVISION_GAP: u64 = 1 << 40;
+
 /// The state of a key store: a pure function of the commands applied to it. Clones share nearly all of their memory.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct KvState {
@@ -280,7 +283,14 @@ impl StateMachine for KvState {
     }
 
     fn try_apply(&mut self, index: u64, command: &Bytes) -> Result<Bytes, UnknownCommand> {
+        // Sessions and leases are named after their entry. Lost entries had the same indexes as the ones that follow.
+        let index = index + self.revision.0 / REVISION_GAP * REVISION_GAP;
         let reply = match decode::<Command<'_>>(command)? {
+            Command::SkipRevisions => {
+                self.history.compact(self.revision);
+                self.revision.0 = (self.revision.0 + 1).next_multiple_of(REVISION_GAP);
+                CommandReply::Done
+            }
             Command::OpenSession => CommandReply::SessionOpened(self.sessions.open(index)),
             Command::Txn { id, txn } => self.commit_once(index, id, &txn),
             Command::GrantLease(ttl) => match self.leases.grant(LeaseId(index), ttl) {
@@ -300,7 +310,12 @@ impl StateMachine for KvState {
     }
 
     fn admit(&self, command: &Bytes, _: ClusterVersion) -> Result<(), Bytes> {
-        decode::<Command<'_>>(command).map(drop).map_err(|error| encode(&CommandReply::Refused(error.to_string())))
+        let refuse = |reason: String| Err(encode(&CommandReply::Refused(reason)));
+        match decode::<Command<'_>>(command) {
+            Ok(Command::SkipRevisions) => refuse("only `tiebeam cluster recover` skips revisions".to_owned()),
+            Ok(_) => Ok(()),
+            Err(error) => refuse(error.to_string()),
+        }
     }
 
     fn query(&self, request: &[u8]) -> Bytes {
@@ -378,6 +393,23 @@ mod tests {
         let reply = state.apply(0, &Bytes::from_static(b"\x02\xff\xff\xff"));
         assert!(matches!(decode(&reply).unwrap(), CommandReply::Refused(_)));
         assert_eq!(state, KvState::default());
+    }
+
+    /// Fails if a fencing token, a session or a lease of lost entries could be given out again, or if a watch that has
+    /// seen lost changes simply went on.
+    #[test]
+    fn skipped_revisions_and_ids_are_not_used_again() {
+        let (mut state, skip) = (KvState::default(), encode(&Command::SkipRevisions));
+        assert_eq!(skip[..], [VERSION, 5], "golden bytes");
+        assert!(state.admit(&skip, ClusterVersion::NEWEST).is_err());
+        state.commit(&put("a", "1"));
+        state.apply(4, &skip);
+        assert_eq!(state.commit(&put("a", "2")), TxnReply::Done(Revision(REVISION_GAP + 1)));
+        let opened = decode::<CommandReply>(&state.apply(5, &encode(&Command::OpenSession))).unwrap();
+        assert_eq!(opened, CommandReply::SessionOpened(REVISION_GAP + 5));
+        assert!(state.changes(&Keys::Prefix(String::new()), Revision(2)).is_err());
+        state.apply(6, &skip);
+        assert_eq!(state.revision(), Revision(2 * REVISION_GAP));
     }
 
     fn txn_command(id: (u64, u64, u64), txn: &Txn) -> Bytes {

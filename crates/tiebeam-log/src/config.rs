@@ -25,7 +25,8 @@ const APPEND_ENTRIES_MAX: u64 = 16 * 1024;
 pub enum Founding {
     /// This replica never founds the group, because the group exists and the replica joins it.
     Never,
-    /// All members, because an unreachable one may be the only one with data.
+    /// All members, because an unreachable one may be the only one with data. A majority is enough if its nodes have
+    /// run since the cluster was founded, because they know then that nothing was ever committed.
     Everyone,
     /// A majority, if the others stay unreachable for two seconds. For groups that are created while a node may be
     /// down. If a majority loses its disks while the others are unreachable, the group is founded anew and its data is

@@ -47,6 +47,8 @@ pub(crate) enum Kind {
     Start = 17,
     /// Asks how many entries the replica has applied. From cluster version 3 on.
     Applied = 18,
+    /// Asks whether the replica is certain that it never had an entry. Older programs refuse this.
+    NeverHadLog = 30,
 }
 
 impl Kind {
@@ -70,6 +72,7 @@ impl Kind {
             Self::IsAvailable,
             Self::Start,
             Self::Applied,
+            Self::NeverHadLog,
         ];
         all.into_iter().find(|kind| *kind as u8 == byte)
     }

@@ -110,6 +110,11 @@ impl Starts {
         self.record.lock().await.outdated.contains(&group)
     }
 
+    /// Returns the groups whose replicas are known to be outdated.
+    pub(crate) async fn outdated(&self) -> BTreeSet<GroupId> {
+        self.record.lock().await.outdated.clone()
+    }
+
     /// Records that the replica of `group` has rejoined as a new member.
     pub(crate) async fn rejoined(&self, group: GroupId) -> io::Result<()> {
         self.change(|record| {

@@ -143,6 +143,13 @@ impl Store {
         vote.is_some_and(|vote| vote.is_committed() && vote.leader_id().node_id == node.0)
     }
 
+    /// Returns the last entry, and the last one that is known to be committed.
+    pub(crate) fn last_and_committed(&self) -> io::Result<(Option<LogId>, Option<LogId>)> {
+        let (count, purged) = (self.count(), self.slot::<LogId>(StateSlot::Purged)?);
+        let last = self.read(count.saturating_sub(1), count, 1)?.pop().map(|entry| entry.log_id);
+        Ok((last.or(purged), self.slot::<LogId>(StateSlot::Committed)?.max(purged)))
+    }
+
     /// Returns the number of entries ever appended: the last Raft index plus one.
     pub(crate) fn count(&self) -> u64 {
         self.log.last_index()

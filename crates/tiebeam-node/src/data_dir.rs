@@ -227,7 +227,7 @@ fn owner(dir: &Path, id: NodeId, cluster: &str) -> Result<Owner, DataDirError> {
 fn may_be_without_owner(name: &std::ffi::OsStr) -> bool {
     let name = name.to_string_lossy();
     let file = name.strip_suffix(NEW_SUFFIX).unwrap_or(&name);
-    [OWNER_FILE, LOCK_FILE, CORES_FILE, BALLAST_FILE, tiebeam_log::STARTS_FILE, tiebeam_storage::LOCK_FILE]
+    [OWNER_FILE, LOCK_FILE, CORES_FILE, LOST_FILE, BALLAST_FILE, tiebeam_log::STARTS_FILE, tiebeam_storage::LOCK_FILE]
         .contains(&file)
         || name.starts_with(tiebeam_storage::DAMAGED_DIR_PREFIX)
         || VOLUME_ENTRIES.contains(&&*name)
@@ -297,6 +297,8 @@ pub(crate) fn replace_file(dir: &Path, name: &str, bytes: &[u8]) -> std::io::Res
 const OWNER_FILE: &str = "node.toml";
 /// The file with the last known addresses of core nodes; see `known_cores`.
 pub(crate) const CORES_FILE: &str = "cores";
+/// The file with the ids of the cores that a recovery has given up; see `lost_cores`.
+pub(crate) const LOST_FILE: &str = "lost-cores";
 /// The suffix of a file that is being written.
 const NEW_SUFFIX: &str = ".new";
 const LOCK_FILE: &str = "node.lock";

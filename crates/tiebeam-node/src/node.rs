@@ -10,7 +10,7 @@ use tiebeam_actor::System;
 use tiebeam_admin::Bound;
 use tiebeam_cluster::Cluster;
 use tiebeam_log::{Groups, Starts};
-use tiebeam_net::{Credentials, Validity};
+use tiebeam_net::{Credentials, DenyListEntry, Validity};
 use tiebeam_storage::disk::{Disk, RealDisk};
 use tiebeam_storage::{SnapshotStore, Wal};
 use tiebeam_subsystem::{Context, Replicas, Tree};
@@ -29,7 +29,7 @@ use crate::https::Https;
 use crate::probes::Probes;
 use crate::subsystems::{KafkaListener, Subsystems};
 use crate::temporary_dir::TemporaryDir;
-use crate::{certificates, known_cores, process};
+use crate::{certificates, known_cores, lost_cores, process};
 
 /// The size of the files of the node's log. Partitions keep entries in the newest four, and each start reads them.
 const LOG_SEGMENT_BYTES: u64 = 32 * 1024 * 1024;
@@ -138,6 +138,10 @@ impl Node {
         let host = Host { claim, http, https, validity: credentials.validity() };
         let mut cluster = cluster_config(&config, incarnation, credentials)?;
         cluster.seeds.push(known_cores::seed(&config.node.dir).map_err(unwritable)?);
+        for core in lost_cores::read(&config.node.dir)? {
+            let denied = cluster.net.denied.insert(DenyListEntry::Node(core));
+            denied.map_err(|error| unwritable(std::io::Error::other(error)))?;
+        }
         let cluster = Cluster::start(cluster, system.clone()).await?;
         let parts = Simulated { system, cluster: cluster.clone(), disk, wal, snapshots, starts };
         let started = Box::pin(Self::compose(&config, apps, parts, Some(host), kafka)).await;

@@ -15,7 +15,7 @@ fn lost_core_is_replaced_and_then_another_one_can_be_lost() {
     files.iter_mut().for_each(|file| file.cores.clone_from(&founders));
     let [first, second, third, fourth] = files.each_ref().map(|file| site.start(&file.text()));
     files[0].run_ok(&["kv", "put", "a", "kept"]);
-    // All groups must exist, since a group whose first member is lost before that is never founded.
+    // The core is to be lost with replicas of all groups.
     files[0].until_cluster_status(|groups| groups.len() > 16 && !groups.iter().any(|group| group.contains("none")));
 
     drop(third);

@@ -44,7 +44,8 @@ impl Replica {
                 let is_available = self.takes_part() && self.leadership().stopped.is_none() && !self.is_blocked();
                 Ok(codec::encode(WIRE_VERSION, &is_available).into())
             }
-            Kind::AcceptFounding => match self.accept_founding().await {
+            Kind::NeverHadLog => Ok(codec::encode(WIRE_VERSION, &self.never_had_log()).into()),
+            Kind::AcceptFounding => match self.on_founding().await {
                 Ok(takes_part) => Ok(codec::encode(WIRE_VERSION, &takes_part).into()),
                 Err(error) => Err(error.to_string()),
             },

@@ -5,6 +5,7 @@
 mod cluster;
 mod external;
 mod failover;
+mod force;
 mod full_disk;
 mod hibernate;
 mod membership;

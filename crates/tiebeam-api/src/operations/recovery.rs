@@ -1,0 +1,17 @@
+use crate::operation::format::Json;
+use crate::{RecoveryRequest, RecoveryView};
+
+crate::operations! {
+    tag = "cluster";
+
+    /// Plans or carries out the recovery of all groups that have lost their majority for good.
+    ///
+    /// A confirmed request works for up to 30 seconds. Repeat it until the answer says that it is complete.
+    RecoverCluster: POST "/api/cluster/recovery" -> Json<RecoveryView> {
+        role: Administrator,
+        body {
+            /// The lost cores, and whether to go ahead.
+            request: RecoveryRequest as Json,
+        }
+    }
+}

@@ -1,0 +1,118 @@
+//! Clusters continue after they have lost a majority for good.
+
+use std::collections::BTreeMap;
+use std::fs::File;
+use std::process::Command;
+
+use tiebeam_node::wire::Role;
+
+use crate::site::{EXE, NodeFile, Site};
+
+/// Returns the files of cores 1 to `N`, of which the first `founders` found the cluster.
+fn cores<const N: usize>(site: &Site, founders: usize) -> [NodeFile; N] {
+    let mut files: [NodeFile; N] = std::array::from_fn(|at| site.node(at as u64 + 1, Role::Core));
+    let founders: BTreeMap<_, _> = files[..founders].iter().map(|file| (file.id, file.quic)).collect();
+    files.iter_mut().for_each(|file| file.cores.clone_from(&founders));
+    files
+}
+
+fn until_all_lead(node: &NodeFile, count: usize) {
+    node.until_cluster_status(|groups| groups.len() == count && !groups.iter().any(|group| group.contains("none")));
+}
+
+fn produce(site: &Site, node: &NodeFile, topic: &str, lines: &str) {
+    let file = site.path("records");
+    std::fs::write(&file, lines).unwrap();
+    let mut command = Command::new(EXE);
+    command.args(["topic", "produce", topic]).env("TIEBEAM_NODE", node.http.to_string());
+    let output = command.stdin(File::open(file).unwrap()).output().unwrap();
+    assert!(output.status.success(), "{}", String::from_utf8_lossy(&output.stderr));
+}
+
+fn records(node: &NodeFile, topic: &str) -> usize {
+    node.run_ok(&["topic", "consume", topic, "--output", "json"]).matches("\"offset\"").count()
+}
+
+fn refused(node: &NodeFile, arguments: &[&str], reason: &str) {
+    let (code, printed) = node.tiebeam(&[&["cluster", "recover"], arguments].concat());
+    assert!(code == 1 && printed.contains(reason), "{arguments:?}: {printed}");
+}
+
+fn revision(printed: &str) -> u64 {
+    printed.trim().parse().unwrap()
+}
+
+/// The survivor has missed the last change, and is restarted before and after. Then the lost cores come back with their
+/// disks, as a majority of the old groups.
+#[test]
+fn last_core_continues_keeps_the_others_out_and_grows_again() {
+    let site = Site::new();
+    let files = cores::<5>(&site, 3);
+    let [one, two, last, new, _] = &files;
+    let [first, second, third] = [one, two, last].map(|file| site.start(&file.text()));
+    last.run_ok(&["topic", "create", "orders", "--partitions", "1"]);
+    produce(&site, last, "orders", "a\nb\nc\n");
+    last.run_ok(&["kv", "put", "color", "kept"]);
+    until_all_lead(last, 18);
+    refused(last, &[], "no recovery is needed");
+    refused(last, &["--lost", "1,2", "--confirm"], "core 1 is up and has data");
+    drop(third);
+    let lost_revision = revision(&one.run_ok(&["kv", "put", "color", "lost"]));
+    drop((first, second));
+
+    let third = site.start(&last.text());
+    let plan = last.run_ok(&["cluster", "recover"]);
+    assert!(plan.contains("keys, topic orders (1 partition), workflows (16 partitions)"), "{plan}");
+    assert!(plan.contains("`tiebeam cluster recover --lost 1,2 --confirm`"), "{plan}");
+    refused(last, &["--lost", "1", "--confirm"], "core 2 is down");
+    for _ in 0..2 {
+        let done = last.run_ok(&["cluster", "recover", "--lost", "1,2", "--confirm"]);
+        assert!(done.contains("The recovery is complete"), "{done}");
+    }
+    assert_eq!((last.run_ok(&["kv", "get", "color"]).as_str(), records(last, "orders")), ("kept", 3));
+    assert!(revision(&last.run_ok(&["kv", "put", "color", "new"])) > lost_revision + 1_000_000);
+
+    drop(third);
+    let back = [one, two].map(|file| site.start(&file.text()));
+    let third = site.start(&last.text());
+    third.until("revoked");
+    assert_eq!(last.run_ok(&["kv", "get", "color"]), "new");
+    produce(&site, last, "orders", "d\n");
+    drop(back);
+
+    let added = [new, &files[4]].map(|file| site.start(&file.text()));
+    for (id, node) in ["4", "5"].into_iter().zip(&added) {
+        node.until("refused for good");
+        last.run_ok(&["cluster", "add", id, "--wait"]);
+    }
+    last.until_cluster_status(|groups| groups.iter().all(|group| group.contains("| 3 4 5 ")));
+    drop(third);
+    assert_eq!((new.run_ok(&["kv", "get", "color"]).as_str(), records(new, "orders")), ("new", 4));
+}
+
+/// The keys keep their majority. Of five partitions with one replica each, two were on the lost cores.
+#[test]
+fn partitions_are_recovered_while_the_keys_work_and_begin_empty_only_on_request() {
+    let site = Site::new();
+    let files = cores::<5>(&site, 5);
+    let [first, second, _third, _fourth, _fifth] = files.each_ref().map(|file| site.start(&file.text()));
+    let node = &files[2];
+    until_all_lead(node, 17);
+    node.run_ok(&["topic", "create", "orders", "--partitions", "10", "--replicas", "3"]);
+    node.run_ok(&["topic", "create", "scratch", "--partitions", "5", "--replicas", "1"]);
+    produce(&site, node, "orders", &"record\n".repeat(50));
+    until_all_lead(node, 32);
+    drop((first, second));
+
+    let done = node.run_ok(&["cluster", "recover", "--lost", "1,2", "--confirm"]);
+    assert!(done.contains("No replica has survived of: topic scratch (2 partitions). They stay offline"), "{done}");
+    assert!(done.contains("| continues from") && done.contains("| core ") && !done.contains("| meta "), "{done}");
+    assert_eq!(records(node, "orders"), 50);
+    let left = files[3].run_ok(&["cluster", "recover"]);
+    assert!(left.contains("topic scratch (2 partitions)") && !left.contains("| core "), "{left}");
+
+    files[3].run_ok(&["cluster", "recover", "--accept-empty", "--confirm"]);
+    until_all_lead(node, 32);
+    assert_eq!(records(node, "scratch"), 0);
+    refused(node, &[], "no recovery is needed");
+}

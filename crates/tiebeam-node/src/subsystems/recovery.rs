@@ -1,0 +1,91 @@
+//! Continues from the surviving cores after groups have lost their majority for good.
+//!
+//! The core that the operator asks coordinates. It keeps no state: each step follows from what the survivors report, so
+//! any core can continue an interrupted recovery.
+
+mod coordinator;
+mod message;
+mod plan;
+mod survivor;
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::path::Path;
+use std::sync::Arc;
+use std::time::Duration;
+
+use futures::FutureExt;
+use futures::future::{BoxFuture, join_all};
+use tiebeam_admin::Problem;
+use tiebeam_api::{RecoveryRequest, RecoveryView};
+use tiebeam_cluster::{Cluster, RequestError, Service};
+use tiebeam_subsystem::{Branch, Context, Replicas, Subsystem, Tree, task};
+use tiebeam_wire::NodeId;
+use tokio::sync::watch;
+
+use self::coordinator::Coordinator;
+use self::message::Request;
+use self::survivor::Survivor;
+use crate::data_dir::DataDirError;
+use crate::lost_cores::LostCores;
+
+/// How often a core looks for members that it hasn't informed of the lost cores, once there are any.
+const ANNOUNCE_INTERVAL: Duration = Duration::from_millis(500);
+
+/// The subsystem of recovery. Every node refuses lost cores; a core also reports its replicas and coordinates.
+#[derive(Clone)]
+pub(crate) struct Recovery {
+    context: Context,
+    lost: Arc<LostCores>,
+    is_core: bool,
+}
+
+impl Recovery {
+    /// Makes the subsystem, and begins to answer the requests of cores. `dir` is the node's data directory.
+    pub(crate) fn new(context: &Context, replicas: Option<Replicas>, dir: &Path) -> Result<Self, DataDirError> {
+        let (lost, is_core) = (Arc::new(LostCores::open(dir, context.cluster.clone())?), replicas.is_some());
+        let survivor = Arc::new(Survivor { context: context.clone(), replicas, lost: Arc::clone(&lost) });
+        context.cluster.serve(Service::RECOVERY, Arc::new(move |_, body| Arc::clone(&survivor).answer(body).boxed()));
+        Ok(Self { context: context.clone(), lost, is_core })
+    }
+
+    /// Plans a recovery, and works on it for a while if the request confirms it.
+    pub(crate) fn recover(&self, request: RecoveryRequest) -> BoxFuture<'_, Result<RecoveryView, Problem>> {
+        Box::pin(async move {
+            if !self.is_core {
+                return Err(Problem::conflict("an edge can't recover the cluster; hint: ask a surviving core"));
+            }
+            Coordinator { context: &self.context, request }.run().await
+        })
+    }
+}
+
+impl Subsystem for Recovery {
+    fn supervise(&mut self, tree: &Tree) {
+        if self.is_core {
+            let (cluster, lost) = (self.context.cluster.clone(), self.lost.watch());
+            tree.branch(Branch::Orchestration)
+                .child(task("lost-cores", move || announce(cluster.clone(), lost.clone())));
+        }
+    }
+}
+
+/// Tells each member which cores are lost. Edges, and nodes that start later with the old configuration, would otherwise
+/// take those for the cluster if they came back. Never returns.
+async fn announce(cluster: Cluster, mut lost: watch::Receiver<BTreeSet<NodeId>>) {
+    // For each member, its incarnation and the number of lost cores when it was last informed.
+    let mut informed = BTreeMap::new();
+    while let Ok(cores) = lost.wait_for(|cores| !cores.is_empty()).await.map(|cores| cores.clone()) {
+        let live = cluster.members().into_iter().filter(|member| member.live);
+        let now: BTreeMap<_, _> = live.map(|member| (member.node, (member.incarnation, cores.len()))).collect();
+        informed.retain(|node, state| now.get(node) == Some(&*state));
+        let (cluster, request) = (&cluster, &Request::Refuse(cores));
+        let tell = |(node, state)| async move {
+            // An older program forbids the service. It learns of the removal from the layout.
+            let answer = message::send::<()>(cluster, node, request).await;
+            matches!(answer, Ok(()) | Err(RequestError::Forbidden { .. })).then_some((node, state))
+        };
+        let uninformed: Vec<_> = now.into_iter().filter(|(node, _)| !informed.contains_key(node)).map(tell).collect();
+        informed.extend(join_all(uninformed).await.into_iter().flatten());
+        tiebeam_world::sleep(ANNOUNCE_INTERVAL).await;
+    }
+}
