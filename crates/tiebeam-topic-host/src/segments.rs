@@ -55,7 +55,7 @@ pub(crate) async fn fill(replicas: FetchServer) {
             group.read(Partition::uses_segments)
                 && (group.read(|partition| is_overdue(partition, are_many)) || group.keeps_old_segments())
         });
-        let moves = stream::iter(due).map(async |group: Group<Partition>| group.shorten_log().await);
+        let moves = stream::iter(due).map(|group: Group<Partition>| async move { group.shorten_log().await });
         if moves.buffer_unordered(MOVES_MAX).collect::<Vec<bool>>().await.contains(&false) {
             tiebeam_world::sleep(RETRY_PAUSE).await;
         }

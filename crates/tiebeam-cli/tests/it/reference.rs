@@ -6,7 +6,10 @@ use std::process::Command;
 
 use tiebeam_admin::operations;
 use tiebeam_api::Operation as _;
-use tiebeam_api::operations::{CreateBackup, ListBackupJobs, ListBackups, RestoreBackup, VerifyBackup};
+use tiebeam_api::operations::{
+    CancelDrain, CreateBackup, DrainCore, GetRebalance, ListBackupJobs, ListBackups, Rebalance, RestoreBackup,
+    VerifyBackup,
+};
 use tiebeam_dashboard::Dashboard;
 use tiebeam_node::Config;
 use tiebeam_node::topics::settings::{SETTINGS, Setting};
@@ -139,7 +142,8 @@ fn http_has_every_route_with_its_methods() {
         routes.entry(operation.path.to_owned()).or_default().insert(operation.method.to_string());
     }
     let jobs = [CreateBackup::DECLARATION, VerifyBackup::DECLARATION, RestoreBackup::DECLARATION];
-    for operation in jobs.into_iter().chain([ListBackups::DECLARATION, ListBackupJobs::DECLARATION]) {
+    let moves = [GetRebalance::DECLARATION, Rebalance::DECLARATION, DrainCore::DECLARATION, CancelDrain::DECLARATION];
+    for operation in jobs.into_iter().chain(moves).chain([ListBackups::DECLARATION, ListBackupJobs::DECLARATION]) {
         routes.entry(operation.path.to_owned()).or_default().insert(operation.method.to_string());
     }
     for (method, path, _) in Dashboard::new(tiebeam_dashboard::pages::all()).routes().declared() {
