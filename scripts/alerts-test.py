@@ -66,7 +66,7 @@ class Prometheus:
 
         def have_fired() -> bool:
             repeat()
-            for alert in waiting & self.firing():
+            for alert in sorted(waiting & self.firing()):
                 print(f"{alert} fires", flush=True)
                 RESULTS[f"Tiebeam{alert}"] = "fired in Prometheus"
                 waiting.remove(alert)
@@ -118,7 +118,10 @@ def failing_cores(binary: str) -> None:
             server.provoke("SingleZone", lambda: nodes.run("topic", "create", "placed-without-zone-b"))
             shutil.rmtree(nodes.folder / "data-4")
             server.provoke("CatchingUp", lambda: nodes.launch(4))
-            server.provoke("CutOff GroupWithoutLeader ClockDisagrees", lambda: nodes.stop(2, 3, 4, by=signal.SIGKILL))
+            server.provoke("CutOff GroupWithoutLeader", lambda: nodes.stop(2, 3, 4, by=signal.SIGKILL))
+            # A core that starts alone has no clocks to compare its own with.
+            nodes.stop(1, by=signal.SIGKILL)
+            server.provoke("ClockDisagrees", lambda: nodes.launch(1))
 
 
 def commit_as_kafka_client(port: int, group: str, topic: str) -> None:
