@@ -40,7 +40,7 @@ struct Distance {
     /// The negated number of replicas on the core where the path starts.
     source: isize,
     cost: isize,
-    /// Of equally cheap paths, only one with the fewest edges is sure not to need one group for two edges that conflict.
+    /// Of equally cheap paths, the one with the fewest edges never needs one group for two edges that conflict.
     edges: usize,
 }
 
