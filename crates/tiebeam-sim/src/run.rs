@@ -26,6 +26,8 @@ pub struct Plan {
     pub cores: u64,
     /// The number of cores that don't vote at first.
     pub spares: usize,
+    /// The number of zones over which the nodes are spread, or 0.
+    pub zones: u64,
     /// The time of the last fault, in virtual seconds.
     pub faults_until_s: u64,
     /// The length of the time without faults that follows, in virtual seconds.
@@ -46,6 +48,7 @@ impl Plan {
             nodes,
             cores,
             spares: 0,
+            zones: 0,
             faults_until_s: 270,
             quiet_s: 30,
             level: Level::INFO,
@@ -61,10 +64,12 @@ impl Plan {
         Self { nodes, cores, spares, faults_until_s: 90, workload_set: WorkloadSet::Keys, ..Self::new(seed) }
     }
 
-    /// One virtual minute with the nodes of [`Plan::keys`], which run whole: with keys, topics and workflows.
+    /// One virtual minute with the nodes of [`Plan::keys`], which run whole: with keys, topics and workflows. Every
+    /// second seed has three zones.
     #[must_use]
     pub const fn nodes(seed: u64) -> Self {
-        Self { faults_until_s: 60, quiet_s: 12, workload_set: WorkloadSet::Nodes, ..Self::keys(seed) }
+        let zones = if seed.is_multiple_of(2) { 0 } else { 3 };
+        Self { zones, faults_until_s: 60, quiet_s: 12, workload_set: WorkloadSet::Nodes, ..Self::keys(seed) }
     }
 }
 
@@ -96,7 +101,7 @@ fn simulate(plan: Plan) -> Outcome {
     let workloads = workload::of(plan.workload_set);
     let work = begin(&workloads);
     let mut simulation = match Simulation::with_roles(plan.seed, plan.nodes, plan.cores, plan.level, work) {
-        Ok(simulation) => simulation.with_spares(plan.spares),
+        Ok(simulation) => simulation.with_spares(plan.spares).with_zones(plan.zones),
         Err(error) => return Outcome { failure: Some(error.to_string()), log: Log::default(), joined_after: None },
     };
     let joined_after = run_phases(plan, &mut simulation, &workloads);

@@ -39,6 +39,8 @@ pub struct Simulation {
     credentials: BTreeMap<NodeId, Credentials>,
     /// How many of the last cores don't vote at first.
     spares: usize,
+    /// Over how many zones the nodes are spread in turn; 0 if they name none.
+    zones: u64,
     work: Work,
     _traces: DefaultGuard,
 }
@@ -98,13 +100,20 @@ impl Simulation {
         let credentials = nodes.iter().map(|node| Ok((*node, credentials(&authority, *node, role(node))?)));
         let credentials = credentials.collect::<Result<_, AuthorityError>>()?;
         let hosts = nodes.iter().map(|node| (*node, SimNode::new(*node))).collect();
-        Ok(Self { env, nodes, hosts, credentials, spares: 0, work, _traces: traces })
+        Ok(Self { env, nodes, hosts, credentials, spares: 0, zones: 0, work, _traces: traces })
     }
 
     /// Makes the last `spares` cores spares, which don't vote until they are added.
     #[must_use]
     pub const fn with_spares(mut self, spares: usize) -> Self {
         self.spares = spares;
+        self
+    }
+
+    /// Spreads the nodes over `zones` zones in turn. With 0, they name no zone.
+    #[must_use]
+    pub const fn with_zones(mut self, zones: u64) -> Self {
+        self.zones = zones;
         self
     }
 
@@ -123,6 +132,7 @@ impl Simulation {
         let remaining = self.nodes.iter().filter(|node| !removed.contains(node));
         config.seeds = remaining.take(SEED_NODES).map(|node| address(*node).into()).collect();
         config.voters = Voters { version: 0, nodes: founders };
+        config.zone = node.0.checked_rem(self.zones).map(|zone| format!("zone-{zone}")).unwrap_or_default();
         self.env.log(node, format!("starts as {incarnation}"));
         self.env.state().current_node = node;
         let work = Arc::clone(&self.work);

@@ -1,10 +1,11 @@
 //! Whole nodes, as `tiebeam-node` composes them, on simulated disks. All nodes use keys, topics and workflows.
 //!
 //! Nodes also stop gracefully now and then, and a node whose disk has failed is restarted, as by a service manager. If
-//! there are spares, the set of voting cores changes, and replicas move.
+//! there are spares, cores are added, replaced, drained and removed, and the controller moves replicas.
 //!
 //! Invariants: those of [`Keys`], [`Topics`] and [`Workflows`]. Replicas that have applied equally many entries have
-//! equal states. At the end all nodes are ready, and all replicas have caught up.
+//! equal states. At the end all nodes are ready, all moves have ended, no group counts on a removed node, and all
+//! replicas have caught up.
 
 mod replicas;
 
@@ -71,6 +72,7 @@ impl Workload for Nodes {
             .or_else(|| self.keys.unanswered(end))
             .or_else(|| self.topics.unfinished(end))
             .or_else(|| self.workflows.unfinished())
+            .or_else(|| lock(&self.replicas).misplaced(end))
             .or_else(|| lock(&self.replicas).lagging(end))
     }
 

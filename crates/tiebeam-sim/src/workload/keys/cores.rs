@@ -1,4 +1,4 @@
-//! Changes which cores vote, if there are spares.
+//! Adds, replaces, drains and removes cores, if there are spares.
 
 use std::time::Duration;
 
@@ -11,7 +11,7 @@ use crate::node_context::{NodeContext, random_in};
 /// The smallest number of voting cores.
 const CORES_MIN: usize = 3;
 
-/// Changes the voting cores now and then, until the network is healed, and records removed nodes in the environment.
+/// Changes the cores now and then, until the network is healed, and records removed nodes in the environment.
 pub(super) async fn change(node_ctx: NodeContext, manager: LayoutManager) {
     join(begin_changes(&node_ctx, &manager), record_removed(&node_ctx, &manager)).await;
 }
@@ -26,14 +26,20 @@ async fn begin_changes(node_ctx: &NodeContext, manager: &LayoutManager) {
             members.iter().find(|member| member.role == Role::Core && is_spare(member.node)).map(|spare| spare.node);
         let index = usize::try_from(random_in(0..layout.cores.len() as u64)).unwrap_or(0);
         let Some(core) = layout.cores.iter().nth(index).copied() else { continue };
+        // Only the controller of whole nodes can drain a core.
+        let may_drain = layout.placement.is_controlled && layout.cores.len() > CORES_MIN;
         let changed = match spare {
+            _ if may_drain && layout.placement.draining.contains(&core) => manager.cancel_drain(core).await,
+            _ if may_drain && random_in(0..2) == 0 => manager.drain(core).await,
             Some(spare) if random_in(0..2) == 0 => manager.add(spare).await,
             Some(spare) => manager.replace(core, spare).await,
             None if layout.cores.len() > CORES_MIN => manager.remove(core).await,
             None => continue,
         };
         let outcome = changed.map_or_else(|error| error.to_string(), |()| "done".to_owned());
-        node_ctx.env.log(node_ctx.node(), format!("cores {:?}, {core} and spare {spare:?}: {outcome}", layout.cores));
+        let (cores, draining) = (&layout.cores, &manager.layout().placement.draining);
+        let line = format!("cores {cores:?}, {core} and spare {spare:?}: {outcome}; draining {draining:?}");
+        node_ctx.env.log(node_ctx.node(), line);
     }
 }
 

@@ -17,6 +17,8 @@ pub(super) struct Replicas {
     applied: BTreeMap<(GroupId, NodeId), u64>,
     /// The voters of each group, as its leader last reported them.
     voters: BTreeMap<GroupId, Vec<NodeId>>,
+    /// The nodes that are to vote in each group, as its leader last reported them.
+    holders: BTreeMap<GroupId, Vec<NodeId>>,
     comparisons: u64,
 }
 
@@ -35,6 +37,7 @@ impl Replicas {
         checksums: &[(GroupId, u64, u32)],
     ) -> Result<(), String> {
         let led = status.iter().filter(|status| status.leader == Some(node));
+        self.holders.extend(led.clone().map(|status| (status.group, status.holders.clone())));
         self.voters.extend(led.map(|status| (status.group, status.members.clone())));
         for &(group, applied, checksum) in checksums {
             self.applied.insert((group, node), applied);
@@ -45,6 +48,15 @@ impl Replicas {
             self.comparisons += u64::from(other != node);
         }
         Ok(())
+    }
+
+    /// Describes a group that is still moving, or that has a voter on a removed node.
+    pub(super) fn misplaced(&self, end: &FinalState) -> Option<String> {
+        self.voters.iter().zip(self.holders.values()).find_map(|((group, voters), holders)| {
+            let is_in_place = voters.len() == holders.len()
+                && voters.iter().all(|node| holders.contains(node) && end.latest.contains_key(node));
+            (!is_in_place).then(|| format!("group {group} has the voters {voters:?}, and is assigned to {holders:?}"))
+        })
     }
 
     /// Describes a group whose voters haven't all reported the same entry, so that their states weren't compared.
