@@ -80,9 +80,10 @@ def main() -> int:
         ledger = Ledger(nodes, PARTITIONS)
         nodes.require("PUT", "/api/definitions/pass", {"StartAt": "Done", "States": {"Done": {"Type": "Pass", "End": True}}})
         nodes.run("cluster", "rebalance", "--wait")
+        report.add("longest wait of a write before any failure", ledger.longest_wait_s(), "s")
         for zone in dict.fromkeys(ZONES.values()):
             fail_zone(nodes, zone, report)
-        report.add("longest wait of a write of the load", ledger.longest_wait_s(), "s", TARGET_S)
+            report.add("longest wait of a write meanwhile", ledger.longest_wait_s(), "s", TARGET_S)
         ledger.check()
     return int(report.missed)
 
