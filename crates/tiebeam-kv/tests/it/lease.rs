@@ -14,7 +14,9 @@ fn put_with_lease(key: &str, lease: &tiebeam_kv::Lease) -> Txn {
 async fn keys_stay_as_long_as_their_lease_is_kept() {
     let mut store = Store::start().await;
     let kv = store.kv.clone();
-    let (kept, dropped) = (kv.lease(LEASE_MIN).await.unwrap(), kv.lease(LEASE_MIN).await.unwrap());
+    // A holder gives its lease up if an election outlasts two thirds of the TTL, and one takes half a second here.
+    let ttl = 5 * LEASE_MIN;
+    let (kept, dropped) = (kv.lease(ttl).await.unwrap(), kv.lease(ttl).await.unwrap());
     kv.txn(&put_with_lease("kept", &kept)).await.unwrap();
     kv.txn(&put_with_lease("dropped", &dropped)).await.unwrap();
     let mut watch = kv.watch(Keys::One("dropped".to_owned()), None).await.unwrap();
