@@ -111,6 +111,10 @@ pub(crate) async fn remove(directories: Directories, replicas: Replicas, partiti
             let is_urgent =
                 !full.is_empty() && full.contains(&Volume::of(&settings)) && segments.has_deleted(moved.start);
             if is_urgent || segments.has_oversized(moved.start) {
+                // A split seals the segment. Blobs that it hasn't adopted would then be copied, and need room for that.
+                if group.read(Partition::unmoved).is_some() {
+                    group.shorten_log().await;
+                }
                 let segments = Arc::clone(&segments);
                 if let Err(error) = blocking_io(move || segments.split_at(moved.start)).await {
                     tracing::debug!(group = %group.id(), %error, "segment can't be split yet");

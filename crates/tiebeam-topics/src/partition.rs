@@ -61,8 +61,8 @@ pub use self::command::{
     QueryReply, Status, TrimReply, USE_SEGMENTS, append,
 };
 pub(crate) use self::command::{
-    IdleCommit, RESTORE_BATCHES, append_all, append_checked, append_committed, appended_batch, count_appendable,
-    decode_reply, is_append,
+    IdleCommit, RESTORE_BATCHES, append_all, append_checked, append_committed, count_appendable, decode_reply,
+    is_append, only_batch,
 };
 use self::consumers::Consumers;
 pub use self::consumers::{CONSUMERS_MAX, ConsumerState, STATE_BYTES_MAX, STATEFUL_CONSUMERS_MAX};

@@ -116,9 +116,17 @@ impl Replica {
         } else if tiebeam_world::timeout(LEADER_TIMEOUT, self.until_led()).await.is_err() {
             return;
         }
-        let target = self.recovery_target().await;
         // The senders live as long as the replica, so no wait fails.
-        let _ = self.shared.applied().wait_for(|applied| *applied >= target).await;
+        let (mut applied, mut leadership) = (self.shared.applied(), self.watch_leadership());
+        loop {
+            let (term, target) = (self.leadership().term, self.recovery_target().await);
+            tokio::select! {
+                biased;
+                _ = applied.wait_for(|applied| *applied >= target) => break,
+                // The next leader may remove the entries that this one hasn't committed.
+                _ = leadership.wait_for(|now| now.term > term && now.leader.is_some()) => {}
+            }
+        }
         let mut memberships = self.last_membership.subscribe();
         while !self.is_voter() && self.is_holder() && memberships.changed().await.is_ok() {}
         if has_log {

@@ -53,6 +53,11 @@ impl BlobPolicy {
     pub(super) const fn end_file(&mut self) {
         self.file = None;
     }
+
+    /// Ends the run at a command that can't be a blob. Frequent ones would otherwise give each blob a segment.
+    pub(super) const fn end_run(&mut self) {
+        (self.surplus, self.file) = (0, None);
+    }
 }
 
 #[cfg(test)]
@@ -78,6 +83,15 @@ mod tests {
         assert_eq!(decide(&[1_000; 12], second, gigabyte), "........Bbbb");
         assert_eq!(decide(&[1_000; 12], 11 * second, gigabyte), "............");
         assert_eq!(decide(&[5_000, 1, 1, 1, 1, 1, 1, 1, 1, 1, 1_000], second, gigabyte), "Bbbbbbbbb..");
+    }
+
+    #[test]
+    fn large_batches_between_commands_that_end_the_run_stay_in_the_log() {
+        let (mut policy, now) = (BlobPolicy::default(), tiebeam_world::now());
+        for _ in 0..100 {
+            assert_eq!(policy.next(1_000_000, (1 << 30, Duration::MAX), now), None);
+            policy.end_run();
+        }
     }
 
     #[test]

@@ -16,8 +16,8 @@ use super::Copier;
 use super::blob_policy::BlobPolicy;
 use super::catch_up::CatchUp;
 use crate::Offset;
-use crate::batch::{BATCH_HEADER_BYTES, StoredBatch};
-use crate::partition::{BatchLocation, Partition, Tail, appended_batch, is_append};
+use crate::batch::StoredBatch;
+use crate::partition::{BatchLocation, Partition, Tail, is_append, only_batch};
 use crate::segments::{NotAdopted, Segments, segment_age_max};
 use crate::settings::SharedSettings;
 
@@ -74,7 +74,7 @@ impl Mover {
                 runs.push(Run { first: blob, bytes: 0, batches: Vec::new() });
             }
             let run = runs.last_mut().expect("one was added if there was none");
-            run.bytes += appended_batch(&command).map_or(0, |batch| batch.len() as u64);
+            run.bytes += only_batch(&command).map_or(0, |batch| batch.len() as u64);
             if !location.unpack(&command, &mut run.batches) {
                 return Err(io::Error::other(format!("entry {} is not the batch that is indexed", location.index)));
             }
@@ -112,8 +112,8 @@ impl ExternalData for Mover {
             return None;
         }
         let policy = &mut lock(&self.blobs).policy;
-        let Some(batch) = appended_batch(command).filter(|batch| batch.len() >= BATCH_HEADER_BYTES) else {
-            policy.end_file();
+        let Some(batch) = only_batch(command) else {
+            policy.end_run();
             return None;
         };
         let settings = self.settings.get();

@@ -15,7 +15,8 @@ use tiebeam_wire::codec::{self, DecodeError};
 use super::ConsumerState;
 use crate::Offset;
 use crate::batch::{
-    BatchError, EncodedBatch, ProducerStamp, RecordBatch, SEQUENCE_MODULUS, STORED_BATCH_BYTES_MAX, split_batches,
+    BATCH_HEADER_BYTES, BatchError, EncodedBatch, ProducerStamp, RecordBatch, SEQUENCE_MODULUS, STORED_BATCH_BYTES_MAX,
+    StoredBatch, split_batches,
 };
 
 /// Version of commands, replies, queries and of the codec's part of a snapshot.
@@ -228,6 +229,12 @@ pub(crate) fn count_appendable(batches: &[EncodedBatch]) -> usize {
 /// Returns the bytes of the one batch that `command` appends; `None` if it is another command.
 pub(crate) fn appended_batch(command: &Bytes) -> Option<Bytes> {
     (command.first() == Some(&APPEND)).then(|| command.slice(1..))
+}
+
+/// Returns the batch that `command` appends, in either form; `None` if it appends several or is another command.
+pub(crate) fn only_batch(command: &Bytes) -> Option<Bytes> {
+    let batch = is_append(command).then(|| command.slice(1..))?;
+    (batch.len() >= BATCH_HEADER_BYTES && StoredBatch::size(&batch) == Some(batch.len())).then_some(batch)
 }
 
 /// Returns whether `command` appends one batch or several.

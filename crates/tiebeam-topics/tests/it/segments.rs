@@ -498,9 +498,16 @@ async fn timestamp_from_the_future_delays_compaction_only_by_the_lag() {
     }
 }
 
-/// Returns the command that appends a record of 6 kB, which is large for segments of 22 kB.
+/// Returns the command that appends a record of 6 kB, which is large for segments of 22 kB. Every second one has
+/// the form that compressed batches and those above 1 MiB need.
 fn large(offset: u64) -> bytes::Bytes {
-    batch_of(&Record { timestamp_ms: offset.cast_signed(), ..Record::new(vec![b'A' + offset as u8; 6_000]) })
+    const APPEND_ALL: u8 = 4;
+    let record = Record { timestamp_ms: offset.cast_signed(), ..Record::new(vec![b'A' + offset as u8; 6_000]) };
+    let mut command = batch_of(&record).to_vec();
+    if offset % 2 == 1 {
+        command[0] = APPEND_ALL;
+    }
+    command.into()
 }
 
 /// Returns in how many files the large record at `offset` is. A file with two names counts once.
