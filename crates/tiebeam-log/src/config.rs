@@ -41,7 +41,7 @@ pub struct GroupConfig {
     pub heartbeat_interval: Duration,
     /// The election timeout. A follower that received no heartbeat for the upper bound, which is the leader's lease,
     /// waits for another random time within this range and then becomes a candidate. Default 700 ms to 1.1 s: a dead
-    /// leader has a successor after 1.8 s to 2.2 s.
+    /// leader has a successor after 1.8 s to 2.2 s. Votes and heartbeats must be answered within the lower bound.
     pub election_timeout: (Duration, Duration),
     /// Default: every 200,000 entries.
     pub snapshots: Snapshots,
@@ -93,7 +93,7 @@ impl GroupConfig {
         }
     }
 
-    /// Returns the configuration of the Raft core of `group`. It doesn't become a candidate until that is enabled.
+    /// Returns the configuration of the Raft core of `group`. It never becomes a candidate by itself.
     /// With `keeps_leading`, it continues the term in which it led.
     pub(crate) fn raft(
         &self,
@@ -103,7 +103,9 @@ impl GroupConfig {
         let ms = |d: Duration| u64::try_from(d.as_millis()).unwrap_or(u64::MAX);
         let config = openraft::Config {
             cluster_name: group.to_string(),
-            heartbeat_interval: ms(self.heartbeat_interval),
+            // openraft drops the answer to a heartbeat after this time, and a leader without answers serves nothing. So
+            // it is as long as a vote may take.
+            heartbeat_interval: ms(self.election_timeout.0).saturating_sub(1).max(ms(self.heartbeat_interval)),
             election_timeout_min: ms(self.election_timeout.0),
             election_timeout_max: ms(self.election_timeout.1),
             install_snapshot_timeout: 30_000,
@@ -111,9 +113,8 @@ impl GroupConfig {
             max_payload_entries: APPEND_ENTRIES_MAX,
             // `compaction` decides which entries are purged, because openraft doesn't consider their size.
             max_in_snapshot_log_to_keep: u64::MAX,
-            // The replicas of a group that can quiesce run its timers themselves.
-            enable_tick: self.rest_after.is_none(),
-            enable_elect: false,
+            // The replicas run the timers themselves.
+            enable_tick: false,
             enable_pre_vote: Some(true),
             // A leader that continues after a crash doesn't know which entries it had committed, and has no new blank
             // entry as a barrier. Its reads could miss acknowledged writes (Raft thesis 6.4; upstream 1511).

@@ -37,8 +37,14 @@ impl HeartbeatBatcher {
         Arc::new(Self { transport, waiting: Mutex::default(), flush_now: Notify::new() })
     }
 
-    /// Sends a heartbeat with those of other groups, after at most a fifth of `timeout`.
-    pub(crate) async fn send(self: &Arc<Self>, to: NodeId, heartbeat: Bytes, timeout: Duration) -> Answer {
+    /// Sends a heartbeat with those of other groups, after at most `wait`.
+    pub(crate) async fn send(
+        self: &Arc<Self>,
+        to: NodeId,
+        heartbeat: Bytes,
+        wait: Duration,
+        timeout: Duration,
+    ) -> Answer {
         let (answer, answered) = oneshot::channel();
         let is_first = {
             let mut waiting = lock(&self.waiting);
@@ -47,14 +53,14 @@ impl HeartbeatBatcher {
             batch.len() == 1
         };
         if is_first {
-            drop(tiebeam_world::spawn("log.heartbeats", Arc::clone(self).send_batch(to, timeout)));
+            drop(tiebeam_world::spawn("log.heartbeats", Arc::clone(self).send_batch(to, wait, timeout)));
         }
         answered.await.unwrap_or(Err(TransportError::Unreachable(to)))
     }
 
-    async fn send_batch(self: Arc<Self>, to: NodeId, timeout: Duration) {
+    async fn send_batch(self: Arc<Self>, to: NodeId, wait: Duration, timeout: Duration) {
         // The batch goes when the time is up, or earlier if a read waits.
-        let _ = tiebeam_world::timeout(timeout / 5, self.flush_now.notified()).await;
+        let _ = tiebeam_world::timeout(wait, self.flush_now.notified()).await;
         let batch = lock(&self.waiting).remove(&to).unwrap_or_default();
         let (heartbeats, callers): (Vec<Bytes>, Vec<_>) = batch.into_iter().unzip();
         let request = envelope(GroupId(0), Kind::Heartbeats, &codec::encode(WIRE_VERSION, &heartbeats));
@@ -145,7 +151,8 @@ mod tests {
         let batcher = HeartbeatBatcher::new(Arc::clone(&echo) as Arc<dyn Transport>);
         let second = Duration::from_secs(1);
         let all = |count: u8| {
-            futures::future::join_all((0..count).map(|n| batcher.send(NodeId(2), vec![n; n.into()].into(), second)))
+            let send = |n: u8| batcher.send(NodeId(2), vec![n; n.into()].into(), second / 5, second);
+            futures::future::join_all((0..count).map(send))
         };
         let began = tiebeam_world::now();
         let answers = all(5).await;

@@ -51,6 +51,8 @@ pub(crate) struct NetworkFactory {
     /// The number of entries that the followers probably have, although the Raft core doesn't know it: a leader
     /// forgets their progress when it hibernates.
     pub(crate) replicated: u64,
+    /// How long a heartbeat waits for those of other groups.
+    pub(crate) batch_wait: Duration,
 }
 
 impl RaftNetworkFactory<RaftTypes> for NetworkFactory {
@@ -58,8 +60,8 @@ impl RaftNetworkFactory<RaftTypes> for NetworkFactory {
 
     async fn new_client(&mut self, target: u64, _: &Member) -> ReplicaClient {
         let (transport, reads) = (Arc::clone(&self.transport), Arc::clone(&self.reads));
-        let (group, replicated) = (self.group, self.replicated);
-        ReplicaClient { group, target: NodeId(target), transport, reads, replicated, is_heartbeat: false }
+        let (group, replicated, batch_wait) = (self.group, self.replicated, self.batch_wait);
+        ReplicaClient { group, target: NodeId(target), transport, reads, replicated, batch_wait, is_heartbeat: false }
     }
 }
 
@@ -71,6 +73,7 @@ pub(crate) struct ReplicaClient {
     reads: Arc<PendingReads>,
     /// See [`NetworkFactory::replicated`].
     replicated: u64,
+    batch_wait: Duration,
     /// Whether the append in flight is a heartbeat.
     is_heartbeat: bool,
 }
@@ -115,7 +118,7 @@ impl ReplicaClient {
     ) -> Result<A, RPCError<RaftTypes>> {
         let body = envelope(self.group, kind, &codec::encode(WIRE_VERSION, request));
         let answer = match self.reads.batcher().filter(|_| self.is_heartbeat) {
-            Some(heartbeats) => heartbeats.send(self.target, body, option.hard_ttl()).await,
+            Some(heartbeats) => heartbeats.send(self.target, body, self.batch_wait, option.hard_ttl()).await,
             None => {
                 let timeout = match kind {
                     Kind::Append if !self.is_heartbeat => append_timeout(body.len()),
@@ -342,7 +345,8 @@ mod tests {
     async fn large_append_gets_through_a_slow_link() {
         let transport = Arc::new(SlowLink) as Arc<dyn Transport>;
         let reads = Arc::new(PendingReads::new(HeartbeatBatcher::new(Arc::clone(&transport))));
-        let mut network = NetworkFactory { group: GroupId(7), transport, reads, replicated: 0 };
+        let mut network =
+            NetworkFactory { group: GroupId(7), transport, reads, replicated: 0, batch_wait: Duration::ZERO };
         let mut replica = network.new_client(2, &Member).await;
         let mut large = append(1);
         large.entries[0].payload = EntryPayload::Normal(Command(vec![0; 8 * 1024 * 1024].into()));

@@ -143,6 +143,16 @@ impl Store {
         vote.is_some_and(|vote| vote.is_committed() && vote.leader_id().node_id == node.0)
     }
 
+    /// Returns whether this store's `node` follows another leader, and has none of that leader's own entries yet.
+    pub(crate) fn is_behind_its_leader(&self, node: NodeId) -> bool {
+        let vote = self.slot::<Vote>(StateSlot::Vote).ok().flatten();
+        let Some(vote) = vote.filter(|vote| vote.is_committed() && vote.leader_id().node_id != node.0) else {
+            return false;
+        };
+        let is_older = |last: LogId| last.committed_leader_id() < vote.leader_id();
+        self.last_and_committed().is_ok_and(|(last, _)| last.is_none_or(is_older))
+    }
+
     /// Returns the last entry, and the last one that is known to be committed.
     pub(crate) fn last_and_committed(&self) -> io::Result<(Option<LogId>, Option<LogId>)> {
         let (count, purged) = (self.count(), self.slot::<LogId>(StateSlot::Purged)?);

@@ -43,6 +43,7 @@ struct State {
     /// None stands for the newest.
     version: Option<ClusterVersion>,
     clocks: HashMap<NodeId, ClusterClock>,
+    answer_delay: Option<Duration>,
     requests: u64,
     request_bytes: u64,
 }
@@ -84,6 +85,11 @@ impl Mesh {
         self.state.lock().unwrap().version = Some(version);
     }
 
+    /// Lets each answer take `delay` from now on.
+    pub fn delay_answers(&self, delay: Duration) {
+        self.state.lock().unwrap().answer_delay = Some(delay);
+    }
+
     /// Returns the clock of `node`, with which a test sets the time that the node sees.
     #[must_use]
     pub fn clock(&self, node: NodeId) -> ClusterClock {
@@ -119,10 +125,17 @@ impl Transport for NodeTransport {
             state.requests += 1;
             state.request_bytes += body.len() as u64;
         }
-        let asker = Asker { node: self.node, role: self.role };
+        let (asker, delay) = (Asker { node: self.node, role: self.role }, state.answer_delay);
         async move {
             let handler = handler.ok_or(TransportError::Unreachable(to))?;
-            let answer = tiebeam_world::timeout(timeout, handler(asker, body)).await;
+            let delayed = async {
+                let answer = handler(asker, body).await;
+                if let Some(delay) = delay {
+                    tiebeam_world::sleep(delay).await;
+                }
+                answer
+            };
+            let answer = tiebeam_world::timeout(timeout, delayed).await;
             let answer = answer.map_err(|_| TransportError::Timeout(to))?;
             answer.map_err(|reason| TransportError::Refused { node: to, reason })
         }

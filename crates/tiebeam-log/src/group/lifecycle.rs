@@ -10,7 +10,6 @@
 
 use std::collections::VecDeque;
 use std::sync::Arc;
-use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use openraft::async_runtime::watch::WatchReceiver;
@@ -72,6 +71,7 @@ impl Started {
             transport: Arc::clone(&parts.transport),
             reads: Arc::clone(&parts.reads),
             replicated: hibernated.map_or(0, |state| state.entries),
+            batch_wait: parts.config.heartbeat_interval / 5,
         };
         let store = Store::new(parts.wal.group(id), parts.config.append_bytes_max);
         let store = store.with_external(shared.read().external());
@@ -112,7 +112,6 @@ impl Replica {
                 }
             }
             self.slot.fill(core.raft.clone());
-            core.raft.runtime_config().elect(self.may_campaign.load(Ordering::Acquire));
         };
         tracing::error!(group = %self.id, reason, "replica stopped for good");
         self.publish(Leadership { stopped: Some(reason), ..self.leadership() });

@@ -192,9 +192,6 @@ impl Replica {
 
     pub(super) fn allow_elections(&self) {
         self.may_campaign.store(true, Ordering::Release);
-        if let Some(raft) = self.slot.running() {
-            raft.runtime_config().elect(true);
-        }
     }
 
     /// Returns the nodes that are to hold the group: the last ones that the caller named, or the founders.
@@ -221,6 +218,8 @@ impl Replica {
         let timeout = if others.any_is_unopened { UNOPENED_TIMEOUT } else { ABSENT_TIMEOUT };
         match self.parts.config.founding {
             Founding::Never => false,
+            // An only founder that is empty and takes part has joined the group after it had moved.
+            _ if founders == 1 && self.store().takes_part() => false,
             _ if empty == count && empty_founders == founders => true,
             _ if waited < timeout => false,
             Founding::Majority => empty > count / 2 && empty_founders > founders / 2,
@@ -323,6 +322,19 @@ impl Replica {
         }
     }
 
+    /// Refuses a leader or candidate if this replica has founded the group alone and never added a member. The group
+    /// has existed before then, and Raft would take the different entries of the two logs for the same ones.
+    pub(super) fn refuse_earlier_group(&self) -> Result<(), String> {
+        let has_first_members = self.founders() == [self.parts.node] && self.membership().log_id().index() == Some(0);
+        if !has_first_members || self.voted_alone_earlier() {
+            return Ok(());
+        }
+        if self.id == GroupId::META {
+            self.parts.recovery.record_second_founding();
+        }
+        Err(format!("node {} has founded group {} a second time", self.parts.node, self.id))
+    }
+
     /// Answers the replica that founds the group; returns whether this one takes part.
     pub(super) async fn on_founding(&self) -> std::io::Result<bool> {
         self.note_founding();
@@ -387,6 +399,12 @@ impl Replica {
     /// still counts.
     pub(super) fn is_voter(&self) -> bool {
         matches!(&self.membership().get_joint_config()[..], [voters] if voters.contains(&self.parts.node.0))
+    }
+
+    /// Returns whether this replica is catching up, and has got as far as a time when its node was the only voter. It
+    /// would win an election without the entries that follow.
+    pub(crate) fn voted_alone_earlier(&self) -> bool {
+        self.is_only_voter() && self.store().is_behind_its_leader(self.parts.node)
     }
 
     /// Returns the voters that this replica knows of.
@@ -460,6 +478,7 @@ impl Replica {
         if leadership.leader != Some(self.parts.node) || leadership.stopped.is_some() {
             return None;
         }
+        self.parts.recovery.check_founding().ok()?;
         let voters = self.membership().get_joint_config().last()?.iter().copied().map(NodeId).collect();
         Some(LedGroup { group: self.id, term: leadership.term, voters })
     }

@@ -18,6 +18,9 @@ const LEADER_TIMEOUT: Duration = Duration::from_secs(10);
 /// How often a replica that delays its node's start checks whether its group has a majority.
 const MAJORITY_INTERVAL: Duration = Duration::from_secs(5);
 
+const SECOND_FOUNDING: &str = "this node has founded the cluster a second time, because it has lost its data and is \
+    the only one in its cluster.cores; hint: stop it, empty its directory, and add the other cores to its cluster.cores";
+
 /// The recovery of all replicas of a node.
 #[derive(Default)]
 pub(crate) struct Recovery {
@@ -26,6 +29,8 @@ pub(crate) struct Recovery {
     pending_of_start: AtomicU64,
     /// Whether the node has opened the replicas that it had at its start.
     has_opened_all: AtomicBool,
+    /// Whether the node has founded `meta` alone, and another node has turned out to have an earlier one.
+    has_founded_again: AtomicBool,
     /// The time from opening the log until the latest replica that it had was recovered.
     took: Mutex<Duration>,
 }
@@ -62,8 +67,23 @@ impl Recovery {
         self.has_opened_all.store(true, Ordering::Release);
     }
 
+    /// Makes all replicas of the node refuse their work until it stops, because their data isn't the cluster's.
+    pub(super) fn record_second_founding(&self) {
+        if !self.has_founded_again.swap(true, Ordering::AcqRel) {
+            tracing::error!("{SECOND_FOUNDING}");
+        }
+    }
+
+    /// Fails after [`Recovery::record_second_founding`].
+    pub(super) fn check_founding(&self) -> Result<(), &'static str> {
+        if self.has_founded_again.load(Ordering::Acquire) { Err(SECOND_FOUNDING) } else { Ok(()) }
+    }
+
     /// Returns why the node's start isn't complete, if it isn't.
     pub(crate) fn unfinished_start(&self) -> Option<String> {
+        if let Err(reason) = self.check_founding() {
+            return Some(reason.to_owned());
+        }
         let has_opened_all = self.has_opened_all.load(Ordering::Acquire);
         match self.pending_of_start.load(Ordering::Relaxed) {
             0 => (!has_opened_all).then(|| "replicas are being opened".to_owned()),

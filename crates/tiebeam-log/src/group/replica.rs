@@ -139,6 +139,9 @@ impl Replica {
                 drop(starting);
             };
             tasks.push(tiebeam_world::spawn("log.starting", release.boxed()).into_guard());
+        } else {
+            let replica = Arc::clone(&replica);
+            tasks.push(tiebeam_world::spawn("log.timers", async move { replica.run_timers().await }).into_guard());
         }
         *lock(&replica.tasks) = tasks;
         Ok(replica)
@@ -190,6 +193,7 @@ impl Replica {
             if command.len() > COMMAND_BYTES_MAX {
                 return Err(ProposeError::TooLarge { group: self.id, size: command.len() });
             }
+            self.parts.recovery.check_founding().map_err(|reason| self.stopped(&reason))?;
             if let Some(blocked) = self.parts.wal.blocked() {
                 // Another node may have room on its disk.
                 self.transfer_leadership().await;
@@ -229,6 +233,7 @@ impl Replica {
                 return Ok(());
             }
             let confirmed = async {
+                self.parts.recovery.check_founding().map_err(|reason| self.stopped(&reason))?;
                 self.wake_for_request().await?;
                 let _pending_read = self.parts.reads.begin();
                 loop {

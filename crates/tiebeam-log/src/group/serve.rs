@@ -37,6 +37,10 @@ const FETCH_TIMEOUT: Duration = Duration::from_secs(20);
 impl Replica {
     pub(crate) async fn serve_raft(&self, kind: Kind, from: NodeId, body: &[u8]) -> Result<Bytes, String> {
         let raft = async || self.raft().await.map_err(|error| error.to_string());
+        self.parts.recovery.check_founding()?;
+        if matches!(kind, Kind::Append | Kind::Vote | Kind::PreVote | Kind::SnapshotChunk) {
+            self.refuse_earlier_group()?;
+        }
         match kind {
             Kind::HasLog => Ok(codec::encode(WIRE_VERSION, &!self.store().is_blank()).into()),
             Kind::Applied => Ok(codec::encode(WIRE_VERSION, &*self.shared.applied().borrow()).into()),
@@ -94,6 +98,7 @@ impl Replica {
     }
 
     pub(crate) async fn serve_group(&self, kind: Kind, asker: Asker, body: Bytes) -> Result<Bytes, String> {
+        self.parts.recovery.check_founding()?;
         let reply = match kind {
             Kind::Propose => match tiebeam_world::timeout(PROPOSE_TIMEOUT, self.propose_or_batch(body)).await {
                 Ok(reply) => reply,

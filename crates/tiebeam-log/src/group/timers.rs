@@ -1,4 +1,4 @@
-//! Sends the heartbeats and starts the elections of a group that can quiesce.
+//! Sends the heartbeats and starts the elections of a group.
 //!
 //! openraft's own timer wakes each core five times per heartbeat, and starts an election whenever one is due. With
 //! thousands of groups that takes all processor time: votes time out, and no group ever gets a leader. Here a follower
@@ -89,7 +89,11 @@ impl Replica {
             return;
         }
         if self.may_campaign.load(Ordering::Acquire) && self.leadership().stopped.is_none() {
-            let _turn = self.parts.active.turn_to_campaign().await;
+            // `meta` doesn't wait for thousands of partitions.
+            let _turn = match self.parts.config.rest_after {
+                Some(_) => Some(self.parts.active.turn_to_campaign().await),
+                None => None,
+            };
             // A replica that can't win must not keep others waiting.
             if timer.start() == start && self.reaches_another(Kind::IsAvailable).await && timer.start() == start {
                 self.campaign_once().await;
@@ -100,6 +104,9 @@ impl Replica {
 
     /// Becomes a candidate, and waits a moment for the outcome.
     async fn campaign_once(&self) {
+        if self.voted_alone_earlier() {
+            return;
+        }
         let (mut leadership, term) = (self.watch_leadership(), self.leadership().term);
         let Ok(raft) = self.raft().await else { return };
         // An error means that the core has ended, which `run_cores` takes care of.

@@ -33,7 +33,7 @@ pub struct ReplicaLog {
 pub enum ReplicaLogState {
     /// It runs, or hibernates.
     Open,
-    /// It runs, but its disk is an older copy, so it doesn't vote.
+    /// It runs, but its log is an older copy, so it doesn't vote.
     Outdated,
     /// It is on the disk, but the node hasn't opened it.
     Closed,
@@ -62,7 +62,9 @@ impl Groups {
                 let state = match open.get(&group) {
                     None => ReplicaLogState::Closed,
                     Some(replica) if replica.leadership().stopped.is_some() => ReplicaLogState::Stopped,
-                    Some(_) if outdated.contains(&group) => ReplicaLogState::Outdated,
+                    Some(replica) if outdated.contains(&group) || replica.voted_alone_earlier() => {
+                        ReplicaLogState::Outdated
+                    }
                     Some(_) => ReplicaLogState::Open,
                 };
                 let voters = open.get(&group).map(|replica| replica.voter_sets()).unwrap_or_default();

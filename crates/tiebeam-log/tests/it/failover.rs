@@ -2,7 +2,7 @@ use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
 use tiebeam_log::testkit::Mesh;
-use tiebeam_log::{Channel, Client, ProposeError, Route, TransportError};
+use tiebeam_log::{Channel, Client, GroupConfig, ProposeError, Route, TransportError};
 use tiebeam_wire::{NodeId, Role};
 
 use crate::cluster::{Cluster, GROUP, NODES, command, quick, states};
@@ -219,4 +219,23 @@ async fn large_command_gets_more_time_before_it_is_proposed_again() {
         client.propose(&route, vec![0; bytes].into(), Duration::from_secs(4)).await.unwrap_err();
         assert_eq!(*attempts.lock().unwrap(), expected, "{bytes} bytes");
     }
+}
+
+/// Fails if late answers to heartbeats are dropped. The followers would keep their leader, and it would serve nothing.
+#[tokio::test]
+async fn leader_serves_although_answers_take_longer_than_the_heartbeat_interval() {
+    let serve = async |rest_after| {
+        let (heartbeat_interval, second) = (Duration::from_millis(40), Duration::from_secs(1));
+        let config = GroupConfig { heartbeat_interval, election_timeout: (second, 2 * second), rest_after, ..quick() };
+        let cluster = Cluster::start(config).await;
+        let group = &cluster.nodes[&cluster.leader().await].group;
+        let term = group.wait_until_leader().await;
+        cluster.mesh.delay_answers(3 * heartbeat_interval);
+        // That is longer than the lease and the election timeout.
+        assert!(tiebeam_world::timeout(5 * second, group.deposed(term)).await.is_err(), "no heartbeats were sent");
+        let (client, route) = cluster.client();
+        client.query(&route, b"", TIMEOUT).await.unwrap();
+        client.propose(&route, command(1), TIMEOUT).await.unwrap();
+    };
+    futures::join!(serve(None), serve(Some(TIMEOUT)));
 }

@@ -3,7 +3,7 @@
 use std::collections::BTreeSet;
 use std::time::Duration;
 
-use tiebeam_log::{ForceError, ForceVoter, Founding, Group, GroupConfig, Holders, LogPosition};
+use tiebeam_log::{ForceError, ForceVoter, Founding, Group, GroupConfig, Holders, LogPosition, ReplicaLogState, Route};
 use tiebeam_wire::{GroupId, NodeId};
 
 use crate::cluster::{Cluster, GROUP, Journal, NODES, command, quick, states};
@@ -134,4 +134,103 @@ async fn group_whose_founders_were_replaced_begins_again_only_by_force() {
     while cluster.nodes[&NODES[2]].groups.status_of(OTHER).unwrap().members != NODES {
         tiebeam_world::sleep(Duration::from_millis(10)).await;
     }
+}
+
+/// Fails if the only founder of a cluster that has grown served its new, empty state after the loss of its disk.
+#[tokio::test]
+async fn only_founder_that_lost_its_disk_serves_nothing_once_it_meets_the_others() {
+    let mut cluster = Cluster::start(quick()).await;
+    let (founder, config) = (NODES[0], |founding| GroupConfig { founding, rest_after: None, ..quick() });
+    let holders = |_, _: &[NodeId]| Some(Holders { voters: NODES.into(), before: BTreeSet::new() });
+    for (node, founding) in NODES.into_iter().zip([Founding::Everyone, Founding::Never, Founding::Never]) {
+        let groups = &cluster.nodes[&node].groups;
+        let group = groups.open(GroupId::META, &[founder], config(founding), Journal::default).await.unwrap();
+        if node == founder {
+            group.wait_until_leader().await;
+        }
+        groups.set_holders(holders);
+    }
+    let has_grown = |node: NodeId| cluster.nodes[&node].groups.is_committed_to(GroupId::META, NODES.into());
+    while !futures::future::join_all(NODES.map(has_grown)).await.contains(&true) {
+        tiebeam_world::sleep(Duration::from_millis(10)).await;
+    }
+    let (client, route) = (cluster.client().0, Route { group: GroupId::META, replicas: NODES.to_vec() });
+    client.propose(&route, command(1), TIMEOUT).await.unwrap();
+    cluster.stop_node(founder).await;
+    client.propose(&route, command(2), TIMEOUT).await.unwrap();
+
+    cluster.lose_disk(founder);
+    cluster.start_node(founder).await;
+    cluster.mesh.cut_off(founder);
+    let groups = &cluster.nodes[&founder].groups;
+    let again = groups.open(GroupId::META, &[founder], config(Founding::Everyone), Journal::default).await.unwrap();
+    again.wait_until_leader().await;
+    cluster.mesh.heal(founder);
+    let noticed = async {
+        while !groups.unfinished_start().is_some_and(|reason| reason.contains("a second time")) {
+            tiebeam_world::sleep(Duration::from_millis(10)).await;
+        }
+    };
+    tiebeam_world::timeout(TIMEOUT, noticed).await.unwrap();
+    assert!(again.propose(command(9)).await.is_err() && again.linearize().await.is_err());
+    // A new client asks the founder first.
+    let seen = cluster.client().0.query(&route, b"", TIMEOUT).await.unwrap();
+    assert_eq!(tiebeam_wire::codec::decode::<Vec<u64>>(1, &seen).unwrap(), [1, 2]);
+}
+
+/// Fails if a node that restarts before it has got the first entry of a group that moves back to it founded that again.
+#[tokio::test]
+async fn only_founder_that_is_joining_its_group_does_not_found_it() {
+    let cluster = Cluster::start(quick()).await;
+    let [founder, holder, _] = NODES;
+    cluster.nodes[&holder].groups.open(OTHER, &[holder], quick(), Journal::default).await.unwrap();
+    let (groups, joining) = (&cluster.nodes[&founder].groups, GroupConfig { founding: Founding::Never, ..quick() });
+    groups.open(OTHER, &[founder, holder], joining, Journal::default).await.unwrap();
+    while groups.rejoining(OTHER).await.is_some() {
+        tiebeam_world::sleep(Duration::from_millis(10)).await;
+    }
+    groups.close(OTHER).await;
+    let reopened = groups.open(OTHER, &[founder], quick(), Journal::default).await.unwrap();
+    assert!(tiebeam_world::timeout(FOUNDING_TIME, reopened.applied_past(0)).await.is_err());
+}
+
+/// Fails if a replica that gets the log from its beginning elected itself by the membership of that time.
+#[tokio::test]
+async fn replica_that_catches_up_does_not_lead_by_an_old_membership() {
+    let cluster = Cluster::start(quick()).await;
+    let [first, second, _] = NODES;
+    let config = |founding| GroupConfig { founding, append_bytes_max: 1, ..quick() };
+    let begin_move = async |from: NodeId, to: NodeId| {
+        let groups = &cluster.nodes[&to].groups;
+        let group = groups.open(OTHER, &[to, from], config(Founding::Never), Journal::default).await.unwrap();
+        let holders = Holders { voters: [to].into(), before: [from].into() };
+        for node in [to, from] {
+            cluster.nodes[&node].groups.set_holders(|group, _| (group == OTHER).then(|| holders.clone()));
+        }
+        group
+    };
+    let groups = &cluster.nodes[&first].groups;
+    let founded = groups.open(OTHER, &[first], config(Founding::Everyone), Journal::default).await.unwrap();
+    founded.wait_until_leader().await;
+    for value in 0..100 {
+        founded.propose(command(value)).await.unwrap();
+    }
+    let moved = begin_move(first, second).await;
+    while !cluster.nodes[&second].groups.is_committed_to(OTHER, [second].into()).await {
+        tiebeam_world::sleep(Duration::from_millis(10)).await;
+    }
+    moved.propose(command(100)).await.unwrap();
+    groups.remove(OTHER).await.unwrap();
+
+    cluster.mesh.delay_answers(Duration::from_millis(50));
+    let back = begin_move(second, first).await;
+    back.applied_past(0).await;
+    cluster.mesh.cut_off(second);
+    assert_eq!(groups.status_of(OTHER).unwrap().members, [first]);
+    assert!(tiebeam_world::timeout(FOUNDING_TIME, back.wait_until_leader()).await.is_err());
+    assert_eq!(groups.logs().await.unwrap()[1].state, ReplicaLogState::Outdated);
+    cluster.mesh.delay_answers(Duration::ZERO);
+    cluster.mesh.heal(second);
+    tiebeam_world::timeout(TIMEOUT, back.wait_until_leader()).await.unwrap();
+    assert_eq!(back.read(|state| state.seen.len()), 101);
 }
