@@ -4,7 +4,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use futures::FutureExt as _;
-use tiebeam_api::{BackupJobStatus, BackupJobView};
+use tiebeam_api::{BackupJobKind, BackupJobStatus, BackupJobView};
 use tiebeam_subsystem::Context;
 use tiebeam_subsystem::backup::{BackupError, BackupSource};
 
@@ -85,12 +85,29 @@ impl Job {
         }
     }
 
+    /// Removes what the previous backup has sent if it failed. Otherwise each attempt would add its data again, and a
+    /// repository that is full would stay so. No backup is removed.
+    async fn clean_up_after_failure(&self, repository: &Repository) {
+        let state = self.claim.state();
+        // The first job is this one.
+        let previous = state.jobs.iter().skip(1).find(|job| job.kind == BackupJobKind::Backup);
+        if previous.is_none_or(|job| job.status == BackupJobStatus::Succeeded) {
+            return;
+        }
+        self.progress.report("removing the data of failed backups");
+        let keep_all = Retention { cluster_id: state.cluster_id, count: usize::MAX, after_ms: i64::MIN };
+        if let Err(error) = keep_all.enforce(repository).await {
+            tracing::info!(%error, "data of failed backups stays in the repository for now");
+        }
+    }
+
     async fn work(&self, environment: &Environment, backup: &str) -> Result<(), BackupError> {
         let (Environment { section, context, sources }, Self { claim, progress, .. }) = (environment, self);
         let repository = &Repository { store: store::open(section).await? };
         let (cluster_id, cluster_version) = (claim.state().cluster_id, context.cluster.version().0);
         match self.request.clone() {
             Request::Backup(mode) => {
+                self.clean_up_after_failure(repository).boxed().await;
                 let clock = context.cluster.clock();
                 let new = NewBackup { id: backup, cluster_id, cluster_version, mode, clock, sources };
                 writer::write(repository, &new, progress).boxed().await?;

@@ -38,7 +38,7 @@ async fn list(service: Arc<Service>, request: ListBackups) -> Result<Vec<BackupV
     let listed = async { service.repository().await?.list(request.before.as_deref(), limit as usize).await };
     let late = |_| Problem::unavailable(format!("repository hasn't answered within {LIST_TIMEOUT:?}"));
     let listed = tiebeam_world::timeout(LIST_TIMEOUT, listed).await.map_err(late)?.map_err(problem)?;
-    let cluster_id = service.read().await.map_err(problem)?.state.cluster_id;
+    let cluster_id = service.cluster_id().await;
     Ok(listed.into_iter().map(|listed| view(listed, cluster_id)).collect())
 }
 

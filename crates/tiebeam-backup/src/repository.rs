@@ -30,10 +30,12 @@ pub(crate) struct Listed {
     pub(crate) summary: Result<Summary, BackupError>,
 }
 
-/// Makes the id of a backup, such as `20261226-133015-9f3c2a1b`. Ids sort by time.
+/// Makes the id of a backup, such as `20261226-133015-9f3c2a1b`. Ids sort by time: the last part begins with the
+/// milliseconds, in three hexadecimal digits.
 pub(crate) fn new_id(now_ms: i64) -> String {
     let digits: String = tiebeam_states::format_timestamp(now_ms).chars().filter(char::is_ascii_digit).collect();
-    format!("{}-{}-{:08x}", &digits[..8], &digits[8..14], tiebeam_world::random() as u32)
+    let (millisecond, random) = (now_ms.rem_euclid(1_000), tiebeam_world::random() % (1 << 20));
+    format!("{}-{}-{millisecond:03x}{random:05x}", &digits[..8], &digits[8..14])
 }
 
 /// Returns whether `text` has the form of an id. Nothing else becomes the name of an object.

@@ -10,7 +10,7 @@ use crate::progress::Progress;
 use crate::reader::SourceReader;
 use crate::repository::{PINS, Repository};
 use crate::retention::pin_name;
-use crate::state::{Claim, UnfinishedRestore};
+use crate::state::{Claim, State, UnfinishedRestore};
 use crate::verify::damage;
 
 /// The source that can restore a single topic.
@@ -69,7 +69,14 @@ impl Restorer<'_> {
         for (source, _) in &readers {
             source.finish_restore(&restore).await?;
         }
-        claim.update(|state| state.restores.retain(|one| one.id != id)).await?;
+        let finish = |state: &mut State| {
+            state.restores.retain(|one| one.id != id);
+            if self.topic.is_none() {
+                // Earlier backups are those of an empty cluster, so the next one is due.
+                (state.attempt_ms, state.success_ms) = (0, 0);
+            }
+        };
+        claim.update(finish).await?;
         // Otherwise it expires.
         let _ = repository.store.delete(PINS, &pin_name(backup, id)).await;
         Ok(())

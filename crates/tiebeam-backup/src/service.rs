@@ -21,13 +21,16 @@ use crate::writer::Mode;
 /// How often a core with a repository reads the state of backups, for its metrics and its schedule.
 const POLL_INTERVAL: Duration = Duration::from_secs(2);
 
+/// How long a list of backups waits for the id of the cluster.
+const CLUSTER_ID_TIMEOUT: Duration = Duration::from_secs(3);
+
 /// The backups of one node. It outlives the node's processes.
 pub(crate) struct Service {
     environment: Environment,
     /// Holds the job between its claim and its start. The claim ensures that there is only one.
     queue: mpsc::Sender<Job>,
     queued: tokio::sync::Mutex<mpsc::Receiver<Job>>,
-    /// What was read last. Only metrics use it.
+    /// What was read last. Only metrics and lists use it.
     seen: Mutex<Snapshot>,
     started_ms: i64,
     sent_bytes: Arc<AtomicU64>,
@@ -65,6 +68,15 @@ impl Service {
             lock(&self.seen).clone_from(&snapshot);
         }
         Ok(snapshot)
+    }
+
+    /// Returns the id under which this cluster makes backups; 0 if it isn't known. Also works without a majority, when
+    /// operators need the list of backups most.
+    pub(crate) async fn cluster_id(&self) -> u64 {
+        match tiebeam_world::timeout(CLUSTER_ID_TIMEOUT, self.read()).await {
+            Ok(Ok(snapshot)) => snapshot.state.cluster_id,
+            _ => lock(&self.seen).state.cluster_id,
+        }
     }
 
     pub(crate) fn new_backup_id(&self) -> String {

@@ -318,3 +318,8 @@ fn only_ids_name_backups() {
     assert!(id.starts_with("20270115-080000-") && is_id(&id), "{id}");
     assert!(!["", "..", "../../etc/passwd", "20270115-080000-../../ab", "20270115-080000"].into_iter().any(is_id));
 }
+
+#[test]
+fn ids_sort_by_time_within_a_second() {
+    assert!((0..2_000).map(|ms| new_id(1_800_000_000_000 + ms)).is_sorted());
+}

@@ -46,7 +46,7 @@ enum BackupCommand {
     /// Read every byte of a backup, and check it.
     #[command(after_help = "Example: tiebeam backup verify 20270115-020000-9f3c2a1b")]
     Verify {
-        /// The backup. Default: the newest.
+        /// The backup. Default: the newest of this cluster, or of any if this one has none.
         id: Option<String>,
     },
     /// Restore a backup into an empty cluster, or one topic into any cluster. Run it again if it was interrupted.
@@ -57,7 +57,7 @@ enum BackupCommand {
         /// Restore only this topic, with its groups.
         #[arg(long)]
         topic: Option<String>,
-        /// The name that this topic gets.
+        /// The name that this topic gets. Under another name it has no limit of age.
         #[arg(long = "as", value_name = "NAME", requires = "topic")]
         target: Option<String>,
     },
@@ -78,8 +78,11 @@ fn execute(node: &Node, command: BackupCommand, output: Output) -> Result<()> {
         BackupCommand::Create { full } => node.send(CreateBackup::new().full(full))?,
         BackupCommand::Verify { id: Some(id) } => node.send(VerifyBackup::new(id))?,
         BackupCommand::Verify { id: None } => {
-            let newest = node.send(ListBackups::new().limit(1))?.pop();
-            node.send(VerifyBackup::new(newest.context("there is no backup; hint: tiebeam backup create")?.id))?
+            // Clusters may share a repository. A backup that can't be read may be of this one.
+            let all = list(node)?;
+            let newest = all.iter().find(|one| one.is_own || !one.error.is_empty()).or_else(|| all.first());
+            let newest = newest.context("there is no backup; hint: tiebeam backup create")?;
+            node.send(VerifyBackup::new(newest.id.clone()))?
         }
         BackupCommand::Restore { id, topic, target } => {
             node.send(RestoreBackup::new(id).topic(topic).target(target))?

@@ -148,3 +148,45 @@ fn schedule_makes_backups_and_keeps_the_newest() {
         ureq::get(format!("http://{}/metrics", cluster.node.http)).call().unwrap().body_mut().read_to_string();
     assert!(!metrics.unwrap().contains("tiebeam_backup_last_success_timestamp_seconds 0"));
 }
+
+#[test]
+fn backups_that_keep_failing_do_not_fill_the_repository() {
+    let repository = tempfile::tempdir().unwrap();
+    let cluster = Cluster::start(repository.path(), "");
+    cluster.fill_and_back_up();
+    // From now on everything is sent, and then the manifest can't be written.
+    let manifests = repository.path().join("backups");
+    std::fs::remove_dir_all(&manifests).unwrap();
+    std::os::unix::fs::symlink("missing/folder", manifests).unwrap();
+    let packs = || std::fs::read_dir(repository.path().join("packs")).unwrap().count();
+    let of_one_backup = packs();
+    for _ in 0..3 {
+        cluster.assert_refused(&["backup", "create"], "can't be written");
+    }
+    assert_eq!(packs(), of_one_backup);
+}
+
+#[test]
+fn restored_cluster_is_backed_up_at_once_and_each_cluster_verifies_its_own_backup() {
+    let repository = tempfile::tempdir().unwrap();
+    let old = Cluster::start(repository.path(), "");
+    let id = old.fill_and_back_up();
+    let new = Cluster::start(repository.path(), "interval_ms = 86400000\n");
+    until("the empty cluster has a backup", || new.node.run_ok(&["backup", "jobs"]).contains("succeeded"));
+    new.run(&["backup", "restore", &id]);
+    until("the restored cluster has a backup", || {
+        new.backups().iter().any(|backup| backup.is_own && backup.counts.get("records") == Some(&100))
+    });
+    assert!(old.run(&["backup", "verify"]).contains(&id));
+}
+
+#[test]
+fn backups_are_listed_without_a_majority() {
+    let repository = tempfile::tempdir().unwrap();
+    let id = Cluster::start(repository.path(), "").fill_and_back_up();
+    let site = Site::new();
+    let (mut node, absent) = (site.node(1, Role::Core), site.node(2, Role::Core));
+    node.cores.insert(absent.id, absent.quic);
+    let _process = site.start(&format!("{}[backup]\nlocation = {:?}\n", node.text(), repository.path()));
+    assert!(node.run_ok(&["backup", "list"]).contains(&id));
+}

@@ -277,6 +277,7 @@ impl<'a> Export<'a> {
             let deletion = async {
                 loop {
                     tiebeam_world::sleep(DELETION_INTERVAL).await;
+                    self.to.report(format!("waiting for partition {} of topic {name}", at.number));
                     if self.is_deleted(at).await {
                         return;
                     }

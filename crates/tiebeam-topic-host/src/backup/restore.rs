@@ -12,7 +12,7 @@ use tiebeam_topics::batch::EncodedBatch;
 use tiebeam_topics::catalog::{Mode, PartitionMeta, TopicError};
 use tiebeam_topics::delay::{delay_topic, target_of};
 use tiebeam_topics::partition::ConsumerState;
-use tiebeam_topics::settings::Storage;
+use tiebeam_topics::settings::{SettingChanges, Storage};
 use tiebeam_wire::GroupId;
 
 use super::export::run_all;
@@ -112,7 +112,14 @@ impl<'a> Import<'a> {
 
     /// Creates a topic unless an earlier attempt has, and returns its partitions.
     async fn create(&self, name: &str, saved: &SavedTopic, mode: Mode) -> Result<Vec<PartitionMeta>, BackupError> {
-        let (config, partitions) = (saved.config.clone().with_restore(Some(self.restore.id)), saved.partitions.len());
+        let mut config = saved.config.clone();
+        // A copy is made for reading old records, which their age would delete as soon as the restore has ended.
+        if name != saved.name {
+            let unlimited = SettingChanges::new().reset("retention.ms").apply(config);
+            config =
+                unlimited.map_err(|error| BackupError::failed(format!("topic {name} can't be created"), &error))?;
+        }
+        let (config, partitions) = (config.with_restore(Some(self.restore.id)), saved.partitions.len());
         match self.node.catalog().create_for_restore(name, partitions as u32, saved.replicas, config, mode).await {
             Ok(entry) if entry.settings.restore == Some(self.restore.id) => Ok(entry.meta.partitions.clone()),
             Ok(_) | Err(CreateTopicError::Exists { .. } | CreateTopicError::OtherSettings { .. }) => Err(exists(name)),

@@ -31,6 +31,10 @@ const PIECE_BYTES: usize = 1024 * 1024;
 /// How many pieces are restored at a time.
 const PIECES_MAX: usize = 8;
 
+/// The keys below `groups/` that the cluster writes, each with those below it.
+const OWN_GROUP_KEYS: [&str; 5] =
+    ["groups/deleted", "groups/directories", "groups/members", "groups/next", "groups/replicas"];
+
 /// A key with its value, or without one if it was deleted.
 type Entry = (String, Option<Bytes>);
 
@@ -69,8 +73,15 @@ impl<'a> Pieces<'a> {
 }
 
 /// Returns whether a key belongs to the cluster's users. The others describe this cluster's nodes and groups.
+///
+/// Only the HTTP API refuses all reserved prefixes. Programs can write keys such as `groups/admins` or `layouts/home`.
 fn is_saved(key: &str) -> bool {
-    !RESERVED_PREFIXES.iter().any(|prefix| key.starts_with(prefix))
+    let is_below = |parent: &str| key.strip_prefix(parent).is_some_and(|rest| rest.is_empty() || rest.starts_with('/'));
+    match RESERVED_PREFIXES.iter().find(|prefix| key.starts_with(**prefix)).copied() {
+        Some("layout") => !is_below("layout"),
+        Some("groups/") => !OWN_GROUP_KEYS.into_iter().any(is_below),
+        reserved => reserved.is_none(),
+    }
 }
 
 fn all() -> Keys {

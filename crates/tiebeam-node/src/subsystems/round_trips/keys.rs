@@ -82,3 +82,26 @@ async fn new_key_changes_only_its_own_piece() {
     );
     cluster.stop().await;
 }
+
+/// Also fails if the cluster writes a key of its own that backups take for one of its users.
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn keys_that_only_resemble_those_of_the_cluster_are_restored() {
+    let (old, new) = (Cluster::start(1, &[]).await, Cluster::start(1, &[]).await);
+    for topic in ["stays", "goes"] {
+        old.handle().topics().create(topic, 1).await.unwrap();
+    }
+    old.handle().topics().delete("goes").await.unwrap();
+    let keys = ["groups/admins", "groups/nextcloud", "layouts/home"];
+    for key in keys {
+        old.handle().kv().put(key, "mine").await.unwrap();
+    }
+    let saved = Saved::default().export(&KeyBackup(old.handle().kv().clone())).await;
+    assert_eq!(saved.counted("keys"), 3);
+    let target = KeyBackup(new.handle().kv().clone());
+    saved.restore(&target, RestoreScope::Everything).await.unwrap();
+    for key in keys {
+        assert_eq!(target.0.get(key).await.unwrap().unwrap().value, "mine");
+    }
+    old.stop().await;
+    new.stop().await;
+}

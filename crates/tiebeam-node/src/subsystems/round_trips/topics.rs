@@ -318,3 +318,18 @@ async fn delayed_record_enters_the_restored_topic() {
     assert_eq!(records(handle, "copy").await[0].1.value, Some("call".into()));
     cluster.stop().await;
 }
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn topic_loses_its_limit_of_age_only_under_another_name() {
+    let cluster = Cluster::start(1, &[]).await;
+    let (handle, source) = (cluster.handle(), source(cluster.handle()));
+    create(handle, "log", 1, &[("retention.ms", "60000"), ("retention.bytes", "20000000")]).await;
+    let saved = Saved::default().export(&source).await;
+    handle.topics().delete("log").await.unwrap();
+    for (target, age) in [("copy", None), ("log", Some("60000"))] {
+        saved.restore(&source, only("log", target)).await.unwrap();
+        let config = handle.topics().config(target).await.unwrap();
+        assert_eq!((config.get("retention.ms"), config.get("retention.bytes")), (age, Some("20000000")));
+    }
+    cluster.stop().await;
+}
