@@ -203,8 +203,9 @@ fn authorize(names: &HostNames, route: RouteAccess, caller: &Caller, request: &R
         let role = caller.role().ok_or_else(|| Refusal::forbidden(check_local(request).err().unwrap_or_default()))?;
         if role.to_role() < route.role {
             let required = route.role.as_str();
+            let article = if role.to_role() == Role::Operator { "an" } else { "a" };
             return Err(Refusal::forbidden(format!(
-                "{} is a {role}, and this needs the role {required}",
+                "{} is {article} {role}, and this needs the role {required}",
                 caller.name()
             )));
         }

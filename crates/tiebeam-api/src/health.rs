@@ -121,13 +121,18 @@ pub struct ExpectedGroup {
     pub partition: Option<(String, u32)>,
     /// The ids of the nodes to which it is assigned.
     pub replicas: Vec<u64>,
+    /// Those of them that were removed from the cluster for good, and can't be started again.
+    pub removed: Vec<u64>,
+    /// How many replicas it should have, even if fewer are assigned; 0 if that is unknown.
+    pub wanted: usize,
 }
 
 impl ExpectedGroup {
     /// Describes a group that isn't a partition of a topic.
     #[must_use]
     pub fn new(group: u64, name: impl Into<String>, replicas: impl IntoIterator<Item = u64>) -> Self {
-        Self { group, name: name.into(), partition: None, replicas: replicas.into_iter().collect() }
+        let replicas = replicas.into_iter().collect();
+        Self { group, name: name.into(), partition: None, replicas, removed: Vec::new(), wanted: 0 }
     }
 
     /// Describes a partition of a topic.
@@ -182,6 +187,14 @@ impl GroupHealth {
     #[must_use]
     pub fn lacks_majority(&self) -> bool {
         !self.has_majority(|replica| replica.state.may_vote())
+    }
+
+    /// Returns whether it lacks a majority because replicas are down or have stopped, so that a request would only wait
+    /// for its timeout. A group that is being founded lacks one too, but only for a moment.
+    #[must_use]
+    pub fn has_lost_majority(&self) -> bool {
+        let is_lost = |replica: &ReplicaHealth| matches!(replica.state, ReplicaState::Down | ReplicaState::Stopped);
+        self.lacks_majority() && self.replicas.iter().any(is_lost)
     }
 
     fn has_majority(&self, counts: impl Fn(&ReplicaHealth) -> bool) -> bool {

@@ -17,6 +17,10 @@ use crate::output::{Output, printable, show, stdout};
 /// How often `can-stop --wait` asks.
 const POLL_INTERVAL: Duration = Duration::from_secs(1);
 
+/// What to do if a node can't be stopped.
+const STOP_HINT: &str = "tiebeam cluster status shows their replicas; start those that are down, and wait with --wait \
+                         for those that catch up; a group needs three replicas to survive a stop";
+
 /// A row of a table, with the health of its group.
 #[derive(Serialize)]
 struct Row<'a, T> {
@@ -150,7 +154,8 @@ impl Node {
                 return print_verdict(node, &check, output);
             }
             if std::mem::replace(&mut before, check.offline_count) != check.offline_count {
-                writeln!(std::io::stderr(), "waiting: without node {} {}", check.node, printable(&offline(&check)))?;
+                let offline = printable(&offline(&check));
+                writeln!(std::io::stderr(), "waiting: without node {} {offline}; hint: {STOP_HINT}", check.node)?;
             }
             #[expect(clippy::disallowed_methods, reason = "a command is a plain thread, outside every runtime")]
             std::thread::sleep(POLL_INTERVAL);
@@ -165,9 +170,7 @@ fn print_verdict(node: &str, check: &StopCheck, output: Output) -> Result<()> {
         Output::Table => {}
     }
     if !check.can_stop {
-        let hint = "tiebeam cluster status shows their replicas; start those that are down, and wait with --wait for \
-                    those that catch up; a group needs three replicas to survive a stop";
-        bail!("node {node} can't be stopped: without it {}; hint: {hint}", offline(check));
+        bail!("node {node} can't be stopped: without it {}; hint: {STOP_HINT}", offline(check));
     }
     Ok(())
 }

@@ -8,12 +8,13 @@ use std::process::ExitCode;
 use anyhow::Result;
 use clap::{Args, ValueEnum};
 use serde::Serialize;
+use tiebeam_admin_client::ErrorKind;
 use tiebeam_api::operations::{
     GetCaller, GetChaos, GetCluster, GetKey, GetMetrics, GetTopic, GetTopicSettings, GetUpgrade, GrantLease,
-    ListDeadLetters, ListGroups, ListPipelines, ListServices, ListTopics, PutKey, RevokeLease,
+    ListBackupJobs, ListDeadLetters, ListGroups, ListPipelines, ListServices, ListTopics, PutKey, RevokeLease,
 };
 
-use self::checks::{Finding, Severity};
+use self::checks::{Finding, Outage, Severity};
 use crate::exit::FAILED;
 use crate::http::{self, Node};
 use crate::output::{Output, printable, stdout};
@@ -50,6 +51,8 @@ enum Section {
     Topics,
     /// Workflows that are stuck or have failed.
     Workflows,
+    /// Backups that have failed, are damaged or are overdue.
+    Backups,
     /// Services without a healthy instance.
     Services,
     /// Stages that fail, on the node that is asked.
@@ -71,9 +74,13 @@ pub fn run(args: QaArgs) -> Result<ExitCode> {
     let node = node.node()?;
     let sections =
         Section::value_variants().iter().copied().filter(|one| section.is_none_or(|section| section == *one));
+    let outage = match node.cluster_health() {
+        Err(error) if http::is_not_reachable(&error) => return http::exit_code(Err(error)),
+        health => health.map(|health| Outage::of(&health)).unwrap_or_default(),
+    };
     let (mut problems, mut warnings) = (0, 0);
     for section in sections {
-        let findings = match node.check(section) {
+        let findings = match node.check(section, outage) {
             Ok(findings) => findings,
             // If the node can't be reached, no other check can succeed.
             Err(error) if http::is_not_reachable(&error) => return http::exit_code(Err(error)),
@@ -135,8 +142,14 @@ fn severity_label(severity: Severity) -> String {
 }
 
 impl Node {
-    fn check(&self, section: Section) -> Result<Vec<Finding>> {
+    fn check(&self, section: Section, outage: Outage) -> Result<Vec<Finding>> {
+        let hint = "tiebeam qa --section groups names the nodes to start";
+        let skipped = || Finding::warning("not checked: this needs the keys, which are offline", hint);
         Ok(match section {
+            Section::Keys if outage.keys => vec![Finding::problem("the keys are offline", hint)],
+            Section::Workflows if outage.workflows => vec![Finding::problem("some or all workflows are offline", hint)],
+            Section::Topics if outage.keys => [checks::partitions(&self.cluster_health()?), vec![skipped()]].concat(),
+            Section::Backups | Section::Dashboard if outage.keys => vec![skipped()],
             Section::Nodes => {
                 let mut findings = checks::nodes(&self.send(GetCluster::new())?);
                 // Nodes of the previous release don't have this route.
@@ -157,6 +170,12 @@ impl Node {
                 checks::or_good(findings, "no partition is offline, and no group falls behind")
             }
             Section::Workflows => checks::workflows(&self.send(ListDeadLetters::new().limit(1_000))?),
+            Section::Backups => match self.try_send(ListBackupJobs::new()) {
+                Ok(jobs) => checks::backups(&jobs, &self.send(GetMetrics::new())?),
+                // The node's program, or the cluster's version, has no backups.
+                Err((ErrorKind::NotFound | ErrorKind::Conflict, _)) => checks::backups(&[], ""),
+                Err((_, error)) => return Err(error),
+            },
             Section::Services => checks::services(&self.send(ListServices::new())?),
             Section::Pipelines => checks::pipelines(&self.send(ListPipelines::new())?),
             Section::Dashboard => checks::dashboard(&self.dashboard_page("/")?, &self.send(GetChaos::new())?),

@@ -469,7 +469,12 @@ impl Source for AdminBackend {
 
     fn expected_groups(&self) -> BoxFuture<'_, Vec<ExpectedGroup>> {
         let of_each: Vec<_> = self.subsystems.iter().map(|subsystem| subsystem.expected_groups()).collect();
-        futures::future::join_all(of_each).map(|groups| groups.into_iter().flatten().collect()).boxed()
+        let layout = self.handle.layout().layout();
+        let mark_removed = move |mut group: ExpectedGroup| {
+            group.removed = group.replicas.iter().copied().filter(|id| layout.removed.contains(&NodeId(*id))).collect();
+            group
+        };
+        futures::future::join_all(of_each).map(|all| all.into_iter().flatten().map(mark_removed).collect()).boxed()
     }
 
     fn health_for_metrics(&self) -> BoxFuture<'_, Option<Arc<ClusterHealth>>> {

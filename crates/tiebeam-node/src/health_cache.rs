@@ -56,15 +56,13 @@ impl HealthCache {
 }
 
 fn replica_set(group: &GroupHealth) -> ReplicaSet {
-    // A group that is being founded lacks a majority too, but only for a moment.
-    let has_lost_replica = group.nodes(ReplicaState::Down).chain(group.nodes(ReplicaState::Stopped)).next().is_some();
     // A slow answer is no evidence that a voter is behind.
     let in_sync = group
         .replicas
         .iter()
         .filter(|replica| replica.votes && matches!(replica.state, ReplicaState::InSync | ReplicaState::Unknown));
     ReplicaSet {
-        is_offline: group.lacks_majority() && has_lost_replica,
+        is_offline: group.has_lost_majority(),
         leader: group.leader.map(NodeId),
         replicas: group.replicas.iter().map(|replica| NodeId(replica.node)).collect(),
         in_sync: in_sync.map(|replica| NodeId(replica.node)).collect(),

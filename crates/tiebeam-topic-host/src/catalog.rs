@@ -35,7 +35,7 @@ use tiebeam_wire::codec;
 use self::cache::{Cache, Cached, DELETION_DELAY};
 pub(crate) use self::deleted_groups::DeletedGroups;
 pub use self::error::CreateTopicError;
-pub(crate) use self::replication::group_specs;
+pub(crate) use self::replication::{group_specs, wanted_in};
 
 /// The format version of the values under `groups/`.
 const VERSION: u8 = 1;

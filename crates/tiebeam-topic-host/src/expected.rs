@@ -4,8 +4,10 @@ use std::time::Duration;
 
 use tiebeam_api::ExpectedGroup;
 use tiebeam_kv::KvState;
+use tiebeam_layout::LayoutManager;
 use tiebeam_log::Group;
 use tiebeam_topics::Topics;
+use tiebeam_wire::ClusterVersion;
 
 use crate::catalog;
 
@@ -13,17 +15,27 @@ use crate::catalog;
 const LIST_TIMEOUT: Duration = Duration::from_secs(1);
 
 /// Returns the partitions of all topics. `meta` is this node's replica of the key store, which needs no majority.
-pub(crate) async fn partitions(topics: &Topics, meta: Option<Group<KvState>>) -> Vec<ExpectedGroup> {
+pub(crate) async fn partitions(
+    topics: &Topics,
+    layout: &LayoutManager,
+    meta: Option<Group<KvState>>,
+) -> Vec<ExpectedGroup> {
     let listed = match meta.as_ref().is_some_and(Group::has_caught_up) {
         true => None,
         false => tiebeam_world::timeout(LIST_TIMEOUT, topics.list()).await.ok().and_then(Result::ok),
     };
-    let all = listed.or_else(|| Some(meta?.read(catalog::topics).topics)).unwrap_or_default();
+    let all = listed.or_else(|| Some(meta.as_ref()?.read(catalog::topics).topics)).unwrap_or_default();
+    let layout = layout.layout();
+    // Only the controller adds replicas, and only a current replica of the keys knows their number.
+    let meta = meta.filter(|meta| meta.cluster_version() >= ClusterVersion::V3 && meta.has_caught_up());
     let mut expected = Vec::new();
     for topic in all {
+        let wanted = meta.as_ref().map_or(0, |meta| meta.read(|keys| catalog::wanted_in(keys, &layout, &topic)));
         for (number, partition) in (0..).zip(&topic.partitions) {
             let nodes = topics.replicas(partition).0.into_iter().map(|node| node.0);
-            expected.push(ExpectedGroup::of_topic(partition.group.0, &topic.name, number, nodes));
+            let mut group = ExpectedGroup::of_topic(partition.group.0, &topic.name, number, nodes);
+            group.wanted = wanted.min(layout.cores.len());
+            expected.push(group);
         }
     }
     expected

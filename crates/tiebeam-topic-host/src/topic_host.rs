@@ -158,7 +158,7 @@ impl Subsystem for TopicHost {
 
     fn expected_groups(&self) -> BoxFuture<'_, Vec<ExpectedGroup>> {
         let meta = self.storage.as_ref().and_then(|(replicas, _)| replicas.get(GroupId::META));
-        Box::pin(expected::partitions(self.node.topics(), meta))
+        Box::pin(expected::partitions(self.node.topics(), &self.layout, meta))
     }
 
     fn operations(&self) -> Operations {

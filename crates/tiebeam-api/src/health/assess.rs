@@ -31,7 +31,8 @@ impl ClusterHealth {
         let groups: Vec<_> =
             groups.iter().map(|(id, (expected, reports))| nodes.group(*id, *expected, reports)).collect();
         let topics = topics(view, &groups);
-        Self { problems: problems::list(view, &groups, &topics), groups, topics }
+        let removed = expected.iter().flat_map(|group| &group.removed).copied().collect();
+        Self { problems: problems::list(view, &removed, &groups, &topics), groups, topics }
     }
 }
 
@@ -85,7 +86,7 @@ impl<'a> Nodes<'a> {
         // A leader keeps its title without a majority, and followers remember one that is gone.
         let works = |leader: &u64| self.state(*leader, reports.get(leader).copied(), best).may_vote();
         group.leader = best.and_then(|best| best.leader).filter(|leader| works(leader) && !group.lacks_majority());
-        group.conditions = self.conditions(&group, best.is_some());
+        group.conditions = self.conditions(&group, expected.map_or(0, |group| group.wanted), best.is_some());
         group
     }
 
@@ -107,9 +108,9 @@ impl<'a> Nodes<'a> {
         }
     }
 
-    fn conditions(&self, group: &GroupHealth, is_reported: bool) -> Vec<ProblemKind> {
+    fn conditions(&self, group: &GroupHealth, wanted: usize, is_reported: bool) -> Vec<ProblemKind> {
         let count = |state| group.nodes(state).count();
-        let wanted = group.replicas.iter().filter(|replica| replica.stays).count();
+        let wanted = group.replicas.iter().filter(|replica| replica.stays).count().max(wanted);
         let voters = || group.replicas.iter().filter(|replica| replica.votes);
         let zones: BTreeSet<_> = voters().map(|voter| self.members.get(&voter.node).map_or("", |m| &m.zone)).collect();
         let is_in_one_zone = voters().count() > 1 && zones.len() == 1 && !zones.contains("");

@@ -11,13 +11,29 @@ const PROBLEMS_MAX: usize = 20;
 /// The number of nodes that a hint names.
 const NODES_MAX: usize = 10;
 
-pub(super) fn list(view: &ClusterView, groups: &[GroupHealth], topics: &[TopicHealth]) -> Vec<HealthProblem> {
+/// What to do about a group whose majority can't be started again.
+const RECOVER: &str = "tiebeam cluster recover shows how to continue without the lost replicas";
+
+/// Lists the problems. The nodes `removed` have left for good, although groups still name them.
+pub(super) fn list(
+    view: &ClusterView,
+    removed: &BTreeSet<u64>,
+    groups: &[GroupHealth],
+    topics: &[TopicHealth],
+) -> Vec<HealthProblem> {
     let mut all: Vec<_> = view.members.iter().flat_map(of_node).collect();
     // The members lack a core that this node hasn't seen since its start.
     let down: BTreeSet<u64> = groups.iter().flat_map(|group| group.nodes(ReplicaState::Down)).collect();
     let unseen = down.into_iter().filter(|node| view.members.iter().all(|member| member.id != *node));
     all.extend(unseen.map(|node| node_down(node, &node_name(view, node))));
-    all.extend(of_groups(view, groups));
+    all.retain(|problem| problem.node.is_none_or(|node| !removed.contains(&node)));
+    // Without the keys, no node can be removed or replaced.
+    if groups.iter().any(|group| group.name == "meta" && group.lacks_majority()) {
+        for problem in all.iter_mut().filter(|problem| problem.kind == ProblemKind::NodeDown) {
+            problem.hint = format!("start it; if a majority never comes back, {RECOVER}");
+        }
+    }
+    all.extend(of_groups(view, removed, groups));
     all.extend(topics.iter().flat_map(of_consumers));
     all.sort_by_key(|problem| problem.kind);
 
@@ -80,7 +96,7 @@ fn of_node(member: &MemberView) -> Vec<HealthProblem> {
     problems
 }
 
-fn of_groups(view: &ClusterView, groups: &[GroupHealth]) -> Vec<HealthProblem> {
+fn of_groups(view: &ClusterView, removed: &BTreeSet<u64>, groups: &[GroupHealth]) -> Vec<HealthProblem> {
     // `meta` and the workflows come before the topics.
     let mut subjects: BTreeMap<(Option<&str>, &str), Vec<&GroupHealth>> = BTreeMap::new();
     for group in groups {
@@ -92,7 +108,9 @@ fn of_groups(view: &ClusterView, groups: &[GroupHealth]) -> Vec<HealthProblem> {
         let mut affected: BTreeMap<ProblemKind, Vec<&GroupHealth>> = BTreeMap::new();
         for group in &all {
             for kind in &group.conditions {
-                if *kind != ProblemKind::UnderReplicated || !group.is(ProblemKind::Offline) {
+                // No replica catches up without a leader.
+                let is_implied = matches!(kind, ProblemKind::UnderReplicated | ProblemKind::CatchingUp);
+                if !is_implied || !group.is(ProblemKind::Offline) {
                     affected.entry(*kind).or_default().push(*group);
                 }
             }
@@ -112,31 +130,36 @@ fn of_groups(view: &ClusterView, groups: &[GroupHealth]) -> Vec<HealthProblem> {
                 ProblemKind::SingleZone => format!("{subject} {has} all replicas in one zone"),
                 _ => format!("{subject} {is} {kind}"),
             };
-            let hint = hint(view, kind, &groups);
+            let hint = hint(view, removed, kind, &groups);
             problems.push(HealthProblem { topic: topic.map(str::to_owned), ..problem(kind, what, hint) });
         }
     }
     problems
 }
 
-fn hint(view: &ClusterView, kind: ProblemKind, groups: &[&GroupHealth]) -> String {
+fn hint(view: &ClusterView, removed: &BTreeSet<u64>, kind: ProblemKind, groups: &[&GroupHealth]) -> String {
     let nodes = |states: &[ReplicaState]| {
         let replicas = groups.iter().flat_map(|group| &group.replicas);
         let nodes: BTreeSet<_> = replicas.filter(|of| states.contains(&of.state)).map(|of| of.node).collect();
-        nodes.into_iter().take(NODES_MAX).map(|node| node_name(view, node)).collect::<Vec<_>>().join(", ")
+        nodes.difference(removed).take(NODES_MAX).map(|node| node_name(view, *node)).collect::<Vec<_>>().join(", ")
     };
     let (down, stopped) = (nodes(&[ReplicaState::Down]), nodes(&[ReplicaState::Stopped]));
+    let behind = nodes(&[ReplicaState::CatchingUp, ReplicaState::Empty]);
     match kind {
         ProblemKind::SingleZone => "tiebeam cluster rebalance spreads them over the cores that are up".to_owned(),
         ProblemKind::Offline | ProblemKind::UnderReplicated if !down.is_empty() => format!("start {down}"),
         _ if !stopped.is_empty() && kind != ProblemKind::CatchingUp => {
             format!("restart {stopped}; tiebeam cluster status says why the replica has stopped")
         }
-        ProblemKind::Offline => "an election takes seconds; if this lasts, look at the logs of the cores".to_owned(),
-        _ => {
-            let behind = nodes(&[ReplicaState::CatchingUp, ReplicaState::Empty]);
-            format!("wait for {behind}, and ask tiebeam cluster can-stop before you stop a node")
+        ProblemKind::Offline if groups.iter().any(|group| group.lacks_majority()) => {
+            format!("too few replicas have data; if this lasts, {RECOVER}")
         }
+        ProblemKind::Offline => "an election takes seconds; if this lasts, look at the logs of the cores".to_owned(),
+        _ if behind.is_empty() => {
+            "replicas are added when enough cores are up; tiebeam cluster rebalance --dry-run says what they wait for"
+                .to_owned()
+        }
+        _ => format!("wait for {behind}, and ask tiebeam cluster can-stop before you stop a node"),
     }
 }
 

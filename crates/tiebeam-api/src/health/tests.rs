@@ -166,3 +166,45 @@ fn problems_and_names_are_bounded() {
     let check = health.can_stop(9);
     assert_eq!((health.problems.len(), check.offline_count, check.offline.len()), (22, 150, 100));
 }
+
+#[test]
+fn partition_that_is_assigned_to_too_few_cores_is_under_replicated() {
+    let expected = ExpectedGroup { wanted: 4, ..ExpectedGroup::of_topic(1000, "orders", 0, [1, 2, 3]) };
+    let health = ClusterHealth::assess(&cluster(&["", "", "", ""]), &[expected]);
+    assert_eq!(problems(&health), [(UnderReplicated, "orders/0 is under-replicated")]);
+    assert!(health.problems[0].hint.starts_with("replicas are added"), "{health:?}");
+}
+
+#[test]
+fn nobody_is_asked_to_start_a_removed_core() {
+    let mut view = cluster(&["", "", ""]);
+    view.members.pop();
+    let group = |id, topic, replicas: &[u64]| ExpectedGroup {
+        removed: vec![3],
+        ..ExpectedGroup::of_topic(id, topic, 0, replicas.to_vec())
+    };
+    let health = ClusterHealth::assess(&view, &[group(1000, "orders", &[1, 2, 3]), group(2000, "scratch", &[3])]);
+    let expected =
+        [(Offline, "scratch/0 is offline and has no leader"), (UnderReplicated, "orders/0 is under-replicated")];
+    assert_eq!(problems(&health), expected);
+    assert!(health.problems[0].hint.contains("cluster recover"), "{health:?}");
+    assert!(health.problems[1].hint.starts_with("replicas are added"), "{health:?}");
+}
+
+#[test]
+fn partition_without_any_data_waits_for_no_election() {
+    let health = ClusterHealth::assess(&cluster(&["", "", ""]), &[ExpectedGroup::of_topic(2000, "scratch", 0, [1])]);
+    assert_eq!(problems(&health), [(Offline, "scratch/0 is offline and has no leader")]);
+    assert!(health.problems[0].hint.contains("cluster recover"), "{health:?}");
+}
+
+#[test]
+fn removal_is_suggested_only_while_the_keys_have_a_majority() {
+    let mut view = cluster(&["", "", ""]);
+    for (node, command) in [(3, "cluster remove"), (2, "cluster recover")] {
+        kill(&mut view, node);
+        let health = ClusterHealth::assess(&view, &[ExpectedGroup::new(1000, "meta", [1, 2, 3])]);
+        let down = health.problems.iter().find(|problem| problem.kind == NodeDown).unwrap();
+        assert!(down.hint.contains(command), "{down:?}");
+    }
+}

@@ -93,6 +93,10 @@ fn offline_partition_is_named_everywhere_and_the_others_go_on() {
     let (code, refusal) = file.tiebeam(&["cluster", "can-stop", "2"]);
     assert!(code == 1 && refusal.contains("without it meta, workflow/0"), "{refusal}");
     until("the others are ready", || files[..2].iter().all(is_ready));
+    file.run_ok(&["topic", "create", "late"]);
+    until("a topic that began with two replicas is under-replicated", || {
+        row(&file.run_ok(&["topic", "describe", "late"]), 0, "0")[7] == "under-replicated"
+    });
 
     assert_eq!(topic_with(file, &["produce", "scratch"], "y\n".repeat(30).as_bytes()).0, 0);
     let (code, read) = file.tiebeam(&["topic", "consume", "scratch"]);
@@ -102,6 +106,18 @@ fn offline_partition_is_named_everywhere_and_the_others_go_on() {
     let _third = site.start(&files[2].text());
     until("all is well", || file.tiebeam(&["qa", "--section", "groups"]).1.contains("all is well"));
     assert_eq!(topic_with(file, &["produce", "scratch", "--partition", &lost.to_string()], b"z\n").0, 0);
+}
+
+/// Fails if `qa` waits for one timeout after the other, or suggests a command that needs the lost majority.
+#[test]
+fn qa_names_a_lost_majority_without_asking_it() {
+    let site = Site::new();
+    let (files, [_first, second, third]) = start(&site, 3);
+    drop((second, third));
+    until("both are down", || files[0].tiebeam(&["cluster", "status"]).1.contains("2 down, 3 down"));
+    let (code, qa) = files[0].tiebeam(&["qa"]);
+    assert!(code == 1 && qa.contains("problem the keys are offline") && !qa.contains("can't be checked"), "{qa}");
+    assert!(qa.contains("cluster recover") && !qa.contains("cluster remove"), "{qa}");
 }
 
 /// Fails if each page waited 5 s for the offline partition: the pages would take longer than the test may.

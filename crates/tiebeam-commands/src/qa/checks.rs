@@ -5,8 +5,8 @@ use std::time::Duration;
 
 use serde::Serialize;
 use tiebeam_api::{
-    ChaosView, ClusterHealth, ClusterView, GroupView, HealthProblem, PipelineView, ProblemKind, ServiceView,
-    TopicDetails, UpgradeView, WorkflowView,
+    BackupJobKind, BackupJobStatus, BackupJobView, ChaosView, ClusterHealth, ClusterView, GroupView, HealthProblem,
+    PipelineView, ProblemKind, ServiceView, TopicDetails, UpgradeView, WorkflowView,
 };
 
 /// The load of a node at which a warning is reported.
@@ -68,6 +68,23 @@ impl From<&HealthProblem> for Finding {
     }
 }
 
+/// The parts of the cluster that have lost their majority. Each check that needs one would wait for its timeout.
+#[derive(Clone, Copy, Debug, Default)]
+pub(super) struct Outage {
+    pub(super) keys: bool,
+    pub(super) workflows: bool,
+}
+
+impl Outage {
+    pub(super) fn of(health: &ClusterHealth) -> Self {
+        let lost = || health.groups.iter().filter(|group| group.topic.is_none() && group.has_lost_majority());
+        Self {
+            keys: lost().any(|group| group.name == "meta"),
+            workflows: lost().any(|group| group.name.starts_with("workflow/")),
+        }
+    }
+}
+
 /// Adds a positive finding if there are no others.
 pub(super) fn or_good(findings: Vec<Finding>, what: impl Into<String>) -> Vec<Finding> {
     if findings.is_empty() { vec![Finding::good(what)] } else { findings }
@@ -123,9 +140,10 @@ pub(super) fn nodes(view: &ClusterView) -> Vec<Finding> {
             .push(Finding::warning(format!("nodes run the versions {}", versions.join(", ")), "upgrade the others"));
     }
     let voters = view.members.iter().filter(|member| member.duty == "votes").count();
-    if voters % 2 == 0 && voters > 0 {
-        let what = format!("{voters} core nodes vote, which survive no more failures than {}", voters - 1);
-        findings.push(Finding::warning(what, "add or remove one: tiebeam cluster add, tiebeam cluster remove"));
+    // Other even numbers are common, since each core takes a share of the data, and zones are equally large.
+    if voters == 2 {
+        let what = "only two core nodes vote, so the cluster stops if either of them fails";
+        findings.push(Finding::warning(what, "add a third one: tiebeam cluster add"));
     }
     or_good(findings, format!("{} nodes are up and ready", view.members.len()))
 }
@@ -240,6 +258,28 @@ pub(super) fn workflows(dead_letters: &[WorkflowView]) -> Vec<Finding> {
     vec![Finding::warning(what, "tiebeam dead-letter list; then retry or resolve them")]
 }
 
+/// Evaluates the cluster's `jobs`, the newest first, and the `metrics` of the node.
+pub(super) fn backups(jobs: &[BackupJobView], metrics: &str) -> Vec<Finding> {
+    let mut findings = Vec::new();
+    if metrics.lines().any(|line| line == "tiebeam_backup_overdue 1") {
+        findings.push(Finding::warning("no backup has succeeded for two intervals", "look at tiebeam backup jobs"));
+    }
+    let ended = || jobs.iter().filter(|job| job.status != BackupJobStatus::Running);
+    let newest = ended().find(|job| job.kind == BackupJobKind::Backup);
+    // A later backup sends damaged data again.
+    let verified =
+        ended().find(|job| job.kind != BackupJobKind::Restore).filter(|job| job.kind == BackupJobKind::Verify);
+    for job in newest.into_iter().chain(verified).filter(|job| job.status != BackupJobStatus::Succeeded) {
+        let BackupJobView { kind, backup, status, error, .. } = job;
+        let what = format!("{kind} {backup} {status}: {error}");
+        findings.push(Finding::warning(what, "mend the cause, then run tiebeam backup create"));
+    }
+    or_good(
+        findings,
+        newest.map_or_else(|| "no backup has failed".to_owned(), |job| format!("backup {} has succeeded", job.backup)),
+    )
+}
+
 pub(super) fn services(services: &[ServiceView]) -> Vec<Finding> {
     let finding = |service: &ServiceView| {
         let ServiceView { service: name, instances, passing } = service;
@@ -325,6 +365,27 @@ mod tests {
             ]
         );
         assert!(findings.iter().all(|finding| !finding.hint.is_empty()));
+    }
+
+    #[test]
+    fn only_two_voters_are_too_few() {
+        let severity = |count| nodes(&view((1..=count).map(|id| member(id, json!({}))).collect()))[0].severity;
+        assert_eq!([2, 4, 6].map(severity), [Severity::Warning, Severity::Good, Severity::Good]);
+    }
+
+    #[test]
+    fn failed_backup_or_verification_is_reported_until_a_backup_succeeds() {
+        let judged = |jobs: &[(&str, &str)], metrics| {
+            let job = |(kind, status): &(&str, &str)| {
+                serde_json::from_value(json!({ "kind": kind, "status": status })).unwrap()
+            };
+            backups(&jobs.iter().map(job).collect::<Vec<_>>(), metrics)[0].severity
+        };
+        let (good, failed, damaged) = (("backup", "succeeded"), ("backup", "failed"), ("verify", "failed"));
+        assert_eq!(judged(&[good, damaged, failed], "tiebeam_backup_overdue 0\n"), Severity::Good);
+        assert_eq!(judged(&[("backup", "running"), failed, good], ""), Severity::Warning);
+        assert_eq!(judged(&[damaged, good], ""), Severity::Warning);
+        assert_eq!(judged(&[], "tiebeam_backup_overdue 1\n"), Severity::Warning);
     }
 
     #[test]

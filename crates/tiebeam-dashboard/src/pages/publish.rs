@@ -1,16 +1,18 @@
 //! Publishes one record from a form.
 
 use maud::{Markup, html};
-use tiebeam_topics::PublishError;
+use tiebeam_api::GroupHealth;
 use tiebeam_topics::batch::Record;
+use tiebeam_topics::{PublishError, partition_of};
 use tiebeam_world::error_chain;
 
 use super::records::record_link;
-use super::topics::topic_error;
+use super::topics::{find, topic_error};
 use crate::address::{Address, link};
 use crate::context::Context;
 use crate::form::{Done, Fields};
 use crate::page_error::PageError;
+use crate::report::{Partition, select};
 
 pub(super) fn form(topic: &str) -> Markup {
     html! {
@@ -31,9 +33,23 @@ pub(super) fn form(topic: &str) -> Markup {
 /// Publishes the record, and leads to its page once it is on the disks of a majority.
 pub(super) async fn add(context: &Context, address: &Address, fields: &Fields) -> Result<Done, PageError> {
     let (topics, topic) = (context.source().topics(), address.require("name")?);
-    let records = vec![(fields.optional_number("partition")?, record(fields)?)];
+    let (partition, record) = (fields.optional_number("partition")?, record(fields)?);
+    let (report, meta, _) = find(context, topic).await?;
+    require_online(&report.partitions(&meta), partition, &record)?;
+    let records = vec![(partition, record)];
     let positions = topics.publish_all(topic, records).await.map_err(|error| publish_error(&error))?;
     Ok(Done::new(record_link(topic, positions[0].partition, positions[0].offset), "record-added"))
+}
+
+/// Refuses a record that can only go to offline partitions. It would wait for the timeout, and might be stored later.
+fn require_online(partitions: &[Partition<'_>], number: Option<u32>, record: &Record) -> Result<(), PageError> {
+    let number = number.or_else(|| Some(partition_of(record.key.as_deref()?, partitions.len() as u32)));
+    if !select(partitions, number)?.iter().all(|of| of.health.is_some_and(GroupHealth::has_lost_majority)) {
+        return Ok(());
+    }
+    let subject = number.map_or_else(|| "each partition".to_owned(), |number| format!("partition {number}"));
+    let hint = "hint: the topic's page names the nodes to start";
+    Err(PageError::Conflict(format!("{subject} is offline, so nothing was published; {hint}")))
 }
 
 fn record(fields: &Fields) -> Result<Record, PageError> {
@@ -67,6 +83,19 @@ mod tests {
     fn of(fields: &[(&str, &str)]) -> Option<Record> {
         let fields = fields.iter().map(|(name, value)| ((*name).to_owned(), (*value).to_owned()));
         record(&Fields::new(fields.collect(), "")).ok()
+    }
+
+    #[test]
+    fn record_for_an_offline_partition_is_refused() {
+        let is_refused = |partitions, number, record: Record| {
+            let (report, topic) = crate::report::examples::degraded(partitions);
+            matches!(require_online(&report.partitions(&topic), number, &record), Err(PageError::Conflict(_)))
+        };
+        let refused = [(3, Some(2)), (3, Some(1)), (3, None), (1, None)];
+        assert_eq!(refused.map(|(count, at)| is_refused(count, at, Record::new(""))), [true, false, false, true]);
+        for key in ["a", "b", "c", "d", "e", "f"] {
+            assert_eq!(is_refused(2, None, Record::new("").with_key(key)), partition_of(key.as_bytes(), 2) == 1);
+        }
     }
 
     #[test]

@@ -180,10 +180,7 @@ pub(super) fn assign_replicas(layout: &Layout, group: GroupId, replicas: usize) 
 pub(crate) fn group_specs(keys: &KvState, layout: &Layout) -> Vec<GroupSpec> {
     let mut all = Vec::new();
     for entry in keys.list(PREFIX).filter_map(|pair| TopicEntry::decode(&pair.value).ok()) {
-        let stored = |topic: &str| keys.get(&replicas_key(topic));
-        // Delayed records are as safe as their topic.
-        let stored = target_of(&entry.meta.name).and_then(stored).or_else(|| stored(&entry.meta.name));
-        let replicas = wanted(layout, stored, &entry.meta);
+        let replicas = wanted_in(keys, layout, &entry.meta);
         let allowed = entry.settings.directory.as_ref().map(|directory| cores_with(directory, keys.list(DIRECTORIES)));
         for mut spec in specs(&entry.meta) {
             (spec.replicas, spec.allowed) = (replicas, allowed.clone());
@@ -191,6 +188,13 @@ pub(crate) fn group_specs(keys: &KvState, layout: &Layout) -> Vec<GroupSpec> {
         }
     }
     all
+}
+
+/// Returns how many replicas `topic` is to have if there are enough cores, from a replica of the key store.
+pub(crate) fn wanted_in(keys: &KvState, layout: &Layout, topic: &TopicMeta) -> usize {
+    let stored = |topic: &str| keys.get(&replicas_key(topic));
+    // Delayed records are as safe as their topic.
+    wanted(layout, target_of(&topic.name).and_then(stored).or_else(|| stored(&topic.name)), topic)
 }
 
 fn specs(topic: &TopicMeta) -> Vec<GroupSpec> {
