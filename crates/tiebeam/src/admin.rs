@@ -17,19 +17,20 @@ pub use tiebeam_admin_client::{
 pub mod operations {
     #[doc(inline)]
     pub use tiebeam_admin_client::api::operations::{
-        AddCore, AlterTopic, AlterTopicSettings, CallerView, CanStopNode, CancelWorkflow, ChangeDeadLetters,
-        ChangeWorkflows, ComputeChecksums, ControlActor, CopyKeys, CreateBackup, CreateTopic, DeleteGroup, DeleteKey,
-        DeleteTopic, DeployDefinition, DeregisterInstance, DryRunWorkflow, ExportWorkflows, FinalizeUpgrade,
-        ForkWorkflow, GetActor, GetApplication, GetCaller, GetChaos, GetCluster, GetClusterHealth, GetDefinition,
-        GetGroup, GetHealth, GetKey, GetLiveness, GetMetrics, GetOpenapi, GetTopic, GetTopicSettings, GetUpgrade,
-        GetWorkflow, GetWorkflowAnswer, GetWorkflowHistory, GetWorkflowSummary, GetWorkflowTrends, GrantLease,
-        InspectActor, ListActors, ListAuditEntries, ListBackupJobs, ListBackups, ListCrashes, ListDeadLetters,
-        ListDefinitions, ListGroups, ListInstances, ListKeys, ListPipelines, ListServices, ListSettingVersions,
-        ListSupervised, ListTopicGroups, ListTopics, ListWorkflows, PublishDelayedRecords, PublishRecords, PutKey,
-        ReadRecords, RecoverCluster, RedriveGroup, RegisterInstance, RemoveDefinition, RemoveNode, RemoveSchema,
-        RemoveSetting, RenewInstance, RenewLease, ResetGroup, ResolveWorkflow, RestoreBackup, RetryWorkflow,
-        RevokeLease, RollBackSetting, RunTransaction, SetSchema, SetSetting, SignalWorkflow, StartChaos, StartWorkflow,
-        StepDown, StopChaos, TraceActor, VerifyBackup, WatchKeys,
+        AddCore, AlterTopic, AlterTopicSettings, CallerView, CanStopNode, CancelDrain, CancelWorkflow,
+        ChangeDeadLetters, ChangeWorkflows, ComputeChecksums, ControlActor, CopyKeys, CreateBackup, CreateTopic,
+        DeleteGroup, DeleteKey, DeleteTopic, DeployDefinition, DeregisterInstance, DrainCore, DryRunWorkflow,
+        ExportWorkflows, FinalizeUpgrade, ForkWorkflow, GetActor, GetApplication, GetCaller, GetChaos, GetCluster,
+        GetClusterHealth, GetDefinition, GetGroup, GetHealth, GetKey, GetLiveness, GetMetrics, GetOpenapi,
+        GetRebalance, GetTopic, GetTopicSettings, GetUpgrade, GetWorkflow, GetWorkflowAnswer, GetWorkflowHistory,
+        GetWorkflowSummary, GetWorkflowTrends, GrantLease, InspectActor, ListActors, ListAuditEntries, ListBackupJobs,
+        ListBackups, ListCrashes, ListDeadLetters, ListDefinitions, ListGroups, ListInstances, ListKeys, ListPipelines,
+        ListServices, ListSettingVersions, ListSupervised, ListTopicGroups, ListTopics, ListWorkflows,
+        PublishDelayedRecords, PublishRecords, PutKey, ReadRecords, Rebalance, RecoverCluster, RedriveGroup,
+        RegisterInstance, RemoveDefinition, RemoveNode, RemoveSchema, RemoveSetting, RenewInstance, RenewLease,
+        ResetGroup, ResolveWorkflow, RestoreBackup, RetryWorkflow, RevokeLease, RollBackSetting, RunTransaction,
+        SetSchema, SetSetting, SetTopicReplicas, SignalWorkflow, StartChaos, StartWorkflow, StepDown, StopChaos,
+        TraceActor, VerifyBackup, WatchKeys,
     };
 }
 

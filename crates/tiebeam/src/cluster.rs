@@ -32,7 +32,7 @@ pub use tiebeam_node::cluster::{
 #[doc(inline)]
 pub use tiebeam_node::shared_data;
 #[doc(inline)]
-pub use tiebeam_node::wire::{GroupId, Role};
+pub use tiebeam_node::wire::{ClusterVersion, GroupId, Role, UpgradeNeeded};
 
 // Causes of errors of keys, topics and workflows.
 #[doc(inline)]
