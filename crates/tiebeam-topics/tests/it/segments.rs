@@ -94,7 +94,13 @@ async fn lagging_replica_copies_the_segments_at_its_rate_before_it_continues() {
     publish(&group, 30..400).await;
     group.propose(Command::DeleteRecords { before: at(100) }.encode()).await.unwrap();
     assert!(group.shorten_log().await);
-    assert!(group.commands(200, 1).is_err(), "the log is purged");
+    // Raft puts the purge off while it tries to send those entries to the node that is away.
+    with_timeout(async {
+        while group.commands(200, 1).is_ok() {
+            tiebeam_world::sleep(Duration::from_millis(10)).await;
+        }
+    })
+    .await;
     assert_has(&group, 100..400).await;
 
     cluster.copy_bytes_per_second = 100_000;
