@@ -19,7 +19,7 @@ const STOP_GROUPS_MAX: usize = 100;
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[non_exhaustive]
 pub struct ClusterHealth {
-    /// What is wrong, the worst first; empty if all is well. After 20 of a kind, one more counts the rest.
+    /// The problems, worst first; empty in a healthy cluster. After 20 of a kind, one more counts the rest.
     pub problems: Vec<HealthProblem>,
     /// All Raft groups in order of id, also those whose replicas are all down.
     pub groups: Vec<GroupHealth>,

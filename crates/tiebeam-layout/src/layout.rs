@@ -43,7 +43,7 @@ pub struct Layout {
     /// The nodes that have left for good. Their ids are never accepted again.
     #[serde(default)]
     pub removed: BTreeSet<NodeId>,
-    /// What the controller knows and has decided, from cluster version 3 on.
+    /// The state of the replica controller, from cluster version 3 on.
     #[serde(default, skip_serializing_if = "Placement::is_empty")]
     pub placement: Placement,
 }

@@ -14,7 +14,7 @@ const VOTERS_MIN: usize = 3;
 /// The fewest zones of which one can fail without the majority.
 const ZONES_MIN: usize = 3;
 
-/// What the controller of replicas knows and has decided. It is empty before cluster version 3.
+/// The replica assignments, and the zones and states of the cores. Empty before cluster version 3.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default)]
 #[non_exhaustive]
