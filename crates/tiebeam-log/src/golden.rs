@@ -22,7 +22,7 @@ use tiebeam_wire::codec;
 
 use crate::message::{SnapshotChunk, WIRE_VERSION};
 use crate::snapshot::Meta;
-use crate::store::{from_disk, to_disk};
+use crate::store::{from_disk, to_disk, vote_from_disk, vote_to_disk};
 use crate::type_config::{Command, Entry, LogId, RaftTypes, StoredMembership, Vote};
 
 type Answer<T> = Result<T, RaftError<RaftTypes>>;
@@ -86,6 +86,16 @@ fn entries() -> [Entry; 3] {
 fn meta() -> Meta {
     let membership = StoredMembership::new(Some(log_id(7, 300, 70_001)), membership());
     Meta { last_log_id: Some(log_id(8, 1, 70_002)), membership }
+}
+
+#[test]
+fn vote_with_and_without_a_join_point_matches_golden_bytes() {
+    let vote = Vote::new_committed(7, 300);
+    for (join_point, golden) in [(None, "0107fb2c0101"), (Some(log_id(6, 2, 9)), "0207fb2c0101060209")] {
+        let bytes = vote_to_disk(&vote, join_point);
+        assert_eq!(hex::encode(&bytes), golden);
+        assert_eq!(vote_from_disk(&bytes).expect("it was just encoded"), (vote, join_point));
+    }
 }
 
 /// Fails if a log, or the meta of a snapshot, that this version wrote can't be read by the next.

@@ -46,6 +46,14 @@ pub struct Misplaced {
     since: LogId,
 }
 
+impl Misplaced {
+    /// Returns the group.
+    #[must_use]
+    pub const fn group(&self) -> GroupId {
+        self.group
+    }
+}
+
 /// The replicas of a node. Cheap to clone.
 #[derive(Clone)]
 pub struct Groups {
@@ -113,6 +121,7 @@ impl Groups {
         transport: Arc<dyn Transport>,
         starts: Option<Arc<Starts>>,
     ) -> Self {
+        remove::finish_interrupted(&wal, &snapshots);
         let inner = Arc::new(Inner {
             node,
             wal,
@@ -174,6 +183,9 @@ impl Groups {
                 return Err(OpenError::TooMany(group));
             }
         }
+        let removed = self.finish_failed_removal(group).await;
+        removed
+            .map_err(|error| OpenError::Raft { group, reason: format!("its removal can't be finished: {error}") })?;
         let (wal, snapshots) = inner.storage(group);
         let parts = Parts {
             node: inner.node,
@@ -384,8 +396,25 @@ impl Inner {
         };
         match channel {
             Channel::Raft => async move { replica.serve_raft(kind, asker.node, &body).await }.boxed(),
-            Channel::Group => async move { replica.serve_group(kind, asker, body).await }.boxed(),
+            Channel::Group => {
+                let lone_meta = self.lone_meta_asked_by(asker);
+                async move {
+                    if let Some(meta) = lone_meta {
+                        Box::pin(meta.refuse_earlier_member(asker.node)).await?;
+                    }
+                    replica.serve_group(kind, asker, body).await
+                }
+                .boxed()
+            }
         }
+    }
+
+    /// Returns the replica of `meta` if it has always been alone, and `asker` is another core.
+    fn lone_meta_asked_by(&self, asker: Asker) -> Option<Arc<Replica>> {
+        if asker.role != Role::Core || asker.node == self.node {
+            return None;
+        }
+        read_lock(&self.open).get(&GroupId::META).filter(|meta| meta.has_always_been_alone()).cloned()
     }
 
     /// Passes each heartbeat to the replica of its group.

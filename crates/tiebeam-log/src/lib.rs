@@ -19,6 +19,7 @@
 //! | a snapshot can't be written | the log keeps its entries, and the replica tries again |
 //! | a state machine has [`ExternalData`] | a replica has the data of a snapshot on its disk before it writes or installs that snapshot |
 //! | a replica finds its disk empty | it doesn't vote; if the group exists already, the replica rejoins as a new member |
+//! | a node gets a replica of a group a second time | the new replica never helps a stale one to a majority of an earlier membership |
 //! | [`Groups::keep_in_memory`] | the replica is empty after each start, and rejoins in the same way |
 //! | a disk was restored from an older copy, and another node knows of a later start | the same ([`Groups::start_verified`]) |
 //! | repeated calls of [`Groups::set_holders`] and [`Groups::move_replicas`] | exactly the named nodes become voters |
@@ -76,7 +77,7 @@ pub use group::{
 pub use groups::{Groups, Misplaced, ReplicaLog, ReplicaLogState};
 pub use message::COMMAND_BYTES_MAX;
 pub use raft_logging::show_raft_log;
-pub use starts::{STARTS_FILE, Starts};
+pub use starts::{SECOND_FOUNDING_FILE, STARTS_FILE, Starts};
 pub use state_machine::{NeededLog, RestoreError, StateMachine, UnknownCommand};
 pub use transport::{
     Asker, Channel, ExternalTransport, Handler, LossHandler, Transport, TransportError, forward_requests,

@@ -31,6 +31,7 @@ pub(crate) enum Kind {
     /// Asks the replica to take part in a new group, because no replica has a log.
     AcceptFounding = 10,
     /// Asks the leader to remove the sender from the group, because the sender may have forgotten acknowledged entries.
+    /// From cluster version 3 on, the answer is the id of the last committed entry.
     Remove = 11,
     /// Asks whether the sender is a member of the group.
     IsMember = 12,
@@ -49,6 +50,8 @@ pub(crate) enum Kind {
     Applied = 18,
     /// Asks whether the replica is certain that it never had an entry. Older programs refuse this.
     NeverHadLog = 30,
+    /// Asks for the voters that the replica knows of. Older programs refuse this.
+    Voters = 31,
 }
 
 impl Kind {
@@ -73,6 +76,7 @@ impl Kind {
             Self::Start,
             Self::Applied,
             Self::NeverHadLog,
+            Self::Voters,
         ];
         all.into_iter().find(|kind| *kind as u8 == byte)
     }

@@ -17,6 +17,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::io;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
 use bytes::Bytes;
@@ -32,6 +33,10 @@ use crate::transport::{Channel, Transport, TransportError};
 
 /// The name of the file in the node's data directory.
 pub const STARTS_FILE: &str = "starts";
+
+/// The name of an empty file in the data directory of a node that has founded its cluster a second time. While the
+/// file exists, the node's replicas refuse all work.
+pub const SECOND_FOUNDING_FILE: &str = "second-founding";
 
 /// Version of [`Record`] on the disk.
 const VERSION: u8 = 1;
@@ -76,6 +81,8 @@ pub struct Starts {
     record: Mutex<Record>,
     /// Whether it is known which replicas are outdated.
     is_verified: watch::Sender<bool>,
+    /// Whether [`SECOND_FOUNDING_FILE`] exists.
+    has_founded_again: AtomicBool,
 }
 
 impl Starts {
@@ -100,7 +107,25 @@ impl Starts {
             Err(error) => return Err(error),
         };
         let is_verified = watch::Sender::new(false);
-        Ok(Self { dir, disk, start: start.0, record: Mutex::new(record), is_verified })
+        let has_founded_again = disk.list(&dir)?.iter().any(|name| name == SECOND_FOUNDING_FILE).into();
+        Ok(Self { dir, disk, start: start.0, record: Mutex::new(record), is_verified, has_founded_again })
+    }
+
+    pub(crate) fn has_founded_again(&self) -> bool {
+        self.has_founded_again.load(Ordering::Acquire)
+    }
+
+    /// Creates [`SECOND_FOUNDING_FILE`] durably. Once it has begun, this completes even if its future is dropped.
+    pub(crate) async fn record_second_founding(&self) -> io::Result<()> {
+        if self.has_founded_again.swap(true, Ordering::AcqRel) {
+            return Ok(());
+        }
+        let (dir, disk) = (self.dir.clone(), Arc::clone(&self.disk));
+        blocking_io(move || {
+            disk.create(&dir.join(SECOND_FOUNDING_FILE))?.sync_data()?;
+            disk.sync_dir(&dir)
+        })
+        .await
     }
 
     /// Waits until another node has answered. Returns whether the replica of `group` on this disk is outdated.

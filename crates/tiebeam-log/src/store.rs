@@ -26,6 +26,9 @@ use crate::type_config::{Command, Entry, LogId, RaftTypes, Vote};
 /// Version of entries, votes and log ids on disk.
 const DISK_VERSION: u8 = 1;
 
+/// Version of a vote that is followed by the replica's [join point](Store::join_point). From cluster version 3 on.
+const JOINED_VOTE_VERSION: u8 = 2;
+
 /// Pause before entries are read again, after the system had no file handle for their segment.
 const READ_PAUSE: Duration = Duration::from_millis(200);
 
@@ -136,16 +139,43 @@ impl Store {
         self.log.state(slot).map(|bytes| from_disk(&bytes)).transpose()
     }
 
+    fn vote_and_join_point(&self) -> io::Result<(Option<Vote>, Option<LogId>)> {
+        let Some(bytes) = self.log.state(StateSlot::Vote) else { return Ok((None, None)) };
+        vote_from_disk(&bytes).map(|(vote, join_point)| (Some(vote), join_point))
+    }
+
+    fn vote(&self) -> io::Result<Option<Vote>> {
+        Ok(self.vote_and_join_point()?.0)
+    }
+
+    /// Returns the last entry that was committed when the leader let this replica in; `None` if it is a founder, or
+    /// joined before cluster version 3.
+    pub(crate) fn join_point(&self) -> Option<LogId> {
+        self.vote_and_join_point().ok()?.1
+    }
+
+    /// Saves the join point together with the vote. A replica of `node` that has none gets its first vote.
+    pub(crate) async fn save_join_point(&self, node: NodeId, join_point: LogId) -> io::Result<()> {
+        self.write_vote(&self.vote()?.unwrap_or_else(|| Vote::new(0, node.0)), Some(join_point)).await
+    }
+
+    async fn write_vote(&self, vote: &Vote, join_point: Option<LogId>) -> io::Result<()> {
+        let (tx, rx) = oneshot::channel();
+        let done = move |r| drop(tx.send(r));
+        self.log.put_state(StateSlot::Vote, vote_to_disk(vote, join_point), done).map_err(io::Error::other)?;
+        Self::wait_for_write(rx).await
+    }
+
     /// Returns whether this store's `node` led the group in the last term that it knows of. False if the vote can't be
     /// read: openraft reads it next and reports the error.
     pub(crate) fn has_led(&self, node: NodeId) -> bool {
-        let vote = self.slot::<Vote>(StateSlot::Vote).ok().flatten();
+        let vote = self.vote().ok().flatten();
         vote.is_some_and(|vote| vote.is_committed() && vote.leader_id().node_id == node.0)
     }
 
     /// Returns whether this store's `node` follows another leader, and has none of that leader's own entries yet.
     pub(crate) fn is_behind_its_leader(&self, node: NodeId) -> bool {
-        let vote = self.slot::<Vote>(StateSlot::Vote).ok().flatten();
+        let vote = self.vote().ok().flatten();
         let Some(vote) = vote.filter(|vote| vote.is_committed() && vote.leader_id().node_id != node.0) else {
             return false;
         };
@@ -167,7 +197,7 @@ impl Store {
 
     /// Returns whether the replica never voted and has no entry.
     pub(crate) fn is_blank(&self) -> bool {
-        let vote = self.slot::<Vote>(StateSlot::Vote);
+        let vote = self.vote();
         let is_first = |vote: Vote| vote.leader_id().term == 0 && !vote.is_committed();
         self.log.last_index() == 0 && matches!(vote, Ok(vote) if vote.is_none_or(is_first))
     }
@@ -213,7 +243,7 @@ impl RaftLogReader<RaftTypes> for Store {
     }
 
     async fn read_vote(&mut self) -> io::Result<Option<Vote>> {
-        self.slot(StateSlot::Vote)
+        self.vote()
     }
 }
 
@@ -236,10 +266,7 @@ impl RaftLogStorage<RaftTypes> for Store {
     }
 
     async fn save_vote(&mut self, vote: &Vote) -> io::Result<()> {
-        let (tx, rx) = oneshot::channel();
-        let done = move |r| drop(tx.send(r));
-        self.log.put_state(StateSlot::Vote, to_disk(vote), done).map_err(io::Error::other)?;
-        Self::wait_for_write(rx).await
+        self.write_vote(vote, self.join_point()).await
     }
 
     // The write isn't awaited: if it is lost, the state machine only has more entries to apply at the next start.
@@ -291,6 +318,18 @@ impl RaftLogStorage<RaftTypes> for Store {
 /// Returns storage's index of the entry with this Raft index.
 const fn storage_index(index: u64) -> u64 {
     index.saturating_add(1)
+}
+
+pub(crate) fn vote_to_disk(vote: &Vote, join_point: Option<LogId>) -> Bytes {
+    join_point.map_or_else(|| to_disk(vote), |at| codec::encode(JOINED_VOTE_VERSION, &(vote, at)).into())
+}
+
+pub(crate) fn vote_from_disk(bytes: &[u8]) -> io::Result<(Vote, Option<LogId>)> {
+    if bytes.first() != Some(&JOINED_VOTE_VERSION) {
+        return Ok((from_disk(bytes)?, None));
+    }
+    let decoded = codec::decode(JOINED_VOTE_VERSION, bytes).map_err(|e| io::Error::new(io::ErrorKind::InvalidData, e));
+    decoded.map(|(vote, join_point)| (vote, Some(join_point)))
 }
 
 pub(crate) fn to_disk<T: Serialize>(value: &T) -> Bytes {

@@ -278,8 +278,9 @@ pub fn verify(dir: &Path) -> Result<(), DataDirError> {
 /// # Errors
 /// Fails as [`tiebeam_storage::set_aside`] does.
 pub fn set_aside(dir: &Path) -> std::io::Result<Option<PathBuf>> {
-    let damaged: &[&str] = if verify(dir).is_ok() { &[TOPICS_DIR] } else { &[TOPICS_DIR, OWNER_FILE] };
-    tiebeam_storage::set_aside(dir, damaged, &RealDisk)
+    let mut others = vec![TOPICS_DIR, tiebeam_log::SECOND_FOUNDING_FILE];
+    others.extend(verify(dir).is_err().then_some(OWNER_FILE));
+    tiebeam_storage::set_aside(dir, &others, &RealDisk)
 }
 
 /// Replaces a file by writing a new one and renaming it, so that a crash leaves either the old or the new contents. The
@@ -321,6 +322,15 @@ mod tests {
 
         open().unwrap().store(ClusterVersion(ClusterVersion::NEWEST.0 + 1)).unwrap();
         assert!(matches!(open(), Err(DataDirError::TooNew { .. })));
+    }
+
+    /// Fails if a node that has founded a second cluster still refused its work after its data was set aside.
+    #[test]
+    fn mark_of_a_second_founding_is_set_aside_with_the_data() {
+        let (dir, mark) = (tempfile::tempdir().unwrap(), tiebeam_log::SECOND_FOUNDING_FILE);
+        fs::write(dir.path().join(mark), "").unwrap();
+        let aside = set_aside(dir.path()).unwrap().unwrap();
+        assert!(aside.join(mark).exists() && !dir.path().join(mark).exists());
     }
 
     #[test]

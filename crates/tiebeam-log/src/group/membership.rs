@@ -12,7 +12,8 @@
 //! ```
 //!
 //! Once the group has committed the removal, what the replica forgot no longer matters: a candidate that lacks the
-//! removal can't win against a majority that has it (Raft thesis 4.1 and 11.2).
+//! removal can't win against a majority that has it (Raft thesis 4.1 and 11.2). The new replica counts among those
+//! that have it, by its [join point](super::join_point).
 //!
 //! The caller repeatedly names the intended voters, and the leader changes the membership step by step. So it makes no
 //! difference whether a replica is missing because it is new, because it lost its disk, or because a change was
@@ -61,7 +62,7 @@ const VERIFICATION_TIMEOUT: Duration = Duration::from_secs(2);
 
 /// Pauses between requests to the others.
 const ASK_BACKOFF: Backoff = Backoff { first: Duration::from_millis(50), max: Duration::from_millis(500) };
-const ASK_TIMEOUT: Duration = Duration::from_secs(1);
+pub(super) const ASK_TIMEOUT: Duration = Duration::from_secs(1);
 
 /// How long a replica tries to reach the leader before it asks the others again.
 const LEADER_TIMEOUT: Duration = Duration::from_secs(10);
@@ -83,10 +84,10 @@ const PREFERENCE_PERIOD: Duration = Duration::from_secs(30);
 
 type Change = ChangeMembers<u64, Member>;
 
-impl From<Result<(), ChangeError>> for GroupReply {
-    fn from(result: Result<(), ChangeError>) -> Self {
+impl From<Result<Bytes, ChangeError>> for GroupReply {
+    fn from(result: Result<Bytes, ChangeError>) -> Self {
         match result {
-            Ok(()) => Self::Done(Bytes::new()),
+            Ok(reply) => Self::Done(reply),
             Err(ChangeError::NotYet(reason) | ChangeError::Behind(reason)) => Self::Unavailable(reason),
             Err(ChangeError::Propose(error)) => Self::from(error),
         }
@@ -117,6 +118,17 @@ struct OtherLogs {
     answers: usize,
     /// Whether any node is up, but has no replica yet.
     any_is_unopened: bool,
+}
+
+impl OtherLogs {
+    /// Returns what a replica without entries waits for.
+    const fn awaited(&self, founding: Founding) -> &'static str {
+        match founding {
+            _ if self.any_has_entries => "replica has no entries yet: waiting for the leader of its group to add it",
+            Founding::Never => "replica has no entries yet: waiting for a member that has the log of its group",
+            Founding::Everyone | Founding::Majority => "group is not founded yet: waiting for its members",
+        }
+    }
 }
 
 impl Replica {
@@ -155,11 +167,8 @@ impl Replica {
             }
             is_outdated &= !self.takes_part();
             if round == 20 {
-                tracing::warn!(
-                    group = %self.id,
-                    members = ?self.members(),
-                    "group is not founded yet: waiting for its members"
-                );
+                let awaited = others.awaited(self.parts.config.founding);
+                tracing::warn!(group = %self.id, members = ?self.members(), "{awaited}");
             }
             tiebeam_world::sleep(ASK_BACKOFF.delay(round, tiebeam_world::random())).await;
             round += 1;
@@ -322,19 +331,6 @@ impl Replica {
         }
     }
 
-    /// Refuses a leader or candidate if this replica has founded the group alone and never added a member. The group
-    /// has existed before then, and Raft would take the different entries of the two logs for the same ones.
-    pub(super) fn refuse_earlier_group(&self) -> Result<(), String> {
-        let has_first_members = self.founders() == [self.parts.node] && self.membership().log_id().index() == Some(0);
-        if !has_first_members || self.voted_alone_earlier() {
-            return Ok(());
-        }
-        if self.id == GroupId::META {
-            self.parts.recovery.record_second_founding();
-        }
-        Err(format!("node {} has founded group {} a second time", self.parts.node, self.id))
-    }
-
     /// Answers the replica that founds the group; returns whether this one takes part.
     pub(super) async fn on_founding(&self) -> std::io::Result<bool> {
         self.note_founding();
@@ -351,12 +347,17 @@ impl Replica {
         Ok(self.takes_part())
     }
 
-    /// Makes this replica take part as a new member, after the group has removed it.
-    async fn take_part_as_new_member(&self) -> std::io::Result<()> {
+    /// Makes this replica take part as a new member, after the group has removed it. `reply` is the leader's answer.
+    async fn take_part_as_new_member(&self, reply: &[u8]) -> std::io::Result<()> {
+        let (store, me) = (self.store(), self.parts.node);
+        if !reply.is_empty() {
+            store.save_join_point(me, codec::decode(WIRE_VERSION, reply).map_err(std::io::Error::other)?).await?;
+        } else if !store.takes_part() {
+            store.save_first_vote(me).await?;
+        }
         if let Some(starts) = &self.parts.starts {
             starts.rejoined(self.id).await?;
         }
-        self.accept_founding().await?;
         self.takes_part.store(true, Ordering::Release);
         Ok(())
     }
@@ -377,10 +378,13 @@ impl Replica {
         }
         let client = Client::new(Arc::clone(&self.parts.transport));
         let route = Route { group: self.id, replicas: self.others() };
-        if let Err(error) = client.request_leader(&route, Kind::Remove, &[], LEADER_TIMEOUT).await {
-            tracing::warn!(group = %self.id, %error, "leader hasn't removed this replica yet");
-        } else if let Err(error) = self.take_part_as_new_member().await {
-            tracing::error!(group = %self.id, %error, "replica can't record that it takes part");
+        match client.request_leader(&route, Kind::Remove, &[], LEADER_TIMEOUT).await {
+            Ok(answer) => {
+                if let Err(error) = self.take_part_as_new_member(&answer.reply).await {
+                    tracing::error!(group = %self.id, %error, "replica can't record that it takes part");
+                }
+            }
+            Err(error) => tracing::warn!(group = %self.id, %error, "leader hasn't removed this replica yet"),
         }
     }
 
@@ -401,29 +405,24 @@ impl Replica {
         matches!(&self.membership().get_joint_config()[..], [voters] if voters.contains(&self.parts.node.0))
     }
 
-    /// Returns whether this replica is catching up, and has got as far as a time when its node was the only voter. It
-    /// would win an election without the entries that follow.
-    pub(crate) fn voted_alone_earlier(&self) -> bool {
-        self.is_only_voter() && self.store().is_behind_its_leader(self.parts.node)
-    }
-
     /// Returns the voters that this replica knows of.
     pub(crate) fn voters(&self) -> Vec<NodeId> {
         self.membership().voter_ids().map(NodeId).collect()
     }
 
-    /// Removes `node` from the group, if it is a member.
-    pub(super) async fn remove_member(&self, node: NodeId) -> Result<(), ChangeError> {
+    /// Removes `node` from the group, if it is a member. Returns the join point of its next replica.
+    pub(super) async fn remove_member(&self, node: NodeId) -> Result<Bytes, ChangeError> {
         // A deposed leader would act on an old membership.
         self.linearize(ReadPolicy::ReadIndex).await?;
         let membership = self.membership();
         let ids = BTreeSet::from([node.0]);
         let change = match membership.get_node(&node.0) {
-            None => return Ok(()),
+            None => return self.offer_join_point(),
             Some(_) if membership.voter_ids().any(|id| id == node.0) => Change::RemoveVoters(ids),
             Some(_) => Change::RemoveNodes(ids),
         };
-        self.change(change, None).await
+        self.change(change, None).await?;
+        self.offer_join_point()
     }
 
     /// Returns whether `node` is a member, voting or not.
@@ -450,6 +449,7 @@ impl Replica {
     pub(crate) fn set_holders(&self, holders: Option<Holders>) -> Option<LogId> {
         if holders.is_some() && *lock(&self.holders) != holders {
             *lock(&self.holders) = holders;
+            self.warn_of_second_founding();
             // A task that waits for this replica to vote must learn that it is no longer to.
             self.last_membership.send_modify(|_| {});
         }
@@ -713,4 +713,21 @@ impl Replica {
 
 fn raw_ids(nodes: BTreeSet<NodeId>) -> BTreeSet<u64> {
     nodes.into_iter().map(|node| node.0).collect()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn replica_that_joins_does_not_report_its_group_as_not_founded() {
+        let silent =
+            OtherLogs { empty: 0, empty_founders: 0, any_has_entries: false, answers: 0, any_is_unopened: false };
+        let founded = OtherLogs { any_has_entries: true, answers: 1, ..silent };
+        assert!(silent.awaited(Founding::Everyone).starts_with("group is not founded yet"));
+        assert!(silent.awaited(Founding::Never).ends_with("a member that has the log of its group"));
+        for founding in [Founding::Never, Founding::Majority] {
+            assert!(founded.awaited(founding).ends_with("the leader of its group to add it"));
+        }
+    }
 }

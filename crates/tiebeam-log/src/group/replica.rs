@@ -98,6 +98,9 @@ pub(crate) struct Replica {
 impl Replica {
     pub(crate) async fn open(id: GroupId, parts: Parts) -> Result<Arc<Self>, OpenError> {
         let starting = parts.active.turn_to_start().await;
+        if parts.starts.as_ref().is_some_and(|starts| starts.has_founded_again()) {
+            parts.recovery.record_second_founding();
+        }
         let shared = Arc::new(SharedState::new((parts.new_state)()));
         let store = Store::new(parts.wal.group(id), parts.config.append_bytes_max);
         // A new replica gets entries as soon as its core runs.
@@ -319,6 +322,9 @@ impl Replica {
     /// Becomes a candidate right after the start, because this replica led before. If the whole cluster was down, that
     /// saves an election timeout. Otherwise the others refuse until they miss their leader.
     pub(super) async fn campaign(&self) {
+        if self.may_have_old_membership() {
+            return;
+        }
         for _ in 0..CANDIDACIES_MAX {
             let Leadership { leader: None, stopped: None, .. } = self.leadership() else { return };
             let Ok(raft) = self.raft().await else { return };

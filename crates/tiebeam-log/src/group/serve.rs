@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use openraft::errors::{Fatal, RaftError};
-use openraft::raft::{AppendEntriesRequest, SnapshotResponse};
+use openraft::raft::{AppendEntriesRequest, AppendEntriesResponse, SnapshotResponse};
 use serde::Serialize;
 use serde::de::DeserializeOwned;
 use tiebeam_storage::SnapshotDraft;
@@ -37,9 +37,10 @@ const FETCH_TIMEOUT: Duration = Duration::from_secs(20);
 impl Replica {
     pub(crate) async fn serve_raft(&self, kind: Kind, from: NodeId, body: &[u8]) -> Result<Bytes, String> {
         let raft = async || self.raft().await.map_err(|error| error.to_string());
+        let candidacy = || self.admit_candidate(decode_request(body)?);
         self.parts.recovery.check_founding()?;
         if matches!(kind, Kind::Append | Kind::Vote | Kind::PreVote | Kind::SnapshotChunk) {
-            self.refuse_earlier_group()?;
+            self.refuse_earlier_group().await?;
         }
         match kind {
             Kind::HasLog => Ok(codec::encode(WIRE_VERSION, &!self.store().is_blank()).into()),
@@ -49,6 +50,7 @@ impl Replica {
                 Ok(codec::encode(WIRE_VERSION, &is_available).into())
             }
             Kind::NeverHadLog => Ok(codec::encode(WIRE_VERSION, &self.never_had_log()).into()),
+            Kind::Voters => Ok(codec::encode(WIRE_VERSION, &self.voters()).into()),
             Kind::AcceptFounding => match self.on_founding().await {
                 Ok(takes_part) => Ok(codec::encode(WIRE_VERSION, &takes_part).into()),
                 Err(error) => Err(error.to_string()),
@@ -67,6 +69,9 @@ impl Replica {
             }
             Kind::Append => {
                 let append: AppendEntriesRequest<RaftTypes> = decode_request(body)?;
+                if let Some(later) = self.later_vote_than(&append.vote) {
+                    return encode_answer(Ok(AppendEntriesResponse::<RaftTypes>::HigherVote(later)));
+                }
                 self.on_append(append.vote.leader_id().term);
                 // Heartbeats are accepted, so that this node doesn't become a candidate. Entries would wait in memory.
                 if !append.entries.is_empty()
@@ -79,14 +84,14 @@ impl Replica {
                 }
                 encode_answer(raft().await?.append_entries(append).await)
             }
-            Kind::Vote => encode_answer(filtered(raft().await?.vote(decode_request(body)?)).await),
+            Kind::Vote => encode_answer(filtered(raft().await?.vote(candidacy()?)).await),
             // A quiesced replica got no heartbeats, so it can't tell whether there is a leader. If there is one, it
             // sends a heartbeat before the candidate asks again.
             Kind::PreVote if self.is_quiesced() => {
                 self.wake();
                 Err("replica was quiesced".to_owned())
             }
-            Kind::PreVote => encode_answer(filtered(raft().await?.pre_vote(decode_request(body)?)).await),
+            Kind::PreVote => encode_answer(filtered(raft().await?.pre_vote(candidacy()?)).await),
             Kind::SnapshotChunk => encode_answer(self.receive_chunk(decode_request(body)?).await?),
             Kind::TransferLeader => {
                 let raft = raft().await?;
@@ -171,6 +176,9 @@ impl Replica {
         &self,
         chunk: SnapshotChunk,
     ) -> Result<Result<SnapshotResponse<RaftTypes>, RaftError<RaftTypes>>, String> {
+        if let Some(later) = self.later_vote_than(&chunk.vote) {
+            return Ok(Ok(SnapshotResponse::new(later)));
+        }
         let mut incoming = self.incoming.lock().await;
         if chunk.offset == 0 {
             if chunk.bytes_total > SNAPSHOT_BYTES_MAX {

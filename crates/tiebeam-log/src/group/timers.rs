@@ -104,7 +104,7 @@ impl Replica {
 
     /// Becomes a candidate, and waits a moment for the outcome.
     async fn campaign_once(&self) {
-        if self.voted_alone_earlier() {
+        if self.may_have_old_membership() {
             return;
         }
         let (mut leadership, term) = (self.watch_leadership(), self.leadership().term);

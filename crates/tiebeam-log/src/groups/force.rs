@@ -62,7 +62,7 @@ impl Groups {
                 let state = match open.get(&group) {
                     None => ReplicaLogState::Closed,
                     Some(replica) if replica.leadership().stopped.is_some() => ReplicaLogState::Stopped,
-                    Some(replica) if outdated.contains(&group) || replica.voted_alone_earlier() => {
+                    Some(replica) if outdated.contains(&group) || replica.may_have_old_membership() => {
                         ReplicaLogState::Outdated
                     }
                     Some(_) => ReplicaLogState::Open,
