@@ -1,0 +1,136 @@
+//! When a replica counts as caught up after its start.
+
+use std::sync::Arc;
+use std::sync::atomic::{AtomicUsize, Ordering};
+use std::time::Duration;
+
+use bytes::Bytes;
+use futures::future::{BoxFuture, join_all};
+use tiebeam_log::testkit::Mesh;
+use tiebeam_log::{Channel, Group, GroupConfig, Groups, Handler, LossHandler, Transport, TransportError};
+use tiebeam_storage::fault::MemDisk;
+use tiebeam_storage::{Config, SnapshotStore, Wal};
+use tiebeam_wire::{NodeId, Role};
+
+use crate::cluster::{GROUP, Journal, NODES, command, quick};
+
+const TIMEOUT: Duration = Duration::from_secs(60);
+
+/// Votes and heartbeats are smaller than this.
+const LARGE_BYTES: usize = 2_000;
+
+/// A transport that loses a node's requests from a certain size on. The node still answers the others.
+struct Link {
+    mesh: Arc<dyn Transport>,
+    lost_from_bytes: AtomicUsize,
+    largest_lost_bytes: AtomicUsize,
+}
+
+impl Transport for Link {
+    fn request(
+        &self,
+        to: NodeId,
+        channel: Channel,
+        body: Bytes,
+        timeout: Duration,
+    ) -> BoxFuture<'static, Result<Bytes, TransportError>> {
+        if body.len() < self.lost_from_bytes.load(Ordering::SeqCst) {
+            return self.mesh.request(to, channel, body, timeout);
+        }
+        self.largest_lost_bytes.fetch_max(body.len(), Ordering::SeqCst);
+        Box::pin(std::future::ready(Err(TransportError::Unreachable(to))))
+    }
+
+    fn serve(&self, channel: Channel, handler: Handler) {
+        self.mesh.serve(channel, handler);
+    }
+
+    fn on_loss(&self, lost: LossHandler) {
+        self.mesh.on_loss(lost);
+    }
+}
+
+struct Node {
+    id: NodeId,
+    disk: MemDisk,
+    link: Arc<Link>,
+    groups: Groups,
+    group: Group<Journal>,
+}
+
+impl Node {
+    async fn start(id: NodeId, disk: MemDisk, link: Arc<Link>) -> Self {
+        let (wal, _) = Wal::open(Config::new("/node"), Arc::new(disk.clone())).unwrap();
+        let snapshots = SnapshotStore::open("/node", Arc::new(disk.clone())).unwrap();
+        let groups = Groups::start(id, Arc::new(wal), snapshots, link.clone());
+        let config = GroupConfig { rest_after: None, ..quick() };
+        let group = groups.open(GROUP, &NODES, config, Journal::default).await.unwrap();
+        Self { id, disk, link, groups, group }
+    }
+
+    async fn restart(self) -> Self {
+        self.groups.stop().await;
+        Self::start(self.id, self.disk.kill(), self.link).await
+    }
+
+    fn lose_requests_from(&self, bytes: usize) {
+        self.link.lost_from_bytes.store(bytes, Ordering::SeqCst);
+    }
+
+    fn leads(&self) -> bool {
+        self.group.leader() == Some(self.id)
+    }
+
+    fn term(&self) -> u64 {
+        self.groups.status_of(GROUP).unwrap().term
+    }
+}
+
+async fn until(what: &str, condition: impl Fn() -> bool) {
+    let reached = async {
+        while !condition() {
+            tiebeam_world::sleep(Duration::from_millis(5)).await;
+        }
+    };
+    assert!(tiebeam_world::timeout(TIMEOUT, reached).await.is_ok(), "timed out waiting until {what}");
+}
+
+/// Fails if a replica that led after its start keeps waiting for the entries that the next leader has removed. Its node
+/// would never become ready.
+#[tokio::test]
+async fn replica_catches_up_although_the_next_leader_removes_its_entries() {
+    const UNCOMMITTED: usize = 50;
+    let mesh = Mesh::default();
+    let start = |id| {
+        let mesh = mesh.of(id, Role::Core);
+        let link = Link { mesh, lost_from_bytes: usize::MAX.into(), largest_lost_bytes: 0.into() };
+        Node::start(id, MemDisk::new(), Arc::new(link))
+    };
+    let mut others = join_all(NODES.map(start)).await;
+    until("all have caught up", || others.iter().all(|node| node.group.has_caught_up())).await;
+    until("a node leads", || others.iter().any(Node::leads)).await;
+    let first = others.remove(others.iter().position(Node::leads).unwrap());
+    // The others vote, but can't campaign.
+    others.iter().for_each(|node| node.lose_requests_from(0));
+    first.group.wait_until_leader().await;
+    first.group.propose(command(1)).await.unwrap();
+
+    first.lose_requests_from(LARGE_BYTES);
+    let proposals = join_all((0..UNCOMMITTED).map(|_| first.group.propose(vec![2; LARGE_BYTES].into())));
+    let are_appended = || first.link.largest_lost_bytes.load(Ordering::SeqCst) > UNCOMMITTED * LARGE_BYTES;
+    tokio::select! {
+        answers = proposals => panic!("proposals ended without a majority: {answers:?}"),
+        () = until("the leader has appended all commands", are_appended) => {}
+    }
+    let term = first.term();
+    let first = first.restart().await;
+    until("the node leads again", || first.leads() && first.term() > term).await;
+
+    mesh.cut_off(first.id);
+    others.iter().for_each(|node| node.lose_requests_from(usize::MAX));
+    until("another node leads", || others.iter().any(Node::leads)).await;
+    assert!(!first.group.has_caught_up(), "the replica has entries that it hasn't applied");
+    mesh.heal(first.id);
+    until("the replica has caught up", || first.group.has_caught_up()).await;
+    assert_eq!(first.group.read(|journal| journal.seen.clone()), [1]);
+}
