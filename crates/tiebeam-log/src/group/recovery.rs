@@ -19,7 +19,8 @@ const LEADER_TIMEOUT: Duration = Duration::from_secs(10);
 const MAJORITY_INTERVAL: Duration = Duration::from_secs(5);
 
 const SECOND_FOUNDING: &str = "this node has founded the cluster a second time, because it has lost its data and is \
-    the only one in its cluster.cores; hint: stop it, empty its directory, and add the other cores to its cluster.cores";
+    the only one in its cluster.cores; hint: stop it, move its directory aside, and add the other cores to its \
+    cluster.cores";
 
 /// The recovery of all replicas of a node.
 #[derive(Default)]
