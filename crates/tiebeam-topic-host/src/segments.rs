@@ -1,5 +1,8 @@
 //! Looks after the segments of this node's replicas: fills, removes, verifies and repairs them.
 
+#[cfg(test)]
+mod tests;
+
 use std::collections::{BTreeMap, BTreeSet};
 use std::io;
 use std::sync::Arc;
@@ -105,26 +108,13 @@ pub(crate) async fn remove(directories: Directories, replicas: Replicas, partiti
     loop {
         let full = full_volumes(directories.clone()).await;
         for group in partitions.groups() {
+            split_if_due(&group, &full).await;
             let Some((segments, moved)) = group.read(Partition::segments) else { continue };
-            let settings = group.read(|partition| partition.settings().get());
-            // A full volume takes no newer records, which would let the segment expire as a whole.
-            let is_urgent =
-                !full.is_empty() && full.contains(&Volume::of(&settings)) && segments.has_deleted(moved.start);
-            if is_urgent || segments.has_oversized(moved.start) {
-                // A split seals the segment. Blobs that it hasn't adopted would then be copied, and need room for that.
-                if group.read(Partition::unmoved).is_some() {
-                    group.shorten_log().await;
-                }
-                let segments = Arc::clone(&segments);
-                if let Err(error) = blocking_io(move || segments.split_at(moved.start)).await {
-                    tracing::debug!(group = %group.id(), %error, "segment can't be split yet");
-                }
-            }
             if segments.first_end().is_none_or(|end| end > moved.start) {
                 continue;
             }
             let (start, since) = *waiting.entry(group.id()).or_insert_with(|| (moved.start, tiebeam_world::now()));
-            if tiebeam_world::now().since(since) < settings.file_delete_delay {
+            if tiebeam_world::now().since(since) < group.read(|at| at.settings().get().file_delete_delay) {
                 continue;
             }
             waiting.remove(&group.id());
@@ -139,6 +129,24 @@ pub(crate) async fn remove(directories: Directories, replicas: Replicas, partiti
         }
         waiting.retain(|group, _| partitions.find(*group).is_some());
         tiebeam_world::sleep(paced(CHECK_INTERVAL, &partitions)).await;
+    }
+}
+
+/// Copies the kept records out of the replica's first segment, if that is oversized or on one of the `full` volumes.
+async fn split_if_due(group: &Group<Partition>, full: &[Volume]) {
+    let Some((segments, moved)) = group.read(Partition::segments) else { return };
+    let volume = || group.read(|partition| Volume::of(&partition.settings().get()));
+    // A full volume takes no newer records, which would let the segment expire as a whole.
+    let is_urgent = !full.is_empty() && full.contains(&volume()) && segments.has_deleted(moved.start);
+    if !is_urgent && !segments.has_oversized(moved.start) {
+        return;
+    }
+    // A split seals the segment. Blobs that it hasn't adopted would then be copied, and need room for that.
+    if group.read(Partition::unmoved).is_some() {
+        group.shorten_log().await;
+    }
+    if let Err(error) = blocking_io(move || segments.split_at(moved.start)).await {
+        tracing::debug!(group = %group.id(), %error, "segment can't be split yet");
     }
 }
 
