@@ -22,12 +22,12 @@ mod member;
 mod rebalance;
 mod size;
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use bytes::Bytes;
 use kafka_protocol::ResponseError;
-use tiebeam_wire::Instant;
+use tiebeam_wire::{GroupId, Instant};
 
 use self::member::Member;
 pub use self::member::{Join, JoinAnswer, JoinedMember, MemberView, Protocol};
@@ -208,6 +208,20 @@ impl Group {
             State::Joining { .. } => Err(ResponseError::RebalanceInProgress),
             State::Empty | State::Syncing { .. } | State::Stable => Ok(()),
         }
+    }
+
+    /// Notes the partitions that the answer to a sync of `caller` has left out of its assignment.
+    pub fn withhold(&mut self, caller: Caller<'_>, partitions: BTreeSet<GroupId>) {
+        let is_current = self.check(caller).is_ok();
+        if let Some(member) = self.members.get_mut(caller.member).filter(|_| is_current) {
+            member.withheld = partitions;
+        }
+    }
+
+    /// Returns the partitions that are left out of the assignment of `member`.
+    #[must_use]
+    pub fn withheld(&self, member: &str) -> BTreeSet<GroupId> {
+        self.members.get(member).map(|member| member.withheld.clone()).unwrap_or_default()
     }
 
     /// Checks whether `caller` may commit offsets. Programs that choose their partitions themselves are not members.

@@ -1,7 +1,8 @@
+use std::collections::BTreeSet;
 use std::time::Duration;
 
 use bytes::Bytes;
-use tiebeam_wire::Instant;
+use tiebeam_wire::{GroupId, Instant};
 
 use super::Ticket;
 
@@ -92,6 +93,8 @@ pub(super) struct Member {
     /// The sync request that waits for the leader's assignment.
     pub(super) syncing: Option<Ticket>,
     pub(super) assignment: Bytes,
+    /// The partitions of its assignment that it wasn't told of, since they were offline.
+    pub(super) withheld: BTreeSet<GroupId>,
 }
 
 impl Member {
@@ -108,6 +111,7 @@ impl Member {
             joining: None,
             syncing: None,
             assignment: Bytes::new(),
+            withheld: BTreeSet::new(),
         }
     }
 

@@ -241,7 +241,7 @@ impl Broker {
                 request.encode(&self.join_group(join, version, &request.client, host).await)
             }
             ApiKey::SyncGroup => request.encode(&self.sync_group(request.decode()?).await),
-            ApiKey::Heartbeat => request.encode(&self.heartbeat(&request.decode()?)),
+            ApiKey::Heartbeat => request.encode(&self.heartbeat(&request.decode()?).await),
             ApiKey::LeaveGroup => request.encode(&self.leave_group(request.decode()?, version)),
             ApiKey::OffsetCommit => request.encode(&self.commit_offsets(request.decode()?).await),
             ApiKey::OffsetFetch => request.encode(&self.fetch_offsets(request.decode()?, version).await),

@@ -6,6 +6,7 @@
 mod members;
 pub(crate) mod offset_metadata;
 mod offsets;
+mod withheld;
 
 use std::time::Duration;
 
@@ -132,8 +133,8 @@ impl Broker {
         };
         match synced {
             Ok(synced) => {
+                let answer = answer.with_assignment(self.withhold_offline(&group, caller, &synced).await);
                 let (kind, protocol) = (synced.protocol_type, synced.protocol);
-                let answer = answer.with_assignment(synced.assignment);
                 let answer = answer.with_protocol_type(Some(StrBytes::from_string(kind)));
                 answer.with_protocol_name(Some(StrBytes::from_string(protocol)))
             }
@@ -141,13 +142,17 @@ impl Broker {
         }
     }
 
-    pub(crate) fn heartbeat(&self, request: &HeartbeatRequest) -> HeartbeatResponse {
+    pub(crate) async fn heartbeat(&self, request: &HeartbeatRequest) -> HeartbeatResponse {
         let caller = Caller {
             member: &request.member_id,
             instance: request.group_instance_id.as_deref(),
             generation: request.generation_id,
         };
-        let result = self.with_member(&request.group_id, |group| group.heartbeat(now(), caller));
+        let beat = |group: &mut Group| group.heartbeat(now(), caller).map(|()| group.withheld(caller.member));
+        let result = match self.with_member(&request.group_id, beat) {
+            Ok(withheld) => self.check_still_offline(&withheld).await,
+            Err(code) => Err(code),
+        };
         HeartbeatResponse::default().with_error_code(code(result))
     }
 

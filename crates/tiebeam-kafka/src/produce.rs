@@ -171,6 +171,10 @@ impl Broker {
     ) -> Result<Stored, Failure> {
         check_not_internal(topic)?;
         let (target, settings) = self.partition_and_settings(topic, partition).await?;
+        // Its commit could neither finish nor be taken back.
+        if self.topics.is_offline(&target).await {
+            return Err(ResponseError::NotLeaderOrFollower.into());
+        }
         self.check_not_halted(&target, &settings).await?;
         let (batches, _memory) = self.unpack(records, Kind::Transaction, &settings, timeout).await?;
         let staged = self.stage_batches(id, (topic, partition), batches, timeout).await;

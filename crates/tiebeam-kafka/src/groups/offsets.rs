@@ -95,6 +95,9 @@ impl Broker {
             return Err(ResponseError::OffsetMetadataTooLarge);
         }
         let at = self.partition(topic, partition).await?;
+        if self.topics.is_offline(&at).await {
+            return Err(ResponseError::CoordinatorNotAvailable);
+        }
         Ok((at, u64::try_from(offset).ok().and_then(Offset::new).ok_or(ResponseError::OffsetOutOfRange)?))
     }
 
@@ -106,9 +109,6 @@ impl Broker {
         text: &str,
     ) -> Result<(), ResponseError> {
         let (at, to) = self.parse_offset((topic, partition), offset, text).await?;
-        if self.topics.is_offline(&at).await {
-            return Err(ResponseError::CoordinatorNotAvailable);
-        }
         let known = self.coordinator.cached_offset(group, at.group);
         let committed = self.topics.commit_offset(&at, group, known, to, COMMIT_TIMEOUT).await;
         self.coordinator.cache_offset(group, at.group, committed.is_ok().then_some(to));

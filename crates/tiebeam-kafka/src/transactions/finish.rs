@@ -1,6 +1,7 @@
 //! Executes the decision to commit or abort a transaction, and ends abandoned ones.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
+use std::pin::pin;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -38,6 +39,8 @@ impl Broker {
         let mut staged = self.staged(&self.staging_partition(id).await?, producer, from, to);
         let mut progress = decided.progress.clone();
         let mut out_of_order: Partitions<Vec<EncodedBatch>> = BTreeMap::new();
+        // Partitions that don't take their records now. They must not hold up the others.
+        let mut postponed = BTreeSet::new();
         loop {
             let parts = match staged.next().await {
                 Ok(Some(parts)) => parts,
@@ -54,22 +57,37 @@ impl Broker {
                         waiting.push(batch);
                         let of_partition = progress.entry(at.clone()).or_default();
                         while let Some(batch) = take_next(of_partition, waiting) {
-                            if is_commit {
-                                self.append_committed((&at.0, at.1), producer, of_partition, batch.clone()).await?;
+                            if is_commit && !postponed.contains(&at) {
+                                let append =
+                                    self.append_committed((&at.0, at.1), producer, of_partition, batch.clone());
+                                postponed.extend(append.await.err().map(|_| at.clone()));
                             }
                             of_partition.advance(batch.records_count());
                         }
                     }
-                    StagedContent::Offset { group, offset, text } if is_commit => {
-                        self.commit_staged_offset(&group, (&topic, partition), offset, &text).await?;
+                    StagedContent::Offset { group, offset, text } if is_commit && postponed.is_empty() => {
+                        let committed = self.commit_staged_offset(&group, (&topic, partition), offset, &text).await;
+                        postponed.extend(committed.err().map(|_| (topic, partition)));
                     }
                     StagedContent::Offset { .. } => {}
                 }
             }
         }
+        if !postponed.is_empty() {
+            return Err(ResponseError::CoordinatorNotAvailable);
+        }
         if is_commit && out_of_order.values().any(|waiting| !waiting.is_empty()) {
             tracing::error!(id, "records of a transaction are missing before others, which are left out");
         }
+        self.mark_finished(id, &decided, &progress).await
+    }
+
+    async fn mark_finished(
+        &self,
+        id: &str,
+        decided: &Entry,
+        progress: &Partitions<Progress>,
+    ) -> Result<(), ResponseError> {
         let done = entry::change(&self.kv, id, |found| {
             let mut entry = found.ok_or(ResponseError::InvalidProducerIdMapping)?;
             // Another broker may have finished it too, and the producer may have begun the next transaction.
@@ -150,7 +168,8 @@ impl Broker {
         loop {
             let base_sequence = (progress.committed % SEQUENCE_MODULUS) as i32;
             let stamped = batch.clone().with_producer(Some(ProducerStamp { id, epoch, base_sequence }));
-            match self.append_batches(&at, vec![stamped], Kind::Transaction, APPEND_TIMEOUT).await {
+            let append = pin!(self.append_batches(&at, vec![stamped], Kind::Transaction, APPEND_TIMEOUT));
+            match self.topics.unless_offline(&at, append).await.ok_or(ResponseError::CoordinatorNotAvailable)? {
                 Ok(_) => {
                     progress.committed += records;
                     return Ok(());

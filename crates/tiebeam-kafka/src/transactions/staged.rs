@@ -175,7 +175,8 @@ impl Broker {
         };
         let mut topic = topic.map_err(|error| code_of(&error))?;
         let at = partition_of(id.as_bytes(), topic.partitions.len() as u32);
-        Ok(topic.partitions.swap_remove(at as usize))
+        let staging = topic.partitions.swap_remove(at as usize);
+        if self.topics.is_offline(&staging).await { Err(ResponseError::CoordinatorNotAvailable) } else { Ok(staging) }
     }
 
     /// Stages a part of a transaction.

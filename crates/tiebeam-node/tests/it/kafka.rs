@@ -1,9 +1,11 @@
 //! Tests the listener for Kafka's clients with messages of Kafka's protocol.
 
+mod backup;
 mod client;
 mod cluster;
 mod groups;
 mod health;
+mod offline;
 mod pitfalls;
 mod records;
 mod settings;

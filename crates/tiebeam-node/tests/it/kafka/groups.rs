@@ -21,11 +21,11 @@ use crate::site;
 /// The metadata of a member: version 0, one topic, no user data.
 const SUBSCRIPTION: &[u8] = b"\0\0\0\0\0\x01\0\x06orders\xff\xff\xff\xff";
 
-fn group() -> GroupId {
+pub(super) fn group() -> GroupId {
     GroupId(StrBytes::from_static_str("billing"))
 }
 
-fn join(member: &StrBytes) -> JoinGroupRequest {
+pub(super) fn join(member: &StrBytes) -> JoinGroupRequest {
     let protocol = JoinGroupRequestProtocol::default().with_name(StrBytes::from_static_str("range"));
     JoinGroupRequest::default()
         .with_group_id(group())
@@ -37,7 +37,7 @@ fn join(member: &StrBytes) -> JoinGroupRequest {
 }
 
 /// Joins with the member id that the first attempt returns.
-async fn join_with_member_id(client: &mut Client) -> JoinGroupResponse {
+pub(super) async fn join_with_member_id(client: &mut Client) -> JoinGroupResponse {
     let first = client.call(join(&StrBytes::default()), 9).await;
     assert_eq!(first.error_code, ResponseError::MemberIdRequired.code());
     client.call(join(&first.member_id), 9).await

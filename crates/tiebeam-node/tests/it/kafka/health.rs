@@ -18,7 +18,7 @@ use crate::{metrics, site};
 const TIMEOUT: Duration = Duration::from_secs(60);
 
 /// Asks for the partitions of `topic` until `holds` is true for them.
-async fn metadata_when(
+pub(super) async fn metadata_when(
     client: &mut Client,
     topic: &str,
     holds: impl Fn(&[MetadataResponsePartition]) -> bool,

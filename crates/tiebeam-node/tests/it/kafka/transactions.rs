@@ -31,8 +31,8 @@ use crate::site;
 const TOPIC: &str = "orders";
 
 /// A producer with a transactional id. Its methods return error codes.
-struct Producer {
-    client: Client,
+pub(super) struct Producer {
+    pub(super) client: Client,
     id: ProducerId,
     epoch: i16,
 }
@@ -46,12 +46,12 @@ fn group() -> GroupId {
 }
 
 impl Producer {
-    async fn start(node: &Node) -> Self {
+    pub(super) async fn start(node: &Node) -> Self {
         create(node, TOPIC).await;
         Self::connect(node).await
     }
 
-    async fn connect(node: &Node) -> Self {
+    pub(super) async fn connect(node: &Node) -> Self {
         let mut client = Client::connect(node.kafka().unwrap()).await;
         let request = InitProducerIdRequest::default().with_transactional_id(Some(transactional_id()));
         let answer = client.call(request.with_transaction_timeout_ms(600_000), 4).await;
@@ -59,7 +59,7 @@ impl Producer {
         Self { client, id: answer.producer_id, epoch: answer.producer_epoch }
     }
 
-    async fn begin(&mut self) {
+    pub(super) async fn begin(&mut self) {
         let topic = AddPartitionsToTxnTopic::default().with_name(topic_name(TOPIC)).with_partitions(vec![0]);
         let request = AddPartitionsToTxnRequest::default()
             .with_v3_and_below_transactional_id(transactional_id())
@@ -70,25 +70,36 @@ impl Producer {
         assert_eq!(answer.results_by_topic_v3_and_below[0].results_by_partition[0].partition_error_code, 0);
     }
 
-    async fn send(&mut self, sequence: i32, value: &'static str) -> i16 {
+    pub(super) async fn send(&mut self, sequence: i32, value: &'static str) -> i16 {
         self.send_record(sequence, record(0, value), Compression::None).await
     }
 
     async fn send_record(&mut self, sequence: i32, record: Record, compression: Compression) -> i16 {
+        self.send_to(0, sequence, record, compression).await
+    }
+
+    pub(super) async fn send_to(
+        &mut self,
+        partition: i32,
+        sequence: i32,
+        record: Record,
+        compression: Compression,
+    ) -> i16 {
         let (producer_id, producer_epoch) = (self.id.0, self.epoch);
         let sent = Record { transactional: true, producer_id, producer_epoch, sequence, ..record };
-        let request = produce(TOPIC, encode(&[sent], compression), -1);
+        let mut request = produce(TOPIC, encode(&[sent], compression), -1);
+        request.topic_data[0].partition_data[0].index = partition;
         let answer = self.client.call(request.with_transactional_id(Some(transactional_id())), 9).await;
         answer.responses[0].partition_responses[0].error_code
     }
 
-    async fn add_group(&mut self) {
+    pub(super) async fn add_group(&mut self) {
         let request = AddOffsetsToTxnRequest::default().with_transactional_id(transactional_id());
         let request = request.with_producer_id(self.id).with_producer_epoch(self.epoch).with_group_id(group());
         assert_eq!(self.client.call(request, 3).await.error_code, 0);
     }
 
-    async fn send_offset(&mut self, partition: i32, offset: i64, text_bytes: usize) -> i16 {
+    pub(super) async fn send_offset(&mut self, partition: i32, offset: i64, text_bytes: usize) -> i16 {
         let at = TxnOffsetCommitRequestPartition::default()
             .with_partition_index(partition)
             .with_committed_offset(offset)
@@ -99,18 +110,18 @@ impl Producer {
         self.client.call(request.with_topics(vec![topic]), 3).await.topics[0].partitions[0].error_code
     }
 
-    async fn end(&mut self, committed: bool) -> i16 {
+    pub(super) async fn end(&mut self, committed: bool) -> i16 {
         let request = EndTxnRequest::default().with_transactional_id(transactional_id()).with_committed(committed);
         self.client.call(request.with_producer_id(self.id).with_producer_epoch(self.epoch), 3).await.error_code
     }
 
-    async fn stored(&mut self) -> Vec<bytes::Bytes> {
+    pub(super) async fn stored(&mut self) -> Vec<bytes::Bytes> {
         decode(self.client.fetch(TOPIC, 0, 0).await.records).into_iter().filter_map(|record| record.value).collect()
     }
 }
 
 /// Returns the error code and the stable offset of the group.
-async fn stable_offset(client: &mut Client) -> (i16, i64) {
+pub(super) async fn stable_offset(client: &mut Client) -> (i16, i64) {
     let topic = OffsetFetchRequestTopic::default().with_name(topic_name(TOPIC)).with_partition_indexes(vec![0]);
     let request = OffsetFetchRequest::default().with_group_id(group()).with_topics(Some(vec![topic]));
     let answer = client.call(request.with_require_stable(true), 7).await;

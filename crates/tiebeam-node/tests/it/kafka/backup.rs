@@ -1,0 +1,79 @@
+//! Tests backups of topics that were written in transactions.
+
+use std::io::{Read, Write};
+use std::net::TcpStream;
+use std::time::Duration;
+
+use kafka_protocol::ResponseError;
+use tiebeam_api::{BackupJobStatus, BackupJobView};
+use tiebeam_node::Node;
+use tiebeam_node::wire::ClusterVersion;
+use tiebeam_node::world::sleep;
+
+use super::client::Client;
+use super::transactions::{Producer, stable_offset};
+use crate::site;
+
+/// Returns the body of the answer.
+fn http(node: &Node, method: &str, path: &str) -> String {
+    let (mut stream, mut answer) = (TcpStream::connect(node.http()).unwrap(), String::new());
+    let headers = format!("Host: {}\r\nContent-Length: 0\r\nContent-Type: application/json", node.http());
+    write!(stream, "{method} {path} HTTP/1.1\r\nConnection: close\r\n{headers}\r\n\r\n").unwrap();
+    stream.read_to_string(&mut answer).unwrap();
+    answer.split_once("\r\n\r\n").unwrap().1.to_owned()
+}
+
+/// Runs a job to its success, and returns the id of its backup.
+async fn run_job(node: &Node, path: &str) -> String {
+    while node.handle().cluster().version() < ClusterVersion::V3 {
+        sleep(Duration::from_millis(50)).await;
+    }
+    let started = http(node, "POST", path);
+    loop {
+        let jobs: Vec<BackupJobView> = serde_json::from_str(&http(node, "GET", "/api/backup-jobs")).unwrap();
+        let job = jobs.first().unwrap_or_else(|| panic!("{started}"));
+        if job.status != BackupJobStatus::Running {
+            assert_eq!(job.status, BackupJobStatus::Succeeded, "{}", job.error);
+            return job.backup.clone();
+        }
+        sleep(Duration::from_millis(100)).await;
+    }
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn only_committed_transactions_are_restored_and_their_id_can_be_used_again() {
+    let repository = tempfile::tempdir().unwrap();
+    let section = format!("[backup]\nlocation = {:?}", repository.path());
+    let ((old, _old_dir), (new, _new_dir)) = (site::start_with(&section).await, site::start_with(&section).await);
+    let mut producer = Producer::start(&old).await;
+    let transactions =
+        [("first", None, Some(true)), ("second", Some(1), Some(true)), ("aborted", Some(2), Some(false))];
+    for (sequence, (value, offset, is_committed)) in
+        (0..).zip(transactions.into_iter().chain([("open", Some(2), None)]))
+    {
+        producer.begin().await;
+        assert_eq!(producer.send(sequence, value).await, 0);
+        if let Some(offset) = offset {
+            producer.add_group().await;
+            assert_eq!(producer.send_offset(0, offset, 3).await, 0);
+        }
+        if let Some(is_committed) = is_committed {
+            assert_eq!(producer.end(is_committed).await, 0);
+        }
+    }
+    let backup = run_job(&old, "/api/backups").await;
+    assert_eq!(producer.end(true).await, 0);
+    assert_eq!(producer.stored().await, ["first", "second", "open"]);
+
+    run_job(&new, &format!("/api/backups/{backup}/restore")).await;
+    // A producer of the old cluster must not take the outcome of its transaction for granted.
+    producer.client = Client::connect(new.kafka().unwrap()).await;
+    assert_eq!(producer.end(true).await, ResponseError::InvalidProducerIdMapping.code());
+    let mut producer = Producer::connect(&new).await;
+    assert_eq!(stable_offset(&mut producer.client).await, (0, 1));
+    producer.begin().await;
+    assert_eq!((producer.send(0, "third").await, producer.end(true).await), (0, 0));
+    assert_eq!(producer.stored().await, ["first", "second", "third"]);
+    old.stop().await;
+    new.stop().await;
+}

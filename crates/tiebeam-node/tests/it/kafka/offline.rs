@@ -1,0 +1,157 @@
+//! Tests that an offline partition doesn't hold up the other partitions of a group or a transaction.
+
+use std::time::Duration;
+
+use bytes::Bytes;
+use kafka_protocol::ResponseError;
+use kafka_protocol::messages::sync_group_request::SyncGroupRequestAssignment;
+use kafka_protocol::messages::{
+    FindCoordinatorRequest, HeartbeatRequest, JoinGroupResponse, MetadataRequest, SyncGroupRequest,
+};
+use kafka_protocol::records::Compression;
+use tempfile::TempDir;
+use tiebeam_node::local::{self, Ports};
+use tiebeam_node::topics::batch::Record;
+use tiebeam_node::topics::catalog::{NewTopic, Retention};
+use tiebeam_node::world::{sleep, timeout};
+use tiebeam_node::{Config, Node};
+
+use super::client::{Client, record};
+use super::groups::{group, join, join_with_member_id};
+use super::health::metadata_when;
+use super::transactions::Producer;
+
+/// Longest wait for a state. It only affects how long a failing test takes.
+const TIMEOUT: Duration = Duration::from_secs(90);
+
+/// Three brokers, each with the only replica of one partition of `orders`.
+struct Brokers {
+    /// The coordinator comes first, and the last one is stopped.
+    nodes: Vec<Node>,
+    last: Config,
+    /// The partitions on the first and on the last node.
+    alive: i32,
+    lost: i32,
+    _dir: TempDir,
+}
+
+impl Brokers {
+    /// Starts the cluster for the group or transactional id `key`.
+    async fn start(key: &'static str) -> Self {
+        let dir = tempfile::tempdir().unwrap();
+        let kafka = |_: &str| "[kafka]\nlisten = \"127.0.0.1:0\"\n".to_owned();
+        let laid_out = local::lay_out(dir.path(), 3, 0, Ports::Free, kafka).unwrap();
+        let mut configs: Vec<_> = laid_out.iter().map(|node| Config::load(&node.config, []).unwrap()).collect();
+        configs.iter_mut().for_each(|config| config.node.drain_ms = 0);
+        let started = configs.iter().map(|config| Node::start(config.clone(), Vec::new()));
+        let mut nodes = futures::future::try_join_all(started).await.unwrap();
+        let mut client = Client::connect(nodes[0].kafka().unwrap()).await;
+        while client.call(MetadataRequest::default().with_topics(None), 12).await.brokers.len() < 3 {}
+        let found = client.call(FindCoordinatorRequest::default().with_coordinator_keys(vec![key.into()]), 4).await;
+        let coordinator = found.coordinators[0].node_id.0 as usize - 1;
+        nodes.swap(0, coordinator);
+        configs.swap(0, coordinator);
+
+        let topics = nodes[0].handle().topics();
+        let new =
+            NewTopic { name: "orders".to_owned(), partitions: 3, replicas: Some(1), retention: Retention::default() };
+        while topics.create_with(new.clone()).await.is_err() {}
+        topics.publish_all("orders", (0..3).map(|to| (Some(to), Record::new("x"))).collect()).await.unwrap();
+        let partitions = topics.find("orders").await.unwrap().partitions;
+        let on = |node: &Node| {
+            partitions.iter().position(|of| of.replicas == [node.handle().cluster().node()]).unwrap() as i32
+        };
+        Self { alive: on(&nodes[0]), lost: on(&nodes[2]), nodes, last: configs.remove(2), _dir: dir }
+    }
+
+    async fn stop_last(&mut self, client: &mut Client) {
+        self.nodes.remove(2).stop().await;
+        metadata_when(client, "orders", |all| all[self.lost as usize].leader_id == -1).await;
+    }
+
+    async fn start_last(&mut self) {
+        self.nodes.push(Node::start(self.last.clone(), Vec::new()).await.unwrap());
+    }
+
+    async fn end_of(&self, partition: i32) -> u64 {
+        let status = self.nodes[0].handle().topics().status("orders").await.unwrap();
+        status.partitions[partition as usize].extent.as_ref().unwrap().end.get()
+    }
+
+    async fn stop(self) {
+        futures::future::join_all(self.nodes.into_iter().map(Node::stop)).await;
+    }
+}
+
+/// Returns an assignment of partitions of `orders`.
+fn assignment(partitions: &[i32]) -> Bytes {
+    let numbers = [&[partitions.len() as i32], partitions, &[-1]].concat();
+    b"\0\0\0\0\0\x01\0\x06orders".iter().copied().chain(numbers.into_iter().flat_map(i32::to_be_bytes)).collect()
+}
+
+/// Assigns `partitions` to the only member, and returns what it gets.
+async fn sync(client: &mut Client, member: &JoinGroupResponse, partitions: &[i32]) -> Bytes {
+    let own = SyncGroupRequestAssignment::default().with_member_id(member.member_id.clone());
+    let request = SyncGroupRequest::default().with_group_id(group()).with_generation_id(member.generation_id);
+    let request = request.with_member_id(member.member_id.clone());
+    client.call(request.with_assignments(vec![own.with_assignment(assignment(partitions))]), 5).await.assignment
+}
+
+async fn heartbeat(client: &mut Client, member: &JoinGroupResponse) -> i16 {
+    let request = HeartbeatRequest::default().with_group_id(group()).with_generation_id(member.generation_id);
+    client.call(request.with_member_id(member.member_id.clone()), 4).await.error_code
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn new_member_gets_an_offline_partition_only_when_it_is_back() {
+    let mut brokers = Box::pin(Brokers::start("billing")).await;
+    let mut client = Client::connect(brokers.nodes[0].kafka().unwrap()).await;
+    brokers.stop_last(&mut client).await;
+    let (member, both) = (join_with_member_id(&mut client).await, [brokers.lost, brokers.alive]);
+    assert_eq!(sync(&mut client, &member, &both).await, assignment(&[brokers.alive]));
+    assert_eq!(heartbeat(&mut client, &member).await, 0);
+
+    let told = async {
+        while heartbeat(&mut client, &member).await == 0 {
+            sleep(Duration::from_millis(100)).await;
+        }
+    };
+    tokio::join!(Box::pin(brokers.start_last()), timeout(TIMEOUT, told)).1.unwrap();
+    assert_eq!(heartbeat(&mut client, &member).await, ResponseError::RebalanceInProgress.code());
+    let member = client.call(join(&member.member_id), 9).await;
+    assert_eq!(sync(&mut client, &member, &both).await, assignment(&both));
+    assert_eq!(heartbeat(&mut client, &member).await, 0);
+    brokers.stop().await;
+}
+
+/// Fails if a record is staged that no commit could write, if a commit stops at the offline partition, or if its
+/// repetition writes a record twice.
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn transaction_is_refused_by_an_offline_partition_and_commits_to_the_others() {
+    let mut brokers = Box::pin(Brokers::start("transfer")).await;
+    let (alive, lost) = (brokers.alive, brokers.lost);
+    let mut producer = Producer::connect(&brokers.nodes[0]).await;
+    producer.begin().await;
+    for (partition, sequence) in [(lost, 0), (alive, 0), (lost, 1), (alive, 1)] {
+        assert_eq!(producer.send_to(partition, sequence, record(0, "y"), Compression::None).await, 0);
+    }
+    brokers.stop_last(&mut producer.client).await;
+    let refused = producer.send_to(lost, 2, record(0, "z"), Compression::None).await;
+    assert_eq!(refused, ResponseError::NotLeaderOrFollower.code());
+    let committed = async {
+        while brokers.end_of(alive).await < 3 {
+            assert_eq!(producer.end(true).await, ResponseError::CoordinatorNotAvailable.code());
+        }
+    };
+    timeout(TIMEOUT, committed).await.unwrap();
+
+    Box::pin(brokers.start_last()).await;
+    let finished = async {
+        while producer.end(true).await != 0 {
+            sleep(Duration::from_millis(100)).await;
+        }
+    };
+    timeout(TIMEOUT, finished).await.unwrap();
+    assert_eq!((brokers.end_of(alive).await, brokers.end_of(lost).await), (3, 3));
+    brokers.stop().await;
+}
