@@ -14,6 +14,7 @@ use tiebeam_net::AdminConnector;
 use tiebeam_topics::fetch::{FetchRequest, FetchServer, FetchTransport};
 use tiebeam_wire::{NodeId, Role};
 
+use crate::offline_partitions::{OFFLINE_REQUEST, OfflineServer};
 use crate::rooms::{REPORT_REQUEST, Rooms};
 
 /// How long a node waits for the replica to which it forwards a request. Clients have shorter timeouts.
@@ -47,12 +48,21 @@ impl FetchTransport for ClientTransport {
 }
 
 /// Answers the fetch requests of other nodes from this node's `replicas`, and forwards those of clients. Also
-/// answers requests for this node's report in `rooms`.
-pub(crate) fn serve(cluster: &Cluster, replicas: FetchServer, rooms: Rooms, layout: LayoutManager) {
+/// answers requests for this node's report in `rooms`, and for the `offline` partitions.
+pub(crate) fn serve(
+    cluster: &Cluster,
+    replicas: FetchServer,
+    rooms: Rooms,
+    offline: OfflineServer,
+    layout: LayoutManager,
+) {
     let forwarding = cluster.clone();
     let answer = move |from: PeerIdentity, mut body: Bytes| {
         if from.role == Role::Core && body == REPORT_REQUEST {
             return std::future::ready(Ok(rooms.answer(forwarding.node()).into())).boxed();
+        }
+        if body == OFFLINE_REQUEST {
+            return offline.clone().answer().boxed();
         }
         let (cluster, replicas, layout) = (forwarding.clone(), replicas.clone(), layout.clone());
         async move {

@@ -24,6 +24,7 @@ mod hosted_partition;
 mod local_settings;
 mod memory;
 mod node_topics;
+mod offline_partitions;
 mod pace;
 mod partitions;
 pub mod pipelines;

@@ -21,6 +21,7 @@ use crate::consumers::Consumers;
 use crate::coordinator::KvCoordinator;
 use crate::fetch_service::ClientTransport;
 use crate::flow_metrics::FlowMetrics;
+use crate::offline_partitions::OfflineClient;
 
 /// The approximate number of bytes that a remote reader requests at a time.
 const FETCH_BYTES: u32 = 1024 * 1024;
@@ -102,7 +103,10 @@ pub fn topics_of_client(name: &str, kv: Kv, client: Client, connector: Arc<Admin
     // Several programs may use the same certificate at once, so a producer named after it would fence the others.
     let producer = format!("{TEMPORARY_PREFIX}{:016x}", tiebeam_world::random());
     let coordinator = Arc::new(KvCoordinator::new(kv.clone(), name));
+    let health = Arc::new(OfflineClient::new(Arc::clone(&connector)));
     let transport = Arc::new(ClientTransport { connector });
     let catalog = Arc::new(Catalog::of_client(kv, client.clone(), transport.clone()));
-    Topics::new(client, transport, catalog, coordinator, producer)
+    let topics = Topics::new(client, transport, catalog, coordinator, producer);
+    topics.set_health_source(health);
+    topics
 }

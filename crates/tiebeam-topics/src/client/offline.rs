@@ -1,25 +1,20 @@
 //! Knows which partitions are offline, so that requests to the others don't wait for them.
 
-use std::collections::{BTreeMap, BTreeSet};
-use std::sync::{Arc, Mutex, OnceLock};
+use std::collections::BTreeMap;
+use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
 use futures::future::BoxFuture;
 use tiebeam_wire::{GroupId, NodeId};
-use tiebeam_world::lock;
 
 use super::Topics;
 use crate::catalog::PartitionMeta;
-use crate::partition::Query;
 
 /// Why a request to an offline partition has failed.
 pub(super) const OFFLINE: &str = "partition is offline: a majority of its replicas is down; hint: run tiebeam qa";
 
 /// How often a request that waits checks whether its partition is offline.
 const CHECK_INTERVAL: Duration = Duration::from_millis(250);
-
-/// How long a program outside the cluster remembers that a partition gave no answer, unless it answers earlier.
-const SILENCE_MAX: Duration = Duration::from_secs(60);
 
 /// The replicas of a partition, as the cluster's health describes them.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -37,9 +32,9 @@ pub struct ReplicaSet {
 /// The replicas of all partitions.
 pub type ReplicaSets = Arc<BTreeMap<GroupId, ReplicaSet>>;
 
-/// What a node knows about the health of its cluster.
+/// What a node, or a program outside the cluster, knows about the health of the cluster.
 pub trait HealthSource: Send + Sync + 'static {
-    /// Returns whether `node` is up now. Takes no time.
+    /// Returns whether `node` is known to be up now. Takes no time.
     fn is_up(&self, node: NodeId) -> bool;
     /// Returns the replicas of all partitions. They may be some seconds old, unless a node has come or gone since.
     fn replica_sets(&self) -> BoxFuture<'_, ReplicaSets>;
@@ -47,10 +42,7 @@ pub trait HealthSource: Send + Sync + 'static {
 
 #[derive(Default)]
 pub(crate) struct Availability {
-    /// Not set in a program outside the cluster.
     source: OnceLock<Arc<dyn HealthSource>>,
-    /// The partitions that gave such a program no answer.
-    silent: Mutex<BTreeSet<GroupId>>,
 }
 
 #[doc(hidden)]
@@ -61,7 +53,7 @@ impl Topics {
         let _ = self.inner.availability.source.set(source);
     }
 
-    /// Returns the replicas of all partitions; none in a program outside the cluster.
+    /// Returns the replicas of all partitions. A program outside the cluster knows only which ones are offline.
     pub async fn replica_sets(&self) -> ReplicaSets {
         match self.inner.availability.source.get() {
             Some(source) => source.replica_sets().await,
@@ -100,24 +92,5 @@ impl Topics {
                 tiebeam_world::sleep(CHECK_INTERVAL).await;
             }
         })
-    }
-
-    /// Returns whether `partition` gave this program no answer, and hasn't answered since.
-    pub(super) fn is_silent(&self, partition: &PartitionMeta) -> bool {
-        lock(&self.inner.availability.silent).contains(&partition.group)
-    }
-
-    /// Remembers that `partition` gave no answer until it gives one. A node knows that from the cluster's health.
-    pub(super) fn remember_silence(&self, partition: &PartitionMeta) {
-        let availability = Arc::clone(&self.inner.availability);
-        if availability.source.get().is_some() || !lock(&availability.silent).insert(partition.group) {
-            return;
-        }
-        let (client, route) = (self.inner.client.clone(), partition.route());
-        drop(tiebeam_world::spawn("topics.silent_partition", async move {
-            // After an error the next read finds out again.
-            let _ = client.query(&route, &Query::Extent.encode(), SILENCE_MAX).await;
-            lock(&availability.silent).remove(&route.group);
-        }));
     }
 }

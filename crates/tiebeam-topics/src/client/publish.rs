@@ -133,8 +133,8 @@ impl Topics {
     /// position.
     ///
     /// Records with equal keys get into the same partition and keep their order. A record without a timestamp gets the
-    /// present time. On a node, a record without a key avoids offline partitions. Dropping the future leaves
-    /// the record published or not.
+    /// present time. A record without a key avoids offline partitions. Dropping the future leaves the record
+    /// published or not.
     ///
     /// # Errors
     /// [`PublishError`] says whether the record may be kept nevertheless.

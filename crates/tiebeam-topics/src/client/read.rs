@@ -155,12 +155,10 @@ impl Topics {
     }
 
     async fn extent_for_read(&self, partition: &PartitionMeta, offline: Offline) -> Result<Extent, String> {
-        let extent = match offline {
-            Offline::Skip if self.is_silent(partition) => Err(OFFLINE.to_owned()),
+        match offline {
             Offline::Skip => self.extent_unless_offline(partition).await,
             Offline::Await => self.extent(partition).await,
-        };
-        extent.inspect_err(|_| self.remember_silence(partition))
+        }
     }
 
     fn read_page<'a>(

@@ -33,7 +33,7 @@ pub struct PartitionStatus {
 }
 
 impl Topics {
-    /// Asks the leader of each partition for its status. Takes 5 s at most; a node doesn't wait for an offline one.
+    /// Asks the leader of each partition for its status. Takes 5 s at most, and doesn't wait for an offline one.
     ///
     /// # Errors
     /// [`TopicError`] if the topic can't be found. A partition that doesn't answer is part of the answer.
