@@ -101,16 +101,41 @@ impl Job {
         }
     }
 
+    /// Takes a new id if the repository has a backup with this cluster's id that another cluster has made. Returns
+    /// whether it has. Clusters share their id if one was started from copies of the other's data directories.
+    async fn renew_shared_id(&self, repository: &Repository, backup: &str) -> Result<bool, BackupError> {
+        let mut state = self.claim.state();
+        let own = repository.list_of(state.cluster_id).await?;
+        let foreign = own.iter().find(|(id, summary)| summary.sequence > state.sequence && *id != state.attempt);
+        state.sequence = own.first().map_or(0, |(_, newest)| newest.sequence);
+        if let Some((id, _)) = foreign {
+            (state.cluster_id, state.sequence) = (tiebeam_world::random().max(1), 0);
+            self.progress.warn(format!(
+                "another cluster has made backup {id} under this cluster's id; this one has a new id now, and no \
+                 longer removes its earlier backups"
+            ));
+        }
+        backup.clone_into(&mut state.attempt);
+        self.claim.update(|stored| *stored = state).await?;
+        Ok(foreign.is_some())
+    }
+
     async fn work(&self, environment: &Environment, backup: &str) -> Result<(), BackupError> {
         let (Environment { section, context, sources }, Self { claim, progress, .. }) = (environment, self);
         let repository = &Repository { store: store::open(section).await? };
-        let (cluster_id, cluster_version) = (claim.state().cluster_id, context.cluster.version().0);
+        let cluster_version = context.cluster.version().0;
         match self.request.clone() {
             Request::Backup(mode) => {
                 self.clean_up_after_failure(repository).boxed().await;
-                let clock = context.cluster.clock();
+                self.renew_shared_id(repository, backup).boxed().await?;
+                let (cluster_id, clock) = (claim.state().cluster_id, context.cluster.clock());
                 let new = NewBackup { id: backup, cluster_id, cluster_version, mode, clock, sources };
                 writer::write(repository, &new, progress).boxed().await?;
+                if self.renew_shared_id(repository, backup).boxed().await? {
+                    let reason = "a copy of this cluster has made a backup at the same time, and may remove this one; \
+                                  hint: run it again";
+                    return Err(BackupError::Failed(reason.to_owned()));
+                }
                 progress.report("removing old backups");
                 let after_ms = match (section.keep_ms, new.clock.verified_now_ms()) {
                     (0, _) => i64::MAX,

@@ -1,5 +1,6 @@
 //! Restores a backup, or continues a restore that was interrupted.
 
+use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use bytes::Bytes;
@@ -56,14 +57,19 @@ impl Restorer<'_> {
 
         let restored = earlier.map(|earlier| earlier.restored).unwrap_or_default();
         for (source, reader) in &readers {
-            if restored.iter().any(|name| name == source.name()) {
+            if restored.contains(source.name()) && source.check_complete(reader, &restore).await.is_ok() {
                 progress.add_done(reader.pieces.values().map(|blob| u64::from(blob.bytes)).sum());
                 continue;
             }
             progress.report(source.name());
             source.restore(reader, &restore).await?;
-            let add = |one: &mut UnfinishedRestore| one.restored.push(source.name().to_owned());
+            let add = |one: &mut UnfinishedRestore| {
+                one.restored.insert(source.name().to_owned());
+            };
             claim.update(|state| state.restores.iter_mut().filter(|one| one.id == id).for_each(add)).await?;
+        }
+        for (source, reader) in &readers {
+            source.check_complete(reader, &restore).await?;
         }
         progress.report("putting the data to use");
         for (source, _) in &readers {
@@ -127,7 +133,7 @@ impl Restorer<'_> {
         let target = |topic: &Option<(String, String)>| topic.as_ref().map(|(_, target)| target.clone());
         restores.retain(|one| target(&one.topic) != target(&self.topic));
         let (backup, topic) = (self.backup.to_owned(), self.topic.clone());
-        restores.insert(0, UnfinishedRestore { id, backup, topic, restored: Vec::new() });
+        restores.insert(0, UnfinishedRestore { id, backup, topic, restored: BTreeSet::new() });
         restores.truncate(UNFINISHED_MAX);
     }
 }

@@ -2,6 +2,7 @@
 //!
 //! The key `running` has a lease, and exists while a job runs. Only its owner changes the key `state`.
 
+use std::collections::BTreeSet;
 use std::sync::Mutex;
 use std::time::Duration;
 
@@ -26,8 +27,12 @@ const RETRY_MS_MAX: u64 = 60_000;
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default)]
 pub(crate) struct State {
-    /// A random number, chosen by the first job. A restored cluster has its own.
+    /// A random number, chosen by the first job. A restored cluster has its own, and a copied one gets one.
     pub(crate) cluster_id: u64,
+    /// The highest sequence among the backups with that id when the cluster looked last.
+    pub(crate) sequence: u64,
+    /// The only backup that the cluster has begun since then.
+    pub(crate) attempt: String,
     /// When the newest backup began, whatever its outcome; 0 if there was none.
     pub(crate) attempt_ms: i64,
     /// When the newest successful backup began; 0 if there was none.
@@ -45,8 +50,8 @@ pub(crate) struct UnfinishedRestore {
     pub(crate) backup: String,
     /// The topic's name in the backup, and its new name; none if everything is restored.
     pub(crate) topic: Option<(String, String)>,
-    /// The sources that are complete. Their data may be in use already, so they never run again.
-    pub(crate) restored: Vec<String>,
+    /// The sources that are complete. Their data may be in use already, so they run again only if some is deleted.
+    pub(crate) restored: BTreeSet<String>,
 }
 
 /// Both keys at one revision.
@@ -208,7 +213,7 @@ mod tests {
     #[test]
     fn golden_state_is_read_and_its_keys_are_reserved() {
         let golden = concat!(
-            r#"{"cluster_id":7,"attempt_ms":2,"success_ms":1,"jobs":[],"#,
+            r#"{"cluster_id":7,"sequence":4,"attempt":"a","attempt_ms":2,"success_ms":1,"jobs":[],"#,
             r#""restores":[{"id":3,"backup":"b","topic":["x","y"],"restored":["topics"]}]}"#
         );
         assert_eq!(json(&serde_json::from_str::<State>(golden).unwrap()), golden.as_bytes());

@@ -58,6 +58,18 @@ pub trait BackupSource: Send + Sync + 'static {
         restore: &'a Restore,
     ) -> BoxFuture<'a, Result<(), BackupError>>;
 
+    /// Fails if data that [`BackupSource::restore`] has written was deleted since. A repeated restore then calls that
+    /// again, perhaps after [`BackupSource::finish_restore`]. Default: success, for data that nobody can delete before
+    /// it is in use.
+    fn check_complete<'a>(
+        &'a self,
+        from: &'a dyn BackupReader,
+        restore: &'a Restore,
+    ) -> BoxFuture<'a, Result<(), BackupError>> {
+        let _ = (from, restore);
+        Box::pin(async { Ok(()) })
+    }
+
     /// Lets the restored data be used, after all sources have restored theirs. It may be called again. Default: nothing.
     fn finish_restore<'a>(&'a self, restore: &'a Restore) -> BoxFuture<'a, Result<(), BackupError>> {
         let _ = restore;

@@ -68,6 +68,14 @@ impl BackupSource for TopicBackup {
         async move { Import::new(&self.0, from, restore).await?.run().await }.boxed()
     }
 
+    fn check_complete<'a>(
+        &'a self,
+        from: &'a dyn BackupReader,
+        restore: &'a Restore,
+    ) -> BoxFuture<'a, Result<(), BackupError>> {
+        async move { Import::new(&self.0, from, restore).await?.check_complete().await }.boxed()
+    }
+
     fn finish_restore<'a>(&'a self, restore: &'a Restore) -> BoxFuture<'a, Result<(), BackupError>> {
         let released = self.0.catalog().release_restored(restore.id);
         released.map(|result| result.map_err(|error| BackupError::failed("topics can't be released", &error))).boxed()

@@ -20,8 +20,8 @@ use std::time::Duration;
 use futures::future::BoxFuture;
 use tiebeam_wire::ClusterVersion;
 
-pub use self::schedule::QUEUES;
 use self::schedule::{INTAKE, Schedule};
+pub use self::schedule::{QUEUES, REFUSED_QUEUE};
 use crate::batch::Record;
 use crate::catalog::{NewTopic, Retention, TOPIC_NAME_BYTES_MAX, TopicError};
 use crate::client::check_publishable;
@@ -132,15 +132,12 @@ impl Topics {
 
     /// Deletes the records that wait for a deleted topic, so that a new topic of its name doesn't get them.
     pub(crate) async fn delete_queues(&self, topic: &str) -> Result<(), TopicError> {
-        let queues = delay_topic(topic);
-        let deleted = async {
-            self.find_latest(&queues).await?;
-            match self.find_latest(topic).await {
-                Err(TopicError::NotFound(_)) => self.admin().delete(&queues).await,
-                found => found.map(drop),
-            }
+        let deleted = match self.find_latest(topic).await {
+            // The queues aren't looked up first, since that fails while they are being restored.
+            Err(TopicError::NotFound(_)) => self.admin().delete(&delay_topic(topic)).await,
+            found => found.map(drop),
         };
-        match deleted.await {
+        match deleted {
             Err(TopicError::NotFound(_)) => Ok(()),
             deleted => deleted,
         }

@@ -23,9 +23,21 @@ impl Cluster {
     fn start(repository: &Path, more: &str) -> Self {
         let site = Site::new();
         let node = site.node(1, Role::Core);
+        Self::start_on(site, node, repository, more)
+    }
+
+    fn start_on(site: Site, node: NodeFile, repository: &Path, more: &str) -> Self {
         let process = site.start(&format!("{}[backup]\nlocation = {repository:?}\n{more}", node.text()));
         node.run_ok(&["backup", "jobs"]);
         Self { _process: process, node, site }
+    }
+
+    /// Kills the node, and starts it again after `change` has run on its data directory.
+    fn restart(self, repository: &Path, more: &str, change: impl FnOnce(&Path)) -> Self {
+        let Self { _process: process, node, site } = self;
+        drop(process);
+        change(&node.dir);
+        Self::start_on(site, node, repository, more)
     }
 
     /// Writes a key, records and a workflow that waits, and returns the id of their backup.
@@ -86,6 +98,15 @@ fn flip_bit(repository: &Path) {
     let mut bytes = std::fs::read(&largest).unwrap();
     bytes[1_000] ^= 1;
     std::fs::write(largest, bytes).unwrap();
+}
+
+/// Flips a bit in the first of the small pieces, or flips it back. Workflows are exported first.
+fn flip_bit_of_workflows(repository: &Path) {
+    let packs = std::fs::read_dir(repository.join("packs")).unwrap().map(|entry| entry.unwrap().path());
+    let smallest: PathBuf = packs.min_by_key(|path| path.metadata().unwrap().len()).unwrap();
+    let mut bytes = std::fs::read(&smallest).unwrap();
+    bytes[0] ^= 1;
+    std::fs::write(smallest, bytes).unwrap();
 }
 
 #[test]
@@ -178,6 +199,7 @@ fn restored_cluster_is_backed_up_at_once_and_each_cluster_verifies_its_own_backu
         new.backups().iter().any(|backup| backup.is_own && backup.counts.get("records") == Some(&100))
     });
     assert!(old.run(&["backup", "verify"]).contains(&id));
+    assert!(new.backups().iter().all(|backup| backup.is_own == (backup.id != id)));
 }
 
 #[test]
@@ -189,4 +211,43 @@ fn backups_are_listed_without_a_majority() {
     node.cores.insert(absent.id, absent.quic);
     let _process = site.start(&format!("{}[backup]\nlocation = {:?}\n", node.text(), repository.path()));
     assert!(node.run_ok(&["backup", "list"]).contains(&id));
+}
+
+/// Fails if the copy takes the backup that the original has made since for its own, and removes it.
+#[test]
+fn cluster_from_a_copy_of_a_data_directory_leaves_the_backups_of_the_original() {
+    let (repository, keep) = (tempfile::tempdir().unwrap(), "keep = 1\n");
+    let cluster = Cluster::start(repository.path(), keep);
+    cluster.fill_and_back_up();
+    let copy = cluster.site.path("copy");
+    let original = cluster.restart(repository.path(), keep, |dir| {
+        assert!(Command::new("cp").arg("-a").arg(dir).arg(&copy).status().unwrap().success());
+    });
+    original.run(&["backup", "create"]);
+    let [of_original] = original.backups().try_into().unwrap();
+    let copied = original.restart(repository.path(), keep, |dir| {
+        std::fs::remove_dir_all(dir).unwrap();
+        std::fs::rename(&copy, dir).unwrap();
+    });
+    for _ in 0..2 {
+        copied.run(&["backup", "create"]);
+    }
+    let [newest, oldest] = copied.backups().try_into().unwrap();
+    assert_eq!((newest.is_own, oldest.is_own, &oldest.id), (true, false, &of_original.id));
+    copied.run(&["backup", "verify", &oldest.id]);
+}
+
+/// The first attempt restores all topics, and fails at the workflows.
+#[test]
+fn repeated_restore_brings_back_a_topic_that_was_deleted_after_the_first_attempt() {
+    let repository = tempfile::tempdir().unwrap();
+    let old = Cluster::start(repository.path(), "");
+    let (id, records) = (old.fill_and_back_up(), old.records("orders"));
+    let new = Cluster::start(repository.path(), "");
+    flip_bit_of_workflows(repository.path());
+    new.assert_refused(&["backup", "restore", &id], "is damaged");
+    new.run(&["topic", "delete", "orders"]);
+    flip_bit_of_workflows(repository.path());
+    new.run(&["backup", "restore", &id]);
+    assert!(new.records("orders") == records);
 }

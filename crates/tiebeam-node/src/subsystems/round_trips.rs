@@ -1,5 +1,7 @@
 //! Tests that the subsystems restore what they have exported, with a repository in memory.
 
+mod dead_letters;
+mod delays;
 mod keys;
 mod topics;
 mod workflows;

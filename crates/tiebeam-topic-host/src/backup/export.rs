@@ -1,5 +1,7 @@
 //! Writes all topics to a backup, in the order that the parent module describes.
 
+mod queues;
+
 use std::collections::{BTreeMap, BTreeSet};
 use std::pin::pin;
 use std::sync::Mutex;
@@ -13,12 +15,12 @@ use tiebeam_kv::{Keys, OPS_MAX};
 use tiebeam_subsystem::backup::{BackupError, BackupWriter};
 use tiebeam_topics::Offset;
 use tiebeam_topics::catalog::{PartitionMeta, TopicAdmin, TopicEntry, TopicError};
-use tiebeam_topics::delay::target_of;
 use tiebeam_topics::partition::Contents;
 use tiebeam_topics::settings::Storage;
 use tiebeam_wire::GroupId;
 use tiebeam_world::lock;
 
+use self::queues::has_queues;
 use super::format::{self, KAFKA_OFFSETS, SavedPartition, SavedProducer, SavedTopic, TOPICS};
 use super::records::{Missed, RecordCopy};
 use crate::node_topics::NodeTopics;
@@ -62,7 +64,7 @@ struct At<'a> {
 }
 
 impl<'a> At<'a> {
-    fn all(topic: &'a TopicEntry) -> impl DoubleEndedIterator<Item = Self> {
+    fn all(topic: &'a TopicEntry) -> impl Iterator<Item = Self> {
         (0..topic.meta.partitions.len()).map(move |number| Self { topic, number })
     }
 
@@ -95,7 +97,7 @@ impl<'a> Export<'a> {
     /// Writes the offsets and states of all consumers.
     pub(super) async fn consumers(&self) -> Result<(), BackupError> {
         self.to.report("offsets of groups".to_owned());
-        let durable = self.topics.iter().flat_map(At::all).filter(|at| at.is_durable());
+        let durable = self.topics.iter().filter(|of| !has_queues(of)).flat_map(At::all).filter(|at| at.is_durable());
         run_all(durable.map(|at| self.unless_deleted(at, self.consumers_of(at).boxed())).collect(), QUERIES_MAX)
             .await?;
         let (keys, mut after) = (Keys::Prefix(OFFSET_METADATA_PREFIX.to_owned()), String::new());
@@ -123,7 +125,7 @@ impl<'a> Export<'a> {
 
     /// Writes the records, producers and settings of all topics.
     pub(super) async fn topics(&self) -> Result<(), BackupError> {
-        let (queues, others): (Vec<_>, Vec<_>) = self.topics.iter().partition(|of| target_of(&of.meta.name).is_some());
+        let (queues, others): (Vec<_>, Vec<_>) = self.topics.iter().partition(|of| has_queues(of));
         run_all(queues.into_iter().map(|topic| self.copy_queues(topic).boxed()).collect(), COPIES_MAX).await?;
 
         self.to.report("ends of partitions".to_owned());
@@ -141,17 +143,6 @@ impl<'a> Export<'a> {
             run_all(due().map(|at| self.unless_deleted(at, self.copy(at).boxed())).collect(), COPIES_MAX).await?;
         }
         run_all(self.topics.iter().map(|topic| self.describe(topic).boxed()).collect(), QUERIES_MAX).await
-    }
-
-    /// A record enters the first queue, and then moves from the longest one to the shortest.
-    async fn copy_queues(&self, topic: &TopicEntry) -> Result<(), BackupError> {
-        let order: Vec<At<'_>> =
-            At::all(topic).take(1).chain(At::all(topic).rev().filter(|at| at.number > 0)).collect();
-        for at in order {
-            self.first_look(at).await?;
-            self.unless_deleted(at, self.copy(at).boxed()).await?;
-        }
-        Ok(())
     }
 
     fn first_look<'b>(&'b self, at: At<'b>) -> Job<'b> {

@@ -124,6 +124,11 @@ impl<'a> RecordCopy<'a> {
         Ok(missed)
     }
 
+    /// Returns the end of the last batch that was copied, or the first start if there is none.
+    pub(super) const fn end(&self) -> Offset {
+        self.name.to
+    }
+
     /// Writes the last piece. Returns the number of records in the backup.
     pub(super) async fn finish(mut self) -> Result<u64, BackupError> {
         self.put().await?;

@@ -1,6 +1,7 @@
 //! Creates the topics of a backup, and fills them. They stay closed to everything else until the restore has ended.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
 
 use bytes::Bytes;
 use futures::future::BoxFuture;
@@ -9,7 +10,7 @@ use tiebeam_kafka::{TRANSACTIONS_TOPIC, rename_in_offset_metadata};
 use tiebeam_kv::{Op, Txn};
 use tiebeam_subsystem::backup::{BackupError, BackupReader, Restore, RestoreScope};
 use tiebeam_topics::batch::EncodedBatch;
-use tiebeam_topics::catalog::{Mode, PartitionMeta, TopicError};
+use tiebeam_topics::catalog::{Mode, PartitionMeta, TopicEntry, TopicError};
 use tiebeam_topics::delay::{delay_topic, target_of};
 use tiebeam_topics::partition::ConsumerState;
 use tiebeam_topics::settings::{SettingChanges, Storage};
@@ -82,17 +83,42 @@ impl<'a> Import<'a> {
         Ok(())
     }
 
+    /// Fails if a topic that this restore has created was deleted, even if another one has its name now.
+    pub(super) async fn check_complete(&self) -> Result<(), BackupError> {
+        for name in self.topics.keys() {
+            let found = self.node.catalog().stored(name).await.map_err(|error| unreadable(name, &error))?;
+            match found {
+                Some(found) if self.is_own(&found).await? => {}
+                _ => {
+                    return Err(BackupError::Failed(format!(
+                        "topic {name} was deleted during the restore; hint: run it again"
+                    )));
+                }
+            }
+        }
+        Ok(())
+    }
+
+    /// Returns whether this restore has created `topic`.
+    async fn is_own(&self, topic: &TopicEntry) -> Result<bool, BackupError> {
+        let restore = self.node.catalog().restore_of(topic).await;
+        Ok(restore.map_err(|error| unreadable(&topic.meta.name, &error))? == Some(self.restore.id))
+    }
+
     pub(super) async fn run(&self) -> Result<(), BackupError> {
-        let mut partitions = Vec::new();
+        let (mut partitions, mut groups, mut closed) = (Vec::new(), Groups::new(), BTreeSet::new());
         for (name, saved) in &self.topics {
             self.from.report(format!("creating topic {name}"));
             let created = self.create(name, saved, Mode::Apply).await?;
-            if saved.config.settings().storage != Storage::Memory {
-                partitions
-                    .extend(saved.partitions.iter().zip(created).enumerate().map(|(number, of)| (name, number, of)));
+            let is_durable = saved.config.settings().storage != Storage::Memory;
+            let both = saved.partitions.iter().zip(created.meta.partitions.clone()).filter(|_| is_durable);
+            groups.extend(both.clone().map(|(saved, new)| (saved.group, new.group)));
+            // An earlier attempt may have released it, and then it is in use.
+            if created.settings.restore.is_some() {
+                closed.insert(name);
+                partitions.extend(both.enumerate().map(|(number, of)| (name, number, of)));
             }
         }
-        let groups: Groups = partitions.iter().map(|(_, _, (saved, new))| (saved.group, new.group)).collect();
         let mut jobs = Vec::new();
         for (name, number, (saved, new)) in &partitions {
             let groups = &groups;
@@ -107,11 +133,11 @@ impl<'a> Import<'a> {
             jobs.push(fill.map(move |result| result.map_err(explain)).boxed());
         }
         run_all(jobs, PARTITIONS_MAX).await?;
-        self.offset_metadata().await
+        self.offset_metadata(&closed).await
     }
 
-    /// Creates a topic unless an earlier attempt has, and returns its partitions.
-    async fn create(&self, name: &str, saved: &SavedTopic, mode: Mode) -> Result<Vec<PartitionMeta>, BackupError> {
+    /// Creates a topic unless an earlier attempt has, and returns it.
+    async fn create(&self, name: &str, saved: &SavedTopic, mode: Mode) -> Result<Arc<TopicEntry>, BackupError> {
         let mut config = saved.config.clone();
         // A copy is made for reading old records, which their age would delete as soon as the restore has ended.
         if name != saved.name {
@@ -121,7 +147,7 @@ impl<'a> Import<'a> {
         }
         let (config, partitions) = (config.with_restore(Some(self.restore.id)), saved.partitions.len());
         match self.node.catalog().create_for_restore(name, partitions as u32, saved.replicas, config, mode).await {
-            Ok(entry) if entry.settings.restore == Some(self.restore.id) => Ok(entry.meta.partitions.clone()),
+            Ok(entry) if self.is_own(&entry).await? => Ok(entry),
             Ok(_) | Err(CreateTopicError::Exists { .. } | CreateTopicError::OtherSettings { .. }) => Err(exists(name)),
             Err(error) => Err(match TopicError::from(error) {
                 error if error.is_retryable() => BackupError::failed(format!("topic {name} can't be created"), &error),
@@ -186,8 +212,9 @@ impl<'a> Import<'a> {
         Ok(())
     }
 
-    async fn offset_metadata(&self) -> Result<(), BackupError> {
-        let names: BTreeMap<&str, &String> = self.topics.iter().map(|(name, of)| (of.name.as_str(), name)).collect();
+    async fn offset_metadata(&self, topics: &BTreeSet<&String>) -> Result<(), BackupError> {
+        let names: BTreeMap<&str, &String> =
+            topics.iter().map(|name| (self.topics[*name].name.as_str(), *name)).collect();
         for piece in self.from.list(KAFKA_OFFSETS) {
             let mut puts = Vec::new();
             for (key, value) in format::read::<Vec<(String, Bytes)>>(self.from, &piece.name).await? {
@@ -220,4 +247,8 @@ fn names_for_one(saved: &[String], name: &str, target: &str) -> Result<Vec<(Stri
 
 fn exists(topic: &str) -> BackupError {
     BackupError::Refused(format!("topic {topic} exists; hint: restore it under another name, or delete it first"))
+}
+
+fn unreadable(topic: &str, error: &CreateTopicError) -> BackupError {
+    BackupError::failed(format!("topic {topic} can't be read"), error)
 }

@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use tiebeam_kv::{Keys, Txn, TxnReply};
+use tiebeam_kv::{Keys, Op, Txn, TxnReply};
 use tiebeam_topics::catalog::{Mode, NewTopic, Retention, TopicEntry};
 use tiebeam_topics::delay::target_of;
 use tiebeam_topics::settings::{SettingChanges, TopicConfig};
@@ -57,6 +57,15 @@ impl Catalog {
         self.create_entry(topic, settings, mode).await
     }
 
+    /// Returns the id of the restore that has created `topic`, also after its release.
+    pub(crate) async fn restore_of(&self, topic: &TopicEntry) -> Result<Option<u64>, CreateTopicError> {
+        if topic.settings.restore.is_some() {
+            return Ok(topic.settings.restore);
+        }
+        let pair = self.kv.get(&restored_key(&topic.meta.name)).await?;
+        Ok(pair.and_then(|pair| std::str::from_utf8(&pair.value).ok()?.parse().ok()))
+    }
+
     /// Lets the topics of the restore `id` be used. Queues of delayed records come last, since they write to others.
     pub(crate) async fn release_restored(&self, id: u64) -> Result<(), CreateTopicError> {
         let mut topics = self.entries().await?;
@@ -67,13 +76,20 @@ impl Catalog {
             while let Some(found) = self.read(&name).await?.filter(|found| found.entry.settings.restore == Some(id)) {
                 let (partitions, config) = (found.entry.meta.partitions.clone(), found.entry.config.clone());
                 let released = TopicEntry::new(name.clone(), partitions, config.with_restore(None)).encode();
-                if let TxnReply::Done(_) = self.kv.txn(&Txn::put_if(key(&name), found.revision, released)).await? {
+                let mut txn = Txn::put_if(key(&name), found.revision, released);
+                txn.then.push(Op::put(restored_key(&name), id.to_string()));
+                if let TxnReply::Done(_) = self.kv.txn(&txn).await? {
                     tracing::info!(topic = name, "topic restored");
                 }
             }
         }
         Ok(())
     }
+}
+
+/// Returns the key by which a repeated restore tells a topic that it has released from another one of that name.
+pub(super) fn restored_key(topic: &str) -> String {
+    format!("groups/restored/{topic}")
 }
 
 /// Refuses a topic that is being restored. Producers and consumers look their topic up first, so this keeps them away.

@@ -9,7 +9,7 @@ use tiebeam_resilience::Backoff;
 use tiebeam_world::error_chain;
 
 use super::delay_topic;
-use super::schedule::{INTAKE, Schedule};
+use super::schedule::{INTAKE, REFUSED_QUEUE, Schedule, wait_ms};
 use crate::batch::{Record, RecordBatch};
 use crate::consumer::ProcessError;
 use crate::fetch::FETCH_WAIT_MAX;
@@ -23,9 +23,6 @@ const CHECK_INTERVAL: Duration = Duration::from_millis(500);
 
 /// How long a queue may take to delete records. Longer than a failover takes.
 const DELETE_TIMEOUT: Duration = Duration::from_secs(15);
-
-/// After how long a record that its partition refused, or had no room for, is offered again.
-const REFUSED_DELAY_MS: i64 = 64_000;
 
 /// Pauses after failures.
 const RETRY: Backoff = Backoff { first: Duration::from_millis(200), max: Duration::from_secs(10) };
@@ -122,7 +119,8 @@ impl Queue {
             }
         }
         for (partition, record) in self.deliver(due).await? {
-            let mut schedule = Schedule { time_ms: REFUSED_DELAY_MS, timestamp_ms: record.timestamp_ms, partition };
+            let mut schedule =
+                Schedule { time_ms: wait_ms(REFUSED_QUEUE), timestamp_ms: record.timestamp_ms, partition };
             later.push((schedule.advance(INTAKE, now_ms), schedule.attach(record)));
         }
         if later.is_empty() { Ok(()) } else { self.topics.publish_all(&self.name, later).await.map(drop) }

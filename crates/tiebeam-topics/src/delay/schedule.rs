@@ -10,6 +10,10 @@ pub const QUEUES: u32 = 11;
 /// The queue to which publishers write.
 pub(super) const INTAKE: u32 = 0;
 
+/// The queue to which a record returns, from any queue, when its topic has refused it. It waits there for 64 s.
+#[doc(hidden)]
+pub const REFUSED_QUEUE: u32 = 4;
+
 /// The last header of a waiting record. Its size is fixed, so a record that fits into one queue fits into all.
 const HEADER: &str = "tiebeam-schedule";
 
@@ -68,7 +72,7 @@ impl Schedule {
 }
 
 /// How long a queue other than [`INTAKE`] holds a record.
-fn wait_ms(queue: u32) -> i64 {
+pub(super) fn wait_ms(queue: u32) -> i64 {
     1_000 << (2 * (queue.min(QUEUES - 1) - 1))
 }
 

@@ -32,8 +32,8 @@ const PIECE_BYTES: usize = 1024 * 1024;
 const PIECES_MAX: usize = 8;
 
 /// The keys below `groups/` that the cluster writes, each with those below it.
-const OWN_GROUP_KEYS: [&str; 5] =
-    ["groups/deleted", "groups/directories", "groups/members", "groups/next", "groups/replicas"];
+const OWN_GROUP_KEYS: [&str; 6] =
+    ["groups/deleted", "groups/directories", "groups/members", "groups/next", "groups/replicas", "groups/restored"];
 
 /// A key with its value, or without one if it was deleted.
 type Entry = (String, Option<Bytes>);

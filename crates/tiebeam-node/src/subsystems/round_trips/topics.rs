@@ -16,19 +16,24 @@ use crate::Handle;
 
 const MB: usize = 1_000_000;
 
-fn source(handle: &Handle) -> TopicBackup {
+pub(super) fn source(handle: &Handle) -> TopicBackup {
     TopicBackup::new(handle.topics.clone())
 }
 
-fn at(offset: u64) -> Offset {
+pub(super) fn at(offset: u64) -> Offset {
     Offset::ZERO.advance(offset)
 }
 
-fn only(name: &str, target: &str) -> RestoreScope {
+pub(super) fn only(name: &str, target: &str) -> RestoreScope {
     RestoreScope::Topic { name: name.to_owned(), target: target.to_owned() }
 }
 
-async fn create(handle: &Handle, name: &str, partitions: u32, settings: &[(&str, &str)]) -> Vec<PartitionMeta> {
+pub(super) async fn create(
+    handle: &Handle,
+    name: &str,
+    partitions: u32,
+    settings: &[(&str, &str)],
+) -> Vec<PartitionMeta> {
     let changes = settings.iter().fold(SettingChanges::new(), |all, (name, value)| all.set(name, value));
     let new = NewTopic { name: name.to_owned(), partitions, replicas: None, retention: Retention::default() };
     handle.topics().create_with_settings(new, changes).await.unwrap().meta.partitions.clone()
@@ -42,7 +47,7 @@ async fn publish_large(handle: &Handle, topic: &str, numbers: std::ops::Range<u8
 }
 
 /// Returns all records with their partitions, offsets, timestamps and headers.
-async fn records(handle: &Handle, topic: &str) -> Vec<(u32, Record)> {
+pub(super) async fn records(handle: &Handle, topic: &str) -> Vec<(u32, Record)> {
     let (topics, mut found) = (handle.topics(), Vec::new());
     let mut cursor = topics.cursor(topic, Start::Beginning, None).await.unwrap();
     loop {
@@ -57,12 +62,12 @@ async fn records(handle: &Handle, topic: &str) -> Vec<(u32, Record)> {
 }
 
 /// Returns the start, the end and the consumers of each partition.
-async fn extents(handle: &Handle, topic: &str) -> Vec<(Offset, Offset, Vec<(String, Offset)>)> {
+pub(super) async fn extents(handle: &Handle, topic: &str) -> Vec<(Offset, Offset, Vec<(String, Offset)>)> {
     let partitions = handle.topics().status(topic).await.unwrap().partitions.into_iter();
     partitions.map(|partition| partition.extent.unwrap()).map(|of| (of.start, of.end, of.consumers)).collect()
 }
 
-async fn assert_same(one: (&Handle, &str), other: (&Handle, &str)) {
+pub(super) async fn assert_same(one: (&Handle, &str), other: (&Handle, &str)) {
     assert_eq!(extents(one.0, one.1).await, extents(other.0, other.1).await);
     assert!(records(one.0, one.1).await == records(other.0, other.1).await, "records of {} differ", other.1);
 }
@@ -307,16 +312,37 @@ async fn restored_flow_writes_each_result_once() {
     new.stop().await;
 }
 
+/// Fails if a deletion goes unnoticed, if a new topic of the same name passes for the restored one, or if the repetition
+/// changes a topic that is in use.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn delayed_record_enters_the_restored_topic() {
-    let cluster = Cluster::start(1, &[]).await;
-    let (handle, source) = (cluster.handle(), source(cluster.handle()));
-    create(handle, "reminders", 1, &[]).await;
-    handle.topics().publish_delayed("reminders", "call", Duration::from_secs(5)).await.unwrap();
-    Saved::default().export(&source).await.restore(&source, only("reminders", "copy")).await.unwrap();
-    until(async || !records(handle, "copy").await.is_empty()).await;
-    assert_eq!(records(handle, "copy").await[0].1.value, Some("call".into()));
-    cluster.stop().await;
+async fn repeated_restore_brings_back_a_deleted_topic_and_leaves_released_ones() {
+    let (old, new) = (Cluster::start(1, &[]).await, Cluster::start(1, &[]).await);
+    for topic in ["goes", "stays"] {
+        create(old.handle(), topic, 1, &[]).await;
+        old.handle().topics().publish(topic, "record").await.unwrap();
+    }
+    let saved = Saved::default().export(&source(old.handle())).await;
+    let (source, topics, restore) =
+        (source(new.handle()), new.handle().topics(), Restore::new(1, RestoreScope::Everything));
+    source.restore(&saved, &restore).await.unwrap();
+    source.finish_restore(&restore).await.unwrap();
+    assert_eq!(source.check_complete(&saved, &restore).await, Ok(()));
+    assert_eq!(new.handle().kv().get("groups/restored/stays").await.unwrap().unwrap().value, "1");
+    topics.publish("stays", "later").await.unwrap();
+    topics.delete("goes").await.unwrap();
+    create(new.handle(), "goes", 1, &[]).await;
+    let error = source.check_complete(&saved, &restore).await.unwrap_err().to_string();
+    assert!(error.contains("topic goes was deleted"), "{error}");
+    assert_refused(source.restore(&saved, &restore).await, "topic goes exists");
+
+    topics.delete("goes").await.unwrap();
+    source.restore(&saved, &restore).await.unwrap();
+    assert_eq!(source.check_complete(&saved, &restore).await, Ok(()));
+    source.finish_restore(&restore).await.unwrap();
+    assert_same((old.handle(), "goes"), (new.handle(), "goes")).await;
+    assert_eq!(records(new.handle(), "stays").await.len(), 2);
+    old.stop().await;
+    new.stop().await;
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
