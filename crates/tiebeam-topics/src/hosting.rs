@@ -36,14 +36,23 @@ pub struct PartitionStore {
     dir: PathBuf,
     copier: Copier,
     open: Arc<Mutex<BTreeMap<GroupId, Weak<Segments>>>>,
+    index: Arc<Mutex<DirIndex>>,
     /// Whether a file of the log couldn't be linked into the directory.
     lacks_links: Arc<AtomicBool>,
+}
+
+/// The directories that may have files of each group, so that a removal lists no others.
+#[derive(Debug, Default)]
+struct DirIndex {
+    dirs: BTreeSet<(GroupId, PathBuf)>,
+    /// Whether it includes the files from before this store was made.
+    is_complete: bool,
 }
 
 impl PartitionStore {
     /// Keeps segments in `dir`, which is created with the first one. Their batches leave half of the volume's reserve free.
     pub fn new(disk: Arc<dyn Disk>, dir: impl Into<PathBuf>, copier: Copier) -> Self {
-        Self { disk, dir: dir.into(), copier, open: Arc::default(), lacks_links: Arc::default() }
+        Self { disk, dir: dir.into(), copier, open: Arc::default(), index: Arc::default(), lacks_links: Arc::default() }
     }
 
     /// Opens the segments of a replica, and returns its empty state. The replica must be opened with clones of it.
@@ -53,6 +62,7 @@ impl PartitionStore {
     pub fn open(&self, name: &TopicPartition, group: GroupId, settings: SharedSettings) -> io::Result<Partition> {
         let segments = Arc::new(Segments::open(Arc::clone(&self.disk), self.dir_of(name), group, settings.clone())?);
         lock(&self.open).insert(group, Arc::downgrade(&segments));
+        lock(&self.index).dirs.insert((group, self.dir_of(name)));
         let (tail, copier) = (Arc::default(), self.copier.clone());
         let mover = Mover {
             group,
@@ -91,22 +101,46 @@ impl PartitionStore {
     }
 
     /// Removes all files of the groups that are deleted, and the directories that are empty then. Their replicas may
-    /// still run, but write no more files.
+    /// still run, but write no more files. Only the first call lists the directories of other groups.
     ///
     /// # Errors
     /// The first error of the disk, with its path, after all other files were removed.
     pub fn remove(&self, is_deleted: impl Fn(GroupId) -> bool) -> io::Result<()> {
+        let mut result = self.complete_index();
+        // Before the replicas are closed, so that one that opens meanwhile is either closed or stays in the index.
+        let deleted: Vec<_> = lock(&self.index).dirs.extract_if(.., |(group, _)| is_deleted(*group)).collect();
         self.close(&is_deleted);
-        let remove_in = |(dir, names): (PathBuf, Vec<String>)| {
-            let deleted: Vec<&String> = names.iter().filter(|name| group_of(name).is_some_and(&is_deleted)).collect();
-            let result = deleted.iter().map(|name| remove_file(&*self.disk, &dir.join(name))).fold(Ok(()), Result::and);
-            if !deleted.is_empty() {
-                // They stay if they have other files.
-                dir.ancestors().take(2).for_each(|dir| drop(self.disk.remove_dir(dir)));
+        for (group, dir) in deleted {
+            if let Err(error) = self.remove_files(group, &dir) {
+                lock(&self.index).dirs.insert((group, dir));
+                result = result.and(Err(error));
             }
-            result
+        }
+        result
+    }
+
+    /// Adds the directories on the disk to the index, unless that has succeeded before. Returns the first error.
+    fn complete_index(&self) -> io::Result<()> {
+        if lock(&self.index).is_complete {
+            return Ok(());
+        }
+        let add = |(dir, names): (PathBuf, Vec<String>)| {
+            lock(&self.index).dirs.extend(names.iter().filter_map(|name| Some((group_of(name)?, dir.clone()))));
         };
-        partition_dirs(&*self.disk, &self.dir).into_iter().map(|found| remove_in(found?)).fold(Ok(()), Result::and)
+        partition_dirs(&*self.disk, &self.dir).into_iter().map(|found| found.map(add)).fold(Ok(()), Result::and)?;
+        lock(&self.index).is_complete = true;
+        Ok(())
+    }
+
+    fn remove_files(&self, group: GroupId, dir: &Path) -> io::Result<()> {
+        let mut names = list_dir(&*self.disk, dir).map_err(|error| with_path(dir, &error))?;
+        names.retain(|name| group_of(name) == Some(group));
+        let result = names.iter().map(|name| remove_file(&*self.disk, &dir.join(name))).fold(Ok(()), Result::and);
+        if !names.is_empty() {
+            // They stay if they have other files.
+            dir.ancestors().take(2).for_each(|dir| drop(self.disk.remove_dir(dir)));
+        }
+        result
     }
 
     /// Lets the replicas of the `chosen` groups write no more files. Waits for writes that are under way.

@@ -470,6 +470,19 @@ async fn file_that_can_not_be_removed_is_named_and_the_others_go() {
     assert_eq!(disk.paths(), paths[..1]);
 }
 
+/// A file that appears behind the store's back shows whether it has listed that directory again.
+#[tokio::test]
+async fn only_the_first_removal_lists_the_directories_of_other_groups() {
+    let disk = MemDisk::new();
+    let [known, unknown] = ["a/0/0-100-0.log", "b/0/0-100-0.log"].map(|name| PathBuf::from("/topics").join(name));
+    disk.put(&known, b"bytes");
+    let store = PartitionStore::new(Arc::new(disk.clone()), "/topics", Copier::new(Arc::new(Mesh::default()), 1));
+    store.remove(|_| false).unwrap();
+    disk.put(&unknown, b"bytes");
+    store.remove(|_| true).unwrap();
+    assert_eq!(disk.paths(), [unknown]);
+}
+
 /// Fails if a size limit deletes the records of a topic that was compacted, because of bytes that are gone already.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn size_limit_counts_only_what_compaction_has_left() {
