@@ -36,7 +36,7 @@ pub struct MoveView {
     pub to: Vec<u64>,
     /// The size of a replica; 0 if it is unknown.
     pub bytes: u64,
-    /// Why it is to move, or `under way`.
+    /// Why it is to move, or `under way`, or `stalled` if it is under way and makes no progress.
     pub reason: String,
 }
 

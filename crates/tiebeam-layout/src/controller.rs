@@ -7,6 +7,7 @@
 mod decision;
 mod leaders;
 mod reporter;
+mod stalls;
 mod survey;
 #[cfg(test)]
 mod tests;
@@ -27,6 +28,7 @@ use tokio::sync::{Mutex, mpsc, oneshot};
 
 use self::decision::Decision;
 use self::leaders::LeaderBalancer;
+use self::stalls::Stalls;
 use self::survey::{Presence, Survey};
 use crate::error::ChangeError;
 use crate::layout::Layout;
@@ -77,6 +79,7 @@ struct Inner {
 struct Memory {
     presence: Presence,
     leaders: LeaderBalancer,
+    stalls: Stalls,
     /// The revision of the layout at the last round, and when the next one is due.
     last_round: (Revision, Instant),
 }
@@ -155,10 +158,10 @@ impl Inner {
         memory.presence.observe(&layout, &self.manager.cores_up(), tiebeam_world::now());
         let reports = self.reports(&layout, memory.presence.up()).await;
         let (presence, lost_after, mut leaders) = (memory.presence.clone(), self.lost_after, memory.leaders.clone());
-        let now = tiebeam_world::now();
+        let (stalls, now) = (memory.stalls.clone(), tiebeam_world::now());
         let decide = move || {
             let survey = Survey::new(layout, specs, reports, &presence, now);
-            let decision = Decision::new(&survey, &deleted, lost_after, &mut leaders);
+            let decision = Decision::new(&survey, &deleted, lost_after, &mut leaders, stalls);
             (Arc::new((survey, decision)), leaders)
         };
         let decided = tiebeam_world::blocking(decide).await;
@@ -172,6 +175,7 @@ impl Inner {
             decision.log(survey);
             self.manager.read_latest().await?;
         }
+        memory.stalls.clone_from(&decision.stalls);
         self.transfer(decision.due_transfers()).await;
         let count = survey.groups.len() as u32;
         let pause = match decision.is_busy() {

@@ -12,19 +12,19 @@ pub(crate) const ATTEMPTS_MAX: u32 = 10;
 #[non_exhaustive]
 pub enum InvalidChange {
     /// The node must be up to receive replicas.
-    #[error("node {0} is not a core node that is up; hint: start it with a certificate of role core")]
+    #[error("node {} is not a core node that is up; hint: start it with a certificate of role core", .0.0)]
     Away(NodeId),
     /// The node was removed for good.
-    #[error("node {0} was removed, and node ids are never reused; hint: give the machine a new id")]
+    #[error("node {} was removed, and node ids are never reused; hint: give the machine a new id", .0.0)]
     Gone(NodeId),
     /// No node with this id is known.
-    #[error("node {0} is unknown")]
+    #[error("node {} is unknown; hint: tiebeam cluster members lists the nodes", .0.0)]
     Unknown(NodeId),
     /// Before cluster version 3 all cores vote, and each further voter makes every write slower.
     #[error("cluster already has {CORE_NODES_MAX} cores, which is the limit")]
     TooMany,
     /// A cluster needs at least one core.
-    #[error("node {0} is the only core")]
+    #[error("node {} is the only core", .0.0)]
     Last(NodeId),
     /// A set of voters on the way would have no majority, and the cluster could not recover.
     #[error("group {group} would lose its majority: of its voters {voters:?} only {up:?} are up")]
@@ -37,7 +37,7 @@ pub enum InvalidChange {
         up: Vec<u64>,
     },
     /// The node holds no replicas.
-    #[error("node {0} is not a core that holds replicas; hint: tiebeam cluster members")]
+    #[error("node {} is not a core that holds replicas; hint: tiebeam cluster members", .0.0)]
     NoCore(NodeId),
     /// Some replicas of the node couldn't move. The text names them, and a way out.
     #[error("{0}")]

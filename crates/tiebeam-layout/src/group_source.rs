@@ -1,6 +1,6 @@
 //! How subsystems tell the controller which groups they have.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use tiebeam_kv::KvState;
@@ -24,6 +24,12 @@ pub trait GroupSource: Send + Sync + 'static {
     fn bytes(&self, group: GroupId) -> Option<u64> {
         let _ = group;
         None
+    }
+
+    /// As [`bytes`](Self::bytes), including the data that a new replica has copied and can't use yet. It shows whether
+    /// a move makes progress. Default: the same.
+    fn received_bytes(&self, group: GroupId) -> Option<u64> {
+        self.bytes(group)
     }
 
     /// Returns how many bytes further replicas may take on this node. Default: unknown.
@@ -85,11 +91,13 @@ impl GroupSpec {
 }
 
 /// Chooses the nodes of each of the groups `new` among the cores that are `up` and aren't draining: over the zones first,
-/// and then where the `existing` groups are fewest. A group gets fewer nodes than it asks for if there are too few.
+/// and then where replicas are fewest. Those are the replicas of the `existing` groups, and as many further ones as
+/// `others` counts for each core. A group gets fewer nodes than it asks for if there are too few.
 #[must_use]
 pub fn place_groups(
     layout: &Layout,
     up: &BTreeSet<NodeId>,
+    others: &BTreeMap<NodeId, usize>,
     existing: &[GroupSpec],
     new: &[GroupSpec],
 ) -> Vec<Vec<NodeId>> {
@@ -107,5 +115,5 @@ pub fn place_groups(
         free_bytes: if avoids_full && placement.full.contains(id) { 0 } else { u64::MAX },
     };
     let planned = |groups: &[GroupSpec]| groups.iter().map(|group| group.planned(layout)).collect::<Vec<_>>();
-    planner::place(&layout.cores.iter().map(core).collect::<Vec<_>>(), &planned(existing), &planned(new))
+    planner::place_beside(&layout.cores.iter().map(core).collect::<Vec<_>>(), others, &planned(existing), &planned(new))
 }

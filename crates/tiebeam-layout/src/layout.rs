@@ -322,6 +322,11 @@ impl Layout {
         self.placement.assignments.get(group).is_some()
     }
 
+    /// Returns whether the controller has begun a move of `group` that hasn't ended.
+    pub(crate) fn is_moving(&self, group: GroupId) -> bool {
+        self.placement.assignments.get(group).is_some_and(|assignment| assignment.is_moving())
+    }
+
     /// Returns whether the controller has chosen the nodes of any group.
     #[must_use]
     pub fn has_assignments(&self) -> bool {

@@ -7,10 +7,10 @@ use std::sync::{Arc, Mutex, Weak};
 use std::time::Duration;
 
 use futures::TryFutureExt;
-use futures::future::BoxFuture;
+use futures::future::{BoxFuture, join_all};
 use tiebeam_cluster::{Cluster, Voters};
 use tiebeam_kv::{Kv, KvState, Pair, Revision, Txn, TxnReply};
-use tiebeam_log::{Client, Group, Groups, Holders, Route};
+use tiebeam_log::{Client, Group, Groups, Holders, Misplaced, Route};
 use tiebeam_wire::{ClusterVersion, GroupId, Instant, NodeId, Role};
 use tiebeam_world::lock;
 use tokio::sync::watch;
@@ -329,7 +329,7 @@ impl LayoutManager {
         }
         let (mut layout, before): (Layout, _) = (serde_json::from_slice(&pair.value)?, self.layout());
         self.cluster.set_voters(Voters { version: layout.version, nodes: layout.voters.clone() });
-        layout.placement.assignments.load(&self.kv, &before.placement.assignments).await?;
+        layout.placement.assignments.load(&self.kv, pair.revision, &before.placement.assignments).await?;
         for gone in layout.removed.difference(&self.layout().removed) {
             if *gone == self.cluster.node() {
                 tracing::error!("this node was removed from the cluster for good");
@@ -447,13 +447,15 @@ impl LayoutManager {
         })
     }
 
-    async fn move_replicas(&self, groups: &Groups, misplaced: Vec<tiebeam_log::Misplaced>) -> bool {
+    async fn move_replicas(&self, groups: &Groups, misplaced: Vec<Misplaced>) -> bool {
         // The layout in memory may be older than the one that a previous leader has acted on.
         let Ok((latest, revision)) = self.read_latest().await else { return false };
         let latest = (revision > Revision(0)).then_some(latest);
-        groups
-            .move_replicas(misplaced, |group, founders| Some(target_holders(latest.as_ref()?, group, founders).voters))
-            .await
+        let voters = |group, founders: &[NodeId]| Some(target_holders(latest.as_ref()?, group, founders).voters);
+        let is_move = |of: &Misplaced| latest.as_ref().is_some_and(|layout| layout.is_moving(of.group()));
+        let steps =
+            independent_batches(misplaced, is_move).into_iter().map(|batch| groups.move_replicas(batch, voters));
+        join_all(steps).await.contains(&true)
     }
 
     /// Carries out the next step if the one before is complete: the members of `meta` have changed, and a majority
@@ -495,8 +497,15 @@ impl LayoutManager {
 pub async fn read_layout(kv: &Kv) -> Result<Option<Layout>, ChangeError> {
     let Some(pair) = kv.get(LAYOUT_KEY).await? else { return Ok(None) };
     let mut layout: Layout = serde_json::from_slice(&pair.value)?;
-    layout.placement.assignments.load(kv, &Assignments::default()).await?;
+    layout.placement.assignments.load(kv, pair.revision, &Assignments::default()).await?;
     Ok(Some(layout))
+}
+
+/// Splits `groups` into batches that advance at the same time. A batch ends at its fourth group with a new replica that
+/// is behind. The controller limits its moves itself, so each has a batch of its own, and can't block another group.
+fn independent_batches<T>(groups: Vec<T>, is_move: impl Fn(&T) -> bool) -> Vec<Vec<T>> {
+    let (moves, others): (Vec<T>, Vec<T>) = groups.into_iter().partition(is_move);
+    std::iter::once(others).chain(moves.into_iter().map(|group| vec![group])).collect()
 }
 
 fn target_holders(layout: &Layout, group: GroupId, founders: &[NodeId]) -> Holders {
@@ -507,4 +516,15 @@ fn target_holders(layout: &Layout, group: GroupId, founders: &[NodeId]) -> Holde
 /// Returns the voters of a group, as this node's replica knows them.
 fn current_voters(groups: &Groups, group: GroupId) -> BTreeSet<NodeId> {
     groups.status_of(group).map(|status| status.members.into_iter().collect()).unwrap_or_default()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn move_shares_its_batch_with_no_other_group() {
+        let batches = independent_batches(vec![1, 2, 3, 4, 5], |group| group % 2 == 0);
+        assert_eq!(batches, [vec![1, 3, 5], vec![2], vec![4]]);
+    }
 }

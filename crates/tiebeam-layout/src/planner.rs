@@ -147,7 +147,7 @@ pub struct Plan {
 ///
 /// The planner doesn't check that a group has the majority that a move needs. Mark a group without one as `moving`.
 pub fn plan(cores: &[Core], groups: &[Group]) -> Plan {
-    let placement = solve(cores, groups);
+    let placement = solve(cores, &BTreeMap::new(), groups);
     let moves = placement.moves();
     let moved: BTreeSet<GroupId> = moves.iter().map(|change| change.group).collect();
     let running: BTreeSet<NodeId> = cores
@@ -170,11 +170,21 @@ pub fn plan(cores: &[Core], groups: &[Group]) -> Plan {
 /// has one list for each new group, in their order, and the first node of a list should lead. A list is shorter than
 /// `wanted`, or even empty, if too few cores are up and have room.
 pub fn place(cores: &[Core], existing: &[Group], new: &[Group]) -> Vec<Vec<NodeId>> {
+    place_beside(cores, &BTreeMap::new(), existing, new)
+}
+
+/// As [`place`], on cores that hold as many further replicas as `others` counts. Those take no time.
+pub(crate) fn place_beside(
+    cores: &[Core],
+    others: &BTreeMap<NodeId, usize>,
+    existing: &[Group],
+    new: &[Group],
+) -> Vec<Vec<NodeId>> {
     let fixed = existing.iter().map(|group| Group { moving: true, ..group.clone() });
     let empty = new.iter().map(|group| Group { replicas: Vec::new(), leader: None, moving: false, ..group.clone() });
     let mut groups: Vec<Group> = fixed.chain(empty).collect();
     let mut placed: BTreeMap<GroupId, Vec<NodeId>> =
-        solve(cores, &groups).moves().into_iter().map(|change| (change.group, change.replicas)).collect();
+        solve(cores, others, &groups).moves().into_iter().map(|change| (change.group, change.replicas)).collect();
     for group in &mut groups[existing.len()..] {
         group.replicas = placed.get(&group.id).cloned().unwrap_or_default();
     }
@@ -184,8 +194,9 @@ pub fn place(cores: &[Core], existing: &[Group], new: &[Group]) -> Vec<Vec<NodeI
     new.iter().map(|group| placed.remove(&group.id).unwrap_or_default()).collect()
 }
 
-fn solve<'a>(cores: &[Core], groups: &'a [Group]) -> Placement<'a> {
+fn solve<'a>(cores: &[Core], others: &BTreeMap<NodeId, usize>, groups: &'a [Group]) -> Placement<'a> {
     let mut placement = Placement::new(cores, groups);
+    placement.cores.iter_mut().for_each(|core| core.others = others.get(&core.id).copied().unwrap_or(0));
     repair::repair(&mut placement);
     balance::balance(&mut placement);
     placement
@@ -199,5 +210,5 @@ fn choose_leaders(cores: &[Core], mut groups: Vec<Group>) -> Vec<Move> {
         group.allowed = Some(std::mem::replace(&mut group.replicas, Vec::from_iter(group.leader)));
         (group.wanted, group.bytes) = (1, 0);
     }
-    solve(&cores, &groups).moves()
+    solve(&cores, &BTreeMap::new(), &groups).moves()
 }

@@ -35,6 +35,17 @@ pub(crate) struct Report {
     pub(crate) led: Vec<Led>,
     /// The groups of the request whose voters it has confirmed as their leader.
     pub(crate) confirmed: Vec<GroupId>,
+    /// Its replicas of the groups of the request.
+    pub(crate) extents: Vec<(GroupId, Extent)>,
+}
+
+/// How much a replica has.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub(crate) struct Extent {
+    /// The applied entries.
+    pub(crate) entries: u64,
+    /// The size of its data, including what it has copied for a snapshot that isn't installed yet.
+    pub(crate) bytes: u64,
 }
 
 /// A group that the reporting core believes to lead.
@@ -79,10 +90,11 @@ mod tests {
             serde_json::to_string(&requests).unwrap(),
             r#"[{"Report":[[7,[2]]]},{"Transfer":[[7,2]]},{"Status":null},{"CheckRemoval":2},{"CheckDrain":2}]"#
         );
-        let report = Report { led: vec![Led { group, term: 3, voters: vec![node], bytes: 9 }], ..Report::default() };
+        let led = vec![Led { group, term: 3, voters: vec![node], bytes: 9 }];
+        let report = Report { led, extents: vec![(group, Extent { entries: 4, bytes: 9 })], ..Report::default() };
         let golden = concat!(
             r#"{"zone":"","free_bytes":null,"is_starting":false,"has_stepped_down":false,"#,
-            r#""led":[{"group":7,"term":3,"voters":[2],"bytes":9}],"confirmed":[]}"#
+            r#""led":[{"group":7,"term":3,"voters":[2],"bytes":9}],"confirmed":[],"extents":[[7,{"entries":4,"bytes":9}]]}"#
         );
         assert_eq!(serde_json::to_string(&report).unwrap(), golden);
     }

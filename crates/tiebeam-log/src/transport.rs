@@ -26,13 +26,13 @@ pub enum Channel {
 #[derive(Clone, Debug, thiserror::Error)]
 pub enum TransportError {
     /// There is no connection to the node, or it was lost.
-    #[error("node {0} can't be reached")]
+    #[error("node {} can't be reached", .0.0)]
     Unreachable(NodeId),
     /// No answer came in time.
-    #[error("node {0} didn't answer in time")]
+    #[error("node {} didn't answer in time", .0.0)]
     Timeout(NodeId),
     /// The peer refused the request without acting on it.
-    #[error("node {node} refused: {reason}")]
+    #[error("node {} refused: {reason}", .node.0)]
     Refused {
         /// The node that refused.
         node: NodeId,

@@ -30,6 +30,10 @@ impl GroupSource for TopicGroups {
         Some(self.partitions.find(group)?.read(|partition| partition.extent().bytes))
     }
 
+    fn received_bytes(&self, group: GroupId) -> Option<u64> {
+        Some(self.partitions.find(group)?.read(|partition| partition.segment_bytes().max(partition.extent().bytes)))
+    }
+
     fn free_bytes(&self) -> Option<u64> {
         self.rooms.disk_room_bytes(self.node)
     }

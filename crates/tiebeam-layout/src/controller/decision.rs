@@ -7,6 +7,7 @@ use tiebeam_log::GROUPS_MAX;
 use tiebeam_wire::{GroupId, NodeId};
 
 use super::leaders::{self, LeaderBalancer};
+use super::stalls::{self, GIVE_UP_TIMEOUT, STALL_TIMEOUT, Stalls};
 use super::survey::{CoreFacts, GroupFacts, Survey};
 use crate::assignments::Assignment;
 use crate::layout::Layout;
@@ -32,7 +33,11 @@ pub(super) struct Decision {
     pub(super) blocked: Vec<GroupId>,
     /// The transfers that would even out the leaders.
     pub(super) transfers: Vec<Transfer>,
-    /// Whether those are carried out.
+    /// What the next round must know about the progress of moves.
+    pub(super) stalls: Stalls,
+    /// The moves that this round gives up, each with the core that didn't catch up.
+    given_up: Vec<(GroupId, NodeId)>,
+    /// Whether the transfers are carried out.
     are_transfers_due: bool,
     /// The moves that this round begins.
     begun: Vec<Move>,
@@ -47,20 +52,25 @@ impl Decision {
         deleted: &[GroupId],
         lost_after: Option<Duration>,
         balancer: &mut LeaderBalancer,
+        mut stalls: Stalls,
     ) -> Self {
         let mut next = Layout::clone(&survey.layout);
         next.take_control();
         let unchanged = next.clone();
         record_cores(&mut next, survey, lost_after);
         deleted.iter().for_each(|group| _ = assign(&mut next, survey, *group, None));
+        stalls.observe(survey);
         let running = end_moves(&mut next, survey);
-        let (cores, groups) = planner_input(&next, survey);
+        let given_up = give_up_moves(&mut next, survey, &running, &mut stalls);
+        let (cores, groups) = planner_input(&next, survey, &stalls);
         let Plan { moves, blocked, .. } = planner::plan(&cores, &groups);
         let mut decision = Self {
             next,
             planned: Vec::new(),
             blocked,
             transfers: Vec::new(),
+            stalls,
+            given_up,
             are_transfers_due: false,
             begun: Vec::new(),
             is_busy: false,
@@ -99,6 +109,10 @@ impl Decision {
         for node in self.next.placement.lost.difference(&survey.layout.placement.lost) {
             tracing::warn!(%node, "core has been down for too long, and counts as lost");
         }
+        for (group, NodeId(node)) in &self.given_up {
+            let group = survey.groups[group].spec.name();
+            tracing::warn!(group, node, "move is given up, since the new replica doesn't catch up; hint: see its log");
+        }
         for Move { group, add, remove, reason, .. } in &self.begun {
             tracing::info!(group = survey.groups[group].spec.name(), ?add, ?remove, %reason, "replicas begin to move");
         }
@@ -106,7 +120,8 @@ impl Decision {
 
     fn begin_moves(&mut self, survey: &Survey, moves: Vec<Move>, running: &[&GroupFacts], all: &[planner::Group]) {
         let mut load = Load::default();
-        running.iter().for_each(|group| load.add(group, &group.nodes));
+        let advancing = running.iter().filter(|of| !self.stalls.has_stalled(of.spec.id, STALL_TIMEOUT, survey.now));
+        advancing.for_each(|group| load.add(group, &group.nodes));
         let mut held: BTreeMap<NodeId, usize> = BTreeMap::new();
         all.iter().flat_map(|group| &group.replicas).for_each(|node| *held.entry(*node).or_default() += 1);
         for planned in moves {
@@ -210,6 +225,27 @@ fn end_moves<'a>(next: &mut Layout, survey: &'a Survey) -> Vec<&'a GroupFacts> {
     running
 }
 
+/// Turns back those of the `running` moves that have stalled for too long. Returns them with the cores at fault.
+fn give_up_moves(
+    next: &mut Layout,
+    survey: &Survey,
+    running: &[&GroupFacts],
+    stalls: &mut Stalls,
+) -> Vec<(GroupId, NodeId)> {
+    let mut given_up = Vec::new();
+    for group in running {
+        let id = group.spec.id;
+        if stalls.has_stalled(id, GIVE_UP_TIMEOUT, survey.now)
+            && let (Some((_, led)), Some(core)) = (&group.leader, stalls::awaited(group))
+            && redirect(next, survey, group, led.voters.clone())
+        {
+            stalls.give_up(id, core, survey.now);
+            given_up.push((id, core));
+        }
+    }
+    given_up
+}
+
 /// Lets `group` move to `nodes`. Every node that may be a member keeps its replica until the group has arrived.
 fn redirect(next: &mut Layout, survey: &Survey, group: &GroupFacts, nodes: Vec<NodeId>) -> bool {
     let moving = next.placement.assignments.get(group.spec.id).filter(|assignment| assignment.is_moving());
@@ -224,7 +260,7 @@ fn assign(next: &mut Layout, survey: &Survey, group: GroupId, assignment: Option
     next.placement.assignments.set(&survey.layout.placement.assignments, group, assignment)
 }
 
-fn planner_input(next: &Layout, survey: &Survey) -> (Vec<Core>, Vec<planner::Group>) {
+fn planner_input(next: &Layout, survey: &Survey, stalls: &Stalls) -> (Vec<Core>, Vec<planner::Group>) {
     let placement = &next.placement;
     let core = |(id, core): (&NodeId, &CoreFacts)| {
         let is_emptied = placement.draining.contains(id) || placement.lost.contains(id) || !next.cores.contains(id);
@@ -240,11 +276,16 @@ fn planner_input(next: &Layout, survey: &Survey) -> (Vec<Core>, Vec<planner::Gro
         let is_moving = placement.assignments.get(group.spec.id).is_some_and(Assignment::is_moving);
         // After a lost majority it needs new nodes before it can get a leader.
         let has_no_nodes = group.nodes.iter().all(|node| next.removed.contains(node));
+        let (mut planned, avoided) = (group.spec.planned(next), stalls.avoided(group.spec.id));
+        if !avoided.is_empty() {
+            let allowed = planned.allowed.get_or_insert_with(|| survey.cores.keys().copied().collect());
+            allowed.retain(|core| !avoided.contains(core) || planned.replicas.contains(core));
+        }
         planner::Group {
             leader: group.leader.as_ref().map(|(leader, _)| *leader),
             bytes: group.bytes(),
             moving: if group.leader.is_some() { is_moving } else { !has_no_nodes },
-            ..group.spec.planned(next)
+            ..planned
         }
     };
     let meta = planner::Group {

@@ -8,7 +8,7 @@ use tiebeam_wire::{GroupId, Instant, NodeId};
 
 use crate::group_source::GroupSpec;
 use crate::layout::Layout;
-use crate::protocol::{Led, Report};
+use crate::protocol::{Extent, Led, Report};
 
 /// How long a core that is still opening or catching up its replicas gets no further ones. Some may never catch up.
 const START_TIME_MAX: Duration = Duration::from_secs(60);
@@ -65,6 +65,8 @@ pub(super) struct GroupFacts {
     pub(super) leader: Option<(NodeId, Led)>,
     /// Whether its leader has confirmed that `nodes` are its members. Only asked for groups that move.
     pub(super) has_arrived: bool,
+    /// How much each replica has. Only asked for groups that move.
+    pub(super) extents: BTreeMap<NodeId, Extent>,
 }
 
 impl Survey {
@@ -76,7 +78,11 @@ impl Survey {
         now: Instant,
     ) -> Self {
         let (mut leaders, mut confirmed) = (BTreeMap::<GroupId, (NodeId, Led)>::new(), BTreeSet::new());
+        let mut extents = BTreeMap::<GroupId, BTreeMap<NodeId, Extent>>::new();
         for (node, report) in &mut reports {
+            for (group, extent) in std::mem::take(&mut report.extents) {
+                extents.entry(group).or_default().insert(*node, extent);
+            }
             confirmed.extend(std::mem::take(&mut report.confirmed));
             for led in std::mem::take(&mut report.led) {
                 if leaders.get(&led.group).is_none_or(|(_, other)| other.term < led.term) {
@@ -92,7 +98,8 @@ impl Survey {
         let group = |spec: GroupSpec| {
             let (nodes, before) = layout.locate(spec.id, &spec.founders);
             let (leader, has_arrived) = (leaders.remove(&spec.id), confirmed.contains(&spec.id));
-            (spec.id, GroupFacts { spec, nodes, before, leader, has_arrived })
+            let extents = extents.remove(&spec.id).unwrap_or_default();
+            (spec.id, GroupFacts { spec, nodes, before, leader, has_arrived, extents })
         };
         let (cores, groups) = (presence.0.iter().map(core).collect(), specs.into_iter().map(group).collect());
         let meta = leaders.get(&GroupId::META);

@@ -8,11 +8,12 @@ use tiebeam_wire::{GroupId, Instant, NodeId};
 
 use super::decision::{Decision, LARGE_MOVES_PER_CORE_MAX, MOVES_PER_CORE_MAX};
 use super::leaders::LeaderBalancer;
+use super::stalls::{GIVE_UP_TIMEOUT, RETRY_PAUSE, STALL_TIMEOUT, Stalls};
 use super::survey::{Presence, Survey};
 use super::view;
 use crate::group_source::GroupSpec;
 use crate::layout::Layout;
-use crate::protocol::{Led, Report};
+use crate::protocol::{Extent, Led, Report};
 
 const LOST_AFTER: Duration = Duration::from_secs(100);
 
@@ -24,6 +25,9 @@ struct Model {
     /// The voters of each group; the first that is up leads.
     voters: BTreeMap<GroupId, Vec<NodeId>>,
     bytes: u64,
+    /// The cores whose new replicas never vote, each with the bytes that these have copied.
+    behind: BTreeMap<NodeId, u64>,
+    stalls: Stalls,
     presence: Presence,
     balancer: LeaderBalancer,
     now: Instant,
@@ -40,8 +44,9 @@ impl Model {
         let spec = |n: u32| GroupSpec::of_topic("t".into(), n, GroupId(1_000 + u64::from(n)), nodes(founders));
         let specs: Vec<GroupSpec> = (0..partitions).map(spec).collect();
         let voters = specs.iter().map(|spec| (spec.id, spec.founders.clone())).collect();
-        let (presence, balancer, stepped_down, now) = Default::default();
-        Self { layout: Layout::founded(up.clone()), up, stepped_down, specs, voters, bytes: 0, presence, balancer, now }
+        let (presence, balancer, stepped_down, behind, stalls, now) = Default::default();
+        let layout = Layout::founded(up.clone());
+        Self { layout, up, stepped_down, specs, voters, bytes: 0, behind, stalls, presence, balancer, now }
     }
 
     /// Decides a round one second after the last, and stores its layout.
@@ -56,10 +61,14 @@ impl Model {
             report.led.push(Led { group: *group, term: 1, voters: voters.clone(), bytes: self.bytes });
             let assignment = self.layout.placement.assignments.get(*group);
             report.confirmed.extend(assignment.filter(|assignment| assignment.nodes == *voters).map(|_| *group));
+            report.extents.push((*group, Extent { entries: 9, bytes: self.bytes }));
+            for (node, bytes) in self.behind.iter().filter(|(node, _)| !voters.contains(node)) {
+                reports.get_mut(node).unwrap().extents.push((*group, Extent { entries: 0, bytes: *bytes }));
+            }
         }
         let survey = Survey::new(Arc::new(self.layout.clone()), self.specs.clone(), reports, &self.presence, self.now);
-        let decision = Decision::new(&survey, &[], Some(LOST_AFTER), &mut self.balancer);
-        self.layout = decision.next.clone();
+        let decision = Decision::new(&survey, &[], Some(LOST_AFTER), &mut self.balancer, self.stalls.clone());
+        (self.layout, self.stalls) = (decision.next.clone(), decision.stalls.clone());
         (survey, decision)
     }
 
@@ -73,10 +82,21 @@ impl Model {
                 transfers += 1;
             }
             for (group, assignment) in self.layout.placement.assignments.iter().filter(|(_, at)| at.is_moving()) {
-                self.voters.insert(group, assignment.nodes.clone());
+                if !assignment.nodes.iter().any(|node| self.behind.contains_key(node)) {
+                    self.voters.insert(group, assignment.nodes.clone());
+                }
             }
         }
         transfers
+    }
+
+    fn run_for(&mut self, time: Duration) {
+        self.run(time.as_secs() as usize + 5);
+    }
+
+    fn describe(&mut self) -> tiebeam_api::RebalanceView {
+        let (survey, decision) = self.decide();
+        view::describe(&survey, &decision, None)
     }
 
     fn replicas(&self, node: u64) -> usize {
@@ -183,4 +203,51 @@ fn transfers_that_bring_no_progress_are_paused() {
     let mut model = Model::new(3, 30, &[1, 2, 3]);
     let tried = (0..200).filter(|_| !model.decide().1.due_transfers().is_empty()).count();
     assert_eq!(tried, 10);
+}
+
+/// Returns large partitions on core 1, which is drained. New replicas on core 2 never vote.
+fn draining_onto_a_slow_core(cores: u64, partitions: u32) -> Model {
+    let mut model = Model::new(cores, partitions, &[1]);
+    (model.bytes, model.behind) = (1 << 30, [(NodeId(2), 0)].into());
+    model.layout = model.layout.drain(NodeId(1), &model.up).unwrap();
+    model
+}
+
+#[test]
+fn stalled_moves_are_named_let_others_pass_and_end_on_another_core() {
+    let mut model = draining_onto_a_slow_core(3, 12);
+    model.run(30);
+    assert_eq!(model.moving(), LARGE_MOVES_PER_CORE_MAX);
+    model.run(35);
+    let view = model.describe();
+    assert!(view.waits_for.concat().contains("has stalled: its new replica on node 2"), "{view:?}");
+    assert_eq!(view.moves.iter().filter(|of| of.reason == "stalled").count(), LARGE_MOVES_PER_CORE_MAX);
+    assert_eq!((model.replicas(3), view.moves_planned), (6, 0));
+    model.run_for(4 * GIVE_UP_TIMEOUT);
+    assert_eq!([1, 2].map(|node| model.replicas(node)), [0, 0]);
+}
+
+#[test]
+fn move_that_has_no_other_target_is_tried_again_after_a_pause() {
+    let mut model = draining_onto_a_slow_core(2, 1);
+    model.run_for(GIVE_UP_TIMEOUT);
+    let view = model.describe();
+    assert_eq!((model.moving(), model.replicas(1), view.is_done), (0, 1, false));
+    assert!(view.waits_for.concat().contains("t/0 has given up a move to node 2"), "{view:?}");
+    model.behind.clear();
+    model.run_for(RETRY_PAUSE);
+    assert_eq!(model.replicas(2), 1);
+}
+
+#[test]
+fn slow_copy_stalls_only_if_its_topic_grows_faster() {
+    for (growth, reason) in [(9, "under way"), (11, "stalled")] {
+        let mut model = draining_onto_a_slow_core(2, 1);
+        for _ in 0..2 * STALL_TIMEOUT.as_secs() {
+            model.bytes += growth;
+            *model.behind.get_mut(&NodeId(2)).unwrap() += 10;
+            model.run(1);
+        }
+        assert_eq!(model.describe().moves[0].reason, reason);
+    }
 }

@@ -8,6 +8,7 @@ use tiebeam_wire::NodeId;
 
 use super::decision::Decision;
 use super::leaders::has_settled;
+use super::stalls::{self, RETRY_PAUSE, STALL_TIMEOUT};
 use super::survey::{GroupFacts, Survey};
 
 /// The most moves, and the most sentences about groups, that a view lists.
@@ -31,8 +32,10 @@ pub(super) fn describe(survey: &Survey, decision: &Decision, topic: Option<&str>
     let (mut running, mut planned, mut waits) = (0, 0, Vec::new());
     for group in survey.groups.values().filter(is_shown) {
         let moving = decision.next.placement.assignments.get(group.spec.id).filter(|at| at.is_moving());
+        let has_stalled = decision.stalls.has_stalled(group.spec.id, STALL_TIMEOUT, survey.now);
+        let avoided = decision.stalls.avoided(group.spec.id);
         if let Some(moving) = moving {
-            list(group, &moving.origin, &moving.nodes, "under way".to_owned());
+            list(group, &moving.origin, &moving.nodes, if has_stalled { "stalled" } else { "under way" }.to_owned());
             running += 1;
         }
         let down = || numbers(group.nodes.iter().filter(|node| !survey.is_up(**node)));
@@ -40,15 +43,19 @@ pub(super) fn describe(survey: &Survey, decision: &Decision, topic: Option<&str>
         let (is_passing, wait) = match moving {
             _ if survey.is_offline(group) => (false, format!("has no majority without node {}", down())),
             _ if group.leader.is_none() => (true, "is electing a leader".to_owned()),
+            Some(_) if has_stalled => (true, describe_stall(group)),
             Some(moving) => (true, format!("is moving to nodes {}", numbers(&moving.nodes))),
+            None if !avoided.is_empty() && blocked.contains(&group.spec.id) => (true, describe_avoided(&avoided)),
             None if blocked.contains(&group.spec.id) => {
                 (false, "needs another core that is up and has room".to_owned())
             }
             None if !group.is_in_place() && down().is_empty() => (true, "has a replica that is catching up".to_owned()),
+            None if !avoided.is_empty() && topic.is_none() => (false, describe_avoided(&avoided)),
             None => continue,
         };
         is_done &= !is_passing && topic.is_none();
-        waits.push((!is_passing, group, wait));
+        let is_stuck = has_stalled || (is_passing && !avoided.is_empty());
+        waits.push(((!is_stuck, !is_passing), group, wait));
     }
     for next in &decision.planned {
         let Some(group) = survey.groups.get(&next.group).filter(is_shown) else { continue };
@@ -60,11 +67,26 @@ pub(super) fn describe(survey: &Survey, decision: &Decision, topic: Option<&str>
     if topic.is_none() {
         is_done &= describe_cluster(survey, decision, &mut view);
     }
-    waits.sort_by_key(|(is_lasting, ..)| *is_lasting);
+    waits.sort_by_key(|(rank, ..)| *rank);
     let sentences = waits.iter().map(|(_, group, wait)| format!("{} {wait}", group.spec.name()));
     view.waits_for.extend(sentences.take(GROUPS_NAMED_MAX));
     (view.is_done, view.cores) = (is_done, describe_cores(survey, decision));
     view
+}
+
+fn describe_stall(group: &GroupFacts) -> String {
+    match stalls::awaited(group) {
+        Some(NodeId(id)) => format!(
+            "has stalled: its new replica on node {id} doesn't catch up (see that node's log, its disk and \
+             topics.copy_bytes_per_second)"
+        ),
+        None => "has stalled: its leader doesn't complete the change of members (see the leader's log)".to_owned(),
+    }
+}
+
+fn describe_avoided(avoided: &[NodeId]) -> String {
+    let (nodes, minutes) = (numbers(avoided), RETRY_PAUSE.as_secs() / 60);
+    format!("has given up a move to node {nodes}, which didn't catch up and isn't tried again for {minutes} minutes")
 }
 
 /// Adds what concerns cores, voters and leaders to `view`. Returns whether none of it is under way.

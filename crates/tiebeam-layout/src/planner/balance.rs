@@ -17,7 +17,7 @@ const SAMPLE_MAX: usize = 32;
 pub(super) fn balance(placement: &mut Placement<'_>) {
     let mut graph = Graph::new(placement);
     while let Some(path) = graph.best_path() {
-        let load = |core: usize| graph.placement.cores[core].groups.len();
+        let load = |core: usize| graph.placement.cores[core].replicas();
         let gap = load(path[0].from) - load(path[path.len() - 1].to);
         match graph.push(&path) {
             // The edge exists, so only the disk can have been the obstacle.
@@ -100,7 +100,7 @@ impl<'p, 'a> Graph<'p, 'a> {
 
     /// Finds the path that evens out most or, failing that, saves copies (Bellman-Ford from all cores at once).
     fn best_path(&self) -> Option<Vec<Edge>> {
-        let loads: Vec<isize> = self.placement.cores.iter().map(|core| core.groups.len().cast_signed()).collect();
+        let loads: Vec<isize> = self.placement.cores.iter().map(|core| core.replicas().cast_signed()).collect();
         let mut distances: Vec<Distance> =
             loads.iter().map(|load| Distance { source: -load, cost: 0, edges: 0 }).collect();
         let mut last_edges: Vec<Option<Edge>> = vec![None; loads.len()];
@@ -158,7 +158,7 @@ impl<'p, 'a> Graph<'p, 'a> {
         let groups = source.groups.range(self.cursor..).chain(source.groups.range(..self.cursor));
         let sample: Vec<usize> = groups.copied().filter(can_move).take(SAMPLE_MAX).collect();
         self.cursor = sample.last()? + 1;
-        let gap = source.groups.len().saturating_sub(target.groups.len()).max(2);
+        let gap = source.replicas().saturating_sub(target.replicas()).max(2);
         let ideal_bytes = (source.bytes - target.bytes) / gap as i128;
         sample.into_iter().min_by_key(|group| {
             let assignment = &placement.groups[*group];

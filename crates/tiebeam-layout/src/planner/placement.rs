@@ -19,6 +19,8 @@ pub(super) struct CoreLoad {
     pub(super) zone: usize,
     pub(super) state: CoreState,
     pub(super) groups: BTreeSet<usize>,
+    /// The number of its replicas of groups that aren't part of the placement.
+    pub(super) others: usize,
     /// The number of replicas of each family.
     pub(super) families: Vec<i32>,
     pub(super) bytes: i128,
@@ -49,6 +51,7 @@ impl<'a> Placement<'a> {
             zone: known.get(id).map_or(zones.len(), |core| zones[core.zone.as_str()]),
             state: known.get(id).map_or(CoreState::Lost, |core| core.state),
             groups: BTreeSet::new(),
+            others: 0,
             families: vec![0; families.len()],
             bytes: 0,
             free_bytes: known.get(id).map_or(0, |core| core.free_bytes),
@@ -164,6 +167,10 @@ impl<'a> Placement<'a> {
 }
 
 impl CoreLoad {
+    pub(super) fn replicas(&self) -> usize {
+        self.groups.len() + self.others
+    }
+
     pub(super) fn room_bytes(&self) -> u64 {
         self.free_bytes - self.added_bytes
     }

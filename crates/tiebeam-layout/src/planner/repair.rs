@@ -70,7 +70,7 @@ fn rank(placement: &Placement<'_>, group: usize, core: usize) -> impl Ord + use<
         placement.in_zone_of(group, core),
         assignment.is_new_on(core),
         load.state == CoreState::Down,
-        load.groups.len(),
+        load.replicas(),
         load.families[assignment.family],
         // Sizes count by their magnitude, and the rest is left to chance. If small differences decided, the same few
         // cores would always be chosen together, and would take all the load when one of them fails.

@@ -310,3 +310,16 @@ fn a_plan_is_as_good_as_the_best_of_all_placements() {
     }
     assert!(compared > SEEDS / 5, "{compared}");
 }
+
+#[test]
+fn replicas_that_are_only_counted_steer_new_ones_as_listed_ones_do() {
+    let listed: Vec<Group> = (0..5).map(|id| Group { family: 1, ..group(id, &[1, 2 + id % 2], 2) }).collect();
+    let counted = [(NodeId(1), 5), (NodeId(2), 3), (NodeId(3), 2)].into();
+    let new: Vec<Group> = (10..16).map(|id| group(id, &[], 1)).collect();
+    let held = |placed: Vec<Vec<NodeId>>| {
+        [1, 2, 3, 4].map(|id| placed.iter().filter(|nodes| nodes.contains(&NodeId(id))).count())
+    };
+    let placed = held(super::place_beside(&cores("aaaa"), &counted, &[], &new));
+    assert_eq!((placed[0], placed.iter().sum::<usize>()), (0, 6));
+    assert_eq!(placed, held(place(&cores("aaaa"), &listed, &new)));
+}

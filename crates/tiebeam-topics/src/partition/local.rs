@@ -71,6 +71,12 @@ impl Partition {
         Some((segments, self.start()..lock(&self.local.tail).start().clamp(self.start(), self.end())))
     }
 
+    /// Returns the size of this replica's segments, also of those that a new replica has copied and doesn't use yet.
+    #[must_use]
+    pub fn segment_bytes(&self) -> u64 {
+        self.local.segments.as_ref().map_or(0, |segments| segments.bytes())
+    }
+
     /// Describes the batches that this replica's next snapshot moves from the log to segments, if there are any.
     #[must_use]
     pub fn unmoved(&self) -> Option<Unmoved> {
