@@ -5,9 +5,13 @@ mod records;
 mod settings;
 
 use axum::http::StatusCode;
-use tiebeam_api::operations::{AlterTopic, CreateTopic, DeleteTopic, GetTopic, ListTopics, SetTopicReplicas};
-use tiebeam_api::{Deleted, RetentionView, TopicChange, TopicDetails, TopicOptions, TopicPartitionView, TopicView};
-use tiebeam_topics::catalog::{Mode, NewTopic, Retention, TopicError, TopicMeta};
+use tiebeam_api::operations::{
+    AlterTopic, CreateTopic, DeleteTopic, GetTopic, ListTopics, SetTopicReplicas, UpdateTopic,
+};
+use tiebeam_api::{
+    Deleted, RetentionView, TopicChange, TopicDetails, TopicOptions, TopicPartitionView, TopicUpdate, TopicView,
+};
+use tiebeam_topics::catalog::{NewTopic, Retention, TopicError, TopicMeta};
 use tiebeam_topics::partition::Full;
 use tiebeam_topics::settings::{SettingChanges, TopicSettings};
 use tiebeam_topics::{PartitionStatus, TopicStatus, Topics};
@@ -21,7 +25,7 @@ use crate::problem::Problem;
 #[must_use]
 pub fn operations() -> Operations {
     let topics = Operations::default().with(list).with(describe).with(create).with(alter).with(delete);
-    let topics = topics.with(set_replicas).with(settings::list).with(settings::alter);
+    let topics = topics.with(update).with(set_replicas).with(settings::list).with(settings::alter);
     topics.with(records::read).with(records::publish).with(records::publish_delayed).merge(groups::operations())
 }
 
@@ -46,6 +50,18 @@ async fn alter(call: Call, request: AlterTopic) -> Result<TopicView, Problem> {
     Ok(view(&apply_change(&call.source().topics(), &request.topic, request.change).await?))
 }
 
+async fn update(call: Call, request: UpdateTopic) -> Result<TopicView, Problem> {
+    let TopicUpdate { partitions, replicas, retention, preset, limits: added, settings, .. } = request.update;
+    let replaced = retention.map_or_else(SettingChanges::new, |view| SettingChanges::new().retention(limits(view)));
+    let mut changes = replaced.then(settings::of_preset(preset));
+    if added != RetentionView::default() {
+        changes = changes.add_retention(limits(added));
+    }
+    let (topics, changes) = (call.source().topics(), changes.then(settings::of_values(settings)));
+    let (topic, replicas) = topics.admin().update(&request.topic, partitions, replicas, changes).await?;
+    Ok(TopicView { replicas, ..view(&topic) })
+}
+
 async fn set_replicas(call: Call, request: SetTopicReplicas) -> Result<TopicView, Problem> {
     let topics = call.source().topics();
     let replicas = topics.admin().set_replicas(&request.topic, request.count).await?;
@@ -59,10 +75,8 @@ async fn apply_change(topics: &Topics, topic: &str, change: TopicChange) -> Resu
         None => topics.alter(topic, retention).await,
         Some(partitions) if retention == Retention::default() => topics.add_partitions(topic, partitions).await,
         Some(partitions) => {
-            // Either part can be refused, and nothing must be changed then.
-            topics.admin().alter_settings(topic, SettingChanges::new().retention(retention), Mode::Validate).await?;
-            topics.add_partitions(topic, partitions).await?;
-            topics.alter(topic, retention).await
+            let changes = SettingChanges::new().retention(retention);
+            Ok(topics.admin().update(topic, Some(partitions), None, changes).await?.0)
         }
     }
 }

@@ -39,6 +39,25 @@ impl Argument<TopicOptions> for NewTopic {
     }
 }
 
+/// Changes of a topic that are made together. The changes of its settings apply in the order of these fields.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+#[serde(default, deny_unknown_fields)]
+#[non_exhaustive]
+pub struct TopicUpdate {
+    /// The new number of partitions, at least the current one; none: unchanged.
+    pub partitions: Option<u32>,
+    /// The new number of replicas of each partition; none: unchanged. Two become three where there are three cores.
+    pub replicas: Option<usize>,
+    /// Replaces all three limits; none: unchanged.
+    pub retention: Option<RetentionView>,
+    /// Settings for a common purpose.
+    pub preset: Option<TopicPreset>,
+    /// Limits that take effect beside those that are in force.
+    pub limits: RetentionView,
+    /// Values of settings by their names, as texts, numbers, booleans or lists; null gives a setting its default.
+    pub settings: BTreeMap<String, serde_json::Value>,
+}
+
 choices! {
     /// Settings of a topic for a common purpose. Sizes are those of each partition.
     pub enum TopicPreset {

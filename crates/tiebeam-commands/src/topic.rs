@@ -12,10 +12,8 @@ use std::process::ExitCode;
 
 use anyhow::{Context, Result};
 use clap::{Args, Subcommand};
-use tiebeam_api::operations::{
-    AlterTopic, AlterTopicSettings, CreateTopic, DeleteTopic, GetTopicSettings, ListTopics, SetTopicReplicas,
-};
-use tiebeam_api::{RetentionView, TopicChange, TopicOptions, TopicView};
+use tiebeam_api::operations::{AlterTopic, CreateTopic, DeleteTopic, GetTopicSettings, ListTopics, UpdateTopic};
+use tiebeam_api::{RetentionView, TopicChange, TopicOptions, TopicUpdate, TopicView};
 
 pub use self::group::Args as GroupArgs;
 use crate::http::{self, Node};
@@ -130,42 +128,37 @@ impl Node {
                 options.settings = settings.values([("storage", storage), ("directory", directory)]);
                 show_replicated(output, self.send(CreateTopic::new(topic, options))?, replicas)
             }
-            TopicCommand::Alter { topic, partitions, replicas: Some(count), wait, limits, settings, reset } => {
-                let altered = self.send(SetTopicReplicas::new(&topic, count))?;
-                let has_limits = limits.view() != RetentionView::default();
-                if partitions.is_some() || has_limits || !settings.is_empty() || !reset.is_empty() {
-                    let topic = topic.clone();
-                    let rest = TopicCommand::Alter { topic, partitions, replicas: None, wait, limits, settings, reset };
-                    self.topic(rest, output).context("the number of replicas is changed, but the rest can't be")?;
-                    note_replicas(&altered, Some(count))?;
-                } else {
-                    show_replicated(output, altered, Some(count))?;
-                }
-                if wait { self.wait_for_replicas(Goal::Topic(&topic)).map(drop) } else { Ok(()) }
-            }
-            TopicCommand::Alter { topic, partitions, limits, settings, reset, .. }
+            // Nodes of the previous release have only this route.
+            TopicCommand::Alter { topic, partitions, replicas: None, limits, settings, reset, .. }
                 if settings.is_empty() && reset.is_empty() =>
             {
                 let RetentionView { max_bytes, max_age_ms, compact } = limits.view();
                 let change = TopicChange { partitions, max_bytes, max_age_ms, compact };
                 show_topics(output, &[self.send(AlterTopic::new(topic, change))?])
             }
-            TopicCommand::Alter { topic, partitions, limits, settings, reset, .. } => {
-                let (preset, mut values) = (settings.preset, settings.values([]));
+            TopicCommand::Alter { topic, partitions, replicas, wait, limits, settings, reset } => {
+                let has_settings = !settings.is_empty() || !reset.is_empty();
+                let mut update = TopicUpdate::default();
+                (update.partitions, update.replicas, update.preset) = (partitions, replicas, settings.preset);
+                update.settings = settings.values([]);
                 for name in reset {
-                    values.entry(name).or_default();
+                    update.settings.entry(name).or_default();
                 }
-                let RetentionView { max_bytes, max_age_ms, compact } = limits.view();
-                let request = AlterTopicSettings::new(&topic, values).preset(preset).compact(compact.then_some(true));
-                let mut all = self.send(request.max_bytes(max_bytes).max_age_ms(max_age_ms))?;
-                all.retain(|setting| setting.is_set);
-                settings::print(output, &all)?;
-                // Last, because it can't be undone.
-                if partitions.is_some() {
-                    let grown = self.send(AlterTopic::new(topic, TopicChange { partitions, ..TopicChange::default() }));
-                    grown.context("settings are changed, but partitions can't be added")?;
+                match has_settings {
+                    true => update.limits = limits.view(),
+                    false => update.retention = Some(limits.view()).filter(|view| *view != RetentionView::default()),
                 }
-                Ok(())
+                let altered = self.send(UpdateTopic::new(&topic, update))?;
+                note_replicas(&altered, replicas)?;
+                if has_settings {
+                    let all = self.send(GetTopicSettings::new(&topic));
+                    let mut all = all.context("the topic is changed, but its settings can't be read")?;
+                    all.retain(|setting| setting.is_set);
+                    settings::print(output, &all)?;
+                } else {
+                    show_topics(output, &[altered])?;
+                }
+                if wait { self.wait_for_replicas(Goal::Topic(&topic)).map(drop) } else { Ok(()) }
             }
             TopicCommand::Settings { topic } => settings::print(output, &self.send(GetTopicSettings::new(topic))?),
             TopicCommand::Describe { topic } => self.describe_topic(&topic, output),

@@ -5,12 +5,14 @@
 //! groups/next               the id of the next group
 //! groups/deleted            the groups of deleted topics
 //! groups/replicas/NAME      the number of replicas that a topic is to have
+//! groups/restored/NAME      the id of the restore that has created a topic, in decimal digits
 //! groups/directories/NODE   the names of a core's directories for segments, one a line
 //! ```
 
 mod admin;
 mod cache;
 mod changes;
+mod counts;
 mod deleted_groups;
 mod error;
 mod removal;
@@ -18,7 +20,7 @@ mod replication;
 mod restore;
 
 use std::fmt;
-use std::sync::Arc;
+use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
 use futures::FutureExt;
@@ -33,6 +35,7 @@ use tiebeam_topics::settings::TopicSettings;
 use tiebeam_wire::codec;
 
 use self::cache::{Cache, Cached, DELETION_DELAY};
+use self::counts::ReplicaCounts;
 pub(crate) use self::deleted_groups::DeletedGroups;
 pub use self::error::CreateTopicError;
 pub(crate) use self::replication::{group_specs, wanted_in};
@@ -61,6 +64,8 @@ pub struct Catalog {
     /// `None` in a client, which reads the layout from the key store when it needs it.
     layout: Option<LayoutManager>,
     cache: Arc<Cache>,
+    /// As they were after the last partitions that this catalog has created.
+    counts: Arc<Mutex<Option<ReplicaCounts>>>,
 }
 
 impl fmt::Debug for Catalog {
@@ -76,7 +81,7 @@ impl Catalog {
 
     /// Makes the catalog of a client.
     pub(crate) fn of_client(kv: Kv, client: Client, transport: Arc<dyn FetchTransport>) -> Self {
-        Self { kv, client, transport, layout: None, cache: Arc::default() }
+        Self { kv, client, transport, layout: None, cache: Arc::default(), counts: Arc::default() }
     }
 
     pub(crate) const fn kv(&self) -> &Kv {
@@ -136,6 +141,7 @@ impl Catalog {
                 ..Txn::of(vec![
                     Op::Delete(Keys::One(key(topic))),
                     Op::Delete(Keys::One(replication::replicas_key(topic))),
+                    Op::Delete(Keys::One(restore::restored_key(topic))),
                     Op::put(DELETED_GROUPS, codec::encode(VERSION, &deleted)),
                 ])
             };

@@ -2,6 +2,7 @@
 
 use std::time::Duration;
 
+use futures::future::join;
 use tiebeam_api::ExpectedGroup;
 use tiebeam_kv::KvState;
 use tiebeam_layout::LayoutManager;
@@ -9,7 +10,7 @@ use tiebeam_log::Group;
 use tiebeam_topics::Topics;
 use tiebeam_wire::ClusterVersion;
 
-use crate::catalog;
+use crate::catalog::{self, Catalog};
 
 /// How long a node waits for the catalog if it has no current copy.
 const LIST_TIMEOUT: Duration = Duration::from_secs(1);
@@ -17,12 +18,17 @@ const LIST_TIMEOUT: Duration = Duration::from_secs(1);
 /// Returns the partitions of all topics. `meta` is this node's replica of the key store, which needs no majority.
 pub(crate) async fn partitions(
     topics: &Topics,
+    catalog: &Catalog,
     layout: &LayoutManager,
     meta: Option<Group<KvState>>,
 ) -> Vec<ExpectedGroup> {
-    let listed = match meta.as_ref().is_some_and(Group::has_caught_up) {
-        true => None,
-        false => tiebeam_world::timeout(LIST_TIMEOUT, topics.list()).await.ok().and_then(Result::ok),
+    let (listed, wanted_of) = match meta.as_ref().is_some_and(Group::has_caught_up) {
+        true => (None, None),
+        false => {
+            let listed = tiebeam_world::timeout(LIST_TIMEOUT, topics.list());
+            let (listed, wanted) = join(listed, tiebeam_world::timeout(LIST_TIMEOUT, catalog.read_wanted())).await;
+            (listed.ok().and_then(Result::ok), wanted.ok().flatten())
+        }
     };
     let all = listed.or_else(|| Some(meta.as_ref()?.read(catalog::topics).topics)).unwrap_or_default();
     let layout = layout.layout();
@@ -30,7 +36,10 @@ pub(crate) async fn partitions(
     let meta = meta.filter(|meta| meta.cluster_version() >= ClusterVersion::V3 && meta.has_caught_up());
     let mut expected = Vec::new();
     for topic in all {
-        let wanted = meta.as_ref().map_or(0, |meta| meta.read(|keys| catalog::wanted_in(keys, &layout, &topic)));
+        let wanted = match &meta {
+            Some(meta) => meta.read(|keys| catalog::wanted_in(keys, &layout, &topic)),
+            None => wanted_of.as_ref().map_or(0, |wanted_of| wanted_of(&layout, &topic)),
+        };
         for (number, partition) in (0..).zip(&topic.partitions) {
             let nodes = topics.replicas(partition).0.into_iter().map(|node| node.0);
             let mut group = ExpectedGroup::of_topic(partition.group.0, &topic.name, number, nodes);

@@ -134,7 +134,7 @@ impl Rooms {
 }
 
 /// Returns the message for producers if `volume` of `node` is full.
-fn refusal(volume: &Volume, node: NodeId) -> String {
+fn refusal(volume: &Volume, NodeId(node): NodeId) -> String {
     format!("the {volume} of node {node} has only its reserve left; hint: delete a topic, or lower its limits")
 }
 

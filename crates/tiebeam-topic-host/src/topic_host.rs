@@ -19,6 +19,7 @@ use crate::hosted_partition::HostedPartition;
 use crate::local_settings::LocalSettings;
 use crate::memory::MemoryReplicas;
 use crate::node_topics::NodeTopics;
+use crate::offline_partitions::OfflineServer;
 use crate::partitions::Partitions;
 use crate::rooms::{CoreStorage, Rooms};
 use crate::topic_groups::TopicGroups;
@@ -35,6 +36,8 @@ pub struct TopicHost {
     rooms: Rooms,
     /// The controller knows the partitions for as long as this lives.
     _groups: Arc<TopicGroups>,
+    /// The [`OfflineServer`] holds them only weakly.
+    _topics: Arc<tiebeam_topics::Topics>,
 }
 
 impl TopicHost {
@@ -43,11 +46,13 @@ impl TopicHost {
     pub fn new(context: &Context, storage: Option<(Replicas, Directories)>, node: NodeTopics) -> Self {
         let fetch = FetchServer::default();
         let rooms = Rooms::default();
-        fetch_service::serve(&context.cluster, fetch.clone(), rooms.clone(), context.layout.clone());
+        let topics = Arc::new(node.topics().clone());
+        let offline = OfflineServer::new(context.cluster.clone(), context.layout.clone(), Arc::downgrade(&topics));
+        fetch_service::serve(&context.cluster, fetch.clone(), rooms.clone(), offline, context.layout.clone());
         let (me, layout) = (context.cluster.node(), context.layout.clone());
         let groups = Arc::new(TopicGroups { node: me, layout, partitions: fetch.clone(), rooms: rooms.clone() });
         context.layout.add_source(&(Arc::clone(&groups) as Arc<dyn GroupSource>));
-        Self { node, layout: context.layout.clone(), storage, fetch, rooms, _groups: groups }
+        Self { node, layout: context.layout.clone(), storage, fetch, rooms, _groups: groups, _topics: topics }
     }
 
     /// Returns the partitions that this node leads. Followers are left out, so that each partition is counted once.
@@ -158,7 +163,7 @@ impl Subsystem for TopicHost {
 
     fn expected_groups(&self) -> BoxFuture<'_, Vec<ExpectedGroup>> {
         let meta = self.storage.as_ref().and_then(|(replicas, _)| replicas.get(GroupId::META));
-        Box::pin(expected::partitions(self.node.topics(), &self.layout, meta))
+        Box::pin(expected::partitions(self.node.topics(), self.node.catalog(), &self.layout, meta))
     }
 
     fn operations(&self) -> Operations {

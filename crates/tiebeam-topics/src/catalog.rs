@@ -230,6 +230,18 @@ pub trait TopicAdmin: Catalog {
         Box::pin(async { Err(TopicError::Invalid("this catalog can't change the number of replicas".to_owned())) })
     }
 
+    /// Changes the numbers of partitions and replicas of a topic and its settings at once: if one is refused, none is
+    /// changed. Returns the topic and its number of replicas. The default refuses.
+    fn update<'a>(
+        &'a self,
+        _topic: &'a str,
+        _partitions: Option<u32>,
+        _replicas: Option<usize>,
+        _changes: SettingChanges,
+    ) -> BoxFuture<'a, Result<(TopicMeta, usize), TopicError>> {
+        Box::pin(async { Err(TopicError::Invalid("this catalog can't make several changes at once".to_owned())) })
+    }
+
     /// As [`TopicAdmin::create`], with settings that override the topic's retention. The default refuses.
     fn create_with_settings(
         &self,

@@ -30,7 +30,7 @@ pub mod operations {
         RegisterInstance, RemoveDefinition, RemoveNode, RemoveSchema, RemoveSetting, RenewInstance, RenewLease,
         ResetGroup, ResolveWorkflow, RestoreBackup, RetryWorkflow, RevokeLease, RollBackSetting, RunTransaction,
         SetSchema, SetSetting, SetTopicReplicas, SignalWorkflow, StartChaos, StartWorkflow, StepDown, StopChaos,
-        TraceActor, VerifyBackup, WatchKeys,
+        TraceActor, UpdateTopic, VerifyBackup, WatchKeys,
     };
 }
 
@@ -49,8 +49,8 @@ pub mod api {
         RecordPosition, RecordView, RecordsPage, RecoveredGroup, RecoveryRequest, RecoveryView, RefusedInstanceView,
         ReplicaHealth, ReplicaState, RetentionView, RevisionView, ServiceView, SettingVersion, SettingView, StageView,
         StartedView, StateChecksum, StopCheck, StoredSetting, SupervisedView, TopicChange, TopicDetails, TopicHealth,
-        TopicOptions, TopicPartitionView, TopicPreset, TopicSettingView, TopicView, Transaction, TransactionCondition,
-        TransactionOperation, TransactionResult, TrendBucket, UnreadPartitions, UpgradeView, WorkflowCounts,
-        WorkflowEvent, WorkflowPartition, WorkflowSummary, WorkflowTrends, WorkflowView,
+        TopicOptions, TopicPartitionView, TopicPreset, TopicSettingView, TopicUpdate, TopicView, Transaction,
+        TransactionCondition, TransactionOperation, TransactionResult, TrendBucket, UnreadPartitions, UpgradeView,
+        WorkflowCounts, WorkflowEvent, WorkflowPartition, WorkflowSummary, WorkflowTrends, WorkflowView,
     };
 }

@@ -3,7 +3,7 @@ use std::collections::BTreeMap;
 use crate::operation::format::Json;
 use crate::{
     DelayedRecords, Deleted, GroupReset, GroupView, NewRecords, RecordCount, RecordPosition, RecordsPage, TopicChange,
-    TopicDetails, TopicOptions, TopicPreset, TopicSettingView, TopicView,
+    TopicDetails, TopicOptions, TopicPreset, TopicSettingView, TopicUpdate, TopicView,
 };
 
 crate::operations! {
@@ -46,6 +46,20 @@ crate::operations! {
         body {
             /// The change.
             change: TopicChange as Json,
+        }
+    }
+
+    /// Changes the partitions, replicas and settings of a topic, and returns it as it will be. If one change is
+    /// refused, none is made.
+    UpdateTopic: POST "/api/topics/{topic}/update" -> Json<TopicView> {
+        role: Operator,
+        path {
+            /// The name of the topic.
+            topic: String,
+        }
+        body {
+            /// The changes.
+            update: TopicUpdate as Json,
         }
     }
 

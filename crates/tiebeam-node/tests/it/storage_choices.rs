@@ -106,7 +106,7 @@ async fn memory_is_bounded_and_used_again() {
         }
         assert!(megabytes < 64);
     };
-    assert!(refusal.contains("memory for topics of node n1 has only its reserve left"), "{refusal}");
+    assert!(refusal.contains("memory for topics of node 1 has only its reserve left"), "{refusal}");
 
     topics.alter_settings(TOPIC, SettingChanges::new().set("retention.bytes", "2000000")).await.unwrap();
     for _ in 0..70 {

@@ -9,6 +9,7 @@ use tiebeam_topics::catalog::{
 };
 use tiebeam_topics::settings::SettingChanges;
 
+use super::changes::Update;
 use super::restore::check_restored;
 use super::{Catalog, CreateTopicError};
 
@@ -58,6 +59,18 @@ impl TopicAdmin for Catalog {
 
     fn set_replicas<'a>(&'a self, topic: &'a str, count: usize) -> BoxFuture<'a, Result<usize, TopicError>> {
         async move { Ok(Self::set_replicas(self, topic, count).await?) }.boxed()
+    }
+
+    fn update<'a>(
+        &'a self,
+        topic: &'a str,
+        partitions: Option<u32>,
+        replicas: Option<usize>,
+        changes: SettingChanges,
+    ) -> BoxFuture<'a, Result<(TopicMeta, usize), TopicError>> {
+        let settings = Some(changes).filter(|changes| *changes != SettingChanges::new());
+        let updated = self.update_entry(topic, Update { partitions, replicas, settings }, Mode::Apply);
+        async move { Ok(updated.await.map(|(entry, replicas)| (self.located(entry.meta.clone()), replicas))?) }.boxed()
     }
 
     fn create_with_settings(

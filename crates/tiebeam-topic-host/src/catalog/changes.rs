@@ -3,23 +3,26 @@
 //! Each change is a transaction that fails if the entries that it read have changed. It starts again then.
 
 mod renewal;
+mod update;
 
 use std::cmp::Reverse;
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use futures::future::BoxFuture;
 use tiebeam_kv::{Compare, Op, Revision, Txn, TxnReply};
 use tiebeam_layout::{FIRST_TOPIC_GROUP, Layout};
 use tiebeam_log::GROUPS_MAX;
-use tiebeam_topics::catalog::{Mode, NewTopic, PartitionMeta, Retention, TOPIC_NAME_BYTES_MAX, TopicEntry, TopicMeta};
+use tiebeam_topics::catalog::{Mode, NewTopic, PartitionMeta, Retention, TOPIC_NAME_BYTES_MAX, TopicEntry};
 use tiebeam_topics::delay::{QUEUES, target_of};
 use tiebeam_topics::settings::{SettingChanges, SettingError, TopicConfig};
 use tiebeam_wire::{ClusterVersion, NodeId, codec};
 
+pub(super) use self::update::Update;
 use super::cache::Cached;
+use super::counts::ReplicaCounts;
 use super::replication::{self, REPLICAS_DEFAULT, VERSION_TIMEOUT, founders, wanted_for};
-use super::{Catalog, CreateTopicError, DIRECTORIES, PARTITIONS_MAX, VERSION, check_not_internal, decode, key};
+use super::{Catalog, CreateTopicError, DIRECTORIES, PARTITIONS_MAX, VERSION, decode, key};
 
 /// The key of the next unused group id.
 const NEXT_GROUP: &str = "groups/next";
@@ -75,85 +78,15 @@ impl Catalog {
                     return Ok(Arc::new(entry));
                 }
                 let empty = self.for_cluster_version(TopicEntry::new(name.clone(), Vec::new(), config.clone())).await?;
-                let (entry, mut txn) = self.grow(&layout, empty, partitions, replicas).await?;
+                let (entry, mut txn, counts) = self.grow(&layout, empty, partitions, replicas).await?;
                 txn.then.extend(can_move.then(|| replication::put(&name, wanted)));
                 if mode == Mode::Validate {
                     return Ok(Arc::new(entry));
                 }
                 if let Some(entry) = self.write(entry, Revision::default(), txn).await? {
+                    self.keep_counts(counts);
                     tracing::info!(topic = name, partitions, replication = replicas, "topic created");
                     return Ok(entry);
-                }
-            }
-        })
-    }
-
-    /// Adds partitions to `topic` until it has `partitions`. New partitions have as many replicas as the others.
-    ///
-    /// # Errors
-    /// Fails as [`Catalog::create`] and [`Catalog::alter`] do, or with [`CreateTopicError::Fewer`] if the topic has
-    /// more partitions.
-    pub async fn add_partitions(&self, topic: &str, partitions: u32) -> Result<TopicMeta, CreateTopicError> {
-        check_not_internal(topic)?;
-        check_not_reserved(topic)?;
-        let layout = self.layout().await?;
-        loop {
-            let Cached { entry, revision, .. } = self.read_existing(topic).await?;
-            let replicas = self.wanted_replicas(&layout, &entry.meta).await?.min(layout.cores.len());
-            let count = entry.meta.partitions.len() as u32;
-            check(topic, partitions, replicas, layout.cores.len())?;
-            let fewer = || CreateTopicError::Fewer { topic: topic.to_owned(), partitions: count, asked: partitions };
-            let more = partitions.checked_sub(count).ok_or_else(fewer)?;
-            if more == 0 {
-                return Ok(self.located(entry.meta.clone()));
-            }
-            entry.config.check(replicas)?;
-            let (grown, txn) = self.grow(&layout, Arc::unwrap_or_clone(entry), more, replicas).await?;
-            if let Some(grown) = self.write(grown, revision, txn).await? {
-                tracing::info!(topic, partitions, "partitions added to a topic");
-                return Ok(self.located(grown.meta.clone()));
-            }
-        }
-    }
-
-    /// Sets which records each partition of `topic` keeps.
-    ///
-    /// # Errors
-    /// Returns [`CreateTopicError::NotFound`], [`CreateTopicError::Internal`], [`CreateTopicError::Setting`],
-    /// [`CreateTopicError::Kv`] or [`CreateTopicError::Entry`].
-    pub async fn alter(&self, topic: &str, retention: Retention) -> Result<TopicMeta, CreateTopicError> {
-        let entry = self.alter_entry(topic, SettingChanges::new().retention(retention), Mode::Apply).await?;
-        Ok(self.located(entry.meta.clone()))
-    }
-
-    pub(super) fn alter_entry<'a>(
-        &'a self,
-        topic: &'a str,
-        changes: SettingChanges,
-        mode: Mode,
-    ) -> BoxFuture<'a, Result<Arc<TopicEntry>, CreateTopicError>> {
-        Box::pin(async move {
-            check_not_internal(topic)?;
-            check_not_reserved(topic)?;
-            if topic.len() > TOPIC_NAME_BYTES_MAX {
-                return Err(CreateTopicError::NotFound(topic.chars().take(TOPIC_NAME_BYTES_MAX).collect()));
-            }
-            loop {
-                let Cached { entry: old, revision, .. } = self.read_existing(topic).await?;
-                let config = changes.apply(old.config.clone())?;
-                if let Some(fixed) = config.differences(&old.config).find(|setting| setting.is_fixed()) {
-                    return Err(SettingError::Fixed(fixed.name).into());
-                }
-                let layout = self.layout().await?;
-                config.check(self.wanted_replicas(&layout, &old.meta).await?.min(layout.cores.len()))?;
-                let new = TopicEntry::new(topic.to_owned(), old.meta.partitions.clone(), config);
-                let new = self.for_cluster_version(new).await?;
-                if mode == Mode::Validate || new.config == old.config {
-                    return Ok(Arc::new(new));
-                }
-                if let Some(new) = self.write(new, revision, Txn::of(Vec::new())).await? {
-                    tracing::info!(topic, settings = ?new.config, "topic altered");
-                    return Ok(new);
                 }
             }
         })
@@ -168,33 +101,32 @@ impl Catalog {
         Ok(for_version(entry, version)?)
     }
 
-    /// Adds `count` partitions to `entry`. Returns it with a transaction that takes their group ids.
+    /// Adds `count` partitions to `entry`. Returns it with a transaction that takes their group ids, and with the
+    /// counts that include them.
     async fn grow(
         &self,
         layout: &Layout,
         mut entry: TopicEntry,
         count: u32,
         replicas: usize,
-    ) -> Result<(TopicEntry, Txn), CreateTopicError> {
+    ) -> Result<(TopicEntry, Txn, ReplicaCounts), CreateTopicError> {
         let topic = &entry.meta.name;
-        // Every new partition changes this key. So the transaction fails if the list below lacks one.
+        // Every new partition changes this key. So the transaction fails if the counts below lack one.
         let (first, revision) = match self.kv.get(NEXT_GROUP).await? {
             Some(pair) => (decode(topic, &pair.value)?, pair.revision),
             None => (FIRST_TOPIC_GROUP.0, Revision::default()),
         };
         let next = first + u64::from(count);
-        let added = self.place(layout, &entry, first..next, replicas).await?;
-        // No core can be full before the cluster has had that many partitions.
-        if (next - FIRST_TOPIC_GROUP.0) as usize + OWN_GROUPS > VERSION_2_GROUPS_MAX {
-            let version = self.client.cluster_version(VERSION_TIMEOUT).await.map_err(CreateTopicError::Version)?;
-            check_capacity(layout, version, &self.list().await?, topic, &added)?;
-        }
+        let mut counts = self.count_replicas(first).await?;
+        let added = self.place(layout, &entry, first..next, replicas, &counts).await?;
+        counts.add(&added);
+        check_capacity(self.cluster_version().await?, &counts, topic, &added)?;
         if let Some(directory) = &entry.settings.directory {
             self.check_directory(directory, &added).await?;
         }
         entry.meta.partitions.extend(added);
         let take_ids = Txn::of(vec![Op::put(NEXT_GROUP, codec::encode(VERSION, &next))]);
-        Ok((entry, Txn { compare: vec![Compare::changed(NEXT_GROUP, revision)], ..take_ids }))
+        Ok((entry, Txn { compare: vec![Compare::changed(NEXT_GROUP, revision)], ..take_ids }, counts))
     }
 
     /// Checks that each core with a replica of `partitions` has `directory`.
@@ -277,22 +209,17 @@ fn check(topic: &str, partitions: u32, replication: usize, cores: usize) -> Resu
     Ok(())
 }
 
-/// Returns an error if a core would hold more groups than it can open because `topic` gets the `added` partitions.
+/// Returns an error if a core would hold more groups than it can open because `topic` gets the `added` partitions,
+/// which `counts` includes.
 fn check_capacity(
-    layout: &Layout,
     version: ClusterVersion,
-    topics: &[TopicMeta],
+    counts: &ReplicaCounts,
     topic: &str,
     added: &[PartitionMeta],
 ) -> Result<(), CreateTopicError> {
-    let mut groups: BTreeMap<NodeId, usize> = BTreeMap::new();
-    for partition in topics.iter().flat_map(|topic| &topic.partitions).chain(added) {
-        for node in layout.replica_nodes(partition.group, &partition.replicas) {
-            *groups.entry(node).or_insert(OWN_GROUPS) += 1;
-        }
-    }
+    let groups = |node: &NodeId| OWN_GROUPS + counts.of_cores.get(node).copied().unwrap_or(0);
     let holders = added.iter().flat_map(|partition| &partition.replicas);
-    match holders.map(|node| (*node, groups[node])).min_by_key(|(_, groups)| Reverse(*groups)) {
+    match holders.map(|node| (*node, groups(node))).min_by_key(|(_, groups)| Reverse(*groups)) {
         Some((node, groups)) if groups > GROUPS_MAX => {
             Err(CreateTopicError::Full { topic: topic.to_owned(), node, groups })
         }
@@ -336,7 +263,9 @@ mod tests {
         let check_at = |version, count: usize| {
             let groups = (FIRST_TOPIC_GROUP.0..).take(count);
             let added: Vec<_> = groups.map(|group| assign_replicas(&layout, GroupId(group), 1)).collect();
-            check_capacity(&layout, version, &[], "t", &added)
+            let mut counts = ReplicaCounts::empty(Arc::new(layout.clone()), 0, Revision::default());
+            counts.add(&added);
+            check_capacity(version, &counts, "t", &added)
         };
         assert!(check_at(ClusterVersion::V2, 239).is_ok());
         assert!(matches!(check_at(ClusterVersion::V2, 240), Err(CreateTopicError::Upgrade(_))));

@@ -44,8 +44,9 @@ pub enum CreateTopicError {
     },
     /// A core node would hold more groups than it can open.
     #[error(
-        "topic {topic} can't be created: node {node} would hold {groups} partitions and other groups, \
-         the limit is {GROUPS_MAX}; hint: delete unused topics, or ask for fewer partitions or replicas"
+        "topic {topic} can't be created: node {} would hold {groups} partitions and other groups, \
+         the limit is {GROUPS_MAX}; hint: delete unused topics, or ask for fewer partitions or replicas",
+        .node.0
     )]
     Full {
         /// The topic.
@@ -95,8 +96,9 @@ pub enum CreateTopicError {
     Reserved(String),
     /// The topic is deleted, but a node still runs one of its partitions, or most replicas of one can't be reached.
     #[error(
-        "topic {topic} is deleted, but node {node} hasn't confirmed that it has stopped its partitions, and may \
-         acknowledge records that it then drops; hint: check that node, or stop the topic's producers"
+        "topic {topic} is deleted, but node {} hasn't confirmed that it has stopped its partitions, and may \
+         acknowledge records that it then drops; hint: check that node, or stop the topic's producers",
+        .node.0
     )]
     NotStopped {
         /// The topic.

@@ -3,21 +3,21 @@
 //! The entry of a topic names the nodes on which its partitions were created. The number that it is to have is under
 //! `groups/replicas/NAME`, in decimal digits, from cluster version 3 on.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Range;
 use std::sync::Arc;
 use std::time::Duration;
 
 use futures::future::join_all;
-use tiebeam_kv::{Compare, KvState, Op, Pair, Txn, TxnReply};
+use tiebeam_kv::{KvState, Op, Pair};
 use tiebeam_layout::{FIRST_TOPIC_GROUP, GroupSpec, Layout, place_groups};
 use tiebeam_topics::catalog::{PartitionMeta, TopicEntry, TopicMeta};
 use tiebeam_topics::delay::target_of;
 use tiebeam_topics::fetch::replica_end;
 use tiebeam_wire::{ClusterVersion, GroupId, NodeId};
 
-use super::cache::Cached;
-use super::{Catalog, CreateTopicError, DIRECTORIES, PREFIX, key};
+use super::counts::ReplicaCounts;
+use super::{Catalog, CreateTopicError, DIRECTORIES, PREFIX};
 
 const REPLICAS: &str = "groups/replicas/";
 
@@ -32,31 +32,13 @@ const CORES_TIMEOUT: Duration = Duration::from_secs(1);
 const CORES_PAUSE: Duration = Duration::from_millis(50);
 
 impl Catalog {
-    /// Sets the number of replicas of each partition of `topic`, and returns it: two become three if there are three
-    /// cores. The controller adds or removes the replicas afterwards.
-    ///
-    /// # Errors
-    /// Fails as [`Catalog::alter`] does, or with [`CreateTopicError::Replication`] or [`CreateTopicError::Upgrade`].
-    pub async fn set_replicas(&self, topic: &str, count: usize) -> Result<usize, CreateTopicError> {
-        let allowed = self.cluster_version().await?.require(ClusterVersion::V3, "changing the number of replicas");
-        allowed.map_err(CreateTopicError::Upgrade)?;
-        if target_of(topic).is_some() {
-            return Err(CreateTopicError::Reserved(topic.to_owned()));
-        }
-        let (cores, wanted) = (self.latest_layout().await?.cores.len(), wanted_for(Some(count)));
-        loop {
-            let Cached { entry, revision, .. } = self.read_existing(topic).await?;
-            if !(1..=cores).contains(&count) {
-                return Err(CreateTopicError::Replication { topic: topic.to_owned(), replication: count, cores });
-            }
-            entry.config.check(wanted.min(cores))?;
-            let txn =
-                Txn { compare: vec![Compare::changed(key(topic), revision)], ..Txn::of(vec![put(topic, wanted)]) };
-            if let TxnReply::Done(_) = self.kv.txn(&txn).await? {
-                tracing::info!(topic, replicas = wanted, "number of replicas changed");
-                return Ok(wanted.min(cores));
-            }
-        }
+    /// Returns how many replicas each topic is to have if there are enough cores, as a function. It reads all numbers
+    /// at once, for a node that has no replica of the key store. Returns none if no controller adds replicas.
+    pub(crate) async fn read_wanted(&self) -> Option<impl Fn(&Layout, &TopicMeta) -> usize + use<>> {
+        self.cluster_version().await.ok().filter(|version| *version >= ClusterVersion::V3)?;
+        let pairs = self.kv.list(REPLICAS).await.ok()?;
+        let stored: BTreeMap<String, Pair> = pairs.into_iter().map(|pair| (pair.key.clone(), pair)).collect();
+        Some(move |layout: &Layout, topic: &TopicMeta| wanted_by(|key| stored.get(key).cloned(), layout, topic))
     }
 
     /// Returns the number of replicas to ask for so that a new topic is like `topic`; `None` for the default.
@@ -96,6 +78,7 @@ impl Catalog {
         entry: &TopicEntry,
         groups: Range<u64>,
         count: usize,
+        counts: &ReplicaCounts,
     ) -> Result<Vec<PartitionMeta>, CreateTopicError> {
         let in_turn = || groups.clone().map(|group| assign_replicas(layout, GroupId(group), count)).collect();
         if self.cluster_version().await? < ClusterVersion::V3 {
@@ -112,15 +95,16 @@ impl Catalog {
                 Some(cores_with(directory, self.kv.list(DIRECTORIES).await?)).filter(|cores| cores.len() >= count);
         }
         let workflows = (0..tiebeam_workflow::limits::PARTITIONS).map(GroupSpec::of_workflows);
-        let existing: Vec<GroupSpec> = self.list().await?.iter().flat_map(specs).chain(workflows).collect();
+        let existing: Vec<GroupSpec> = specs(&entry.meta).into_iter().chain(workflows).collect();
+        let others = counts.without(&entry.meta.partitions);
         let name: Arc<str> = entry.meta.name.as_str().into();
         let new = |group| {
             let mut spec = GroupSpec::of_topic(Arc::clone(&name), 0, GroupId(group), Vec::new());
             (spec.replicas, spec.allowed) = (count, allowed.clone());
             spec
         };
-        let (latest, new) = (self.latest_layout().await?, groups.clone().map(new).collect::<Vec<_>>());
-        let placed = tiebeam_world::blocking(move || place_groups(&latest, &up, &existing, &new)).await;
+        let (latest, new) = (Arc::clone(&counts.layout), groups.clone().map(new).collect::<Vec<_>>());
+        let placed = tiebeam_world::blocking(move || place_groups(&latest, &up, &others, &existing, &new)).await;
         let placed = placed.unwrap_or_default();
         match placed.iter().map(Vec::len).min().unwrap_or(0) {
             up if up <= count / 2 => Err(CreateTopicError::CoresDown { topic: name.to_string(), replicas: count, up }),
@@ -192,7 +176,11 @@ pub(crate) fn group_specs(keys: &KvState, layout: &Layout) -> Vec<GroupSpec> {
 
 /// Returns how many replicas `topic` is to have if there are enough cores, from a replica of the key store.
 pub(crate) fn wanted_in(keys: &KvState, layout: &Layout, topic: &TopicMeta) -> usize {
-    let stored = |topic: &str| keys.get(&replicas_key(topic));
+    wanted_by(|key| keys.get(key), layout, topic)
+}
+
+fn wanted_by(get: impl Fn(&str) -> Option<Pair>, layout: &Layout, topic: &TopicMeta) -> usize {
+    let stored = |topic: &str| get(&replicas_key(topic));
     // Delayed records are as safe as their topic.
     wanted(layout, target_of(&topic.name).and_then(stored).or_else(|| stored(&topic.name)), topic)
 }

@@ -25,7 +25,8 @@ impl Catalog {
             let count = self.wanted_replicas(&layout, &entry.meta).await?.min(layout.cores.len());
             let mut entry = Arc::unwrap_or_clone(entry);
             entry.meta.partitions.iter().for_each(|partition| deleted.insert(partition.group));
-            entry.meta.partitions = self.place(&layout, &entry, first..next, count).await?;
+            let counts = self.count_replicas(first).await?;
+            entry.meta.partitions = self.place(&layout, &entry, first..next, count, &counts).await?;
             let txn = Txn {
                 compare: vec![Compare::changed(NEXT_GROUP, ids.revision), Compare::changed(DELETED_GROUPS, deleted_at)],
                 ..Txn::of(vec![
