@@ -62,6 +62,20 @@ pub struct BackupJobView {
     pub warning: String,
 }
 
+impl BackupJobView {
+    /// Describes the newest backup among `jobs`, which begin with the newest, if it has failed, and a failed verification
+    /// after it. An earlier one doesn't count, since a backup sends damaged data again.
+    #[must_use]
+    pub fn failures(jobs: &[Self]) -> Vec<String> {
+        let ended = || jobs.iter().filter(|job| job.status != BackupJobStatus::Running);
+        let newest = ended().find(|job| job.kind == BackupJobKind::Backup);
+        let verified =
+            ended().find(|job| job.kind != BackupJobKind::Restore).filter(|job| job.kind == BackupJobKind::Verify);
+        let failed = newest.into_iter().chain(verified).filter(|job| job.status != BackupJobStatus::Succeeded);
+        failed.map(|Self { kind, backup, status, error, .. }| format!("{kind} {backup} {status}: {error}")).collect()
+    }
+}
+
 /// What a job does.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(rename_all = "lowercase")]

@@ -43,6 +43,14 @@ pub struct HealthProblem {
     pub hint: String,
 }
 
+impl HealthProblem {
+    /// Makes the problem for one of the [failures](crate::BackupJobView::failures) of backups.
+    #[must_use]
+    pub fn of_backup(failure: String) -> Self {
+        problems::problem(ProblemKind::BackupFailed, failure, "mend the cause, then run tiebeam backup create")
+    }
+}
+
 /// The kinds of problems, the worst first.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize, JsonSchema)]
 #[serde(rename_all = "snake_case")]
@@ -70,6 +78,12 @@ pub enum ProblemKind {
     NodeSilent,
     /// Less than a tenth of a node's disk is free.
     DiskAlmostFull,
+    /// Exactly two cores vote, so the cluster stops if either of them fails.
+    TwoVoters,
+    /// The newest backup, or a verification after it, has failed.
+    BackupFailed,
+    /// Backups have a schedule, and none has succeeded for two intervals.
+    BackupOverdue,
     /// A consumer group has never committed in a partition that has records.
     Unread,
 }
@@ -81,7 +95,7 @@ impl ProblemKind {
         self <= Self::Stopped
     }
 
-    /// Returns whether it is about groups or topics. The other kinds are about nodes.
+    /// Returns whether it is about groups or topics. The other kinds are about nodes or backups.
     #[must_use]
     pub const fn is_about_data(self) -> bool {
         use ProblemKind::{CatchingUp, Offline, SingleZone, Stopped, UnderReplicated, Unread};
@@ -104,6 +118,9 @@ impl fmt::Display for ProblemKind {
             Self::SingleZone => "all in one zone",
             Self::NodeSilent => "no answer",
             Self::DiskAlmostFull => "disk almost full",
+            Self::TwoVoters => "two voters",
+            Self::BackupFailed => "backup failed",
+            Self::BackupOverdue => "backup overdue",
             Self::Unread => "unread",
         })
     }

@@ -64,7 +64,7 @@ pub use self::topic::{
     NewTopic, RecordCount, RecordPosition, RecordView, RecordsPage, RetentionView, TopicChange, TopicDetails,
     TopicPartitionView, TopicView,
 };
-pub use self::topic_settings::{TopicOptions, TopicPreset, TopicSettingView};
+pub use self::topic_settings::{TopicOptions, TopicPreset, TopicSettingView, TopicUpdate};
 pub use self::upgrade::{NodeVersionView, StateChecksum, UpgradeView};
 pub use self::workflow::{
     AnswerView, BulkAction, BulkView, DefinitionView, DeployedView, DryRunView, PlaceView, RefusedInstanceView,
@@ -226,6 +226,12 @@ pub struct NodeStatus {
     /// The ids of the groups whose replicas on this node know that they lack data, or don't vote yet.
     #[serde(default)]
     pub catching_up: Vec<u64>,
+    /// The [failures](BackupJobView::failures) of the cluster's backups, if this node makes backups.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub backup_failures: Vec<String>,
+    /// Whether its backups have a schedule, and none has succeeded for two intervals.
+    #[serde(default)]
+    pub is_backup_overdue: bool,
 }
 
 impl NodeStatus {
@@ -268,8 +274,8 @@ pub struct MemberView {
     /// Its load in percent, from gossip, in steps of ten.
     #[serde(default)]
     pub load_percent: u32,
-    /// The role of a core node in votes: `votes`, `joins` if it is about to vote, `leaves` if it is about to stop, or
-    /// `spare`. Empty for edge nodes.
+    /// The role of a core node in votes: `votes`, `joins` if it is about to vote, `leaves` if it is about to stop,
+    /// `stores` if it only holds replicas, `drains` if it is to hold none, or `spare`. Empty for edge nodes.
     #[serde(default)]
     pub duty: String,
 }

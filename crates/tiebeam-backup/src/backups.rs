@@ -3,6 +3,7 @@ use std::sync::Arc;
 
 use tiebeam_actor::Strategy;
 use tiebeam_admin::Operations;
+use tiebeam_api::NodeStatus;
 use tiebeam_metrics::Scrape;
 use tiebeam_subsystem::backup::BackupSource;
 use tiebeam_subsystem::{Branch, Context, Subsystem, Subtree, Tree, task};
@@ -46,6 +47,10 @@ impl Subsystem for Backups {
 
     fn measure(&self, scrape: &mut Scrape) {
         self.service.measure(scrape);
+    }
+
+    fn describe(&self, status: &mut NodeStatus) {
+        self.service.describe(status);
     }
 
     fn operations(&self) -> Operations {

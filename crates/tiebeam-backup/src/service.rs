@@ -4,7 +4,7 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
-use tiebeam_api::{BackupJobKind, BackupJobView};
+use tiebeam_api::{BackupJobKind, BackupJobView, NodeStatus};
 use tiebeam_metrics::Scrape;
 use tiebeam_subsystem::backup::BackupError;
 use tiebeam_wire::{ClusterVersion, Role};
@@ -30,7 +30,7 @@ pub(crate) struct Service {
     /// Holds the job between its claim and its start. The claim ensures that there is only one.
     queue: mpsc::Sender<Job>,
     queued: tokio::sync::Mutex<mpsc::Receiver<Job>>,
-    /// What was read last. Only metrics and lists use it.
+    /// What was read last. Only the status, metrics and lists use it.
     seen: Mutex<Snapshot>,
     started_ms: i64,
     sent_bytes: Arc<AtomicU64>,
@@ -170,19 +170,29 @@ impl Service {
 
     pub(crate) fn measure(&self, scrape: &mut Scrape) {
         let seen = lock(&self.seen);
-        let (success_ms, interval_ms) = (seen.state.success_ms, self.environment.section.interval_ms);
+        let success_ms = seen.state.success_ms;
         let help = "When the newest successful backup of the cluster began, in seconds since 1970; 0 if there is none.";
         scrape.gauge("tiebeam_backup_last_success_timestamp_seconds", help, success_ms.max(0) as u64 / 1_000);
-        let age_ms = self.now_ms().abs_diff(if success_ms == 0 { self.started_ms } else { success_ms });
-        let is_overdue = self.runs_jobs() && interval_ms > 0 && age_ms / 2 > interval_ms;
         let help = "1 if backups have a schedule, and none has succeeded for two intervals.";
-        scrape.gauge("tiebeam_backup_overdue", help, u32::from(is_overdue));
+        scrape.gauge("tiebeam_backup_overdue", help, u32::from(self.is_overdue(&seen)));
         let help = "1 if the newest backup of the cluster has failed or was interrupted.";
         scrape.gauge("tiebeam_backup_last_failed", help, u32::from(seen.has_failed()));
         let help = "1 while the cluster runs a backup, a verification or a restore.";
         scrape.gauge("tiebeam_backup_running", help, u32::from(seen.running.is_some()));
         let help = "Bytes that this node has sent to the repository of backups.";
         scrape.counter("tiebeam_backup_sent_bytes_total", help, self.sent_bytes.load(Ordering::Relaxed));
+    }
+
+    pub(crate) fn describe(&self, status: &mut NodeStatus) {
+        let seen = lock(&self.seen);
+        status.backup_failures = BackupJobView::failures(&seen.state.jobs);
+        status.is_backup_overdue = self.is_overdue(&seen);
+    }
+
+    fn is_overdue(&self, seen: &Snapshot) -> bool {
+        let (success_ms, interval_ms) = (seen.state.success_ms, self.environment.section.interval_ms);
+        let age_ms = self.now_ms().abs_diff(if success_ms == 0 { self.started_ms } else { success_ms });
+        self.runs_jobs() && interval_ms > 0 && age_ms / 2 > interval_ms
     }
 
     fn now_ms(&self) -> i64 {

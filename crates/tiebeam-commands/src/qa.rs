@@ -4,11 +4,13 @@ mod checks;
 
 use std::io::{IsTerminal as _, Write};
 use std::process::ExitCode;
+use std::time::Duration;
 
 use anyhow::Result;
 use clap::{Args, ValueEnum};
 use serde::Serialize;
 use tiebeam_admin_client::ErrorKind;
+use tiebeam_api::ClusterHealth;
 use tiebeam_api::operations::{
     GetCaller, GetChaos, GetCluster, GetKey, GetMetrics, GetTopic, GetTopicSettings, GetUpgrade, GrantLease,
     ListBackupJobs, ListDeadLetters, ListGroups, ListPipelines, ListServices, ListTopics, PutKey, RevokeLease,
@@ -18,6 +20,10 @@ use self::checks::{Finding, Outage, Severity};
 use crate::exit::FAILED;
 use crate::http::{self, Node};
 use crate::output::{Output, printable, stdout};
+
+/// How long the checks wait for nodes that have just started, and how often they ask meanwhile.
+const START_TIMEOUT: Duration = Duration::from_secs(10);
+const POLL_INTERVAL: Duration = Duration::from_millis(250);
 
 /// The arguments of `tiebeam qa`.
 #[derive(Debug, Args)]
@@ -74,7 +80,7 @@ pub fn run(args: QaArgs) -> Result<ExitCode> {
     let node = node.node()?;
     let sections =
         Section::value_variants().iter().copied().filter(|one| section.is_none_or(|section| section == *one));
-    let outage = match node.cluster_health() {
+    let outage = match node.wait_for_starts().and_then(|()| node.cluster_health()) {
         Err(error) if http::is_not_reachable(&error) => return http::exit_code(Err(error)),
         health => health.map(|health| Outage::of(&health)).unwrap_or_default(),
     };
@@ -142,6 +148,23 @@ fn severity_label(severity: Severity) -> String {
 }
 
 impl Node {
+    /// Waits a moment for the nodes that have just started and aren't ready, unless one is down: they may need that one.
+    fn wait_for_starts(&self) -> Result<()> {
+        let (began, mut should_tell) = (tiebeam_world::now(), std::io::stderr().is_terminal());
+        while tiebeam_world::now().since(began) < START_TIMEOUT {
+            let members = self.send(GetCluster::new())?.members;
+            let are_up = members.iter().all(|member| member.up);
+            let Some(starting) = members.iter().find(|member| are_up && member.is_starting()) else { break };
+            if std::mem::take(&mut should_tell) {
+                let line = format!("waiting for {}, which has just started: {}", starting.name, starting.unready_why);
+                writeln!(std::io::stderr(), "{}", printable(&line))?;
+            }
+            #[expect(clippy::disallowed_methods, reason = "a command is a plain thread, outside every runtime")]
+            std::thread::sleep(POLL_INTERVAL);
+        }
+        Ok(())
+    }
+
     fn check(&self, section: Section, outage: Outage) -> Result<Vec<Finding>> {
         let hint = "tiebeam qa --section groups names the nodes to start";
         let skipped = || Finding::warning("not checked: this needs the keys, which are offline", hint);
@@ -171,9 +194,9 @@ impl Node {
             }
             Section::Workflows => checks::workflows(&self.send(ListDeadLetters::new().limit(1_000))?),
             Section::Backups => match self.try_send(ListBackupJobs::new()) {
-                Ok(jobs) => checks::backups(&jobs, &self.send(GetMetrics::new())?),
+                Ok(jobs) => checks::backups(&jobs, &self.cluster_health()?),
                 // The node's program, or the cluster's version, has no backups.
-                Err((ErrorKind::NotFound | ErrorKind::Conflict, _)) => checks::backups(&[], ""),
+                Err((ErrorKind::NotFound | ErrorKind::Conflict, _)) => checks::backups(&[], &ClusterHealth::default()),
                 Err((_, error)) => return Err(error),
             },
             Section::Services => checks::services(&self.send(ListServices::new())?),

@@ -17,7 +17,7 @@ use tiebeam_api::{
 };
 use tiebeam_cluster::probe::Probe;
 use tiebeam_cluster::{Cluster, Inspect, Member, PeerIdentity, QuorumStatus, Readiness, Seed, Service, Services};
-use tiebeam_layout::VoterStatus;
+use tiebeam_layout::{ChangeError, VoterStatus};
 use tiebeam_log::Groups;
 use tiebeam_metrics::Scrape;
 use tiebeam_storage::disk::{Disk, RealDisk};
@@ -45,6 +45,10 @@ const FAILURES_MAX: usize = 10;
 
 /// The number of stopped replicas that the health names.
 const STOPPED_REPLICAS_MAX: usize = 32;
+
+/// Why the cores can't be changed, and what to do.
+const NO_MAJORITY: &str = "this node reaches no majority of the voters; hint: start the cores that are down; if a \
+                           majority never comes back, `tiebeam cluster recover` continues without them";
 
 /// Implements the admin API's [`Source`] for a node.
 pub(crate) struct AdminBackend {
@@ -270,7 +274,9 @@ impl AdminBackend {
         };
         let status: Option<NodeStatus> = answer.await;
         let layout = self.handle.layout().layout();
+        let is_drained = layout.cores.contains(&member.node) && layout.placement.draining.contains(&member.node);
         let duty = match (member.role, layout.voter_status(member.node)) {
+            _ if is_drained => "drains",
             (Role::Core, VoterStatus::Spare | VoterStatus::Leaves) if layout.cores.contains(&member.node) => "stores",
             (Role::Core, VoterStatus::Spare) if layout.placement.draining.contains(&member.node) => "leaves",
             (Role::Core, VoterStatus::Votes) => "votes",
@@ -362,6 +368,8 @@ impl Source for AdminBackend {
             refuses_records: false,
             damaged_replicas: 0,
             upgrade_lacks_bytes: 0,
+            backup_failures: Vec::new(),
+            is_backup_overdue: false,
             catching_up: self.hosted_groups().into_iter().flat_map(Groups::catching_up).map(|group| group.0).collect(),
         };
         self.subsystems.iter().for_each(|subsystem| subsystem.describe(&mut status));
@@ -405,7 +413,14 @@ impl Source for AdminBackend {
                 CoreChange::Remove(node) => layout.remove(NodeId(node)).await,
                 CoreChange::Replace { old, new } => layout.replace(NodeId(old), NodeId(new)).await,
             };
-            changed.map_err(|error| error.to_string())
+            changed.map_err(|error| match error {
+                ChangeError::Kv(_) | ChangeError::Controller(_)
+                    if self.handle.cluster().quorum_status() != QuorumStatus::Majority =>
+                {
+                    format!("{error}; {NO_MAJORITY}")
+                }
+                _ => error.to_string(),
+            })
         }
         .boxed()
     }

@@ -45,7 +45,7 @@ struct Nodes<'a> {
 
 impl<'a> Nodes<'a> {
     fn new(view: &'a ClusterView) -> Self {
-        let may_hold = |member: &&MemberView| member.role == "core" && member.duty != "spare";
+        let may_hold = |member: &&MemberView| member.role == "core" && !matches!(&*member.duty, "spare" | "drains");
         let cores = view.members.iter().filter(may_hold).filter(|member| !member.zone.is_empty());
         let catching_up = view.statuses().flat_map(|node| node.catching_up.iter().map(|group| (node.id, *group)));
         Self {

@@ -11,6 +11,9 @@ const PROBLEMS_MAX: usize = 20;
 /// The number of nodes that a hint names.
 const NODES_MAX: usize = 10;
 
+/// How long after its start a node that isn't ready is described as starting.
+const START_TIME_MS: u64 = 30_000;
+
 /// What to do about a group whose majority can't be started again.
 const RECOVER: &str = "tiebeam cluster recover shows how to continue without the lost replicas";
 
@@ -35,6 +38,8 @@ pub(super) fn list(
     }
     all.extend(of_groups(view, removed, groups));
     all.extend(topics.iter().flat_map(of_consumers));
+    all.extend(of_voters(view, groups));
+    all.extend(of_backups(view));
     all.sort_by_key(|problem| problem.kind);
 
     let mut listed = Vec::new();
@@ -49,7 +54,7 @@ pub(super) fn list(
     listed
 }
 
-fn problem(kind: ProblemKind, what: String, hint: impl Into<String>) -> HealthProblem {
+pub(super) fn problem(kind: ProblemKind, what: String, hint: impl Into<String>) -> HealthProblem {
     HealthProblem { kind, node: None, topic: None, what, hint: hint.into() }
 }
 
@@ -74,7 +79,11 @@ fn of_node(member: &MemberView) -> Vec<HealthProblem> {
         problems.push(HealthProblem { node: Some(member.id), ..problem(kind, what, hint) });
     };
     if member.ready == Some(false) {
-        add(ProblemKind::NodeNotReady, format!("{name} isn't ready: {}", member.unready_why), "look at its log");
+        let hint = match member.is_starting() {
+            true => "it has just started, so ask again in a moment; if this lasts, look at its log",
+            false => "look at its log",
+        };
+        add(ProblemKind::NodeNotReady, format!("{name} isn't ready: {}", member.unready_why), hint);
     }
     if let Some(status) = &member.status {
         if status.refuses_records {
@@ -94,6 +103,34 @@ fn of_node(member: &MemberView) -> Vec<HealthProblem> {
         add(ProblemKind::NodeSilent, what, "ask again; if this lasts, look at its load and its log");
     }
     problems
+}
+
+impl MemberView {
+    /// Returns whether it isn't ready, and has started less than 30 s ago.
+    #[must_use]
+    pub fn is_starting(&self) -> bool {
+        self.ready == Some(false) && self.status.as_ref().is_some_and(|status| status.uptime_ms < START_TIME_MS)
+    }
+}
+
+fn of_voters(view: &ClusterView, groups: &[GroupHealth]) -> Option<HealthProblem> {
+    let voters = match groups.iter().find(|group| group.name == "meta") {
+        Some(meta) => meta.replicas.iter().filter(|replica| replica.votes).count(),
+        None => view.members.iter().filter(|member| member.duty == "votes").count(),
+    };
+    // Other even numbers are common, since each core takes a share of the data, and zones are equally large.
+    let what = "only two core nodes vote, so the cluster stops if either of them fails";
+    (voters == 2).then(|| problem(ProblemKind::TwoVoters, what.to_owned(), "add a third one: tiebeam cluster add"))
+}
+
+fn of_backups(view: &ClusterView) -> impl Iterator<Item = HealthProblem> {
+    // Each core with a repository reports the same jobs.
+    let failures: BTreeSet<&String> = view.statuses().flat_map(|status| &status.backup_failures).collect();
+    let overdue = view.statuses().any(|status| status.is_backup_overdue).then(|| {
+        let what = "no backup has succeeded for two intervals".to_owned();
+        problem(ProblemKind::BackupOverdue, what, "look at tiebeam backup jobs")
+    });
+    failures.into_iter().cloned().map(HealthProblem::of_backup).chain(overdue)
 }
 
 fn of_groups(view: &ClusterView, removed: &BTreeSet<u64>, groups: &[GroupHealth]) -> Vec<HealthProblem> {

@@ -208,3 +208,26 @@ fn removal_is_suggested_only_while_the_keys_have_a_majority() {
         assert!(down.hint.contains(command), "{down:?}");
     }
 }
+
+#[test]
+fn two_voters_and_backups_that_fail_are_warnings_and_are_listed_once() {
+    let mut view = cluster(&["", "", ""]);
+    for node in 1..=2 {
+        let status = status(&mut view, node);
+        (status.backup_failures, status.is_backup_overdue) = (vec!["backup b failed: full".to_owned()], true);
+        let meta = GroupStatus { group: 1, name: "meta".to_owned(), ..status.groups[0].clone() };
+        status.groups.push(GroupStatus { members: vec![1, 2], holders: vec![1, 2], ..meta });
+    }
+    let found = assess(&view).problems.into_iter().map(|problem| (problem.kind, problem.kind.is_critical()));
+    let expected = [ProblemKind::TwoVoters, ProblemKind::BackupFailed, ProblemKind::BackupOverdue];
+    assert_eq!(found.collect::<Vec<_>>(), expected.map(|kind| (kind, false)));
+}
+
+#[test]
+fn node_that_is_not_ready_is_said_to_be_starting_only_at_first() {
+    let mut view = cluster(&["", "", ""]);
+    view.members[0].ready = Some(false);
+    assert!(assess(&view).problems[0].hint.starts_with("it has just started"));
+    status(&mut view, 1).uptime_ms = 30_000;
+    assert_eq!(assess(&view).problems[0].hint, "look at its log");
+}

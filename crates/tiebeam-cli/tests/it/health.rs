@@ -118,18 +118,22 @@ fn qa_names_a_lost_majority_without_asking_it() {
     let (code, qa) = files[0].tiebeam(&["qa"]);
     assert!(code == 1 && qa.contains("problem the keys are offline") && !qa.contains("can't be checked"), "{qa}");
     assert!(qa.contains("cluster recover") && !qa.contains("cluster remove"), "{qa}");
+    let (code, refusal) = files[0].tiebeam(&["cluster", "remove", "3"]);
+    assert!(code != 0 && refusal.contains("`tiebeam cluster recover`"), "{refusal}");
 }
 
-/// Fails if each page waited 5 s for the offline partition: the pages would take longer than the test may.
+/// Fails if a record without a key goes to the offline partition, or if each page waited 5 s for it: the pages would
+/// take longer than the test may.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn program_outside_the_cluster_waits_only_once_for_an_offline_partition() {
+async fn program_outside_the_cluster_does_not_wait_for_an_offline_partition() {
     let site = Site::new();
     let (files, [_first, _second, third]) = start(&site, 3);
-    let alive = (create_scratch(&files[0]) + 1) % 3;
+    create_scratch(&files[0]);
     drop(third);
+    until("it is offline", || files[0].run_ok(&["topic", "describe", "scratch"]).contains("partition is offline"));
     let topics = topics_client(&site, "reader", &files[0]);
     let read = async {
-        topics.publish_all("scratch", vec![(Some(alive), Record::new("y")); 30]).await.unwrap();
+        topics.publish_all("scratch", vec![(None, Record::new("y")); 30]).await.unwrap();
         let mut cursor = topics.cursor("scratch", Start::Beginning, None).await.unwrap();
         for _ in 0..50 {
             let options = ReadOptions { records_max: 1, ..ReadOptions::default() };

@@ -92,6 +92,61 @@ fn single_node_grows_into_three_replicas_of_all_that_did_not_ask_for_fewer() {
     assert_eq!(count_records_from_outside(&site, &files[1], "orders"), 100);
 }
 
+#[test]
+fn alteration_of_which_one_part_is_refused_changes_nothing() {
+    let site = Site::new();
+    let (files, _nodes) = start(&site, 3, &["", "", ""]);
+    let file = &files[0];
+    file.run_ok(&["topic", "create", "orders", "--partitions", "2", "--replicas", "1"]);
+    let alter = |partitions, replicas, setting| {
+        let options = ["--partitions", partitions, "--replicas", replicas, "--set", setting, "--wait"];
+        file.tiebeam(&[&["topic", "alter", "orders"][..], &options].concat())
+    };
+    let state = || {
+        file.run_ok(&["cluster", "rebalance", "--wait"]);
+        let replicas = of_cores(file, "replicas").iter().sum::<u64>() - 16 * 3;
+        (replicas, file.run_ok(&["topic", "settings", "orders"]).contains("54321"))
+    };
+    for (partitions, replicas, setting, reason) in [
+        ("1", "3", "segment.ms=54321", "partitions can only be added"),
+        ("4", "9", "segment.ms=54321", "can't have 9 replicas"),
+        ("4", "3", "segment.ms=soon", "segment.ms"),
+    ] {
+        let (code, refusal) = alter(partitions, replicas, setting);
+        assert!(code != 0 && refusal.contains(reason), "{refusal}");
+    }
+    assert_eq!(state(), (2, false));
+    assert_eq!((alter("4", "3", "segment.ms=54321").0, state()), (0, (12, true)));
+    assert!(file.tiebeam(&["cluster", "remove", "9"]).1.contains("node 9 is unknown"));
+}
+
+#[test]
+fn qa_waits_for_a_node_that_has_just_started() {
+    let site = Site::new();
+    let mut file = site.node(1, Role::Core);
+    file.cores = [(file.id, file.quic)].into();
+    let _node = site.start(&file.text());
+    until(&file, &["cluster", "members"], |printed| printed.contains("votes"));
+    let (_, qa) = file.tiebeam(&["qa", "--section", "nodes"]);
+    assert!(qa.contains("nodes") && !qa.contains("isn't ready"), "{qa}");
+}
+
+/// Fails if an edge takes the replicas that a topic has for all that it should have.
+#[test]
+fn edge_knows_that_a_topic_lacks_a_replica() {
+    let site = Site::new();
+    let (files, mut nodes) = start(&site, 3, &["", "", ""]);
+    let mut edge = site.node(4, Role::Edge);
+    edge.cores.clone_from(&files[0].cores);
+    let _edge = site.start(&edge.text());
+    drop(nodes.remove(2));
+    until_down(&files[0], 3);
+    files[0].run_ok(&["topic", "create", "orders"]);
+    until(&edge, &["topic", "describe", "orders"], |printed| {
+        printed.contains("under-replicated") && !printed.contains("catching up") && !printed.contains("offline")
+    });
+}
+
 /// Fails if a node keeps the files of a replica that has moved, or can't take that replica again.
 #[test]
 fn new_core_takes_its_share_gives_it_up_when_drained_and_takes_it_again() {
@@ -106,6 +161,7 @@ fn new_core_takes_its_share_gives_it_up_when_drained_and_takes_it_again() {
 
     files[1].run_ok(&["node", "drain", "1", "--wait"]);
     assert_eq!(of_cores(&files[1], "replicas"), [0, 24, 24, 24]);
+    assert_eq!(files[1].run_ok(&["cluster", "members"]).matches("drains").count(), 1);
     until(&files[0], &["node", "health"], |_| !files[0].dir.join("topics/orders").exists());
     files[1].run_ok(&["node", "drain", "1", "--cancel", "--wait"]);
     assert_eq!(of_cores(&files[1], "replicas"), [18; 4]);

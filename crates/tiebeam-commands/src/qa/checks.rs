@@ -124,6 +124,7 @@ pub(super) fn nodes(view: &ClusterView) -> Vec<Finding> {
         Some(node) if problem.kind == ProblemKind::StorageFull => node != view.seen_by,
         // A core that it hasn't seen is checked with the versions.
         Some(node) => view.members.iter().any(|member| member.id == node),
+        None if matches!(problem.kind, ProblemKind::BackupFailed | ProblemKind::BackupOverdue) => false,
         None => !problem.kind.is_about_data(),
     });
     let mut findings: Vec<Finding> = problems.iter().map(Finding::from).collect();
@@ -138,12 +139,6 @@ pub(super) fn nodes(view: &ClusterView) -> Vec<Finding> {
         let versions: Vec<&str> = versions.into_iter().collect();
         findings
             .push(Finding::warning(format!("nodes run the versions {}", versions.join(", ")), "upgrade the others"));
-    }
-    let voters = view.members.iter().filter(|member| member.duty == "votes").count();
-    // Other even numbers are common, since each core takes a share of the data, and zones are equally large.
-    if voters == 2 {
-        let what = "only two core nodes vote, so the cluster stops if either of them fails";
-        findings.push(Finding::warning(what, "add a third one: tiebeam cluster add"));
     }
     or_good(findings, format!("{} nodes are up and ready", view.members.len()))
 }
@@ -258,22 +253,12 @@ pub(super) fn workflows(dead_letters: &[WorkflowView]) -> Vec<Finding> {
     vec![Finding::warning(what, "tiebeam dead-letter list; then retry or resolve them")]
 }
 
-/// Evaluates the cluster's `jobs`, the newest first, and the `metrics` of the node.
-pub(super) fn backups(jobs: &[BackupJobView], metrics: &str) -> Vec<Finding> {
-    let mut findings = Vec::new();
-    if metrics.lines().any(|line| line == "tiebeam_backup_overdue 1") {
-        findings.push(Finding::warning("no backup has succeeded for two intervals", "look at tiebeam backup jobs"));
-    }
-    let ended = || jobs.iter().filter(|job| job.status != BackupJobStatus::Running);
-    let newest = ended().find(|job| job.kind == BackupJobKind::Backup);
-    // A later backup sends damaged data again.
-    let verified =
-        ended().find(|job| job.kind != BackupJobKind::Restore).filter(|job| job.kind == BackupJobKind::Verify);
-    for job in newest.into_iter().chain(verified).filter(|job| job.status != BackupJobStatus::Succeeded) {
-        let BackupJobView { kind, backup, status, error, .. } = job;
-        let what = format!("{kind} {backup} {status}: {error}");
-        findings.push(Finding::warning(what, "mend the cause, then run tiebeam backup create"));
-    }
+/// Evaluates the cluster's `jobs`, the newest first. They are newer than the failures in its `health`.
+pub(super) fn backups(jobs: &[BackupJobView], health: &ClusterHealth) -> Vec<Finding> {
+    let overdue = health.problems.iter().filter(|problem| problem.kind == ProblemKind::BackupOverdue).cloned();
+    let failed = BackupJobView::failures(jobs).into_iter().map(HealthProblem::of_backup);
+    let findings = overdue.chain(failed).map(|problem| Finding::from(&problem)).collect();
+    let newest = jobs.iter().find(|job| job.kind == BackupJobKind::Backup && job.status != BackupJobStatus::Running);
     or_good(
         findings,
         newest.map_or_else(|| "no backup has failed".to_owned(), |job| format!("backup {} has succeeded", job.backup)),
@@ -375,17 +360,20 @@ mod tests {
 
     #[test]
     fn failed_backup_or_verification_is_reported_until_a_backup_succeeds() {
-        let judged = |jobs: &[(&str, &str)], metrics| {
+        let judged = |jobs: &[(&str, &str)], is_overdue: bool| {
+            let mut node = member(1, json!({}));
+            node["status"]["is_backup_overdue"] = is_overdue.into();
+            let health = ClusterHealth::assess(&view(json!([node])), &[]);
             let job = |(kind, status): &(&str, &str)| {
                 serde_json::from_value(json!({ "kind": kind, "status": status })).unwrap()
             };
-            backups(&jobs.iter().map(job).collect::<Vec<_>>(), metrics)[0].severity
+            backups(&jobs.iter().map(job).collect::<Vec<_>>(), &health)[0].severity
         };
         let (good, failed, damaged) = (("backup", "succeeded"), ("backup", "failed"), ("verify", "failed"));
-        assert_eq!(judged(&[good, damaged, failed], "tiebeam_backup_overdue 0\n"), Severity::Good);
-        assert_eq!(judged(&[("backup", "running"), failed, good], ""), Severity::Warning);
-        assert_eq!(judged(&[damaged, good], ""), Severity::Warning);
-        assert_eq!(judged(&[], "tiebeam_backup_overdue 1\n"), Severity::Warning);
+        assert_eq!(judged(&[good, damaged, failed], false), Severity::Good);
+        assert_eq!(judged(&[("backup", "running"), failed, good], false), Severity::Warning);
+        assert_eq!(judged(&[damaged, good], false), Severity::Warning);
+        assert_eq!(judged(&[], true), Severity::Warning);
     }
 
     #[test]

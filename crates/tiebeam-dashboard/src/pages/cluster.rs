@@ -143,6 +143,7 @@ fn duty(duty: &str) -> &str {
     match duty {
         "votes" => "voter",
         "stores" => "non-voter",
+        "drains" => "draining",
         "joins" => "joining",
         "leaves" => "leaving",
         other => other,
@@ -228,6 +229,14 @@ mod tests {
         );
         let almost_full = state(Tone::Warning, "9.00 GiB").into_string();
         assert!(part(&page, "nodes").contains(&almost_full), "the disk is almost full");
+    }
+
+    #[test]
+    fn failed_backup_is_among_the_problems() {
+        let mut node = core(1, Some((Vec::new(), Vec::new())));
+        node["status"]["backup_failures"] = serde_json::json!(["backup b failed: disk is full"]);
+        let problems = part(&render(&Report::new(view(&[node]), &[]), &own("majority", &[]), &[]), "problems");
+        assert!(problems.contains("backup b failed: disk is full") && !problems.contains("No problems"), "{problems}");
     }
 
     #[test]
