@@ -27,8 +27,8 @@ pub const STORE_BYTES_MAX: u64 = 2 * 1024 * 1024 * 1024;
 /// What a key takes beside its name and value, in bytes.
 const KEY_OVERHEAD_BYTES: usize = 100;
 
-/// [`Command::SkipRevisions`] continues at the next multiple of this. No store reaches it by its own changes.
-const REVISION_GAP: u64 = 1 << 40;
+/// After a recovery, revisions continue at the next multiple of this. No store reaches it by its own changes.
+pub const REVISION_GAP: u64 = 1 << 40;
 
 /// The state of a key store: a pure function of the commands applied to it. Clones share nearly all of their memory.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]

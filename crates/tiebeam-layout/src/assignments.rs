@@ -8,7 +8,7 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use serde::{Deserialize, Serialize};
-use tiebeam_kv::{Keys, Kv, Op};
+use tiebeam_kv::{Keys, Kv, Op, REVISION_GAP, Revision};
 use tiebeam_wire::{GroupId, NodeId};
 
 use crate::error::ChangeError;
@@ -61,6 +61,9 @@ pub(crate) struct Assignments {
     shards: BTreeMap<u64, u64>,
     #[serde(skip)]
     loaded: BTreeMap<u64, Arc<Shard>>,
+    /// How many recoveries from a lost majority preceded the layout whose shards are loaded.
+    #[serde(skip)]
+    recoveries: u64,
 }
 
 impl Assignments {
@@ -112,10 +115,14 @@ impl Assignments {
         self.changed(stored).map(write).collect()
     }
 
-    /// Reads the shards, except those that `known` has. Each is at least as new as its listed version.
-    pub(crate) async fn load(&mut self, kv: &Kv, known: &Self) -> Result<(), ChangeError> {
+    /// Reads the shards of the layout at `revision`, except those that `known` has. Each is at least as new as its listed
+    /// version.
+    pub(crate) async fn load(&mut self, kv: &Kv, revision: Revision, known: &Self) -> Result<(), ChangeError> {
+        self.recoveries = revision.0 / REVISION_GAP;
+        // A recovery may undo changes, and the next ones get the same versions.
+        let known = (known.recoveries == self.recoveries).then_some(&known.loaded);
         for (number, version) in &self.shards {
-            let shard = match known.loaded.get(number).filter(|shard| shard.version == *version) {
+            let shard = match known.and_then(|known| known.get(number)).filter(|shard| shard.version == *version) {
                 Some(shard) => Arc::clone(shard),
                 None => Arc::new(read_shard(kv, *number, *version).await?),
             };
@@ -143,6 +150,9 @@ fn key(number: u64) -> String {
 
 #[cfg(test)]
 mod tests {
+    use tiebeam_kv::{KvState, Txn};
+    use tiebeam_log::testkit::{Cluster, quick};
+
     use super::*;
 
     fn on(node: u64) -> Option<Assignment> {
@@ -159,6 +169,22 @@ mod tests {
         let value = r#"{"version":1,"groups":{"1000":{"nodes":[4],"origin":[1],"others":[2]},"1001":{"nodes":[5]}}}"#;
         assert_eq!(next.writes(&stored).unwrap(), [Op::put("layout/assignments/3", value)]);
         assert_eq!(serde_json::to_string(&next).unwrap(), r#"{"version":1,"shards":{"3":1}}"#);
+    }
+
+    #[tokio::test]
+    async fn assignment_that_a_recovery_has_undone_is_replaced_by_a_new_one_of_the_same_version() {
+        let cluster = Cluster::<KvState>::start(quick()).await;
+        let (client, route) = cluster.client();
+        let (kv, group, empty) = (Kv::new(client, route), GroupId(1_000), Assignments::default());
+        let (mut undone, mut stored) = (empty.clone(), empty.clone());
+        undone.set(&empty, group, on(4));
+        stored.set(&empty, group, on(5));
+        kv.txn(&Txn::of(stored.writes(&empty).unwrap())).await.unwrap();
+        for (revision, expected) in [(Revision(9), on(4)), (Revision(REVISION_GAP + 1), on(5))] {
+            let mut read = Assignments { loaded: BTreeMap::new(), ..stored.clone() };
+            read.load(&kv, revision, &undone).await.unwrap();
+            assert_eq!(read.get(group), expected.as_ref());
+        }
     }
 
     #[test]
