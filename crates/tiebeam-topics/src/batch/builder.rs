@@ -1,6 +1,6 @@
 use std::ops::Range;
 
-use bytes::{BufMut, BytesMut};
+use bytes::BufMut;
 
 use super::record::{HEADERS_MAX, Record, put_record, record_size};
 use super::{
@@ -54,12 +54,7 @@ pub enum PushError {
 /// Returns how many bytes `record` takes at the front of a batch, or why no batch of at most `bytes_max` bytes can hold
 /// it.
 pub(crate) fn check(record: &Record, bytes_max: usize) -> Result<usize, PushError> {
-    if !TIMESTAMPS_MS.contains(&record.timestamp_ms) {
-        return Err(PushError::Timestamp(record.timestamp_ms));
-    }
-    if record.headers.len() > HEADERS_MAX as usize {
-        return Err(PushError::Headers(record.headers.len()));
-    }
+    check_fields(record)?;
     let (_, size) = record_size(record, 0, 0);
     match size > bytes_max.saturating_sub(BATCH_HEADER_BYTES) {
         true => Err(PushError::TooLarge { size, limit: bytes_max }),
@@ -67,10 +62,20 @@ pub(crate) fn check(record: &Record, bytes_max: usize) -> Result<usize, PushErro
     }
 }
 
+fn check_fields(record: &Record) -> Result<(), PushError> {
+    if !TIMESTAMPS_MS.contains(&record.timestamp_ms) {
+        return Err(PushError::Timestamp(record.timestamp_ms));
+    }
+    if record.headers.len() > HEADERS_MAX as usize {
+        return Err(PushError::Headers(record.headers.len()));
+    }
+    Ok(())
+}
+
 /// Gathers records into a [`RecordBatch`].
 #[derive(Debug)]
 pub struct BatchBuilder {
-    bytes: BytesMut,
+    bytes: Vec<u8>,
     bytes_max: usize,
     records_max: u32,
     records: u32,
@@ -89,10 +94,8 @@ impl BatchBuilder {
     /// [`BATCH_BYTES_MAX`] and [`BATCH_RECORDS_MAX`].
     #[must_use]
     pub fn new(bytes_max: usize, records_max: u32) -> Self {
-        let mut bytes = BytesMut::new();
-        bytes.put_bytes(0, BATCH_HEADER_BYTES);
         Self {
-            bytes,
+            bytes: vec![0; BATCH_HEADER_BYTES],
             bytes_max: bytes_max.min(BATCH_BYTES_MAX),
             records_max: records_max.clamp(1, BATCH_RECORDS_MAX),
             records: 0,
@@ -112,21 +115,27 @@ impl BatchBuilder {
     /// # Errors
     /// [`PushError::Full`] concerns this batch, all others concern the record itself. Nothing was added then.
     pub fn push(&mut self, record: &Record) -> Result<(), PushError> {
-        check(record, self.bytes_max)?;
+        check_fields(record)?;
         let first = self.records == 0;
         // Both lie in `TIMESTAMPS_MS`, so the difference can't overflow.
         let delta = if first { 0 } else { record.timestamp_ms - self.base_timestamp_ms };
-        let (_, size) = record_size(record, delta, self.records);
-        if self.records == self.records_max || size > self.bytes_max - self.bytes.len() {
+        let (body, size) = record_size(record, delta, self.records);
+        if self.records == self.records_max || size > self.bytes_max.saturating_sub(self.bytes.len()) {
+            check(record, self.bytes_max)?;
             return Err(PushError::Full);
         }
         if first {
             self.base_timestamp_ms = record.timestamp_ms;
         }
-        put_record(&mut self.bytes, record, delta, self.records);
+        put_record(&mut self.bytes, record, body, delta, self.records);
         self.max_timestamp_ms = self.max_timestamp_ms.max(record.timestamp_ms);
         self.records += 1;
         Ok(())
+    }
+
+    /// Allocates `bytes` for the whole batch at once, so that it isn't copied while it grows.
+    pub(crate) fn reserve(&mut self, bytes: usize) {
+        self.bytes.reserve_exact(bytes.saturating_sub(self.bytes.len()));
     }
 
     /// Returns whether there is no record yet.
@@ -156,7 +165,7 @@ impl BatchBuilder {
         self.put_header(producer.unwrap_or(ProducerStamp { id: -1, epoch: -1, base_sequence: -1 }));
         set_checksum(&mut self.bytes);
         let encoded = EncodedBatch {
-            bytes: self.bytes.freeze(),
+            bytes: self.bytes.into(),
             base_offset: Offset::ZERO,
             offsets: self.records,
             records: self.records,

@@ -1,6 +1,6 @@
 use std::ops::Range;
 
-use bytes::{Bytes, BytesMut};
+use bytes::Bytes;
 
 use super::varint::{self, Cursor};
 use crate::Offset;
@@ -204,10 +204,10 @@ pub(super) fn record_size(record: &Record, timestamp_delta: i64, offset_delta: u
     (body, varint::size(body as i64) + body)
 }
 
-pub(super) fn put_record(bytes: &mut BytesMut, record: &Record, timestamp_delta: i64, offset_delta: u32) {
-    let (body, _) = record_size(record, timestamp_delta, offset_delta);
+/// Appends `record`, whose size after the length is `body`.
+pub(super) fn put_record(bytes: &mut Vec<u8>, record: &Record, body: usize, timestamp_delta: i64, offset_delta: u32) {
     varint::put(bytes, body as i64);
-    bytes.extend_from_slice(&[0]);
+    bytes.push(0);
     varint::put(bytes, timestamp_delta);
     varint::put(bytes, i64::from(offset_delta));
     put_field(bytes, record.key.as_deref());
@@ -219,7 +219,7 @@ pub(super) fn put_record(bytes: &mut BytesMut, record: &Record, timestamp_delta:
     }
 }
 
-fn put_field(bytes: &mut BytesMut, field: Option<&[u8]>) {
+fn put_field(bytes: &mut Vec<u8>, field: Option<&[u8]>) {
     match field {
         None => varint::put(bytes, -1),
         Some(field) => {

@@ -262,7 +262,7 @@ proptest! {
     #[test]
     fn varint_size_matches_its_encoding(value: i64, shift in 0..64_u32) {
         let value = value >> shift;
-        let mut bytes = BytesMut::new();
+        let mut bytes = Vec::new();
         varint::put(&mut bytes, value);
         prop_assert_eq!(bytes.len(), varint::size(value));
         prop_assert_eq!(Cursor::new(&bytes, 0).varlong(), Ok(value));

@@ -2,8 +2,6 @@
 
 use std::ops::Range;
 
-use bytes::{BufMut, BytesMut};
-
 use super::RecordError;
 
 /// A position in bytes that are read from front to back.
@@ -69,13 +67,13 @@ impl<'a> Cursor<'a> {
     }
 }
 
-pub(super) fn put(bytes: &mut BytesMut, value: i64) {
+pub(super) fn put(bytes: &mut Vec<u8>, value: i64) {
     let mut rest = zigzag(value);
     while rest >= 0x80 {
-        bytes.put_u8((rest & 0x7f) as u8 | 0x80);
+        bytes.push((rest & 0x7f) as u8 | 0x80);
         rest >>= 7;
     }
-    bytes.put_u8(rest as u8);
+    bytes.push(rest as u8);
 }
 
 /// How many bytes [`put`] writes.

@@ -113,6 +113,8 @@ impl Buffer {
                 receipts: Vec::new(),
                 room: ReservedBytes { semaphore: Arc::clone(&self.room), bytes: 0 },
             };
+            // A batch that follows a full one is likely to become full, too.
+            batch.builder.reserve(waiting.batches.back().map_or(0, |full| full.builder.size()));
             assert!(batch.push(record), "an empty batch has room for a record whose size was checked");
             waiting.batches.push_back(batch);
         }
