@@ -4,17 +4,21 @@ mod spawn;
 
 use std::fmt;
 use std::marker::PhantomData;
+use std::panic::AssertUnwindSafe;
 use std::sync::Arc;
 
 use bytes::Bytes;
+use futures::FutureExt;
 use futures::future::BoxFuture;
 use serde::Serialize;
 use serde::de::DeserializeOwned;
+use serde_json::Value;
 use tiebeam_wire::NodeId;
 use tiebeam_wire::message::Encoding;
 
 use crate::remote::runtime_calls::SpawnRefusal;
-use crate::{Actor, ChildError, DynamicSupervisor, ExitReason, System};
+use crate::system::Offered;
+use crate::{Actor, ChildError, DynamicSupervisor, ExitReason, Pid, Starter, System};
 
 /// Identifies a kind of actor that a node starts at the request of other nodes. `Q` is the type of the arguments that
 /// the request carries. Usually a constant that both nodes share.
@@ -151,6 +155,7 @@ impl System {
         args: impl Fn(Q) -> A::Args + Send + Sync + 'static,
     ) {
         let (args, encoding) = (Arc::new(args), offer.args);
+        let from_json = start_from_json::<A, Q, _>(Arc::clone(&args));
         let start = move |system: Self, spawner, body: Bytes| -> BoxFuture<'static, _> {
             let args = Arc::clone(&args);
             Box::pin(async move {
@@ -159,7 +164,7 @@ impl System {
                 starter.spawn::<A>(args).await.map(drop).map_err(SpawnRefusal::Start)
             })
         };
-        self.insert_offer(offer.name(), Arc::new(start));
+        self.insert_offer(offer.name(), Offered { start: Arc::new(start), from_json });
     }
 
     /// Lets other nodes start actors as [`System::offer`] does, but as children of the supervisor that has the name
@@ -174,6 +179,7 @@ impl System {
         A::Args: Clone + Sync,
     {
         let (args, encoding, name) = (Arc::new(args), offer.args, Arc::<str>::from(supervisor.into()));
+        let from_json = start_from_json::<A, Q, _>(Arc::clone(&args));
         let start = move |system: Self, spawner, body: Bytes| -> BoxFuture<'static, _> {
             let (args, name) = (Arc::clone(&args), Arc::clone(&name));
             Box::pin(async move {
@@ -190,13 +196,45 @@ impl System {
                 })
             })
         };
-        self.insert_offer(offer.name(), Arc::new(start));
+        self.insert_offer(offer.name(), Offered { start: Arc::new(start), from_json });
     }
 
     /// Withdraws an offer. Actors that run already continue. Returns whether the offer existed.
     pub fn withdraw<A, Q>(&self, offer: &Offer<A, Q>) -> bool {
         self.remove_offer(offer.name())
     }
+}
+
+impl Starter {
+    /// Starts an actor that this node [offers](System::offer), from arguments in JSON, as a deployment does. It is the
+    /// child of this starter, also if it was offered [under a supervisor](System::offer_under).
+    ///
+    /// # Errors
+    /// The reason why `init` failed, or that there is no such offer, or that the arguments don't fit.
+    #[must_use]
+    pub fn spawn_offered(self, offer: &str, args: Value) -> BoxFuture<'static, Result<Pid, ExitReason>> {
+        let from_json = self.system().offered(offer).and_then(|offered| offered.from_json.downcast().ok());
+        let missing = ExitReason::Other(format!("this node offers no actor {offer:?}"));
+        Box::pin(async move {
+            let from_json: Arc<StartFromJson> = from_json.ok_or(missing)?;
+            // The closure that creates the arguments is user code and may panic.
+            let started = AssertUnwindSafe(async { from_json(self, args).await }).catch_unwind().await;
+            started.unwrap_or_else(|panic| Err(ExitReason::panicked(panic)))
+        })
+    }
+}
+
+type StartFromJson = Box<dyn Fn(Starter, Value) -> BoxFuture<'static, Result<Pid, ExitReason>> + Send + Sync>;
+
+fn start_from_json<A: Actor, Q: DeserializeOwned, F>(args: Arc<F>) -> Arc<StartFromJson>
+where
+    F: Fn(Q) -> A::Args + Send + Sync + 'static,
+{
+    Arc::new(Box::new(move |starter, json| {
+        let args = serde_json::from_value(json).map(&*args);
+        let args = args.map_err(|error| ExitReason::Other(format!("the arguments don't fit the actor: {error}")));
+        Box::pin(async move { Ok(starter.spawn::<A>(args?).await?.pid()) })
+    }))
 }
 
 fn decode<T: DeserializeOwned>(encoding: Encoding<T>, bytes: &[u8]) -> Result<T, SpawnRefusal> {

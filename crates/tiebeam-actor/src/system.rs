@@ -24,6 +24,7 @@ use tokio::sync::Semaphore;
 pub(crate) use backpressure::RemoteRoom;
 pub use crash_log::Crash;
 pub use introspect::{ProcessInfo, ProcessTree, Rank};
+pub(crate) use offers::Offered;
 pub use supervision::{Load, Supervised};
 use tiebeam_world::{lock, read_lock, write_lock};
 

@@ -1,5 +1,6 @@
 //! Starts the [offered](System::offer) actors that processes on other nodes request.
 
+use std::any::Any;
 use std::collections::BTreeMap;
 use std::panic::AssertUnwindSafe;
 use std::sync::{Arc, Mutex, MutexGuard, RwLock};
@@ -23,10 +24,18 @@ const STARTS_MAX: usize = 1024;
 #[derive(Default)]
 pub(super) struct Offers {
     /// Names are constants of the program, which bounds their number.
-    by_name: RwLock<BTreeMap<&'static str, StartOffered>>,
+    by_name: RwLock<BTreeMap<&'static str, Offered>>,
     /// The process that requested each pending start. Entries are removed when the connection to the requesting node is
     /// lost.
     starts: Mutex<BTreeMap<Ref, Pid>>,
+}
+
+/// The two ways to start an offered actor.
+#[derive(Clone)]
+pub(crate) struct Offered {
+    pub(crate) start: StartOffered,
+    /// Its type names the `Starter`, which belongs to a higher layer.
+    pub(crate) from_json: Arc<dyn Any + Send + Sync>,
 }
 
 /// Starts an actor for a process on another node, from the encoded arguments of the request.
@@ -34,9 +43,19 @@ type StartOffered =
     Arc<dyn Fn(System, Box<RemoteSpawner>, Bytes) -> BoxFuture<'static, Result<(), SpawnRefusal>> + Send + Sync>;
 
 impl System {
+    /// Returns the names of the actors that this node [offers](System::offer), in order.
+    #[must_use]
+    pub fn offers(&self) -> Vec<&'static str> {
+        read_lock(&self.inner.offers.by_name).keys().copied().collect()
+    }
+
+    pub(crate) fn offered(&self, name: &str) -> Option<Offered> {
+        read_lock(&self.inner.offers.by_name).get(name).cloned()
+    }
+
     /// Adds an offer, or replaces the one with the same name.
-    pub(crate) fn insert_offer(&self, name: &'static str, start: StartOffered) {
-        write_lock(&self.inner.offers.by_name).insert(name, start);
+    pub(crate) fn insert_offer(&self, name: &'static str, offered: Offered) {
+        write_lock(&self.inner.offers.by_name).insert(name, offered);
     }
 
     /// Removes an offer. Returns whether it existed.
@@ -48,7 +67,7 @@ impl System {
     pub(super) fn spawn_for(&self, from: Pid, offer: &str, body: Bytes, call: Option<Ref>) {
         // Without a call there is nobody to reply to.
         let Some(call) = call else { return };
-        let start = read_lock(&self.inner.offers.by_name).get(offer).cloned();
+        let start = self.offered(offer).map(|offered| offered.start);
         let Some(start) = start else { return self.refuse_start(from, call, &SpawnRefusal::NotOffered) };
         {
             let mut starts = self.starts();

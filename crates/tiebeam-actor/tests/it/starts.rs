@@ -104,6 +104,19 @@ async fn own_node_needs_an_offer_too() {
 }
 
 #[tokio::test(start_paused = true)]
+async fn offered_actor_starts_from_json() {
+    let system = system(2);
+    let start = |args: &str| system.starter().spawn_offered("child", args.into());
+    assert_eq!(start("Runs").await.unwrap_err().to_string(), "this node offers no actor \"child\"");
+    system.offer(&CHILD, |behaviour| behaviour);
+    assert_eq!(system.offers(), ["child"]);
+    let child = system.addr::<Child>(start("Runs").await.unwrap());
+    assert_eq!(child.call(GetBehaviour).await, Ok(Behaviour::Runs));
+    let refusal = start("Flies").await.unwrap_err().to_string();
+    assert!(refusal.starts_with("the arguments don't fit the actor: unknown variant `Flies`"), "{refusal}");
+}
+
+#[tokio::test(start_paused = true)]
 async fn spawn_errors_name_the_cause_and_the_node() {
     const OTHER: Offer<Child, String> = Offer::new("child");
     let pair = pair_with_offer();
