@@ -4,8 +4,15 @@ use serde::{Deserialize, Serialize};
 use crate::topic::Data;
 
 /// The prefixes of keys that only the cluster itself changes. Backups leave them out, since a new cluster has its own.
-pub const RESERVED_PREFIXES: &[&str] =
-    &["topics/", "groups/", "kafka/offsets/", "kafka/transactions/", "layout", "tiebeam/backup/"];
+pub const RESERVED_PREFIXES: &[&str] = &[
+    "topics/",
+    "groups/",
+    "kafka/offsets/",
+    "kafka/transactions/",
+    "layout",
+    "tiebeam/backup/",
+    "tiebeam/deployments/",
+];
 
 /// A key with its value. In a watch, a key without `value` and `hex` was deleted.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]

@@ -12,6 +12,7 @@ mod analytics;
 mod audit;
 mod backup;
 mod chaos;
+pub mod deployment;
 mod health;
 mod key;
 pub mod openapi;
@@ -232,6 +233,9 @@ pub struct NodeStatus {
     /// Whether its backups have a schedule, and none has succeeded for two intervals.
     #[serde(default)]
     pub is_backup_overdue: bool,
+    /// What is wrong with each degraded deployment, if this node runs the orchestrator.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub degraded_deployments: Vec<String>,
 }
 
 impl NodeStatus {

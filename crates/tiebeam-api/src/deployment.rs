@@ -1,0 +1,22 @@
+//! Deployments: the file that describes one, and the views of what the cluster makes of it.
+//!
+//! A [`DeploymentSpec`] has optional fields and values of any type, so it is stored and sent as JSON, never in a
+//! positional encoding.
+
+mod check;
+mod quantity;
+mod spec;
+#[cfg(test)]
+mod tests;
+mod view;
+
+pub use self::check::{INSTANCES_MAX, InvalidSpec, NAME_BYTES_MAX, SPEC_BYTES_MAX};
+pub use self::quantity::{Count, Cpu, Memory, TimeSpan};
+pub use self::spec::{
+    ActorSpec, ContainerSpec, DeploymentSpec, HealthSpec, PlacementSpec, ProgramSpec, Protocol, ResourcesSpec, ScaleBy,
+    ScaleSpec, UpdateSpec, Workload,
+};
+pub use self::view::{
+    AppliedView, DeployedInstanceView, DeploymentDetails, DeploymentState, DeploymentVersionView, DeploymentView,
+    HostView, LogLineView, LogPage, RollbackView, UnplacedView,
+};

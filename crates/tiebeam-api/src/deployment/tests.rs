@@ -1,0 +1,81 @@
+use serde_json::{Value, json};
+
+use super::*;
+
+/// Reads a valid spec of a program in which `changes` replace or, if they are null, remove keys.
+fn read(changes: &Value) -> Result<DeploymentSpec, InvalidSpec> {
+    let mut spec = json!({ "name": "resize", "program": { "command": ["python3", "a.py"] } });
+    let keys = spec.as_object_mut().unwrap();
+    keys.extend(changes.as_object().unwrap().clone());
+    keys.retain(|_, value| !value.is_null());
+    DeploymentSpec::from_json(&spec)
+}
+
+#[test]
+fn spec_is_written_with_its_defaults_and_read_back() {
+    let resources = json!({ "cpu": 0.25, "memory": "1024 MiB" });
+    let spec = read(&json!({ "count": "each-node", "resources": resources })).unwrap();
+    assert_eq!(spec.resources.cpu, Some(Cpu { millicores: 250 }));
+    let written = serde_json::to_value(&spec).unwrap();
+    let expected = json!({
+        "name": "resize", "count": "each-node", "exclusive": false,
+        "program": { "command": ["python3", "a.py"], "protocol": "none" },
+        "placement": {}, "resources": { "cpu": 0.25, "memory": "1GiB" }, "health": { "interval": "2s" },
+        "update": { "healthy_after": "2s", "timeout": "1m", "stop_timeout": "10s" },
+    });
+    assert_eq!(written, expected);
+    assert_eq!(DeploymentSpec::from_json(&written), Ok(spec));
+}
+
+#[test]
+fn unknown_key_is_refused_with_the_nearest_one() {
+    let error = read(&json!({ "update": { "timeot": "5s" } })).unwrap_err();
+    let expected =
+        "update.timeot: unknown key; did you mean timeout? The keys here are healthy_after, timeout, stop_timeout";
+    assert_eq!(error.to_string(), expected);
+}
+
+#[test]
+fn keys_that_are_invalid_or_without_effect_are_named() {
+    let container = |container: Value| json!({ "program": null, "container": container });
+    let scale = |min: u32, by: &str| json!({ "min": min, "max": 2, "by": by, "target": 5 });
+    for (changes, key) in [
+        (json!({ "name": "a/b" }), "name"),
+        (json!({ "name": null }), "the file"),
+        (json!({ "program": null }), "the file"),
+        (json!({ "actor": { "offer": "cart" } }), "the file"),
+        (json!({ "env": { "A": "a".repeat(SPEC_BYTES_MAX) } }), "the file"),
+        (json!({ "program": { "command": [] } }), "program.command"),
+        (json!({ "program": { "command": "python3 a.py" } }), "program.command"),
+        (json!({ "count": -1 }), "count"),
+        (json!({ "count": INSTANCES_MAX + 1 }), "count"),
+        (json!({ "count": "each-node", "exclusive": true }), "exclusive"),
+        (json!({ "count": 1, "scale": scale(1, "cpu") }), "count"),
+        (json!({ "scale": scale(3, "cpu") }), "scale.min"),
+        (json!({ "scale": scale(0, "cpu") }), "scale.min"),
+        (json!({ "scale": scale(1, "lag") }), "scale.topic"),
+        (json!({ "scale": scale(1, "mailbox") }), "scale.by"),
+        (json!({ "env": { "A=B": "c" } }), "env.A=B"),
+        (json!({ "env": { "TIEBEAM_FENCE": "1" } }), "env.TIEBEAM_FENCE"),
+        (json!({ "env": { "A": "1" }, "secrets": { "A": "a/b" } }), "secrets.A"),
+        (json!({ "program": null, "actor": { "offer": "cart" }, "env": { "A": "1" } }), "env.A"),
+        (json!({ "program": null, "container": { "image": "a" }, "exclusive": true }), "exclusive"),
+        (json!({ "health": { "http": "/health" } }), "health.http"),
+        (json!({ "health": { "call": 1 } }), "health.call"),
+        (json!({ "health": { "interval": 2 } }), "health.interval"),
+        (json!({ "update": { "timeout": "2s" } }), "update.timeout"),
+        (json!({ "resources": { "cpu": 0 } }), "resources.cpu"),
+        (json!({ "resources": { "memory": "99999999999GiB" } }), "resources.memory"),
+        (container(json!({ "image": "a", "volumes": { "/etc": "/etc" } })), "container.volumes./etc"),
+        (container(json!({ "image": "a", "networks": ["host"] })), "container.networks"),
+    ] {
+        assert_eq!(read(&changes).map_err(|error| error.key), Err(key.to_owned()));
+    }
+}
+
+#[test]
+fn only_the_count_changes_without_a_new_version() {
+    let spec = read(&json!({})).unwrap();
+    assert!(spec.is_same_version(&read(&json!({ "count": 5 })).unwrap()));
+    assert!(!spec.is_same_version(&read(&json!({ "env": { "A": "1" } })).unwrap()));
+}
