@@ -3,6 +3,7 @@
 mod batching;
 mod compact;
 mod error;
+mod first_entry;
 mod force;
 mod join_point;
 mod lifecycle;

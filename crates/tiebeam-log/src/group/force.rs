@@ -22,13 +22,13 @@ use tiebeam_wire::{GroupId, NodeId};
 use super::error::ProposeError;
 use super::replica::Replica;
 use crate::raft_logging::filtered;
-use crate::type_config::{Command, Entry, LogId, Vote};
+use crate::type_config::{Command, Entry, LogId, RaftTypes, Vote};
 
 /// By how much the term grows. The lost replicas may have had later terms than any survivor knows of.
 const TERM_GAP: u64 = 1_000;
 
 /// The leader that the forced entries name. No node has this id.
-const NO_NODE: u64 = 0;
+pub(super) const NO_NODE: u64 = 0;
 
 /// How long the only voter may take to lead. It first applies its whole log.
 const LEADER_TIMEOUT: Duration = Duration::from_secs(10);
@@ -147,7 +147,11 @@ impl Replica {
     /// Appends and commits `entries`, and returns when they are on the disk.
     async fn append(&self, vote: Vote, prev_log_id: Option<LogId>, entries: Vec<Entry>) -> Result<(), ProposeError> {
         let leader_commit = entries.last().map(|entry| entry.log_id);
-        let request = AppendEntriesRequest { vote, prev_log_id, entries, leader_commit };
+        self.append_locally(AppendEntriesRequest { vote, prev_log_id, entries, leader_commit }).await
+    }
+
+    /// Hands `request` to this replica's own Raft core, and returns when its vote and entries are on the disk.
+    pub(super) async fn append_locally(&self, request: AppendEntriesRequest<RaftTypes>) -> Result<(), ProposeError> {
         let raft = self.raft().await?;
         match filtered(Box::pin(raft.append_entries(request))).await {
             Ok(AppendEntriesResponse::Success) => Ok(()),

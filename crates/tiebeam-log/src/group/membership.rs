@@ -158,12 +158,13 @@ impl Replica {
             let waited = tiebeam_world::now().since(began);
             if others.any_has_entries {
                 self.rejoin().await;
+                self.take_part_without_past().await;
             } else if !is_outdated
                 && waited >= FOUNDER_TIMEOUT * self.founder_rank()
                 && self.may_found(&others, waited).await
                 && self.found_group().await
             {
-                return;
+                break;
             }
             is_outdated &= !self.takes_part();
             if round == 20 {
@@ -173,6 +174,7 @@ impl Replica {
             tiebeam_world::sleep(ASK_BACKOFF.delay(round, tiebeam_world::random())).await;
             round += 1;
         }
+        self.complete_founding().await;
         let mut changes = self.last_membership.subscribe();
         // Outdated replicas still count themselves among the voters, until they get the entries that they lack.
         while !self.is_voter() || old_membership == Some(*self.membership().log_id()) {
@@ -324,9 +326,14 @@ impl Replica {
         true
     }
 
-    /// The cluster begins with `meta`, which is founded only when the disks of all its founders are empty.
+    /// Records that the group is new.
     fn note_founding(&self) {
-        if self.id == GroupId::META && self.store().is_blank() && self.founders().len() > 1 {
+        if !self.store().is_blank() {
+            return;
+        }
+        self.has_accepted_founding.store(true, Ordering::Release);
+        // The cluster begins with `meta`, which is founded only when the disks of all its founders are empty.
+        if self.id == GroupId::META && self.founders().len() > 1 {
             self.parts.has_all_logs.store(true, Ordering::Release);
         }
     }
@@ -345,6 +352,17 @@ impl Replica {
             self.takes_part.store(true, Ordering::Release);
         }
         Ok(self.takes_part())
+    }
+
+    /// Makes a founder that has missed the founding take part if it has forgotten nothing. The group may need its vote
+    /// to elect the leader that would let it in.
+    async fn take_part_without_past(&self) {
+        if self.is_founder()
+            && self.never_had_log()
+            && let Err(error) = self.accept_founding().await
+        {
+            tracing::error!(group = %self.id, %error, "replica can't record that it takes part");
+        }
     }
 
     /// Makes this replica take part as a new member, after the group has removed it. `reply` is the leader's answer.

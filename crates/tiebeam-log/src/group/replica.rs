@@ -84,6 +84,8 @@ pub(crate) struct Replica {
     pub(super) holders: Mutex<Option<Holders>>,
     /// Whether it votes and takes entries. It doesn't while it may have forgotten votes or acknowledged entries.
     pub(super) takes_part: AtomicBool,
+    /// Whether it has agreed, since it was opened, that the group is new.
+    pub(super) has_accepted_founding: AtomicBool,
     /// Whether it may become a candidate.
     pub(super) may_campaign: AtomicBool,
     pub(super) activity: watch::Sender<Activity>,
@@ -117,6 +119,7 @@ impl Replica {
             incoming: tokio::sync::Mutex::default(),
             holders: Mutex::default(),
             takes_part: AtomicBool::new(false),
+            has_accepted_founding: AtomicBool::new(false),
             may_campaign: AtomicBool::new(false),
             activity: watch::Sender::new(Activity::Active),
             election_timer: ElectionTimer::new(),

@@ -6,6 +6,7 @@ mod cluster;
 mod external;
 mod failover;
 mod force;
+mod founding;
 mod full_disk;
 mod hibernate;
 mod join_point;
