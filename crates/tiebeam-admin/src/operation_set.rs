@@ -109,7 +109,9 @@ impl Operations {
     }
 
     /// Adds the routes of a protocol that has a description of its own. They carry the data of programs.
-    pub(crate) fn with_foreign(mut self, role: Role, routes: Router<ServerState>) -> Self {
+    #[must_use]
+    #[doc(hidden)]
+    pub fn with_foreign(mut self, role: Role, routes: Router<ServerState>) -> Self {
         self.foreign.push((role, routes));
         self
     }

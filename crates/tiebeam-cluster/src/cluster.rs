@@ -244,6 +244,15 @@ impl Cluster {
         request::send(&self.node, to, service, body, timeout).await
     }
 
+    /// Connects to a node unless there is a connection. If this fails, a request that follows it was certainly not sent.
+    ///
+    /// # Errors
+    /// [`RequestError::Unreachable`] or [`RequestError::Overloaded`].
+    #[doc(hidden)]
+    pub fn connect(&self, to: NodeId) -> BoxFuture<'_, Result<(), RequestError>> {
+        request::connect(&self.node, to)
+    }
+
     /// Installs the handler of `service` and replaces an earlier one.
     #[doc(hidden)]
     pub fn serve(&self, service: Service, handler: RequestHandler) {

@@ -34,6 +34,11 @@ pub(crate) fn send(
     })
 }
 
+/// Connects to another node if necessary.
+pub(crate) fn connect(node: &Arc<Node>, to: NodeId) -> BoxFuture<'_, Result<(), RequestError>> {
+    Box::pin(async move { if to == node.me.node { Ok(()) } else { on_demand::connect(node, to).await.map(drop) } })
+}
+
 async fn handle_here(node: &Node, service: Service, body: Bytes) -> Result<Bytes, RequestError> {
     let me = &node.me;
     if body.len() > FRAME_BYTES_MAX {

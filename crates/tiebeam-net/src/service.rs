@@ -48,6 +48,12 @@ impl Service {
     pub const RECOVERY: Self = Self(30);
     /// Requests of the controller of replicas to the cores, and of other nodes to it. From cluster version 3 on.
     pub const LAYOUT: Self = Self(19);
+    /// Calls of the instances of deployments. From cluster version 3 on.
+    pub const GATEWAY: Self = Self(24);
+    /// Reports and questions for the orchestrator of deployments. From cluster version 3 on.
+    pub const ORCHESTRATOR: Self = Self(25);
+    /// Requests for the output of a node's instances. From cluster version 3 on.
+    pub const AGENT: Self = Self(26);
     /// The first number that applications may use for their own services.
     pub const APPLICATION: Self = Self(1024);
 
@@ -55,7 +61,7 @@ impl Service {
     ///
     /// | Service | core | edge | admin |
     /// |---|---|---|---|
-    /// | gossip, actor, share, rpc, certificate, lease, relay, layout | yes | yes | no |
+    /// | gossip, actor, share, rpc, certificate, lease, relay, layout, gateway, orchestrator, agent | yes | yes | no |
     /// | raft, recovery | yes | no | no |
     /// | inspect | yes | no | yes |
     /// | pass | no | no | yes |
@@ -67,7 +73,7 @@ impl Service {
             Self::RAFT | Self::RECOVERY => matches!(role, Role::Core),
             Self::INSPECT => matches!(role, Role::Core | Role::Admin),
             Self::PASS => matches!(role, Role::Admin),
-            Self::LAYOUT => matches!(role, Role::Core | Role::Edge),
+            Self::LAYOUT | Self::GATEWAY | Self::ORCHESTRATOR | Self::AGENT => matches!(role, Role::Core | Role::Edge),
             Self::GOSSIP | Self::ACTOR | Self::SHARE | Self::RPC | Self::CERTIFICATE | Self::LEASE | Self::RELAY => {
                 matches!(role, Role::Core | Role::Edge)
             }
@@ -98,6 +104,9 @@ impl Service {
             Self::PASS => Some("pass"),
             Self::TRACED => Some("traced"),
             Self::LAYOUT => Some("layout"),
+            Self::GATEWAY => Some("gateway"),
+            Self::ORCHESTRATOR => Some("orchestrator"),
+            Self::AGENT => Some("agent"),
             Self::RECOVERY => Some("recovery"),
             _ => None,
         }
@@ -134,6 +143,9 @@ mod tests {
         assert_eq!(row(Service::INSPECT), [true, false, true]);
         assert_eq!(row(Service::PASS), [false, false, true]);
         assert_eq!(row(Service::LAYOUT), [true, true, false]);
+        for service in [Service::GATEWAY, Service::ORCHESTRATOR, Service::AGENT] {
+            assert_eq!(row(service), [true, true, false]);
+        }
         for service in
             [Service::ACTOR, Service::SHARE, Service::RPC, Service::CERTIFICATE, Service::LEASE, Service::RELAY]
         {

@@ -6,7 +6,7 @@ use std::marker::PhantomData;
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
-use tiebeam_actor::{Actor, CallError, Dispatch};
+use tiebeam_actor::{Actor, CallError, Dispatch, Pid};
 use tiebeam_resilience::{BreakerState, Outcome, Permit, RetryBudget, RetryBudgetSnapshot};
 use tiebeam_wire::NodeId;
 use tiebeam_world::lock;
@@ -219,6 +219,17 @@ impl<A: Actor> ServiceClient<A> {
     /// [`ServiceError::NoInstance`] or [`ServiceError::Broken`].
     pub fn choose(&self, key: &[u8]) -> Result<SelectedInstance, ServiceError> {
         Inner::choose(&self.inner, key, &BTreeSet::new(), CandidateFilter::All)
+    }
+
+    /// Selects like [`ServiceClient::choose`], but none of the instances that were `tried` for the same request.
+    ///
+    /// # Errors
+    /// [`ServiceError::NoInstance`] or [`ServiceError::Broken`].
+    pub fn choose_another(&self, key: &[u8], tried: &[Instance]) -> Result<SelectedInstance, ServiceError> {
+        let name = |of: &Instance| {
+            (of.id.clone(), of.actor.unwrap_or(Pid { node: of.node, incarnation: of.incarnation, serial: 0 }))
+        };
+        Inner::choose(&self.inner, key, &tried.iter().map(name).collect(), CandidateFilter::All)
     }
 
     /// Returns the counters of this client.
