@@ -1,0 +1,70 @@
+use std::sync::{Arc, Mutex};
+
+use tiebeam_world::lock;
+use tokio::io::{AsyncRead, AsyncReadExt};
+
+use crate::calls::Calls;
+use crate::deliveries::Deliveries;
+use crate::observer::{OutputStream, PortObserver};
+use crate::protocol::{Decoder, Item, log_text};
+
+/// Passes what a program writes to its callers, its receiver and the log.
+pub(crate) struct Output {
+    pub(crate) name: Arc<str>,
+    pub(crate) os_pid: u32,
+    pub(crate) calls: Arc<Calls>,
+    pub(crate) deliveries: Option<Deliveries>,
+    pub(crate) observer: PortObserver,
+    /// The latest line on standard error. It often says why a program has failed.
+    pub(crate) last_error: Mutex<Option<String>>,
+}
+
+impl Output {
+    /// Reads one stream to its end.
+    ///
+    /// # Errors
+    /// Why the port must end, as a sentence without its subject, the program.
+    pub(crate) async fn read(
+        &self,
+        stream: OutputStream,
+        mut pipe: impl AsyncRead + Unpin,
+        mut decoder: Decoder,
+    ) -> Result<(), String> {
+        while pipe.read_buf(decoder.buffer()).await.map_err(|error| format!("could not be read: {error}"))? > 0 {
+            while let Some(item) = decoder.next()? {
+                self.pass_on(stream, item).await?;
+            }
+        }
+        match decoder.finish() {
+            Some(rest) => self.pass_on(stream, rest).await,
+            None => Ok(()),
+        }
+    }
+
+    async fn pass_on(&self, stream: OutputStream, item: Item) -> Result<(), String> {
+        match (item, &self.deliveries) {
+            (Item::Answer { id, result }, _) => {
+                if !self.calls.answer(id, result) {
+                    self.log(stream, format!("[an answer to call {id}, which is not in flight]"));
+                }
+            }
+            (Item::Message(body), Some(deliveries)) => {
+                deliveries.push(body).await.ok_or("sent a message, but its receiver has panicked")?;
+            }
+            (Item::Message(body), None) => self.log(stream, log_text(&body)),
+            (Item::Text(line), _) => self.log(stream, line),
+        }
+        // One read may hold thousands of lines.
+        tokio::task::consume_budget().await;
+        Ok(())
+    }
+
+    fn log(&self, stream: OutputStream, line: String) {
+        // As a field, so that the log escapes control characters.
+        tracing::info!(program = &*self.name, os_pid = self.os_pid, %stream, line, "output of a program");
+        if stream == OutputStream::Stderr {
+            *lock(&self.last_error) = Some(line.clone());
+        }
+        self.observer.record_line(stream, line);
+    }
+}
