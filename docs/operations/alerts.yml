@@ -63,6 +63,12 @@ groups:
         annotations:
           summary: No backup has succeeded for two intervals of the schedule
           todo: Run tiebeam backup create, which says what fails; see docs/operations/backups.md.
+      - alert: TiebeamDeploymentDegraded
+        expr: max by (deployment) (tiebeam_orchestrator_degraded) == 1
+        for: 5m
+        annotations:
+          summary: "Instances of {{ $labels.deployment }} can't be placed, or fail"
+          todo: tiebeam deploy status says why, and tiebeam deploy logs shows their output.
       - alert: TiebeamReplicaStopped
         expr: tiebeam_log_stopped == 1
         annotations:
@@ -101,6 +107,17 @@ groups:
         annotations:
           summary: "{{ $value | humanizePercentage }} of the disk of {{ $labels.instance }} is free"
           todo: Free space, or keep the records of topics for a shorter time (tiebeam topic alter).
+      - alert: TiebeamOverloaded
+        expr: tiebeam_resources_overloaded == 1 or increase(tiebeam_resources_overloads_total[5m]) > 0
+        annotations:
+          summary: "Node {{ $labels.instance }} refuses new work, or has just done so"
+          todo: Give it more memory or file handles, or move work to other nodes; see docs/operations/resources.md.
+      - alert: TiebeamResourceLow
+        expr: tiebeam_resources_alarm{resource=~"cpu|memory"} == 1
+        for: 5m
+        annotations:
+          summary: "Node {{ $labels.instance }} is low on {{ $labels.resource }}"
+          todo: Give it more, or move work to other nodes; see docs/operations/resources.md.
       - alert: TiebeamOpenFiles
         expr: process_open_fds / process_max_fds > 0.8 and on (instance) tiebeam_node_uptime_seconds
         for: 5m

@@ -94,8 +94,9 @@ pub enum SpawnError {
     /// The node can't be reached, or the connection was lost before it replied.
     #[error("no connection to node {0}")]
     NoConnection(NodeId),
-    /// The node is starting too many actors for other nodes, or too many calls are pending on this node.
-    #[error("node {0} has reached its limit of concurrent actor starts for other nodes")]
+    /// The node is short of memory or file handles, or is starting too many actors for other nodes, or too many calls
+    /// are pending on this node.
+    #[error("node {0} is overloaded, or has reached its limit of concurrent actor starts for other nodes")]
     Overloaded(NodeId),
     /// The node runs a version that can't start actors for other nodes.
     #[error("node {0} runs a version that can't start actors for other nodes")]

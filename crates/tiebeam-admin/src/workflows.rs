@@ -74,16 +74,17 @@ async fn start(call: Call, request: StartWorkflow) -> Result<StartedView, Proble
         (Some(name), version, None) => {
             workflows.start_deployed(&id, &name, version, input).await.map_err(|error| match error {
                 StartDeployedError::Workflows(_) => Problem::unavailable(error),
+                _ if error.is_retryable() => Problem::unavailable(tiebeam_world::error_chain(&error)),
                 StartDeployedError::NotDeployed { .. } => Problem::not_found(error),
                 _ => Problem::invalid(error),
             })?
         }
         (None, None, Some(name)) => match workflows.start(&id, &name, input).await {
             Ok(started) => (started, 0),
-            Err(StartError::Refused { refusal, .. }) => {
+            Err(StartError::Refused { refusal, .. }) if !refusal.is_retryable() => {
                 return Err(Problem::invalid(format!("start of instance {id} is refused: {refusal}")));
             }
-            Err(error) => return Err(Problem::unavailable(error)),
+            Err(error) => return Err(Problem::unavailable(tiebeam_world::error_chain(&error))),
         },
         _ => return Err(Problem::invalid("name what to start: ?definition=NAME or ?code=NAME")),
     };

@@ -64,10 +64,14 @@ pub enum ProblemKind {
     NodeNotReady,
     /// A node has no room for records.
     StorageFull,
+    /// A node refuses new work, because its memory or file handles are about to run out.
+    Overloaded,
     /// A node has damaged or missing segments.
     Damaged,
     /// A replica has stopped until its node is restarted.
     Stopped,
+    /// A deployment has instances that can't be placed, or that fail.
+    DeploymentDegraded,
     /// A group has fewer replicas in sync than it should have.
     UnderReplicated,
     /// A replica of a group is still receiving its data.
@@ -76,8 +80,10 @@ pub enum ProblemKind {
     SingleZone,
     /// A node is up, but didn't report its status in time.
     NodeSilent,
-    /// Less than a tenth of a node's disk is free.
+    /// A node's disk is almost full.
     DiskAlmostFull,
+    /// A node's CPU, memory or file handles are running out.
+    ResourceLow,
     /// Exactly two cores vote, so the cluster stops if either of them fails.
     TwoVoters,
     /// The newest backup, or a verification after it, has failed.
@@ -95,7 +101,7 @@ impl ProblemKind {
         self <= Self::Stopped
     }
 
-    /// Returns whether it is about groups or topics. The other kinds are about nodes or backups.
+    /// Returns whether it is about groups or topics. The other kinds are about nodes, backups or deployments.
     #[must_use]
     pub const fn is_about_data(self) -> bool {
         use ProblemKind::{CatchingUp, Offline, SingleZone, Stopped, UnderReplicated, Unread};
@@ -111,13 +117,16 @@ impl fmt::Display for ProblemKind {
             Self::NodeDown => "down",
             Self::NodeNotReady => "not ready",
             Self::StorageFull => "storage full",
+            Self::Overloaded => "overloaded",
             Self::Damaged => "damaged",
             Self::Stopped => "replica stopped",
+            Self::DeploymentDegraded => "deployment degraded",
             Self::UnderReplicated => "under-replicated",
             Self::CatchingUp => "catching up",
             Self::SingleZone => "all in one zone",
             Self::NodeSilent => "no answer",
             Self::DiskAlmostFull => "disk almost full",
+            Self::ResourceLow => "low on resources",
             Self::TwoVoters => "two voters",
             Self::BackupFailed => "backup failed",
             Self::BackupOverdue => "backup overdue",

@@ -182,6 +182,17 @@ pub struct WorkflowPartition {
     pub counts: WorkflowCounts,
 }
 
+/// A resource of a node that is running out.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+pub struct ResourceAlarm {
+    /// `cpu`, `memory`, `disk` or `files`.
+    pub resource: String,
+    /// How much of it is in use, in words.
+    pub what: String,
+    /// Whether the node refuses new work because of it.
+    pub refuses_work: bool,
+}
+
 /// The status of a node, as it reports it.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct NodeStatus {
@@ -236,13 +247,19 @@ pub struct NodeStatus {
     /// What is wrong with each degraded deployment, if this node runs the orchestrator.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub degraded_deployments: Vec<String>,
+    /// The resources that are running out; none if its program has no resource monitor.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub alarms: Option<Vec<ResourceAlarm>>,
 }
 
 impl NodeStatus {
-    /// Returns whether less than a tenth of its disk is free.
+    /// Returns whether it has an alarm for its disk. Without a resource monitor: whether less than a tenth is free.
     #[must_use]
     pub fn is_disk_almost_full(&self) -> bool {
-        self.disk_free_bytes < self.disk_bytes / 10
+        match &self.alarms {
+            Some(alarms) => alarms.iter().any(|alarm| alarm.resource == "disk"),
+            None => self.disk_free_bytes < self.disk_bytes / 10,
+        }
     }
 }
 

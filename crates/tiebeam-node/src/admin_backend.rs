@@ -13,13 +13,14 @@ use tiebeam_actor::System;
 use tiebeam_admin::{AccessControl, AccessRules, KeyAccess, Problem, Remote, Source};
 use tiebeam_api::{
     ClusterHealth, ClusterView, CoreChange, ExpectedGroup, GroupStatus, Health, MemberView, NodeStatus, PipelineView,
-    RecoveryRequest, RecoveryView, StateChecksum, UpgradeView,
+    RecoveryRequest, RecoveryView, ResourceAlarm, StateChecksum, UpgradeView,
 };
 use tiebeam_cluster::probe::Probe;
 use tiebeam_cluster::{Cluster, Inspect, Member, PeerIdentity, QuorumStatus, Readiness, Seed, Service, Services};
 use tiebeam_layout::{ChangeError, VoterStatus};
 use tiebeam_log::Groups;
 use tiebeam_metrics::Scrape;
+use tiebeam_resources::{Alarm, Level};
 use tiebeam_storage::disk::{Disk, RealDisk};
 use tiebeam_subsystem::{Replicas, Unready};
 use tiebeam_topics::{HealthSource, ReplicaSets, Topics};
@@ -32,7 +33,7 @@ use crate::handle::Handle;
 use crate::health_cache::{CachedHealth, HealthCache, WeakHealthSource};
 use crate::probes::{ADMINISTRATORS_ONLY, Probes};
 use crate::subsystems::Subsystems;
-use crate::{pipelines, process};
+use crate::{discovery, pipelines, process};
 
 /// How long a member may take to report its status. After that, the cluster's view has no status for it.
 const ANSWER_TIMEOUT: Duration = Duration::from_millis(400);
@@ -126,6 +127,7 @@ impl AdminBackend {
                     return Ok(status.probes.answer(from.role, probe).await);
                 }
                 match from.role {
+                    _ if request == discovery::REQUEST => Ok(discovery::answer(&status.handle.context)),
                     // The status is sent as JSON, so that nodes of different versions can ignore unknown fields.
                     _ if request.is_empty() => {
                         serde_json::to_vec(&status.status()).map_err(|e| e.to_string()).map(Bytes::from)
@@ -192,7 +194,7 @@ impl AdminBackend {
         let mut live = true;
         reasons.extend(self.is_stopping.load(Ordering::Relaxed).then(|| "node is about to leave".to_owned()));
         reasons.extend(self.hosted_groups().and_then(Groups::blocked));
-        reasons.extend(process::open_files_exhausted());
+        reasons.extend(tiebeam_resources::process::open_files_exhausted());
         let quorum = self.handle.cluster().quorum_status();
         let (reached, voters) =
             (self.handle.cluster().voters_reached().reached.len(), self.handle.cluster().voters().nodes.len());
@@ -310,6 +312,11 @@ impl AdminBackend {
     }
 }
 
+fn alarm_view(alarm: &Alarm) -> ResourceAlarm {
+    let (resource, refuses_work) = (alarm.resource.name().to_owned(), alarm.level == Level::Refusing);
+    ResourceAlarm { resource, what: alarm.to_string(), refuses_work }
+}
+
 /// Returns the rules of the section `[access]`. It was checked when the configuration was read.
 fn access_rules(config: &Config) -> AccessRules {
     config.access_rules().unwrap_or_else(|error| {
@@ -362,14 +369,16 @@ impl Source for AdminBackend {
             partitions: Vec::new(),
             workflows: Vec::new(),
             chaos: self.allows_chaos.then(|| self.faults.counts()),
-            memory_bytes: process::memory_bytes().unwrap_or(0),
+            memory_bytes: tiebeam_resources::process::memory_bytes().unwrap_or(0),
             disk_bytes: disk.map_or(0, |disk| disk.total_bytes),
             disk_free_bytes: disk.map_or(0, |disk| disk.free_bytes),
+            alarms: Some(self.handle.resources().alarms().iter().map(alarm_view).collect()),
             refuses_records: false,
             damaged_replicas: 0,
             upgrade_lacks_bytes: 0,
             backup_failures: Vec::new(),
             is_backup_overdue: false,
+            degraded_deployments: Vec::new(),
             catching_up: self.hosted_groups().into_iter().flat_map(Groups::catching_up).map(|group| group.0).collect(),
         };
         self.subsystems.iter().for_each(|subsystem| subsystem.describe(&mut status));
@@ -378,6 +387,7 @@ impl Source for AdminBackend {
 
     fn measure(&self, scrape: &mut Scrape) {
         process::measure(&self.dir, scrape);
+        self.handle.resources().measure(scrape);
         self.faults.measure(scrape);
         self.handle.cluster().measure(scrape);
         self.probes.measure(scrape);

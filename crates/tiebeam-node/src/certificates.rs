@@ -131,7 +131,9 @@ async fn use_files(config: &Config, cluster: &Cluster) -> Result<Credentials, Re
 async fn renew(config: &Config, cluster: &Cluster) -> Result<Credentials, ReloadError> {
     let request = load(config).await?.request().map_err(|error| ReloadError::Issued(error.to_string()))?;
     let mut last = "there is no core node to ask".to_owned();
-    for node in config.cores().into_keys() {
+    // The configuration may name no core, or only some that have left.
+    let up = cluster.members().into_iter().filter(|member| member.live && member.role == tiebeam_wire::Role::Core);
+    for node in up.map(|core| core.node) {
         let answer = cluster.request(node, Service::CERTIFICATE, request.clone().into(), REQUEST_TIMEOUT).await;
         match answer {
             Ok(certificate) => return use_certificate(config, cluster, &certificate).await,

@@ -23,6 +23,7 @@ use tiebeam_cluster::quorum::SplitStrategy;
 use tiebeam_cluster::services::WhenCutOff;
 use tiebeam_cluster::{EdgeTopology, Seed};
 use tiebeam_net::{Cookie, CookieTooShort, DenyList, DenyListEntry, Identity};
+use tiebeam_resources::Thresholds;
 use tiebeam_subsystem::Section;
 pub use tiebeam_topic_host::TopicsSection;
 use tiebeam_wire::{NodeId, Role};
@@ -58,6 +59,8 @@ pub struct Config {
     pub access: AccessSection,
     /// `[tasks]`
     pub tasks: TasksSection,
+    /// `[resources]`
+    pub resources: Thresholds,
     /// `[chaos]`
     pub chaos: ChaosSection,
     /// `[traces]`
@@ -70,13 +73,28 @@ pub struct Config {
 /// Hides the settings of applications, which may be secret.
 impl fmt::Debug for Config {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let Self { node, listen, tls, https, cluster, join, topics, kafka, backup, access, tasks, chaos, traces, apps } =
-            self;
+        let Self {
+            node,
+            listen,
+            tls,
+            https,
+            cluster,
+            join,
+            topics,
+            kafka,
+            backup,
+            access,
+            tasks,
+            resources,
+            chaos,
+            traces,
+            apps,
+        } = self;
         let mut debug = f.debug_struct("Config");
         debug.field("node", node).field("listen", listen).field("tls", tls).field("cluster", cluster);
         debug.field("join", join).field("kafka", kafka).field("access", access).field("chaos", chaos);
         debug.field("tasks", tasks).field("traces", traces).field("https", https).field("topics", topics);
-        debug.field("backup", backup).field("apps", &apps.keys()).finish()
+        debug.field("resources", resources).field("backup", backup).field("apps", &apps.keys()).finish()
     }
 }
 
@@ -186,10 +204,10 @@ pub struct ClusterSection {
     /// The core nodes that found the cluster, with their addresses: `ID = "ADDRESS:PORT"` or `ID = "NAME:PORT"`. A name
     /// is resolved again when its node can't be reached. 1 to 9 nodes; an odd number is best. Later these addresses
     /// only help to find the cluster, while `tiebeam cluster add`, `remove` and `replace` change the voters. A core
-    /// node that isn't listed is a spare.
+    /// node that isn't listed is a spare. Only founders need this key; other nodes may have `seeds` instead.
     pub cores: BTreeMap<String, String>,
-    /// Further addresses at which to find other nodes: `"ADDRESS:PORT"`, `"NAME:PORT"` or `"file:PATH"`. At most 64.
-    /// Default none.
+    /// Addresses of any members, through which the node finds the others: `"ADDRESS:PORT"`, `"NAME:PORT"` or
+    /// `"file:PATH"`. At most 64. Default none.
     pub seeds: Vec<String>,
     /// Which part of a split cluster continues: `majority`, the part that reaches a majority of `cores`, or `none`, if
     /// no part should stop. Default `majority`.

@@ -1,5 +1,6 @@
 //! The node's data directory: which node owns it, and how often that node has started.
 
+use std::collections::BTreeSet;
 use std::fs::{self, TryLockError};
 use std::io::Write;
 use std::path::{Path, PathBuf};
@@ -229,6 +230,7 @@ fn may_be_without_owner(name: &std::ffi::OsStr) -> bool {
     let file = name.strip_suffix(NEW_SUFFIX).unwrap_or(&name);
     [OWNER_FILE, LOCK_FILE, CORES_FILE, LOST_FILE, BALLAST_FILE, tiebeam_log::STARTS_FILE, tiebeam_storage::LOCK_FILE]
         .contains(&file)
+        || file == FOUNDERS_FILE
         || name.starts_with(tiebeam_storage::DAMAGED_DIR_PREFIX)
         || VOLUME_ENTRIES.contains(&&*name)
         || VOLUME_ENTRY_PREFIXES.iter().any(|prefix| name.starts_with(prefix))
@@ -295,9 +297,26 @@ pub(crate) fn replace_file(dir: &Path, name: &str, bytes: &[u8]) -> std::io::Res
     fs::File::open(dir)?.sync_all()
 }
 
+/// Reads the file `name` with the id of a node on each line. A file that doesn't exist has none.
+pub(crate) fn read_ids(dir: &Path, name: &str) -> Result<BTreeSet<NodeId>, DataDirError> {
+    let path = dir.join(name);
+    let text = match fs::read_to_string(&path) {
+        Err(error) if error.kind() == std::io::ErrorKind::NotFound => return Ok(BTreeSet::new()),
+        text => text.map_err(|error| error.to_string()),
+    };
+    let id = |line: &str| {
+        line.parse()
+            .map(NodeId)
+            .map_err(|_| format!("{line:?} isn't the id of a node, so copy the file from another node"))
+    };
+    text.and_then(|text| text.lines().map(id).collect()).map_err(|reason| DataDirError::Damaged { path, reason })
+}
+
 const OWNER_FILE: &str = "node.toml";
 /// The file with the last known addresses of core nodes; see `known_cores`.
 pub(crate) const CORES_FILE: &str = "cores";
+/// The file with the ids of the cores that have founded the cluster; see `discovery`.
+pub(crate) const FOUNDERS_FILE: &str = "founders";
 /// The file with the ids of the cores that a recovery has given up; see `lost_cores`.
 pub(crate) const LOST_FILE: &str = "lost-cores";
 /// The suffix of a file that is being written.

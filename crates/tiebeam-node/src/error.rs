@@ -58,6 +58,12 @@ pub enum StartError {
     /// The configuration has a section for an application that isn't part of this program.
     #[error("configuration has section [apps.{0}], but this program has no application {0:?}")]
     UnknownApplication(String),
+    /// The configuration has no `cluster.cores`, and no seed has told the node about the cluster.
+    #[error("cluster can't be found through cluster.seeds: {0}")]
+    NoSeed(String),
+    /// The configuration of a node that has founded the cluster has no `cluster.cores`.
+    #[error("this node has founded the cluster, so it needs cluster.cores")]
+    FounderWithoutCores,
     /// Certificate, key or authority can't be used.
     #[error(transparent)]
     Credentials(#[from] tiebeam_net::CredentialsError),
@@ -186,6 +192,7 @@ impl StartError {
             Self::Credentials(tiebeam_net::CredentialsError::Unusable(_)) => {
                 "tls.key is the key that was issued together with tls.cert, both by tls.ca"
             }
+            Self::NoSeed(_) => "name a running member of the cluster in cluster.seeds, or set cluster.cores",
             Self::Http(_) => "stop what uses the address, or set listen.http",
             Self::Kafka(_) => "stop what uses the address, or set kafka.listen",
             Self::KafkaCertificate(_) => "see kafka.cert and kafka.key",

@@ -8,6 +8,7 @@ use tiebeam_admin::{Bound, Operations};
 use tiebeam_dashboard::{Dashboard, Pages};
 use tiebeam_http::otlp;
 use tiebeam_net::Validity;
+use tiebeam_resources::Sampler;
 use tiebeam_subsystem::{Branch, Subtree, Tree, task};
 use tokio::sync::{Mutex, watch};
 
@@ -64,8 +65,18 @@ impl Foundation<'_> {
             self.branch().child(task("join-server", move || server.clone().run()));
         }
         let dir = self.config.node.dir.clone();
-        self.branch().child(task("known-cores", move || known_cores::record(cluster.clone(), dir.clone())));
+        self.branch().child(task("known-cores", move || known_cores::run(cluster.clone(), dir.clone())));
         Ok(())
+    }
+
+    /// Adds the child that samples the node's resources. A simulated node has none, and so never refuses work.
+    pub(crate) fn supervise_resources(&self) {
+        let monitor = self.handle.resources().clone();
+        monitor.set_thresholds(self.config.resources);
+        let sampler = Sampler::new(monitor.clone(), self.config.node.dir.clone());
+        let branch = self.status.subsystems().tree.branch(Branch::Orchestration);
+        branch.child(task("resource-monitor", move || sampler.clone().run()));
+        self.handle.system().set_overload_check(move || monitor.admit().is_err());
     }
 
     /// Adds the child that keeps the ballast, on a core.

@@ -7,6 +7,7 @@ use tiebeam_kv::Kv;
 use tiebeam_kv::settings::Settings;
 use tiebeam_layout::LayoutManager;
 use tiebeam_log::{Client, Route};
+use tiebeam_resources::ResourceMonitor;
 use tiebeam_shared_data::SharedData;
 use tiebeam_subsystem::{Branch, Context, Subtree, Tree};
 use tiebeam_topic_host::{Catalog, NodeTopics, TopicAccess};
@@ -61,6 +62,12 @@ impl Handle {
     /// Returns a handle whose children run under a new supervisor with the application's name.
     pub(crate) fn for_application(&self, name: &str) -> Self {
         Self { supervisor: Subtree::new(name, Strategy::OneForOne), ..self.clone() }
+    }
+
+    /// Returns the node's resource monitor, which tells whether the node [takes new work](ResourceMonitor::admit).
+    #[must_use]
+    pub const fn resources(&self) -> &ResourceMonitor {
+        &self.context.resources
     }
 
     /// Returns the node's name.

@@ -4,10 +4,11 @@
 
 use std::path::{Path, PathBuf};
 
-use tiebeam_cluster::{Cluster, Seed};
+use tiebeam_cluster::{Cluster, SEED_ADDRESSES_MAX, Seed};
 use tiebeam_wire::Role;
 
 use crate::data_dir::{self, CORES_FILE};
+use crate::discovery;
 
 /// Returns the file as a seed, and creates it if it doesn't exist. Wrong addresses in it do no harm, since only the
 /// cluster's nodes have valid certificates.
@@ -17,13 +18,19 @@ pub(crate) fn seed(dir: &Path) -> std::io::Result<Seed> {
     Ok(Seed::File(path))
 }
 
-/// Writes the addresses of the core nodes whenever they change. Never returns.
-pub(crate) async fn record(cluster: Cluster, dir: PathBuf) {
+/// Looks for core nodes while none is reached, and records those that are known. Never returns.
+pub(crate) async fn run(cluster: Cluster, dir: PathBuf) {
+    futures::future::join(discovery::find_cores(&cluster), record(&cluster, dir)).await;
+}
+
+/// Writes the addresses of the core nodes whenever they change.
+async fn record(cluster: &Cluster, dir: PathBuf) {
     let mut events = cluster.subscribe();
     let mut written = String::new();
     while events.next().await.is_some() {
         let others = cluster.members().into_iter().filter(|member| member.node != cluster.node());
-        let cores = others.filter(|member| member.role == Role::Core);
+        // A seed file with more addresses would be refused.
+        let cores = others.filter(|member| member.role == Role::Core).take(SEED_ADDRESSES_MAX);
         let text: String = cores.map(|core| format!("{} # {}\n", core.address, core.name)).collect();
         // A node that sees no core must not erase what the file has.
         if text.is_empty() || text == written {

@@ -36,6 +36,7 @@ mod chaos;
 mod client;
 mod config;
 pub mod data_dir;
+mod discovery;
 mod embedded;
 mod error;
 mod foundation;
@@ -96,6 +97,7 @@ pub use tiebeam_net::{AdminConnector, AdminConnectorError, Cookie, Credentials, 
 #[expect(deprecated, reason = "programs may use the former names")]
 pub use tiebeam_net::{Entrance, EntranceError};
 pub use tiebeam_pipeline as pipeline;
+pub use tiebeam_resources as resources;
 pub use tiebeam_shared_data as shared_data;
 pub use tiebeam_storage as storage;
 pub use tiebeam_topic_host::{Catalog, CreateTopicError, DirectoryError, TopicAccess};

@@ -54,17 +54,7 @@ impl LostCores {
 
 /// Returns the lost cores that the data directory `dir` lists.
 pub(crate) fn read(dir: &Path) -> Result<BTreeSet<NodeId>, DataDirError> {
-    let path = dir.join(LOST_FILE);
-    let text = match std::fs::read_to_string(&path) {
-        Err(error) if error.kind() == io::ErrorKind::NotFound => return Ok(BTreeSet::new()),
-        text => text.map_err(|error| error.to_string()),
-    };
-    let id = |line: &str| {
-        line.parse()
-            .map(NodeId)
-            .map_err(|_| format!("{line:?} isn't the id of a node, so copy the file from another node"))
-    };
-    text.and_then(|text| text.lines().map(id).collect()).map_err(|reason| DataDirError::Damaged { path, reason })
+    data_dir::read_ids(dir, LOST_FILE)
 }
 
 fn refuse(cluster: &Cluster, cores: &BTreeSet<NodeId>) -> io::Result<()> {

@@ -15,7 +15,7 @@ use tiebeam_storage::disk::{Disk, RealDisk};
 use tiebeam_storage::{SnapshotStore, Wal};
 use tiebeam_subsystem::{Context, Replicas, Tree};
 use tiebeam_topic_host::{Directories, DirectoryGuard};
-use tiebeam_wire::{NodeId, Role};
+use tiebeam_wire::Role;
 use tokio::sync::watch;
 
 use crate::admin_backend::AdminBackend;
@@ -29,7 +29,7 @@ use crate::https::Https;
 use crate::probes::Probes;
 use crate::subsystems::{KafkaListener, Subsystems};
 use crate::temporary_dir::TemporaryDir;
-use crate::{certificates, known_cores, lost_cores, process};
+use crate::{certificates, discovery, known_cores, lost_cores, process};
 
 /// The size of the files of the node's log. Partitions keep entries in the newest four, and each start reads them.
 const LOG_SEGMENT_BYTES: u64 = 32 * 1024 * 1024;
@@ -89,7 +89,7 @@ impl Node {
     /// Starts a node with `config`, and with those of `apps` for which the configuration has a section.
     ///
     /// Returns once the node listens and its own groups are open. Applications start in the background, and are retried
-    /// if they fail.
+    /// if they fail. At its first start, a node without `cluster.cores` waits up to 30 s for a seed to answer.
     ///
     /// # Errors
     /// Returns [`StartError`] with the cause. Nothing is left running then.
@@ -126,7 +126,8 @@ impl Node {
         // An edge has no groups, but the log also locks the directory against other processes.
         let disk = Arc::new(RealDisk);
         let mut wal = tiebeam_storage::Config::new(&config.node.dir);
-        wal.cache_bytes_max = process::log_cache_bytes(process::memory_bytes_max());
+        wal.cache_bytes_max =
+            process::log_cache_bytes(tiebeam_resources::process::memory_bytes_max().unwrap_or(u64::MAX));
         wal.segment_bytes_max = LOG_SEGMENT_BYTES;
         let (wal, recovered) = Wal::open(wal, disk.clone())?;
         tracing::info!(?recovered, "storage open");
@@ -158,7 +159,7 @@ impl Node {
         host: Option<Host>,
         kafka: Option<KafkaListener>,
     ) -> Result<Self, StartError> {
-        let founders: Vec<NodeId> = config.cores().into_keys().collect();
+        let founders = discovery::founders(config, &cluster).await?;
         let tree = CloseOnDrop(Arc::new(Tree::new(system.clone())));
         let handle = Handle::new(Context::new(&config.node.name, &founders, cluster.clone(), system), &tree.0);
         let is_core = config.role() == Role::Core;
@@ -184,6 +185,7 @@ impl Node {
         let (mut http_address, mut url) = (SocketAddr::from((Ipv4Addr::UNSPECIFIED, 0)), String::new());
         let (mut https, mut claim) = (None, None);
         if let Some(host) = host {
+            foundation.supervise_resources();
             foundation.supervise_ballast();
             foundation.supervise_certificates(&running, host.validity).await?;
             (http_address, url) = foundation.supervise_admin(host.http, host.https.clone());

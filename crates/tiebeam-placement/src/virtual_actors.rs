@@ -132,8 +132,9 @@ pub enum VirtualError {
     /// The actor doesn't start.
     #[error("virtual actor does not start: {0}")]
     Start(ExitReason),
-    /// Too many messages wait at the host, or it runs its maximum number of actors.
-    #[error("too many virtual actors or waiting messages")]
+    /// Too many messages wait at the host, or it runs its maximum number of actors, or it is short of memory or file
+    /// handles.
+    #[error("too many virtual actors or waiting messages, or their node is overloaded")]
     Overloaded,
     /// The actor's table doesn't contain the message, or the host has other types for it or its response. The message
     /// was not handled.

@@ -22,6 +22,11 @@ impl Voters {
     pub fn majority(&self) -> usize {
         self.nodes.len() / 2 + 1
     }
+
+    /// Returns whether these voters are later than `known`. A node that starts without any takes the initial ones, too.
+    pub(crate) fn replaces(&self, known: &Self) -> bool {
+        (self.version, !self.nodes.is_empty()) > (known.version, !known.nodes.is_empty())
+    }
 }
 
 /// The voters that a node knows.
@@ -58,7 +63,7 @@ impl VotersCell {
     /// Adopts a later change. Returns whether it was later.
     pub fn set(&self, voters: Voters) -> bool {
         self.now.send_if_modified(|current| {
-            let later = voters.version > current.version;
+            let later = voters.replaces(current);
             if later {
                 *current = Arc::new(voters);
             }

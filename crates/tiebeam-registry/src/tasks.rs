@@ -66,8 +66,9 @@ pub enum RemoteTaskError {
     /// The task ended before its work was done, because it panicked or was terminated.
     #[error("task ended: {0}")]
     Exit(ExitReason),
-    /// The node runs its maximum number of tasks, or too many calls are waiting. Nothing ran.
-    #[error("too many tasks on node {0}")]
+    /// The node is short of memory or file handles, or runs its maximum number of tasks, or too many calls are waiting.
+    /// Nothing ran.
+    #[error("too many tasks on node {0}, or the node is overloaded")]
     Overloaded(NodeId),
     /// Caller and function use different types for the name.
     #[error("argument or result of function {0:?} can't be decoded")]

@@ -5,6 +5,7 @@ use tiebeam_cluster::Cluster;
 use tiebeam_kv::Kv;
 use tiebeam_layout::LayoutManager;
 use tiebeam_log::{Client, Route};
+use tiebeam_resources::ResourceMonitor;
 use tiebeam_wire::{GroupId, NodeId};
 
 /// The parts of a node on which all subsystems build. Cheap to clone.
@@ -22,6 +23,8 @@ pub struct Context {
     pub kv: Kv,
     /// Knows which cores vote and hold replicas.
     pub layout: LayoutManager,
+    /// Knows what the node uses, and whether it takes new work.
+    pub resources: ResourceMonitor,
 }
 
 impl Context {
@@ -32,6 +35,6 @@ impl Context {
         let kv = Kv::new(client.clone(), Route { group: GroupId::META, replicas: founders.to_vec() });
         let layout = LayoutManager::new(cluster.clone(), &client, kv.clone(), founders.iter().copied().collect());
         tiebeam_log::forward_requests(&cluster, client.clone());
-        Self { name: name.into(), system, cluster, client, kv, layout }
+        Self { name: name.into(), system, cluster, client, kv, layout, resources: ResourceMonitor::default() }
     }
 }

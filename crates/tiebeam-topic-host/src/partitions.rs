@@ -11,6 +11,7 @@ use tiebeam_actor::ChildError;
 use tiebeam_kv::{KvState, Revision};
 use tiebeam_layout::{FIRST_TOPIC_GROUP, Layout, LayoutManager, workflow_group};
 use tiebeam_log::{Group, GroupConfig};
+use tiebeam_resources::ResourceMonitor;
 use tiebeam_subsystem::{ReplicaError, Replicas};
 use tiebeam_topics::catalog::{PartitionMeta, TopicMeta};
 use tiebeam_topics::consumer::TopicPartition;
@@ -25,7 +26,7 @@ use crate::directories::Directories;
 use crate::hosted_partition::HostedPartition;
 use crate::local_settings::LocalSettings;
 use crate::memory::MemoryReplicas;
-use crate::rooms::Rooms;
+use crate::rooms::{RoomContext, Rooms};
 use crate::volume::Volume;
 
 /// The number of partitions that are removed at the same time, so that they share the syncs of the log.
@@ -48,6 +49,7 @@ pub(crate) struct Partitions {
     pub(crate) fetch: FetchServer,
     pub(crate) settings: LocalSettings,
     pub(crate) rooms: Rooms,
+    pub(crate) resources: ResourceMonitor,
     pub(crate) directories: Directories,
     pub(crate) memory: MemoryReplicas,
 }
@@ -210,7 +212,9 @@ impl Partitions {
             None => {
                 let state = self.open_segments(&name, partition.group, settings).await;
                 let state = state.map_err(|error| HostError::Segments(name.clone(), error))?;
-                let state = state.with_room(self.rooms.of(partition, volume.clone(), self.layout.clone()));
+                let context =
+                    RoomContext { node: self.node, layout: self.layout.clone(), resources: self.resources.clone() };
+                let state = state.with_room(self.rooms.of(partition, volume.clone(), context));
                 if volume == Volume::Memory {
                     let memory = Arc::clone(&self.directories.memory);
                     let prepared = MemoryReplicas::prepare(&self.replicas, partition.group, config, memory).await;

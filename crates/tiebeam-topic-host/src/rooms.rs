@@ -2,10 +2,13 @@
 //!
 //! A follower can't refuse what its leader has appended, so each core asks the others. Between two reports it subtracts
 //! what it admits itself. The reserve of each volume takes what other leaders admit meanwhile.
+//!
+//! An overloaded leader refuses all records. An overloaded follower matters only if the records stay in its memory.
 
 mod report;
 
 use std::collections::BTreeMap;
+use std::fmt::Display;
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
@@ -13,6 +16,7 @@ use futures::future::{join, join_all};
 use tiebeam_cluster::{Cluster, Service};
 use tiebeam_layout::LayoutManager;
 use tiebeam_metrics::Scrape;
+use tiebeam_resources::ResourceMonitor;
 use tiebeam_topics::catalog::PartitionMeta;
 use tiebeam_topics::partition::Room;
 use tiebeam_wire::{ClusterVersion, NodeId, Role};
@@ -95,8 +99,8 @@ impl Rooms {
     }
 
     /// Returns the room for a partition whose records are on `volume`.
-    pub(crate) fn of(&self, partition: &PartitionMeta, volume: Volume, layout: LayoutManager) -> Arc<dyn Room> {
-        Arc::new(PartitionRoom { rooms: self.clone(), partition: partition.clone(), volume, layout })
+    pub(crate) fn of(&self, partition: &PartitionMeta, volume: Volume, context: RoomContext) -> Arc<dyn Room> {
+        Arc::new(PartitionRoom { rooms: self.clone(), partition: partition.clone(), volume, context })
     }
 
     /// Returns how many more bytes of records the data directory of `node` can take, if that is known.
@@ -121,6 +125,9 @@ impl Rooms {
             if let Some(full) = volume.written().find(|volume| report.room_bytes.get(volume) == Some(&0)) {
                 return Err(refusal(full, node));
             }
+            if let Some(why) = report.overload.as_ref().filter(|_| *volume == Volume::Memory) {
+                return Err(overload(node, why));
+            }
         }
         for node in replicas {
             let Some(report) = reports.get_mut(node) else { continue };
@@ -138,17 +145,32 @@ fn refusal(volume: &Volume, NodeId(node): NodeId) -> String {
     format!("the {volume} of node {node} has only its reserve left; hint: delete a topic, or lower its limits")
 }
 
+/// Returns the message for producers if `node` refuses new work.
+fn overload(NodeId(node): NodeId, why: impl Display) -> String {
+    format!("node {node} is overloaded: {why}; hint: try again later")
+}
+
+/// What the room of a partition needs of its node.
+#[derive(Clone, Debug)]
+pub(crate) struct RoomContext {
+    pub(crate) node: NodeId,
+    pub(crate) layout: LayoutManager,
+    pub(crate) resources: ResourceMonitor,
+}
+
 #[derive(Debug)]
 struct PartitionRoom {
     rooms: Rooms,
     partition: PartitionMeta,
     volume: Volume,
-    layout: LayoutManager,
+    context: RoomContext,
 }
 
 impl Room for PartitionRoom {
     fn take(&self, bytes: u64) -> Result<(), String> {
-        let replicas = self.layout.layout().replica_nodes(self.partition.group, &self.partition.replicas);
+        let RoomContext { node, layout, resources } = &self.context;
+        resources.admit().map_err(|error| overload(*node, error.alarm))?;
+        let replicas = layout.layout().replica_nodes(self.partition.group, &self.partition.replicas);
         self.rooms.take(&replicas, &self.volume, bytes)
     }
 }
@@ -161,8 +183,11 @@ mod tests {
 
     /// Returns the reports of nodes with this room in their data directories, and whether their logs are blocked.
     fn rooms(nodes: [(u64, bool); 3]) -> Rooms {
-        let reports =
-            nodes.map(|(bytes, is_blocked)| Report { is_blocked, room_bytes: [(Volume::Data, bytes)].into() });
+        let reports = nodes.map(|(bytes, is_blocked)| Report {
+            is_blocked,
+            room_bytes: [(Volume::Data, bytes)].into(),
+            overload: None,
+        });
         Rooms(Arc::new(Mutex::new(NODES.into_iter().zip(reports).collect())))
     }
 
@@ -174,6 +199,14 @@ mod tests {
         assert_eq!(rooms.take(&NODES[..2], &Volume::Data, 10), Ok(()), "node 3 has no replica of this partition");
         assert_eq!(rooms.take(&NODES, &Volume::Memory, 10), Ok(()));
         assert!(rooms.take(&NODES, &Volume::Directory("cold".to_owned()), 10).is_err(), "it needs the shared log");
+    }
+
+    #[test]
+    fn overloaded_follower_stops_only_topics_in_memory() {
+        let rooms = rooms([(99, false); 3]);
+        lock(&rooms.0).get_mut(&NodeId(3)).unwrap().overload = Some("why".to_owned());
+        assert_eq!(rooms.take(&NODES, &Volume::Memory, 1), Err(overload(NodeId(3), "why")));
+        assert_eq!(rooms.take(&NODES, &Volume::Data, 1), Ok(()));
     }
 
     #[test]

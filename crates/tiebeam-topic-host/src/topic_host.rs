@@ -7,6 +7,7 @@ use tiebeam_api::{ConsumerStatus, ExpectedGroup, NodeStatus, PartitionStatus};
 use tiebeam_dashboard::Pages;
 use tiebeam_layout::{GroupSource, LayoutManager};
 use tiebeam_metrics::Scrape;
+use tiebeam_resources::ResourceMonitor;
 use tiebeam_subsystem::backup::BackupSource;
 use tiebeam_subsystem::{Branch, Context, Replicas, Subsystem, Subtree, Tree, task, try_task};
 use tiebeam_topics::fetch::FetchServer;
@@ -34,6 +35,7 @@ pub struct TopicHost {
     storage: Option<(Replicas, Directories)>,
     fetch: FetchServer,
     rooms: Rooms,
+    resources: ResourceMonitor,
     /// The controller knows the partitions for as long as this lives.
     _groups: Arc<TopicGroups>,
     /// The [`OfflineServer`] holds them only weakly.
@@ -52,7 +54,16 @@ impl TopicHost {
         let (me, layout) = (context.cluster.node(), context.layout.clone());
         let groups = Arc::new(TopicGroups { node: me, layout, partitions: fetch.clone(), rooms: rooms.clone() });
         context.layout.add_source(&(Arc::clone(&groups) as Arc<dyn GroupSource>));
-        Self { node, layout: context.layout.clone(), storage, fetch, rooms, _groups: groups, _topics: topics }
+        Self {
+            node,
+            layout: context.layout.clone(),
+            storage,
+            fetch,
+            rooms,
+            resources: context.resources.clone(),
+            _groups: groups,
+            _topics: topics,
+        }
     }
 
     /// Returns the partitions that this node leads. Followers are left out, so that each partition is counted once.
@@ -71,6 +82,7 @@ impl Subsystem for TopicHost {
         let partitions = Partitions {
             node: self.node.cluster.node(),
             layout,
+            resources: self.resources.clone(),
             replicas: replicas.clone(),
             catalog,
             consumers,
@@ -89,8 +101,8 @@ impl Subsystem for TopicHost {
         let Partitions { settings, replicas, catalog, .. } = partitions.clone();
         let settings = move || settings.clone().follow(replicas.clone(), catalog.clone());
 
-        let Partitions { rooms, replicas, directories, fetch, memory, catalog, .. } = partitions.clone();
-        let storage = CoreStorage { groups: replicas.groups().clone(), directories, partitions: fetch };
+        let Partitions { rooms, replicas, directories, fetch, memory, catalog, resources, .. } = partitions.clone();
+        let storage = CoreStorage { groups: replicas.groups().clone(), directories, partitions: fetch, resources };
         let cluster = self.node.cluster.clone();
         let room = move || rooms.clone().follow(cluster.clone(), storage.clone());
         let memory = move || memory.clone().renew_lost(replicas.groups().clone(), catalog.clone());

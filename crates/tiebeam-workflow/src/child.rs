@@ -5,6 +5,7 @@ use std::time::Duration;
 use bytes::Bytes;
 
 use crate::client::{OperateError, StartDeployedError, StartError, Started, Workflows, WorkflowsError};
+use crate::command::Refusal;
 use crate::failure::Failure;
 use crate::query::{InstanceDetails, Status};
 
@@ -55,6 +56,8 @@ impl ChildWorkflow {
             let reason: String = match self.origin {
                 Origin::Code => match self.start_code(workflows, id, earliest_ms).await {
                     Ok(started) => return Ok(started),
+                    // An overload ends by itself, and must not fail a parent that was admitted.
+                    Err(StartError::Refused { refusal: Refusal::Overloaded(why), .. }) => why,
                     Err(StartError::Refused { refusal, .. }) => return Err(ChildError::Refused(refusal.to_string())),
                     Err(error) => error.to_string(),
                 },
@@ -62,6 +65,7 @@ impl ChildWorkflow {
                     match workflows.start_version(id, &self.name, version, self.input.clone(), earliest_ms).await {
                         Ok((started, _)) => return Ok(started),
                         Err(StartDeployedError::Workflows(error)) => error.to_string(),
+                        Err(StartDeployedError::Refused { refusal: Refusal::Overloaded(why), .. }) => why,
                         Err(error @ StartDeployedError::NotDeployed { .. }) => {
                             return Err(ChildError::NotDeployed(error.to_string()));
                         }

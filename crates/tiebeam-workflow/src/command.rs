@@ -468,12 +468,15 @@ pub enum Refusal {
          upgrade finalize"
     )]
     ReasonNeedsUpgrade,
+    /// The node that leads the partition is short of memory or file handles. From cluster version 3 on.
+    #[error("{0}; hint: try again later")]
+    Overloaded(String),
 }
 
 impl Refusal {
     /// Returns whether the same command can succeed later, when the partition or the instance has room again.
     #[must_use]
     pub const fn is_retryable(&self) -> bool {
-        matches!(self, Self::Full { .. } | Self::InboxFull { .. })
+        matches!(self, Self::Full { .. } | Self::InboxFull { .. } | Self::Overloaded(_))
     }
 }

@@ -17,6 +17,7 @@ mod instance;
 mod instances;
 mod open_tasks;
 mod operations;
+mod overload;
 mod restoration;
 mod retention;
 mod snapshot;
@@ -40,6 +41,7 @@ use self::instance::Instance;
 pub(crate) use self::instance::{LoadedInstance, Start};
 use self::instances::Instances;
 use self::open_tasks::OpenTasks;
+use self::overload::OverloadCheck;
 use self::restoration::Restoration;
 pub(crate) use self::restoration::{RestoreCommand, RestoreReply, RestoreStep};
 pub(crate) use self::snapshot::first_value_bytes;
@@ -75,6 +77,7 @@ pub struct Partition {
     ended: ChangeCounter,
     restoration: Restoration,
     export: ExportSlot,
+    overload: OverloadCheck,
 }
 
 /// Counts changes that queries may wait for. It isn't replicated, so it is ignored when states are compared.
@@ -123,7 +126,7 @@ impl StateMachine for Partition {
             // Clients of earlier releases know only this refusal.
             return Err(Reply::Refused(size_refusal("reason", decoded.reason_bytes(), 0, ERROR_BYTES_MAX)).encode());
         }
-        Ok(())
+        self.check_overload(&decoded, version).map_err(|reply| reply.encode())
     }
 
     fn query(&self, request: &[u8]) -> Bytes {
@@ -153,7 +156,7 @@ impl StateMachine for Partition {
     }
 
     fn restore(&mut self, snapshot: &[u8]) -> Result<(), RestoreError> {
-        *self = snapshot::read(snapshot)?;
+        *self = Self { overload: self.overload.clone(), ..snapshot::read(snapshot)? };
         Ok(())
     }
 }

@@ -17,25 +17,29 @@ pub use tiebeam_admin_client::{
 pub mod operations {
     #[doc(inline)]
     pub use tiebeam_admin_client::api::operations::{
-        AddCore, AlterTopic, AlterTopicSettings, CallerView, CanStopNode, CancelDrain, CancelWorkflow,
-        ChangeDeadLetters, ChangeWorkflows, ComputeChecksums, ControlActor, CopyKeys, CreateBackup, CreateTopic,
-        DeleteGroup, DeleteKey, DeleteTopic, DeployDefinition, DeregisterInstance, DrainCore, DryRunWorkflow,
-        ExportWorkflows, FinalizeUpgrade, ForkWorkflow, GetActor, GetApplication, GetCaller, GetChaos, GetCluster,
-        GetClusterHealth, GetDefinition, GetGroup, GetHealth, GetKey, GetLiveness, GetMetrics, GetOpenapi,
+        AddCore, AlterTopic, AlterTopicSettings, ApplyDeployment, CallerView, CanStopNode, CancelDrain,
+        CancelHostDrain, CancelWorkflow, ChangeDeadLetters, ChangeWorkflows, ComputeChecksums, ControlActor, CopyKeys,
+        CreateBackup, CreateTopic, DeleteDeployment, DeleteGroup, DeleteKey, DeleteTopic, DeployDefinition,
+        DeregisterInstance, DrainCore, DrainHost, DryRunWorkflow, ExportWorkflows, FinalizeUpgrade, ForkWorkflow,
+        GetActor, GetApplication, GetCaller, GetChaos, GetCluster, GetClusterHealth, GetDefinition, GetDeployment,
+        GetDeploymentLogs, GetDeploymentSpec, GetGroup, GetHealth, GetKey, GetLiveness, GetMetrics, GetOpenapi,
         GetRebalance, GetTopic, GetTopicSettings, GetUpgrade, GetWorkflow, GetWorkflowAnswer, GetWorkflowHistory,
         GetWorkflowSummary, GetWorkflowTrends, GrantLease, InspectActor, ListActors, ListAuditEntries, ListBackupJobs,
-        ListBackups, ListCrashes, ListDeadLetters, ListDefinitions, ListGroups, ListInstances, ListKeys, ListPipelines,
-        ListServices, ListSettingVersions, ListSupervised, ListTopicGroups, ListTopics, ListWorkflows,
-        PublishDelayedRecords, PublishRecords, PutKey, ReadRecords, Rebalance, RecoverCluster, RedriveGroup,
-        RegisterInstance, RemoveDefinition, RemoveNode, RemoveSchema, RemoveSetting, RenewInstance, RenewLease,
-        ResetGroup, ResolveWorkflow, RestoreBackup, RetryWorkflow, RevokeLease, RollBackSetting, RunTransaction,
-        SetSchema, SetSetting, SetTopicReplicas, SignalWorkflow, StartChaos, StartWorkflow, StepDown, StopChaos,
-        TraceActor, UpdateTopic, VerifyBackup, WatchKeys,
+        ListBackups, ListCrashes, ListDeadLetters, ListDefinitions, ListDeployments, ListGroups, ListHosts,
+        ListInstances, ListKeys, ListPipelines, ListServices, ListSettingVersions, ListSupervised, ListTopicGroups,
+        ListTopics, ListWorkflows, PublishDelayedRecords, PublishRecords, PutKey, ReadRecords, Rebalance,
+        RecoverCluster, RedriveGroup, RegisterInstance, RemoveDefinition, RemoveNode, RemoveSchema, RemoveSetting,
+        RenewInstance, RenewLease, ResetGroup, ResolveWorkflow, RestoreBackup, RetryWorkflow, RevokeLease,
+        RollBackDeployment, RollBackSetting, RunTransaction, ScaleDeployment, SetSchema, SetSetting, SetTopicReplicas,
+        SignalWorkflow, StartChaos, StartWorkflow, StepDown, StopChaos, TraceActor, UpdateTopic, VerifyBackup,
+        WatchKeys,
     };
 }
 
 /// The types of requests and answers.
 pub mod api {
+    #[doc(inline)]
+    pub use tiebeam_admin_client::api::deployment;
     #[doc(inline)]
     pub use tiebeam_admin_client::api::{
         ActorControl, ActorDetail, ActorEvent, ActorRank, ActorState, ActorTies, ActorView, AnswerView, AuditEntry,
@@ -47,10 +51,11 @@ pub mod api {
         NewInstance, NewRecord, NewRecords, NewTopic, NodeStatus, NodeVersionView, ParseChaosLevelError,
         PartitionStatus, PipelineView, PlaceView, ProblemDetails, ProblemKind, RebalanceView, RecordCount,
         RecordPosition, RecordView, RecordsPage, RecoveredGroup, RecoveryRequest, RecoveryView, RefusedInstanceView,
-        ReplicaHealth, ReplicaState, RetentionView, RevisionView, ServiceView, SettingVersion, SettingView, StageView,
-        StartedView, StateChecksum, StopCheck, StoredSetting, SupervisedView, TopicChange, TopicDetails, TopicHealth,
-        TopicOptions, TopicPartitionView, TopicPreset, TopicSettingView, TopicUpdate, TopicView, Transaction,
-        TransactionCondition, TransactionOperation, TransactionResult, TrendBucket, UnreadPartitions, UpgradeView,
-        WorkflowCounts, WorkflowEvent, WorkflowPartition, WorkflowSummary, WorkflowTrends, WorkflowView,
+        ReplicaHealth, ReplicaState, ResourceAlarm, RetentionView, RevisionView, ServiceView, SettingVersion,
+        SettingView, StageView, StartedView, StateChecksum, StopCheck, StoredSetting, SupervisedView, TopicChange,
+        TopicDetails, TopicHealth, TopicOptions, TopicPartitionView, TopicPreset, TopicSettingView, TopicUpdate,
+        TopicView, Transaction, TransactionCondition, TransactionOperation, TransactionResult, TrendBucket,
+        UnreadPartitions, UpgradeView, WorkflowCounts, WorkflowEvent, WorkflowPartition, WorkflowSummary,
+        WorkflowTrends, WorkflowView,
     };
 }

@@ -48,6 +48,7 @@
 //! | [`Ctx`] | what an actor can do: start others, link, monitor, set timers |
 //! | [`Supervisor`] | restarts actors that crash |
 //! | [`Pool`] | shares work among a fixed number of actors |
+//! | [`port`] | runs an outside program as an actor |
 //! | [`protocol`](macro@protocol) | lets code hold an address without knowing the actor's type |
 //! | [`guard`] | circuit breakers and rate limits for calls that may fail |
 //! | [`metrics`] | counters that a node shows at `/metrics` |
@@ -60,6 +61,7 @@
 //! `docs/guarantees.md` lists what programs may rely on.
 //!
 //! The feature `backup` includes `node`, and lets nodes write backups to a directory or to S3.
+//! The feature `docker` adds the module `docker`, which makes containers children of supervisors.
 //!
 //! By default this crate runs the actors and [pipelines](pipeline) of one process. The feature `node` adds clusters, in
 //! which actors on different nodes are started, called, linked and monitored in the same way:
@@ -89,6 +91,7 @@ pub mod config;
 #[cfg(feature = "node")]
 pub mod kv;
 pub mod pipeline;
+pub mod port;
 mod protocol;
 #[cfg(feature = "node")]
 pub mod topics;
@@ -112,6 +115,9 @@ pub use tiebeam_actor::{
     SupervisorSpec, System, SystemConfig, TASKS_MAX, TIMERS_MAX, Task, TaskSupervisor, TestCtx, TimerId, Trace,
     TraceEvent, TraceKind, TraceLimits, agent, event_manager, multi_call, pool, registry, state_machine, task,
 };
+#[cfg(feature = "docker")]
+#[doc(inline)]
+pub use tiebeam_docker as docker;
 #[doc(inline)]
 pub use tiebeam_guard as guard;
 /// Makes a type an actor whose methods are its messages.
@@ -307,7 +313,7 @@ pub use tiebeam_node as node;
 #[doc(inline)]
 pub use tiebeam_node::{
     AdminConnectorError, AppError, Application, Client, EmbeddedError, Handle, Node, Program, ProgramError,
-    ReloadError, StartError, TopicAccess, telemetry,
+    ReloadError, StartError, TopicAccess, resources, telemetry,
 };
 #[cfg(feature = "node")]
 #[doc(no_inline)]
@@ -337,11 +343,18 @@ mod pages {
     #[doc = include_str!("../../../docs/guides/clusters.md")]
     mod clusters {}
 
+    #[cfg(feature = "docker")]
+    #[doc = include_str!("../../../docs/guides/containers.md")]
+    mod containers {}
+
     #[doc = include_str!("../../../docs/guides/keys.md")]
     mod keys {}
 
     #[doc = include_str!("../../../docs/guides/pipelines.md")]
     mod pipelines {}
+
+    #[doc = include_str!("../../../docs/guides/ports.md")]
+    mod ports {}
 
     #[doc = include_str!("../../../docs/guides/topics.md")]
     mod topics {}

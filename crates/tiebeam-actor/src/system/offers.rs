@@ -3,7 +3,7 @@
 use std::any::Any;
 use std::collections::BTreeMap;
 use std::panic::AssertUnwindSafe;
-use std::sync::{Arc, Mutex, MutexGuard, RwLock};
+use std::sync::{Arc, Mutex, MutexGuard, OnceLock, RwLock};
 
 use bytes::Bytes;
 use futures::FutureExt;
@@ -28,6 +28,7 @@ pub(super) struct Offers {
     /// The process that requested each pending start. Entries are removed when the connection to the requesting node is
     /// lost.
     starts: Mutex<BTreeMap<Ref, Pid>>,
+    is_overloaded: OnceLock<Box<dyn Fn() -> bool + Send + Sync>>,
 }
 
 /// The two ways to start an offered actor.
@@ -43,6 +44,20 @@ type StartOffered =
     Arc<dyn Fn(System, Box<RemoteSpawner>, Bytes) -> BoxFuture<'static, Result<(), SpawnRefusal>> + Send + Sync>;
 
 impl System {
+    /// Makes the system refuse to start offered actors for other nodes, tasks and virtual actors while `check` returns
+    /// true. A node sets this to its resource monitor. Only the first call has an effect.
+    #[doc(hidden)]
+    pub fn set_overload_check(&self, check: impl Fn() -> bool + Send + Sync + 'static) {
+        // An error means that a check is set already.
+        let _ = self.inner.offers.is_overloaded.set(Box::new(check));
+    }
+
+    /// Returns whether the node refuses new work, because its memory or file handles are about to run out.
+    #[must_use]
+    pub fn is_overloaded(&self) -> bool {
+        self.inner.offers.is_overloaded.get().is_some_and(|check| check())
+    }
+
     /// Returns the names of the actors that this node [offers](System::offer), in order.
     #[must_use]
     pub fn offers(&self) -> Vec<&'static str> {
@@ -71,7 +86,7 @@ impl System {
         let Some(start) = start else { return self.refuse_start(from, call, &SpawnRefusal::NotOffered) };
         {
             let mut starts = self.starts();
-            if starts.len() >= STARTS_MAX {
+            if starts.len() >= STARTS_MAX || self.is_overloaded() {
                 drop(starts);
                 return self.refuse_start(from, call, &SpawnRefusal::Overloaded);
             }

@@ -39,6 +39,7 @@ async fn fork(call: Call, ForkWorkflow { id, to, event, input, .. }: ForkWorkflo
         Err(ForkError::Workflows(error) | ForkError::History(HistoryError::Workflows(error))) => {
             Err(Problem::unavailable(error))
         }
+        Err(error) if error.is_retryable() => Err(Problem::unavailable(tiebeam_world::error_chain(&error))),
         Err(error @ ForkError::History(HistoryError::Unknown(_) | HistoryError::Removed(_))) => {
             Err(Problem::not_found(error))
         }

@@ -3,7 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use super::{GroupHealth, HealthProblem, ProblemKind, ReplicaState, TopicHealth};
-use crate::{ClusterView, MemberView};
+use crate::{ClusterView, MemberView, ResourceAlarm};
 
 /// The number of problems of one kind that are listed. One more counts the rest.
 const PROBLEMS_MAX: usize = 20;
@@ -16,6 +16,9 @@ const START_TIME_MS: u64 = 30_000;
 
 /// What to do about a group whose majority can't be started again.
 const RECOVER: &str = "tiebeam cluster recover shows how to continue without the lost replicas";
+
+/// What to do about a disk that is almost full.
+const FREE_SPACE: &str = "free space, or keep the records of topics for a shorter time";
 
 /// Lists the problems. The nodes `removed` have left for good, although groups still name them.
 pub(super) fn list(
@@ -40,6 +43,9 @@ pub(super) fn list(
     all.extend(topics.iter().flat_map(of_consumers));
     all.extend(of_voters(view, groups));
     all.extend(of_backups(view));
+    all.extend(view.statuses().flat_map(|status| &status.degraded_deployments).map(|what| {
+        problem(ProblemKind::DeploymentDegraded, what.clone(), "tiebeam deploy status NAME shows its instances")
+    }));
     all.sort_by_key(|problem| problem.kind);
 
     let mut listed = Vec::new();
@@ -94,9 +100,19 @@ fn of_node(member: &MemberView) -> Vec<HealthProblem> {
             let what = format!("{name} has damaged or missing segments in {} replicas", status.damaged_replicas);
             add(ProblemKind::Damaged, what, "start the other replicas; its log names the directories");
         }
-        if status.is_disk_almost_full() {
-            let what = format!("less than a tenth of the disk of {name} is free");
-            add(ProblemKind::DiskAlmostFull, what, "free space, or keep the records of topics for a shorter time");
+        if status.alarms.is_none() && status.is_disk_almost_full() {
+            add(ProblemKind::DiskAlmostFull, format!("less than a tenth of the disk of {name} is free"), FREE_SPACE);
+        }
+        for ResourceAlarm { resource, what, refuses_work } in status.alarms.iter().flatten() {
+            let (kind, hint) = match &**resource {
+                "disk" => (ProblemKind::DiskAlmostFull, FREE_SPACE),
+                "files" => (ProblemKind::ResourceLow, "raise its limit of open files (LimitNOFILE), and restart it"),
+                _ => (ProblemKind::ResourceLow, "give it more, or move work to other nodes"),
+            };
+            match refuses_work {
+                true => add(ProblemKind::Overloaded, format!("{name} refuses new work: {what}"), hint),
+                false => add(kind, format!("{name} is low on resources: {what}"), hint),
+            }
         }
     } else if member.role == "core" {
         let what = format!("{name} didn't report its status in time, so the state of its replicas is unknown");

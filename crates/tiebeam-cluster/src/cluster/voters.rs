@@ -1,15 +1,24 @@
 //! The voters of a cluster.
 
+use std::net::SocketAddr;
 use std::sync::Arc;
 
 use tiebeam_placement::leases;
 use tiebeam_placement::voters::Voters;
+use tiebeam_wire::NodeId;
 use tokio::sync::watch;
 
 use super::Cluster;
 use crate::node::Node;
 
 impl Cluster {
+    /// Connects to `core`, which another member knows at `address`. The handshake proves that it is there.
+    #[doc(hidden)]
+    pub fn dial_core(&self, core: NodeId, address: SocketAddr) {
+        self.node.view().dialler.add(tiebeam_world::now(), address, Some(core));
+        self.node.dial_due.notify_one();
+    }
+
     /// Returns the voters that this node knows.
     #[must_use]
     #[doc(hidden)]

@@ -161,7 +161,9 @@ pub(super) fn node_metrics(metrics: &str) -> Vec<Finding> {
             "free space, delete a topic, or lower its limits; records are then accepted again",
         ));
     }
+    // A node with a resource monitor reports this as an alarm.
     if let (Some(open), Some(max)) = (value("process_open_fds"), value("process_max_fds"))
+        && value("tiebeam_resources_overloaded").is_none()
         && open > max * 0.8
     {
         let hint = "raise the hard limit of open files (LimitNOFILE= in systemd) and restart the node";
@@ -350,6 +352,21 @@ mod tests {
             ]
         );
         assert!(findings.iter().all(|finding| !finding.hint.is_empty()));
+    }
+
+    #[test]
+    fn resource_alarm_is_a_warning_until_its_node_refuses_work() {
+        let alarms = json!([{ "resource": "memory", "what": "9 of 10 MiB", "refuses_work": true },
+            { "resource": "files", "what": "8 of 10 files", "refuses_work": false }]);
+        let mut node = member(1, json!({}));
+        node["status"]["alarms"] = alarms;
+        assert_eq!(
+            found(&nodes(&view(json!([node])))),
+            [
+                (Severity::Problem, "core-1 refuses new work: 9 of 10 MiB"),
+                (Severity::Warning, "core-1 is low on resources: 8 of 10 files"),
+            ]
+        );
     }
 
     #[test]

@@ -49,7 +49,7 @@ impl Config {
             ("tls.key", is_empty(&tls.key)),
             ("cluster.name", cluster.name.is_empty()),
             ("cluster.cookie", cluster.cookie.is_empty()),
-            ("cluster.cores", cluster.cores.is_empty()),
+            ("cluster.cores", cluster.cores.is_empty() && cluster.seeds.is_empty()),
         ];
         missing.iter().find(|(_, missing)| *missing).map_or(Ok(()), |(key, _)| Err(ConfigError::Missing(key)))
     }
@@ -81,8 +81,8 @@ impl Config {
     }
 
     fn check_numbers(&self) -> Result<(), ConfigError> {
-        let Self { node, listen, cluster, join, traces, .. } = self;
-        let ranges: [(_, u64, RangeInclusive<u64>); 7] = [
+        let Self { node, listen, cluster, join, traces, resources, .. } = self;
+        let ranges: [(_, u64, RangeInclusive<u64>); _] = [
             // Service managers kill processes that take long to stop.
             ("node.drain_ms", node.drain_ms, 0..=60_000),
             ("listen.buffer_bytes", listen.buffer_bytes as u64, 65_536..=1 << 30),
@@ -91,6 +91,12 @@ impl Config {
             ("cluster.replace_after_ms", cluster.replace_after_ms, 0..=604_800_000),
             ("join.certificate_hours", join.certificate_hours.into(), 24..=168),
             ("traces.one_in", traces.one_in.into(), 1..=1_000_000),
+            ("resources.cpu_alarm_percent", resources.cpu_alarm_percent.into(), 10..=100),
+            ("resources.memory_alarm_percent", resources.memory_alarm_percent.into(), 10..=100),
+            ("resources.memory_refuse_percent", resources.memory_refuse_percent.into(), 10..=100),
+            ("resources.disk_alarm_percent", resources.disk_alarm_percent.into(), 10..=100),
+            ("resources.files_alarm_percent", resources.files_alarm_percent.into(), 10..=100),
+            ("resources.files_refuse_percent", resources.files_refuse_percent.into(), 10..=100),
         ];
         for (key, value, range) in ranges {
             if !range.contains(&value) {

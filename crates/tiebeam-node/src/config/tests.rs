@@ -37,7 +37,7 @@ fn examples() -> Vec<(String, String, String)> {
         format!("{}\n", key.unwrap_or(line))
     };
     let files = std::fs::read_dir(Path::new(env!("CARGO_MANIFEST_DIR")).join("../../configs")).unwrap();
-    let files = files.map(|file| file.unwrap().path()).map(|path| {
+    let files = files.map(|file| file.unwrap().path()).filter(|path| path.is_file()).map(|path| {
         let text = std::fs::read_to_string(&path).unwrap();
         let whole = text.lines().map(uncommented).collect();
         (path.display().to_string(), text, whole)
@@ -144,6 +144,11 @@ fn values_out_of_range_are_named() {
         ("cookie =", "cookie_previous = \"short\"\ncookie =", "cluster.cookie_previous"),
         ("[listen]", "[listen]\nadvertise = \"over here\"", "listen.advertise is \"over here\": a node is at"),
         ("[listen]", "[listen]\nbuffer_bytes = 1", "listen.buffer_bytes is \"1\": expected 65536 to 1073741824"),
+        (
+            "[listen]",
+            "[resources]\nmemory_refuse_percent = 101\n[listen]",
+            "memory_refuse_percent is \"101\": expected 10 to 100",
+        ),
         ("core-1", "Core 1", "node.name"),
         ("role = \"core\"", "role = \"admin\"", "node.role"),
         ("0123456789abcdef", "short", "cluster.cookie"),

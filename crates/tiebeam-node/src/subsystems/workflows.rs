@@ -221,7 +221,11 @@ impl Partitions {
         // nevertheless.
         let timing = GroupConfig { rest_after: GroupConfig::default().rest_after, ..GroupConfig::fast() };
         let Some(config) = self.replicas.assigned(layout, id, &[], timing) else { return Ok(None) };
-        self.replicas.open(format!("workflow/{number}"), id, Replicas::members(layout, id, &[]), config).await.map(Some)
+        let (resources, node) = (self.context.resources.clone(), self.context.cluster.node().0);
+        let check = move || resources.admit().err().map(|error| format!("node {node} is overloaded: {}", error.alarm));
+        let (name, members) = (format!("workflow/{number}"), Replicas::members(layout, id, &[]));
+        let state = move || Partition::new().with_overload_check(check.clone());
+        self.replicas.open_with(name, id, members, config, state).await.map(Some)
     }
 
     fn engine(&self, number: u32, group: Group<Partition>) -> tiebeam_actor::ChildSpec {

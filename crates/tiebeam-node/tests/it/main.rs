@@ -5,6 +5,7 @@
 mod cluster_version;
 mod compaction;
 mod cores;
+mod discovery;
 mod embedded;
 mod grafana;
 mod kafka;
@@ -13,6 +14,7 @@ mod local;
 mod metrics;
 mod pipelines;
 mod program;
+mod resources;
 mod retention;
 mod shared_data;
 mod site;

@@ -100,7 +100,7 @@ impl Acceptor {
     /// Adopts later voters. Existing grants can be renewed, but the voter makes no new ones for one lease time.
     pub(crate) fn set_voters(&mut self, now: Instant, voters: &Voters) {
         self.clock.advance(now);
-        if voters.version <= self.voters.version {
+        if !voters.replaces(&self.voters) {
             return;
         }
         let was_voter = self.is_voter();

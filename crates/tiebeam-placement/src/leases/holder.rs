@@ -167,7 +167,7 @@ impl Holder {
 
     /// Adopts later voters. Held leases remain until their end, and only the new voters can extend them.
     pub(crate) fn set_voters(&mut self, now: Instant, voters: &Arc<Voters>) {
-        if voters.version <= self.voters.version {
+        if !voters.replaces(&self.voters) {
             return;
         }
         self.voters = Arc::clone(voters);

@@ -95,6 +95,8 @@ pub(crate) struct ActivationManager<P> {
     idle_check_at: Instant,
     /// Whether all shards are being released.
     is_closing: bool,
+    /// Whether the node refuses new work. Then actors that run get their messages, and no others start.
+    pub(crate) is_overloaded: bool,
 }
 
 #[derive(Debug)]
@@ -152,6 +154,7 @@ impl<P: PendingMessage> ActivationManager<P> {
             outputs: VecDeque::new(),
             idle_check_at: now + rules.idle / IDLE_CHECKS,
             is_closing: false,
+            is_overloaded: false,
         }
     }
 
@@ -197,7 +200,7 @@ impl<P: PendingMessage> ActivationManager<P> {
             Some(Slot::Starting { waiting } | Slot::Stopping { waiting, .. }) if waiting.len() < limit => {
                 waiting.push_back(message);
             }
-            None if count < self.rules.activations_max && !self.rules.is_singleton => {
+            None if count < self.rules.activations_max && !self.rules.is_singleton && !self.is_overloaded => {
                 self.activations += 1;
                 held.slots.insert(key.to_owned(), Slot::Starting { waiting: VecDeque::from([message]) });
                 self.outputs.push_back(Output::Start { activation });

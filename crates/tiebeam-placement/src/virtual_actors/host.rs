@@ -200,7 +200,10 @@ pub(crate) fn deliver(node: &Arc<dyn VirtualActorsContext>, kind: &str, key: &st
     let Some(host) = node.virtual_actors().host(kind) else { return (message.answer)(Err(Refusal::NoKind)) };
     let shard = shard_of(key);
     let owner = node.virtual_actors().ring(&**node, kind).owner(kind, shard);
-    host.apply_and_wake(node, |state| state.manager.deliver(tiebeam_world::now(), shard, key, message, owner));
+    host.apply_and_wake(node, |state| {
+        state.manager.is_overloaded = node.system().is_overloaded();
+        state.manager.deliver(tiebeam_world::now(), shard, key, message, owner);
+    });
 }
 
 impl KindHost {

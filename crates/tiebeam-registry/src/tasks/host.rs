@@ -120,8 +120,11 @@ impl Actor for Host {
 impl Deferred<Run> for Host {
     type Reply = Result<Bytes, Failure>;
 
-    async fn handle_call(&mut self, run: Run, reply_to: ReplyTo<Self::Reply>, _: &mut Ctx<Self>) {
+    async fn handle_call(&mut self, run: Run, reply_to: ReplyTo<Self::Reply>, ctx: &mut Ctx<Self>) {
         let Some(node) = self.node.upgrade() else { return };
+        if ctx.system().is_overloaded() {
+            return reply_to.send(Err(Failure::Overloaded));
+        }
         let functions = &node.tasks().functions;
         let entry = read_lock(functions).get(&*run.function).cloned();
         let Some(entry) = entry else { return reply_to.send(Err(Failure::NoFunction)) };

@@ -4,6 +4,7 @@ use std::collections::BTreeMap;
 
 use serde::{Deserialize, Serialize};
 use tiebeam_log::Groups;
+use tiebeam_resources::ResourceMonitor;
 use tiebeam_topics::fetch::FetchServer;
 use tiebeam_topics::partition::Partition;
 use tiebeam_wire::codec;
@@ -26,6 +27,8 @@ pub(super) struct Report {
     pub(super) is_blocked: bool,
     /// The bytes that records may still take. A volume that can't be measured is missing, and has no limit.
     pub(super) room_bytes: BTreeMap<Volume, u64>,
+    /// Why the node refuses new work.
+    pub(super) overload: Option<String>,
 }
 
 /// The storage of a core.
@@ -34,6 +37,7 @@ pub(crate) struct CoreStorage {
     pub(crate) groups: Groups,
     pub(crate) directories: Directories,
     pub(crate) partitions: FetchServer,
+    pub(crate) resources: ResourceMonitor,
 }
 
 impl CoreStorage {
@@ -52,7 +56,7 @@ impl Report {
     /// Measures the volumes of this node. The log shrinks only after its `unmoved` batches were copied, so the copies
     /// need room, too. Blocks.
     pub(super) fn measure(
-        CoreStorage { groups, directories, .. }: &CoreStorage,
+        CoreStorage { groups, directories, resources, .. }: &CoreStorage,
         unmoved: &BTreeMap<Volume, u64>,
     ) -> Self {
         let mut room_bytes = BTreeMap::new();
@@ -60,7 +64,8 @@ impl Report {
             let copies = unmoved.get(&volume).map_or(0, |bytes| UNMOVED_BYTES_MAX.min(*bytes));
             room_bytes.insert(volume, space.spare_bytes().saturating_sub(copies));
         }
-        Self { is_blocked: groups.blocked().is_some(), room_bytes }
+        let overload = resources.admit().err().map(|error| error.alarm.to_string());
+        Self { is_blocked: groups.blocked().is_some(), room_bytes, overload }
     }
 
     pub(super) fn encode(&self) -> Vec<u8> {
@@ -80,8 +85,8 @@ mod tests {
     #[test]
     fn report_bytes_are_golden() {
         let room_bytes = [(Volume::Data, 7), (Volume::Memory, 8), (Volume::Directory("c".to_owned()), 9)].into();
-        let report = Report { is_blocked: true, room_bytes };
-        assert_eq!(report.encode(), [0xf2, 1, 3, 0, 7, 1, 8, 2, 1, b'c', 9]);
+        let report = Report { is_blocked: true, room_bytes, overload: Some("m".to_owned()) };
+        assert_eq!(report.encode(), [0xf2, 1, 3, 0, 7, 1, 8, 2, 1, b'c', 9, 1, 1, b'm']);
         assert_eq!(Report::decode(&report.encode()), Some(report));
     }
 }

@@ -126,6 +126,7 @@ impl Partition {
             messages: self.messages.saturating_add(restored.messages),
             ended: ChangeCounter(self.ended.0.wrapping_add(self.open_tasks.changes()).wrapping_add(1)),
             restoration: Restoration::Paused { id },
+            overload: self.overload.clone(),
             ..restored
         };
         for instance in std::mem::take(&mut self.run_queue).into_values() {

@@ -48,6 +48,7 @@ pub(super) async fn start(workflows: &Workflows, parameters: &Value) -> Result<V
         Ok(started) => started,
         Err(StartDeployedError::NotDeployed { .. }) => return Err(missing(machine_arn)),
         Err(StartDeployedError::Workflows(error)) => return Err(Fault::unavailable(error)),
+        Err(error) if error.is_retryable() => return Err(Fault::unavailable(tiebeam_world::error_chain(&error))),
         Err(error @ StartDeployedError::Input { .. }) => return Err(Fault::new("InvalidExecutionInput", error)),
         Err(error) => return Err(Fault::new("ValidationException", error)),
     };

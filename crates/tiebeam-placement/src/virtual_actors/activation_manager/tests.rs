@@ -65,6 +65,15 @@ fn manager_with_actor_a() -> ActivationManager<u32> {
 }
 
 #[test]
+fn overloaded_node_serves_its_actors_and_starts_no_others() {
+    let mut manager = manager_with_actor_a();
+    manager.is_overloaded = true;
+    manager.deliver(at(1), 3, "a", 2, Some(ME));
+    manager.deliver(at(1), 3, "b", 3, Some(ME));
+    assert_eq!(drain_outputs(&mut manager), ["deliver 2 to 1", "no room for 3"]);
+}
+
+#[test]
 fn messages_wait_for_the_lease_and_for_the_start_in_their_order() {
     let mut manager = ActivationManager::new(at(0), ME, RULES);
     manager.deliver(at(0), 3, "a", 1, Some(ME));

@@ -1,0 +1,122 @@
+//! Finds the cluster through any one member.
+//!
+//! Edges don't gossip, so a node that reaches only an edge would hear of no one else. It asks that edge for the cores
+//! and connects to them, and they spread the rest. The answer also names the founders, which a configuration without
+//! `cluster.cores` lacks. The node stores them, so that it later starts as if they were configured.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::net::SocketAddr;
+use std::time::Duration;
+
+use bytes::Bytes;
+use serde::{Deserialize, Serialize};
+use tiebeam_cluster::{Cluster, Reach, SEED_ADDRESSES_MAX, Service, Voters};
+use tiebeam_subsystem::Context;
+use tiebeam_wire::{NodeId, Role, codec};
+
+use crate::config::Config;
+use crate::data_dir::{self, DataDirError, FOUNDERS_FILE};
+use crate::error::StartError;
+
+/// Asks a member for an [`Answer`]. No other request to the admin service begins with this byte.
+pub(crate) const REQUEST: &[u8] = &[FORMAT];
+
+const FORMAT: u8 = 0xf3;
+
+/// How long the first start waits for a seed.
+const START_TIMEOUT: Duration = Duration::from_secs(30);
+/// How long a member may take to answer.
+const ANSWER_TIMEOUT: Duration = Duration::from_secs(2);
+/// The pause between two questions at the first start.
+const START_INTERVAL: Duration = Duration::from_millis(100);
+/// How often a running node checks that it reaches a core.
+const CHECK_INTERVAL: Duration = Duration::from_secs(2);
+
+#[derive(Debug, PartialEq, Eq, Serialize, Deserialize)]
+struct Answer {
+    founders: BTreeSet<NodeId>,
+    /// The cores that are up.
+    cores: BTreeMap<NodeId, SocketAddr>,
+}
+
+/// Returns this node's answer to a [`REQUEST`].
+pub(crate) fn answer(Context { cluster, layout, .. }: &Context) -> Bytes {
+    let up = cluster.members().into_iter().filter(|member| member.live && member.role == Role::Core);
+    let cores = up.take(SEED_ADDRESSES_MAX).map(|core| (core.node, core.address)).collect();
+    codec::encode(FORMAT, &Answer { founders: layout.layout().founders.clone(), cores }).into()
+}
+
+/// Returns the cores that have founded the cluster: those of the configuration, or the stored ones, or those that a
+/// seed names.
+pub(crate) async fn founders(config: &Config, cluster: &Cluster) -> Result<Vec<NodeId>, StartError> {
+    if !config.cluster.cores.is_empty() {
+        return Ok(config.cores().into_keys().collect());
+    }
+    let dir = config.node.dir.clone();
+    let stored = data_dir::read_ids(&dir, FOUNDERS_FILE)?;
+    let founders = if stored.is_empty() { wait_for_answer(cluster).await?.founders } else { stored.clone() };
+    // With an empty directory, a sole founder would found a second cluster.
+    if founders.contains(&cluster.node()) {
+        return Err(StartError::FounderWithoutCores);
+    }
+    if stored.is_empty() {
+        let text: String = founders.iter().map(|founder| format!("{}\n", founder.0)).collect();
+        let written = data_dir::replace_file(&dir, FOUNDERS_FILE, text.as_bytes());
+        written.map_err(|source| DataDirError::Unwritable { dir, source })?;
+    }
+    cluster.set_voters(Voters { version: 0, nodes: founders.clone() });
+    Ok(founders.into_iter().collect())
+}
+
+/// Asks for the cores whenever this node reaches none. Never returns.
+pub(crate) async fn find_cores(cluster: &Cluster) {
+    loop {
+        let mut others = cluster.members().into_iter().filter(|member| member.live && member.node != cluster.node());
+        if others.all(|member| member.role != Role::Core)
+            && let Err(reason) = ask(cluster).await
+        {
+            tracing::debug!(reason, "no core node is found");
+        }
+        tiebeam_world::sleep(CHECK_INTERVAL).await;
+    }
+}
+
+async fn wait_for_answer(cluster: &Cluster) -> Result<Answer, StartError> {
+    tracing::info!("asking the seeds for the cluster");
+    let began = tiebeam_world::now();
+    loop {
+        match ask(cluster).await {
+            Ok(answer) => return Ok(answer),
+            Err(reason) if tiebeam_world::now().since(began) >= START_TIMEOUT => {
+                return Err(StartError::NoSeed(reason));
+            }
+            Err(_) => tiebeam_world::sleep(START_INTERVAL).await,
+        }
+    }
+}
+
+/// Asks a random connected member, and connects to the cores that it names.
+async fn ask(cluster: &Cluster) -> Result<Answer, String> {
+    let mut members = cluster.members();
+    members.retain(|member| member.live && member.reach == Reach::Connected && member.node != cluster.node());
+    let index = tiebeam_world::random().checked_rem(members.len() as u64).ok_or("no seed accepts a connection")?;
+    let asked = &members[index as usize];
+    let answer = cluster.request(asked.node, Service::ADMIN, REQUEST.into(), ANSWER_TIMEOUT).await;
+    let answer = answer.map_err(|error| format!("{} is starting, or its program is too old: {error}", asked.name))?;
+    let answer = codec::decode(FORMAT, &answer).ok().filter(|answer: &Answer| !answer.founders.is_empty());
+    let answer = answer.ok_or_else(|| format!("the answer of {} can't be decoded", asked.name))?;
+    let others = answer.cores.iter().filter(|(core, _)| **core != cluster.node());
+    others.for_each(|(core, address)| cluster.dial_core(*core, *address));
+    Ok(answer)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn answer_bytes_are_golden() {
+        let answer = Answer { founders: [NodeId(1)].into(), cores: [(NodeId(4), ([10, 0, 0, 4], 44).into())].into() };
+        assert_eq!(codec::encode(FORMAT, &answer), [0xf3, 1, 1, 1, 4, 0, 10, 0, 0, 4, 44]);
+    }
+}

@@ -1,0 +1,114 @@
+//! Reads the resources of this process again and again.
+
+use std::path::PathBuf;
+use std::time::Duration;
+
+use rustix::thread::{CpuSet, sched_getaffinity};
+use tiebeam_wire::Instant;
+
+use crate::cpu::CpuMeter;
+use crate::host::Host;
+use crate::monitor::ResourceMonitor;
+use crate::process;
+use crate::usage::{Capacity, Usage};
+
+/// The pauses between samples of memory. They shrink with the memory that is left, which must last for a pause at
+/// [`BYTES_PER_SECOND_MAX`]. The other resources are read at the longest.
+const INTERVAL_MIN: Duration = Duration::from_millis(50);
+const INTERVAL_MAX: Duration = Duration::from_secs(1);
+const BYTES_PER_SECOND_MAX: f64 = 4e9;
+
+/// The weight of the last second in the average use of CPU. Full use takes 45 s to show as 90 %.
+const CPU_WEIGHT: f64 = 0.05;
+
+/// Reads the resources of this process, and gives them to a [`ResourceMonitor`].
+#[derive(Clone, Debug)]
+pub struct Sampler {
+    monitor: ResourceMonitor,
+    host: Host,
+    dir: PathBuf,
+    capacity: Capacity,
+    usage: Usage,
+    cpu: CpuMeter,
+    own_cpu: CpuMeter,
+    own_cpu_average: f64,
+    /// When all resources were last read.
+    completed: Option<Instant>,
+}
+
+impl Sampler {
+    /// Makes a sampler for a process with the data directory `dir`, and takes a first sample.
+    #[must_use]
+    pub fn new(monitor: ResourceMonitor, dir: PathBuf) -> Self {
+        let (capacity, usage, cpu, own_cpu) = Default::default();
+        let (host, own_cpu_average, completed) = (Host::local(), 0.0, None);
+        Self { monitor, host, dir, capacity, usage, cpu, own_cpu, own_cpu_average, completed }
+            .sample(tiebeam_world::now())
+    }
+
+    /// Takes samples. Returns only if that panics, or the runtime ends.
+    pub async fn run(mut self) {
+        loop {
+            let left = self.capacity.memory_bytes.saturating_sub(self.usage.memory_bytes);
+            let lasts = Duration::from_secs_f64(left as f64 / BYTES_PER_SECOND_MAX);
+            tiebeam_world::sleep(lasts.clamp(INTERVAL_MIN, INTERVAL_MAX)).await;
+            let now = tiebeam_world::now();
+            let Ok(sampled) = tiebeam_world::blocking(move || self.sample(now)).await else { return };
+            self = sampled;
+        }
+    }
+
+    /// Takes a sample. A value that can't be read, as when no file handle is left, stays as it was.
+    fn sample(mut self, now: Instant) -> Self {
+        if let Some(memory) = self.host.memory() {
+            (self.capacity.memory_bytes, self.usage.memory_bytes) = (memory.limit_bytes, memory.used_bytes);
+        }
+        if self.completed.is_none_or(|completed| now.since(completed) >= INTERVAL_MAX) {
+            self.completed = Some(now);
+            self.read_cpu(now);
+            self.capacity.files = process::open_files_max();
+            self.usage.files = process::open_files().unwrap_or(self.usage.files);
+            if let Ok(volume) = rustix::fs::statvfs(&self.dir) {
+                self.capacity.disk_bytes = volume.f_blocks.saturating_mul(volume.f_frsize);
+                self.usage.disk_bytes = volume.f_blocks.saturating_sub(volume.f_bavail).saturating_mul(volume.f_frsize);
+            }
+        }
+        self.monitor.record(self.capacity, self.usage);
+        self
+    }
+
+    fn read_cpu(&mut self, now: Instant) -> Option<()> {
+        let cores = sched_getaffinity(None).ok()?;
+        let machine_millis = u64::from(cores.count()) * 1000;
+        let (millis, time, own_time) = match self.host.cpu_quota() {
+            Some(quota) => (quota.millis.min(machine_millis), quota.time, quota.time),
+            None => {
+                let busy = self.host.busy_time(|core| core < CpuSet::MAX_CPU && cores.is_set(core))?;
+                (machine_millis, busy, process::cpu_time()?)
+            }
+        };
+        self.capacity.cpu_millis = millis;
+        // A limit that is set or removed changes the source of the times, which looks like a leap.
+        self.usage.cpu_millis = self.cpu.update(now, time).min(millis);
+        let own = self.own_cpu.update(now, own_time).min(millis);
+        self.own_cpu_average += (own as f64 - self.own_cpu_average) * CPU_WEIGHT;
+        self.usage.own_cpu_millis = self.own_cpu_average as u64;
+        Some(())
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn first_sample_has_all_capacities_of_this_machine() {
+        let monitor = ResourceMonitor::default();
+        assert_eq!((monitor.capacity(), monitor.admit()), (Capacity::default(), Ok(())));
+        drop(Sampler::new(monitor.clone(), std::env::temp_dir()));
+        let (capacity, usage) = (monitor.capacity(), monitor.usage());
+        assert!(capacity.cpu_millis > 0 && capacity.disk_bytes > 0, "{capacity:?}");
+        assert!((1..=capacity.memory_bytes).contains(&usage.memory_bytes), "{usage:?} of {capacity:?}");
+        assert!((1..capacity.files).contains(&usage.files), "{usage:?} of {capacity:?}");
+    }
+}
