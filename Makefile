@@ -20,7 +20,7 @@ FUZZ ?=
 NODES ?= 5
 GB ?= 10
 # Everything that users of the crate `tiebeam` can enable, so that all its examples are compiled.
-FEATURES := tiebeam/node
+FEATURES := tiebeam/node,tiebeam/docker
 
 ##@ Every day
 .PHONY: help verify fix test build-tests doc demo
@@ -97,9 +97,9 @@ advisories: ## look for security advisories about the dependencies; needs the in
 ##@ Tests of running nodes
 .PHONY: backup-integration dashboard api-test kafka-conformance workflow-cases histories rolling workflow-kills
 
-.PHONY: test-integrations alerts-integration
+.PHONY: test-integrations alerts-integration docker-integration
 
-test-integrations: alerts-integration backup-integration ## run the tests that need large real parts, and install those
+test-integrations: alerts-integration backup-integration docker-integration ## run the tests that need large real parts, and install those
 
 alerts-integration: ## cause the fault of each alert on real nodes, and see it fire in a real Prometheus
 	scripts/setup-tests.sh
@@ -110,6 +110,10 @@ backup-integration: ## back up a small cluster under load to a real S3 server, r
 	cargo build --locked -p tiebeam-cli
 	if scripts/setup-s3.sh; then scripts/backup-test.py --bin $(TARGET)/debug/tiebeam --gb 0.1 --workflows 1000 --cores 1 3; \
 		else echo "skipped: backups to S3, because there is no server"; fi
+
+docker-integration: ## supervise containers on the real Docker Engine: kills, lack of memory, crash loops, adoption, outages
+	if docker version >/dev/null 2>&1; then scripts/test-image.sh tiebeam-test-$$$$ cargo test --locked -p tiebeam-docker; \
+		else echo "skipped: containers, because no Docker Engine answers"; fi
 
 dashboard: ## click through the dashboard in headless Chromium; screenshots in target/screenshots
 	scripts/setup-browser.sh
@@ -146,7 +150,7 @@ workflow-kills: ## kill the owner of running workflows 20 times; show pauses, lo
 	$(TARGET)/release/bench-workflow kills $(ARGS)
 
 ##@ Containers
-.PHONY: image prometheus-image testbed-up testbed-down testbed-check chaos
+.PHONY: image prometheus-image testbed-up testbed-down testbed-check service-faults chaos
 
 image: ## build the container image tiebeam:latest, FROM scratch
 ifndef BINARY
@@ -168,6 +172,10 @@ testbed-down: ## remove that cluster with all its data
 testbed-check: image ## start that cluster, split it, run all procedures of the manual on it, and remove it
 	scripts/testbed.sh up 5
 	testbed/split/run.sh && testbed/procedures/run.sh; status=$$?; scripts/testbed.sh down; exit $$status
+
+service-faults: ## call deployments in a testbed while they are updated, nodes are killed and the network is split
+	cargo build --release --locked -p tiebeam-cli
+	scripts/service-faults.py --bin $(TARGET)/release/tiebeam $(ARGS)
 
 chaos: ## inject faults into the testbed under load, and check what clients saw; ARGS="--seed 7 --minutes 15 --only kill"
 	cargo rustc --release --locked --manifest-path testbed/chaos/Cargo.toml --target-dir $(TARGET) -- -C target-feature=+crt-static
@@ -204,7 +212,7 @@ bench-workflow: ## measure workflows of five steps, started over HTTP; table, an
 	$(TARGET)/release/bench-workflow
 
 ##@ Tests at scale
-.PHONY: backup-scale crowd large-store many-partitions planner-scale grow-and-shrink zone-failures restart retention workflow-scale
+.PHONY: backup-scale crowd large-store many-partitions planner-scale port-round-trip grow-and-shrink zone-failures service-scaling restart retention workflow-scale
 
 backup-scale: ## back up 5 GB and 100,000 workflows under load to a real S3 server, restore and compare; ARGS="--gb 1"
 	scripts/setup-s3.sh
@@ -226,6 +234,9 @@ many-partitions: ## create 4,000 partitions on three nodes, let them idle, and k
 planner-scale: ## plan the moves of 50,000 replicas on 100 cores after growth, loss, drain and new zones; time and moves
 	cargo run --release --locked -p tiebeam-layout --example planner_scale
 
+port-round-trip: ## time a call through a port and the round trip of a bare pipe
+	cargo run --release --locked -p tiebeam-ports --example round_trip
+
 grow-and-shrink: ## grow one core to three and six, and shrink to three, under load and killing the controller; balance and waits
 	cargo build --release --locked -p tiebeam-cli
 	scripts/grow-and-shrink.py --bin $(TARGET)/release/tiebeam $(ARGS)
@@ -233,6 +244,11 @@ grow-and-shrink: ## grow one core to three and six, and shrink to three, under l
 zone-failures: ## kill each zone of six cores in three zones in turn; how soon keys, topics and workflows serve again
 	cargo build --release --locked -p tiebeam-cli
 	scripts/zone-failures.py --bin $(TARGET)/release/tiebeam $(ARGS)
+
+service-scaling: ## let a deployment follow a rising and falling lag; table, and target/service-scaling.svg
+	scripts/setup-tests.sh
+	cargo build --release --locked -p tiebeam-cli
+	scripts/service-scaling.py --bin $(TARGET)/release/tiebeam --plot $(TARGET)/service-scaling.svg $(ARGS)
 
 restart: ## keep GB gigabytes beside a topic that keeps little, kill the node, and print what its disk and its start take
 	cargo build --release --locked --manifest-path testbed/bench-topics/Cargo.toml --target-dir $(TARGET)

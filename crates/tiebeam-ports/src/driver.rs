@@ -145,7 +145,8 @@ impl Driver {
             ),
             Progress::Hung => {
                 return Err(format!(
-                    "answered nothing for {hang_timeout:?} after a caller gave up: it hangs, or doesn't flush its output"
+                    "answered nothing for {hang_timeout:?} after a caller gave up: \
+                     it hangs, or doesn't flush its output"
                 ));
             }
         }

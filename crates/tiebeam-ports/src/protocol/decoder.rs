@@ -107,7 +107,8 @@ impl Decoder {
         let Ok(length) = fields.try_get_u32().map(|length| length as usize) else { return Ok(None) };
         if length > self.body_bytes_max {
             return Err(format!(
-                "wrote a frame of {length} bytes, but the limit is {}; it begins with \"{}\". Text must go to standard error",
+                "wrote a frame of {length} bytes, but the limit is {}; it begins with \"{}\". \
+                 Text must go to standard error",
                 self.body_bytes_max,
                 rest[..rest.len().min(32)].escape_ascii()
             ));

@@ -45,6 +45,8 @@ mod overflow;
 mod partition_supervisor;
 #[path = "../../examples/23_pool.rs"]
 mod pool;
+#[path = "../../examples/25_port.rs"]
+mod port;
 #[path = "../../examples/11_protocol.rs"]
 mod protocol;
 #[path = "../../examples/16_registry.rs"]
@@ -182,6 +184,11 @@ fn guard_runs() {
 #[test]
 fn pool_runs() {
     pool::main().unwrap();
+}
+
+#[test]
+fn port_runs() {
+    port::main().unwrap();
 }
 
 #[cfg(feature = "node")]
