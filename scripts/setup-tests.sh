@@ -101,6 +101,7 @@ if [ -x target/tools/aws/bin/python3 ] || fetch_aws_sdk; then
 else
     say "SKIPPED: whether the SDK and the command line of AWS work with a node, which needs boto3 and awscli; the rest runs"
 fi
+say "SKIPPED: containers on a real Docker Engine, which make test-integrations runs; the rest runs"
 if ensure_network_tools; then
     say "iptables and ip are there"
 else

@@ -1,0 +1,75 @@
+//! Removes a container when its actor ends, in whichever way.
+
+use std::sync::atomic::Ordering;
+use std::time::Duration;
+
+use crate::claims::Claim;
+use crate::engine::RETRY_PAUSE;
+use crate::error::{DockerError, ObjectKind};
+use crate::handle::ContainerHandle;
+
+/// How long the removal in the background goes on while the engine fails. Then the container is an orphan.
+const RETRIES_DURATION_MAX: Duration = Duration::from_secs(60);
+
+pub(super) struct Removal {
+    handle: ContainerHandle,
+    /// Moves into the task that removes the container in the background.
+    claim: Option<Claim>,
+    /// Unset until the start has adopted the container or begins to create it. A start that fails earlier must leave a
+    /// running container for the next attempt to adopt.
+    is_due: bool,
+}
+
+impl Removal {
+    pub(super) async fn claim(handle: &ContainerHandle) -> Result<Self, DockerError> {
+        let claim = handle.0.engine.claims.claim(ObjectKind::Container, &handle.0.name).await?;
+        Ok(Self { handle: handle.clone(), claim: Some(claim), is_due: false })
+    }
+
+    pub(super) const fn set_due(&mut self) {
+        self.is_due = true;
+    }
+
+    /// Stops the container, awaits `before_removal`, and removes it. After a failure, dropping this tries again.
+    pub(super) async fn remove(&mut self, grace: Duration, before_removal: impl Future<Output = ()>) {
+        self.begin();
+        if !self.is_due {
+            return;
+        }
+        let container = &self.handle.0.name;
+        match self.handle.0.engine.remove_container_after(container, grace, before_removal).await {
+            Ok(()) => self.is_due = false,
+            Err(error) => tracing::warn!(container, %error, "can't remove a container: trying again in the background"),
+        }
+    }
+
+    fn begin(&mut self) {
+        self.handle.0.running.send_replace(None);
+        self.claim.iter().for_each(Claim::set_ending);
+        if self.is_due && self.handle.0.is_left_running.swap(false, Ordering::Relaxed) {
+            self.is_due = false;
+        }
+    }
+}
+
+impl Drop for Removal {
+    fn drop(&mut self) {
+        self.begin();
+        // Without a runtime the program is ending, and its next start adopts the container.
+        if !self.is_due || tokio::runtime::Handle::try_current().is_err() {
+            return;
+        }
+        let (ContainerHandle(shared), claim) = (self.handle.clone(), self.claim.take());
+        tiebeam_world::spawn("docker.remove", async move {
+            let remove = async {
+                while shared.engine.remove_container(&shared.name, Duration::ZERO).await.is_err() {
+                    tiebeam_world::sleep(RETRY_PAUSE).await;
+                }
+            };
+            if tiebeam_world::timeout(RETRIES_DURATION_MAX, remove).await.is_err() {
+                tracing::error!(container = shared.name, "gave up removing a container, which may still run");
+            }
+            drop(claim);
+        });
+    }
+}
