@@ -13,6 +13,7 @@
 
 pub mod backup;
 mod context;
+mod orchestrator_client;
 mod replicas;
 mod section;
 mod subsystem;
@@ -22,6 +23,7 @@ mod tree;
 mod unready;
 
 pub use context::Context;
+pub use orchestrator_client::OrchestratorClient;
 pub use replicas::{MovedReplicas, ReplicaError, Replicas};
 pub use section::{InvalidValue, Section};
 pub use subsystem::Subsystem;

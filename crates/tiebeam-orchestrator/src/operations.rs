@@ -1,0 +1,99 @@
+//! The admin operations of deployments.
+
+use tiebeam_admin::{Call, Operations, Problem};
+use tiebeam_api::deployment::{AppliedView, DeploymentDetails, DeploymentSpec, DeploymentView, HostView};
+use tiebeam_api::operations::{
+    ApplyDeployment, CancelHostDrain, DeleteDeployment, DrainHost, GetDeployment, GetDeploymentSpec, ListDeployments,
+    ListHosts, RollBackDeployment, ScaleDeployment,
+};
+use tiebeam_deployments::keys;
+use tiebeam_kv::Keys;
+use tiebeam_wire::NodeId;
+
+use crate::client::Client;
+use crate::logs::logs;
+use crate::records::not_found;
+
+pub(crate) fn operations(client: &Client) -> Operations {
+    Operations::default()
+        .with(with(client, list))
+        .with(with(client, apply))
+        .with(with(client, details))
+        .with(with(client, spec))
+        .with(with(client, scale))
+        .with(with(client, roll_back))
+        .with(with(client, delete))
+        .with(with(client, logs))
+        .with(with(client, hosts))
+        .with(with(client, drain))
+        .with(with(client, cancel_drain))
+}
+
+/// Gives a handler its own clone of `client` for each request.
+fn with<O, F, H: Fn(Client, Call, O) -> F>(client: &Client, handler: H) -> impl Fn(Call, O) -> F + use<O, F, H> {
+    let client = client.clone();
+    move |call, request| handler(client.clone(), call, request)
+}
+
+async fn list(client: Client, _: Call, _: ListDeployments) -> Result<Vec<DeploymentView>, Problem> {
+    client.deployments().await
+}
+
+async fn apply(client: Client, call: Call, request: ApplyDeployment) -> Result<AppliedView, Problem> {
+    let (records, spec) = (client.records()?, request.spec);
+    spec.check().map_err(|error| Problem::invalid(format!("the deployment is not valid: {error}")))?;
+    if let Some(topic) = spec.scale.as_ref().and_then(|scale| scale.topic.as_ref()) {
+        let topics = call.source().topics();
+        topics.find_latest(topic).await?;
+    }
+    records.apply(&spec, call.caller().name(), client.context.cluster.clock().now_ms()).await
+}
+
+async fn details(client: Client, _: Call, request: GetDeployment) -> Result<DeploymentDetails, Problem> {
+    client.details(&request.name).await?.ok_or_else(|| not_found(&request.name))
+}
+
+async fn spec(client: Client, _: Call, request: GetDeploymentSpec) -> Result<DeploymentSpec, Problem> {
+    let records = client.records()?;
+    let deployment = records.get(&request.name).await?;
+    match request.version {
+        Some(number) => Ok(records.version(&request.name, number).await?.spec),
+        None => Ok(deployment.spec()),
+    }
+}
+
+async fn scale(client: Client, _: Call, request: ScaleDeployment) -> Result<AppliedView, Problem> {
+    let ScaleDeployment { name, count, .. } = request;
+    client.records()?.update(&name, |deployment| deployment.scale(count).map_err(Problem::conflict)).await
+}
+
+async fn roll_back(client: Client, _: Call, request: RollBackDeployment) -> Result<AppliedView, Problem> {
+    client.records()?.roll_back(&request.name, request.version).await
+}
+
+async fn delete(client: Client, _: Call, request: DeleteDeployment) -> Result<(), Problem> {
+    let deleted = client.records()?.update(&request.name, |deployment| {
+        deployment.is_deleted = true;
+        Ok(())
+    });
+    deleted.await.map(drop)
+}
+
+async fn hosts(client: Client, _: Call, _: ListHosts) -> Result<Vec<HostView>, Problem> {
+    client.hosts().await
+}
+
+async fn drain(client: Client, _: Call, DrainHost { node, .. }: DrainHost) -> Result<(), Problem> {
+    let kv = client.records()?.0;
+    let is_member = client.context.cluster.members().iter().any(|member| member.node == NodeId(node));
+    if !is_member && !client.hosts().await?.iter().any(|host| host.node == node) {
+        return Err(Problem::not_found(format!("there is no node {node}; hint: tiebeam cluster members")));
+    }
+    kv.put(&keys::drained(NodeId(node)), "").await?;
+    Ok(())
+}
+
+async fn cancel_drain(client: Client, _: Call, request: CancelHostDrain) -> Result<(), Problem> {
+    client.records()?.0.delete(Keys::One(keys::drained(NodeId(request.node)))).await?;
+    Ok(())
+}
