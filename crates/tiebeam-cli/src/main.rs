@@ -17,7 +17,7 @@ use clap::{CommandFactory, FromArgMatches, Parser, Subcommand};
 use tiebeam_commands::exit::{FAILED, print_error};
 use tiebeam_commands::global::GlobalArgs;
 use tiebeam_commands::{
-    actor, audit, backup, ca, chaos, cluster, config, http, kv, pipeline, qa, service, topic, upgrade, workflow,
+    actor, audit, backup, ca, chaos, cluster, config, deploy, http, kv, pipeline, qa, service, topic, upgrade, workflow,
 };
 use tiebeam_node::StartError;
 
@@ -76,6 +76,8 @@ enum Command {
     },
     /// Read and change the cluster's settings.
     Config(config::ConfigArgs),
+    /// Run actors, programs and containers as services on the cluster's nodes.
+    Deploy(deploy::DeployArgs),
     /// Read and change the cluster's keys.
     Kv(kv::KvArgs),
     /// See the pipelines that run on a node.
@@ -166,6 +168,7 @@ fn run(command: Command) -> Result<ExitCode> {
             std::io::stdout().write_all(&script)?;
         }
         Command::Config(args) => return config::run(args),
+        Command::Deploy(args) => return deploy::run(args),
         Command::Kv(args) => return kv::run(args),
         Command::Proxy(args) => proxy::run(&args)?,
         Command::Pipeline(args) => return pipeline::run(args),

@@ -14,7 +14,7 @@ use crate::join;
 
 #[derive(Debug, Subcommand)]
 pub(crate) enum NodeCommand {
-    /// Move all replicas off a core node. It stays in the cluster, and gets no new ones.
+    /// Move all instances of deployments, and all replicas, off a node. It stays in the cluster, and gets no new ones.
     #[command(after_help = "Example: tiebeam node drain 4 --wait")]
     Drain(rebalance::DrainArgs),
     /// Ask a node whether it is ready for requests: status 0 if it is, else 1, as health checks of containers want it.
@@ -27,7 +27,8 @@ pub(crate) enum NodeCommand {
     #[command(after_help = "Example: tiebeam node run --config configs/core.toml")]
     Run {
         /// The node's configuration file. Without one, the environment configures the node if it has
-        /// TIEBEAM_CLUSTER_CORES; otherwise a single node runs on loopback, with its data in .tiebeam/single.
+        /// TIEBEAM_CLUSTER_CORES or TIEBEAM_CLUSTER_SEEDS; otherwise a single node runs on loopback, with its data in
+        /// .tiebeam/single.
         #[arg(long)]
         config: Option<PathBuf>,
         /// Stop when standard input ends: for nodes that must not outlive their parent.

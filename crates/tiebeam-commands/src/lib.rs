@@ -13,6 +13,7 @@ pub mod chaos;
 pub mod cluster;
 mod cluster_health;
 pub mod config;
+pub mod deploy;
 pub mod exit;
 pub mod global;
 pub mod health;

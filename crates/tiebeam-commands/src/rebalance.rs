@@ -6,7 +6,9 @@ use std::time::Duration;
 
 use anyhow::{Result, bail};
 use tiebeam_admin_client::ErrorKind;
-use tiebeam_api::operations::{CancelDrain, DrainCore, GetRebalance, Rebalance};
+use tiebeam_api::operations::{
+    CancelDrain, CancelHostDrain, DrainCore, DrainHost, GetCluster, GetRebalance, ListHosts, Rebalance,
+};
 use tiebeam_api::{CoreLoadView, MoveView, RebalanceView};
 
 use crate::http::{self, Node};
@@ -34,12 +36,12 @@ pub(crate) struct RebalanceArgs {
 pub struct DrainArgs {
     #[command(flatten)]
     node: http::Address,
-    /// The id of the core node.
+    /// The id of the node.
     id: u64,
-    /// Return when the replicas have moved. They go on moving if this is interrupted.
+    /// Return when the instances and replicas have moved. They go on moving if this is interrupted.
     #[arg(long)]
     wait: bool,
-    /// Let the node hold replicas again.
+    /// Let the node hold instances and replicas again.
     #[arg(long)]
     cancel: bool,
 }
@@ -61,12 +63,26 @@ pub(crate) enum Goal<'a> {
 pub fn drain(DrainArgs { node, id, wait, cancel }: DrainArgs) -> Result<ExitCode> {
     let node = node.node()?;
     let run = || {
-        if cancel { node.send(CancelDrain::new(id)) } else { node.send(DrainCore::new(id)) }?;
-        if wait {
+        let members = node.send(GetCluster::new())?.members;
+        let role = members.iter().find(|member| member.id == id).map(|member| &*member.role);
+        let has_instances = role == Some("edge") || node.is_host(id)?;
+        let has_replicas = role == Some("core") || !has_instances;
+        // A core may refuse, and then nothing must have changed.
+        if has_replicas {
+            if cancel { node.send(CancelDrain::new(id)) } else { node.send(DrainCore::new(id)) }?;
+        }
+        if has_instances {
+            if cancel { node.send(CancelHostDrain::new(id)) } else { node.send(DrainHost::new(id)) }?;
+        }
+        if wait && has_instances && !cancel {
+            node.wait_for_instances(id)?;
+        }
+        if wait && has_replicas {
             node.wait_for_replicas(if cancel { Goal::Even } else { Goal::Drained(id) })?;
         }
         let state = match (cancel, wait) {
-            (true, _) => "may hold replicas again",
+            (true, _) if has_replicas => "may hold replicas again",
+            (true, _) => "may run instances again",
             (false, true) => "is drained",
             (false, false) => "is being drained; --wait shows the progress",
         };
@@ -100,6 +116,15 @@ impl Node {
             })?;
         }
         Ok(writeln!(stdout(), "{}", progress(&view))?)
+    }
+
+    /// Returns whether the node `id` runs deployments. No node does before version 3.
+    fn is_host(&self, id: u64) -> Result<bool> {
+        match self.try_send(ListHosts::new()) {
+            Ok(hosts) => Ok(hosts.iter().any(|host| host.node == id)),
+            Err((ErrorKind::Conflict | ErrorKind::NotFound, _)) => Ok(false),
+            Err((_, error)) => Err(error),
+        }
     }
 
     /// Returns whether the cluster has a controller of replicas. It has none before version 3.
