@@ -45,6 +45,7 @@ struct State {
     supervisor: Option<Addr<Supervisor>>,
     /// The ids of the children that may be added once more, without effect.
     repeatable: BTreeSet<String>,
+    expects_children: bool,
     is_closed: bool,
 }
 
@@ -73,10 +74,32 @@ impl Subtree {
     /// # Panics
     /// As [`child`](Self::child).
     pub fn subtree(&self, subtree: &Self) -> &Self {
-        let started = subtree.clone();
-        self.child(ChildSpec::new(&*subtree.name, move |starter| started.start(starter)).is_supervisor());
+        self.child(subtree.as_child());
         self.state.send_modify(|state| state.subtrees.push(subtree.clone()));
         self
+    }
+
+    /// Lets a branch start with the tree even if it has no children yet.
+    pub fn expect_children(&self) -> &Self {
+        self.state.send_modify(|state| state.expects_children = true);
+        self
+    }
+
+    /// Returns the child `name`, which is a subtree that restarts one for one. If there is none, it is
+    /// [added](Self::add). If the future is dropped, that happens nevertheless.
+    ///
+    /// # Errors
+    /// As [`add`](Self::add).
+    pub fn find_or_add_subtree(&self, name: &str) -> BoxFuture<'static, Result<Self, ChildError>> {
+        let (parent, subtree) = (self.clone(), Self::new(name, Strategy::OneForOne));
+        Box::pin(uninterrupted(async move {
+            if let Some(found) = parent.state.borrow().subtrees.iter().find(|other| other.name == subtree.name) {
+                return Ok(found.clone());
+            }
+            parent.add(subtree.as_child()).await?;
+            parent.state.send_modify(|state| state.subtrees.push(subtree.clone()));
+            Ok(subtree)
+        }))
     }
 
     /// Adds a child after the others and starts it; before the start of the tree, it starts with the tree. If the
@@ -173,8 +196,14 @@ impl Subtree {
         found
     }
 
-    pub(crate) fn is_empty(&self) -> bool {
-        self.state.borrow().children.is_empty()
+    pub(crate) fn is_needed(&self) -> bool {
+        let state = self.state.borrow();
+        state.expects_children || !state.children.is_empty()
+    }
+
+    fn as_child(&self) -> ChildSpec {
+        let subtree = self.clone();
+        ChildSpec::new(&*self.name, move |starter| subtree.start(starter)).is_supervisor()
     }
 
     /// Starts a supervisor with the children that the subtree has now.
@@ -236,7 +265,10 @@ impl Subtree {
 
     fn forget(&self, id: &str) {
         let mut removed = Vec::new();
-        self.state.send_modify(|state| removed.extend(state.children.extract_if(.., |child| child.id() == id)));
+        self.state.send_modify(|state| {
+            removed.extend(state.children.extract_if(.., |child| child.id() == id));
+            state.subtrees.retain(|subtree| &*subtree.name != id);
+        });
     }
 }
 

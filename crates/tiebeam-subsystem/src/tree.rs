@@ -30,15 +30,24 @@ pub enum Branch {
     Messaging,
     /// The engines of workflows.
     Workflows,
-    /// Decides which cores vote and hold replicas.
+    /// Decides which cores vote and hold replicas, and which nodes run the instances of deployments.
     Orchestration,
     /// The applications.
     Apps,
+    /// The instances of deployments. They may be actors that an application offers.
+    Services,
 }
 
 impl Branch {
-    const ALL: [Self; 6] =
-        [Self::Storage, Self::Foundation, Self::Messaging, Self::Workflows, Self::Orchestration, Self::Apps];
+    const ALL: [Self; 7] = [
+        Self::Storage,
+        Self::Foundation,
+        Self::Messaging,
+        Self::Workflows,
+        Self::Orchestration,
+        Self::Apps,
+        Self::Services,
+    ];
 
     const fn name(self) -> &'static str {
         match self {
@@ -48,6 +57,7 @@ impl Branch {
             Self::Workflows => "workflows",
             Self::Orchestration => "orchestration",
             Self::Apps => "apps",
+            Self::Services => "services",
         }
     }
 }
@@ -76,12 +86,12 @@ impl Tree {
         &self.branches[branch as usize]
     }
 
-    /// Starts the branches that have children.
+    /// Starts the branches that have or [expect](Subtree::expect_children) children.
     ///
     /// # Errors
     /// The reason why the root supervisor didn't start. Children that fail are tried again, and are no error.
     pub async fn start(&self) -> Result<(), ExitReason> {
-        for branch in self.branches.iter().filter(|branch| !branch.is_empty()) {
+        for branch in self.branches.iter().filter(|branch| branch.is_needed()) {
             self.root.subtree(branch);
         }
         let root = self.root.start(self.system.starter().named(ROOT_NAME)).await?;

@@ -1,0 +1,139 @@
+use std::collections::BTreeMap;
+use std::fmt;
+use std::sync::atomic::Ordering;
+use std::sync::{Arc, Weak};
+use std::time::Duration;
+
+use bytes::Bytes;
+use futures::FutureExt as _;
+use futures::future::BoxFuture;
+use tiebeam_actor::Strategy;
+use tiebeam_cluster::{Member, Readiness, Service};
+use tiebeam_deployments::{InstanceReport, InstanceState};
+use tiebeam_gateway::Gateway;
+use tiebeam_metrics::Scrape;
+use tiebeam_subsystem::{Branch, Context, Subsystem, Subtree, Tree, task};
+use tiebeam_wire::Role;
+use tiebeam_world::{lock, sleep, timeout};
+
+use crate::host::{Host, NodeDescription};
+use crate::instances::Instances;
+use crate::section::ServicesSection;
+use crate::{assignments, reports};
+
+const HANDOVER_POLL_INTERVAL: Duration = Duration::from_millis(50);
+
+/// How much longer than its instances' own timeouts a node waits for them, in case the tree is suspended.
+const STOP_MARGIN: Duration = Duration::from_secs(10);
+
+/// The subsystem that runs this node's instances. Cheap to clone.
+#[derive(Clone)]
+pub struct Agent(Arc<Instances>);
+
+impl Agent {
+    /// Makes the agent of a node. It does nothing until the node's tree starts.
+    #[must_use]
+    pub fn new(section: &ServicesSection, node: NodeDescription, context: &Context, gateway: Gateway) -> Self {
+        Self(Arc::new(Instances::new(Host::new(section.clone(), node, context.clone(), gateway))))
+    }
+
+    /// Sets the URL of the node's HTTP API, which programs get as `TIEBEAM_NODE`.
+    pub fn set_url(&self, url: &str) {
+        self.0.host.url.get_or_init(|| url.replace("//0.0.0.0:", "//127.0.0.1:").replace("//[::]:", "//[::1]:"));
+    }
+
+    /// Asks the orchestrator to move the instances, waits up to [`ServicesSection::handover_ms`] until each deployment
+    /// is served elsewhere, and stops them gracefully. The node calls this before it leaves the registries.
+    pub fn hand_over(&self) -> BoxFuture<'_, ()> {
+        Box::pin(async {
+            self.0.drain().await;
+            let served_elsewhere = async {
+                while self.is_needed() {
+                    sleep(HANDOVER_POLL_INTERVAL).await;
+                }
+            };
+            if timeout(Duration::from_millis(self.0.host.section.handover_ms), served_elsewhere).await.is_err() {
+                tracing::warn!("stopping instances that no other node has taken over; see services.handover_ms");
+            }
+            let longest = self.0.all().iter().map(|instance| instance.spec.update.stop_timeout.duration()).max();
+            let _ = timeout(longest.unwrap_or_default() * 2 + STOP_MARGIN, self.0.stop_all()).await;
+        })
+    }
+
+    /// Returns whether a deployment is healthy only on this node, while another node might take it over.
+    fn is_needed(&self) -> bool {
+        let cluster = &self.0.host.context.cluster;
+        let could_take_over = |member: &Member| {
+            let may_run_instances = member.role == Role::Edge || cluster.role() == Role::Core;
+            member.node != cluster.node()
+                && member.live
+                && member.info.readiness == Readiness::Ready
+                && may_run_instances
+        };
+        let is_only_here = |InstanceReport { assignment, state, .. }: &InstanceReport| {
+            let passing = cluster.services().passing(&assignment.deployment);
+            // An exclusive instance must end before its successor can start.
+            *state == InstanceState::Healthy
+                && !assignment.is_exclusive
+                && passing.iter().all(|instance| instance.node == cluster.node())
+        };
+        self.0.reports().iter().any(is_only_here) && cluster.members().iter().any(could_take_over)
+    }
+
+    fn serve_logs(&self) {
+        // The cluster keeps the handler, and the host keeps the cluster.
+        let host = Arc::downgrade(&self.0.host);
+        let answer = |host: &Weak<Host>, body: &[u8]| {
+            let host = host.upgrade().ok_or("the node has stopped")?;
+            let request = serde_json::from_slice(body).map_err(|error| error.to_string())?;
+            let lines = lock(&host.logs).read(&request);
+            serde_json::to_vec(&lines).map(Bytes::from).map_err(|error| error.to_string())
+        };
+        let handler = move |_, body: Bytes| std::future::ready(answer(&host, &body)).boxed();
+        self.0.host.context.cluster.serve(Service::AGENT, Arc::new(handler));
+    }
+}
+
+impl Subsystem for Agent {
+    fn supervise(&mut self, tree: &Tree) {
+        self.serve_logs();
+        let (agent, branch) = (Subtree::new("agent", Strategy::OneForOne), tree.branch(Branch::Services).clone());
+        branch.expect_children();
+        let (host, instances, reported) = (Arc::clone(&self.0.host), Arc::clone(&self.0), Arc::clone(&self.0));
+        agent.child(task("assignments", move || assignments::follow(Arc::clone(&host))));
+        agent.child(task("instances", move || Arc::clone(&instances).follow(branch.clone())));
+        agent.child(task("reports", move || reports::send(Arc::clone(&reported))));
+        #[cfg(feature = "docker")]
+        {
+            let host = Arc::clone(&self.0.host);
+            agent.child(task("orphans", move || crate::containers::remove_orphans(Arc::clone(&host))));
+        }
+        tree.branch(Branch::Orchestration).subtree(&agent);
+    }
+
+    fn measure(&self, scrape: &mut Scrape) {
+        let mut counts = BTreeMap::<_, u64>::new();
+        for InstanceReport { assignment, state, .. } in self.0.reports() {
+            let state = match state {
+                InstanceState::Starting => "starting",
+                InstanceState::Healthy => "healthy",
+                InstanceState::Unhealthy(_) => "unhealthy",
+                InstanceState::Failed(_) => "failed",
+                InstanceState::Stopping => "stopping",
+            };
+            *counts.entry([assignment.deployment, state.to_owned()]).or_default() += 1;
+        }
+        let (host, help) = (&self.0.host, "Instances of deployments on this node.");
+        scrape.gauges("tiebeam_agent_instances", help, ["deployment", "state"], counts);
+        let help = "Times that an instance on this node ended by itself or didn't start.";
+        scrape.counter("tiebeam_agent_failures_total", help, host.failures.load(Ordering::Relaxed));
+        let help = "Reports that didn't reach the orchestrator.";
+        scrape.counter("tiebeam_agent_failed_reports_total", help, host.failed_reports.load(Ordering::Relaxed));
+    }
+}
+
+impl fmt::Debug for Agent {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_struct("Agent").field("node", &self.0.host.context.name).finish_non_exhaustive()
+    }
+}

@@ -1,0 +1,120 @@
+//! Runs instances as containers, and removes those that the node has left behind.
+
+use std::os::unix::ffi::OsStrExt as _;
+use std::sync::Arc;
+use std::time::Duration;
+
+use futures::stream::{self, BoxStream};
+use futures::{FutureExt as _, StreamExt as _};
+use tiebeam_actor::{ExitReason, Starter};
+use tiebeam_api::deployment::ContainerSpec;
+use tiebeam_deployments::Assignment;
+use tiebeam_docker::{Container, ContainerHandle, Docker};
+use tiebeam_gateway::Backend;
+use tiebeam_world::sleep;
+
+use crate::host::Host;
+use crate::instance::Instance;
+use crate::launch::{Launch, Started};
+use crate::variables::Variables;
+
+/// The most processes and threads of a container, so that one can't use up those of the machine.
+const PROCESSES_MAX: u32 = 4096;
+
+/// The pause between two measurements, each of which takes the engine one or two seconds.
+const CPU_PAUSE: Duration = Duration::from_secs(2);
+
+const ORPHANS_INTERVAL: Duration = Duration::from_secs(30);
+
+pub(crate) fn launch(instance: &Instance, container: &ContainerSpec, variables: &Variables) -> Launch {
+    let (docker, container) = (engine(&instance.host).0.clone(), container.clone());
+    let spec = describe(instance, &container, variables);
+    let handle = spec.handle();
+    let (output, cpu_percent) = (handle.subscribe().map(|line| line.text).boxed(), cpu_percent(handle.clone()));
+    let start = move |starter: Starter| {
+        async move {
+            for network in &container.networks {
+                docker.ensure_network(network).await.map_err(ExitReason::other)?;
+            }
+            for volume in container.volumes.keys() {
+                docker.ensure_volume(volume).await.map_err(ExitReason::other)?;
+            }
+            let pid = starter.spawn::<Container>(spec).await?.pid();
+            let address = handle.current().and_then(|running| running.address);
+            Ok(Started { pid, backend: address.map_or_else(Backend::none, Backend::http), listens_at: None })
+        }
+        .boxed()
+    };
+    Launch { start: Box::new(start), output, cpu_percent, observer: None }
+}
+
+/// Removes the node's containers that have no assignment, at the start and then from time to time. Never returns.
+pub(crate) async fn remove_orphans(host: Arc<Host>) {
+    let mut assignments = host.assignments.subscribe();
+    loop {
+        let keep: Vec<_> = {
+            let file = assignments.wait_for(|file| file.as_ref().is_some_and(|file| file.has_used_docker)).await;
+            let Ok(file) = file else { return };
+            let assigned = file.iter().flat_map(|file| &file.assigned);
+            // A network is unused between its creation and the start of its first container.
+            let networks =
+                assigned.clone().flat_map(|kept| &kept.spec.container).flat_map(|spec| spec.networks.clone());
+            assigned.map(|kept| name(&host, &kept.assignment)).chain(networks).collect()
+        };
+        if let Err(error) = engine(&host).0.remove_orphans(&keep).await {
+            tracing::warn!(%error, "can't remove the containers that have no assignment");
+        }
+        // A node that started from its file learns only later which of its containers have moved.
+        let _ = tiebeam_world::timeout(ORPHANS_INTERVAL, assignments.changed()).await;
+    }
+}
+
+fn describe(instance: &Instance, container: &ContainerSpec, variables: &Variables) -> tiebeam_docker::ContainerSpec {
+    let (host, resources) = (&instance.host, instance.spec.resources);
+    let mut spec = (engine(host).0.container(name(host, &instance.assignment), &container.image))
+        .command(&container.command)
+        .pull_if_missing()
+        .init()
+        .pids(PROCESSES_MAX)
+        .stop_timeout(instance.spec.update.stop_timeout.duration());
+    spec = variables.environment().fold(spec, |spec, (name, value)| spec.env(name, value));
+    spec = container.networks.iter().fold(spec, |spec, network| spec.network(network));
+    spec = container.volumes.iter().fold(spec, |spec, (volume, path)| spec.volume(volume, path));
+    if let Some(port) = container.port {
+        spec = spec.port(port).env("PORT", port.to_string());
+    }
+    if let Some(user) = &container.user {
+        spec = spec.user(user);
+    }
+    if let Some(cpu) = resources.cpu {
+        spec = spec.cpus(f64::from(cpu.millicores) / 1e3);
+    }
+    if let Some(memory) = resources.memory {
+        spec = spec.memory(memory.bytes);
+    }
+    if container.read_only { spec.read_only() } else { spec }
+}
+
+/// Returns the engine, and the owner of this node's containers. Local clusters have the same names of nodes, so the
+/// owner also depends on the data directory.
+fn engine(host: &Host) -> &(Docker, String) {
+    host.engine.get_or_init(|| {
+        let dir = host.node.dir.canonicalize().unwrap_or_else(|_| host.node.dir.clone());
+        let owner = format!("{}-{:08x}", host.context.name, crc32c::crc32c(dir.as_os_str().as_bytes()));
+        (Docker::new(&host.section.docker_socket, &owner), owner)
+    })
+}
+
+fn name(host: &Host, Assignment { deployment, instance, id, .. }: &Assignment) -> String {
+    format!("{deployment}-{instance}-{id}-{}", engine(host).1)
+}
+
+fn cpu_percent(handle: ContainerHandle) -> BoxStream<'static, u32> {
+    let next = async |handle: ContainerHandle| {
+        sleep(CPU_PAUSE).await;
+        let cpus = handle.usage().await.map_or(0.0, |usage| usage.cpus);
+        #[expect(clippy::cast_possible_truncation, clippy::cast_sign_loss, reason = "the cast saturates")]
+        Some(((cpus * 100.0) as u32, handle))
+    };
+    stream::unfold(handle, next).boxed()
+}

@@ -1,0 +1,88 @@
+use std::collections::BTreeMap;
+use std::path::PathBuf;
+use std::sync::atomic::AtomicU64;
+use std::sync::{Mutex, OnceLock};
+use std::time::Duration;
+
+use tiebeam_deployments::Allowed;
+use tiebeam_gateway::Gateway;
+use tiebeam_resources::process;
+use tiebeam_subsystem::Context;
+use tiebeam_wire::Instant;
+use tokio::sync::watch;
+
+use crate::assignment_file::AssignmentFile;
+use crate::logs::Logs;
+use crate::section::ServicesSection;
+
+/// How long one reading of all processes serves the instances.
+const CPU_TIMES_AGE_MAX: Duration = Duration::from_millis(500);
+
+/// The parts of a node's configuration that its agent needs, beside its own section.
+#[derive(Clone, Debug)]
+pub struct NodeDescription {
+    /// The data directory.
+    pub dir: PathBuf,
+    /// The zone; empty for none.
+    pub zone: String,
+    /// The labels by which deployments select nodes.
+    pub labels: BTreeMap<String, String>,
+}
+
+/// What the agent's processes and all instances share. It outlives each of them.
+pub(crate) struct Host {
+    pub(crate) context: Context,
+    pub(crate) gateway: Gateway,
+    pub(crate) section: ServicesSection,
+    pub(crate) node: NodeDescription,
+    pub(crate) started_at_ms: i64,
+    /// Where programs reach the node's HTTP API.
+    pub(crate) url: OnceLock<String>,
+    /// What the node is to run; `None` until the cores or the file have said so.
+    pub(crate) assignments: watch::Sender<Option<AssignmentFile>>,
+    /// Signals that the state of an instance or of the node has changed.
+    pub(crate) changes: watch::Sender<()>,
+    pub(crate) logs: Mutex<Logs>,
+    pub(crate) failures: AtomicU64,
+    pub(crate) failed_reports: AtomicU64,
+    #[cfg(feature = "docker")]
+    pub(crate) engine: OnceLock<(tiebeam_docker::Docker, String)>,
+    cpu_times: tokio::sync::Mutex<(Instant, BTreeMap<u32, Duration>)>,
+}
+
+impl Host {
+    pub(crate) fn new(section: ServicesSection, node: NodeDescription, context: Context, gateway: Gateway) -> Self {
+        let started_at_ms = tiebeam_world::wall_clock_ms();
+        Self {
+            context,
+            gateway,
+            section,
+            node,
+            started_at_ms,
+            url: OnceLock::new(),
+            assignments: watch::Sender::default(),
+            changes: watch::Sender::default(),
+            logs: Mutex::new(Logs::new(started_at_ms)),
+            failures: AtomicU64::new(0),
+            failed_reports: AtomicU64::new(0),
+            #[cfg(feature = "docker")]
+            engine: OnceLock::new(),
+            cpu_times: tokio::sync::Mutex::default(),
+        }
+    }
+
+    pub(crate) fn allowed(&self) -> Allowed {
+        let offers = self.context.system.offers().into_iter().map(str::to_owned).collect();
+        Allowed { programs: self.section.allow_programs.clone(), images: self.section.allow_images.clone(), offers }
+    }
+
+    /// Returns how long a process group has computed, and when that was read.
+    pub(crate) async fn cpu_time(&self, group: u32) -> Option<(Instant, Duration)> {
+        let mut times = self.cpu_times.lock().await;
+        if tiebeam_world::now().since(times.0) > CPU_TIMES_AGE_MAX {
+            let read = tiebeam_world::blocking(process::group_cpu_times).await.ok()?;
+            *times = (tiebeam_world::now(), read);
+        }
+        Some((times.0, *times.1.get(&group)?))
+    }
+}

@@ -1,0 +1,138 @@
+use std::collections::BTreeMap;
+use std::fmt;
+use std::sync::atomic::Ordering;
+use std::sync::{Arc, Mutex};
+
+use tiebeam_api::deployment::DeploymentSpec;
+use tiebeam_deployments::{Assignment, InstanceReport, InstanceState, Load};
+use tiebeam_world::lock;
+use tokio::sync::watch;
+
+use crate::assignment_file::Assigned;
+use crate::host::Host;
+
+/// The longest reason in a report.
+const REASON_BYTES_MAX: usize = 1024;
+
+/// Shorter secrets aren't hidden: they would match ordinary text, which gives them away.
+const HIDDEN_BYTES_MIN: usize = 4;
+
+/// The state of one assignment on this node. It outlives the process that runs it.
+pub(crate) struct Instance {
+    pub(crate) host: Arc<Host>,
+    pub(crate) assignment: Assignment,
+    pub(crate) spec: DeploymentSpec,
+    pub(crate) phase: watch::Sender<Phase>,
+    /// Held from the beginning of a run until nothing of it is left, so that two runs never overlap.
+    pub(crate) run_lock: Arc<tokio::sync::Mutex<()>>,
+    /// The values that were read last, by variable. They serve restarts while the cores are away.
+    pub(crate) secrets: Mutex<BTreeMap<String, String>>,
+    report: Mutex<InstanceReport>,
+}
+
+/// The life cycle of an [`Instance`]. It only moves forward.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub(crate) enum Phase {
+    /// The node hasn't accepted the additional load yet.
+    New,
+    Admitted,
+    Stopping,
+    Stopped,
+}
+
+impl Instance {
+    pub(crate) fn new(host: Arc<Host>, Assigned { assignment, spec }: Assigned) -> Self {
+        let (state, load) = (InstanceState::Starting, Load::default());
+        let report = Mutex::new(InstanceReport { assignment: assignment.clone(), state, restarts: 0, load });
+        let (phase, run_lock, secrets) = (watch::Sender::new(Phase::New), Arc::default(), Mutex::default());
+        Self { host, assignment, spec, phase, run_lock, secrets, report }
+    }
+
+    /// Returns its id below the supervisor of its deployment. An update may give one number two assignments.
+    pub(crate) fn child_id(&self) -> String {
+        format!("{}/{}", self.assignment.instance, self.assignment.id)
+    }
+
+    pub(crate) fn phase(&self) -> Phase {
+        *self.phase.borrow()
+    }
+
+    pub(crate) fn advance(&self, phase: Phase) {
+        if self.phase.send_if_modified(|current| std::mem::replace(current, phase.max(*current)) < phase) {
+            self.host.changes.send_replace(());
+        }
+    }
+
+    /// Waits until it has reached `phase`. Cancel safe.
+    pub(crate) async fn reached(&self, phase: Phase) {
+        // Can't fail, because `self` holds the sender.
+        let _ = self.phase.subscribe().wait_for(|current| *current >= phase).await;
+    }
+
+    pub(crate) fn report(&self) -> InstanceReport {
+        let mut report = lock(&self.report).clone();
+        if self.phase() >= Phase::Stopping {
+            report.state = InstanceState::Stopping;
+        }
+        report
+    }
+
+    pub(crate) fn set_state(&self, mut state: InstanceState) {
+        if let InstanceState::Unhealthy(reason) | InstanceState::Failed(reason) = &mut state {
+            *reason = self.hide_secrets(reason);
+            reason.truncate(reason.floor_char_boundary(REASON_BYTES_MAX));
+        }
+        if std::mem::replace(&mut lock(&self.report).state, state.clone()) == state {
+            return;
+        }
+        self.host.changes.send_replace(());
+        match &state {
+            InstanceState::Healthy => self.note("is healthy"),
+            InstanceState::Unhealthy(reason) => self.note(&format!("is unhealthy: {reason}")),
+            InstanceState::Failed(reason) => self.note(&format!("has failed: {reason}")),
+            InstanceState::Starting | InstanceState::Stopping => {}
+        }
+    }
+
+    pub(crate) fn fail(&self, reason: String) {
+        self.host.failures.fetch_add(1, Ordering::Relaxed);
+        self.set_state(InstanceState::Failed(reason));
+    }
+
+    pub(crate) fn count_restart(&self) {
+        let mut report = lock(&self.report);
+        report.restarts = report.restarts.saturating_add(1);
+    }
+
+    pub(crate) fn update_load(&self, update: impl FnOnce(&mut Load)) {
+        update(&mut lock(&self.report).load);
+    }
+
+    /// Logs an event of its life cycle, both in the node's log and among its own output.
+    pub(crate) fn note(&self, event: &str) {
+        tracing::info!(instance = %self, version = self.assignment.version, "instance {event}");
+        self.log(&format!("tiebeam: instance {event}"));
+    }
+
+    pub(crate) fn log(&self, line: &str) {
+        let line = self.hide_secrets(line);
+        lock(&self.host.logs).push(&self.assignment, tiebeam_world::wall_clock_ms(), &line);
+    }
+
+    /// Output arrives in lines, so each line of a secret is hidden by itself.
+    fn hide_secrets(&self, text: &str) -> String {
+        let secrets = lock(&self.secrets);
+        let mut parts: Vec<_> = secrets.values().flat_map(|secret| secret.lines()).collect();
+        parts.retain(|part| part.len() >= HIDDEN_BYTES_MIN);
+        // One secret may contain another.
+        parts.sort_by_key(|part| std::cmp::Reverse(part.len()));
+        parts.into_iter().fold(text.to_owned(), |text, part| text.replace(part, "(secret)"))
+    }
+}
+
+/// Writes such as `resize/0`.
+impl fmt::Display for Instance {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(f, "{}/{}", self.assignment.deployment, self.assignment.instance)
+    }
+}

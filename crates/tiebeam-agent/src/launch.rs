@@ -1,0 +1,52 @@
+//! What a run needs to know of a program, a container or an actor.
+
+use std::net::SocketAddr;
+
+use futures::future::BoxFuture;
+use futures::stream::{self, BoxStream};
+use futures::{FutureExt as _, StreamExt as _};
+use tiebeam_actor::{ExitReason, Pid, Starter};
+use tiebeam_api::deployment::ActorSpec;
+use tiebeam_gateway::Backend;
+use tiebeam_ports::PortObserver;
+
+use crate::instance::Instance;
+use crate::variables::Variables;
+
+/// One start of an instance, prepared.
+pub(crate) struct Launch {
+    pub(crate) start: Start,
+    /// The lines that it writes, also during its start.
+    pub(crate) output: BoxStream<'static, String>,
+    /// Its use of the processor in percent of one core, whenever that was measured.
+    pub(crate) cpu_percent: BoxStream<'static, u32>,
+    /// Shows whether the process of a program still exists.
+    pub(crate) observer: Option<PortObserver>,
+}
+
+pub(crate) type Start = Box<dyn FnOnce(Starter) -> BoxFuture<'static, Result<Started, ExitReason>> + Send>;
+
+/// An instance that runs.
+pub(crate) struct Started {
+    /// The actor that ends with it.
+    pub(crate) pid: Pid,
+    pub(crate) backend: Backend,
+    /// Where a program must accept connections. A container has none: the engine accepts them in its place.
+    pub(crate) listens_at: Option<SocketAddr>,
+}
+
+impl Launch {
+    pub(crate) fn actor(instance: &Instance, actor: &ActorSpec, variables: &Variables) -> Result<Self, String> {
+        let (offer, args) = (actor.offer.clone(), variables.substitute(&actor.args)?);
+        let gateway = instance.host.gateway.clone();
+        let start = move |starter: Starter| {
+            async move {
+                let pid = starter.spawn_offered(&offer, args).await?;
+                Ok(Started { pid, backend: gateway.actor_backend(&offer, pid), listens_at: None })
+            }
+            .boxed()
+        };
+        let (output, cpu_percent) = (stream::empty().boxed(), stream::empty().boxed());
+        Ok(Self { start: Box::new(start), output, cpu_percent, observer: None })
+    }
+}

@@ -1,0 +1,40 @@
+//! Runs the instances of deployments that the orchestrator has assigned to this node.
+//!
+//! The [`Agent`] follows the node's assignments, and gives each one a child below the branch `services` of the tree.
+//! That child starts the program, container or actor, checks its health, registers it as a service, and starts it again
+//! when it ends.
+//!
+//! # Contract
+//!
+//! - The node runs only what its own [`ServicesSection`] allows or its program offers, whatever the assignments say.
+//! - Only a deleted assignment or the node's stop ends an instance. It keeps running while the cores are away, and while
+//!   the agent's own processes restart.
+//! - A failing instance is restarted after growing pauses. It never makes the node unready.
+//! - An instance gets calls only while it is healthy. Before it stops, it finishes the calls that it has.
+//! - An exclusive instance starts only under its lease, and is killed when the lease is lost. The lease is released
+//!   only after the instance has ended.
+//! - Secrets stay in memory, and are hidden in the logs and reasons that the agent serves.
+
+mod agent;
+mod assignment_file;
+mod assignments;
+#[cfg(feature = "docker")]
+mod containers;
+mod health;
+mod host;
+mod instance;
+mod instances;
+mod launch;
+mod load;
+mod logs;
+mod program;
+mod reports;
+mod run;
+mod runner;
+mod section;
+mod variables;
+
+pub use agent::Agent;
+pub use assignment_file::ASSIGNMENTS_FILE;
+pub use host::NodeDescription;
+pub use section::ServicesSection;

@@ -1,0 +1,60 @@
+//! Measures the load of a running instance, by which its deployment may scale.
+
+use std::convert::Infallible;
+use std::sync::Mutex;
+use std::sync::atomic::{AtomicU64, Ordering};
+use std::time::Duration;
+
+use futures::StreamExt as _;
+use futures::stream::BoxStream;
+use tiebeam_actor::{Pid, ProcessStatus};
+use tiebeam_gateway::Endpoint;
+use tiebeam_world::{lock, now, sleep};
+
+use crate::instance::Instance;
+
+const INTERVAL: Duration = Duration::from_secs(1);
+
+/// How often an actor is sampled in each interval. Sampling costs it nothing, unlike timing each message.
+const SAMPLES: u32 = 20;
+
+/// Measures a program or a container by the calls that pass its endpoint.
+pub(crate) async fn of_endpoint(instance: &Instance, endpoint: &Mutex<Endpoint>) -> Infallible {
+    let mut before = (now(), Duration::ZERO);
+    loop {
+        sleep(INTERVAL).await;
+        let (at, calls) = (now(), lock(endpoint).load());
+        let percent = calls.busy.saturating_sub(before.1).as_micros() * 100 / at.since(before.0).as_micros().max(1);
+        before = (at, calls.busy);
+        instance.update_load(|load| {
+            (load.mailbox, load.calls) = (calls.in_flight, calls.calls);
+            load.busy_percent = u32::try_from(percent).unwrap_or(100).min(100);
+        });
+    }
+}
+
+pub(crate) async fn of_cpu(instance: &Instance, mut readings: BoxStream<'static, u32>) {
+    while let Some(percent) = readings.next().await {
+        instance.update_load(|load| load.cpu_percent = percent);
+    }
+}
+
+/// Measures an actor itself, because other actors send it messages past the endpoint. `checks` counts the messages that
+/// are health checks.
+pub(crate) async fn of_actor(instance: &Instance, pid: Pid, checks: &AtomicU64) -> Infallible {
+    let (system, mut calls) = (&instance.host.context.system, 0);
+    loop {
+        let (mut busy, mut mailbox) = (0, 0);
+        for _ in 0..SAMPLES {
+            sleep(INTERVAL / SAMPLES).await;
+            let Some(info) = system.process_info(pid) else { continue };
+            let is_busy = info.handling.is_some() || info.status == ProcessStatus::Running;
+            busy += u32::from(is_busy);
+            mailbox = info.queue_len + u64::from(is_busy);
+            calls = info.handled.saturating_sub(checks.load(Ordering::Relaxed)).max(calls);
+        }
+        instance.update_load(|load| {
+            (load.mailbox, load.calls, load.busy_percent) = (mailbox, calls, busy * 100 / SAMPLES);
+        });
+    }
+}

@@ -1,0 +1,102 @@
+//! The latest output of this node's instances.
+
+use std::collections::{BTreeMap, VecDeque};
+
+use tiebeam_deployments::{Assignment, LOG_LINES_MAX, LogLine, LogRequest};
+
+/// The limits of one instance's output. The oldest lines are dropped.
+const LINES_MAX: usize = 1_000;
+const BYTES_MAX: usize = 256 * 1024;
+const LINE_BYTES_MAX: usize = 4096;
+
+/// The most buffers. The one that was written least recently is dropped.
+const BUFFERS_MAX: usize = 256;
+
+/// Keeps the output of each version of each instance, also after the instance is gone: that of an update which was
+/// rolled back is the most wanted.
+#[derive(Debug)]
+pub(crate) struct Logs {
+    /// By deployment, instance and version.
+    buffers: BTreeMap<(String, u32, u64), Buffer>,
+    sequence: u64,
+}
+
+#[derive(Debug, Default)]
+struct Buffer {
+    lines: VecDeque<LogLine>,
+    bytes: usize,
+}
+
+impl Logs {
+    /// Numbers lines from the time in microseconds on, so that a reader who follows them survives the node's restart.
+    pub(crate) fn new(now_ms: i64) -> Self {
+        Self { buffers: BTreeMap::new(), sequence: now_ms.unsigned_abs().saturating_mul(1_000) }
+    }
+
+    pub(crate) fn push(&mut self, of: &Assignment, at_ms: i64, text: &str) {
+        self.sequence += 1;
+        let text = text[..text.floor_char_boundary(LINE_BYTES_MAX)].to_owned();
+        let (instance, version) = (of.instance, of.version);
+        let buffer = self.buffers.entry((of.deployment.clone(), instance, version)).or_default();
+        buffer.bytes += text.len();
+        buffer.lines.push_back(LogLine { sequence: self.sequence, at_ms, instance, version, text });
+        while buffer.lines.len() > LINES_MAX || buffer.bytes > BYTES_MAX {
+            buffer.bytes -= buffer.lines.pop_front().map_or(0, |line| line.text.len());
+        }
+        if self.buffers.len() > BUFFERS_MAX {
+            let last_written = |buffer: &Buffer| buffer.lines.back().map(|line| line.sequence);
+            let oldest = self.buffers.values().map(last_written).min();
+            self.buffers.retain(|_, buffer| Some(last_written(buffer)) != oldest);
+        }
+    }
+
+    pub(crate) fn read(&self, request: &LogRequest) -> Vec<LogLine> {
+        let buffers = self.buffers.iter().filter(|((deployment, instance, _), _)| {
+            *deployment == request.deployment && request.instance.is_none_or(|wanted| wanted == *instance)
+        });
+        let lines = buffers.flat_map(|(_, buffer)| &buffer.lines);
+        let mut lines: Vec<_> = lines.filter(|line| Some(line.sequence) > request.after).collect();
+        lines.sort_by_key(|line| line.sequence);
+        let limit = request.limit.min(LOG_LINES_MAX) as usize;
+        let skipped = if request.after.is_some() { 0 } else { lines.len().saturating_sub(limit) };
+        lines.into_iter().skip(skipped).take(limit).cloned().collect()
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::assignment_file::tests::assignment;
+
+    fn texts(logs: &Logs, instance: Option<u32>, after: Option<u64>, limit: u32) -> Vec<String> {
+        let request = LogRequest { deployment: "resize".to_owned(), instance, after, limit };
+        logs.read(&request).into_iter().map(|line| line.text).collect()
+    }
+
+    #[test]
+    fn reader_gets_the_last_lines_or_those_after_a_number() {
+        let mut logs = Logs::new(0);
+        for (instance, text) in [(1, "a"), (0, "b"), (1, "c"), (0, "d")] {
+            logs.push(&assignment(instance), 0, text);
+        }
+        logs.push(&Assignment { deployment: "other".to_owned(), ..assignment(0) }, 0, "e");
+        assert_eq!(texts(&logs, None, None, 3), ["b", "c", "d"]);
+        assert_eq!(texts(&logs, None, Some(1), 2), ["b", "c"]);
+        assert_eq!(texts(&logs, Some(1), None, 9), ["a", "c"]);
+    }
+
+    #[test]
+    fn lines_bytes_and_buffers_are_limited_and_a_flood_spares_other_instances() {
+        let mut logs = Logs::new(0);
+        logs.push(&assignment(0), 0, "quiet");
+        for number in 0..10 * LINES_MAX {
+            logs.push(&assignment(1), 0, &number.to_string());
+            logs.push(&assignment(2), 0, &"€".repeat(LINE_BYTES_MAX));
+        }
+        assert_eq!(texts(&logs, Some(1), Some(0), 1), ["9000"]);
+        assert_eq!(texts(&logs, Some(2), None, u32::MAX), vec!["€".repeat(LINE_BYTES_MAX / 3); 64]);
+        assert_eq!(texts(&logs, Some(0), None, 9), ["quiet"]);
+        (3..).take(BUFFERS_MAX - 2).for_each(|instance| logs.push(&assignment(instance), 0, ""));
+        assert_eq!((logs.buffers.len(), texts(&logs, Some(0), None, 9).len()), (BUFFERS_MAX, 0));
+    }
+}

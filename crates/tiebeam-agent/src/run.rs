@@ -1,0 +1,236 @@
+//! One run of an instance, from its start until it has ended or was stopped.
+
+use std::future::pending;
+use std::sync::atomic::{AtomicU64, Ordering};
+use std::sync::{Arc, Mutex};
+use std::time::Duration;
+
+use futures::StreamExt as _;
+use futures::future::join;
+use futures::stream::BoxStream;
+use tiebeam_actor::{ExitReason, Pid, Starter, Supervisor};
+use tiebeam_api::deployment::Workload;
+use tiebeam_cluster::Lease;
+use tiebeam_cluster::leases::LeaseError;
+use tiebeam_deployments::{Assignment, InstanceState, Load};
+use tiebeam_gateway::Endpoint;
+use tiebeam_ports::PortObserver;
+use tiebeam_world::{lock, now, sleep, timeout};
+use tokio::sync::{OwnedMutexGuard, watch};
+
+use crate::health::{self, Health};
+use crate::instance::{Instance, Phase};
+use crate::launch::{Launch, Start, Started};
+use crate::variables::Variables;
+use crate::{load, program};
+
+/// How long a run waits for the last output, which often says why the instance ended.
+const LAST_OUTPUT_WAIT: Duration = Duration::from_millis(50);
+
+/// How long an actor serves after its deregistration. Other actors send to it directly until they learn of that.
+const DEREGISTRATION_WAIT: Duration = Duration::from_millis(500);
+
+/// The time beyond `stop_timeout` in which a port or a container kills its process and cleans up.
+const CLEANUP_WAIT: Duration = Duration::from_secs(5);
+
+const LEASE_WAIT: Duration = Duration::from_secs(5);
+const POLL_INTERVAL: Duration = Duration::from_millis(20);
+
+/// The last exit of an actor that is linked to the runner.
+pub(crate) type Exits = watch::Sender<Option<(Pid, ExitReason)>>;
+
+/// Runs the instance once. Returns `Ok` if it was told to stop, and otherwise why it ended or didn't start. If the
+/// future is dropped, the instance is killed.
+pub(crate) async fn once(instance: &Arc<Instance>, starter: Starter, exits: &Exits) -> Result<(), String> {
+    let run_lock = Arc::clone(&instance.run_lock).lock_owned().await;
+    let mut guard = RunGuard { instance: Arc::clone(instance), observer: None, lease: None, run_lock: Some(run_lock) };
+    let Launch { start, mut output, cpu_percent, observer } = tokio::select! {
+        biased;
+        () = instance.reached(Phase::Stopping) => return Ok(()),
+        launch = prepare(instance, &mut guard.lease) => launch?,
+    };
+    guard.observer = observer;
+    let mut starter = starter.named(process_name(instance));
+    if let Some(lease) = &guard.lease {
+        starter = starter.until(lease.deadline());
+    }
+    let lease_lost = async {
+        let Some(lease) = &mut guard.lease else { return pending().await };
+        lease.lost().await;
+    };
+    let mut copy_output = std::pin::pin!(async {
+        while let Some(line) = output.next().await {
+            instance.log(&line);
+        }
+        pending().await
+    });
+    let result = tokio::select! {
+        biased;
+        () = lease_lost => Err("it has lost its lease, because the node reaches no majority of the voters".to_owned()),
+        result = start_and_serve(instance, start, starter, cpu_percent, exits) => result,
+        result = &mut copy_output => result,
+    };
+    drop(guard);
+    instance.update_load(|load| *load = Load::default());
+    let _ = timeout(LAST_OUTPUT_WAIT, copy_output).await;
+    result
+}
+
+/// Checks that the instance may run, and collects what its start needs.
+async fn prepare(instance: &Instance, lease: &mut Option<Lease>) -> Result<Launch, String> {
+    let (host, spec) = (&instance.host, &instance.spec);
+    host.allowed().permit(spec).map_err(|error| error.to_string())?;
+    // A restart adds nothing to the load that the node has accepted.
+    if instance.phase() == Phase::New {
+        host.context.resources.admit().map_err(|error| error.to_string())?;
+        instance.advance(Phase::Admitted);
+    }
+    let mut variables = Variables::read(instance).await?;
+    if spec.exclusive {
+        variables.set_fence(lease.insert(acquire_lease(instance).await?).fence());
+    }
+    match spec.workload() {
+        Some(Workload::Program(program)) => program::launch(instance, program, &variables),
+        Some(Workload::Actor(actor)) => Launch::actor(instance, actor, &variables),
+        #[cfg(feature = "docker")]
+        Some(Workload::Container(container)) if !spec.exclusive => {
+            Ok(crate::containers::launch(instance, container, &variables))
+        }
+        _ => Err("this node can't run it".to_owned()),
+    }
+}
+
+async fn acquire_lease(instance: &Instance) -> Result<Lease, String> {
+    instance.set_state(InstanceState::Starting);
+    let (leases, resource) = (instance.host.context.cluster.leases(), format!("tiebeam/deployments/{instance}"));
+    let mut has_noted = false;
+    loop {
+        match leases.acquire(&resource, LEASE_WAIT).await {
+            Ok(lease) => return Ok(lease),
+            Err(error @ LeaseError::Timeout { .. }) if !std::mem::replace(&mut has_noted, true) => {
+                instance.note(&format!("waits for its lease: {error}"));
+            }
+            Err(error) if error.is_retryable() => sleep(POLL_INTERVAL).await,
+            Err(error) => return Err(format!("it can't get its lease: {error}")),
+        }
+    }
+}
+
+async fn start_and_serve(
+    instance: &Instance,
+    start: Start,
+    starter: Starter,
+    cpu_percent: BoxStream<'static, u32>,
+    exits: &Exits,
+) -> Result<(), String> {
+    instance.set_state(InstanceState::Starting);
+    let started = tokio::select! {
+        started = start(starter) => started.map_err(|reason| reason.to_string())?,
+        () = instance.reached(Phase::Stopping) => return Ok(()),
+    };
+    instance.note("has started");
+    let (endpoint, checks) = (Mutex::new(instance.host.gateway.endpoint(started.backend.clone())), AtomicU64::new(0));
+    let measure = async {
+        match instance.spec.actor {
+            Some(_) => load::of_actor(instance, started.pid, &checks).await,
+            None => join(load::of_endpoint(instance, &endpoint), load::of_cpu(instance, cpu_percent)).await.0,
+        }
+    };
+    let result = tokio::select! {
+        reason = ended(exits, started.pid) => return Err(reason),
+        () = instance.reached(Phase::Stopping) => Ok(()),
+        reason = follow_health(instance, &started, &endpoint, &checks) => Err(reason),
+        never = measure => match never {},
+    };
+    stop(instance, started.pid, endpoint.into_inner().unwrap_or_else(std::sync::PoisonError::into_inner)).await;
+    result
+}
+
+async fn ended(exits: &Exits, pid: Pid) -> String {
+    let mut exits = exits.subscribe();
+    let exit = exits.wait_for(|exit| exit.as_ref().is_some_and(|(from, _)| *from == pid)).await;
+    match exit.ok().and_then(|exit| exit.clone()) {
+        Some((_, ExitReason::Normal)) | None => "it has ended without an error, but should keep running".to_owned(),
+        Some((_, reason)) => reason.to_string(),
+    }
+}
+
+/// Keeps the instance registered while it is healthy. Returns when it should be restarted, with the reason.
+async fn follow_health(
+    instance: &Instance,
+    started: &Started,
+    endpoint: &Mutex<Endpoint>,
+    checks: &AtomicU64,
+) -> String {
+    let (Assignment { deployment, instance: number, id, version, .. }, spec) = (&instance.assignment, &instance.spec);
+    let mut health = Health::new(spec, now());
+    loop {
+        checks.fetch_add(spec.health.call.is_some().into(), Ordering::Relaxed);
+        let result = health::check(spec, started).await;
+        let state = match health.record(now(), result) {
+            Ok(InstanceState::Healthy) => {
+                match lock(endpoint).register(deployment, &format!("{number}.{id}"), &version.to_string()) {
+                    Ok(()) => InstanceState::Healthy,
+                    Err(error) => InstanceState::Unhealthy(error.to_string()),
+                }
+            }
+            Ok(state) => {
+                lock(endpoint).deregister();
+                state
+            }
+            Err(reason) => return reason,
+        };
+        instance.set_state(state);
+        sleep(health.pause(now())).await;
+    }
+}
+
+/// Lets the instance finish its calls, and then asks it to end. Each step may take `stop_timeout`.
+async fn stop(instance: &Instance, pid: Pid, mut endpoint: Endpoint) {
+    let (system, stop_timeout) = (&instance.host.context.system, instance.spec.update.stop_timeout.duration());
+    let (deregistration, cleanup) = match instance.spec.actor {
+        Some(_) => (DEREGISTRATION_WAIT, Duration::ZERO),
+        None => (Duration::ZERO, CLEANUP_WAIT),
+    };
+    let _ = timeout(stop_timeout, join(endpoint.drain(), sleep(deregistration))).await;
+    // A stop goes to any actor, whatever the type of the address.
+    let actor = system.addr::<Supervisor>(pid);
+    let _ = timeout(stop_timeout + cleanup, actor.stop(ExitReason::Shutdown)).await;
+}
+
+/// The name by which a run finds its actor, even one whose `init` hasn't returned.
+fn process_name(instance: &Instance) -> String {
+    format!("tiebeam.services/{}/{}", instance.assignment.deployment, instance.child_id())
+}
+
+/// Kills what is left of a run when it is dropped. It keeps the lease and the lock until that has ended.
+struct RunGuard {
+    instance: Arc<Instance>,
+    observer: Option<PortObserver>,
+    lease: Option<Lease>,
+    run_lock: Option<OwnedMutexGuard<()>>,
+}
+
+impl Drop for RunGuard {
+    fn drop(&mut self) {
+        let system = &self.instance.host.context.system;
+        let actor = system.whereis(&process_name(&self.instance));
+        let ended = actor.map(|actor| system.wait(actor));
+        actor.into_iter().for_each(|actor| system.exit(actor, ExitReason::Kill));
+        if tokio::runtime::Handle::try_current().is_err() {
+            return;
+        }
+        let (observer, held) = (self.observer.take(), (self.lease.take(), self.run_lock.take()));
+        drop(tiebeam_world::spawn("agent.kill", async move {
+            futures::future::OptionFuture::from(ended).await;
+            let reaped = async {
+                while observer.as_ref().is_some_and(|observer| observer.status().os_pid.is_some()) {
+                    sleep(POLL_INTERVAL).await;
+                }
+            };
+            // A process that hangs in the kernel after SIGKILL never runs its own code again.
+            let _ = timeout(CLEANUP_WAIT, reaped).await;
+            drop(held);
+        }));
+    }
+}

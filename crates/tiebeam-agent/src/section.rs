@@ -1,0 +1,108 @@
+use std::path::PathBuf;
+
+use serde::{Deserialize, Serialize};
+use tiebeam_deployments::Allowed;
+use tiebeam_subsystem::{InvalidValue, Section};
+
+/// The most patterns in an allow list. Each report repeats them.
+const PATTERNS_MAX: usize = 256;
+const PATTERN_BYTES_MAX: usize = 1024;
+
+/// Service managers kill processes that take long to stop.
+const HANDOVER_MS_MAX: u64 = 600_000;
+
+/// What the node may run for deployments.
+#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
+#[serde(default)]
+#[non_exhaustive]
+pub struct ServicesSection {
+    /// Whether a core node runs instances. An edge always does. Default false.
+    pub on_core: bool,
+    /// The first words of the commands that may run, such as `python3 /opt/services/*`. Default none.
+    pub allow_programs: Vec<String>,
+    /// The images that may run, such as `nginx:*`. Default none.
+    pub allow_images: Vec<String>,
+    /// The socket of the Docker Engine. The node connects to it only for containers that are assigned to it. Default
+    /// `/var/run/docker.sock`.
+    pub docker_socket: PathBuf,
+    /// The processor cores that instances may reserve together. Default 0: all that the node has.
+    pub cpu: f64,
+    /// The memory that instances may reserve together. Default 0: all that the node has.
+    pub memory_bytes: u64,
+    /// How long a stopping node keeps an instance running while no other node has a healthy one of its deployment, in
+    /// milliseconds. Default 10,000, at most 600,000.
+    pub handover_ms: u64,
+}
+
+impl Default for ServicesSection {
+    fn default() -> Self {
+        Self {
+            on_core: false,
+            allow_programs: Vec::new(),
+            allow_images: Vec::new(),
+            docker_socket: "/var/run/docker.sock".into(),
+            cpu: 0.0,
+            memory_bytes: 0,
+            handover_ms: 10_000,
+        }
+    }
+}
+
+impl Section for ServicesSection {
+    fn check(&self) -> Result<(), InvalidValue> {
+        check_patterns("services.allow_programs", &self.allow_programs)?;
+        check_patterns("services.allow_images", &self.allow_images)?;
+        if let Some(image) = self.allow_images.first().filter(|_| cfg!(not(feature = "docker"))) {
+            let reason = "this program was built without the feature docker";
+            return Err(InvalidValue::new("services.allow_images", image, reason));
+        }
+        if let Some(image) = self.allow_images.iter().find(|image| image.contains(char::is_whitespace)) {
+            return Err(InvalidValue::new("services.allow_images", image, "expected one image in each entry"));
+        }
+        if !self.docker_socket.is_absolute() {
+            let (value, reason) = (self.docker_socket.display().to_string(), "expected the absolute path of a socket");
+            return Err(InvalidValue::new("services.docker_socket", value, reason));
+        }
+        if self.cpu != 0.0 && !(0.001..=10_000.0).contains(&self.cpu) {
+            return Err(InvalidValue::new("services.cpu", self.cpu.to_string(), "expected 0, or 0.001 to 10000 cores"));
+        }
+        if self.handover_ms > HANDOVER_MS_MAX {
+            let expected = format!("expected 0 to {HANDOVER_MS_MAX}");
+            return Err(InvalidValue::new("services.handover_ms", self.handover_ms.to_string(), expected));
+        }
+        Ok(())
+    }
+}
+
+fn check_patterns(key: &'static str, patterns: &[String]) -> Result<(), InvalidValue> {
+    if patterns.len() > PATTERNS_MAX || patterns.iter().any(|pattern| pattern.len() > PATTERN_BYTES_MAX) {
+        let expected = format!("expected at most {PATTERNS_MAX} entries of at most {PATTERN_BYTES_MAX} bytes");
+        return Err(InvalidValue::new(key, format!("{} entries", patterns.len()), expected));
+    }
+    let checked = patterns.iter().try_for_each(|pattern| Allowed::check_pattern(pattern));
+    checked.map_err(|error| InvalidValue::new(key, error.pattern, error.reason))
+}
+
+#[cfg(test)]
+mod tests {
+    use serde_json::json;
+
+    use super::*;
+
+    #[test]
+    fn values_that_cannot_take_effect_are_refused_with_their_key() {
+        assert_eq!(ServicesSection::default().check(), Ok(()));
+        for (key, value) in [
+            ("allow_programs", json!([""])),
+            ("allow_programs", json!(["python3 /opt/*/run.py"])),
+            ("allow_programs", json!(vec!["sh"; PATTERNS_MAX + 1])),
+            ("allow_images", json!(["nginx redis"])),
+            ("docker_socket", json!("tcp://docker:2375")),
+            ("cpu", json!(-1)),
+            ("handover_ms", json!(HANDOVER_MS_MAX + 1)),
+        ] {
+            let section: ServicesSection = serde_json::from_value(json!({ key: value })).unwrap();
+            assert_eq!(section.check().unwrap_err().key, format!("services.{key}"));
+        }
+    }
+}
