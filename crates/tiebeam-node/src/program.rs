@@ -28,7 +28,8 @@ Runs a node until SIGTERM or Ctrl-C. SIGHUP reloads its configuration.
 
 Options:
       --config FILE  The node's configuration. Without one, the environment configures the node if it has
-                     TIEBEAM_CLUSTER_CORES; otherwise a single node runs on loopback, with its data in .tiebeam/single
+                     TIEBEAM_CLUSTER_CORES or TIEBEAM_CLUSTER_SEEDS; otherwise a single node runs on loopback, with its
+                     data in .tiebeam/single
   -h, --help         Print this help";
 
 /// A program that is a node, with applications of its own.
@@ -209,10 +210,12 @@ async fn serve(
 
 /// Returns the file to read; `None` if the environment has the whole configuration.
 fn config_file(given: Option<PathBuf>) -> Result<Option<PathBuf>, LocalError> {
-    if given.is_some() || std::env::var_os("TIEBEAM_CLUSTER_CORES").is_some() {
+    if given.is_some()
+        || ["TIEBEAM_CLUSTER_CORES", "TIEBEAM_CLUSTER_SEEDS"].iter().any(|name| std::env::var_os(name).is_some())
+    {
         return Ok(given);
     }
-    let nodes = local::lay_out(SINGLE_DIR.as_ref(), 1, 0, Ports::Default, |_| KAFKA.to_owned())?;
+    let nodes = local::lay_out(SINGLE_DIR.as_ref(), 1, 0, Ports::Default, |_| [KAFKA, local::SERVICES_ON_CORE].concat())?;
     Ok(nodes.into_iter().next().map(|node| node.config))
 }
 

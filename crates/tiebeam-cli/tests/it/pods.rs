@@ -25,12 +25,17 @@ fn environment_and_a_name_are_enough_to_be_a_cluster() {
             ("TIEBEAM_TLS_KEY", file.key.display().to_string()),
             ("TIEBEAM_CLUSTER_NAME", CLUSTER.to_owned()),
             ("TIEBEAM_CLUSTER_COOKIE", COOKIE.to_owned()),
-            ("TIEBEAM_CLUSTER_CORES", format!("1=localhost:{port}")),
+            match id {
+                8 => ("TIEBEAM_CLUSTER_SEEDS", format!("localhost:{port}")),
+                _ => ("TIEBEAM_CLUSTER_CORES", format!("1=localhost:{port}")),
+            },
         ])
     };
     let core = start(1, Role::Core, port);
     core.until("node started");
     let edge = start(7, Role::Edge, 0);
     assert!(core.until("node up").contains("n7 (edge"));
+    let _with_seeds = start(8, Role::Edge, 0);
+    assert!(core.until("node up").contains("n8 (edge"));
     edge.until("a majority of the voters is reached");
 }
