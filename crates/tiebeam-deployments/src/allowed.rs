@@ -1,0 +1,134 @@
+//! The programs, images and actors that a node may run.
+
+use std::collections::BTreeSet;
+
+use serde::{Deserialize, Serialize};
+use tiebeam_api::deployment::{DeploymentSpec, Workload};
+
+/// Variables with which a deployment could make an allowed program run other code.
+const LOADER_VARIABLES: &str = "PATH HOME IFS ENV BASH_* SHELLOPTS PS4 ZDOTDIR LD_* DYLD_* GCONV_PATH GLIBC_TUNABLES \
+    OPENSSL_CONF OPENSSL_ENGINES OPENSSL_MODULES PYTHON* NODE_OPTIONS NODE_PATH PERL* RUBY* GEM_* BUNDLE_* CLASSPATH \
+    JAVA_TOOL_OPTIONS JDK_JAVA_OPTIONS _JAVA_OPTIONS DOTNET_STARTUP_HOOKS CORECLR_* PHPRC PHP_INI_SCAN_DIR LUA_* ERL_*";
+
+/// Variables that match [`LOADER_VARIABLES`], but are common and load nothing.
+const HARMLESS_VARIABLES: [&str; 3] = ["PYTHONUNBUFFERED", "PYTHONDONTWRITEBYTECODE", "PYTHONHASHSEED"];
+
+/// What a node may run. The default allows nothing.
+///
+/// A word of a pattern matches an equal word. If it ends in `*`, it matches all words that begin with the rest and
+/// don't continue with a `..` between slashes.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Allowed {
+    /// The first words of commands, such as `python3 /opt/services/*`. Variables that load code are refused, unless the
+    /// pattern begins with them, as in `PYTHONPATH=/opt/* python3 /opt/services/*`, or is `*`.
+    pub programs: Vec<String>,
+    /// Images, such as `nginx:*`.
+    pub images: Vec<String>,
+    /// The names of the actors that the node offers.
+    pub offers: BTreeSet<String>,
+}
+
+/// Says why a node doesn't run a spec.
+#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
+#[non_exhaustive]
+pub enum NotAllowed {
+    /// No pattern matches the command of this program.
+    #[error("the node doesn't allow this command of {0}; see services.allow_programs")]
+    Program(String),
+    /// This variable could load other code.
+    #[error("the node doesn't allow the variable {0}, which could load other code; see services.allow_programs")]
+    Variable(String),
+    /// No pattern matches this image.
+    #[error("the node doesn't allow the image {0}; see services.allow_images")]
+    Image(String),
+    /// The node doesn't offer this actor.
+    #[error("the node doesn't offer the actor {0}")]
+    Actor(String),
+}
+
+/// Says which pattern of an allow list can't work as it is written.
+#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
+#[error("{pattern:?} is not a pattern: {reason}")]
+#[non_exhaustive]
+pub struct InvalidPattern {
+    /// The pattern.
+    pub pattern: String,
+    /// What is wrong with it.
+    pub reason: &'static str,
+}
+
+impl Allowed {
+    /// Checks a pattern of `programs` or `images`.
+    ///
+    /// # Errors
+    /// If it names nothing, or has a `*` inside a word.
+    pub fn check_pattern(pattern: &str) -> Result<(), InvalidPattern> {
+        let has_inner_star = |word: &str| word.strip_suffix('*').unwrap_or(word).contains('*');
+        let reason = match pattern.split_whitespace() {
+            mut words if words.clone().all(|word| word.contains('=')) => match words.next() {
+                Some(_) => "it has only variables",
+                None => "it is empty",
+            },
+            words if words.clone().any(has_inner_star) => "only the end of a word may be *",
+            _ => return Ok(()),
+        };
+        Err(InvalidPattern { pattern: pattern.to_owned(), reason })
+    }
+
+    /// Checks that the node may run `spec`.
+    ///
+    /// # Errors
+    /// Names the part of `spec` that isn't allowed.
+    pub fn permit(&self, spec: &DeploymentSpec) -> Result<(), NotAllowed> {
+        match spec.workload() {
+            Some(Workload::Program(program)) => self.permit_program(&program.command, spec),
+            Some(Workload::Container(container)) => {
+                let is_allowed = self.images.iter().any(|pattern| matches(pattern, &container.image));
+                is_allowed.then_some(()).ok_or_else(|| NotAllowed::Image(container.image.clone()))
+            }
+            Some(Workload::Actor(actor)) if self.offers.contains(&actor.offer) => Ok(()),
+            Some(Workload::Actor(actor)) => Err(NotAllowed::Actor(actor.offer.clone())),
+            None => Err(NotAllowed::Program(spec.name.clone())),
+        }
+    }
+
+    fn permit_program(&self, command: &[String], spec: &DeploymentSpec) -> Result<(), NotAllowed> {
+        let mut refused_variable = None;
+        for pattern in &self.programs {
+            let variables = pattern.split_whitespace().map_while(|word| word.split_once('='));
+            let mut words = pattern.split_whitespace().skip(variables.clone().count()).peekable();
+            let mut given = command.iter();
+            if words.peek().is_none() || !words.all(|word| given.next().is_some_and(|given| matches(word, given))) {
+                continue;
+            }
+            // Each part of a list of paths must match. The value of a secret is unknown here, so it needs `NAME=*`.
+            let is_allowed = |name: &str| {
+                let value = spec.env.get(name);
+                let accepts = |word| value.is_some_and(|value| value.split([':', ' ']).all(|part| matches(word, part)));
+                variables.clone().any(|(known, word)| known == name && (word == "*" || accepts(word)))
+            };
+            match spec.env.keys().chain(spec.secrets.keys()).find(|name| loads_code(name) && !is_allowed(name)) {
+                Some(name) if pattern.trim() != "*" => refused_variable = Some(NotAllowed::Variable(name.clone())),
+                _ => return Ok(()),
+            }
+        }
+        Err(refused_variable.unwrap_or_else(|| NotAllowed::Program(command.first().cloned().unwrap_or_default())))
+    }
+}
+
+fn loads_code(variable: &str) -> bool {
+    LOADER_VARIABLES.split_whitespace().any(|pattern| matches(pattern, variable))
+        && !HARMLESS_VARIABLES.contains(&variable)
+}
+
+fn matches(pattern: &str, word: &str) -> bool {
+    match pattern.strip_suffix('*') {
+        None => pattern == word,
+        Some("") => true,
+        Some(prefix) => {
+            // The `*` may complete a `..` that the prefix begins.
+            let fixed = prefix.rfind('/').map_or(0, |slash| slash + 1);
+            word.starts_with(prefix) && !word[fixed..].split('/').any(|part| part == "..")
+        }
+    }
+}

@@ -1,0 +1,91 @@
+//! The record that tells a node to run one instance.
+
+use std::fmt;
+
+use serde::{Deserialize, Serialize};
+use tiebeam_wire::NodeId;
+
+use crate::keys;
+use crate::resources::Resources;
+
+/// Tells a node to run one instance until the record is deleted. Only `is_waiting` ever changes, from true to false.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Assignment {
+    /// Its id. During an update, a node may have two assignments with the same deployment and instance.
+    pub id: AssignmentId,
+    /// The node that runs it.
+    pub node: NodeId,
+    /// The name of the deployment.
+    pub deployment: String,
+    /// The number of the instance, from 0.
+    pub instance: u32,
+    /// The version, whose spec is at [`keys::version`]. A deployment that is deleted and created again reuses numbers.
+    pub version: u64,
+    /// What it reserves on its node.
+    pub resources: Resources,
+    /// Whether its version is exclusive.
+    pub is_exclusive: bool,
+    /// Why it was made.
+    pub cause: Cause,
+    /// Whether it only reserves its place, until its turn comes or its predecessor has stopped. **Agents ignore it.**
+    pub is_waiting: bool,
+}
+
+impl Assignment {
+    /// Returns its key.
+    #[must_use]
+    pub fn key(&self) -> String {
+        format!("{}{}/{}/{}", keys::assignments_of(self.node), self.deployment, self.instance, self.id)
+    }
+}
+
+/// Identifies an assignment within a cluster for ever. Later assignments have greater ids.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
+pub struct AssignmentId {
+    /// The fence of the orchestrator that made it.
+    pub fence: u64,
+    /// Counts the assignments of that orchestrator.
+    pub sequence: u64,
+}
+
+/// Writes such as `17-4`.
+impl fmt::Display for AssignmentId {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(f, "{}-{}", self.fence, self.sequence)
+    }
+}
+
+/// Why an assignment was made.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "kebab-case")]
+pub enum Cause {
+    /// The instance had no assignment.
+    #[default]
+    Missing,
+    /// The node of its predecessor is lost.
+    Lost,
+    /// The node of its predecessor is drained or no longer suitable.
+    Evicted,
+    /// Its predecessor has failed.
+    Failed,
+    /// Its predecessor has another version.
+    Update,
+    /// Its predecessor has another version and stops first, since no node has room for both.
+    UpdateWithoutRoom,
+    /// It spreads the instances more evenly.
+    Balance,
+}
+
+impl fmt::Display for Cause {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str(match self {
+            Self::Missing => "the instance had no node",
+            Self::Lost => "its node is lost",
+            Self::Evicted => "its node is drained or no longer suitable",
+            Self::Failed => "it has failed",
+            Self::Update => "it had another version",
+            Self::UpdateWithoutRoom => "it had another version, and no node has room for both",
+            Self::Balance => "the instances were spread unevenly",
+        })
+    }
+}

@@ -1,0 +1,57 @@
+//! The keys under which deployments are stored.
+
+use tiebeam_wire::NodeId;
+
+/// The prefix of all keys, which is reserved for the cluster.
+pub const PREFIX: &str = "tiebeam/deployments/";
+
+/// The prefix of the keys of [`Deployment`](crate::Deployment)s.
+pub const DEPLOYMENTS: &str = "tiebeam/deployments/records/";
+
+/// The prefix of the keys of [`Version`](crate::Version)s.
+pub const VERSIONS: &str = "tiebeam/deployments/versions/";
+
+/// The prefix of the keys of [`Assignment`](crate::Assignment)s.
+pub const ASSIGNMENTS: &str = "tiebeam/deployments/assignments/";
+
+/// The prefix of the keys of drained nodes. Their values are empty.
+pub const DRAINED: &str = "tiebeam/deployments/drained/";
+
+/// The key that each orchestrator writes when it begins. The revision of that write is its fence.
+pub const FENCE: &str = "tiebeam/deployments/fence";
+
+/// Returns the key of a deployment.
+#[must_use]
+pub fn deployment(name: &str) -> String {
+    format!("{DEPLOYMENTS}{name}")
+}
+
+/// Returns the prefix of the versions of a deployment.
+#[must_use]
+pub fn versions_of(name: &str) -> String {
+    format!("{VERSIONS}{name}/")
+}
+
+/// Returns the key of a version. These keys sort by number.
+#[must_use]
+pub fn version(name: &str, number: u64) -> String {
+    format!("{VERSIONS}{name}/{number:010}")
+}
+
+/// Returns the prefix of the assignments of a node.
+#[must_use]
+pub fn assignments_of(node: NodeId) -> String {
+    format!("{ASSIGNMENTS}{}/", node.0)
+}
+
+/// Returns the key that exists while a node is drained.
+#[must_use]
+pub fn drained(node: NodeId) -> String {
+    format!("{DRAINED}{}", node.0)
+}
+
+/// Returns the node that a key below [`DRAINED`] names.
+#[must_use]
+pub fn drained_node(key: &str) -> Option<NodeId> {
+    key.strip_prefix(DRAINED)?.parse().ok().map(NodeId)
+}

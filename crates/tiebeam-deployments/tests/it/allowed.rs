@@ -1,0 +1,54 @@
+//! What the allow lists of a node permit.
+
+use serde_json::{Value, json};
+use tiebeam_deployments::{Allowed, NotAllowed};
+
+use crate::model::spec;
+
+fn permit(pattern: &str, command: &str, mut extra: Value) -> Result<(), NotAllowed> {
+    extra["program"] = json!({ "command": Vec::from_iter(command.split(' ')) });
+    Allowed { programs: vec![pattern.to_owned()], ..Allowed::default() }.permit(&spec("web", extra))
+}
+
+#[test]
+fn a_pattern_allows_the_commands_that_begin_with_it_and_stay_in_its_directory() {
+    for (pattern, command, is_allowed) in [
+        ("python3 /opt/*", "python3 /opt/a/b.py --fast", true),
+        ("python3 /opt/*", "python3 -c pass", false),
+        ("python3 /opt/*", "python3", false),
+        ("python3 /opt/*", "python3 /opt/../tmp/b.py", false),
+        ("python3 /opt/.*", "python3 /opt/../tmp/b.py", false),
+        ("python3 ../services/*", "python3 ../services/b.py", true),
+        ("python3", "python3.13 a.py", false),
+        ("", "python3", false),
+        ("*", "../anything", true),
+    ] {
+        assert_eq!(permit(pattern, command, json!({})).is_ok(), is_allowed, "{pattern:?} and {command:?}");
+    }
+    assert_eq!(Allowed::default().permit(&spec("web", json!({}))), Err(NotAllowed::Program("python3".to_owned())));
+}
+
+#[test]
+fn variables_that_load_code_need_a_pattern_that_names_them() {
+    let refused = |name: &str| Err(NotAllowed::Variable(name.to_owned()));
+    for (pattern, extra, result) in [
+        ("work", json!({ "env": { "QUALITY": "80", "PYTHONUNBUFFERED": "1" } }), Ok(())),
+        ("work", json!({ "env": { "LD_PRELOAD": "/tmp/a.so" } }), refused("LD_PRELOAD")),
+        ("work", json!({ "secrets": { "PATH": "web/path" } }), refused("PATH")),
+        ("PYTHONPATH=/opt/* work", json!({ "env": { "PYTHONPATH": "/opt/a:/opt/b" } }), Ok(())),
+        ("PYTHONPATH=/opt/* work", json!({ "env": { "PYTHONPATH": "/opt/a:/tmp" } }), refused("PYTHONPATH")),
+        ("PYTHONPATH=/opt/* work", json!({ "secrets": { "PYTHONPATH": "web/path" } }), refused("PYTHONPATH")),
+        ("*", json!({ "env": { "PATH": "/tmp" } }), Ok(())),
+    ] {
+        assert_eq!(permit(pattern, "work", extra.clone()), result, "{pattern:?} and {extra}");
+    }
+}
+
+#[test]
+fn a_pattern_that_could_never_match_as_it_is_meant_is_refused() {
+    let reason = |pattern| Allowed::check_pattern(pattern).err().map(|error| error.reason);
+    assert_eq!(reason("PATH=* python3 /opt/*"), None);
+    assert_eq!(reason(" "), Some("it is empty"));
+    assert_eq!(reason("PATH=*"), Some("it has only variables"));
+    assert_eq!(reason("python3 /opt/*.py"), Some("only the end of a word may be *"));
+}
