@@ -114,8 +114,16 @@ impl Node {
     /// Returns a page of the dashboard, whatever its status.
     pub(crate) fn dashboard_page(&self, path: &str) -> Result<String> {
         let request = http::Request::get(path).body(bytes::Bytes::new())?;
-        let page = self.runtime.block_on(async { self.client.request(request).await?.into_body().read_to_end().await });
-        String::from_utf8(page.map_err(|error| self.explain(&error))?).context("the page isn't text")
+        String::from_utf8(self.request(request)?.into_body()).context("the page isn't text")
+    }
+
+    /// Sends a request that isn't a declared operation, and returns its answer, whatever the status.
+    pub(crate) fn request(&self, request: http::Request<bytes::Bytes>) -> Result<http::Response<Vec<u8>>> {
+        let answer = async {
+            let (head, mut body) = self.client.request(request).await?.into_parts();
+            Ok(http::Response::from_parts(head, body.read_to_end().await?))
+        };
+        self.runtime.block_on(answer).map_err(|error| self.explain(&error))
     }
 
     fn explain(&self, error: &Error) -> anyhow::Error {

@@ -1,4 +1,6 @@
-//! `tiebeam service`: lists services and registers external instances.
+//! `tiebeam service`: lists and calls services, and registers external instances.
+
+mod call;
 
 use std::io::Write;
 use std::net::SocketAddr;
@@ -35,6 +37,9 @@ enum ServiceCommand {
     /// Print the instances of a service, healthy or not.
     #[command(after_help = "Example: tiebeam service describe web")]
     Describe { service: String },
+    /// Call a deployed service, and print its answer.
+    #[command(after_help = r#"Example: tiebeam service call greeter '{"name": "Ada"}'"#)]
+    Call(call::Args),
     /// Register an instance that runs outside the cluster, until Ctrl-C.
     #[command(after_help = "Example: tiebeam service register web web-1 --address 10.0.0.7:80 --check /health")]
     Register(Instance),
@@ -74,7 +79,7 @@ pub fn run(args: ServiceArgs) -> Result<ExitCode> {
 }
 
 impl Node {
-    fn service(&self, command: ServiceCommand, output: Output) -> Result<()> {
+    fn service(self, command: ServiceCommand, output: Output) -> Result<()> {
         match command {
             ServiceCommand::List => {
                 let services = self.send(ListServices::new())?;
@@ -91,6 +96,7 @@ impl Node {
                     [of.id.clone(), of.node.to_string(), at, condition, reason, version, zone, of.weight.to_string()]
                 })
             }
+            ServiceCommand::Call(args) => self.call_service(&args),
             ServiceCommand::Register(instance) => self.register(instance),
         }
     }

@@ -22,6 +22,9 @@ mod message;
 mod routes;
 mod transport;
 
+#[doc(no_inline)]
+pub use http;
+
 pub use self::backend::Backend;
 pub use self::client::{CALL_TIMEOUT, DeploymentClient, Wake, WakeError};
 pub use self::endpoint::{Endpoint, EndpointLoad};

@@ -3,6 +3,7 @@ use std::time::Duration;
 
 use tiebeam_actor::{ChildError, ChildSpec, Strategy, System};
 use tiebeam_cluster::Cluster;
+use tiebeam_gateway::Gateway;
 use tiebeam_kv::Kv;
 use tiebeam_kv::settings::Settings;
 use tiebeam_layout::LayoutManager;
@@ -33,6 +34,7 @@ pub struct Handle {
     pub(crate) context: Context,
     pub(crate) topics: NodeTopics,
     workflows: Workflows,
+    gateway: Gateway,
     /// Supervises the children of the application that got this handle, or those of the program.
     pub(crate) supervisor: Subtree,
     /// Supervises the node's copy of the shared data.
@@ -52,6 +54,11 @@ impl Handle {
             topics: NodeTopics::new(&context),
             // The client finds the replicas through the layout.
             workflows: workflows(context.client.clone(), &[]),
+            gateway: Gateway::new(
+                context.cluster.clone(),
+                context.system.clone(),
+                tiebeam_orchestrator::wake(&context),
+            ),
             supervisor: Subtree::new(PROGRAM, Strategy::OneForOne),
             foundation: tree.branch(Branch::Foundation).clone(),
             shared_data: Arc::default(),
@@ -86,6 +93,12 @@ impl Handle {
     #[must_use]
     pub const fn cluster(&self) -> &Cluster {
         &self.context.cluster
+    }
+
+    /// Returns the gateway, through which deployed services are called.
+    #[must_use]
+    pub const fn deployments(&self) -> &Gateway {
+        &self.gateway
     }
 
     /// Returns the cluster's keys.

@@ -89,6 +89,8 @@ pub mod cluster;
 #[cfg(feature = "node")]
 pub mod config;
 #[cfg(feature = "node")]
+pub mod deployments;
+#[cfg(feature = "node")]
 pub mod kv;
 pub mod pipeline;
 pub mod port;
@@ -346,6 +348,9 @@ mod pages {
     #[cfg(feature = "docker")]
     #[doc = include_str!("../../../docs/guides/containers.md")]
     mod containers {}
+
+    #[doc = include_str!("../../../docs/guides/services.md")]
+    mod services {}
 
     #[doc = include_str!("../../../docs/guides/keys.md")]
     mod keys {}
