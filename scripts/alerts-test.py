@@ -192,6 +192,8 @@ def troubled_data(binary: str) -> None:
                 backups.touch()
 
             server.provoke("BackupFailed BackupOverdue", lose_backup_volume)
+            unplaceable = {"name": "cart", "actor": {"offer": "cart"}}
+            server.provoke("DeploymentDegraded", lambda: nodes.ask(1, "POST", "/api/deployments", unplaceable))
             nodes.run("topic", "create", "orders", "--partitions", "2")
             publish(nodes, "orders", 1, partition=1)
             server.provoke("PartitionsUnread", lambda: commit_as_kafka_client(kafka, "billing", "orders"))

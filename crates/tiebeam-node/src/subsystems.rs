@@ -1,6 +1,7 @@
 //! Lists the subsystems of a node.
 
 mod apps;
+mod gateway;
 mod kafka;
 mod keys;
 mod layout;
@@ -13,12 +14,15 @@ use std::net::SocketAddr;
 use std::sync::Arc;
 use std::time::Duration;
 
+use tiebeam_agent::Agent;
 use tiebeam_backup::Backups;
+use tiebeam_orchestrator::Orchestrator;
 use tiebeam_subsystem::{Replicas, Subsystem, Tree};
 use tiebeam_topic_host::{Directories, TopicHost};
 use tiebeam_workflow::Registry;
 
 use self::apps::Apps;
+use self::gateway::GatewayRoutes;
 use self::kafka::Kafka;
 pub(crate) use self::kafka::KafkaListener;
 pub use self::kafka::KafkaSection;
@@ -39,6 +43,8 @@ pub(crate) struct Subsystems {
     /// `None` on an edge.
     pub(crate) replicas: Option<Replicas>,
     pub(crate) apps: Apps,
+    /// `None` if the node runs no instances of deployments.
+    pub(crate) agent: Option<Agent>,
     pub(crate) recovery: Recovery,
     /// The address for Kafka's clients, if they can connect.
     pub(crate) kafka: Option<SocketAddr>,
@@ -53,6 +59,7 @@ impl Subsystems {
         storage: Option<(Replicas, Directories)>,
         apps: Vec<Arc<dyn Application>>,
         kafka: Option<KafkaListener>,
+        agent: Option<Agent>,
     ) -> Result<Self, StartError> {
         let replicas = storage.as_ref().map(|(replicas, _)| replicas.clone());
         let (context, apps) = (&handle.context, Apps::new(apps, &config.apps, handle));
@@ -75,8 +82,11 @@ impl Subsystems {
             )?),
             Box::new(LayoutController::new(context, replicas.clone(), replace_after)),
             Box::new(recovery.clone()),
+            Box::new(GatewayRoutes(handle.deployments().clone())),
             Box::new(apps.clone()),
+            Box::new(Orchestrator::new(context, replicas.clone(), handle.topics().clone())),
         ];
+        all.extend(agent.clone().map(|agent| Box::new(agent) as _));
         all.extend(kafka.map(|kafka| Box::new(kafka) as _));
         let sources = all.iter().filter_map(|subsystem| subsystem.backup()).collect();
         all.push(Box::new(Backups::new(&config.backup, context, sources)));
@@ -88,7 +98,7 @@ impl Subsystems {
         if replicas.is_some() {
             apps.run_consumers().await?;
         }
-        Ok(Self { all, tree, replicas, apps, recovery, kafka: address })
+        Ok(Self { all, tree, replicas, apps, agent, recovery, kafka: address })
     }
 
     pub(crate) fn iter(&self) -> impl Iterator<Item = &dyn Subsystem> {

@@ -5,10 +5,12 @@ use std::path::{Path, PathBuf};
 use std::process::Command;
 
 use tiebeam_admin::operations;
+use tiebeam_api::Declaration;
 use tiebeam_api::Operation as _;
 use tiebeam_api::operations::{
-    CancelDrain, CreateBackup, DrainCore, GetRebalance, ListBackupJobs, ListBackups, Rebalance, RestoreBackup,
-    VerifyBackup,
+    ApplyDeployment, CancelDrain, CancelHostDrain, CreateBackup, DeleteDeployment, DrainCore, DrainHost, GetDeployment,
+    GetDeploymentLogs, GetDeploymentSpec, GetRebalance, ListBackupJobs, ListBackups, ListDeployments, ListHosts,
+    Rebalance, RestoreBackup, RollBackDeployment, ScaleDeployment, VerifyBackup,
 };
 use tiebeam_dashboard::Dashboard;
 use tiebeam_node::Config;
@@ -18,6 +20,21 @@ use crate::site::EXE;
 
 /// Options that the page explains once for all commands.
 const COMMON_OPTIONS: [&str; 3] = ["--help", "--node", "--output"];
+
+/// The operations of the orchestrator, which only a running node has.
+const DEPLOYMENTS: [&Declaration; 11] = [
+    ListDeployments::DECLARATION,
+    ApplyDeployment::DECLARATION,
+    GetDeployment::DECLARATION,
+    GetDeploymentSpec::DECLARATION,
+    ScaleDeployment::DECLARATION,
+    RollBackDeployment::DECLARATION,
+    DeleteDeployment::DECLARATION,
+    GetDeploymentLogs::DECLARATION,
+    ListHosts::DECLARATION,
+    DrainHost::DECLARATION,
+    CancelHostDrain::DECLARATION,
+];
 
 fn repository() -> PathBuf {
     Path::new(env!("CARGO_MANIFEST_DIR")).join("../..")
@@ -146,6 +163,10 @@ fn http_has_every_route_with_its_methods() {
     for operation in jobs.into_iter().chain(moves).chain([ListBackups::DECLARATION, ListBackupJobs::DECLARATION]) {
         routes.entry(operation.path.to_owned()).or_default().insert(operation.method.to_string());
     }
+    for operation in DEPLOYMENTS {
+        routes.entry(operation.path.to_owned()).or_default().insert(operation.method.to_string());
+    }
+    routes.extend(["/deployments", "/deployment"].map(|page| (page.to_owned(), BTreeSet::from(["GET".to_owned()]))));
     for (method, path, _) in Dashboard::new(tiebeam_dashboard::pages::all()).routes().declared() {
         routes.entry(path.clone()).or_default().insert(method.to_string());
     }

@@ -96,6 +96,8 @@ async fn new_cluster_has_the_newest_version_and_an_old_one_gets_it_only_when_all
     until("clocks are compared", || nodes.iter().all(|n| n.handle().cluster().clock().verified_now_ms().is_some()))
         .await;
     assert_eq!(versions(&nodes), [2; 4]);
+    let refused = ask(&nodes[3], "PUT /api/hosts/4/drain").await;
+    assert!(refused.starts_with("HTTP/1.1 409") && refused.contains("need cluster version 3"), "{refused}");
     let raised = finalize(&nodes[0]).await;
     assert!(raised.starts_with("HTTP/1.1 204"), "{raised}");
     assert_eq!(versions(&nodes), [3; 4]);

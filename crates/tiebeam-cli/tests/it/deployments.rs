@@ -1,0 +1,195 @@
+//! Tests `tiebeam deploy` against real nodes, which run shell scripts as services.
+
+use std::collections::BTreeMap;
+use std::time::Duration;
+
+use tiebeam_api::BackupJobView;
+use tiebeam_api::deployment::DeploymentDetails;
+use tiebeam_node::wire::Role;
+
+use crate::dashboard::http_request;
+use crate::site::{NodeFile, Process, Site};
+
+/// Says who it is, and runs until it is stopped, or fails at once if it is told to.
+const SCRIPT: &str = "echo \"$WORD from $TIEBEAM_INSTANCE\" >&2\n[ \"$WORD\" = broken ] && exit 3\nexec sleep 100000\n";
+
+/// Cores, and then edges that may run [`SCRIPT`].
+struct Cluster {
+    processes: BTreeMap<u64, Process>,
+    nodes: Vec<NodeFile>,
+    site: Site,
+}
+
+impl Cluster {
+    /// Starts the nodes, with `more` in the configuration of the cores.
+    fn start(cores: u64, edges: u64, more: &str) -> Self {
+        let site = Site::new();
+        std::fs::write(site.path("serve.sh"), SCRIPT).unwrap();
+        let role = |id| if id <= cores { Role::Core } else { Role::Edge };
+        let mut nodes: Vec<_> = (1..=cores + edges).map(|id| site.node(id, role(id))).collect();
+        let addresses: BTreeMap<_, _> = nodes.iter().flat_map(|node| node.cores.clone()).collect();
+        nodes.iter_mut().for_each(|node| node.cores.clone_from(&addresses));
+        let allowed = format!("[services]\nallow_programs = [\"sh {}\"]\n", site.path("serve.sh").display());
+        let start =
+            |node: &NodeFile| site.start(&(node.text() + if node.role == Role::Core { more } else { &allowed }));
+        let cluster = Self { processes: nodes.iter().map(|node| (node.id, start(node))).collect(), nodes, site };
+        for node in &cluster.nodes {
+            until(|| node.tiebeam(&["deploy", "list"]), |(code, _)| *code == 0);
+        }
+        cluster
+    }
+
+    /// Runs a command once at the last node.
+    fn tiebeam(&self, arguments: &[&str]) -> (i32, String) {
+        self.nodes.last().unwrap().tiebeam(arguments)
+    }
+
+    #[track_caller]
+    fn expect(&self, arguments: &[&str], code: i32, text: &str) {
+        let (found, printed) = self.tiebeam(arguments);
+        assert!(found == code && printed.contains(text), "{arguments:?} exits with {found}: {printed}");
+    }
+
+    /// Writes the file of the deployment `talk`, whose script prints `word`, and returns its path.
+    fn file(&self, word: &str, first: &str, last: &str) -> String {
+        let (script, file) = (self.site.path("serve.sh"), self.site.path("talk.toml"));
+        let text = format!(
+            "name = \"talk\"\n{first}\n[program]\ncommand = [\"sh\", {script:?}]\n[env]\nWORD = \"{word}\"\n\
+             [update]\nhealthy_after = \"1s\"\n{last}"
+        );
+        std::fs::write(&file, text).unwrap();
+        file.display().to_string()
+    }
+
+    /// Waits until exactly these instances exist and are healthy, each given by its version and the name of its node.
+    fn until_instances(&self, expected: &[(u64, &str)]) {
+        let read = || {
+            let printed = self.tiebeam(&["deploy", "status", "talk", "--output", "json"]).1;
+            serde_json::from_str::<DeploymentDetails>(&printed).map_err(|_| printed)
+        };
+        until(read, |details| {
+            let Ok(DeploymentDetails { instances, .. }) = details else { return false };
+            let mut found: Vec<_> = instances.iter().map(|of| (of.version, &*of.node)).collect();
+            found.sort_unstable();
+            found == expected && instances.iter().all(|of| of.state == "healthy")
+        });
+    }
+
+    fn until_printed(&self, arguments: &[&str], text: &str) {
+        until(|| self.tiebeam(arguments).1, |printed| printed.contains(text));
+    }
+
+    fn get(&self, node: usize, path: &str) -> String {
+        http_request(self.nodes[node].http, &format!("GET {path}"), "", "")
+    }
+}
+
+#[expect(clippy::disallowed_methods, reason = "the test waits for real processes")]
+fn until<T: std::fmt::Debug>(read: impl Fn() -> T, holds: impl Fn(&T) -> bool) {
+    let began = std::time::Instant::now();
+    loop {
+        let found = read();
+        if holds(&found) {
+            return;
+        }
+        assert!(began.elapsed() < Duration::from_secs(90), "{found:#?}");
+        std::thread::sleep(Duration::from_millis(200));
+    }
+}
+
+#[test]
+fn program_is_deployed_updated_rolled_back_scaled_and_deleted() {
+    let cluster = Cluster::start(1, 1, "");
+    let edge = &*cluster.nodes[1].name;
+    let file = cluster.file("hello", "count = 2", "");
+    cluster.expect(&["deploy", "apply", &file], 0, "talk: version 1 runs with 2 instances");
+    cluster.expect(&["deploy", "apply", &file], 0, "talk is unchanged: version 1 runs with 2 instances");
+    cluster.expect(&["deploy", "status", "talk"], 0, "talk is running: 2 of 2 instances are healthy");
+    cluster.expect(&["deploy", "logs", "talk", "--instance", "1"], 0, &format!("{edge} #1 v1: hello from 1"));
+    assert!(cluster.get(1, "/deployments").contains("deployment?name=talk"));
+    assert!(cluster.get(1, "/deployment?name=talk").contains(&format!(">{edge}<")));
+
+    cluster.expect(&["deploy", "apply", &cluster.file("hi", "count = 2", "")], 0, "version 2 runs with 2 instances");
+    let broken = cluster.file("broken", "count = 2", "");
+    cluster.expect(&["deploy", "apply", &broken], 1, "version 3 of talk was rolled back to version 2");
+    cluster.expect(&["deploy", "logs", "talk"], 0, "v3: broken from");
+    cluster.until_instances(&[(2, edge), (2, edge)]);
+
+    cluster.expect(&["deploy", "roll-back", "talk"], 0, "talk: version 1 runs with 2 instances");
+    cluster.expect(&["deploy", "roll-back", "talk", "9"], 1, "talk has no version 9");
+    cluster.expect(&["deploy", "scale", "talk", "1"], 0, "talk: version 1 runs with 1 instance");
+    cluster.expect(&["deploy", "delete", "talk"], 0, "talk is deleted");
+    cluster.expect(&["deploy", "status", "talk"], 1, "there is no deployment \"talk\"");
+    assert!(!cluster.get(0, "/api/kv?prefix=tiebeam/deployments/").contains("talk"));
+}
+
+#[test]
+fn instance_without_a_node_is_explained_and_is_a_problem_of_the_cluster() {
+    let cluster = Cluster::start(1, 1, "");
+    let file = cluster.file("hello", "", "[placement]\nlabels = { gpu = \"yes\" }");
+    cluster.expect(&["deploy", "apply", &file, "--timeout", "1s"], 1, "the change is stored, but isn't complete");
+    cluster.until_printed(&["deploy", "status", "talk"], "1 not placed: ");
+    cluster.expect(&["deploy", "status", "talk"], 0, "gpu");
+    let problem = "deployment talk is degraded: 0 of 1 instances are healthy";
+    until(|| cluster.get(1, "/api/cluster/health"), |health| health.contains(problem));
+    let metrics = cluster.get(0, "/metrics");
+    for metric in ["degraded", "unplaced_instances"] {
+        assert!(metrics.contains(&format!("tiebeam_orchestrator_{metric}{{deployment=\"talk\"}} 1\n")), "{metrics}");
+    }
+
+    cluster.expect(&["kv", "put", "tiebeam/deployments/records/talk", "{}"], 1, "tiebeam/deployments/");
+    let invalid = http_request(cluster.nodes[0].http, "POST /api/deployments", "", r#"{"name": "a"}"#);
+    assert!(invalid.contains(" 400 ") && invalid.contains("exactly one of"), "{invalid}");
+}
+
+#[test]
+fn instances_leave_a_drained_edge_and_a_lost_one_after_the_orchestrator_was_killed() {
+    let mut cluster = Cluster::start(3, 2, "");
+    let [a, b] = [3, 4].map(|at| cluster.nodes[at].name.clone());
+    cluster.expect(&["deploy", "apply", &cluster.file("hello", "count = \"each-node\"", "")], 0, "version 1 runs");
+    cluster.until_instances(&[(1, &a), (1, &b)]);
+    cluster.expect(&["deploy", "apply", &cluster.file("hello", "count = 2", "")], 0, "version 1 runs with 2");
+
+    cluster.expect(&["node", "drain", "5", "--wait"], 0, "node 5 is drained");
+    cluster.until_instances(&[(1, &a), (1, &a)]);
+    cluster.expect(&["node", "drain", "4", "--wait"], 1, "talk can't leave node 4");
+    for node in ["4", "5"] {
+        cluster.expect(&["node", "drain", node, "--cancel"], 0, "may run instances again");
+    }
+
+    let leader = (0..3).find(|at| cluster.get(*at, "/metrics").contains("tiebeam_orchestrator_active 1")).unwrap();
+    cluster.processes.retain(|id, _| ![cluster.nodes[leader].id, 4].contains(id));
+    cluster.until_instances(&[(1, &b), (1, &b)]);
+}
+
+#[test]
+fn lag_of_a_group_that_has_never_run_starts_instances() {
+    let cluster = Cluster::start(1, 1, "");
+    let scale = "[scale]\nmin = 0\nmax = 3\nby = \"lag\"\ntarget = 1\ntopic = \"jobs\"\ngroup = \"talkers\"";
+    let file = cluster.file("hello", "", scale);
+    cluster.expect(&["deploy", "apply", &file], 1, "jobs");
+    cluster.nodes[0].run_ok(&["topic", "create", "jobs"]);
+    cluster.expect(&["deploy", "apply", &file], 0, "version 1 runs");
+    assert_eq!(crate::topics::topic_with(&cluster.nodes[0], &["produce", "jobs"], &b"a\n".repeat(100)).0, 0);
+    cluster.until_instances(&[(1, &*cluster.nodes[1].name); 3]);
+}
+
+#[test]
+fn restored_cluster_has_the_deployments_with_their_versions_and_none_of_the_old_assignments() {
+    let repository = tempfile::tempdir().unwrap();
+    let backup = format!("[backup]\nlocation = {:?}\n", repository.path());
+    let old = Cluster::start(1, 1, &backup);
+    for word in ["hello", "hi"] {
+        old.expect(&["deploy", "apply", &old.file(word, "", "")], 0, "runs with 1 instance");
+    }
+    let job = old.nodes[0].run_ok(&["backup", "create", "--output", "json"]);
+    let id = serde_json::from_str::<BackupJobView>(job.lines().next().unwrap()).unwrap().backup;
+    assert!(old.nodes[0].tiebeam(&["backup", "restore", &id]).1.contains("it has deployments"));
+    drop(old);
+
+    let new = Cluster::start(1, 0, &backup);
+    new.expect(&["backup", "restore", &id], 0, "succeeded");
+    new.until_instances(&[]);
+    new.expect(&["deploy", "roll-back", "talk", "--no-wait"], 0, "talk: version 1 is stored");
+    assert!(new.get(0, "/api/deployments/talk/spec").contains(r#""WORD":"hello""#));
+}
