@@ -90,6 +90,7 @@ def main() -> None:
         code, text = tiebeam("qa")
         print(text)
         assert code == 1 and "refuses new work" in text
+        assert "refuses new work" in tiebeam("cluster", "status")[1]
         succeed("kv", "put", "greeting", "hello")
         succeed("topic", "delete", "in-memory")
         wait_until("the node takes work again", lambda: page_has("/metrics", "\ntiebeam_resources_overloaded 0"))

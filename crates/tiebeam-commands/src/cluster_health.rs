@@ -85,6 +85,13 @@ impl Node {
             };
             rows.push(Row::new(status, Some(group)));
         }
+        for problem in &health.problems {
+            // The table has no row for a node, and standard output may be JSON.
+            if matches!(problem.kind, ProblemKind::Overloaded | ProblemKind::ResourceLow | ProblemKind::DiskAlmostFull)
+            {
+                writeln!(std::io::stderr(), "warning: {}", printable(&problem.what))?;
+            }
+        }
         let head = ["group", "holds", "voters", "leader", "term", "entries", "stopped", "health", "out of sync"];
         show(output, &head, &rows, |row| {
             let group = &row.of;
