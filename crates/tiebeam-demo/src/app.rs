@@ -4,9 +4,11 @@
 //! edge-1  publisher ──▶ topic flights (8 partitions, keyed by tail number) ──▶ totals, beside each partition's leader
 //!             └──────▶ topic flights-dead (broken rows, with the reason)           │ one workflow per cancelled flight
 //!         reporter: adds everything up                                             ▼
-//! edge-2  inventory ◀────────── reserve, release ──────────── rebooking: find, reserve, notify
+//! an edge inventory ◀────────── reserve, release ──────────── rebooking: find, reserve, notify
 //!             └──▶ topic inventory (its journal)
 //! ```
+//!
+//! The inventory is a deployment: both edges offer it, and the cores place it on one of them.
 //!
 //! Every part is idempotent: rows carry a producer's sequence, totals commit their state with their offset, workflows
 //! are named by the row's line number, reservations carry an idempotency key.
@@ -30,6 +32,7 @@ use tiebeam_node::{AppError, Application, BoxProcessor, ConsumerSpec, Handle};
 
 use crate::hourly::Hourly;
 
+pub(crate) use self::inventory::{NAME as INVENTORY, deployment as inventory_deployment};
 pub(crate) use self::rebooking::{fails_permanently, fails_twice};
 pub(crate) use self::report::Report;
 use self::report::ReportState;
@@ -39,17 +42,28 @@ pub(crate) use self::totals::CarrierTotals;
 
 /// The node that publishes and reports.
 pub(crate) const REPORTER_NODE: &str = "edge-1";
-/// The node that hosts the inventory.
-pub(crate) const INVENTORY_NODE: &str = "edge-2";
+/// The node that hosts the inventory with [`Hosting::Configured`].
+const INVENTORY_NODE: &str = "edge-2";
+
+/// Selects what decides where the inventory runs.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Hosting {
+    /// The cores place a deployment.
+    Deployed,
+    /// The configuration of one edge names it. Releases without deployments can run this too.
+    Configured,
+}
 
 /// Returns the configuration sections of the application for the node called `name`.
-pub(crate) fn config_sections(name: &str, file: &Path) -> String {
+pub(crate) fn config_sections(name: &str, file: &Path, hosting: Hosting) -> String {
     let mut text = "[apps.flights]\n".to_owned();
     if name == REPORTER_NODE {
         text += &format!("publish = {:?}\n", file.display().to_string());
     }
-    if name == INVENTORY_NODE {
-        text += "inventory = true\n";
+    match hosting {
+        Hosting::Deployed if name.starts_with("edge") => text += "offer_inventory = true\n",
+        Hosting::Configured if name == INVENTORY_NODE => text += "inventory = true\n",
+        _ => {}
     }
     text
 }
@@ -74,9 +88,12 @@ struct Flights {
 struct Settings {
     /// The file to publish from this node. Default: none.
     publish: Option<PathBuf>,
-    /// Whether this node hosts the inventory. Default: no.
+    /// Whether this node runs the inventory without a deployment. Default: no.
     #[serde(default)]
     inventory: bool,
+    /// Whether the deployment of the inventory may be placed on this node. Default: no.
+    #[serde(default)]
+    offer_inventory: bool,
 }
 
 impl Application for Flights {
@@ -101,10 +118,13 @@ impl Application for Flights {
         let reports = Arc::clone(&self.reports);
         async move {
             let settings: Settings = settings.try_into()?;
-            if settings.inventory || settings.publish.is_some() {
+            if settings.inventory || settings.offer_inventory || settings.publish.is_some() {
                 for (topic, partitions, replication) in TOPICS {
                     handle.catalog().create(topic, partitions, replication).await?;
                 }
+            }
+            if settings.offer_inventory {
+                inventory::offer(&handle);
             }
             if settings.inventory {
                 inventory::start(&handle).await?;

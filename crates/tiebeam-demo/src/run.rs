@@ -14,11 +14,11 @@ use indicatif::{ProgressBar, ProgressDrawTarget, ProgressStyle};
 use tiebeam_node::local::{self, EndedNode, LocalCluster, Ports};
 use tiebeam_node::wire::Instant;
 
-use self::chaos::{Chaos, Interruption, PlannedInterruption};
+use self::chaos::{Chaos, Interruption, Move, PlannedInterruption};
 use self::expected::Expected;
 use self::gaps::{Gap, Gaps};
 use self::watch::{Progress, Watch};
-use crate::app::{self, Report};
+use crate::app::{self, Hosting, Report};
 use crate::flights;
 
 const CORES: usize = 3;
@@ -77,7 +77,8 @@ pub fn run(args: &Args) -> Result<bool> {
     clear_dir(&args.dir)?;
     let file = file.map_or_else(|| write_flights(&args.dir), Ok)?;
     let ports = if args.free_ports { Ports::Free } else { Ports::Default };
-    let nodes = local::lay_out(&args.dir, CORES, EDGES, ports, |name| app::config_sections(name, &file))?;
+    let hosting = if args.upgrade_from.is_some() { Hosting::Configured } else { Hosting::Deployed };
+    let nodes = local::lay_out(&args.dir, CORES, EDGES, ports, |name| app::config_sections(name, &file, hosting))?;
     let program = std::env::current_exe().context("own executable can't be found")?;
     let (first, mut kills) = match &args.upgrade_from {
         Some(old) => (old.clone(), chaos::upgrades(nodes.len(), old, &program)),
@@ -90,9 +91,12 @@ pub fn run(args: &Args) -> Result<bool> {
     print_note(&format!("starting {CORES} core and {EDGES} edge nodes in {}, chaos seed {seed}", args.dir.display()));
     let start = tiebeam_node::world::now();
     cluster.start_all()?;
+    if hosting == Hosting::Deployed {
+        deploy(&mut cluster)?;
+    }
     let outcome = stream(&mut cluster, &expected, &mut kills)?;
     let took = tiebeam_node::world::now().since(start);
-    let exact = table::print(&outcome.report, &expected, &outcome.gaps, took, seed);
+    let exact = table::print(&outcome.report, &expected, &outcome.gaps, &outcome.moves, took, seed);
     if args.exit || std::env::var("DEMO_EXIT").is_ok_and(|v| v == "1") {
         return Ok(exact);
     }
@@ -104,12 +108,28 @@ pub fn run(args: &Args) -> Result<bool> {
 struct Outcome {
     report: Report,
     gaps: Vec<Gap>,
+    moves: Vec<Move>,
+}
+
+/// Applies the deployment of the inventory as soon as the cores take it.
+fn deploy(cluster: &mut LocalCluster) -> Result<()> {
+    let (watch, start) = (Watch::new(cluster), tiebeam_node::world::now());
+    while !watch.deploy_inventory()? {
+        ensure_nodes_run(cluster)?;
+        let now = tiebeam_node::world::now();
+        if now.since(start) > STALL_TIMEOUT {
+            bail!("the inventory isn't deployed after {STALL_TIMEOUT:?}; the logs are in {}", cluster.logs().display());
+        }
+        pause(now);
+    }
+    print_note(&format!("deployed the inventory; tiebeam deploy status {} shows where it runs", app::INVENTORY));
+    Ok(())
 }
 
 fn stream(cluster: &mut LocalCluster, expected: &Expected, kills: &mut Vec<PlannedInterruption>) -> Result<Outcome> {
     let bars = Bars::new(expected);
     let watch = Watch::new(cluster);
-    let mut gaps = Gaps::default();
+    let (mut gaps, mut moves) = (Gaps::default(), Vec::new());
     let mut progress = Progress::default();
     let mut last_step = tiebeam_node::world::now();
     let mut interruption: Option<Interruption> = None;
@@ -128,13 +148,14 @@ fn stream(cluster: &mut LocalCluster, expected: &Expected, kills: &mut Vec<Plann
             && interruption.is_none()
         {
             bars.finish();
-            return Ok(Outcome { report, gaps: gaps.finish() });
+            return Ok(Outcome { report, gaps: gaps.finish(), moves });
         }
         if now.since(last_step) > STALL_TIMEOUT {
             bail!("no progress for {STALL_TIMEOUT:?}; the nodes' logs are in {}", cluster.logs().display());
         }
         let done = progress.fraction(expected);
-        if let Some(last) = &interruption {
+        if let Some(last) = &mut interruption {
+            moves.extend(last.take_move(&watch, now).inspect(|moved| bars.note(&moved.what)));
             if last.restart_if_due(cluster, now)? {
                 interruption = None;
             }

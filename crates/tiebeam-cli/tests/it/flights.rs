@@ -43,8 +43,8 @@ fn broken_flights(dir: &Path) -> (PathBuf, [(&'static str, usize); 5]) {
 }
 
 /// Runs the demo with `chaos`. Compares the table with numbers that are counted here, not only with the demo's own
-/// expectations.
-fn assert_exact_with_chaos(chaos: &str, kills: usize) {
+/// expectations. `moves` is how often the inventory must move to another edge.
+fn assert_exact_with_chaos(chaos: &str, kills: usize, moves: usize) {
     let dir = tempfile::tempdir().unwrap();
     let (file, broken) = broken_flights(dir.path());
     let output = Command::new(EXE)
@@ -71,17 +71,18 @@ fn assert_exact_with_chaos(chaos: &str, kills: usize) {
         assert_eq!(count_of(reason), count, "{reason}");
     }
     assert_eq!(error.matches("with SIGKILL").count(), kills, "{error}");
+    assert_eq!(table.matches("the cores moved the inventory from edge-").count(), moves, "{table}");
     assert!(table.contains("exact: every result is equal"), "{table}");
 }
 
 #[test]
 fn broken_rows_are_dead_letters_and_all_others_exact_though_nodes_are_killed() {
-    assert_exact_with_chaos("one-by-one", 3);
+    assert_exact_with_chaos("one-by-one", 3, 1);
 }
 
 #[test]
 fn run_continues_after_all_nodes_were_killed_at_once() {
-    assert_exact_with_chaos("all-at-once", 1);
+    assert_exact_with_chaos("all-at-once", 1, 0);
 }
 
 /// Fails if the demo needed files beside the binary, which installations don't have.

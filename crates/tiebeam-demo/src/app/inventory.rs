@@ -9,7 +9,7 @@ use std::time::Duration;
 use bytes::Bytes;
 use serde::{Deserialize, Serialize};
 use tiebeam_node::actor::{
-    Actor, CallError, ChildSpec, Ctx, Deferred, Dispatch, ExitReason, Handler, MessageTable, ReplyTo,
+    Actor, CallError, ChildSpec, Ctx, Deferred, Dispatch, ExitReason, Handler, MessageTable, Offer, ReplyTo,
 };
 use tiebeam_node::cluster::services::{InstanceSpec, Policy, ServiceClient, ServiceError};
 use tiebeam_node::topics::Offset;
@@ -21,8 +21,10 @@ use tiebeam_node::{AppError, Handle};
 
 use super::topics::INVENTORY_TOPIC;
 
-/// Name of the service, of its one instance, of its actor and of its producer.
-const NAME: &str = "inventory";
+/// Name of the service, of its deployment, of its actor and of its producer.
+pub(crate) const NAME: &str = "inventory";
+/// The offer by which the cluster starts the inventory on an edge.
+const OFFER: Offer<Inventory, ()> = Offer::checked(NAME);
 /// Version of records in the journal.
 const VERSION: u8 = 1;
 /// How long one call waits for its answer.
@@ -139,7 +141,7 @@ struct Written(Result<(), String>);
 impl Actor for Inventory {
     type Args = Handle;
 
-    async fn init(handle: Handle, ctx: &mut Ctx<Self>) -> Result<Self, ExitReason> {
+    async fn init(handle: Handle, _: &mut Ctx<Self>) -> Result<Self, ExitReason> {
         let failed = |e: AppError| ExitReason::Other(e.to_string());
         // Opens the producer first: nobody else can write the journal then, so its length doesn't change during the
         // replay.
@@ -147,8 +149,6 @@ impl Actor for Inventory {
         let journal = journal.map_err(|e| failed(e.into()))?;
         let length = journal.appended(0).await.map_err(|e| failed(e.into()))?;
         let seats = replay(&handle, length).await.map_err(failed)?;
-        let offered = handle.cluster().services().register(InstanceSpec::new(NAME, NAME), &ctx.addr());
-        offered.map_err(|e| failed(e.into()))?;
         tracing::info!(records = length, held = seats.held(), "inventory restored from its journal");
         Ok(Self { journal, seats, repeated: 0, next: Vec::new(), writing: None })
     }
@@ -258,11 +258,32 @@ impl Handler<Written> for Inventory {
     }
 }
 
-/// Starts the inventory on this node if it doesn't run yet.
+/// Lets the cluster place the inventory on this node. The node then registers it as a service.
+pub(super) fn offer(handle: &Handle) {
+    let of = handle.clone();
+    handle.system().offer(&OFFER, move |()| of.clone());
+}
+
+/// Returns the deployment of the inventory. It is exclusive, because two instances would fence each other in turn.
+pub(crate) fn deployment() -> serde_json::Value {
+    serde_json::json!({ "name": NAME, "exclusive": true, "actor": { "offer": NAME }, "update": { "healthy_after": "1s" } })
+}
+
+/// Starts the inventory on this node, without a deployment, if it doesn't run yet.
 pub(super) async fn start(handle: &Handle) -> Result<(), AppError> {
     if handle.system().whereis(NAME).is_none() {
         let of = handle.clone();
-        let child = ChildSpec::new(NAME, move |starter| starter.named(NAME).spawn::<Inventory>(of.clone()));
+        let child = ChildSpec::new(NAME, move |starter| {
+            let handle = of.clone();
+            async move {
+                let inventory = starter.named(NAME).spawn::<Inventory>(handle.clone()).await?;
+                if let Err(error) = handle.cluster().services().register(InstanceSpec::new(NAME, NAME), &inventory) {
+                    let _ = inventory.stop(ExitReason::Normal).await;
+                    return Err(ExitReason::other(error));
+                }
+                Ok(inventory)
+            }
+        });
         handle.supervise(child.permanent()).await?;
     }
     Ok(())

@@ -84,12 +84,32 @@ pub(crate) struct Interruption {
     /// The indexes of the killed nodes.
     victims: Vec<usize>,
     downtime: Duration,
+    /// The killed edge, until the inventory has left it. It stays down for so long.
+    inventory_on: Option<String>,
+}
+
+/// A move of the inventory from a killed edge.
+#[derive(Debug)]
+pub(crate) struct Move {
+    /// Describes the move for the output.
+    pub(crate) what: String,
+    /// The time from the kill until the inventory was healthy again.
+    pub(crate) took: Duration,
 }
 
 impl Interruption {
+    /// Returns the move of the inventory, once, when it is healthy on another edge than the killed one.
+    pub(crate) fn take_move(&mut self, watch: &Watch, now: Instant) -> Option<Move> {
+        let from = self.inventory_on.as_ref()?;
+        let to = watch.inventory_node().filter(|to| to != from)?;
+        let what = format!("the cores moved the inventory from {from} to {to}");
+        self.inventory_on = None;
+        Some(Move { what, took: now.since(self.at) })
+    }
+
     /// Restarts the killed nodes if it is time by `now`. Returns whether it was.
     pub(crate) fn restart_if_due(&self, cluster: &mut LocalCluster, now: Instant) -> Result<bool> {
-        let due = now.since(self.at) >= self.downtime;
+        let due = now.since(self.at) >= self.downtime && self.inventory_on.is_none();
         if due {
             self.victims.iter().try_for_each(|i| cluster.start(*i))?;
         }
@@ -104,7 +124,13 @@ impl PlannedInterruption {
         if let Victim::Replaced(node, program) = &self.victim {
             cluster.replace(*node, program)?;
             let what = format!("replaced the program of {} by {}", cluster.nodes()[*node].name, program.display());
-            return Ok(Some(Interruption { what, at, victims: Vec::new(), downtime: Duration::ZERO }));
+            return Ok(Some(Interruption {
+                what,
+                at,
+                victims: Vec::new(),
+                downtime: Duration::ZERO,
+                inventory_on: None,
+            }));
         }
         let victims = match self.victim {
             Victim::All => (0..cluster.nodes().len()).collect(),
@@ -119,13 +145,15 @@ impl PlannedInterruption {
             _ => format!("{name} (host of the inventory)"),
         };
         let what = format!("killed {who} with SIGKILL");
+        let inventory_on = (self.victim == Victim::Inventory).then(|| name.clone());
         cluster.kill(&victims)?;
-        Ok(Some(Interruption { what, at, victims, downtime: Duration::from_millis(self.downtime_ms) }))
+        Ok(Some(Interruption { what, at, victims, downtime: Duration::from_millis(self.downtime_ms), inventory_on }))
     }
 
     fn find(&self, cluster: &LocalCluster, watch: &Watch) -> Option<usize> {
         if self.victim == Victim::Inventory {
-            return cluster.nodes().iter().position(|n| n.name == app::INVENTORY_NODE);
+            let name = watch.inventory_node()?;
+            return cluster.nodes().iter().position(|n| n.name == name);
         }
         let view = watch.view()?;
         let prefix = match self.victim {

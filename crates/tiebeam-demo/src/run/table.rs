@@ -2,13 +2,21 @@ use std::time::Duration;
 
 use comfy_table::{CellAlignment, Table, TableComponent, presets};
 
+use super::chaos::Move;
 use super::expected::Expected;
 use super::gaps::Gap;
 use crate::app::{CarrierTotals, Report};
 
 /// Prints the results beside the expected ones. Returns whether all are equal.
 #[expect(clippy::print_stdout, reason = "the table is the demo's answer")]
-pub(crate) fn print(report: &Report, expected: &Expected, gaps: &[Gap], took: Duration, seed: u64) -> bool {
+pub(crate) fn print(
+    report: &Report,
+    expected: &Expected,
+    gaps: &[Gap],
+    moves: &[Move],
+    took: Duration,
+    seed: u64,
+) -> bool {
     let rows = comparisons(report, expected);
     let mut table = new_table(&["figure", "found", "plain reading", ""]);
     for row in &rows {
@@ -31,6 +39,9 @@ pub(crate) fn print(report: &Report, expected: &Expected, gaps: &[Gap], took: Du
         let seconds = |gap: &Duration| format!("{:.1} s", gap.as_secs_f64());
         table.add_row([format!("{kill}: longest gap"), seconds(whole)]);
         table.add_row(["  of one partition that had work".to_owned(), seconds(part)]);
+    }
+    for Move { what, took } in moves {
+        table.add_row([what.clone(), format!("{:.1} s", took.as_secs_f64())]);
     }
     table.add_row(["requests of the publisher's node tried again".to_owned(), report.requests_again.to_string()]);
     table.add_row(["batches suppressed as duplicates".to_owned(), report.batches_repeated.to_string()]);

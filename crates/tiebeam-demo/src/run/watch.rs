@@ -4,8 +4,10 @@ use std::collections::BTreeMap;
 use std::net::SocketAddr;
 use std::time::Duration;
 
+use anyhow::{Result, bail};
 use serde::de::DeserializeOwned;
 use tiebeam_api::ClusterView;
+use tiebeam_api::deployment::DeploymentDetails;
 use tiebeam_node::local::LocalCluster;
 
 use super::expected::Expected;
@@ -37,6 +39,25 @@ impl Watch {
     /// Returns the report of the application; none while its node is down.
     pub(crate) fn report(&self) -> Option<Report> {
         self.get(self.reporter?, "/api/apps/flights")
+    }
+
+    /// Applies the deployment of the inventory. Returns whether it is stored, which it isn't while the cores start.
+    pub(crate) fn deploy_inventory(&self) -> Result<bool> {
+        let Some(core) = self.cores.first() else { return Ok(false) };
+        let request = self.agent.post(format!("http://{core}/api/deployments")).content_type("application/json");
+        match request.send(app::inventory_deployment().to_string()) {
+            Err(ureq::Error::StatusCode(status @ (400 | 403 | 404))) => {
+                bail!("node {core} refuses the deployment of the inventory with status {status}")
+            }
+            answer => Ok(answer.is_ok()),
+        }
+    }
+
+    /// Returns the name of the edge on which the deployed inventory is healthy.
+    pub(crate) fn inventory_node(&self) -> Option<String> {
+        let path = format!("/api/deployments/{}", app::INVENTORY);
+        let details: DeploymentDetails = self.cores.iter().find_map(|at| self.get(*at, &path))?;
+        details.instances.into_iter().find(|instance| instance.state == "healthy").map(|instance| instance.node)
     }
 
     /// Returns whether every node is ready. The next interruption waits for that, since a single core of three has no
