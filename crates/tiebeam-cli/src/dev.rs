@@ -4,6 +4,7 @@
 //! it is the parent of every node, and no node outlives it.
 
 mod control;
+mod services;
 
 use std::io::Write as _;
 use std::path::{Path, PathBuf};
@@ -56,6 +57,12 @@ pub(crate) struct DevArgs {
     /// Let tiebeam chaos start kill actors and connections of the nodes.
     #[arg(long)]
     chaos: bool,
+    /// Let deployments run the commands that begin with these words, such as 'python3 worker.py'. A word may end in *.
+    #[arg(long, value_name = "WORDS")]
+    allow_program: Vec<String>,
+    /// Let deployments run this image, such as 'nginx:*'.
+    #[arg(long, value_name = "IMAGE")]
+    allow_image: Vec<String>,
     #[command(subcommand)]
     command: Option<DevCommand>,
 }
@@ -78,9 +85,11 @@ enum DevCommand {
 
 pub(crate) fn run(args: &DevArgs) -> Result<()> {
     let Some(command) = &args.command else { return start(args) };
-    if args.cores.is_some() || args.edges.is_some() || args.free_ports || args.chaos {
+    let allows = !args.allow_program.is_empty() || !args.allow_image.is_empty();
+    if args.cores.is_some() || args.edges.is_some() || args.free_ports || args.chaos || allows {
         bail!(
-            "--cores, --edges, --free-ports and --chaos are for tiebeam dev without a command, which starts the cluster"
+            "--cores, --edges, --free-ports, --chaos, --allow-program and --allow-image are for tiebeam dev without a \
+             command, which starts the cluster"
         );
     }
     let nodes = match command {
@@ -128,10 +137,12 @@ fn start(args: &DevArgs) -> Result<()> {
     let found = local::laid_out(&args.dir).unwrap_or(DEFAULT_NODE_COUNTS);
     let (cores, edges) = (args.cores.unwrap_or(found.0), args.edges.unwrap_or(found.1));
     let ports = if args.free_ports { Ports::Free } else { Ports::Default };
+    let services = services::section(&args.allow_program, &args.allow_image, edges)?;
     std::fs::create_dir_all(&args.dir).with_context(|| format!("directory {} can't be made", args.dir.display()))?;
     let control = Control::claim(&args.dir)?;
     let chaos = if args.chaos { "[chaos]\nallowed = true\n\n" } else { "" };
-    let nodes = local::lay_out(&args.dir, cores, edges, ports, |name| kafka(name, ports) + chaos)?;
+    let services = |name: &str| if edges == 0 || name.starts_with("edge") { services.as_str() } else { "" };
+    let nodes = local::lay_out(&args.dir, cores, edges, ports, |name| kafka(name, ports) + chaos + services(name))?;
     let program = std::env::current_exe().context("own executable can't be found")?;
     let cluster = LocalCluster::new(&args.dir, nodes, program)?;
     let states = cluster.nodes().iter().map(|_| State::Stopped).collect();

@@ -18,6 +18,7 @@ use std::path::PathBuf;
 
 use serde::{Deserialize, Serialize};
 use tiebeam_admin::{AccessRuleError, AccessRules};
+pub use tiebeam_agent::ServicesSection;
 pub use tiebeam_backup::BackupSection;
 use tiebeam_cluster::quorum::SplitStrategy;
 use tiebeam_cluster::services::WhenCutOff;
@@ -59,6 +60,8 @@ pub struct Config {
     pub access: AccessSection,
     /// `[tasks]`
     pub tasks: TasksSection,
+    /// `[services]`
+    pub services: ServicesSection,
     /// `[resources]`
     pub resources: Thresholds,
     /// `[chaos]`
@@ -85,6 +88,7 @@ impl fmt::Debug for Config {
             backup,
             access,
             tasks,
+            services,
             resources,
             chaos,
             traces,
@@ -94,7 +98,8 @@ impl fmt::Debug for Config {
         debug.field("node", node).field("listen", listen).field("tls", tls).field("cluster", cluster);
         debug.field("join", join).field("kafka", kafka).field("access", access).field("chaos", chaos);
         debug.field("tasks", tasks).field("traces", traces).field("https", https).field("topics", topics);
-        debug.field("resources", resources).field("backup", backup).field("apps", &apps.keys()).finish()
+        debug.field("services", services).field("resources", resources);
+        debug.field("backup", backup).field("apps", &apps.keys()).finish()
     }
 }
 
@@ -111,6 +116,9 @@ pub struct NodeSection {
     /// Location of the node, such as a data centre or rack. Callers of services prefer instances in their own zone. At
     /// most 64 bytes. Default none.
     pub zone: String,
+    /// Names and values by which deployments select nodes: `NAME = "VALUE"`. At most 64, each of at most 256 bytes.
+    /// Default none.
+    pub labels: BTreeMap<String, String>,
     /// Data directory. Default `/var/lib/tiebeam`.
     pub dir: PathBuf,
     /// How long the node continues to serve after it was told to stop, in milliseconds. It first leaves groups, names,
@@ -121,8 +129,8 @@ pub struct NodeSection {
 
 impl Default for NodeSection {
     fn default() -> Self {
-        let (name, role, zone) = Default::default();
-        Self { id: 0, name, role, zone, dir: "/var/lib/tiebeam".into(), drain_ms: 500 }
+        let (name, role, zone, labels) = Default::default();
+        Self { id: 0, name, role, zone, labels, dir: "/var/lib/tiebeam".into(), drain_ms: 500 }
     }
 }
 
@@ -350,8 +358,13 @@ impl Default for TracesSection {
 
 impl Config {
     /// Returns the sections that belong to subsystems.
-    fn sections(&self) -> [&dyn Section; 4] {
-        [&self.topics, &self.kafka, &self.tasks, &self.backup]
+    fn sections(&self) -> [&dyn Section; 5] {
+        [&self.topics, &self.kafka, &self.tasks, &self.backup, &self.services]
+    }
+
+    /// Returns whether the node runs the instances of deployments.
+    pub(crate) fn runs_instances(&self) -> bool {
+        self.role() == Role::Edge || self.services.on_core
     }
 
     /// Returns who may use the HTTP address from other machines.

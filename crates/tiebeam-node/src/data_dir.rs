@@ -230,7 +230,7 @@ fn may_be_without_owner(name: &std::ffi::OsStr) -> bool {
     let file = name.strip_suffix(NEW_SUFFIX).unwrap_or(&name);
     [OWNER_FILE, LOCK_FILE, CORES_FILE, LOST_FILE, BALLAST_FILE, tiebeam_log::STARTS_FILE, tiebeam_storage::LOCK_FILE]
         .contains(&file)
-        || file == FOUNDERS_FILE
+        || [FOUNDERS_FILE, tiebeam_agent::ASSIGNMENTS_FILE].contains(&file)
         || name.starts_with(tiebeam_storage::DAMAGED_DIR_PREFIX)
         || VOLUME_ENTRIES.contains(&&*name)
         || VOLUME_ENTRY_PREFIXES.iter().any(|prefix| name.starts_with(prefix))

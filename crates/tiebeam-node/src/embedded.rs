@@ -83,7 +83,7 @@ impl Node {
     /// # Errors
     /// Fails as [`Node::embedded`] does.
     pub async fn embedded_with(dir: impl AsRef<Path>, apps: Vec<Arc<dyn Application>>) -> Result<Self, EmbeddedError> {
-        let nodes = local::lay_out(dir.as_ref(), 1, 0, Ports::Free, |_| sections(&apps))?;
+        let nodes = local::lay_out(dir.as_ref(), 1, 0, Ports::Free, |_| sections(&apps) + local::SERVICES_ON_CORE)?;
         start(&nodes[0], apps).await
     }
 

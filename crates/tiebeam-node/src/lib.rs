@@ -65,7 +65,8 @@ pub use app::{AppError, Application};
 pub use client::Client;
 pub use config::{
     AccessSection, BackupSection, ChaosSection, ClusterSection, Config, ConfigError, HttpsSection, JoinSection,
-    KafkaSection, ListenSection, NAME_BYTES_MAX, NodeSection, TasksSection, TlsSection, TopicsSection, TracesSection,
+    KafkaSection, ListenSection, NAME_BYTES_MAX, NodeSection, ServicesSection, TasksSection, TlsSection, TopicsSection,
+    TracesSection,
 };
 pub use data_dir::DataDirError;
 pub use embedded::EmbeddedError;
@@ -88,6 +89,7 @@ pub use metrics;
 pub use tiebeam_actor as actor;
 pub use tiebeam_admin::{AccessRole, AdminClient, AnswerBody, Proxy, ProxyError, token_entry};
 pub use tiebeam_cluster as cluster;
+pub use tiebeam_gateway as gateway;
 pub use tiebeam_guard as guard;
 pub use tiebeam_kv as kv;
 pub use tiebeam_layout as layout;
@@ -100,6 +102,8 @@ pub use tiebeam_pipeline as pipeline;
 pub use tiebeam_resources as resources;
 pub use tiebeam_shared_data as shared_data;
 pub use tiebeam_storage as storage;
+#[doc(hidden)]
+pub use tiebeam_subsystem::Section;
 pub use tiebeam_topic_host::{Catalog, CreateTopicError, DirectoryError, TopicAccess};
 pub use tiebeam_topics::consumer::{BoxProcessor, ConsumerSpec};
 pub use tiebeam_wire as wire;

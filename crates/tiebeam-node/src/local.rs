@@ -25,6 +25,9 @@ const CLUSTER: &str = "local";
 /// it.
 pub const KAFKA: &str = "[kafka]\nlisten = \"127.0.0.1:9092\"\nrequired = false\n\n";
 
+/// Lets a core run the instances of deployments, as a cluster without edges needs.
+pub(crate) const SERVICES_ON_CORE: &str = "[services]\non_core = true\n\n";
+
 /// The number of loopback addresses to try when searching for free ports.
 const HOSTS_TRIED_MAX: u32 = 100;
 

@@ -8,6 +8,7 @@ use std::time::Duration;
 use futures::future::BoxFuture;
 use tiebeam_actor::System;
 use tiebeam_admin::Bound;
+use tiebeam_agent::{Agent, NodeDescription};
 use tiebeam_cluster::Cluster;
 use tiebeam_log::{Groups, Starts};
 use tiebeam_net::{Credentials, DenyListEntry, Validity};
@@ -173,7 +174,8 @@ impl Node {
         // Before any replica opens, since it may get commands that need the stored version.
         let probes = Probes::new(&handle.context, replicas.as_ref(), version_file);
         let storage = replicas.clone().zip(directories.as_ref().map(DirectoryGuard::directories));
-        let subsystems = Subsystems::open(config, &handle, Arc::clone(&tree.0), storage, apps, kafka).await?;
+        let agent = (host.is_some() && config.runs_instances()).then(|| agent(config, &handle));
+        let subsystems = Subsystems::open(config, &handle, Arc::clone(&tree.0), storage, apps, kafka, agent).await?;
         if let Some(replicas) = &replicas {
             probes.check_if_alone(replicas).await;
         }
@@ -189,6 +191,7 @@ impl Node {
             foundation.supervise_ballast();
             foundation.supervise_certificates(&running, host.validity).await?;
             (http_address, url) = foundation.supervise_admin(host.http, host.https.clone());
+            status.subsystems().agent.iter().for_each(|agent| agent.set_url(&url));
             (https, claim) = (host.https, Some(host.claim));
         }
         tree.0.start().await.map_err(StartError::Root)?;
@@ -271,7 +274,8 @@ impl Node {
         })
     }
 
-    /// Stops the node gracefully. It first leaves groups, names, presence and services, and continues to serve for
+    /// Stops the node gracefully. It first hands the instances of deployments over to other nodes.
+    /// It leaves groups, names, presence and services, and continues to serve for
     /// [`NodeSection::drain_ms`](crate::config::NodeSection::drain_ms). Then it stops its supervision tree in reverse
     /// order of the start, the replicated groups, and the connections. The other nodes are informed. Afterwards the
     /// ports and the data directory are free, even if handles of the node still exist.
@@ -283,6 +287,9 @@ impl Node {
         let drain = Duration::from_millis(self.config.borrow().node.drain_ms);
         tracing::info!(?drain, "node is draining");
         self.status.set_stopping();
+        if let Some(agent) = &self.status.subsystems().agent {
+            agent.hand_over().await;
+        }
         Foundation::prepare_to_drain(&self.tree.0).await;
         self.handle.cluster().drain();
         tiebeam_world::sleep(drain).await;
@@ -293,6 +300,12 @@ impl Node {
         self.handle.cluster().shutdown().await;
         tracing::info!("node stopped");
     }
+}
+
+fn agent(config: &Config, handle: &Handle) -> Agent {
+    let node = &config.node;
+    let node = NodeDescription { dir: node.dir.clone(), zone: node.zone.clone(), labels: node.labels.clone() };
+    Agent::new(&config.services, node, &handle.context, handle.deployments().clone())
 }
 
 fn cluster_config(

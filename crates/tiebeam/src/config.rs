@@ -21,6 +21,6 @@ pub use tiebeam_node::toml;
 #[doc(inline)]
 pub use tiebeam_node::{
     AccessSection, BackupSection, ChaosSection, ClusterSection, Config, ConfigError, DirectoryError, HttpsSection,
-    JoinSection, KafkaSection, ListenSection, NodeSection, TasksSection, TlsSection, TopicsSection, TracesSection,
-    local,
+    JoinSection, KafkaSection, ListenSection, NodeSection, ServicesSection, TasksSection, TlsSection, TopicsSection,
+    TracesSection, local,
 };

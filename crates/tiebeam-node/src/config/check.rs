@@ -9,12 +9,15 @@ use tiebeam_subsystem::InvalidValue;
 use tiebeam_wire::Role;
 
 use super::known_keys::most_similar;
-use super::{Config, ConfigError};
+use super::{Config, ConfigError, ServicesSection};
 
 /// The longest name of a node or a cluster, in bytes. Names are short because gossip repeats them often.
 pub const NAME_BYTES_MAX: usize = 16;
 /// The largest number of configured seeds.
 const SEEDS_MAX: usize = 64;
+/// The limits of labels, which each report to the orchestrator repeats.
+const LABELS_MAX: usize = 64;
+const LABEL_BYTES_MAX: usize = 256;
 
 impl Config {
     pub(super) fn check(&self) -> Result<(), ConfigError> {
@@ -24,6 +27,7 @@ impl Config {
         self.check_choices()?;
         self.check_access()?;
         self.check_addresses()?;
+        self.check_services()?;
         let checked = self.sections().into_iter().try_for_each(|section| section.check());
         checked.map_err(|InvalidValue { key, value, reason }| ConfigError::Value { key, value, reason })
     }
@@ -126,6 +130,22 @@ impl Config {
         if self.role() != Role::Core && !self.join.authority.as_os_str().is_empty() {
             let authority = self.join.authority.display().to_string();
             return invalid_value("join.authority", &authority, "only a core node issues certificates");
+        }
+        Ok(())
+    }
+
+    fn check_services(&self) -> Result<(), ConfigError> {
+        let labels = &self.node.labels;
+        let is_invalid =
+            |(name, value): (&String, &String)| name.is_empty() || name.len() + value.len() > LABEL_BYTES_MAX;
+        if labels.len() > LABELS_MAX || labels.iter().any(is_invalid) {
+            let expected =
+                format!("expected at most {LABELS_MAX}, each with a name and at most {LABEL_BYTES_MAX} bytes");
+            return invalid_value("node.labels", &format!("{} labels", labels.len()), &expected);
+        }
+        if !self.runs_instances() && (self.services != ServicesSection::default() || !labels.is_empty()) {
+            let reason = "node.labels or another key of [services] is set on a core node, so expected true";
+            return invalid_value("services.on_core", "false", reason);
         }
         Ok(())
     }

@@ -3,7 +3,15 @@
 use super::known_keys::{known_keys, most_similar};
 
 /// Variables that other parts of the program use.
-const NON_CONFIG_VARIABLES: [&str; 3] = ["TIEBEAM_NODE", "TIEBEAM_TOKEN", "TIEBEAM_TRACE"];
+const NON_CONFIG_VARIABLES: [&str; 7] = [
+    "TIEBEAM_NODE",
+    "TIEBEAM_TOKEN",
+    "TIEBEAM_TRACE",
+    "TIEBEAM_DEPLOYMENT",
+    "TIEBEAM_INSTANCE",
+    "TIEBEAM_VERSION",
+    "TIEBEAM_FENCE",
+];
 
 /// An unknown variable.
 #[derive(Debug, PartialEq, Eq)]

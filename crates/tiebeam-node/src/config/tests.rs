@@ -149,6 +149,8 @@ fn values_out_of_range_are_named() {
             "[resources]\nmemory_refuse_percent = 101\n[listen]",
             "memory_refuse_percent is \"101\": expected 10 to 100",
         ),
+        ("[listen]", "[services]\nallow_programs = [\"sh\"]\n[listen]", "services.on_core is \"false\""),
+        ("[listen]", "labels = { \"\" = \"x\" }\n[listen]", "node.labels is \"1 labels\""),
         ("core-1", "Core 1", "node.name"),
         ("role = \"core\"", "role = \"admin\"", "node.role"),
         ("0123456789abcdef", "short", "cluster.cookie"),

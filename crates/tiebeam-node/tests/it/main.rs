@@ -2,6 +2,7 @@
 #![allow(clippy::unwrap_used, reason = "a test should panic at its first failure")]
 #![allow(clippy::print_stderr, reason = "tests print a note when they are skipped")]
 
+mod agent;
 mod cluster_version;
 mod compaction;
 mod cores;

@@ -46,6 +46,7 @@ async fn start_in(dir: TempDir, kafka: &str) -> (Node, TempDir) {
          [listen]\nquic = \"{quic}\"\nhttp = \"127.0.0.1:0\"\n\
          [tls]\nca = {1:?}\ncert = {2:?}\nkey = {3:?}\n\
          [cluster]\nname = \"tests\"\ncookie = \"a secret of the tests\"\ncores = {{ 1 = \"{quic}\" }}\n\
+         [services]\non_core = true\n\
          [kafka]\nlisten = \"127.0.0.1:0\"\n{kafka}\n",
         dir.path().join("data"),
         dir.path().join("ca/ca.pem"),

@@ -53,7 +53,7 @@ async fn until(what: &str, mut condition: impl AsyncFnMut() -> bool) {
     timeout(Duration::from_secs(120), holds).await.unwrap_or_else(|_| panic!("it never happened that {what}"));
 }
 
-async fn health(node: &Node) -> Health {
+pub(crate) async fn health(node: &Node) -> Health {
     health_at(node.http()).await
 }
 
@@ -70,7 +70,7 @@ async fn health_at(address: std::net::SocketAddr) -> Health {
 }
 
 /// Returns the running processes of the tree with their paths, each supervisor before its children.
-fn processes(system: &System) -> Vec<(String, Pid)> {
+pub(crate) fn processes(system: &System) -> Vec<(String, Pid)> {
     fn visit(system: &System, path: String, pid: Pid, found: &mut Vec<(String, Pid)>) {
         found.push((path.clone(), pid));
         for child in system.children(pid) {
@@ -144,7 +144,7 @@ async fn each_process_of_a_core_and_an_edge_is_restarted_under_load_and_nothing_
     until("the consumer runs", async || paths(core.system()).contains(&consumer)).await;
     let branches = |handle: &Handle| paths(handle.system()).into_iter().filter(|path| path.rfind('/') == Some(0));
     assert!(branches(core).eq(["/storage", "/foundation", "/messaging", "/workflows", "/orchestration", "/apps"]));
-    assert!(branches(edge).eq(["/foundation", "/messaging", "/orchestration", "/apps"]));
+    assert!(branches(edge).eq(["/foundation", "/messaging", "/orchestration", "/apps", "/services"]));
     assert!(paths(edge.system()).contains(&"/apps/shop/stock".to_owned()));
 
     let is_over = Arc::new(AtomicBool::new(false));
@@ -215,7 +215,9 @@ async fn crash_loop_of_an_actor_makes_the_node_unready_and_leaves_keys_and_topic
 
     is_broken.store(false, Ordering::Relaxed);
     until("the node is ready again", async || health(&node).await.ready).await;
-    assert_eq!(processes(handle.system())[..before.len()], before, "nothing else was restarted");
+    let mut others = processes(handle.system());
+    others.retain(|(path, _)| path != "/apps/program/prices");
+    assert_eq!(others, before, "nothing else was restarted");
     node.stop().await;
 }
 

@@ -1,0 +1,40 @@
+//! What the nodes of `tiebeam dev` may run for deployments.
+
+use anyhow::{Result, anyhow};
+use tiebeam_node::toml::{self, Table};
+use tiebeam_node::{Section as _, ServicesSection};
+
+/// The examples of the guide, as a user copies them and as the repository has them.
+const EXAMPLE_PROGRAMS: [&str; 2] = ["python3 greeter.py", "python3 configs/services/*"];
+const EXAMPLE_IMAGES: [&str; 1] = ["python:3.13-alpine"];
+
+/// Returns the section `[services]`, which allows the examples, `programs` and `images`. Without `edges` it is for cores.
+pub(super) fn section(programs: &[String], images: &[String], edges: usize) -> Result<String> {
+    let mut section = ServicesSection::default();
+    section.on_core = edges == 0;
+    section.allow_programs = EXAMPLE_PROGRAMS.map(str::to_owned).iter().chain(programs).cloned().collect();
+    section.allow_images = EXAMPLE_IMAGES.map(str::to_owned).iter().chain(images).cloned().collect();
+    section.check().map_err(|error| {
+        let option = if error.key.ends_with("images") { "--allow-image" } else { "--allow-program" };
+        anyhow!("{option} {:?} can't be used: {}", error.value, error.reason)
+    })?;
+    Ok(toml::to_string(&Table::from_iter([("services".to_owned(), Table::try_from(section)?.into())]))? + "\n")
+}
+
+#[cfg(test)]
+mod tests {
+    use tiebeam_node::Config;
+
+    use super::*;
+
+    #[test]
+    fn section_allows_the_examples_and_the_options_and_a_bad_option_is_named() {
+        let text = section(&["node \"a\\b\".js".to_owned()], &["nginx:*".to_owned()], 0).unwrap();
+        let services = toml::from_str::<Config>(&text).unwrap().services;
+        assert_eq!(services.allow_programs, ["python3 greeter.py", "python3 configs/services/*", "node \"a\\b\".js"]);
+        assert_eq!(services.allow_images, ["python:3.13-alpine", "nginx:*"]);
+        assert!(services.on_core);
+        let error = section(&[], &["*/nginx".to_owned()], 2).unwrap_err().to_string();
+        assert_eq!(error, "--allow-image \"*/nginx\" can't be used: only the end of a word may be *");
+    }
+}

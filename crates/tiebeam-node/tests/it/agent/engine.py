@@ -1,0 +1,71 @@
+"""Imitates a Docker Engine at the socket `engine.sock` beside it, until its standard input ends.
+
+Each container is a JSON file in the directory `containers`. While the file `keep` exists, none is removed.
+"""
+
+import json
+import sys
+import time
+from contextlib import suppress
+from http.server import BaseHTTPRequestHandler, ThreadingHTTPServer
+from pathlib import Path
+from socketserver import ThreadingUnixStreamServer
+from threading import Thread
+from typing import Any
+from urllib.parse import parse_qs, urlparse
+
+HERE = Path(__file__).parent
+CONTAINERS = HERE / "containers"
+
+
+class Handler(BaseHTTPRequestHandler):
+    def handle_request(self) -> None:
+        url = urlparse(self.path)
+        body = self.rfile.read(int(self.headers.get("Content-Length", 0)))
+        path = [part for part in url.path.split("/") if part and not part.startswith("v1.")]
+        status, answer = respond(self.command, path, parse_qs(url.query), body)
+        text = b"" if answer is None else json.dumps(answer).encode()
+        head = f"HTTP/1.1 {status} X\r\nConnection: close\r\nContent-Length: {len(text)}\r\n\r\n"
+        with suppress(BrokenPipeError):
+            self.wfile.write(head.encode() + text)
+
+    do_GET = do_POST = do_DELETE = handle_request
+
+
+def respond(method: str, path: list[str], query: dict[str, list[str]], body: bytes) -> tuple[int, Any]:
+    match path:
+        case []:
+            return 200, "from the container"
+        case ["version"]:
+            return 200, {"ApiVersion": "1.43"}
+        case ["images", *_]:
+            return 200, {"Id": "sha256:1"}
+        case ["networks"]:
+            return 200, []
+        case ["containers", "json"]:
+            found = [json.loads(file.read_text()) for file in CONTAINERS.iterdir()]
+            return 200, [{"Names": [each["Name"]], "Labels": each["Config"]["Labels"]} for each in found]
+        case ["containers", "create"]:
+            name, config = query["name"][0], json.loads(body)
+            ports = {"8080/tcp": [{"HostPort": str(published.server_port)}]}
+            container = {"Id": name, "Name": f"/{name}", "Config": config, "HostConfig": config["HostConfig"]}
+            container |= {"State": {"Running": True}, "NetworkSettings": {"Ports": ports}, "Nonce": time.time_ns()}
+            (HERE / "new").write_text(json.dumps(container))
+            (HERE / "new").rename(CONTAINERS / name)
+            return 201, {"Id": name, "Warnings": []}
+        case ["containers", name, "json"] if (CONTAINERS / name).exists():
+            return 200, json.loads((CONTAINERS / name).read_text())
+        case ["containers", _, "start" | "stop"]:
+            return 204, None
+        case ["containers", name] if method == "DELETE":
+            if not (HERE / "keep").exists():
+                (CONTAINERS / name).unlink(missing_ok=True)
+            return 204, None
+    return 404, {"message": "not found"}
+
+
+published = ThreadingHTTPServer(("127.0.0.1", 0), Handler)
+for server in published, ThreadingUnixStreamServer(str(HERE / "engine.sock"), Handler):
+    server.daemon_threads = True
+    Thread(target=server.serve_forever, daemon=True).start()
+sys.stdin.read()
