@@ -63,7 +63,7 @@ pub(crate) fn run(seed: u64, edges: usize) -> Outcome {
     }
     let Simulation { mut cluster, specs, .. } = simulation;
     let repaired_at = cluster.now;
-    cluster.run_until(500, |cluster| cluster.now.since(cluster.store.changed_at.max(repaired_at)) >= REST);
+    cluster.run_until(1_200, |cluster| cluster.now.since(cluster.store.changed_at.max(repaired_at)) >= REST);
     specs.iter().for_each(|spec| check_end(&mut cluster, spec));
     Outcome {
         placed_after,

@@ -208,3 +208,17 @@ fn an_update_that_waits_for_the_room_of_a_stuck_move_ends_at_its_timeout() {
     assert_eq!(update(&mut cluster, json!({ "resources": { "memory": "1GiB" } })), (1, 1));
     assert!(failure(&mut cluster).1.ends_with("the only node lacks memory"));
 }
+
+#[test]
+fn an_update_waits_beyond_its_timeout_for_the_lost_node_that_could_take_it() {
+    let mut cluster = running(2, json!({}));
+    cluster.agents[1].profile.zone = "b".to_owned();
+    cluster.run(1);
+    cluster.set_link(1, Link::SplitOff);
+    cluster.run(10);
+    cluster.apply(spec("web", json!({ "placement": { "zones": ["b"] } })));
+    cluster.run(120);
+    cluster.set_link(1, Link::Connected);
+    cluster.finish("web");
+    assert_eq!(cluster.processes.healthy("web"), [2]);
+}

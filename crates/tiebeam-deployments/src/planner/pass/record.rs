@@ -8,6 +8,8 @@ use crate::change::Change;
 use crate::deployment::{Deployment, NodeFailure, Rollout, Scaling};
 use crate::planner::allocation::{Allocation, Health};
 use crate::planner::autoscaler::Sample;
+use crate::planner::host::Presence;
+use crate::resources::Resources;
 
 /// How long the planner waits for a changed record before it asks again.
 const PROPOSAL_PAUSE: Duration = Duration::from_secs(1);
@@ -79,6 +81,7 @@ impl Pass<'_> {
     fn reason_for_standstill(&mut self, next: &Deployment) -> Option<String> {
         let is_waiting = self.record().rollout != Rollout::Done && self.in_flight == 0;
         let blocked = self.blocked.take().filter(|_| is_waiting && (!self.is_proven || self.has_outdated()));
+        let blocked = blocked.filter(|_| !self.waits_for_lost_node());
         self.tracked.blocked_since = blocked.as_ref().map(|_| self.tracked.blocked_since.unwrap_or(self.now));
         let timeout = self.record().target.spec.update.timeout;
         if self.tracked.blocked_since.is_some_and(|since| self.now.since(since) >= timeout.duration()) {
@@ -86,6 +89,17 @@ impl Pass<'_> {
         }
         let has_no_other_node = is_waiting && !self.is_proven && next.failures == self.record().failures;
         self.failing().find(|_| has_no_other_node).map(|failed| failed.describe_failure(&self.hosts[failed.host]))
+    }
+
+    /// Returns whether a node that is expected back could take the target. An outage says nothing about a version.
+    fn waits_for_lost_node(&self) -> bool {
+        let (need, suitability) =
+            (Resources::of(&self.record().target.spec), self.placement(Which::Target).suitability);
+        let mut lost = self.hosts.iter().enumerate().filter(|(_, host)| host.presence == Presence::Lost);
+        lost.any(|(index, host)| match host.profile_revision {
+            0 => self.tracked.instances.on(index) > 0,
+            _ => suitability.mismatch(index).is_none() && need.fits(host.capacity()),
+        })
     }
 
     /// Adds the nodes from which failing instances are to move, and removes those that deserve another try.

@@ -211,7 +211,7 @@ impl Instance {
             }
             (_, Some("hangs")) => (InstanceState::Starting, NEVER),
             (InstanceState::Starting, None | Some("crashes later")) => {
-                processes.note_healthy(&self.assignment);
+                processes.note_healthy(&self.assignment, now);
                 (InstanceState::Healthy, if self.fault.is_some() { after(1_000) } else { NEVER })
             }
             _ => {

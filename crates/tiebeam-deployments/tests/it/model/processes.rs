@@ -11,6 +11,9 @@ use super::store::NOTICED_WITHIN;
 /// How long a lease outlasts its holder's last contact with the cores.
 pub(super) const LEASE: Duration = Duration::from_secs(5);
 
+/// The longest delay of a report, and a tick.
+const REPORTED_WITHIN: Duration = Duration::from_millis(1_600);
+
 #[derive(Default)]
 pub(crate) struct Processes {
     deployments: BTreeMap<String, Vec<Number>>,
@@ -30,7 +33,7 @@ struct Process {
     id: AssignmentId,
     version: u64,
     is_exclusive: bool,
-    is_healthy: bool,
+    healthy_since: Option<Instant>,
     /// Whether its node was split off while it ran, so that the planner may have taken it for lost.
     was_split_off: bool,
 }
@@ -39,7 +42,7 @@ impl Processes {
     /// Returns the versions of the healthy processes of a deployment, in the order of their numbers.
     pub(crate) fn healthy(&self, name: &str) -> Vec<u64> {
         let all = self.deployments.get(name).into_iter().flatten().flat_map(|number| &number.running);
-        all.filter(|process| process.is_healthy).map(|process| process.version).collect()
+        all.filter(|process| process.healthy_since.is_some()).map(|process| process.version).collect()
     }
 
     /// Starts a process, unless it has to wait for its lease. Only after a fault may the lease be all that prevents
@@ -53,16 +56,16 @@ impl Processes {
         if is_exclusive && is_leased {
             return false;
         }
-        number.running.push(Process { id, version, is_exclusive, is_healthy: false, was_split_off: !is_steady });
+        number.running.push(Process { id, version, is_exclusive, healthy_since: None, was_split_off: !is_steady });
         true
     }
 
-    pub(super) fn note_healthy(&mut self, assignment: &Assignment) {
-        self.process(assignment).into_iter().for_each(|process| process.is_healthy = true);
+    pub(super) fn note_healthy(&mut self, assignment: &Assignment, now: Instant) {
+        self.process(assignment).into_iter().for_each(|process| process.healthy_since = Some(now));
     }
 
     pub(super) fn note_stopping(&mut self, assignment: &Assignment) {
-        self.process(assignment).into_iter().for_each(|process| process.is_healthy = false);
+        self.process(assignment).into_iter().for_each(|process| process.healthy_since = None);
     }
 
     pub(super) fn note_split(&mut self, assignment: &Assignment) {
@@ -82,12 +85,14 @@ impl Processes {
         }
     }
 
-    /// Returns whether only this process serves its number, and no recent fault explains that.
+    /// Returns whether only this process serves its number, the planner can know of it, and no recent fault explains that.
     pub(super) fn is_only_healthy_one(&self, assignment: &Assignment, now: Instant) -> bool {
         let number = self.deployments.get(&assignment.deployment).and_then(|all| all.get(assignment.instance as usize));
+        let is_reported = |process: &Process| process.healthy_since.is_some_and(|at| now.since(at) > REPORTED_WITHIN);
         number.is_some_and(|number| {
             number.hit_at.is_none_or(|at| now.since(at) > NOTICED_WITHIN)
-                && number.running.iter().filter(|it| it.is_healthy).map(|it| it.id).eq([assignment.id])
+                && number.running.iter().any(is_reported)
+                && number.running.iter().filter(|it| it.healthy_since.is_some()).map(|it| it.id).eq([assignment.id])
         })
     }
 

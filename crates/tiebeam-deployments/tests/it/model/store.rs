@@ -122,16 +122,17 @@ impl Store {
         let is_plain =
             is_wanted && !record.is_deleted && !stopped.is_exclusive && now.since(*scaled_at) > NOTICED_WITHIN;
         if is_plain && agent.is_steady(now) && processes.is_only_healthy_one(stopped, now) {
-            let mut successors = self
+            let successors = self
                 .assignments()
                 .filter(|it| (it.instance, &it.deployment) == (stopped.instance, &stopped.deployment));
-            let stops_first = successors.any(|it| it.is_exclusive || it.cause == Cause::UpdateWithoutRoom);
+            let successors = Vec::from_iter(successors);
+            let stops_first = successors.iter().any(|it| it.is_exclusive || it.cause == Cause::UpdateWithoutRoom);
             let is_surplus = record.count().is_none()
                 && self.of(agent.id).any(|it| it.deployment == stopped.deployment && it.instance != stopped.instance);
             let is_misplaced = !agent.suits(self.spec(&stopped.deployment, stopped.version));
             assert!(
                 stops_first || is_surplus || is_misplaced,
-                "{now:?}: {stopped:?} stops without a healthy successor"
+                "{now:?}: {stopped:?} stops before one of {successors:?} is healthy"
             );
         }
     }
