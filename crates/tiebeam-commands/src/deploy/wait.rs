@@ -19,6 +19,10 @@ const POLL_INTERVAL: Duration = Duration::from_millis(250);
 /// The shortest time between two lines of progress, if standard error is no terminal.
 const LOG_INTERVAL: Duration = Duration::from_secs(2);
 
+/// How long a version that had failed before the command may take to recover. Its cause may just have been mended, and
+/// nodes pause between their attempts.
+const RECOVERY_TIME: Duration = Duration::from_secs(40);
+
 #[derive(Clone, Copy, Debug, clap::Args)]
 pub(super) struct WaitArgs {
     /// Return when the change is stored.
@@ -32,8 +36,15 @@ pub(super) struct WaitArgs {
 impl Node {
     /// Waits until all instances of a deployment run `version`. Fails if that was rolled back or replaced.
     pub(super) fn wait_for_version(&self, name: &str, version: u64, timeout: Duration) -> Result<DeploymentView> {
-        poll(timeout, || match self.try_send(GetDeployment::new(name)) {
-            Ok(details) => progress(details.deployment, version),
+        let (began, mut had_failed) = (tiebeam_world::now(), None);
+        poll(timeout, || match self.try_send(GetDeployment::new(name)).map(|details| details.deployment) {
+            Ok(mut view) => {
+                let has_failed = view.rolled_back.as_ref().is_some_and(|failed| failed.version == view.version);
+                if *had_failed.get_or_insert(has_failed) && tiebeam_world::now().since(began) < RECOVERY_TIME {
+                    view.rolled_back = None;
+                }
+                progress(view, version)
+            }
             Err(error) => while_unavailable(error),
         })
     }
@@ -42,7 +53,7 @@ impl Node {
         poll(timeout, || match self.try_send(GetDeployment::new(name)) {
             Ok(details) => {
                 ensure!(details.deployment.state == DeploymentState::Deleting, "{name} was applied again meanwhile");
-                Ok(Continue(format!("{name}: {}", details.deployment.waiting_for)))
+                Ok(Continue(format!("{name}: waiting for {}", details.deployment.waiting_for)))
             }
             Err((ErrorKind::NotFound, _)) => Ok(Break(())),
             Err(error) => while_unavailable(error),
@@ -83,11 +94,16 @@ fn progress(view: DeploymentView, version: u64) -> Result<ControlFlow<Deployment
             true => "has failed, and there is no earlier one to return to".to_owned(),
             false => format!("was rolled back to version {}", view.version),
         };
-        bail!("version {version} of {name} {outcome}: {}; hint: tiebeam deploy logs {name}", failed.reason);
+        let hint = if failed.reason.contains("hint: ") {
+            String::new()
+        } else {
+            format!("; hint: tiebeam deploy logs {name}")
+        };
+        bail!("version {version} of {name} {outcome}: {}{hint}", failed.reason);
     }
     ensure!(view.state != DeploymentState::Deleting, "{name} was deleted meanwhile");
     ensure!(view.version == version, "version {version} of {name} was replaced by version {} meanwhile", view.version);
-    Ok(Continue(format!("{name}: {up_to_date} of {desired} instances run version {version}; {waiting_for}")))
+    Ok(Continue(format!("{name}: {up_to_date} of {desired} instances run version {version}; waiting: {waiting_for}")))
 }
 
 /// Goes on waiting while the cores elect another orchestrator.
@@ -96,7 +112,7 @@ fn while_unavailable<T>((kind, error): (ErrorKind, anyhow::Error)) -> Result<Con
 }
 
 /// Calls `ask` until it has a result, and prints the lines that it returns meanwhile if they differ.
-fn poll<T>(timeout: Duration, ask: impl Fn() -> Result<ControlFlow<T, String>>) -> Result<T> {
+fn poll<T>(timeout: Duration, mut ask: impl FnMut() -> Result<ControlFlow<T, String>>) -> Result<T> {
     let interval = if std::io::stderr().is_terminal() { Duration::ZERO } else { LOG_INTERVAL };
     let began = tiebeam_world::now();
     let (mut printed, mut due) = (String::new(), began);
