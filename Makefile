@@ -234,6 +234,9 @@ many-partitions: ## create 4,000 partitions on three nodes, let them idle, and k
 planner-scale: ## plan the moves of 50,000 replicas on 100 cores after growth, loss, drain and new zones; time and moves
 	cargo run --release --locked -p tiebeam-layout --example planner_scale
 
+deployments-scale: ## simulate 500 edges with 10,000 instances under faults; ARGS="SEEDS FIRST_SEED EDGES"
+	cargo run --release --locked -p tiebeam-deployments --example deployments_scale -- $(ARGS)
+
 port-round-trip: ## time a call through a port and the round trip of a bare pipe
 	cargo run --release --locked -p tiebeam-ports --example round_trip
 
