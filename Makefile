@@ -212,7 +212,7 @@ bench-workflow: ## measure workflows of five steps, started over HTTP; table, an
 	$(TARGET)/release/bench-workflow
 
 ##@ Tests at scale
-.PHONY: backup-scale crowd large-store many-partitions planner-scale port-round-trip grow-and-shrink zone-failures service-scaling restart retention workflow-scale
+.PHONY: backup-scale crowd large-store many-partitions planner-scale deployments-scale port-round-trip grow-and-shrink zone-failures service-scaling restart retention workflow-scale
 
 backup-scale: ## back up 5 GB and 100,000 workflows under load to a real S3 server, restore and compare; ARGS="--gb 1"
 	scripts/setup-s3.sh

@@ -1,5 +1,7 @@
 //! The planner among modelled agents, and the formats and rules of the records.
 
+#![expect(clippy::unwrap_used, reason = "a failed unwrap is a failed test")]
+
 mod allowed;
 mod formats;
 mod model;
