@@ -53,13 +53,14 @@ def deploy(nodes: CoreNodes) -> None:
 
 def measure(nodes: CoreNodes) -> list[Sample]:
     loads = [load for seconds, load in LOAD for _ in range(seconds)]
-    samples, published, began = [], 0, time.monotonic()
+    samples, published = [], 0
     print(f"{'second':>7}{'records/s':>11}{'lag':>8}{'desired':>9}{'healthy':>9}")
     for second, load in enumerate(loads + [0] * IDLE_S_MAX):
+        # A slow second is not made up for, since that would raise the load of the next ones.
+        began = time.monotonic()
         if load:
             records = [{"partition": (published + number) % PARTITIONS, "value": "job"} for number in range(load)]
             published += len(nodes.require("POST", f"/api/topics/{TOPIC}/records", {"records": records}))
-        time.sleep(max(0, began + second + 1 - time.monotonic()))
         groups = nodes.require("GET", f"/api/topics/{TOPIC}/groups")
         lag = published - sum(partition["offset"] for group in groups for partition in group["partitions"])
         view = nodes.require("GET", f"/api/deployments/{NAME}")["deployment"]
@@ -69,6 +70,7 @@ def measure(nodes: CoreNodes) -> list[Sample]:
             print(f"{second:>7}{load:>11}{lag:>8}{view['desired']:>9}{view['healthy']:>9}", flush=True)
         if is_over:
             break
+        time.sleep(max(0, began + 1 - time.monotonic()))
     return samples
 
 
@@ -121,10 +123,13 @@ def main() -> int:
         sys.exit(f"wrong: there is no {COMMAND[0]}; hint: scripts/setup-tests.sh")
     with core_nodes(arguments.bin, {1: ""}, [1], arguments.keep) as nodes:
         deploy(nodes)
+        began = time.monotonic()
         samples = measure(nodes)
+        late = time.monotonic() - began - len(samples)
     arguments.plot.write_text(plot(samples))
     report = Report()
     judge(samples, report)
+    report.add("delay of the load, by a busy machine", max(0, late), "s", 10)
     print(f"the plot is in {arguments.plot}")
     return int(report.missed)
 
