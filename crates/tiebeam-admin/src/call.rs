@@ -1,6 +1,7 @@
 use tokio::sync::OwnedSemaphorePermit;
 
 use crate::access::Caller;
+use crate::keys::guarded::GuardedKeys;
 use crate::problem::Problem;
 use crate::server_state::ServerState;
 use crate::source::Source;
@@ -21,6 +22,12 @@ impl Call {
     #[must_use]
     pub fn source(&self) -> &dyn Source {
         self.server.source()
+    }
+
+    /// Returns the keys and settings as the caller may use them.
+    #[must_use]
+    pub fn keys(&self) -> GuardedKeys {
+        GuardedKeys::new(self.source().keys().kv, self.caller.role())
     }
 
     /// Returns what the server remembers between requests.

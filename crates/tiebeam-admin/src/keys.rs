@@ -1,6 +1,8 @@
 //! Reads, writes and watches the cluster's keys as JSON.
 
+pub(crate) mod guarded;
 mod lease;
+mod secret;
 mod txn;
 
 use axum::body::Bytes;
@@ -16,7 +18,6 @@ use crate::call::Call;
 use crate::operation_set::Operations;
 use crate::problem::Problem;
 use crate::respond::StreamItem;
-use crate::source::KeyAccess;
 
 /// Returns the operations on keys, transactions and leases.
 #[must_use]
@@ -26,12 +27,12 @@ pub fn operations() -> Operations {
 }
 
 async fn get(call: Call, GetKey { key, .. }: GetKey) -> Result<KeyView, Problem> {
-    let pair = call.source().keys().kv.get(&key).await?;
+    let pair = call.keys().get(&key).await?;
     pair.map(pair_view).ok_or_else(|| Problem::not_found(format!("there is no key {key:?}")))
 }
 
 async fn list(call: Call, request: ListKeys) -> Result<KeyPage, Problem> {
-    let kv = call.source().keys().kv;
+    let kv = call.keys();
     let (keys, after) = (Keys::Prefix(request.prefix.unwrap_or_default()), request.after.unwrap_or_default());
     let page = kv.range(&keys, &after, request.limit.unwrap_or(u32::MAX)).await?;
     // The store also ends a page by its size, so the number of pairs doesn't tell whether it is the last one.
@@ -41,7 +42,7 @@ async fn list(call: Call, request: ListKeys) -> Result<KeyPage, Problem> {
 
 /// Leaves out keys that are attached to a lease or reserved, since they can't be restored.
 async fn copy(call: Call, request: CopyKeys) -> Result<KeyPage, Problem> {
-    let KeyAccess { kv, reserved_prefixes } = call.source().keys();
+    let (kv, reserved_prefixes) = (call.keys(), call.source().keys().reserved_prefixes);
     let mut page = kv.snapshot(&Keys::Prefix(request.prefix.unwrap_or_default())).await?;
     page.pairs.retain(|pair| !reserved_prefixes.iter().any(|prefix| pair.key.starts_with(prefix)));
     Ok(page_view(page))
@@ -56,7 +57,7 @@ async fn delete(call: Call, DeleteKey { key, revision, .. }: DeleteKey) -> Resul
 }
 
 async fn commit(call: &Call, key: &str, revision: Option<u64>, op: Op) -> Result<RevisionView, Problem> {
-    let KeyAccess { kv, reserved_prefixes } = call.source().keys();
+    let (kv, reserved_prefixes) = (call.keys(), call.source().keys().reserved_prefixes);
     if let Some(prefix) = reserved_prefixes.iter().find(|prefix| key.starts_with(**prefix)) {
         let reason = format!("key {key:?} is the cluster's own, like all keys that begin with {prefix:?}");
         return Err(Problem::forbidden(reason));
@@ -74,7 +75,7 @@ async fn commit(call: &Call, key: &str, revision: Option<u64>, op: Op) -> Result
 
 /// Sends one event for each changed key. Ends with an error if changes were compacted.
 async fn watch(call: Call, request: WatchKeys) -> Result<BoxStream<'static, StreamItem<KeyView>>, Problem> {
-    let (kv, permit) = (call.source().keys().kv, call.stream_permit()?);
+    let (kv, permit) = (call.keys(), call.stream_permit()?);
     let watch = kv.watch(Keys::Prefix(request.prefix.unwrap_or_default()), request.after.map(Revision)).await?;
     let batches = stream::unfold(Some((watch, permit)), |state| async move {
         let (mut watch, permit) = state?;

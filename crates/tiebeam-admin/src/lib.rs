@@ -42,6 +42,7 @@ mod workflows;
 pub use access::{AccessControl, AccessRole, AccessRuleError, AccessRules, Account, COOKIE, Caller, token_entry};
 pub use call::Call;
 pub use connections::CONNECTIONS_MAX;
+pub use keys::guarded::GuardedKeys;
 pub use operation_set::Operations;
 pub use problem::Problem;
 pub use rate_limit::address as client_address;

@@ -64,6 +64,12 @@ impl Problem {
     pub fn unavailable(reason: impl Display) -> Self {
         Self::new(StatusCode::SERVICE_UNAVAILABLE, reason)
     }
+
+    /// Returns the status of the answer.
+    #[must_use]
+    pub const fn status(&self) -> StatusCode {
+        self.status
+    }
 }
 
 /// Writes the reason.

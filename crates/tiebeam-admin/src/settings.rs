@@ -5,7 +5,7 @@ use tiebeam_api::operations::{
 };
 use tiebeam_api::{SettingVersion, SettingView, StoredSetting};
 use tiebeam_kv_client::KvError;
-use tiebeam_kv_client::settings::{Setting, Settings, SettingsError};
+use tiebeam_kv_client::settings::{Setting, SettingsError};
 use tiebeam_kv_client::table::TableError;
 
 use crate::call::Call;
@@ -20,10 +20,7 @@ pub fn operations() -> Operations {
 
 async fn versions(call: Call, request: ListSettingVersions) -> Result<Vec<SettingView>, Problem> {
     let ListSettingVersions { path, node, .. } = request;
-    let versions = settings(&call).versions(node.as_deref(), &path).await?;
-    if versions.is_empty() {
-        return Err(Problem::not_found(format!("there is no setting {path:?}")));
-    }
+    let versions = call.keys().versions(node.as_deref(), &path).await?;
     let view =
         |Setting { path, node, version, value, by, at_ms }| SettingView { path, node, version, value, by, at_ms };
     Ok(versions.into_iter().map(view).collect())
@@ -33,33 +30,27 @@ async fn set(call: Call, SetSetting { path, node, by, or, value, .. }: SetSettin
     let or = or.as_deref().map(serde_json::from_str).transpose();
     let or = or.map_err(|error| Problem::invalid(format!("parameter or is not valid JSON: {error}")))?;
     let values: Vec<_> = std::iter::once(value).chain(or).map(Some).collect();
-    let (version, value) =
-        settings(&call).set_first_valid(node.as_deref(), &path, &values, &by.unwrap_or_default()).await?;
+    let (version, value) = call.keys().set(node.as_deref(), &path, &values, &by.unwrap_or_default()).await?;
     Ok(StoredSetting { version, value })
 }
 
 async fn remove(call: Call, RemoveSetting { path, node, by, .. }: RemoveSetting) -> Result<SettingVersion, Problem> {
-    let version = settings(&call).set(node.as_deref(), &path, None, &by.unwrap_or_default()).await?;
+    let (version, _) = call.keys().set(node.as_deref(), &path, &[None], &by.unwrap_or_default()).await?;
     Ok(SettingVersion { version })
 }
 
 async fn roll_back(call: Call, request: RollBackSetting) -> Result<SettingVersion, Problem> {
     let RollBackSetting { path, version, node, by, .. } = request;
-    let version = settings(&call).roll_back(node.as_deref(), &path, version, &by.unwrap_or_default()).await?;
+    let version = call.keys().roll_back(node.as_deref(), &path, version, &by.unwrap_or_default()).await?;
     Ok(SettingVersion { version })
 }
 
 async fn set_schema(call: Call, request: SetSchema) -> Result<(), Problem> {
-    Ok(settings(&call).set_schema(&request.path, Some(request.schema)).await?)
+    call.keys().set_schema(&request.path, Some(request.schema)).await
 }
 
 async fn remove_schema(call: Call, request: RemoveSchema) -> Result<(), Problem> {
-    Ok(settings(&call).set_schema(&request.path, None).await?)
-}
-
-fn settings(call: &Call) -> Settings {
-    // The node's name only matters for reading the value that applies to a node.
-    Settings::new(call.source().keys().kv, "")
+    call.keys().set_schema(&request.path, None).await
 }
 
 impl From<SettingsError> for Problem {

@@ -42,7 +42,7 @@ pub trait Source: Send + Sync + 'static {
     fn measure(&self, scrape: &mut Scrape);
     /// Returns the JSON report of an application on this node; none if it doesn't run here.
     fn app(&self, name: &str) -> Option<String>;
-    /// Returns the cluster's keys.
+    /// Returns all of the cluster's keys, secrets too. Requests reach them through [`GuardedKeys`](crate::GuardedKeys).
     fn keys(&self) -> KeyAccess;
     /// Returns the actors of all nodes.
     fn actors(&self) -> Inspect;

@@ -58,7 +58,7 @@ pub use self::problem::ProblemDetails;
 pub use self::rebalance::{CoreLoadView, MoveView, RebalanceView};
 pub use self::recovery::{RecoveredGroup, RecoveryRequest, RecoveryView};
 pub use self::service::{InstanceView, NewInstance, ServiceView};
-pub use self::setting::{SettingVersion, SettingView, StoredSetting};
+pub use self::setting::{SECRETS_PREFIX, SettingVersion, SettingView, StoredSetting};
 pub use self::supervision::{SupervisedView, TreeLine, actor_tree};
 pub use self::topic::{
     Data, DelayedRecords, Deleted, GroupPartitionView, GroupReset, GroupView, HeaderView, NewRecord, NewRecords,

@@ -1,6 +1,6 @@
 //! What the functions of pages work with.
 
-use tiebeam_admin::{ServerState, Source};
+use tiebeam_admin::{AccessRole, GuardedKeys, ServerState, Source};
 use tiebeam_demo_workflows::Demo;
 
 use crate::history::History;
@@ -12,6 +12,8 @@ pub struct Context {
     pub(crate) server: ServerState,
     pub(crate) history: History,
     pub(crate) demo: Demo,
+    /// The role of those who get the page.
+    pub(crate) role: Option<AccessRole>,
 }
 
 impl std::fmt::Debug for Context {
@@ -25,6 +27,12 @@ impl Context {
     #[must_use]
     pub fn source(&self) -> &dyn Source {
         self.server.source()
+    }
+
+    /// Returns the keys and settings as those who get the page may use them.
+    #[must_use]
+    pub fn keys(&self) -> GuardedKeys {
+        GuardedKeys::new(self.source().keys().kv, self.role)
     }
 
     /// Asks the nodes for their state.

@@ -1,4 +1,5 @@
 use axum::http::StatusCode;
+use tiebeam_admin::Problem;
 use tiebeam_world::error_chain;
 
 /// Why a page can't be shown.
@@ -11,6 +12,9 @@ pub enum PageError {
     /// The address or the form is wrong.
     #[error("{0}")]
     Invalid(String),
+    /// The user's role doesn't allow it.
+    #[error("{0}")]
+    Forbidden(String),
     /// The present state of the cluster doesn't allow the change.
     #[error("{0}")]
     Conflict(String),
@@ -29,8 +33,22 @@ impl PageError {
         match self {
             Self::NotFound(_) => StatusCode::NOT_FOUND,
             Self::Invalid(_) => StatusCode::BAD_REQUEST,
+            Self::Forbidden(_) => StatusCode::FORBIDDEN,
             Self::Conflict(_) => StatusCode::CONFLICT,
             Self::Unavailable(_) => StatusCode::SERVICE_UNAVAILABLE,
+        }
+    }
+}
+
+impl From<Problem> for PageError {
+    fn from(problem: Problem) -> Self {
+        let reason = problem.to_string();
+        match problem.status() {
+            StatusCode::NOT_FOUND => Self::NotFound(reason),
+            StatusCode::FORBIDDEN => Self::Forbidden(reason),
+            StatusCode::CONFLICT => Self::Conflict(reason),
+            status if status.is_client_error() => Self::Invalid(reason),
+            _ => Self::Unavailable(reason),
         }
     }
 }

@@ -4,7 +4,7 @@ use std::collections::VecDeque;
 use std::sync::{Arc, Mutex};
 
 use axum::extract::Request;
-use axum::http::StatusCode;
+use axum::http::{StatusCode, Uri};
 use tiebeam_api::AuditEntry;
 use tiebeam_api::operation::Audit;
 use tiebeam_world::lock;
@@ -28,9 +28,7 @@ impl AuditLog {
     /// Describes a request if it belongs in the log.
     pub(super) fn describe(caller: &Caller, audit: Audit, request: &Request) -> Option<AuditEntry> {
         let (method, uri) = (request.method(), request.uri());
-        let path = || {
-            uri.path_and_query().map_or_else(|| uri.path(), |path| path.as_str()).chars().take(PATH_CHARS_MAX).collect()
-        };
+        let path = || without_values(uri).chars().take(PATH_CHARS_MAX).collect();
         let is_local_data = audit == Audit::Remote && matches!(caller, Caller::Local);
         (!method.is_safe() && !is_local_data).then(|| AuditEntry {
             at_ms: 0,
@@ -62,6 +60,13 @@ impl AuditLog {
     pub(crate) fn newest(&self) -> Vec<AuditEntry> {
         lock(&self.0).iter().rev().cloned().collect()
     }
+}
+
+/// Returns the path and the parameters, except `or`: that is the value of a setting, which may be a secret.
+fn without_values(uri: &Uri) -> String {
+    let parameters = uri.query().into_iter().flat_map(|query| query.split('&'));
+    let kept: Vec<_> = parameters.filter(|parameter| !parameter.starts_with("or=")).collect();
+    if kept.is_empty() { uri.path().to_owned() } else { format!("{}?{}", uri.path(), kept.join("&")) }
 }
 
 #[cfg(test)]

@@ -7,10 +7,9 @@ use tiebeam_kv_client::{Compare, Keys, LeaseId, Op, Revision, Test, Txn, TxnRepl
 use super::{bytes, pair_view};
 use crate::call::Call;
 use crate::problem::Problem;
-use crate::source::KeyAccess;
 
 pub(super) async fn run(call: Call, request: RunTransaction) -> Result<TransactionResult, Problem> {
-    let KeyAccess { kv, reserved_prefixes } = call.source().keys();
+    let (kv, reserved_prefixes) = (call.keys(), call.source().keys().reserved_prefixes);
     match kv.txn(&to_txn(request.transaction, reserved_prefixes).map_err(Problem::invalid)?).await? {
         TxnReply::Done(revision) => Ok(TransactionResult { held: true, revision: Some(revision.0), pairs: None }),
         TxnReply::Conflict(found) => Ok(TransactionResult {

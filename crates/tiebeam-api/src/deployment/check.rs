@@ -4,6 +4,7 @@ use serde_json::Value;
 
 use super::quantity::{Count, TimeSpan};
 use super::spec::{ContainerSpec, DeploymentSpec, ScaleBy, ScaleSpec, Workload};
+use crate::setting::SECRETS_PREFIX;
 
 /// The length of a deployment's name.
 pub const NAME_BYTES_MAX: usize = 63;
@@ -165,7 +166,13 @@ impl DeploymentSpec {
         for (name, path) in &self.secrets {
             let key = format!("secrets.{name}");
             require!(!self.env.contains_key(name), key, "[env] has this variable too");
-            require!(!path.split('/').any(str::is_empty), key, "expected the path of a setting, such as \"shop/key\"");
+            let is_secret = path.starts_with(SECRETS_PREFIX) && !path.split('/').any(str::is_empty);
+            require!(
+                is_secret,
+                key,
+                "expected the path of a setting below {SECRETS_PREFIX}, such as \"{SECRETS_PREFIX}shop/key\"; \
+                 viewers can read all other settings"
+            );
         }
         Ok(())
     }

@@ -31,7 +31,7 @@ pub struct DeploymentSpec {
     /// Environment variables with their values.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     pub env: BTreeMap<String, String>,
-    /// Environment variables, each with the path of the setting that holds its value.
+    /// Environment variables, each with the path of the setting below `tiebeam/secrets/` that holds its value.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     pub secrets: BTreeMap<String, String>,
     /// The nodes on which it may run.

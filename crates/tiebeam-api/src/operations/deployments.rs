@@ -31,7 +31,7 @@ crate::operations! {
 
     /// Returns the spec of a deployment, with its arguments and its environment, and the paths of its secrets.
     GetDeploymentSpec: GET "/api/deployments/{name}/spec" -> Json<DeploymentSpec> {
-        role: Operator,
+        role: Administrator,
         path {
             /// The name of the deployment.
             name: String,

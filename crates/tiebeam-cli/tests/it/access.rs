@@ -10,7 +10,7 @@ use tiebeam_node::{AccessRole, token_entry};
 use crate::site::{EXE, Site};
 
 /// Sends a request as a reverse proxy does, which counts as another machine.
-fn send(http: SocketAddr, request: &str, headers: &str, body: &str) -> TcpStream {
+pub(crate) fn send(http: SocketAddr, request: &str, headers: &str, body: &str) -> TcpStream {
     let mut stream = TcpStream::connect(http).unwrap();
     let (length, from) = (body.len(), "X-Forwarded-For: 203.0.113.9");
     write!(
@@ -22,7 +22,7 @@ fn send(http: SocketAddr, request: &str, headers: &str, body: &str) -> TcpStream
     stream
 }
 
-fn http_request(http: SocketAddr, request: &str, headers: &str, body: &str) -> String {
+pub(crate) fn http_request(http: SocketAddr, request: &str, headers: &str, body: &str) -> String {
     let mut answer = String::new();
     send(http, request, headers, body).read_to_string(&mut answer).unwrap();
     answer

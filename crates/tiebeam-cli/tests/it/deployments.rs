@@ -145,13 +145,13 @@ fn instance_without_a_node_is_explained_and_is_a_problem_of_the_cluster() {
 #[test]
 fn first_version_that_lacks_a_secret_runs_when_that_is_set_and_the_file_is_applied_again() {
     let cluster = Cluster::start(1, 1, "");
-    let file = cluster.file("hello", "", "[secrets]\nKEY = \"talk/key\"");
-    cluster.expect(&["deploy", "apply", &file], 1, "there is no setting talk/key");
-    cluster.nodes[0].run_ok(&["config", "set", "talk/key", "\"sesame\""]);
+    let file = cluster.file("hello", "", "[secrets]\nKEY = \"tiebeam/secrets/key\"");
+    cluster.expect(&["deploy", "apply", &file], 1, "there is no setting tiebeam/secrets/key");
+    cluster.nodes[0].run_ok(&["config", "set", "tiebeam/secrets/key", "\"sesame\""]);
     cluster.expect(&["deploy", "apply", &file], 0, "talk is unchanged: version 1 runs with 1 instance");
     for path in ["/api/deployments/talk/spec", "/api/kv?prefix=tiebeam/deployments/"] {
         let answer = cluster.get(0, path);
-        assert!(answer.contains("talk/key") && !answer.contains("sesame"), "{answer}");
+        assert!(answer.contains("tiebeam/secrets/key") && !answer.contains("sesame"), "{answer}");
     }
 }
 

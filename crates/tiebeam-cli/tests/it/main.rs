@@ -35,6 +35,7 @@ mod releases;
 mod remote;
 mod repair;
 mod rotation;
+mod secrets;
 mod segments;
 mod service;
 mod services_guide;

@@ -7,7 +7,7 @@ use std::path::Path;
 use anyhow::{Context, Result, bail};
 use serde::{Deserialize, Serialize};
 use serde_json::json;
-use tiebeam_api::operations::{CopyKeys, RunTransaction};
+use tiebeam_api::operations::{CopyKeys, GetCaller, RunTransaction};
 use tiebeam_api::{KeyView, RESERVED_PREFIXES, Transaction, TransactionCondition, TransactionOperation};
 use tiebeam_net::input;
 
@@ -47,7 +47,15 @@ pub(super) fn backup(node: &Node, file: &Path, prefix: &str) -> Result<String> {
         fs::rename(&temporary, file)
     };
     write().with_context(|| format!("can't write {}", file.display()))?;
+    if node.send(GetCaller::new()).is_ok_and(|caller| caller.role != "administrator") {
+        note_missing_secrets();
+    }
     Ok(format!("{} keys as of revision {}", copy.pairs.len(), copy.revision))
+}
+
+#[expect(clippy::print_stderr, reason = "standard output has the summary alone")]
+fn note_missing_secrets() {
+    eprintln!("note: the backup has no secrets, since only administrators may read them");
 }
 
 /// Restores the keys of a backup.

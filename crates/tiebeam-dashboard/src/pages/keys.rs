@@ -1,8 +1,8 @@
 //! Keys by prefix, like files in folders, and one key with its value.
 
 use maud::{Markup, html};
-use tiebeam_admin::KeyAccess;
-use tiebeam_kv_client::{Compare, Keys, KvError, Op, Pair, Revision, Txn, TxnReply};
+use tiebeam_admin::Problem;
+use tiebeam_kv_client::{Compare, Keys, Op, Pair, Revision, Txn, TxnReply};
 
 use crate::address::{Address, link};
 use crate::context::Context;
@@ -39,15 +39,15 @@ struct Listing {
 }
 
 pub(super) async fn list(context: &Context, address: &Address) -> Result<View, PageError> {
-    let KeyAccess { kv, .. } = context.source().keys();
+    let kv = context.keys();
     let prefix = address.get("prefix").unwrap_or_default();
     let keys = Keys::Prefix(prefix.to_owned());
     let read = |after: String| {
         let (kv, keys) = (&kv, &keys);
-        async move { Ok(kv.range(keys, &after, READ_MAX).await?.pairs) }
+        async move { Ok::<_, Problem>(kv.range(keys, &after, READ_MAX).await?.pairs) }
     };
-    let listing = browse(prefix, address.get("after").unwrap_or_default(), read).await;
-    Ok(render(address, prefix, &listing.map_err(|error: KvError| page_error(&error))?))
+    let listing = browse(prefix, address.get("after").unwrap_or_default(), read).await?;
+    Ok(render(address, prefix, &listing))
 }
 
 /// Lists what is directly below `prefix`, and skips the content of folders.
@@ -151,9 +151,9 @@ fn preview(value: &[u8]) -> Markup {
 }
 
 pub(super) async fn detail(context: &Context, address: &Address) -> Result<View, PageError> {
-    let KeyAccess { kv, reserved_prefixes } = context.source().keys();
+    let (kv, reserved_prefixes) = (context.keys(), context.source().keys().reserved_prefixes);
     let name = address.require("name")?;
-    let pair = kv.get(name).await.map_err(|error| page_error(&error))?;
+    let pair = kv.get(name).await?;
     let pair = pair.ok_or_else(|| PageError::NotFound(format!("there is no key {name:?}")))?;
     let is_reserved = reserved_prefixes.iter().any(|prefix| name.starts_with(prefix));
     Ok(render_detail(&pair, is_reserved))
@@ -190,7 +190,7 @@ fn render_detail(pair: &Pair, is_reserved: bool) -> View {
 
 /// Deletes a key that nobody has changed since the page was shown.
 pub(super) async fn change(context: &Context, address: &Address, _: &Fields) -> Result<Done, PageError> {
-    let KeyAccess { kv, reserved_prefixes } = context.source().keys();
+    let (kv, reserved_prefixes) = (context.keys(), context.source().keys().reserved_prefixes);
     let name = address.require("name")?;
     if address.require("do")? != "delete" {
         return Err(PageError::Invalid("the only action on a key is delete".to_owned()));
@@ -205,23 +205,15 @@ pub(super) async fn change(context: &Context, address: &Address, _: &Fields) -> 
         compare: vec![Compare::changed(name, Revision(revision))],
         ..Txn::of(vec![Op::Delete(Keys::One(name.to_owned()))])
     };
-    match kv.txn(&delete).await {
-        Ok(TxnReply::Done(_)) => {
+    match kv.txn(&delete).await? {
+        TxnReply::Done(_) => {
             let folder = name.rfind(SEPARATOR).map_or("", |at| &name[..=at]);
             Ok(Done::new(link("keys", &[("prefix", folder)]), "deleted"))
         }
-        Ok(TxnReply::Conflict(_)) => Err(PageError::Conflict(format!(
+        TxnReply::Conflict(_) => Err(PageError::Conflict(format!(
             "key {name:?} was changed since revision {revision}; hint: look at it again"
         ))),
-        Ok(TxnReply::Invalid(reason)) => Err(PageError::Invalid(reason)),
-        Err(error) => Err(page_error(&error)),
-    }
-}
-
-fn page_error(error: &KvError) -> PageError {
-    match error {
-        KvError::Invalid(_) | KvError::Refused(_) => PageError::Invalid(error.to_string()),
-        _ => PageError::unavailable(error),
+        TxnReply::Invalid(reason) => Err(PageError::Invalid(reason)),
     }
 }
 

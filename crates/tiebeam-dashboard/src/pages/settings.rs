@@ -2,7 +2,7 @@
 
 use maud::{Markup, html};
 use serde_json::Value;
-use tiebeam_kv_client::settings::{Setting, Settings, SettingsError};
+use tiebeam_kv_client::settings::Setting;
 
 use crate::address::{Address, link};
 use crate::context::Context;
@@ -15,8 +15,7 @@ use crate::view::View;
 const ROWS_MAX: usize = 100;
 
 pub(super) async fn list(context: &Context, address: &Address) -> Result<View, PageError> {
-    let settings = context.source().keys().kv.table::<Setting>().list("").await;
-    render(address, &settings.map_err(|error| PageError::unavailable(&error))?)
+    render(address, &context.keys().settings().await?)
 }
 
 fn render(address: &Address, settings: &[Setting]) -> Result<View, PageError> {
@@ -69,12 +68,7 @@ fn json(value: Option<&Value>) -> String {
 
 pub(super) async fn detail(context: &Context, address: &Address) -> Result<View, PageError> {
     let (path, node) = (address.require("path")?, address.get("node"));
-    let settings = Settings::new(context.source().keys().kv, "");
-    let versions = settings.versions(node, path).await.map_err(|error| page_error(&error))?;
-    if versions.is_empty() {
-        return Err(PageError::NotFound(format!("there is no setting {path:?}")));
-    }
-    Ok(render_detail(path, node, &versions))
+    Ok(render_detail(path, node, &context.keys().versions(node, path).await?))
 }
 
 fn render_detail(path: &str, node: Option<&str>, versions: &[Setting]) -> View {
@@ -119,17 +113,8 @@ pub(super) async fn change(context: &Context, address: &Address, fields: &Fields
         return Err(PageError::Invalid("the only action on a setting is restore".to_owned()));
     }
     let version = address.number("version")?.ok_or_else(|| PageError::Invalid("version is missing".to_owned()))?;
-    let settings = Settings::new(context.source().keys().kv, "");
-    settings.roll_back(node, path, version, fields.by()).await.map_err(|error| page_error(&error))?;
+    context.keys().roll_back(node, path, version, fields.by()).await?;
     Ok(Done::new(link("setting", &[("path", path), ("node", node.unwrap_or_default())]), "restored"))
-}
-
-fn page_error(error: &SettingsError) -> PageError {
-    match error {
-        SettingsError::Table(_) => PageError::unavailable(error),
-        SettingsError::Version { .. } => PageError::NotFound(error.to_string()),
-        _ => PageError::Invalid(error.to_string()),
-    }
 }
 
 #[cfg(test)]

@@ -2,7 +2,6 @@
 
 mod cluster;
 
-use std::process::{Command, Stdio};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
@@ -22,8 +21,8 @@ use crate::supervision::{health, processes};
 async fn program_gets_its_variables_and_secrets_and_only_the_program_sees_the_secrets() {
     let cluster = Cluster::start(1).await;
     let edge = &cluster.edges[0];
-    edge.handle().settings().set(None, "shop/key", Some(json!("open sesame")), "test").await.unwrap();
-    cluster.apply(json!({ "env": { "QUALITY": "80" }, "secrets": { "KEY": "shop/key" } })).await;
+    edge.handle().settings().set(None, "tiebeam/secrets/key", Some(json!("open sesame")), "test").await.unwrap();
+    cluster.apply(json!({ "env": { "QUALITY": "80" }, "secrets": { "KEY": "tiebeam/secrets/key" } })).await;
     let env = &cluster.call().await["env"];
     let url = format!("http://{}/", edge.http());
     let expected = [("KEY", "open sesame"), ("QUALITY", "80"), ("TIEBEAM_INSTANCE", "0"), ("TIEBEAM_NODE", &url)];
@@ -31,7 +30,7 @@ async fn program_gets_its_variables_and_secrets_and_only_the_program_sees_the_se
     assert!(std::env::var("CARGO_PKG_NAME").is_ok() && env["CARGO_PKG_NAME"].is_null(), "nothing else is inherited");
     until("the key is hidden in the log", async || cluster.has_logged(edge, "my key is (secret)").await).await;
     let file = std::fs::read_to_string(cluster.dir().join("edge-1/assignments.json")).unwrap();
-    assert!(file.contains("shop/key") && !file.contains("sesame"), "{file}");
+    assert!(file.contains("tiebeam/secrets/key") && !file.contains("sesame"), "{file}");
     let paths = processes(edge.handle().system());
     assert!(paths.iter().any(|(path, _)| path.starts_with("/services/worker/0/")), "{paths:?}");
     cluster.stop().await;
@@ -208,8 +207,13 @@ async fn node_itself_refuses_what_it_does_not_allow_and_new_instances_under_over
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn instance_runs_and_restarts_while_the_cores_are_away_also_after_a_restart_of_its_node() {
     let mut cluster = Cluster::start(1).await;
-    cluster.edges[0].handle().settings().set(None, "shop/key", Some(json!("open sesame")), "test").await.unwrap();
-    cluster.apply(json!({ "secrets": { "KEY": "shop/key" } })).await;
+    cluster.edges[0]
+        .handle()
+        .settings()
+        .set(None, "tiebeam/secrets/key", Some(json!("open sesame")), "test")
+        .await
+        .unwrap();
+    cluster.apply(json!({ "secrets": { "KEY": "tiebeam/secrets/key" } })).await;
     cluster.apply(json!({ "name": "plain" })).await;
     let is_healthy = |edge: &Node, name| edge.handle().cluster().services().passing(name).len() == 1;
     until("both run", async || is_healthy(&cluster.edges[0], "worker") && is_healthy(&cluster.edges[0], "plain")).await;
@@ -279,10 +283,7 @@ async fn no_call_fails_when_the_only_instance_is_updated_and_when_its_node_stops
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn container_is_limited_called_and_adopted_and_an_orphan_is_removed() {
     let mut cluster = Cluster::start(1).await;
-    let (script, containers) = (cluster.dir().join("engine.py"), cluster.dir().join("containers"));
-    std::fs::write(&script, include_str!("agent/engine.py")).unwrap();
-    std::fs::create_dir(&containers).unwrap();
-    let mut engine = Command::new("python3").arg(script).stdin(Stdio::piped()).spawn().unwrap();
+    let (mut engine, containers) = (cluster.start_engine(), cluster.dir().join("containers"));
     let container = json!({ "image": "shop/web:1", "port": 8080 });
     let resources = json!({ "memory": "64MiB" });
     cluster.apply(json!({ "program": null, "health": {}, "container": container, "resources": resources })).await;
@@ -307,6 +308,31 @@ async fn container_is_limited_called_and_adopted_and_an_orphan_is_removed() {
     assert_eq!(std::fs::read_to_string(&file).unwrap(), created);
     cluster.edges.pop().unwrap().stop().await;
     assert_eq!(files().len(), 0);
+    drop(engine.stdin.take());
+    engine.wait().unwrap();
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn container_keeps_its_new_network_hides_its_secret_and_has_the_timeout_of_its_file() {
+    let cluster = Cluster::start(1).await;
+    let (mut engine, edge) = (cluster.start_engine(), &cluster.edges[0]);
+    edge.handle().settings().set(None, "tiebeam/secrets/key", Some(json!("open sesame")), "test").await.unwrap();
+    std::fs::write(cluster.dir().join("slow"), "").unwrap();
+    let (container, update) = (json!({ "image": "shop/web:1" }), json!({ "healthy_after": "0s", "timeout": "1s" }));
+    let slow = json!({
+        "name": "slow", "program": null, "health": {}, "container": container, "update": update, "env": { "SLOW": "" },
+    });
+    cluster.apply(slow).await;
+    until("a sweep has begun", async || cluster.dir().join("listing").exists()).await;
+    let container = json!({ "image": "shop/web:1", "port": 8080, "networks": ["back"] });
+    let secrets = json!({ "KEY": "tiebeam/secrets/key" });
+    cluster.apply(json!({ "program": null, "health": {}, "container": container, "secrets": secrets })).await;
+    cluster.call().await;
+    until("its secret is hidden", async || cluster.has_logged(edge, "KEY=(secret)").await).await;
+    let has_timed_out = |line: &String| line.ends_with("not healthy within 1s");
+    until("the slow one times out", async || cluster.logs(edge, "slow").await.iter().any(has_timed_out)).await;
+    assert!(!cluster.dir().join("removed-network").exists());
+    cluster.stop().await;
     drop(engine.stdin.take());
     engine.wait().unwrap();
 }
