@@ -12,7 +12,7 @@ pub const VERSIONS_KEPT: u64 = 10;
 pub struct Deployment {
     /// Its name.
     pub name: String,
-    /// How many instances it has. A roll-back leaves this as it is.
+    /// How many instances it has. A roll-back leaves this as it is, if the earlier version works with it.
     pub scaling: Scaling,
     /// The version that its instances run, or are being updated to.
     pub target: Version,
@@ -237,6 +237,10 @@ impl Deployment {
     pub(crate) fn fail_update(&mut self, reason: String) {
         let failed = FailedUpdate { version: self.target.number, reason };
         if let Some(fallback) = self.fallback().cloned() {
+            // For example, a version that takes no calls would shrink to zero if it were scaled by them.
+            if self.scaling.put_into(fallback.spec.clone()).check().is_err() {
+                self.scaling = self.count().map_or_else(|| Scaling::of(&fallback.spec, 1), Scaling::Fixed);
+            }
             self.update_to(fallback);
         }
         self.failed_update.get_or_insert(failed);

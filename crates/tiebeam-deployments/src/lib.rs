@@ -12,8 +12,8 @@
 //! # Invariants
 //!
 //! - The instances that may run on a node reserve at most its capacity, and its allow lists, labels and zone match.
-//! - A healthy instance is stopped only after its replacement is healthy. The exceptions are exclusive instances, and
-//!   updates for which no node has room.
+//! - A healthy instance is stopped only after its replacement is healthy. The exceptions are exclusive instances,
+//!   containers with volumes, and updates for which no node has room.
 //! - An update ends: with the new version, or with the last good one.
 //! - A new planner needs only the records and the next reports. Its timers begin anew, which only delays decisions.
 //! - A planner that hears from no node replaces nothing.
@@ -21,7 +21,8 @@
 //! # What it does not do
 //!
 //! This crate has no IO and reads no clock. The planner avoids two copies of an exclusive instance on the nodes that
-//! it hears from; only the agent's lease excludes a copy on a node that is split off.
+//! it hears from; only the agent's lease excludes a copy on a node that is split off. A version that isn't exclusive
+//! takes no lease, so nothing excludes that.
 
 mod allowed;
 mod assignment;

@@ -26,6 +26,9 @@ const TOLERANCE_PERCENT: u64 = 10;
 /// How long a lag or a sign of activity counts.
 const SAMPLE_AGE_MAX: Duration = Duration::from_secs(5);
 
+/// How long the lag may be unknown before the deployment is degraded. An election takes less.
+const LAG_UNKNOWN_MAX: Duration = Duration::from_secs(15);
+
 /// How far a consumer group is behind.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Lag {
@@ -47,6 +50,8 @@ pub(super) struct Sample {
 #[derive(Debug, Default)]
 pub(super) struct Autoscaler {
     lag: Option<(Lag, Instant)>,
+    /// The first and the last decision since the lag was last known.
+    lag_unknown: Option<(Instant, Instant)>,
     calls: u64,
     active_at: Option<Instant>,
     /// The count at the last decision.
@@ -67,6 +72,11 @@ impl Autoscaler {
         }
     }
 
+    /// Returns whether the count has stood still for long, because the lag can't be read.
+    pub(super) fn lacks_lag(&self) -> bool {
+        self.lag_unknown.is_some_and(|(first, last)| last.since(first) >= LAG_UNKNOWN_MAX)
+    }
+
     /// Returns the count that should follow `count`.
     pub(super) fn decide(&mut self, scale: &ScaleSpec, count: u32, sample: &Sample, now: Instant) -> u32 {
         let before = self.count.replace(count);
@@ -82,7 +92,9 @@ impl Autoscaler {
             self.note_activity(now);
         }
         let is_active = self.active_at.is_some_and(|at| now.since(at) < SAMPLE_AGE_MAX);
-        let needed = self.load(scale.by, count, sample, now).map_or(count, |load| needed(scale, count, load));
+        let load = self.load(scale.by, count, sample, now);
+        self.lag_unknown = load.is_none().then(|| (self.lag_unknown.map_or(now, |(first, _)| first), now));
+        let needed = load.map_or(count, |load| needed(scale, count, load));
         let needed = needed.max(u32::from(is_active)).max(scale.min).min(scale.max);
         let highest = self.remember(needed, now);
         if needed <= count {

@@ -125,6 +125,11 @@ impl Host {
         find(&self.report.instances, id)
     }
 
+    /// Returns whether an instance with this number may still run here without an assignment.
+    pub(super) fn is_stopping(&self, deployment: &str, number: u32) -> bool {
+        self.stopping.iter().any(|it| it.assignment.instance == number && it.assignment.deployment == deployment)
+    }
+
     /// Counts a start, if it is the turn of one and the instances that may still run leave room for it.
     pub(super) fn admit_start(&mut self, need: Resources, now: Instant) -> bool {
         let stopping: Resources = self.stopping.iter().map(|stopping| stopping.assignment.resources).sum();

@@ -130,7 +130,10 @@ impl<'a> Pass<'a> {
             Some(count) => (0..count).for_each(|number| self.place_if_missing(number)),
             None => self.place_on_each_node(),
         }
-        (0..self.tracked.instances.end()).for_each(|number| self.update(number));
+        // Without a fallback nothing ends a broken update, which would stop one exclusive instance after the other.
+        if self.is_proven || self.failing().next().is_none() {
+            (0..self.tracked.instances.end()).for_each(|number| self.update(number));
+        }
     }
 
     fn wait_for_reports(&mut self, count: Option<u32>) {

@@ -113,7 +113,7 @@ impl<'a> Placement<'a> {
         self.candidates().min_by_key(rank).map(|(index, _)| index)
     }
 
-    /// Says why no node takes an instance, such as "3 of 4 nodes don't allow python3, 1 lacks memory".
+    /// Says why no node takes an instance, such as "3 of 4 nodes don't offer the actor cart, 1 lacks memory".
     pub(super) fn explain(&self) -> String {
         let mut tally: Vec<(&Obstacle, usize)> = Vec::new();
         for obstacle in self.up().filter_map(|(index, host)| self.obstacle(index, host.room())) {
@@ -152,7 +152,7 @@ impl<'a> Placement<'a> {
         match obstacle {
             Obstacle::Zone => format!("{is} not in zone {}", self.spec.placement.zones.join(" or ")),
             Obstacle::Label(label) => format!("{lacks} the label {label}"),
-            Obstacle::NotAllowed(NotAllowed::Program(program)) => format!("{does_not} allow {program}"),
+            Obstacle::NotAllowed(NotAllowed::Program(program)) => format!("{does_not} allow this command of {program}"),
             Obstacle::NotAllowed(NotAllowed::Variable(name)) => format!("{does_not} allow the variable {name}"),
             Obstacle::NotAllowed(NotAllowed::Image(image)) => format!("{does_not} allow the image {image}"),
             Obstacle::NotAllowed(NotAllowed::Actor(actor)) => format!("{does_not} offer the actor {actor}"),

@@ -98,6 +98,12 @@ fn state(tracked: &Tracked, hosts: &Hosts, view: &DeploymentView) -> (Deployment
         let (number, node) = (troubled.assignment.instance, hosts[troubled.host].name());
         return (DeploymentState::Degraded, format!("instance {number} on {node} to recover: {}", troubled.reason));
     }
+    if let Scaling::ByLoad { scale, .. } = &record.scaling
+        && let Some(topic) = scale.topic.as_ref().filter(|_| tracked.autoscaler.lacks_lag())
+    {
+        let reason = format!("the lag of topic {topic}, which is deleted or has a partition that doesn't answer");
+        return (DeploymentState::Degraded, reason);
+    }
     let waiting_for = match view.desired.saturating_sub(view.up_to_date) as usize {
         missing @ 1.. => format!("{} of version {} to become healthy", instances(missing), view.version),
         0 => match allocations.count().saturating_sub(view.desired as usize) + stopping {

@@ -4,12 +4,14 @@
 
 mod allowed;
 mod formats;
+mod mistakes;
 mod model;
 mod moves;
 mod placement;
 mod scaling;
 mod simulation;
 mod updates;
+mod volumes;
 
 #[test]
 fn the_invariants_hold_for_a_small_cluster_with_faults() {

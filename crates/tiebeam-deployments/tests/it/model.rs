@@ -33,6 +33,8 @@ pub(crate) struct Cluster {
     /// The load of each instance, and the lag of each consumer group.
     pub(crate) load: Load,
     pub(crate) lag: Option<Lag>,
+    /// Falsifies each report, so that the planner makes mistakes.
+    pub(crate) falsify: fn(&mut Report),
     orchestrator: Option<Orchestrator>,
     /// An orchestrator that gets no reports any more, but doesn't know that it was deposed.
     deposed: Option<Orchestrator>,
@@ -73,6 +75,7 @@ impl Cluster {
             delay_max,
             load,
             lag,
+            falsify: |_| {},
             orchestrator,
             deposed,
             reports,
@@ -175,7 +178,8 @@ impl Cluster {
         self.now = self.now + STEP_INTERVAL;
         let now = self.now;
         for agent in &mut self.agents {
-            if let Some(report) = agent.tick(&self.store, &mut self.processes, self.load, &mut self.random, now) {
+            if let Some(mut report) = agent.tick(&self.store, &mut self.processes, self.load, &mut self.random, now) {
+                (self.falsify)(&mut report);
                 let ticks = self.random.u32(..=(self.delay_max.as_millis() / STEP_INTERVAL.as_millis()) as u32);
                 self.reports.entry(now + STEP_INTERVAL * ticks).or_default().push(report);
             }

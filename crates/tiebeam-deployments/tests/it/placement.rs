@@ -35,7 +35,7 @@ fn the_status_counts_the_nodes_for_each_obstacle_and_the_instance_starts_when_on
     let mut cluster = Cluster::new(4);
     cluster.agents[1..].iter_mut().for_each(|agent| agent.profile.allowed.programs.clear());
     let reasons = unplaced(&mut cluster, spec("web", json!({ "count": 3, "resources": { "memory": "3GiB" } })));
-    let reason = "3 of 4 nodes don't allow python3, 1 lacks memory; see services.allow_programs";
+    let reason = "3 of 4 nodes don't allow this command of python3, 1 lacks memory; see services.allow_programs";
     assert_eq!(reasons, [(2, reason.to_owned())]);
     cluster.agents[1..].iter_mut().for_each(|agent| agent.profile.allowed.programs.push("python3".to_owned()));
     cluster.finish("web");

@@ -1,6 +1,7 @@
 //! The count follows the load.
 
 use serde_json::{Value, json};
+use tiebeam_api::deployment::DeploymentState;
 use tiebeam_deployments::{Lag, Load};
 
 use crate::model::{Cluster, Link, spec};
@@ -130,4 +131,19 @@ fn a_first_version_that_fails_keeps_its_instance_although_there_is_no_lag() {
     cluster.apply(spec("web", broken));
     assert_eq!(counts(&mut cluster, 60, |_| 0), [0, 1]);
     assert_eq!(cluster.view("web").waiting_for, "instance 0 has failed on edge-0: exit status 1");
+}
+
+#[test]
+fn a_lag_that_stays_unknown_makes_the_deployment_degraded() {
+    let mut cluster = running(2, scaled("lag", 0, 100));
+    assert_eq!(counts(&mut cluster, 40, |_| 0), [1, 0]);
+    cluster.lag = None;
+    cluster.run(10);
+    assert_eq!(cluster.view("web").state, DeploymentState::Running);
+    cluster.run(15);
+    let view = cluster.view("web");
+    assert_eq!(view.state, DeploymentState::Degraded);
+    assert_eq!(view.waiting_for, "the lag of topic jobs, which is deleted or has a partition that doesn't answer");
+    counts(&mut cluster, 2, |_| 0);
+    assert_eq!(cluster.view("web").state, DeploymentState::Running);
 }

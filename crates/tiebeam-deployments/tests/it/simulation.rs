@@ -1,4 +1,4 @@
-//! A cluster with 20 instances for each edge, under random faults and commands.
+//! A cluster with 20 instances for each edge, under random faults, commands and loads.
 //!
 //! The model checks at all times that no node is over its capacity, that constraints hold, that exclusive instances
 //! don't overlap, and that no decision lowers the healthy count. This file checks how each run ends.
@@ -8,7 +8,7 @@ use std::time::Duration;
 
 use serde_json::json;
 use tiebeam_api::deployment::{Count, DeploymentSpec, DeploymentState, Memory};
-use tiebeam_deployments::{Resources, Rollout};
+use tiebeam_deployments::{Lag, Report, Resources, Rollout, SCALE_DOWN_AFTER};
 use tiebeam_wire::NodeId;
 
 use crate::model::{Agent, Cluster, Link, spec};
@@ -19,6 +19,9 @@ pub(crate) const PLACED_WITHIN: Duration = Duration::from_secs(30);
 const INSTANCES_PER_EDGE: usize = 20;
 const FAULT_SECONDS: u64 = 90;
 const REST: Duration = Duration::from_secs(20);
+
+/// The lag for each instance of the deployment `scaled`.
+const LAG_TARGET: u64 = 100;
 
 /// The times of a run, in virtual time.
 pub(crate) struct Outcome {
@@ -48,7 +51,13 @@ enum Repair {
 
 /// Runs one seed, and panics if an invariant doesn't hold.
 pub(crate) fn run(seed: u64, edges: usize) -> Outcome {
+    run_falsified(seed, edges, |_| {})
+}
+
+/// Runs one seed in which the planner gets false reports.
+pub(crate) fn run_falsified(seed: u64, edges: usize, falsify: fn(&mut Report)) -> Outcome {
     let mut cluster = Cluster::of((0..edges).map(edge).collect(), seed);
+    (cluster.falsify, cluster.lag) = (falsify, Some(Lag { records: LAG_TARGET, end: 0 }));
     cluster.delay_max = Duration::from_millis(1_400);
     let specs = specs(edges);
     specs.iter().for_each(|spec| cluster.apply(spec.clone()));
@@ -63,8 +72,10 @@ pub(crate) fn run(seed: u64, edges: usize) -> Outcome {
     }
     let Simulation { mut cluster, specs, .. } = simulation;
     let repaired_at = cluster.now;
-    cluster.run_until(1_200, |cluster| cluster.now.since(cluster.store.changed_at.max(repaired_at)) >= REST);
+    let settled_at = repaired_at + SCALE_DOWN_AFTER;
+    cluster.run_until(1_200, |cluster| cluster.now.since(cluster.store.changed_at.max(settled_at)) >= REST);
     specs.iter().for_each(|spec| check_end(&mut cluster, spec));
+    check_scaled(&cluster);
     Outcome {
         placed_after,
         rest_after: cluster.store.changed_at.since(repaired_at),
@@ -86,7 +97,7 @@ fn edge(index: usize) -> Agent {
 
 fn specs(edges: usize) -> Vec<DeploymentSpec> {
     let mut specs = vec![spec("daemon", json!({ "count": "each-node" })), spec("picky", json!({ "count": edges }))];
-    let mut left = edges * (INSTANCES_PER_EDGE - 2);
+    let mut left = edges * (INSTANCES_PER_EDGE - 2) - 1;
     while left > 0 {
         let count = [edges * 3, edges, edges / 5, 1, edges / 2, 3, edges / 10 + 1][specs.len() % 7].min(left);
         let mut extra = [
@@ -104,6 +115,8 @@ fn specs(edges: usize) -> Vec<DeploymentSpec> {
         specs.push(spec(&format!("service-{}", specs.len()), extra));
         left -= count;
     }
+    let scale = json!({ "min": 0, "max": edges, "by": "lag", "target": LAG_TARGET, "topic": "jobs", "group": "all" });
+    specs.push(spec("scaled", json!({ "scale": scale })));
     specs
 }
 
@@ -120,6 +133,7 @@ impl Simulation {
         if self.second < FAULT_SECONDS {
             self.disturb();
             self.command();
+            self.change_lag();
         }
         self.cluster.run(1);
         self.second += 1;
@@ -157,10 +171,20 @@ impl Simulation {
         self.repairs.entry(self.second + self.cluster.random.u64(1..=seconds)).or_default().extend(repairs);
     }
 
+    /// Sometimes sets a lag that needs no instance, some, or more than the maximum.
+    fn change_lag(&mut self) {
+        let (edges, random) = (self.cluster.agents.len() as u64, &mut self.cluster.random);
+        if random.u8(..20) == 0 {
+            let needed = random.u64(..edges * 2).saturating_sub(edges / 2);
+            self.cluster.lag = Some(Lag { records: needed * LAG_TARGET, end: 0 });
+        }
+    }
+
     /// Scales or updates a deployment, other than the one that fails on some nodes.
     fn command(&mut self) {
         let random = &mut self.cluster.random;
-        let index = random.usize(..self.specs.len());
+        // The last one scales by load. It gets more commands, so that updates meet changes of its count.
+        let index = random.usize(..self.specs.len() * 9 / 8).min(self.specs.len() - 1);
         let (spec, mut fault) = (&mut self.specs[index], None);
         match (random.u8(..40), spec.count) {
             _ if spec.name == "picky" => return,
@@ -182,12 +206,19 @@ impl Simulation {
     }
 }
 
+/// The count that the last lag needs is reached, within the tolerance of a tenth.
+fn check_scaled(cluster: &Cluster) {
+    let needed = (cluster.lag.map_or(0, |lag| lag.records) / LAG_TARGET).min(cluster.agents.len() as u64);
+    let count = cluster.processes.healthy("scaled").len() as u64;
+    assert!(count.abs_diff(needed) * 10 <= count, "the lag needs {needed} instances, not {count}");
+}
+
 /// Counts converge, a good update ends with its version, a broken one is rolled back, and instances are spread.
 fn check_end(cluster: &mut Cluster, applied: &DeploymentSpec) {
     let (name, view) = (&applied.name, cluster.view(&applied.name));
     let record = cluster.record(name);
     let count = record.count().map_or(cluster.agents.len(), |count| count as usize);
-    assert!(view.state == DeploymentState::Running && record.rollout == Rollout::Done, "{view:?}");
+    assert!(view.state == DeploymentState::Running && record.rollout == Rollout::Done, "not converged: {view:?}");
     assert_eq!(cluster.processes.healthy(name), vec![record.target.number; count], "{view:?}");
     assert!(!record.target.spec.env.contains_key("FAULT"), "a broken version stays: {view:?}");
     let is_broken = |version| cluster.store.spec(name, version).env.contains_key("FAULT");

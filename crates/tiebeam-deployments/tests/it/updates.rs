@@ -222,3 +222,43 @@ fn an_update_waits_beyond_its_timeout_for_the_lost_node_that_could_take_it() {
     cluster.finish("web");
     assert_eq!(cluster.processes.healthy("web"), [2]);
 }
+
+#[test]
+fn a_roll_back_to_a_version_that_takes_no_calls_does_not_scale_it_by_calls() {
+    let mut cluster = running(2, json!({ "count": 3 }));
+    let program = json!({ "command": ["python3", "/opt/work.py"], "protocol": "lines" });
+    let scale = json!({ "min": 0, "max": 5, "by": "mailbox", "target": 10 });
+    update(&mut cluster, json!({ "program": program, "scale": scale, "env": { "FAULT": "crashes" } }));
+    cluster.run(60);
+    assert_eq!((cluster.processes.healthy("web"), cluster.record("web").spec().check()), (vec![1; 3], Ok(())));
+}
+
+#[test]
+fn a_roll_back_to_an_exclusive_version_does_not_run_it_on_each_node() {
+    let mut cluster = running(3, json!({ "exclusive": true }));
+    cluster.apply(spec("web", release("each-node", "FAULT", "crashes")));
+    cluster.run(60);
+    assert_eq!(cluster.processes.healthy("web"), [1]);
+}
+
+#[test]
+fn a_broken_version_is_reported_and_spares_the_healthy_instances_of_an_unfinished_first_one() {
+    for exclusive in [false, true] {
+        let mut cluster = Cluster::new(3);
+        cluster.apply(spec("web", json!({ "count": 18, "exclusive": exclusive })));
+        cluster.run_until(10, |cluster| cluster.processes.healthy("web").len() >= 15);
+        cluster.apply(spec("web", json!({ "count": 12, "exclusive": exclusive, "env": { "FAULT": "crashes" } })));
+        cluster.run(200);
+        assert_eq!((failure(&mut cluster).0, &cluster.record("web").rollout), (2, &Rollout::First));
+        assert!(cluster.processes.healthy("web").len() >= 11, "{:?}", cluster.view("web"));
+    }
+}
+
+#[test]
+fn a_version_that_fails_after_its_update_has_ended_stays_until_it_is_rolled_back_by_hand() {
+    let mut cluster = running(1, json!({}));
+    update(&mut cluster, release(1, "FAULT", "crashes later"));
+    cluster.run(120);
+    let record = cluster.record("web");
+    assert_eq!((record.target.number, &record.failed_update, record.earlier_version()), (2, &None, Ok(1)));
+}

@@ -63,7 +63,7 @@ impl Pass<'_> {
         }
     }
 
-    fn failing(&self) -> impl Iterator<Item = &Allocation> {
+    pub(super) fn failing(&self) -> impl Iterator<Item = &Allocation> {
         self.all().filter(|it| it.health == Health::Failing && self.which(it) == Some(Which::Target))
     }
 
@@ -88,7 +88,11 @@ impl Pass<'_> {
             return blocked.map(|reason| format!("an instance found no node within {timeout}: {reason}"));
         }
         let has_no_other_node = is_waiting && !self.is_proven && next.failures == self.record().failures;
-        self.failing().find(|_| has_no_other_node).map(|failed| failed.describe_failure(&self.hosts[failed.host]))
+        // A first version can replace healthy instances too, if the one before it had not started all of them.
+        let is_first = self.record().rollout == Rollout::First;
+        self.failing()
+            .find(|it| has_no_other_node || is_first && is_update(it))
+            .map(|failed| failed.describe_failure(&self.hosts[failed.host]))
     }
 
     /// Returns whether a node that is expected back could take the target. An outage says nothing about a version.
@@ -114,7 +118,8 @@ impl Pass<'_> {
             let host = self.hosts.find(failure.node).map(|host| &self.hosts[host]);
             host.is_none_or(|host| !host.is_up() || host.report.incarnation == failure.incarnation)
         });
-        for failed in self.failing().filter(|_| !self.is_on_each_node()) {
+        // On another node, an instance would become healthy with an empty volume.
+        for failed in self.failing().filter(|_| !self.is_on_each_node() && !self.has_volumes()) {
             let (host, instance) = (&self.hosts[failed.host], failed.assignment.instance);
             let has_worked_elsewhere = failed.assignment.cause == Cause::Balance
                 || self

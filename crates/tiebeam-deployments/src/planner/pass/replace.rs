@@ -84,8 +84,13 @@ impl Pass<'_> {
         let fits_beside = placement.obstacle(own, host.room()).is_none();
         let fits_instead =
             placement.obstacle(own, host.capacity() - (host.booked.reserved - old.assignment.resources)).is_none();
-        let stops_first = old.assignment.is_exclusive || placement.spec.exclusive || old.health == Health::Failing;
-        let is_pinned = self.is_on_each_node() || self.has_volumes() && fits_instead;
+        let stops_first = old.assignment.is_exclusive
+            || placement.spec.exclusive
+            || old.health == Health::Failing
+            || self.has_volumes();
+        // An overload passes, so it is no reason to leave data behind.
+        let is_pinned =
+            self.is_on_each_node() || self.has_volumes() && (fits_instead || host.report.overload.is_some());
         let prefers_own = is_pinned || !self.avoided[own] || old.health == Health::Healthy;
         if prefers_own && (fits_beside || stops_first && fits_instead) {
             return self.assign(number, Which::Target, own, cause);

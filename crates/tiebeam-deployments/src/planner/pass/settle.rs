@@ -24,7 +24,8 @@ impl Pass<'_> {
     /// Keeps at most one predecessor, which serves until the newest allocation is healthy.
     pub(super) fn remove_predecessors(&mut self, number: u32) {
         let Some((newest, older)) = self.tracked.instances.of(number).split_last() else { return };
-        let needs_none = newest.health == Health::Healthy || stops_first(newest, older) || self.is_obsolete(newest);
+        let needs_none =
+            newest.health == Health::Healthy || self.stops_first(newest, older) || self.is_obsolete(newest);
         let kept = best(older).filter(|index| !needs_none && older[*index].health != Health::Failing);
         (0..older.len()).rev().filter(|index| Some(*index) != kept).for_each(|index| self.unassign(number, index));
     }
@@ -34,7 +35,8 @@ impl Pass<'_> {
         let Some((newest, older)) = self.tracked.instances.of(number).split_last() else { return false };
         let overlaps =
             self.stopping.get(&number).is_some_and(|was_exclusive| *was_exclusive || newest.assignment.is_exclusive)
-                || !older.is_empty() && stops_first(newest, older);
+                || !older.is_empty() && self.stops_first(newest, older)
+                || self.has_volumes() && self.hosts[newest.host].is_stopping(&self.record().name, number);
         let may_start = newest.health == Health::Waiting
             && !overlaps
             && self.hosts[newest.host].admit_start(newest.assignment.resources, self.now);
@@ -42,6 +44,14 @@ impl Pass<'_> {
             self.tracked.instances.start(number, self.hosts, self.changes);
         }
         may_start
+    }
+
+    /// Returns whether the predecessors must stop before the newest allocation starts. Two containers that write to one
+    /// volume could corrupt it.
+    fn stops_first(&self, newest: &Allocation, older: &[Allocation]) -> bool {
+        newest.assignment.cause == Cause::UpdateWithoutRoom
+            || older.iter().chain([newest]).any(|allocation| allocation.assignment.is_exclusive)
+            || self.has_volumes() && older.iter().any(|allocation| allocation.host == newest.host)
     }
 
     fn is_given_up(&self, newest: &Allocation, older: &[Allocation]) -> bool {
@@ -69,10 +79,4 @@ impl Pass<'_> {
 /// Returns the index of the most useful allocation.
 fn best(allocations: &[Allocation]) -> Option<usize> {
     (0..allocations.len()).max_by_key(|index| allocations[*index].health)
-}
-
-/// Returns whether the predecessors must stop before the newest allocation starts.
-fn stops_first(newest: &Allocation, older: &[Allocation]) -> bool {
-    newest.assignment.cause == Cause::UpdateWithoutRoom
-        || older.iter().chain([newest]).any(|allocation| allocation.assignment.is_exclusive)
 }

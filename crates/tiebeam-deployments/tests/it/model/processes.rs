@@ -11,7 +11,11 @@ use super::store::NOTICED_WITHIN;
 /// How long a lease outlasts its holder's last contact with the cores.
 pub(super) const LEASE: Duration = Duration::from_secs(5);
 
-/// The longest delay of a report, and a tick.
+/// The longest delay of a report, and a tick. For so long the planner may take a healthy instance for one that starts.
+///
+/// No planner can close that gap. For example, a node is drained while a successor starts on it, and the predecessor
+/// starts again on its own node, which has returned. The planner gives up the successor, whose report of health is on
+/// its way. It would otherwise have to let each start finish on a node that must be emptied.
 const REPORTED_WITHIN: Duration = Duration::from_millis(1_600);
 
 #[derive(Default)]
@@ -43,6 +47,11 @@ impl Processes {
     pub(crate) fn healthy(&self, name: &str) -> Vec<u64> {
         let all = self.deployments.get(name).into_iter().flatten().flat_map(|number| &number.running);
         all.filter(|process| process.healthy_since.is_some()).map(|process| process.version).collect()
+    }
+
+    /// Returns the number of processes of a deployment, also of those that start or stop.
+    pub(crate) fn count(&self, name: &str) -> usize {
+        self.deployments.get(name).into_iter().flatten().map(|number| number.running.len()).sum()
     }
 
     /// Starts a process, unless it has to wait for its lease. Only after a fault may the lease be all that prevents

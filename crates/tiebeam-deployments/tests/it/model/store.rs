@@ -126,7 +126,10 @@ impl Store {
                 .assignments()
                 .filter(|it| (it.instance, &it.deployment) == (stopped.instance, &stopped.deployment));
             let successors = Vec::from_iter(successors);
-            let stops_first = successors.iter().any(|it| it.is_exclusive || it.cause == Cause::UpdateWithoutRoom);
+            let has_volumes = record.target.spec.container.as_ref().is_some_and(|it| !it.volumes.is_empty());
+            let stops_first = successors.iter().any(|it| {
+                it.is_exclusive || it.cause == Cause::UpdateWithoutRoom || has_volumes && it.node == stopped.node
+            });
             let is_surplus = record.count().is_none()
                 && self.of(agent.id).any(|it| it.deployment == stopped.deployment && it.instance != stopped.instance);
             let is_misplaced = !agent.suits(self.spec(&stopped.deployment, stopped.version));
