@@ -65,9 +65,11 @@ impl Subsystem for Orchestrator {
         gauges("tiebeam_orchestrator_desired_instances", "Instances that it should have.", |view, _| view.desired);
         gauges("tiebeam_orchestrator_healthy_instances", "Its healthy instances.", |view, _| view.healthy);
         gauges("tiebeam_orchestrator_unplaced_instances", "Instances that no node can run.", |_, unplaced| unplaced);
-        gauges("tiebeam_orchestrator_degraded", "1 if an instance can't be placed, or fails.", |view, _| {
-            u32::from(view.state == DeploymentState::Degraded)
-        });
+        gauges(
+            "tiebeam_orchestrator_degraded",
+            "1 if an instance is unplaced or fails, or no lag is known.",
+            |view, _| u32::from(view.state == DeploymentState::Degraded),
+        );
     }
 
     fn describe(&self, status: &mut NodeStatus) {
