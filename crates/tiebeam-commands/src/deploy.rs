@@ -147,10 +147,15 @@ fn delete(node: &Node, name: &str, wait: WaitArgs, output: Output) -> Result<()>
     if !wait.no_wait {
         node.wait_for_deletion(name, wait.timeout)?;
     }
+    Ok(writeln!(stdout(), "{}", describe_deletion(name, wait, output))?)
+}
+
+fn describe_deletion(name: &str, wait: WaitArgs, output: Output) -> String {
     match output {
-        Output::Json => Ok(writeln!(stdout(), "{}", serde_json::json!({ "deleted": name }))?),
-        Output::Table if wait.no_wait => Ok(writeln!(stdout(), "{name} is being deleted")?),
-        Output::Table => Ok(writeln!(stdout(), "{name} is deleted")?),
+        Output::Json if wait.no_wait => serde_json::json!({ "deleting": name }).to_string(),
+        Output::Json => serde_json::json!({ "deleted": name }).to_string(),
+        Output::Table if wait.no_wait => format!("{name} is being deleted"),
+        Output::Table => format!("{name} is deleted"),
     }
 }
 
@@ -219,4 +224,15 @@ fn show_details(output: Output, details: &DeploymentDetails) -> Result<()> {
     show(output, &["version", "runs", "applied", "by"], &details.versions, |of| {
         [of.version.to_string(), of.runs.clone(), time(of.at_ms), of.by.clone()]
     })
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn deployment_is_called_deleted_only_after_the_wait() {
+        let json = |no_wait| describe_deletion("a", WaitArgs { no_wait, timeout: Duration::ZERO }, Output::Json);
+        assert_eq!([json(true), json(false)], [r#"{"deleting":"a"}"#, r#"{"deleted":"a"}"#]);
+    }
 }
