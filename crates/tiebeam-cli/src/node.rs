@@ -15,7 +15,7 @@ use crate::join;
 #[derive(Debug, Subcommand)]
 pub(crate) enum NodeCommand {
     /// Move all instances of deployments, and all replicas, off a node. It stays in the cluster, and gets no new ones.
-    #[command(after_help = "Example: tiebeam node drain 4 --wait")]
+    #[command(after_help = "Example: tiebeam node drain edge-1 --wait")]
     Drain(rebalance::DrainArgs),
     /// Ask a node whether it is ready for requests: status 0 if it is, else 1, as health checks of containers want it.
     #[command(after_help = "Example: tiebeam node health --live")]

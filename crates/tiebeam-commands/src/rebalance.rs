@@ -4,7 +4,7 @@ use std::io::{IsTerminal as _, Write};
 use std::process::ExitCode;
 use std::time::Duration;
 
-use anyhow::{Result, bail};
+use anyhow::{Context as _, Result, bail};
 use tiebeam_admin_client::ErrorKind;
 use tiebeam_api::operations::{
     CancelDrain, CancelHostDrain, DrainCore, DrainHost, GetCluster, GetRebalance, ListHosts, Rebalance,
@@ -36,8 +36,9 @@ pub(crate) struct RebalanceArgs {
 pub struct DrainArgs {
     #[command(flatten)]
     node: http::Address,
-    /// The id of the node.
-    id: u64,
+    /// The name or the id of the node.
+    #[arg(value_name = "NAME_OR_ID")]
+    target: String,
     /// Return when the instances and replicas have moved. They go on moving if this is interrupted.
     #[arg(long)]
     wait: bool,
@@ -60,10 +61,13 @@ pub(crate) enum Goal<'a> {
 }
 
 /// Runs `tiebeam node drain`.
-pub fn drain(DrainArgs { node, id, wait, cancel }: DrainArgs) -> Result<ExitCode> {
+pub fn drain(DrainArgs { node, target, wait, cancel }: DrainArgs) -> Result<ExitCode> {
     let node = node.node()?;
     let run = || {
         let members = node.send(GetCluster::new())?.members;
+        let named = members.iter().find(|member| member.name == target).map(|member| member.id);
+        let id = target.parse().ok().or(named);
+        let id = id.with_context(|| format!("there is no node {target:?}; hint: tiebeam cluster members"))?;
         let role = members.iter().find(|member| member.id == id).map(|member| &*member.role);
         let has_instances = role == Some("edge") || node.is_host(id)?;
         let has_replicas = role == Some("core") || !has_instances;
@@ -86,7 +90,7 @@ pub fn drain(DrainArgs { node, id, wait, cancel }: DrainArgs) -> Result<ExitCode
             (false, true) => "is drained",
             (false, false) => "is being drained; --wait shows the progress",
         };
-        Ok(writeln!(stdout(), "node {id} {state}")?)
+        Ok(writeln!(stdout(), "node {target} {state}")?)
     };
     http::exit_code(run())
 }

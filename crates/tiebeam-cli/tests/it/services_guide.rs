@@ -55,6 +55,11 @@ fn python_program_is_called_updated_rolled_back_and_woken() {
     expect(&["deploy", "roll-back", "greeter", "1"], Ok("greeter: version 1 runs with 2 instances"));
     call(ada, Ok("\"Hello, Ada!"));
 
+    expect(&["node", "drain", "edge-3"], Err("there is no node \"edge-3\""));
+    expect(&["node", "drain", "edge-1", "--wait"], Ok("node edge-1 is drained"));
+    assert!(!run(&["deploy", "status", "greeter"]).1.contains("edge-1"));
+    expect(&["node", "drain", "edge-1", "--cancel"], Ok("node edge-1 may run instances again"));
+
     expect(&["deploy", "scale", "greeter", "0"], Ok("0 instances"));
     call(ada, Err("its count is 0"));
     let scale = GUIDE.split("```").find_map(|block| block.strip_prefix("toml\n[scale]")).unwrap();

@@ -1,6 +1,7 @@
 //! `tiebeam service call`: sends one request to a deployed service.
 
 use std::io::Write as _;
+use std::path::Path;
 use std::time::Duration;
 
 use anyhow::{Context as _, Result, bail, ensure};
@@ -8,7 +9,7 @@ use bytes::Bytes;
 use http::{Method, Request, header};
 use tiebeam_net::input;
 
-use crate::arguments::{duration, milliseconds, text_or_file};
+use crate::arguments::{duration, milliseconds, read_file};
 use crate::http::Node;
 use crate::output::{printable, stdout};
 
@@ -53,9 +54,9 @@ impl Node {
         }
         let mut out = stdout();
         out.write_all(&body)?;
-        let is_json = head.headers.get(header::CONTENT_TYPE).is_some_and(|kind| kind == "application/json");
+        let answers_json = head.headers.get(header::CONTENT_TYPE).is_some_and(|kind| kind == "application/json");
         // A pipe gets other answers byte for byte.
-        if (is_json || out.is_terminal()) && !body.ends_with(b"\n") {
+        if (answers_json || out.is_terminal()) && !body.ends_with(b"\n") {
             writeln!(out)?;
         }
         Ok(out.flush()?)
@@ -67,18 +68,50 @@ fn request(args: &Args) -> Result<Request<Bytes>> {
     let is_name = !service.is_empty() && service.chars().all(|c| c.is_ascii_alphanumeric() || "-_.".contains(c));
     ensure!(is_name, "{service:?} is not the name of a deployment; hint: tiebeam deploy list shows all");
     ensure!(path.starts_with('/'), "--path is {path:?}, expected a path that begins with /");
-    let body = match args.request.as_deref() {
-        Some(file) if file.starts_with('@') => Some(input::value(&text_or_file(file)?).to_owned()),
-        text => text.map(str::to_owned),
-    };
+    let body = args.request.as_deref().map(body).transpose()?;
     let method = args.method.clone().unwrap_or(if body.is_some() { Method::POST } else { Method::GET });
     let mut request = Request::builder().method(method).uri(format!("/services/{service}{path}"));
     request = request.header("tiebeam-timeout-ms", milliseconds(args.timeout));
-    if body.as_ref().is_some_and(|body| serde_json::from_str::<serde::de::IgnoredAny>(body).is_ok()) {
+    if body.as_deref().is_some_and(is_json) {
         request = request.header(header::CONTENT_TYPE, "application/json");
     }
     if args.idempotent {
         request = request.header("idempotency-key", format!("{:016x}", tiebeam_world::random()));
     }
     request.body(body.unwrap_or_default().into()).with_context(|| format!("--path {path:?} is not valid in a URL"))
+}
+
+/// Returns the argument, or the file that it names. JSON and a single line are cleaned of what editors add. Other
+/// files, such as images and tables, must arrive as they are.
+fn body(argument: &str) -> Result<Vec<u8>> {
+    let Some(file) = argument.strip_prefix('@') else { return Ok(argument.into()) };
+    let bytes = read_file(Path::new(file))?;
+    let Ok(text) = input::text(&bytes) else { return Ok(bytes) };
+    let value = input::value(&text);
+    ensure!(!value.is_empty(), "{argument} is empty; hint: write {{}} for no data");
+    Ok(if is_json(value.as_bytes()) || !value.contains('\n') { value.into() } else { bytes })
+}
+
+fn is_json(body: &[u8]) -> bool {
+    serde_json::from_slice::<serde::de::IgnoredAny>(body).is_ok()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn json_and_a_line_are_cleaned_and_other_files_are_sent_as_they_are() {
+        let file = tempfile::NamedTempFile::new().unwrap();
+        let sent = |bytes: &[u8]| {
+            std::fs::write(&file, bytes).unwrap();
+            body(&format!("@{}", file.path().display()))
+        };
+        assert_eq!(sent(b"\xef\xbb\xbf[1,\r\n2]\r\n").unwrap(), b"[1,\n2]");
+        assert_eq!(sent(b"\xff\xfea\0\r\0\n\0").unwrap(), b"a");
+        for bytes in [&b"\x89PNG\r\n\x1a\n\0"[..], b"a,b\r\n1,2\r\n"] {
+            assert_eq!(sent(bytes).unwrap(), bytes);
+        }
+        assert!(sent(b"\n").unwrap_err().to_string().contains("is empty"));
+    }
 }
