@@ -78,7 +78,8 @@ impl Backend {
             let actor = actor.clone();
             async move {
                 let invalid = |error| Failure::Invalid(format!("the request isn't a message of its actor: {error}"));
-                let message: M = serde_json::from_slice(&body).map_err(invalid)?;
+                let json = body.strip_prefix("\u{feff}".as_bytes()).unwrap_or(&body);
+                let message: M = serde_json::from_slice(json).map_err(invalid)?;
                 let answer = actor.call(message).timeout(left).await?;
                 let answer = serde_json::to_vec(&answer);
                 answer.map(Bytes::from).map_err(|error| Failure::Worker(format!("its answer isn't JSON: {error}")))
@@ -135,14 +136,17 @@ impl Backend {
 
 async fn send_http(client: &Client<HttpConnector, Full<Bytes>>, address: SocketAddr, request: Request) -> Reply {
     let Request { method, target, headers, body } = request;
+    // Hyper omits the length of an empty body, which servers expect with these methods (RFC 9110, section 8.6).
+    let length = ["POST", "PUT", "PATCH"].contains(&&*method).then(|| HeaderValue::from(body.len()));
     // The path is set apart from the address, so that it can't name another host.
     let uri = http::Uri::builder().scheme("http").authority(address.to_string()).path_and_query(target).build();
     let request = uri.and_then(|uri| http::Request::builder().method(&*method).uri(uri).body(Full::new(body)));
     let mut request = request.map_err(|error| Failure::Invalid(format!("the request isn't valid HTTP: {error}")))?;
     *request.headers_mut() = header_map(headers);
     request.headers_mut().remove(CONTENT_LENGTH);
+    request.headers_mut().extend(length.map(|length| (CONTENT_LENGTH, length)));
     // The request comes from loopback, which servers often trust. This header shows that it was forwarded.
-    request.headers_mut().insert(VIA, HeaderValue::from_static("1.1 tiebeam"));
+    request.headers_mut().append(VIA, HeaderValue::from_static("1.1 tiebeam"));
     let response = client.request(request).await.map_err(|error| match error.is_connect() {
         true => Failure::Unreachable(format!("{address} can't be connected: {}", error_chain(&error))),
         false => Failure::Lost(format!("its connection ended: {}", error_chain(&error))),

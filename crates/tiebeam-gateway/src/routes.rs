@@ -67,6 +67,7 @@ async fn forward(gateway: &Gateway, request: Request) -> Result<Response, Error>
     })?;
     let mut response = gateway.client(&service).timeout(timeout).request(forwarded).await?.map(Body::from);
     isolate(response.headers_mut());
+    prefix_location(response.headers_mut(), &service);
     Ok(response)
 }
 
@@ -93,6 +94,19 @@ fn isolate(headers: &mut HeaderMap) {
     }
     headers.append(header::CONTENT_SECURITY_POLICY, HeaderValue::from_static("sandbox"));
     headers.insert(header::X_CONTENT_TYPE_OPTIONS, HeaderValue::from_static("nosniff"));
+}
+
+/// Keeps a redirect to a path of the instance below its prefix, as nginx's `proxy_redirect` does. Otherwise the client
+/// would follow it to a page of the node. An instance that heeds `X-Forwarded-Prefix` has added the prefix itself.
+fn prefix_location(headers: &mut HeaderMap, service: &str) {
+    let prefix = format!("{PREFIX}{service}");
+    let Some(path) = headers.get(header::LOCATION).and_then(|location| location.to_str().ok()) else { return };
+    let has_prefix =
+        path.strip_prefix(&prefix).is_some_and(|rest| rest.is_empty() || rest.starts_with(['/', '?', '#']));
+    let is_own_path = path.starts_with('/') && !path.starts_with("//") && !has_prefix;
+    if is_own_path && let Ok(location) = HeaderValue::try_from(format!("{prefix}{path}")) {
+        headers.insert(header::LOCATION, location);
+    }
 }
 
 fn problem(error: &Error) -> Response {

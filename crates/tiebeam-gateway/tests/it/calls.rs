@@ -181,6 +181,7 @@ async fn deployed_actor_takes_its_own_messages_and_json() {
     host.gateway.accept_json::<u64, _, _, _>(&COUNTER);
     let _instance = host.serve("0", host.gateway.actor_backend("counter", counter.pid()));
     assert_eq!(client.call(&1).await, Ok(41));
+    assert_eq!(client.call_bytes("\u{feff}0\r\n".into()).await.unwrap(), "41");
     assert!(matches!(client.call::<u64>("one").await, Err(Error::Invalid { .. })));
     client.wait_for_instance().await.unwrap();
     let typed = host.cluster.services().client::<Counter>(SERVICE, Policy::default());

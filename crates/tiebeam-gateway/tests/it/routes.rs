@@ -37,6 +37,18 @@ async fn instance_gets_the_request_without_credentials_and_its_page_is_sandboxed
 }
 
 #[tokio::test]
+async fn redirect_to_a_path_of_the_instance_stays_below_its_prefix() {
+    let host = Host::core().await;
+    let redirect = async |to: String| axum::response::Redirect::to(&to);
+    let _instance = host.serve("0", http_server(Router::new().fallback(redirect)).await);
+    let kept = ["/services/shop/a", "/services/shop?a", "a/", "//example.org/a", "https://example.org/a"];
+    let changed = [("/a/?b", "/services/shop/a/?b"), ("/services/shops", "/services/shop/services/shops")];
+    for (location, expected) in kept.map(|location| (location, location)).into_iter().chain(changed) {
+        assert_eq!(ask(&host, Request::post("/services/shop"), location).await.0.headers["location"], expected);
+    }
+}
+
+#[tokio::test]
 async fn each_failure_has_its_status() {
     let host = Host::core().await;
     let post = |name: &str| Request::post(format!("/services/{name}"));
@@ -70,4 +82,15 @@ async fn bodies_beyond_the_limit_are_refused_in_both_directions() {
         assert_eq!(head.status, status);
         assert!(text.len() == BODY_BYTES_MAX || text.contains(&BODY_BYTES_MAX.to_string()), "{text}");
     }
+}
+
+#[tokio::test]
+async fn instance_gets_the_length_of_an_empty_body_and_each_proxy() {
+    let host = Host::core().await;
+    let describe = async |headers: http::HeaderMap| {
+        format!("{:?} {:?}", headers.get("content-length"), Vec::from_iter(headers.get_all("via")))
+    };
+    let _instance = host.serve("0", http_server(Router::new().fallback(describe)).await);
+    let (_, text) = ask(&host, Request::post("/services/shop").header("via", "1.1 front"), "").await;
+    assert_eq!(text, r#"Some("0") ["1.1 front", "1.1 tiebeam"]"#);
 }
