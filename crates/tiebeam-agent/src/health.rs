@@ -14,7 +14,8 @@ use crate::launch::Started;
 /// The shortest timeout of a check, which may have to wait behind calls.
 const CHECK_TIMEOUT_MIN: Duration = Duration::from_secs(5);
 
-/// The longest pause between checks until an instance is healthy for the first time.
+/// The first pause between the checks of an instance that starts. It grows to a fifth of the time since the start, so
+/// that a slow start doesn't fill the instance's output with checks.
 const STARTING_INTERVAL: Duration = Duration::from_millis(100);
 
 /// How many checks in a row an instance may fail and stay healthy.
@@ -81,7 +82,7 @@ impl Health {
     pub(crate) fn pause(&self, now: Instant) -> Duration {
         let pause = match self.passing_since {
             Some(since) if self.state != InstanceState::Healthy => self.healthy_after.saturating_sub(now.since(since)),
-            None if self.state == InstanceState::Starting => STARTING_INTERVAL,
+            None if self.state == InstanceState::Starting => STARTING_INTERVAL.max(now.since(self.healthy_at) / 5),
             _ => self.interval,
         };
         pause.min(self.interval)
@@ -95,14 +96,15 @@ pub(crate) async fn check(spec: &DeploymentSpec, started: &Started) -> Result<()
         return match backend.get(path, timeout).await {
             Ok(200..300) => Ok(()),
             Ok(status) => Err(format!("GET {path} has status {status}")),
-            Err(failure) => Err(format!("GET {path} fails: {failure}")),
+            Err(failure) => Err(format!("GET {path} fails: {failure}{}", listening_hint(spec))),
         };
     }
     if let Some(request) = &spec.health.call {
         let answer = backend.call(Bytes::from(request.to_string()), timeout).await;
         return answer.map(drop).map_err(|failure| format!("health.call fails: {failure}"));
     }
-    let silent = |failure: &dyn std::fmt::Display| format!("its HTTP port doesn't answer: {failure}");
+    let silent =
+        |failure: &dyn std::fmt::Display| format!("its HTTP port doesn't answer: {failure}{}", listening_hint(spec));
     match started.listens_at {
         Some(address) => match tiebeam_world::timeout(timeout, TcpStream::connect(address)).await {
             Ok(connected) => connected.map(drop).map_err(|error| silent(&error)),
@@ -111,6 +113,12 @@ pub(crate) async fn check(spec: &DeploymentSpec, started: &Started) -> Result<()
         None if spec.serves_http() => backend.get("/", timeout).await.map(drop).map_err(|failure| silent(&failure)),
         None => Ok(()),
     }
+}
+
+/// The engine accepts a connection and closes it if the container listens at another port, or only on its own loopback.
+fn listening_hint(spec: &DeploymentSpec) -> String {
+    let port = spec.container.as_ref().and_then(|container| container.port);
+    port.map(|port| format!("; the container must listen at 0.0.0.0:{port}")).unwrap_or_default()
 }
 
 #[cfg(test)]
@@ -138,6 +146,13 @@ mod tests {
         let checks = [(0, pass), (2, pass), (4, fail), (6, pass), (8, fail), (10, fail), (12, pass), (14, pass)];
         let expected = [Starting, Healthy, Healthy, Healthy, Healthy, unhealthy(), unhealthy(), Healthy];
         assert_eq!(states(&checks), expected.map(Ok));
+    }
+
+    #[test]
+    fn checks_of_a_slow_start_become_rarer_up_to_the_interval() {
+        let health = Health::new(&DeploymentSpec::default(), Instant::default());
+        let pauses = [0, 5, 20].map(|second| health.pause(Instant::default() + Duration::from_secs(second)));
+        assert_eq!(pauses, [100, 1_000, 2_000].map(Duration::from_millis));
     }
 
     #[test]
