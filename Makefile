@@ -97,9 +97,9 @@ advisories: ## look for security advisories about the dependencies; needs the in
 ##@ Tests of running nodes
 .PHONY: backup-integration dashboard api-test kafka-conformance workflow-cases histories rolling workflow-kills
 
-.PHONY: test-integrations alerts-integration docker-integration
+.PHONY: test-integrations alerts-integration docker-integration services-integration
 
-test-integrations: alerts-integration backup-integration docker-integration ## run the tests that need large real parts, and install those
+test-integrations: alerts-integration backup-integration docker-integration services-integration ## run the tests that need large real parts, and install those
 
 alerts-integration: ## cause the fault of each alert on real nodes, and see it fire in a real Prometheus
 	scripts/setup-tests.sh
@@ -114,6 +114,11 @@ backup-integration: ## back up a small cluster under load to a real S3 server, r
 docker-integration: ## supervise containers on the real Docker Engine: kills, lack of memory, crash loops, adoption, outages
 	if docker version >/dev/null 2>&1; then scripts/test-image.sh tiebeam-test-$$$$ cargo test --locked -p tiebeam-docker; \
 		else echo "skipped: containers, because no Docker Engine answers"; fi
+
+services-integration: ## deploy containers on whole nodes and the real Docker Engine, and kill them and their edge
+	cargo build --locked -p tiebeam-cli
+	if docker version >/dev/null 2>&1; then scripts/test-image.sh tiebeam-test-$$$$ scripts/service-containers.py --bin $(TARGET)/debug/tiebeam; \
+		else echo "skipped: deployed containers, because no Docker Engine answers"; fi
 
 dashboard: ## click through the dashboard in headless Chromium; screenshots in target/screenshots
 	scripts/setup-browser.sh
