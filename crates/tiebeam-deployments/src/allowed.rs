@@ -8,7 +8,10 @@ use tiebeam_api::deployment::{DeploymentSpec, Workload};
 /// Variables with which a deployment could make an allowed program run other code.
 const LOADER_VARIABLES: &str = "PATH HOME IFS ENV BASH_* SHELLOPTS PS4 ZDOTDIR LD_* DYLD_* GCONV_PATH GLIBC_TUNABLES \
     OPENSSL_CONF OPENSSL_ENGINES OPENSSL_MODULES PYTHON* NODE_OPTIONS NODE_PATH PERL* RUBY* GEM_* BUNDLE_* CLASSPATH \
-    JAVA_TOOL_OPTIONS JDK_JAVA_OPTIONS _JAVA_OPTIONS DOTNET_STARTUP_HOOKS CORECLR_* PHPRC PHP_INI_SCAN_DIR LUA_* ERL_*";
+    JAVA_TOOL_OPTIONS JDK_JAVA_OPTIONS _JAVA_OPTIONS DOTNET_STARTUP_HOOKS CORECLR_* PHPRC PHP_INI_SCAN_DIR LUA_* ERL_* \
+    SHELL CDPATH LOCPATH XDG_* OPENSSL_CONF_INCLUDE __PYVENV_LAUNCHER__ VIRTUAL_ENV GUNICORN_CMD_ARGS UV_* PIP_* \
+    npm_config_* NPM_CONFIG_* BUN_* JAVA_HOME JAVA_OPTS DOTNET_ROOT* DOTNET_ADDITIONAL_DEPS ELIXIR_ERL_OPTIONS \
+    GOFLAGS GIT_CONFIG* GIT_SSH* GIT_EXEC_PATH GIT_ASKPASS";
 
 /// Variables that match [`LOADER_VARIABLES`], but are common and load nothing.
 const HARMLESS_VARIABLES: [&str; 3] = ["PYTHONUNBUFFERED", "PYTHONDONTWRITEBYTECODE", "PYTHONHASHSEED"];
@@ -16,11 +19,12 @@ const HARMLESS_VARIABLES: [&str; 3] = ["PYTHONUNBUFFERED", "PYTHONDONTWRITEBYTEC
 /// What a node may run. The default allows nothing.
 ///
 /// A word of a pattern matches an equal word. If it ends in `*`, it matches all words that begin with the rest and
-/// don't continue with a `..` between slashes.
+/// don't continue with a `..` between slashes. In an image, it matches a `/` only if the pattern has one or is `*`.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Allowed {
     /// The first words of commands, such as `python3 /opt/services/*`. Variables that load code are refused, unless the
-    /// pattern begins with them, as in `PYTHONPATH=/opt/* python3 /opt/services/*`, or is `*`.
+    /// pattern begins with them, as in `PYTHONPATH=/opt/* python3 /opt/services/*`, or is `*`. Each variable that the
+    /// pattern names is limited to its value.
     pub programs: Vec<String>,
     /// Images, such as `nginx:*`.
     pub images: Vec<String>,
@@ -35,8 +39,8 @@ pub enum NotAllowed {
     /// No pattern matches the command of this program.
     #[error("the node doesn't allow this command of {0}; see services.allow_programs")]
     Program(String),
-    /// This variable could load other code.
-    #[error("the node doesn't allow the variable {0}, which could load other code; see services.allow_programs")]
+    /// This variable could load other code, or the pattern has another value for it.
+    #[error("the node doesn't allow this value of the variable {0}; see services.allow_programs")]
     Variable(String),
     /// No pattern matches this image.
     #[error("the node doesn't allow the image {0}; see services.allow_images")]
@@ -83,7 +87,7 @@ impl Allowed {
         match spec.workload() {
             Some(Workload::Program(program)) => self.permit_program(&program.command, spec),
             Some(Workload::Container(container)) => {
-                let is_allowed = self.images.iter().any(|pattern| matches(pattern, &container.image));
+                let is_allowed = self.images.iter().any(|pattern| matches_image(pattern, &container.image));
                 is_allowed.then_some(()).ok_or_else(|| NotAllowed::Image(container.image.clone()))
             }
             Some(Workload::Actor(actor)) if self.offers.contains(&actor.offer) => Ok(()),
@@ -101,13 +105,15 @@ impl Allowed {
             if words.peek().is_none() || !words.all(|word| given.next().is_some_and(|given| matches(word, given))) {
                 continue;
             }
-            // Each part of a list of paths must match. The value of a secret is unknown here, so it needs `NAME=*`.
+            // The value of a secret is unknown here, so it needs `NAME=*`.
             let is_allowed = |name: &str| {
                 let value = spec.env.get(name);
-                let accepts = |word| value.is_some_and(|value| value.split([':', ' ']).all(|part| matches(word, part)));
+                let matches = if loads_code(name) { matches_list } else { matches };
+                let accepts = |word| value.is_some_and(|value| matches(word, value));
                 variables.clone().any(|(known, word)| known == name && (word == "*" || accepts(word)))
             };
-            match spec.env.keys().chain(spec.secrets.keys()).find(|name| loads_code(name) && !is_allowed(name)) {
+            let is_limited = |name: &str| loads_code(name) || variables.clone().any(|(known, _)| known == name);
+            match spec.env.keys().chain(spec.secrets.keys()).find(|name| is_limited(name) && !is_allowed(name)) {
                 Some(name) if pattern.trim() != "*" => refused_variable = Some(NotAllowed::Variable(name.clone())),
                 _ => return Ok(()),
             }
@@ -119,6 +125,18 @@ impl Allowed {
 fn loads_code(variable: &str) -> bool {
     LOADER_VARIABLES.split_whitespace().any(|pattern| matches(pattern, variable))
         && !HARMLESS_VARIABLES.contains(&variable)
+}
+
+/// Each part of a list must match. The dynamic linker also splits at `;`, and interpreters at any white space.
+fn matches_list(pattern: &str, value: &str) -> bool {
+    let is_separator = |letter: char| letter == ':' || letter == ';' || letter.is_whitespace();
+    let matches_part = |part| pattern.split(is_separator).any(|allowed| matches(allowed, part));
+    value.split(is_separator).all(matches_part)
+}
+
+/// The part of an image before its first `/` may name a registry, as in `nginx:5000/other`. A `*` must not choose that.
+fn matches_image(pattern: &str, image: &str) -> bool {
+    matches(pattern, image) && (pattern == "*" || pattern.contains('/') || !image.contains('/'))
 }
 
 fn matches(pattern: &str, word: &str) -> bool {

@@ -34,10 +34,21 @@ fn variables_that_load_code_need_a_pattern_that_names_them() {
     for (pattern, extra, result) in [
         ("work", json!({ "env": { "QUALITY": "80", "PYTHONUNBUFFERED": "1" } }), Ok(())),
         ("work", json!({ "env": { "LD_PRELOAD": "/tmp/a.so" } }), refused("LD_PRELOAD")),
-        ("work", json!({ "secrets": { "PATH": "web/path" } }), refused("PATH")),
+        ("work", json!({ "secrets": { "PATH": "tiebeam/secrets/web/path" } }), refused("PATH")),
         ("PYTHONPATH=/opt/* work", json!({ "env": { "PYTHONPATH": "/opt/a:/opt/b" } }), Ok(())),
         ("PYTHONPATH=/opt/* work", json!({ "env": { "PYTHONPATH": "/opt/a:/tmp" } }), refused("PYTHONPATH")),
-        ("PYTHONPATH=/opt/* work", json!({ "secrets": { "PYTHONPATH": "web/path" } }), refused("PYTHONPATH")),
+        (
+            "PYTHONPATH=/opt/* work",
+            json!({ "secrets": { "PYTHONPATH": "tiebeam/secrets/web/path" } }),
+            refused("PYTHONPATH"),
+        ),
+        ("LD_LIBRARY_PATH=/a/* work", json!({ "env": { "LD_LIBRARY_PATH": "/a/;/tmp" } }), refused("LD_LIBRARY_PATH")),
+        ("PERL5OPT=-I/opt/* work", json!({ "env": { "PERL5OPT": "-I/opt/a\t-Mother" } }), refused("PERL5OPT")),
+        ("PATH=/opt/bin:/usr/bin work", json!({ "env": { "PATH": "/opt/bin:/usr/bin" } }), Ok(())),
+        ("MODE=read work", json!({ "env": { "MODE": "write" } }), refused("MODE")),
+        ("DB=db:* work", json!({ "env": { "DB": "db:5432" } }), Ok(())),
+        ("DB=db:* work", json!({ "env": { "DB": "other:5432" } }), refused("DB")),
+        ("work", json!({ "env": { "JAVA_OPTS": "-javaagent:/tmp/a.jar" } }), refused("JAVA_OPTS")),
         ("*", json!({ "env": { "PATH": "/tmp" } }), Ok(())),
     ] {
         assert_eq!(permit(pattern, "work", extra.clone()), result, "{pattern:?} and {extra}");
@@ -51,4 +62,19 @@ fn a_pattern_that_could_never_match_as_it_is_meant_is_refused() {
     assert_eq!(reason(" "), Some("it is empty"));
     assert_eq!(reason("PATH=*"), Some("it has only variables"));
     assert_eq!(reason("python3 /opt/*.py"), Some("only the end of a word may be *"));
+}
+
+#[test]
+fn the_star_of_an_image_does_not_choose_its_registry() {
+    for (pattern, image, is_allowed) in [
+        ("nginx:*", "nginx:1.27", true),
+        ("nginx:*", "nginx:5000/other", false),
+        ("shop*", "shop.example/other", false),
+        ("shop.example/*", "shop.example/team/web:1", true),
+        ("*", "shop.example/other", true),
+    ] {
+        let spec = spec("web", json!({ "program": null, "container": { "image": image } }));
+        let allowed = Allowed { images: vec![pattern.to_owned()], ..Allowed::default() };
+        assert_eq!(allowed.permit(&spec).is_ok(), is_allowed, "{pattern:?} and {image:?}");
+    }
 }
