@@ -5,7 +5,7 @@ use std::process::{Command, Stdio};
 use std::sync::Arc;
 use std::time::Duration;
 
-use tiebeam_actor::{Addr, ExitReason, Handler};
+use tiebeam_actor::{Addr, Deadline, ExitReason, Handler};
 
 use crate::deliveries::{PortMessage, Receiver};
 use crate::observer::PortObserver;
@@ -19,6 +19,8 @@ const MESSAGE_BYTES_LIMIT_MAX: usize = 128 * 1024 * 1024;
 
 /// The default number of calls in flight.
 const CALLS_MAX: usize = 1024;
+
+pub(crate) type Redact = Arc<dyn Fn(String) -> String + Send + Sync>;
 
 /// Describes the program of a [`Port`](crate::Port), and how the port talks to it.
 #[derive(Clone)]
@@ -37,6 +39,8 @@ pub struct PortConfig {
     pub(crate) hang_timeout: Duration,
     pub(crate) receiver: Option<Receiver>,
     pub(crate) observer: Option<PortObserver>,
+    pub(crate) redact: Redact,
+    pub(crate) deadline: Option<Deadline>,
 }
 
 impl PortConfig {
@@ -58,6 +62,8 @@ impl PortConfig {
             hang_timeout: Duration::from_secs(30),
             receiver: None,
             observer: None,
+            redact: Arc::new(std::convert::identity),
+            deadline: None,
         }
     }
 
@@ -142,6 +148,19 @@ impl PortConfig {
     /// Reports the program's status and output to `observer`.
     pub fn observer(self, observer: PortObserver) -> Self {
         Self { observer: Some(observer), ..self }
+    }
+
+    /// Passes each line of the program's output through `redact`, for example to hide secrets, before it reaches the
+    /// log, the observer or an exit reason. Answers and delivered messages stay as they are.
+    pub fn redact(self, redact: impl Fn(String) -> String + Send + Sync + 'static) -> Self {
+        Self { redact: Arc::new(redact), ..self }
+    }
+
+    /// Kills the program when `deadline` passes, even if this process is stopped then. Extend the deadline at least
+    /// 100 ms before that. The kernel's timer may be late by an eighth of the time that was left. The port starts only
+    /// on Linux, and runs `dd` as a helper process.
+    pub fn kill_at(self, deadline: Deadline) -> Self {
+        Self { deadline: Some(deadline), ..self }
     }
 
     pub(crate) fn check(&self) -> Result<(), ExitReason> {

@@ -54,6 +54,7 @@ impl Driver {
             calls: Arc::new(Calls::new(config.calls_max, observer.clone())),
             deliveries: queue,
             observer,
+            redact: Arc::clone(&config.redact),
             last_error: Mutex::default(),
         });
         let (reader, decoder) = (Arc::clone(&output), Decoder::new(config.protocol, config.message_bytes_max));

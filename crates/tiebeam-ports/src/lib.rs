@@ -23,7 +23,10 @@ mod output;
 mod port;
 mod process_group;
 mod protocol;
+#[cfg(any(test, feature = "testkit"))]
+pub mod testkit;
 mod tether;
+mod watchdog;
 
 pub use self::client::PortClient;
 pub use self::config::{MESSAGE_BYTES_MAX, PortConfig};

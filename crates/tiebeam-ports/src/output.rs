@@ -4,6 +4,7 @@ use tiebeam_world::lock;
 use tokio::io::{AsyncRead, AsyncReadExt};
 
 use crate::calls::Calls;
+use crate::config::Redact;
 use crate::deliveries::Deliveries;
 use crate::observer::{OutputStream, PortObserver};
 use crate::protocol::{Decoder, Item, log_text};
@@ -15,6 +16,7 @@ pub(crate) struct Output {
     pub(crate) calls: Arc<Calls>,
     pub(crate) deliveries: Option<Deliveries>,
     pub(crate) observer: PortObserver,
+    pub(crate) redact: Redact,
     /// The latest line on standard error. It often says why a program has failed.
     pub(crate) last_error: Mutex<Option<String>>,
 }
@@ -31,7 +33,7 @@ impl Output {
         mut decoder: Decoder,
     ) -> Result<(), String> {
         while pipe.read_buf(decoder.buffer()).await.map_err(|error| format!("could not be read: {error}"))? > 0 {
-            while let Some(item) = decoder.next()? {
+            while let Some(item) = decoder.next().map_err(&*self.redact)? {
                 self.pass_on(stream, item).await?;
             }
         }
@@ -60,6 +62,7 @@ impl Output {
     }
 
     fn log(&self, stream: OutputStream, line: String) {
+        let line = (self.redact)(line);
         // As a field, so that the log escapes control characters.
         tracing::info!(program = &*self.name, os_pid = self.os_pid, %stream, line, "output of a program");
         if stream == OutputStream::Stderr {

@@ -10,6 +10,7 @@ use tokio::process::{Child, ChildStderr, ChildStdin, ChildStdout, Command};
 
 use crate::config::PortConfig;
 use crate::tether::Tether;
+use crate::watchdog::Watchdog;
 
 /// How often a group whose leader has ended is checked for members. No event reports them.
 const POLL_INTERVAL: Duration = Duration::from_millis(5);
@@ -23,6 +24,7 @@ pub(crate) struct ProcessGroup {
     id: Pid,
     signaller: Signaller,
     _tether: Tether,
+    _watchdog: Option<Watchdog>,
 }
 
 /// The standard streams of a program.
@@ -42,11 +44,13 @@ impl ProcessGroup {
     pub(crate) fn spawn(config: &PortConfig) -> io::Result<(Self, Pipes)> {
         let mut command = config.command();
         let tether = Tether::attach(&mut command)?;
+        let watchdog = config.deadline.clone().map(|deadline| Watchdog::start(deadline, &tether)).transpose()?;
         let mut leader = Command::from(command).spawn().map_err(|error| explain(config, error))?;
         let id = leader.id().and_then(|id| Pid::from_raw(id.cast_signed())).expect("a new child has an id");
         let (stdout, stderr) = leader.stdout.take().zip(leader.stderr.take()).expect("the output is piped");
         let pipes = Pipes { stdin: leader.stdin.take(), stdout, stderr };
-        Ok((Self { leader, id, signaller: Signaller(Arc::new(Mutex::new(Some(id)))), _tether: tether }, pipes))
+        let signaller = Signaller(Arc::new(Mutex::new(Some(id))));
+        Ok((Self { leader, id, signaller, _tether: tether, _watchdog: watchdog }, pipes))
     }
 
     pub(crate) const fn os_pid(&self) -> u32 {

@@ -71,6 +71,8 @@ impl Protocol {
                 out.push(b'\n');
             }
             Self::JsonLines => {
+                // The body may be a file that an editor has saved with a byte-order mark.
+                let body = body.strip_prefix("\u{feff}".as_bytes()).unwrap_or(body);
                 if let Err(error) = serde_json::from_slice::<&RawValue>(body) {
                     return refuse(&format!("the body is not JSON: {error}"));
                 }

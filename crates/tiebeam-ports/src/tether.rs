@@ -13,7 +13,7 @@ use std::process::Command;
 /// Kills the process group of a command when it is dropped, and when this process dies. Works only on Linux.
 #[derive(Debug)]
 pub struct Tether {
-    _pipe: (PipeReader, PipeWriter),
+    pipe: (PipeReader, PipeWriter),
 }
 
 impl Tether {
@@ -35,7 +35,12 @@ impl Tether {
             // SAFETY: the closure allocates nothing, and calls only getpid and fcntl, which are async-signal-safe.
             unsafe { command.pre_exec(move || ends.iter().try_for_each(arm)) };
         }
-        Ok(Self { _pipe: pipe })
+        Ok(Self { pipe })
+    }
+
+    /// Returns a pipe that kills the group when anything is written to it.
+    pub(crate) fn trigger(&self) -> io::Result<PipeWriter> {
+        self.pipe.1.try_clone()
     }
 }
 

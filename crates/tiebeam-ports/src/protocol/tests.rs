@@ -51,6 +51,11 @@ fn requests_and_messages_have_their_golden_bytes() {
 }
 
 #[test]
+fn byte_order_mark_of_a_json_request_is_dropped() {
+    assert_eq!(encoded(Protocol::JsonLines, Some(7), b"\xef\xbb\xbf1"), b"{\"id\":7,\"request\":1}\n");
+}
+
+#[test]
 fn a_body_that_could_pass_for_another_request_is_refused() {
     for (protocol, call, body) in [
         (Protocol::Lines, Some(1), "a\nrequest 2 b"),
@@ -141,5 +146,6 @@ proptest! {
     ) {
         let bytes = words.concat().into_bytes();
         prop_assert_eq!(decoded(protocol, &bytes, piece).ok(), decoded(protocol, &bytes, 1000).ok());
+        crate::testkit::decode_output(&bytes);
     }
 }

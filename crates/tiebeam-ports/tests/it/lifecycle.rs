@@ -103,3 +103,12 @@ async fn a_supervisor_restarts_the_program_and_stops_it_gracefully() {
     supervisor.stop(ExitReason::Shutdown).await.unwrap();
     assert_eq!(lines(&observer), ["started", "started", "stopped"]);
 }
+
+#[tokio::test]
+async fn output_is_redacted_before_an_exit_reason_quotes_it() {
+    let config = shell_worker().redact(|line| line.replace("se\"same", "(secret)"));
+    let (_, port, observer) = start(config).await;
+    let error = port.request(r#"echo 'key se"same' >&2; exit 1"#, LONG).await.unwrap_err().to_string();
+    assert!(error.ends_with(r#"its last line on standard error is "key (secret)""#), "{error}");
+    assert_eq!(lines(&observer), ["key (secret)"]);
+}

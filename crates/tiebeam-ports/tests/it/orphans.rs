@@ -3,8 +3,9 @@ use std::path::Path;
 use std::process::{Command, Stdio};
 
 use rustix::process::{Pid, Signal, WaitOptions, getpid, kill_process, set_child_subreaper, waitpid};
-use tiebeam_actor::ExitReason;
+use tiebeam_actor::{Deadline, ExitReason};
 use tiebeam_ports::PortClient;
+use tiebeam_world::now;
 
 use super::*;
 
@@ -13,9 +14,13 @@ const IS_NODE: &str = "TIEBEAM_PORTS_TEST_IS_NODE";
 
 /// Starts a program with a child. Neither ends at SIGTERM or SIGIO, and the child reads no input.
 async fn start_family() -> (System, Addr<Port>, Vec<Pid>) {
+    start_family_of(shell_worker()).await
+}
+
+async fn start_family_of(worker: PortConfig) -> (System, Addr<Port>, Vec<Pid>) {
     // This process inherits orphans, as the first process of a container does.
     set_child_subreaper(Some(getpid())).unwrap();
-    let (system, port, _) = start(shell_worker().stop_timeout(SHORT)).await;
+    let (system, port, _) = start(worker.stop_timeout(SHORT)).await;
     let pids = port.request("trap '' TERM IO; sleep 600 & reply $$ $!", LONG).await.unwrap();
     let pids = parse_pids(str::from_utf8(&pids).unwrap());
     assert!(pids.len() == 2 && pids.iter().all(exists));
@@ -29,6 +34,29 @@ fn parse_pids(text: &str) -> Vec<Pid> {
 /// A zombie exists, too.
 fn exists(pid: &Pid) -> bool {
     Path::new(&format!("/proc/{}", pid.as_raw_nonzero())).exists()
+}
+
+fn has_ended(pid: &Pid) -> bool {
+    std::fs::read_to_string(format!("/proc/{}/stat", pid.as_raw_nonzero())).map_or(true, |stat| stat.contains(") Z "))
+}
+
+#[tokio::test]
+async fn a_deadline_spares_a_program_while_it_is_extended_and_kills_it_while_the_runtime_is_blocked() {
+    const LEASE: Duration = Duration::from_secs(4);
+    let (began, deadline) = (now(), Deadline::new(now() + LEASE));
+    let (_, port, pids) = start_family_of(shell_worker().kill_at(deadline.clone())).await;
+    while now().since(began) < LEASE * 3 / 2 {
+        deadline.extend(now() + LEASE);
+        port.request("sleep 0.1; reply", LONG).await.unwrap();
+    }
+    // This is the runtime's only thread, so no task runs any more, as in a stopped process.
+    while !pids.iter().all(has_ended) {
+        assert!(now().since(began) < LONG, "the program has outlived its deadline");
+        #[expect(clippy::disallowed_methods, reason = "the test blocks the runtime")]
+        std::thread::sleep(SHORT);
+    }
+    let late = System::local().spawn::<Port>(shell_worker().kill_at(Deadline::new(began))).await;
+    assert_eq!(late.unwrap_err().to_string(), "could not start sh: its deadline has passed");
 }
 
 #[tokio::test]
