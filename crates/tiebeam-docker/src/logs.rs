@@ -31,18 +31,22 @@ pub enum LogStream {
     Stderr,
 }
 
+pub(crate) type Redact = Box<dyn Fn(String) -> String + Send>;
+
 pub(crate) struct Logs {
+    pub(crate) redact: Mutex<Redact>,
     recent: Mutex<VecDeque<LogLine>>,
     subscribers: broadcast::Sender<LogLine>,
 }
 
 impl Logs {
     pub(crate) fn new() -> Self {
-        Self { recent: Mutex::default(), subscribers: broadcast::Sender::new(LINES_MAX) }
+        let redact: Mutex<Redact> = Mutex::new(Box::new(std::convert::identity));
+        Self { redact, recent: Mutex::default(), subscribers: broadcast::Sender::new(LINES_MAX) }
     }
 
     pub(crate) fn push(&self, container: &str, stream: LogStream, text: &str) {
-        let text = text.trim_end_matches(['\n', '\r']);
+        let text = lock(&self.redact)(text.trim_end_matches(['\n', '\r']).to_owned());
         let text = &text[..text.floor_char_boundary(LINE_BYTES_MAX)];
         tracing::info!(container, ?stream, text, "container wrote");
         let line = LogLine { stream, text: text.to_owned() };
@@ -86,6 +90,14 @@ mod tests {
         drop(logs);
         assert_eq!((recent.len(), recent[0].text.as_str()), (LINES_MAX, "9216"));
         assert_eq!(subscriber.collect::<Vec<_>>().await, recent);
+    }
+
+    #[test]
+    fn line_is_redacted_before_it_is_cut() {
+        let spec = crate::Docker::local("shop").container("web", "web:1").redact(|line| line.replace("sesame", "?"));
+        let (handle, filler) = (spec.handle(), "x".repeat(LINE_BYTES_MAX - 3));
+        handle.0.logs.push("web", LogStream::Stderr, &format!("{filler}sesame"));
+        assert_eq!(handle.logs()[0].text, format!("{filler}?"));
     }
 
     #[test]

@@ -1,15 +1,19 @@
 //! Networks and volumes as children.
 
+use std::collections::HashMap;
 use std::sync::Arc;
 
 use bollard::errors::Error as ClientError;
 use bollard::models::{NetworkCreateRequest, VolumeCreateRequest};
-use bollard::query_parameters::RemoveVolumeOptions;
+use bollard::query_parameters::{ListNetworksOptions, RemoveVolumeOptions};
 use tiebeam_actor::{Actor, ChildSpec, Ctx, ExitReason, Info, Shutdown};
 
 use crate::claims::Claim;
-use crate::engine::{Engine, INSPECT_INTERVAL, REQUEST_TIMEOUT};
+use crate::engine::{Engine, INSPECT_INTERVAL, REQUEST_TIMEOUT, RETRY_PAUSE};
 use crate::error::{DockerError, ObjectKind};
+
+/// How often a network is created again because another program has created one of its name at the same time.
+const CREATION_RETRIES: u32 = 8;
 
 /// Describes a network that is created or adopted when its child starts, and removed when the child stops.
 ///
@@ -104,8 +108,38 @@ impl Resource {
     }
 
     pub(crate) async fn ensure(&self) -> Result<Found, DockerError> {
+        let _creation = self.engine.creation.lock().await;
+        for _ in 0..CREATION_RETRIES {
+            match self.find_or_create().await {
+                Err(DockerError::Refused { .. } | DockerError::Missing { .. }) if self.kind == ObjectKind::Network => {
+                    self.remove_own_duplicates().await?;
+                }
+                result => return result,
+            }
+            // The other program may have removed its network too, and must not create the next one at the same time.
+            tiebeam_world::sleep(RETRY_PAUSE * (tiebeam_world::random() % 100) as u32 / 100).await;
+        }
+        self.find_or_create().await
+    }
+
+    /// If two programs create a network at the same time, a newer engine refuses one. Engines before 25.0 create two,
+    /// and then refuse each use of the name as ambiguous.
+    async fn remove_own_duplicates(&self) -> Result<(), DockerError> {
+        let Self { engine, name, .. } = self;
+        let (client, filters) = (engine.client().await?, HashMap::from([("name".to_owned(), vec![name.clone()])]));
+        let list = client.list_networks(Some(ListNetworksOptions { filters: Some(filters) }));
+        let mut networks = engine.request("list networks", list).await?;
+        networks.retain(|network| network.name.as_ref() == Some(name));
+        let own = networks.iter().filter(|network| networks.len() > 1 && engine.owns(name, network.labels.as_ref()));
+        for id in own.filter_map(|network| network.id.clone()).collect::<Vec<_>>() {
+            // Fails if a container uses it. Then the other program removes its own.
+            let _ = engine.request(&format!("remove the network {name}"), client.remove_network(&id)).await;
+        }
+        Ok(())
+    }
+
+    async fn find_or_create(&self) -> Result<Found, DockerError> {
         let Self { engine, kind, name } = self;
-        let _creation = engine.creation.lock().await;
         if let Some(found) = self.find().await? {
             return Ok(found);
         }

@@ -93,6 +93,13 @@ impl ContainerSpec {
         self
     }
 
+    /// Passes the output of the container and of its health check through `redact`, for example to hide secrets, before
+    /// it reaches the log, the handle or an exit reason. Clones of this spec share it, as they share the handle.
+    pub fn redact(self, redact: impl Fn(String) -> String + Send + 'static) -> Self {
+        *tiebeam_world::lock(&self.handle.0.logs.redact) = Box::new(redact);
+        self
+    }
+
     /// Sets a label. Keys that begin with `tiebeam.` are reserved.
     pub fn label(mut self, key: impl Into<String>, value: impl Into<String>) -> Self {
         self.labels.insert(key.into(), value.into());
@@ -114,6 +121,12 @@ impl ContainerSpec {
     pub fn alias(mut self, name: impl Into<String>) -> Self {
         self.aliases.insert(name.into());
         self
+    }
+
+    /// Returns whether `network` resolves [aliases](Self::alias). The engine refuses them in its own networks.
+    #[must_use]
+    pub fn has_aliases(network: &str) -> bool {
+        !["bridge", "none"].contains(&network)
     }
 
     /// Mounts a named volume, which must exist, at the absolute `path`. Paths of the host can't be mounted.

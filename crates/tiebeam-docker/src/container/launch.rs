@@ -55,7 +55,7 @@ async fn create(spec: &ContainerSpec, image_id: &str) -> Result<Running, DockerE
         return Err(DockerError::Refused { action, reason: "its kernel or cgroups don't support that".to_owned() });
     }
     for network in spec.networks.iter().skip(1) {
-        let request = NetworkConnectRequest { container: id.clone(), endpoint_config: Some(spec.endpoint()) };
+        let request = NetworkConnectRequest { container: id.clone(), endpoint_config: Some(spec.endpoint(network)) };
         let action = format!("connect the container {name} to the network {network}");
         engine.request(&action, client.connect_network(network, request)).await?;
     }

@@ -10,7 +10,7 @@ use bollard::models::{ContainerState, EventMessage, HealthStatusEnum};
 use bollard::query_parameters::EventsOptions;
 use futures::StreamExt;
 use futures::stream::BoxStream;
-use tiebeam_world::{sleep, timeout};
+use tiebeam_world::{lock, sleep, timeout};
 
 use crate::engine::{INSPECT_INTERVAL, RETRY_PAUSE};
 use crate::exit::ContainerExit;
@@ -64,7 +64,7 @@ impl Watch {
                     if has_failed {
                         tracing::info!(container, "the Docker Engine answers again");
                     }
-                    return found?.state;
+                    return found?.state.map(|state| self.redacted(state));
                 }
                 Err(error) if !has_failed => {
                     tracing::warn!(container, %error, "can't read the state of a container: assuming that it runs");
@@ -74,6 +74,13 @@ impl Watch {
             }
             sleep(RETRY_PAUSE).await;
         }
+    }
+
+    fn redacted(&self, mut state: ContainerState) -> ContainerState {
+        for check in state.health.iter_mut().flat_map(|health| &mut health.log).flatten() {
+            check.output = check.output.take().map(&**lock(&self.handle.0.logs.redact));
+        }
+        state
     }
 
     /// Returns when the state may have changed.

@@ -42,11 +42,12 @@ impl ContainerSpec {
         let is_duration = |duration| (DURATION_MIN..=DURATION_MAX).contains(&duration);
         let health = self.health.as_ref();
         let is_isolated = self.networks.contains("none");
+        let has_aliases = self.networks.iter().any(|network| Self::has_aliases(network));
         let rules = [
             (self.port == Some(0), "the port must be from 1 to 65535"),
             (self.networks.contains("host"), "the network of the host can't be joined; publish a port instead"),
             (is_isolated && self.port.is_some(), "a port can't be published from the network \"none\""),
-            (!self.aliases.is_empty() && self.networks.is_empty(), "an alias needs a network"),
+            (!self.aliases.is_empty() && !has_aliases, "an alias needs a network other than bridge and none"),
             (self.cpus.is_some_and(|cpus| !(0.01..=1e6).contains(&cpus)), "the limit of CPUs must be at least 0.01"),
             (
                 self.memory_bytes.is_some_and(|bytes| bytes < MEMORY_BYTES_MIN),

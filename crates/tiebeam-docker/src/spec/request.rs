@@ -18,7 +18,7 @@ impl ContainerSpec {
         let mut labels = self.handle.0.engine.labels(self.name());
         labels.extend(self.labels.clone());
         labels.insert(SPEC_LABEL.to_owned(), self.hash(image_id));
-        let endpoints_config = self.networks.first().map(|name| HashMap::from([(name.clone(), self.endpoint())]));
+        let endpoints_config = self.networks.first().map(|name| HashMap::from([(name.clone(), self.endpoint(name))]));
         ContainerCreateBody {
             image: Some(self.image.clone()),
             cmd: (!self.command.is_empty()).then(|| self.command.clone()),
@@ -34,8 +34,9 @@ impl ContainerSpec {
         }
     }
 
-    pub(crate) fn endpoint(&self) -> EndpointSettings {
-        EndpointSettings { aliases: Some(self.aliases.iter().cloned().collect()), ..Default::default() }
+    pub(crate) fn endpoint(&self, network: &str) -> EndpointSettings {
+        let aliases = Self::has_aliases(network).then(|| self.aliases.iter().cloned().collect());
+        EndpointSettings { aliases, ..Default::default() }
     }
 
     pub(crate) fn port_key(&self) -> Option<String> {

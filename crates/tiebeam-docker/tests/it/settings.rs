@@ -103,3 +103,22 @@ async fn missing_image_is_pulled_once_and_only_with_its_latest_tag() {
     cli(&["image", "rm", &image]);
     assert_eq!((proxy.count("/images/create"), proxy.count(&format!("fromImage={image}&tag=latest"))), (1, 1));
 }
+
+/// The edges of a local cluster do this when they start the containers of one deployment.
+#[tokio::test]
+async fn owners_that_create_a_network_at_the_same_time_get_one() {
+    let Some(test) = Fixture::new() else { return };
+    let (name, other) = (test.name("shared"), Docker::local(test.name("other")));
+    let results = futures::join!(test.docker.ensure_network(&name), other.ensure_network(&name));
+    assert!(matches!(results, (Ok(()), Ok(()))), "{results:?}");
+    assert_eq!(test.list("network"), ["shared"]);
+}
+
+#[tokio::test]
+async fn container_with_an_alias_can_also_join_the_default_network() {
+    let Some(test) = Fixture::new() else { return };
+    test.docker.ensure_network(&test.name("back")).await.unwrap();
+    let (_, handle) = test.start(test.server("web").network("bridge").network(test.name("back")).alias("shop")).await;
+    let aliases = inspect(&handle.current().unwrap().id, "{{range .NetworkSettings.Networks}}{{.Aliases}}{{end}}");
+    assert_eq!(aliases.matches("shop").count(), 1, "{aliases}");
+}
