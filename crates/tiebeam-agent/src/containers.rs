@@ -28,12 +28,14 @@ const ORPHANS_INTERVAL: Duration = Duration::from_secs(30);
 
 pub(crate) fn launch(instance: &Instance, container: &ContainerSpec, variables: &Variables) -> Launch {
     let (docker, container) = (engine(&instance.host).0.clone(), container.clone());
-    let spec = describe(instance, &container, variables);
+    let (host, spec) = (Arc::clone(&instance.host), describe(instance, &container, variables));
     let handle = spec.handle();
     let (output, cpu_percent) = (handle.subscribe().map(|line| line.text).boxed(), cpu_percent(handle.clone()));
     let start = move |starter: Starter| {
         async move {
             for network in &container.networks {
+                // A sweep that began before this assignment would remove the network while it is still unused.
+                drop(host.sweep.lock().await);
                 docker.ensure_network(network).await.map_err(ExitReason::other)?;
             }
             for volume in container.volumes.keys() {
@@ -52,9 +54,12 @@ pub(crate) fn launch(instance: &Instance, container: &ContainerSpec, variables: 
 pub(crate) async fn remove_orphans(host: Arc<Host>) {
     let mut assignments = host.assignments.subscribe();
     loop {
+        if assignments.wait_for(|file| file.as_ref().is_some_and(|file| file.has_used_docker)).await.is_err() {
+            return;
+        }
+        let sweep = host.sweep.lock().await;
         let keep: Vec<_> = {
-            let file = assignments.wait_for(|file| file.as_ref().is_some_and(|file| file.has_used_docker)).await;
-            let Ok(file) = file else { return };
+            let file = assignments.borrow_and_update();
             let assigned = file.iter().flat_map(|file| &file.assigned);
             // A network is unused between its creation and the start of its first container.
             let networks =
@@ -64,6 +69,7 @@ pub(crate) async fn remove_orphans(host: Arc<Host>) {
         if let Err(error) = engine(&host).0.remove_orphans(&keep).await {
             tracing::warn!(%error, "can't remove the containers that have no assignment");
         }
+        drop(sweep);
         // A node that started from its file learns only later which of its containers have moved.
         let _ = tiebeam_world::timeout(ORPHANS_INTERVAL, assignments.changed()).await;
     }
@@ -71,14 +77,21 @@ pub(crate) async fn remove_orphans(host: Arc<Host>) {
 
 fn describe(instance: &Instance, container: &ContainerSpec, variables: &Variables) -> tiebeam_docker::ContainerSpec {
     let (host, resources) = (&instance.host, instance.spec.resources);
+    let port = container.port.map(|port| port.to_string());
+    let with_port = |word: &String| port.as_ref().map_or_else(|| word.clone(), |port| word.replace("${PORT}", port));
     let mut spec = (engine(host).0.container(name(host, &instance.assignment), &container.image))
-        .command(&container.command)
+        .command(container.command.iter().map(with_port))
         .pull_if_missing()
         .init()
         .pids(PROCESSES_MAX)
+        .redact(instance.hide_secrets())
+        .start_timeout(instance.spec.update.timeout.duration())
         .stop_timeout(instance.spec.update.stop_timeout.duration());
     spec = variables.environment().fold(spec, |spec, (name, value)| spec.env(name, value));
     spec = container.networks.iter().fold(spec, |spec, network| spec.network(network));
+    if container.networks.iter().any(|network| tiebeam_docker::ContainerSpec::has_aliases(network)) {
+        spec = spec.alias(&instance.spec.name);
+    }
     spec = container.volumes.iter().fold(spec, |spec, (volume, path)| spec.volume(volume, path));
     if let Some(port) = container.port {
         spec = spec.port(port).env("PORT", port.to_string());

@@ -47,6 +47,9 @@ pub(crate) struct Host {
     pub(crate) failed_reports: AtomicU64,
     #[cfg(feature = "docker")]
     pub(crate) engine: OnceLock<(tiebeam_docker::Docker, String)>,
+    /// Held from reading the assignments until the orphans are removed.
+    #[cfg(feature = "docker")]
+    pub(crate) sweep: tokio::sync::Mutex<()>,
     cpu_times: tokio::sync::Mutex<(Instant, BTreeMap<u32, Duration>)>,
 }
 
@@ -67,6 +70,8 @@ impl Host {
             failed_reports: AtomicU64::new(0),
             #[cfg(feature = "docker")]
             engine: OnceLock::new(),
+            #[cfg(feature = "docker")]
+            sweep: tokio::sync::Mutex::default(),
             cpu_times: tokio::sync::Mutex::default(),
         }
     }

@@ -10,12 +10,10 @@ use tokio::sync::watch;
 
 use crate::assignment_file::Assigned;
 use crate::host::Host;
+use crate::redaction;
 
 /// The longest reason in a report.
 const REASON_BYTES_MAX: usize = 1024;
-
-/// Shorter secrets aren't hidden: they would match ordinary text, which gives them away.
-const HIDDEN_BYTES_MIN: usize = 4;
 
 /// The state of one assignment on this node. It outlives the process that runs it.
 pub(crate) struct Instance {
@@ -79,7 +77,7 @@ impl Instance {
 
     pub(crate) fn set_state(&self, mut state: InstanceState) {
         if let InstanceState::Unhealthy(reason) | InstanceState::Failed(reason) = &mut state {
-            *reason = self.hide_secrets(reason);
+            *reason = self.hide_secrets()(std::mem::take(reason));
             reason.truncate(reason.floor_char_boundary(REASON_BYTES_MAX));
         }
         if std::mem::replace(&mut lock(&self.report).state, state.clone()) == state {
@@ -114,19 +112,14 @@ impl Instance {
         self.log(&format!("tiebeam: instance {event}"));
     }
 
+    /// Keeps a line whose secrets are already hidden.
     pub(crate) fn log(&self, line: &str) {
-        let line = self.hide_secrets(line);
-        lock(&self.host.logs).push(&self.assignment, tiebeam_world::wall_clock_ms(), &line);
+        lock(&self.host.logs).push(&self.assignment, tiebeam_world::wall_clock_ms(), line);
     }
 
-    /// Output arrives in lines, so each line of a secret is hidden by itself.
-    fn hide_secrets(&self, text: &str) -> String {
-        let secrets = lock(&self.secrets);
-        let mut parts: Vec<_> = secrets.values().flat_map(|secret| secret.lines()).collect();
-        parts.retain(|part| part.len() >= HIDDEN_BYTES_MIN);
-        // One secret may contain another.
-        parts.sort_by_key(|part| std::cmp::Reverse(part.len()));
-        parts.into_iter().fold(text.to_owned(), |text, part| text.replace(part, "(secret)"))
+    /// Returns a function that hides the secrets which the instance has now.
+    pub(crate) fn hide_secrets(&self) -> impl Fn(String) -> String + Send + Sync + use<> {
+        redaction::hide(&lock(&self.secrets))
     }
 }
 

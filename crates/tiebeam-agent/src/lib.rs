@@ -7,13 +7,13 @@
 //! # Contract
 //!
 //! - The node runs only what its own [`ServicesSection`] allows or its program offers, whatever the assignments say.
-//! - Only a deleted assignment or the node's stop ends an instance. It keeps running while the cores are away, and while
-//!   the agent's own processes restart.
+//! - Only a deleted assignment or the node's stop ends an instance. It keeps running while the cores are away, and
+//!   while the agent's own processes restart.
 //! - A failing instance is restarted after growing pauses. It never makes the node unready.
 //! - An instance gets calls only while it is healthy. Before it stops, it finishes the calls that it has.
-//! - An exclusive instance starts only under its lease, and is killed when the lease is lost. The lease is released
-//!   only after the instance has ended.
-//! - Secrets stay in memory, and are hidden in the logs and reasons that the agent serves.
+//! - An exclusive instance starts only under its lease, and is killed when the lease is lost; a program even if the
+//!   node is frozen. The lease is released only after the instance has ended.
+//! - Secrets stay in memory, and are hidden in the output of instances and in the reasons why they fail.
 
 mod agent;
 mod assignment_file;
@@ -28,6 +28,7 @@ mod launch;
 mod load;
 mod logs;
 mod program;
+mod redaction;
 mod reports;
 mod run;
 mod runner;

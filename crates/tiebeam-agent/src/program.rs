@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use futures::stream::{self, BoxStream};
 use futures::{FutureExt as _, StreamExt as _};
-use tiebeam_actor::{Addr, Starter};
+use tiebeam_actor::{Addr, Deadline, Starter};
 use tiebeam_api::deployment::{ProgramSpec, Protocol};
 use tiebeam_gateway::{Backend, Failure};
 use tiebeam_ports::{Port, PortClient as _, PortConfig, PortError, PortObserver};
@@ -22,11 +22,18 @@ const INHERITED: [&str; 7] = ["PATH", "HOME", "USER", "LANG", "LC_ALL", "TZ", "T
 
 const CPU_INTERVAL: Duration = Duration::from_secs(1);
 
-pub(crate) fn launch(instance: &Instance, program: &ProgramSpec, variables: &Variables) -> Result<Launch, String> {
+/// `deadline` is that of the lease of an exclusive instance.
+pub(crate) fn launch(
+    instance: &Instance,
+    program: &ProgramSpec,
+    variables: &Variables,
+    deadline: Option<Deadline>,
+) -> Result<Launch, String> {
     let listens_at = (program.protocol == Protocol::Http).then(free_address).transpose();
     let listens_at = listens_at.map_err(|error| format!("no TCP port is free: {error}"))?;
     let observer = PortObserver::new();
     let config = config(instance, program, variables, listens_at).observer(observer.clone());
+    let config = deadline.into_iter().fold(config, PortConfig::kill_at);
     let takes_calls = instance.spec.serves_messages();
     let start = move |starter: Starter| {
         async move {
@@ -58,6 +65,7 @@ fn config(instance: &Instance, program: &ProgramSpec, variables: &Variables, at:
         .name(instance.to_string())
         .protocol(protocol)
         .stop_timeout(instance.spec.update.stop_timeout.duration())
+        .redact(instance.hide_secrets())
         .without_inherited_env();
     let inherited = INHERITED.into_iter().filter_map(|name| Some((name, std::env::var(name).ok()?)));
     let own = [("PORT", port.clone()), ("TIEBEAM_NODE", instance.host.url.get().cloned())];

@@ -33,6 +33,7 @@ const DEREGISTRATION_WAIT: Duration = Duration::from_millis(500);
 /// The time beyond `stop_timeout` in which a port or a container kills its process and cleans up.
 const CLEANUP_WAIT: Duration = Duration::from_secs(5);
 
+const LEASE_LOST: &str = "it has lost its lease, because a majority of the voters hasn't renewed it in time";
 const LEASE_WAIT: Duration = Duration::from_secs(5);
 const POLL_INTERVAL: Duration = Duration::from_millis(20);
 
@@ -66,10 +67,13 @@ pub(crate) async fn once(instance: &Arc<Instance>, starter: Starter, exits: &Exi
     });
     let result = tokio::select! {
         biased;
-        () = lease_lost => Err("it has lost its lease, because the node reaches no majority of the voters".to_owned()),
+        () = lease_lost => Err(LEASE_LOST.to_owned()),
         result = start_and_serve(instance, start, starter, cpu_percent, exits) => result,
         result = &mut copy_output => result,
     };
+    // The deadline may end the instance before the lease reports its loss.
+    let is_lease_lost = guard.lease.as_ref().is_some_and(|lease| !lease.is_held());
+    let result = result.map_err(|reason| if is_lease_lost { LEASE_LOST.to_owned() } else { reason });
     drop(guard);
     instance.update_load(|load| *load = Load::default());
     let _ = timeout(LAST_OUTPUT_WAIT, copy_output).await;
@@ -90,7 +94,9 @@ async fn prepare(instance: &Instance, lease: &mut Option<Lease>) -> Result<Launc
         variables.set_fence(lease.insert(acquire_lease(instance).await?).fence());
     }
     match spec.workload() {
-        Some(Workload::Program(program)) => program::launch(instance, program, &variables),
+        Some(Workload::Program(program)) => {
+            program::launch(instance, program, &variables, lease.as_ref().map(Lease::deadline))
+        }
         Some(Workload::Actor(actor)) => Launch::actor(instance, actor, &variables),
         #[cfg(feature = "docker")]
         Some(Workload::Container(container)) if !spec.exclusive => {

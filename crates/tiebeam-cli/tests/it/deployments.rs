@@ -8,6 +8,7 @@ use tiebeam_api::deployment::DeploymentDetails;
 use tiebeam_node::wire::Role;
 
 use crate::dashboard::http_request;
+use crate::dev::signal;
 use crate::site::{NodeFile, Process, Site};
 
 /// Says who it is, and runs until it is stopped, or fails at once if it is told to.
@@ -205,4 +206,19 @@ fn restored_cluster_has_the_deployments_with_their_versions_and_none_of_the_old_
     new.until_instances(&[]);
     new.expect(&["deploy", "roll-back", "talk", "--no-wait"], 0, "talk: version 1 is stored");
     assert!(new.get(0, "/api/deployments/talk/spec").contains(r#""WORD":"hello""#));
+}
+
+#[test]
+fn exclusive_program_of_a_frozen_node_is_killed() {
+    let cluster = Cluster::start(1, 1, "");
+    let pid_file = cluster.site.path("pid");
+    std::fs::write(cluster.site.path("serve.sh"), format!("echo $$ > {pid_file:?}\n{SCRIPT}")).unwrap();
+    cluster.expect(&["deploy", "apply", &cluster.file("hello", "exclusive = true", "")], 0, "version 1 runs");
+    let stat = format!("/proc/{}/stat", std::fs::read_to_string(pid_file).unwrap().trim());
+    signal("-STOP", cluster.processes[&2].id());
+    // It stays a zombie, because its frozen parent can't reap it.
+    until(|| std::fs::read_to_string(&stat).unwrap(), |stat| stat.contains(") Z "));
+    signal("-CONT", cluster.processes[&2].id());
+    cluster.until_printed(&["deploy", "logs", "talk"], "has lost its lease");
+    cluster.until_instances(&[(1, &cluster.nodes[1].name)]);
 }

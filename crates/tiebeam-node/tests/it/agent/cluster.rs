@@ -3,6 +3,7 @@
 use std::io::{Read as _, Write as _};
 use std::net::TcpStream;
 use std::path::{Path, PathBuf};
+use std::process::{Child, Command, Stdio};
 use std::time::Duration;
 
 use serde_json::{Value, json};
@@ -47,6 +48,14 @@ impl Cluster {
         let mut config = Config::load(&self.dir().join(format!("{name}.toml")), []).unwrap();
         config.node.drain_ms = 0;
         Node::start(config, Vec::new()).await.unwrap()
+    }
+
+    /// Starts the imitated engine, which ends with its input.
+    pub(super) fn start_engine(&self) -> Child {
+        let script = self.dir().join("engine.py");
+        std::fs::write(&script, include_str!("engine.py")).unwrap();
+        std::fs::create_dir(self.dir().join("containers")).unwrap();
+        Command::new("python3").arg(script).stdin(Stdio::piped()).spawn().unwrap()
     }
 
     pub(super) async fn stop(self) {
