@@ -77,6 +77,7 @@ pub(super) async fn change(context: &Context, address: &Address, fields: &Fields
         Ok((tiebeam_workflow::Started::Now, _)) => Ok(Done::new(instance_link(id), "started")),
         Ok(_) => Ok(Done::new(instance_link(id), "started-before")),
         Err(error @ StartDeployedError::Workflows(_)) => Err(PageError::unavailable(&error)),
+        Err(error) if error.is_retryable() => Err(PageError::unavailable(&error)),
         Err(error @ StartDeployedError::NotDeployed { .. }) => Err(PageError::NotFound(error.to_string())),
         Err(error) => Err(PageError::Invalid(error.to_string())),
     }

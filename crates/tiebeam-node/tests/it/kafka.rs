@@ -1,7 +1,7 @@
 //! Tests the listener for Kafka's clients with messages of Kafka's protocol.
 
 mod backup;
-mod client;
+pub(crate) mod client;
 mod cluster;
 mod groups;
 mod health;

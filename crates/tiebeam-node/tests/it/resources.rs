@@ -2,17 +2,20 @@
 
 use std::time::Duration;
 
+use kafka_protocol::ResponseError;
 use tiebeam_node::actor::{Agent, Offer, SpawnError};
 use tiebeam_node::cluster::rpc::Function;
 use tiebeam_node::cluster::tasks::{Placement, RemoteTaskError};
 use tiebeam_node::resources::Thresholds;
 use tiebeam_node::topics::batch::Record;
-use tiebeam_node::wire::NodeId;
+use tiebeam_node::wire::{ClusterVersion, NodeId};
 use tiebeam_node::workflow::Started;
 use tiebeam_node::world::error_chain;
 use tiebeam_node::{Handle, Node};
+use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
 
-use crate::metrics;
+use crate::kafka::client::{Client, batch, create};
+use crate::{metrics, site};
 
 const COUNTER: Offer<Agent<u64>, u64> = Offer::checked("counter");
 const DOUBLE: Function<u64, u64> = Function::new("double");
@@ -68,4 +71,56 @@ async fn overloaded_node_refuses_only_new_work_and_resumes_by_itself() {
     for node in nodes.into_iter().rev() {
         node.stop().await;
     }
+}
+
+/// Sends a request, whose `head` may have further headers, and returns the answer.
+async fn ask(node: &Node, head: &str, body: &str) -> String {
+    let mut stream = tokio::net::TcpStream::connect(node.http()).await.unwrap();
+    let rest = format!("host: localhost\r\nconnection: close\r\ncontent-length: {}\r\n\r\n{body}", body.len());
+    stream.write_all(format!("{head}\r\n{rest}").as_bytes()).await.unwrap();
+    let mut answer = String::new();
+    stream.read_to_string(&mut answer).await.unwrap();
+    answer
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn clients_of_kafka_and_http_are_told_to_retry_during_an_overload() {
+    const STARTS: [(&str, &str); 4] = [
+        ("PUT /api/workflows/a?code=ship HTTP/1.1", "{}"),
+        ("PUT /api/workflows/b?definition=ship HTTP/1.1", "{}"),
+        (
+            "POST /definition?name=ship&do=start HTTP/1.1\r\ncontent-type: application/x-www-form-urlencoded",
+            "id=c&input=1",
+        ),
+        (
+            "POST /step-functions HTTP/1.1\r\nx-amz-target: AWSStepFunctions.StartExecution",
+            r#"{"stateMachineArn": "arn:aws:states:local:000000000000:stateMachine:ship"}"#,
+        ),
+    ];
+    let (node, _dir) = site::start().await;
+    while node.handle().cluster().version() < ClusterVersion::V3 {
+        tiebeam_world::sleep(Duration::from_millis(20)).await;
+    }
+    create(&node, "orders").await;
+    let definition = r#"{"StartAt": "Done", "States": {"Done": {"Type": "Succeed"}}}"#;
+    node.handle().workflows().deploy("ship", definition).await.unwrap();
+    let mut client = Client::connect(node.kafka().unwrap()).await;
+
+    refuse_above(node.handle(), 0).await;
+    let refused = client.produce("orders", batch(&["one"])).await;
+    assert_eq!(refused.error_code, ResponseError::KafkaStorageError.code());
+    assert!(refused.error_message.unwrap().contains("node 1 is overloaded"));
+    for (head, body) in STARTS {
+        let answer = ask(&node, head, body).await;
+        assert!(answer.starts_with("HTTP/1.1 503") && answer.contains("node 1 is overloaded"), "{head}: {answer}");
+    }
+
+    refuse_above(node.handle(), 100).await;
+    let stored = client.produce("orders", batch(&["one"])).await;
+    assert_eq!((stored.error_code, stored.base_offset), (0, 0));
+    for (head, body) in STARTS {
+        let answer = ask(&node, head, body).await;
+        assert!(answer.starts_with("HTTP/1.1 2") || answer.starts_with("HTTP/1.1 303"), "{head}: {answer}");
+    }
+    node.stop().await;
 }
