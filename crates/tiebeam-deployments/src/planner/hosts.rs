@@ -171,11 +171,16 @@ impl Hosts {
         let is_informed =
             self.heard.is_some_and(|(_, last)| now.since(last) < REPORTS_WITHIN) && !self.is_warming_up(now);
         self.has_changed |= std::mem::replace(&mut self.is_informed, is_informed) != is_informed;
+        // A node that has never reported to this planner is lost sooner than others. If the split that deposed the
+        // previous orchestrator has also cut off this node, it was silent during the election too.
+        let others_have_reported_since =
+            |since: Instant| self.heard.is_some_and(|(first, last)| last >= first.max(since) + REPORTS_WITHIN);
         for host in &mut self.hosts {
             let presence = match (host.presence, now.since(host.heard_at)) {
                 (Presence::Gone, _) => Presence::Gone,
                 (Presence::Lost, silence) if silence >= GONE_AFTER && is_informed => Presence::Gone,
                 (_, silence) if silence >= LOST_AFTER => Presence::Lost,
+                _ if host.profile_revision == 0 && others_have_reported_since(host.heard_at) => Presence::Lost,
                 (Presence::New, _) if now.since(host.up_since) >= STABLE_AFTER => Presence::Stable,
                 (presence, _) => presence,
             };

@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use serde_json::{Value, json};
 use tiebeam_api::deployment::DeploymentState;
-use tiebeam_deployments::Cause;
+use tiebeam_deployments::{Cause, LOST_AFTER};
 use tiebeam_wire::NodeId;
 
 use crate::model::{Agent, Cluster, Link, spec};
@@ -115,6 +115,18 @@ fn a_new_orchestrator_changes_nothing_that_is_in_order() {
     cluster.elect();
     cluster.run(60);
     assert_eq!((cluster.store.changed_at, cluster.view("web").state), (changed_at, DeploymentState::Running));
+}
+
+#[test]
+fn a_new_orchestrator_replaces_a_node_that_never_reports_before_the_usual_timeout() {
+    let mut cluster = running(3, json!({ "count": 3 }));
+    cluster.set_link(0, Link::SplitOff);
+    cluster.depose();
+    cluster.run(1);
+    cluster.elect();
+    let elected_at = cluster.now;
+    let waited = cluster.run_until(10, |cluster| !cluster.starts(elected_at).is_empty());
+    assert!((Duration::from_millis(2_500)..LOST_AFTER).contains(&waited), "{waited:?}");
 }
 
 #[test]
