@@ -22,7 +22,8 @@ from local_cluster import Cluster
 
 # Names everything that this test creates on the engine.
 PREFIX = f"services-test-{os.getpid()}"
-WEB, PEER, LOOP, FOREIGN, NETWORK = (f"{PREFIX}-{name}" for name in ["web", "peer", "loop", "foreign", "network"])
+WEB, PEER, LOOP, STORE, FOREIGN = (f"{PREFIX}-{name}" for name in ["web", "peer", "loop", "store", "foreign"])
+NETWORK = VOLUME = PREFIX
 
 
 def docker(*arguments: str) -> str:
@@ -122,6 +123,15 @@ class Test:
         expect("the command has the port", "--port=8080" in self.call(PEER, "/read/proc/self/cmdline"))
         self.run("deploy", "delete", PEER)
 
+    def update_hands_a_volume_over(self) -> None:
+        self.apply(STORE, volumes={VOLUME: "/data"})
+        self.call(STORE, "/write/data/file")
+        self.apply(STORE, volumes={VOLUME: "/data"}, read_only=True)
+        expect("the new version has the data", self.call(STORE, "/read/data/file") == "written")
+        logs = self.logs(STORE)
+        expect("the versions didn't overlap", logs.index("v1: tiebeam: instance has stopped") < logs.index("v2: "))
+        self.run("deploy", "delete", STORE)
+
     def container_listens_at_another_port(self) -> None:
         failure = self.apply(WEB, status=1, timeout="3s", port=8081)
         expect("the reason names the port", "must listen at 0.0.0.0:8081" in failure)
@@ -161,6 +171,7 @@ class Test:
             self.killed_edge_adopts_its_container,
             self.container_crashes_in_a_loop,
             self.containers_of_a_network_reach_each_other,
+            self.update_hands_a_volume_over,
             self.container_listens_at_another_port,
             self.edge_that_returns_late_removes_its_container,
         ]:
@@ -184,6 +195,7 @@ def main() -> None:
             cluster.stop()
             subprocess.run(["docker", "rm", "--force", *containers(PREFIX, "--all")], capture_output=True)
             subprocess.run(["docker", "network", "rm", NETWORK], capture_output=True)
+            subprocess.run(["docker", "volume", "rm", VOLUME], capture_output=True)
 
 
 if __name__ == "__main__":
