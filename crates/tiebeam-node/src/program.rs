@@ -215,7 +215,8 @@ fn config_file(given: Option<PathBuf>) -> Result<Option<PathBuf>, LocalError> {
     {
         return Ok(given);
     }
-    let nodes = local::lay_out(SINGLE_DIR.as_ref(), 1, 0, Ports::Default, |_| [KAFKA, local::SERVICES_ON_CORE].concat())?;
+    let nodes =
+        local::lay_out(SINGLE_DIR.as_ref(), 1, 0, Ports::Default, |_| [KAFKA, local::SERVICES_ON_CORE].concat())?;
     Ok(nodes.into_iter().next().map(|node| node.config))
 }
 

@@ -126,7 +126,7 @@ impl StateMachine for Partition {
             // Clients of earlier releases know only this refusal.
             return Err(Reply::Refused(size_refusal("reason", decoded.reason_bytes(), 0, ERROR_BYTES_MAX)).encode());
         }
-        self.check_overload(&decoded, version).map_err(|reply| reply.encode())
+        self.overload.admit(&decoded, version, |id| self.status(id)).map_err(|reply| reply.encode())
     }
 
     fn query(&self, request: &[u8]) -> Bytes {
@@ -166,6 +166,13 @@ impl Partition {
     #[must_use]
     pub fn new() -> Self {
         Self::default()
+    }
+
+    /// Makes this replica refuse new instances while it leads and `check` returns a reason. `check` must not block.
+    #[must_use]
+    #[doc(hidden)]
+    pub fn with_overload_check(self, check: impl Fn() -> Option<String> + Send + Sync + 'static) -> Self {
+        Self { overload: OverloadCheck::new(check), ..self }
     }
 
     /// Carries out one command.

@@ -224,7 +224,7 @@ fn two_voters_and_backups_that_fail_are_warnings_and_are_listed_once() {
 }
 
 #[test]
-fn node_that_is_not_ready_is_said_to_be_starting_only_at_first() {
+fn node_that_is_not_ready_is_reported_as_starting_only_at_first() {
     let mut view = cluster(&["", "", ""]);
     view.members[0].ready = Some(false);
     assert!(assess(&view).problems[0].hint.starts_with("it has just started"));

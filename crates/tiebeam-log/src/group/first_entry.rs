@@ -1,8 +1,8 @@
 //! Completes the founding of a group whose founder was lost between its election and its first append.
 //!
-//! The other founders then have a vote, but no entry. They can't campaign, because they know no membership, and openraft
-//! refuses to initialize a replica that has voted. So such a replica writes the first entry itself, as it could have
-//! done before it voted: the founders as voters, in term 0.
+//! The other founders then have a vote, but no entry. They can't campaign, because they know no membership, and
+//! openraft refuses to initialize a replica that has voted. So such a replica writes the first entry itself, as it
+//! could have done before it voted: the founders as voters, in term 0.
 //!
 //! The entry can't displace a committed one, because every log with an entry of an elected leader is more advanced. But
 //! it lets the replica campaign among the founders, so a replica that may have rejoined its group never writes it.
@@ -67,8 +67,8 @@ impl Replica {
     async fn write_first_entry(&self) -> Result<(), ProposeError> {
         let vote = Vote::new_committed(self.leadership().term + 1, NO_NODE);
         let request = |entries| AppendEntriesRequest { vote, prev_log_id: None, entries, leader_commit: None };
-        // The later term comes first, because the entry would replace any that have arrived meanwhile. From then on only
-        // a still later leader changes the log, and then the core refuses the second append.
+        // The later term comes first, because the entry would replace any that have arrived meanwhile. From then on
+        // only a still later leader changes the log, and then the core refuses the second append.
         self.append_locally(request(Vec::new())).await?;
         if self.store().count() == 0 {
             let id = LogId::new(Vote::new(0, self.parts.node.0).leader_id().to_committed(), 0);

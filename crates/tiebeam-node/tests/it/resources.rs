@@ -84,7 +84,7 @@ async fn ask(node: &Node, head: &str, body: &str) -> String {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn clients_of_kafka_and_http_are_told_to_retry_during_an_overload() {
+async fn clients_of_kafka_and_http_get_retryable_errors_during_an_overload() {
     const STARTS: [(&str, &str); 4] = [
         ("PUT /api/workflows/a?code=ship HTTP/1.1", "{}"),
         ("PUT /api/workflows/b?definition=ship HTTP/1.1", "{}"),

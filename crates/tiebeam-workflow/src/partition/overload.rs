@@ -5,8 +5,8 @@ use std::sync::Arc;
 
 use tiebeam_wire::ClusterVersion;
 
-use super::Partition;
 use crate::command::{Command, Fork, Refusal, Reply, StartInstance};
+use crate::query::Status;
 
 /// Returns why the node refuses new work. It isn't replicated, so it is ignored when states are compared.
 #[derive(Clone, Default)]
@@ -26,22 +26,24 @@ impl PartialEq for OverloadCheck {
 
 impl Eq for OverloadCheck {}
 
-impl Partition {
-    /// Makes this replica refuse new instances while it leads and `check` returns a reason. `check` must not block.
-    #[must_use]
-    #[doc(hidden)]
-    pub fn with_overload_check(self, check: impl Fn() -> Option<String> + Send + Sync + 'static) -> Self {
-        Self { overload: OverloadCheck(Some(Arc::new(check))), ..self }
+impl OverloadCheck {
+    pub(super) fn new(check: impl Fn() -> Option<String> + Send + Sync + 'static) -> Self {
+        Self(Some(Arc::new(check)))
     }
 
     /// Answers `command` instead of the log if it starts an instance on an overloaded node. Programs before version 3
-    /// can't decode that answer.
-    pub(super) fn check_overload(&self, command: &Command, version: ClusterVersion) -> Result<(), Reply> {
-        let check = self.overload.0.as_ref().filter(|_| version >= ClusterVersion::V3);
+    /// can't decode that answer. `status` finds an instance by its id.
+    pub(super) fn admit(
+        &self,
+        command: &Command,
+        version: ClusterVersion,
+        status: impl Fn(&str) -> Option<Status>,
+    ) -> Result<(), Reply> {
+        let check = self.0.as_ref().filter(|_| version >= ClusterVersion::V3);
         let Some(why) = check.and_then(|check| check()) else { return Ok(()) };
-        let is_new = |command: &Command| started_id(command).is_some_and(|id| self.status(id).is_none());
+        let is_new = |command: &Command| started_id(command).is_some_and(|id| status(id).is_none());
         // A refusal would make the caller take an instance that exists for one that didn't start.
-        let answer = |command: &Command| match started_id(command).and_then(|id| self.status(id)) {
+        let answer = |command: &Command| match started_id(command).and_then(&status) {
             Some(status) => Reply::AlreadyStarted { status },
             None => Reply::Refused(Refusal::Overloaded(why.clone())),
         };
@@ -70,6 +72,7 @@ mod tests {
     use tiebeam_log::StateMachine;
 
     use super::*;
+    use crate::partition::Partition;
 
     #[test]
     fn overloaded_leader_refuses_only_new_instances_also_after_a_snapshot() {

@@ -65,9 +65,10 @@ const WRAPPERS: [(&str, &str); 6] = [
     ("rustls", "tiebeam-net"),
 ];
 /// Crates that may use a wrapped library all the same: the HTTP clients and the listener for Kafka's clients are
-/// configured with types of rustls, and the dashboard adds routes to the admin server.
-const WRAPPER_EXCEPTIONS: [(&str, &str); 4] = [
+/// configured with types of rustls, and the dashboard and the gateway add routes to the admin server.
+const WRAPPER_EXCEPTIONS: [(&str, &str); 5] = [
     ("axum", "tiebeam-dashboard"),
+    ("axum", "tiebeam-gateway"),
     ("rustls", "tiebeam-admin-client"),
     ("rustls", "tiebeam-kafka"),
     ("rustls", "tiebeam-http"),

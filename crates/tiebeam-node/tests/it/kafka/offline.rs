@@ -111,12 +111,12 @@ async fn new_member_gets_an_offline_partition_only_when_it_is_back() {
     assert_eq!(sync(&mut client, &member, &both).await, assignment(&[brokers.alive]));
     assert_eq!(heartbeat(&mut client, &member).await, 0);
 
-    let told = async {
+    let notified = async {
         while heartbeat(&mut client, &member).await == 0 {
             sleep(Duration::from_millis(100)).await;
         }
     };
-    tokio::join!(Box::pin(brokers.start_last()), timeout(TIMEOUT, told)).1.unwrap();
+    tokio::join!(Box::pin(brokers.start_last()), timeout(TIMEOUT, notified)).1.unwrap();
     assert_eq!(heartbeat(&mut client, &member).await, ResponseError::RebalanceInProgress.code());
     let member = client.call(join(&member.member_id), 9).await;
     assert_eq!(sync(&mut client, &member, &both).await, assignment(&both));
