@@ -25,6 +25,9 @@ pub(crate) struct AssignmentFile {
 pub(crate) struct Assigned {
     pub(crate) assignment: Assignment,
     pub(crate) spec: DeploymentSpec,
+    /// The revision that stored the version. Unlike the version's number, it is never used again.
+    #[serde(default)]
+    pub(crate) revision: u64,
 }
 
 impl AssignmentFile {
@@ -75,13 +78,15 @@ pub(crate) mod tests {
             r#""deployment":"resize","instance":1,"version":2,"resources":{"cpu_millis":0,"memory_bytes":0},"#,
             r#""is_exclusive":false,"cause":"missing","is_waiting":false},"spec":{"name":"resize","exclusive":false,"#,
             r#""actor":{"offer":"cart"},"placement":{},"resources":{},"health":{"interval":"2s"},"#,
-            r#""update":{"healthy_after":"2s","timeout":"1m","stop_timeout":"10s"}}}]}"#,
+            r#""update":{"healthy_after":"2s","timeout":"1m","stop_timeout":"10s"}},"revision":9}]}"#,
         );
         let dir = tempfile::tempdir().unwrap();
         assert_eq!(AssignmentFile::read(dir.path()).unwrap(), AssignmentFile::default());
         let spec = DeploymentSpec::from_json(&json!({ "name": "resize", "actor": { "offer": "cart" } })).unwrap();
-        let file =
-            AssignmentFile { has_used_docker: true, assigned: vec![Assigned { assignment: assignment(1), spec }] };
+        let file = AssignmentFile {
+            has_used_docker: true,
+            assigned: vec![Assigned { assignment: assignment(1), spec, revision: 9 }],
+        };
         file.write(dir.path()).unwrap();
         assert_eq!(fs::read_to_string(dir.path().join(ASSIGNMENTS_FILE)).unwrap(), golden);
         assert_eq!(AssignmentFile::read(dir.path()).unwrap(), file);

@@ -4,7 +4,6 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
-use tiebeam_api::deployment::DeploymentSpec;
 use tiebeam_deployments::{Assignment, Version, keys};
 use tiebeam_kv::{Keys, Kv, KvError};
 use tiebeam_subsystem::uninterrupted;
@@ -78,7 +77,8 @@ async fn read_new(kv: &Kv, key: &str, value: &[u8]) -> Result<Option<Assigned>, 
     let Some(assignment) = assignment.filter(|assignment| !assignment.is_waiting) else { return Ok(None) };
     // A version is missing only if its deployment is being deleted.
     let version = kv.get(&keys::version(&assignment.deployment, assignment.version)).await?;
-    let spec: Option<DeploymentSpec> = version
-        .and_then(|pair| Some(serde_json::from_slice::<Version>(&pair.value).inspect_err(unreadable).ok()?.spec));
-    Ok(spec.map(|spec| Assigned { assignment, spec }))
+    Ok(version.and_then(|pair| {
+        let spec = serde_json::from_slice::<Version>(&pair.value).inspect_err(unreadable).ok()?.spec;
+        Some(Assigned { assignment, spec, revision: pair.created.0 })
+    }))
 }

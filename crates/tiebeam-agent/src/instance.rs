@@ -19,6 +19,8 @@ const REASON_BYTES_MAX: usize = 1024;
 pub(crate) struct Instance {
     pub(crate) host: Arc<Host>,
     pub(crate) assignment: Assignment,
+    /// The revision that stored its version.
+    revision: u64,
     pub(crate) spec: DeploymentSpec,
     pub(crate) phase: watch::Sender<Phase>,
     /// Held from the beginning of a run until nothing of it is left, so that two runs never overlap.
@@ -39,11 +41,11 @@ pub(crate) enum Phase {
 }
 
 impl Instance {
-    pub(crate) fn new(host: Arc<Host>, Assigned { assignment, spec }: Assigned) -> Self {
+    pub(crate) fn new(host: Arc<Host>, Assigned { assignment, spec, revision }: Assigned) -> Self {
         let (state, load) = (InstanceState::Starting, Load::default());
         let report = Mutex::new(InstanceReport { assignment: assignment.clone(), state, restarts: 0, load });
         let (phase, run_lock, secrets) = (watch::Sender::new(Phase::New), Arc::default(), Mutex::default());
-        Self { host, assignment, spec, phase, run_lock, secrets, report }
+        Self { host, assignment, revision, spec, phase, run_lock, secrets, report }
     }
 
     /// Returns its id below the supervisor of its deployment. An update may give one number two assignments.
@@ -114,7 +116,7 @@ impl Instance {
 
     /// Keeps a line whose secrets are already hidden.
     pub(crate) fn log(&self, line: &str) {
-        lock(&self.host.logs).push(&self.assignment, tiebeam_world::wall_clock_ms(), line);
+        lock(&self.host.logs).push(&self.assignment, self.revision, tiebeam_world::wall_clock_ms(), line);
     }
 
     /// Returns a function that hides the secrets which the instance has now.

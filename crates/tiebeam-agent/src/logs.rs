@@ -16,7 +16,7 @@ const BUFFERS_MAX: usize = 256;
 /// rolled back is the most wanted.
 #[derive(Debug)]
 pub(crate) struct Logs {
-    /// By deployment, instance and version.
+    /// By deployment, instance and the revision that stored the version.
     buffers: BTreeMap<(String, u32, u64), Buffer>,
     sequence: u64,
 }
@@ -33,11 +33,11 @@ impl Logs {
         Self { buffers: BTreeMap::new(), sequence: now_ms.unsigned_abs().saturating_mul(1_000) }
     }
 
-    pub(crate) fn push(&mut self, of: &Assignment, at_ms: i64, text: &str) {
+    pub(crate) fn push(&mut self, of: &Assignment, revision: u64, at_ms: i64, text: &str) {
         self.sequence += 1;
         let text = text[..text.floor_char_boundary(LINE_BYTES_MAX)].to_owned();
         let (instance, version) = (of.instance, of.version);
-        let buffer = self.buffers.entry((of.deployment.clone(), instance, version)).or_default();
+        let buffer = self.buffers.entry((of.deployment.clone(), instance, revision)).or_default();
         buffer.bytes += text.len();
         buffer.lines.push_back(LogLine { sequence: self.sequence, at_ms, instance, version, text });
         while buffer.lines.len() > LINES_MAX || buffer.bytes > BYTES_MAX {
@@ -51,8 +51,10 @@ impl Logs {
     }
 
     pub(crate) fn read(&self, request: &LogRequest) -> Vec<LogLine> {
-        let buffers = self.buffers.iter().filter(|((deployment, instance, _), _)| {
-            *deployment == request.deployment && request.instance.is_none_or(|wanted| wanted == *instance)
+        let buffers = self.buffers.iter().filter(|((deployment, instance, revision), _)| {
+            *deployment == request.deployment
+                && *revision >= request.created
+                && request.instance.is_none_or(|wanted| wanted == *instance)
         });
         let lines = buffers.flat_map(|(_, buffer)| &buffer.lines);
         let mut lines: Vec<_> = lines.filter(|line| Some(line.sequence) > request.after).collect();
@@ -69,7 +71,7 @@ mod tests {
     use crate::assignment_file::tests::assignment;
 
     fn texts(logs: &Logs, instance: Option<u32>, after: Option<u64>, limit: u32) -> Vec<String> {
-        let request = LogRequest { deployment: "resize".to_owned(), instance, after, limit };
+        let request = LogRequest { deployment: "resize".to_owned(), created: 5, instance, after, limit };
         logs.read(&request).into_iter().map(|line| line.text).collect()
     }
 
@@ -77,26 +79,35 @@ mod tests {
     fn reader_gets_the_last_lines_or_those_after_a_number() {
         let mut logs = Logs::new(0);
         for (instance, text) in [(1, "a"), (0, "b"), (1, "c"), (0, "d")] {
-            logs.push(&assignment(instance), 0, text);
+            logs.push(&assignment(instance), 5, 0, text);
         }
-        logs.push(&Assignment { deployment: "other".to_owned(), ..assignment(0) }, 0, "e");
+        logs.push(&Assignment { deployment: "other".to_owned(), ..assignment(0) }, 5, 0, "e");
         assert_eq!(texts(&logs, None, None, 3), ["b", "c", "d"]);
         assert_eq!(texts(&logs, None, Some(1), 2), ["b", "c"]);
         assert_eq!(texts(&logs, Some(1), None, 9), ["a", "c"]);
     }
 
     #[test]
+    fn lines_of_a_deleted_deployment_with_the_same_name_are_left_out() {
+        let mut logs = Logs::new(0);
+        for (revision, text) in [(4, "deleted"), (5, "first"), (4, "late"), (8, "updated")] {
+            logs.push(&assignment(0), revision, 0, text);
+        }
+        assert_eq!(texts(&logs, None, None, 9), ["first", "updated"]);
+    }
+
+    #[test]
     fn lines_bytes_and_buffers_are_limited_and_a_flood_spares_other_instances() {
         let mut logs = Logs::new(0);
-        logs.push(&assignment(0), 0, "quiet");
+        logs.push(&assignment(0), 5, 0, "quiet");
         for number in 0..10 * LINES_MAX {
-            logs.push(&assignment(1), 0, &number.to_string());
-            logs.push(&assignment(2), 0, &"€".repeat(LINE_BYTES_MAX));
+            logs.push(&assignment(1), 5, 0, &number.to_string());
+            logs.push(&assignment(2), 5, 0, &"€".repeat(LINE_BYTES_MAX));
         }
         assert_eq!(texts(&logs, Some(1), Some(0), 1), ["9000"]);
         assert_eq!(texts(&logs, Some(2), None, u32::MAX), vec!["€".repeat(LINE_BYTES_MAX / 3); 64]);
         assert_eq!(texts(&logs, Some(0), None, 9), ["quiet"]);
-        (3..).take(BUFFERS_MAX - 2).for_each(|instance| logs.push(&assignment(instance), 0, ""));
+        (3..).take(BUFFERS_MAX - 2).for_each(|instance| logs.push(&assignment(instance), 5, 0, ""));
         assert_eq!((logs.buffers.len(), texts(&logs, Some(0), None, 9).len()), (BUFFERS_MAX, 0));
     }
 }

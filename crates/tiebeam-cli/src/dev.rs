@@ -4,6 +4,7 @@
 //! it is the parent of every node, and no node outlives it.
 
 mod control;
+mod readiness;
 mod services;
 
 use std::io::Write as _;
@@ -211,16 +212,14 @@ impl Dev {
         for index in 0..self.states.len() {
             self.start(index)?;
         }
-        print(&self.status());
-        // The printed command must work from any directory.
-        let dir = self.dir.canonicalize()?;
-        note(&format!(
-            "logs: {}\nin another terminal: tiebeam dev status|start|stop|kill --dir {}\nCtrl-C stops all nodes",
-            self.cluster.logs().display(),
-            dir.display()
-        ));
+        let mut unready = std::pin::pin!(readiness::wait(self.cluster.nodes().to_vec()));
+        let mut is_starting = true;
         loop {
             tokio::select! {
+                unready = &mut unready, if is_starting => {
+                    is_starting = false;
+                    self.print_banner(&unready)?;
+                }
                 _ = signals.child.recv() => self.report_ended()?,
                 stream = accept(listener.as_ref()) => {
                     // Errors and timeouts of a client must not affect the cluster.
@@ -232,6 +231,21 @@ impl Dev {
             }
         }
         self.stop_all(&mut signals).await
+    }
+
+    fn print_banner(&self, unready: &[LocalNode]) -> Result<()> {
+        print(&self.status());
+        for LocalNode { name, http, .. } in unready {
+            note(&format!("{name} isn't ready; hint: tiebeam node health --node {http}"));
+        }
+        // The printed command must work from any directory.
+        let dir = self.dir.canonicalize()?;
+        note(&format!(
+            "logs: {}\nin another terminal: tiebeam dev status|start|stop|kill --dir {}\nCtrl-C stops all nodes",
+            self.cluster.logs().display(),
+            dir.display()
+        ));
+        Ok(())
     }
 
     /// Waits until no node's port is in use.

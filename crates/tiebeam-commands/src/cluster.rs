@@ -10,7 +10,7 @@ use std::time::Duration;
 use anyhow::{Result, anyhow, ensure};
 use clap::{Args, Subcommand};
 use comfy_table::Table;
-use tiebeam_api::operations::{AddCore, GetCluster, RemoveNode, StepDown};
+use tiebeam_api::operations::{AddCore, GetCluster, ListHosts, RemoveNode, StepDown};
 use tiebeam_api::{ClusterView, CoreChange};
 
 use crate::http::{self, Node};
@@ -19,6 +19,9 @@ use crate::rebalance::{Goal, RebalanceArgs};
 
 /// How often `--wait` checks the groups.
 const POLL_INTERVAL: Duration = Duration::from_millis(500);
+
+/// How long `members` waits for the orchestrator. The command must also work while the cores have no majority.
+const HOSTS_TIMEOUT: Duration = Duration::from_secs(2);
 
 /// The arguments of `tiebeam cluster`.
 #[derive(Debug, Args)]
@@ -113,7 +116,7 @@ pub fn run(args: ClusterArgs) -> Result<ExitCode> {
         ClusterCommand::Status => node.node()?.show_groups(output),
         ClusterCommand::CanStop { member, wait: false } => node.node()?.can_stop(&member, output),
         ClusterCommand::CanStop { member, wait: true } => node.node()?.wait_until_can_stop(&member, output),
-        ClusterCommand::Members => node.node()?.send(GetCluster::new()).and_then(|view| show_members(output, &view)),
+        ClusterCommand::Members => members(node.node()?).and_then(|view| show_members(output, &view)),
         ClusterCommand::Add { id, wait } => change(&node.node()?, CoreChange::Add(id), wait),
         ClusterCommand::Remove { id, wait } => change(&node.node()?, CoreChange::Remove(id), wait),
         ClusterCommand::Replace { old, new, wait } => change(&node.node()?, CoreChange::Replace { old, new }, wait),
@@ -182,6 +185,20 @@ fn unfinished(view: &ClusterView, change: CoreChange) -> usize {
 
 fn print(table: &Table) -> Result<()> {
     Ok(writeln!(stdout(), "{table}")?)
+}
+
+/// Returns the cluster, with the duty `drains` also for edges. Only the orchestrator knows that of them.
+fn members(node: Node) -> Result<ClusterView> {
+    let mut view = node.send(GetCluster::new())?;
+    if view.members.iter().any(|member| member.role == "edge") {
+        let hosts = node.timeout(HOSTS_TIMEOUT).send(ListHosts::new()).unwrap_or_default();
+        for edge in view.members.iter_mut().filter(|member| member.role == "edge") {
+            if hosts.iter().any(|host| host.node == edge.id && host.draining) {
+                "drains".clone_into(&mut edge.duty);
+            }
+        }
+    }
+    Ok(view)
 }
 
 fn show_members(output: Output, view: &ClusterView) -> Result<()> {

@@ -1,10 +1,12 @@
 //! `tiebeam node health`: the health check for containers and scripts.
 
 use std::io::Write;
+use std::net::SocketAddr;
 use std::process::ExitCode;
 use std::time::Duration;
 
 use anyhow::Result;
+use tiebeam_admin_client::{Client, NodeAddress};
 use tiebeam_api::operations::GetHealth;
 
 use crate::exit::FAILED;
@@ -22,6 +24,12 @@ pub struct Args {
     /// Fail only if nothing but a restart can help the node; a full disk or a lost majority doesn't count.
     #[arg(long)]
     live: bool,
+}
+
+/// Returns whether the node with this HTTP address answers, and is ready.
+pub async fn is_ready(address: SocketAddr) -> bool {
+    let Ok(client) = Client::builder(NodeAddress::from(address)).build() else { return false };
+    client.timeout(TIMEOUT).send(GetHealth::new()).await.is_ok_and(|health| health.ready)
 }
 
 /// Prints the state of the node. The exit status of every failure is 1, the only one that Docker allows.

@@ -4,7 +4,7 @@ use std::io::{IsTerminal as _, Write};
 use std::process::ExitCode;
 use std::time::Duration;
 
-use anyhow::{Context as _, Result, bail};
+use anyhow::{Context as _, Result, bail, ensure};
 use tiebeam_admin_client::ErrorKind;
 use tiebeam_api::operations::{
     CancelDrain, CancelHostDrain, DrainCore, DrainHost, GetCluster, GetRebalance, ListHosts, Rebalance,
@@ -67,9 +67,13 @@ pub fn drain(DrainArgs { node, target, wait, cancel }: DrainArgs) -> Result<Exit
         let members = node.send(GetCluster::new())?.members;
         let named = members.iter().find(|member| member.name == target).map(|member| member.id);
         let id = target.parse().ok().or(named);
-        let id = id.with_context(|| format!("there is no node {target:?}; hint: tiebeam cluster members"))?;
+        let unknown = || format!("there is no node {target:?}; hint: tiebeam cluster members");
+        let id = id.with_context(unknown)?;
         let role = members.iter().find(|member| member.id == id).map(|member| &*member.role);
         let has_instances = role == Some("edge") || node.is_host(id)?;
+        // A core that is down may be missing from the members.
+        let is_core = || node.send(GetRebalance::new()).map(|view| view.cores.iter().any(|core| core.id == id));
+        ensure!(role.is_some() || has_instances || node.has_controller()? && is_core()?, unknown());
         let has_replicas = role == Some("core") || !has_instances;
         // A core may refuse, and then nothing must have changed.
         if has_replicas {

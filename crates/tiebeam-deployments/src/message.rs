@@ -22,6 +22,8 @@ pub enum Request {
 pub struct LogRequest {
     /// The name of the deployment.
     pub deployment: String,
+    /// The revision that created its record. Versions that were stored earlier belong to a deleted deployment.
+    pub created: u64,
     /// The only instance whose lines are wanted.
     pub instance: Option<u32>,
     /// Asks for the first lines after this sequence number. Without it, the answer has the last lines.

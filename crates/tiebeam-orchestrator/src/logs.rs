@@ -9,6 +9,7 @@ use tiebeam_api::deployment::{HostView, LogLineView, LogPage};
 use tiebeam_api::operations::GetDeploymentLogs;
 use tiebeam_cluster::{Cluster, Service};
 use tiebeam_deployments::{LOG_LINES_MAX, LogLine, LogRequest};
+use tiebeam_kv::Revision;
 use tiebeam_wire::NodeId;
 use tiebeam_world::error_chain;
 
@@ -30,14 +31,15 @@ pub(crate) async fn logs(client: Client, _: Call, request: GetDeploymentLogs) ->
         return Err(Problem::invalid(format!("limit is {limit}, expected 1 to {LOG_LINES_MAX}")));
     }
     let mut page = Merger::new(after.as_deref(), limit)?;
-    let failures = client.records()?.get(&name).await?.failures;
+    let (deployment, Revision(created)) = client.records()?.get_with_creation(&name).await?;
+    let failures = deployment.failures;
     let has_run =
         |host: &HostView| host.instances.contains_key(&name) || failures.iter().any(|of| of.node.0 == host.node);
     let (mut hosts, others): (Vec<_>, Vec<_>) = client.hosts().await?.into_iter().partition(has_run);
     hosts.extend(others.into_iter().filter(|host| host.up).take(NODES_MAX.saturating_sub(hosts.len())));
 
     let request = |host: HostView| {
-        let request = LogRequest { deployment: name.clone(), instance, after: page.after(host.node), limit };
+        let request = LogRequest { deployment: name.clone(), created, instance, after: page.after(host.node), limit };
         ask(&client.context.cluster, host, request)
     };
     let requests: Vec<_> = hosts.into_iter().map(request).collect();

@@ -6,7 +6,7 @@ use serde::Serialize;
 use tiebeam_admin::Problem;
 use tiebeam_api::deployment::{AppliedView, DeploymentSpec, NAME_BYTES_MAX};
 use tiebeam_deployments::{Deployment, Version, keys};
-use tiebeam_kv::{Keys, Kv, Op, Revision, Txn, TxnReply};
+use tiebeam_kv::{Keys, Kv, Op, Pair, Revision, Txn, TxnReply};
 
 use crate::store::decode;
 
@@ -26,11 +26,21 @@ pub(crate) struct Records<'a>(pub(crate) &'a Kv);
 impl Records<'_> {
     /// Returns a deployment with its revision.
     pub(crate) async fn find(self, name: &str) -> Result<Option<(Deployment, Revision)>, Problem> {
+        let Some(pair) = self.pair(name).await? else { return Ok(None) };
+        Ok(Some((decode(&pair).map_err(Problem::internal)?, pair.revision)))
+    }
+
+    /// Returns a deployment with the revision that created it.
+    pub(crate) async fn get_with_creation(self, name: &str) -> Result<(Deployment, Revision), Problem> {
+        let pair = self.pair(name).await?.ok_or_else(|| not_found(name))?;
+        Ok((decode(&pair).map_err(Problem::internal)?, pair.created))
+    }
+
+    async fn pair(self, name: &str) -> Result<Option<Pair>, Problem> {
         if name.len() > NAME_BYTES_MAX {
             return Ok(None);
         }
-        let Some(pair) = self.0.get(&keys::deployment(name)).await? else { return Ok(None) };
-        Ok(Some((decode(&pair).map_err(Problem::internal)?, pair.revision)))
+        Ok(self.0.get(&keys::deployment(name)).await?)
     }
 
     pub(crate) async fn get(self, name: &str) -> Result<Deployment, Problem> {

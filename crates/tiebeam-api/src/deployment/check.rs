@@ -2,8 +2,8 @@
 
 use serde_json::Value;
 
-use super::quantity::{Count, TimeSpan};
-use super::spec::{ContainerSpec, DeploymentSpec, ScaleBy, ScaleSpec, Workload};
+use super::quantity::{Count, Cpu, Memory, TimeSpan};
+use super::spec::{ContainerSpec, DeploymentSpec, ResourcesSpec, ScaleBy, ScaleSpec, Workload};
 use crate::setting::SECRETS_PREFIX;
 
 /// The length of a deployment's name.
@@ -17,6 +17,10 @@ pub const SPEC_BYTES_MAX: usize = 32 * 1024;
 
 /// The longest duration in a spec.
 const SPAN_MAX: TimeSpan = TimeSpan::from_secs(3_600);
+
+/// The smallest limits that Docker accepts for a container.
+const CONTAINER_CPU_MIN: Cpu = Cpu { millicores: 10 };
+const CONTAINER_MEMORY_MIN: Memory = Memory { bytes: 6 * 1024 * 1024 };
 
 /// Says which key of a deployment's file is wrong, and why.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
@@ -100,6 +104,7 @@ impl DeploymentSpec {
             Some(Workload::Container(container)) => {
                 require!(!self.exclusive, "exclusive", "a container outlives its node, so it could run twice");
                 check_container(container)?;
+                check_container_limits(self.resources)?;
             }
             Some(Workload::Actor(actor)) => {
                 require!(!actor.offer.is_empty(), "actor.offer", "it is empty");
@@ -209,12 +214,25 @@ fn check_container(container: &ContainerSpec) -> Checked {
     for network in &container.networks {
         require!(is_name(network, "-_."), "container.networks", "{network:?} is not the name of a network");
         require!(network != "host", "container.networks", "a container can't share the network of its node");
+        if network == "none" {
+            require!(container.port.is_none(), "container.port", "a port can't be published from the network \"none\"");
+            let is_alone = container.networks.iter().all(|other| other == network);
+            require!(is_alone, "container.networks", "the network \"none\" can't be combined with others");
+        }
     }
     for (volume, path) in &container.volumes {
         let key = format!("container.volumes.{volume}");
         require!(is_name(volume, "-_."), key, "expected the name of a volume; paths of the node can't be mounted");
         require!(path.starts_with('/') && !path.contains([':', '\0']), key, "{path:?} is not an absolute path");
     }
+    Ok(())
+}
+
+fn check_container_limits(ResourcesSpec { cpu, memory }: ResourcesSpec) -> Checked {
+    let has_cpu = cpu.is_none_or(|cpu| cpu.millicores >= CONTAINER_CPU_MIN.millicores);
+    require!(has_cpu, "resources.cpu", "a container needs at least {CONTAINER_CPU_MIN}");
+    let has_memory = memory.is_none_or(|memory| memory >= CONTAINER_MEMORY_MIN);
+    require!(has_memory, "resources.memory", "a container needs at least {CONTAINER_MEMORY_MIN}");
     Ok(())
 }
 

@@ -66,7 +66,7 @@ impl DeploymentSpec {
     /// Returns the count with which it starts: `count`, the minimum of `scale`, or 1.
     #[must_use]
     pub fn initial_count(&self) -> Count {
-        self.count.unwrap_or(Count::Fixed(self.scale.as_ref().map_or(1, |scale| scale.min)))
+        self.count.unwrap_or_else(|| Count::Fixed(self.scale.as_ref().map_or(1, |scale| scale.min)))
     }
 
     /// Returns whether both differ at most in `count` and `scale`, so that no instance has to be replaced.

@@ -70,9 +70,24 @@ fn keys_that_are_invalid_or_without_effect_are_named() {
         (json!({ "resources": { "memory": "99999999999GiB" } }), "resources.memory"),
         (container(json!({ "image": "a", "volumes": { "/etc": "/etc" } })), "container.volumes./etc"),
         (container(json!({ "image": "a", "networks": ["host"] })), "container.networks"),
+        (container(json!({ "image": "a", "networks": ["none", "shop"] })), "container.networks"),
+        (container(json!({ "image": "a", "networks": ["none"], "port": 80 })), "container.port"),
     ] {
         assert_eq!(read(&changes).map_err(|error| error.key), Err(key.to_owned()));
     }
+}
+
+#[test]
+fn container_needs_the_smallest_limits_that_docker_accepts() {
+    let with = |cpu: f64, memory: &str| {
+        let container = json!({ "image": "a", "networks": ["none"] });
+        let changes = json!({ "program": null, "container": container, "resources": { "cpu": cpu, "memory": memory } });
+        read(&changes).err().map(|error| error.to_string())
+    };
+    assert_eq!(with(0.01, "6MiB"), None);
+    assert_eq!(with(0.009, "6MiB").unwrap(), "resources.cpu: a container needs at least 0.01");
+    assert_eq!(with(0.01, "6MB").unwrap(), "resources.memory: a container needs at least 6MiB");
+    assert!(read(&json!({ "resources": { "cpu": 0.001, "memory": "1MiB" } })).is_ok());
 }
 
 #[test]

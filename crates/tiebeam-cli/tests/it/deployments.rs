@@ -122,6 +122,10 @@ fn program_is_deployed_updated_rolled_back_scaled_and_deleted() {
     cluster.expect(&["deploy", "delete", "talk"], 0, "talk is deleted");
     cluster.expect(&["deploy", "status", "talk"], 1, "there is no deployment \"talk\"");
     assert!(!cluster.get(0, "/api/kv?prefix=tiebeam/deployments/").contains("talk"));
+
+    cluster.expect(&["deploy", "apply", &cluster.file("again", "", "")], 0, "version 1 runs");
+    let logs = cluster.tiebeam(&["deploy", "logs", "talk"]).1;
+    assert!(logs.contains("v1: again from 0") && !logs.contains("hello") && !logs.contains("v3"), "{logs}");
 }
 
 #[test]
@@ -174,6 +178,22 @@ fn instances_leave_a_drained_edge_and_a_lost_one_after_the_orchestrator_was_kill
     let leader = (0..3).find(|at| cluster.get(*at, "/metrics").contains("tiebeam_orchestrator_active 1")).unwrap();
     cluster.processes.retain(|id, _| ![cluster.nodes[leader].id, 4].contains(id));
     cluster.until_instances(&[(1, &b), (1, &b)]);
+}
+
+#[test]
+fn instances_on_each_node_neither_fail_nor_delay_the_drain_of_a_running_or_a_dead_edge() {
+    let mut cluster = Cluster::start(1, 2, "");
+    let [a, b] = [1, 2].map(|at| cluster.nodes[at].name.clone());
+    cluster.expect(&["deploy", "apply", &cluster.file("hello", "count = \"each-node\"", "")], 0, "version 1 runs");
+    cluster.until_instances(&[(1, &a), (1, &b)]);
+    cluster.expect(&["node", "drain", "9"], 1, "there is no node \"9\"");
+
+    cluster.processes.remove(&2);
+    cluster.until_printed(&["deploy", "status", "talk", "--output", "json"], "\"lost\"");
+    cluster.expect(&["node", "drain", "2", "--wait"], 0, "they stop when it returns");
+    cluster.expect(&["node", "drain", "3", "--wait"], 0, "node 3 is drained");
+    let is_drained = |line: &str| line.contains(&b) && line.contains("drains");
+    until(|| cluster.tiebeam(&["cluster", "members"]).1, |members| members.lines().any(is_drained));
 }
 
 #[test]

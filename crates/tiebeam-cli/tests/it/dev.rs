@@ -86,6 +86,20 @@ fn other_nodes_keep_running_when_one_dies_and_it_can_be_restarted() {
 }
 
 #[test]
+fn every_node_serves_commands_right_after_the_banner() {
+    let dev = Dev::start();
+    let status = dev.command(&["status"]).1;
+    let nodes: Vec<_> = status.split_whitespace().filter(|word| word.starts_with("http://")).collect();
+    assert_eq!(nodes.len(), 2, "{status}");
+    for command in [["node", "health"], ["deploy", "list"]] {
+        for node in &nodes {
+            let output = Command::new(EXE).args(command).args(["--node", node]).output().unwrap();
+            assert!(output.status.success(), "{command:?}: {output:?}");
+        }
+    }
+}
+
+#[test]
 fn nodes_are_stopped_and_killed_from_another_terminal() {
     let dev = Dev::start();
     let (core, edge) = (dev.pid("core-1"), dev.pid("edge-1"));

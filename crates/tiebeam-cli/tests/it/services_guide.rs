@@ -39,9 +39,6 @@ fn python_program_is_called_updated_rolled_back_and_woken() {
     };
     let call = |request, expected| expect(&["service", "call", "greeter", request], expected);
     let ada = r#"{"name": "Ada"}"#;
-    while !run(&["deploy", "list"]).0 {
-        assert!(run(&["dev", "status"]).1.matches("running").count() == 3, "a node has ended");
-    }
 
     call(ada, Err("there is no deployment \"greeter\""));
     apply(DEPLOYMENT, Ok("greeter: version 1 runs with 2 instances"));

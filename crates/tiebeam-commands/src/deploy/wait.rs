@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use anyhow::{Result, bail, ensure};
 use tiebeam_admin_client::ErrorKind;
-use tiebeam_api::deployment::{DeploymentState, DeploymentView};
+use tiebeam_api::deployment::{DeploymentDetails, DeploymentState, DeploymentView, HostView};
 use tiebeam_api::operations::{GetDeployment, ListHosts};
 
 use crate::arguments;
@@ -64,21 +64,41 @@ impl Node {
     pub(crate) fn wait_for_instances(&self, id: u64) -> Result<()> {
         poll(Duration::MAX, || {
             let host = match self.try_send(ListHosts::new()) {
-                Ok(hosts) => hosts.into_iter().find(|host| host.node == id && !host.instances.is_empty()),
+                Ok(hosts) => hosts.into_iter().find(|host| host.node == id),
                 Err(error) => return while_unavailable(error),
             };
             let Some(host) = host else { return Ok(Break(())) };
-            ensure!(host.draining, "draining node {id} was cancelled");
-            for name in host.instances.keys() {
-                let unplaced = self.try_send(GetDeployment::new(name)).map(|details| details.unplaced);
-                if let Some(unplaced) = unplaced.unwrap_or_default().first() {
-                    bail!("{name} can't leave node {id}, which stays marked as draining: {}", unplaced.reason);
+            ensure!(host.draining || host.instances.is_empty(), "draining node {id} was cancelled");
+            let mut left = Vec::new();
+            for (name, count) in &host.instances {
+                let details = self.try_send(GetDeployment::new(name)).unwrap_or_default();
+                if must_leave(&details, &host)? {
+                    left.push(format!("{count} of {name}"));
                 }
             }
-            let left: Vec<_> = host.instances.iter().map(|(name, count)| format!("{count} of {name}")).collect();
+            if left.is_empty() {
+                if !host.up {
+                    let note = "doesn't report; if it still runs instances, they stop when it returns";
+                    writeln!(std::io::stderr(), "{} {note}", printable(&host.name))?;
+                }
+                return Ok(Break(()));
+            }
             Ok(Continue(format!("instances still on {}: {}", host.name, left.join(", "))))
         })
     }
+}
+
+/// Returns whether a drain waits for the instances of a deployment on `host`. Fails if they have no other node.
+fn must_leave(details: &DeploymentDetails, host: &HostView) -> Result<bool> {
+    // Such an instance needs no other node. A lost node keeps it assigned, and stops it when it returns.
+    if details.deployment.scaling == "each node" {
+        return Ok(!details.instances.iter().any(|of| of.node == host.name && of.state == "lost"));
+    }
+    if let Some(unplaced) = details.unplaced.first() {
+        let (name, id) = (&details.deployment.name, host.node);
+        bail!("{name} can't leave node {id}, which stays marked as draining: {}", unplaced.reason);
+    }
+    Ok(true)
 }
 
 /// Returns the deployment if it runs `version`, and otherwise a line that describes its progress.

@@ -66,6 +66,6 @@ fn the_messages_have_their_golden_bytes() {
         r#""state":{"failed":"why"},"restarts":3,"load":{"mailbox":1,"busy_percent":2,"cpu_percent":3,"calls":4}"#;
     golden::<Request>(&format!(r#"{{"report":{{{node},"instances":[{{"assignment":{ASSIGNMENT},{rest}}}]}}}}"#));
     golden::<Request>(r#"{"wake":"web"}"#);
-    golden::<LogRequest>(r#"{"deployment":"web","instance":1,"after":7,"limit":100}"#);
+    golden::<LogRequest>(r#"{"deployment":"web","created":9,"instance":1,"after":7,"limit":100}"#);
     golden::<LogLine>(r#"{"sequence":8,"at_ms":7,"instance":1,"version":2,"text":"hello"}"#);
 }
