@@ -3,6 +3,7 @@
 use std::collections::HashMap;
 use std::future::Future;
 use std::path::PathBuf;
+use std::pin::Pin;
 use std::sync::Mutex;
 use std::time::Duration;
 
@@ -86,19 +87,20 @@ impl Engine {
     }
 
     /// Awaits the answer to a request. `action` completes "the Docker Engine can't ...".
-    pub(crate) async fn request<T>(
+    pub(crate) fn request<T>(
         &self,
         action: &str,
         request: impl Future<Output = Result<T, ClientError>>,
-    ) -> Result<T, DockerError> {
-        self.request_within(REQUEST_TIMEOUT, action, request).await
+    ) -> impl Future<Output = Result<T, DockerError>> {
+        self.request_within(REQUEST_TIMEOUT, action, Box::pin(request))
     }
 
+    /// The request is boxed, because each future that awaits this one would otherwise hold several copies of it.
     pub(crate) async fn request_within<T>(
         &self,
         timeout: Duration,
         action: &str,
-        request: impl Future<Output = Result<T, ClientError>>,
+        request: Pin<Box<impl Future<Output = Result<T, ClientError>>>>,
     ) -> Result<T, DockerError> {
         // The client's own timeout doesn't cover the body of an answer.
         let reason = match tiebeam_world::timeout(timeout, request).await {
@@ -177,7 +179,7 @@ impl Engine {
         let client = self.client().await?.with_timeout(timeout);
         let options = StopContainerOptions { t: Some(whole_seconds(grace)), signal: None };
         let stop = async { unless_missing(client.stop_container(&id, Some(options)).await) };
-        match self.request_within(timeout, &format!("stop the container {name}"), stop).await {
+        match self.request_within(timeout, &format!("stop the container {name}"), Box::pin(stop)).await {
             // The removal kills a container that the engine can't stop.
             Ok(_) | Err(DockerError::Refused { .. }) => before_removal.await,
             Err(error) => return Err(error),

@@ -136,5 +136,5 @@ fn number(dir: &Path, file: &str) -> Option<u64> {
 /// Returns the number in the line of `text` whose first word is `name`.
 pub(crate) fn field(text: &str, name: &str) -> Option<u64> {
     let mut lines = text.lines().map(str::split_whitespace);
-    lines.find_map(|mut words| words.next().filter(|word| *word == name).and(words.next()))?.parse().ok()
+    lines.find_map(|mut words| words.next().filter(|word| *word == name).and_then(|_| words.next()))?.parse().ok()
 }

@@ -69,7 +69,7 @@ fn request(args: &Args) -> Result<Request<Bytes>> {
     ensure!(is_name, "{service:?} is not the name of a deployment; hint: tiebeam deploy list shows all");
     ensure!(path.starts_with('/'), "--path is {path:?}, expected a path that begins with /");
     let body = args.request.as_deref().map(body).transpose()?;
-    let method = args.method.clone().unwrap_or(if body.is_some() { Method::POST } else { Method::GET });
+    let method = args.method.clone().unwrap_or_else(|| if body.is_some() { Method::POST } else { Method::GET });
     let mut request = Request::builder().method(method).uri(format!("/services/{service}{path}"));
     request = request.header("tiebeam-timeout-ms", milliseconds(args.timeout));
     if body.as_deref().is_some_and(is_json) {

@@ -198,7 +198,7 @@ impl<'a> Pass<'a> {
     fn placement(&self, which: Which) -> Placement<'_> {
         let fallback = self.record().fallback().filter(|_| which == Which::Fallback);
         Placement {
-            spec: &fallback.unwrap_or(&self.record().target).spec,
+            spec: &fallback.unwrap_or_else(|| &self.record().target).spec,
             suitability: &self.tracked.suitability[which as usize],
             instances: &self.tracked.instances,
             hosts: self.hosts,

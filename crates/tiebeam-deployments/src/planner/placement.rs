@@ -73,7 +73,7 @@ impl<'a> Placement<'a> {
     /// Returns what keeps a node that is up from taking an instance, if it had `room`.
     pub(super) fn obstacle(&self, index: usize, room: Resources) -> Option<&'a Obstacle> {
         let (host, need) = (&self.hosts[index], Resources::of(self.spec));
-        self.suitability.mismatch(index).or(match &host.report.overload {
+        self.suitability.mismatch(index).or_else(|| match &host.report.overload {
             _ if host.is_draining() => Some(&Obstacle::Draining),
             Some(_) => Some(&Obstacle::Overloaded),
             None if need.memory_bytes > room.memory_bytes => Some(&Obstacle::Memory),

@@ -26,7 +26,7 @@ pub(super) fn deployment(tracked: &Tracked, hosts: &Hosts) -> DeploymentView {
     view.name.clone_from(&record.name);
     view.runs = record.target.spec.workload().map(|workload| workload.to_string()).unwrap_or_default();
     view.version = record.target.number;
-    view.desired = tracked.desired.or(record.count()).unwrap_or(0);
+    view.desired = tracked.desired.or_else(|| record.count()).unwrap_or(0);
     (view.healthy, view.up_to_date) = (count_numbers(healthy), count_numbers(up_to_date));
     view.scaling = describe_scaling(&record.scaling);
     view.rolled_back = record.failed_update.as_ref().map(|failed| {

@@ -95,7 +95,7 @@ impl Cluster {
 
     /// Cuts the orchestrator off from the reports. Its writes succeed until the next one is elected.
     pub(crate) fn depose(&mut self) {
-        self.deposed = self.orchestrator.take().or(self.deposed.take());
+        self.deposed = self.orchestrator.take().or_else(|| self.deposed.take());
     }
 
     /// Lets the orchestrator's next transaction fail.

@@ -44,7 +44,8 @@ fn the_status_counts_the_nodes_for_each_obstacle_and_the_instance_starts_when_on
 #[test]
 fn each_constraint_has_its_own_sentence() {
     let container = json!({ "program": null, "container": { "image": "nginx:1" } });
-    let cases: [(fn(&mut Agent), _, &str); 8] = [
+    type Prepare = fn(&mut Agent);
+    let cases: [(Prepare, _, &str); 8] = [
         (|_| {}, json!({ "placement": { "zones": ["a", "b"] } }), "is not in zone a or b"),
         (|_| {}, json!({ "placement": { "labels": { "gpu": "yes" } } }), "lacks the label gpu=yes"),
         (|_| {}, json!({ "resources": { "cpu": 5 } }), "lacks CPU"),

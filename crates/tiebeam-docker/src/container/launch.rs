@@ -82,7 +82,7 @@ async fn image_id(spec: &ContainerSpec) -> Result<String, DockerError> {
         let options = CreateImageOptions { from_image: Some(image.clone()), tag, ..Default::default() };
         let progress = client.clone().with_timeout(PULL_TIMEOUT).create_image(Some(options), None, None);
         let pull = progress.try_for_each(|_| std::future::ready(Ok(())));
-        engine.request_within(PULL_TIMEOUT, &format!("pull the image {image}"), pull).await?;
+        engine.request_within(PULL_TIMEOUT, &format!("pull the image {image}"), Box::pin(pull)).await?;
         found = engine.find(&action, client.inspect_image(image)).await?;
     }
     found

@@ -46,7 +46,8 @@ impl Pass<'_> {
         }
         for (index, host) in placement.candidates() {
             if !excluded[index] && !self.avoided[index] && host.presence == Presence::Stable && !host.is_busy() {
-                emptiest[host.zone] = Some(emptiest[host.zone].map_or(share(index), |known| known.min(share(index))));
+                let share = share(index);
+                emptiest[host.zone] = Some(emptiest[host.zone].map_or(share, |known| known.min(share)));
             }
         }
         let gain = |from: Share, to: Share| {
