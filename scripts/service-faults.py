@@ -34,6 +34,8 @@ NETWORK = os.environ.get("TESTBED_NETWORK", "172.30.77")
 IDS = {"core-1": 1, "core-2": 2, "core-3": 3, "edge-1": 4, "edge-2": 5, "edge-3": 6}
 EDGES = [name for name in IDS if name.startswith("edge")]
 COMMAND = ["/usr/bin/python3", "/service_echo.py"]
+# A node needs it for exclusive programs.
+DD = "/bin/dd"
 COUNTS = {"shared": 4, "exclusive": 2}
 # Each kind of caller has its deployment and its headers.
 CALLERS = {"plain": ("shared", {}), "idempotent": ("shared", {"Idempotency-Key": "1"}), "exclusive": ("exclusive", {})}
@@ -68,14 +70,16 @@ def build_image(binary: str) -> str:
     """Builds the nodes' image on top of Python. Returns an administrator's token, which its nodes accept."""
     printed = run(binary, "access", "token", "test", "--role", "administrator")
     (token,), (entry,) = re.findall(r"tiebeam-[0-9a-f]+", printed), re.findall(r'test = "(.+)"', printed)
-    run(SCRIPTS / "python-image.sh", f"{IMAGE}:python", binary)
+    run(SCRIPTS / "python-image.sh", f"{IMAGE}:python", binary, DD)
     dockerfile = (SCRIPTS.parent / "cluster/Dockerfile").read_text().replace("FROM scratch", f"FROM {IMAGE}:python")
     with tempfile.TemporaryDirectory() as folder:
         context = Path(folder)
         (context / "data").mkdir()
         run("strip", "-o", context / "tiebeam", binary)
         shutil.copy(SCRIPTS / "service_echo.py", context)
-        (context / "Dockerfile").write_text(f"{dockerfile}COPY service_echo.py /\nENV TIEBEAM_ACCESS_TOKENS=test={entry}\n")
+        shutil.copy(DD, context)
+        additions = f"COPY service_echo.py /\nCOPY dd /usr/bin/\nENV TIEBEAM_ACCESS_TOKENS=test={entry}\n"
+        (context / "Dockerfile").write_text(dockerfile + additions)
         run("chmod", "-R", "a+rX", context)
         run("docker", "build", "--quiet", "--tag", IMAGE, context)
     return str(token)
