@@ -41,6 +41,7 @@ impl State {
 
 impl ResourceMonitor {
     /// Uses `thresholds` from the next sample on.
+    #[doc(hidden)]
     pub fn set_thresholds(&self, thresholds: Thresholds) {
         write_lock(&self.0).thresholds = thresholds;
     }
@@ -72,6 +73,7 @@ impl ResourceMonitor {
     }
 
     /// Takes a sample, and logs the alarms that begin or end with it. A [`Sampler`](crate::Sampler) calls this.
+    #[doc(hidden)]
     pub fn record(&self, capacity: Capacity, usage: Usage) {
         let mut state = write_lock(&self.0);
         let was_refusing = state.refusal().is_some();
@@ -98,6 +100,7 @@ impl ResourceMonitor {
     }
 
     /// Writes the monitor's metrics.
+    #[doc(hidden)]
     pub fn measure(&self, scrape: &mut Scrape) {
         let state = read_lock(&self.0);
         let State { capacity, usage, alarms, overloads, .. } = &*state;

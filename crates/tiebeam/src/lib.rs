@@ -315,7 +315,7 @@ pub use tiebeam_node as node;
 #[doc(inline)]
 pub use tiebeam_node::{
     AdminConnectorError, AppError, Application, Client, EmbeddedError, Handle, Node, Program, ProgramError,
-    ReloadError, StartError, TopicAccess, resources, telemetry,
+    ReloadError, StartError, TopicAccess, telemetry,
 };
 #[cfg(feature = "node")]
 #[doc(no_inline)]
@@ -324,6 +324,15 @@ pub use tiebeam_node::{BoxFuture, Bytes};
 pub use tiebeam_wire::{Incarnation, Instant, NodeId};
 #[doc(inline)]
 pub use tiebeam_world::{now, spans};
+
+/// How much CPU, memory, disk and file handles a node uses, and whether it takes new work: see [`Handle::resources`].
+#[cfg(feature = "node")]
+pub mod resources {
+    #[doc(inline)]
+    pub use tiebeam_node::resources::{
+        Alarm, Capacity, HYSTERESIS_PERCENT, Level, Overloaded, Resource, ResourceMonitor, Thresholds, Usage,
+    };
+}
 
 /// Items that the generated code uses. Not part of the API.
 #[doc(hidden)]
