@@ -7,7 +7,7 @@ use std::time::Duration;
 
 use tiebeam_node::wire::Role;
 
-use crate::site::{EXE, NodeFile, Process, Site};
+use crate::site::{EXE, NodeFile, Process, Site, TIMEOUT};
 
 /// Sends a request without a body; returns the whole answer.
 fn http_request(http: SocketAddr, request: &str, headers: &str) -> String {
@@ -111,6 +111,7 @@ fn node_keeps_running_without_a_reader_of_its_log() {
 
 /// Fails if a node whose disk is full called itself ready, or asked for a restart, which doesn't help.
 #[test]
+#[expect(clippy::disallowed_methods, reason = "the test waits for a real process")]
 fn full_disk_is_the_reason_why_a_node_is_not_ready() {
     if !Command::new("unshare").args(["-m", "true"]).status().is_ok_and(|status| status.success()) {
         return eprintln!("SKIPPED: no mount namespaces here, so no small disk either");
@@ -142,8 +143,16 @@ fn full_disk_is_the_reason_why_a_node_is_not_ready() {
         })
         .collect();
     node.until("disk is full");
-    let health = http_request(file.http, "GET /api/health", "");
-    assert!(health.starts_with("HTTP/1.1 503") && health.contains("disk is full"), "{health}");
+    // The node releases its ballast, after which the disk has room for a moment.
+    let began = std::time::Instant::now();
+    loop {
+        let health = http_request(file.http, "GET /api/health", "");
+        if health.starts_with("HTTP/1.1 503") && health.contains("disk is full") {
+            break;
+        }
+        assert!(began.elapsed() < TIMEOUT, "{health}");
+        std::thread::sleep(Duration::from_millis(100));
+    }
     let live = http_request(file.http, "GET /api/live", "");
     assert!(live.starts_with("HTTP/1.1 200") && live.contains("\"live\":true"), "{live}");
     drop(puts);

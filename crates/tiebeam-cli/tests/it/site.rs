@@ -20,7 +20,7 @@ pub(crate) const COOKIE: &str = "a secret of the tests";
 pub(crate) const EXE: &str = env!("CARGO_BIN_EXE_tiebeam");
 
 /// Longest wait for a line. It only affects how long a failing test takes.
-const TIMEOUT: Duration = Duration::from_secs(60);
+pub(crate) const TIMEOUT: Duration = Duration::from_secs(60);
 
 /// A directory with an authority of its own.
 pub(crate) struct Site {
