@@ -163,10 +163,12 @@ impl Replica {
                 stopped: Some("node is stopping".to_owned()),
                 ..self.leadership()
             });
-            if let Some(raft) = self.slot.close()
-                && let Err(error) = filtered(raft.shutdown()).await
-            {
-                tracing::warn!(group = %self.id, %error, "raft core didn't stop cleanly");
+            let Some(raft) = self.slot.close() else { return };
+            // After a core has failed, openraft panics here if a call that waited for the core's end was cancelled.
+            match std::panic::AssertUnwindSafe(filtered(raft.shutdown())).catch_unwind().await {
+                Ok(Ok(())) => {}
+                Ok(Err(error)) => tracing::warn!(group = %self.id, %error, "raft core didn't stop cleanly"),
+                Err(_) => tracing::warn!(group = %self.id, "raft core had failed before the stop"),
             }
         }
         .boxed()
