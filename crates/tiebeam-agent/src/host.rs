@@ -29,7 +29,7 @@ pub struct NodeDescription {
     pub labels: BTreeMap<String, String>,
 }
 
-/// What the agent's processes and all instances share. It outlives each of them.
+/// The state that the agent's processes and all instances share. It outlives each of them.
 pub(crate) struct Host {
     pub(crate) context: Context,
     pub(crate) gateway: Gateway,
@@ -38,7 +38,7 @@ pub(crate) struct Host {
     pub(crate) started_at_ms: i64,
     /// Where programs reach the node's HTTP API.
     pub(crate) url: OnceLock<String>,
-    /// What the node is to run; `None` until the cores or the file have said so.
+    /// The node's assignments; `None` until the cores or the file have said so.
     pub(crate) assignments: watch::Sender<Option<AssignmentFile>>,
     /// Signals that the state of an instance or of the node has changed.
     pub(crate) changes: watch::Sender<()>,

@@ -1,4 +1,4 @@
-//! What a run needs to know of a program, a container or an actor.
+//! The common interface for starting a program, a container or an actor.
 
 use std::net::SocketAddr;
 

@@ -11,7 +11,7 @@ const PATTERN_BYTES_MAX: usize = 1024;
 /// Service managers kill processes that take long to stop.
 const HANDOVER_MS_MAX: u64 = 600_000;
 
-/// What the node may run for deployments.
+/// The settings for deployments, such as the programs and images that the node allows.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 #[serde(default)]
 #[non_exhaustive]

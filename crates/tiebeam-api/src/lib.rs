@@ -244,7 +244,7 @@ pub struct NodeStatus {
     /// Whether its backups have a schedule, and none has succeeded for two intervals.
     #[serde(default)]
     pub is_backup_overdue: bool,
-    /// What is wrong with each degraded deployment, if this node runs the orchestrator.
+    /// The problem of each degraded deployment, if this node runs the orchestrator.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub degraded_deployments: Vec<String>,
     /// The resources that are running out; none if its program has no resource monitor.

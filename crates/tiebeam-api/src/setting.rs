@@ -2,7 +2,7 @@ use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
 
-/// What the paths of secrets begin with. Only administrators may read or change these settings through the admin API.
+/// The prefix of the paths of secrets. Only administrators may read or change these settings through the admin API.
 pub const SECRETS_PREFIX: &str = "tiebeam/secrets/";
 
 /// One version of a setting.

@@ -30,7 +30,7 @@ pub(crate) struct Service {
     /// Holds the job between its claim and its start. The claim ensures that there is only one.
     queue: mpsc::Sender<Job>,
     queued: tokio::sync::Mutex<mpsc::Receiver<Job>>,
-    /// What was read last. Only the status, metrics and lists use it.
+    /// The value that was read last. Only the status, metrics and lists use it.
     seen: Mutex<Snapshot>,
     started_ms: i64,
     sent_bytes: Arc<AtomicU64>,

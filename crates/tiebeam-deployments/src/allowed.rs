@@ -16,7 +16,7 @@ const LOADER_VARIABLES: &str = "PATH HOME IFS ENV BASH_* SHELLOPTS PS4 ZDOTDIR L
 /// Variables that match [`LOADER_VARIABLES`], but are common and load nothing.
 const HARMLESS_VARIABLES: [&str; 3] = ["PYTHONUNBUFFERED", "PYTHONDONTWRITEBYTECODE", "PYTHONHASHSEED"];
 
-/// What a node may run. The default allows nothing.
+/// The allow lists of a node. The default allows nothing.
 ///
 /// A word of a pattern matches an equal word. If it ends in `*`, it matches all words that begin with the rest and
 /// don't continue with a `..` between slashes. In an image, it matches a `/` only if the pattern has one or is `*`.
@@ -57,7 +57,7 @@ pub enum NotAllowed {
 pub struct InvalidPattern {
     /// The pattern.
     pub pattern: String,
-    /// What is wrong with it.
+    /// The problem.
     pub reason: &'static str,
 }
 

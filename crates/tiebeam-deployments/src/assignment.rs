@@ -21,7 +21,7 @@ pub struct Assignment {
     pub instance: u32,
     /// The version, whose spec is at [`keys::version`]. A deployment that is deleted and created again reuses numbers.
     pub version: u64,
-    /// What it reserves on its node.
+    /// The resources that the instance reserves on its node.
     pub resources: Resources,
     /// Whether its version is exclusive.
     pub is_exclusive: bool,

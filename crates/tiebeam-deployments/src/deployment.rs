@@ -7,7 +7,7 @@ use tiebeam_wire::{Incarnation, NodeId};
 /// How many of the newest versions are kept, besides those that the record names.
 pub const VERSIONS_KEPT: u64 = 10;
 
-/// What a deployment should run. It is stored at [`keys::deployment`](crate::keys::deployment).
+/// The desired state of a deployment. It is stored at [`keys::deployment`](crate::keys::deployment).
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Deployment {
     /// Its name.
@@ -54,7 +54,7 @@ pub struct Version {
     pub number: u64,
     /// The spec, whose `count` and `scale` may be outdated.
     pub spec: DeploymentSpec,
-    /// Who applied it.
+    /// The caller that applied it.
     pub by: String,
     /// When it was applied, in milliseconds since 1970.
     pub at_ms: i64,

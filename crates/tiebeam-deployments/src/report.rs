@@ -1,4 +1,4 @@
-//! What an agent tells the orchestrator about its node.
+//! The report that an agent sends to the orchestrator about its node.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -25,9 +25,9 @@ pub struct Report {
     pub incarnation: Incarnation,
     /// The time of the report on the node's monotonic clock.
     pub sent_at: Instant,
-    /// What rarely changes.
+    /// The properties of the node that rarely change.
     pub profile: NodeProfile,
-    /// What the node's machine or cgroup uses now.
+    /// The resources that the node's machine or cgroup uses now.
     pub usage: Resources,
     /// Why the node refuses new work, if it does.
     pub overload: Option<String>,
@@ -48,9 +48,9 @@ pub struct NodeProfile {
     pub labels: BTreeMap<String, String>,
     /// When it started, in milliseconds since 1970. Of equal nodes, the newer one is preferred.
     pub started_at_ms: i64,
-    /// What its instances may reserve together.
+    /// The resources that its instances may reserve together.
     pub capacity: Resources,
-    /// What it may run.
+    /// Its allow lists.
     pub allowed: Allowed,
     /// Whether it has reached a Docker engine.
     pub has_docker: bool,

@@ -13,13 +13,13 @@ pub enum DockerError {
     Unreachable {
         /// The engine's socket.
         socket: PathBuf,
-        /// What went wrong.
+        /// The cause.
         reason: String,
     },
     /// The engine answered with an error.
     #[error("the Docker Engine can't {action}: {reason}")]
     Refused {
-        /// What was asked, with the name of the object.
+        /// The request, with the name of the object.
         action: String,
         /// The engine's message.
         reason: String,

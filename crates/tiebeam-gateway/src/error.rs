@@ -43,7 +43,7 @@ pub enum DeploymentCallError {
         instance: String,
         /// The instance's node.
         node: NodeId,
-        /// What happened.
+        /// The cause.
         reason: String,
     },
     /// The instance handled the call, and answered with an error or with something that can't be decoded.
@@ -63,7 +63,7 @@ pub enum DeploymentCallError {
     Invalid {
         /// The deployment.
         service: String,
-        /// What is wrong with the request.
+        /// The problem with the request.
         reason: String,
     },
     /// A part of the request exceeds its limit. Nothing was done.

@@ -35,7 +35,7 @@ pub(crate) enum Event {
     Question(Question, oneshot::Sender<Bytes>),
 }
 
-/// What the orchestrator shares with the rest of its node.
+/// The state that the orchestrator shares with the rest of its node.
 #[derive(Clone, Default)]
 pub(crate) struct Summary {
     /// Each deployment with the number of its instances that have no node. Empty until the nodes have reported.

@@ -12,7 +12,7 @@ use tokio::sync::{OwnedSemaphorePermit, Semaphore, mpsc};
 /// so a receiver that awaits a reply gets it.
 const QUEUED_BYTES_MAX: u32 = 4 * 1024 * 1024;
 
-/// What a waiting message counts in addition to its body.
+/// The bytes that a waiting message counts in addition to its body.
 const OVERHEAD_BYTES: usize = 64;
 
 /// A message from the program of a port.

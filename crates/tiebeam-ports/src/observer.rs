@@ -31,7 +31,7 @@ struct Activity {
     busy_since: Option<Instant>,
 }
 
-/// What a port's program does at one moment.
+/// The status of a port's program at one moment.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct PortStatus {

@@ -1,4 +1,4 @@
-//! What a node may use, and what it uses.
+//! The capacity of a node, and its usage.
 
 /// A resource that the monitor watches.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -28,7 +28,7 @@ impl Resource {
     }
 }
 
-/// What a node may use: the limits of its container, or else the size of its machine. A value is 0 if it is unknown.
+/// The resources of a node: the limits of its container, or else the size of its machine. A value is 0 if it is unknown.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Capacity {
     /// Thousandths of a core.

@@ -150,7 +150,7 @@ fn overload(NodeId(node): NodeId, why: impl Display) -> String {
     format!("node {node} is overloaded: {why}; hint: try again later")
 }
 
-/// What the room of a partition needs of its node.
+/// The parts of its node that the room of a partition needs.
 #[derive(Clone, Debug)]
 pub(crate) struct RoomContext {
     pub(crate) node: NodeId,

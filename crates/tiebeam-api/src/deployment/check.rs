@@ -29,7 +29,7 @@ const CONTAINER_MEMORY_MIN: Memory = Memory { bytes: 6 * 1024 * 1024 };
 pub struct InvalidSpec {
     /// The key with its table, such as `scale.max`.
     pub key: String,
-    /// What is wrong with it.
+    /// The problem.
     pub reason: String,
 }
 

@@ -37,7 +37,7 @@ pub struct DeploymentSpec {
     /// The nodes on which it may run.
     #[serde(default)]
     pub placement: PlacementSpec,
-    /// What each instance needs.
+    /// The CPU and memory that each instance needs.
     #[serde(default)]
     pub resources: ResourcesSpec,
     /// How an instance is checked.
@@ -96,7 +96,7 @@ impl DeploymentSpec {
     }
 }
 
-/// What the instances of a deployment run.
+/// The program, container or actor that the instances of a deployment run.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Workload<'a> {
     /// A program of the node's machine.
@@ -195,7 +195,7 @@ pub struct PlacementSpec {
     pub zones: Vec<String>,
 }
 
-/// What is reserved for each instance on its node. A container is also limited to it.
+/// The resources that are reserved for each instance on its node. A container is also limited to them.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(default, deny_unknown_fields)]
 pub struct ResourcesSpec {

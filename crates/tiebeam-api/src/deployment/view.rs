@@ -11,7 +11,7 @@ use serde::{Deserialize, Serialize};
 pub struct DeploymentView {
     /// Its name.
     pub name: String,
-    /// What it runs, such as `container nginx:1.27`.
+    /// The workload, such as `container nginx:1.27`.
     pub runs: String,
     /// The version that its instances run, or are being updated to.
     pub version: u64,
@@ -25,7 +25,7 @@ pub struct DeploymentView {
     pub up_to_date: u32,
     /// How the count is chosen: `fixed`, `each node`, or such as `0 to 8 by lag`.
     pub scaling: String,
-    /// What it waits for; empty if it is running.
+    /// The condition that the deployment waits for; empty if it is running.
     pub waiting_for: String,
     /// The newest update, if it has failed.
     pub rolled_back: Option<RollbackView>,
@@ -121,9 +121,9 @@ pub struct UnplacedView {
 pub struct DeploymentVersionView {
     /// Its number, from 1.
     pub version: u64,
-    /// What it runs.
+    /// The workload.
     pub runs: String,
-    /// Who applied it.
+    /// The caller that applied it.
     pub by: String,
     /// When it was applied, in milliseconds since 1970.
     pub at_ms: i64,

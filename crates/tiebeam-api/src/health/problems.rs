@@ -17,7 +17,7 @@ const START_TIME_MS: u64 = 30_000;
 /// What to do about a group whose majority can't be started again.
 const RECOVER: &str = "tiebeam cluster recover shows how to continue without the lost replicas";
 
-/// What to do about a disk that is almost full.
+/// The hint for a disk that is almost full.
 const FREE_SPACE: &str = "free space, or keep the records of topics for a shorter time";
 
 /// Lists the problems. The nodes `removed` have left for good, although groups still name them.

@@ -1,4 +1,4 @@
-//! What the nodes of `tiebeam dev` may run for deployments.
+//! The programs and images that the nodes of `tiebeam dev` allow.
 
 use anyhow::{Result, anyhow};
 use tiebeam_node::toml::{self, Table};

@@ -1,4 +1,4 @@
-//! What the planner knows about one node.
+//! The planner's view of one node.
 
 use std::collections::BTreeSet;
 use std::time::Duration;

@@ -1,4 +1,4 @@
-//! What the planner knows about one deployment.
+//! The planner's view of one deployment.
 
 use std::collections::BTreeMap;
 

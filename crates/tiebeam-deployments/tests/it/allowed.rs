@@ -1,4 +1,4 @@
-//! What the allow lists of a node permit.
+//! The allow lists of a node.
 
 use serde_json::{Value, json};
 use tiebeam_deployments::{Allowed, NotAllowed};

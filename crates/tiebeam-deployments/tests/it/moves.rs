@@ -1,4 +1,4 @@
-//! What happens to instances when nodes and orchestrators come and go.
+//! Moves of instances when nodes and orchestrators come and go.
 
 use std::time::Duration;
 

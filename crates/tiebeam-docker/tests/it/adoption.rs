@@ -1,4 +1,4 @@
-//! What a program does with the containers that it finds when it starts.
+//! A program adopts, replaces or ignores the containers that it finds when it starts.
 
 use std::process::Stdio;
 use std::time::Duration;

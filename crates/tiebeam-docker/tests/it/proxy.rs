@@ -8,7 +8,7 @@ use tiebeam_world::{TaskGuard, lock};
 use tokio::io::{AsyncBufReadExt, AsyncReadExt, AsyncWriteExt, BufReader};
 use tokio::net::{UnixListener, UnixStream};
 
-/// What happens to a request. The client uses a new connection for each.
+/// The fate of a request. The client uses a new connection for each.
 pub(crate) enum Treatment {
     /// Sends the engine this request line instead.
     Forward(String),

@@ -33,7 +33,7 @@ pub(super) struct Decision {
     pub(super) blocked: Vec<GroupId>,
     /// The transfers that would even out the leaders.
     pub(super) transfers: Vec<Transfer>,
-    /// What the next round must know about the progress of moves.
+    /// The progress of moves, for the next round.
     pub(super) stalls: Stalls,
     /// The moves that this round gives up, each with the core that didn't catch up.
     given_up: Vec<(GroupId, NodeId)>,

@@ -40,7 +40,7 @@ impl Decoder {
     /// Returns the next item, or `None` if more bytes are needed.
     ///
     /// # Errors
-    /// What the program did wrong, if no further item can be found.
+    /// The program's protocol error, if no further item can be found.
     pub(crate) fn next(&mut self) -> Result<Option<Item>, String> {
         if self.protocol == Protocol::Frames { self.next_frame() } else { Ok(self.next_line()) }
     }

@@ -32,7 +32,7 @@ pub struct ReplicaSet {
 /// The replicas of all partitions.
 pub type ReplicaSets = Arc<BTreeMap<GroupId, ReplicaSet>>;
 
-/// What a node, or a program outside the cluster, knows about the health of the cluster.
+/// The cluster's health, as a node or a program outside the cluster knows it.
 pub trait HealthSource: Send + Sync + 'static {
     /// Returns whether `node` is known to be up now. Takes no time.
     fn is_up(&self, node: NodeId) -> bool;

@@ -13,7 +13,7 @@ use crate::catalog::cache::Cached;
 use crate::catalog::replication::{self, wanted_for};
 use crate::catalog::{Catalog, CreateTopicError, check_not_internal};
 
-/// What is to change about a topic. The rest stays as it is.
+/// The changes to a topic. The rest stays as it is.
 #[derive(Debug, Default)]
 pub(in crate::catalog) struct Update {
     pub(in crate::catalog) partitions: Option<u32>,
