@@ -28,7 +28,7 @@ impl Resource {
     }
 }
 
-/// The resources of a node: the limits of its container, or else the size of its machine. A value is 0 if it is unknown.
+/// The capacity of a node: the limits of its container, or else the size of its machine. A value is 0 if it is unknown.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Capacity {
     /// Thousandths of a core.
