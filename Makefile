@@ -187,7 +187,7 @@ chaos: ## inject faults into the testbed under load, and check what clients saw;
 	$(TARGET)/release/chaos $(ARGS)
 
 ##@ Benchmarks
-.PHONY: bench-peers bench-actor bench-net bench-kv bench-topics bench-pipeline bench-workflow
+.PHONY: bench-peers bench-actor bench-net bench-kv bench-topics bench-pipeline bench-workflow bench-foundation
 
 bench-peers: ## install what the benchmarks compare with, where that is allowed
 	scripts/bench-peers.sh
@@ -216,8 +216,12 @@ bench-workflow: ## measure workflows of five steps, started over HTTP; table, an
 	cargo build --release --locked --manifest-path testbed/bench-workflow/Cargo.toml --target-dir $(TARGET)
 	$(TARGET)/release/bench-workflow
 
+bench-foundation: ## measure settings, events and metrics; table, and target/bench/foundation.json; memory with ARGS="--soak 10" or ARGS="--idle OLD NEW"
+	cargo build --release --locked --manifest-path testbed/bench-foundation/Cargo.toml --target-dir $(TARGET)
+	$(TARGET)/release/bench-foundation $(ARGS)
+
 ##@ Tests at scale
-.PHONY: backup-scale crowd large-store many-partitions planner-scale deployments-scale port-round-trip grow-and-shrink zone-failures service-scaling restart retention workflow-scale
+.PHONY: backup-scale crowd large-store many-partitions planner-scale deployments-scale port-round-trip grow-and-shrink zone-failures route-faults events-after-chaos service-scaling restart retention workflow-scale
 
 backup-scale: ## back up 5 GB and 100,000 workflows under load to a real S3 server, restore and compare; ARGS="--gb 1"
 	scripts/setup-s3.sh
@@ -249,9 +253,22 @@ grow-and-shrink: ## grow one core to three and six, and shrink to three, under l
 	cargo build --release --locked -p tiebeam-cli
 	scripts/grow-and-shrink.py --bin $(TARGET)/release/tiebeam $(ARGS)
 
+route-faults: ## route a topic to a webhook that fails while cores are killed; ARGS="--records 20000 --kills 10"
+	cargo build --release --locked -p tiebeam-cli
+	scripts/route-faults.py $(TARGET)/release/tiebeam $(ARGS)
+
 zone-failures: ## kill each zone of six cores in three zones in turn; how soon keys, topics and workflows serve again
 	cargo build --release --locked -p tiebeam-cli
 	scripts/zone-failures.py --bin $(TARGET)/release/tiebeam $(ARGS)
+
+.PHONY: queue-faults
+queue-faults: ## let 50 workers take jobs while workers and nodes are killed; each job takes effect or is a dead letter
+	cargo build --release --locked -p tiebeam-cli
+	scripts/queue-faults.py $(TARGET)/release/tiebeam $(ARGS)
+
+events-after-chaos: ## kill, pause and cut off nodes, run chaos mode, restart all, and find each fault among the events; needs root
+	cargo build --release --locked -p tiebeam-cli
+	scripts/events-after-chaos.py $(TARGET)/release/tiebeam
 
 service-scaling: ## let a deployment follow a rising and falling lag; table, and target/service-scaling.svg
 	scripts/setup-tests.sh

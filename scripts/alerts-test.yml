@@ -59,3 +59,108 @@ tests:
             exp_annotations:
               summary: Actors on busy get more messages than they can handle
               todo: Find the process whose mailbox is full, and give it help or less to do.
+  - interval: 1m
+    input_series:
+      - {series: 'tiebeam_log_commit_seconds_bucket{instance="slow",le="1"}', values: 0+0x20}
+      - {series: 'tiebeam_log_commit_seconds_bucket{instance="slow",le="2.5"}', values: 0+100x20}
+      - {series: 'tiebeam_log_commit_seconds_bucket{instance="slow",le="+Inf"}', values: 0+100x20}
+      - {series: 'tiebeam_log_commit_seconds_bucket{instance="good",le="1"}', values: 0+100x20}
+      - {series: 'tiebeam_log_commit_seconds_bucket{instance="good",le="2.5"}', values: 0+100x20}
+      - {series: 'tiebeam_log_commit_seconds_bucket{instance="good",le="+Inf"}', values: 0+100x20}
+      - {series: 'tiebeam_cluster_service_seconds_bucket{instance="slow",service="cart",le="2.5"}', values: 0+0x20}
+      - {series: 'tiebeam_cluster_service_seconds_bucket{instance="slow",service="cart",le="5"}', values: 0+100x20}
+      - {series: 'tiebeam_cluster_service_seconds_bucket{instance="slow",service="cart",le="+Inf"}', values: 0+100x20}
+      - {series: 'tiebeam_cluster_service_seconds_bucket{instance="good",service="cart",le="2.5"}', values: 0+100x20}
+      - {series: 'tiebeam_cluster_service_seconds_bucket{instance="good",service="cart",le="5"}', values: 0+100x20}
+      - {series: 'tiebeam_cluster_service_seconds_bucket{instance="good",service="cart",le="+Inf"}', values: 0+100x20}
+    alert_rule_test:
+      - alertname: TiebeamCommitsSlow
+        eval_time: 15m
+        exp_alerts:
+          - exp_labels: {instance: slow}
+            exp_annotations:
+              summary: One of a hundred writes that slow leads takes 2.485s
+              todo: Check the disks and the CPU of all cores, and the network between them.
+      - alertname: TiebeamServiceSlow
+        eval_time: 15m
+        exp_alerts:
+          - exp_labels: {instance: slow, service: cart}
+            exp_annotations:
+              summary: One of a hundred calls from slow to cart takes 4.975s
+              todo: tiebeam service describe shows its instances. Add instances, or raise the threshold if its calls are slow by nature.
+  - interval: 1m
+    input_series:
+      - {series: 'tiebeam_cluster_service_attempts_total{instance="failing",service="cart"}', values: 0+100x20}
+      - {series: 'tiebeam_cluster_service_failures_total{instance="failing",service="cart"}', values: 0+25x20}
+      - {series: 'tiebeam_cluster_service_attempts_total{instance="good",service="cart"}', values: 0+2x20}
+      - {series: 'tiebeam_cluster_service_failures_total{instance="good",service="cart"}', values: 0+1x20}
+      - {series: 'tiebeam_admin_responses_total{instance="failing",status="2xx"}', values: 0+75x20}
+      - {series: 'tiebeam_admin_responses_total{instance="failing",status="5xx"}', values: 0+25x20}
+      - {series: 'tiebeam_admin_responses_total{instance="good",status="2xx"}', values: 0+1000x20}
+      - {series: 'tiebeam_admin_responses_total{instance="good",status="5xx"}', values: 0+25x20}
+      - {series: 'tiebeam_topics_dead_letters_total{instance="failing",topic="orders",group="billing"}', values: 0+1x20}
+      - {series: 'tiebeam_topics_dead_letters_total{instance="good",topic="orders",group="billing"}', values: 7+0x20}
+    alert_rule_test:
+      - alertname: TiebeamServiceErrors
+        eval_time: 15m
+        exp_alerts:
+          - exp_labels: {instance: failing, service: cart}
+            exp_annotations:
+              summary: 25% of the calls from failing to cart fail
+              todo: tiebeam service describe shows its instances and their health.
+      - alertname: TiebeamHttpErrors
+        eval_time: 15m
+        exp_alerts:
+          - exp_labels: {instance: failing}
+            exp_annotations:
+              summary: 25% of the HTTP requests to failing fail with a status of 500 or above
+              todo: tiebeam qa shows which part of the cluster is unavailable.
+      - alertname: TiebeamDeadLetters
+        eval_time: 15m
+        exp_alerts:
+          - exp_labels: {instance: failing, topic: orders, group: billing}
+            exp_annotations:
+              summary: Group billing on failing gives up records of orders
+              todo: Their headers in the dead-letter topic have the errors. Fix the cause, then redrive them with tiebeam group, queue or route.
+  - interval: 1m
+    input_series:
+      - {series: 'tiebeam_actor_crashes_total{instance="failing"}', values: 0+6x20}
+      - {series: 'tiebeam_actor_crashes_total{instance="good"}', values: 500+1x20}
+      - {series: 'tiebeam_agent_failures_total{instance="failing"}', values: 0+1x20}
+      - {series: 'tiebeam_agent_failures_total{instance="good"}', values: 9+0x20}
+      - {series: 'tiebeam_telemetry_dropped_series{instance="failing"}', values: 40+0x20}
+      - {series: 'tiebeam_telemetry_dropped_series{instance="good"}', values: 0+0x20}
+    alert_rule_test:
+      - alertname: TiebeamActorsCrashing
+        eval_time: 15m
+        exp_alerts:
+          - exp_labels: {instance: failing}
+            exp_annotations:
+              summary: 30 actors have crashed on failing within five minutes
+              todo: tiebeam events --kind actor.crashed shows the actors and the reasons.
+      - alertname: TiebeamInstancesCrashing
+        eval_time: 15m
+        exp_alerts:
+          - exp_labels: {instance: failing}
+            exp_annotations:
+              summary: Instances of deployments have failed 10 times on failing within ten minutes
+              todo: tiebeam deploy status names them, and tiebeam deploy logs shows their output.
+      - alertname: TiebeamSamplesDropped
+        eval_time: 15m
+        exp_alerts:
+          - exp_labels: {instance: failing}
+            exp_annotations:
+              summary: Node failing keeps no samples of 40 series, so its own alert rules don't see them
+              todo: tiebeam metrics names the metrics. Give their labels fewer values, or raise metrics.bytes_max.
+  - interval: 1m
+    input_series:
+      - {series: 'tiebeam_events_dropped_total{instance="busy",source="user"}', values: 0+50x20}
+      - {series: 'tiebeam_events_dropped_total{instance="good",source="user"}', values: 900+0x20}
+    alert_rule_test:
+      - alertname: TiebeamEventsDropped
+        eval_time: 15m
+        exp_alerts:
+          - exp_labels: {instance: busy, source: user}
+            exp_annotations:
+              summary: Node busy drops user events
+              todo: It records them faster than the cluster stores them, or the cluster stores none; tiebeam qa shows which.

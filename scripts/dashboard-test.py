@@ -129,7 +129,8 @@ def look_at_pages(browser):
              "topic?name=orders.billing.dead-letter": "no such customer", "keys?prefix=shop/": "customers", "key?name=shop/motto": "<b>everybody</b>",
              "settings": "shop/seats-max", "setting?path=shop/seats-max": "Restore", "services": "mail-1", "workflows": "order-",
              "workflow?id=order-1": "Attempts", "definition?name=order": "StartAt", "dead-letters": "order-0", "analytics": "success rate",
-             "actors?by=queue": "Queue", "pipelines": "Pipelines", "audit": "this machine", "api": "Sets a key", "demo": "theatre", "chaos": "Kills random", "sign-in": "Token"}
+             "actors?by=queue": "Queue", "pipelines": "Pipelines", "audit": "this machine", "api": "Sets a key", "demo": "theatre", "chaos": "Kills random", "sign-in": "Token",
+             "timeline?kind=node": "node.started"}
     for page, expected in pages.items():
         browser.open(page)
         assert expected in browser.text(), f"{page} doesn't say {expected!r}"

@@ -19,8 +19,8 @@ from report import Report
 
 ZONES = {1: "east", 2: "west", 3: "north", 4: "east", 5: "west", 6: "north"}
 # With the 16 partitions of workflows, each of six cores leads 12 groups, so that one more is less than 10 %.
-PARTITIONS = 56
-GROUPS = PARTITIONS + 16
+PARTITIONS = 54
+GROUPS = PARTITIONS + 16 + 2  # With those of workflows and of events.
 
 
 def controller(nodes: CoreNodes) -> int | None:

@@ -26,7 +26,7 @@ def replace(nodes: CoreNodes, cores: tuple[int, ...], program: str) -> None:
 
 def replicas_are_equal(nodes: CoreNodes) -> bool:
     answers = [nodes.ask(core, "POST", "/api/upgrade/checksums") for core in CORES]
-    return all(answer == answers[0] for answer in answers) and answers[0][0] == 200 and len(answers[0][1]) == 1 + 16 + 3
+    return all(answer == answers[0] for answer in answers) and answers[0][0] == 200 and len(answers[0][1]) == 1 + 16 + 2 + 3
 
 
 def upgrade(nodes: CoreNodes, old: str, new: str) -> None:
@@ -46,7 +46,7 @@ def upgrade(nodes: CoreNodes, old: str, new: str) -> None:
 
     ledger.check()
     until("replicas have equal states", lambda: replicas_are_equal(nodes))
-    print("the three replicas of each of the 20 groups have equal states")
+    print("the three replicas of each of the 22 groups have equal states")
 
     nodes.stop(3)
     nodes.launch(3, old)

@@ -1,8 +1,10 @@
 # For `rule_files` of Prometheus. docs/reference/metrics.md explains each metric.
+# Each node also evaluates these rules by itself (docs/guides/watching.md), except those marked "Only in Prometheus".
 groups:
   - name: tiebeam
     rules:
       - alert: TiebeamNodeDown
+        # Only in Prometheus: a node can't report its own absence. The others record the event node.unreachable.
         expr: up{job="tiebeam"} == 0
         for: 1m
         annotations:
@@ -143,6 +145,7 @@ groups:
           summary: "The certificate of {{ $labels.instance }} has {{ $value | humanizePercentage }} of its life left"
           todo: Issue a new one; the node takes it without a restart. See docs/operations/certificates.md.
       - alert: TiebeamHttpsCertificateEnds
+        # Only in Prometheus: a node doesn't keep samples for 8 days.
         # Nodes renew a certificate of their own when 8 hours or more are left.
         expr: tiebeam_admin_certificate_left_seconds < 6 * 3600 or tiebeam_admin_certificate_left_seconds < 7 * 86400 and max_over_time(tiebeam_admin_certificate_left_seconds[8d]) > 7 * 86400
         for: 10m
@@ -166,3 +169,55 @@ groups:
         annotations:
           summary: "{{ $value }} workflow instances are stuck by a fault of their code"
           todo: They say where; fix the code and retry them.
+      - alert: TiebeamCommitsSlow
+        expr: histogram_quantile(0.99, rate(tiebeam_log_commit_seconds_bucket[5m])) > 1
+        for: 5m
+        annotations:
+          summary: "One of a hundred writes that {{ $labels.instance }} leads takes {{ $value | humanizeDuration }}"
+          todo: Check the disks and the CPU of all cores, and the network between them.
+      - alert: TiebeamServiceSlow
+        expr: histogram_quantile(0.99, rate(tiebeam_cluster_service_seconds_bucket[5m])) > 2.5
+        for: 5m
+        annotations:
+          summary: "One of a hundred calls from {{ $labels.instance }} to {{ $labels.service }} takes {{ $value | humanizeDuration }}"
+          todo: tiebeam service describe shows its instances. Add instances, or raise the threshold if its calls are slow by nature.
+      - alert: TiebeamServiceErrors
+        expr: rate(tiebeam_cluster_service_failures_total[5m]) / rate(tiebeam_cluster_service_attempts_total[5m]) > 0.05 and increase(tiebeam_cluster_service_failures_total[5m]) > 10
+        for: 5m
+        annotations:
+          summary: "{{ $value | humanizePercentage }} of the calls from {{ $labels.instance }} to {{ $labels.service }} fail"
+          todo: tiebeam service describe shows its instances and their health.
+      - alert: TiebeamHttpErrors
+        expr: sum by (instance) (rate(tiebeam_admin_responses_total{status="5xx"}[5m])) / sum by (instance) (rate(tiebeam_admin_responses_total[5m])) > 0.05 and on (instance) increase(tiebeam_admin_responses_total{status="5xx"}[5m]) > 10
+        for: 5m
+        annotations:
+          summary: "{{ $value | humanizePercentage }} of the HTTP requests to {{ $labels.instance }} fail with a status of 500 or above"
+          todo: tiebeam qa shows which part of the cluster is unavailable.
+      - alert: TiebeamDeadLetters
+        expr: increase(tiebeam_topics_dead_letters_total[5m]) > 0
+        annotations:
+          summary: "Group {{ $labels.group }} on {{ $labels.instance }} gives up records of {{ $labels.topic }}"
+          todo: Their headers in the dead-letter topic have the errors. Fix the cause, then redrive them with tiebeam group, queue or route.
+      - alert: TiebeamActorsCrashing
+        expr: increase(tiebeam_actor_crashes_total[5m]) > 10
+        for: 1m
+        annotations:
+          summary: "{{ $value | humanize }} actors have crashed on {{ $labels.instance }} within five minutes"
+          todo: tiebeam events --kind actor.crashed shows the actors and the reasons.
+      - alert: TiebeamInstancesCrashing
+        expr: increase(tiebeam_agent_failures_total[10m]) > 3
+        for: 1m
+        annotations:
+          summary: "Instances of deployments have failed {{ $value | humanize }} times on {{ $labels.instance }} within ten minutes"
+          todo: tiebeam deploy status names them, and tiebeam deploy logs shows their output.
+      - alert: TiebeamSamplesDropped
+        expr: tiebeam_telemetry_dropped_series > 0
+        for: 5m
+        annotations:
+          summary: "Node {{ $labels.instance }} keeps no samples of {{ $value }} series, so its own alert rules don't see them"
+          todo: tiebeam metrics names the metrics. Give their labels fewer values, or raise metrics.bytes_max.
+      - alert: TiebeamEventsDropped
+        expr: increase(tiebeam_events_dropped_total[5m]) > 0
+        annotations:
+          summary: "Node {{ $labels.instance }} drops {{ $labels.source }} events"
+          todo: It records them faster than the cluster stores them, or the cluster stores none; tiebeam qa shows which.

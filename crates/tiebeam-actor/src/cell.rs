@@ -60,7 +60,7 @@ impl<A: Actor> ActorCell<A> {
     /// [`CallError::NoProc`], [`CallError::Overloaded`].
     pub(crate) fn admit_now(&self, message: impl FnOnce() -> Envelope<A>) -> Result<(), CallError> {
         match self.admit()? {
-            Admission::Granted => self.push(message()).map_err(|_| CallError::NoProc),
+            Admission::Granted => self.push(message().in_current_span()).map_err(|_| CallError::NoProc),
             Admission::Dropped => Ok(()),
             Admission::Wait => {
                 self.credits.count_refused();
@@ -176,7 +176,7 @@ impl<A: Actor> Process for ActorCell<A> {
             Ok(Pushed::ConsumerAwake) => Ok(()),
             Err(unsent) => match unsent.open() {
                 Contents::Signal(signal) => Err(signal),
-                Contents::Message(_) | Contents::Encoded(_) => unreachable!("a signal was sent"),
+                Contents::Message(_) | Contents::InSpan(_) | Contents::Encoded(_) => unreachable!("a signal was sent"),
             },
         }
     }

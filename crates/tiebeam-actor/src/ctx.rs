@@ -187,7 +187,7 @@ impl<A: Actor> Ctx<A> {
         self.extras
             .get_or_insert_default()
             .continuations
-            .push(Envelope::system(CastMessage::<A, M, Mode>::new(message)));
+            .push(Envelope::system(CastMessage::<A, M, Mode>::new(message)).in_current_span());
     }
 
     /// Tells the scheduler whether the actor's handlers take less time than another core needs to take over, which is

@@ -2,10 +2,17 @@
 //! before all waiting messages, and also while it is suspended.
 
 use crate::message::StateAccess;
+use crate::raw::current;
 use crate::raw::envelope::Envelope;
 use crate::raw::oneshot::{Sender, channel};
 use crate::signal::{Inspection, Signal};
 use crate::{Actor, Addr, CallError, Pid, System, Trace, TraceLimits};
+
+/// Returns the pid and the type name of the actor whose handler or task runs this code, for example for a log line.
+#[must_use]
+pub fn current_actor() -> Option<(Pid, &'static str)> {
+    current::with(|process| process.map(|process| (process.pid(), process.kind())))
+}
 
 impl System {
     /// Suspends a process. It handles no message, exit or timer until it is resumed. Signals still take effect, and its

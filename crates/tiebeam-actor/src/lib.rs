@@ -9,6 +9,7 @@
 //!   awaits.
 //! - Credits bound the number of waiting messages. Signals and replies need no credit and are never refused.
 //! - The names of an actor are free before any other actor learns that it has ended. A [`Pid`] is never reused.
+//! - A handler runs within the `tracing` span and the trace of its message's sender. Only the trace reaches other nodes.
 //! - A panic ends one actor with [`ExitReason::Panic`]. The actor's supervisor decides what follows.
 //!
 //! This crate knows no network. It hands signals for other nodes to the installed [`Router`] and receives signals from
@@ -24,6 +25,7 @@ compile_error!("tiebeam needs panic = \"unwind\": a panic ends one actor, not th
 mod raw;
 
 // Values, and the interface to the network.
+mod caller_span;
 mod deadline;
 mod error;
 mod overflow;
@@ -80,6 +82,7 @@ pub use actor::{Actor, Deferred, DeferredReply, Dispatch, Handler, ImmediateRepl
 pub use addr::{Addr, CALL_TIMEOUT, Call, CallFuture, Cast, NamedAddr};
 pub use agent::Agent;
 pub use alias::Alias;
+pub use caller_span::{EnteredSpans, SPAN_MESSAGES_MAX};
 pub use child_info::{ChildFailure, ChildInfo, ChildState, ChildStatus, Restart};
 pub use code_change::{CodeChange, ExportedState};
 pub use ctx::{Ctx, TASKS_MAX, TIMERS_MAX, TimerId};
@@ -88,6 +91,7 @@ pub use deadline::{DEADLINE_EXCEEDED, Deadline};
 pub use deprecated::{Calling, Config, DEADLINE_OVER, Exported, Immediate, Later, Named, Room, Status, Table};
 pub use error::{CallError, NoConnection, RegisterError};
 pub use event_manager::EventManager;
+pub use inspect::current_actor;
 pub use message::MessageTable;
 pub use multi_call::{MultiCall, multi_call};
 pub use offer::{Offer, SpawnError};
@@ -105,6 +109,8 @@ pub use supervisor::{
     AutoShutdown, ChildCounts, ChildError, ChildSpec, DynamicSpec, DynamicSupervisor, Intensity, PartitionSupervisor,
     Shutdown, Strategy, Supervisor, SupervisorSpec,
 };
+#[doc(hidden)]
+pub use system::Incident;
 pub use system::{Crash, Load, ProcessInfo, ProcessTree, Rank, Supervised, System, SystemConfig};
 pub use task::{Task, TaskSupervisor};
 pub use test_ctx::TestCtx;

@@ -3,6 +3,7 @@ use std::fmt;
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 
+use crate::caller_span::CallerSpan;
 use crate::process::Process;
 use crate::raw::actor_cell::{ActorCell, Initialize};
 use crate::raw::oneshot::channel;
@@ -180,14 +181,14 @@ fn attach_to_spawner(child: &dyn Process, spawner: Box<RemoteSpawner>) {
 const NESTED_STARTS_MAX: u32 = 8;
 
 /// Runs the first turn of a process on this thread, because the starter waits for it anyway. Schedules it instead if
-/// the stack would grow too deep.
+/// the stack would grow too deep, or if the starter runs within a span, which the new actor might never leave.
 fn run_first_turn<A: Actor>(cell: &Arc<ActorCell<A>>) {
     thread_local! {
         static NESTED: ThreadCell<u32> = const { ThreadCell::new(0) };
     }
     cell.system.start_workers();
     let nested = NESTED.get();
-    if nested >= NESTED_STARTS_MAX {
+    if nested >= NESTED_STARTS_MAX || CallerSpan::may_exist() && CallerSpan::current().is_some() {
         return cell.schedule_first_turn();
     }
     NESTED.set(nested + 1);

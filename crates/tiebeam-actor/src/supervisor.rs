@@ -24,7 +24,7 @@ pub use partition::PartitionSupervisor;
 pub use plan::{AutoShutdown, Strategy};
 pub use spec::{ChildSpec, SupervisorSpec};
 
-use crate::{Actor, ChildInfo, ChildState, ChildStatus, Ctx, ExitReason, Info, Restart};
+use crate::{Actor, ChildInfo, ChildState, ChildStatus, Ctx, ExitReason, Incident, Info, Restart};
 use addr::RetryRestart;
 use child::Child;
 use intensity::Restarts;
@@ -113,6 +113,7 @@ impl Supervisor {
                 if !restarts.record(now()) {
                     let child = child.spec.id.as_str();
                     tracing::error!(supervisor = %ctx.pid(), child, "restart intensity exceeded: the supervisor ends");
+                    ctx.system().report(Incident::GiveUp { supervisor: ctx.pid(), child });
                     return ctx.stop(ExitReason::Shutdown);
                 }
                 None
@@ -122,7 +123,7 @@ impl Supervisor {
                 child.failures.pause(*backoff, tiebeam_world::random()).map(|pause| (pause, *pauses))
             }
         };
-        ctx.system().count_restart();
+        ctx.system().count_restart(ctx.pid(), &child.spec.id);
         child.failures.restarts += 1;
         let scope = self.stop_scope(index, ctx).await;
         let Some((pause, tag)) = pause else { return self.start_scope(scope, ctx).await };

@@ -23,6 +23,7 @@ use tokio::sync::Semaphore;
 
 pub(crate) use backpressure::RemoteRoom;
 pub use crash_log::Crash;
+pub use crash_log::Incident;
 pub use introspect::{ProcessInfo, ProcessTree, Rank};
 pub(crate) use offers::Offered;
 pub use supervision::{Load, Supervised};
@@ -36,6 +37,7 @@ use crate::signal::Signal;
 use crate::{CallError, ExitKind, ExitReason, Pid, Polled, Ref, RegisterError, Router, watchdog};
 use backpressure::Backpressure;
 use crash_log::CrashLog;
+use crash_log::IncidentObserver;
 use names::Names;
 use offers::Offers;
 use processes::Processes;
@@ -105,6 +107,7 @@ struct Inner {
     blocking: Arc<Semaphore>,
     loss_log: LossLog,
     crash_log: CrashLog,
+    incident_observer: IncidentObserver,
 }
 
 impl System {
@@ -143,6 +146,7 @@ impl System {
             scheduler: Scheduler::default(),
             loss_log: LossLog::default(),
             crash_log: CrashLog::default(),
+            incident_observer: IncidentObserver::new(),
         };
         Self { inner: Arc::new(inner) }
     }

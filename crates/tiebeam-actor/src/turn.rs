@@ -17,15 +17,16 @@ use std::task::{Context, Poll};
 use std::time::Duration;
 
 use tiebeam_wire::{Instant, TraceContext};
-use tiebeam_world::spans::{self, Span};
+use tiebeam_world::spans::Span;
 
 pub(crate) use state::ProcessState;
 
+use crate::caller_span::CallerSpan;
 use crate::message::EncodedMessage;
 use crate::panic::contain_panic;
 use crate::process::Process;
 use crate::raw::actor_cell::{NonMessageWork, Turn, TurnOutcome};
-use crate::raw::envelope::{Contents, Envelope, Message};
+use crate::raw::envelope::{Contents, Envelope, InSpan, Message};
 use crate::raw::transfer::{self, Transfer};
 use crate::signal::{Inspection, Signal};
 use crate::trace::TraceKind;
@@ -110,11 +111,15 @@ impl<A: Actor> Turn<'_, A> {
         if self.is_past_deadline() {
             return self.exit_by_signal(ExitReason::Other(DEADLINE_EXCEEDED.to_owned()));
         }
-        let span = self.state().extras.as_ref().and_then(|extras| extras.span.as_ref()).map(Span::context);
-        let polled = match span {
-            Some(context) => spans::enter(context, || self.poll(cx)),
-            None => self.poll(cx),
-        };
+        // The span also covers the log line of a crash.
+        match self.state().extras.as_ref().and_then(|extras| extras.caller_span.clone()) {
+            Some(span) => span.enter(|| self.poll_again(cx)),
+            None => self.poll_again(cx),
+        }
+    }
+
+    fn poll_again(&mut self, cx: &mut Context<'_>) -> Step {
+        let polled = self.poll(cx);
         self.after_poll(polled)
     }
 
@@ -237,6 +242,7 @@ impl<A: Actor> Turn<'_, A> {
         self.cell.current_message.set(None);
         match envelope.open() {
             Contents::Message(message) => self.handle_message(message, cx),
+            Contents::InSpan(InSpan { message, span }) => self.handle_in_span(&span, message, cx),
             Contents::Encoded(encoded) => self.handle_encoded(encoded, cx),
             Contents::Signal(signal) => {
                 self.handle_signal(signal);
@@ -331,9 +337,14 @@ impl<A: Actor> Turn<'_, A> {
         let mut span = Span::of(parent, message.name());
         span.set("tiebeam.actor", std::any::type_name::<A>());
         span.set("tiebeam.pid", self.cell.pid());
-        let context = span.context();
-        self.state().extras.get_or_insert_default().span = Some(span);
-        let step = spans::enter(context, || self.handle_message(message, cx));
+        let caller_span = CallerSpan::remote(span.context());
+        self.state().extras.get_or_insert_default().recorded_span = Some(span);
+        self.handle_in_span(&caller_span, message, cx)
+    }
+
+    fn handle_in_span(&mut self, span: &CallerSpan, message: Message<A>, cx: &mut Context<'_>) -> Step {
+        self.state().extras.get_or_insert_default().caller_span = Some(span.clone());
+        let step = span.enter(|| self.handle_message(message, cx));
         if !self.is_running() {
             self.end_span();
         }
@@ -342,7 +353,7 @@ impl<A: Actor> Turn<'_, A> {
 
     fn end_span(&mut self) {
         if let Some(extras) = &mut self.state().extras {
-            extras.span = None;
+            (extras.caller_span, extras.recorded_span) = (None, None);
         }
     }
 

@@ -159,7 +159,7 @@ pub(crate) async fn check(
         Ok(caller) => caller,
         Err(refusal) => return refusal.to_response(),
     };
-    let change = AuditLog::describe(&caller, route.audit, &request);
+    let change = gate.audit.begin(&caller, route.audit, &request);
     request.extensions_mut().insert(caller.clone());
     let answer = match gate.control.rules().requests_per_minute {
         max if max > 0 && !matches!(caller, Caller::Local) => {
@@ -168,7 +168,7 @@ pub(crate) async fn check(
         _ => next.run(request).await,
     };
     if let Some(change) = change {
-        gate.audit.add(&caller, change, answer.status());
+        change.finish(&caller, answer.status()).await;
     }
     answer
 }

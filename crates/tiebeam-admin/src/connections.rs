@@ -34,6 +34,7 @@ use tokio::sync::{Notify, Semaphore};
 use tower::ServiceExt as _;
 
 use crate::problem::refused;
+use crate::response_counts::ResponseCounts;
 use crate::tls::{Accepted, Encrypted, Tls};
 
 /// The default of [`Bound::connections_max`](crate::Bound::connections_max).
@@ -79,6 +80,7 @@ struct Inner {
     /// The certificate, if the server speaks HTTPS.
     tls: Option<Tls>,
     failed_handshakes: AtomicU64,
+    responses: ResponseCounts,
 }
 
 #[derive(Debug, Default)]
@@ -111,8 +113,12 @@ enum Transport {
 impl Connections {
     pub(crate) fn new(max: usize, tls: Option<Tls>) -> Self {
         let refusals = Arc::new(Semaphore::new(REFUSALS_MAX));
-        let (open, refused, failed_handshakes) = Default::default();
-        Self(Arc::new(Inner { max: max.max(1), open, refused, refusals, tls, failed_handshakes }))
+        let (open, refused, failed_handshakes, responses) = Default::default();
+        Self(Arc::new(Inner { max: max.max(1), open, refused, refusals, tls, failed_handshakes, responses }))
+    }
+
+    pub(crate) fn responses(&self) -> ResponseCounts {
+        self.0.responses.clone()
     }
 
     /// Returns `http` or `https`.
@@ -121,6 +127,7 @@ impl Connections {
     }
 
     pub(crate) fn measure(&self, scrape: &mut Scrape) {
+        self.0.responses.measure(scrape);
         let open = self.open().connections.len();
         scrape.gauge("tiebeam_admin_connections", "HTTP connections that are open.", open);
         scrape.gauge("tiebeam_admin_connections_max", "HTTP connections that may be open at once.", self.0.max);

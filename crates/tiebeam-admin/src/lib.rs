@@ -28,6 +28,7 @@ pub mod problem;
 mod rate_limit;
 mod remote;
 mod respond;
+mod response_counts;
 mod routes;
 mod server;
 mod server_state;

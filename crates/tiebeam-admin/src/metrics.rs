@@ -1,13 +1,23 @@
-//! Renders the node's metrics for Prometheus.
+//! Collects the node's metrics.
 
 use tiebeam_api::{ClusterHealth, ConsumerStatus, GroupStatus, NodeStatus, PartitionStatus, WorkflowCounts};
 use tiebeam_metrics::{PROGRAM, Scrape};
 
 use crate::connections::Connections;
+use crate::server_state::ServerState;
 use crate::source::Source;
 
-/// Renders all metrics of the node, and those that its program records.
-pub(crate) fn render(source: &dyn Source, connections: &Connections, health: Option<&ClusterHealth>) -> String {
+impl ServerState {
+    /// Collects all metrics of the node; those of the whole cluster come from `health`. This visits every actor, so call
+    /// it on a thread that may block.
+    #[must_use]
+    pub fn scrape(&self, health: Option<&ClusterHealth>) -> Scrape {
+        scrape(self.source(), &self.connections, health)
+    }
+}
+
+/// Collects all metrics of the node, and those that its program records.
+pub(crate) fn scrape(source: &dyn Source, connections: &Connections, health: Option<&ClusterHealth>) -> Scrape {
     let mut scrape = Scrape::default();
     let status = source.status();
     let uptime = status.uptime_ms as f64 / 1e3;
@@ -20,7 +30,7 @@ pub(crate) fn render(source: &dyn Source, connections: &Connections, health: Opt
     workflows(&mut scrape, &status);
     crate::health::measure(health, &mut scrape);
     PROGRAM.measure(&mut scrape);
-    scrape.into_text()
+    scrape
 }
 
 fn groups(scrape: &mut Scrape, status: &NodeStatus) {

@@ -8,7 +8,6 @@ use tiebeam_api::operations::{
 };
 
 use crate::call::Call;
-use crate::metrics;
 use crate::operation_set::Operations;
 use crate::problem::Problem;
 use crate::respond::ProbeResult;
@@ -28,7 +27,7 @@ pub(crate) fn operations() -> Operations {
         .with(caller)
         .with(async |call: Call, _: GetOpenapi| Ok(call.server().openapi()))
         .with(async |call: Call, _: ListPipelines| Ok(call.source().pipelines()))
-        .with(async |call: Call, _: ListAuditEntries| Ok(call.server().changes()))
+        .with(async |call: Call, _: ListAuditEntries| Ok(call.server().changes(call.caller().role())))
 }
 
 /// Returns the node's health. Errors of applications may contain secrets, so only callers with a role get them.
@@ -39,7 +38,7 @@ fn health(call: &Call) -> Health {
 async fn render_metrics(call: Call, _: GetMetrics) -> Result<String, Problem> {
     let health = call.source().health_for_metrics().await;
     // Rendering visits every actor, so it must not block an async worker.
-    let render = move || metrics::render(call.source(), &call.server().connections, health.as_deref());
+    let render = move || call.server().scrape(health.as_deref()).into_text();
     tiebeam_world::blocking(render).await.map_err(Problem::internal)
 }
 

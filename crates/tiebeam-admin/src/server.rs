@@ -16,7 +16,7 @@ use crate::routes::Routes;
 use crate::server_state::ServerState;
 use crate::source::Source;
 use crate::tls::Tls;
-use crate::{Remote, operations, problem, spans};
+use crate::{Remote, operations, problem, response_counts, spans};
 
 /// An HTTP address can't be used.
 #[derive(Debug, thiserror::Error)]
@@ -34,6 +34,7 @@ pub struct Server {
     connections: Connections,
     router: Router,
     remote: Remote,
+    state: ServerState,
     task: Option<TaskGuard>,
 }
 
@@ -103,9 +104,9 @@ impl Bound {
         let connections = Connections::new(connections_max, tls);
         let operations = operations::own().merge(operations);
         let state = ServerState::new(source, connections.clone(), operations.declarations().collect());
-        let router = router(state, operations, routes);
+        let router = router(state.clone(), operations, routes);
         let remote = Remote::new(router.clone());
-        Server { address, listener: Arc::new(listener), connections, router, remote, task: None }
+        Server { address, listener: Arc::new(listener), connections, router, remote, state, task: None }
     }
 }
 
@@ -116,6 +117,7 @@ fn router(shared: ServerState, operations: Operations, routes: Routes) -> Router
         .layer(DefaultBodyLimit::max(BODY_BYTES_MAX))
         .route_layer(middleware::from_fn(spans::record))
         .layer(middleware::from_fn(problem::describe))
+        .layer(middleware::from_fn_with_state(shared.connections.responses(), response_counts::count))
         .with_state(shared)
 }
 
@@ -151,6 +153,12 @@ impl Server {
     #[must_use]
     pub fn url(&self) -> String {
         format!("{}://{}/", self.connections.scheme(), self.address)
+    }
+
+    /// Returns the state that the handlers share.
+    #[must_use]
+    pub const fn state(&self) -> &ServerState {
+        &self.state
     }
 
     /// Returns the handler for administrators on other machines. It gives the same answers as the server.

@@ -9,7 +9,7 @@ use tiebeam_api::{AuditEntry, Declaration};
 use tiebeam_workflow::WorkflowsError;
 use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 
-use crate::access::{Gate, HostNames};
+use crate::access::{AccessRole, AuditLog, Gate, HostNames};
 use crate::analytics::{Analytics, Sample};
 use crate::connections::Connections;
 use crate::source::Source;
@@ -41,7 +41,8 @@ impl ServerState {
         connections: Connections,
         operations: Arc<[&'static Declaration]>,
     ) -> Self {
-        let gate = Gate::new(HostNames::new(source.host_names()), source.access());
+        let mut gate = Gate::new(HostNames::new(source.host_names()), source.access());
+        gate.audit = AuditLog::new(Arc::clone(&source));
         Self {
             source,
             analytics: Analytics::default(),
@@ -78,10 +79,15 @@ impl ServerState {
         self.gate.account(token, from).map(drop)
     }
 
-    /// Returns the newest changes that were made through this node, the newest first.
+    /// Returns the newest changes that were made through this node, the newest first. Only an administrator gets the
+    /// names of secrets.
     #[must_use]
-    pub fn changes(&self) -> Vec<AuditEntry> {
-        self.gate.audit.newest()
+    pub fn changes(&self, role: Option<AccessRole>) -> Vec<AuditEntry> {
+        let changes = self.gate.audit.newest();
+        match role {
+            Some(AccessRole::Administrator) => changes,
+            _ => changes.into_iter().map(AuditEntry::without_secret_name).collect(),
+        }
     }
 
     /// Returns a permit to hold while a stream of events is sent; none if the node serves too many streams.

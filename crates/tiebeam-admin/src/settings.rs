@@ -1,7 +1,8 @@
 //! Reads and changes the cluster's settings as JSON.
 
+use serde_json::Value;
 use tiebeam_api::operations::{
-    ListSettingVersions, RemoveSchema, RemoveSetting, RollBackSetting, SetSchema, SetSetting,
+    GetLiveSetting, ListSettingVersions, RemoveSchema, RemoveSetting, RollBackSetting, SetSchema, SetSetting,
 };
 use tiebeam_api::{SettingVersion, SettingView, StoredSetting};
 use tiebeam_kv_client::KvError;
@@ -15,7 +16,8 @@ use crate::problem::Problem;
 /// Returns the operations on settings and their schemas.
 #[must_use]
 pub fn operations() -> Operations {
-    Operations::default().with(versions).with(set).with(remove).with(roll_back).with(set_schema).with(remove_schema)
+    let reads = Operations::default().with(versions).with(live_value);
+    reads.with(set).with(remove).with(roll_back).with(set_schema).with(remove_schema)
 }
 
 async fn versions(call: Call, request: ListSettingVersions) -> Result<Vec<SettingView>, Problem> {
@@ -26,22 +28,29 @@ async fn versions(call: Call, request: ListSettingVersions) -> Result<Vec<Settin
     Ok(versions.into_iter().map(view).collect())
 }
 
+async fn live_value(call: Call, GetLiveSetting { path, node, .. }: GetLiveSetting) -> Result<Value, Problem> {
+    if let Some(node) = node.filter(|node| call.source().member(Some(node)) != call.source().member(None)) {
+        return Err(Problem::not_found(format!("this node doesn't have the values of {node:?}; hint: ask that node")));
+    }
+    call.keys().live_value(&path)
+}
+
 async fn set(call: Call, SetSetting { path, node, by, or, value, .. }: SetSetting) -> Result<StoredSetting, Problem> {
     let or = or.as_deref().map(serde_json::from_str).transpose();
     let or = or.map_err(|error| Problem::invalid(format!("parameter or is not valid JSON: {error}")))?;
     let values: Vec<_> = std::iter::once(value).chain(or).map(Some).collect();
-    let (version, value) = call.keys().set(node.as_deref(), &path, &values, &by.unwrap_or_default()).await?;
+    let (version, value) = call.keys().set(node.as_deref(), &path, &values, &author(&call, by)).await?;
     Ok(StoredSetting { version, value })
 }
 
 async fn remove(call: Call, RemoveSetting { path, node, by, .. }: RemoveSetting) -> Result<SettingVersion, Problem> {
-    let (version, _) = call.keys().set(node.as_deref(), &path, &[None], &by.unwrap_or_default()).await?;
+    let (version, _) = call.keys().set(node.as_deref(), &path, &[None], &author(&call, by)).await?;
     Ok(SettingVersion { version })
 }
 
 async fn roll_back(call: Call, request: RollBackSetting) -> Result<SettingVersion, Problem> {
     let RollBackSetting { path, version, node, by, .. } = request;
-    let version = call.keys().roll_back(node.as_deref(), &path, version, &by.unwrap_or_default()).await?;
+    let version = call.keys().roll_back(node.as_deref(), &path, version, &author(&call, by)).await?;
     Ok(SettingVersion { version })
 }
 
@@ -51,6 +60,11 @@ async fn set_schema(call: Call, request: SetSchema) -> Result<(), Problem> {
 
 async fn remove_schema(call: Call, request: RemoveSchema) -> Result<(), Problem> {
     call.keys().set_schema(&request.path, None).await
+}
+
+/// Returns the name that a change is recorded under: the one in the request, or else the caller's.
+fn author(call: &Call, by: Option<String>) -> String {
+    by.filter(|by| !by.is_empty()).unwrap_or_else(|| call.caller().name().to_owned())
 }
 
 impl From<SettingsError> for Problem {

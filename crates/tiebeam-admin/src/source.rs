@@ -4,9 +4,10 @@ use std::sync::Arc;
 
 use futures::future::BoxFuture;
 use tiebeam_actor::System;
+use tiebeam_api::operation::Audit;
 use tiebeam_api::{
-    ClusterHealth, ClusterView, CoreChange, ExpectedGroup, Health, NodeStatus, PipelineView, RecoveryRequest,
-    RecoveryView, StateChecksum, UpgradeView,
+    AuditEntry, ClusterHealth, ClusterView, CoreChange, ExpectedGroup, Health, NodeStatus, PipelineView,
+    RecoveryRequest, RecoveryView, StateChecksum, UpgradeView,
 };
 use tiebeam_cluster::{Inspect, Services};
 use tiebeam_kv_client::Kv;
@@ -15,7 +16,7 @@ use tiebeam_topics::Topics;
 use tiebeam_wire::NodeId;
 use tiebeam_workflow::Workflows;
 
-use crate::access::AccessControl;
+use crate::access::{AccessControl, Caller};
 use crate::problem::Problem;
 
 const NO_VERSION: &str = "this node keeps no cluster version";
@@ -38,6 +39,12 @@ pub trait Source: Send + Sync + 'static {
     fn access(&self) -> AccessControl {
         AccessControl::default()
     }
+    /// Stores the audit entry of an answered request. The caller gets the answer when this returns. Default: nothing.
+    fn record_audit<'a>(&'a self, _caller: &'a Caller, _audit: Audit, _entry: AuditEntry) -> BoxFuture<'a, ()> {
+        Box::pin(async {})
+    }
+    /// Stores the audit entry of a request that has ended without an answer. Default: nothing.
+    fn record_abandoned(&self, _entry: &AuditEntry) {}
     /// Writes the metrics that aren't part of the node's status.
     fn measure(&self, scrape: &mut Scrape);
     /// Returns the JSON report of an application on this node; none if it doesn't run here.

@@ -16,7 +16,12 @@ pub(crate) async fn record(request: Request, next: Next) -> Response {
         return next.run(request).await;
     }
     let name = format!("{} {route}", request.method());
-    let Some(mut span) = Span::entry(parent(request.headers()), name) else { return next.run(request).await };
+    let span = match parent(request.headers()) {
+        // Also without a collector, because log lines and events name the trace.
+        Some(parent) => Some(Span::of(parent, name)),
+        None => Span::entry(None, name),
+    };
+    let Some(mut span) = span else { return next.run(request).await };
     span.set("http.request.method", request.method());
     span.set("http.route", &route);
     span.set("url.path", request.uri().path());

@@ -1,6 +1,7 @@
 //! The cluster's topics as JSON.
 
 mod groups;
+mod queues;
 mod records;
 mod settings;
 
@@ -11,21 +12,23 @@ use tiebeam_api::operations::{
 use tiebeam_api::{
     Deleted, RetentionView, TopicChange, TopicDetails, TopicOptions, TopicPartitionView, TopicUpdate, TopicView,
 };
-use tiebeam_topics::catalog::{NewTopic, Retention, TopicError, TopicMeta};
+use tiebeam_topics::catalog::{NewTopic, Retention, TopicError, TopicMeta, is_event_topic};
 use tiebeam_topics::partition::Full;
 use tiebeam_topics::settings::{SettingChanges, TopicSettings};
 use tiebeam_topics::{PartitionStatus, TopicStatus, Topics};
 use tiebeam_world::error_chain;
 
+use crate::access::AccessRole;
 use crate::call::Call;
 use crate::operation_set::Operations;
 use crate::problem::Problem;
 
-/// Returns the operations on topics, their records and their consumer groups.
+/// Returns the operations on topics, their records, consumer groups and queues.
 #[must_use]
 pub fn operations() -> Operations {
     let topics = Operations::default().with(list).with(describe).with(create).with(alter).with(delete);
     let topics = topics.with(update).with(set_replicas).with(settings::list).with(settings::alter);
+    let topics = topics.merge(queues::operations());
     topics.with(records::read).with(records::publish).with(records::publish_delayed).merge(groups::operations())
 }
 
@@ -47,10 +50,12 @@ async fn create(call: Call, request: CreateTopic) -> Result<TopicView, Problem> 
 }
 
 async fn alter(call: Call, request: AlterTopic) -> Result<TopicView, Problem> {
+    check_may_alter(&call, &request.topic)?;
     Ok(view(&apply_change(&call.source().topics(), &request.topic, request.change).await?))
 }
 
 async fn update(call: Call, request: UpdateTopic) -> Result<TopicView, Problem> {
+    check_may_alter(&call, &request.topic)?;
     let TopicUpdate { partitions, replicas, retention, preset, limits: added, settings, .. } = request.update;
     let replaced = retention.map_or_else(SettingChanges::new, |view| SettingChanges::new().retention(limits(view)));
     let mut changes = replaced.then(settings::of_preset(preset));
@@ -63,9 +68,18 @@ async fn update(call: Call, request: UpdateTopic) -> Result<TopicView, Problem> 
 }
 
 async fn set_replicas(call: Call, request: SetTopicReplicas) -> Result<TopicView, Problem> {
+    check_may_alter(&call, &request.topic)?;
     let topics = call.source().topics();
     let replicas = topics.admin().set_replicas(&request.topic, request.count).await?;
     Ok(TopicView { replicas, ..view(&topics.find_latest(&request.topic).await?) })
+}
+
+/// Those whom the audit entries are about must not be able to erase them with a short retention.
+fn check_may_alter(call: &Call, topic: &str) -> Result<(), Problem> {
+    if is_event_topic(topic) && call.caller().role() < Some(AccessRole::Administrator) {
+        return Err(Problem::forbidden(format!("topic {topic} holds events, so this needs the role administrator")));
+    }
+    Ok(())
 }
 
 async fn apply_change(topics: &Topics, topic: &str, change: TopicChange) -> Result<TopicMeta, TopicError> {

@@ -5,6 +5,7 @@ use std::sync::{Arc, Mutex};
 
 use tiebeam_api::deployment::DeploymentSpec;
 use tiebeam_deployments::{Assignment, InstanceReport, InstanceState, Load};
+use tiebeam_subsystem::Occurrence;
 use tiebeam_world::lock;
 use tokio::sync::watch;
 
@@ -89,9 +90,20 @@ impl Instance {
         match &state {
             InstanceState::Healthy => self.note("is healthy"),
             InstanceState::Unhealthy(reason) => self.note(&format!("is unhealthy: {reason}")),
-            InstanceState::Failed(reason) => self.note(&format!("has failed: {reason}")),
+            InstanceState::Failed(reason) => {
+                self.note(&format!("has failed: {reason}"));
+                self.record_failure(reason);
+            }
             InstanceState::Starting | InstanceState::Stopping => {}
         }
+    }
+
+    /// Records the event of a failure. The secrets in `reason` are already hidden.
+    fn record_failure(&self, reason: &str) {
+        let (Assignment { deployment, version, .. }, name) = (&self.assignment, self.to_string());
+        let occurrence = Occurrence::new("deployment.instance-failed", "instances", &name).in_series(deployment);
+        let details = serde_json::json!({ "deployment": deployment, "version": version, "reason": reason });
+        self.host.context.aggregator.add(occurrence, details);
     }
 
     pub(crate) fn fail(&self, reason: String) {

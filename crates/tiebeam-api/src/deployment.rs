@@ -3,7 +3,7 @@
 //! A [`DeploymentSpec`] has optional fields and values of any type, so it is stored and sent as JSON, never in a
 //! positional encoding.
 
-mod check;
+pub(crate) mod check;
 mod quantity;
 mod spec;
 #[cfg(test)]

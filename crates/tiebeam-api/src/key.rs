@@ -3,7 +3,7 @@ use serde::{Deserialize, Serialize};
 
 use crate::topic::Data;
 
-/// The prefixes of keys that only the cluster itself changes. Backups leave them out, since a new cluster has its own.
+/// The prefixes of keys that only the cluster itself changes. Backups leave most out, since a new cluster has its own.
 pub const RESERVED_PREFIXES: &[&str] = &[
     "topics/",
     "groups/",
@@ -11,7 +11,10 @@ pub const RESERVED_PREFIXES: &[&str] = &[
     "kafka/transactions/",
     "layout",
     "tiebeam/backup/",
+    "tiebeam/caches/",
     "tiebeam/deployments/",
+    "tiebeam/routes/",
+    "tiebeam/settings/",
 ];
 
 /// A key with its value. In a watch, a key without `value` and `hex` was deleted.

@@ -8,23 +8,31 @@
 //! positional encoding between nodes.
 
 mod actor;
+mod alert;
 mod analytics;
 mod audit;
 mod backup;
+mod cache;
 mod chaos;
 pub mod deployment;
+mod event;
 mod health;
 mod key;
+mod log;
+mod metric;
 pub mod openapi;
 pub mod operation;
 pub mod operations;
 mod pipeline;
 mod problem;
+mod queue;
 mod rebalance;
 mod recovery;
+pub mod route;
 mod service;
 mod setting;
 mod supervision;
+mod task;
 mod topic;
 mod topic_settings;
 mod upgrade;
@@ -38,12 +46,15 @@ use serde::{Deserialize, Serialize};
 pub use self::actor::{
     ActorControl, ActorDetail, ActorEvent, ActorRank, ActorState, ActorTies, ActorView, ChildView, CrashView,
 };
+pub use self::alert::{AlertList, AlertRule, AlertRuleOrigin, AlertRuleView, AlertView};
 pub use self::analytics::{
     DurationPercentiles, ExportFormat, ExportedWorkflow, TrendBucket, WorkflowSummary, WorkflowTrends,
 };
 pub use self::audit::AuditEntry;
 pub use self::backup::{BackupJobKind, BackupJobStatus, BackupJobView, BackupView};
+pub use self::cache::{CacheList, CacheUsage, CacheView};
 pub use self::chaos::{ChaosCounts, ChaosLevel, ChaosNodeView, ChaosRun, ChaosView, ParseChaosLevelError};
+pub use self::event::{EventOrder, EventPage, EventView, NewEvent, is_kind_within};
 pub use self::health::{
     ClusterHealth, ExpectedGroup, GroupHealth, HealthProblem, ProblemKind, ReplicaHealth, ReplicaState, StopCheck,
     TopicHealth, UnreadPartitions,
@@ -52,14 +63,21 @@ pub use self::key::{
     KeyPage, KeyView, LeaseView, RESERVED_PREFIXES, RevisionView, Transaction, TransactionCondition,
     TransactionOperation, TransactionResult,
 };
+pub use self::log::{LOG_FILTER_SETTING, LogFilters, LogLevel, LogLine, LogPage, ParseLogLevelError};
+pub use self::metric::{
+    Aggregation, InvalidMetricQuery, LabelMatcher, MatchOperator, MetricFunction, MetricKind, MetricList, MetricQuery,
+    MetricResult, MetricSeries, MetricView, UnansweredNode,
+};
 pub use self::operation::{Declaration, Operation, Role};
 pub use self::pipeline::{PipelineView, StageView};
 pub use self::problem::ProblemDetails;
+pub use self::queue::{JobCountsView, JobView, QueueChange, QueuePartitionView, QueueView, Receipts};
 pub use self::rebalance::{CoreLoadView, MoveView, RebalanceView};
 pub use self::recovery::{RecoveredGroup, RecoveryRequest, RecoveryView};
 pub use self::service::{InstanceView, NewInstance, ServiceView};
 pub use self::setting::{SECRETS_PREFIX, SettingVersion, SettingView, StoredSetting};
 pub use self::supervision::{SupervisedView, TreeLine, actor_tree};
+pub use self::task::{TaskList, TaskView};
 pub use self::topic::{
     Data, DelayedRecords, Deleted, GroupPartitionView, GroupReset, GroupView, HeaderView, NewRecord, NewRecords,
     NewTopic, RecordCount, RecordPosition, RecordView, RecordsPage, RetentionView, TopicChange, TopicDetails,

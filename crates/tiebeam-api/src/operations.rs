@@ -1,31 +1,47 @@
 //! The declarations of all operations that a node serves.
 
 mod actors;
+mod alerts;
 mod analytics;
 mod backups;
+mod caches;
 mod cluster;
 mod deployments;
+mod events;
 mod health;
 mod keys;
+mod logs;
+mod metrics;
 mod node;
+mod queues;
 mod rebalance;
 mod recovery;
+mod routes;
 mod services;
 mod settings;
+mod tasks;
 mod topics;
 mod workflows;
 
 pub use self::actors::*;
+pub use self::alerts::*;
 pub use self::analytics::*;
 pub use self::backups::*;
+pub use self::caches::*;
 pub use self::cluster::*;
 pub use self::deployments::*;
+pub use self::events::*;
 pub use self::health::*;
 pub use self::keys::*;
+pub use self::logs::*;
+pub use self::metrics::*;
 pub use self::node::*;
+pub use self::queues::*;
 pub use self::rebalance::*;
 pub use self::recovery::*;
+pub use self::routes::*;
 pub use self::services::*;
 pub use self::settings::*;
+pub use self::tasks::*;
 pub use self::topics::*;
 pub use self::workflows::*;

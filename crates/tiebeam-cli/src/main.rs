@@ -17,7 +17,8 @@ use clap::{CommandFactory, FromArgMatches, Parser, Subcommand};
 use tiebeam_commands::exit::{FAILED, print_error};
 use tiebeam_commands::global::GlobalArgs;
 use tiebeam_commands::{
-    actor, audit, backup, ca, chaos, cluster, config, deploy, http, kv, pipeline, qa, service, topic, upgrade, workflow,
+    actor, alerts, audit, backup, ca, cache, chaos, cluster, config, deploy, events, http, kv, logs, metrics, pipeline,
+    qa, route, service, task, topic, upgrade, workflow,
 };
 use tiebeam_node::StartError;
 
@@ -59,11 +60,16 @@ enum Command {
     Access(access::AccessCommand),
     /// List, suspend, trace and kill the actors of the nodes.
     Actor(actor::ActorArgs),
+    /// Print the alerts of all nodes, and change their rules.
+    #[command(after_help = "Example: tiebeam alerts")]
+    Alerts(alerts::AlertsArgs),
     /// Find what is wrong with workflow definitions in Amazon States Language before they run.
     #[command(after_help = "Example: tiebeam audit --strict order.asl.json")]
     Audit(audit::Args),
     /// Back up keys, topics and workflows, and restore them.
     Backup(backup::BackupArgs),
+    /// List and invalidate the caches that programs keep on the nodes.
+    Cache(cache::CacheArgs),
     /// Inject faults into the running cluster, to check that its work continues.
     Chaos(chaos::ChaosArgs),
     /// See the cluster: its groups and members.
@@ -78,8 +84,17 @@ enum Command {
     Config(config::ConfigArgs),
     /// Run actors, programs and containers as services on the cluster's nodes.
     Deploy(deploy::DeployArgs),
+    /// Print what has happened in the cluster, and record events of your own.
+    #[command(after_help = "Example: tiebeam events --since 03:00 --until 03:15 --kind node,leader,actor")]
+    Events(events::EventsArgs),
     /// Read and change the cluster's keys.
     Kv(kv::KvArgs),
+    /// Print the recent log lines of all nodes, and change their log filters.
+    #[command(after_help = "Example: tiebeam logs --level warn --since 15m --follow")]
+    Logs(logs::LogsArgs),
+    /// List the metrics of the cluster, or print recent values of one, combined over the nodes.
+    #[command(after_help = "Example: tiebeam metrics tiebeam_log_commit_seconds --percentile 99 --by node --since 15m")]
+    Metrics(metrics::MetricsArgs),
     /// See the pipelines that run on a node.
     Pipeline(pipeline::PipelineArgs),
     /// Serve a node's dashboard and all commands on this machine, as an administrator with a certificate.
@@ -88,11 +103,15 @@ enum Command {
     /// Check each part of the running cluster, and say what to do.
     #[command(after_help = "Example: tiebeam qa --section topics --verbose")]
     Qa(qa::QaArgs),
+    /// Send records and events to topics, workflows, services and webhooks by stored rules.
+    Route(route::RouteArgs),
     /// See the cluster's services, and register some of your own.
     Service(service::ServiceArgs),
     /// Inspect the data of a stopped node, or set it aside.
     #[command(subcommand)]
     Storage(StorageCommand),
+    /// List and cancel the background tasks of programs.
+    Task(task::TaskArgs),
     #[command(flatten)]
     Topics(topic::TopicCommands),
     /// Show and raise the cluster's version during an upgrade.
@@ -157,7 +176,9 @@ fn run(command: Command) -> Result<ExitCode> {
         }
         Command::Access(command) => access::run(&command)?,
         Command::Actor(args) => return actor::run(args),
+        Command::Alerts(args) => return alerts::run(args),
         Command::Backup(args) => return backup::run(args),
+        Command::Cache(args) => return cache::run(args),
         Command::Chaos(args) => return chaos::run(args),
         Command::Qa(args) => return qa::run(args),
         Command::Audit(args) => return audit::run(&args),
@@ -169,9 +190,14 @@ fn run(command: Command) -> Result<ExitCode> {
         }
         Command::Config(args) => return config::run(args),
         Command::Deploy(args) => return deploy::run(args),
+        Command::Events(args) => return events::run(args),
         Command::Kv(args) => return kv::run(args),
+        Command::Logs(args) => return logs::run(args),
+        Command::Task(args) => return task::run(args),
+        Command::Metrics(args) => return metrics::run(args),
         Command::Proxy(args) => proxy::run(&args)?,
         Command::Pipeline(args) => return pipeline::run(args),
+        Command::Route(args) => return route::run(args),
         Command::Service(args) => return service::run(args),
         Command::Topics(command) => return topic::run(command),
         Command::Upgrade(args) => return upgrade::run(args),

@@ -8,7 +8,7 @@ use std::sync::Arc;
 use anyhow::Result;
 use clap::Subcommand;
 use tiebeam_commands::{health, rebalance};
-use tiebeam_node::{Application, Program, ProgramError};
+use tiebeam_node::{Application, Program};
 
 use crate::join;
 
@@ -49,7 +49,7 @@ pub(crate) fn run(command: NodeCommand) -> Result<ExitCode> {
         NodeCommand::Drain(args) => return rebalance::drain(args),
         NodeCommand::Health(args) => return health::run(args),
         NodeCommand::Join(args) => writeln!(std::io::stdout(), "{}", join::join(&args)?)?,
-        NodeCommand::Run { config, exit_with_stdin } => run_node(config, exit_with_stdin)?,
+        NodeCommand::Run { config, exit_with_stdin } => return Ok(run_node(config, exit_with_stdin)),
     }
     Ok(ExitCode::SUCCESS)
 }
@@ -62,16 +62,12 @@ fn applications() -> Vec<Arc<dyn Application>> {
     Vec::new()
 }
 
-fn run_node(config: Option<PathBuf>, exit_with_stdin: bool) -> Result<()> {
+fn run_node(config: Option<PathBuf>, exit_with_stdin: bool) -> ExitCode {
     let mut program = Program::with_config(config).optional_apps(applications());
     if exit_with_stdin {
         program = program.stop_with_parent(Box::pin(end_of_stdin()));
     }
-    program.try_run().map_err(|error| match error {
-        // Unwrapped, so that its hint is found.
-        ProgramError::Start(error) => error.into(),
-        error => error.into(),
-    })
+    program.run()
 }
 
 /// Waits on a separate thread, since a read of standard input can't be cancelled and would delay the end of the

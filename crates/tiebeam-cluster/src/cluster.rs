@@ -350,6 +350,13 @@ impl Cluster {
         node == self.node() || self.node.view().live.contains_key(&node)
     }
 
+    /// Returns whether this incarnation of `node` has announced its shutdown when it closed its connection.
+    #[must_use]
+    #[doc(hidden)]
+    pub fn has_left(&self, node: NodeId, incarnation: Incarnation) -> bool {
+        self.node.view().left.get(&node) == Some(&incarnation)
+    }
+
     /// Returns the address at which `node` listens, if this node knows it.
     #[must_use]
     pub fn address_of(&self, node: NodeId) -> Option<SocketAddr> {
@@ -613,8 +620,7 @@ impl Node {
     ) -> Self {
         // Other nodes see the truncated zone, so this node must compare with the same text.
         config.zone = node_info::truncate(&config.zone, ZONE_BYTES_MAX);
-        let mut dialler = Dialler::new(config.dial_backoff);
-        let now = tiebeam_world::now();
+        let (mut dialler, now) = (Dialler::new(config.dial_backoff), tiebeam_world::now());
         config.peers.retain(|(node, _)| *node != me.node);
         for (address, expected) in lookup::addresses(&config).filter(|(address, _)| *address != me.address) {
             dialler.configure(now, address, expected);
@@ -632,6 +638,7 @@ impl Node {
             connected: BTreeMap::new(),
             through_cores: BTreeMap::new(),
             live: BTreeMap::new(),
+            left: BTreeMap::new(),
             serial: 0,
             changed_at: tiebeam_world::now(),
             dialler,
@@ -663,6 +670,7 @@ impl Node {
             quorum,
             info,
             cluster_version: AtomicU32::new(ClusterVersion::V2.0),
+            expects_version: watch::Sender::new(false),
             clock: ClusterClock::default(),
             node_monitors: AtomicUsize::new(0),
             leases,

@@ -52,6 +52,8 @@ pub(crate) struct MembershipView {
     pub(crate) through_cores: BTreeMap<NodeId, Member>,
     /// The reachable members as subscribers see them, derived from `connected` and `through_cores`.
     pub(crate) live: BTreeMap<NodeId, LiveMember>,
+    /// The known nodes that have shut down in order, each with the incarnation that did.
+    pub(crate) left: BTreeMap<NodeId, Incarnation>,
     /// The serial of the latest appearance in `live`.
     pub(crate) serial: u64,
     /// When a member last appeared or disappeared, or was heard of for the first time.
@@ -101,6 +103,8 @@ pub(crate) struct Node {
     pub(crate) info: LocalNodeInfo,
     /// The number of the [`ClusterVersion`].
     pub(crate) cluster_version: AtomicU32,
+    /// Whether that number is only the default, and a core is about to tell the real one.
+    pub(crate) expects_version: watch::Sender<bool>,
     pub(crate) clock: ClusterClock,
     /// The number of actors that monitor nodes.
     pub(crate) node_monitors: AtomicUsize,

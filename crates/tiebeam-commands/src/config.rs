@@ -2,20 +2,25 @@
 
 use std::io::Write;
 use std::process::ExitCode;
+use std::time::Duration;
 
 use anyhow::{Context, Result};
 use clap::{Args, Subcommand};
 use serde_json::{Number, Value, json};
+use tiebeam_admin_client::ErrorKind;
 use tiebeam_api::SettingView;
 use tiebeam_api::operations::{
-    ListSettingVersions, RemoveSchema, RemoveSetting, RollBackSetting, SetSchema, SetSetting,
+    GetLiveSetting, ListSettingVersions, RemoveSchema, RemoveSetting, RollBackSetting, SetSchema, SetSetting,
 };
 
 use crate::http::{self, Node};
-use crate::output::{Output, number, printable, show, stdout, time};
+use crate::output::{Output, number, printable, show, stdout, time, warn};
 
 /// The prefix of the keys that hold the current versions of all settings.
 const ROWS_PREFIX: &str = "tables/settings/rows/";
+
+/// How long `get` waits for a majority before it takes the value in the node's memory.
+const MAJORITY_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// The arguments of `tiebeam config`.
 #[derive(Debug, Args)]
@@ -40,7 +45,7 @@ enum ConfigCommand {
         #[arg(default_value = "")]
         path: String,
     },
-    /// Print a setting, as JSON.
+    /// Print a setting, as JSON. Without a majority, print the value in the node's memory, with a warning.
     #[command(after_help = "Example: tiebeam config get limits/rate")]
     Get { path: String },
     /// Change a setting; prints its version.
@@ -79,16 +84,17 @@ pub fn run(args: ConfigArgs) -> Result<ExitCode> {
 impl Node {
     fn config(&self, command: ConfigCommand, node: Option<&str>, output: Option<Output>) -> Result<()> {
         let by = std::env::var("USER").unwrap_or_default();
-        let versions = |path: &str| self.send(ListSettingVersions::new(path).node(node));
         match command {
             ConfigCommand::List { path } => {
                 show_settings(output.unwrap_or(Output::Table), &self.settings(&path, node)?)
             }
             ConfigCommand::Get { path } => {
-                let value = versions(&path)?.into_iter().next().and_then(|newest| newest.value);
+                let value = self.setting(&path, node)?;
                 Ok(writeln!(stdout(), "{}", value.with_context(|| format!("there is no setting {path:?}"))?)?)
             }
-            ConfigCommand::Versions { path } => show_settings(output.unwrap_or(Output::Json), &versions(&path)?),
+            ConfigCommand::Versions { path } => {
+                show_settings(output.unwrap_or(Output::Json), &self.send(ListSettingVersions::new(path).node(node))?)
+            }
             ConfigCommand::Watch { path } => self.watch(ROWS_PREFIX, None, |change| {
                 match serde_json::from_str::<SettingView>(&change.value.unwrap_or_default()) {
                     Ok(setting) if setting.path.starts_with(&path) => Ok(writeln!(stdout(), "{}", json!(setting))?),
@@ -116,6 +122,27 @@ impl Node {
                 number(output, "version", self.send(RollBackSetting::new(path, version).node(node).by(by))?.version)
             }
         }
+    }
+
+    /// Returns the stored value of a setting. If no majority answers, warns and returns the value in the node's memory.
+    fn setting(&self, path: &str, node: Option<&str>) -> Result<Option<Value>> {
+        let request = ListSettingVersions::new(path).node(node);
+        let versions = match self.clone().timeout(MAJORITY_TIMEOUT).try_send(request.clone()) {
+            Err((ErrorKind::NoAnswer | ErrorKind::Unavailable, _)) => {
+                match self.try_send(GetLiveSetting::new(path).node(node)) {
+                    Ok(value) => {
+                        let node = self.name();
+                        warn(&format!("no majority answers; this value is in effect on {node}, and may be outdated"));
+                        return Ok(Some(value));
+                    }
+                    Err((ErrorKind::NoAnswer, error)) => return Err(error),
+                    // The cluster may only be slow.
+                    Err(_) => self.send(request)?,
+                }
+            }
+            versions => versions.map_err(|(_, error)| error)?,
+        };
+        Ok(versions.into_iter().next().and_then(|newest| newest.value))
     }
 
     /// Returns the settings at and below `path` that have a value, in order of path.

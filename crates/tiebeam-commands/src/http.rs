@@ -2,7 +2,9 @@
 
 mod connection;
 mod deprecated;
+mod follow;
 mod forward_proxy;
+mod node_filter;
 
 use std::fmt;
 use std::process::ExitCode;
@@ -20,6 +22,7 @@ use self::connection::CONNECTION;
 pub use self::connection::{Connection, HttpOptions, use_connection};
 #[allow(deprecated, reason = "programs may still use these names")]
 pub use self::deprecated::{RemoteNode, use_remote_node};
+pub(crate) use self::node_filter::NodeFilter;
 use crate::exit::print_error;
 
 /// Exit status if the node can't be reached.
@@ -79,6 +82,7 @@ enum Route {
 }
 
 /// A blocking client whose errors have hints for users of the command line.
+#[derive(Clone)]
 pub(crate) struct Node {
     client: Client,
     route: Route,

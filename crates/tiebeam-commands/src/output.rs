@@ -8,6 +8,7 @@ use anyhow::Result;
 use clap::ValueEnum;
 use comfy_table::{Table, presets};
 use serde::Serialize;
+use tiebeam_api::UnansweredNode;
 
 pub use self::terminal::{Stdout, printable, stdout};
 
@@ -56,6 +57,17 @@ pub(crate) fn number(output: Option<Output>, name: &str, number: u64) -> Result<
         Some(Output::Table) | None => writeln!(stdout(), "{number}")?,
     }
     Ok(())
+}
+
+/// Prints a warning on standard error.
+pub(crate) fn warn(text: &str) {
+    // A failure can't be reported anywhere else.
+    let _ = writeln!(std::io::stderr(), "warning: {}", printable(text));
+}
+
+/// Names the nodes whose part of an answer is missing.
+pub(crate) fn warn_of_unanswered(nodes: &[UnansweredNode]) {
+    nodes.iter().for_each(|UnansweredNode { node, reason }| warn(&format!("node {node} is missing: {reason}")));
 }
 
 /// Formats a time in milliseconds since 1970. Returns an empty text if it is 0, which means unknown.

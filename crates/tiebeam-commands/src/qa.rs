@@ -13,7 +13,8 @@ use tiebeam_admin_client::ErrorKind;
 use tiebeam_api::ClusterHealth;
 use tiebeam_api::operations::{
     GetCaller, GetChaos, GetCluster, GetKey, GetMetrics, GetTopic, GetTopicSettings, GetUpgrade, GrantLease,
-    ListBackupJobs, ListDeadLetters, ListGroups, ListPipelines, ListServices, ListTopics, PutKey, RevokeLease,
+    ListAlerts, ListBackupJobs, ListDeadLetters, ListGroups, ListPipelines, ListQueues, ListRoutes, ListServices,
+    ListTopics, PutKey, RevokeLease,
 };
 
 use self::checks::{Finding, Outage, Severity};
@@ -53,7 +54,7 @@ enum Section {
     Groups,
     /// Whether a key can be written, read and deleted, and how long that takes.
     Keys,
-    /// Partitions that are offline, unread or halted, consumer groups that fall behind, and dead letters.
+    /// Offline, unread or halted partitions, groups and queues that fall behind, failing routes, and dead letters.
     Topics,
     /// Workflows that are stuck or have failed.
     Workflows,
@@ -63,6 +64,8 @@ enum Section {
     Services,
     /// Stages that fail, on the node that is asked.
     Pipelines,
+    /// Alerts that fire, and rules that can't be evaluated.
+    Alerts,
     /// Whether the dashboard is served, and whether chaos mode is on.
     Dashboard,
 }
@@ -147,6 +150,14 @@ fn severity_label(severity: Severity) -> String {
     if is_coloured { format!("\x1b[{colour}m{word}\x1b[0m") } else { word.to_owned() }
 }
 
+/// Returns an empty list if the node runs the previous release, which has neither routes nor queues.
+fn or_none<T>(listed: Result<Vec<T>, (ErrorKind, anyhow::Error)>) -> Result<Vec<T>> {
+    match listed {
+        Err((ErrorKind::NotFound, _)) => Ok(Vec::new()),
+        listed => listed.map_err(|(_, error)| error),
+    }
+}
+
 impl Node {
     /// Waits a moment for the nodes that have just started and aren't ready, unless one is down: they may need that one.
     fn wait_for_starts(&self) -> Result<()> {
@@ -185,10 +196,7 @@ impl Node {
             Section::Topics => {
                 let mut findings = checks::partitions(&self.cluster_health()?);
                 // These need the key store, whose failure must not hide the partitions that are offline.
-                let others = self.check_halts().and_then(|mut others| {
-                    others.extend(checks::topics(&self.send(GetCluster::new())?, &self.send(ListGroups::new())?));
-                    Ok(others)
-                });
+                let others = self.check_halts().and_then(|halts| Ok([halts, self.check_consumers()?].concat()));
                 findings.extend(others.unwrap_or_else(|error| vec![Finding::unchecked(&error)]));
                 checks::or_good(findings, "no partition is offline, and no group falls behind")
             }
@@ -201,8 +209,29 @@ impl Node {
             },
             Section::Services => checks::services(&self.send(ListServices::new())?),
             Section::Pipelines => checks::pipelines(&self.send(ListPipelines::new())?),
+            Section::Alerts => match self.try_send(ListAlerts::new()) {
+                Ok(list) => checks::alerts(&list),
+                // Nodes of the previous release don't have this route.
+                Err((ErrorKind::NotFound, _)) => Vec::new(),
+                Err((_, error)) => return Err(error),
+            },
             Section::Dashboard => checks::dashboard(&self.dashboard_page("/")?, &self.send(GetChaos::new())?),
         })
+    }
+
+    /// Checks groups, queues and routes, and their dead letters.
+    fn check_consumers(&self) -> Result<Vec<Finding>> {
+        let routes = or_none(self.try_send(ListRoutes::new()))?;
+        // One topic that is offline lets this fail, which must not hide the groups and routes.
+        let (queues, unchecked) = match or_none(self.try_send(ListQueues::new())) {
+            Ok(queues) => (queues, None),
+            Err(error) => (Vec::new(), Some(Finding::unchecked(&error))),
+        };
+        let (cluster, groups) = (self.send(GetCluster::new())?, self.send(ListGroups::new())?);
+        let mut findings = checks::topics(&cluster, &groups, &routes, &queues);
+        findings.extend(queues.iter().flat_map(checks::queue).chain(unchecked));
+        findings.extend(routes.iter().flat_map(checks::route));
+        Ok(findings)
     }
 
     /// Finds the partitions that have halted at their size limit.

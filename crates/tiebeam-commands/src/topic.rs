@@ -1,10 +1,11 @@
-//! `tiebeam topic` and `tiebeam group`: manage, write and read topics.
+//! `tiebeam topic`, `tiebeam group` and `tiebeam queue`: manage, write and read topics.
 
 mod consume;
 mod group;
 mod limit;
 mod lines;
 mod produce;
+mod queue;
 mod settings;
 
 use std::io::Write;
@@ -16,6 +17,7 @@ use tiebeam_api::operations::{AlterTopic, CreateTopic, DeleteTopic, GetTopicSett
 use tiebeam_api::{RetentionView, TopicChange, TopicOptions, TopicUpdate, TopicView};
 
 pub use self::group::Args as GroupArgs;
+pub use self::queue::Args as QueueArgs;
 use crate::http::{self, Node};
 use crate::output::{Output, show, stdout};
 use crate::rebalance::Goal;
@@ -27,6 +29,8 @@ pub enum TopicCommands {
     Topic(TopicArgs),
     /// Show, reset and delete the offsets of consumer groups, and send their dead letters again.
     Group(GroupArgs),
+    /// Manage the queues of topics, and take and settle their jobs.
+    Queue(QueueArgs),
 }
 
 /// The arguments of `tiebeam topic`.
@@ -114,6 +118,7 @@ pub fn run(command: TopicCommands) -> Result<ExitCode> {
     http::exit_code(match command {
         TopicCommands::Topic(TopicArgs { node, output, command }) => node.node()?.topic(command, output),
         TopicCommands::Group(args) => group::run(args),
+        TopicCommands::Queue(args) => queue::run(args),
     })
 }
 

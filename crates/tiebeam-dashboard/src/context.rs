@@ -1,10 +1,17 @@
 //! What the functions of pages work with.
 
+use std::sync::Arc;
+
+use futures::future::BoxFuture;
+use maud::Markup;
 use tiebeam_admin::{AccessRole, GuardedKeys, ServerState, Source};
 use tiebeam_demo_workflows::Demo;
 
 use crate::history::History;
 use crate::report::Report;
+
+/// Finds the problems that a page adds to the first page.
+pub(crate) type Problems = Arc<dyn Fn() -> BoxFuture<'static, Vec<Markup>> + Send + Sync>;
 
 /// The node whose pages are rendered, and what the dashboard remembers between requests. Cheap to clone.
 #[derive(Clone)]
@@ -14,6 +21,8 @@ pub struct Context {
     pub(crate) demo: Demo,
     /// The role of those who get the page.
     pub(crate) role: Option<AccessRole>,
+    /// Those of the pages that this role may open.
+    pub(crate) problems: Vec<Problems>,
 }
 
 impl std::fmt::Debug for Context {

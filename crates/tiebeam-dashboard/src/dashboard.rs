@@ -100,7 +100,8 @@ impl Dashboard {
     }
 
     fn context(&self, server: ServerState, role: Option<AccessRole>) -> Context {
-        Context { server, history: self.history.clone(), demo: self.demo.clone(), role }
+        let problems = self.pages.problems(role);
+        Context { server, history: self.history.clone(), demo: self.demo.clone(), role, problems }
     }
 
     fn page(&self, name: &str) -> Result<&Page, PageError> {

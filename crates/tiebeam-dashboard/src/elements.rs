@@ -40,6 +40,11 @@ pub fn state(tone: Tone, word: &str) -> Markup {
     html! { span.state.(tone.class()) { (word) } }
 }
 
+/// Renders a problem with its kind in a word, and with advice. Only [`Tone::Bad`] stands out.
+pub fn finding(tone: Tone, kind: &str, what: &str, advice: impl Render) -> Markup {
+    html! { div.problem.finding.minor[tone != Tone::Bad] { (state(tone, kind)) div { b { (what) } div.soft { (advice) } } } }
+}
+
 /// Renders the placeholder of an empty list, with a hint what to do.
 pub fn empty(what: &str, hint: impl Render) -> Markup {
     html! { div.empty { p { (what) } p.soft { (hint) } } }

@@ -169,6 +169,9 @@ fn sample(report: &Report, at: Instant, rates: &BTreeMap<String, f64>, workflow_
     let (mut total, mut topics) = (Traffic::default(), Vec::new());
     for partitions in report.view.partitions().chunk_by(|a, b| a.topic == b.topic) {
         let topic = &partitions[0].topic;
+        if tiebeam_topics::catalog::is_event_topic(topic) {
+            continue;
+        }
         let traffic = Traffic { rate: rates.get(topic).copied().unwrap_or(0.0), lag: lags(partitions).values().sum() };
         total = Traffic { rate: total.rate + traffic.rate, lag: total.lag + traffic.lag };
         if traffic != Traffic::default() {

@@ -23,7 +23,7 @@
 //! ```
 
 mod address;
-mod chart;
+pub mod chart;
 mod context;
 mod dashboard;
 pub mod elements;

@@ -4,10 +4,11 @@ use std::fmt;
 use std::sync::Arc;
 
 use futures::future::BoxFuture;
-use tiebeam_admin::Access;
+use maud::Markup;
+use tiebeam_admin::{Access, AccessRole};
 
 use crate::address::Address;
-use crate::context::Context;
+use crate::context::{Context, Problems};
 use crate::form::{Done, Fields};
 use crate::page_error::PageError;
 use crate::view::View;
@@ -47,6 +48,7 @@ pub struct Page {
     pub(crate) render: Arc<Render>,
     pub(crate) form: Option<(Access, Arc<Submit>)>,
     entry: Option<Entry>,
+    problems: Option<Problems>,
 }
 
 impl fmt::Debug for Page {
@@ -63,7 +65,7 @@ impl Page {
         access: Access,
         render: impl for<'a> Fn(&'a Context, &'a Address) -> Outcome<'a, View> + Send + Sync + 'static,
     ) -> Self {
-        Self { name, access, render: Arc::new(render), form: None, entry: None }
+        Self { name, access, render: Arc::new(render), form: None, entry: None, problems: None }
     }
 
     /// Handles the forms that are posted to the page.
@@ -74,6 +76,13 @@ impl Page {
         submit: impl for<'a> Fn(&'a Context, &'a Address, &'a Fields) -> Outcome<'a, Done> + Send + Sync + 'static,
     ) -> Self {
         Self { form: Some((access, Arc::new(submit))), ..self }
+    }
+
+    /// Adds problems to those on the first page, for the users who may open this page. Each is a
+    /// [`finding`](crate::elements::finding).
+    #[must_use]
+    pub fn with_problems(self, problems: impl Fn() -> BoxFuture<'static, Vec<Markup>> + Send + Sync + 'static) -> Self {
+        Self { problems: Some(Arc::new(problems)), ..self }
     }
 
     /// Lists the page in the navigation. `shortcut` is the letter that opens it after `g`.
@@ -121,6 +130,15 @@ impl Pages {
 
     pub(crate) fn notice(&self, key: &str) -> Option<&'static str> {
         self.notices.iter().find(|(known, _)| *known == key).map(|(_, notice)| *notice)
+    }
+
+    /// Returns the problems of the pages that `role` may open.
+    pub(crate) fn problems(&self, role: Option<AccessRole>) -> Vec<Problems> {
+        let may_open = |page: &&Page| match page.access {
+            Access::Public => true,
+            Access::Role(needed) => role >= Some(needed),
+        };
+        self.iter().filter(may_open).filter_map(|page| page.problems.clone()).collect()
     }
 
     /// Returns the entries of the navigation in their order.

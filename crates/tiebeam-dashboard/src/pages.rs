@@ -197,6 +197,14 @@ mod tests {
         }
     }
 
+    /// Fails if the public first page shows problems of a page that needs a role.
+    #[test]
+    fn problems_of_a_page_need_its_role() {
+        let page = Page::new("kites", VIEWER, |_, _| async { Ok(api::view(&serde_json::Value::Null)) }.boxed());
+        let pages = Pages::from_iter([page.with_problems(|| async { vec![maud::html! { "no wind" }] }.boxed())]);
+        assert_eq!([None, Some(AccessRole::Viewer)].map(|role| pages.problems(role).len()), [0, 1]);
+    }
+
     #[test]
     fn duplicates_are_found() {
         assert_eq!(base().merge(all()).duplicate(), None);

@@ -2,7 +2,9 @@
 
 mod client;
 pub mod otlp;
+mod retry_after;
 mod tasks;
 
 pub use self::client::{HttpClient, client};
-pub use self::tasks::{AllowedHosts, HttpTasks, InvalidHost};
+pub use self::retry_after::retry_after;
+pub use self::tasks::{AllowedHosts, HttpTasks, InvalidHost, WebhookError};

@@ -18,12 +18,15 @@ mod resolver;
 mod response;
 #[cfg(test)]
 mod tests;
+mod webhook;
 
 use std::sync::OnceLock;
 use std::time::Duration;
 
 use futures::FutureExt;
 use futures::future::BoxFuture;
+use hyper::body::Bytes;
+use hyper::{HeaderMap, Response, Uri};
 use tiebeam_states::failure::names;
 use tiebeam_states::value::Value;
 use tiebeam_workflow::{TaskCall, TaskError, TaskRunner};
@@ -31,6 +34,7 @@ use tiebeam_workflow::{TaskCall, TaskError, TaskRunner};
 use self::endpoint::Endpoint;
 pub use self::hosts::{AllowedHosts, InvalidHost};
 use self::resolver::Resolver;
+pub use self::webhook::WebhookError;
 use crate::client::{HttpClient, client_with_resolver};
 
 /// How long a request may take if its task has no `TimeoutSeconds`.
@@ -50,11 +54,41 @@ impl HttpTasks {
     pub const fn new(hosts: AllowedHosts) -> Self {
         Self { client: OnceLock::new(), hosts }
     }
+
+    /// Checks that tasks may call `url`, without sending anything.
+    ///
+    /// # Errors
+    /// Returns [`WebhookError`] if they may not.
+    pub fn check_webhook(&self, url: &Uri) -> Result<(), WebhookError> {
+        webhook::check(&self.hosts, url)
+    }
+
+    /// Posts `body` to a URL that tasks may call, and returns the response without its body.
+    ///
+    /// # Errors
+    /// Returns [`WebhookError`] if the host isn't allowed, or gives no status within `timeout`.
+    pub fn post_webhook(
+        &self,
+        url: Uri,
+        headers: HeaderMap,
+        body: Bytes,
+        timeout: Duration,
+    ) -> BoxFuture<'_, Result<Response<()>, WebhookError>> {
+        async move {
+            self.check_webhook(&url)?;
+            webhook::post(self.client(), url, headers, body, timeout).await
+        }
+        .boxed()
+    }
+
+    fn client(&self) -> &HttpClient<Resolver> {
+        self.client.get_or_init(|| client_with_resolver(Resolver))
+    }
 }
 
 impl TaskRunner for HttpTasks {
     fn run(&self, task: TaskCall) -> BoxFuture<'static, Result<Value, TaskError>> {
-        let client = self.client.get_or_init(|| client_with_resolver(Resolver)).clone();
+        let client = self.client().clone();
         let hosts = self.hosts.clone();
         let timeout = task.timeout_seconds.map_or(DEFAULT_TIMEOUT, Duration::from_secs);
         // If the task waits for a token, its timeout is for the whole task, which may continue for days after the

@@ -1,6 +1,7 @@
 mod change_feed;
 mod lease;
 mod lock;
+mod poll;
 mod recipes;
 mod session;
 mod snapshot;
@@ -23,6 +24,7 @@ pub use self::lock::HeldLock;
 use self::session::{NoRequestId, PendingRequest, Session};
 pub use self::watch::Watch;
 use crate::message::{Command, CommandReply, Query, QueryReply, decode, encode};
+use crate::settings::state::LiveState;
 use crate::txn::{InvalidTxn, Keys, Op, Pair, Revision, Txn, TxnReply};
 
 /// How long an operation tries to reach the store before it fails. A failover takes less time.
@@ -101,6 +103,8 @@ pub struct Kv {
     route: Route,
     session: Arc<Session>,
     feed: Arc<ChangeFeed>,
+    /// The settings in this node's memory, which learn of changes through this client first. None outside of nodes.
+    pub(crate) live_settings: Option<Arc<LiveState>>,
 }
 
 impl Kv {
@@ -109,13 +113,14 @@ impl Kv {
     #[doc(hidden)]
     pub fn new(client: Client, route: Route) -> Self {
         let feed = Arc::new(ChangeFeed::new(client.clone(), route.clone()));
-        Self { client, route, session: Arc::default(), feed }
+        Self { client, route, session: Arc::default(), feed, live_settings: None }
     }
 
     /// Writes the metrics of this handle and its clones.
     #[doc(hidden)]
     pub fn measure(&self, scrape: &mut Scrape) {
         scrape.gauge("tiebeam_kv_watches", "Watches that follow the shared change feed.", self.feed.subscriber_count());
+        self.live_settings.iter().for_each(|settings| settings.measure(scrape));
     }
 
     /// Applies `txn` atomically and exactly once, even if it has to be sent several times.

@@ -5,96 +5,39 @@
 //! client can set a value that violates it. Schemas use a subset of JSON Schema: types, bounds, enumerations, lists and
 //! objects. A schema with any other keyword is refused.
 //!
-//! Settings are stored in [tables](crate::table). Reads are linearizable, or come from memory with
-//! [`Settings::mirror`].
+//! Settings are stored in [tables](crate::table). [`Settings`] changes them, and its reads are linearizable. Each node
+//! also has them in memory as [`LiveSettings`], to which actors can subscribe. A program that isn't a node gets a copy
+//! in memory from [`Settings::mirror`].
 
+mod error;
+mod history;
+mod live;
 mod schema;
+pub(crate) mod state;
+mod subscription;
+mod values;
+
+use std::sync::Arc;
+use std::sync::atomic::Ordering;
 
 use futures::future::BoxFuture;
 use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
 
+pub use self::error::{DEPTH_MAX, SettingsError};
+#[doc(hidden)]
+pub use self::history::SettingHistory;
+pub use self::live::LiveSettings;
+use self::state::LiveState;
+pub use self::subscription::{SettingChanged, SettingWatch, Subscription};
+use self::values::Update;
 use crate::client::Kv;
 use crate::table::{Mirror, Row, TableError, TableWatch, Transaction};
+use crate::txn::Revision;
 
 /// The number of former versions that are kept of each setting.
 pub const VERSIONS_KEPT: u64 = 100;
-/// The largest number of parts in a path.
-pub const DEPTH_MAX: usize = 8;
-
-/// Errors of operations on settings. Nothing was changed, except that after an error of the store the outcome may be
-/// unknown.
-#[derive(Debug, thiserror::Error)]
-#[non_exhaustive]
-pub enum SettingsError {
-    /// The path has too many parts, or a part has characters other than letters, digits, dots, hyphens and underscores.
-    #[error(
-        "path {0:?} is not valid: use 1 to {DEPTH_MAX} parts of letters, digits, dots, hyphens and underscores, \
-         separated by /"
-    )]
-    Path(String),
-    /// The value violates the schema.
-    #[error("{path} can't be {value}: {reason}, by the schema of {schema}")]
-    Refused {
-        /// The path of the setting.
-        path: String,
-        /// The value.
-        value: Value,
-        /// What the value violates.
-        reason: String,
-        /// The path that has the schema.
-        schema: String,
-    },
-    /// The schema itself is not valid.
-    #[error("schema of {path} is not valid: {reason}")]
-    Schema {
-        /// The path of the schema.
-        path: String,
-        /// What is wrong with it.
-        reason: String,
-    },
-    /// The value can't be decoded as the requested type.
-    #[error("value of {path} does not have the expected type")]
-    Type {
-        /// The path of the setting.
-        path: String,
-        /// The decoding error.
-        #[source]
-        source: serde_json::Error,
-    },
-    /// The version doesn't exist, or is no longer kept.
-    #[error("{path} has no version {version}")]
-    Version {
-        /// The path of the setting.
-        path: String,
-        /// The version.
-        version: u64,
-    },
-    /// The key store failed.
-    #[error(transparent)]
-    Table(#[from] TableError),
-}
-
-impl SettingsError {
-    /// Returns whether the same request can succeed later.
-    #[must_use]
-    pub const fn is_retryable(&self) -> bool {
-        match self {
-            Self::Table(error) => error.is_retryable(),
-            _ => false,
-        }
-    }
-
-    /// Returns whether the operation may have taken effect, completely or in part.
-    #[must_use]
-    pub const fn may_have_been_done(&self) -> bool {
-        match self {
-            Self::Table(error) => error.may_have_been_done(),
-            _ => false,
-        }
-    }
-}
 
 /// One version of a setting.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
@@ -116,6 +59,15 @@ pub struct Setting {
 impl Setting {
     fn row_key(node: Option<&str>, path: &str) -> String {
         node.map_or_else(|| format!("all/{path}"), |node| format!("node/{node}/{path}"))
+    }
+
+    /// Returns the node and the path in the key of a row.
+    fn split_row_key(key: &str) -> Option<(Option<&str>, &str)> {
+        match key.split_once('/')? {
+            ("all", path) => Some((None, path)),
+            ("node", rest) => rest.split_once('/').map(|(node, path)| (Some(node), path)),
+            _ => None,
+        }
     }
 }
 
@@ -196,6 +148,14 @@ impl Settings {
         decode_value(path, found.and_then(|found| found.value))
     }
 
+    /// Returns the value that the node of this client has in memory, as [`LiveSettings::get`] does. A client outside
+    /// of a node has none.
+    #[must_use]
+    #[doc(hidden)]
+    pub fn live_value(&self, path: &str) -> Option<Value> {
+        self.kv.live_settings.as_ref()?.values().get(path).map(|value| Value::clone(value))
+    }
+
     /// Returns the current version of the setting for `node`, or of the one for all nodes. That version may be a
     /// removal.
     ///
@@ -209,7 +169,8 @@ impl Settings {
     /// removes it.
     ///
     /// # Errors
-    /// Returns [`SettingsError::Path`], [`SettingsError::Refused`] and [`SettingsError::Table`].
+    /// Returns [`SettingsError::Path`], [`SettingsError::Refused`], [`SettingsError::Check`] and
+    /// [`SettingsError::Table`].
     pub async fn set(
         &self,
         node: Option<&str>,
@@ -243,12 +204,24 @@ impl Settings {
                 Setting { path, node, version: 0, value: value.clone(), by, at_ms }
             };
             let settings: Vec<Setting> = values.iter().map(with).collect();
-            let changed = self.kv.transaction(|rows| {
-                let settings = settings.clone();
-                Box::pin(async move { write_first_valid(rows, settings).await })
+            let changed = self.kv.transaction_with_revision(|rows| {
+                let (settings, live) = (settings.clone(), self.kv.live_settings.clone());
+                Box::pin(async move { write_first_valid(rows, settings, live).await })
             });
-            changed.await?
+            let (outcome, revision) = changed.await?;
+            self.count_and_apply(node.as_deref(), path, &outcome, revision);
+            outcome
         })
+    }
+
+    /// Shows a change to the readers on this node, without waiting for it to come back from the store.
+    fn count_and_apply(&self, node: Option<&str>, path: &str, outcome: &Outcome, revision: Revision) {
+        let Some(live) = &self.kv.live_settings else { return };
+        let counter = if outcome.is_ok() { &live.stored } else { &live.refused };
+        counter.fetch_add(1, Ordering::Relaxed);
+        if let (Ok((_, value)), Some(scope)) = (outcome, live.scope(node)) {
+            live.apply(vec![Update { scope, path: path.to_owned(), value: value.clone(), revision }]);
+        }
     }
 
     /// Returns the kept versions of a setting, the newest first.
@@ -265,7 +238,7 @@ impl Settings {
         Ok(versions)
     }
 
-    /// Restores the value of a former version, as a new version.
+    /// Restores the value of one of the kept [versions](Self::versions), as a new version.
     ///
     /// # Errors
     /// Returns [`SettingsError::Version`], and fails as [`Settings::set`] does.
@@ -277,8 +250,8 @@ impl Settings {
         by: &str,
     ) -> Result<u64, SettingsError> {
         let missing = || SettingsError::Version { path: path.to_owned(), version };
-        let key = PastVersion::row_key(&Setting::row_key(node, path), version);
-        let PastVersion(before) = self.kv.table::<PastVersion>().read(&key).await?.ok_or_else(missing)?;
+        let kept = self.versions(node, path).await?;
+        let before = kept.into_iter().find(|setting| setting.version == version).ok_or_else(missing)?;
         self.set(node, path, before.value, by).await
     }
 
@@ -376,12 +349,19 @@ fn check_path(path: &str) -> Result<(), SettingsError> {
 /// The new version and its value, or why no value was allowed.
 type Outcome = Result<(u64, Option<Value>), SettingsError>;
 
-/// Writes the first of `settings` that its schema allows.
-async fn write_first_valid(rows: &mut Transaction, settings: Vec<Setting>) -> Result<Outcome, TableError> {
+/// Writes the first of `settings` that its schema and the checks of the node allow.
+async fn write_first_valid(
+    rows: &mut Transaction,
+    settings: Vec<Setting>,
+    live: Option<Arc<LiveState>>,
+) -> Result<Outcome, TableError> {
     let mut first_refusal = None;
     for next in settings {
         let refused = match &next.value {
-            Some(value) => check_against_schema(rows, &next.path, value).await?.err(),
+            Some(value) => {
+                let by_schema = check_against_schema(rows, &next.path, value).await?;
+                by_schema.and_then(|()| check_on_node(live.as_deref(), &next.path, value)).err()
+            }
             None => None,
         };
         match refused {
@@ -393,6 +373,11 @@ async fn write_first_valid(rows: &mut Transaction, settings: Vec<Setting>) -> Re
         }
     }
     Ok(Err(first_refusal.expect("the caller passes at least one value")))
+}
+
+fn check_on_node(live: Option<&LiveState>, path: &str, value: &Value) -> Result<(), SettingsError> {
+    let refused = |(check, reason)| SettingsError::Check { path: path.to_owned(), value: value.clone(), reason, check };
+    live.map_or(Ok(()), |live| live.check(path, value).map_err(refused))
 }
 
 /// Writes `next` as the new version, and keeps the old one as a former version. Returns the new version.

@@ -173,7 +173,7 @@ impl<R: Row> Table<R> {
         loop {
             let mut rows = self.kv.begin_transaction();
             rows.write(row).await?;
-            if rows.commit().await? {
+            if rows.commit().await?.is_some() {
                 return Ok(());
             }
             retries.wait().await?;
@@ -189,7 +189,7 @@ impl<R: Row> Table<R> {
         loop {
             let mut rows = self.kv.begin_transaction();
             let existed = rows.delete::<R>(key).await?;
-            if rows.commit().await? {
+            if rows.commit().await?.is_some() {
                 return Ok(existed);
             }
             retries.wait().await?;
@@ -243,8 +243,7 @@ impl<R: Row> TableWatch<R> {
         let changes = self.watch.next().await?.changes;
         let changed = |change: crate::Change| {
             let row = change.value.map(|value| decode(&change.key, &value)).transpose()?;
-            let key = change.key.strip_prefix(&row_key::<R>("")).unwrap_or_default();
-            Ok(RowChange { key: unescape(key), row })
+            Ok(RowChange { key: parse_row_key::<R>(&change.key), row })
         };
         changes.into_iter().map(changed).collect()
     }
@@ -264,12 +263,17 @@ fn decode<R: Row>(key: &str, value: &[u8]) -> Result<R, TableError> {
     serde_json::from_slice(value).map_err(|source| TableError::Row { key: key.to_owned(), source })
 }
 
-fn row_keys<R: Row>() -> Keys {
+pub(crate) fn row_keys<R: Row>() -> Keys {
     Keys::Prefix(row_key::<R>(""))
 }
 
-fn row_key<R: Row>(key: &str) -> String {
+pub(crate) fn row_key<R: Row>(key: &str) -> String {
     format!("tables/{}/rows/{}", R::TABLE, escape(key))
+}
+
+/// Returns the key within its table of the row that is stored under `key`.
+pub(crate) fn parse_row_key<R: Row>(key: &str) -> String {
+    unescape(key.strip_prefix(&row_key::<R>("")).unwrap_or_default())
 }
 
 fn index_key<R: Row>(index: &str, value: &str, key: &str) -> String {

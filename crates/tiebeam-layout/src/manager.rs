@@ -58,8 +58,8 @@ struct CurrentLayout {
     revision: Revision,
     /// Whether the controller has moves under way.
     has_moves: bool,
-    /// The nodes to ask for keys when no replica of `meta` that this node knows has answered.
-    fallback_nodes: Option<Vec<NodeId>>,
+    /// Further nodes to ask for keys, since no replica of `meta` that this node knows has answered.
+    fallback_nodes: Vec<NodeId>,
 }
 
 impl CurrentLayout {
@@ -68,14 +68,14 @@ impl CurrentLayout {
     }
 
     fn locate(&self, route: &Route) -> Vec<NodeId> {
-        match &self.fallback_nodes {
-            Some(fallback_nodes) if route.group == GroupId::META => fallback_nodes.clone(),
-            _ => {
-                let (mut nodes, before) = self.layout.locate(route.group, &route.replicas);
-                nodes.extend(before);
-                nodes
-            }
+        let (mut nodes, before) = self.layout.locate(route.group, &route.replicas);
+        nodes.extend(before);
+        if route.group == GroupId::META && !self.fallback_nodes.is_empty() {
+            // The known replicas stay in the list, because this node may only have been cut off from them.
+            nodes.retain(|node| !self.fallback_nodes.contains(node));
+            nodes.splice(..0, self.fallback_nodes.iter().copied());
         }
+        nodes
     }
 }
 
@@ -311,7 +311,7 @@ impl LayoutManager {
                     Err(error) => {
                         tracing::debug!(%error, "layout can't be read from its replicas; asking all cores that are up");
                         let cores = self.cores_up().into_iter().collect();
-                        self.current.send_modify(|current| current.fallback_nodes = Some(cores));
+                        self.current.send_modify(|current| current.fallback_nodes = cores);
                     }
                 }
                 tiebeam_world::sleep(POLL_PAUSE_MIN).await;
@@ -338,7 +338,8 @@ impl LayoutManager {
             }
         }
         let has_moves = layout.placement.assignments.iter().any(|(_, assignment)| assignment.is_moving());
-        let next = CurrentLayout { layout: Arc::new(layout), revision: pair.revision, has_moves, fallback_nodes: None };
+        let next =
+            CurrentLayout { layout: Arc::new(layout), revision: pair.revision, has_moves, fallback_nodes: Vec::new() };
         self.current.send_if_modified(|current| {
             let is_later = next.revision > current.revision;
             if is_later {
@@ -521,6 +522,21 @@ fn current_voters(groups: &Groups, group: GroupId) -> BTreeSet<NodeId> {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    /// Fails if a node that was cut off can't reach the key store when it is back, until its next read has timed out.
+    #[test]
+    fn known_replicas_are_asked_whichever_cores_were_up_when_a_read_failed() {
+        let locate = |group, cores_up: &[u64]| {
+            let layout = Arc::new(Layout::founded([1, 2, 3].map(NodeId).into()));
+            let fallback_nodes = cores_up.iter().copied().map(NodeId).collect();
+            let current = CurrentLayout { layout, fallback_nodes, ..CurrentLayout::default() };
+            let nodes = current.locate(&Route { group, replicas: [1, 2, 3].map(NodeId).into() });
+            nodes.into_iter().map(|node| node.0).collect::<Vec<_>>()
+        };
+        assert_eq!(locate(GroupId::META, &[]), [1, 2, 3]);
+        assert_eq!(locate(GroupId::META, &[2, 7]), [2, 7, 1, 3]);
+        assert_eq!(locate(GroupId(1_000_000), &[7]), [1, 2, 3]);
+    }
 
     #[test]
     fn move_shares_its_batch_with_no_other_group() {

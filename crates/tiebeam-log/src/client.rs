@@ -225,8 +225,8 @@ impl Client {
 
     /// Returns the cluster's version. A command that came with a later version must not be proposed.
     ///
-    /// A node answers at once with the version that it knows. A program that isn't a node asks one, until the version
-    /// is the newest.
+    /// A node answers with the version that it knows, which an edge learns just after its start. A program that isn't a
+    /// node asks one, until the version is the newest.
     ///
     /// # Errors
     /// [`TransportError`] if no node answers within `timeout`.

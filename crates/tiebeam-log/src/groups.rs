@@ -24,6 +24,7 @@ use self::memory::Memory;
 use crate::StateMachine;
 use crate::active_replicas::ActiveReplicas;
 use crate::config::{GROUPS_MAX, GroupConfig};
+use crate::elections::Elections;
 use crate::group::{ChangeError, Group, GroupStatus, Holders, OpenError, Parts, Recovery, Replica};
 use crate::heartbeats::{HeartbeatAnswers, HeartbeatBatcher, PendingReads};
 use crate::message::{Kind, WIRE_VERSION, open_envelope};
@@ -72,6 +73,7 @@ struct Inner {
     committed: Arc<Histogram>,
     active: Arc<ActiveReplicas>,
     rules: Arc<PlacementRules>,
+    elections: Arc<Elections>,
     /// None if the disk isn't verified.
     starts: Option<Arc<Starts>>,
     /// See [`Parts::has_all_logs`].
@@ -132,6 +134,7 @@ impl Groups {
             committed: Arc::new(Histogram::seconds()),
             active: Arc::default(),
             rules: Arc::default(),
+            elections: Arc::default(),
             transport: Arc::clone(&transport),
             starts,
             has_all_logs: Arc::default(),
@@ -199,6 +202,7 @@ impl Groups {
             committed: Arc::clone(&inner.committed),
             active: Arc::clone(&inner.active),
             rules: Arc::clone(&inner.rules),
+            elections: Arc::clone(&inner.elections),
             starts: inner.starts.clone(),
             has_all_logs: Arc::clone(&inner.has_all_logs),
             new_state: Box::new(move || Box::new(new_state())),
@@ -315,6 +319,13 @@ impl Groups {
     #[must_use]
     pub fn unfinished_start(&self) -> Option<String> {
         self.inner.recovery.unfinished_start()
+    }
+
+    /// Waits until this node has taken over the leadership of a group. Returns all such groups since the last call,
+    /// each with its previous leader if that is known. For a single caller. Cancel safe.
+    #[doc(hidden)]
+    pub async fn elections_won(&self) -> BTreeMap<GroupId, Option<NodeId>> {
+        self.inner.elections.take().await
     }
 
     /// Returns the number of open replicas.

@@ -44,6 +44,7 @@ mod client;
 mod compaction;
 mod config;
 mod deprecated;
+mod elections;
 mod external;
 #[cfg(test)]
 mod golden;

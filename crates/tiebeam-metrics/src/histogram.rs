@@ -2,6 +2,8 @@ use std::sync::atomic::{AtomicU64, Ordering};
 
 use metrics::GaugeFn;
 
+use crate::family::Buckets;
+
 /// A histogram with fixed buckets. Recording a value takes two atomic additions.
 #[derive(Debug)]
 pub struct Histogram {
@@ -32,20 +34,15 @@ impl Histogram {
     /// Records a value. Ignores `NaN`, which would make the sum useless.
     pub fn record(&self, number: f64) {
         if !number.is_nan() {
-            let at = self.bounds.partition_point(|bound| *bound < number);
+            let at = self.bounds.iter().filter(|bound| **bound < number).count();
             self.counts[at].fetch_add(1, Ordering::Relaxed);
             self.sum.increment(number);
         }
     }
 
-    /// Returns the cumulative count for each bound, ending with infinity, and the sum.
-    pub(crate) fn read(&self) -> (Vec<(f64, u64)>, f64) {
-        let bounds = self.bounds.iter().copied().chain([f64::INFINITY]);
-        let counts = self.counts.iter().scan(0, |total, count| {
-            *total += count.load(Ordering::Relaxed);
-            Some(*total)
-        });
-        (bounds.zip(counts).collect(), f64::from_bits(self.sum.load(Ordering::Relaxed)))
+    pub(crate) fn read(&self) -> Buckets {
+        let counts = self.counts.iter().map(|count| count.load(Ordering::Relaxed)).collect();
+        Buckets { bounds: self.bounds, counts, sum: f64::from_bits(self.sum.load(Ordering::Relaxed)) }
     }
 }
 

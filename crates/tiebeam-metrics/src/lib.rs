@@ -1,4 +1,4 @@
-//! Writes metrics in the text format of Prometheus, version 0.0.4.
+//! Collects metrics, as data or in the text format of Prometheus, version 0.0.4.
 //!
 //! **Metrics of Tiebeam.** Each crate counts beside the code that does the work. When metrics are requested, a method
 //! `measure` writes the counts to a [`Scrape`]. So metrics cost nothing while nobody reads them, they belong to one
@@ -25,10 +25,14 @@
 //! groups, topics and services, but never actors or keys. `docs/reference/metrics.md` lists all metrics, and a test
 //! checks that it is complete.
 
+mod family;
 mod histogram;
+mod labels;
 mod recorder;
 mod scrape;
 
+pub use family::{Buckets, Family, Kind, Series, Value, quantile};
 pub use histogram::Histogram;
+pub use labels::Labels;
 pub use recorder::{PROGRAM, Recorder, SERIES_MAX};
 pub use scrape::{Number, Scrape};

@@ -1,10 +1,12 @@
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, HashMap};
+use std::hash::{BuildHasherDefault, Hasher};
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, PoisonError, RwLock};
 
 use metrics::{Counter, Gauge, Key, KeyName, Metadata, SharedString, Unit};
 
-use crate::scrape::format_labels;
+use crate::family::{self, Kind, Value};
+use crate::labels::Labels;
 use crate::{Histogram, Scrape};
 
 /// The largest number of time series of a program; each combination of labels counts. Further ones are refused and
@@ -27,11 +29,29 @@ pub struct Recorder {
 
 #[derive(Debug)]
 struct Table {
-    /// By the key that the program uses.
-    known: BTreeMap<Key, Series>,
+    /// By the key that the program uses. Each use of a macro looks its key up here.
+    known: HashMap<Key, Series, BuildHasherDefault<KeyHasher>>,
     /// By name and labels, as they are written.
-    families: BTreeMap<String, BTreeMap<String, Series>>,
+    families: BTreeMap<String, BTreeMap<Labels, Series>>,
     help: BTreeMap<String, SharedString>,
+}
+
+/// Passes on the hash that a [`Key`] carries.
+#[derive(Default)]
+struct KeyHasher(u64);
+
+impl Hasher for KeyHasher {
+    fn write_u64(&mut self, hash: u64) {
+        self.0 = self.0.rotate_left(8) ^ hash;
+    }
+
+    fn write(&mut self, bytes: &[u8]) {
+        bytes.iter().for_each(|byte| self.write_u64(u64::from(*byte)));
+    }
+
+    fn finish(&self) -> u64 {
+        self.0
+    }
 }
 
 #[derive(Clone, Debug)]
@@ -43,7 +63,11 @@ enum Series {
 
 impl Recorder {
     const fn new() -> Self {
-        let table = Table { known: BTreeMap::new(), families: BTreeMap::new(), help: BTreeMap::new() };
+        let table = Table {
+            known: HashMap::with_hasher(BuildHasherDefault::new()),
+            families: BTreeMap::new(),
+            help: BTreeMap::new(),
+        };
         Self { table: RwLock::new(table), refused: AtomicU64::new(0) }
     }
 
@@ -60,16 +84,10 @@ impl Recorder {
         let table = self.table.read().unwrap_or_else(PoisonError::into_inner);
         for (name, family) in &table.families {
             let Some(kind) = family.values().next().map(Series::kind) else { continue };
-            if !scrape.begin(name, kind, table.help.get(name).map_or("Counted by the program.", |help| help)) {
-                continue;
-            }
-            for (labels, series) in family {
-                match series {
-                    Series::Counter(count) => scrape.sample(name, labels, count.load(Ordering::Relaxed)),
-                    Series::Gauge(bits) => scrape.sample(name, labels, f64::from_bits(bits.load(Ordering::Relaxed))),
-                    Series::Histogram(histogram) => scrape.buckets(name, labels, histogram),
-                }
-            }
+            let read =
+                |(labels, series): (&Labels, &Series)| family::Series { labels: labels.clone(), value: series.read() };
+            let help = table.help.get(name).map_or("Counted by the program.", |help| help);
+            scrape.add(name, kind, help, family.iter().map(read).collect());
         }
     }
 
@@ -109,10 +127,10 @@ impl Table {
         if family.values().next().is_some_and(|other| other.kind() != new.kind()) {
             return None;
         }
-        // Sorted and without duplicates, so that equal sets of labels are equal strings.
+        // Sorted and without duplicates, so that equal sets of labels are equal.
         let labels: BTreeMap<String, &str> =
             key.labels().map(|label| (sanitize_label(label.key()), label.value())).collect();
-        let labels = format_labels(labels.iter().map(|(name, value)| (name.as_str(), *value)));
+        let labels = labels.iter().map(|(name, value)| (name.as_str(), *value)).collect();
         let series = family.entry(labels).or_insert(new).clone();
         self.known.insert(key.to_retained(), series.clone());
         Some(series)
@@ -120,11 +138,19 @@ impl Table {
 }
 
 impl Series {
-    const fn kind(&self) -> &'static str {
+    const fn kind(&self) -> Kind {
         match self {
-            Self::Counter(_) => "counter",
-            Self::Gauge(_) => "gauge",
-            Self::Histogram(_) => "histogram",
+            Self::Counter(_) => Kind::Counter,
+            Self::Gauge(_) => Kind::Gauge,
+            Self::Histogram(_) => Kind::Histogram,
+        }
+    }
+
+    fn read(&self) -> Value {
+        match self {
+            Self::Counter(count) => Value::Number(count.load(Ordering::Relaxed) as f64),
+            Self::Gauge(bits) => Value::Number(f64::from_bits(bits.load(Ordering::Relaxed))),
+            Self::Histogram(histogram) => Value::Histogram(histogram.read()),
         }
     }
 }

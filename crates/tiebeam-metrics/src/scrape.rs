@@ -1,32 +1,45 @@
 use std::collections::BTreeSet;
-use std::fmt::{self, Write};
+use std::fmt;
 
 use crate::Histogram;
+use crate::family::{Family, Kind, Series, Value};
 
 /// The response to a request for metrics: for each metric its description and its values.
 #[derive(Debug, Default)]
 pub struct Scrape {
-    text: String,
+    families: Vec<Family>,
     names: BTreeSet<String>,
 }
 
 /// A type of metric values.
-pub trait Number: fmt::Display {}
+pub trait Number: fmt::Display {
+    /// Converts the value. Default: parses its text.
+    fn to_f64(&self) -> f64 {
+        self.to_string().parse().unwrap_or(f64::NAN)
+    }
+}
 
-impl Number for u32 {}
-impl Number for u64 {}
-impl Number for usize {}
-impl Number for f64 {}
+macro_rules! numbers {
+    ($($number:ty),+) => {$(
+        impl Number for $number {
+            fn to_f64(&self) -> f64 {
+                *self as f64
+            }
+        }
+    )+};
+}
+
+numbers!(u32, u64, usize, f64);
 
 impl Scrape {
     /// Writes a gauge, a value that can go up and down.
     pub fn gauge(&mut self, name: &str, help: &str, value: impl Number) {
-        self.family(name, "gauge", help, [], [([""; 0], value)]);
+        self.family(name, Kind::Gauge, help, [], [([""; 0], value)]);
     }
 
     /// Writes a counter, a value that only increases and starts at 0 with the node. Its name ends in `_total`.
     pub fn counter(&mut self, name: &str, help: &str, value: impl Number) {
-        self.family(name, "counter", help, [], [([""; 0], value)]);
+        self.family(name, Kind::Counter, help, [], [([""; 0], value)]);
     }
 
     /// Writes a gauge with labels. Each row has the values of the labels and the value of the gauge.
@@ -37,7 +50,7 @@ impl Scrape {
         labels: [&str; N],
         rows: impl IntoIterator<Item = ([L; N], V)>,
     ) {
-        self.family(name, "gauge", help, labels, rows);
+        self.family(name, Kind::Gauge, help, labels, rows);
     }
 
     /// Writes a counter with labels. Each row has the values of the labels and the value of the counter.
@@ -48,7 +61,7 @@ impl Scrape {
         labels: [&str; N],
         rows: impl IntoIterator<Item = ([L; N], V)>,
     ) {
-        self.family(name, "counter", help, labels, rows);
+        self.family(name, Kind::Counter, help, labels, rows);
     }
 
     /// Writes a histogram.
@@ -64,73 +77,42 @@ impl Scrape {
         labels: [&str; N],
         rows: impl IntoIterator<Item = ([L; N], &'a Histogram)>,
     ) {
-        if self.begin(name, "histogram", help) {
-            for (values, histogram) in rows {
-                self.buckets(name, &format_row_labels(labels, &values), histogram);
-            }
-        }
+        let rows = rows.into_iter().map(|(values, of)| series(labels, &values, Value::Histogram(of.read())));
+        self.add(name, Kind::Histogram, help, rows.collect());
     }
 
     /// Returns the complete text.
     #[must_use]
     pub fn into_text(self) -> String {
-        self.text
+        self.families.iter().map(Family::to_string).collect()
+    }
+
+    /// Returns the metrics as data, in the order in which they were written.
+    #[must_use]
+    pub fn into_families(self) -> Vec<Family> {
+        self.families
     }
 
     fn family<const N: usize, L: AsRef<str>, V: Number>(
         &mut self,
         name: &str,
-        kind: &str,
+        kind: Kind,
         help: &str,
         labels: [&str; N],
         rows: impl IntoIterator<Item = ([L; N], V)>,
     ) {
-        if self.begin(name, kind, help) {
-            for (values, value) in rows {
-                self.sample(name, &format_row_labels(labels, &values), value);
-            }
-        }
+        let rows = rows.into_iter().map(|(values, number)| series(labels, &values, Value::Number(number.to_f64())));
+        self.add(name, kind, help, rows.collect());
     }
 
-    /// Writes the header of a metric. Returns `false` if the metric was already written, because a duplicate would make
-    /// the whole text invalid.
-    pub(crate) fn begin(&mut self, name: &str, kind: &str, help: &str) -> bool {
-        let is_new = self.names.insert(name.to_owned());
-        if is_new {
-            let help = help.replace('\\', "\\\\").replace('\n', "\\n");
-            // Writing to a string can't fail.
-            let _ = writeln!(self.text, "# HELP {name} {help}\n# TYPE {name} {kind}");
+    /// Adds a metric, unless it was already written: a duplicate would make the whole text invalid.
+    pub(crate) fn add(&mut self, name: &str, kind: Kind, help: &str, series: Vec<Series>) {
+        if self.names.insert(name.to_owned()) {
+            self.families.push(Family { name: name.to_owned(), help: help.to_owned(), kind, series });
         }
-        is_new
-    }
-
-    /// Writes one value. `labels` must be formatted by [`format_labels`].
-    pub(crate) fn sample(&mut self, name: &str, labels: &str, value: impl Number) {
-        let _ = match labels {
-            "" => writeln!(self.text, "{name} {value}"),
-            _ => writeln!(self.text, "{name}{{{labels}}} {value}"),
-        };
-    }
-
-    pub(crate) fn buckets(&mut self, name: &str, labels: &str, histogram: &Histogram) {
-        let (buckets, sum) = histogram.read();
-        let comma = if labels.is_empty() { "" } else { "," };
-        for (bound, count) in &buckets {
-            let bound = if bound.is_finite() { bound.to_string() } else { "+Inf".to_owned() };
-            self.sample(&format!("{name}_bucket"), &format!("{labels}{comma}le=\"{bound}\""), *count);
-        }
-        self.sample(&format!("{name}_sum"), labels, sum);
-        self.sample(&format!("{name}_count"), labels, buckets.last().map_or(0, |(_, count)| *count));
     }
 }
 
-fn format_row_labels<const N: usize, L: AsRef<str>>(labels: [&str; N], values: &[L; N]) -> String {
-    format_labels(labels.into_iter().zip(values.iter().map(AsRef::as_ref)))
-}
-
-/// Formats labels for use between braces.
-pub(crate) fn format_labels<'a>(pairs: impl Iterator<Item = (&'a str, &'a str)>) -> String {
-    // Without escaping, a topic's name could end the quotes and forge metrics.
-    let escape = |value: &str| value.replace('\\', "\\\\").replace('"', "\\\"").replace('\n', "\\n");
-    pairs.map(|(name, value)| format!("{name}=\"{}\"", escape(value))).collect::<Vec<_>>().join(",")
+fn series<const N: usize, L: AsRef<str>>(labels: [&str; N], values: &[L; N], value: Value) -> Series {
+    Series { labels: labels.into_iter().zip(values.iter().map(AsRef::as_ref)).collect(), value }
 }

@@ -54,6 +54,20 @@ impl Service {
     pub const ORCHESTRATOR: Self = Self(25);
     /// Requests for the output of a node's instances. From cluster version 3 on.
     pub const AGENT: Self = Self(26);
+    /// Searches in a replica of the events. From cluster version 3 on.
+    pub const EVENTS: Self = Self(27);
+    /// Queries of a node's recent metrics.
+    pub const METRICS: Self = Self(28);
+    /// Requests for a node's recent log lines and its log filter.
+    pub const LOGS: Self = Self(29);
+    /// Requests for a node's caches.
+    pub const CACHES: Self = Self(31);
+    /// Requests to list and cancel a node's background tasks.
+    pub const TASKS: Self = Self(34);
+    /// Requests for the state of the routes on a core. From cluster version 3 on.
+    pub const ROUTER: Self = Self(33);
+    /// Requests for a node's alerts.
+    pub const ALERTS: Self = Self(35);
     /// The first number that applications may use for their own services.
     pub const APPLICATION: Self = Self(1024);
 
@@ -62,6 +76,9 @@ impl Service {
     /// | Service | core | edge | admin |
     /// |---|---|---|---|
     /// | gossip, actor, share, rpc, certificate, lease, relay, layout, gateway, orchestrator, agent | yes | yes | no |
+    /// | metrics, alerts, logs, tasks | yes | yes | no |
+    /// | events, caches | yes | yes | no |
+    /// | router | yes | yes | no |
     /// | raft, recovery | yes | no | no |
     /// | inspect | yes | no | yes |
     /// | pass | no | no | yes |
@@ -74,6 +91,9 @@ impl Service {
             Self::INSPECT => matches!(role, Role::Core | Role::Admin),
             Self::PASS => matches!(role, Role::Admin),
             Self::LAYOUT | Self::GATEWAY | Self::ORCHESTRATOR | Self::AGENT => matches!(role, Role::Core | Role::Edge),
+            Self::METRICS | Self::ALERTS | Self::LOGS | Self::TASKS => matches!(role, Role::Core | Role::Edge),
+            Self::EVENTS | Self::CACHES => matches!(role, Role::Core | Role::Edge),
+            Self::ROUTER => matches!(role, Role::Core | Role::Edge),
             Self::GOSSIP | Self::ACTOR | Self::SHARE | Self::RPC | Self::CERTIFICATE | Self::LEASE | Self::RELAY => {
                 matches!(role, Role::Core | Role::Edge)
             }
@@ -107,7 +127,14 @@ impl Service {
             Self::GATEWAY => Some("gateway"),
             Self::ORCHESTRATOR => Some("orchestrator"),
             Self::AGENT => Some("agent"),
+            Self::EVENTS => Some("events"),
+            Self::CACHES => Some("caches"),
+            Self::ROUTER => Some("router"),
             Self::RECOVERY => Some("recovery"),
+            Self::METRICS => Some("metrics"),
+            Self::ALERTS => Some("alerts"),
+            Self::LOGS => Some("logs"),
+            Self::TASKS => Some("tasks"),
             _ => None,
         }
     }
@@ -142,8 +169,10 @@ mod tests {
         assert_eq!(row(Service::GOSSIP), [true, true, false]);
         assert_eq!(row(Service::INSPECT), [true, false, true]);
         assert_eq!(row(Service::PASS), [false, false, true]);
+        assert_eq!(row(Service::ROUTER), [true, true, false]);
+        assert_eq!(row(Service::METRICS), [true, true, false]);
         assert_eq!(row(Service::LAYOUT), [true, true, false]);
-        for service in [Service::GATEWAY, Service::ORCHESTRATOR, Service::AGENT] {
+        for service in [Service::GATEWAY, Service::ORCHESTRATOR, Service::AGENT, Service::LOGS, Service::TASKS] {
             assert_eq!(row(service), [true, true, false]);
         }
         for service in

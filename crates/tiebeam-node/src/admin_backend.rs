@@ -10,10 +10,11 @@ use bytes::Bytes;
 use futures::FutureExt;
 use futures::future::BoxFuture;
 use tiebeam_actor::System;
-use tiebeam_admin::{AccessControl, AccessRules, KeyAccess, Problem, Remote, Source};
+use tiebeam_admin::{AccessControl, AccessRules, Caller, KeyAccess, Problem, Remote, Source};
+use tiebeam_api::operation::Audit;
 use tiebeam_api::{
-    ClusterHealth, ClusterView, CoreChange, ExpectedGroup, GroupStatus, Health, MemberView, NodeStatus, PipelineView,
-    RecoveryRequest, RecoveryView, ResourceAlarm, StateChecksum, UpgradeView,
+    AuditEntry, ClusterHealth, ClusterView, CoreChange, ExpectedGroup, GroupStatus, Health, MemberView, NodeStatus,
+    PipelineView, RecoveryRequest, RecoveryView, ResourceAlarm, StateChecksum, UpgradeView,
 };
 use tiebeam_cluster::probe::Probe;
 use tiebeam_cluster::{Cluster, Inspect, Member, PeerIdentity, QuorumStatus, Readiness, Seed, Service, Services};
@@ -32,7 +33,7 @@ use crate::config::Config;
 use crate::handle::Handle;
 use crate::health_cache::{CachedHealth, HealthCache, WeakHealthSource};
 use crate::probes::{ADMINISTRATORS_ONLY, Probes};
-use crate::subsystems::Subsystems;
+use crate::subsystems::{AuditEvents, Subsystems};
 use crate::{discovery, pipelines, process};
 
 /// How long a member may take to report its status. After that, the cluster's view has no status for it.
@@ -62,6 +63,7 @@ pub(crate) struct AdminBackend {
     started: Instant,
     /// The rules for access to the HTTP address.
     access: AccessControl,
+    audit: AuditEvents,
     allows_chaos: bool,
     faults: Arc<Faults>,
     handle: Handle,
@@ -81,6 +83,7 @@ impl AdminBackend {
             dir: config.node.dir.clone(),
             started: tiebeam_world::now(),
             access: AccessControl::new(access_rules(config)),
+            audit: AuditEvents::new(&handle.context),
             allows_chaos: config.chaos.allowed,
             faults: Arc::default(),
             handle,
@@ -354,6 +357,14 @@ impl Source for AdminBackend {
 
     fn access(&self) -> AccessControl {
         self.access.clone()
+    }
+
+    fn record_audit<'a>(&'a self, caller: &'a Caller, audit: Audit, entry: AuditEntry) -> BoxFuture<'a, ()> {
+        self.audit.record(caller, audit, entry).boxed()
+    }
+
+    fn record_abandoned(&self, entry: &AuditEntry) {
+        self.audit.record_abandoned(entry);
     }
 
     fn status(&self) -> NodeStatus {

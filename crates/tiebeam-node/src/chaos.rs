@@ -7,16 +7,16 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
+use serde_json::{Value, json};
 use tiebeam_actor::{ChildState, ExitReason, Pid, ProcessInfo};
 use tiebeam_api::{ChaosCounts, ChaosLevel, ChaosRun};
-use tiebeam_kv::settings::SettingsMirror;
+use tiebeam_events::Event;
+use tiebeam_kv::settings::LiveSettings;
 use tiebeam_metrics::Scrape;
 use tiebeam_subsystem::{SupervisedTask, Tree};
-use tiebeam_wire::NodeId;
 
 use crate::handle::Handle;
-use crate::retry::Retry;
-use crate::subsystems::WorkflowHost;
+use crate::subsystems::{WorkflowHost, format_pid};
 
 /// How often the node checks whether chaos mode was started.
 const POLL_INTERVAL: Duration = Duration::from_millis(500);
@@ -54,7 +54,9 @@ impl Faults {
 
 /// Injects faults while chaos mode is on. Never returns.
 pub(crate) async fn run(handle: Handle, tree: Arc<Tree>, faults: Arc<Faults>) {
-    let settings = follow_settings(&handle).await;
+    let settings = handle.live_settings().clone();
+    // The values of the last run may name a run that was stopped since.
+    settings.wait_until_current().await;
     let mut injector = Injector { handle, tree, faults, after: 0 };
     loop {
         let Some(level) = active_level(&settings) else {
@@ -68,19 +70,8 @@ pub(crate) async fn run(handle: Handle, tree: Arc<Tree>, faults: Arc<Faults>) {
     }
 }
 
-async fn follow_settings(handle: &Handle) -> SettingsMirror {
-    let mut retry = Retry::default();
-    loop {
-        match handle.settings().mirror().await {
-            Ok(settings) => return settings,
-            Err(error) => tracing::debug!(%error, "settings can't be read yet, trying again"),
-        }
-        retry.pause().await;
-    }
-}
-
 /// Returns the level of the present run; none if chaos mode is off, or if the setting can't be read.
-fn active_level(settings: &SettingsMirror) -> Option<ChaosLevel> {
+fn active_level(settings: &LiveSettings) -> Option<ChaosLevel> {
     let run: Option<ChaosRun> = settings.get(ChaosRun::SETTING).ok()?;
     run.filter(|run| run.is_active(tiebeam_world::wall_clock_ms())).map(|run| run.level)
 }
@@ -125,6 +116,7 @@ impl Injector {
         });
         let Some((engine, pid)) = choose(running.collect(), random) else { return false };
         tracing::warn!(%engine, "chaos mode kills a workflow engine");
+        self.record("chaos.engine-killed", &json!({ "engine": engine }));
         system.exit(pid, ExitReason::Kill);
         self.faults.engines.fetch_add(1, Ordering::Relaxed);
         true
@@ -133,9 +125,11 @@ impl Injector {
     fn close_connection(&self, random: u64) -> bool {
         let cluster = self.handle.cluster();
         let others = cluster.members().into_iter().filter(|member| member.live && member.node != cluster.node());
-        let others: Vec<NodeId> = others.map(|member| member.node).collect();
-        let Some(node) = choose(others, random).filter(|node| cluster.disconnect(*node)) else { return false };
-        tracing::warn!(%node, "chaos mode closed a connection");
+        let Some(peer) = choose(others.collect(), random).filter(|peer| cluster.disconnect(peer.node)) else {
+            return false;
+        };
+        tracing::warn!(node = %peer.node, "chaos mode closed a connection");
+        self.record("chaos.connection-closed", &json!({ "peer": peer.name }));
         self.faults.connections.fetch_add(1, Ordering::Relaxed);
         true
     }
@@ -154,8 +148,13 @@ impl Injector {
         let supervised = actors.into_iter().filter(|actor| !is_spared(actor) && self.is_below(actor, &supervisors));
         let Some(actor) = choose(supervised.collect(), random) else { return };
         tracing::warn!(pid = %actor.pid, kind = actor.kind, "chaos mode kills an actor");
+        self.record("chaos.actor-killed", &json!({ "actor": format_pid(actor.pid), "type": actor.kind }));
         system.exit(actor.pid, ExitReason::Kill);
         self.faults.actors.fetch_add(1, Ordering::Relaxed);
+    }
+
+    fn record(&self, kind: &str, data: &Value) {
+        self.handle.context.events.record_system(Event::new(kind).data(data));
     }
 
     fn is_below(&self, actor: &ProcessInfo, supervisors: &[Pid]) -> bool {

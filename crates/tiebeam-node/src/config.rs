@@ -7,6 +7,7 @@
 mod check;
 mod environment;
 mod known_keys;
+mod otlp;
 mod read;
 #[cfg(test)]
 mod tests;
@@ -26,13 +27,18 @@ use tiebeam_cluster::{EdgeTopology, Seed};
 use tiebeam_net::{Cookie, CookieTooShort, DenyList, DenyListEntry, Identity};
 use tiebeam_resources::Thresholds;
 use tiebeam_subsystem::Section;
+pub use tiebeam_telemetry::MetricsSection;
 pub use tiebeam_topic_host::TopicsSection;
 use tiebeam_wire::{NodeId, Role};
 
 pub use self::check::NAME_BYTES_MAX;
+pub use self::otlp::{OtlpHeadersSection, TracesSection};
 pub use self::read::ConfigError;
+pub(crate) use self::read::ConfigSource;
 use crate::error::ReloadError;
 pub use crate::subsystems::{KafkaSection, TasksSection};
+use crate::tasks::BackgroundSection;
+use crate::telemetry::section::LogSection;
 
 /// All sections of the file.
 #[derive(Clone, Default, PartialEq, Serialize, Deserialize)]
@@ -66,8 +72,16 @@ pub struct Config {
     pub resources: Thresholds,
     /// `[chaos]`
     pub chaos: ChaosSection,
+    /// `[metrics]`
+    pub metrics: MetricsSection,
     /// `[traces]`
     pub traces: TracesSection,
+    /// `[otlp_headers]`
+    pub otlp_headers: OtlpHeadersSection,
+    /// `[log]`
+    pub log: LogSection,
+    /// `[background]`
+    pub background: BackgroundSection,
     /// `[apps.NAME]`: the settings of applications, which define their own keys. An application without a section
     /// doesn't run.
     pub apps: BTreeMap<String, toml::Table>,
@@ -91,14 +105,19 @@ impl fmt::Debug for Config {
             services,
             resources,
             chaos,
+            metrics,
             traces,
+            otlp_headers,
+            log,
+            background,
             apps,
         } = self;
         let mut debug = f.debug_struct("Config");
         debug.field("node", node).field("listen", listen).field("tls", tls).field("cluster", cluster);
         debug.field("join", join).field("kafka", kafka).field("access", access).field("chaos", chaos);
         debug.field("tasks", tasks).field("traces", traces).field("https", https).field("topics", topics);
-        debug.field("services", services).field("resources", resources);
+        debug.field("services", services).field("resources", resources).field("metrics", metrics);
+        debug.field("log", log).field("background", background).field("otlp_headers", otlp_headers);
         debug.field("backup", backup).field("apps", &apps.keys()).finish()
     }
 }
@@ -339,27 +358,10 @@ pub struct ChaosSection {
     pub allowed: bool,
 }
 
-/// Traces: which nodes and actors handle a request, and how long each takes.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-#[serde(default)]
-pub struct TracesSection {
-    /// Address of a collector that accepts OTLP over HTTP, such as `http://127.0.0.1:4318`. Default none: nothing is
-    /// recorded.
-    pub otlp: String,
-    /// Of the requests that come without a trace, one in this many is recorded. Default 1: all. At most 1,000,000.
-    pub one_in: u32,
-}
-
-impl Default for TracesSection {
-    fn default() -> Self {
-        Self { otlp: String::new(), one_in: 1 }
-    }
-}
-
 impl Config {
     /// Returns the sections that belong to subsystems.
-    fn sections(&self) -> [&dyn Section; 5] {
-        [&self.topics, &self.kafka, &self.tasks, &self.backup, &self.services]
+    fn sections(&self) -> [&dyn Section; 6] {
+        [&self.topics, &self.kafka, &self.tasks, &self.backup, &self.services, &self.metrics]
     }
 
     /// Returns whether the node runs the instances of deployments.

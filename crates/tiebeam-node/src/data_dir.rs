@@ -129,8 +129,10 @@ pub enum DataDirError {
 pub(crate) struct Claim {
     /// Numbers the node's starts. It grows with each, and is at least the number of seconds since 1970.
     pub(crate) incarnation: Incarnation,
+    /// Whether no node has used the directory before.
+    pub(crate) is_new: bool,
     owner: Owner,
-    dir: PathBuf,
+    pub(crate) dir: PathBuf,
     _lock: fs::File,
 }
 
@@ -180,9 +182,10 @@ pub(crate) fn claim(dir: &Path, id: NodeId, cluster: &str) -> Result<Claim, Data
         Err(TryLockError::Error(source)) => return Err(unwritable(source)),
     }
     Ballast::new(dir, Arc::new(RealDisk)).release_for_start().map_err(unwritable)?;
+    let is_new = !dir.join(OWNER_FILE).exists();
     owner.incarnation = (owner.incarnation + 1).max(wall_clock_s());
     owner.write(dir).map_err(unwritable)?;
-    Ok(Claim { incarnation: Incarnation(owner.incarnation), owner, dir: dir.to_owned(), _lock: lock })
+    Ok(Claim { incarnation: Incarnation(owner.incarnation), is_new, owner, dir: dir.to_owned(), _lock: lock })
 }
 
 /// Returns the seconds since 1970, the smallest incarnation of a new start. It exceeds all earlier incarnations even if
@@ -231,6 +234,7 @@ fn may_be_without_owner(name: &std::ffi::OsStr) -> bool {
     [OWNER_FILE, LOCK_FILE, CORES_FILE, LOST_FILE, BALLAST_FILE, tiebeam_log::STARTS_FILE, tiebeam_storage::LOCK_FILE]
         .contains(&file)
         || [FOUNDERS_FILE, tiebeam_agent::ASSIGNMENTS_FILE].contains(&file)
+        || [RUNNING_FILE, STOPPED_FILE].contains(&file)
         || name.starts_with(tiebeam_storage::DAMAGED_DIR_PREFIX)
         || VOLUME_ENTRIES.contains(&&*name)
         || VOLUME_ENTRY_PREFIXES.iter().any(|prefix| name.starts_with(prefix))
@@ -319,6 +323,9 @@ pub(crate) const CORES_FILE: &str = "cores";
 pub(crate) const FOUNDERS_FILE: &str = "founders";
 /// The file with the ids of the cores that a recovery has given up; see `lost_cores`.
 pub(crate) const LOST_FILE: &str = "lost-cores";
+/// The two names of the empty file that tells whether the last stop was clean.
+pub(crate) const RUNNING_FILE: &str = "running";
+pub(crate) const STOPPED_FILE: &str = "stopped";
 /// The suffix of a file that is being written.
 const NEW_SUFFIX: &str = ".new";
 const LOCK_FILE: &str = "node.lock";

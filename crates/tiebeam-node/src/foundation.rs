@@ -6,7 +6,6 @@ use std::sync::Arc;
 use tiebeam_actor::Strategy;
 use tiebeam_admin::{Bound, Operations};
 use tiebeam_dashboard::{Dashboard, Pages};
-use tiebeam_http::otlp;
 use tiebeam_net::Validity;
 use tiebeam_resources::Sampler;
 use tiebeam_subsystem::{Branch, Subtree, Tree, task};
@@ -87,17 +86,9 @@ impl Foundation<'_> {
         }
     }
 
-    /// Adds the export of traces, and the HTTP server with the operations and pages of all subsystems. Returns its
+    /// Adds the sampling of metrics, and the HTTP server with the operations and pages of all subsystems. Returns its
     /// address and its URL.
     pub(crate) fn supervise_admin(&self, http: Bound, https: Option<Https>) -> (SocketAddr, String) {
-        // Empty if there is no collector; other texts were checked before.
-        if let Ok(endpoint) = otlp::endpoint(&self.config.traces.otlp) {
-            let (cluster, node) = (self.config.cluster.name.clone(), self.config.node.name.clone());
-            let one_in = self.config.traces.one_in;
-            self.branch().child(task("traces", move || {
-                otlp::run(&otlp::Settings { endpoint: endpoint.clone(), one_in, cluster: &cluster, node: &node })
-            }));
-        }
         let pages = self.status.subsystems().iter().map(|subsystem| subsystem.pages());
         let dashboard = Dashboard::new(pages.fold(Pages::default(), Pages::merge));
         let operations = self.status.subsystems().iter().map(|subsystem| subsystem.operations());
@@ -105,6 +96,8 @@ impl Foundation<'_> {
         let server = http.into_server(self.status.clone(), dashboard.routes());
         self.status.serve_on(self.handle.cluster(), Some(server.remote()));
         let addresses = (server.address(), server.url());
+        let (telemetry, state) = (self.handle.telemetry().clone(), server.state().clone());
+        self.branch().child(task("metrics", move || telemetry.sample(state.clone())));
         // The socket stays bound while the listener restarts, so clients only wait.
         let admin = Subtree::new("admin", Strategy::OneForOne);
         let source = Arc::clone(self.status);

@@ -2,15 +2,19 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use tiebeam_actor::{ChildError, ChildSpec, Strategy, System};
+use tiebeam_cache::{Cache, CacheOptions, Caches, OpenCacheError};
 use tiebeam_cluster::Cluster;
+use tiebeam_event_store::Events;
 use tiebeam_gateway::Gateway;
 use tiebeam_kv::Kv;
-use tiebeam_kv::settings::Settings;
+use tiebeam_kv::settings::{LiveSettings, Settings};
 use tiebeam_layout::LayoutManager;
 use tiebeam_log::{Client, Route};
 use tiebeam_resources::ResourceMonitor;
 use tiebeam_shared_data::SharedData;
 use tiebeam_subsystem::{Branch, Context, Subtree, Tree};
+use tiebeam_telemetry::Telemetry;
+use tiebeam_telemetry::alerts::Alerts;
 use tiebeam_topic_host::{Catalog, NodeTopics, TopicAccess};
 use tiebeam_topics::Topics;
 use tiebeam_topics::catalog::PartitionMeta;
@@ -21,6 +25,8 @@ use tiebeam_wire::NodeId;
 use tiebeam_workflow::Workflows;
 use tiebeam_workflow::limits::PARTITIONS;
 use tokio::sync::OnceCell;
+
+use crate::tasks::{BackgroundSection, Tasks};
 
 /// The name of the supervisor for the children that a program starts outside its applications.
 pub(crate) const PROGRAM: &str = "program";
@@ -33,8 +39,13 @@ const WORKFLOW_TIMEOUT: Duration = Duration::from_secs(30);
 pub struct Handle {
     pub(crate) context: Context,
     pub(crate) topics: NodeTopics,
+    pub(crate) caches: Caches,
     workflows: Workflows,
     gateway: Gateway,
+    events: Events,
+    tasks: Tasks,
+    telemetry: Telemetry,
+    alerts: Alerts,
     /// Supervises the children of the application that got this handle, or those of the program.
     pub(crate) supervisor: Subtree,
     /// Supervises the node's copy of the shared data.
@@ -49,9 +60,13 @@ pub(crate) fn workflows(client: Client, replicas: &[NodeId]) -> Workflows {
 }
 
 impl Handle {
-    pub(crate) fn new(context: Context, tree: &Tree) -> Self {
+    pub(crate) fn new(context: Context, tree: &Tree, background: &BackgroundSection) -> Self {
+        let telemetry = Telemetry::new(&context);
+        let topics = NodeTopics::new(&context);
         Self {
-            topics: NodeTopics::new(&context),
+            events: Events::new(&context, topics.topics().clone()),
+            topics,
+            caches: Caches::new(context.kv.clone(), context.cluster.clone()),
             // The client finds the replicas through the layout.
             workflows: workflows(context.client.clone(), &[]),
             gateway: Gateway::new(
@@ -59,9 +74,12 @@ impl Handle {
                 context.system.clone(),
                 tiebeam_orchestrator::wake(&context),
             ),
+            alerts: Alerts::new(&context, telemetry.samples().clone()),
+            telemetry,
             supervisor: Subtree::new(PROGRAM, Strategy::OneForOne),
             foundation: tree.branch(Branch::Foundation).clone(),
             shared_data: Arc::default(),
+            tasks: Tasks::new(Arc::clone(&context.name), context.system.clone(), background),
             context,
         }
     }
@@ -101,6 +119,30 @@ impl Handle {
         &self.gateway
     }
 
+    /// Returns the recent metrics of the cluster, those of its programs included.
+    #[must_use]
+    pub const fn telemetry(&self) -> &Telemetry {
+        &self.telemetry
+    }
+
+    /// Returns the alerts of the cluster, and their rules.
+    #[must_use]
+    pub const fn alerts(&self) -> &Alerts {
+        &self.alerts
+    }
+
+    /// Returns the node's background tasks.
+    #[must_use]
+    pub const fn tasks(&self) -> &Tasks {
+        &self.tasks
+    }
+
+    /// Returns the events of the cluster and of its programs.
+    #[must_use]
+    pub const fn events(&self) -> &Events {
+        &self.events
+    }
+
     /// Returns the cluster's keys.
     #[must_use]
     pub const fn kv(&self) -> &Kv {
@@ -111,6 +153,25 @@ impl Handle {
     #[must_use]
     pub fn settings(&self) -> Settings {
         Settings::new(self.kv().clone(), self.name())
+    }
+
+    /// Returns the settings in this node's memory, which are read without waiting and to which actors subscribe.
+    #[must_use]
+    pub const fn live_settings(&self) -> &LiveSettings {
+        &self.context.settings
+    }
+
+    /// Returns this node's cache `name`, and creates it at the first call. It lasts until the node stops. Caches with
+    /// the same name on other nodes get its invalidations.
+    ///
+    /// # Errors
+    /// Returns [`OpenCacheError`], for instance if an earlier call had other types or options.
+    pub fn cache<K: 'static, V: Clone + Send + Sync + 'static>(
+        &self,
+        name: &str,
+        options: CacheOptions<V>,
+    ) -> Result<Cache<K, V>, OpenCacheError> {
+        self.caches.open(name, options)
     }
 
     /// Returns the counters, sets and maps that all nodes change at once. The first call starts this node's copy, which

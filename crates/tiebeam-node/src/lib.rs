@@ -56,6 +56,7 @@ mod process;
 mod program;
 mod retry;
 mod subsystems;
+pub mod tasks;
 pub mod telemetry;
 mod temporary_dir;
 pub mod topics;
@@ -65,8 +66,8 @@ pub use app::{AppError, Application};
 pub use client::Client;
 pub use config::{
     AccessSection, BackupSection, ChaosSection, ClusterSection, Config, ConfigError, HttpsSection, JoinSection,
-    KafkaSection, ListenSection, NAME_BYTES_MAX, NodeSection, ServicesSection, TasksSection, TlsSection, TopicsSection,
-    TracesSection,
+    KafkaSection, ListenSection, MetricsSection, NAME_BYTES_MAX, NodeSection, OtlpHeadersSection, ServicesSection,
+    TasksSection, TlsSection, TopicsSection, TracesSection,
 };
 pub use data_dir::DataDirError;
 pub use embedded::EmbeddedError;
@@ -78,6 +79,8 @@ pub use node::Simulated;
 pub use process::disable_huge_pages;
 pub use program::{Program, ProgramError};
 pub use subsystems::api_counts;
+pub use telemetry::section::{LogFormat, LogSection};
+pub use tiebeam_telemetry::alerts;
 pub use workflow_app::WorkflowApp;
 
 #[doc(no_inline)]
@@ -88,7 +91,9 @@ pub use https::HttpsError;
 pub use metrics;
 pub use tiebeam_actor as actor;
 pub use tiebeam_admin::{AccessRole, AdminClient, AnswerBody, Proxy, ProxyError, token_entry};
+pub use tiebeam_cache as cache;
 pub use tiebeam_cluster as cluster;
+pub use tiebeam_event_store as events;
 pub use tiebeam_gateway as gateway;
 pub use tiebeam_guard as guard;
 pub use tiebeam_kv as kv;

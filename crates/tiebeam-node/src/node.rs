@@ -10,6 +10,7 @@ use tiebeam_actor::System;
 use tiebeam_admin::Bound;
 use tiebeam_agent::{Agent, NodeDescription};
 use tiebeam_cluster::Cluster;
+use tiebeam_event_store::EventStore;
 use tiebeam_log::{Groups, Starts};
 use tiebeam_net::{Credentials, DenyListEntry, Validity};
 use tiebeam_storage::disk::{Disk, RealDisk};
@@ -28,7 +29,7 @@ use crate::foundation::Foundation;
 use crate::handle::Handle;
 use crate::https::Https;
 use crate::probes::Probes;
-use crate::subsystems::{KafkaListener, Subsystems};
+use crate::subsystems::{KafkaListener, LifeCycle, Prepared, SettingsCopy, Subsystems};
 use crate::temporary_dir::TemporaryDir;
 use crate::{certificates, discovery, known_cores, lost_cores, process};
 
@@ -45,6 +46,8 @@ pub struct Node {
     /// The configuration in use.
     config: watch::Sender<Config>,
     tree: CloseOnDrop,
+    settings: SettingsCopy,
+    life_cycle: LifeCycle,
     _directories: Option<DirectoryGuard>,
     _claim: Option<Claim>,
     /// The data directory of an in-memory node. This is the last field, so that the directory is removed after
@@ -110,6 +113,7 @@ impl Node {
     }
 
     async fn start_all(config: Config, apps: Vec<Arc<dyn Application>>) -> Result<Self, StartError> {
+        crate::telemetry::configure(config.id(), &config.node.name, &config.log);
         let unknown = config.apps.keys().find(|name| !apps.iter().any(|app| app.name() == *name));
         if let Some(name) = unknown {
             return Err(StartError::UnknownApplication(name.clone()));
@@ -162,7 +166,13 @@ impl Node {
     ) -> Result<Self, StartError> {
         let founders = discovery::founders(config, &cluster).await?;
         let tree = CloseOnDrop(Arc::new(Tree::new(system.clone())));
-        let handle = Handle::new(Context::new(&config.node.name, &founders, cluster.clone(), system), &tree.0);
+        let handle = Handle::new(
+            Context::new(&config.node.name, &founders, cluster.clone(), system),
+            &tree.0,
+            &config.background,
+        );
+        let settings = SettingsCopy::open(&handle.context, Arc::clone(&disk), &config.node.dir, &tree.0);
+        handle.alerts().restore(Arc::clone(&disk), &config.node.dir);
         let is_core = config.role() == Role::Core;
         let directories =
             is_core.then(|| Directories::open(&disk, &config.node.dir, &config.topics, &cluster)).transpose()?;
@@ -175,7 +185,8 @@ impl Node {
         let probes = Probes::new(&handle.context, replicas.as_ref(), version_file);
         let storage = replicas.clone().zip(directories.as_ref().map(DirectoryGuard::directories));
         let agent = (host.is_some() && config.runs_instances()).then(|| agent(config, &handle));
-        let subsystems = Subsystems::open(config, &handle, Arc::clone(&tree.0), storage, apps, kafka, agent).await?;
+        let prepared = Prepared { kafka, agent, events: event_store(config, &handle, disk) };
+        let subsystems = Subsystems::open(config, &handle, Arc::clone(&tree.0), storage, apps, prepared).await?;
         if let Some(replicas) = &replicas {
             probes.check_if_alone(replicas).await;
         }
@@ -194,6 +205,7 @@ impl Node {
             status.subsystems().agent.iter().for_each(|agent| agent.set_url(&url));
             (https, claim) = (host.https, Some(host.claim));
         }
+        let life_cycle = LifeCycle::start(&handle.context, claim.as_ref());
         tree.0.start().await.map_err(StartError::Root)?;
         tracing::info!(
             node = %config.id(), name = config.node.name, role = config.node.role,
@@ -207,6 +219,8 @@ impl Node {
             status,
             config: running,
             tree,
+            settings,
+            life_cycle,
             _directories: directories,
             _claim: claim,
             temporary: None,
@@ -276,7 +290,8 @@ impl Node {
 
     /// Stops the node gracefully. It first hands the instances of deployments over to other nodes.
     /// It leaves groups, names, presence and services, and continues to serve for
-    /// [`NodeSection::drain_ms`](crate::config::NodeSection::drain_ms). Then it stops its supervision tree in reverse
+    /// [`NodeSection::drain_ms`](crate::config::NodeSection::drain_ms). Then it drains its
+    /// [tasks](crate::tasks), and stops its supervision tree in reverse
     /// order of the start, the replicated groups, and the connections. The other nodes are informed. Afterwards the
     /// ports and the data directory are free, even if handles of the node still exist.
     pub fn stop(self) -> BoxFuture<'static, ()> {
@@ -287,17 +302,26 @@ impl Node {
         let drain = Duration::from_millis(self.config.borrow().node.drain_ms);
         tracing::info!(?drain, "node is draining");
         self.status.set_stopping();
+        self.life_cycle.record_stopping();
         if let Some(agent) = &self.status.subsystems().agent {
             agent.hand_over().await;
         }
         Foundation::prepare_to_drain(&self.tree.0).await;
         self.handle.cluster().drain();
         tiebeam_world::sleep(drain).await;
+        // Before the tree stops, since tasks may need any part of it.
+        self.handle.tasks().drain().await;
+        let last_export = self.status.subsystems().export.last();
         self.tree.0.stop().await;
+        self.settings.flush().await;
+        last_export.await;
+        self.life_cycle.record_stopped();
+        self.status.subsystems().events.close().await;
         if let Some(replicas) = &self.status.subsystems().replicas {
             replicas.stop().await;
         }
         self.handle.cluster().shutdown().await;
+        self.life_cycle.finish();
         tracing::info!("node stopped");
     }
 }
@@ -306,6 +330,12 @@ fn agent(config: &Config, handle: &Handle) -> Agent {
     let node = &config.node;
     let node = NodeDescription { dir: node.dir.clone(), zone: node.zone.clone(), labels: node.labels.clone() };
     Agent::new(&config.services, node, &handle.context, handle.deployments().clone())
+}
+
+fn event_store(config: &Config, handle: &Handle, disk: Arc<dyn Disk>) -> EventStore {
+    let topics = handle.topics.clone();
+    let replica = Box::new(move |topic: &str| topics.local_replica(topic));
+    EventStore::new(&handle.context, handle.events().clone(), disk, &config.node.dir, replica)
 }
 
 fn cluster_config(

@@ -9,13 +9,15 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use futures::future::BoxFuture;
+use tiebeam_api::LogLevel;
 use tokio::signal::unix::{SignalKind, signal};
 
 use crate::app::Application;
-use crate::config::{Config, ConfigError};
+use crate::config::{Config, ConfigError, ConfigSource};
 use crate::error::StartError;
 use crate::local::{self, KAFKA, LocalError, Ports};
 use crate::node::Node;
+use crate::telemetry;
 
 /// The directory of the node that runs without a configuration.
 const SINGLE_DIR: &str = ".tiebeam/single";
@@ -116,8 +118,8 @@ impl Program {
         Self { parent_ended: Some(parent_ended), ..self }
     }
 
-    /// Runs the node until it is told to stop. Prints an error to standard error, and returns the exit status: 0, 1 if
-    /// the node can't start, or 2 for a wrong command line.
+    /// Runs the node until it is told to stop. Prints an error to standard error in the format of the log, and returns
+    /// the exit status: 0, 1 if the node can't start, or 2 for a wrong command line.
     ///
     /// # Panics
     /// If it is called within a runtime of tokio. Use [`Node::start`] there.
@@ -125,8 +127,7 @@ impl Program {
         let Err(error) = self.try_run() else { return ExitCode::SUCCESS };
         let hint = if let ProgramError::Start(error) = &error { error.hint() } else { None };
         let hint = hint.map(|hint| format!("; hint: {hint}")).unwrap_or_default();
-        // An error can't be reported anywhere else.
-        let _ = writeln!(std::io::stderr(), "error: {}{hint}", tiebeam_world::error_chain(&error));
+        telemetry::report(LogLevel::Error, format!("{}{hint}", tiebeam_world::error_chain(&error)));
         ExitCode::from(if matches!(error, ProgramError::Arguments(_)) { 2 } else { 1 })
     }
 
@@ -140,7 +141,7 @@ impl Program {
     pub fn try_run(self) -> Result<(), ProgramError> {
         let Self { arguments, apps, always, parent_ended } = self;
         let path = match arguments {
-            Arguments::Run { config } => config_file(config)?,
+            Arguments::Run { config } => config_file(config),
             Arguments::Invalid(reason) => return Err(ProgramError::Arguments(reason)),
             Arguments::Help => {
                 let _ = writeln!(std::io::stdout(), "{USAGE}");
@@ -148,14 +149,16 @@ impl Program {
             }
         };
         crate::process::disable_huge_pages();
-        // Installed before the configuration is read, since its warnings are logged.
-        crate::telemetry::install();
-        let read = || {
-            let mut config = Config::read(path.as_deref())?;
+        let source = ConfigSource::read(path.as_ref().ok().and_then(Option::as_deref));
+        // Installed before the configuration is checked, since its warnings are logged.
+        telemetry::install_with(source.log_format());
+        let parse = |source: ConfigSource| -> Result<Config, ConfigError> {
+            let mut config = source.parse()?;
             always.iter().for_each(|name| _ = config.apps.entry((*name).to_owned()).or_default());
             Ok(config)
         };
-        let config = read()?;
+        let (path, config) = (path?, parse(source)?);
+        let read = || parse(ConfigSource::read(path.as_deref()));
         let runtime =
             tokio::runtime::Builder::new_multi_thread().enable_all().build().map_err(ProgramError::Runtime)?;
         let result = runtime.block_on(serve(config, apps, read, parent_ended));

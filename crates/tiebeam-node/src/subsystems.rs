@@ -1,38 +1,55 @@
 //! Lists the subsystems of a node.
 
 mod apps;
+mod background;
+mod caches;
+mod cluster_events;
 mod gateway;
 mod kafka;
 mod keys;
 mod layout;
+mod logs;
 mod recovery;
 #[cfg(test)]
 mod round_trips;
+mod settings;
 mod workflows;
 
+use std::collections::BTreeSet;
 use std::net::SocketAddr;
 use std::sync::Arc;
 use std::time::Duration;
 
 use tiebeam_agent::Agent;
 use tiebeam_backup::Backups;
+use tiebeam_event_store::EventStore;
+use tiebeam_http::AllowedHosts;
+use tiebeam_http::otlp::{MetricsClient, Signal, SpanExport};
 use tiebeam_orchestrator::Orchestrator;
+use tiebeam_router::Router;
 use tiebeam_subsystem::{Replicas, Subsystem, Tree};
-use tiebeam_topic_host::{Directories, TopicHost};
+use tiebeam_telemetry::{Export, MetricService};
+use tiebeam_topic_host::{Directories, EventBackup, TopicHost};
 use tiebeam_workflow::Registry;
 
 use self::apps::Apps;
+use self::background::Background;
+use self::caches::CacheHost;
+use self::cluster_events::ClusterEvents;
+pub(crate) use self::cluster_events::{AuditEvents, LifeCycle, format_pid};
 use self::gateway::GatewayRoutes;
 use self::kafka::Kafka;
 pub(crate) use self::kafka::KafkaListener;
 pub use self::kafka::KafkaSection;
 use self::keys::KeyStore;
 use self::layout::LayoutController;
+use self::logs::Logs;
 use self::recovery::Recovery;
+pub(crate) use self::settings::SettingsCopy;
 pub(crate) use self::workflows::WorkflowHost;
 pub use self::workflows::{TasksSection, api_counts};
 use crate::app::Application;
-use crate::config::Config;
+use crate::config::{Config, ConfigError};
 use crate::error::StartError;
 use crate::handle::Handle;
 
@@ -45,9 +62,18 @@ pub(crate) struct Subsystems {
     pub(crate) apps: Apps,
     /// `None` if the node runs no instances of deployments.
     pub(crate) agent: Option<Agent>,
+    pub(crate) events: EventStore,
     pub(crate) recovery: Recovery,
+    pub(crate) export: Export,
     /// The address for Kafka's clients, if they can connect.
     pub(crate) kafka: Option<SocketAddr>,
+}
+
+/// The parts that the node makes before the other subsystems, because they need its sockets or its disk.
+pub(crate) struct Prepared {
+    pub(crate) kafka: Option<KafkaListener>,
+    pub(crate) agent: Option<Agent>,
+    pub(crate) events: EventStore,
 }
 
 impl Subsystems {
@@ -58,20 +84,25 @@ impl Subsystems {
         tree: Arc<Tree>,
         storage: Option<(Replicas, Directories)>,
         apps: Vec<Arc<dyn Application>>,
-        kafka: Option<KafkaListener>,
-        agent: Option<Agent>,
+        Prepared { kafka, agent, events }: Prepared,
     ) -> Result<Self, StartError> {
         let replicas = storage.as_ref().map(|(replicas, _)| replicas.clone());
         let (context, apps) = (&handle.context, Apps::new(apps, &config.apps, handle));
-        let register = |registry: &mut Registry| apps.register_workflows(registry);
+        let mut workflow_code = BTreeSet::new();
+        let register = |registry: &mut Registry| {
+            apps.register_workflows(registry);
+            workflow_code.extend(registry.names().map(str::to_owned));
+        };
         let replace_after = Duration::from_millis(config.cluster.replace_after_ms);
         let kafka = kafka.map(|listener| Kafka::new(listener, context, handle.topics().clone()));
         let address = kafka.as_ref().map(Kafka::address);
         let recovery = Recovery::new(context, replicas.clone(), &config.node.dir)?;
+        let export = export(config, handle);
 
         // Replicas open in this order, and so do the children that share a branch.
         let mut all: Vec<Box<dyn Subsystem>> = vec![
-            Box::new(KeyStore::new(context, replicas.clone())),
+            Box::new(KeyStore::new(context, replicas.clone(), handle.events().clone())),
+            Box::new(CacheHost::new(&context.cluster, &handle.caches)),
             Box::new(TopicHost::new(context, storage, handle.topics.clone())),
             Box::new(WorkflowHost::new(
                 &config.tasks,
@@ -80,15 +111,25 @@ impl Subsystems {
                 handle.workflows().clone(),
                 register,
             )?),
+            Box::new(events.clone()),
+            Box::new(ClusterEvents::new(context, replicas.clone())),
             Box::new(LayoutController::new(context, replicas.clone(), replace_after)),
             Box::new(recovery.clone()),
+            Box::new(MetricService::new(&config.metrics, context, handle.telemetry().clone())),
+            Box::new(handle.alerts().clone()),
+            Box::new(export.clone()),
+            Box::new(router(config, handle, workflow_code)?),
             Box::new(GatewayRoutes(handle.deployments().clone())),
+            Box::new(Logs::new(context)),
+            Box::new(Background::new(&context.cluster, handle.tasks())),
             Box::new(apps.clone()),
             Box::new(Orchestrator::new(context, replicas.clone(), handle.topics().clone())),
         ];
         all.extend(agent.clone().map(|agent| Box::new(agent) as _));
         all.extend(kafka.map(|kafka| Box::new(kafka) as _));
-        let sources = all.iter().filter_map(|subsystem| subsystem.backup()).collect();
+        // Sources are exported in the reverse order, so a backup has the events up to its end.
+        let mut sources: Vec<_> = all.iter().filter_map(|subsystem| subsystem.backup()).collect();
+        sources.insert(0, Arc::new(EventBackup::new(handle.topics.clone())));
         all.push(Box::new(Backups::new(&config.backup, context, sources)));
 
         for subsystem in &mut all {
@@ -98,10 +139,26 @@ impl Subsystems {
         if replicas.is_some() {
             apps.run_consumers().await?;
         }
-        Ok(Self { all, tree, replicas, apps, agent, recovery, kafka: address })
+        Ok(Self { all, tree, replicas, apps, agent, events, recovery, export, kafka: address })
     }
 
     pub(crate) fn iter(&self) -> impl Iterator<Item = &dyn Subsystem> {
         self.all.iter().map(AsRef::as_ref)
     }
+}
+
+fn export(config: &Config, handle: &Handle) -> Export {
+    // Only a program that has changed the configuration after reading it gets an error here.
+    let report = |error: &ConfigError| tracing::error!(%error, "collector can't be used, and gets nothing");
+    let collector = |signal| config.collector(signal).inspect_err(report).ok().flatten();
+    let (cluster, node, now_ms) = (&config.cluster.name, &config.node.name, tiebeam_world::wall_clock_ms());
+    let metrics = collector(Signal::Metrics).map(|to| MetricsClient::new(to, cluster, node, now_ms));
+    let spans = collector(Signal::Traces).map(|to| SpanExport::install(to, config.traces.one_in, cluster, node));
+    Export::new(&config.metrics, handle.telemetry(), metrics, spans)
+}
+
+fn router(config: &Config, handle: &Handle, workflow_code: BTreeSet<String>) -> Result<Router, StartError> {
+    let (topics, workflows) = (handle.topics().clone(), handle.workflows().clone());
+    let hosts = AllowedHosts::new(&config.tasks.hosts)?;
+    Ok(Router::new(&handle.context, topics, workflows, workflow_code, handle.deployments().clone(), hosts))
 }

@@ -1,171 +1,196 @@
-//! Writes log lines to standard error.
+//! The log output of a node: text or JSON on standard error, the recent lines for `tiebeam logs`, and a filter that a
+//! setting changes.
 //!
-//! The reader of these lines may disconnect, fall behind, or run out of disk space. The node then continues: it drops
-//! and counts the lines that can't be written, and reports their number when it can write again.
+//! [`install`] sets up all of it. A program with a subscriber of its own adds the parts that it wants:
+//!
+//! ```
+//! # use tiebeam_node::telemetry;
+//! use tracing_subscriber::prelude::*;
+//!
+//! tracing_subscriber::registry()
+//!     .with(telemetry::live_filter("info,openraft=off"))
+//!     .with(telemetry::layer())
+//!     .with(tracing_subscriber::fmt::layer().compact())
+//!     .init();
+//! ```
+//!
+//! The output and the filter belong to the process, so all nodes of one process share them.
+//!
+//! [`Telemetry`] queries the recent metrics of the cluster.
 
-use std::io::{self, Write};
-use std::os::fd::AsFd;
-use std::sync::Mutex;
-use std::sync::atomic::{AtomicU64, Ordering};
+pub(crate) mod filter;
+mod layer;
+mod line;
+mod output;
+mod recent;
+pub(crate) mod section;
 
-use rustix::event::{PollFd, PollFlags, Timespec, poll};
-use rustix::io::retry_on_intr;
-use tiebeam_world::lock;
-use tracing_subscriber::EnvFilter;
+use std::backtrace::{Backtrace, BacktraceStatus};
+use std::io::Write as _;
+use std::sync::Once;
+use std::sync::atomic::{AtomicBool, Ordering};
+use std::{fmt, io};
+
+use tiebeam_actor::EnteredSpans;
+use tiebeam_api::LogLevel;
+#[doc(inline)]
+pub use tiebeam_telemetry::{
+    Aggregation, InvalidMetricQuery, LabelMatcher, MatchOperator, MetricFunction, MetricKind, MetricList, MetricQuery,
+    MetricResult, MetricSeries, MetricView, QueryError, Telemetry, UnansweredNode,
+};
+use tiebeam_wire::NodeId;
+use tracing::span::Id;
+use tracing::{Event, Level, Subscriber};
+use tracing_subscriber::fmt::format::{Format, Writer};
+use tracing_subscriber::fmt::{FmtContext, FormatEvent, FormatFields};
+use tracing_subscriber::layer::{Context, SubscriberExt as _};
+use tracing_subscriber::registry::LookupSpan;
+use tracing_subscriber::util::SubscriberInitExt as _;
+use tracing_subscriber::{EnvFilter, Layer};
+
+use self::layer::LineLayer;
+pub(crate) use self::output::dropped_lines;
+pub(crate) use self::recent::{LineQuery, SelectedLines};
+use self::section::{LogFormat, LogSection};
 
 /// The filter if `TIEBEAM_TRACE` is not set. openraft logs every step of every group at `info`, and reports requests to
 /// a stopping replica as errors. `tiebeam_log` logs everything that an operator needs.
 const DEFAULT_FILTER: &str = "info,openraft=off,chitchat=warn,quinn=warn";
 
-/// The largest write to a pipe that is ready. Larger ones could block (pipe(7), `PIPE_BUF`).
-const PIECE_BYTES_MAX: usize = 4096;
+/// Whether the global subscriber is that of [`install`].
+static IS_INSTALLED: AtomicBool = AtomicBool::new(false);
 
-/// How long a line waits for a slow reader. Every thread that logs waits with it.
-const WRITE_TIMEOUT: Timespec = Timespec { tv_sec: 0, tv_nsec: 20_000_000 };
-
-/// After a line was dropped, lines don't wait for the reader until this many were written without waiting.
-const LINES_BEFORE_WAITING: u32 = 100;
-
-/// The writer that [`install`] uses.
-static LINES: Lines = Lines::new();
+/// Whether a subscriber of this process keeps recent lines.
+static KEEPS_LINES: AtomicBool = AtomicBool::new(false);
 
 /// Installs the log output to standard error. `TIEBEAM_TRACE` sets the filter, for example `info,tiebeam_log=debug`.
-/// Colours are used only on a terminal, and not if `NO_COLOR` is set. Further calls have no effect.
+/// An invalid filter gets a warning. Colours are used only on a terminal, and not if `NO_COLOR` is set. Further calls
+/// have no effect, nor has this one if the program has installed another subscriber.
 ///
-/// Lines that can't be written are dropped, and counted as `tiebeam_node_dropped_log_lines_total`.
+/// The lines are text until a node starts whose `log.format` is `json`. Lines that can't be written are dropped, and
+/// counted as `tiebeam_node_dropped_log_lines_total`.
 pub fn install() {
-    let filter = EnvFilter::try_from_env("TIEBEAM_TRACE").unwrap_or_else(|_| EnvFilter::new(DEFAULT_FILTER));
-    let names_openraft = filter.to_string().contains("openraft");
+    install_with(LogFormat::Text);
+}
+
+/// As [`install`], with this format from the first line on.
+pub(crate) fn install_with(format: LogFormat) {
+    let directives = std::env::var_os("TIEBEAM_TRACE").unwrap_or_else(|| DEFAULT_FILTER.into());
+    let directives = directives.to_string_lossy();
+    let (base, warning) = match EnvFilter::try_new(&directives) {
+        Ok(base) => (base, filter::doubt(&directives)),
+        Err(error) => (EnvFilter::new(DEFAULT_FILTER), Some(format!("{error}, so the default filter applies"))),
+    };
+    let names_openraft = base.to_string().contains("openraft");
+    let (filter, mut live) = filter::reloadable(base);
     let colours = io::IsTerminal::is_terminal(&io::stderr()) && std::env::var_os("NO_COLOR").is_none();
-    let builder = tracing_subscriber::fmt().with_env_filter(filter).with_writer(|| StandardError).with_ansi(colours);
-    // A test or the program may have installed its own subscriber.
-    if builder.try_init().is_ok() && names_openraft {
-        tiebeam_log::show_raft_log();
+    let text = tracing_subscriber::fmt::layer().with_writer(|| output::StandardError).with_ansi(colours);
+    let subscriber = tracing_subscriber::registry().with(filter).with(SpanCounter).with(LineLayer);
+    if subscriber.with(text.event_format(TextUnlessJson)).try_init().is_err() {
+        return;
+    }
+    // `tiebeam_log` would hide openraft's lines for the whole life of a replica. The filter can show them later.
+    if !names_openraft && !tracing::enabled!(target: "openraft", Level::DEBUG) {
+        live.extend_base("openraft=off");
+    }
+    tiebeam_log::show_raft_log();
+    live.activate();
+    EnteredSpans::rely_on_count();
+    IS_INSTALLED.store(true, Ordering::Relaxed);
+    KEEPS_LINES.store(true, Ordering::Relaxed);
+    if format == LogFormat::Json {
+        use_json();
+    }
+    if let Some(warning) = warning {
+        report(LogLevel::Warn, format!("TIEBEAM_TRACE is {directives:?}: {warning}"));
     }
 }
 
-/// Returns the number of lines dropped since the process started.
-pub(crate) fn dropped_lines() -> u64 {
-    LINES.dropped.load(Ordering::Relaxed)
+/// Writes an error or a warning to standard error, in the format of the log. No filter hides it.
+pub(crate) fn report(level: LogLevel, message: String) {
+    let line = match level {
+        _ if output::is_json() => line::to_json(&line::new(level, "tiebeam_node", message)),
+        LogLevel::Error => format!("error: {message}"),
+        _ => format!("warning: {message}"),
+    };
+    // A failure can't be reported anywhere else.
+    let _ = writeln!(io::stderr(), "{line}");
 }
 
-/// Receives the complete line of each event from the subscriber.
-struct StandardError;
+/// Returns the layer that keeps the recent lines for `tiebeam logs`, for a program with a subscriber of its own. It
+/// writes nothing.
+#[must_use]
+pub fn layer<S: Subscriber + for<'a> LookupSpan<'a>>() -> impl Layer<S> {
+    KEEPS_LINES.store(true, Ordering::Relaxed);
+    LineLayer
+}
 
-impl Write for StandardError {
-    fn write(&mut self, line: &[u8]) -> io::Result<usize> {
-        LINES.write(&mut io::stderr(), line);
-        Ok(line.len())
+/// Returns a filter that `tiebeam logs filter` can change, for a program with a subscriber of its own. `directives` are
+/// those of [`EnvFilter::new`]. If there are several such filters, the setting changes the one that was made last.
+#[must_use]
+pub fn live_filter<S: Subscriber>(directives: &str) -> impl Layer<S> + use<S> {
+    let (filter, live) = filter::reloadable(EnvFilter::new(directives));
+    live.activate();
+    filter
+}
+
+/// Names a node that starts in the lines from now on, and applies its section.
+pub(crate) fn configure(node: NodeId, name: &str, section: &LogSection) {
+    line::add_node(node, name);
+    match section.format {
+        LogFormat::Text => {}
+        LogFormat::Json if IS_INSTALLED.load(Ordering::Relaxed) => use_json(),
+        LogFormat::Json => tracing::warn!("log.format has no effect, because the program has a subscriber of its own"),
     }
+}
 
-    fn flush(&mut self) -> io::Result<()> {
-        Ok(())
+/// Returns the recent lines of the node `name` that match `query`.
+pub(crate) fn recent_lines(name: &str, query: &LineQuery) -> Result<SelectedLines, String> {
+    match KEEPS_LINES.load(Ordering::Relaxed) {
+        true => Ok(recent::RECENT.select(name, query)),
+        false => Err("its program keeps no log lines; hint: add telemetry::layer to its subscriber".to_owned()),
     }
 }
 
-/// Writes complete lines or drops them. It never fails, and waits at most [`WRITE_TIMEOUT`] for the reader of a pipe,
-/// socket or terminal.
-struct Lines {
-    dropped: AtomicU64,
-    state: Mutex<State>,
-}
-
-struct State {
-    /// The number of dropped lines that were not reported yet.
-    unreported: u64,
-    /// Whether the last write ended in the middle of a line.
-    is_cut: bool,
-    /// The number of lines written since one was dropped.
-    written: u32,
-}
-
-impl Lines {
-    const fn new() -> Self {
-        let state = State { unreported: 0, is_cut: false, written: LINES_BEFORE_WAITING };
-        Self { dropped: AtomicU64::new(0), state: Mutex::new(state) }
-    }
-
-    fn write(&self, out: &mut (impl Write + AsFd), line: &[u8]) {
-        // Write one line at a time, since a ready pipe may have space for only one.
-        let mut state = lock(&self.state);
-        if state.unreported > 0 {
-            let end = if state.is_cut { "\n" } else { "" };
-            let notice = format!("{end}{} log lines that could not be written were dropped here\n", state.unreported);
-            match write_all(out, notice.as_bytes(), false) {
-                Ok(()) => (state.unreported, state.is_cut) = (0, false),
-                Err(written) => state.is_cut |= written > 0,
+/// Writes all lines as JSON from now on, also the reports of panics.
+fn use_json() {
+    static HOOK: Once = Once::new();
+    output::use_json();
+    HOOK.call_once(|| {
+        // Not through `tracing`, because the thread may have panicked while it held a lock of the subscriber.
+        std::panic::set_hook(Box::new(|panic| {
+            let mut line = line::new(LogLevel::Error, "panic", panic.to_string());
+            let backtrace = Backtrace::capture();
+            if backtrace.status() == BacktraceStatus::Captured {
+                line.fields.insert("backtrace".to_owned(), backtrace.to_string().into());
             }
-        }
-        let may_wait = state.written >= LINES_BEFORE_WAITING;
-        let result = if state.unreported > 0 { Err(0) } else { write_all(out, line, may_wait) };
-        match result {
-            Ok(()) => state.written = state.written.saturating_add(1),
-            Err(written) => {
-                state.unreported += 1;
-                state.is_cut |= written > 0;
-                state.written = 0;
-                self.dropped.fetch_add(1, Ordering::Relaxed);
-            }
-        }
+            output::write((line::to_json(&line) + "\n").as_bytes());
+        }));
+    });
+}
+
+/// The usual format of `tracing_subscriber`. It writes nothing while [`LineLayer`] writes JSON.
+struct TextUnlessJson;
+
+impl<S, N> FormatEvent<S, N> for TextUnlessJson
+where
+    S: Subscriber + for<'a> LookupSpan<'a>,
+    N: for<'a> FormatFields<'a> + 'static,
+{
+    fn format_event(&self, context: &FmtContext<'_, S, N>, writer: Writer<'_>, event: &Event<'_>) -> fmt::Result {
+        if output::is_json() { Ok(()) } else { Format::default().format_event(context, writer, event) }
     }
 }
 
-/// Writes `bytes`. If not all can be written, returns the number of bytes written as an error.
-fn write_all(out: &mut (impl Write + AsFd), bytes: &[u8], may_wait: bool) -> Result<(), usize> {
-    let timeout = if may_wait { WRITE_TIMEOUT } else { Timespec { tv_sec: 0, tv_nsec: 0 } };
-    let mut written = 0;
-    while written < bytes.len() {
-        let piece = &bytes[written..bytes.len().min(written + PIECE_BYTES_MAX)];
-        // If the reader has closed the pipe, `poll` reports it as ready and the write fails.
-        let is_ready = retry_on_intr(|| poll(&mut [PollFd::new(&*out, PollFlags::OUT)], Some(&timeout)));
-        if !is_ready.is_ok_and(|ready| ready > 0) {
-            return Err(written);
-        }
-        match out.write(piece) {
-            Ok(0) | Err(_) => return Err(written),
-            Ok(count) => written += count,
-        }
-    }
-    Ok(())
-}
+/// Counts the spans that each thread has entered, so that a message outside of spans needn't ask the subscriber.
+struct SpanCounter;
 
-#[cfg(test)]
-mod tests {
-    use std::io::Read;
-
-    use super::*;
-
-    /// Fails if a slow reader blocks the node, or if the number of missing lines isn't reported.
-    #[test]
-    fn lines_that_are_not_read_are_dropped_and_counted() {
-        let lines = Lines::new();
-        let (mut reader, mut writer) = io::pipe().expect("a file descriptor is available");
-        let line = [&[b'x'; 999][..], b"\n"].concat();
-        // More than fits into a pipe.
-        (0..200).for_each(|_| lines.write(&mut writer, &line));
-        let dropped = lines.dropped.load(Ordering::Relaxed);
-        assert!((1..200).contains(&dropped), "{dropped}");
-
-        let mut received = vec![0; (200 - usize::try_from(dropped).expect("it is small")) * line.len()];
-        reader.read_exact(&mut received).expect("they were written");
-        assert!(received.chunks(line.len()).all(|received| received == line));
-        lines.write(&mut writer, b"next\n");
-        drop(writer);
-        let mut rest = String::new();
-        reader.read_to_string(&mut rest).expect("it is text");
-        let notice = format!("{dropped} log lines that could not be written were dropped here\nnext\n");
-        assert_eq!(rest.trim_start_matches(['x', '\n']), notice);
+impl<S: Subscriber> Layer<S> for SpanCounter {
+    fn on_enter(&self, _: &Id, _: Context<'_, S>) {
+        EnteredSpans::enter();
     }
 
-    /// Fails if the node ends because the reader of its log has closed the pipe.
-    #[test]
-    fn lines_without_a_reader_are_dropped() {
-        let lines = Lines::new();
-        let (reader, mut writer) = io::pipe().expect("a file descriptor is available");
-        drop(reader);
-        (0..3).for_each(|_| lines.write(&mut writer, b"line\n"));
-        let mut full = std::fs::File::options().write(true).open("/dev/full").expect("every Linux has it");
-        lines.write(&mut full, b"line\n");
-        assert_eq!(lines.dropped.load(Ordering::Relaxed), 4);
+    fn on_exit(&self, _: &Id, _: Context<'_, S>) {
+        EnteredSpans::exit();
     }
 }

@@ -13,6 +13,7 @@ use tiebeam_wire::{ClusterVersion, GroupId, Instant};
 use tiebeam_world::{error_chain, now};
 use tokio::sync::{mpsc, oneshot};
 
+use crate::events::{StateChanges, record_failed_update, record_placement};
 use crate::inbox::{EVENTS_MAX, Event, Inbox, Question, Summary};
 use crate::store::{RoundError, decode, store};
 
@@ -104,6 +105,7 @@ struct Leader<'a> {
     questions: Vec<(Question, oneshot::Sender<Bytes>)>,
     /// The failed version of each deployment that was logged last.
     logged_failures: BTreeMap<String, u64>,
+    state_changes: StateChanges,
     confirmed_at: Instant,
     summary_due: Instant,
 }
@@ -120,6 +122,7 @@ impl<'a> Leader<'a> {
             known: BTreeMap::new(),
             questions: Vec::new(),
             logged_failures: BTreeMap::new(),
+            state_changes: StateChanges::default(),
             confirmed_at: now(),
             summary_due: now(),
         }
@@ -148,7 +151,11 @@ impl<'a> Leader<'a> {
         self.answer_questions()?;
         if now() >= self.summary_due {
             self.summary_due = now() + SUMMARY_INTERVAL;
-            self.inbox.publish(self.summary());
+            let summary = self.summary();
+            if !self.planner.is_warming_up(now()) {
+                self.state_changes.record(self.context, summary.deployments.iter().map(|(view, _)| view));
+            }
+            self.inbox.publish(summary);
         }
         Ok(())
     }
@@ -221,14 +228,16 @@ impl<'a> Leader<'a> {
     fn log(&mut self, changes: &[Change]) {
         let mut placed = BTreeMap::<_, u32>::new();
         for change in changes {
+            record_placement(self.context, change);
             match change {
                 Change::Assign(of) if !of.is_waiting => {
                     *placed.entry((&of.deployment, of.version, of.cause.to_string())).or_default() += 1;
                 }
                 Change::Update { deployment, .. } => {
-                    let Some(FailedUpdate { version, reason }) = &deployment.failed_update else { continue };
+                    let Some(failed @ FailedUpdate { version, reason }) = &deployment.failed_update else { continue };
                     if self.logged_failures.insert(deployment.name.clone(), *version) != Some(*version) {
                         tracing::warn!(deployment = deployment.name, version, reason, "version has failed");
+                        record_failed_update(self.context, &deployment.name, failed);
                     }
                 }
                 Change::Remove { name, .. } => _ = self.logged_failures.remove(name),

@@ -13,6 +13,7 @@
 
 mod backup;
 mod client;
+mod events;
 mod inbox;
 mod lag;
 mod leader;

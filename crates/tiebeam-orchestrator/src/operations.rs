@@ -11,6 +11,7 @@ use tiebeam_kv::Keys;
 use tiebeam_wire::NodeId;
 
 use crate::client::Client;
+use crate::events::record_request;
 use crate::logs::logs;
 use crate::records::not_found;
 
@@ -46,7 +47,8 @@ async fn apply(client: Client, call: Call, request: ApplyDeployment) -> Result<A
         let topics = call.source().topics();
         topics.find_latest(topic).await?;
     }
-    records.apply(&spec, call.caller().name(), client.context.cluster.clock().now_ms()).await
+    let applied = records.apply(&spec, call.caller().name(), client.context.cluster.clock().now_ms()).await;
+    applied.inspect(|applied| record_request(&client.context, &call, "deployment.applied", &spec.name, applied))
 }
 
 async fn details(client: Client, _: Call, request: GetDeployment) -> Result<DeploymentDetails, Problem> {
@@ -62,21 +64,24 @@ async fn spec(client: Client, _: Call, request: GetDeploymentSpec) -> Result<Dep
     }
 }
 
-async fn scale(client: Client, _: Call, request: ScaleDeployment) -> Result<AppliedView, Problem> {
+async fn scale(client: Client, call: Call, request: ScaleDeployment) -> Result<AppliedView, Problem> {
     let ScaleDeployment { name, count, .. } = request;
-    client.records()?.update(&name, |deployment| deployment.scale(count).map_err(Problem::conflict)).await
+    let applied =
+        client.records()?.update(&name, |deployment| deployment.scale(count).map_err(Problem::conflict)).await;
+    applied.inspect(|applied| record_request(&client.context, &call, "deployment.scaled", &name, applied))
 }
 
-async fn roll_back(client: Client, _: Call, request: RollBackDeployment) -> Result<AppliedView, Problem> {
-    client.records()?.roll_back(&request.name, request.version).await
+async fn roll_back(client: Client, call: Call, request: RollBackDeployment) -> Result<AppliedView, Problem> {
+    let applied = client.records()?.roll_back(&request.name, request.version).await;
+    applied.inspect(|applied| record_request(&client.context, &call, "deployment.rolled-back", &request.name, applied))
 }
 
-async fn delete(client: Client, _: Call, request: DeleteDeployment) -> Result<(), Problem> {
+async fn delete(client: Client, call: Call, request: DeleteDeployment) -> Result<(), Problem> {
     let deleted = client.records()?.update(&request.name, |deployment| {
         deployment.is_deleted = true;
         Ok(())
     });
-    deleted.await.map(drop)
+    deleted.await.map(|applied| record_request(&client.context, &call, "deployment.deleted", &request.name, &applied))
 }
 
 async fn hosts(client: Client, _: Call, _: ListHosts) -> Result<Vec<HostView>, Problem> {

@@ -48,6 +48,7 @@ pub mod intrinsic;
 mod items;
 pub mod jsonata;
 pub mod limits;
+mod moment;
 pub mod path;
 pub mod random;
 mod regex;
@@ -57,4 +58,5 @@ pub mod value;
 mod work;
 
 pub use self::cursor::SyntaxError;
+pub use self::moment::{Moment, MomentError};
 pub use self::timestamp::{format as format_timestamp, parse_partial as parse_timestamp};

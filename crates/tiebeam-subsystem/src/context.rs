@@ -2,11 +2,15 @@ use std::sync::Arc;
 
 use tiebeam_actor::System;
 use tiebeam_cluster::Cluster;
+use tiebeam_events::EventRecorder;
 use tiebeam_kv::Kv;
+use tiebeam_kv::settings::LiveSettings;
 use tiebeam_layout::LayoutManager;
 use tiebeam_log::{Client, Route};
 use tiebeam_resources::ResourceMonitor;
 use tiebeam_wire::{GroupId, NodeId};
+
+use crate::aggregator::EventAggregator;
 
 /// The parts of a node on which all subsystems build. Cheap to clone.
 #[derive(Clone, Debug)]
@@ -21,10 +25,16 @@ pub struct Context {
     pub client: Client,
     /// The cluster's keys.
     pub kv: Kv,
+    /// The settings that apply to this node, in its memory.
+    pub settings: LiveSettings,
     /// Knows which cores vote and hold replicas.
     pub layout: LayoutManager,
     /// Knows what the node uses, and whether it takes new work.
     pub resources: ResourceMonitor,
+    /// Records the events of the node.
+    pub events: EventRecorder,
+    /// Records the events that may come in large numbers.
+    pub aggregator: EventAggregator,
 }
 
 impl Context {
@@ -33,8 +43,21 @@ impl Context {
     pub fn new(name: &str, founders: &[NodeId], cluster: Cluster, system: System) -> Self {
         let client = Client::new(Arc::new(cluster.clone()));
         let kv = Kv::new(client.clone(), Route { group: GroupId::META, replicas: founders.to_vec() });
+        let (kv, settings) = kv.with_live_settings(name, system.clone());
         let layout = LayoutManager::new(cluster.clone(), &client, kv.clone(), founders.iter().copied().collect());
         tiebeam_log::forward_requests(&cluster, client.clone());
-        Self { name: name.into(), system, cluster, client, kv, layout, resources: ResourceMonitor::default() }
+        let events = EventRecorder::new(name, cluster.clock());
+        Self {
+            name: name.into(),
+            aggregator: EventAggregator::new(events.clone(), cluster.clock()),
+            events,
+            system,
+            cluster,
+            client,
+            kv,
+            settings,
+            layout,
+            resources: ResourceMonitor::default(),
+        }
     }
 }

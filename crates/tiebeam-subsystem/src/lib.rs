@@ -11,8 +11,10 @@
 //! - Any process of the tree may be killed, the root too. A supervisor comes back with all children that it was given.
 //! - Processes own no state that must last. [`Replicas`] stay open until the node stops, whatever happens in the tree.
 
+mod aggregator;
 pub mod backup;
 mod context;
+pub mod gather;
 mod orchestrator_client;
 mod replicas;
 mod section;
@@ -22,6 +24,7 @@ mod task;
 mod tree;
 mod unready;
 
+pub use aggregator::{EventAggregator, Occurrence};
 pub use context::Context;
 pub use orchestrator_client::OrchestratorClient;
 pub use replicas::{MovedReplicas, ReplicaError, Replicas};

@@ -2,7 +2,7 @@
 //!
 //! A backup isn't taken at one moment, so its order decides what holds after a restore:
 //!
-//! 1. **Consumers**, before anything else in the backup. Whatever a consumer did before it committed is in the backup,
+//! 1. **Consumers and the jobs of queues**, before anything else in the backup. Whatever a consumer did before it committed is in the backup,
 //!    and no offset lies beyond the records.
 //! 2. **Queues of delayed records**, in the order in which a record passes them. It is found at least once.
 //! 3. **The ends of all other partitions**, together with the counts of their producers. The source of a flow follows
@@ -10,6 +10,7 @@
 //!
 //! Topics in memory are saved without records. The staged records of Kafka's transactions are left out.
 
+mod events;
 mod export;
 mod format;
 mod records;
@@ -19,6 +20,7 @@ use futures::FutureExt;
 use futures::future::BoxFuture;
 use tiebeam_subsystem::backup::{BackupError, BackupReader, BackupSource, BackupWriter, Restore};
 
+pub use self::events::EventBackup;
 use self::export::Export;
 use self::restore::Import;
 use crate::node_topics::NodeTopics;

@@ -29,7 +29,7 @@ use tiebeam_kafka::TRANSACTIONS_TOPIC;
 use tiebeam_kv::{Compare, Keys, Kv, KvState, Op, Revision, Txn, TxnReply};
 use tiebeam_layout::{ChangeError, Layout, LayoutManager};
 use tiebeam_log::Client;
-use tiebeam_topics::catalog::{TopicEntry, TopicMeta};
+use tiebeam_topics::catalog::{TopicEntry, TopicMeta, is_event_topic};
 use tiebeam_topics::fetch::FetchTransport;
 use tiebeam_topics::settings::TopicSettings;
 use tiebeam_wire::codec;
@@ -123,6 +123,7 @@ impl Catalog {
     /// Fails as [`Catalog::alter`] does, or with [`CreateTopicError::NotStopped`].
     pub async fn delete(&self, topic: &str) -> Result<(), CreateTopicError> {
         check_not_internal(topic)?;
+        check_not_events(topic)?;
         let layout = self.layout().await?;
         let deleted = self.delete_entry(topic).await?;
         let stopped = removal::wait_until_stopped(&*self.transport, &layout, &deleted).boxed();
@@ -251,6 +252,10 @@ fn unreadable_layout(error: ChangeError) -> CreateTopicError {
 
 fn check_not_internal(topic: &str) -> Result<(), CreateTopicError> {
     if topic == TRANSACTIONS_TOPIC { Err(CreateTopicError::Internal(topic.to_owned())) } else { Ok(()) }
+}
+
+fn check_not_events(topic: &str) -> Result<(), CreateTopicError> {
+    if is_event_topic(topic) { Err(CreateTopicError::Events(topic.to_owned())) } else { Ok(()) }
 }
 
 /// The catalog as a replica of the key store has it.

@@ -25,7 +25,7 @@ pub(crate) async fn partitions(
     let (listed, wanted_of) = match meta.as_ref().is_some_and(Group::has_caught_up) {
         true => (None, None),
         false => {
-            let listed = tiebeam_world::timeout(LIST_TIMEOUT, topics.list());
+            let listed = tiebeam_world::timeout(LIST_TIMEOUT, topics.admin().list());
             let (listed, wanted) = join(listed, tiebeam_world::timeout(LIST_TIMEOUT, catalog.read_wanted())).await;
             (listed.ok().and_then(Result::ok), wanted.ok().flatten())
         }

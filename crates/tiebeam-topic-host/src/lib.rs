@@ -6,7 +6,7 @@
 //! - The [`Catalog`] keeps the topics in the key store, and the coordinator keeps the members of consumer groups there.
 //! - The [`TopicHost`] is the node's subsystem. On a core it opens and removes partitions as the catalog changes, runs
 //!   consumers beside them, looks after their segments, and enforces retention and compaction.
-//! - [`TopicBackup`] exports topics to backups, and restores them.
+//! - [`TopicBackup`] exports topics to backups, and restores them. [`EventBackup`] does so for those of events.
 //! - [`pipelines`] has topics as sources and destinations of pipelines, and flows from topic to topic.
 
 mod announced;
@@ -28,6 +28,7 @@ mod offline_partitions;
 mod pace;
 mod partitions;
 pub mod pipelines;
+mod queues;
 mod retention;
 mod rooms;
 mod segments;
@@ -36,7 +37,7 @@ mod topic_groups;
 mod topic_host;
 mod volume;
 
-pub use backup::TopicBackup;
+pub use backup::{EventBackup, TopicBackup};
 pub use catalog::{Catalog, CreateTopicError, PARTITIONS_MAX};
 pub use directories::{Directories, DirectoryError, DirectoryGuard, TopicsSection};
 pub use node_topics::{NodeTopics, TopicAccess, topics_of_client};

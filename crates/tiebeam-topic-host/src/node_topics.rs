@@ -6,14 +6,14 @@ use std::sync::Arc;
 use tiebeam_actor::ChildError;
 use tiebeam_cluster::Cluster;
 use tiebeam_kv::Kv;
-use tiebeam_log::Client;
+use tiebeam_log::{Client, Group};
 use tiebeam_net::AdminConnector;
 use tiebeam_subsystem::Context;
 use tiebeam_topics::Topics;
 use tiebeam_topics::catalog::PartitionMeta;
 use tiebeam_topics::consumer::ConsumerSpec;
 use tiebeam_topics::fetch::FetchClient;
-use tiebeam_topics::partition::TEMPORARY_PREFIX;
+use tiebeam_topics::partition::{Partition, TEMPORARY_PREFIX};
 use tiebeam_topics::producer::{OpenError, Producer, ProducerConfig};
 
 use crate::catalog::Catalog;
@@ -87,6 +87,13 @@ impl NodeTopics {
     #[must_use]
     pub fn reader(&self, partition: &PartitionMeta) -> FetchClient {
         FetchClient::new(Arc::new(self.cluster.clone()), self.client.clone(), partition, FETCH_BYTES)
+    }
+
+    /// Returns this node's replica of the first partition of `topic`, if it holds one.
+    #[must_use]
+    pub fn local_replica(&self, topic: &str) -> Option<Group<Partition>> {
+        let held = self.consumers.partitions_where(|name| name == topic);
+        held.into_iter().find(|partition| partition.name.partition == 0).map(|partition| partition.group)
     }
 
     /// Runs a consumer beside the partitions of its topic that this node holds, now or later.

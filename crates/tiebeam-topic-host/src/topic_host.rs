@@ -22,6 +22,7 @@ use crate::memory::MemoryReplicas;
 use crate::node_topics::NodeTopics;
 use crate::offline_partitions::OfflineServer;
 use crate::partitions::Partitions;
+use crate::queues::{self, OldestJobs};
 use crate::rooms::{CoreStorage, Rooms};
 use crate::topic_groups::TopicGroups;
 use crate::{compactor, delays, expected, fetch_service, retention, segments};
@@ -35,6 +36,7 @@ pub struct TopicHost {
     storage: Option<(Replicas, Directories)>,
     fetch: FetchServer,
     rooms: Rooms,
+    oldest_jobs: OldestJobs,
     resources: ResourceMonitor,
     /// The controller knows the partitions for as long as this lives.
     _groups: Arc<TopicGroups>,
@@ -60,6 +62,7 @@ impl TopicHost {
             storage,
             fetch,
             rooms,
+            oldest_jobs: OldestJobs::default(),
             resources: context.resources.clone(),
             _groups: groups,
             _topics: topics,
@@ -107,6 +110,8 @@ impl Subsystem for TopicHost {
         let room = move || rooms.clone().follow(cluster.clone(), storage.clone());
         let memory = move || memory.clone().renew_lost(replicas.groups().clone(), catalog.clone());
 
+        let (node, fetch, oldest) = (self.node.clone(), self.fetch.clone(), self.oldest_jobs.clone());
+        let queues = move || queues::tend(node.clone(), fetch.clone(), oldest.clone());
         let node = self.node.clone();
 
         // The partitions are in the node's replicas, not in these processes, so none needs another one.
@@ -119,6 +124,7 @@ impl Subsystem for TopicHost {
             .child(task("settings", settings))
             .child(task("memory", memory))
             .child(task("delays", move || delays::release(node.clone())))
+            .child(task("queues", queues))
             .child(task("retention", retention))
             .child(task("compaction", compaction));
         tree.branch(Branch::Messaging).subtree(&topics);
@@ -129,6 +135,7 @@ impl Subsystem for TopicHost {
         self.rooms.measure(self.node.cluster.node(), scrape);
         self.node.flows.measure(scrape);
         delays::measure(self.led(), scrape);
+        self.oldest_jobs.measure(&self.node, scrape);
         let rows = self.led().map(|partition| {
             let labels = [partition.name.topic.to_string(), partition.name.partition.to_string()];
             (labels, partition.group.read(|state| state.extent().bytes))

@@ -306,6 +306,17 @@ impl RecordBatch {
         (batch.bytes().len() <= bytes_max.min(STORED_BATCH_BYTES_MAX)).then_some(batch)
     }
 
+    /// Compresses a batch of 16 KiB or more with LZ4, if that makes it smaller. This takes about as long as building
+    /// the batch did, so it can run on an async worker.
+    #[must_use]
+    #[doc(hidden)]
+    pub fn compress_if_large(self) -> EncodedBatch {
+        const BYTES_MIN: usize = 16 * 1024;
+        let bytes = self.bytes().len();
+        let smaller = (bytes >= BYTES_MIN).then(|| self.with_compression(Compression::Lz4, bytes - 1));
+        smaller.flatten().unwrap_or(self).into()
+    }
+
     /// Makes a batch from the fields of `header` and valid, uncompressed `records`.
     fn from_records(header: EncodedBatch, records: Bytes) -> Self {
         let encoded = header.with_records(&records);

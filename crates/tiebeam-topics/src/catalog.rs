@@ -31,6 +31,16 @@ pub const TOPIC_NAME_BYTES_MAX: usize = 249;
 /// The most partitions of a topic; more are refused when it is read back.
 pub const PARTITIONS_MAX: usize = 1_024;
 
+/// The header of a record that a restore has copied from a backup into a [topic of events](is_event_topic).
+pub const RESTORED_EVENT_HEADER: &str = "tiebeam-restored";
+
+/// Returns whether `topic` is one of the two in which the cluster stores events. Anyone may read them, but only the
+/// event store writes to them, and lists leave them out. No release allows a colon in the name of another topic.
+#[must_use]
+pub fn is_event_topic(topic: &str) -> bool {
+    matches!(topic, "tiebeam:events" | "tiebeam:events:user")
+}
+
 /// A topic and the location of its partitions.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct TopicMeta {
@@ -249,6 +259,12 @@ pub trait TopicAdmin: Catalog {
         _settings: SettingChanges,
         _mode: Mode,
     ) -> BoxFuture<'_, Result<Arc<TopicEntry>, TopicError>> {
+        Box::pin(async { Err(no_settings()) })
+    }
+
+    /// Creates a [topic of events](is_event_topic), which [`TopicAdmin::create`] refuses. The default refuses too.
+    #[doc(hidden)]
+    fn create_internal(&self, _topic: NewTopic, _settings: SettingChanges) -> BoxFuture<'_, Result<(), TopicError>> {
         Box::pin(async { Err(no_settings()) })
     }
 

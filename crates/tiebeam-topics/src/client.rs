@@ -36,6 +36,7 @@ use crate::catalog::{NewTopic, Retention, TOPIC_NAME_BYTES_MAX, TopicAdmin, Topi
 use crate::fetch::FetchTransport;
 use crate::group::Coordinator;
 use crate::producer::Producer;
+use crate::queue;
 
 /// The topics of a cluster, from any node and from programs outside it. Cheap to clone; clones share their producers.
 #[derive(Clone)]
@@ -56,6 +57,7 @@ pub(crate) struct Inner {
     /// One producer for each topic that was published to.
     producers: Mutex<HashMap<String, Producer>>,
     pub(crate) counters: Counters,
+    pub(crate) queues: queue::Shared,
     availability: Arc<Availability>,
 }
 
@@ -88,6 +90,7 @@ impl Topics {
             is_patient: false,
             producers: Mutex::default(),
             counters: Counters::default(),
+            queues: queue::Shared::default(),
             availability: Arc::default(),
         };
         Self { inner: Arc::new(inner), breaker: None }
@@ -106,17 +109,20 @@ impl Topics {
             is_patient: true,
             producers: Mutex::default(),
             counters: Counters::default(),
+            queues: queue::Shared::default(),
             availability: Arc::clone(&self.inner.availability),
         };
         Self { inner: Arc::new(inner), breaker: None }
     }
 
-    /// Returns all topics in the order of their names.
+    /// Returns all topics in the order of their names, except the [topics of events](crate::catalog::is_event_topic).
     ///
     /// # Errors
     /// [`TopicError::Unavailable`].
     pub async fn list(&self) -> Result<Vec<TopicMeta>, TopicError> {
-        self.inner.admin.list().await
+        let mut topics = self.inner.admin.list().await?;
+        topics.retain(|topic| !crate::catalog::is_event_topic(&topic.name));
+        Ok(topics)
     }
 
     /// Creates a topic with `partitions` partitions, each kept by three core nodes, or by all if there are fewer. If

@@ -15,6 +15,7 @@ mod ahead;
 mod client;
 mod probe;
 mod protocol;
+mod queue_watch;
 mod server;
 
 use std::time::Duration;
@@ -26,6 +27,7 @@ use tiebeam_wire::GroupId;
 pub use self::client::{FetchClient, FetchFailed};
 pub use self::probe::{compacted_end, replica_end, replicated_end};
 pub use self::protocol::{FetchReply, FetchRequest};
+pub(crate) use self::queue_watch::{QUEUE_WATCH, QueueWatch, Readiness};
 pub use self::server::{FetchServer, FetchTransport};
 use crate::Offset;
 use crate::batch::{BatchError, EncodedBatch, RecordBatch, StoredBatch};

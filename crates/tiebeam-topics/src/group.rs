@@ -25,7 +25,7 @@ mod attempt;
 mod breaker;
 mod context;
 mod coordinator;
-mod dead_letter;
+pub(crate) mod dead_letter;
 mod delivery;
 mod growth;
 mod member;
@@ -39,7 +39,7 @@ mod worker;
 use std::future::Future;
 use std::sync::Arc;
 
-use futures::FutureExt;
+use futures::{FutureExt, TryFutureExt};
 pub use tiebeam_resilience::BreakerConfig;
 use tiebeam_world::Task;
 use tokio::sync::watch;
@@ -55,12 +55,16 @@ pub use self::delivery::Delivery;
 use self::delivery::Handler;
 pub use self::options::{ConsumeOptions, GroupStart};
 pub use self::permanent_error::PermanentError;
+pub(crate) use self::permanent_error::{decode_value, is_permanent};
 use crate::Topics;
 use crate::catalog::{TOPIC_NAME_BYTES_MAX, TopicError};
 use crate::consumer::ProcessError;
 
 /// The longest name of a group, in bytes.
 pub const GROUP_NAME_BYTES_MAX: usize = 128;
+
+/// The most records that follow the first one of a batch.
+const FOLLOWERS_MAX: usize = 499;
 
 /// Why a group can't be joined. Nothing was started.
 #[derive(Debug, thiserror::Error)]
@@ -108,6 +112,7 @@ impl ConsumeError {
 ///
 /// Dropping it ends the handlers at once: another member gets the records in progress after a few seconds.
 #[derive(Debug)]
+#[must_use = "a member stops consuming when it is dropped"]
 pub struct Consumption {
     stop: watch::Sender<bool>,
     task: Option<Task<()>>,
@@ -191,6 +196,43 @@ impl Topics {
         H: Fn(Delivery) -> F + Send + Sync + 'static,
         F: Future<Output = Result<(), ProcessError>> + Send + 'static,
     {
+        let handler: Handler = Arc::new(move |delivery, _| handler(delivery).map_ok(|()| 0).boxed());
+        self.join_group(topic, group, options, handler, 0).await
+    }
+
+    /// As [`Topics::consume_with`], but `handler` gets a record together with some that follow it in its partition.
+    ///
+    /// It handles the first record and any number of the followers, in order, and returns that number. It gets the
+    /// others again. After a [`PermanentError`], the first record becomes a dead letter. After any other failure, each
+    /// record of the batch comes alone, with all its attempts. Records also come alone while an earlier one waits for
+    /// a retry. A partition has one call at a time, whatever [`ConsumeOptions::concurrency`] says.
+    ///
+    /// # Errors
+    /// As [`Topics::consume`].
+    #[doc(hidden)]
+    pub async fn consume_batches<H, F>(
+        &self,
+        topic: &str,
+        group: &str,
+        options: ConsumeOptions,
+        handler: H,
+    ) -> Result<Consumption, ConsumeError>
+    where
+        H: Fn(Delivery, Vec<Delivery>) -> F + Send + Sync + 'static,
+        F: Future<Output = Result<usize, ProcessError>> + Send + 'static,
+    {
+        let handler: Handler = Arc::new(move |first, followers| handler(first, followers).boxed());
+        self.join_group(topic, group, ConsumeOptions { concurrency: 1, ..options }, handler, FOLLOWERS_MAX).await
+    }
+
+    async fn join_group(
+        &self,
+        topic: &str,
+        group: &str,
+        options: ConsumeOptions,
+        handler: Handler,
+        followers_max: usize,
+    ) -> Result<Consumption, ConsumeError> {
         check_name(group)?;
         let dead_letters = options.dead_letter_topic.clone().unwrap_or_else(|| dead_letter_topic(topic, group));
         if dead_letters.len() > TOPIC_NAME_BYTES_MAX {
@@ -205,7 +247,6 @@ impl Topics {
         let breaker = breaker.transpose().map_err(ConsumeError::Breaker)?.map(Arc::new);
         let joined = self.inner.coordinator.join(&topic.name, group, partitions).await;
         let member = joined.map_err(|source| ConsumeError::Join { group: group.to_owned(), source })?;
-        let handler: Handler = Arc::new(move |delivery| handler(delivery).boxed());
         let worker = Context {
             topics: self.clone(),
             clock: self.inner.client.clock(),
@@ -217,6 +258,7 @@ impl Topics {
             dead_letters,
             options,
             handler,
+            followers_max,
             partitions,
         };
         let (stop, stopped) = watch::channel(false);

@@ -13,6 +13,7 @@
 //!   and its offset together.
 //! - [`group`] shares the partitions of a topic among programs, and moves records that can't be handled to a
 //!   dead-letter topic.
+//! - [`queue`] leases single records to competing workers.
 //! - [`delay`] keeps delayed records until they are due.
 //! - [`TypedTopic`] publishes and consumes values of one type.
 //! - [`compaction`] deletes records that a later one with the same key replaces.
@@ -44,6 +45,7 @@ mod offset;
 pub mod partition;
 mod partitioner;
 pub mod producer;
+pub mod queue;
 pub mod segments;
 pub mod settings;
 mod timestamps;

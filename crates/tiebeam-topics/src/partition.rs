@@ -23,6 +23,7 @@
 //! | delete records | no record before an offset is served any longer |
 //! | restore batches | they are kept at the offsets in their headers, if those follow the end |
 //! | restore progress | consumers and producers are added, unless they are known |
+//! | change a queue | its jobs are leased, settled or skipped; see [`crate::queue`] |
 //!
 //! Every command may come twice; the second time changes nothing.
 //!
@@ -42,6 +43,7 @@ mod index;
 mod local;
 mod name;
 mod producers;
+mod queues;
 mod snapshot;
 mod tail;
 mod transfer;
@@ -73,6 +75,14 @@ pub(crate) use self::local::{Local, Source};
 pub use self::name::NAME_BYTES_MAX;
 use self::producers::Producers;
 pub use self::producers::{PRODUCERS_MAX, RECENT_BATCHES, TEMPORARY_PREFIX};
+use self::queues::Queues;
+pub(crate) use self::queues::{
+    Change, Definition, ERROR_BYTES_MAX, Lease, QueueCommand, QueueQuery, QueueReply, Settlement, Summaries, Taken,
+    redrive_name,
+};
+pub use self::queues::{JOBS_MAX, JobCounts, OPEN_JOBS_MAX, QUEUES_MAX};
+#[doc(hidden)]
+pub use self::queues::{QueueState, Summary as QueueSummary, redriven_queue};
 pub(crate) use self::tail::Tail;
 pub use self::tail::Unmoved;
 #[doc(hidden)]
@@ -91,6 +101,7 @@ pub struct Partition {
     index: Index,
     producers: Producers,
     consumers: Consumers,
+    queues: Queues,
     counters: Counters,
     /// Records before this one were deleted, though some of them may still be in the log.
     deleted_before: Offset,
@@ -178,6 +189,18 @@ impl Partition {
         self.consumers.find(consumer)
     }
 
+    /// Describes the queues at `now_ms`, in the order of their names.
+    #[must_use]
+    #[doc(hidden)]
+    pub fn queues(&self, now_ms: i64) -> Vec<(String, QueueSummary)> {
+        self.queues.summaries(None, now_ms, &(self.start()..self.end()))
+    }
+
+    /// Returns the time from which `queue` has work here, unless another command comes first.
+    pub(crate) fn queue_ready_at_ms(&self, queue: &str) -> Option<i64> {
+        self.queues.ready_at_ms(queue, &(self.start()..self.end()))
+    }
+
     /// Returns the counters since the partition was created.
     #[must_use]
     pub const fn counters(&self) -> Counters {
@@ -201,6 +224,7 @@ impl Partition {
         assert_eq!(records, self.counters.records, "index holds {records} records, {:?}", self.counters);
         self.producers.check(self.end());
         self.consumers.check(self.end());
+        self.queues.check(self.end());
     }
 
     fn apply_append(&mut self, index: u64, batches: Result<Vec<EncodedBatch>, String>) -> Bytes {
@@ -329,6 +353,10 @@ impl StateMachine for Partition {
             let kept = self.start()..self.end();
             return Ok(command::encode(&self.consumers.commit_idle(commit, kept)));
         }
+        if let Some(change) = QueueCommand::decode(command) {
+            let kept = self.start()..self.end();
+            return Ok(command::encode(&self.queues.apply(change, &kept)));
+        }
         if let Some(reply) = self.apply_restore(index, command) {
             return Ok(reply);
         }
@@ -354,7 +382,10 @@ impl StateMachine for Partition {
             Ok(Query::Consumer { consumer }) => {
                 command::encode(&QueryReply::Consumer(self.consumer(&consumer).cloned()))
             }
-            Err(_) => self.answer_export(request).unwrap_or_default(),
+            Err(_) => {
+                let of_queues = || self.queues.answer(request, self.start()..self.end());
+                self.answer_export(request).or_else(of_queues).unwrap_or_default()
+            }
         }
     }
 

@@ -103,6 +103,9 @@ pub enum OpenError {
     /// The topic has no partition to write to.
     #[error("topic {0} has no partitions")]
     NoPartitions(String),
+    /// Only the event store writes to the topic.
+    #[error("topic {0} is internal and takes no records of programs; hint: tiebeam events record")]
+    Internal(String),
 }
 
 impl OpenError {
@@ -282,9 +285,12 @@ impl Producer {
     /// As [`Producer::open`], for a topic that was looked up.
     ///
     /// # Errors
-    /// [`OpenError::NoPartitions`].
+    /// [`OpenError::NoPartitions`], [`OpenError::Internal`].
     #[doc(hidden)]
     pub fn of(client: Client, topic: TopicMeta, name: &str, config: ProducerConfig) -> Result<Self, OpenError> {
+        if crate::catalog::is_event_topic(&topic.name) {
+            return Err(OpenError::Internal(topic.name));
+        }
         if topic.partitions.is_empty() {
             return Err(OpenError::NoPartitions(topic.name));
         }

@@ -14,7 +14,8 @@ use serde::de::DeserializeOwned;
 
 use crate::batch::Record;
 use crate::consumer::ProcessError;
-use crate::group::{ConsumeError, ConsumeOptions, Consumption, Delivery, PermanentError};
+use crate::group::{ConsumeError, ConsumeOptions, Consumption, Delivery, decode_value};
+use crate::queue::TypedQueue;
 use crate::{Position, PublishError, Topics};
 
 /// A topic of values of type `T`. Each record's value is the JSON of one, so any client can read and write them.
@@ -86,6 +87,12 @@ impl<T: Serialize + DeserializeOwned> TypedTopic<T> {
 }
 
 impl<T: DeserializeOwned> TypedTopic<T> {
+    /// Returns the queue `name` of this topic, as [`Topics::queue`] does for records.
+    #[must_use]
+    pub fn queue(&self, name: &str) -> TypedQueue<T> {
+        self.topics.queue(&self.name, name).into()
+    }
+
     /// Joins `group` and calls `handler` for each value, as [`Topics::consume`] does for records.
     ///
     /// A record that isn't the JSON of a `T` goes to the dead letters at once. One without a value counts as `null`.
@@ -115,9 +122,7 @@ impl<T: DeserializeOwned> TypedTopic<T> {
         F: Future<Output = Result<(), ProcessError>> + Send + 'static,
     {
         let decode_and_handle = move |delivery: Delivery| {
-            let value = serde_json::from_slice(delivery.value.as_deref().unwrap_or(b"null"));
-            let value = value.map_err(|error| PermanentError::new(format!("value can't be decoded: {error}")));
-            let handled = value.map(|value| handler(value, delivery));
+            let handled = decode_value(&delivery).map(|value| handler(value, delivery));
             async move { handled?.await }
         };
         self.topics.consume_with(&self.name, group, options, decode_and_handle).await

@@ -17,23 +17,36 @@ pub use tiebeam_admin_client::{
 pub mod operations {
     #[doc(inline)]
     pub use tiebeam_admin_client::api::operations::{
+        AcknowledgeJobs, CreateQueue, DeleteQueue, ExtendJobs, GetQueue, ListQueues, RedriveQueue, RejectJobs,
+        ReleaseJobs, TakeJobs,
+    };
+    #[doc(inline)]
+    pub use tiebeam_admin_client::api::operations::{
         AddCore, AlterTopic, AlterTopicSettings, ApplyDeployment, CallerView, CanStopNode, CancelDrain,
-        CancelHostDrain, CancelWorkflow, ChangeDeadLetters, ChangeWorkflows, ComputeChecksums, ControlActor, CopyKeys,
-        CreateBackup, CreateTopic, DeleteDeployment, DeleteGroup, DeleteKey, DeleteTopic, DeployDefinition,
-        DeregisterInstance, DrainCore, DrainHost, DryRunWorkflow, ExportWorkflows, FinalizeUpgrade, ForkWorkflow,
-        GetActor, GetApplication, GetCaller, GetChaos, GetCluster, GetClusterHealth, GetDefinition, GetDeployment,
-        GetDeploymentLogs, GetDeploymentSpec, GetGroup, GetHealth, GetKey, GetLiveness, GetMetrics, GetOpenapi,
+        CancelHostDrain, CancelTask, CancelWorkflow, ChangeDeadLetters, ChangeWorkflows, ComputeChecksums,
+        ControlActor, CopyKeys, CreateBackup, CreateTopic, DeleteAlertRule, DeleteDeployment, DeleteGroup, DeleteKey,
+        DeleteTopic, DeployDefinition, DeregisterInstance, DisableAlertRule, DrainCore, DrainHost, DryRunWorkflow,
+        EnableAlertRule, ExportWorkflows, FinalizeUpgrade, FollowLogs, ForkWorkflow, GetActor, GetApplication,
+        GetCaller, GetChaos, GetCluster, GetClusterHealth, GetDefinition, GetDeployment, GetDeploymentLogs,
+        GetDeploymentSpec, GetGroup, GetHealth, GetKey, GetLiveSetting, GetLiveness, GetMetrics, GetOpenapi,
         GetRebalance, GetTopic, GetTopicSettings, GetUpgrade, GetWorkflow, GetWorkflowAnswer, GetWorkflowHistory,
-        GetWorkflowSummary, GetWorkflowTrends, GrantLease, InspectActor, ListActors, ListAuditEntries, ListBackupJobs,
-        ListBackups, ListCrashes, ListDeadLetters, ListDefinitions, ListDeployments, ListGroups, ListHosts,
-        ListInstances, ListKeys, ListPipelines, ListServices, ListSettingVersions, ListSupervised, ListTopicGroups,
-        ListTopics, ListWorkflows, PublishDelayedRecords, PublishRecords, PutKey, ReadRecords, Rebalance,
+        GetWorkflowSummary, GetWorkflowTrends, GrantLease, InspectActor, InvalidateCache, ListActors, ListAlertRules,
+        ListAlerts, ListAuditEntries, ListBackupJobs, ListBackups, ListCaches, ListCrashes, ListDeadLetters,
+        ListDefinitions, ListDeployments, ListGroups, ListHosts, ListInstances, ListKeys, ListLogFilters, ListLogs,
+        ListMetrics, ListPipelines, ListServices, ListSettingVersions, ListSupervised, ListTasks, ListTopicGroups,
+        ListTopics, ListWorkflows, PublishDelayedRecords, PublishRecords, PutKey, QueryMetric, ReadRecords, Rebalance,
         RecoverCluster, RedriveGroup, RegisterInstance, RemoveDefinition, RemoveNode, RemoveSchema, RemoveSetting,
         RenewInstance, RenewLease, ResetGroup, ResolveWorkflow, RestoreBackup, RetryWorkflow, RevokeLease,
-        RollBackDeployment, RollBackSetting, RunTransaction, ScaleDeployment, SetSchema, SetSetting, SetTopicReplicas,
-        SignalWorkflow, StartChaos, StartWorkflow, StepDown, StopChaos, TraceActor, UpdateTopic, VerifyBackup,
-        WatchKeys,
+        RollBackDeployment, RollBackSetting, RunTransaction, ScaleDeployment, SetAlertRule, SetSchema, SetSetting,
+        SetTopicReplicas, SignalWorkflow, StartChaos, StartWorkflow, StepDown, StopChaos, TraceActor, UpdateTopic,
+        VerifyBackup, WatchKeys,
     };
+    #[doc(inline)]
+    pub use tiebeam_admin_client::api::operations::{
+        ApplyRoute, DeleteRoute, GetRoute, GetRouteSpec, ListRoutes, RedriveRoute, TestRoute,
+    };
+    #[doc(inline)]
+    pub use tiebeam_admin_client::api::operations::{FollowEvents, ListEvents, RecordEvent};
 }
 
 /// The types of requests and answers.
@@ -41,21 +54,29 @@ pub mod api {
     #[doc(inline)]
     pub use tiebeam_admin_client::api::deployment;
     #[doc(inline)]
+    pub use tiebeam_admin_client::api::route;
+    #[doc(inline)]
     pub use tiebeam_admin_client::api::{
-        ActorControl, ActorDetail, ActorEvent, ActorRank, ActorState, ActorTies, ActorView, AnswerView, AuditEntry,
-        BackupJobKind, BackupJobStatus, BackupJobView, BackupView, BulkAction, BulkView, ChaosCounts, ChaosLevel,
+        ActorControl, ActorDetail, ActorEvent, ActorRank, ActorState, ActorTies, ActorView, Aggregation, AlertList,
+        AlertRule, AlertRuleOrigin, AlertRuleView, AlertView, AnswerView, AuditEntry, BackupJobKind, BackupJobStatus,
+        BackupJobView, BackupView, BulkAction, BulkView, CacheList, CacheUsage, CacheView, ChaosCounts, ChaosLevel,
         ChaosNodeView, ChaosRun, ChaosView, ChildView, ClusterHealth, ClusterView, ConsumerStatus, CoreLoadView,
         CrashView, Data, DefinitionView, DelayedRecords, Deleted, DeployedView, DryRunView, DurationPercentiles,
         ExpectedGroup, ExportFormat, ExportedWorkflow, GroupHealth, GroupPartitionView, GroupReset, GroupStatus,
-        GroupView, HeaderView, Health, HealthProblem, InstanceView, KeyPage, KeyView, LeaseView, MemberView, MoveView,
-        NewInstance, NewRecord, NewRecords, NewTopic, NodeStatus, NodeVersionView, ParseChaosLevelError,
-        PartitionStatus, PipelineView, PlaceView, ProblemDetails, ProblemKind, RebalanceView, RecordCount,
-        RecordPosition, RecordView, RecordsPage, RecoveredGroup, RecoveryRequest, RecoveryView, RefusedInstanceView,
-        ReplicaHealth, ReplicaState, ResourceAlarm, RetentionView, RevisionView, ServiceView, SettingVersion,
-        SettingView, StageView, StartedView, StateChecksum, StopCheck, StoredSetting, SupervisedView, TopicChange,
-        TopicDetails, TopicHealth, TopicOptions, TopicPartitionView, TopicPreset, TopicSettingView, TopicUpdate,
-        TopicView, Transaction, TransactionCondition, TransactionOperation, TransactionResult, TrendBucket,
-        UnreadPartitions, UpgradeView, WorkflowCounts, WorkflowEvent, WorkflowPartition, WorkflowSummary,
-        WorkflowTrends, WorkflowView,
+        GroupView, HeaderView, Health, HealthProblem, InstanceView, InvalidMetricQuery, KeyPage, KeyView, LabelMatcher,
+        LeaseView, LogFilters, LogLevel, LogLine, LogPage, MatchOperator, MemberView, MetricFunction, MetricKind,
+        MetricList, MetricQuery, MetricResult, MetricSeries, MetricView, MoveView, NewInstance, NewRecord, NewRecords,
+        NewTopic, NodeStatus, NodeVersionView, ParseChaosLevelError, ParseLogLevelError, PartitionStatus, PipelineView,
+        PlaceView, ProblemDetails, ProblemKind, RebalanceView, RecordCount, RecordPosition, RecordView, RecordsPage,
+        RecoveredGroup, RecoveryRequest, RecoveryView, RefusedInstanceView, ReplicaHealth, ReplicaState, ResourceAlarm,
+        RetentionView, RevisionView, ServiceView, SettingVersion, SettingView, StageView, StartedView, StateChecksum,
+        StopCheck, StoredSetting, SupervisedView, TaskList, TaskView, TopicChange, TopicDetails, TopicHealth,
+        TopicOptions, TopicPartitionView, TopicPreset, TopicSettingView, TopicUpdate, TopicView, Transaction,
+        TransactionCondition, TransactionOperation, TransactionResult, TrendBucket, UnansweredNode, UnreadPartitions,
+        UpgradeView, WorkflowCounts, WorkflowEvent, WorkflowPartition, WorkflowSummary, WorkflowTrends, WorkflowView,
     };
+    #[doc(inline)]
+    pub use tiebeam_admin_client::api::{EventOrder, EventPage, EventView, NewEvent};
+    #[doc(inline)]
+    pub use tiebeam_admin_client::api::{JobCountsView, JobView, QueueChange, QueuePartitionView, QueueView, Receipts};
 }

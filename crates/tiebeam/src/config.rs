@@ -16,11 +16,15 @@
 
 #[doc(inline)]
 pub use tiebeam_net::{Cookie, CookieTooShort, Credentials, CredentialsError, Identity, IdentityError, PemError};
+#[doc(inline)]
+pub use tiebeam_node::tasks::BackgroundSection;
 #[doc(no_inline)]
 pub use tiebeam_node::toml;
 #[doc(inline)]
 pub use tiebeam_node::{
     AccessSection, BackupSection, ChaosSection, ClusterSection, Config, ConfigError, DirectoryError, HttpsSection,
-    JoinSection, KafkaSection, ListenSection, NodeSection, ServicesSection, TasksSection, TlsSection, TopicsSection,
-    TracesSection, local,
+    JoinSection, KafkaSection, ListenSection, MetricsSection, NodeSection, OtlpHeadersSection, ServicesSection,
+    TasksSection, TlsSection, TopicsSection, TracesSection, local,
 };
+#[doc(inline)]
+pub use tiebeam_node::{LogFormat, LogSection};

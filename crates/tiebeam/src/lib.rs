@@ -85,11 +85,15 @@
 #[cfg(feature = "admin")]
 pub mod admin;
 #[cfg(feature = "node")]
+pub mod cache;
+#[cfg(feature = "node")]
 pub mod cluster;
 #[cfg(feature = "node")]
 pub mod config;
 #[cfg(feature = "node")]
 pub mod deployments;
+#[cfg(feature = "node")]
+pub mod events;
 #[cfg(feature = "node")]
 pub mod kv;
 pub mod pipeline;
@@ -113,9 +117,10 @@ pub use tiebeam_actor::{
     Deferred, DeferredReply, Dispatch, DynamicSpec, DynamicSupervisor, EventManager, ExitReason, ExportedState,
     Handler, ImmediateReply, Info, Intensity, Load, Machine, MessageTable, MultiCall, NamedAddr, Offer, Overflow,
     ParsePidError, PartitionSupervisor, Pid, Pool, ProcessInfo, ProcessStatus, ProcessTree, Rank, Ref, RegisterError,
-    Registry, ReplyTo, Restart, Shutdown, SpawnError, Starter, StateMachine, Strategy, Supervised, Supervisor,
-    SupervisorSpec, System, SystemConfig, TASKS_MAX, TIMERS_MAX, Task, TaskSupervisor, TestCtx, TimerId, Trace,
-    TraceEvent, TraceKind, TraceLimits, agent, event_manager, multi_call, pool, registry, state_machine, task,
+    Registry, ReplyTo, Restart, SPAN_MESSAGES_MAX, Shutdown, SpawnError, Starter, StateMachine, Strategy, Supervised,
+    Supervisor, SupervisorSpec, System, SystemConfig, TASKS_MAX, TIMERS_MAX, Task, TaskSupervisor, TestCtx, TimerId,
+    Trace, TraceEvent, TraceKind, TraceLimits, agent, current_actor, event_manager, multi_call, pool, registry,
+    state_machine, task,
 };
 #[cfg(feature = "docker")]
 #[doc(inline)]
@@ -325,6 +330,22 @@ pub use tiebeam_wire::{Incarnation, Instant, NodeId};
 #[doc(inline)]
 pub use tiebeam_world::{now, spans};
 
+/// Alert rules that each node evaluates over its own metrics: see [`Handle::alerts`].
+#[cfg(feature = "node")]
+pub mod alerts {
+    #[doc(inline)]
+    pub use tiebeam_node::alerts::{
+        AlertList, AlertRule, AlertRuleError, AlertRuleOrigin, AlertRuleView, AlertView, Alerts, RULES_MAX,
+    };
+}
+
+/// Named, bounded background work that is drained when its node stops: see [`Handle::tasks`].
+#[cfg(feature = "node")]
+pub mod background {
+    #[doc(inline)]
+    pub use tiebeam_node::tasks::{BackgroundTask, CancelTaskError, NAME_BYTES_MAX, SpawnTaskError, TaskView, Tasks};
+}
+
 /// How much CPU, memory, disk and file handles a node uses, and whether it takes new work: see [`Handle::resources`].
 #[cfg(feature = "node")]
 pub mod resources {
@@ -375,6 +396,9 @@ mod pages {
 
     #[doc = include_str!("../../../docs/guides/workflows.md")]
     mod workflows {}
+
+    #[doc = include_str!("../../../docs/guides/watching.md")]
+    mod watching {}
 
     #[doc = include_str!("../../../docs/guides/programs.md")]
     mod programs {}

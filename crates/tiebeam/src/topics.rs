@@ -40,6 +40,11 @@ pub use tiebeam_node::topics::group::{
 #[doc(inline)]
 pub use tiebeam_node::topics::partition::Extent;
 #[doc(inline)]
+pub use tiebeam_node::topics::queue::{
+    InvalidReceipt, Job, JobCounts, Outcome, Queue, QueueError, QueueOptions, QueuePartition, QueueStatus, Receipt,
+    TakeOptions, TypedQueue, WorkOptions, Worker,
+};
+#[doc(inline)]
 pub use tiebeam_node::topics::settings::{
     Compression, Preset, SETTINGS, Setting, SettingChanges, SettingError, Storage, TimestampType, TopicConfig,
     TopicSettings, Values, WhenFull,

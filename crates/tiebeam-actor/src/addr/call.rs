@@ -15,7 +15,7 @@ use crate::credits::Admission;
 use crate::message::CallMessage;
 use crate::raw::actor_cell::ActorCell;
 use crate::raw::current;
-use crate::raw::envelope::Envelope;
+use crate::raw::envelope::{Envelope, EnvelopeKind};
 use crate::raw::oneshot::{Receiver, channel};
 use crate::raw::runnable::Runnable;
 use crate::{CallError, ReplyTo, scheduler};
@@ -177,7 +177,13 @@ where
 {
     let (caller, answer) = channel();
     let message = CallMessage::<A, M, Mode> { message, reply_to: ReplyTo::local(caller) };
-    match cell.push_unscheduled(Envelope::message(message)) {
+    let envelope = Envelope::message(message).in_current_span();
+    // A turn on the caller's thread would handle the messages of other senders within the caller's span, too.
+    let pushed = match envelope.kind() {
+        EnvelopeKind::InSpan => cell.push(envelope).map(|()| None),
+        _ => cell.push_unscheduled(envelope),
+    };
+    match pushed {
         Ok(process) => Ok((Waiting { answer, now: Some(now), deadline, sleep: None }, process)),
         Err(unsent) => {
             // Drop the receiver first, so that the returned message finds no caller to report a failure to.

@@ -124,7 +124,8 @@ where
     M: Send + 'static,
     Mode: 'static,
 {
-    cell.push(Envelope::message(CastMessage::<A, M, Mode>::new(message))).map_err(|_| CallError::NoProc)
+    let envelope = Envelope::message(CastMessage::<A, M, Mode>::new(message)).in_current_span();
+    cell.push(envelope).map_err(|_| CallError::NoProc)
 }
 
 impl<A: Dispatch<M, Mode>, M: Send + 'static, Mode: 'static> fmt::Debug for Cast<'_, A, M, Mode> {

@@ -13,6 +13,7 @@ use std::task::Context;
 use super::block_pool::{self, SpareBlock};
 use super::handler_future::{HandlerFuture, HandlerPoll};
 use super::mailbox::{ListNode, NodeLink};
+use crate::caller_span::CallerSpan;
 use crate::message::EncodedMessage;
 use crate::signal::Signal;
 use crate::{Actor, CallError, Ctx, Pid};
@@ -41,9 +42,16 @@ pub(crate) struct Envelope<A: Actor>(NonNull<Header<A>>);
 /// An envelope that contains a [`Payload`].
 pub(crate) struct Message<A: Actor>(Envelope<A>);
 
+/// A message that was sent within a span.
+pub(crate) struct InSpan<A: Actor> {
+    pub(crate) message: Message<A>,
+    pub(crate) span: CallerSpan,
+}
+
 /// The contents of an envelope.
 pub(crate) enum Contents<A: Actor> {
     Message(Message<A>),
+    InSpan(InSpan<A>),
     Encoded(EncodedMessage<A>),
     Signal(Signal),
 }
@@ -80,6 +88,8 @@ pub(crate) enum EnvelopeKind {
     Priority,
     /// A message that is handled before all others, even by a suspended actor. Needs no credit.
     System,
+    /// One of the above, with the span of its sender.
+    InSpan,
     Encoded,
     Signal,
 }
@@ -120,6 +130,21 @@ impl<A: Actor> Envelope<A> {
         Self::new(signal, &Vtables::<A, Signal>::SIGNAL)
     }
 
+    /// Adds the span within which this code runs to a message, if there is one.
+    #[inline]
+    pub(crate) fn in_current_span(self) -> Self {
+        if CallerSpan::may_exist() { self.add_span() } else { self }
+    }
+
+    #[cold]
+    fn add_span(self) -> Self {
+        let Some(span) = CallerSpan::current() else { return self };
+        match self.into_local_message() {
+            Ok(message) => Self::new(InSpan { message, span }, &Vtables::<A, InSpan<A>>::IN_SPAN),
+            Err(other) => other,
+        }
+    }
+
     #[inline]
     fn new<P>(payload: P, vtable: &'static PayloadVtable<A>) -> Self {
         let node = block_pool::allocate(Layout::new::<Node<A, P>>()).cast::<Node<A, P>>();
@@ -138,9 +163,18 @@ impl<A: Actor> Envelope<A> {
         self.vtable().kind
     }
 
+    /// Returns the kind that the envelope would have without a span.
+    pub(crate) fn kind_without_span(&self) -> EnvelopeKind {
+        match self.kind() {
+            // SAFETY: the kind determines the type of the payload.
+            EnvelopeKind::InSpan => unsafe { self.0.cast::<Node<A, InSpan<A>>>().as_ref() }.payload.message.0.kind(),
+            kind => kind,
+        }
+    }
+
     /// Returns whether it occupies a credit of the mailbox.
     pub(crate) fn has_credit(&self) -> bool {
-        matches!(self.kind(), EnvelopeKind::Message | EnvelopeKind::Priority | EnvelopeKind::Encoded)
+        matches!(self.kind_without_span(), EnvelopeKind::Message | EnvelopeKind::Priority | EnvelopeKind::Encoded)
     }
 
     /// Returns whether this is the signal of the timer `id`.
@@ -162,12 +196,12 @@ impl<A: Actor> Envelope<A> {
         (self.kind() == EnvelopeKind::Signal).then(|| unsafe { &self.0.cast::<Node<A, Signal>>().as_ref().payload })
     }
 
-    /// Returns the message if it is one from this node, and otherwise the envelope.
+    /// Returns the message if it is one from this node without a span, and otherwise the envelope.
     #[inline]
     pub(crate) fn into_local_message(self) -> Result<Message<A>, Self> {
         match self.kind() {
             EnvelopeKind::Message | EnvelopeKind::Priority | EnvelopeKind::System => Ok(Message(self)),
-            EnvelopeKind::Encoded | EnvelopeKind::Signal => Err(self),
+            EnvelopeKind::InSpan | EnvelopeKind::Encoded | EnvelopeKind::Signal => Err(self),
         }
     }
 
@@ -177,6 +211,8 @@ impl<A: Actor> Envelope<A> {
             EnvelopeKind::Message | EnvelopeKind::Priority | EnvelopeKind::System => Contents::Message(Message(self)),
             // SAFETY: the kind determines the type of the payload.
             EnvelopeKind::Encoded => Contents::Encoded(unsafe { take(ManuallyDrop::new(self).0) }),
+            // SAFETY: as above.
+            EnvelopeKind::InSpan => Contents::InSpan(unsafe { take(ManuallyDrop::new(self).0) }),
             // SAFETY: as above.
             EnvelopeKind::Signal => Contents::Signal(unsafe { take(ManuallyDrop::new(self).0) }),
         }
@@ -200,7 +236,7 @@ impl<A: Actor> Message<A> {
     }
 
     pub(crate) fn has_credit(&self) -> bool {
-        self.0.has_credit()
+        self.0.kind() != EnvelopeKind::System
     }
 
     pub(crate) fn name(&self) -> &'static str {
@@ -289,6 +325,18 @@ impl<A: Actor> Vtables<A, EncodedMessage<A>> {
         refuse: |_, _| unreachable!("called only for messages"),
         handle: |_, _, _, _, _| unreachable!("called only for messages"),
         name: || "a message of another node",
+    };
+}
+
+impl<A: Actor> Vtables<A, InSpan<A>> {
+    const IN_SPAN: PayloadVtable<A> = PayloadVtable {
+        kind: EnvelopeKind::InSpan,
+        is_always_wanted: false,
+        drop: discard::<A, InSpan<A>>,
+        is_wanted: |_| unreachable!("called only for messages"),
+        refuse: |_, _| unreachable!("called only for messages"),
+        handle: |_, _, _, _, _| unreachable!("called only for messages"),
+        name: || "a message within a span",
     };
 }
 

@@ -10,7 +10,7 @@ use super::intensity::Restarts;
 use super::plan::{self, RestartDecision};
 use super::{ChildCounts, ChildError, Intensity, Shutdown};
 use crate::relations::RemoteSpawner;
-use crate::{Actor, Addr, CallError, ChildInfo, ChildState, Ctx, ExitReason, Handler, Info, Pid, Restart};
+use crate::{Actor, Addr, CallError, ChildInfo, ChildState, Ctx, ExitReason, Handler, Incident, Info, Pid, Restart};
 
 /// Configures a [`DynamicSupervisor`].
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -116,11 +116,13 @@ where
     A::Args: Clone + Sync,
 {
     async fn restart(&mut self, args: A::Args, ctx: &mut Ctx<Self>) {
+        let child = std::any::type_name::<A>();
         if !self.restarts.record(now()) {
             tracing::error!(supervisor = %ctx.pid(), "restart intensity exceeded: the supervisor ends");
+            ctx.system().report(Incident::GiveUp { supervisor: ctx.pid(), child });
             return ctx.stop(ExitReason::Shutdown);
         }
-        ctx.system().count_restart();
+        ctx.system().count_restart(ctx.pid(), child);
         match ctx.spawn_link::<A>(args.clone()).await {
             Ok(child) => drop(self.children.insert(child.pid(), args)),
             // The child is no longer needed.

@@ -57,6 +57,7 @@ impl System {
         if let ExitReason::Panic(text) | ExitReason::Other(text) = &mut crash.reason {
             truncate_text(text);
         }
+        self.report(Incident::Crash(&crash));
         let mut crashes = self.crash_log();
         crashes.truncate(CRASHES_MAX - 1);
         crashes.push_front(crash);
@@ -69,6 +70,36 @@ impl System {
 
 fn truncate_text(text: &mut String) {
     text.truncate(text.floor_char_boundary(TEXT_BYTES_MAX));
+}
+
+/// A failure of a process, or the reaction of its supervisor.
+#[doc(hidden)]
+#[derive(Clone, Copy, Debug)]
+pub enum Incident<'a> {
+    /// A process has ended abnormally.
+    Crash(&'a Crash),
+    /// A supervisor restarts a child, which is named by its id, or else by its type.
+    Restart { supervisor: Pid, child: &'a str },
+    /// A supervisor ends, because the failure of this child exceeds its restart intensity.
+    GiveUp { supervisor: Pid, child: &'a str },
+}
+
+pub(super) type IncidentObserver = std::sync::OnceLock<Box<dyn Fn(Incident<'_>) + Send + Sync>>;
+
+impl System {
+    /// Makes the system call `observer` for each incident. It runs within the turn of the process, and so must not
+    /// block. Only the first call has an effect.
+    #[doc(hidden)]
+    pub fn observe_incidents(&self, observer: impl Fn(Incident<'_>) + Send + Sync + 'static) {
+        // An error means that an observer is set already.
+        let _ = self.inner.incident_observer.set(Box::new(observer));
+    }
+
+    pub(crate) fn report(&self, incident: Incident<'_>) {
+        if let Some(observer) = self.inner.incident_observer.get() {
+            observer(incident);
+        }
+    }
 }
 
 #[cfg(test)]

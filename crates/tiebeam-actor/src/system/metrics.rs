@@ -2,7 +2,8 @@ use std::sync::atomic::Ordering;
 
 use tiebeam_metrics::Scrape;
 
-use super::System;
+use super::{Incident, System};
+use crate::Pid;
 
 impl System {
     /// Adds the metrics of this node's actors to `scrape`. Visits each actor, which takes some milliseconds for a
@@ -25,8 +26,9 @@ impl System {
         scrape.counter("tiebeam_actor_dropped_messages_total", dropped, counts.dropped);
     }
 
-    /// Counts a child that a supervisor restarts.
-    pub(crate) fn count_restart(&self) {
+    /// Counts and reports a child that a supervisor restarts.
+    pub(crate) fn count_restart(&self, supervisor: Pid, child: &str) {
         self.inner.restarts.fetch_add(1, Ordering::Relaxed);
+        self.report(Incident::Restart { supervisor, child });
     }
 }

@@ -7,7 +7,7 @@ use super::{Step, relations};
 use crate::panic::contain_panic;
 use crate::process::Process;
 use crate::raw::actor_cell::{Turn, TurnOutcome};
-use crate::raw::envelope::{Contents, Envelope};
+use crate::raw::envelope::{Contents, Envelope, InSpan};
 use crate::signal::Signal;
 use crate::trace::TraceKind;
 use crate::{Actor, CallError, Crash, ExitReason, System};
@@ -108,7 +108,9 @@ impl<A: Actor> Turn<'_, A> {
 
     pub(super) fn refuse(&self, envelope: Envelope<A>, error: CallError, reason: &ExitReason) {
         match envelope.open() {
-            Contents::Message(message) => contain_panic(|| message.refuse(error)),
+            Contents::Message(message) | Contents::InSpan(InSpan { message, .. }) => {
+                contain_panic(|| message.refuse(error));
+            }
             Contents::Encoded(encoded) => encoded.reply_to.refuse(error),
             // The call reached a running process, so the caller receives the exit reason.
             Contents::Signal(Signal::Unanswered(fail_call)) => fail_call(CallError::Exit(reason.clone())),

@@ -21,10 +21,11 @@ impl<A: Actor> Turn<'_, A> {
                 let state = self.state();
                 state.pending.take_prefix(&mut state.received, |envelope| envelope.kind() == EnvelopeKind::Message);
                 let Some(envelope) = state.received.next() else { break };
-                match envelope.kind() {
+                match envelope.kind_without_span() {
                     EnvelopeKind::Message | EnvelopeKind::Encoded => self.state().pending.push(envelope),
                     EnvelopeKind::Priority => self.state().extras.get_or_insert_default().priority.push(envelope),
                     EnvelopeKind::System => self.state().extras.get_or_insert_default().system.push(envelope),
+                    EnvelopeKind::InSpan => unreachable!("a message has at most one span"),
                     EnvelopeKind::Signal => {
                         let Contents::Signal(signal) = envelope.open() else { unreachable!("the kind is `Signal`") };
                         self.trace(|| TraceKind::Signal(format!("{signal:?}")));

@@ -1,5 +1,6 @@
 use tiebeam_world::spans::Span;
 
+use crate::caller_span::CallerSpan;
 use crate::raw::mailbox::{ListNode, Queue};
 use crate::raw::oneshot;
 use crate::trace::Tracer;
@@ -33,15 +34,24 @@ pub(super) struct ProcessExtras<E: ListNode> {
     /// Messages that are handled before those in `pending`.
     pub(super) priority: Queue<E>,
     pub(super) tracer: Option<Box<Tracer>>,
-    /// The span of the message that is being handled, if its request is traced.
-    pub(super) span: Option<Span>,
+    /// The span within which the current handler runs.
+    pub(super) caller_span: Option<CallerSpan>,
+    /// Records the handling of a traced message from another node. It ends when it is dropped.
+    pub(super) recorded_span: Option<Span>,
     /// The time after which the process must not run.
     pub(super) deadline: Option<Deadline>,
 }
 
 impl<E: ListNode> Default for ProcessExtras<E> {
     fn default() -> Self {
-        Self { system: Queue::default(), priority: Queue::default(), tracer: None, span: None, deadline: None }
+        Self {
+            system: Queue::default(),
+            priority: Queue::default(),
+            tracer: None,
+            caller_span: None,
+            recorded_span: None,
+            deadline: None,
+        }
     }
 }
 

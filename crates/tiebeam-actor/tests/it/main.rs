@@ -21,6 +21,7 @@ mod pressure;
 mod probe;
 mod registries;
 mod remote;
+mod spans;
 mod starts;
 mod state_machines;
 mod storm;

@@ -1,6 +1,7 @@
 //! The audit log: who changed what through this node.
 
 use std::collections::VecDeque;
+use std::fmt;
 use std::sync::{Arc, Mutex};
 
 use axum::extract::Request;
@@ -10,6 +11,7 @@ use tiebeam_api::operation::Audit;
 use tiebeam_world::lock;
 
 use super::caller::Caller;
+use crate::source::Source;
 
 /// The target of log events about changes.
 pub(crate) const TARGET: &str = "tiebeam::audit";
@@ -21,12 +23,59 @@ const CHANGES_MAX: usize = 1_000;
 const PATH_CHARS_MAX: usize = 500;
 
 /// The newest changes. Cheap to clone.
-#[derive(Clone, Debug, Default)]
-pub(crate) struct AuditLog(Arc<Mutex<VecDeque<AuditEntry>>>);
+#[derive(Clone, Default)]
+pub(crate) struct AuditLog {
+    changes: Arc<Mutex<VecDeque<AuditEntry>>>,
+    /// Stores the entries as events. Viewers can read those, so it gets no names of secrets.
+    source: Option<Arc<dyn Source>>,
+}
+
+/// A request that is being handled. It is recorded even if it is dropped, because its caller has disconnected.
+pub(super) struct PendingChange<'a> {
+    log: &'a AuditLog,
+    audit: Audit,
+    entry: Option<AuditEntry>,
+}
+
+impl fmt::Debug for AuditLog {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_struct("AuditLog").finish_non_exhaustive()
+    }
+}
+
+impl PendingChange<'_> {
+    /// Adds the answered request to the log, and waits until the node has stored it.
+    pub(super) async fn finish(mut self, caller: &Caller, status: StatusCode) {
+        let entry = self.entry.take().map(|entry| self.log.add(caller, entry, status));
+        if let Some((source, entry)) = self.log.source.as_ref().zip(entry) {
+            source.record_audit(caller, self.audit, entry.without_secret_name()).await;
+        }
+    }
+}
+
+impl Drop for PendingChange<'_> {
+    fn drop(&mut self) {
+        let Some(entry) = self.entry.take() else { return };
+        let AuditEntry { by, method, path, .. } = &entry;
+        tracing::info!(target: TARGET, by, %method, %path, "request has ended without an answer");
+        if let Some(source) = &self.log.source {
+            source.record_abandoned(&entry.without_secret_name());
+        }
+    }
+}
 
 impl AuditLog {
-    /// Describes a request if it belongs in the log.
-    pub(super) fn describe(caller: &Caller, audit: Audit, request: &Request) -> Option<AuditEntry> {
+    pub(crate) fn new(source: Arc<dyn Source>) -> Self {
+        Self { changes: Arc::default(), source: Some(source) }
+    }
+
+    /// Begins the entry of a request, if it belongs in the log.
+    pub(super) fn begin(&self, caller: &Caller, audit: Audit, request: &Request) -> Option<PendingChange<'_>> {
+        let entry = Self::describe(caller, audit, request)?;
+        Some(PendingChange { log: self, audit, entry: Some(entry) })
+    }
+
+    fn describe(caller: &Caller, audit: Audit, request: &Request) -> Option<AuditEntry> {
         let (method, uri) = (request.method(), request.uri());
         let path = || without_values(uri).chars().take(PATH_CHARS_MAX).collect();
         let is_local_data = audit == Audit::Remote && matches!(caller, Caller::Local);
@@ -39,8 +88,8 @@ impl AuditLog {
         })
     }
 
-    /// Adds an answered request.
-    pub(super) fn add(&self, caller: &Caller, change: AuditEntry, status: StatusCode) {
+    /// Adds an answered request, and returns its complete entry.
+    fn add(&self, caller: &Caller, change: AuditEntry, status: StatusCode) -> AuditEntry {
         let change = AuditEntry { at_ms: tiebeam_world::wall_clock_ms(), status: status.as_u16(), ..change };
         let AuditEntry { by, method, path, status, .. } = &change;
         match caller {
@@ -49,16 +98,17 @@ impl AuditLog {
             }
             _ => tracing::info!(target: TARGET, by, %method, %path, status, "change"),
         }
-        let mut changes = lock(&self.0);
+        let mut changes = lock(&self.changes);
         if changes.len() == CHANGES_MAX {
             changes.pop_front();
         }
-        changes.push_back(change);
+        changes.push_back(change.clone());
+        change
     }
 
     /// Returns the remembered changes, the newest first.
     pub(crate) fn newest(&self) -> Vec<AuditEntry> {
-        lock(&self.0).iter().rev().cloned().collect()
+        lock(&self.changes).iter().rev().cloned().collect()
     }
 }
 

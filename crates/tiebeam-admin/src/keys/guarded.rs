@@ -9,7 +9,7 @@ use super::secret::{SETTING_TABLES, is_schema_of_secrets, is_secret_key, is_secr
 use crate::access::AccessRole;
 use crate::problem::Problem;
 
-/// The keys and settings as a role may use them: secrets and the specs of deployments are for administrators alone.
+/// The keys and settings as a role may use them: secrets, deployments and routes are for administrators alone.
 ///
 /// For other roles, lists leave them out, and a request that names one fails with status 403, whether it exists or not.
 /// Every route and page that takes a key or a path from its request must use this type.
@@ -94,6 +94,12 @@ impl GuardedKeys {
             return Err(Problem::not_found(format!("there is no setting {path:?}")));
         }
         Ok(versions)
+    }
+
+    /// Returns the value that this node has in memory.
+    pub(crate) fn live_value(&self, path: &str) -> Result<Value, Problem> {
+        let value = self.check_setting(None, path)?.live_value(path);
+        value.ok_or_else(|| Problem::not_found(format!("this node has no value of {path:?} in memory")))
     }
 
     /// As [`Settings::set_first_valid`].

@@ -1,6 +1,7 @@
 //! Decides which keys hold secrets. The rules are about stored keys, since a setting can also be reached as a key.
 
 use tiebeam_api::SECRETS_PREFIX;
+use tiebeam_api::route::ROUTES_PREFIX;
 use tiebeam_kv_client::settings::Setting;
 
 /// The records and versions of deployments have their specs, with the variables and arguments.
@@ -18,6 +19,7 @@ pub(super) fn is_secret_key(key: &str) -> bool {
     // Tables escape the slashes in the keys of their rows.
     let row = |table| key.strip_prefix(table).map(|row: &str| row.replace("%2F", "/"));
     key.starts_with(DEPLOYMENTS)
+        || key.starts_with(ROUTES_PREFIX)
         || row(CURRENT_SETTINGS).or_else(|| row(FORMER_SETTINGS)).is_some_and(|row| is_secret_row(&row))
         || row(SCHEMAS).is_some_and(|path| is_schema_of_secrets(&path))
 }

@@ -18,7 +18,8 @@ pub(super) fn operations() -> Operations {
 
 async fn all(call: Call, _: ListGroups) -> Result<Vec<GroupView>, Problem> {
     let topics = call.source().topics();
-    let groups = try_join_all(topics.list().await?.iter().map(|topic| topics.groups(&topic.name))).await?;
+    let all = topics.admin().list().await?;
+    let groups = try_join_all(all.iter().map(|topic| topics.groups(&topic.name))).await?;
     Ok(groups.into_iter().flatten().map(view).collect())
 }
 

@@ -89,7 +89,7 @@ impl From<PublishError> for Problem {
     }
 }
 
-fn view(partition: u32, record: Record) -> RecordView {
+pub(super) fn view(partition: u32, record: Record) -> RecordView {
     let data = |bytes: Bytes| Data::from(&bytes[..]);
     let header = |header: Header| HeaderView { name: header.key, value: header.value.map(data) };
     RecordView {

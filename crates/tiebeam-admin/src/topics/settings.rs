@@ -16,6 +16,7 @@ pub(super) async fn list(call: Call, request: GetTopicSettings) -> Result<Vec<To
 }
 
 pub(super) async fn alter(call: Call, request: AlterTopicSettings) -> Result<Vec<TopicSettingView>, Problem> {
+    super::check_may_alter(&call, &request.topic)?;
     let compact = request.compact.unwrap_or_default();
     let limits = Retention { max_bytes: request.max_bytes, max_age_ms: request.max_age_ms, compact };
     let changes = of_preset(request.preset).add_retention(limits).then(of_values(request.settings));

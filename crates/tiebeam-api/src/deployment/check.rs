@@ -1,5 +1,7 @@
 //! The rules that a deployment's file must follow.
 
+use serde::Serialize;
+use serde::de::DeserializeOwned;
 use serde_json::Value;
 
 use super::quantity::{Count, Cpu, Memory, TimeSpan};
@@ -22,7 +24,7 @@ const SPAN_MAX: TimeSpan = TimeSpan::from_secs(3_600);
 const CONTAINER_CPU_MIN: Cpu = Cpu { millicores: 10 };
 const CONTAINER_MEMORY_MIN: Memory = Memory { bytes: 6 * 1024 * 1024 };
 
-/// Says which key of a deployment's file is wrong, and why.
+/// Says which key of the file of a deployment or a route is wrong, and why.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 #[error("{key}: {reason}")]
 #[non_exhaustive]
@@ -43,6 +45,7 @@ macro_rules! require {
         }
     };
 }
+pub(crate) use require;
 
 impl DeploymentSpec {
     /// Reads and [checks](Self::check) a spec.
@@ -50,13 +53,7 @@ impl DeploymentSpec {
     /// # Errors
     /// Names the first key that is unknown, missing or invalid; for an unknown one, also the most similar known one.
     pub fn from_json(json: &Value) -> Result<Self, InvalidSpec> {
-        let spec: Self = serde_path_to_error::deserialize(json).map_err(|error| {
-            let key = Some(error.path().to_string()).filter(|path| path != ".");
-            InvalidSpec {
-                key: key.unwrap_or_else(|| "the file".to_owned()),
-                reason: explain(&error.inner().to_string()),
-            }
-        })?;
+        let spec: Self = read(json)?;
         spec.check().map(|()| spec)
     }
 
@@ -65,19 +62,8 @@ impl DeploymentSpec {
     /// # Errors
     /// Names the first key that doesn't.
     pub fn check(&self) -> Result<(), InvalidSpec> {
-        let bytes = serde_json::to_vec(self).map_or(usize::MAX, |json| json.len());
-        require!(
-            bytes <= SPEC_BYTES_MAX,
-            "the file",
-            "it has {bytes} bytes in JSON, and the limit is {SPEC_BYTES_MAX}"
-        );
-        let name = &self.name;
-        require!(
-            is_name(name, "-_") && name.len() <= NAME_BYTES_MAX && !name.contains(char::is_uppercase),
-            "name",
-            "{name:?} is not a name; use 1 to {NAME_BYTES_MAX} lower-case letters, digits, - and _, \
-             and begin with a letter or a digit"
-        );
+        check_size(self)?;
+        check_name(&self.name)?;
         self.check_workload()?;
         self.check_count()?;
         self.check_variables()?;
@@ -171,13 +157,7 @@ impl DeploymentSpec {
         for (name, path) in &self.secrets {
             let key = format!("secrets.{name}");
             require!(!self.env.contains_key(name), key, "[env] has this variable too");
-            let is_secret = path.starts_with(SECRETS_PREFIX) && !path.split('/').any(str::is_empty);
-            require!(
-                is_secret,
-                key,
-                "expected the path of a setting below {SECRETS_PREFIX}, such as \"{SECRETS_PREFIX}shop/key\"; \
-                 viewers can read all other settings"
-            );
+            check_secret_path(name, path)?;
         }
         Ok(())
     }
@@ -204,6 +184,41 @@ impl DeploymentSpec {
         require!(timeout > healthy_after, "update.timeout", "{timeout} must exceed healthy_after, {healthy_after}");
         Ok(())
     }
+}
+
+/// Reads a spec. An error names the key, and for an unknown one the most similar known one.
+pub(crate) fn read<T: DeserializeOwned>(json: &Value) -> Result<T, InvalidSpec> {
+    serde_path_to_error::deserialize(json).map_err(|error| {
+        let key = Some(error.path().to_string()).filter(|path| path != ".");
+        InvalidSpec { key: key.unwrap_or_else(|| "the file".to_owned()), reason: explain(&error.inner().to_string()) }
+    })
+}
+
+pub(crate) fn check_size(spec: &impl Serialize) -> Checked {
+    let bytes = serde_json::to_vec(spec).map_or(usize::MAX, |json| json.len());
+    require!(bytes <= SPEC_BYTES_MAX, "the file", "it has {bytes} bytes in JSON, and the limit is {SPEC_BYTES_MAX}");
+    Ok(())
+}
+
+pub(crate) fn check_name(name: &str) -> Checked {
+    require!(
+        is_name(name, "-_") && name.len() <= NAME_BYTES_MAX && !name.contains(char::is_uppercase),
+        "name",
+        "{name:?} is not a name; use 1 to {NAME_BYTES_MAX} lower-case letters, digits, - and _, \
+         and begin with a letter or a digit"
+    );
+    Ok(())
+}
+
+/// Checks the entry `name` of the table `secrets`.
+pub(crate) fn check_secret_path(name: &str, path: &str) -> Checked {
+    require!(
+        path.starts_with(SECRETS_PREFIX) && !path.split('/').any(str::is_empty),
+        format!("secrets.{name}"),
+        "expected the path of a setting below {SECRETS_PREFIX}, such as \"{SECRETS_PREFIX}shop/key\"; \
+         viewers can read all other settings"
+    );
+    Ok(())
 }
 
 fn check_container(container: &ContainerSpec) -> Checked {
@@ -237,7 +252,7 @@ fn check_container_limits(ResourcesSpec { cpu, memory }: ResourcesSpec) -> Check
 }
 
 /// Returns whether `text` begins with a letter or a digit, and has only those and `signs`.
-fn is_name(text: &str, signs: &str) -> bool {
+pub(crate) fn is_name(text: &str, signs: &str) -> bool {
     text.starts_with(|first: char| first.is_ascii_alphanumeric())
         && text.chars().all(|letter| letter.is_ascii_alphanumeric() || signs.contains(letter))
 }

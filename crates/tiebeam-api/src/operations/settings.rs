@@ -21,6 +21,19 @@ crate::operations! {
         }
     }
 
+    /// Returns the value that applies to this node, from its memory. That needs no majority, and may be outdated.
+    GetLiveSetting: GET "/api/live-config/{*path}" -> Json<Value> {
+        role: Viewer,
+        path {
+            /// The path of the setting.
+            path: String,
+        }
+        optional {
+            /// The name of the node whose value is wanted. Any other node answers with status 404.
+            node: String,
+        }
+    }
+
     /// Sets a setting.
     SetSetting: PUT "/api/config/{*path}" -> Json<StoredSetting> {
         role: Operator,

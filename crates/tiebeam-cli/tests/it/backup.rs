@@ -40,12 +40,13 @@ impl Cluster {
         Self::start_on(site, node, repository, more)
     }
 
-    /// Writes a key, records and a workflow that waits, and returns the id of their backup.
+    /// Writes a key, an event, records and a workflow that waits, and returns the id of their backup.
     fn fill_and_back_up(&self) -> String {
         let definition = self.site.path("waits.asl.yaml");
         std::fs::write(&definition, WAITS).unwrap();
         self.node.run_ok(&["kv", "put", "greeting", "hello"]);
         self.node.run_ok(&["topic", "create", "orders"]);
+        self.node.run_ok(&["events", "record", "shop.opened"]);
         self.node.run_ok(&["workflow", "deploy", definition.to_str().unwrap()]);
         self.node.run_ok(&["workflow", "start", "waits", "--id", "w"]);
         // Random enough for a pack of its own.
@@ -129,6 +130,8 @@ fn restore_that_failed_at_a_flipped_bit_continues_and_its_workflow_finishes() {
 
     assert_eq!(new.run(&["kv", "get", "greeting"]), "hello");
     assert!(new.records("orders") == records && records.lines().count() == 100);
+    assert_eq!(new.run(&["events", "--kind", "shop"]).matches("shop.opened").count(), 1);
+    assert!(new.run(&["events", "--kind", "audit"]).contains("path=/api/topics/orders"));
     new.node.run_ok(&["workflow", "signal", "w", "go"]);
     until("the workflow finishes", || new.node.run_ok(&["workflow", "show", "w"]).contains("completed"));
     assert_eq!(std::fs::read_dir(repository.path().join("pins")).unwrap().count(), 0);

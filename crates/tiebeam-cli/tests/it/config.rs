@@ -4,7 +4,7 @@ use std::process::{Command, Output};
 
 use tiebeam_node::wire::Role;
 
-use crate::site::{EXE, Site};
+use crate::site::{EXE, NodeFile, Site};
 
 #[test]
 fn settings_are_set_validated_and_rolled_back() {
@@ -31,6 +31,22 @@ fn settings_are_set_validated_and_rolled_back() {
     assert!(versions.lines().count() == 3 && versions.contains(r#""by":"ann""#), "{versions}");
     assert_eq!(run_command(&["unset", "limits/rate"]), done("4"));
     assert_eq!(run_command(&["get", "limits/rate"]), (1, "error: there is no setting \"limits/rate\"\n".to_owned()));
+    assert_eq!(run_command(&["roll-back", "limits/rate", "1", "--of", "core-1"]), done("2"), "the current version");
+}
+
+#[test]
+fn value_comes_from_memory_with_a_warning_if_no_majority_answers() {
+    let site = Site::new();
+    let core = site.node(1, Role::Core);
+    let edge = NodeFile { cores: core.cores.clone(), ..site.node(2, Role::Edge) };
+    let (core_process, _edge_process) = (site.start(&core.text()), site.start(&edge.text()));
+    edge.run_ok(&["config", "set", "limits/rate", "10"]);
+    drop(core_process);
+    let warning =
+        format!("warning: no majority answers; this value is in effect on {}, and may be outdated", edge.http);
+    assert_eq!(edge.run_ok(&["config", "get", "limits/rate"]), format!("10\n{warning}\n"));
+    let ask = |node| ureq::get(format!("http://{}/api/live-config/limits/rate?node={node}", edge.http)).call();
+    assert!(ask("edge-2").is_ok() && matches!(ask("core-1"), Err(ureq::Error::StatusCode(404))));
 }
 
 /// Fails if a version becomes a number, or a number becomes text against its schema, without a note.

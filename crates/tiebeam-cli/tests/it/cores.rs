@@ -16,7 +16,7 @@ fn lost_core_is_replaced_and_then_another_one_can_be_lost() {
     let [first, second, third, fourth] = files.each_ref().map(|file| site.start(&file.text()));
     files[0].run_ok(&["kv", "put", "a", "kept"]);
     // The core is to be lost with replicas of all groups.
-    files[0].until_cluster_status(|groups| groups.len() > 16 && !groups.iter().any(|group| group.contains("none")));
+    files[0].until_cluster_status(|groups| groups.len() > 18 && !groups.iter().any(|group| group.contains("none")));
 
     drop(third);
     let (code, refused) = files[1].tiebeam(&["cluster", "replace", "2", "4", "--wait"]);
@@ -46,7 +46,7 @@ fn groups_without_a_majority_have_no_leader() {
     let founders: BTreeMap<_, _> = files.iter().map(|file| (file.id, file.quic)).collect();
     files.iter_mut().for_each(|file| file.cores.clone_from(&founders));
     let [_first, second, third] = files.each_ref().map(|file| site.start(&file.text()));
-    files[0].until_cluster_status(|groups| groups.len() > 16 && !groups.iter().any(|group| group.contains("none")));
+    files[0].until_cluster_status(|groups| groups.len() > 18 && !groups.iter().any(|group| group.contains("none")));
     drop((second, third));
     files[0].until_cluster_status(|groups| groups.iter().all(|group| group.contains("none")));
     let agent = ureq::Agent::from(ureq::Agent::config_builder().proxy(None).build());

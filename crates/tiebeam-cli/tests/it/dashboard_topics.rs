@@ -149,7 +149,7 @@ fn offline_partition_is_named_and_the_rest_of_its_topic_is_shown() {
     let [_first, _second, third] = files.each_ref().map(|file| site.start(&file.text()));
     let node = &files[0];
     until_page_says(node, "", "3 of 3");
-    until_page_says(node, "", "No problems");
+    until_page_says(node, "", "nodes are up, and all replicas are in sync");
     node.run_ok(&["topic", "create", "orders", "--partitions", "3", "--replicas", "1"]);
     for partition in 0..3 {
         let done =

@@ -68,7 +68,7 @@ impl Cluster {
             let printed = self.tiebeam(&["deploy", "status", "talk", "--output", "json"]).1;
             serde_json::from_str::<DeploymentDetails>(&printed).map_err(|_| printed)
         };
-        until(read, |details| {
+        _ = until(read, |details| {
             let Ok(DeploymentDetails { instances, .. }) = details else { return false };
             let mut found: Vec<_> = instances.iter().map(|of| (of.version, &*of.node)).collect();
             found.sort_unstable();
@@ -86,12 +86,12 @@ impl Cluster {
 }
 
 #[expect(clippy::disallowed_methods, reason = "the test waits for real processes")]
-fn until<T: std::fmt::Debug>(read: impl Fn() -> T, holds: impl Fn(&T) -> bool) {
+pub(crate) fn until<T: std::fmt::Debug>(read: impl Fn() -> T, holds: impl Fn(&T) -> bool) -> T {
     let began = std::time::Instant::now();
     loop {
         let found = read();
         if holds(&found) {
-            return;
+            return found;
         }
         assert!(began.elapsed() < Duration::from_secs(90), "{found:#?}");
         std::thread::sleep(Duration::from_millis(200));
@@ -126,6 +126,11 @@ fn program_is_deployed_updated_rolled_back_scaled_and_deleted() {
     cluster.expect(&["deploy", "apply", &cluster.file("again", "", "")], 0, "version 1 runs");
     let logs = cluster.tiebeam(&["deploy", "logs", "talk"]).1;
     assert!(logs.contains("v1: again from 0") && !logs.contains("hello") && !logs.contains("v3"), "{logs}");
+
+    let kinds = "applied running assigned unassigned instance-failed update-failed rolled-back scaled deleted";
+    for kind in kinds.split(' ') {
+        cluster.until_printed(&["events", "--kind", &format!("deployment.{kind}")], "=talk");
+    }
 }
 
 #[test]

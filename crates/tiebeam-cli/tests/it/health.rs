@@ -72,7 +72,7 @@ fn offline_partition_is_named_everywhere_and_the_others_go_on() {
 
     drop(third);
     let gauges =
-        ["offline\"} 1\n", "under_replicated\"} 18\n"].map(|end| format!("tiebeam_health_groups{{condition=\"{end}"));
+        ["offline\"} 1\n", "under_replicated\"} 20\n"].map(|end| format!("tiebeam_health_groups{{condition=\"{end}"));
     until("the metrics count it", || {
         get(file, "/metrics").is_some_and(|text| gauges.iter().all(|of| text.contains(of)))
     });

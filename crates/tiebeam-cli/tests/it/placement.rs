@@ -13,6 +13,7 @@ use tiebeam_node::{Client, Cookie, Credentials};
 use crate::site::{CLUSTER, COOKIE, EXE, NodeFile, Process, Site};
 
 /// Starts a core in each of `zones`, of which the first `founders` found the cluster. Waits until all are ready.
+/// Beside `meta` it then has 18 groups: 16 of workflows and two of events.
 fn start(site: &Site, founders: usize, zones: &[&str]) -> (Vec<NodeFile>, Vec<Process>) {
     let mut files: Vec<NodeFile> = (1..=zones.len() as u64).map(|id| site.node(id, Role::Core)).collect();
     let cores: BTreeMap<_, _> = files[..founders].iter().map(|file| (file.id, file.quic)).collect();
@@ -23,7 +24,7 @@ fn start(site: &Site, founders: usize, zones: &[&str]) -> (Vec<NodeFile>, Vec<Pr
     for file in &files {
         until(file, &["node", "health"], |printed| printed.contains("is ready"));
     }
-    files[0].until_cluster_status(|groups| groups.len() > 16 && !groups.iter().any(|group| group.contains("none")));
+    files[0].until_cluster_status(|groups| groups.len() > 18 && !groups.iter().any(|group| group.contains("none")));
     (files, nodes)
 }
 
@@ -85,7 +86,7 @@ fn single_node_grows_into_three_replicas_of_all_that_did_not_ask_for_fewer() {
     ["orders", "clicks", "later"].into_iter().for_each(|topic| produce(&files[0], topic, 100));
     files[0].run_ok(&["cluster", "add", "2"]);
     files[0].run_ok(&["cluster", "add", "3", "--wait"]);
-    assert_eq!(of_cores(&files[0], "replicas").iter().sum::<u64>(), 18 * 3 + 1);
+    assert_eq!(of_cores(&files[0], "replicas").iter().sum::<u64>(), 20 * 3 + 1);
     assert!(files[0].run_ok(&["topic", "alter", "later", "--replicas", "2", "--wait"]).contains("has 3 replicas"));
     drop(nodes.remove(0));
     assert_eq!(["orders", "clicks", "later"].map(|topic| count_records(&files[1], topic)), [100; 3]);
@@ -104,7 +105,7 @@ fn alteration_of_which_one_part_is_refused_changes_nothing() {
     };
     let state = || {
         file.run_ok(&["cluster", "rebalance", "--wait"]);
-        let replicas = of_cores(file, "replicas").iter().sum::<u64>() - 16 * 3;
+        let replicas = of_cores(file, "replicas").iter().sum::<u64>() - 18 * 3;
         (replicas, file.run_ok(&["topic", "settings", "orders"]).contains("54321"))
     };
     for (partitions, replicas, setting, reason) in [
@@ -153,23 +154,23 @@ fn new_core_takes_its_share_gives_it_up_when_drained_and_takes_it_again() {
     let site = Site::new();
     let (files, nodes) = start(&site, 3, &["", "", "", ""]);
     assert!(files[0].tiebeam(&["node", "drain", "3"]).1.contains("hint: add a core first"));
-    files[0].run_ok(&["topic", "create", "orders", "--partitions", "8", "--set", "segment.ms=100"]);
+    files[0].run_ok(&["topic", "create", "orders", "--partitions", "10", "--set", "segment.ms=100"]);
     produce(&files[0], "orders", 1_000);
     files[0].run_ok(&["cluster", "add", "4", "--wait"]);
-    assert_eq!(of_cores(&files[0], "replicas"), [18; 4]);
-    assert!(of_cores(&files[0], "leaders").iter().all(|count| (5..=7).contains(count)));
+    assert_eq!(of_cores(&files[0], "replicas"), [21; 4]);
+    assert!(of_cores(&files[0], "leaders").iter().all(|count| (6..=8).contains(count)));
 
     files[1].run_ok(&["node", "drain", "1", "--wait"]);
-    assert_eq!(of_cores(&files[1], "replicas"), [0, 24, 24, 24]);
+    assert_eq!(of_cores(&files[1], "replicas"), [0, 28, 28, 28]);
     assert_eq!(files[1].run_ok(&["cluster", "members"]).matches("drains").count(), 1);
     until(&files[0], &["node", "health"], |_| !files[0].dir.join("topics/orders").exists());
     files[1].run_ok(&["node", "drain", "1", "--cancel", "--wait"]);
-    assert_eq!(of_cores(&files[1], "replicas"), [18; 4]);
+    assert_eq!(of_cores(&files[1], "replicas"), [21; 4]);
     assert_eq!(count_records(&files[0], "orders"), 1_000);
 
     files[1].run_ok(&["cluster", "remove", "4", "--wait"]);
     nodes[3].until("this node was removed from the cluster for good");
-    assert_eq!((of_cores(&files[1], "replicas"), count_records(&files[0], "orders")), (vec![24; 3], 1_000));
+    assert_eq!((of_cores(&files[1], "replicas"), count_records(&files[0], "orders")), (vec![28; 3], 1_000));
 }
 
 #[test]
@@ -183,7 +184,7 @@ fn lost_core_with_the_only_replica_of_a_topic_is_replaced_only_when_the_topic_is
     assert!(code == 1 && refused.contains("tiebeam topic delete scratch"), "{refused}");
     assert!(files[0].tiebeam(&["topic", "delete", "scratch"]).1.contains("is deleted"));
     files[0].run_ok(&["cluster", "replace", "3", "4", "--wait"]);
-    assert_eq!(of_cores(&files[0], "replicas"), [16; 3]);
+    assert_eq!(of_cores(&files[0], "replicas"), [18; 3]);
 }
 
 #[test]
@@ -197,7 +198,7 @@ fn topics_work_while_a_core_is_down_and_get_no_replica_there() {
     until_down(&files[0], 3);
     files[0].run_ok(&["topic", "create", "scratch", "--partitions", "3", "--replicas", "1"]);
     files[0].run_ok(&["topic", "create", "orders"]);
-    assert_eq!(of_cores(&files[0], "replicas")[2], 16 + 3);
+    assert_eq!(of_cores(&files[0], "replicas")[2], 18 + 3);
     ["pairs", "scratch", "orders"].into_iter().for_each(|topic| produce(&files[0], topic, 30));
     assert_eq!(["pairs", "scratch", "orders"].map(|topic| count_records(&files[0], topic)), [60, 30, 30]);
 
@@ -213,7 +214,7 @@ fn every_group_keeps_a_majority_without_a_zone() {
     produce(&files[2], "orders", 50);
     nodes.drain(..2).for_each(drop);
     until_down(&files[2], 1);
-    files[2].until_cluster_status(|groups| groups.len() == 22 && !groups.iter().any(|group| group.contains("none")));
+    files[2].until_cluster_status(|groups| groups.len() == 24 && !groups.iter().any(|group| group.contains("none")));
     produce(&files[2], "orders", 50);
     assert_eq!(count_records(&files[2], "orders"), 100);
 }
@@ -226,7 +227,7 @@ fn core_without_a_vote_holds_replicas() {
     files[0].run_ok(&["cluster", "add", "4", "--wait"]);
     assert!(files[0].run_ok(&["cluster", "members"]).lines().any(|of| of.contains("core-4") && of.contains("stores")));
     files[0].run_ok(&["topic", "create", "orders", "--partitions", "2"]);
-    assert_eq!(of_cores(&files[0], "replicas"), [9, 18, 18, 9]);
+    assert_eq!(of_cores(&files[0], "replicas"), [10, 20, 20, 10]);
     files[0].until_cluster_status(|groups| groups.iter().any(|of| of.contains("orders/") && of.contains("| 2 3 4 ")));
     until(&files[3], &["node", "health"], |printed| printed.contains("is ready"));
 }

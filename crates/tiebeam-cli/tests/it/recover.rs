@@ -53,7 +53,7 @@ fn last_core_continues_keeps_the_others_out_and_grows_again() {
     last.run_ok(&["topic", "create", "orders", "--partitions", "1"]);
     produce(&site, last, "orders", "a\nb\nc\n");
     last.run_ok(&["kv", "put", "color", "kept"]);
-    until_all_lead(last, 18);
+    until_all_lead(last, 20);
     refused(last, &[], "no recovery is needed");
     refused(last, &["--lost", "1,2", "--confirm"], "core 1 is up and has data");
     drop(third);
@@ -62,7 +62,8 @@ fn last_core_continues_keeps_the_others_out_and_grows_again() {
 
     let third = site.start(&last.text());
     let plan = last.run_ok(&["cluster", "recover"]);
-    assert!(plan.contains("keys, topic orders (1 partition), workflows (16 partitions)"), "{plan}");
+    let events = "topic tiebeam:events (1 partition), topic tiebeam:events:user (1 partition)";
+    assert!(plan.contains(&format!("keys, topic orders (1 partition), {events}, workflows (16 partitions)")), "{plan}");
     assert!(plan.contains("`tiebeam cluster recover --lost 1,2 --confirm`"), "{plan}");
     refused(last, &["--lost", "1", "--confirm"], "core 2 is down");
     for _ in 0..2 {
@@ -97,11 +98,11 @@ fn partitions_are_recovered_while_the_keys_work_and_begin_empty_only_on_request(
     let files = cores::<5>(&site, 5);
     let [first, second, _third, _fourth, _fifth] = files.each_ref().map(|file| site.start(&file.text()));
     let node = &files[2];
-    until_all_lead(node, 17);
+    until_all_lead(node, 19);
     node.run_ok(&["topic", "create", "orders", "--partitions", "10", "--replicas", "3"]);
     node.run_ok(&["topic", "create", "scratch", "--partitions", "5", "--replicas", "1"]);
     produce(&site, node, "orders", &"record\n".repeat(50));
-    until_all_lead(node, 32);
+    until_all_lead(node, 34);
     drop((first, second));
 
     let done = node.run_ok(&["cluster", "recover", "--lost", "1,2", "--confirm"]);
@@ -112,7 +113,7 @@ fn partitions_are_recovered_while_the_keys_work_and_begin_empty_only_on_request(
     assert!(left.contains("topic scratch (2 partitions)") && !left.contains("| core "), "{left}");
 
     files[3].run_ok(&["cluster", "recover", "--accept-empty", "--confirm"]);
-    until_all_lead(node, 32);
+    until_all_lead(node, 34);
     assert_eq!(records(node, "scratch"), 0);
     refused(node, &[], "no recovery is needed");
 }

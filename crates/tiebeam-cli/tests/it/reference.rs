@@ -8,10 +8,16 @@ use tiebeam_admin::operations;
 use tiebeam_api::Declaration;
 use tiebeam_api::Operation as _;
 use tiebeam_api::operations::{
-    ApplyDeployment, CancelDrain, CancelHostDrain, CreateBackup, DeleteDeployment, DrainCore, DrainHost, GetDeployment,
-    GetDeploymentLogs, GetDeploymentSpec, GetRebalance, ListBackupJobs, ListBackups, ListDeployments, ListHosts,
+    ApplyDeployment, CancelDrain, CancelHostDrain, CancelTask, CreateBackup, DeleteDeployment, DrainCore, DrainHost,
+    FollowLogs, GetDeployment, GetDeploymentLogs, GetDeploymentSpec, GetRebalance, InvalidateCache, ListBackupJobs,
+    ListBackups, ListCaches, ListDeployments, ListHosts, ListLogFilters, ListLogs, ListMetrics, ListTasks, QueryMetric,
     Rebalance, RestoreBackup, RollBackDeployment, ScaleDeployment, VerifyBackup,
 };
+use tiebeam_api::operations::{ApplyRoute, DeleteRoute, GetRoute, GetRouteSpec, ListRoutes, RedriveRoute, TestRoute};
+use tiebeam_api::operations::{
+    DeleteAlertRule, DisableAlertRule, EnableAlertRule, ListAlertRules, ListAlerts, SetAlertRule,
+};
+use tiebeam_api::operations::{FollowEvents, ListEvents, RecordEvent};
 use tiebeam_dashboard::Dashboard;
 use tiebeam_node::Config;
 use tiebeam_node::topics::settings::{SETTINGS, Setting};
@@ -20,6 +26,16 @@ use crate::site::EXE;
 
 /// Options that the page explains once for all commands.
 const COMMON_OPTIONS: [&str; 3] = ["--help", "--node", "--output"];
+
+/// The operations on alerts, which only a running node has.
+const ALERTS: [&Declaration; 6] = [
+    ListAlerts::DECLARATION,
+    ListAlertRules::DECLARATION,
+    SetAlertRule::DECLARATION,
+    DeleteAlertRule::DECLARATION,
+    DisableAlertRule::DECLARATION,
+    EnableAlertRule::DECLARATION,
+];
 
 /// The operations of the orchestrator, which only a running node has.
 const DEPLOYMENTS: [&Declaration; 11] = [
@@ -34,6 +50,17 @@ const DEPLOYMENTS: [&Declaration; 11] = [
     ListHosts::DECLARATION,
     DrainHost::DECLARATION,
     CancelHostDrain::DECLARATION,
+];
+
+/// The operations of the router.
+const ROUTES: [&Declaration; 7] = [
+    ListRoutes::DECLARATION,
+    ApplyRoute::DECLARATION,
+    GetRoute::DECLARATION,
+    GetRouteSpec::DECLARATION,
+    RedriveRoute::DECLARATION,
+    DeleteRoute::DECLARATION,
+    TestRoute::DECLARATION,
 ];
 
 fn repository() -> PathBuf {
@@ -160,13 +187,31 @@ fn http_has_every_route_with_its_methods() {
     }
     let jobs = [CreateBackup::DECLARATION, VerifyBackup::DECLARATION, RestoreBackup::DECLARATION];
     let moves = [GetRebalance::DECLARATION, Rebalance::DECLARATION, DrainCore::DECLARATION, CancelDrain::DECLARATION];
-    for operation in jobs.into_iter().chain(moves).chain([ListBackups::DECLARATION, ListBackupJobs::DECLARATION]) {
+    let events = [ListEvents::DECLARATION, FollowEvents::DECLARATION, RecordEvent::DECLARATION];
+    let lists = [ListBackups::DECLARATION, ListBackupJobs::DECLARATION];
+    for operation in jobs.into_iter().chain(moves).chain(events).chain(lists) {
+        routes.entry(operation.path.to_owned()).or_default().insert(operation.method.to_string());
+    }
+    let logs = [ListLogs::DECLARATION, FollowLogs::DECLARATION, ListLogFilters::DECLARATION];
+    for operation in logs.into_iter().chain([ListTasks::DECLARATION, CancelTask::DECLARATION]) {
+        routes.entry(operation.path.to_owned()).or_default().insert(operation.method.to_string());
+    }
+    for operation in
+        [ListCaches::DECLARATION, InvalidateCache::DECLARATION, ListMetrics::DECLARATION, QueryMetric::DECLARATION]
+    {
         routes.entry(operation.path.to_owned()).or_default().insert(operation.method.to_string());
     }
     for operation in DEPLOYMENTS {
         routes.entry(operation.path.to_owned()).or_default().insert(operation.method.to_string());
     }
     routes.extend(["/deployments", "/deployment"].map(|page| (page.to_owned(), BTreeSet::from(["GET".to_owned()]))));
+    routes.extend(["/telemetry", "/metric"].map(|page| (page.to_owned(), BTreeSet::from(["GET".to_owned()]))));
+    routes.insert("/timeline".to_owned(), BTreeSet::from(["GET".to_owned()]));
+    for operation in ROUTES.into_iter().chain(ALERTS) {
+        routes.entry(operation.path.to_owned()).or_default().insert(operation.method.to_string());
+    }
+    routes.insert("/alerts".to_owned(), BTreeSet::from(["GET".to_owned()]));
+    routes.insert("/routes".to_owned(), BTreeSet::from(["GET".to_owned()]));
     for (method, path, _) in Dashboard::new(tiebeam_dashboard::pages::all()).routes().declared() {
         routes.entry(path.clone()).or_default().insert(method.to_string());
     }

@@ -15,8 +15,9 @@ const CLOSED_BYTES: usize = 33;
 fn files(dir: &Path) -> Vec<PathBuf> {
     let entries = fs::read_dir(dir).unwrap().map(|entry| entry.unwrap().path());
     let all = entries.flat_map(|path| if path.is_dir() { files(&path) } else { vec![path] });
-    // The node can run without these: it logs that `starts` is damaged, and its replicas rejoin their groups.
-    let is_needed = |path: &PathBuf| !["ballast", "cores", "starts"].iter().any(|name| path.ends_with(name));
+    // The node can run without these: it logs that `starts` is damaged, and its replicas rejoin their groups. It skips
+    // and counts a damaged event in `spool`, which is empty unless the node stopped before its last events were stored.
+    let is_needed = |path: &PathBuf| !["ballast", "cores", "spool", "starts"].iter().any(|name| path.ends_with(name));
     all.filter(|path| path.metadata().unwrap().len() > 0 && is_needed(path)).collect()
 }
 

@@ -7,6 +7,7 @@ use tiebeam_node::wire::Role;
 use tiebeam_node::{AccessRole, token_entry};
 
 use crate::access::{http_request, send};
+use crate::deployments::until;
 use crate::site::{NodeFile, Process, Site};
 
 const PATH: &str = "tiebeam/secrets/key";
@@ -82,6 +83,7 @@ fn only_administrators_read_a_secret_by_its_name() {
     let mut paths: Vec<_> = keys.flat_map(|key| [format!("/api/kv/{key}"), format!("/key?name={key}")]).collect();
     paths.extend([
         format!("/api/config/{PATH}"),
+        format!("/api/live-config/{PATH}"),
         format!("/api/config/{PATH}?node=edge"),
         "/api/config/key?node=edge/tiebeam/secrets".to_owned(),
         format!("/setting?path={PATH}"),
@@ -171,6 +173,13 @@ fn operators_can_neither_change_nor_test_a_secret() {
     }
     assert_eq!(node.file.run_ok(&["config", "get", PATH]).trim(), "\"new sesame\"");
 
+    // A short retention would erase the audit entries of these attempts.
+    refused("PATCH /api/topics/tiebeam:events", r#"{"max_age_ms": 1}"#);
+    refused("PATCH /api/topics/tiebeam:events/settings", r#"{"retention.bytes": 1}"#);
+    refused("POST /api/topics/tiebeam:events/update", r#"{"settings": {"retention.ms": 1}}"#);
+    refused("PUT /api/topics/tiebeam:events/replicas?count=1", "");
+    node.file.run_ok(&["topic", "alter", "tiebeam:events", "--max-age", "365d", "--token", "administrator"]);
+
     node.expect("operator", "PUT /api/config/tiebeam/secrets-not", "1", 200);
     node.expect("operator", "PUT /api/schemas/volume", r#"{"type": "string"}"#, 204);
     node.expect("operator", "POST /api/txn", r#"{"then": [{"delete_prefix": "tables/settings/rows/all%2Fv"}]}"#, 200);
@@ -185,6 +194,13 @@ fn audit_entries_and_errors_have_no_secrets() {
     for path in ["/api/audit", "/audit"] {
         let answer = node.expect("administrator", &format!("GET {path}"), "", 200);
         assert!(answer.contains("tiebeam/secrets/pin") && !answer.contains("73914628550"), "{answer}");
+    }
+    until(|| node.file.run_ok(&["events", "--kind", "audit"]), |printed| printed.contains("/api/deployments"));
+    let events =
+        ["/api/events?kind=audit", "/timeline?kind=audit", "/api/topics/tiebeam:events/records?from=beginning"];
+    for path in ["/api/audit", "/audit"].into_iter().chain(events) {
+        let answer = node.expect("viewer", &format!("GET {path}"), "", 200);
+        assert!(answer.contains("/api/config/tiebeam/secrets/") && !answer.contains(PATH), "{path}: {answer}");
     }
 
     // Without their own schema, the secrets violate the one above it.

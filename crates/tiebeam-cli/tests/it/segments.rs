@@ -48,7 +48,7 @@ fn segments_are_in_the_named_directory_are_repaired_and_go_with_their_topic() {
         segments(&cold(file)).iter().any(has)
     };
     until("each replica has a segment", || files.iter().all(has_record));
-    assert!(!files[2].dir.join("topics").exists());
+    assert!(!files[2].dir.join("topics/archive").exists());
     // The snapshot follows the segment. Without it, the replica would find the record in its log.
     until("the snapshot is written", || {
         fs::read_dir(files[2].dir.join("snapshots"))

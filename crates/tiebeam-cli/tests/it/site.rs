@@ -6,7 +6,7 @@ use std::io::{BufRead, BufReader};
 use std::net::{Ipv4Addr, SocketAddr};
 use std::path::{Path, PathBuf};
 use std::process::{Child, ChildStdin, Command, ExitStatus, Output, Stdio};
-use std::sync::atomic::{AtomicU8, Ordering};
+use std::sync::atomic::{AtomicU32, Ordering};
 use std::sync::mpsc;
 use std::time::Duration;
 
@@ -161,10 +161,11 @@ impl NodeFile {
 
 /// A loopback address that no other node of this process has, nor one of another that runs at the same time.
 pub(crate) fn host() -> Ipv4Addr {
-    static NEXT: AtomicU8 = AtomicU8::new(0);
-    let [a, b, ..] = std::process::id().to_le_bytes();
-    let c = NEXT.fetch_add(1, Ordering::Relaxed);
-    Ipv4Addr::new(127, a.clamp(1, 254), b, c.saturating_add(2))
+    const PER_PROCESS: u32 = 1024;
+    static NEXT: AtomicU32 = AtomicU32::new(0);
+    let number = NEXT.fetch_add(1, Ordering::Relaxed);
+    assert!(number < PER_PROCESS, "this process has used all its addresses");
+    Ipv4Addr::from_bits(Ipv4Addr::new(127, 1, 0, 0).to_bits() + std::process::id() % 16_000 * PER_PROCESS + number)
 }
 
 /// A running node; killed when dropped.

@@ -1,6 +1,6 @@
 //! Workflows that users write as files, from a terminal to HTTP endpoints and back.
 
-mod endpoint;
+pub(crate) mod endpoint;
 mod step_functions;
 
 use std::sync::Arc;

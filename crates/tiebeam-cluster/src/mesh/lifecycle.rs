@@ -5,7 +5,7 @@ use std::sync::Arc;
 use std::sync::atomic::Ordering;
 
 use tiebeam_crdt::ReplicaId;
-use tiebeam_net::{Features, Lane, Peer, Reason, Service};
+use tiebeam_net::{Features, Lane, Peer, Reason, Service, Side};
 use tiebeam_world::lock;
 use tokio::sync::watch;
 
@@ -97,15 +97,19 @@ pub(super) fn end(node: &Node, session: &Session) {
     // From here on nothing is queued on the session, so that what follows covers all lost signals.
     on_demand::report_failed(node, peer.node());
     node.quorum.core_disconnected(peer.node());
+    let end = peer.close_reason();
     {
-        let mut view = node.view();
+        let view = &mut *node.view();
         view.connected.remove(&peer.node());
+        if end.as_ref().is_some_and(|end| end.reason == Reason::Shutdown && end.by != Side::Local) {
+            view.left.retain(|node, _| view.known.contains_key(node));
+            view.left.insert(peer.node(), peer.incarnation());
+        }
         view.dialler.disconnected(tiebeam_world::now(), peer.node(), tiebeam_world::random());
     }
     node.publish_reachability(peer.node());
     reach::withdraw_connected(node, ReplicaId::new(peer.node(), peer.incarnation()));
     node.dial_due.notify_one();
-    let end = peer.close_reason();
     let (reason, detail) = end.map_or((Reason::Unknown, String::new()), |end| (end.reason, end.detail));
     tracing::info!(peer = %peer.identity(), incarnation = %peer.incarnation(), %reason, detail, "node down");
 }

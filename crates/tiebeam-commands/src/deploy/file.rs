@@ -2,48 +2,18 @@
 
 use std::path::Path;
 
-use anyhow::{Context as _, Result, anyhow, ensure};
+use anyhow::Result;
 use tiebeam_api::deployment::DeploymentSpec;
-use tiebeam_net::input;
 
-use crate::arguments::read_file;
+use crate::spec_file;
 
 /// Reads and checks a file, or standard input for `-`.
 pub(super) fn read(path: &Path) -> Result<DeploymentSpec> {
-    let name = if path == Path::new("-") { "standard input".to_owned() } else { path.display().to_string() };
-    parse(&read_file(path)?).with_context(|| format!("{name} is not a valid deployment"))
+    spec_file::read(path, "deployment", parse)
 }
 
 fn parse(bytes: &[u8]) -> Result<DeploymentSpec> {
-    let text = input::text(bytes)?;
-    ensure!(!input::value(&text).is_empty(), "it is empty");
-    let json = if input::value(&text).starts_with('{') { serde_json::from_str(&text)? } else { from_toml(&text)? };
-    Ok(DeploymentSpec::from_json(&json)?)
-}
-
-fn from_toml(text: &str) -> Result<serde_json::Value> {
-    let table: toml::Table = toml::from_str(text).map_err(|error| {
-        // The error's own text quotes the line, which may be private.
-        let before = error.span().and_then(|span| text.get(..span.start)).unwrap_or_default();
-        let (line, column) = input::position(before);
-        anyhow!("line {line}, column {column}: {}", error.message().trim_end())
-    })?;
-    to_json(table.into())
-}
-
-/// Converts a value. Serde would turn a date into a table, and a number that JSON lacks into null.
-fn to_json(value: toml::Value) -> Result<serde_json::Value> {
-    Ok(match value {
-        toml::Value::Datetime(date) => date.to_string().into(),
-        toml::Value::Float(number) => {
-            serde_json::Number::from_f64(number).with_context(|| format!("{number} is not a finite number"))?.into()
-        }
-        toml::Value::Array(items) => items.into_iter().map(to_json).collect::<Result<_>>()?,
-        toml::Value::Table(table) => {
-            table.into_iter().map(|(key, value)| Ok((key, to_json(value)?))).collect::<Result<_>>()?
-        }
-        other => serde_json::to_value(other)?,
-    })
+    Ok(DeploymentSpec::from_json(&spec_file::json(bytes)?)?)
 }
 
 #[cfg(test)]

@@ -4,9 +4,11 @@ use std::collections::BTreeSet;
 use std::time::Duration;
 
 use serde::Serialize;
+use tiebeam_api::route::{RouteState, RouteView};
 use tiebeam_api::{
-    BackupJobKind, BackupJobStatus, BackupJobView, ChaosView, ClusterHealth, ClusterView, GroupView, HealthProblem,
-    PipelineView, ProblemKind, ServiceView, TopicDetails, UpgradeView, WorkflowView,
+    AlertList, AlertView, BackupJobKind, BackupJobStatus, BackupJobView, ChaosView, ClusterHealth, ClusterView,
+    GroupView, HealthProblem, PipelineView, ProblemKind, QueueView, ServiceView, TopicDetails, UpgradeView,
+    WorkflowView,
 };
 
 /// The load of a node at which a warning is reported.
@@ -14,6 +16,9 @@ const LOAD_PERCENT_MAX: u32 = 90;
 
 /// The lag of a consumer group at which a warning is reported.
 const LAG_MAX: u64 = 10_000;
+
+/// The age of the oldest job at which a queue without busy workers is reported.
+const UNATTENDED_MS_MAX: u64 = 60_000;
 
 /// How long four changes and a read of a key may take, each of which waits for the disks of a majority.
 const KEYS_TIME_MAX: Duration = Duration::from_secs(1);
@@ -214,9 +219,15 @@ pub(super) fn halts(details: &TopicDetails) -> Option<Finding> {
     (halted > 0).then(|| Finding::problem(what, hint))
 }
 
-pub(super) fn topics(view: &ClusterView, groups: &[GroupView]) -> Vec<Finding> {
+/// Leaves the groups and the dead letters of `routes` to [`route`], and those of `queues` to [`queue`].
+pub(super) fn topics(
+    view: &ClusterView,
+    groups: &[GroupView],
+    routes: &[RouteView],
+    queues: &[QueueView],
+) -> Vec<Finding> {
     let mut findings = Vec::new();
-    for group in groups {
+    for group in groups.iter().filter(|group| routes.iter().all(|route| route.group != group.group)) {
         let (name, topic, lag) = (&group.group, &group.topic, group.lag);
         if lag > 0 && group.members.is_empty() {
             let hint = format!("start its consumers, or delete it: tiebeam group delete {topic} {name}");
@@ -229,17 +240,62 @@ pub(super) fn topics(view: &ClusterView, groups: &[GroupView]) -> Vec<Finding> {
             findings.push(Finding::warning(format!("group {name} of {topic} is {lag} records behind"), hint));
         }
     }
+    // A group with the name of a queue shares its dead-letter topic.
+    let has_group =
+        |queue: &QueueView| groups.iter().any(|group| group.topic == queue.topic && group.group == queue.queue);
+    let of_queues = queues.iter().filter(|queue| !has_group(queue)).flat_map(|queue| {
+        queue.partitions.iter().map(|partition| &*partition.topic).filter(|topic| *topic != queue.topic)
+    });
+    let left_out: BTreeSet<&str> = routes.iter().map(|route| &*route.dead_letter_topic).chain(of_queues).collect();
     let partitions = view.partitions();
     let letters = partitions.iter().filter(|partition| {
         let redriven = partition.consumers.iter().filter(|consumer| consumer.name.ends_with(":redriven"));
-        let handled = redriven.map(|consumer| consumer.offset).max().unwrap_or(0);
-        partition.topic.ends_with(".dead-letter") && partition.end_offset > handled
+        let handled = redriven.map(|consumer| consumer.offset).fold(partition.start_offset, u64::max);
+        partition.topic.ends_with(".dead-letter")
+            && !left_out.contains(&*partition.topic)
+            && partition.end_offset > handled
     });
     for topic in letters.map(|partition| &partition.topic).collect::<BTreeSet<_>>() {
         findings.push(Finding::warning(
             format!("{topic} has records that no consumer could handle"),
-            "mend the cause, then run tiebeam group redrive",
+            "mend the cause, then run tiebeam group redrive; delete the topic if its group or queue is gone",
         ));
+    }
+    findings
+}
+
+pub(super) fn queue(view: &QueueView) -> Vec<Finding> {
+    let QueueView { topic, queue, jobs, .. } = view;
+    let mut findings = Vec::new();
+    if jobs.ready > 0 && jobs.leased == 0 && view.oldest_age_ms >= Some(UNATTENDED_MS_MAX) {
+        let what = format!("queue {queue} of {topic} has {} jobs ready, and no worker holds one", jobs.ready);
+        let hint = format!("start its workers, or delete it: tiebeam queue delete {topic} {queue}");
+        findings.push(Finding::warning(what, hint));
+    } else if jobs.ready >= LAG_MAX {
+        let what = format!("queue {queue} of {topic} is {} jobs behind", jobs.ready);
+        findings.push(Finding::warning(what, "start more workers"));
+    }
+    if jobs.dead_letters > 0 {
+        let what = format!("queue {queue} of {topic} has dead letters: {}", jobs.dead_letters);
+        findings
+            .push(Finding::warning(what, format!("mend the cause, then run tiebeam queue redrive {topic} {queue}")));
+    }
+    findings
+}
+
+pub(super) fn route(route: &RouteView) -> Vec<Finding> {
+    let (name, lag) = (&route.name, route.lag.unwrap_or(0));
+    let (mut findings, show) = (Vec::new(), format!("tiebeam route show {name}"));
+    if route.state == RouteState::Failing {
+        let error = route.last_error.as_ref().map_or("", |failure| &failure.error);
+        findings.push(Finding::problem(format!("route {name} is failing: {error}"), show));
+    } else if lag >= LAG_MAX {
+        findings
+            .push(Finding::warning(format!("route {name} is {} and {lag} records behind", route.state.as_str()), show));
+    }
+    if let Some(letters @ 1..) = route.dead_letters {
+        let hint = format!("mend the cause, then run tiebeam route redrive {name}");
+        findings.push(Finding::warning(format!("route {name} has dead letters: {letters}"), hint));
     }
     findings
 }
@@ -291,6 +347,19 @@ pub(super) fn pipelines(pipelines: &[PipelineView]) -> Vec<Finding> {
     or_good(failed.collect(), format!("{} pipelines run here, and none fails", pipelines.len()))
 }
 
+/// Reports each rule that fires by its first alert. These are warnings, since a rule doesn't say how serious it is.
+pub(super) fn alerts(list: &AlertList) -> Vec<Finding> {
+    let firing: Vec<_> = list.alerts.iter().filter(|alert| alert.firing).collect();
+    let firing = firing.chunk_by(|a, b| a.rule == b.rule).map(|of_rule| {
+        let AlertView { rule, node, summary, todo, .. } = of_rule[0];
+        let more = if of_rule.len() > 1 { format!(" (and {} more)", of_rule.len() - 1) } else { String::new() };
+        let hint = if todo.is_empty() { "tiebeam alerts lists all alerts" } else { todo };
+        Finding::warning(format!("{rule} fires on {node}: {summary}{more}"), hint)
+    });
+    let incomplete = list.warnings.iter().map(|warning| Finding::warning(warning, "tiebeam alerts set changes a rule"));
+    or_good(firing.chain(incomplete).collect(), "no alert fires on the nodes that answer")
+}
+
 pub(super) fn dashboard(page: &str, chaos: &ChaosView) -> Vec<Finding> {
     let mut findings = Vec::new();
     if !page.contains("</html>") {
@@ -324,6 +393,56 @@ mod tests {
 
     fn found(findings: &[Finding]) -> Vec<(Severity, &str)> {
         findings.iter().map(|finding| (finding.severity, &*finding.what)).collect()
+    }
+
+    /// Returns the queue `resize` of `images`.
+    fn resize(ready: u64, leased: u64, dead_letters: u64, oldest_age_ms: u64) -> QueueView {
+        let mut queue = QueueView::default();
+        (queue.topic, queue.queue, queue.oldest_age_ms) = ("images".into(), "resize".into(), Some(oldest_age_ms));
+        (queue.jobs.ready, queue.jobs.leased, queue.jobs.dead_letters) = (ready, leased, dead_letters);
+        queue.partitions.push(tiebeam_api::QueuePartitionView::default());
+        queue.partitions[0].topic = "images.resize.dead-letter".into();
+        queue
+    }
+
+    #[test]
+    fn queue_is_reported_if_it_is_unattended_or_behind_or_has_dead_letters() {
+        let whats = |view| queue(&view).into_iter().map(|finding| finding.what).collect::<Vec<_>>();
+        assert_eq!(whats(resize(3, 0, 0, UNATTENDED_MS_MAX - 1)), [""; 0]);
+        assert_eq!(whats(resize(3, 1, 0, UNATTENDED_MS_MAX)), [""; 0]);
+        let unattended = "queue resize of images has 3 jobs ready, and no worker holds one";
+        assert_eq!(whats(resize(3, 0, 0, UNATTENDED_MS_MAX)), [unattended]);
+        assert_eq!(whats(resize(LAG_MAX, 1, 0, 0)), ["queue resize of images is 10000 jobs behind"]);
+        assert!(queue(&resize(0, 0, 2, 0))[0].hint.ends_with("tiebeam queue redrive images resize"));
+    }
+
+    #[test]
+    fn dead_letters_are_not_reported_once_their_queue_has_sent_them_again_or_they_are_deleted() {
+        let with_letters = |start_offset: u64| {
+            let mut core = member(1, json!({}));
+            core["status"]["partitions"] = json!([{ "topic": "images.resize.dead-letter", "partition": 0,
+                "start_offset": start_offset, "end_offset": 2, "duplicates": 0, "consumers": [] }]);
+            view(json!([core]))
+        };
+        assert_eq!(topics(&with_letters(1), &[], &[], &[]).len(), 1);
+        assert_eq!(found(&topics(&with_letters(2), &[], &[], &[])), []);
+        assert_eq!(found(&topics(&with_letters(0), &[], &[], &[resize(0, 0, 0, 0)])), []);
+    }
+
+    #[test]
+    fn each_firing_rule_is_one_warning() {
+        let alert = |rule, node, firing| {
+            json!({ "rule": rule, "node": node, "labels": {}, "firing": firing, "since_ms": 1,
+                    "summary": "slow", "todo": "" })
+        };
+        let all = [alert("A", "core-1", true), alert("A", "core-2", true), alert("B", "core-1", false)];
+        let list = json!({ "alerts": all, "warnings": ["rule C can't be evaluated"], "unanswered": [] });
+        let expected = ["A fires on core-1: slow (and 1 more)", "rule C can't be evaluated"];
+        assert_eq!(
+            found(&alerts(&serde_json::from_value(list).unwrap())),
+            expected.map(|what| (Severity::Warning, what))
+        );
+        assert_eq!(alerts(&AlertList::default())[0].severity, Severity::Good);
     }
 
     /// Fails if a node that is down isn't a problem, or if a healthy cluster has one.

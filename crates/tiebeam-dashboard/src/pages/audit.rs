@@ -13,7 +13,8 @@ use crate::view::View;
 const ROWS_MAX: usize = 200;
 
 pub(super) fn list(context: &Context, address: &Address) -> Result<View, PageError> {
-    Ok(render(&context.source().status().name, address.get("search").unwrap_or_default(), &context.server.changes()))
+    let changes = context.server.changes(context.role);
+    Ok(render(&context.source().status().name, address.get("search").unwrap_or_default(), &changes))
 }
 
 fn render(node: &str, search: &str, changes: &[AuditEntry]) -> View {
@@ -26,7 +27,7 @@ fn render(node: &str, search: &str, changes: &[AuditEntry]) -> View {
         }
     };
     let content = html! {
-        p.soft { "Changes through node " (node) " since it started; others show theirs. Its log output has them with the target tiebeam::audit." }
+        p.soft { "Changes through node " (node) " since it started. The " a href="timeline?kind=audit" { "timeline" } " has those of all nodes, and keeps them across restarts." }
         @if found.is_empty() { (empty("No changes", "Changes through other nodes are on their pages.")) }
         @else {
             div.scroll { table {

@@ -3,6 +3,7 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
+use futures::future::{join, join_all};
 use maud::{Markup, html};
 use tiebeam_api::{ClusterView, Health, MemberView, ProblemKind, TopicHealth};
 
@@ -16,14 +17,15 @@ use crate::report::Report;
 use crate::view::View;
 
 pub(super) async fn view(context: &Context) -> View {
-    let report = context.report().await;
-    render(&report, &context.source().health(), &context.history.samples())
+    let others: Vec<_> = context.problems.iter().map(|problems| problems()).collect();
+    let (report, others) = join(context.report(), join_all(others)).await;
+    render(&report, &context.source().health(), &others.concat(), &context.history.samples())
 }
 
-fn render(report: &Report, own: &Health, samples: &[Arc<Sample>]) -> View {
+fn render(report: &Report, own: &Health, others: &[Markup], samples: &[Arc<Sample>]) -> View {
     let view = &report.view;
     let page = View::new("", format!("Cluster {}", view.cluster));
-    page.part("problems", problems(report, own))
+    page.part("problems", problems(report, own, others))
         .part("work", totals(report))
         .part("charts", charts(samples))
         .part("nodes", nodes(report))
@@ -33,7 +35,8 @@ fn render(report: &Report, own: &Health, samples: &[Arc<Sample>]) -> View {
 }
 
 /// Lists the cluster's problems. `own` is the health of this node, which is newer than what gossip says about it.
-fn problems(Report { view, health }: &Report, own: &Health) -> Markup {
+/// `others` are the problems of other pages.
+fn problems(Report { view, health }: &Report, own: &Health, others: &[Markup]) -> Markup {
     let this = Nodes(view).name(view.seen_by);
     let is_listed =
         health.problems.iter().any(|of| of.kind == ProblemKind::NodeNotReady && of.node == Some(view.seen_by));
@@ -48,22 +51,26 @@ fn problems(Report { view, health }: &Report, own: &Health) -> Markup {
     html! {
         @if let Some(own) = &own { (own) }
         (health::problems(health.problems.iter().map(|problem| (problem, problem.topic.as_deref()))))
-        @if own.is_none() && health.problems.is_empty() { p.notice { "No problems: all nodes are up, and all replicas are in sync." } }
+        @for problem in others { (problem) }
+        @if own.is_none() && health.problems.is_empty() {
+            p.notice { @if others.is_empty() { "No problems: all" } @else { "All" } " nodes are up, and all replicas are in sync." }
+        }
     }
 }
 
 fn totals(Report { view, health }: &Report) -> Markup {
     let counts = view.workflows();
     let up = view.members.iter().filter(|member| member.up).count();
-    let partitions = || health.groups.iter().filter(|group| group.topic.is_some());
+    let is_listed = |topic: &str| !tiebeam_topics::catalog::is_event_topic(topic);
+    let partitions = || health.groups.iter().filter(|group| group.topic.as_deref().is_some_and(is_listed));
+    let topics = || health.topics.iter().filter(|topic| is_listed(&topic.topic));
     let online = partitions().filter(|group| !group.is(ProblemKind::Offline)).count();
     let share = |name: &str, part: usize, all: usize, to: &str| {
         let tone = if part == all { Tone::Neutral } else { Tone::Bad };
         tile(name, format!("{} of {}", grouped(part as u64), grouped(all as u64)), tone, to)
     };
-    let bound =
-        if health.topics.iter().all(|topic| topic.reported_partitions == topic.partitions) { "" } else { "at least " };
-    let sum = |value: fn(&TopicHealth) -> u64| health.topics.iter().map(value).sum::<u64>();
+    let bound = if topics().all(|topic| topic.reported_partitions == topic.partitions) { "" } else { "at least " };
+    let sum = |value: fn(&TopicHealth) -> u64| topics().map(value).sum::<u64>();
     let tone = |value: u64| if value == 0 { Tone::Neutral } else { Tone::Bad };
     let of = |status: &str| link("workflows", &[("status", status)]);
     html! {
@@ -207,7 +214,7 @@ mod tests {
         let (mut report, _) = degraded(3);
         let status = report.view.members[0].status.as_mut().expect("core-1 is up");
         (status.disk_bytes, status.disk_free_bytes) = (100 << 30, 9 << 30);
-        let page = render(&report, &own("cut off", &[]), &[]);
+        let page = render(&report, &own("cut off", &[]), &[], &[]);
         assert_eq!(page.parts[0].id, "problems");
         let problems = part(&page, "problems");
         let expected = [
@@ -235,17 +242,19 @@ mod tests {
     fn failed_backup_is_among_the_problems() {
         let mut node = core(1, Some((Vec::new(), Vec::new())));
         node["status"]["backup_failures"] = serde_json::json!(["backup b failed: disk is full"]);
-        let problems = part(&render(&Report::new(view(&[node]), &[]), &own("majority", &[]), &[]), "problems");
+        let problems = part(&render(&Report::new(view(&[node]), &[]), &own("majority", &[]), &[], &[]), "problems");
         assert!(problems.contains("backup b failed: disk is full") && !problems.contains("No problems"), "{problems}");
     }
 
     #[test]
     fn healthy_cluster_has_no_problems() {
         let report = Report::new(view(&[core(1, Some((Vec::new(), Vec::new())))]), &[]);
-        let page = render(&report, &own("majority", &[]), &[]);
+        let page = render(&report, &own("majority", &[]), &[], &[]);
         assert!(part(&page, "problems").contains("No problems"));
         assert!(page.parts.iter().all(|part| !part.html.contains("offline")));
-        let unready = part(&render(&report, &own("majority", &["node is about to leave"]), &[]), "problems");
+        let unready = part(&render(&report, &own("majority", &["node is about to leave"]), &[], &[]), "problems");
         assert!(unready.contains("about to leave") && !unready.contains("No problems"), "{unready}");
+        let alert = part(&render(&report, &own("majority", &[]), &[html! { "orders fail" }], &[]), "problems");
+        assert!(alert.starts_with("orders fail") && !alert.contains("No problems"), "{alert}");
     }
 }

@@ -6,7 +6,7 @@ use maud::{Markup, html};
 use tiebeam_api::{GroupHealth, HealthProblem, ProblemKind, ReplicaHealth, ReplicaState};
 
 use crate::address::link;
-use crate::elements::{Nodes, Tone, state};
+use crate::elements::{Nodes, Tone, finding, state};
 
 /// The number of problems that are shown at once. The others are folded.
 const PROBLEMS_SHOWN: usize = 7;
@@ -36,16 +36,11 @@ pub(super) fn problems<'a>(problems: impl Iterator<Item = (&'a HealthProblem, Op
 
 /// Renders one problem.
 pub(super) fn problem(kind: ProblemKind, what: &str, hint: &str, topic: Option<&str>) -> Markup {
-    html! {
-        div.problem.finding.minor[!kind.is_critical()] {
-            (state(tone(kind), &kind.to_string()))
-            div {
-                b { (what) }
-                div.soft { "What to do: " (hint)
-                    @if let Some(topic) = topic { " · " a href=(link("topic", &[("name", topic)])) { "Open " (topic) } } }
-            }
-        }
-    }
+    let advice = html! {
+        "What to do: " (hint)
+        @if let Some(topic) = topic { " · " a href=(link("topic", &[("name", topic)])) { "Open " (topic) } }
+    };
+    finding(tone(kind), &kind.to_string(), what, advice)
 }
 
 fn tone(kind: ProblemKind) -> Tone {

@@ -76,7 +76,9 @@ fn rows<'a>(catalog: Option<&'a [TopicMeta]>, report: &'a Report) -> BTreeMap<&'
         let Some(topic) = &group.topic else { continue };
         rows.entry(topic).or_default().replicas = Some(group.replicas.iter().filter(|replica| replica.stays).count());
     }
-    rows.retain(|_, row| catalog.is_none() || row.retention.is_some());
+    rows.retain(|name, row| {
+        !tiebeam_topics::catalog::is_event_topic(name) && (catalog.is_none() || row.retention.is_some())
+    });
     rows
 }
 

@@ -35,9 +35,7 @@ pub(super) fn build(task: &TaskCall) -> Result<Request<Full<Bytes>>, TaskError> 
     let request = if is_http_invoke(&task.resource) { http_invoke(&task.input) } else { post(task) };
     let mut request = request.map_err(|cause| TaskError::new(names::TASK_FAILED, cause))?;
     let headers = request.headers_mut();
-    // The node sends this for a user, so no node may take it for a request of its own machine.
-    headers.append(VIA, HeaderValue::from_static("1.1 tiebeam"));
-    headers.entry(USER_AGENT).or_insert(HeaderValue::from_static(concat!("tiebeam/", env!("CARGO_PKG_VERSION"))));
+    identify_node(headers);
     headers.entry(ACCEPT).or_insert(HeaderValue::from_static("application/json, */*;q=0.5"));
     for (name, value) in [
         ("idempotency-key", task.key.clone()),
@@ -48,6 +46,12 @@ pub(super) fn build(task: &TaskCall) -> Result<Request<Full<Bytes>>, TaskError> 
         headers.entry(HeaderName::from_static(name)).or_insert(value);
     }
     Ok(request)
+}
+
+/// Marks a request as one that the node sends for a user, so that no node takes it for a request of its own machine.
+pub(super) fn identify_node(headers: &mut HeaderMap) {
+    headers.append(VIA, HeaderValue::from_static("1.1 tiebeam"));
+    headers.entry(USER_AGENT).or_insert(HeaderValue::from_static(concat!("tiebeam/", env!("CARGO_PKG_VERSION"))));
 }
 
 /// Builds the request of a task whose resource is a URL.

@@ -133,3 +133,20 @@ async fn errors_have_no_secrets_of_the_url() {
         assert!(!error.cause.contains("secret"), "{error}");
     }
 }
+
+/// Fails if a route would send a record again which its webhook has confirmed.
+#[tokio::test]
+async fn status_of_a_webhook_counts_though_its_body_never_ends() {
+    let listener = TcpListener::bind("127.0.0.1:0").unwrap();
+    let url = format!("http://{}/", listener.local_addr().unwrap()).parse().unwrap();
+    // The connection stays open for as long as the thread's result is kept.
+    let _server = std::thread::spawn(move || {
+        let mut stream = BufReader::new(listener.accept().unwrap().0);
+        while stream.read_line(&mut String::new()).unwrap() > 2 {}
+        stream.get_mut().write_all(b"HTTP/1.1 200 OK\r\ncontent-length: 9\r\n\r\nbegun").unwrap();
+        stream
+    });
+    let tasks = HttpTasks::default();
+    let posted = tasks.post_webhook(url, HeaderMap::new(), Bytes::new(), DEFAULT_TIMEOUT);
+    assert_eq!(tiebeam_world::timeout(DEFAULT_TIMEOUT / 2, posted).await.unwrap().unwrap().status(), 200);
+}

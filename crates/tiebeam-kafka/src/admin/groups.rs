@@ -28,7 +28,7 @@ const DEAD: &str = "Dead";
 impl Broker {
     /// Returns the topics in which each group has an offset or members.
     async fn topics_of_groups(&self) -> Result<BTreeMap<String, Vec<String>>, ResponseError> {
-        let topics = self.topics.list().await.map_err(|error| code_of(&error))?;
+        let topics = self.topics.admin().list().await.map_err(|error| code_of(&error))?;
         let found = join_all(topics.iter().map(|topic| self.topics.groups(&topic.name))).await;
         let mut groups: BTreeMap<String, Vec<String>> = BTreeMap::new();
         for (topic, found) in topics.iter().zip(found) {

@@ -184,7 +184,7 @@ impl Broker {
         let topics = match topics {
             Some(topics) => topics,
             None => {
-                let all = self.topics.list().await.map_err(|error| code_of(&error))?;
+                let all = self.topics.admin().list().await.map_err(|error| code_of(&error))?;
                 let all = all.into_iter().map(|topic| {
                     let partitions = 0..i32::try_from(topic.partitions.len()).unwrap_or(i32::MAX);
                     (TopicName(StrBytes::from_string(topic.name)), partitions.collect())

@@ -85,9 +85,10 @@ pub(super) struct StagedReader {
     producer: String,
 }
 
-/// Refuses a change to the topics for staged and for delayed records, as Kafka does for its internal topics.
+/// Refuses a change to the topics for staged records, delayed records and events, as Kafka does for its internal topics.
 pub(crate) fn check_not_internal(topic: &str) -> Result<(), ResponseError> {
     let is_internal = topic == TOPIC || tiebeam_topics::delay::target_of(topic).is_some();
+    let is_internal = is_internal || tiebeam_topics::catalog::is_event_topic(topic);
     if is_internal { Err(ResponseError::InvalidTopicException) } else { Ok(()) }
 }
 

@@ -2,9 +2,10 @@ use std::collections::BTreeMap;
 
 use futures::future::BoxFuture;
 
+use super::poll::into_changes;
 use super::{Kv, KvError, LIST_PAGE_PAIRS, Page, TIMEOUT};
 use crate::change::Changes;
-use crate::message::{Query, QueryReply};
+use crate::message::Query;
 use crate::txn::{Keys, Pair, Revision};
 
 impl Kv {
@@ -46,11 +47,7 @@ impl Kv {
     /// Returns [`KvError::Compacted`] if the store has dropped the next one, or another [`KvError`].
     #[doc(hidden)]
     pub async fn changes_after(&self, keys: &Keys, after: Revision) -> Result<(Revision, Vec<Changes>), KvError> {
-        match self.query(&Query::Changes { keys: Some(keys.clone()), after, waits: false }, TIMEOUT).await? {
-            QueryReply::Changes { upto, changes } => Ok((upto, changes)),
-            QueryReply::Compacted { first } => Err(KvError::Compacted { first }),
-            other => Err(KvError::Refused(format!("unexpected answer: {other:?}"))),
-        }
+        into_changes(self.query(&Query::Changes { keys: Some(keys.clone()), after, waits: false }, TIMEOUT).await?)
     }
 
     /// Applies the store's changes after a revision to `pairs_by_key`, and returns the revision reached.

@@ -35,7 +35,7 @@ impl Kv {
         Box::pin(async move {
             let seen = match after {
                 Some(after) => after,
-                None => self.query_pairs(&Query::Get(String::new())).await?.revision,
+                None => self.revision().await?,
             };
             Ok(Watch { kv: self.clone(), keys, seen, ready: VecDeque::new(), subscription: None, is_behind: false })
         })

@@ -33,12 +33,20 @@ impl Kv {
         &self,
         act: impl for<'a> Fn(&'a mut Transaction) -> BoxFuture<'a, Result<T, TableError>> + Send + Sync,
     ) -> Result<T, TableError> {
+        Ok(self.transaction_with_revision(act).await?.0)
+    }
+
+    /// As [`Kv::transaction`], and also returns the revision at which the writes were applied.
+    pub(crate) async fn transaction_with_revision<T: Send>(
+        &self,
+        act: impl for<'a> Fn(&'a mut Transaction) -> BoxFuture<'a, Result<T, TableError>> + Send + Sync,
+    ) -> Result<(T, Revision), TableError> {
         let mut retries = RetryBackoff::default();
         loop {
             let mut rows = self.begin_transaction();
             let result = act(&mut rows).await?;
-            if rows.commit().await? {
-                return Ok(result);
+            if let Some(revision) = rows.commit().await? {
+                return Ok((result, revision));
             }
             retries.wait().await?;
         }
@@ -119,8 +127,8 @@ impl Transaction {
         Ok(seen.0)
     }
 
-    /// Applies the writes. Returns false if something that was read has changed.
-    pub(super) async fn commit(self) -> Result<bool, KvError> {
+    /// Applies the writes and returns their revision, or none if something that was read has changed.
+    pub(super) async fn commit(self) -> Result<Option<Revision>, KvError> {
         let Self { kv, reads, writes } = self;
         let compare = reads.into_iter().map(|(key, (_, revision))| Compare::changed(key, revision)).collect();
         let act = |(key, value): (String, Option<Bytes>)| match value {
@@ -129,8 +137,8 @@ impl Transaction {
         };
         let txn = Txn { compare, ..Txn::of(writes.into_iter().map(act).collect()) };
         match kv.txn(&txn).await? {
-            TxnReply::Done(_) => Ok(true),
-            TxnReply::Conflict(_) => Ok(false),
+            TxnReply::Done(revision) => Ok(Some(revision)),
+            TxnReply::Conflict(_) => Ok(None),
             TxnReply::Invalid(reason) => Err(KvError::Refused(reason)),
         }
     }

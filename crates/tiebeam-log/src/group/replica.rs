@@ -17,6 +17,7 @@ use tokio::sync::watch;
 
 use crate::active_replicas::{ActiveReplicas, STARTING_TIME_MAX, log_lifecycle};
 use crate::config::{GroupConfig, Snapshots};
+use crate::elections::Elections;
 use crate::group::batching::ProposalBatcher;
 use crate::group::error::{OpenError, ProposeError};
 use crate::group::lifecycle::Started;
@@ -59,6 +60,7 @@ pub(crate) struct Parts {
     pub(crate) committed: Arc<Histogram>,
     pub(crate) active: Arc<ActiveReplicas>,
     pub(crate) rules: Arc<PlacementRules>,
+    pub(crate) elections: Arc<Elections>,
     /// None if the disk isn't verified.
     pub(crate) starts: Option<Arc<Starts>>,
     /// Whether the node has run since the cluster was founded, and has removed no replica. Then none of its empty
@@ -77,6 +79,8 @@ pub(crate) struct Replica {
     /// The membership that a core last reported.
     pub(super) last_membership: watch::Sender<Arc<StoredMembership>>,
     leadership: watch::Sender<Leadership>,
+    /// The newest leader that it has known. Unlike `leadership`, this stays during an election.
+    last_leader: Mutex<Option<NodeId>>,
     tasks: Mutex<Vec<TaskGuard>>,
     /// The snapshot that is being received, if any.
     pub(super) incoming: tokio::sync::Mutex<Option<IncomingSnapshot>>,
@@ -107,6 +111,8 @@ impl Replica {
         let store = Store::new(parts.wal.group(id), parts.config.append_bytes_max);
         // A new replica gets entries as soon as its core runs.
         let (has_led, has_log) = (store.has_led(parts.node), store.count() > 0);
+        // The first leader of a new group is no change, nor is a leader that continues after its restart.
+        let last_leader = Mutex::new((has_led || !has_log).then_some(parts.node));
         let core = Started::from_disk(id, &parts, &shared).await?;
         let replica = Arc::new(Self {
             id,
@@ -115,6 +121,7 @@ impl Replica {
             slot: RaftSlot::new(core.raft.clone()),
             last_membership: watch::Sender::default(),
             leadership: watch::Sender::new(Leadership::default()),
+            last_leader,
             tasks: Mutex::default(),
             incoming: tokio::sync::Mutex::default(),
             holders: Mutex::default(),
@@ -346,6 +353,12 @@ impl Replica {
                 return false;
             }
             log_lifecycle!(self, term = now.term, leader = ?now.leader, "leadership changed");
+            if let Some(leader) = now.leader {
+                let previous = lock(&self.last_leader).replace(leader);
+                if leader == self.parts.node && previous != now.leader {
+                    self.parts.elections.add(self.id, previous);
+                }
+            }
             *old = now;
             true
         })

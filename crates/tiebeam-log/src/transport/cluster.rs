@@ -63,6 +63,12 @@ impl Transport for Cluster {
         self.version()
     }
 
+    fn fetch_cluster_version(&self, timeout: Duration) -> BoxFuture<'_, Result<ClusterVersion, TransportError>> {
+        let first_voter = || self.voters().nodes.iter().next().copied().unwrap_or_else(|| self.node());
+        let known = tiebeam_world::timeout(timeout, self.known_version());
+        known.map(move |version| version.map_err(|_| TransportError::Unreachable(first_voter()))).boxed()
+    }
+
     fn clock(&self) -> ClusterClock {
         Self::clock(self)
     }

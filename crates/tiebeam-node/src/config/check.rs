@@ -5,6 +5,7 @@ use std::path::Path;
 
 use tiebeam_admin::AccessRuleError;
 use tiebeam_cluster::{Seed, ZONE_BYTES_MAX};
+use tiebeam_http::otlp::{Collector, InvalidCollector, Signal, hide_secret_url};
 use tiebeam_subsystem::InvalidValue;
 use tiebeam_wire::Role;
 
@@ -28,8 +29,28 @@ impl Config {
         self.check_access()?;
         self.check_addresses()?;
         self.check_services()?;
+        self.collector(Signal::Metrics)?;
+        self.collector(Signal::Traces)?;
         let checked = self.sections().into_iter().try_for_each(|section| section.check());
         checked.map_err(|InvalidValue { key, value, reason }| ConfigError::Value { key, value, reason })
+    }
+
+    /// Returns the collector of `signal`, if there is one.
+    pub(crate) fn collector(&self, signal: Signal) -> Result<Option<Collector>, ConfigError> {
+        let (url_key, url, headers_key, headers) = match signal {
+            Signal::Metrics => ("metrics.otlp", &self.metrics.otlp, "otlp_headers.metrics", &self.otlp_headers.metrics),
+            Signal::Traces => ("traces.otlp", &self.traces.otlp, "otlp_headers.traces", &self.otlp_headers.traces),
+        };
+        let (key, value, reason) = match Collector::new(signal, url, headers) {
+            Ok(collector) => return Ok(Some(collector)),
+            Err(_) if url.is_empty() && headers.is_empty() => return Ok(None),
+            Err(_) if url.is_empty() => {
+                (headers_key, "(secret)", format!("{url_key} names no collector to send it to"))
+            }
+            Err(error @ InvalidCollector::Url) => (url_key, hide_secret_url(url), error.to_string()),
+            Err(InvalidCollector::Headers(reason)) => (headers_key, "(secret)", reason),
+        };
+        Err(ConfigError::Value { key, value: value.to_owned(), reason })
     }
 
     /// Checks the keys that have no default.
@@ -95,6 +116,8 @@ impl Config {
             ("cluster.replace_after_ms", cluster.replace_after_ms, 0..=604_800_000),
             ("join.certificate_hours", join.certificate_hours.into(), 24..=168),
             ("traces.one_in", traces.one_in.into(), 1..=1_000_000),
+            ("background.tasks_max", self.background.tasks_max.into(), 1..=100_000),
+            ("background.drain_ms", self.background.drain_ms, 0..=600_000),
             ("resources.cpu_alarm_percent", resources.cpu_alarm_percent.into(), 10..=100),
             ("resources.memory_alarm_percent", resources.memory_alarm_percent.into(), 10..=100),
             ("resources.memory_refuse_percent", resources.memory_refuse_percent.into(), 10..=100),
@@ -172,11 +195,6 @@ impl Config {
             if path.as_os_str().is_empty() && !other.as_os_str().is_empty() {
                 return invalid_value(key, "", "a certificate and its key are set together");
             }
-        }
-        if let Err(error) = tiebeam_http::otlp::endpoint(&self.traces.otlp)
-            && !self.traces.otlp.is_empty()
-        {
-            return invalid_value("traces.otlp", &self.traces.otlp, &error);
         }
         if cluster.seeds.len() > SEEDS_MAX {
             return invalid_value("cluster.seeds", &cluster.seeds.join(", "), "expected at most 64 seeds");

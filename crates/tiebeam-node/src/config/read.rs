@@ -10,18 +10,21 @@ use toml::{Table, Value};
 use super::Config;
 use super::environment::{self, Variable};
 use super::known_keys::{known_keys, most_similar};
+use crate::telemetry::section::LogFormat;
 
 /// The default address of Kafka's clients. Its port is also the default for other hosts.
 const KAFKA_LISTEN: SocketAddr = SocketAddr::new(IpAddr::V4(Ipv4Addr::LOCALHOST), 9092);
 
 /// Keys whose values must not appear in errors.
-const SECRET_KEYS: [&str; 6] = [
+const SECRET_KEYS: [&str; 8] = [
     "cluster.cookie",
     "cluster.cookie_previous",
     "kafka.users",
     "access.tokens",
     "backup.access_key_id",
     "backup.secret_access_key",
+    "otlp_headers.metrics",
+    "otlp_headers.traces",
 ];
 
 /// Why a configuration is refused. Errors never contain secrets.
@@ -73,6 +76,45 @@ pub enum ConfigError {
     },
 }
 
+/// The file and the environment of a configuration, before they are checked.
+pub(crate) struct ConfigSource {
+    path: PathBuf,
+    text: Result<String, ConfigError>,
+    environment: Vec<(String, String)>,
+}
+
+impl ConfigSource {
+    /// Reads the environment, and the file at `path` if there is one.
+    pub(crate) fn read(path: Option<&Path>) -> Self {
+        let text = |text: OsString| text.to_string_lossy().into_owned();
+        Self {
+            path: path.unwrap_or_else(|| "environment".as_ref()).to_owned(),
+            text: path.map_or_else(|| Ok(String::new()), read_file),
+            environment: std::env::vars_os().map(|(name, value)| (text(name), text(value))).collect(),
+        }
+    }
+
+    /// Returns `log.format` even if other keys are wrong, so that their errors can have that format.
+    pub(crate) fn log_format(&self) -> LogFormat {
+        let mut table: Table = self.text.as_ref().ok().and_then(|text| text.parse().ok()).unwrap_or_default();
+        self.environment.iter().for_each(|(name, value)| override_key(&mut table, name, value));
+        trim_values(&mut table);
+        table.get("log").and_then(|log| log.get("format")?.clone().try_into().ok()).unwrap_or_default()
+    }
+
+    /// Checks the configuration, and warns of unknown variables.
+    pub(crate) fn parse(self) -> Result<Config, ConfigError> {
+        let names = self.environment.iter().map(|(name, _)| &**name);
+        for Variable { name, nearest } in environment::unknown_variables(names) {
+            tracing::warn!(
+                %name,
+                "environment variable names no configuration key and is ignored; did you mean {nearest}?"
+            );
+        }
+        Config::parse(&self.path, &self.text?, self.environment)
+    }
+}
+
 impl Config {
     /// Reads the configuration as the command `tiebeam` does: from the file at `path`, if given, and from the
     /// environment, where `TIEBEAM_SECTION_KEY` variables override keys of the file.
@@ -80,18 +122,7 @@ impl Config {
     /// # Errors
     /// Fails as [`Config::load`] does.
     pub fn read(path: Option<&Path>) -> Result<Self, ConfigError> {
-        let text = |text: OsString| text.to_string_lossy().into_owned();
-        let environment: Vec<_> = std::env::vars_os().map(|(name, value)| (text(name), text(value))).collect();
-        for Variable { name, nearest } in environment::unknown_variables(environment.iter().map(|(name, _)| &**name)) {
-            tracing::warn!(
-                %name,
-                "environment variable names no configuration key and is ignored; did you mean {nearest}?"
-            );
-        }
-        match path {
-            Some(path) => Self::load(path, environment),
-            None => Self::parse("environment".as_ref(), "", environment),
-        }
+        ConfigSource::read(path).parse()
     }
 
     /// Reads and checks the file at `path`. `overrides` are the names and values of `TIEBEAM_SECTION_KEY` variables,
@@ -101,11 +132,7 @@ impl Config {
     /// # Errors
     /// Returns [`ConfigError`] with the file, the key and what is expected.
     pub fn load(path: &Path, overrides: impl IntoIterator<Item = (String, String)>) -> Result<Self, ConfigError> {
-        let text = input::read_file(path).map_err(|error| match error {
-            input::ReadError::File { path, source } => ConfigError::Read { path, source },
-            error => ConfigError::Text(error),
-        })?;
-        Self::parse(path, &text, overrides)
+        Self::parse(path, &read_file(path)?, overrides)
     }
 
     pub(super) fn parse(
@@ -158,6 +185,13 @@ impl Config {
         self.node.dir = dir;
         Ok(())
     }
+}
+
+fn read_file(path: &Path) -> Result<String, ConfigError> {
+    input::read_file(path).map_err(|error| match error {
+        input::ReadError::File { path, source } => ConfigError::Read { path, source },
+        error => ConfigError::Text(error),
+    })
 }
 
 /// Describes a syntax error and its position. The line itself isn't repeated, since it may contain the cookie.

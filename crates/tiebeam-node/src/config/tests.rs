@@ -202,6 +202,25 @@ fn errors_never_repeat_a_secret() {
     assert!(shown.contains("\"shop\"") && shown.contains("127.0.0.1:4400") && !shown.contains(secret), "{shown}");
 }
 
+#[test]
+fn credentials_of_collectors_are_checked_and_never_shown() {
+    let (url, headers) = ("TIEBEAM_TRACES_OTLP", "TIEBEAM_OTLP_HEADERS_TRACES");
+    for (values, expected) in [
+        ([(url, "ftp://ada:sesame@otel"), (headers, "")], "traces.otlp is \"(secret)\": expected a URL"),
+        ([(url, "http://otel"), (headers, "Bearer sesame")], "otlp_headers.traces: expected a string"),
+        ([(url, "http://otel"), (headers, "Key: sesame=")], "otlp_headers.traces is \"(secret)\": expected names"),
+        ([(url, ""), (headers, "Key=sesame")], "traces.otlp names no collector"),
+    ] {
+        let error = parse(VALID, &values).unwrap_err();
+        assert!(error.contains(expected) && !error.contains("sesame"), "{error}");
+    }
+    let metrics = ("TIEBEAM_METRICS_OTLP", "http://otel?key=sesame");
+    let config = parse(VALID, &[(url, "http://ada:sesame@otel"), (headers, "X-Key=sesame=="), metrics]).unwrap();
+    assert_eq!(config.otlp_headers.traces["X-Key"], "sesame==");
+    let shown = format!("{config:?}");
+    assert!(shown.contains("X-Key") && !shown.contains("sesame"), "{shown}");
+}
+
 /// Kafka's clients can connect only if an address is configured. Its port is optional.
 #[test]
 fn address_for_kafka_has_a_default_port_and_no_default() {

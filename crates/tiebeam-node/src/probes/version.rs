@@ -8,7 +8,7 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 
 use tiebeam_cluster::Cluster;
-use tiebeam_wire::{ClusterVersion, NodeId};
+use tiebeam_wire::{ClusterVersion, NodeId, Role};
 
 use super::Outcome;
 use crate::data_dir::VersionFile;
@@ -23,6 +23,9 @@ pub(super) struct Versions {
 
 impl Versions {
     pub(super) fn new(cluster: Cluster, file: Option<VersionFile>, is_founding: bool) -> Self {
+        if cluster.role() == Role::Edge {
+            cluster.expect_version();
+        }
         file.iter().for_each(|file| cluster.raise_version(file.stored()));
         Self { cluster, is_founding: AtomicBool::new(is_founding), file: file.map(Arc::new) }
     }
@@ -51,6 +54,10 @@ impl Versions {
         }
         let founded_at = common.filter(|_| self.is_founding() && outcomes.contains_key(&self.cluster.node()));
         self.adopt(founded_at.map_or(highest, |version| version.max(highest))).await;
+        if self.cluster.role() == Role::Edge && outcomes.values().any(|outcome| !matches!(outcome, Outcome::Silent)) {
+            // Ends the wait for the version also in a cluster that has the lowest one.
+            self.cluster.raise_version(self.cluster.version());
+        }
     }
 
     /// Stores and then uses `version`, if it is higher than the current one. A failure is logged, and the next probe

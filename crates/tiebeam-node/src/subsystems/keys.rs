@@ -10,7 +10,8 @@ use tiebeam_actor::Strategy;
 use tiebeam_admin::{Operations, operations};
 use tiebeam_api::ExpectedGroup;
 use tiebeam_dashboard::Pages;
-use tiebeam_kv::KvState;
+use tiebeam_event_store::Events;
+use tiebeam_kv::{Kv, KvState};
 use tiebeam_log::{Founding, Group, GroupConfig};
 use tiebeam_metrics::Scrape;
 use tiebeam_subsystem::backup::BackupSource;
@@ -24,11 +25,12 @@ pub(crate) struct KeyStore {
     context: Context,
     /// `None` on an edge.
     replicas: Option<Replicas>,
+    events: Events,
 }
 
 impl KeyStore {
-    pub(crate) fn new(context: &Context, replicas: Option<Replicas>) -> Self {
-        Self { context: context.clone(), replicas }
+    pub(crate) fn new(context: &Context, replicas: Option<Replicas>, events: Events) -> Self {
+        Self { context: context.clone(), replicas, events }
     }
 
     fn meta(&self) -> Option<Group<KvState>> {
@@ -64,6 +66,8 @@ impl Subsystem for KeyStore {
                 }
             }));
         }
+        let (own, kv, events) = (replicas.clone(), self.context.kv.clone(), self.events.clone());
+        keys.child(task("setting-changes", move || store_setting_changes(own.clone(), kv.clone(), events.clone())));
         keys.child(task("leases", move || {
             let replicas = replicas.clone();
             async move { tiebeam_kv::expire_leases(replicas.wait_for(GroupId::META).await).await }
@@ -94,6 +98,19 @@ impl Subsystem for KeyStore {
 
     fn pages(&self) -> Pages {
         tiebeam_dashboard::pages::keys()
+    }
+}
+
+/// Stores the events about settings whenever this core leads the key store. Never returns.
+async fn store_setting_changes(replicas: Replicas, kv: Kv, events: Events) {
+    let meta = replicas.wait_for::<KvState>(GroupId::META).await;
+    loop {
+        let term = meta.wait_until_leader().await;
+        tokio::select! {
+            biased;
+            () = meta.deposed(term) => {}
+            () = events.store_setting_changes(&kv) => {}
+        }
     }
 }
 

@@ -3,7 +3,10 @@
 use std::path::Path;
 use std::time::Duration;
 
+use tiebeam_node::cache::CacheOptions;
+use tiebeam_node::events::{Event, ListEvents, QueryError, StoreError};
 use tiebeam_node::local::{self, LocalNode, Ports};
+use tiebeam_node::topics::queue::{QueueError, QueueOptions};
 use tiebeam_node::wire::{ClusterVersion, NodeId};
 use tiebeam_node::{Config, Node};
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
@@ -67,6 +70,11 @@ async fn only_an_embedded_node_raises_the_version_of_old_data_at_once() {
     // A core with a configuration may have edges with the old program, which need time to connect.
     let node = start(&local::lay_out(dir.path(), 1, 0, Ports::Free, |_| String::new()).unwrap()).await.remove(0);
     assert_eq!(node.handle().cluster().version(), ClusterVersion::V2);
+    let events = node.handle().events();
+    let (stored, found) = tokio::join!(events.store(Event::new("a")), events.query(ListEvents::new()));
+    assert_eq!((stored, found), (Err(StoreError::Version), Err(QueryError::Version)));
+    let refused = node.handle().topics().queue("jobs", "work").create(QueueOptions::default()).await;
+    assert!(matches!(refused, Err(QueueError::Upgrade(_))), "{refused:?}");
     node.stop().await;
 
     let node = Node::embedded(dir.path()).await.unwrap();
@@ -98,6 +106,8 @@ async fn new_cluster_has_the_newest_version_and_an_old_one_gets_it_only_when_all
     assert_eq!(versions(&nodes), [2; 4]);
     let refused = ask(&nodes[3], "PUT /api/hosts/4/drain").await;
     assert!(refused.starts_with("HTTP/1.1 409") && refused.contains("need cluster version 3"), "{refused}");
+    let refused = nodes[3].handle().topics().queue("jobs", "work").create(QueueOptions::default()).await.unwrap_err();
+    assert!(refused.to_string().contains("needs cluster version 3"), "{refused}");
     let raised = finalize(&nodes[0]).await;
     assert!(raised.starts_with("HTTP/1.1 204"), "{raised}");
     assert_eq!(versions(&nodes), [3; 4]);
@@ -135,4 +145,27 @@ async fn founder_of_a_cluster_that_has_grown_does_not_raise_the_version_by_itsel
     assert_eq!(founder.handle().cluster().version(), ClusterVersion::V2);
     assert_eq!(founder.handle().cluster().clock().verified_now_ms(), None);
     founder.stop().await;
+}
+
+/// An edge stores no version. Fails if it takes the default for the cluster's, and asks for an upgrade.
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn edge_that_has_just_started_waits_for_the_version_instead_of_refusing_requests() {
+    let dir = tempfile::tempdir().unwrap();
+    let laid_out = local::lay_out(dir.path(), 1, 1, Ports::Free, |_| String::new()).unwrap();
+    let core = start(&laid_out[..1]).await.remove(0);
+    core.handle().topics().create("jobs", 1).await.unwrap();
+    core.stop().await;
+
+    let edge = start(&laid_out[1..]).await.remove(0);
+    let queue = edge.handle().topics().queue("jobs", "work");
+    let cache = edge.handle().cache::<u32, String>("items", CacheOptions::new(1 << 20, String::len)).unwrap();
+    let (created, invalidated, mut core) =
+        tokio::join!(biased; queue.create(QueueOptions::default()), cache.invalidate(&1), start(&laid_out[..1]));
+    // A slow start of the core may outlast the requests.
+    assert!(created.as_ref().err().is_none_or(|error| error.is_retryable()), "{created:?}");
+    assert!(invalidated.as_ref().err().is_none_or(|error| error.is_retryable()), "{invalidated:?}");
+    queue.create(QueueOptions::default()).await.unwrap();
+    cache.invalidate(&1).await.unwrap();
+    edge.stop().await;
+    core.remove(0).stop().await;
 }

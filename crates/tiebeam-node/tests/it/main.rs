@@ -3,11 +3,14 @@
 #![allow(clippy::print_stderr, reason = "tests print a note when they are skipped")]
 
 mod agent;
+mod caches;
+mod cluster_events;
 mod cluster_version;
 mod compaction;
 mod cores;
 mod discovery;
 mod embedded;
+mod event_store;
 mod grafana;
 mod kafka;
 mod kafka_clients;
@@ -15,9 +18,12 @@ mod local;
 mod metrics;
 mod pipelines;
 mod program;
+mod queue_workers;
 mod resources;
 mod retention;
+mod settings;
 mod shared_data;
 mod site;
 mod storage_choices;
 mod supervision;
+mod telemetry;

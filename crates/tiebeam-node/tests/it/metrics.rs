@@ -7,6 +7,7 @@ use std::process::{Command, Stdio};
 
 use tiebeam_node::actor::pool::PoolConfig;
 use tiebeam_node::actor::{Agent, Pool};
+use tiebeam_node::cache::CacheOptions;
 use tiebeam_node::guard::{BreakerConfig, Guard};
 use tiebeam_node::metrics::{counter, gauge, histogram};
 
@@ -38,19 +39,20 @@ async fn prometheus_accepts_all_metrics_and_the_documentation_lists_them() {
     Guard::new("bank").breaker(BreakerConfig::default()).call(|| ready(Ok::<_, ()>(()))).await.unwrap();
     let pool = Pool::<Agent<u64>>::new(node.handle().system(), "carts", PoolConfig::default(), || 0);
     node.handle().supervise(pool.child_spec()).await.unwrap();
-    let text = get(node.http());
+    node.handle().cache::<u32, String>("prices", CacheOptions::new(1_000, String::len)).unwrap();
+    // The node adds keys of its own meanwhile, such as those of the topics of events.
+    let keys = async || node.handle().kv().list("").await.unwrap().len();
+    let (before, text, after) = (keys().await, get(node.http()), keys().await);
+    assert!((before..=after).any(|count| text.contains(&format!("\ntiebeam_kv_keys {count}\n"))), "{text}");
 
     for line in
         ["orders_total{shop=\"Graz \\\"Süd\\\"\\n\"} 2", "carts_open 1.5", "checkout_seconds_bucket{le=\"0.5\"} 1"]
     {
         assert!(text.lines().any(|found| found == line), "no {line} in\n{text}");
     }
-    for line in [
-        "tiebeam_pool_free{pool=\"carts\"} 1",
-        "tiebeam_cluster_majority 1",
-        "tiebeam_kv_keys 1",
-        "tiebeam_log_leader{group=\"meta\"} 1",
-    ] {
+    for line in
+        ["tiebeam_pool_free{pool=\"carts\"} 1", "tiebeam_cluster_majority 1", "tiebeam_log_leader{group=\"meta\"} 1"]
+    {
         assert!(text.lines().any(|found| found == line), "no {line} in\n{text}");
     }
     let is_own = |name: &&str| name.starts_with("tiebeam_") || name.starts_with("process_");

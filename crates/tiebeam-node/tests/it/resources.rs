@@ -6,6 +6,7 @@ use kafka_protocol::ResponseError;
 use tiebeam_node::actor::{Agent, Offer, SpawnError};
 use tiebeam_node::cluster::rpc::Function;
 use tiebeam_node::cluster::tasks::{Placement, RemoteTaskError};
+use tiebeam_node::events::ListEvents;
 use tiebeam_node::resources::Thresholds;
 use tiebeam_node::topics::batch::Record;
 use tiebeam_node::wire::{ClusterVersion, NodeId};
@@ -46,7 +47,12 @@ async fn overloaded_node_refuses_only_new_work_and_resumes_by_itself() {
     let spawn = async || edge.system().spawn_on(CORE, &COUNTER, 0).await.map(drop);
     let run = async || edge.cluster().tasks().run(Placement::Node(CORE), &DOUBLE, &2, LONG).await;
 
+    let warning = async || edge.events().query(ListEvents::new()).await.unwrap().warning;
+    tiebeam_world::timeout(LONG, async { while edge.events().flush().await.is_err() {} }).await.unwrap();
+
     refuse_above(core, 0).await;
+    // A full disk makes a partition refuse records in the same way.
+    assert!(warning().await.unwrap().contains("are missing here, because node 1 is overloaded"));
     let (record, workflow) = (publish().await.unwrap_err(), start("new").await.unwrap_err());
     for (text, is_retryable) in
         [(error_chain(&record), record.is_retryable()), (error_chain(&workflow), workflow.is_retryable())]
@@ -65,6 +71,7 @@ async fn overloaded_node_refuses_only_new_work_and_resumes_by_itself() {
     assert!(metrics::get(nodes[0].http()).contains("\ntiebeam_resources_overloaded 1\n"));
 
     refuse_above(core, 100).await;
+    assert!(warning().await.is_none_or(|text| !text.contains("overloaded")));
     publish().await.unwrap();
     assert_eq!(start("new").await.unwrap(), Started::Now);
     assert_eq!((spawn().await, run().await), (Ok(()), Ok(4)));

@@ -75,10 +75,11 @@ pub(crate) fn recover(dir: &Path, disk: &dyn Disk) -> Result<RecoveredLog, OpenE
     }
     recovery.check_segments(&segments)?;
     let groups = recovery.groups()?;
-    let unneeded = recovery.check_blob_files(&blob_files, &groups)?;
-    recovery.clean(&segments)?;
+    let mut unneeded = recovery.check_blob_files(&blob_files, &groups)?;
+    unneeded.extend(segments.iter().filter(|seq| recovery.is_dropped(**seq)).map(|seq| recovery.path(*seq)));
+    recovery.clean()?;
     let log = recovery.finish(groups)?;
-    // Only now are the purges durable that have made these files unneeded.
+    // Only now are the records durable that have made these files unneeded.
     for path in unneeded {
         disk.remove(&path).map_err(|source| OpenError::Io { operation: "remove", path, source })?;
     }
@@ -153,9 +154,9 @@ impl Recovery<'_> {
         }
     }
 
-    /// Removes the torn tail and unneeded segments. This happens after all checks, so a log that is refused stays
-    /// unchanged. `finish` makes it durable before anything new is written.
-    fn clean(&self, files: &[u64]) -> Result<(), OpenError> {
+    /// Removes the torn tail. This happens after all checks, so a log that is refused stays unchanged. `finish` makes
+    /// it durable before anything new is written.
+    fn clean(&self) -> Result<(), OpenError> {
         if let Some(TornTail { path, offset, bytes }) = &self.recovered.torn {
             match &self.last {
                 Some(last) if *offset > 0 => {
@@ -165,15 +166,11 @@ impl Recovery<'_> {
             }
             tracing::warn!(path = %path.display(), offset, bytes, "removed a torn tail");
         }
-        // The removal of these segments was recorded, but the power failed before it was durable.
-        for unneeded in files.iter().filter(|seq| self.is_unneeded(**seq)) {
-            let path = self.path(*unneeded);
-            self.disk.remove(&path).map_err(|source| self.io("remove", path, source))?;
-        }
         Ok(())
     }
 
-    fn is_unneeded(&self, seq: u64) -> bool {
+    /// Returns whether the removal of a segment was recorded. Its file is left if the node stopped just after that.
+    fn is_dropped(&self, seq: u64) -> bool {
         !self.replay.segments.contains(&seq) && self.last.as_ref().is_some_and(|last| seq < last.seq)
     }
 

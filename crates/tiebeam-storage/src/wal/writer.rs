@@ -1,4 +1,5 @@
 mod blobs;
+mod closer;
 mod relocate;
 mod usage;
 
@@ -26,6 +27,7 @@ use super::{OpenError, SEGMENT_BYTES_LIMIT, StateSlot, WriteError};
 use crate::disk::{Disk, is_shortage};
 use crate::format::{BatchBuilder, RecordKind};
 use blobs::BlobFiles;
+use closer::Closer;
 use usage::SegmentUsage;
 
 /// The length of the eviction queue. Beyond it, the oldest entries leave the cache early.
@@ -39,6 +41,8 @@ const SHORTAGE_PAUSE: Duration = Duration::from_millis(200);
 /// Starts the writer thread.
 pub(crate) fn start(mut writer: Writer) -> Result<JoinHandle<()>, OpenError> {
     let (shared, dir) = (Arc::clone(&writer.shared), writer.dir.clone());
+    let not_started = |source| OpenError::Io { operation: "start the writer thread", path: dir.clone(), source };
+    writer.closer = Closer::start().map_err(not_started)?;
     let run = move || {
         shared.queue.register_writer_thread();
         if catch_unwind(AssertUnwindSafe(|| writer.run())).is_err() {
@@ -48,7 +52,7 @@ pub(crate) fn start(mut writer: Writer) -> Result<JoinHandle<()>, OpenError> {
     };
     // The writer has its own thread, since a sync takes milliseconds and must not block an async worker.
     let spawned = std::thread::Builder::new().name("wal-writer".to_owned()).spawn(run);
-    spawned.map_err(|source| OpenError::Io { operation: "start the writer thread", path: dir, source })
+    spawned.map_err(not_started)
 }
 
 /// Writes queued batches on the caller's thread, for logs without a writer thread.
@@ -82,6 +86,7 @@ pub(crate) struct Writer {
     next_batch: u64,
     usage: SegmentUsage,
     blob_files: BlobFiles,
+    closer: Closer,
     /// The size of the blobs that this process has written for the current segment. They count as a part of it.
     blob_bytes: u64,
     /// Whether the current batch started a new segment.
@@ -115,6 +120,7 @@ impl Writer {
             has_rolled: false,
             usage,
             blob_files,
+            closer: Closer::default(),
             blob_bytes: 0,
             groups,
             eviction_queue: VecDeque::new(),
@@ -225,7 +231,7 @@ impl Writer {
     /// Repeats `write` while disk space, file handles or memory are exhausted. Unlike after a failed sync, that is
     /// safe: the operating system has reported that it didn't accept the bytes, and nothing relies on them before they
     /// are synced.
-    fn retry_on_shortage<T>(&self, write: impl Fn() -> Result<T, WriteError>) -> Result<T, WriteError> {
+    fn retry_on_shortage<T>(&self, mut write: impl FnMut() -> Result<T, WriteError>) -> Result<T, WriteError> {
         loop {
             let result = write();
             let blocked = result.as_ref().err().and_then(WriteError::blocked);
@@ -248,7 +254,7 @@ impl Writer {
         let path = self.shared.files.path(seq);
         let sealed = self.usage.segments();
         let start = (seq, self.next_batch, self.current.len);
-        let may_grow = self.current.len <= SEGMENT_BYTES_LIMIT;
+        let mut may_grow = self.current.len <= SEGMENT_BYTES_LIMIT;
         let begun =
             self.retry_on_shortage(|| match start_segment(&*self.disk, &self.dir, start, &sealed, &self.groups) {
                 Ok(segment) => Ok(Some(segment)),
@@ -261,7 +267,11 @@ impl Writer {
                     );
                     Ok(None)
                 }
-                Err((step, source)) => Err(WriteError::new(step.name(), &path, source)),
+                Err((step, source)) => {
+                    // The new file may exist, with the present length of the current segment in its header.
+                    may_grow = false;
+                    Err(WriteError::new(step.name(), &path, source))
+                }
             })?;
         let Some(begun) = begun else { return Ok(()) };
         self.shared.files.close(self.current.seq);
@@ -364,8 +374,8 @@ impl Writer {
         })?;
         for seq in segments {
             let path = self.shared.files.path(seq);
-            self.disk.remove(&path).map_err(|source| WriteError::new("remove", &path, source))?;
-            self.shared.files.close(seq);
+            let removed = self.closer.remove(&*self.disk, &path, || self.shared.files.close(seq));
+            removed.map_err(|source| WriteError::new("remove", &path, source))?;
             self.usage.remove_segment(seq);
             tracing::debug!(segment = seq, "removed a segment that no group needs");
         }

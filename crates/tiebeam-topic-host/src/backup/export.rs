@@ -91,10 +91,12 @@ impl<'a> Export<'a> {
         let mut topics = topics.map_err(|error| BackupError::failed("topics can't be listed", &error))?;
         // A topic that is being restored has nothing of its own yet.
         topics.retain(|topic| topic.meta.name != TRANSACTIONS_TOPIC && topic.settings.restore.is_none());
+        // The topics of events have a source of their own.
+        topics.retain(|topic| !tiebeam_topics::catalog::is_event_topic(&topic.meta.name));
         Ok(Self { node, to, topics, state: Mutex::default() })
     }
 
-    /// Writes the offsets and states of all consumers.
+    /// Writes the offsets and states of all consumers and queues.
     pub(super) async fn consumers(&self) -> Result<(), BackupError> {
         self.to.report("offsets of groups".to_owned());
         let durable = self.topics.iter().filter(|of| !has_queues(of)).flat_map(At::all).filter(|at| at.is_durable());
@@ -119,6 +121,13 @@ impl<'a> Export<'a> {
             let Some((last, _)) = page.last() else { break };
             after = last.clone();
             self.to.put(format!("{prefix}{number:04}"), format::encode(&page)).await?;
+        }
+        let (prefix, mut after) = (format::queues_prefix(at.meta().group), String::new());
+        for number in 0_u64.. {
+            let queue = self.node.topics().export_queue(at.meta(), after).await.map_err(BackupError::Failed)?;
+            let Some(queue) = queue else { break };
+            self.to.put(format!("{prefix}{number:04}"), format::encode(&queue)).await?;
+            (after, _) = queue;
         }
         Ok(())
     }

@@ -4,6 +4,7 @@
 //! ```text
 //! topics/NAME          a SavedTopic
 //! consumers/GROUP/N    consumers with their offsets and states
+//! queues/GROUP/N       a queue with its open jobs
 //! producers/GROUP/all  producers with the numbers of their records
 //! kafka-offsets/N      keys with the metadata that Kafka's clients have committed
 //! records/GROUP/..     batches with their base offsets, one after the other; see RecordsName
@@ -93,6 +94,10 @@ impl fmt::Display for RecordsName {
 
 pub(super) fn consumers_prefix(group: GroupId) -> String {
     format!("consumers/{}/", group.0)
+}
+
+pub(super) fn queues_prefix(group: GroupId) -> String {
+    format!("queues/{}/", group.0)
 }
 
 pub(super) fn producers_name(group: GroupId) -> String {

@@ -1,9 +1,9 @@
-//! Copies the records of one partition to a backup, except those that the previous backup has.
+//! Copies the records of one partition to a backup, except those that the previous backup has, and finds them there.
 
 use std::collections::BTreeSet;
 use std::time::Duration;
 
-use tiebeam_subsystem::backup::{BackupError, BackupWriter};
+use tiebeam_subsystem::backup::{BackupError, BackupReader, BackupWriter};
 use tiebeam_topics::batch::EncodedBatch;
 use tiebeam_topics::catalog::PartitionMeta;
 use tiebeam_topics::fetch::{FETCH_BYTES_MAX, FetchClient};
@@ -11,7 +11,7 @@ use tiebeam_topics::partition::Contents;
 use tiebeam_topics::{Offset, Topics};
 use tiebeam_wire::checksum::crc32c;
 
-use super::format::RecordsName;
+use super::format::{RecordsName, SavedPartition};
 
 /// The size at which a piece is complete.
 const PIECE_BYTES: usize = 4 * 1024 * 1024;
@@ -152,6 +152,30 @@ impl<'a> RecordCopy<'a> {
         self.records += name.records;
         self.to.put(name.to_string(), std::mem::take(&mut self.bytes).into()).await
     }
+}
+
+/// Returns the names of the pieces that have the records of a saved partition from `next` on, in their order.
+pub(super) fn pieces_from(
+    from: &dyn BackupReader,
+    saved: &SavedPartition,
+    mut next: Offset,
+) -> Result<Vec<String>, BackupError> {
+    let (group, mut names) = (saved.group, Vec::new());
+    for piece in from.list(&RecordsName::prefix(group)) {
+        match RecordsName::parse(&piece.name) {
+            Some(name) if name.to <= next => {}
+            Some(name) if name.from <= next => {
+                next = name.to;
+                names.push(piece.name);
+            }
+            _ => break,
+        }
+    }
+    // The last record of a partition is never compacted, so the pieces reach its end.
+    if next < saved.end {
+        return Err(BackupError::Damaged(format!("backup lacks the records of group {group} from offset {next} on")));
+    }
+    Ok(names)
 }
 
 /// Returns whether the partition has the batch with which a piece ends. A cluster that was recovered from a minority,

@@ -17,7 +17,8 @@ use tiebeam_topics::settings::{SettingChanges, Storage};
 use tiebeam_wire::GroupId;
 
 use super::export::run_all;
-use super::format::{self, KAFKA_OFFSETS, RecordsName, SavedPartition, SavedProducer, SavedTopic, TOPICS};
+use super::format::{self, KAFKA_OFFSETS, SavedPartition, SavedProducer, SavedTopic, TOPICS};
+use super::records::pieces_from;
 use crate::catalog::CreateTopicError;
 use crate::node_topics::NodeTopics;
 use crate::pipelines::{flow_producer, with_groups_replaced};
@@ -67,6 +68,7 @@ impl<'a> Import<'a> {
         let existing = self.node.catalog().entries().await;
         let mut existing = existing.map_err(|error| BackupError::failed("topics can't be listed", &error))?;
         existing.retain(|topic| topic.meta.name != TRANSACTIONS_TOPIC);
+        existing.retain(|topic| !tiebeam_topics::catalog::is_event_topic(&topic.meta.name));
         if let Some(first) = existing.first().filter(|_| self.restore.scope == RestoreScope::Everything) {
             return Err(BackupError::Refused(format!(
                 "cluster isn't empty: it has topics, such as {}; hint: restore into a new cluster before applications \
@@ -159,24 +161,7 @@ impl<'a> Import<'a> {
     async fn records(&self, topic: &str, saved: &SavedPartition, new: &PartitionMeta) -> Result<(), BackupError> {
         let restore = self.node.topics().restore_partition(new, saved.start..saved.end).await;
         let mut restore = restore.map_err(BackupError::Failed)?;
-        let (mut names, mut next) = (Vec::new(), restore.needed_from());
-        for piece in self.from.list(&RecordsName::prefix(saved.group)) {
-            match RecordsName::parse(&piece.name) {
-                Some(name) if name.to <= next => {}
-                Some(name) if name.from <= next => {
-                    next = name.to;
-                    names.push(piece.name);
-                }
-                _ => break,
-            }
-        }
-        // The last record of a partition is never compacted, so the pieces reach its end.
-        if next < saved.end {
-            let group = saved.group;
-            return Err(BackupError::Damaged(format!(
-                "backup lacks the records of group {group} from offset {next} on"
-            )));
-        }
+        let names = pieces_from(self.from, saved, restore.needed_from())?;
         let reads: Vec<_> = names.iter().map(|name| self.from.get(name)).collect();
         let mut pieces = stream::iter(reads).buffered(PIECES_AHEAD);
         while let Some(mut bytes) = pieces.try_next().await? {
@@ -190,7 +175,7 @@ impl<'a> Import<'a> {
         restore.finish().await.map_err(BackupError::Failed)
     }
 
-    /// Restores the consumers and producers. A flow knows its partitions by their groups, which are other ones now.
+    /// Restores consumers, queues and producers. A flow knows its partitions by their groups, which are other ones now.
     async fn progress(&self, saved: &SavedPartition, new: &PartitionMeta, groups: &Groups) -> Result<(), BackupError> {
         let topics = self.node.topics();
         for piece in self.from.list(&format::consumers_prefix(saved.group)) {
@@ -199,6 +184,10 @@ impl<'a> Import<'a> {
                 flow.state = with_groups_replaced(&flow.state, groups);
             }
             topics.restore_progress(new, consumers, Vec::new()).await.map_err(BackupError::Failed)?;
+        }
+        for piece in self.from.list(&format::queues_prefix(saved.group)) {
+            let (queue, state) = format::read(self.from, &piece.name).await?;
+            topics.restore_queue(new, queue, state).await.map_err(BackupError::Failed)?;
         }
         for piece in self.from.list(&format::producers_name(saved.group)) {
             let producers: Vec<(SavedProducer, u64)> = format::read(self.from, &piece.name).await?;

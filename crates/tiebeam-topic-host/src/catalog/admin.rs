@@ -82,6 +82,10 @@ impl TopicAdmin for Catalog {
         async move { Ok(self.create_entry(topic, settings, mode).await?) }.boxed()
     }
 
+    fn create_internal(&self, topic: NewTopic, settings: SettingChanges) -> BoxFuture<'_, Result<(), TopicError>> {
+        async move { Ok(self.create_any(topic, settings, Mode::Apply).await.map(drop)?) }.boxed()
+    }
+
     fn alter_settings<'a>(
         &'a self,
         topic: &'a str,

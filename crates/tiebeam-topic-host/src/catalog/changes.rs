@@ -13,7 +13,9 @@ use futures::future::BoxFuture;
 use tiebeam_kv::{Compare, Op, Revision, Txn, TxnReply};
 use tiebeam_layout::{FIRST_TOPIC_GROUP, Layout};
 use tiebeam_log::GROUPS_MAX;
-use tiebeam_topics::catalog::{Mode, NewTopic, PartitionMeta, Retention, TOPIC_NAME_BYTES_MAX, TopicEntry};
+use tiebeam_topics::catalog::{
+    Mode, NewTopic, PartitionMeta, Retention, TOPIC_NAME_BYTES_MAX, TopicEntry, is_event_topic,
+};
 use tiebeam_topics::delay::{QUEUES, target_of};
 use tiebeam_topics::settings::{SettingChanges, SettingError, TopicConfig};
 use tiebeam_wire::{ClusterVersion, NodeId, codec};
@@ -44,6 +46,19 @@ impl Catalog {
     }
 
     pub(super) fn create_entry(
+        &self,
+        topic: NewTopic,
+        settings: SettingChanges,
+        mode: Mode,
+    ) -> BoxFuture<'_, Result<Arc<TopicEntry>, CreateTopicError>> {
+        match super::check_not_events(&topic.name) {
+            Ok(()) => self.create_any(topic, settings, mode),
+            Err(error) => Box::pin(std::future::ready(Err(error))),
+        }
+    }
+
+    /// Creates a topic, also one whose name is reserved for events.
+    pub(super) fn create_any(
         &self,
         topic: NewTopic,
         mut settings: SettingChanges,
@@ -196,7 +211,7 @@ fn check_same(
 /// Checks the name of a topic, and the numbers of its partitions and replicas in a cluster with `cores` core nodes.
 fn check(topic: &str, partitions: u32, replication: usize, cores: usize) -> Result<(), CreateTopicError> {
     let legal = |b: u8| b.is_ascii_alphanumeric() || matches!(b, b'.' | b'-' | b'_');
-    if !(1..=TOPIC_NAME_BYTES_MAX).contains(&topic.len()) || !topic.bytes().all(legal) {
+    if !(1..=TOPIC_NAME_BYTES_MAX).contains(&topic.len()) || !(topic.bytes().all(legal) || is_event_topic(topic)) {
         return Err(CreateTopicError::Name(topic.to_owned()));
     }
     let topic = || topic.to_owned();

@@ -91,6 +91,12 @@ pub enum CreateTopicError {
     /// The topic is the one in which the cluster keeps open transactions, so it can't be changed or deleted.
     #[error("topic {0} is internal and can't be changed or deleted: Kafka's transactions would lose their records")]
     Internal(String),
+    /// The topic holds events, and the request would create or delete it, or change more than its retention.
+    #[error(
+        "topic {0} is internal: the cluster creates it for events, and only retention.ms, retention.bytes and the \
+         number of its replicas can be changed"
+    )]
+    Events(String),
     /// The name is that of a topic in which delayed records wait, whose partitions and settings are fixed.
     #[error("topic {0} is reserved for delayed records: it is created with the first one, and can only be deleted")]
     Reserved(String),
@@ -107,7 +113,7 @@ pub enum CreateTopicError {
         node: NodeId,
     },
     /// The key store can't be reached. The topic may have been created or not.
-    #[error("catalogue of topics can't be reached")]
+    #[error("request to the key store failed")]
     Kv(#[from] KvError),
     /// A topic's entry in the key store can't be decoded.
     #[error("entry of topic {topic} can't be decoded")]

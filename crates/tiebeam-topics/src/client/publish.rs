@@ -333,6 +333,9 @@ pub(crate) fn check_publishable(
     timestamps: Option<TimestampLimits>,
 ) -> Result<(), PublishError> {
     let (name, partitions) = (&topic.meta.name, topic.meta.partitions.len());
+    if crate::catalog::is_event_topic(name) {
+        return Err(TopicError::Invalid(OpenError::Internal(name.clone()).to_string()).into());
+    }
     check_record(record, topic.settings.batch_bytes_max)
         .and_then(|_| timestamps.map_or(Ok(()), |limits| limits.check(record.timestamp_ms)))
         .map_err(|source| PublishError::Record { topic: name.clone(), number, source })?;

@@ -5,14 +5,15 @@ use std::time::Duration;
 
 use bytes::{BufMut, Bytes, BytesMut};
 use serde::de::DeserializeOwned;
+use tiebeam_wire::ClusterVersion;
 
 use super::Topics;
 use crate::Offset;
 use crate::batch::{BATCH_RECORDS_MAX, EncodedBatch, StoredBatch};
 use crate::catalog::PartitionMeta;
 use crate::partition::{
-    AppendReply, CommitReply, ConsumerState, Contents, ExportQuery, Full, RESTORE_BATCHES, RestoreProgress,
-    decode_reply,
+    AppendReply, Change, CommitReply, ConsumerState, Contents, ExportQuery, Full, QueueCommand, QueueQuery, QueueReply,
+    QueueState, RESTORE_BATCHES, RestoreProgress, decode_reply,
 };
 
 /// How long a partition may be without a leader or without room. New ones must be opened and founded first.
@@ -47,7 +48,41 @@ impl Topics {
         partition: &PartitionMeta,
         after: String,
     ) -> Result<Vec<(String, ConsumerState)>, String> {
-        self.export(partition, ExportQuery::Consumers { after }).await
+        self.export(partition, ExportQuery::Consumers { after }.encode()).await
+    }
+
+    /// Returns the next queue of a partition whose name follows `after`; `None` after the last.
+    ///
+    /// # Errors
+    /// A human-readable message, if there was no answer in time.
+    pub async fn export_queue(
+        &self,
+        partition: &PartitionMeta,
+        after: String,
+    ) -> Result<Option<(String, QueueState)>, String> {
+        // Leaders of an earlier release don't know the query.
+        if self.cluster_version(TIMEOUT).await? < ClusterVersion::V3 {
+            return Ok(None);
+        }
+        self.export(partition, QueueQuery::Export { after }.encode()).await
+    }
+
+    /// Adds a queue with its leases, unless the partition has one of that name.
+    ///
+    /// # Errors
+    /// A human-readable message, if the partition refuses it or gave no answer in time.
+    pub async fn restore_queue(
+        &self,
+        partition: &PartitionMeta,
+        queue: String,
+        state: QueueState,
+    ) -> Result<(), String> {
+        let command = QueueCommand { queue, now_ms: 0, change: Change::Restore(state) }.encode();
+        match self.propose(partition, command, TIMEOUT).await? {
+            QueueReply::Done => Ok(()),
+            QueueReply::Refused(reason) => Err(reason),
+            other => Err(format!("partition answered {other:?}")),
+        }
     }
 
     /// Returns the range of a partition's records, with the producers that have written them.
@@ -55,7 +90,7 @@ impl Topics {
     /// # Errors
     /// A human-readable message, if there was no answer in time.
     pub async fn contents(&self, partition: &PartitionMeta) -> Result<Contents, String> {
-        self.export(partition, ExportQuery::Contents).await
+        self.export(partition, ExportQuery::Contents.encode()).await
     }
 
     /// Begins or continues to fill a partition, which is to keep `offsets`.
@@ -88,8 +123,8 @@ impl Topics {
         }
     }
 
-    async fn export<T: DeserializeOwned>(&self, partition: &PartitionMeta, query: ExportQuery) -> Result<T, String> {
-        let answer = self.inner.client.query(&partition.route(), &query.encode(), TIMEOUT).await;
+    async fn export<T: DeserializeOwned>(&self, partition: &PartitionMeta, query: Vec<u8>) -> Result<T, String> {
+        let answer = self.inner.client.query(&partition.route(), &query, TIMEOUT).await;
         decode_reply(&answer.map_err(|error| error.to_string())?).map_err(|error| error.to_string())
     }
 }

@@ -12,6 +12,7 @@ use tiebeam_world::{read_lock, write_lock};
 use tokio::sync::watch;
 
 use super::protocol::COMPACTION_PROBE;
+use super::queue_watch::{QUEUE_WATCH, QueueWatch, Replica};
 use super::{FetchReply, FetchRequest, read_bytes, wait_past};
 use crate::partition::Partition;
 
@@ -59,6 +60,10 @@ impl FetchServer {
         read_lock(&self.groups).len()
     }
 
+    fn subscribe(&self, group: GroupId) -> Option<Replica> {
+        read_lock(&self.groups).get(&group).map(|served| (served.group.clone(), served.present.subscribe()))
+    }
+
     /// Answers the topics service of `cluster`. Every member may read all topics.
     pub fn serve_on(&self, cluster: &Cluster) {
         let server = self.clone();
@@ -76,9 +81,11 @@ impl FetchServer {
                 let end = segments.map(|(segments, moved)| segments.compacted_to(moved.start));
                 return Ok(codec::encode(COMPACTION_PROBE, &end.unwrap_or_default()).into());
             }
+            if let Ok(watch) = codec::decode::<QueueWatch>(QUEUE_WATCH, &body) {
+                return Ok(watch.answer(watch.groups.iter().map(|group| self.subscribe(*group)).collect()).await);
+            }
             let request = FetchRequest::decode(&body).map_err(|e| format!("fetch request can't be decoded: {e}"))?;
-            let found =
-                read_lock(&self.groups).get(&request.group).map(|at| (at.group.clone(), at.present.subscribe()));
+            let found = self.subscribe(request.group);
             let Some((group, mut present)) = found else { return Ok(FetchReply::NotHere.encode()) };
             // Records before the start are deleted, so this waits for the first one after it.
             let from = request.offset.max(group.read(Partition::start));

@@ -22,7 +22,8 @@ pub(super) type Attempt = BoxFuture<'static, (Offset, Outcome)>;
 
 /// The result of handling a record.
 pub(super) enum Outcome {
-    Handled,
+    /// It is done, with this many of its followers.
+    Handled(usize),
     Failed(Delivery, String),
     FailedPermanently(Delivery, String),
     /// It failed in what the circuit breaker takes for an outage, which says little about the record.
@@ -30,17 +31,24 @@ pub(super) enum Outcome {
 }
 
 impl Context {
-    /// Calls the handler with a record. A panic or a timeout counts as a failure.
-    pub(super) fn handle(&self, offset: Offset, delivery: Delivery, call: Option<Call>) -> Attempt {
+    /// Calls the handler with a record and its followers. A panic or a timeout counts as a failure.
+    pub(super) fn handle(
+        &self,
+        offset: Offset,
+        delivery: Delivery,
+        followers: Vec<Delivery>,
+        call: Option<Call>,
+    ) -> Attempt {
         let (handler, counters) = (Arc::clone(&self.handler), Arc::clone(&self.counters));
         let timeout = self.options.handler_timeout;
         async move {
-            let for_handler = delivery.clone();
-            let handled = AssertUnwindSafe(async move { handler(for_handler).await }).catch_unwind();
+            let (first, offered) = (delivery.clone(), followers.len());
+            let handled = AssertUnwindSafe(async move { handler(first, followers).await }).catch_unwind();
             let result = tiebeam_world::timeout(timeout, handled).await;
             let has_panicked = matches!(result, Ok(Err(_)));
+            let done = if let Ok(Ok(Ok(done))) = result { done.min(offered) } else { 0 };
             let (health, error) = match result {
-                Ok(Ok(Ok(()))) => (Health::Success, String::new()),
+                Ok(Ok(Ok(_))) => (Health::Success, String::new()),
                 Ok(Ok(Err(error))) if is_permanent(&*error) => (Health::Ignored, error_chain(&*error)),
                 Ok(Ok(Err(error))) => (Health::Failure, error_chain(&*error)),
                 Ok(Err(panic)) => {
@@ -50,9 +58,9 @@ impl Context {
             };
             let is_counted = call.is_none_or(|call| call.finish(health, tiebeam_world::now()));
             let counter = if health == Health::Success { &counters.handled } else { &counters.failed };
-            counter.fetch_add(1, Ordering::Relaxed);
+            counter.fetch_add(1 + done as u64, Ordering::Relaxed);
             let outcome = match health {
-                Health::Success => Outcome::Handled,
+                Health::Success => Outcome::Handled(done),
                 Health::Ignored => Outcome::FailedPermanently(delivery, error),
                 Health::Failure if is_counted || has_panicked => Outcome::Failed(delivery, error),
                 Health::Failure => Outcome::FailedInOutage(delivery, error),
@@ -66,8 +74,11 @@ impl Context {
     /// a dead letter.
     pub(super) fn conclude(self: &Arc<Self>, window: &mut Window, offset: Offset, outcome: Outcome) -> Option<Attempt> {
         let (delivery, error, retries) = match outcome {
-            Outcome::Handled => {
-                window.finish(offset);
+            Outcome::Handled(followers) => {
+                window.finish_batch(offset, followers);
+                return None;
+            }
+            Outcome::Failed(..) | Outcome::FailedInOutage(..) if window.split_batch() && window.put_back(offset) => {
                 return None;
             }
             Outcome::FailedInOutage(..) if window.put_back(offset) => return None,
@@ -84,9 +95,9 @@ impl Context {
         (failure == Failure::Exhausted).then(|| {
             let context = Arc::clone(self);
             async move {
-                dead_letter::publish(&context, &delivery, &error).await;
+                dead_letter::publish(&context.letters(), &delivery, &error).await;
                 context.counters.dead_letters.fetch_add(1, Ordering::Relaxed);
-                (offset, Outcome::Handled)
+                (offset, Outcome::Handled(0))
             }
             .boxed()
         })

@@ -25,5 +25,6 @@ impl Deref for Delivery {
     }
 }
 
-/// Handles one record.
-pub(super) type Handler = Arc<dyn Fn(Delivery) -> BoxFuture<'static, Result<(), ProcessError>> + Send + Sync>;
+/// Handles a record, and returns how many of the records that follow it in its batch it has handled too.
+pub(super) type Handler =
+    Arc<dyn Fn(Delivery, Vec<Delivery>) -> BoxFuture<'static, Result<usize, ProcessError>> + Send + Sync>;

@@ -66,14 +66,15 @@ impl Source {
             return Ok(Fetched { records: records.collect(), next: offset });
         }
         let mut next = batches.last().map_or(offset, RecordBatch::end_offset).min(self.end);
-        let mut records: Vec<Record> =
-            records.filter(|letter| letter.offset < self.end && dead_letter::is_of(context, letter)).collect();
+        let mut records: Vec<Record> = records
+            .filter(|letter| letter.offset < self.end && dead_letter::is_of(&context.letters(), letter))
+            .collect();
         // Such a record is large, so a fetch ends with the first one.
         if let Some(at) = records.iter().position(|letter| letter.header(VALUE_OMITTED_HEADER).is_some()) {
             let letter = records.swap_remove(at);
             records.truncate(at);
             next = letter.offset.advance(1);
-            records.extend(dead_letter::with_original_value(context, letter).await?);
+            records.extend(dead_letter::with_original_value(&context.letters(), letter).await?);
         }
         Ok(Fetched { records, next })
     }

@@ -30,6 +30,10 @@ pub(super) struct Window {
     bytes: usize,
     /// The offset after that of the last probe.
     next_probe: Offset,
+    /// The offset after the last follower of the batch in progress.
+    batch_end: Option<Offset>,
+    /// Records before this offset were in a batch that failed, so they are handled alone.
+    alone_before: Offset,
 }
 
 #[derive(Debug)]
@@ -59,6 +63,8 @@ impl Window {
             by_key: HashMap::new(),
             bytes: 0,
             next_probe: start,
+            batch_end: None,
+            alone_before: start,
         }
     }
 
@@ -135,6 +141,35 @@ impl Window {
         let next = self.unfinished.get_mut(&offset).expect("a ready record is unfinished");
         next.attempts += 1;
         Some((next.record.clone(), next.attempts))
+    }
+
+    /// Returns up to `count` records that may be handled in order behind `first`, whose attempt has just begun. No
+    /// other attempt may begin until the batch has ended.
+    pub(super) fn begin_batch(&mut self, first: Offset, count: usize) -> Vec<Record> {
+        if count == 0 || first < self.alone_before || first != self.first_unfinished() {
+            return Vec::new();
+        }
+        let followers = self.unfinished.values().skip(1).take(count).take_while(|next| next.attempts == 0);
+        let followers: Vec<_> = followers.map(|next| next.record.clone()).collect();
+        self.batch_end = followers.last().map(|last| last.offset.advance(1));
+        followers
+    }
+
+    /// Marks `first` and this many of its followers as done.
+    pub(super) fn finish_batch(&mut self, first: Offset, followers: usize) {
+        self.batch_end = None;
+        self.finish(first);
+        for _ in 0..followers {
+            let follower = self.first_unfinished();
+            self.ready.remove(&follower);
+            self.finish(follower);
+        }
+    }
+
+    /// Lets the records of a failed batch be handled alone, since any of them may be the cause. Returns false if the
+    /// attempt had no followers.
+    pub(super) fn split_batch(&mut self) -> bool {
+        self.batch_end.take().map(|end| self.alone_before = end).is_some()
     }
 
     /// Makes a record ready again, as if its last attempt had not begun. Returns false, and changes nothing, after
@@ -246,6 +281,37 @@ mod tests {
             (record.offset.get(), attempt)
         });
         assert_eq!(probes, [(0, 1), (2, 1), (0, 1)]);
+    }
+
+    /// Fails if a record could overtake a failed one of its key in a batch, or if a failed batch were repeated whole.
+    #[test]
+    fn batches_keep_the_order_and_fall_apart_after_a_failure() {
+        let mut window = Window::new(at(0));
+        for (offset, key) in (0..).zip(["a", "a", "b", "a", "", "a", "b", "a"]) {
+            window.add(record(offset, key));
+        }
+        let batch = |window: &mut Window, now| {
+            let first = next(window, now).unwrap().0;
+            let followers = window.begin_batch(at(first), 2);
+            [first].into_iter().chain(followers.iter().map(|record| record.offset.get())).collect::<Vec<_>>()
+        };
+        assert_eq!(batch(&mut window, 0), [0, 1, 2]);
+        window.finish_batch(at(0), 1);
+        assert_eq!(batch(&mut window, 0), [2, 3, 4]);
+        assert!(window.split_batch() && window.put_back(at(2)));
+        assert_eq!(batch(&mut window, 0), [2]);
+        assert!(!window.split_batch());
+        window.fail(at(2), second(0), &RETRIES);
+        for offset in [3, 4, 5, 7] {
+            assert_eq!(batch(&mut window, 0), [offset]);
+            window.finish_batch(at(offset), 0);
+        }
+        assert_eq!(batch(&mut window, 1), [2]);
+        window.finish_batch(at(2), 0);
+        window.add(record(8, "b"));
+        assert_eq!(batch(&mut window, 1), [6, 8]);
+        window.finish_batch(at(6), 1);
+        assert_eq!((window.first_unfinished(), window.bytes(), next(&mut window, 9)), (at(9), 0, None));
     }
 
     proptest! {

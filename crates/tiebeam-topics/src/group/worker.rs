@@ -151,11 +151,16 @@ fn begin_attempt(context: &Context, source: &Source, window: &mut Window, now: I
         _ => (None, false),
     };
     let (record, attempt) = if is_probe { window.next_probe(now) } else { window.next(now) }?;
+    let followers = window.begin_batch(record.offset, if is_probe { 0 } else { context.followers_max });
     if attempt == 1 && source.is_topic() {
-        context.counters.latency.record(record.timestamp_ms, context.clock.now_ms());
+        let now_ms = context.clock.now_ms();
+        for record in std::iter::once(&record).chain(&followers) {
+            context.counters.latency.record(record.timestamp_ms, now_ms);
+        }
     }
+    let followers = followers.into_iter().map(|record| source.delivery(record, 1)).collect();
     let call = if source.is_topic() { call } else { call.map(Call::of_dead_letter) };
-    Some(context.handle(record.offset, source.delivery(record, attempt), call))
+    Some(context.handle(record.offset, source.delivery(record, attempt), followers, call))
 }
 
 /// The group's offset in the partition's own log.

@@ -7,6 +7,7 @@ use tiebeam_world::ClusterClock;
 use super::Partition;
 use super::command::{self, AppendReply, Arrival, Command, IdleCommit, appended_batch};
 use super::full;
+use super::queues::{Change, QueueCommand, QueueReply};
 use super::transfer::RestoreProgress;
 use crate::TimestampLimits;
 use crate::batch::{Compression, EncodedBatch, RecordBatch};
@@ -23,12 +24,14 @@ pub(super) fn check(partition: &Partition, command: &Bytes, version: ClusterVers
             && (command.first() == Some(&command::APPEND_ALL)
                 || Arrival::decode(command).is_some()
                 || RestoreProgress::decode(command).is_some()
+                || QueueCommand::decode(command).is_some()
                 || IdleCommit::decode(command).is_some()));
     // The sender can't decode an empty reply, so it never mistakes it for a result.
     if is_known { full::check(partition, command) } else { Err(Bytes::new()) }
 }
 
-/// Checks `command` as [`check`] does, and applies the topic's settings to an append. Returns the command for the log.
+/// Checks `command` as [`check`] does, applies the topic's settings to an append, and gives the command of a queue
+/// the time. Returns the command for the log.
 pub(super) fn prepare(
     partition: &Partition,
     command: Bytes,
@@ -38,6 +41,12 @@ pub(super) fn prepare(
     // Topics have no settings before.
     if version < ClusterVersion::V3 {
         return check(partition, &command, version).map(|()| command);
+    }
+    // A restore needs no time.
+    if let Some(change) = QueueCommand::decode(&command).filter(|of| !matches!(of.change, Change::Restore(_))) {
+        // A wrong clock would end all leases, or grant ones that last for days.
+        let now_ms = clock.verified_now_ms().ok_or_else(|| command::encode(&QueueReply::NoTime))?;
+        return Ok(QueueCommand { now_ms, ..change }.encode());
     }
     let checked = command::checked_append(&command);
     let is_checked = checked.is_some();

@@ -5,7 +5,8 @@
 //! `[4][batch][batch]..` appends one or several batches at once, which may be compressed or large. `[5]` is
 //! [`USE_SEGMENTS`]. `[6][append]` never enters the log: it tells the leader that the writer has checked the append
 //! against the topic's limits. `[7][body]` is an [`IdleCommit`]. `[8][append]` is like `[6][append]`, for a part of a
-//! committed transaction. `[9][batch][batch]..` and `[10][body]` are the commands of a restore.
+//! committed transaction. `[9][batch][batch]..` and `[10][body]` are the commands of a restore. `[11][body]` changes a
+//! queue.
 
 use bytes::{BufMut, Bytes, BytesMut};
 use serde::de::DeserializeOwned;

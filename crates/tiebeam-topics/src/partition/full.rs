@@ -71,6 +71,13 @@ impl Partition {
         self.halt_reason().is_some()
     }
 
+    /// Returns the reason for which this replica would refuse all records for lack of [`Room`], if it were the leader.
+    #[must_use]
+    #[doc(hidden)]
+    pub fn lack_of_room(&self) -> Option<String> {
+        self.local.room.as_ref()?.take(0).err()
+    }
+
     fn halt_reason(&self) -> Option<String> {
         let settings = self.settings().get();
         // The index has an upper bound, which costs nothing to read.

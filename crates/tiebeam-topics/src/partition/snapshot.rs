@@ -11,6 +11,7 @@ use super::command::{self, Counters};
 use super::consumers::{ConsumerState, Consumers};
 use super::index::{Chunk, Index};
 use super::producers::{Producer, Producers};
+use super::queues::{QueueState, Queues};
 use crate::Offset;
 
 /// Version of the framing; the contents of frames have the commands' version. No partition ever wrote version 1.
@@ -28,6 +29,9 @@ const FORMAT_WITH_ARRIVALS: u8 = 4;
 /// the deletion, and with chunks that have no steps.
 const FORMAT_WITH_SEGMENTS: u8 = 5;
 
+/// The version of a partition with queues: a frame with their number, one for each, and then one of the other versions.
+const FORMAT_WITH_QUEUES: u8 = 6;
+
 #[derive(Serialize, Deserialize)]
 struct Head {
     counters: Counters,
@@ -40,7 +44,7 @@ struct Head {
 }
 
 pub(super) fn write(partition: &Partition) -> Vec<u8> {
-    let Partition { index, producers, consumers, counters, deleted_before, local: _ } = partition;
+    let Partition { index, producers, consumers, queues, counters, deleted_before, local: _ } = partition;
     let (next_producer_id, parts) = producers.parts();
     let head = Head {
         counters: *counters,
@@ -60,7 +64,13 @@ pub(super) fn write(partition: &Partition) -> Vec<u8> {
     } else {
         FORMAT
     };
-    let mut bytes = vec![format];
+    let mut bytes = Vec::new();
+    if !queues.0.is_empty() {
+        bytes.push(FORMAT_WITH_QUEUES);
+        put(&mut bytes, &(queues.0.len() as u32));
+        queues.0.iter().for_each(|queue| put(&mut bytes, &queue));
+    }
+    bytes.push(format);
     put(&mut bytes, &head);
     if format != FORMAT {
         put(&mut bytes, deleted_before);
@@ -78,9 +88,16 @@ pub(super) fn write(partition: &Partition) -> Vec<u8> {
 }
 
 pub(super) fn read(bytes: &[u8]) -> Result<Partition, DecodeError> {
+    let Some(mut rest) = bytes.strip_prefix(&[FORMAT_WITH_QUEUES]) else { return read_without_queues(bytes) };
+    let count = take(&mut rest)?;
+    let queues: Vec<(String, QueueState)> = take_all(&mut rest, count)?;
+    Ok(Partition { queues: Queues(queues.into_iter().collect()), ..read_without_queues(rest)? })
+}
+
+fn read_without_queues(bytes: &[u8]) -> Result<Partition, DecodeError> {
     let (format, mut rest) = bytes.split_first().ok_or(DecodeError::Empty)?;
     if !(FORMAT..=FORMAT_WITH_SEGMENTS).contains(format) {
-        return Err(DecodeError::Version { found: *format, expected: FORMAT_WITH_SEGMENTS });
+        return Err(DecodeError::Version { found: *format, expected: FORMAT_WITH_QUEUES });
     }
     let head: Head = take(&mut rest)?;
     let deleted_before = if *format == FORMAT { Offset::ZERO } else { take(&mut rest)? };

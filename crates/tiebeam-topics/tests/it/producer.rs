@@ -164,7 +164,8 @@ async fn buffered_bytes_are_limited() {
 #[tokio::test]
 async fn bytes_in_flight_count_as_buffered() {
     let cluster = Cluster::start(1, 1).await;
-    let attempt_timeout = Duration::from_millis(1);
+    // An attempt must be able to succeed in this time, also on a busy machine.
+    let attempt_timeout = Duration::from_millis(500);
     let config =
         ProducerConfig { buffer_bytes_max: 10_000, batch_bytes_max: 9_000, attempt_timeout, ..small_batches() };
     let producer = cluster.producer("p", config).await;

@@ -13,8 +13,8 @@ const FILE_LINES_MAX: usize = 1_000;
 const FUNCTION_LINES_MAX: usize = 70;
 /// Lines of `path function lines`; `#` begins a comment.
 const RATCHET: &str = "crates/xtask/ratchet.txt";
-/// Extensions of generated files.
-const GENERATED: [&str; 4] = [".lock", ".csv", ".json", ".jsonl"];
+/// The ends of the paths of generated files.
+const GENERATED: [&str; 5] = [".lock", ".csv", ".json", ".jsonl", crate::surface::LIST];
 
 /// Checks the lengths of files and functions.
 pub(super) fn check(tree: &Tree) -> Vec<Finding> {

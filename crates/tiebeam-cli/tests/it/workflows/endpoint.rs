@@ -1,4 +1,4 @@
-//! An HTTP endpoint that tasks call.
+//! An HTTP endpoint that tasks and routes call.
 
 use std::io::{BufRead, BufReader, Read as _, Write as _};
 use std::net::{SocketAddr, TcpListener, TcpStream};
@@ -8,16 +8,17 @@ use serde_json::Value;
 
 /// A received request.
 #[derive(Clone, Debug)]
-pub(super) struct Request {
+pub(crate) struct Request {
     /// With the query.
-    pub(super) path: String,
+    pub(crate) path: String,
     /// Its idempotency key.
-    pub(super) key: String,
-    pub(super) body: Value,
+    pub(crate) key: String,
+    pub(crate) authorization: String,
+    pub(crate) body: Value,
 }
 
 /// Answers requests one after the other until the test ends.
-pub(super) struct Endpoint {
+pub(crate) struct Endpoint {
     address: SocketAddr,
     requests: Arc<Mutex<Vec<Request>>>,
 }
@@ -25,14 +26,15 @@ pub(super) struct Endpoint {
 impl Endpoint {
     /// Starts an endpoint. `answer` is given the request and how many there were with its path, and returns status and
     /// body.
-    pub(super) fn start(answer: impl Fn(&Request, usize) -> (u16, String) + Send + 'static) -> Self {
+    pub(crate) fn start(answer: impl Fn(&Request, usize) -> (u16, String) + Send + 'static) -> Self {
         let listener = TcpListener::bind("127.0.0.1:0").unwrap();
         let (address, requests) = (listener.local_addr().unwrap(), Arc::<Mutex<Vec<Request>>>::default());
         let seen = Arc::clone(&requests);
         std::thread::spawn(move || {
             for stream in listener.incoming() {
                 let stream = stream.unwrap();
-                let request = read(&stream);
+                // A node that is killed may leave a connection without a request, or not read the response.
+                let Some(request) = read(&stream) else { continue };
                 let calls = {
                     let mut seen = seen.lock().unwrap();
                     seen.push(request.clone());
@@ -41,26 +43,26 @@ impl Endpoint {
                 let (status, body) = answer(&request, calls);
                 let length = body.len();
                 let head = format!("HTTP/1.1 {status} -\r\ncontent-length: {length}\r\nconnection: close\r\n\r\n");
-                (&stream).write_all((head + &body).as_bytes()).unwrap();
+                let _ = (&stream).write_all((head + &body).as_bytes());
             }
         });
         Self { address, requests }
     }
 
     /// Host and port.
-    pub(super) fn address(&self) -> String {
+    pub(crate) fn address(&self) -> String {
         self.address.to_string()
     }
 
-    pub(super) fn requests(&self) -> Vec<Request> {
+    pub(crate) fn requests(&self) -> Vec<Request> {
         self.requests.lock().unwrap().clone()
     }
 }
 
-fn read(stream: &TcpStream) -> Request {
+fn read(stream: &TcpStream) -> Option<Request> {
     let mut reader = BufReader::new(stream);
-    let mut lines = reader.by_ref().lines().map(Result::unwrap);
-    let first = lines.next().unwrap();
+    let mut lines = reader.by_ref().lines().map_while(Result::ok);
+    let first = lines.next()?;
     let head: Vec<String> = lines.take_while(|line| !line.is_empty()).collect();
     let header = |wanted: &str| {
         let headers = head.iter().filter_map(|line| line.split_once(": "));
@@ -68,10 +70,11 @@ fn read(stream: &TcpStream) -> Request {
         found.take(1).collect::<String>()
     };
     let mut body = vec![0; header("content-length").parse().unwrap_or(0)];
-    reader.read_exact(&mut body).unwrap();
-    Request {
+    reader.read_exact(&mut body).ok()?;
+    Some(Request {
         path: first.split(' ').nth(1).unwrap().to_owned(),
         key: header("idempotency-key"),
+        authorization: header("authorization"),
         body: serde_json::from_slice(&body).unwrap_or_default(),
-    }
+    })
 }

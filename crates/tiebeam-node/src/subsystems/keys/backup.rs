@@ -12,6 +12,7 @@ use bytes::Bytes;
 use futures::future::BoxFuture;
 use futures::{FutureExt, StreamExt, TryStreamExt, stream};
 use tiebeam_api::RESERVED_PREFIXES;
+use tiebeam_api::route::ROUTES_PREFIX;
 use tiebeam_kv::{Keys, Kv, KvError, OPS_MAX, Op, Page, Txn};
 use tiebeam_subsystem::backup::{BackupError, BackupReader, BackupSource, BackupWriter, Restore};
 use tiebeam_wire::checksum::crc32c;
@@ -80,6 +81,7 @@ fn is_saved(key: &str) -> bool {
     match RESERVED_PREFIXES.iter().find(|prefix| key.starts_with(**prefix)).copied() {
         Some("layout") => !is_below("layout"),
         Some("groups/") => !OWN_GROUP_KEYS.into_iter().any(is_below),
+        Some(ROUTES_PREFIX) => true,
         reserved => reserved.is_none(),
     }
 }

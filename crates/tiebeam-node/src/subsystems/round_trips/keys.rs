@@ -57,9 +57,12 @@ async fn keys_of_one_revision_and_the_history_of_settings_are_restored() {
     assert_eq!(pairs(&target.0).await, pairs(&kv).await);
     let versions = new.handle().settings().versions(None, "shop/limit").await.unwrap();
     assert_eq!((versions.len(), &versions), (2, &settings.versions(None, "shop/limit").await.unwrap()));
-    for left_out in ["alive", "topics/orders", "groups/next"] {
+    for left_out in ["alive", "topics/orders", "groups/replicas/orders"] {
         assert_eq!(target.0.get(left_out).await.unwrap(), None);
     }
+    // The new cluster counts only the groups of its events.
+    let next_group = async |kv: &Kv| kv.get("groups/next").await.unwrap().map(|pair| pair.value);
+    assert_ne!(next_group(&target.0).await, next_group(&kv).await);
     assert_refused(saved.restore(&target, RestoreScope::Everything).await, "cluster isn't empty: it has keys");
     old.stop().await;
     new.stop().await;

@@ -110,6 +110,9 @@ impl Catalog {
         if update.partitions.is_some() || update.settings.is_some() {
             check_not_internal(topic)?;
         }
+        if update.partitions.is_some() {
+            crate::catalog::check_not_events(topic)?;
+        }
         check_not_reserved(topic)?;
         if topic.len() > TOPIC_NAME_BYTES_MAX {
             return Err(CreateTopicError::NotFound(topic.chars().take(TOPIC_NAME_BYTES_MAX).collect()));
@@ -128,6 +131,9 @@ impl Catalog {
     ) -> Result<TopicEntry, CreateTopicError> {
         let Some(changes) = changes else { return Ok(old.clone()) };
         let config = changes.apply(old.config.clone())?;
+        if config.differences(&old.config).any(|setting| !matches!(setting.name, "retention.ms" | "retention.bytes")) {
+            crate::catalog::check_not_events(&old.meta.name)?;
+        }
         if let Some(fixed) = config.differences(&old.config).find(|setting| setting.is_fixed()) {
             return Err(SettingError::Fixed(fixed.name).into());
         }

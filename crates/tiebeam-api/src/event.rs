@@ -1,0 +1,93 @@
+use schemars::JsonSchema;
+use serde::{Deserialize, Serialize};
+use serde_json::Value;
+
+use crate::operation::choices;
+
+/// An event of the cluster or of a program. The records of the topics of events have this form in JSON, without `id`
+/// and `cursor`.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+#[non_exhaustive]
+pub struct EventView {
+    /// Identifies the event in its cluster: `c17` is offset 17 of the cluster's own events, `u17` of the users'. It
+    /// is empty in the answer to a recording if a failure hid the offset.
+    #[serde(default)]
+    pub id: String,
+    /// The kind, in words that dots separate: `node.started`, `order.paid`.
+    pub kind: String,
+    /// The time at which it was recorded, in milliseconds since 1970.
+    pub at_ms: i64,
+    /// The name of the node that recorded it.
+    pub node: String,
+    /// An id that related events share, such as that of an order.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub correlation: Option<String>,
+    /// The id of the traced request that caused it, in 32 hexadecimal digits.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub trace: Option<String>,
+    /// The details, which depend on the kind.
+    #[serde(default)]
+    pub data: Value,
+    /// Only in a stream: the cursor with which another stream continues after this event.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub cursor: Option<String>,
+}
+
+/// Returns whether `kind` is `prefix`, or begins with it and a dot. So `node` selects `node.started`, but not `nodes`.
+#[must_use]
+pub fn is_kind_within(kind: &str, prefix: &str) -> bool {
+    kind.strip_prefix(prefix).is_some_and(|rest| rest.is_empty() || rest.starts_with('.'))
+}
+
+/// A page of events.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+#[non_exhaustive]
+pub struct EventPage {
+    /// The events in the order of their times, the oldest first.
+    pub events: Vec<EventView>,
+    /// The cursor of the next page, if more events may match. A page may be short or empty and still have one.
+    pub next: Option<String>,
+    /// The cursor from which a stream continues: with the order `newest` after all events that were stored when the
+    /// page was read, and with the order `oldest` after the events of this page.
+    pub follow: String,
+    /// The reason why the newest events may be missing: no leader has confirmed the replica that was read, or the
+    /// cluster has no room for new events.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub warning: Option<String>,
+}
+
+choices! {
+    /// The end of the stored events at which paging begins.
+    pub enum EventOrder {
+        /// The first page has the newest events, and the following ones go back in time.
+        Newest = "newest",
+        /// The first page has the oldest events.
+        Oldest = "oldest",
+    }
+}
+
+/// An event that a program records.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+#[serde(deny_unknown_fields)]
+#[non_exhaustive]
+pub struct NewEvent {
+    /// The kind: words of letters, digits, hyphens and underscores, separated by dots.
+    pub kind: String,
+    /// An id that related events share.
+    #[serde(default)]
+    pub correlation: Option<String>,
+    /// The id of a traced request, in 32 hexadecimal digits. Default: that of this request, if it is traced.
+    #[serde(default)]
+    pub trace: Option<String>,
+    /// The details.
+    #[serde(default)]
+    pub data: Value,
+}
+
+impl NewEvent {
+    /// Creates an event without details.
+    #[must_use]
+    pub fn new(kind: impl Into<String>) -> Self {
+        Self { kind: kind.into(), ..Self::default() }
+    }
+}

@@ -1,0 +1,159 @@
+//! Alerts and the export of metrics on real nodes.
+
+use std::io::{BufRead, BufReader, Read, Write};
+use std::net::{TcpListener, TcpStream};
+use std::sync::mpsc;
+use std::time::{Duration, Instant};
+
+use serde_json::{Value, json};
+use tiebeam_node::wire::Role;
+
+use crate::site::{NodeFile, Site};
+
+const TIMEOUT: Duration = Duration::from_secs(60);
+
+/// Repeats a command with JSON output until its objects satisfy `condition`, and returns them.
+#[expect(clippy::disallowed_methods, reason = "the test waits for real processes")]
+fn until(node: &NodeFile, command: &[&str], condition: impl Fn(&[Value]) -> bool) -> Vec<Value> {
+    let began = Instant::now();
+    loop {
+        let (_, printed) = node.tiebeam(&[command, &["--output", "json"]].concat());
+        let objects: Vec<Value> = printed.lines().filter_map(|line| serde_json::from_str(line).ok()).collect();
+        if condition(&objects) {
+            return objects;
+        }
+        assert!(began.elapsed() < TIMEOUT, "{command:?} still prints:\n{printed}");
+        std::thread::sleep(Duration::from_millis(100));
+    }
+}
+
+fn until_firing(node: &NodeFile, rule: &str, on: &[&str]) {
+    until(node, &["alerts"], |alerts| {
+        let firing = alerts.iter().filter(|alert| alert["rule"] == rule && alert["firing"] == true);
+        firing.map(|alert| alert["node"].as_str().unwrap()).eq(on.iter().copied())
+    });
+}
+
+fn assert_refused(node: &NodeFile, command: &[&str], reason: &str) {
+    let (status, printed) = node.tiebeam(command);
+    assert!(status == 1 && printed.contains(reason), "{command:?}: {printed}");
+}
+
+fn get(node: &NodeFile, path: &str) -> String {
+    let (mut stream, mut answer) = (TcpStream::connect(node.http).unwrap(), String::new());
+    write!(stream, "GET {path} HTTP/1.1\r\nHost: {}\r\nConnection: close\r\n\r\n", node.http).unwrap();
+    stream.read_to_string(&mut answer).unwrap();
+    answer
+}
+
+#[test]
+fn rules_fire_on_each_node_also_without_a_majority_and_become_events() {
+    let site = Site::new();
+    let core = site.node(1, Role::Core);
+    let edge = NodeFile { cores: core.cores.clone(), ..site.node(2, Role::Edge) };
+    let start = |node: &NodeFile| site.start(&(node.text() + "[metrics]\ninterval_ms = 200\n"));
+    let (core_process, edge_process) = (start(&core), start(&edge));
+
+    let (expr, summary) =
+        (r#"increase(tiebeam_admin_responses_total{status="4xx"}[1h]) > 0"#, "<b> {{ $labels.status }}");
+    edge.run_ok(&["alerts", "set", "Refusals", "--expr", expr, "--summary", summary, "--todo", "Ask the client."]);
+    assert_refused(&edge, &["alerts", "set", "Bad", "--expr", "rate(a)"], "expected [ at column 7");
+    assert_refused(&edge, &["config", "set", "tiebeam/alerts/rules/Bad", r#"{"expr": "a >"}"#], "at the end");
+    assert_refused(&edge, &["alerts", "disable", "Bad"], "there is no alert rule \"Bad\"");
+    assert_refused(&edge, &["alerts", "delete", "TiebeamCutOff"], "is built in");
+    until_firing(&core, "Refusals", &["edge-2"]);
+    assert!(core.run_ok(&["alerts"]).contains("hint: Refusals: Ask the client."));
+    assert!(get(&core, "/alerts").contains("&lt;b&gt; 4xx"));
+    assert!(get(&edge, "/metrics").contains("tiebeam_telemetry_firing_alerts{rule=\"Refusals\"} 1\n"));
+    assert!(get(&core, "/").contains("Refusals on edge-2"));
+    let qa = core.run_ok(&["qa", "--section", "alerts"]);
+    assert!(qa.contains("warning Refusals fires on edge-2: <b> 4xx"), "{qa}");
+
+    // The alert outlasts a crash of its node, so it is resolved later.
+    let is_saved = || std::fs::read_to_string(edge.dir.join("alerts.json")).is_ok_and(|text| text.contains("Refusals"));
+    until(&core, &["events", "--kind", "alert", "--correlation", "Refusals"], |events| events.len() == 1 && is_saved());
+    drop(edge_process);
+    let _edge_process = start(&edge);
+    core.run_ok(&["alerts", "disable", "Refusals"]);
+    let events = until(&core, &["events", "--kind", "alert", "--correlation", "Refusals"], |events| events.len() == 2);
+    let shown: Vec<_> = events.iter().map(|e| json!([e["kind"], e["node"], e["data"]["summary"]])).collect();
+    assert_eq!(shown, [json!(["alert.firing", "edge-2", "<b> 4xx"]), json!(["alert.resolved", "edge-2", "<b> 4xx"])]);
+    // A rule that is created again isn't disabled.
+    core.run_ok(&["alerts", "delete", "Refusals"]);
+    let printed = core.run_ok(&["alerts", "set", "Refusals", "--expr", "tiebeam_node_uptime_seconds or misspelled"]);
+    assert!(printed.contains("note: this node has no series of misspelled"), "{printed}");
+    until_firing(&edge, "Refusals", &["core-1", "edge-2"]);
+
+    edge.run_ok(&["alerts", "set", "TiebeamCutOff", "--for", "1s"]);
+    drop(core_process);
+    until_firing(&edge, "TiebeamCutOff", &["edge-2"]);
+    assert!(edge.run_ok(&["alerts"]).contains("warning: node core-1 is missing"));
+    let _core_process = start(&core);
+    let events = until(&core, &["events", "--correlation", "TiebeamCutOff", "--from", "edge-2"], |all| all.len() >= 2);
+    assert_eq!([&events[0]["kind"], &events[1]["kind"]], ["alert.firing", "alert.resolved"]);
+
+    core.run_ok(&["alerts", "delete", "TiebeamCutOff"]);
+    let is_restored = |rule: &Value| rule["name"] == "TiebeamCutOff" && rule["for_ms"] == 60_000;
+    until(&edge, &["alerts", "rules"], |rules| rules.iter().any(is_restored));
+}
+
+/// Answers one request with `status`, and returns its head and its body.
+fn collect(listener: &TcpListener, status: u16) -> (String, Value) {
+    let (mut reader, mut head) = (BufReader::new(listener.accept().unwrap().0), String::new());
+    while !head.ends_with("\r\n\r\n") {
+        assert_ne!(reader.read_line(&mut head).unwrap(), 0);
+    }
+    assert!(head.contains("content-type: application/json"), "{head}");
+    let length = head.lines().find_map(|line| line.strip_prefix("content-length: ")).unwrap();
+    let mut body = vec![0; length.parse().unwrap()];
+    reader.read_exact(&mut body).unwrap();
+    write!(reader.get_mut(), "HTTP/1.1 {status} \r\nConnection: close\r\nContent-Length: 2\r\n\r\n{{}}").unwrap();
+    (head, serde_json::from_slice(&body).unwrap())
+}
+
+#[test]
+fn metrics_are_exported_and_a_failure_of_the_collector_is_counted() {
+    let (site, collector) = (Site::new(), TcpListener::bind("127.0.0.1:0").unwrap());
+    let (core, address) = (site.node(1, Role::Core), collector.local_addr().unwrap());
+    let refusal = site.refused(&format!("{}[metrics]\notlp = \"ftp://ada:sesame@{address}\"\n", core.text()));
+    assert!(refusal.contains("metrics.otlp") && !refusal.contains("sesame"), "{refusal}");
+
+    let process =
+        site.start(&format!("{}[metrics]\notlp = \"http://{address}\"\notlp_interval_ms = 100\n", core.text()));
+    collect(&collector, 503);
+    process.until("collector answered 503");
+    let (head, body) = collect(&collector, 200);
+    assert!(head.starts_with("POST /v1/metrics "), "{head}");
+    let metrics = body["resourceMetrics"][0]["scopeMetrics"][0]["metrics"].as_array().unwrap();
+    process.until("collector accepts metrics again");
+    let point =
+        |name: &str, kind: &str| &metrics.iter().find(|metric| metric["name"] == name).unwrap()[kind]["dataPoints"][0];
+    assert_eq!(point("tiebeam_telemetry_failed_exports_total", "sum")["asDouble"], 1.0);
+    assert_eq!(point("tiebeam_cluster_members", "gauge")["asDouble"], 1.0);
+    assert_eq!(point("tiebeam_storage_sync_seconds", "histogram")["bucketCounts"].as_array().unwrap().len(), 17);
+}
+
+#[test]
+fn node_that_stops_exports_once_more_and_each_collector_gets_its_own_credentials() {
+    let (site, collector) = (Site::new(), TcpListener::bind("127.0.0.1:0").unwrap());
+    let (core, address, (sender, received)) =
+        (site.node(1, Role::Core), collector.local_addr().unwrap(), mpsc::channel());
+    std::thread::spawn(move || while sender.send(collect(&collector, 200).0).is_ok() {});
+    let process = site.start(&format!(
+        "{}[metrics]\notlp = \"http://{address}\"\notlp_interval_ms = 3600000\n\
+         [traces]\notlp = \"http://ada:secret@{address}\"\n\
+         [otlp_headers]\nmetrics = {{ X-Key = \"sesame\" }}\n",
+        core.text()
+    ));
+    get(&core, "/api/alerts");
+    assert!(process.stop().success());
+
+    let mut missing = vec!["POST /v1/metrics ", "POST /v1/traces "];
+    while !missing.is_empty() {
+        let head = received.recv_timeout(TIMEOUT).unwrap();
+        let is_metrics = head.starts_with("POST /v1/metrics ");
+        let credentials = ["x-key: sesame", "authorization: Basic YWRhOnNlY3JldA=="].map(|line| head.contains(line));
+        assert_eq!(credentials, [is_metrics, !is_metrics], "{head}");
+        missing.retain(|line| !head.starts_with(line));
+    }
+}

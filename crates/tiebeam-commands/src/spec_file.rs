@@ -1,0 +1,46 @@
+//! Reads the files of deployments and routes, in TOML or JSON.
+
+use std::path::Path;
+
+use anyhow::{Context as _, Result, anyhow, ensure};
+use tiebeam_net::input;
+
+use crate::arguments::read_file;
+
+/// Reads a file, or standard input for `-`. Errors say that it isn't a valid `noun`.
+pub(crate) fn read<T>(path: &Path, noun: &str, parse: impl FnOnce(&[u8]) -> Result<T>) -> Result<T> {
+    let name = if path == Path::new("-") { "standard input".to_owned() } else { path.display().to_string() };
+    parse(&read_file(path)?).with_context(|| format!("{name} is not a valid {noun}"))
+}
+
+/// Returns the content of a file in either format as JSON.
+pub(crate) fn json(bytes: &[u8]) -> Result<serde_json::Value> {
+    let text = input::text(bytes)?;
+    ensure!(!input::value(&text).is_empty(), "it is empty");
+    if input::value(&text).starts_with('{') { Ok(serde_json::from_str(&text)?) } else { from_toml(&text) }
+}
+
+fn from_toml(text: &str) -> Result<serde_json::Value> {
+    let table: toml::Table = toml::from_str(text).map_err(|error| {
+        // The error's own text quotes the line, which may be private.
+        let before = error.span().and_then(|span| text.get(..span.start)).unwrap_or_default();
+        let (line, column) = input::position(before);
+        anyhow!("line {line}, column {column}: {}", error.message().trim_end())
+    })?;
+    to_json(table.into())
+}
+
+/// Converts a value. Serde would turn a date into a table, and a number that JSON lacks into null.
+fn to_json(value: toml::Value) -> Result<serde_json::Value> {
+    Ok(match value {
+        toml::Value::Datetime(date) => date.to_string().into(),
+        toml::Value::Float(number) => {
+            serde_json::Number::from_f64(number).with_context(|| format!("{number} is not a finite number"))?.into()
+        }
+        toml::Value::Array(items) => items.into_iter().map(to_json).collect::<Result<_>>()?,
+        toml::Value::Table(table) => {
+            table.into_iter().map(|(key, value)| Ok((key, to_json(value)?))).collect::<Result<_>>()?
+        }
+        other => serde_json::to_value(other)?,
+    })
+}

@@ -1,0 +1,237 @@
+//! Indexes and searches this node's replicas of the topics of events.
+
+use std::collections::VecDeque;
+use std::ops::Range;
+use std::path::Path;
+use std::sync::Arc;
+use std::time::Duration;
+
+use bytes::Bytes;
+use tiebeam_api::EventOrder;
+use tiebeam_log::Group;
+use tiebeam_storage::disk::Disk;
+use tiebeam_topics::Offset;
+use tiebeam_topics::batch::RecordBatch;
+use tiebeam_topics::fetch::{FETCH_WAIT_MAX, read_batches, wait_past};
+use tiebeam_topics::partition::Partition;
+use tiebeam_world::error_chain;
+use tokio::sync::Semaphore;
+
+use crate::filter::{Fields, Filter};
+use crate::index::{Candidates, Fingerprint, Index};
+use crate::search::{Found, Search};
+use crate::topics::Source;
+
+/// The most searches that read at a time. Others wait.
+const SEARCHES_MAX: usize = 4;
+
+/// An answer gets no further events when it has this many bytes.
+const FOUND_BYTES_MAX: usize = 2 * 1024 * 1024;
+
+/// A search answers with what it has after this time, and the asking node sends another.
+const SEARCH_TIME: Duration = Duration::from_secs(1);
+
+/// The number of bytes that a search and the indexer read at a time. Compressed batches hold several times as many.
+const SEARCH_READ_BYTES: usize = 64 * 1024;
+const INDEX_READ_BYTES: usize = 256 * 1024;
+
+/// The pause of an indexer that has caught up, so that it indexes many events at once.
+const INDEX_PAUSE: Duration = Duration::from_millis(50);
+
+/// The pause of an indexer after an error, or without a replica.
+const ABSENT_PAUSE: Duration = Duration::from_secs(2);
+
+/// The number of such pauses after which the index of an absent replica is removed. Replicas open after the start.
+const ABSENCES_MAX: u32 = 60;
+
+/// Returns this node's replica of a topic, if it holds one.
+pub type LocalReplica = Box<dyn Fn(&str) -> Option<Group<Partition>> + Send + Sync>;
+
+pub(crate) struct Replicas {
+    find: LocalReplica,
+    indexes: [Arc<Index>; 2],
+    searches: Semaphore,
+}
+
+/// The matches of a search so far.
+struct Matches<'a> {
+    filter: &'a Filter,
+    order: EventOrder,
+    events: Vec<(u64, Bytes)>,
+    /// The events and bytes for which there is still room. One event may exceed the bytes.
+    room: (usize, usize),
+}
+
+impl Replicas {
+    pub(crate) fn new(find: LocalReplica, disk: &Arc<dyn Disk>, dir: &Path) -> Self {
+        let index =
+            |source: Source| Arc::new(Index::new(Arc::clone(disk), dir.join(format!("index-{}", source.name()))));
+        Self { find, indexes: Source::ALL.map(index), searches: Semaphore::new(SEARCHES_MAX) }
+    }
+
+    /// Keeps the index of `source` current. Never returns.
+    pub(crate) async fn index(&self, source: Source) {
+        let (index, mut absences, mut is_failing) = (&self.indexes[source as usize], 0_u32, false);
+        loop {
+            let Some(group) = (self.find)(source.topic()) else {
+                absences = absences.saturating_add(1);
+                if absences == ABSENCES_MAX {
+                    let index = Arc::clone(index);
+                    let _ = tiebeam_world::blocking(move || index.retain(0..0)).await;
+                }
+                tiebeam_world::sleep(ABSENT_PAUSE).await;
+                continue;
+            };
+            absences = 0;
+            let result = index_next(&group, index).await;
+            if let Err(error) = &result {
+                if !is_failing {
+                    tracing::warn!(topic = source.topic(), error, "events can't be indexed now, so queries are slower");
+                }
+                tiebeam_world::sleep(ABSENT_PAUSE).await;
+            }
+            is_failing = result.is_err();
+        }
+    }
+
+    pub(crate) async fn search(&self, search: Search) -> Result<Found, String> {
+        let Search { source, filter, offsets, order, limit, awaited_end, wait_ms } = search;
+        let group = (self.find)(source.topic()).ok_or("node holds no replica")?;
+        if let Some(last) = awaited_end.checked_sub(1).and_then(Offset::new) {
+            wait_past(&group, last, Duration::from_millis(wait_ms)).await;
+        }
+        let extent = readable(&group).await;
+        let _permit = self.searches.acquire().await;
+        let (index, filter) = (&self.indexes[source as usize], Arc::new(filter));
+        let (is_verified, began) = (verify(&group, index).await?, tiebeam_world::now());
+        let mut matches = Matches { filter: &filter, order, events: Vec::new(), room: (limit, FOUND_BYTES_MAX) };
+        let mut rest = offsets.start.max(extent.start)..offsets.end.min(extent.end);
+        'search: while !rest.is_empty() {
+            let (index, filter, offsets) = (Arc::clone(index), Arc::clone(&filter), rest.clone());
+            let found = match is_verified {
+                true => tiebeam_world::blocking_io(move || index.candidates(&filter, offsets, order)).await,
+                false => Ok(Candidates::unindexed(offsets, order)),
+            };
+            let Candidates { ranges, rest: later } = found.map_err(|error| format!("index can't be read: {error}"))?;
+            for range in ranges {
+                match (matches.scan(&group, range).await?, order) {
+                    (scanned, EventOrder::Newest) => rest.end = scanned.start,
+                    (scanned, EventOrder::Oldest) => rest.start = scanned.end,
+                }
+                if matches.is_full() || tiebeam_world::now().since(began) >= SEARCH_TIME {
+                    break 'search;
+                }
+            }
+            rest = later;
+        }
+        Ok(Found { events: matches.events, rest, extent, refusal: group.read(Partition::lack_of_room) })
+    }
+}
+
+impl Matches<'_> {
+    const fn is_full(&self) -> bool {
+        self.room.0 == 0 || self.room.1 == 0
+    }
+
+    /// Adds the matching events of `range` while there is room. Returns the part of it that needs no further search.
+    async fn scan(&mut self, group: &Group<Partition>, mut range: Range<u64>) -> Result<Range<u64>, String> {
+        let (mut found, mut bytes, mut next) = (VecDeque::<(u64, Bytes)>::new(), 0, range.start);
+        while next < range.end {
+            let batches = read(group, next, SEARCH_READ_BYTES).await?;
+            let Some(last) = batches.last() else { break };
+            let wanted = next..range.end;
+            for record in batches.iter().flat_map(RecordBatch::records) {
+                let (offset, json) = (record.offset.get(), record.value.unwrap_or_default());
+                if !wanted.contains(&offset) || !Fields::parse(&json).is_some_and(|event| self.filter.matches(&event)) {
+                    continue;
+                }
+                if self.order == EventOrder::Oldest && (found.len() >= self.room.0 || bytes >= self.room.1) {
+                    range.end = offset;
+                    break;
+                }
+                bytes += json.len();
+                // The copy doesn't keep its batch in memory.
+                found.push_back((offset, Bytes::copy_from_slice(&json)));
+                // Records are read forwards, so the newest ones displace those that were found before.
+                while let Some((oldest, json)) = found.front()
+                    && (found.len() > self.room.0 || bytes - json.len() >= self.room.1)
+                    && self.order == EventOrder::Newest
+                {
+                    (range.start, bytes) = (oldest + 1, bytes - json.len());
+                    found.pop_front();
+                }
+            }
+            next = last.end_offset().get();
+        }
+        self.room = (self.room.0 - found.len(), self.room.1.saturating_sub(bytes));
+        match self.order {
+            EventOrder::Newest => self.events.extend(found.into_iter().rev()),
+            EventOrder::Oldest => self.events.extend(found),
+        }
+        Ok(range)
+    }
+}
+
+/// Adds the next events of `group` to its index, or waits for some.
+async fn index_next(group: &Group<Partition>, index: &Arc<Index>) -> Result<(), String> {
+    // A replica that still applies its log has a lower end than its index.
+    let is_complete = group.has_caught_up();
+    let extent = readable(group).await;
+    let (retained, shared) = (extent.start..if is_complete { extent.end } else { u64::MAX }, Arc::clone(index));
+    let next = tiebeam_world::blocking(move || shared.retain(retained)).await.map_err(|error| error.to_string())?;
+    if next >= extent.end {
+        wait_past(group, Offset::ZERO.advance(extent.end), FETCH_WAIT_MAX).await;
+        tiebeam_world::sleep(INDEX_PAUSE).await;
+        return Ok(());
+    }
+    if !verify(group, index).await? {
+        return Ok(());
+    }
+    let (batches, index) = (read(group, next, INDEX_READ_BYTES).await?, Arc::clone(index));
+    let add = move || index.add(next, batches.iter().flat_map(RecordBatch::records));
+    tiebeam_world::blocking_io(add).await.map_err(|error| error.to_string())
+}
+
+/// Returns whether `index` is known to describe the events of `group`, and clears it if it describes other ones.
+///
+/// A topic that is recovered or created again has other events at the same offsets.
+async fn verify(group: &Group<Partition>, index: &Arc<Index>) -> Result<bool, String> {
+    let shared = Arc::clone(index);
+    let newest = tiebeam_world::blocking(move || shared.newest()).await.map_err(|error| error.to_string())?;
+    let Some(newest) = newest else { return Ok(true) };
+    if newest.offset >= readable(group).await.end {
+        return Ok(false);
+    }
+    let batches = read(group, newest.offset, 1).await?;
+    let stored = batches.iter().flat_map(RecordBatch::records).find(|record| record.offset.get() == newest.offset);
+    // If retention has deleted the event, the index covers none of those that are left.
+    if stored.is_none_or(|record| Fingerprint::of(&record) == newest) {
+        return Ok(true);
+    }
+    tracing::info!(offset = newest.offset, "index of events describes other events than its topic, building it again");
+    let shared = Arc::clone(index);
+    tiebeam_world::blocking(move || shared.retain(0..0)).await.map_err(|error| error.to_string())?;
+    Ok(false)
+}
+
+/// Returns the offsets of a replica, once all of them can be read.
+async fn readable(group: &Group<Partition>) -> Range<u64> {
+    let extent = group.read(|partition| partition.start().get()..partition.end().get());
+    if !extent.is_empty() {
+        wait_past(group, Offset::ZERO.advance(extent.end - 1), SEARCH_TIME).await;
+    }
+    extent
+}
+
+/// Reads batches from `offset` on. Skips records that retention deletes meanwhile, and returns none only then.
+async fn read(group: &Group<Partition>, offset: u64, bytes_max: usize) -> Result<Vec<RecordBatch>, String> {
+    loop {
+        let from = group.read(Partition::start).max(Offset::ZERO.advance(offset));
+        match read_batches(group, from, bytes_max).await {
+            Ok(batches) if !batches.is_empty() || from.get() > offset => return Ok(batches),
+            _ if group.read(Partition::start) > from => {}
+            Ok(_) => return Err(format!("replica has no record {from}")),
+            Err(error) => return Err(error_chain(&error)),
+        }
+    }
+}

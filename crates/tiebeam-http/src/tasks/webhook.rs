@@ -1,0 +1,51 @@
+//! Posts to webhooks under the rules for tasks: the same hosts, no redirects, and the header `Via`.
+
+use std::time::Duration;
+
+use http_body_util::{BodyExt as _, Full, Limited};
+use hyper::body::Bytes;
+use hyper::{HeaderMap, Method, Request, Response, Uri};
+use tiebeam_world::error_chain;
+
+use super::endpoint::Endpoint;
+use super::hosts::AllowedHosts;
+use super::request::identify_node;
+use super::resolver::Resolver;
+use crate::client::HttpClient;
+
+/// The size of a response that is read so that its connection can be used again, in bytes.
+const DISCARDED_BYTES_MAX: usize = 64 * 1024;
+
+/// How long the body of a response may take after its status.
+const DISCARD_TIMEOUT: Duration = Duration::from_millis(100);
+
+/// Describes why a webhook gave no response. The message has only the scheme, host and port of its URL.
+#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
+#[error("{0}")]
+pub struct WebhookError(String);
+
+pub(super) fn check(hosts: &AllowedHosts, url: &Uri) -> Result<(), WebhookError> {
+    hosts.check(url).map_err(|reason| WebhookError(format!("{} may not be called: {reason}", Endpoint(url.clone()))))
+}
+
+/// The body of the response is dropped, since it may quote the credentials of the request.
+pub(super) async fn post(
+    client: &HttpClient<Resolver>,
+    url: Uri,
+    mut headers: HeaderMap,
+    body: Bytes,
+    timeout: Duration,
+) -> Result<Response<()>, WebhookError> {
+    identify_node(&mut headers);
+    let (endpoint, mut request) = (Endpoint(url.clone()), Request::new(Full::new(body)));
+    (*request.method_mut(), *request.uri_mut(), *request.headers_mut()) = (Method::POST, url, headers);
+    let response = tiebeam_world::timeout(timeout, client.request(request)).await;
+    let response = response.map_err(|_| WebhookError(format!("{endpoint} gave no response within {timeout:?}")))?;
+    let response =
+        response.map_err(|error| WebhookError(format!("{endpoint} gave no response: {}", error_chain(&error))))?;
+    let (head, body) = response.into_parts();
+    // The status is the answer. After an error or a timeout here, the connection is closed.
+    let body = Limited::new(body, DISCARDED_BYTES_MAX);
+    let _ = tiebeam_world::timeout(DISCARD_TIMEOUT, body.collect()).await;
+    Ok(Response::from_parts(head, ()))
+}

@@ -1,0 +1,55 @@
+//! Records the entries of the audit log.
+
+use std::sync::Mutex;
+use std::time::Duration;
+
+use serde_json::json;
+use tiebeam_admin::Caller;
+use tiebeam_api::AuditEntry;
+use tiebeam_api::operation::Audit;
+use tiebeam_events::{Event, EventRecorder};
+use tiebeam_resilience::{TokenBucket, TokenBucketConfig};
+use tiebeam_subsystem::{Context, EventAggregator, Occurrence};
+use tiebeam_world::{lock, now};
+
+/// The rate up to which writes of data, and requests of unknown callers, get an event each. Further ones are counted in
+/// summaries; otherwise a busy program would soon push all other events out of the store.
+const SINGLE_ENTRIES_PER_SECOND: u64 = 10;
+const SINGLE_ENTRIES_BURST: u64 = 1_000;
+
+/// Turns audit entries into events.
+pub(crate) struct AuditEvents {
+    events: EventRecorder,
+    aggregator: EventAggregator,
+    single_entries: Mutex<TokenBucket>,
+}
+
+impl AuditEvents {
+    pub(crate) fn new(context: &Context) -> Self {
+        let (capacity, tokens, period) = (SINGLE_ENTRIES_BURST, SINGLE_ENTRIES_PER_SECOND, Duration::from_secs(1));
+        let single_entries = Mutex::new(TokenBucket::new(now(), TokenBucketConfig { capacity, tokens, period }));
+        Self { events: context.events.clone(), aggregator: context.aggregator.clone(), single_entries }
+    }
+
+    /// Records an answered request. Returns once its event is durable, or at once if it is counted in a summary.
+    pub(crate) async fn record(&self, caller: &Caller, audit: Audit, entry: AuditEntry) {
+        let is_limited = audit == Audit::Remote || caller.role().is_none();
+        if is_limited && lock(&self.single_entries).take(now(), 1).is_err() {
+            return self.count("audit.summary", &entry);
+        }
+        let kind = if audit == Audit::Remote { "audit.data" } else { "audit.change" };
+        let AuditEntry { by, method, path, status, .. } = entry;
+        let data = json!({ "by": by, "method": method, "path": path, "status": status });
+        self.events.record_audit(Event::new(kind).data(&data)).await;
+    }
+
+    /// Records a request that has ended without an answer, and may have taken effect.
+    pub(crate) fn record_abandoned(&self, entry: &AuditEntry) {
+        self.count("audit.abandoned", entry);
+    }
+
+    fn count(&self, kind: &'static str, AuditEntry { by, method, path, .. }: &AuditEntry) {
+        let request = format!("{method} {path}");
+        self.aggregator.add(Occurrence::new(kind, "requests", &request).in_series(by), json!({ "by": by }));
+    }
+}

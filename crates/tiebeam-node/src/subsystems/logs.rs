@@ -1,0 +1,116 @@
+//! Serves the recent log lines of all nodes, and keeps this node's log filter equal to its setting.
+
+mod reader;
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use futures::StreamExt as _;
+use futures::stream::{self, BoxStream};
+use serde::Serialize;
+use tiebeam_admin::{Call, Operations, Problem, StreamItem};
+use tiebeam_api::operations::{FollowLogs, ListLogFilters, ListLogs};
+use tiebeam_api::{LOG_FILTER_SETTING, LogFilters, LogPage};
+use tiebeam_cluster::{Cluster, Service};
+use tiebeam_kv::settings::{LiveSettings, SettingsError};
+use tiebeam_subsystem::{Branch, Context, Subsystem, Tree, gather, try_task};
+
+use self::reader::{LogReader, LogRequest};
+use crate::telemetry::{self, SelectedLines, filter};
+
+/// How often a stream asks the nodes for new lines.
+const FOLLOW_INTERVAL: Duration = Duration::from_secs(1);
+
+/// The subsystem of logs.
+pub(crate) struct Logs(Context);
+
+/// The answer to a [`LogRequest`].
+#[derive(Serialize)]
+#[serde(untagged)]
+enum LogAnswer {
+    Lines(SelectedLines),
+    Filter(String),
+}
+
+impl Logs {
+    pub(crate) fn new(context: &Context) -> Self {
+        context.settings.add_check(LOG_FILTER_SETTING, |directives: String| filter::check(&directives));
+        let name = Arc::clone(&context.name);
+        gather::serve(&context.cluster, Service::LOGS, move |_, request| {
+            std::future::ready(match request {
+                LogRequest::Lines(query) => telemetry::recent_lines(&name, &query).map(LogAnswer::Lines),
+                LogRequest::Filter => filter::current().map(LogAnswer::Filter),
+            })
+        });
+        Self(context.clone())
+    }
+}
+
+impl Subsystem for Logs {
+    fn supervise(&mut self, tree: &Tree) {
+        let settings = self.0.settings.clone();
+        tree.branch(Branch::Foundation).child(try_task("log-filter", move || follow_setting(settings.clone())));
+    }
+
+    fn operations(&self) -> Operations {
+        let [for_list, for_follow, for_filters] = [(); 3].map(|()| self.0.cluster.clone());
+        Operations::default()
+            .with(move |_, request| list(for_list.clone(), request))
+            .with(move |call, request| follow(for_follow.clone(), call, request))
+            .with(move |_, request| filters(for_filters.clone(), request))
+    }
+}
+
+async fn follow_setting(settings: LiveSettings) -> Result<(), SettingsError> {
+    let mut setting = settings.watch(LOG_FILTER_SETTING, String::new())?;
+    loop {
+        match filter::set(&setting.next().await) {
+            Ok(true) => tracing::info!(filter = filter::current().ok(), "log filter changed"),
+            Ok(false) => {}
+            Err(reason) => tracing::warn!(reason, "setting {LOG_FILTER_SETTING} has no effect on this node"),
+        }
+    }
+}
+
+async fn list(cluster: Cluster, request: ListLogs) -> Result<LogPage, Problem> {
+    LogReader::new(cluster, request)?.read().await
+}
+
+async fn follow(
+    cluster: Cluster,
+    call: Call,
+    FollowLogs { node, trace, level, since_ms, limit, cursor, .. }: FollowLogs,
+) -> Result<BoxStream<'static, StreamItem<LogPage>>, Problem> {
+    let request = ListLogs::new().node(node).trace(trace).level(level).since_ms(since_ms).limit(limit);
+    let (mut reader, permit) = (LogReader::new(cluster, request)?, call.stream_permit()?);
+    if let Some(cursor) = cursor {
+        reader.continue_at(&cursor)?;
+    }
+    let first = reader.read().await?;
+    let later = stream::unfold(Some((reader, first.unanswered.clone(), permit)), |state| async move {
+        let (mut reader, unanswered, permit) = state?;
+        loop {
+            tiebeam_world::sleep(FOLLOW_INTERVAL).await;
+            match reader.read().await {
+                Ok(page) if page.lines.is_empty() && page.omitted == 0 && page.unanswered == unanswered => {}
+                Ok(page) => return Some((StreamItem::Event(page.clone()), Some((reader, page.unanswered, permit)))),
+                Err(problem) => return Some((StreamItem::Error(problem.to_string()), None)),
+            }
+        }
+    });
+    Ok(stream::iter([StreamItem::Event(first)]).chain(later).boxed())
+}
+
+async fn filters(cluster: Cluster, request: ListLogFilters) -> Result<LogFilters, Problem> {
+    let members = gather::select(&cluster, request.node.as_deref())?;
+    let requests = members.into_iter().map(|member| (member, LogRequest::Filter)).collect();
+    let (mut answers, mut all) = (gather::ask_each(&cluster, Service::LOGS, requests), LogFilters::default());
+    while let Some(answer) = answers.next().await {
+        match answer {
+            Ok((member, filter)) => _ = all.filters.insert(member.name, filter),
+            Err(unanswered) => all.unanswered.push(unanswered),
+        }
+    }
+    all.unanswered.sort_by(|a, b| a.node.cmp(&b.node));
+    Ok(all)
+}

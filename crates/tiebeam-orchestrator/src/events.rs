@@ -1,0 +1,59 @@
+//! Records the events of deployments.
+
+use std::collections::BTreeMap;
+
+use serde_json::{Value, json};
+use tiebeam_admin::Call;
+use tiebeam_api::deployment::{AppliedView, DeploymentState, DeploymentView};
+use tiebeam_deployments::{Assignment, Change, FailedUpdate};
+use tiebeam_events::Event;
+use tiebeam_subsystem::{Context, Occurrence};
+
+/// Records a caller's change of the deployment `name`, if it has changed anything.
+pub(crate) fn record_request(context: &Context, call: &Call, kind: &str, name: &str, applied: &AppliedView) {
+    if applied.changed {
+        let data = json!({ "deployment": name, "version": applied.version, "by": call.caller().name() });
+        context.events.record_system(Event::new(kind).data(&data));
+    }
+}
+
+pub(crate) fn record_failed_update(context: &Context, name: &str, FailedUpdate { version, reason }: &FailedUpdate) {
+    let data = json!({ "deployment": name, "version": version, "reason": reason });
+    context.events.record_system(Event::new("deployment.update-failed").data(&data));
+}
+
+/// Records a stored decision of the planner about an instance.
+pub(crate) fn record_placement(context: &Context, change: &Change) {
+    let (kind, Assignment { deployment, instance, version, .. }, cause) = match change {
+        Change::Assign(of) if !of.is_waiting => ("deployment.assigned", of, Some(of.cause.to_string())),
+        Change::Unassign(of) => ("deployment.unassigned", of, None),
+        _ => return,
+    };
+    let (instance, series) = (format!("{deployment}/{instance}"), format!("{deployment} {version} {cause:?}"));
+    let mut details = json!({ "deployment": deployment, "version": version });
+    if let Some(cause) = cause {
+        details["cause"] = cause.into();
+    }
+    context.aggregator.add(Occurrence::new(kind, "instances", &instance).in_series(&series), details);
+}
+
+/// The states of the deployments at the last summary of this leadership; none before the first.
+#[derive(Default)]
+pub(crate) struct StateChanges(Option<BTreeMap<String, DeploymentState>>);
+
+impl StateChanges {
+    /// Records the deployments that have become running or degraded.
+    pub(crate) fn record<'a>(&mut self, context: &Context, views: impl Iterator<Item = &'a DeploymentView>) {
+        let now: BTreeMap<_, _> = views.map(|view| (view.name.clone(), view.state)).collect();
+        let before = self.0.as_ref().unwrap_or(&now);
+        for (name, state) in now.iter().filter(|(name, state)| before.get(*name) != Some(state)) {
+            let kind = match state {
+                DeploymentState::Running => "deployment.running",
+                DeploymentState::Degraded => "deployment.degraded",
+                _ => continue,
+            };
+            context.aggregator.add(Occurrence::new(kind, "deployments", name), Value::Null);
+        }
+        self.0 = Some(now);
+    }
+}

@@ -1,0 +1,299 @@
+//! Applies, redrives and deletes routes, on any node.
+
+use std::time::Duration;
+
+use futures::future::try_join_all;
+use tiebeam_admin::Problem;
+use tiebeam_api::route::{AppliedRoute, RouteSource, RouteSpec, RouteTarget};
+use tiebeam_kv::{Keys, Revision, Txn, TxnReply};
+use tiebeam_subsystem::Context;
+use tiebeam_topics::catalog::is_event_topic;
+use tiebeam_topics::delay;
+use tiebeam_wire::{ClusterVersion, Role};
+use tiebeam_world::error_chain;
+
+use crate::activity::{self, Report};
+use crate::offsets::{self, LEAVE_POLL_INTERVAL, LEAVE_TIMEOUT, is_missing};
+use crate::rule::Rule;
+use crate::stored::{self, StoredRoute, dead_letter_topic, group, source_topics};
+use crate::targets::Targets;
+use crate::{kinds, loops};
+
+/// The number of routes of a cluster.
+const ROUTES_MAX: usize = 256;
+
+/// The lock that one change at a time holds, so that two of them can't close a loop or reset each other's offsets.
+const LOCK: &str = "tiebeam/routes";
+
+/// How long the lock outlasts a node that dies.
+const LOCK_LEASE: Duration = Duration::from_secs(10);
+
+/// How long a change waits for the lock.
+const WAIT_MAX: Duration = Duration::from_secs(20);
+
+/// The routes of the cluster. Cheap to clone.
+#[derive(Clone)]
+pub(crate) struct Routes {
+    pub(crate) context: Context,
+    pub(crate) targets: Targets,
+}
+
+impl Routes {
+    pub(crate) async fn apply(&self, spec: RouteSpec, by: &str) -> Result<AppliedRoute, Problem> {
+        self.context.cluster.version().require(ClusterVersion::V3, "routes").map_err(Problem::conflict)?;
+        Rule::new(spec.clone(), 0).map_err(|error| Problem::invalid(format!("the route is not valid: {error}")))?;
+        let warnings = kinds::check(&spec.from).map_err(Problem::invalid)?;
+        check_writable(&spec.to)?;
+        // A route can be paused while its source or its target is missing.
+        if !spec.paused {
+            self.check_existence(&spec).await?;
+        }
+        let mut applied = self.locked(self.store(spec, by)).await?;
+        applied.warnings.extend(warnings);
+        Ok(applied)
+    }
+
+    pub(crate) async fn delete(&self, name: &str) -> Result<(), Problem> {
+        self.locked(async {
+            let pair = stored::pair(&self.context.kv, name).await?;
+            self.context.kv.delete(Keys::One(pair.key.clone())).await?;
+            // A key that holds no route has no offsets.
+            let Ok(route) = StoredRoute::decode(&pair) else { return Ok(()) };
+            // A core that joined the group after its offsets are gone would send the whole source again.
+            self.wait_for_cores(&route.spec, |report| report.activity(name, route.id).is_none()).await.map_err(
+                |cores| Problem::unavailable(format!("route {name} is deleted, but may still run on {cores}")),
+            )?;
+            self.remove_unused_offsets(name, source_topics(&route.spec).into_iter().collect(), "deleted").await
+        })
+        .await
+    }
+
+    /// Returns the number of dead letters that the route is to send again.
+    pub(crate) async fn redrive(&self, name: &str) -> Result<u64, Problem> {
+        let (topics, spec) = (&self.targets.topics, stored::get(&self.context.kv, name).await?.spec);
+        if let RouteSource::Topic(topic) = &spec.from {
+            topics.find_latest(topic).await?;
+        }
+        let (group, dead_letters, mut waiting) = (group(name), dead_letter_topic(name), 0);
+        for topic in source_topics(&spec) {
+            match topics.redrive(topic, &group, Some(&dead_letters)).await {
+                // The topics of events share the dead letters, so the larger count includes the other.
+                Ok(count) => waiting = count.max(waiting),
+                Err(error) if is_missing(&error) => {}
+                Err(error) => return Err(error.into()),
+            }
+        }
+        Ok(waiting)
+    }
+
+    /// Refuses the usual mistakes now, since a route would only retry them. A deployment may follow its route.
+    async fn check_existence(&self, spec: &RouteSpec) -> Result<(), Problem> {
+        let Targets { topics, workflows, http, .. } = &self.targets;
+        if let RouteSource::Topic(topic) = &spec.from {
+            topics.find_latest(topic).await?;
+        }
+        match &spec.to {
+            RouteTarget::Topic(topic) => drop(topics.find_latest(topic).await?),
+            RouteTarget::Workflow(name) => {
+                let definition = workflows.definition(name, None).await;
+                if definition.map_err(|error| Problem::unavailable(error_chain(&error)))?.is_none() {
+                    let hint = "tiebeam workflow deploy FILE, or to.workflow_code for a workflow in Rust";
+                    return Err(Problem::not_found(format!("no definition {name:?} is deployed; hint: {hint}")));
+                }
+            }
+            // Any core may have to run an instance.
+            RouteTarget::WorkflowCode(name) => {
+                let (reports, _) = activity::gather(&self.context.cluster).await;
+                if let Some((core, report)) = reports.iter().find(|(_, of)| !of.workflow_code.contains(name)) {
+                    let known = &report.workflow_code;
+                    let reason = format!("no application on {core} has registered a workflow {name:?}, only {known:?}");
+                    return Err(Problem::not_found(format!("{reason}; hint: to.workflow takes a deployed definition")));
+                }
+            }
+            // Only cores send, so an edge's list of hosts says nothing. The cores check each request again.
+            RouteTarget::Webhook(url) if self.context.cluster.role() == Role::Core => {
+                http.check_webhook(&url.parse().map_err(Problem::invalid)?).map_err(Problem::invalid)?;
+            }
+            _ => {}
+        }
+        try_join_all(spec.secrets.values().map(|path| self.targets.secret(path))).await.map(drop)
+    }
+
+    async fn locked<T>(&self, change: impl Future<Output = Result<T, Problem>>) -> Result<T, Problem> {
+        let lease = self.context.kv.lease(LOCK_LEASE).await?;
+        let result = match tiebeam_world::timeout(WAIT_MAX, self.context.kv.lock(LOCK, &lease)).await {
+            Ok(Ok(_)) => Box::pin(change).await,
+            Ok(Err(error)) => Err(error.into()),
+            Err(_) => Err(Problem::unavailable("another change of the routes is in progress; hint: try again")),
+        };
+        // If this fails, the lock is released when the lease expires.
+        let _ = lease.revoke().await;
+        result
+    }
+
+    async fn store(&self, spec: RouteSpec, by: &str) -> Result<AppliedRoute, Problem> {
+        let pair = self.context.kv.get(&stored::key(&spec.name)).await?;
+        let (former, mut applied) = (pair.as_ref().map(StoredRoute::decode).transpose()?, AppliedRoute::default());
+        let former_spec = former.as_ref().map(|former| &former.spec);
+        let route = match &former {
+            Some(same) if same.spec == spec => same.clone(),
+            former => {
+                let id = former.as_ref().map_or_else(tiebeam_world::random, |former| former.id);
+                let version = former.as_ref().map_or(1, |former| former.version + 1);
+                let at_ms = self.context.cluster.clock().now_ms();
+                let route = StoredRoute { id, version, by: by.to_owned(), at_ms, spec };
+                let revision = pair.map_or(Revision(0), |pair| pair.revision);
+                applied.warnings.extend(self.replace(former_spec, revision, &route).await?);
+                applied.changed = true;
+                route
+            }
+        };
+        let StoredRoute { id, version, spec: RouteSpec { name, .. }, .. } = &route;
+        // This also waits if nothing has changed, since the caller may be trying again after the error below.
+        if let Some(former) = former_spec.filter(|_| *version > 1) {
+            let has_it = |report: &Report| report.activity(name, *id).is_some_and(|of| of.version >= *version);
+            let confirmed = self.wait_for_cores(&route.spec, has_it).await;
+            // A core that joined the former group after its offsets are gone would send that whole source again.
+            let unused = source_topics(former).difference(&source_topics(&route.spec)).copied().collect();
+            self.remove_unused_offsets(name, unused, "changed").await?;
+            confirmed.map_err(|cores| {
+                let reason = format!("a former one may still run on {cores}; hint: apply it again");
+                Problem::unavailable(format!("version {version} of route {name} is stored, but {reason}"))
+            })?;
+        }
+        applied.version = *version;
+        Ok(applied)
+    }
+
+    /// Stores `route` in place of the `former` one at `revision`. Returns a warning if it leaves dead letters behind.
+    async fn replace(
+        &self,
+        former: Option<&RouteSpec>,
+        revision: Revision,
+        route: &StoredRoute,
+    ) -> Result<Option<String>, Problem> {
+        let (kv, topics, name) = (&self.context.kv, &self.targets.topics, &route.spec.name);
+        check_change(&route.spec, &stored::list(kv).await?)?;
+        let (before, after) = (former.map(source_topics).unwrap_or_default(), source_topics(&route.spec));
+        let not_stored = |reason: String| Problem::unavailable(format!("route {name} isn't stored: {reason}"));
+        // The offsets come first, so that the route misses no record that is published later.
+        for topic in after.difference(&before) {
+            offsets::begin(topics, &route.spec, topic).await.map_err(not_stored)?;
+        }
+        let mut left = 0;
+        if let Some(former) = former.filter(|_| !before.is_subset(&after)) {
+            let count = |spec| offsets::count_dead_letters(topics, spec);
+            let (had, has) = futures::try_join!(count(former), count(&route.spec)).map_err(not_stored)?;
+            left = had.saturating_sub(has);
+        }
+        if !matches!(kv.txn(&Txn::put_if(stored::key(name), revision, route.encode())).await?, TxnReply::Done(_)) {
+            return Err(Problem::conflict(format!("route {name} was changed at the same time; hint: try again")));
+        }
+        let topic = dead_letter_topic(name);
+        Ok((left > 0)
+            .then(|| format!("dead letters of the former source stay in {topic}, and no redrive sends them: {left}")))
+    }
+
+    /// Waits until each core confirms a change by its report. A core that doesn't answer must have left the route's
+    /// group instead. The error names the cores that are late.
+    async fn wait_for_cores(&self, spec: &RouteSpec, confirms: impl Fn(&Report) -> bool) -> Result<(), String> {
+        let (deadline, group) = (tiebeam_world::now() + LEAVE_TIMEOUT, group(&spec.name));
+        loop {
+            let (reports, mut unanswered) = activity::gather(&self.context.cluster).await;
+            let mut late: Vec<_> = reports.into_iter().filter(|(_, of)| !confirms(of)).map(|(core, _)| core).collect();
+            for topic in source_topics(spec) {
+                if unanswered.is_empty() {
+                    break;
+                }
+                let found = self.targets.topics.group(topic, &group).await;
+                let may_be_member = |core: &String| match &found {
+                    Ok(group) => group.members.contains(core),
+                    Err(error) => !is_missing(error),
+                };
+                late.extend(unanswered.extract_if(.., |core| may_be_member(&core.node)).map(|core| core.node));
+            }
+            if late.is_empty() {
+                return Ok(());
+            }
+            if tiebeam_world::now() >= deadline {
+                return Err(late.join(", "));
+            }
+            tiebeam_world::sleep(LEAVE_POLL_INTERVAL).await;
+        }
+    }
+
+    /// Removes the offsets in topics that a route no longer reads, after it was `done`.
+    async fn remove_unused_offsets(&self, name: &str, topics: Vec<&str>, done: &str) -> Result<(), Problem> {
+        let group = group(name);
+        for topic in topics {
+            offsets::remove(&self.targets.topics, topic, &group).await.map_err(|error| {
+                let (reason, hint) = (error_chain(&error), format!("tiebeam group delete {topic} {group}"));
+                Problem::conflict(format!("route {name} is {done}, but its offsets remain: {reason}; hint: {hint}"))
+            })?;
+        }
+        Ok(())
+    }
+}
+
+/// Refuses the topics that only the cluster writes to. Delayed records would also enter their topic unseen by the
+/// search for loops.
+fn check_writable(target: &RouteTarget) -> Result<(), Problem> {
+    match target {
+        RouteTarget::Topic(topic) if is_event_topic(topic) || delay::target_of(topic).is_some() => {
+            Err(Problem::invalid(format!("to.topic: only the cluster writes to {topic}")))
+        }
+        _ => Ok(()),
+    }
+}
+
+/// Checks a new or changed route against all that are stored.
+fn check_change(spec: &RouteSpec, stored: &[StoredRoute]) -> Result<(), Problem> {
+    let name = &spec.name;
+    let (former, others): (Vec<_>, Vec<_>) = stored.iter().map(|route| &route.spec).partition(|of| of.name == *name);
+    if others.len() >= ROUTES_MAX {
+        return Err(Problem::conflict(format!("the cluster has {ROUTES_MAX} routes, the limit; hint: delete one")));
+    }
+    if former.iter().any(|former| former.start != spec.start && source_topics(spec).is_subset(&source_topics(former))) {
+        let hint = format!("to begin again, tiebeam route delete {name}");
+        return Err(Problem::conflict(format!(
+            "start can't change, since route {name} keeps its offsets; hint: {hint}"
+        )));
+    }
+    match loops::find(spec, &others) {
+        Some(topics) => Err(Problem::conflict(format!("route {name} would close a loop: {}", topics.join(" -> ")))),
+        None => Ok(()),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use tiebeam_api::route::RouteStart;
+
+    use super::*;
+
+    fn route(name: &str, from: &str, to: &str) -> StoredRoute {
+        let spec = RouteSpec::new(name, RouteSource::Topic(from.to_owned()), RouteTarget::Topic(to.to_owned()));
+        StoredRoute { id: 1, version: 1, by: String::new(), at_ms: 0, spec }
+    }
+
+    #[test]
+    fn at_the_limit_routes_can_be_changed_but_not_added() {
+        let all: Vec<_> = (0..ROUTES_MAX).map(|n| route(&format!("r{n}"), "a", "b")).collect();
+        assert_eq!(check_change(&route("r0", "a", "c").spec, &all), Ok(()));
+        assert_eq!(check_change(&route("new", "a", "c").spec, &all[1..]), Ok(()));
+        let refused = check_change(&route("new", "a", "c").spec, &all).unwrap_err();
+        assert_eq!(refused.to_string(), "the cluster has 256 routes, the limit; hint: delete one");
+    }
+
+    #[test]
+    fn route_can_be_reversed_and_start_changes_only_with_the_source() {
+        let stored = [route("r", "a", "b")];
+        let from_beginning = |from, to| {
+            let mut spec = route("r", from, to).spec;
+            spec.start = RouteStart::Beginning;
+            check_change(&spec, &stored).map_err(|problem| problem.to_string())
+        };
+        assert_eq!(from_beginning("b", "a"), Ok(()));
+        assert!(from_beginning("a", "b").unwrap_err().starts_with("start can't change"));
+    }
+}

@@ -1,0 +1,75 @@
+//! Moves jobs that get no further delivery to the dead-letter topic.
+
+use std::sync::atomic::Ordering;
+
+use futures::future::{BoxFuture, join_all};
+use tiebeam_wire::GroupId;
+
+use super::Queue;
+use super::error::QueueError;
+use super::read::Found;
+use super::record_cache::bytes_of;
+use super::source::Source;
+use crate::Topics;
+use crate::group::Delivery;
+use crate::group::dead_letter::{self, DeadLetters};
+use crate::partition::{Change, QueueReply, Taken, redriven_queue};
+
+/// About how many bytes of letters are published at a time.
+const LETTERS_BYTES: usize = 4 * 1024 * 1024;
+
+impl Topics {
+    /// Moves the failed jobs of the partition with `group` until none is left. `queue` is the name of their state in
+    /// that partition of `topic`. Waits for as long as the dead-letter topic takes no records.
+    ///
+    /// # Errors
+    /// [`QueueError`]. No job is lost then.
+    #[doc(hidden)]
+    pub fn move_failed_jobs<'a>(
+        &'a self,
+        topic: &'a str,
+        group: GroupId,
+        queue: &'a str,
+    ) -> BoxFuture<'a, Result<(), QueueError>> {
+        Box::pin(async move {
+            let mut sources = Source::of_topic(self.find(topic).await?, &queue.into());
+            sources.retain(|source| source.meta.group == group);
+            let (topic, queue) = redriven_queue(queue).unwrap_or((topic, queue));
+            let queue = self.queue(topic, queue);
+            for source in &sources {
+                loop {
+                    match queue.propose(source, Change::CollectDead).await? {
+                        QueueReply::Dead(jobs) if !jobs.is_empty() => queue.move_first(source, jobs).await?,
+                        _ => break,
+                    }
+                }
+            }
+            Ok(())
+        })
+    }
+}
+
+impl Queue {
+    pub(super) fn dead_letters<'a>(&'a self, group: &'a str, name: &'a str) -> DeadLetters<'a> {
+        DeadLetters { topics: &self.topics, topic: &self.topic, group, name, has_default_name: true }
+    }
+
+    async fn move_first(&self, source: &Source, jobs: Vec<(Taken, String)>) -> Result<(), QueueError> {
+        let (mut offsets, mut failed, mut bytes) = (Vec::new(), Vec::new(), 0);
+        for (Taken { offset, deliveries }, error) in jobs {
+            let Found::Record(record) = self.read_or_skip(source, offset).await? else { continue };
+            bytes += bytes_of(&record);
+            let (partition, record) = source.original(record);
+            failed.push((Delivery { record, partition, attempt: deliveries }, error));
+            offsets.push(offset);
+            if bytes >= LETTERS_BYTES {
+                break;
+            }
+        }
+        let (group, name) = (self.group_name(), self.dead_letter_topic());
+        let letters = self.dead_letters(&group, &name);
+        join_all(failed.iter().map(|(job, error)| dead_letter::publish(&letters, job, error))).await;
+        self.counters().dead_letters.fetch_add(failed.len() as u64, Ordering::Relaxed);
+        self.propose(source, Change::RemoveDead(offsets)).await.map(drop)
+    }
+}

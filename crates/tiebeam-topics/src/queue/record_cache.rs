@@ -1,0 +1,81 @@
+//! Keeps the latest fetched records of partitions, since a batch with thousands of jobs may be taken one by one.
+
+use std::collections::VecDeque;
+use std::sync::{Arc, Mutex};
+use std::time::Duration;
+
+use tiebeam_wire::{GroupId, Instant};
+use tiebeam_world::lock;
+
+use crate::Offset;
+use crate::batch::{Record, RecordBatch};
+use crate::fetch::FetchClient;
+
+/// The size of all cached records; the oldest go first.
+const BYTES_MAX: usize = 16 * 1024 * 1024;
+
+/// How long records are used. A recovery from a lost majority, which takes longer, may give their offsets to others.
+const CACHED_FOR: Duration = Duration::from_secs(2);
+
+/// How long a replica may take to apply a record that its leader has leased.
+const CATCH_UP_TIMEOUT: Duration = Duration::from_secs(5);
+
+#[derive(Debug, Default)]
+pub(super) struct RecordCache(Mutex<VecDeque<Arc<Fetched>>>);
+
+/// All records that a partition has from `from` up to `to`.
+#[derive(Debug)]
+pub(super) struct Fetched {
+    group: GroupId,
+    from: Offset,
+    pub(super) to: Offset,
+    records: Vec<Record>,
+    bytes: usize,
+    at: Instant,
+}
+
+impl Fetched {
+    /// Returns the records from `offset` on.
+    pub(super) fn starting_at(&self, offset: Offset) -> &[Record] {
+        &self.records[self.records.partition_point(|record| record.offset < offset)..]
+    }
+}
+
+impl RecordCache {
+    /// Returns records that cover `offset`, which the partition has reached. An error is a human-readable message.
+    pub(super) async fn covering(&self, reader: &mut FetchClient, offset: Offset) -> Result<Arc<Fetched>, String> {
+        let (group, at) = (reader.group(), tiebeam_world::now());
+        {
+            let mut cached = lock(&self.0);
+            cached.retain(|fetched| at.since(fetched.at) < CACHED_FOR);
+            if let Some(found) = cached.iter().find(|of| of.group == group && (of.from..of.to).contains(&offset)) {
+                return Ok(Arc::clone(found));
+            }
+        }
+        let batches = reader.fetch(offset, CATCH_UP_TIMEOUT).await.map_err(|error| error.to_string())?;
+        // The first batch may begin with records that were deleted.
+        let first = reader.trimmed().map_or(offset, |start| start.max(offset));
+        let to = batches.last().map_or(first, |last| last.end_offset().max(first));
+        if to <= offset {
+            return Err(format!("the replica that answered doesn't have offset {offset} yet"));
+        }
+        let records: Vec<_> = batches.iter().flat_map(RecordBatch::records).filter(|of| of.offset >= first).collect();
+        // A record keeps its whole batch in memory, which may be compressed here.
+        let stored: usize = batches.iter().map(|batch| batch.bytes().len()).sum();
+        let bytes = stored.max(records.iter().map(bytes_of).sum()) + size_of_val(&records[..]);
+        let fetched = Arc::new(Fetched { group, from: offset, to, records, bytes, at });
+        let mut cached = lock(&self.0);
+        cached.push_back(Arc::clone(&fetched));
+        while cached.iter().map(|of| of.bytes).sum::<usize>() > BYTES_MAX {
+            cached.pop_front();
+        }
+        Ok(fetched)
+    }
+}
+
+/// Returns the size of the key, the value and the headers of a record.
+pub(super) fn bytes_of(record: &Record) -> usize {
+    let values = [&record.key, &record.value].into_iter().chain(record.headers.iter().map(|header| &header.value));
+    let names: usize = record.headers.iter().map(|header| header.key.len()).sum();
+    names + values.flatten().map(|bytes| bytes.len()).sum::<usize>()
+}

@@ -1,0 +1,214 @@
+//! Takes jobs in three steps: finds a partition that has some, leases their offsets there, and fetches their records.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use futures::future::BoxFuture;
+use tiebeam_wire::Instant;
+use tiebeam_world::{error_chain, now, timeout};
+
+use super::Queue;
+use super::error::QueueError;
+use super::job::{Job, Receipt};
+use super::options::{TakeOptions, WAIT_MAX, lease_ms, within};
+use super::read::Found;
+use super::record_cache::bytes_of;
+use super::search::Search;
+use super::source::{QUERY_TIMEOUT, Source};
+use crate::Offset;
+use crate::catalog::TopicError;
+use crate::partition::{Change, JOBS_MAX, Lease, QueueReply, Settlement, Taken};
+
+/// The size of records at which a take is complete.
+const TAKE_BYTES: usize = 1024 * 1024;
+
+/// How long one search waits. The next one looks the topic up again, and so finds added partitions.
+const SEARCH_INTERVAL: Duration = Duration::from_secs(5);
+
+/// How long a take that has found jobs spends on finding more. Their leases run meanwhile.
+const FILL_TIME: Duration = Duration::from_millis(100);
+
+/// The pause of a waiting take after a partition didn't answer.
+const RETRY_PAUSE: Duration = Duration::from_millis(100);
+
+impl Queue {
+    /// Leases up to [`TakeOptions::jobs_max`] jobs of any partitions. Returns as soon as it has some, so there may be
+    /// fewer although more are ready; their records have about 1 MiB at most, unless it is one. Returns none if the
+    /// queue had no job at the end of the wait.
+    ///
+    /// Jobs that are due again come before new ones of their partition. If this fails or is dropped, jobs may be leased
+    /// nevertheless. They are delivered again when their leases expire.
+    ///
+    /// # Errors
+    /// [`QueueError`]; [`QueueError::Unavailable`] only if no other partition has a job.
+    pub fn take(&self, options: TakeOptions) -> BoxFuture<'_, Result<Vec<Job>, QueueError>> {
+        Box::pin(async move {
+            let count = within("number of jobs", options.jobs_max, 1..=JOBS_MAX)?;
+            let deadline = now() + within("wait", options.wait, Duration::ZERO..=WAIT_MAX)?;
+            let lease_ms = lease_ms(options.lease)?;
+            self.check().await?;
+            while now() < deadline {
+                let Ok(found) = timeout(deadline.since(now()), self.wait_for_jobs(count)).await else { break };
+                match async { self.lease_from(found?, count, lease_ms).await }.await {
+                    Ok(jobs) if jobs.is_empty() => {}
+                    Err(error) if error.is_retryable() => tiebeam_world::sleep(RETRY_PAUSE).await,
+                    result => return result,
+                }
+            }
+            loop {
+                let (found, error) = self.look_for_jobs().await?;
+                if found.is_empty() {
+                    return error.map_or_else(|| Ok(Vec::new()), Err);
+                }
+                // Other workers may have been faster, or the offsets had no records.
+                let jobs = self.lease_from(found, count, lease_ms).await?;
+                if !jobs.is_empty() || now().since(deadline) > QUERY_TIMEOUT {
+                    return Ok(jobs);
+                }
+            }
+        })
+    }
+
+    /// Waits until partitions have jobs, and returns up to `count` of them. Cancel safe.
+    pub(super) async fn wait_for_jobs(&self, count: usize) -> Result<Vec<Source>, QueueError> {
+        let waiting = self.topics.inner.queues.waiting(&self.topic, &self.name);
+        let mut current = waiting.search.lock().await;
+        loop {
+            let search = match &mut *current {
+                Some(search) if now() < search.until() => search,
+                outdated => outdated.insert(self.search(now() + SEARCH_INTERVAL).await?),
+            };
+            match timeout(search.until().since(now()), search.next(count)).await {
+                Ok(found) if !found.is_empty() => return Ok(found),
+                _ => tiebeam_world::sleep_until(search.until()).await,
+            }
+        }
+    }
+
+    /// Returns the partitions that have jobs now, and the error of one that didn't answer.
+    async fn look_for_jobs(&self) -> Result<(Vec<Source>, Option<QueueError>), QueueError> {
+        let (mut search, mut found) = (self.search(now()).await?, Vec::new());
+        let mut deadline = now() + 2 * QUERY_TIMEOUT;
+        loop {
+            match timeout(deadline.since(now()), search.next(usize::MAX)).await {
+                Ok(more) if more.is_empty() => break,
+                Ok(more) => found.extend(more),
+                Err(_) => {
+                    let reason = "leaders of the topic's partitions don't answer".into();
+                    search.error.get_or_insert(TopicError::Unavailable(reason).into());
+                    break;
+                }
+            }
+            deadline = deadline.min(now() + FILL_TIME);
+        }
+        // The nearest node always answers first, which must not give its partitions an advantage.
+        let first = tiebeam_world::random() as usize % found.len().max(1);
+        found.rotate_left(first);
+        Ok((found, search.error))
+    }
+
+    async fn search(&self, until: Instant) -> Result<Search, QueueError> {
+        let (mut online, mut error) = (Vec::new(), None);
+        for source in self.sources().await? {
+            match self.topics.is_offline(&source.meta).await {
+                true => error = Some(source.offline()),
+                false => online.push(source),
+            }
+        }
+        let inner = &self.topics.inner;
+        let leaders = Arc::clone(&inner.queues.waiting(&self.topic, &self.name).leaders);
+        let mut search = Search::new(inner.client.clone(), Arc::clone(&inner.transport), leaders, online, until);
+        search.error = error;
+        Ok(search)
+    }
+
+    /// Leases up to `count` jobs from the first of `sources`. Returns an error only if it got no job.
+    pub(super) async fn lease_from(
+        &self,
+        sources: Vec<Source>,
+        count: usize,
+        lease_ms: Option<u64>,
+    ) -> Result<Vec<Job>, QueueError> {
+        let (mut jobs, mut first_leased, mut failed) = (Vec::new(), None, None);
+        for source in sources {
+            match self.lease(&source, count - jobs.len(), lease_ms, &mut jobs).await {
+                Err(error) if error.is_retryable() && jobs.is_empty() => failed = Some(error),
+                Err(error) if jobs.is_empty() => return Err(error),
+                _ => {}
+            }
+            if !jobs.is_empty()
+                && (jobs.len() == count
+                    || is_full(&jobs)
+                    || now().since(*first_leased.get_or_insert_with(now)) > FILL_TIME)
+            {
+                break;
+            }
+        }
+        failed.filter(|_| jobs.is_empty()).map_or(Ok(jobs), Err)
+    }
+
+    /// Adds up to `count` jobs of one partition to `jobs`.
+    async fn lease(
+        &self,
+        source: &Source,
+        count: usize,
+        lease_ms: Option<u64>,
+        jobs: &mut Vec<Job>,
+    ) -> Result<(), QueueError> {
+        let id = tiebeam_world::random();
+        let take = Change::Take { lease: id, jobs_max: count as u32, lease_ms };
+        let mut reply = self.propose(source, take.clone()).await?;
+        if reply == QueueReply::NoQueue {
+            self.copy_definition_to(source).await?;
+            reply = self.propose(source, take).await?;
+        }
+        let QueueReply::Taken { jobs: taken, lease_ms } = reply else { return Err(self.unexpected(source, &reply)) };
+        let (counters, now_ms) = (self.counters(), self.topics.inner.client.clock().now_ms());
+        let (mut unseen, mut skipped_to, mut result) = (Vec::new(), Offset::ZERO, Ok(()));
+        let mut bytes = size_of_jobs(jobs);
+        for Taken { offset, deliveries } in taken {
+            let receipt = Receipt { group: source.meta.group, lease: Lease { offset, id } };
+            if offset < skipped_to {
+                continue;
+            }
+            if result.is_err() || bytes >= TAKE_BYTES {
+                unseen.push(receipt.lease);
+                continue;
+            }
+            match self.read_or_skip(source, offset).await {
+                Ok(Found::Record(record)) => {
+                    bytes += bytes_of(&record);
+                    let (partition, record) = source.original(record);
+                    if deliveries == 1 && !source.has_letters() {
+                        counters.latency.record(record.timestamp_ms, now_ms);
+                    }
+                    jobs.push(Job { record, partition, deliveries, receipt, lease: Duration::from_millis(lease_ms) });
+                }
+                Ok(Found::Gap(to)) => skipped_to = to,
+                Err(error) => {
+                    unseen.push(receipt.lease);
+                    result = Err(error);
+                }
+            }
+        }
+        self.undo(source, unseen).await;
+        result
+    }
+
+    /// Ends leases without counting their deliveries. They expire if that fails.
+    async fn undo(&self, source: &Source, leases: Vec<Lease>) {
+        if !leases.is_empty()
+            && let Err(error) = self.propose(source, Change::Settle { leases, settlement: Settlement::Undo }).await
+        {
+            tracing::debug!(queue = ?self, error = error_chain(&error), "jobs stay leased until their leases expire");
+        }
+    }
+}
+
+fn size_of_jobs(jobs: &[Job]) -> usize {
+    jobs.iter().map(|job| bytes_of(job)).sum()
+}
+
+fn is_full(jobs: &[Job]) -> bool {
+    size_of_jobs(jobs) >= TAKE_BYTES
+}
