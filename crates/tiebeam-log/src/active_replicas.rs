@@ -22,6 +22,10 @@ const WAKING_MAX: usize = 16;
 /// The maximum number of replicas that campaign at the same time.
 const CAMPAIGNS_MAX: usize = 16;
 
+/// The maximum number of stores that are merged at the same time. The others wait for their next step, so that merges
+/// take at most one processor.
+const MERGES_MAX: usize = 1;
+
 /// Counts the replicas of a node that could quiesce, but haven't, and gives them their turns.
 #[derive(Debug)]
 pub(crate) struct ActiveReplicas {
@@ -29,6 +33,7 @@ pub(crate) struct ActiveReplicas {
     starting: Arc<Semaphore>,
     waking: Semaphore,
     campaigns: Semaphore,
+    merges: Semaphore,
 }
 
 /// A replica counts as active until this is dropped.
@@ -41,6 +46,7 @@ impl Default for ActiveReplicas {
             starting: Arc::new(Semaphore::new(STARTING_MAX)),
             waking: Semaphore::new(WAKING_MAX),
             campaigns: Semaphore::new(CAMPAIGNS_MAX),
+            merges: Semaphore::new(MERGES_MAX),
         }
     }
 }
@@ -53,6 +59,10 @@ impl ActiveReplicas {
 
     pub(crate) fn are_many(&self) -> bool {
         self.count.load(Ordering::Relaxed) > ACTIVE_MAX
+    }
+
+    pub(crate) async fn turn_to_merge(&self) -> SemaphorePermit<'_> {
+        self.merges.acquire().await.expect("the semaphore is never closed")
     }
 
     pub(crate) async fn turn_to_wake(&self) -> SemaphorePermit<'_> {

@@ -20,6 +20,9 @@ use crate::snapshot_candidates::{SnapshotCandidate, SnapshotCandidates};
 /// if that is larger.
 const CHECKPOINT_SNAPSHOTS: u64 = 4;
 
+/// The buffer of a store may have this fraction of [`GroupConfig::snapshot_log_bytes`], since it is in memory.
+const FLUSHES_PER_SNAPSHOT_BYTES: u64 = 16;
+
 /// The progress of snapshots and checkpoints of one replica.
 #[derive(Debug, Default)]
 pub(crate) struct SnapshotProgress {
@@ -55,7 +58,7 @@ pub(crate) struct NewestSnapshot {
 impl NewestSnapshot {
     /// Returns the number of entries that the snapshot covers: the Raft index of the last one plus one.
     pub(crate) fn applied(&self) -> u64 {
-        self.meta.as_ref().and_then(|meta| meta.last_log_id).map_or(0, |id| id.index() + 1)
+        self.meta.as_ref().map_or(0, Meta::applied)
     }
 
     /// Returns whether the next snapshot is due after `applied` entries and `applied_bytes` of commands. One is due
@@ -64,6 +67,11 @@ impl NewestSnapshot {
         applied.saturating_sub(self.applied().max(self.candidate_applied)) >= every
             || applied_bytes.saturating_sub(self.applied_bytes)
                 >= config.snapshot_log_bytes.max(self.state_bytes).max(self.candidate_bytes)
+    }
+
+    /// Returns whether a snapshot is due because a store's buffer has `buffered_bytes`.
+    pub(crate) fn is_flush_due(&self, config: &GroupConfig, buffered_bytes: usize) -> bool {
+        buffered_bytes as u64 > (config.snapshot_log_bytes / FLUSHES_PER_SNAPSHOT_BYTES).max(self.state_bytes)
     }
 
     /// Returns the number of entries, counted from the first one ever, that the log no longer needs. `first_within`

@@ -48,8 +48,8 @@ pub struct GroupConfig {
     /// The maximum number of entries that the log keeps behind a snapshot. Default 100,000. Only tests may lower it:
     /// openraft panics if it needs an entry near the applied index that was purged (upstream 2116).
     pub entries_kept: u64,
-    /// The size of the commands after which a snapshot is due, or the size of the state if that is larger. Default 64
-    /// MiB.
+    /// The size of the commands after which a snapshot is due, or the size of the state if that is larger. One is also
+    /// due when the buffer of a [`StoredState`](crate::StoredState) has a sixteenth of this. Default 64 MiB.
     pub snapshot_log_bytes: u64,
     /// The maximum size of the entries that the log keeps behind a snapshot, or the size of the state if that is
     /// larger. A follower that lacks more receives the snapshot. Default 32 MiB.

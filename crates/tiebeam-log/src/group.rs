@@ -15,6 +15,7 @@ mod replica;
 mod second_founding;
 mod serve;
 mod status;
+mod store_files;
 mod timers;
 
 use std::fmt;

@@ -353,8 +353,8 @@ impl Groups {
     pub fn checksums(&self) -> BoxFuture<'static, Vec<(GroupId, u64, u32)>> {
         let replicas: Vec<Arc<Replica>> = read_lock(&self.inner.open).values().cloned().collect();
         let checksum = |replica: Arc<Replica>| {
-            let (applied, frozen) = (*replica.shared.applied().borrow(), replica.shared.read().freeze());
-            (replica.id, applied, tiebeam_wire::checksum::crc32c(&frozen()))
+            let applied = *replica.shared.applied().borrow();
+            (replica.id, applied, replica.shared.checksum())
         };
         let is_settled = |replica: &Arc<Replica>| !replica.shared.is_installing.load(Ordering::Acquire);
         let all = tiebeam_world::blocking(move || replicas.into_iter().filter(is_settled).map(checksum).collect());

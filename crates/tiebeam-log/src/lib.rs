@@ -18,6 +18,7 @@
 //! | a disk is full, or the process has too many open files | the replica takes no entries and transfers leadership; it continues when there is room; [`Groups::blocked`] returns the reason |
 //! | a snapshot can't be written | the log keeps its entries, and the replica tries again |
 //! | a state machine has [`ExternalData`] | a replica has the data of a snapshot on its disk before it writes or installs that snapshot |
+//! | a state machine is a [`StoredState`] | its rows go to files at each snapshot; the replica stops if one can't be read |
 //! | a replica finds its disk empty | it doesn't vote; if the group exists already, the replica rejoins as a new member |
 //! | a node gets a replica of a group a second time | the new replica never helps a stale one to a majority of an earlier membership |
 //! | [`Groups::keep_in_memory`] | the replica is empty after each start, and rejoins in the same way |
@@ -55,12 +56,14 @@ mod message;
 mod network;
 mod placement_rules;
 mod raft_logging;
+mod shared_state;
 mod snapshot;
 mod snapshot_candidates;
 mod starts;
 mod state_machine;
 mod state_machine_adapter;
 mod store;
+mod stored;
 #[cfg(feature = "testkit")]
 pub mod testkit;
 mod transport;
@@ -80,6 +83,7 @@ pub use message::COMMAND_BYTES_MAX;
 pub use raft_logging::show_raft_log;
 pub use starts::{SECOND_FOUNDING_FILE, STARTS_FILE, Starts};
 pub use state_machine::{NeededLog, RestoreError, StateMachine, UnknownCommand};
+pub use stored::StoredState;
 pub use transport::{
     Asker, Channel, ExternalTransport, Handler, LossHandler, Transport, TransportError, forward_requests,
 };

@@ -52,6 +52,8 @@ pub(crate) enum Kind {
     NeverHadLog = 30,
     /// Asks for the voters that the replica knows of. Older programs refuse this.
     Voters = 31,
+    /// Asks for a part of a file that a snapshot names. From cluster version 3 on.
+    StoreFile = 32,
 }
 
 impl Kind {
@@ -77,6 +79,7 @@ impl Kind {
             Self::Applied,
             Self::NeverHadLog,
             Self::Voters,
+            Self::StoreFile,
         ];
         all.into_iter().find(|kind| *kind as u8 == byte)
     }

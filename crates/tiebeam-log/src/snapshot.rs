@@ -16,6 +16,13 @@ pub(crate) struct Meta {
     pub(crate) membership: StoredMembership,
 }
 
+impl Meta {
+    /// Returns the number of entries that the snapshot covers: the Raft index of the last one plus one.
+    pub(crate) fn applied(&self) -> u64 {
+        self.last_log_id.map_or(0, |id| id.index() + 1)
+    }
+}
+
 /// The snapshots of one group on this node's disk.
 #[derive(Clone, Debug)]
 pub(crate) struct GroupSnapshots {

@@ -6,6 +6,7 @@ use tiebeam_wire::ClusterVersion;
 use tiebeam_world::ClusterClock;
 
 use crate::external::ExternalData;
+use crate::stored::StoredState;
 
 /// The applied entries that a state machine still reads from the log.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -90,6 +91,16 @@ pub trait StateMachine: Send + Sync + 'static {
         None
     }
 
+    /// Returns this state if it keeps rows on disk. Implement [`StateMachine::stored_mut`] too. Default: it doesn't.
+    fn stored(&self) -> Option<&dyn StoredState> {
+        None
+    }
+
+    /// As [`StateMachine::stored`], for changes.
+    fn stored_mut(&mut self) -> Option<&mut dyn StoredState> {
+        None
+    }
+
     /// Encodes the whole state for [`StateMachine::restore`].
     fn snapshot(&self) -> Vec<u8>;
 
@@ -121,6 +132,8 @@ pub(crate) trait AnyStateMachine: Any + Send + Sync {
     fn peek_version(&self) -> Option<u64>;
     fn needed_log(&self) -> NeededLog;
     fn external(&self) -> Option<Arc<dyn ExternalData>>;
+    fn stored(&self) -> Option<&dyn StoredState>;
+    fn stored_mut(&mut self) -> Option<&mut dyn StoredState>;
     fn freeze(&self) -> Frozen;
     fn restore(&mut self, snapshot: &[u8]) -> Result<(), RestoreError>;
 }
@@ -152,6 +165,14 @@ impl<S: StateMachine> AnyStateMachine for S {
 
     fn external(&self) -> Option<Arc<dyn ExternalData>> {
         StateMachine::external(self)
+    }
+
+    fn stored(&self) -> Option<&dyn StoredState> {
+        StateMachine::stored(self)
+    }
+
+    fn stored_mut(&mut self) -> Option<&mut dyn StoredState> {
+        StateMachine::stored_mut(self)
     }
 
     fn freeze(&self) -> Frozen {

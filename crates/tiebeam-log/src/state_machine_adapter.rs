@@ -1,10 +1,9 @@
 //! Connects a group's state machine to openraft: applies entries in order, returns replies, and writes and installs
 //! snapshots.
 
-use std::any::Any;
 use std::io;
-use std::sync::atomic::{AtomicBool, Ordering};
-use std::sync::{Arc, Mutex, OnceLock, PoisonError, RwLock, RwLockReadGuard, RwLockWriteGuard};
+use std::sync::atomic::Ordering;
+use std::sync::{Arc, Mutex, PoisonError};
 use std::time::Duration;
 
 use bytes::Bytes;
@@ -12,108 +11,24 @@ use futures::{Stream, StreamExt};
 use openraft::entry::RaftPayload;
 use openraft::storage::{EntryResponder, RaftStateMachine};
 use openraft::{EntryPayload, OptionalSend, RaftSnapshotBuilder};
+use tiebeam_state_store::Files;
 use tiebeam_storage::{GroupLog, SnapshotStore};
-use tiebeam_world::{blocking_io, error_chain, read_lock, write_lock};
-use tokio::sync::watch;
+use tiebeam_world::{blocking_io, error_chain};
 
+use crate::NeededLog;
 use crate::checkpoints::{Checkpoints, wait_until_flushed};
 use crate::compaction::SnapshotProgress;
 use crate::config::GroupConfig;
 use crate::external::{ExternalData, LogReader};
+use crate::shared_state::{FrozenState, SharedState};
 use crate::snapshot::{GroupSnapshots, Meta, Snapshot, SnapshotData, is_older, openraft_snapshot};
 use crate::snapshot_candidates::SnapshotCandidate;
-use crate::state_machine::{AnyStateMachine, Frozen};
 use crate::store::{Store, from_disk};
+use crate::stored::StoreFiles;
 use crate::type_config::{LogId, RaftTypes, Reply, SnapshotMeta, StoredMembership};
-use crate::{NeededLog, StateMachine, UnknownCommand};
-
-/// The state of a group, shared by the group's handle and its Raft core.
-pub(crate) struct SharedState {
-    state: RwLock<Box<dyn AnyStateMachine>>,
-    /// The number of applied entries: the Raft index of the last one plus one.
-    applied: watch::Sender<u64>,
-    /// The last [`StateMachine::peek_version`], and how often waiting requests were woken.
-    answer_changes: watch::Sender<(Option<u64>, u64)>,
-    /// The progress of snapshots and checkpoints.
-    pub(crate) snapshots: Arc<SnapshotProgress>,
-    /// Why no further entry is applied, after an unknown command.
-    pub(crate) halted: OnceLock<String>,
-    /// Whether the state is that of a received snapshot, which `applied` doesn't count yet.
-    pub(crate) is_installing: AtomicBool,
-}
-
-impl SharedState {
-    fn restore(&self, data: &[u8]) -> io::Result<()> {
-        self.write().restore(data).map_err(|e| io::Error::new(io::ErrorKind::InvalidData, e))
-    }
-
-    /// Records that the entry at `index` can't be applied, and returns the error that stops the Raft core.
-    fn halt(&self, index: u64, unknown: &UnknownCommand) -> io::Error {
-        let reason = self.halted.get_or_init(|| {
-            format!("entry {index} can't be applied: {}; hint: run a newer program on this node", error_chain(unknown))
-        });
-        io::Error::new(io::ErrorKind::InvalidData, reason.as_str())
-    }
-}
 
 /// The pause before a received snapshot is installed again, after the disk was full.
 const SHORTAGE_PAUSE: Duration = Duration::from_millis(200);
-
-impl SharedState {
-    pub(crate) fn new(state: Box<dyn AnyStateMachine>) -> Self {
-        Self {
-            state: RwLock::new(state),
-            applied: watch::Sender::new(0),
-            answer_changes: watch::Sender::default(),
-            snapshots: Arc::default(),
-            halted: OnceLock::new(),
-            is_installing: AtomicBool::new(false),
-        }
-    }
-
-    // A panic under the lock stops the group (openraft reports it as fatal), so a poisoned state is never served: the
-    // group is rebuilt from the log with a new `SharedState`.
-    pub(crate) fn read(&self) -> RwLockReadGuard<'_, Box<dyn AnyStateMachine>> {
-        read_lock(&self.state)
-    }
-
-    /// Reads the state as its own type `S`.
-    pub(crate) fn read_as<S: StateMachine, R>(&self, read: impl FnOnce(&S) -> R) -> R {
-        let state = self.read();
-        let state: &dyn Any = &**state;
-        read(state.downcast_ref().expect("a group's handle has the type of its state"))
-    }
-
-    fn write(&self) -> RwLockWriteGuard<'_, Box<dyn AnyStateMachine>> {
-        write_lock(&self.state)
-    }
-
-    pub(crate) fn replace(&self, state: Box<dyn AnyStateMachine>) {
-        self.applied.send_replace(0);
-        self.is_installing.store(false, Ordering::Release);
-        *self.write() = state;
-        self.wake_requests(None);
-    }
-
-    pub(crate) fn applied(&self) -> watch::Receiver<u64> {
-        self.applied.subscribe()
-    }
-
-    /// Changes when a waiting request may have an answer.
-    pub(crate) fn answer_changes(&self) -> watch::Receiver<(Option<u64>, u64)> {
-        self.answer_changes.subscribe()
-    }
-
-    fn wake_requests(&self, version: Option<u64>) {
-        self.answer_changes.send_if_modified(|(last, wakes)| {
-            let is_new = version.is_none() || *last != version;
-            if is_new {
-                (*last, *wakes) = (version, wakes.wrapping_add(1));
-            }
-            is_new
-        });
-    }
-}
 
 pub(crate) struct StateMachineAdapter {
     shared: Arc<SharedState>,
@@ -141,12 +56,16 @@ impl StateMachineAdapter {
                 NeededLog::Nothing => None,
                 _ => Some(Checkpoints::new(group, snapshots.checkpoints().map_err(io::Error::other)?)),
             };
+            if shared.read().stored().is_some() {
+                shared.files.get_or_init(|| Arc::new(StoreFiles::new(Files::new(&snapshots, group))));
+            }
             let stored = GroupSnapshots { group, snapshots };
             let (last_applied, membership) = (None, StoredMembership::default());
             let mut machine = Self { shared, stored, checkpoints, config, log, last_applied, membership };
             if let Some(tiebeam_storage::Snapshot { meta, data, .. }) = latest {
-                machine.shared.restore(&data)?;
-                machine.set_position(from_disk(&meta)?);
+                let meta = from_disk(&meta)?;
+                machine.shared.restore(&meta, &data)?;
+                machine.set_position(meta);
                 machine.record_snapshot(data.len() as u64);
             }
             machine.restore_checkpoint()?;
@@ -162,7 +81,7 @@ impl StateMachineAdapter {
         let Some(last) = newest.last_log_id else { return Ok(()) };
         let entry = Store::new(self.log.clone(), 1).read(last.index(), last.index() + 1, 1)?.pop();
         if self.last_applied < Some(last) && entry.is_some_and(|entry| entry.log_id == last) {
-            self.shared.restore(&state)?;
+            self.shared.restore(&newest, &state)?;
             self.set_position(newest);
             self.shared.snapshots.restore(states);
         }
@@ -179,9 +98,8 @@ impl StateMachineAdapter {
     fn set_position(&mut self, meta: Meta) {
         self.last_applied = meta.last_log_id;
         self.membership = meta.membership;
-        self.shared.applied.send_replace(self.last_applied.map_or(0, |id| id.index() + 1));
+        self.shared.publish(self.last_applied.map_or(0, |id| id.index() + 1), None);
         self.shared.is_installing.store(false, Ordering::Release);
-        self.shared.wake_requests(None);
     }
 
     fn meta(&self) -> Meta {
@@ -207,9 +125,7 @@ impl RaftStateMachine<RaftTypes> for StateMachineAdapter {
             let (reply, peek_version) = match entry.payload {
                 EntryPayload::Normal(command) => {
                     self.shared.snapshots.count_applied(command.0.len());
-                    let mut state = self.shared.write();
-                    let reply = state.try_apply(log_id.index(), &command.0);
-                    (reply.map_err(|unknown| self.shared.halt(log_id.index(), &unknown))?, state.peek_version())
+                    self.shared.apply(log_id.index(), &command.0)?
                 }
                 EntryPayload::Blank => (Bytes::new(), None),
                 ref membership @ EntryPayload::Membership(_) => {
@@ -220,8 +136,7 @@ impl RaftStateMachine<RaftTypes> for StateMachineAdapter {
             };
             self.last_applied = Some(log_id);
             // Publish the index before the reply, because the receiver of the reply may read the state at once.
-            self.shared.applied.send_replace(log_id.index() + 1);
-            self.shared.wake_requests(peek_version);
+            self.shared.publish(log_id.index() + 1, peek_version);
             if let Some(responder) = responder {
                 responder.send(Reply(reply));
             }
@@ -234,7 +149,7 @@ impl RaftStateMachine<RaftTypes> for StateMachineAdapter {
     }
 
     async fn get_snapshot_builder(&mut self) -> SnapshotBuilder {
-        let frozen = self.shared.read().freeze();
+        let frozen = self.shared.freeze(&self.meta());
         let progress = Arc::clone(&self.shared.snapshots);
         let (stored, meta, applied_bytes) = (self.stored.clone(), self.meta(), progress.applied_bytes());
         let needed = self.shared.read().needed_log();
@@ -263,11 +178,11 @@ impl RaftStateMachine<RaftTypes> for StateMachineAdapter {
             return Err(io::Error::other("the snapshot to install is this node's own"));
         };
         let meta = Meta { last_log_id: meta.last_log_id, membership: meta.last_membership.clone() };
-        let shared = Arc::clone(&self.shared);
+        let (shared, covered) = (Arc::clone(&self.shared), meta.clone());
         shared.is_installing.store(true, Ordering::Release);
         // Restore the state first, because an unreadable snapshot must not become the newest one on the disk.
         let mut draft = blocking_io(move || {
-            shared.restore(&draft.data().map_err(io::Error::other)?)?;
+            shared.restore(&covered, &draft.data().map_err(io::Error::other)?)?;
             Ok(draft)
         })
         .await?;
@@ -323,7 +238,7 @@ pub(crate) struct SnapshotBuilder {
     /// The part of the log that the state machine still reads.
     needed: NeededLog,
     /// The state, until it is written. The mutex exists only because openraft requires `Sync`.
-    frozen: Mutex<Option<Frozen>>,
+    frozen: Mutex<Option<FrozenState>>,
     _building: Arc<()>,
 }
 
@@ -358,7 +273,7 @@ impl RaftSnapshotBuilder<RaftTypes> for SnapshotBuilder {
 
 impl SnapshotBuilder {
     /// Returns the state that has become the newest snapshot, if any.
-    async fn save(&mut self, frozen: Frozen) -> io::Result<Option<SnapshotCandidate>> {
+    async fn save(&mut self, frozen: FrozenState) -> io::Result<Option<SnapshotCandidate>> {
         if let Some((data, log)) = self.external.take() {
             // A command can be applied before this node has written it, and only then is its blob known.
             log.0.wait_until_flushed().await;
@@ -371,7 +286,7 @@ impl SnapshotBuilder {
         let (stored, progress, meta) = (self.stored.clone(), Arc::clone(&self.progress), self.meta.clone());
         let (applied_bytes, needed, outdated) = (self.applied_bytes, self.needed, self.outdated.take());
         blocking_io(move || {
-            let now = SnapshotCandidate { meta, applied_bytes, state: frozen() };
+            let now = SnapshotCandidate { meta, applied_bytes, state: frozen()? };
             if let Some(checkpoints) = checkpoint {
                 let state = (now.meta.clone(), Bytes::copy_from_slice(&now.state));
                 checkpoints.save(&progress.checkpoint(state, applied_bytes));
@@ -393,9 +308,9 @@ mod tests {
     use tiebeam_wire::GroupId;
 
     use super::*;
-    use crate::RestoreError;
     use crate::store::to_disk;
     use crate::type_config::Vote;
+    use crate::{RestoreError, StateMachine};
 
     /// A state machine whose state is the text of the last snapshot.
     struct Text(&'static str);

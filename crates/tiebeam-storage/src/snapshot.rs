@@ -141,6 +141,12 @@ impl SnapshotStore {
         Ok(opened.insert(store).clone())
     }
 
+    /// Returns the disk and the directory of the snapshots. Files that snapshots refer to belong in a subdirectory.
+    #[must_use]
+    pub fn location(&self) -> (&Arc<dyn Disk>, &Path) {
+        (&self.disk, &self.dir)
+    }
+
     fn open_at(dir: PathBuf, disk: Arc<dyn Disk>) -> Result<Self, SnapshotError> {
         let store = Self { dir, disk, names: Arc::default() };
         store.disk.create_dir(&store.dir).map_err(io_error("create directory", &store.dir))?;

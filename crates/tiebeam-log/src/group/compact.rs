@@ -34,6 +34,10 @@ impl Replica {
             let is_due = |now: &u64| {
                 progress.has_due_candidate(self.shared.read().needed_log())
                     || progress.newest().is_due(&self.parts.config, every, *now, progress.applied_bytes())
+                    || self
+                        .shared
+                        .buffered_bytes()
+                        .is_some_and(|n| progress.newest().is_flush_due(&self.parts.config, n))
             };
             if applied.wait_for(is_due).await.is_err() {
                 return;

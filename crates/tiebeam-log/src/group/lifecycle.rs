@@ -26,7 +26,8 @@ use crate::checkpoints::wait_until_flushed;
 use crate::message::Kind;
 use crate::network::NetworkFactory;
 use crate::raft_logging::filtered;
-use crate::state_machine_adapter::{SharedState, StateMachineAdapter};
+use crate::shared_state::SharedState;
+use crate::state_machine_adapter::StateMachineAdapter;
 use crate::store::Store;
 use crate::type_config::RaftTypes;
 

@@ -30,10 +30,10 @@ use crate::heartbeats::PendingReads;
 use crate::message::COMMAND_BYTES_MAX;
 use crate::placement_rules::PlacementRules;
 use crate::raft_logging::filtered;
+use crate::shared_state::SharedState;
 use crate::snapshot::IncomingSnapshot;
 use crate::starts::Starts;
 use crate::state_machine::AnyStateMachine;
-use crate::state_machine_adapter::SharedState;
 use crate::store::Store;
 use crate::transport::Transport;
 use crate::type_config::{Command, RaftTypes, StoredMembership};
@@ -143,6 +143,9 @@ impl Replica {
         tasks.push(tiebeam_world::spawn("log.recovery", Arc::clone(&replica).recover(has_log).boxed()).into_guard());
         if let Snapshots::Every(entries) = replica.parts.config.snapshots {
             tasks.push(tiebeam_world::spawn("log.compact", Arc::clone(&replica).compact(entries)).into_guard());
+        }
+        if let Some(files) = replica.shared.files.get().cloned() {
+            tasks.push(tiebeam_world::spawn("log.store", Arc::clone(&replica).maintain_store(files)).into_guard());
         }
         if let Some(after) = replica.parts.config.rest_after {
             tasks.push(tiebeam_world::spawn("log.quiesce", Arc::clone(&replica).quiesce_when_idle(after)).into_guard());

@@ -93,6 +93,7 @@ impl Replica {
             }
             Kind::PreVote => encode_answer(filtered(raft().await?.pre_vote(candidacy()?)).await),
             Kind::SnapshotChunk => encode_answer(self.receive_chunk(decode_request(body)?).await?),
+            Kind::StoreFile => self.serve_store_file(decode_request(body)?).await,
             Kind::TransferLeader => {
                 let raft = raft().await?;
                 let transfer = filtered(raft.handle_transfer_leader(decode_request(body)?));
@@ -215,10 +216,19 @@ impl Replica {
 
     /// Copies the files that a received snapshot refers to, and returns the snapshot once they are complete.
     async fn fetch_external(&self, draft: SnapshotDraft, leader: NodeId) -> Result<SnapshotDraft, String> {
-        let Some(external) = self.shared.read().external() else { return Ok(draft) };
+        let (external, files) = (self.shared.read().external(), self.shared.files.get());
+        if external.is_none() && files.is_none() {
+            return Ok(draft);
+        }
         let fetched = async {
             let (state, draft) = blocking_io(move || Ok((draft.data().map_err(io::Error::other)?, draft))).await?;
-            external.fetch(state.into(), leader).await.map(|()| draft)
+            if let Some(files) = files {
+                self.download_store(files, &state, leader).await?;
+            }
+            if let Some(external) = external {
+                external.fetch(state.into(), leader).await?;
+            }
+            io::Result::Ok(draft)
         };
         let fetched = tiebeam_world::timeout(FETCH_TIMEOUT, fetched).await;
         let fetched = fetched.map_err(|_| "data of the snapshot is still being copied".to_owned())?;

@@ -9,6 +9,7 @@ use std::sync::atomic::Ordering;
 
 use bytes::Bytes;
 use futures::future::BoxFuture;
+use tiebeam_state_store::Files;
 use tiebeam_storage::{SnapshotStore, StateSlot, Wal, WriteError};
 use tiebeam_wire::GroupId;
 use tiebeam_world::{blocking_io, error_chain, write_lock};
@@ -82,7 +83,8 @@ fn has_tombstone(wal: &Wal, group: GroupId) -> bool {
 
 fn remove_snapshots(snapshots: &SnapshotStore, group: GroupId) -> io::Result<()> {
     let removed = snapshots.checkpoints().and_then(|checkpoints| checkpoints.remove(group));
-    removed.and_then(|()| snapshots.remove(group)).map_err(io::Error::other)
+    removed.and_then(|()| snapshots.remove(group)).map_err(io::Error::other)?;
+    Files::new(snapshots, group).remove_unused()
 }
 
 type Done = Box<dyn FnOnce(Result<(), WriteError>) + Send>;

@@ -17,4 +17,5 @@ mod recovery;
 mod remove;
 mod second_founding;
 mod snapshot;
+mod stored;
 mod unknown_command;
