@@ -6,6 +6,7 @@ mod failure;
 mod fork;
 mod inspect;
 mod operate;
+mod search;
 mod tasks;
 mod transfer;
 
@@ -324,24 +325,26 @@ impl Workflows {
     fn propose<'a>(&'a self, partition: u32, command: &'a Command) -> BoxFuture<'a, Result<Reply, WorkflowsError>> {
         Box::pin(async move {
             // A leader of an earlier release would let the command into its log.
-            if command.has_long_reason() && !self.takes_long_reasons(partition).await? {
+            if command.has_long_reason() && !self.is_upgraded(partition).await? {
                 return Ok(Reply::Refused(Refusal::ReasonNeedsUpgrade));
             }
-            let route = &self.routes[partition as usize];
-            let command = command.encode();
-            if command.len() > COMMAND_BYTES_MAX {
-                // The partition would refuse it too, if it could be sent.
-                let (size, max) = (command.len() as u64, COMMAND_BYTES_MAX as u64);
-                return Ok(Reply::Refused(Refusal::Size { what: "request".to_owned(), size, min: 0, max }));
-            }
-            let reply = self.client.propose(route, command, self.timeout).await;
-            let reply = reply.map_err(|source| WorkflowsError::from_client(partition, source))?;
-            Reply::decode(&reply).map_err(|source| WorkflowsError::Decode { partition, source })
+            self.propose_encoded(partition, command.encode()).await
         })
     }
 
-    /// Returns whether the cluster's version allows long reasons. `partition` is for the error.
-    async fn takes_long_reasons(&self, partition: u32) -> Result<bool, WorkflowsError> {
+    async fn propose_encoded(&self, partition: u32, command: Bytes) -> Result<Reply, WorkflowsError> {
+        if command.len() > COMMAND_BYTES_MAX {
+            // The partition would refuse it too, if it could be sent.
+            let (size, max) = (command.len() as u64, COMMAND_BYTES_MAX as u64);
+            return Ok(Reply::Refused(Refusal::Size { what: "request".to_owned(), size, min: 0, max }));
+        }
+        let reply = self.client.propose(&self.routes[partition as usize], command, self.timeout).await;
+        let reply = reply.map_err(|source| WorkflowsError::from_client(partition, source))?;
+        Reply::decode(&reply).map_err(|source| WorkflowsError::Decode { partition, source })
+    }
+
+    /// Returns whether the cluster has version 3. `partition` is for the error.
+    async fn is_upgraded(&self, partition: u32) -> Result<bool, WorkflowsError> {
         let (group, began) = (self.routes[partition as usize].group, tiebeam_world::now());
         let version = self.client.cluster_version(self.timeout).await.map_err(|error| {
             let source = ClientError { group, waited: tiebeam_world::now().since(began), last: error.to_string() };

@@ -237,6 +237,16 @@ impl Command {
         codec::decode(if is_long { LONG_REASON_VERSION } else { COMMAND_VERSION }, bytes)
     }
 
+    /// Returns the id of the instance that this starts, if it starts one.
+    pub(crate) fn started_id(&self) -> Option<&str> {
+        match self {
+            Self::Start { id, .. }
+            | Self::StartInstance(StartInstance { id, .. })
+            | Self::Fork(Fork { start: StartInstance { id, .. }, .. }) => Some(id),
+            _ => None,
+        }
+    }
+
     /// Returns whether the command needs [`LONG_REASON_VERSION`].
     pub(crate) fn has_long_reason(&self) -> bool {
         self.reason_bytes() > ERROR_BYTES_MAX
@@ -471,6 +481,15 @@ pub enum Refusal {
     /// The node that leads the partition is short of memory or file handles. From cluster version 3 on.
     #[error("{0}; hint: try again later")]
     Overloaded(String),
+    /// The instance would have too many attributes. From cluster version 3 on.
+    #[error("an instance has at most {limit} attributes")]
+    TooManyAttributes {
+        /// The limit.
+        limit: u64,
+    },
+    /// The operation is too new for the cluster's version.
+    #[error("this needs cluster version 3; hint: run tiebeam upgrade finalize")]
+    NeedsUpgrade,
 }
 
 impl Refusal {

@@ -22,8 +22,8 @@ pub const STEP_BYTES_MAX: usize = 256 * 1024;
 /// Largest result of an instance, in bytes. If exceeded: the instance is stuck.
 pub const RESULT_BYTES_MAX: usize = 256 * 1024;
 
-/// Largest result that a partition remembers after it removed the instance's history, in bytes. If exceeded: the result
-/// is removed with the history.
+/// Largest result that a partition remembers after it removed the instance's history, in bytes, which it does only
+/// before cluster version 3. If exceeded: the result is removed with the history.
 pub const RESULT_KEPT_BYTES_MAX: usize = 16 * 1024;
 
 /// Longest error or reason that is recorded, in bytes. If exceeded: it is truncated at a character boundary.
@@ -34,19 +34,29 @@ pub const ERROR_BYTES_MAX: usize = 1024;
 /// If exceeded: the request is refused.
 pub const REASON_BYTES_MAX: usize = 256 * 1024;
 
-/// Largest journal of one instance, in bytes. If exceeded: the instance is stuck.
+/// Maximum number of attributes of one instance. If exceeded: the start or the change is refused.
+pub const ATTRIBUTES_MAX: usize = 64;
+
+/// Longest value of an attribute, in bytes. If exceeded: the start or the change is refused.
+pub const ATTRIBUTE_VALUE_BYTES_MAX: usize = 1024;
+
+/// Largest journal of one instance, in bytes. At half of it, the instance gets the attribute
+/// [`JOURNAL_ATTRIBUTE`](crate::JOURNAL_ATTRIBUTE). If exceeded: the instance is stuck.
 pub const JOURNAL_BYTES_MAX: usize = 8 * 1024 * 1024;
 
 /// Maximum number of instances of a partition that have not finished, stuck ones included. If exceeded: starts are
 /// refused.
+pub const STORED_UNFINISHED_MAX: usize = 1_000_000;
+
+/// As [`STORED_UNFINISHED_MAX`], before cluster version 3.
 pub const UNFINISHED_MAX: usize = 100_000;
 
-/// Maximum number of finished instances that a partition remembers. If exceeded: the one that finished first is
-/// removed, and its id can be started again.
+/// Maximum number of finished instances that a partition remembers before cluster version 3. If exceeded: the one that
+/// finished first is removed, and its id can be started again.
 pub const FINISHED_MAX: usize = 250_000;
 
-/// Largest size of the histories of finished instances in one partition, in bytes. If exceeded: the history of the
-/// instance that finished first is removed; its status, result and error stay.
+/// Largest size of the histories of finished instances in one partition before cluster version 3, in bytes. If
+/// exceeded: the history of the instance that finished first is removed; its status, result and error stay.
 pub const HISTORIES_BYTES_MAX: usize = 8 * 1024 * 1024;
 
 /// Longest name of a deployed definition, in bytes. If exceeded: it is refused.
@@ -55,11 +65,11 @@ pub const DEFINITION_NAME_BYTES_MAX: usize = 80;
 /// Largest deployed definition, in bytes of its source text. If exceeded: it is refused.
 pub const DEFINITION_BYTES_MAX: usize = tiebeam_states::limits::DEFINITION_BYTES_MAX;
 
-/// Maximum number of versions of one definition that are kept. If exceeded: the oldest version that no unfinished
-/// instance runs is removed.
+/// Maximum number of versions of one definition that are kept. If exceeded: the oldest version of which no instance
+/// is kept is removed.
 pub const VERSIONS_MAX: usize = 100;
 
-/// Largest size of all definitions in one partition, in bytes. If exceeded: versions that no unfinished instance runs
+/// Largest size of all definitions in one partition, in bytes. If exceeded: versions of which no instance is kept
 /// are removed, the oldest ones first but never the newest of a name; if that is not enough, the definition is refused.
 pub const DEFINITIONS_BYTES_MAX: usize = 64 * 1024 * 1024;
 
@@ -98,6 +108,9 @@ pub const PAGE_MAX: u32 = 1_000;
 pub const PAGE_BYTES_MAX: usize = 1024 * 1024;
 
 /// Largest state of a partition in a backup, in bytes. If exceeded: the backup fails.
+pub const DUMP_BYTES_MAX: u64 = 1 << 40;
+
+/// Largest state that a restore reads from a backup made before cluster version 3, in bytes. If exceeded: it fails.
 pub const SNAPSHOT_BYTES_MAX: u64 = 3 * 1024 * 1024 * 1024;
 
 /// Truncates `text` to [`ERROR_BYTES_MAX`].

@@ -6,12 +6,15 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use futures::future::{BoxFuture, Either, select};
+use futures::{FutureExt, TryFutureExt};
 use tiebeam_log::BatchedReply;
 use tiebeam_resilience::Backoff;
+use tiebeam_wire::ClusterVersion;
 use tokio::sync::{mpsc, oneshot};
 
 use crate::command::{Command, Reply};
 use crate::limits::{BATCH_BYTES_MAX, BATCH_COMMANDS_MAX};
+use crate::operation::Operation;
 use crate::partition::Partition;
 use crate::replica::Replica;
 
@@ -29,7 +32,7 @@ const HOLD_PAUSE: Duration = Duration::from_millis(2);
 #[error("command may not be committed: {0}")]
 pub(crate) struct OutcomeUnknown(pub(crate) String);
 
-type Queued = (Command, oneshot::Sender<Result<Reply, OutcomeUnknown>>);
+type Queued = (Operation, oneshot::Sender<Result<Reply, OutcomeUnknown>>);
 
 /// A handle to the proposing task of one term. Cheap to clone.
 #[derive(Clone, Debug)]
@@ -46,25 +49,29 @@ impl Proposer {
 
     /// Commits `command` together with the other waiting commands, and returns the answer to it.
     pub(crate) fn propose(&self, command: Command) -> BoxFuture<'static, Result<Reply, OutcomeUnknown>> {
+        self.propose_operation(Operation::Command(command))
+    }
+
+    fn propose_operation(&self, operation: Operation) -> BoxFuture<'static, Result<Reply, OutcomeUnknown>> {
         let queue = self.queue.clone();
         Box::pin(async move {
             let (tx, rx) = oneshot::channel();
             let stopped = || OutcomeUnknown("proposer is gone".to_owned());
-            queue.send((command, tx)).await.map_err(|_| stopped())?;
+            queue.send((operation, tx)).await.map_err(|_| stopped())?;
             rx.await.map_err(|_| stopped())?
         })
     }
 
     /// Commits a command as [`Proposer::propose`] does. Returns it if it can't share an entry with others.
     pub(crate) fn propose_encoded(&self, encoded: Bytes) -> Result<BatchedReply, Bytes> {
-        match Command::decode(&encoded) {
+        let only_operation = || <[Operation; 1]>::try_from(Operation::decode_all(&encoded).ok()?).ok();
+        let reply = match (Command::decode(&encoded), only_operation()) {
+            (_, Some([operation])) => self.propose_operation(operation).map_ok(|only| Reply::Batch(vec![only])).boxed(),
             // Batches can't contain batches. The partition itself refuses commands that can't be decoded.
-            Ok(Command::Batch(_)) | Err(_) => Err(encoded),
-            Ok(command) => {
-                let reply = self.propose(command);
-                Ok(Box::pin(async move { reply.await.map(|reply| reply.encode()).map_err(|error| error.to_string()) }))
-            }
-        }
+            (Ok(Command::Batch(_)) | Err(_), None) => return Err(encoded),
+            (Ok(command), None) => self.propose(command),
+        };
+        Ok(Box::pin(async move { reply.await.map(|reply| reply.encode()).map_err(|error| error.to_string()) }))
     }
 }
 
@@ -125,7 +132,7 @@ async fn propose<R: Replica>(replica: &R, term: u64, command: Bytes) -> Result<B
 }
 
 /// Takes the commands that fit into one entry from the front, at least one.
-fn batch(pending: &mut VecDeque<Queued>) -> (Vec<Command>, Vec<oneshot::Sender<Result<Reply, OutcomeUnknown>>>) {
+fn batch(pending: &mut VecDeque<Queued>) -> (Vec<Operation>, Vec<oneshot::Sender<Result<Reply, OutcomeUnknown>>>) {
     let (mut commands, mut waiting, mut bytes) = (Vec::new(), Vec::new(), 0);
     while let Some((command, _)) = pending.front() {
         bytes += command.approximate_bytes();
@@ -139,17 +146,20 @@ fn batch(pending: &mut VecDeque<Queued>) -> (Vec<Command>, Vec<oneshot::Sender<R
     (commands, waiting)
 }
 
-async fn commit<R: Replica>(replica: &R, term: u64, mut commands: Vec<Command>) -> Result<Vec<Reply>, OutcomeUnknown> {
-    let count = commands.len();
-    let command = match commands.pop() {
-        Some(only) if count == 1 => only,
-        Some(last) => {
-            commands.push(last);
-            Command::Batch(commands)
-        }
-        None => return Ok(Vec::new()),
-    };
-    let reply = propose(replica, term, command.encode()).await?;
+/// Encodes the commands of an entry as earlier releases do, unless one is newer or the partition is to be upgraded.
+fn encode<R: Replica>(replica: &R, operations: Vec<Operation>) -> Bytes {
+    let upgrades = replica.cluster_version() >= ClusterVersion::V3 && !replica.read(Partition::is_stored);
+    if upgrades || operations.iter().any(|operation| !matches!(operation, Operation::Command(_))) {
+        return Operation::encode_all(&operations);
+    }
+    let commands =
+        operations.into_iter().filter_map(|of| if let Operation::Command(command) = of { Some(command) } else { None });
+    <[Command; 1]>::try_from(commands.collect::<Vec<_>>()).map_or_else(Command::Batch, |[only]| only).encode()
+}
+
+async fn commit<R: Replica>(replica: &R, term: u64, operations: Vec<Operation>) -> Result<Vec<Reply>, OutcomeUnknown> {
+    let count = operations.len();
+    let reply = propose(replica, term, encode(replica, operations)).await?;
     let reply = Reply::decode(&reply).map_err(|e| OutcomeUnknown(format!("reply can't be decoded: {e}")))?;
     let replies = match reply {
         Reply::Batch(replies) => replies,

@@ -10,7 +10,9 @@ use super::{Started, Workflows, WorkflowsError, partition_of, unexpected};
 use crate::command::{Command, Definition, Refusal, Reply, StartInstance};
 use crate::definition::{DefinitionProblem, name_problem, parse_definition};
 use crate::limits::PARTITIONS;
+use crate::operation::Operation;
 use crate::query::{Answer, DefinitionSummary, Query};
+use crate::search::Attributes;
 
 /// A definition that is deployed.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -229,6 +231,21 @@ impl Workflows {
         self.start_version(id, name, version, input.into(), 0).await
     }
 
+    /// As [`Workflows::start_deployed`]; the instance has `attributes` beside those that its definition declares.
+    ///
+    /// # Errors
+    /// [`StartDeployedError`]; attributes need cluster version 3.
+    pub async fn start_deployed_with(
+        &self,
+        id: &str,
+        name: &str,
+        version: Option<u32>,
+        input: impl Into<Bytes>,
+        attributes: Attributes,
+    ) -> Result<(Started, u32), StartDeployedError> {
+        self.start_with(id, name, version, input.into(), 0, attributes).await
+    }
+
     /// As [`Workflows::start_deployed`]; the recorded time of the start is at least `earliest_ms`.
     pub(crate) fn start_version<'a>(
         &'a self,
@@ -237,6 +254,18 @@ impl Workflows {
         version: Option<u32>,
         input: Bytes,
         earliest_ms: i64,
+    ) -> BoxFuture<'a, Result<(Started, u32), StartDeployedError>> {
+        self.start_with(id, name, version, input, earliest_ms, Attributes::new())
+    }
+
+    fn start_with<'a>(
+        &'a self,
+        id: &'a str,
+        name: &'a str,
+        version: Option<u32>,
+        input: Bytes,
+        earliest_ms: i64,
+        attributes: Attributes,
     ) -> BoxFuture<'a, Result<(Started, u32), StartDeployedError>> {
         Box::pin(async move {
             let bad_input = |reason| StartDeployedError::Input { id: id.to_owned(), reason };
@@ -248,17 +277,16 @@ impl Workflows {
             }
             let (partition, version) = (partition_of(id), definition.version);
             let at_ms = self.client.clock().now_ms().max(earliest_ms);
-            let start = Command::StartInstance(StartInstance {
-                id: id.to_owned(),
-                definition: name.to_owned(),
-                version,
-                input,
-                at_ms,
-            });
-            let mut reply = self.propose(partition, &start).await?;
+            let start = StartInstance { id: id.to_owned(), definition: name.to_owned(), version, input, at_ms };
+            let start = match attributes.is_empty() {
+                true => Operation::Command(Command::StartInstance(start)),
+                false => Operation::Start { start, attributes },
+            };
+            let mut reply = self.operate(partition, start.clone()).await?;
             if reply == Reply::NotDeployed {
-                let copied =
-                    self.propose(partition, &Command::Batch(vec![Command::CopyDefinition(definition), start])).await?;
+                let copied = self
+                    .operate_all(partition, vec![Operation::Command(Command::CopyDefinition(definition)), start])
+                    .await?;
                 reply = match copied {
                     Reply::Batch(replies) => match <[Reply; 2]>::try_from(replies) {
                         Ok([refused @ Reply::Refused(_), _]) => refused,

@@ -26,7 +26,7 @@ impl Workflows {
     pub fn stop<'a>(&'a self, id: &'a str, why: &'a Failure) -> BoxFuture<'a, Result<(), OperateError>> {
         Box::pin(async move {
             let mut reason = why.to_reason(REASON_BYTES_MAX);
-            if reason.len() > ERROR_BYTES_MAX && !self.takes_long_reasons(partition_of(id)).await? {
+            if reason.len() > ERROR_BYTES_MAX && !self.is_upgraded(partition_of(id)).await? {
                 reason = why.to_reason(ERROR_BYTES_MAX);
             }
             let status = match self.cancel(id, &reason).await {

@@ -195,7 +195,12 @@ impl Workflows {
         read: impl FnOnce(&str, &InstanceDetails, &[RecordedEvent]) -> Result<T, String> + Send + 'static,
     ) -> Result<T, HistoryError> {
         let (id, name, version) = (details.view.id.clone(), details.view.definition.clone(), details.version);
-        let definition = self.definition(&name, Some(version)).await?;
+        // The partition of the instance keeps the version for as long as the history, but that of the name may not.
+        let query = Query::Definition { name: name.clone(), version: Some(version) };
+        let definition = match self.query_partition(partition_of(&id), &query).await? {
+            Answer::Definition(Some(copy)) => Some(copy),
+            _ => self.definition(&name, Some(version)).await?,
+        };
         let definition = definition.ok_or(HistoryError::NoDefinition { name, version })?;
         // A long history of large values takes a while.
         let replayed = tiebeam_world::blocking(move || read(&definition.source, &details, &journal)).await;

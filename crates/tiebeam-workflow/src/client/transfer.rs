@@ -7,7 +7,7 @@ use futures::future::{BoxFuture, join_all, try_join_all};
 use tiebeam_wire::checksum::crc32c;
 
 use super::{Workflows, WorkflowsError};
-use crate::limits::{PARTITIONS, SNAPSHOT_BYTES_MAX};
+use crate::limits::{DUMP_BYTES_MAX, PARTITIONS};
 use crate::partition::{
     Contents, ExportAnswer, ExportQuery, RestoreCommand, RestoreReply, RestoreStep, first_value_bytes,
 };
@@ -37,7 +37,7 @@ pub enum TransferError {
     #[error("workflow partition {0} has changed its leader, or waited too long for the others")]
     Lost(u32),
     /// The partition is too large for a restore.
-    #[error("workflow partition {0} has more than {SNAPSHOT_BYTES_MAX} bytes; hint: delete finished workflows")]
+    #[error("workflow partition {0} has more than {DUMP_BYTES_MAX} bytes; hint: delete finished workflows")]
     TooLarge(u32),
     /// The partition has data of its own.
     #[error("workflow partition {0} has instances or definitions of its own")]
@@ -199,7 +199,7 @@ impl PartitionExport<'_> {
                 other => return Err(WorkflowsError::Unexpected { partition, answer: format!("{other:?}") }.into()),
             };
             self.read += read.len() as u64;
-            if self.read > SNAPSHOT_BYTES_MAX {
+            if self.read > DUMP_BYTES_MAX {
                 return Err(TransferError::TooLarge(partition));
             }
             self.buffer.extend_from_slice(&read);

@@ -203,7 +203,7 @@ impl<R: Replica> InstanceSupervisor<R> {
                 inbox.send_if_modified(|before| {
                     let is_new = now.last_number() > before.last_number();
                     if is_new {
-                        before.clone_from(now);
+                        before.clone_from(&now);
                     }
                     is_new
                 });

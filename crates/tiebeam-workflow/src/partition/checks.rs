@@ -4,9 +4,23 @@
 use crate::command::{Message, Refusal, TaskReport};
 use crate::event::Event;
 use crate::limits::{
-    ACTIVITY_NAME_BYTES_MAX, CAUSE_BYTES_MAX, DEFINITION_BYTES_MAX, DEFINITION_NAME_BYTES_MAX, ERROR_BYTES_MAX,
-    NAME_BYTES_MAX, RESULT_BYTES_MAX, STEP_BYTES_MAX, TASK_TOKEN_BYTES_MAX,
+    ACTIVITY_NAME_BYTES_MAX, ATTRIBUTE_VALUE_BYTES_MAX, ATTRIBUTES_MAX, CAUSE_BYTES_MAX, DEFINITION_BYTES_MAX,
+    DEFINITION_NAME_BYTES_MAX, ERROR_BYTES_MAX, NAME_BYTES_MAX, RESULT_BYTES_MAX, STEP_BYTES_MAX, TASK_TOKEN_BYTES_MAX,
 };
+use crate::search::Attributes;
+
+pub(super) fn check_attributes(attributes: &Attributes) -> Result<(), Refusal> {
+    // The partition adds these by itself, which must not make later changes fail.
+    if attributes.keys().filter(|name| !name.starts_with("tiebeam.")).count() > ATTRIBUTES_MAX
+        || attributes.len() > 2 * ATTRIBUTES_MAX
+    {
+        return Err(Refusal::TooManyAttributes { limit: ATTRIBUTES_MAX as u64 });
+    }
+    attributes.iter().try_for_each(|(name, value)| {
+        check_size("attribute name", name.len(), 1, NAME_BYTES_MAX)?;
+        check_size(&format!("attribute {name}"), value.len(), 1, ATTRIBUTE_VALUE_BYTES_MAX)
+    })
+}
 
 pub(super) fn check_definition(name: &str, source: &str) -> Result<(), Refusal> {
     check_size("definition name", name.len(), 1, DEFINITION_NAME_BYTES_MAX)?;

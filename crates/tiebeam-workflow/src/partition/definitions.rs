@@ -8,7 +8,7 @@ use crate::command::{Definition, Refusal, Reply};
 use crate::limits::{DEFINITIONS_BYTES_MAX, VERSIONS_MAX};
 
 /// Versions of definitions by name.
-#[derive(Clone, Debug, Default, PartialEq, Eq)]
+#[derive(Clone, Debug, Default, Serialize, Deserialize)]
 pub(super) struct Definitions {
     names: BTreeMap<String, Versions>,
     bytes: usize,
@@ -30,8 +30,9 @@ struct Source {
     deployed_ms: i64,
 }
 
-/// Counts the unfinished instances that run each version of a definition. Code has no version.
-#[derive(Clone, Debug, Default)]
+/// Counts the instances that need each version of a definition: the unfinished ones, and from cluster version 3 on also
+/// the finished ones. Code has no version.
+#[derive(Clone, Debug, Default, Serialize, Deserialize)]
 pub(super) struct InUse(BTreeMap<String, BTreeMap<u32, u32>>);
 
 impl InUse {

@@ -14,6 +14,7 @@ use serde::{Deserialize, Serialize};
 use tiebeam_wire::{Instant, codec};
 use tiebeam_world::{lock, now};
 
+use super::dump::Dump;
 use super::restoration::Restoration;
 use super::{Partition, snapshot};
 
@@ -40,7 +41,7 @@ pub(crate) enum ExportQuery {
     Freeze {
         token: u64,
     },
-    /// Reads the snapshot of the copy from a position on. The answer is empty at its end.
+    /// Reads the snapshot of the copy, from the end of the last read or again. The answer is empty at its end.
     Read {
         token: u64,
         at: u64,
@@ -70,7 +71,7 @@ pub struct Contents {
     pub definitions: u64,
 }
 
-/// The export that this replica takes part in. Copies and comparisons of the state ignore it.
+/// The export that this replica takes part in. Copies of the state ignore it.
 #[derive(Debug, Default)]
 pub(super) struct ExportSlot(Mutex<Option<Export>>);
 
@@ -84,12 +85,19 @@ struct Export {
 #[derive(Debug)]
 enum Stage {
     /// With the term of the last record. If that changes, another leader has written during the hold.
-    Held {
-        term: u64,
-    },
+    Held { term: u64 },
     /// Encoding takes longer than copying, so it waits until the other partitions are frozen.
-    Frozen(Box<Partition>),
-    Encoded(Bytes),
+    Frozen(Box<Frozen>),
+}
+
+/// A copy of the partition, which shares the files of its store.
+#[derive(Debug)]
+struct Frozen {
+    copy: Partition,
+    dump: Dump,
+    /// The values that were encoded last, and their position. A read that is repeated finds them here.
+    encoded: Bytes,
+    encoded_at: u64,
 }
 
 impl ExportQuery {
@@ -117,14 +125,6 @@ impl Clone for ExportSlot {
     }
 }
 
-impl PartialEq for ExportSlot {
-    fn eq(&self, _: &Self) -> bool {
-        true
-    }
-}
-
-impl Eq for ExportSlot {}
-
 impl Partition {
     /// Returns whether the engine must wait before it proposes anything.
     pub(crate) fn is_held(&self) -> bool {
@@ -133,7 +133,7 @@ impl Partition {
     }
 
     pub(super) fn contents(&self) -> Contents {
-        let instances = (self.unfinished.len() + self.archive.len()) as u64;
+        let instances = self.instances.unfinished_count() + self.instances.finished_count();
         Contents { instances, definitions: self.definitions.owned(None).count() as u64 }
     }
 
@@ -167,19 +167,27 @@ impl Export {
     fn freeze(&mut self, partition: &Partition) -> Option<ExportAnswer> {
         if matches!(self.stage, Stage::Held { term } if term == partition.term) {
             let copy = Partition { restoration: Restoration::None, ..partition.clone() };
-            (self.stage, self.until) = (Stage::Frozen(Box::new(copy)), now() + IDLE_MAX);
+            let frozen = Frozen { copy, dump: Dump::default(), encoded: Bytes::new(), encoded_at: 0 };
+            (self.stage, self.until) = (Stage::Frozen(Box::new(frozen)), now() + IDLE_MAX);
         }
-        let Stage::Frozen(copy) = &self.stage else { return None };
-        Some(ExportAnswer::Contents(copy.contents()))
+        let Stage::Frozen(frozen) = &self.stage else { return None };
+        Some(ExportAnswer::Contents(frozen.copy.contents()))
     }
 
     fn read(&mut self, at: u64) -> Option<ExportAnswer> {
-        if let Stage::Frozen(copy) = &self.stage {
-            self.stage = Stage::Encoded(snapshot::write(copy).into());
-        }
-        let Stage::Encoded(bytes) = &self.stage else { return None };
+        let Stage::Frozen(frozen) = &mut self.stage else { return None };
+        let Frozen { copy, dump, encoded, encoded_at } = &mut **frozen;
         self.until = now() + IDLE_MAX;
-        let from = usize::try_from(at).ok().filter(|from| *from <= bytes.len())?;
-        Some(ExportAnswer::Bytes(bytes.slice(from..bytes.len().min(from + READ_BYTES))))
+        if at == *encoded_at + encoded.len() as u64 {
+            let next = match (copy.instances.is_stored(), at) {
+                (true, _) => dump.next(copy, READ_BYTES),
+                (false, 0) => snapshot::write(copy),
+                (false, _) => Vec::new(),
+            };
+            (*encoded, *encoded_at) = (next.into(), at);
+        }
+        let from = usize::try_from(at.checked_sub(*encoded_at)?).ok().filter(|from| *from <= encoded.len())?;
+        let bytes = encoded.slice(from..encoded.len().min(from + READ_BYTES));
+        copy.instances.store.failure().is_none().then_some(ExportAnswer::Bytes(bytes))
     }
 }

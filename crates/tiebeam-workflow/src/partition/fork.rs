@@ -2,11 +2,13 @@
 
 use super::Partition;
 use super::checks::check_events;
-use super::instance::{Instance, Journal};
+use super::instance::Instance;
+use super::journal::Journal;
 use crate::command::{Fork, Refusal, Reply};
 use crate::event::Event;
 use crate::limits::{JOURNAL_BYTES_MAX, STEP_BYTES_MAX};
 use crate::query::Counts;
+use crate::search::Attributes;
 
 impl Partition {
     pub(super) fn fork(&mut self, Fork { start, events }: Fork) -> Reply {
@@ -24,18 +26,17 @@ impl Partition {
             return Reply::Refused(refusal);
         }
         let (id, at_ms) = (start.id.clone(), start.at_ms);
-        match self.start(start) {
+        match self.start(start, Attributes::new()) {
             Reply::Started => {}
             other => return other,
         }
-        let instance = self.unfinished.remove(&id).expect("the instance was started above");
+        let instance = self.instances.get_mut(&id).expect("the instance was started above");
         let journal = Journal::new(events);
         let from = journal.position();
-        let mut instance = Instance::restore(instance.queue_number, instance.start, journal);
-        instance.journal.stamp(at_ms, 0, self.term);
+        *instance = Instance::restore(instance.queue_number, instance.start.clone(), journal);
+        instance.stamp(at_ms, 0, self.term);
         // This event undoes nothing here. It gives the timeouts of the instance the time that they had left.
         instance.push(Event::Retried { from }, &mut Counts::default());
-        self.unfinished.insert(id, instance);
         Reply::Started
     }
 }

@@ -7,23 +7,39 @@ use serde::{Deserialize, Serialize};
 
 use super::awaited::{AwaitedTask, AwaitedTasks};
 use super::inbox::Inbox;
+use super::journal::Journal;
+use super::listing::Listing;
 use crate::command::StartInstance;
-use crate::event::{self, Event, RecordedEvent, StepId};
-use crate::query::{Counts, Status};
+use crate::event::{Event, StepId};
+use crate::query::{Counts, InstanceDetails, InstanceView, Status};
+use crate::search::Attributes;
 
-/// An instance that has not finished. Everything but `queue_number` and `start` is derived from the journal.
-#[derive(Clone, Debug, PartialEq, Eq)]
+/// An instance that has not finished. The order of the fields is part of the format of rows and snapshots.
+#[derive(Clone, Debug, Serialize, Deserialize)]
 pub(super) struct Instance {
     /// Its number in the run queue, or the last one that it had.
     pub(super) queue_number: u64,
+    /// Without the input, once the first chunk has it.
     pub(super) start: Start,
-    pub(super) journal: Journal,
+    /// The number of rows that have the beginning of its journal, and the events and their size in them.
+    pub(super) chunks: u32,
+    chunk_events: u32,
+    chunk_bytes: usize,
+    /// The rest of the journal.
+    pub(super) tail: Journal,
+    /// When the last event was recorded; 0 if unknown.
+    pub(super) last_ms: i64,
+    pub(super) attributes: Attributes,
     pub(super) inbox: Inbox,
+    /// Why it is stuck, or empty.
+    stuck_reason: String,
+    has_compensated: bool,
     pub(super) status: Status,
     /// When the sleep of the instance ends, if it sleeps.
     pub(super) sleeps_until_ms: Option<i64>,
     /// When its last sleep ended. The clock of the leader may be behind that time.
     pub(super) woken_ms: i64,
+    /// The size of the whole journal.
     pub(super) bytes: usize,
     pub(super) attempts: u32,
     /// Tasks that end when a worker reports their outcome.
@@ -45,23 +61,6 @@ pub(crate) struct Start {
     pub(crate) at_ms: i64,
 }
 
-/// Events in order, with the time and the node of each record.
-#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
-pub(crate) struct Journal {
-    pub(super) events: Vec<Event>,
-    /// In order of position. Events before the first stamp have no time.
-    stamps: Vec<Stamp>,
-}
-
-/// The time and the node of all events from `position` up to the next stamp.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
-struct Stamp {
-    position: u32,
-    at_ms: i64,
-    node: u64,
-    term: u64,
-}
-
 /// The data to run an instance.
 #[derive(Clone, Debug)]
 pub(crate) struct LoadedInstance {
@@ -81,88 +80,19 @@ impl From<StartInstance> for Start {
     }
 }
 
-impl Journal {
-    /// A journal of version 0.1.0, which has no times.
-    pub(super) const fn without_times(events: Vec<Event>) -> Self {
-        Self { events, stamps: Vec::new() }
-    }
-
-    /// Makes a journal from the events of another instance.
-    pub(super) fn new(recorded: Vec<RecordedEvent>) -> Self {
-        let mut journal = Self::default();
-        for RecordedEvent { at_ms, node, term, event } in recorded {
-            let is_known = |stamp: &Stamp| (stamp.at_ms, stamp.node, stamp.term) == (at_ms, node, term);
-            if !journal.stamps.last().is_some_and(is_known) {
-                journal.stamp(at_ms, node, term);
-            }
-            journal.events.push(event);
-        }
-        journal
-    }
-
-    pub(crate) fn position(&self) -> u32 {
-        u32::try_from(self.events.len()).expect("its limit in bytes keeps a journal far below four billion events")
-    }
-
-    /// The events, without times.
-    pub(crate) fn events(&self) -> &[Event] {
-        &self.events
-    }
-
-    /// Returns the effective events with their times, without those that a retry has undone.
-    pub(crate) fn effective(&self) -> Vec<RecordedEvent> {
-        let recorded: Vec<RecordedEvent> = self.recorded(0).collect();
-        if !self.events.iter().any(|event| matches!(event, Event::Retried { .. })) {
-            return recorded;
-        }
-        event::effective(&recorded).into_iter().cloned().collect()
-    }
-
-    /// Returns the position of the first event that a retry of the failed instance undoes: the event that made it fail.
-    pub(super) fn retry_point(&self) -> u32 {
-        let end = self.position().saturating_sub(1);
-        let is_cause = |event: &&Event| {
-            matches!(
-                event,
-                Event::ExecutionStarted { .. }
-                    | Event::TaskSucceeded { .. }
-                    | Event::TaskFailed { .. }
-                    | Event::TimerFired { .. }
-                    | Event::StepFailed { last: true, .. }
-            )
-        };
-        let cause = end.checked_sub(1).filter(|at| self.events.get(*at as usize).as_ref().is_some_and(is_cause));
-        cause.unwrap_or(end)
-    }
-
-    /// Sets the time and the node of the events that follow.
-    pub(super) fn stamp(&mut self, at_ms: i64, node: u64, term: u64) {
-        self.stamps.push(Stamp { position: self.position(), at_ms, node, term });
-    }
-
-    /// The events from `from` on, with their times.
-    pub(crate) fn recorded(&self, from: u32) -> impl Iterator<Item = RecordedEvent> + '_ {
-        let mut next = self.stamps.partition_point(|stamp| stamp.position <= from);
-        (from..self.position()).zip(self.events.iter().skip(from as usize)).map(move |(position, event)| {
-            next += usize::from(self.stamps.get(next).is_some_and(|stamp| stamp.position <= position));
-            let stamp = next.checked_sub(1).and_then(|at| self.stamps.get(at));
-            let (at_ms, node, term) = stamp.map_or((0, 0, 0), |stamp| (stamp.at_ms, stamp.node, stamp.term));
-            RecordedEvent { at_ms, node, term, event: event.clone() }
-        })
-    }
-
-    /// When the last event was recorded; 0 if unknown.
-    pub(crate) fn last_ms(&self) -> i64 {
-        self.stamps.last().map_or(0, |stamp| stamp.at_ms)
-    }
-}
-
 impl Instance {
     pub(super) fn new(queue_number: u64, start: Start) -> Self {
         Self {
             queue_number,
             start,
-            journal: Journal::default(),
+            chunks: 0,
+            chunk_events: 0,
+            chunk_bytes: 0,
+            tail: Journal::default(),
+            last_ms: 0,
+            attributes: Attributes::new(),
+            stuck_reason: String::new(),
+            has_compensated: false,
             inbox: Inbox::default(),
             status: Status::Running,
             sleeps_until_ms: None,
@@ -183,18 +113,25 @@ impl Instance {
         for event in journal.events {
             let position = instance.position();
             while let Some(stamp) = stamps.next_if(|stamp| stamp.position <= position) {
-                instance.journal.stamps.push(stamp);
+                instance.stamp(stamp.at_ms, stamp.node, stamp.term);
             }
             instance.push(event, &mut counted_before);
         }
-        instance.journal.stamps.extend(stamps);
+        stamps.for_each(|stamp| instance.stamp(stamp.at_ms, stamp.node, stamp.term));
         instance
+    }
+
+    /// Sets the time and the node of the events that follow.
+    pub(super) fn stamp(&mut self, at_ms: i64, node: u64, term: u64) {
+        self.tail.stamp(at_ms, node, term);
+        self.last_ms = at_ms;
     }
 
     /// Adds an event to the journal and counts it.
     pub(super) fn push(&mut self, event: Event, counts: &mut Counts) {
         self.bytes += event.approximate_bytes();
-        self.awaited.apply(self.journal.last_ms(), &event);
+        self.awaited.apply(self.last_ms, &event);
+        self.stuck_reason = if let Event::Stuck { reason } = &event { reason.clone() } else { String::new() };
         match &event {
             Event::StepStarted { step, .. } => {
                 counts.reexecutions += u64::from(!self.open_steps.insert(step.clone()));
@@ -211,7 +148,7 @@ impl Instance {
                 self.open_steps.remove(step);
             }
             Event::CompensationStarted { step, .. } => {
-                self.status = Status::Compensating;
+                (self.status, self.has_compensated) = (Status::Compensating, true);
                 counts.reexecutions += u64::from(!self.open_compensations.insert(step.clone()));
             }
             Event::CompensationCompleted { step } => {
@@ -240,7 +177,7 @@ impl Instance {
             Event::Stuck { .. } => self.set_end_status(Status::Stuck, counts),
             Event::Resumed => self.resume(counts),
         }
-        self.journal.events.push(event);
+        self.tail.events.push(event);
     }
 
     const fn count_attempt(&mut self, counts: &mut Counts) {
@@ -264,11 +201,10 @@ impl Instance {
         }
     }
 
-    fn resume(&mut self, counts: &mut Counts) {
+    const fn resume(&mut self, counts: &mut Counts) {
         counts.stuck = counts.stuck.saturating_sub(1);
         counts.running += 1;
-        let compensates = self.journal.events.iter().any(|e| matches!(e, Event::CompensationStarted { .. }));
-        self.status = if compensates { Status::Compensating } else { Status::Running };
+        self.status = if self.has_compensated { Status::Compensating } else { Status::Running };
     }
 
     /// Tasks of activities that no worker has taken.
@@ -286,13 +222,56 @@ impl Instance {
         self.awaited.find(token).is_some() && !self.inbox.has_outcome(token)
     }
 
-    /// Whether the journal holds exactly `events` at `position`.
-    pub(super) fn has(&self, position: u32, events: &[Event]) -> bool {
-        let from = position as usize;
-        self.journal.events.get(from..from.saturating_add(events.len())).is_some_and(|existing| existing == events)
+    pub(super) fn position(&self) -> u32 {
+        self.chunk_events + self.tail.position()
     }
 
-    pub(super) fn position(&self) -> u32 {
-        self.journal.position()
+    /// Returns the size of the input and the events that are in no chunk.
+    pub(super) const fn tail_bytes(&self) -> usize {
+        self.start.input.len() + self.bytes - self.chunk_bytes
+    }
+
+    /// Takes the next chunk, unless it would be empty: its number, the input if it is the first, and its events.
+    pub(super) fn take_tail(&mut self) -> Option<(u32, Bytes, Journal)> {
+        if self.tail_bytes() == 0 {
+            return None;
+        }
+        (self.chunks, self.chunk_events, self.chunk_bytes) = (self.chunks + 1, self.position(), self.bytes);
+        Some((self.chunks - 1, std::mem::take(&mut self.start.input), std::mem::take(&mut self.tail)))
+    }
+
+    pub(super) fn listing(&self) -> Listing {
+        Listing {
+            definition: self.start.definition.clone(),
+            status: self.status,
+            is_resolved: false,
+            started_ms: self.start.at_ms,
+            attributes: self.attributes.clone(),
+            sleeps_until_ms: self.sleeps_until_ms,
+            end: None,
+        }
+    }
+
+    /// Returns the details without the input.
+    pub(super) fn details(&self, id: &str) -> InstanceDetails {
+        let view = InstanceView {
+            id: id.to_owned(),
+            definition: self.start.definition.clone(),
+            status: self.status,
+            position: self.position(),
+            attempts: self.attempts,
+            result: Bytes::new(),
+            error: self.stuck_reason.clone(),
+        };
+        InstanceDetails {
+            view,
+            version: self.start.version,
+            input: Bytes::new(),
+            started_ms: self.start.at_ms,
+            finished_ms: 0,
+            sleeps_until_ms: self.sleeps_until_ms,
+            has_history: true,
+            resolution: None,
+        }
     }
 }

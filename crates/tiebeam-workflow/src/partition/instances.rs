@@ -1,204 +1,208 @@
-//! Unfinished instances by id.
+//! All instances of a partition.
 //!
-//! A partition may have very many instances that only wait. They are stored encoded, which takes a fraction of the
-//! memory, until their next event or message.
+//! An instance that runs is *active*: it is in memory, with the newest events of its journal. All others are rows of the
+//! store. A journal grows by chunks, so an event costs the same however long the journal is.
+
+mod finished;
 
 use std::borrow::Cow;
 use std::collections::BTreeMap;
-use std::ops::Bound;
 
+use bytes::Bytes;
 use serde::{Deserialize, Serialize};
-use tiebeam_wire::codec;
+use tiebeam_state_store::Store;
 
 use super::definitions::InUse;
-use super::inbox::Inbox;
-use super::instance::{Instance, Journal, Start};
+use super::instance::Instance;
+use super::keys::{self, Key};
+use super::listing::{Indexes, Listing};
+use super::memory_limits::MemoryLimits;
+use super::rows::{self, History};
 use crate::query::Status;
 
-/// Version of encoded instances. They never leave memory.
-const VERSION: u8 = 1;
+/// The number of active instances from which on further ones stay in rows, even if they are queued.
+const ACTIVE_MAX: usize = 2_048;
 
-#[derive(Clone, Debug, Default)]
+/// The size from which on the input and the events of an active instance become a chunk. Each snapshot has the rest.
+const TAIL_BYTES_MAX: usize = 16 * 1024;
+
+/// The order of the fields is part of the format of snapshots.
+#[derive(Clone, Debug, Serialize, Deserialize)]
 pub(super) struct Instances {
-    instances: BTreeMap<String, Entry>,
-    /// The definitions that they run.
+    #[serde(skip)]
+    pub(super) store: Store,
+    pub(super) indexes: Indexes,
+    active: BTreeMap<String, Active>,
+    unfinished_count: u64,
+    finished_count: u64,
+    /// The number of the next end.
+    next_end: u64,
     in_use: InUse,
+    /// `None` from cluster version 3 on.
+    #[serde(skip)]
+    memory_limits: Option<MemoryLimits>,
+    /// The instances that the current command has changed, each with whether the command has made it active.
+    #[serde(skip)]
+    changed: Vec<(String, bool)>,
 }
 
-/// An instance, encoded or not.
-#[derive(Clone, Debug)]
-pub(super) enum Entry {
-    Decoded(Box<Instance>),
-    Encoded(Encoded),
+#[derive(Clone, Debug, Serialize, Deserialize)]
+struct Active {
+    instance: Box<Instance>,
+    /// The listing of its row, if it has one. Both are outdated until the instance is no longer active.
+    listed: Option<Listing>,
 }
 
-/// An instance whose start, journal and inbox are encoded.
-#[derive(Clone, Debug)]
-pub(super) struct Encoded {
-    queue_number: u64,
-    sleeps_until_ms: Option<i64>,
-    woken_ms: i64,
-    started_ms: i64,
-    status: Status,
-    body: Box<[u8]>,
-}
-
-#[derive(Serialize, Deserialize)]
-struct Body<'a> {
-    start: Cow<'a, Start>,
-    journal: Cow<'a, Journal>,
-    inbox: Cow<'a, Inbox>,
-}
-
-impl From<&Instance> for Encoded {
-    fn from(instance: &Instance) -> Self {
-        let Instance { queue_number, start, journal, inbox, status, sleeps_until_ms, woken_ms, .. } = instance;
-        let body = Body { start: Cow::Borrowed(start), journal: Cow::Borrowed(journal), inbox: Cow::Borrowed(inbox) };
-        Self {
-            queue_number: *queue_number,
-            sleeps_until_ms: *sleeps_until_ms,
-            woken_ms: *woken_ms,
-            started_ms: start.at_ms,
-            status: *status,
-            body: codec::encode(VERSION, &body).into(),
-        }
-    }
-}
-
-impl Encoded {
-    fn decode(&self) -> Instance {
-        let body: Body<'_> =
-            codec::decode_any_size(VERSION, &self.body).expect("it was encoded by this process, and never changed");
-        let mut instance = Instance::restore(self.queue_number, body.start.into_owned(), body.journal.into_owned());
-        instance.inbox = body.inbox.into_owned();
-        (instance.sleeps_until_ms, instance.woken_ms) = (self.sleeps_until_ms, self.woken_ms);
-        instance
-    }
-}
-
-impl Entry {
-    pub(super) fn instance(&self) -> Cow<'_, Instance> {
-        match self {
-            Self::Decoded(instance) => Cow::Borrowed(instance),
-            Self::Encoded(encoded) => Cow::Owned(encoded.decode()),
-        }
-    }
-
-    pub(super) fn status(&self) -> Status {
-        match self {
-            Self::Decoded(instance) => instance.status,
-            Self::Encoded(encoded) => encoded.status,
-        }
-    }
-
-    pub(super) fn started_ms(&self) -> i64 {
-        match self {
-            Self::Decoded(instance) => instance.start.at_ms,
-            Self::Encoded(encoded) => encoded.started_ms,
-        }
+impl Default for Instances {
+    fn default() -> Self {
+        Self { memory_limits: Some(MemoryLimits::default()), ..Self::stored() }
     }
 }
 
 impl Instances {
-    pub(super) fn len(&self) -> usize {
-        self.instances.len()
-    }
-
-    pub(super) fn contains(&self, id: &str) -> bool {
-        self.instances.contains_key(id)
-    }
-
-    /// Adds an instance. There must be none with this id.
-    pub(super) fn insert(&mut self, id: String, instance: Instance) {
-        self.in_use.add(&instance.start.definition, instance.start.version);
-        self.instances.insert(id, Entry::Decoded(Box::new(instance)));
-    }
-
-    pub(super) fn remove(&mut self, id: &str) -> Option<Instance> {
-        let instance = match self.instances.remove(id)? {
-            Entry::Decoded(instance) => *instance,
-            Entry::Encoded(encoded) => encoded.decode(),
-        };
-        self.in_use.remove(&instance.start.definition, instance.start.version);
-        Some(instance)
-    }
-
-    /// Returns an instance for reading. Decodes it if necessary.
-    pub(super) fn get(&self, id: &str) -> Option<Cow<'_, Instance>> {
-        self.instances.get(id).map(Entry::instance)
-    }
-
-    /// Returns an instance for changes. It stays decoded until [`Instances::encode`].
-    pub(super) fn get_mut(&mut self, id: &str) -> Option<&mut Instance> {
-        let entry = self.instances.get_mut(id)?;
-        if let Entry::Encoded(encoded) = entry {
-            *entry = Entry::Decoded(Box::new(encoded.decode()));
-        }
-        match entry {
-            Entry::Decoded(instance) => Some(instance),
-            Entry::Encoded(_) => None,
+    /// Makes an empty set whose rows may go to files.
+    pub(super) fn stored() -> Self {
+        let (store, indexes, active, in_use, changed) = Default::default();
+        let memory_limits = None;
+        Self {
+            store,
+            indexes,
+            active,
+            unfinished_count: 0,
+            finished_count: 0,
+            next_end: 0,
+            in_use,
+            memory_limits,
+            changed,
         }
     }
 
-    pub(super) fn status(&self, id: &str) -> Option<Status> {
-        self.instances.get(id).map(Entry::status)
+    pub(super) const fn is_stored(&self) -> bool {
+        self.memory_limits.is_none()
     }
 
-    /// Returns the messages of an instance, unless it is encoded. The next message decodes it.
-    pub(super) fn inbox(&self, id: &str) -> Option<&Inbox> {
-        match self.instances.get(id)? {
-            Entry::Decoded(instance) => Some(&instance.inbox),
-            Entry::Encoded(_) => None,
-        }
+    pub(super) const fn unfinished_count(&self) -> u64 {
+        self.unfinished_count
     }
 
-    /// Encodes an instance, because it will wait for a while.
-    pub(super) fn encode(&mut self, id: &str) {
-        if let Some(entry) = self.instances.get_mut(id)
-            && let Entry::Decoded(instance) = entry
-        {
-            *entry = Entry::Encoded((&**instance).into());
-        }
-    }
-
-    /// Ends the sleep of an instance, which is queued again. An encoded instance stays encoded until its next event.
-    pub(super) fn wake(&mut self, id: &str, new_queue_number: u64, now_ms: i64) {
-        let (queue_number, sleeps_until_ms, woken_ms) = match self.instances.get_mut(id) {
-            Some(Entry::Decoded(instance)) => {
-                (&mut instance.queue_number, &mut instance.sleeps_until_ms, &mut instance.woken_ms)
-            }
-            Some(Entry::Encoded(encoded)) => {
-                (&mut encoded.queue_number, &mut encoded.sleeps_until_ms, &mut encoded.woken_ms)
-            }
-            None => return,
-        };
-        (*queue_number, *sleeps_until_ms, *woken_ms) = (new_queue_number, None, now_ms);
-    }
-
-    /// The definitions that instances run.
+    /// The definitions that instances need.
     pub(super) const fn in_use(&self) -> &InUse {
         &self.in_use
     }
 
-    /// All instances after `after`, in order of id.
-    pub(super) fn after(&self, after: Option<&str>) -> impl Iterator<Item = (&String, &Entry)> {
-        let from = after.map_or(Bound::Unbounded, Bound::Excluded);
-        self.instances.range::<str, _>((from, Bound::Unbounded))
+    /// Adds an unfinished instance. There must be none with this id.
+    pub(super) fn insert(&mut self, id: String, instance: Instance) {
+        self.in_use.add(&instance.start.definition, instance.start.version);
+        self.unfinished_count += 1;
+        self.changed.push((id.clone(), true));
+        self.active.insert(id, Active { instance: Box::new(instance), listed: None });
     }
 
-    pub(super) fn iter(&self) -> impl Iterator<Item = (&String, &Entry)> {
-        self.instances.iter()
+    /// Returns an unfinished instance.
+    pub(super) fn get(&self, id: &str) -> Option<Cow<'_, Instance>> {
+        match self.active.get(id) {
+            Some(active) => Some(Cow::Borrowed(&active.instance)),
+            None => rows::get(&self.store, &Key::of(keys::UNFINISHED, id)).map(Cow::Owned),
+        }
+    }
+
+    /// Returns an unfinished instance for changes. Call [`Instances::settle`] afterwards.
+    pub(super) fn get_mut(&mut self, id: &str) -> Option<&mut Instance> {
+        let is_loaded = !self.active.contains_key(id);
+        if is_loaded {
+            let instance: Box<Instance> = rows::get(&self.store, &Key::of(keys::UNFINISHED, id))?;
+            self.active.insert(id.to_owned(), Active { listed: Some(instance.listing()), instance });
+        }
+        if self.changed.last().is_none_or(|(last, _)| last != id) {
+            self.changed.push((id.to_owned(), is_loaded));
+        }
+        self.active.get_mut(id).map(|active| &mut *active.instance)
+    }
+
+    /// Returns the status of an instance, finished or not.
+    pub(super) fn status(&self, id: &str) -> Option<Status> {
+        self.get(id).map(|instance| instance.status).or_else(|| self.finished(id).map(|of| of.outcome.status))
+    }
+
+    /// Returns the input and the whole journal of the unfinished `instance`.
+    pub(super) fn history(&self, id: &str, instance: &Instance) -> History {
+        if instance.chunks == 0 {
+            return History { input: instance.start.input.clone(), journal: instance.tail.clone() };
+        }
+        let mut history = rows::history(&self.store, id, instance.chunks);
+        history.journal.append(instance.tail.clone());
+        history
+    }
+
+    /// Returns the input of the unfinished `instance`.
+    pub(super) fn input(&self, id: &str, instance: &Instance) -> Bytes {
+        if instance.chunks == 0 { instance.start.input.clone() } else { rows::chunk(&self.store, id, 0).input }
+    }
+
+    /// Moves the changed instances to rows, unless they run.
+    pub(super) fn settle(&mut self) {
+        while let Some((id, is_new)) = self.changed.pop() {
+            let is_crowded = is_new && self.active.len() > ACTIVE_MAX;
+            let Some(Active { instance, .. }) = self.active.get_mut(&id) else { continue };
+            let is_idle = instance.sleeps_until_ms.is_some() || instance.status == Status::Stuck;
+            if is_idle || is_crowded || instance.tail_bytes() > TAIL_BYTES_MAX {
+                write_tail(&mut self.store, &id, instance);
+            }
+            if let Some(Active { instance, listed }) =
+                (is_idle || is_crowded).then(|| self.active.remove(&id)).flatten()
+            {
+                self.indexes.update(&mut self.store, &id, listed.as_ref(), Some(&instance.listing()));
+                rows::put(&mut self.store, Key::of(keys::UNFINISHED, &id), &instance);
+            }
+        }
+        if !self.is_stored() {
+            // Without files there are no deleted rows, so this is cheap.
+            self.indexes.skip_deleted_timers(&self.store);
+        }
+    }
+
+    /// Ends the sleep of an instance, and returns whether it slept.
+    pub(super) fn wake(&mut self, id: &str) -> bool {
+        if self.get_mut(id).and_then(|instance| instance.sleeps_until_ms.take()).is_none() {
+            return false;
+        }
+        // Unlike the other indexes, that of timers is exact for active instances, too.
+        let listed = self.active.get_mut(id).and_then(|active| active.listed.as_mut());
+        if let Some(due_ms) = listed.and_then(|listed| listed.sleeps_until_ms.take()) {
+            self.store.delete(Key::timer(due_ms, id).0);
+        }
+        true
+    }
+
+    /// Returns the active instances, each with the listing that the indexes still have of it.
+    pub(super) fn active(&self) -> impl Iterator<Item = (&String, &Instance, Option<&Listing>)> {
+        self.active.iter().map(|(id, active)| (id, &*active.instance, active.listed.as_ref()))
+    }
+
+    pub(super) fn is_active(&self, id: &str) -> bool {
+        self.active.contains_key(id)
+    }
+
+    /// Returns the unfinished instances after `after`, in order of id.
+    pub(super) fn after<'a>(&'a self, after: Option<&'a str>) -> impl Iterator<Item = (String, Cow<'a, Instance>)> {
+        let first = Key::of(keys::UNFINISHED, after.unwrap_or_default()).next();
+        let rows = self.store.scan_from(&[keys::UNFINISHED], &first.0).filter_map(|(key, value)| {
+            let id = String::from_utf8(key[1..].to_vec()).ok().filter(|id| !self.is_active(id))?;
+            Some((id, Cow::Owned(rows::decode(&self.store, &value)?)))
+        });
+        let active = self.active().filter(move |(id, ..)| after.is_none_or(|after| id.as_str() > after));
+        let active = active.map(|(id, instance, _)| (id.clone(), Cow::Borrowed(instance)));
+        let (mut rows, mut active) = (rows.peekable(), active.peekable());
+        std::iter::from_fn(move || {
+            let row = rows.next_if(|(id, _)| active.peek().is_none_or(|(other, _)| id < other));
+            row.or_else(|| active.next())
+        })
     }
 }
 
-/// Instances are equal whether or not they are encoded.
-impl PartialEq for Instances {
-    fn eq(&self, other: &Self) -> bool {
-        let is_equal = |((a_id, a), (b_id, b)): ((&String, &Entry), (&String, &Entry))| {
-            a_id == b_id && a.instance() == b.instance()
-        };
-        self.len() == other.len() && self.iter().zip(other.iter()).all(is_equal)
+/// Moves the input and the newest events of an instance to a chunk.
+fn write_tail(store: &mut Store, id: &str, instance: &mut Instance) {
+    if let Some((number, input, journal)) = instance.take_tail() {
+        rows::put(store, rows::chunk_key(id, number), &History { input, journal });
     }
 }
-
-impl Eq for Instances {}

@@ -2,7 +2,8 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use super::ChangeCounter;
+use serde::{Deserialize, Serialize};
+
 use super::awaited::AwaitedTask;
 use super::instance::Instance;
 use crate::event::Event;
@@ -10,11 +11,12 @@ use crate::query::Counts;
 
 /// The tasks of all running instances that wait for a worker, by activity, the oldest first. This index is derived from
 /// the instances.
-#[derive(Clone, Debug, Default, PartialEq, Eq)]
+#[derive(Clone, Debug, Default, Serialize, Deserialize)]
 pub(super) struct OpenTasks {
     activities: BTreeMap<String, BTreeSet<(i64, String, u64)>>,
-    /// Tasks that were added.
-    added: ChangeCounter,
+    /// Counts the tasks that were added, for queries that wait. It isn't replicated.
+    #[serde(skip)]
+    added: u64,
 }
 
 impl OpenTasks {
@@ -22,7 +24,7 @@ impl OpenTasks {
         if awaited.is_open() {
             let activity = self.activities.entry(awaited.activity.clone()).or_default();
             activity.insert((awaited.since_ms, id.to_owned(), task));
-            self.added.increment();
+            self.added = self.added.wrapping_add(1);
         }
     }
 
@@ -41,7 +43,7 @@ impl OpenTasks {
 
     /// Changes whenever a task is added.
     pub(super) const fn changes(&self) -> u64 {
-        self.added.0
+        self.added
     }
 
     /// Returns the number of tasks, to check the index.

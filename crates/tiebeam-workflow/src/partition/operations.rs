@@ -1,19 +1,25 @@
-//! The operations of users on instances: send messages, retry, resolve.
+//! The operations of users on instances: send messages, retry, resolve, set attributes.
 
-use super::checks::check_message;
+use super::checks::{check_attributes, check_message, check_size};
+use super::finished::{Finished, Outcome};
 use super::instance::Instance;
+use super::journal::Journal;
 use super::{Partition, Start};
 use crate::command::{Message, Refusal, Reply, TaskReport};
 use crate::event::Event;
-use crate::limits::{UNFINISHED_MAX, truncate_error};
+use crate::limits::{ATTRIBUTE_VALUE_BYTES_MAX, truncate_error};
 use crate::query::Status;
+use crate::search::Attributes;
+
+/// The attribute that has the token of an instance's last redrive.
+const REDRIVE_ATTRIBUTE: &str = "tiebeam.redrive";
 
 impl Partition {
     pub(super) fn send(&mut self, id: &str, message_id: u64, message: Message) -> Reply {
         if let Err(refusal) = check_message(&message) {
             return Reply::Refused(refusal);
         }
-        let Some(instance) = self.unfinished.get_mut(id) else {
+        let Some(instance) = self.instances.get_mut(id) else {
             return self.status(id).map_or(Reply::Unknown, |status| Reply::Ended { status });
         };
         if instance.status == Status::Stuck && matches!(message, Message::Cancel { .. }) {
@@ -38,14 +44,7 @@ impl Partition {
         if let Some((task, awaited)) = taken.and_then(|task| Some((task, instance.awaited.get(task)?))) {
             self.open_tasks.remove(id, task, awaited);
         }
-        if !wakes {
-            if instance.sleeps_until_ms.is_some() {
-                self.unfinished.encode(id);
-            }
-            return Reply::Sent;
-        }
-        if let Some(until_ms) = instance.sleeps_until_ms.take() {
-            self.sleeping.remove(&(until_ms, id.to_owned()));
+        if wakes && self.instances.wake(id) {
             self.requeue(id);
         }
         Reply::Sent
@@ -56,48 +55,88 @@ impl Partition {
             None => Reply::Unknown,
             Some(Status::Stuck) => {
                 let term = self.term;
-                let instance = self.unfinished.get_mut(id).expect("a stuck instance is unfinished");
-                instance.journal.stamp(at_ms, 0, term);
+                let instance = self.instances.get_mut(id).expect("a stuck instance is unfinished");
+                instance.stamp(at_ms, 0, term);
                 self.resume(id)
             }
-            Some(Status::Failed) => self.retry_failed(id, at_ms),
+            Some(Status::Failed) => self.reopen(id, at_ms, Journal::retry_point),
             Some(status) => Reply::NotStuck { status },
         }
     }
 
-    /// Makes a failed instance run again.
-    fn retry_failed(&mut self, id: &str, at_ms: i64) -> Reply {
-        let finished = self.archive.get(id).expect("a failed instance is in the archive");
-        let Some(history) = finished.history() else { return Reply::Refused(Refusal::HistoryRemoved) };
-        let (definition, version) = (finished.definition.clone(), finished.version);
+    /// Makes a failed or cancelled instance of a definition run again, without undoing any of its events.
+    pub(super) fn redrive(&mut self, id: &str, token: String, at_ms: i64) -> Reply {
+        if let Err(refusal) = check_size("token", token.len(), 1, ATTRIBUTE_VALUE_BYTES_MAX) {
+            return Reply::Refused(refusal);
+        }
+        let Some((found, _)) = self.find(id) else { return Reply::Unknown };
+        if found.attributes.get(REDRIVE_ATTRIBUTE) == Some(&token) {
+            return Reply::Resumed;
+        }
+        let status = found.details.view.status;
+        if found.details.version == 0 || !matches!(status, Status::Failed | Status::Cancelled) {
+            return Reply::NotStuck { status };
+        }
+        let reply = self.reopen(id, at_ms, Journal::position);
+        if let Some(instance) = self.instances.get_mut(id) {
+            instance.attributes.insert(REDRIVE_ATTRIBUTE.to_owned(), token);
+        }
+        reply
+    }
+
+    /// Makes a finished instance run again, as if the events from `undone_from` on had not happened.
+    fn reopen(&mut self, id: &str, at_ms: i64, undone_from: fn(&Journal) -> u32) -> Reply {
+        let Some(finished) = self.instances.finished(id) else { return Reply::Unknown };
+        let Some(history) = self.instances.finished_history(id, &finished) else {
+            return Reply::Refused(Refusal::HistoryRemoved);
+        };
+        let Finished { outcome: Outcome { definition, version, status, started_ms, .. }, attributes, .. } = finished;
         if version > 0 && !self.definitions.has(&definition, version) {
             return Reply::NotDeployed;
         }
-        if self.unfinished.len() >= UNFINISHED_MAX {
-            return Reply::Refused(Refusal::Full { limit: UNFINISHED_MAX as u64 });
+        if let Err(refusal) = self.check_room() {
+            return Reply::Refused(refusal);
         }
-        let start = Start { definition, version, input: history.input, at_ms: finished.started_ms };
-        self.archive.remove(id);
+        self.instances.forget(&[id].into(), |_| true);
+        let cancelled = &mut self.instances.indexes.statistics.cancelled;
+        *cancelled = cancelled.saturating_sub((status == Status::Cancelled).into());
+        let (start, from) =
+            (Start { definition, version, input: history.input, at_ms: started_ms }, undone_from(&history.journal));
         let mut instance = Instance::restore(self.enqueue(id), start, history.journal);
-        let from = instance.journal.retry_point();
-        instance.journal.stamp(at_ms, 0, self.term);
+        instance.attributes = attributes;
+        instance.stamp(at_ms, 0, self.term);
         instance.push(Event::Retried { from }, &mut self.counts);
-        self.unfinished.insert(id.to_owned(), instance);
+        self.instances.insert(id.to_owned(), instance);
         Reply::Resumed
+    }
+
+    pub(super) fn set_attributes(&mut self, id: &str, changes: Attributes) -> Reply {
+        let Some((found, _)) = self.find(id) else { return Reply::Unknown };
+        let mut attributes = found.attributes;
+        attributes.extend(changes);
+        attributes.retain(|_, value| !value.is_empty());
+        if let Err(refusal) = check_attributes(&attributes) {
+            return Reply::Refused(refusal);
+        }
+        match self.instances.get_mut(id) {
+            Some(instance) => instance.attributes = attributes,
+            None => drop(self.instances.change_finished(id, |finished| finished.attributes = attributes)),
+        }
+        Reply::Sent
     }
 
     pub(super) fn resolve(&mut self, id: &str, note: String) -> Reply {
         match self.status(id) {
             None => return Reply::Unknown,
             Some(Status::Stuck) => {
-                let instance = self.unfinished.get_mut(id).expect("a stuck instance is unfinished");
+                let instance = self.instances.get_mut(id).expect("a stuck instance is unfinished");
                 instance.push(Event::Cancelled { reason: note.clone() }, &mut self.counts);
                 self.end(id);
             }
             Some(Status::Failed) => {}
             Some(status) => return Reply::NotStuck { status },
         }
-        self.archive.resolve(id, truncate_error(note));
+        self.instances.change_finished(id, |finished| finished.outcome.resolution = Some(truncate_error(note)));
         Reply::Resolved
     }
 
@@ -105,7 +144,7 @@ impl Partition {
         match self.status(id) {
             None => Reply::Unknown,
             Some(Status::Stuck) => {
-                let instance = self.unfinished.get_mut(id).expect("a stuck instance is unfinished");
+                let instance = self.instances.get_mut(id).expect("a stuck instance is unfinished");
                 instance.push(Event::Resumed, &mut self.counts);
                 self.open_tasks.add_all(id, instance);
                 self.requeue(id);

@@ -3,12 +3,10 @@
 use std::fmt;
 use std::sync::Arc;
 
-use tiebeam_wire::ClusterVersion;
-
-use crate::command::{Command, Fork, Refusal, Reply, StartInstance};
+use crate::command::{Refusal, Reply};
 use crate::query::Status;
 
-/// Returns why the node refuses new work. It isn't replicated, so it is ignored when states are compared.
+/// Returns why the node refuses new work. It isn't replicated.
 #[derive(Clone, Default)]
 pub(super) struct OverloadCheck(Option<Arc<dyn Fn() -> Option<String> + Send + Sync>>);
 
@@ -18,51 +16,25 @@ impl fmt::Debug for OverloadCheck {
     }
 }
 
-impl PartialEq for OverloadCheck {
-    fn eq(&self, _: &Self) -> bool {
-        true
-    }
-}
-
-impl Eq for OverloadCheck {}
-
 impl OverloadCheck {
     pub(super) fn new(check: impl Fn() -> Option<String> + Send + Sync + 'static) -> Self {
         Self(Some(Arc::new(check)))
     }
 
-    /// Answers `command` instead of the log if it starts an instance on an overloaded node. Programs before version 3
-    /// can't decode that answer. `status` finds an instance by its id.
-    pub(super) fn admit(
+    /// Returns the replies to the commands of an entry, instead of the log, if one of them starts an instance on an
+    /// overloaded node. `started` has for each command the id that it starts. `status` finds an instance by its id.
+    pub(super) fn refuse(
         &self,
-        command: &Command,
-        version: ClusterVersion,
+        started: &[Option<&str>],
         status: impl Fn(&str) -> Option<Status>,
-    ) -> Result<(), Reply> {
-        let check = self.0.as_ref().filter(|_| version >= ClusterVersion::V3);
-        let Some(why) = check.and_then(|check| check()) else { return Ok(()) };
-        let is_new = |command: &Command| started_id(command).is_some_and(|id| status(id).is_none());
+    ) -> Option<Vec<Reply>> {
+        let why = self.0.as_ref()?()?;
         // A refusal would make the caller take an instance that exists for one that didn't start.
-        let answer = |command: &Command| match started_id(command).and_then(&status) {
+        let answer = |id: &Option<&str>| match id.and_then(&status) {
             Some(status) => Reply::AlreadyStarted { status },
             None => Reply::Refused(Refusal::Overloaded(why.clone())),
         };
-        match command {
-            Command::Batch(commands) if commands.iter().any(is_new) => {
-                Err(Reply::Batch(commands.iter().map(answer).collect()))
-            }
-            command if is_new(command) => Err(answer(command)),
-            _ => Ok(()),
-        }
-    }
-}
-
-fn started_id(command: &Command) -> Option<&str> {
-    match command {
-        Command::Start { id, .. }
-        | Command::StartInstance(StartInstance { id, .. })
-        | Command::Fork(Fork { start: StartInstance { id, .. }, .. }) => Some(id),
-        _ => None,
+        started.iter().flatten().any(|id| status(id).is_none()).then(|| started.iter().map(answer).collect())
     }
 }
 
@@ -70,8 +42,10 @@ fn started_id(command: &Command) -> Option<&str> {
 mod tests {
     use bytes::Bytes;
     use tiebeam_log::StateMachine;
+    use tiebeam_wire::ClusterVersion;
 
     use super::*;
+    use crate::command::Command;
     use crate::partition::Partition;
 
     #[test]

@@ -1,15 +1,18 @@
 //! Fills an empty partition from a backup.
 //!
-//! The snapshot arrives in parts, and replaces the state when it is complete. No instance runs until the restore starts
+//! The snapshot arrives in parts, and replaces the state when it is complete. The rows of a dump go to the store at
+//! once, since they may not fit into memory; the partition counts as empty until then. No instance runs until the restore starts
 //! the partition, since a parent would otherwise miss its child in a partition that isn't restored yet.
 
 use bytes::Bytes;
 use serde::{Deserialize, Serialize};
 use tiebeam_wire::codec::{self, DecodeError};
 
+use super::dump::{self, DumpReader};
 use super::export::Contents;
-use super::{ChangeCounter, Partition, snapshot};
-use crate::limits::SNAPSHOT_BYTES_MAX;
+use super::instances::Instances;
+use super::{Partition, snapshot};
+use crate::limits::{DUMP_BYTES_MAX, SNAPSHOT_BYTES_MAX};
 
 /// First byte of a [`RestoreCommand`], of its reply, and of the [`Restoration`] in a snapshot.
 pub(super) const VERSION: u8 = 3;
@@ -56,6 +59,12 @@ pub(super) enum Restoration {
     Started {
         id: u64,
     },
+    /// As `Receiving`, for a dump.
+    Loading {
+        id: u64,
+        received: u64,
+        reader: DumpReader,
+    },
 }
 
 impl RestoreCommand {
@@ -95,26 +104,78 @@ impl Partition {
         if self.contents() != Contents::default() {
             return RestoreReply::NotEmpty;
         }
-        let mut parts = match &self.restoration {
-            Restoration::Receiving { id: of, parts } if *of == id => parts.clone(),
-            _ => Vec::new(),
+        let received = match &self.restoration {
+            Restoration::Receiving { id: of, parts } if *of == id => parts.iter().map(|part| part.len() as u64).sum(),
+            Restoration::Loading { id: of, received, .. } if *of == id => *received,
+            _ => 0,
         };
-        let received: u64 = parts.iter().map(|part| part.len() as u64).sum();
-        match step {
-            RestoreStep::Part { at, bytes } if at.saturating_add(bytes.len() as u64) <= received => {}
-            RestoreStep::Part { at, bytes } if at == received && at + bytes.len() as u64 <= SNAPSHOT_BYTES_MAX => {
-                parts.push(bytes);
-                self.restoration = Restoration::Receiving { id, parts };
+        let done = match step {
+            RestoreStep::Part { at, bytes } if at.saturating_add(bytes.len() as u64) <= received => Ok(None),
+            RestoreStep::Part { at, bytes } if at == received && at + bytes.len() as u64 <= DUMP_BYTES_MAX => {
+                self.receive(id, at, bytes).map(|()| None)
             }
-            RestoreStep::Install { bytes } if bytes == received => {
-                return match snapshot::read(&parts.concat()) {
-                    Ok(restored) => self.install(id, restored),
-                    Err(error) => RestoreReply::Invalid(format!("snapshot can't be read: {error}")),
-                };
-            }
+            RestoreStep::Install { bytes } if bytes == received && received > 0 => self.read_received().map(Some),
             _ => return RestoreReply::Invalid(format!("step doesn't follow the {received} bytes that have arrived")),
+        };
+        match done {
+            Ok(None) => RestoreReply::Received,
+            Ok(Some(restored)) => self.install(id, restored),
+            Err(error) => {
+                self.abandon_restore();
+                RestoreReply::Invalid(format!("snapshot can't be read: {error}"))
+            }
         }
-        RestoreReply::Received
+    }
+
+    /// Returns whether the store has rows of a restore that isn't complete. Nothing may read or change them.
+    pub(super) const fn is_loading(&self) -> bool {
+        matches!(self.restoration, Restoration::Loading { .. })
+    }
+
+    /// Drops the parts that have arrived.
+    pub(super) fn abandon_restore(&mut self) {
+        if self.is_loading() {
+            self.instances.store.clear();
+        }
+        self.restoration = Restoration::None;
+    }
+
+    /// Adds the part at position `at`.
+    fn receive(&mut self, id: u64, at: u64, part: Bytes) -> Result<(), DecodeError> {
+        if at == 0 {
+            self.abandon_restore();
+            self.restoration = Restoration::Receiving { id, parts: Vec::new() };
+        }
+        match &mut self.restoration {
+            Restoration::Loading { received, reader, .. } => {
+                *received += part.len() as u64;
+                reader.push(&part, &mut self.instances.store)
+            }
+            Restoration::Receiving { .. } if at + part.len() as u64 > SNAPSHOT_BYTES_MAX => {
+                Err(DecodeError::TooLarge { size: at as usize + part.len() })
+            }
+            Restoration::Receiving { parts, .. } => {
+                parts.push(part);
+                let beginning: Vec<u8> = parts.iter().flat_map(|part| part.iter().copied()).take(8).collect();
+                if snapshot::first_version(&beginning) != Some(dump::VERSION) {
+                    return Ok(());
+                }
+                let (all, mut reader) = (parts.concat(), DumpReader::default());
+                self.instances = Instances::stored();
+                let pushed = reader.push(&all, &mut self.instances.store);
+                self.restoration = Restoration::Loading { id, received: all.len() as u64, reader };
+                pushed
+            }
+            _ => Ok(()),
+        }
+    }
+
+    fn read_received(&self) -> Result<Self, DecodeError> {
+        match &self.restoration {
+            Restoration::Loading { reader, .. } => reader.finish(self.instances.store.clone()),
+            Restoration::Receiving { parts, .. } => snapshot::read(&parts.concat(), Instances::stored()),
+            _ => Err(DecodeError::Empty),
+        }
     }
 
     /// Takes over the data of `restored`. The term stays, since that of another cluster would fence this one's leaders.
@@ -124,13 +185,14 @@ impl Partition {
             term: self.term,
             next_queue_number: self.next_queue_number.max(restored.next_queue_number),
             messages: self.messages.saturating_add(restored.messages),
-            ended: ChangeCounter(self.ended.0.wrapping_add(self.open_tasks.changes()).wrapping_add(1)),
+            ended: self.ended.wrapping_add(self.open_tasks.changes()).wrapping_add(1),
             restoration: Restoration::Paused { id },
             overload: self.overload.clone(),
             ..restored
         };
         for instance in std::mem::take(&mut self.run_queue).into_values() {
             self.requeue(&instance);
+            self.instances.settle();
         }
         RestoreReply::Installed
     }

@@ -1,41 +1,32 @@
 //! Removes finished instances that the retention rules don't keep.
 
-use std::collections::{BTreeMap, BTreeSet};
-
 use super::Partition;
 use crate::command::Reply;
-use crate::query::Status;
 use crate::retention::RetentionRules;
 
 impl Partition {
     /// Whether there are finished instances that may be removed.
     pub(crate) fn has_finished(&self) -> bool {
-        self.archive.len() > 0 && !self.is_paused()
+        !self.instances.indexes.removable.is_empty() && !self.is_paused()
     }
 
-    /// Returns at most `limit` finished instances that the rules don't keep.
+    /// Returns at most `limit` finished instances that the rules don't keep, the oldest of each definition first.
     pub(crate) fn expired(&self, rules: &RetentionRules, now_ms: i64, limit: usize) -> Vec<String> {
-        let mut finished: BTreeMap<&str, u64> = BTreeMap::new();
-        let mut expired = Vec::new();
-        for (id, instance) in self.archive.iter().rev() {
-            let newer = finished.entry(&instance.definition).or_default();
-            let is_expired =
-                rules.of(&instance.definition).is_expired(now_ms.saturating_sub(instance.finished_ms), *newer);
-            *newer += 1;
-            let is_dead_letter = instance.status == Status::Failed && instance.resolution.is_none();
-            if is_expired && !is_dead_letter {
-                expired.push(id.clone());
-            }
-        }
-        // The oldest ones first.
-        expired.reverse();
-        expired.truncate(limit);
-        expired
+        let (indexes, store) = (&self.instances.indexes, &self.instances.store);
+        let expired = indexes.removable.iter().flat_map(|(definition, removable)| {
+            let (rule, newer) = (rules.of(definition), (0..removable.count).rev());
+            let each = indexes.removable(store, definition).zip(newer);
+            each.take_while(move |((_, finished_ms, _), newer)| {
+                rule.is_expired(now_ms.saturating_sub(*finished_ms), *newer)
+            })
+        });
+        expired.map(|((.., id), _)| id).take(limit).collect()
     }
 
-    /// Removes the instances in `ids` that have finished.
+    /// Removes the instances in `ids` that have finished. An id may have been started again and failed since retention
+    /// chose it, so dead letters stay; earlier releases remove them.
     pub(super) fn forget(&mut self, ids: &[String]) -> Reply {
-        let ids: BTreeSet<&str> = ids.iter().map(String::as_str).collect();
-        Reply::Forgotten { count: self.archive.forget(&ids) }
+        let (ids, is_stored) = (ids.iter().map(String::as_str).collect(), self.instances.is_stored());
+        Reply::Forgotten { count: self.instances.forget(&ids, |of| !(is_stored && of.state().is_dead_letter())) }
     }
 }

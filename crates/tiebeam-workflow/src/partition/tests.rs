@@ -1,14 +1,20 @@
 use std::collections::BTreeMap;
 
+use bytes::Bytes;
 use proptest::prelude::*;
-use tiebeam_wire::codec;
+use tiebeam_log::{RestoreError, StateMachine};
+use tiebeam_wire::ClusterVersion;
+use tiebeam_wire::codec::{self, DecodeError};
 
+use super::checks::size_refusal;
 use super::*;
 use crate::command::Message;
 use crate::event::{RecordedEvent, StepId};
 use crate::limits::{DEFINITION_BYTES_MAX, ERROR_BYTES_MAX, HISTORIES_BYTES_MAX, RESULT_BYTES_MAX, STEP_BYTES_MAX};
+use crate::query::{Answer, Query};
 
 mod deployed;
+mod stored;
 
 fn step(name: &str) -> StepId {
     StepId { name: name.to_owned(), occurrence: 1 }

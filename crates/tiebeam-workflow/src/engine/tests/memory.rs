@@ -12,6 +12,7 @@ use tokio::sync::watch;
 
 use crate::command::{Append, Command, Message, Reply};
 use crate::event::Event;
+use crate::operation::Operation;
 use crate::partition::Partition;
 use crate::proposer::{OutcomeUnknown, Proposer};
 use crate::replica::Replica;
@@ -148,7 +149,13 @@ impl MemoryLog {
         let index = *self.applied.borrow();
         let reply = log.partition.apply(index, command);
         log.partition.check();
-        log.track_events(Command::decode(command).unwrap(), Reply::decode(&reply).unwrap());
+        let command = Command::decode(command).unwrap_or_else(|_| {
+            let plain = |operation| {
+                if let Operation::Command(command) = operation { command } else { Command::Batch(Vec::new()) }
+            };
+            Command::Batch(Operation::decode_all(command).unwrap().into_iter().map(plain).collect())
+        });
+        log.track_events(command, Reply::decode(&reply).unwrap());
         drop(log);
         self.applied.send_replace(index + 1);
         reply

@@ -6,44 +6,44 @@ use crate::limits::{INBOX_MESSAGES_MAX, RESULT_KEPT_BYTES_MAX, VERSIONS_MAX};
 use crate::query::{DefinitionSummary, InstanceDetails, InstanceFilter};
 use crate::retention::{Retention, RetentionRules};
 
-fn deploy(name: &str, source: &str, at_ms: i64) -> Command {
+pub(super) fn deploy(name: &str, source: &str, at_ms: i64) -> Command {
     Command::Deploy { name: name.to_owned(), source: source.to_owned(), at_ms }
 }
 
-fn copy(name: &str, version: u32, source: &str) -> Command {
+pub(super) fn copy(name: &str, version: u32, source: &str) -> Command {
     let (name, source) = (name.to_owned(), source.to_owned());
     Command::CopyDefinition(Definition { name, version, source, deployed_ms: 5 })
 }
 
-fn start_version(id: &str, definition: &str, version: u32, at_ms: i64) -> Command {
+pub(super) fn start_version(id: &str, definition: &str, version: u32, at_ms: i64) -> Command {
     let (id, definition, input) = (id.to_owned(), definition.to_owned(), Bytes::from_static(b"{}"));
     Command::StartInstance(StartInstance { id, definition, version, input, at_ms })
 }
 
-fn append(id: &str, position: u32, at_ms: i64, events: Vec<Event>) -> Append {
+pub(super) fn append(id: &str, position: u32, at_ms: i64, events: Vec<Event>) -> Append {
     Append { id: id.to_owned(), position, term: 1, node: 3, at_ms, events, received: Vec::new(), sleep: None }
 }
 
-fn send(id: &str, message_id: u64, message: Message) -> Command {
+pub(super) fn send(id: &str, message_id: u64, message: Message) -> Command {
     Command::Send { id: id.to_owned(), message_id, message }
 }
 
-fn signal(name: &str) -> Message {
+pub(super) fn signal(name: &str) -> Message {
     Message::Signal { name: name.to_owned(), payload: Bytes::from_static(b"1") }
 }
 
-fn completed_with(bytes: usize) -> Event {
+pub(super) fn completed_with(bytes: usize) -> Event {
     Event::Completed { result: vec![b'r'; bytes].into() }
 }
 
-fn details(partition: &Partition, id: &str) -> InstanceDetails {
+pub(super) fn details(partition: &Partition, id: &str) -> InstanceDetails {
     match partition.answer(Query::Details { id: id.to_owned() }) {
         Answer::Details(Some(details)) => *details,
         other => panic!("{other:?}"),
     }
 }
 
-fn history(partition: &Partition, id: &str) -> Vec<RecordedEvent> {
+pub(super) fn history(partition: &Partition, id: &str) -> Vec<RecordedEvent> {
     match partition.answer(Query::History { id: id.to_owned(), from: 0, limit: u32::MAX }) {
         Answer::History(events) => events,
         other => panic!("{other:?}"),

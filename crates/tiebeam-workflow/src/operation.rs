@@ -1,0 +1,66 @@
+//! The commands of cluster version 3. The first one in a partition's log moves its instances to the state store.
+
+use bytes::Bytes;
+use serde::{Deserialize, Serialize};
+use tiebeam_wire::codec::{self, DecodeError};
+
+use crate::command::{Command, StartInstance};
+use crate::search::Attributes;
+
+/// First byte of a list of operations in the log.
+pub(crate) const OPERATIONS_VERSION: u8 = 4;
+
+/// A command to a partition, whose answer is a [`Reply`](crate::Reply). The order of variants and fields is part of the
+/// format.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub(crate) enum Operation {
+    /// A command that earlier releases have too, but no batch.
+    Command(Command),
+    Start {
+        start: StartInstance,
+        attributes: Attributes,
+    },
+    /// Sets attributes of an instance, and removes those with an empty value.
+    SetAttributes {
+        id: String,
+        attributes: Attributes,
+    },
+    /// Continues a failed or cancelled instance of a definition, unless its last redrive had this token.
+    Redrive {
+        id: String,
+        token: String,
+        at_ms: i64,
+    },
+}
+
+impl Operation {
+    /// Encodes operations for one log entry. Their reply is a [`Reply::Batch`](crate::Reply::Batch).
+    pub(crate) fn encode_all(operations: &[Self]) -> Bytes {
+        codec::encode(OPERATIONS_VERSION, operations).into()
+    }
+
+    pub(crate) fn decode_all(bytes: &[u8]) -> Result<Vec<Self>, DecodeError> {
+        codec::decode(OPERATIONS_VERSION, bytes)
+    }
+
+    /// Returns the id of the instance that this starts, if it starts one.
+    pub(crate) fn started_id(&self) -> Option<&str> {
+        match self {
+            Self::Command(command) => command.started_id(),
+            Self::Start { start, .. } => Some(&start.id),
+            Self::SetAttributes { .. } | Self::Redrive { .. } => None,
+        }
+    }
+
+    /// Returns the approximate size of the operation in the log, in bytes.
+    pub(crate) fn approximate_bytes(&self) -> usize {
+        let of =
+            |attributes: &Attributes| attributes.iter().map(|(name, value)| name.len() + value.len()).sum::<usize>();
+        match self {
+            Self::Command(command) => command.approximate_bytes(),
+            Self::Start { start, attributes } => start.id.len() + start.input.len() + of(attributes),
+            Self::SetAttributes { id, attributes } => id.len() + of(attributes),
+            Self::Redrive { id, token, .. } => id.len() + token.len(),
+        }
+    }
+}

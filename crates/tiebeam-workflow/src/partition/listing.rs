@@ -1,0 +1,150 @@
+//! The indexes of instances.
+
+use std::collections::BTreeMap;
+
+use serde::{Deserialize, Serialize};
+use tiebeam_state_store::Store;
+use tiebeam_wire::codec;
+
+use super::keys::{self, Key, State};
+use crate::query::Status;
+use crate::search::Attributes;
+use crate::statistics::Statistics;
+
+/// The version of the values of all rows.
+pub(super) const ROW_VERSION: u8 = 1;
+
+/// Everything about an instance that the indexes have.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub(super) struct Listing {
+    pub(super) definition: String,
+    pub(super) status: Status,
+    pub(super) is_resolved: bool,
+    pub(super) started_ms: i64,
+    pub(super) attributes: Attributes,
+    pub(super) sleeps_until_ms: Option<i64>,
+    /// If it has finished: the number of its end, and the time.
+    pub(super) end: Option<(u64, i64)>,
+}
+
+/// The part of the indexes that is in memory.
+///
+/// Timers and removable instances are deleted at the front of their tables, and a scan is slow at deleted rows until
+/// files are merged. So scans of them begin at a place that is known to precede the first row.
+#[derive(Clone, Debug, Default, Serialize, Deserialize)]
+pub(super) struct Indexes {
+    /// Counts the listed instances.
+    pub(super) statistics: Statistics,
+    /// No timer is due earlier. `None` if there is no timer.
+    pub(super) next_wake_ms: Option<i64>,
+    /// By definition.
+    pub(super) removable: BTreeMap<String, Removable>,
+}
+
+/// The instances of a definition that retention may remove.
+#[derive(Clone, Copy, Debug, Serialize, Deserialize)]
+pub(super) struct Removable {
+    pub(super) count: u64,
+    /// None of their ends has a lower number.
+    pub(super) first: u64,
+}
+
+impl Listing {
+    pub(super) const fn state(&self) -> State {
+        match self.status {
+            Status::Failed if self.is_resolved => State::Resolved,
+            status => State::Plain(status),
+        }
+    }
+
+    /// Returns the number and the time of its end, unless the instance must be kept.
+    fn removable(&self) -> Option<(u64, i64)> {
+        self.end.filter(|_| !self.state().is_dead_letter())
+    }
+
+    fn rows(&self, id: &str) -> Vec<(Vec<u8>, Vec<u8>)> {
+        let by_state = [None, Some(&*self.definition)].map(|definition| Key::by_state(definition, self.state()));
+        let by_attribute = self.attributes.iter().map(|(name, value)| Key::by_attribute(name, value));
+        let ranked = by_state.into_iter().chain(by_attribute).map(|key| key.rank(self.started_ms, id));
+        let timer = self.sleeps_until_ms.map(|due_ms| Key::timer(due_ms, id));
+        let removable = self.removable().map(|(number, finished_ms)| {
+            (Key::removable(&self.definition).number(number).0, codec::encode(ROW_VERSION, &(finished_ms, id)))
+        });
+        ranked.chain(timer).map(|key| (key.0, Vec::new())).chain(removable).collect()
+    }
+}
+
+impl Indexes {
+    /// Changes the rows and the counts of the instance `id` from those of `old` to those of `new`.
+    pub(super) fn update(&mut self, store: &mut Store, id: &str, old: Option<&Listing>, new: Option<&Listing>) {
+        if old == new {
+            return;
+        }
+        let [mut old_rows, new_rows] = [old, new].map(|listing| listing.map(|of| of.rows(id)).unwrap_or_default());
+        for (key, value) in new_rows {
+            match old_rows.iter().position(|(old, _)| *old == key) {
+                Some(at) => drop(old_rows.swap_remove(at)),
+                None => store.put(key, value),
+            }
+        }
+        old_rows.into_iter().for_each(|(key, _)| store.delete(key));
+        // The new one first, because a definition without instances loses its statistics.
+        new.into_iter().for_each(|listing| self.count(listing));
+        old.into_iter().for_each(|listing| self.discount(listing));
+    }
+
+    /// Returns the sleeping instances with the times at which they wake, the earliest first.
+    pub(super) fn timers<'a>(&self, store: &'a Store) -> impl Iterator<Item = (i64, String)> + use<'a> {
+        let rows = self.next_wake_ms.map(|due_ms| store.scan_from(&[keys::TIMERS], &Key::timer(due_ms, "").0));
+        rows.into_iter().flatten().filter_map(|(key, _)| keys::timer(&key))
+    }
+
+    /// Returns the instances of `definition` that may be removed, in the order in which they finished: the number of
+    /// each end, its time, and the id.
+    pub(super) fn removable<'a>(
+        &self,
+        store: &'a Store,
+        definition: &str,
+    ) -> impl Iterator<Item = (u64, i64, String)> + use<'a> {
+        let prefix = Key::removable(definition);
+        let rows =
+            self.removable.get(definition).map(|of| store.scan_from(&prefix.0, &prefix.clone().number(of.first).0));
+        rows.into_iter().flatten().filter_map(|(key, value)| {
+            let (finished_ms, id) = codec::decode(ROW_VERSION, &value).ok()?;
+            Some((u64::from_be_bytes(*key.last_chunk()?), finished_ms, id))
+        })
+    }
+
+    /// Makes [`Indexes::next_wake_ms`] exact.
+    pub(super) fn skip_deleted_timers(&mut self, store: &Store) {
+        self.next_wake_ms = self.timers(store).next().map(|(due_ms, _)| due_ms);
+    }
+
+    /// Makes [`Removable::first`] exact.
+    pub(super) fn skip_removed(&mut self, store: &Store, definition: &str) {
+        let first = self.removable(store, definition).next();
+        if let Some((of, (number, ..))) = self.removable.get_mut(definition).zip(first) {
+            of.first = number;
+        }
+    }
+
+    fn count(&mut self, listing: &Listing) {
+        self.statistics.add(&listing.definition, listing.status);
+        self.next_wake_ms = self.next_wake_ms.into_iter().chain(listing.sleeps_until_ms).min();
+        let Some((number, _)) = listing.removable() else { return };
+        match self.removable.get_mut(&listing.definition) {
+            Some(of) => *of = Removable { count: of.count + 1, first: of.first.min(number) },
+            None => drop(self.removable.insert(listing.definition.clone(), Removable { count: 1, first: number })),
+        }
+    }
+
+    fn discount(&mut self, listing: &Listing) {
+        self.statistics.remove(&listing.definition, listing.status);
+        if let Some(of) = listing.removable().and_then(|_| self.removable.get_mut(&listing.definition)) {
+            of.count -= 1;
+            if of.count == 0 {
+                self.removable.remove(&listing.definition);
+            }
+        }
+    }
+}

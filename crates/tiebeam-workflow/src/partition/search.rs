@@ -1,0 +1,124 @@
+//! Answers searches from the indexes.
+
+use std::iter::Peekable;
+
+use super::Partition;
+use super::keys::{self, Key, State};
+use super::listing::Listing;
+use crate::limits::PAGE_MAX;
+use crate::query::Status;
+use crate::search::{Found, IndexAnswer, IndexQuery, Rank, Search};
+use crate::statistics::Statistics;
+
+/// The maximum number of instances that one answer looks at, because no command is applied meanwhile.
+const EXAMINED_MAX: usize = 2 * PAGE_MAX as usize;
+
+/// Instances that may be results, the newest first.
+type Candidates<'a> = Peekable<Box<dyn Iterator<Item = Rank> + 'a>>;
+
+impl Partition {
+    pub(super) fn answer_index(&self, query: IndexQuery) -> IndexAnswer {
+        match query {
+            IndexQuery::Search(search) => {
+                let (found, resume) = self.search(&search);
+                IndexAnswer::Found { found, resume }
+            }
+            IndexQuery::Attributes { id } => IndexAnswer::Attributes(self.find(&id).map(|(of, _)| of.attributes)),
+            IndexQuery::Statistics => IndexAnswer::Statistics(self.statistics()),
+        }
+    }
+
+    /// Returns the newest instances that match. If it gives up before the page is full, it also returns the rank after
+    /// which to continue. That needs a search by an attribute and by something else.
+    pub(super) fn search(&self, search: &Search) -> (Vec<Found>, Option<Rank>) {
+        let (mut sources, mut found) = (self.candidates(search), Vec::new());
+        let newest = std::iter::from_fn(|| {
+            let newest = sources.iter_mut().filter_map(|source| Some((source.peek()?.clone(), source)));
+            newest.max_by(|(a, _), (b, _)| a.cmp(b))?.1.next()
+        });
+        let recent = newest.take_while(|(started_ms, _)| search.started_from_ms.is_none_or(|from| *started_ms >= from));
+        for (examined, rank) in (1..).zip(recent) {
+            if found.len() >= search.limit.min(PAGE_MAX) as usize {
+                break;
+            }
+            found.extend(self.find(&rank.1).filter(|(_, listing)| matches(search, listing)).map(|(found, _)| found));
+            if examined == EXAMINED_MAX {
+                return (found, Some(rank));
+            }
+        }
+        (found, None)
+    }
+
+    /// Returns the ids of the instances that aren't active and have `status`.
+    pub(super) fn listed_as(&self, status: Status) -> impl Iterator<Item = String> {
+        self.ranks(Key::by_state(None, State::Plain(status)), None).map(|(_, id)| id)
+    }
+
+    fn candidates(&self, search: &Search) -> Vec<Candidates<'_>> {
+        let bound = search.bound();
+        let active = self.instances.active().filter(|(id, instance, _)| {
+            let is_in_page = |(ms, before): &Rank| (instance.start.at_ms, *id) < (*ms, before);
+            bound.as_ref().is_none_or(is_in_page) && matches(search, &instance.listing())
+        });
+        let mut active: Vec<Rank> = active.map(|(id, instance, _)| (instance.start.at_ms, id.clone())).collect();
+        active.sort_unstable();
+        let indexed =
+            self.indexes(search).into_iter().map(|prefix| Box::new(self.ranks(prefix, bound.as_ref())) as Box<_>);
+        let active: Box<dyn Iterator<Item = Rank>> = Box::new(active.into_iter().rev());
+        indexed.chain([active]).map(Iterator::peekable).collect()
+    }
+
+    /// Returns the prefixes of the index rows that have all results but the active ones.
+    fn indexes(&self, search: &Search) -> Vec<Key> {
+        let mut by_attribute = search.attributes.iter().map(|(name, value)| Key::by_attribute(name, value));
+        let count = |prefix: &Key| self.instances.store.scan(&prefix.0).take(EXAMINED_MAX).count();
+        let narrowest =
+            if search.attributes.len() > 1 { by_attribute.min_by_key(count) } else { by_attribute.next_back() };
+        if let Some(prefix) = narrowest {
+            return vec![prefix];
+        }
+        let (definition, counted) =
+            (search.filter.definition.as_deref(), &self.instances.indexes.statistics.definitions);
+        let exists = |state: &State| match definition {
+            Some(name) => counted.get(name).is_some_and(|of| of.count(state.status()) > 0),
+            None => counted.values().any(|of| of.count(state.status()) > 0),
+        };
+        let states = State::all().filter(|state| matches_state(search, *state)).filter(exists);
+        states.map(|state| Key::by_state(definition, state)).collect()
+    }
+
+    /// Returns the instances in the index rows with `prefix` whose rank is below `bound`, without the active ones.
+    fn ranks<'a>(&'a self, prefix: Key, bound: Option<&Rank>) -> impl Iterator<Item = Rank> + use<'a> {
+        let first = bound.map_or_else(|| prefix.clone(), |(ms, id)| prefix.clone().rank(*ms, id).next());
+        let rows = self.instances.store.scan_from(&prefix.0, &first.0);
+        rows.filter_map(move |(key, _)| keys::rank(&key[prefix.0.len()..]))
+            .filter(|(_, id)| !self.instances.is_active(id))
+    }
+
+    pub(super) fn find(&self, id: &str) -> Option<(Found, Listing)> {
+        let (details, listing) = match self.instances.get(id) {
+            Some(instance) => (instance.details(id), instance.listing()),
+            None => self.instances.finished(id).map(|finished| (finished.details(id), finished.listing()))?,
+        };
+        Some((Found { details, attributes: listing.attributes.clone() }, listing))
+    }
+
+    fn statistics(&self) -> Statistics {
+        let mut statistics = self.instances.indexes.statistics.clone();
+        for (_, instance, listed) in self.instances.active() {
+            statistics.add(&instance.start.definition, instance.status);
+            listed.into_iter().for_each(|listed| statistics.remove(&listed.definition, listed.status));
+        }
+        statistics
+    }
+}
+
+fn matches(search: &Search, listing: &Listing) -> bool {
+    matches_state(search, listing.state())
+        && search.filter.definition.as_ref().is_none_or(|wanted| *wanted == listing.definition)
+        && search.attributes.iter().all(|(name, value)| listing.attributes.get(name) == Some(value))
+}
+
+fn matches_state(Search { filter, .. }: &Search, state: State) -> bool {
+    filter.status.is_none_or(|wanted| wanted == state.status()) && (state.is_dead_letter() || !filter.dead_letters)
+}
