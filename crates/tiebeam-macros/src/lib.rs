@@ -1,5 +1,5 @@
-//! The attributes `actor` and `protocol` of the crate [`tiebeam`](https://docs.rs/tiebeam). They generate message
-//! types, handlers and clients from plain methods.
+//! The attributes `actor`, `protocol` and `workflow` of the crate [`tiebeam`](https://docs.rs/tiebeam). They generate
+//! message types, handlers and clients from plain methods, and typed names from workflow functions.
 //!
 //! The generated code could be written by hand. Nothing is registered or looked up at run time. The names of generated
 //! items begin with the name of the actor or protocol. The items are in the same scope as the annotated block, so that
@@ -13,6 +13,7 @@ mod message;
 mod method;
 mod protocol;
 mod signature;
+mod workflow;
 
 #[cfg(test)]
 mod tests;
@@ -29,4 +30,10 @@ pub fn actor(options: TokenStream, item: TokenStream) -> TokenStream {
 #[proc_macro_attribute]
 pub fn protocol(options: TokenStream, item: TokenStream) -> TokenStream {
     protocol::expand(options.into(), item.into()).into()
+}
+
+/// Makes an async function a workflow. Documented as `tiebeam::workflow`.
+#[proc_macro_attribute]
+pub fn workflow(options: TokenStream, item: TokenStream) -> TokenStream {
+    workflow::expand(options.into(), item.into()).into()
 }

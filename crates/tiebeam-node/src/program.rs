@@ -1,5 +1,7 @@
 //! Runs a node as the whole of a program.
 
+mod replay;
+
 use std::ffi::OsString;
 use std::fmt;
 use std::io::Write;
@@ -12,7 +14,8 @@ use futures::future::BoxFuture;
 use tiebeam_api::LogLevel;
 use tokio::signal::unix::{SignalKind, signal};
 
-use crate::app::Application;
+use self::replay::Replay;
+use crate::app::{AppError, Application};
 use crate::config::{Config, ConfigError, ConfigSource};
 use crate::error::StartError;
 use crate::local::{self, KAFKA, LocalError, Ports};
@@ -32,7 +35,16 @@ Options:
       --config FILE  The node's configuration. Without one, the environment configures the node if it has
                      TIEBEAM_CLUSTER_CORES or TIEBEAM_CLUSTER_SEEDS; otherwise a single node runs on loopback, with its
                      data in .tiebeam/single
-  -h, --help         Print this help";
+  -h, --help         Print this help
+
+replay --to ADDRESS [--dir DIR] [--name NAME]
+  Runs no node of the cluster, but checks this program's workflow code against the cluster's unfinished instances. Runs
+  no step and changes nothing. Names each instance that would get stuck, and then exits with status 1.
+
+      --to ADDRESS   Where a node listens for other nodes; without a port 4400
+      --dir DIR      The directory of ca.pem, of an administrator's certificate and key, and of the file cookie unless
+                     TIEBEAM_CLUSTER_COOKIE is set [default: ca]
+      --name NAME    The name in the certificate [default: admin]";
 
 /// A program that is a node, with applications of its own.
 ///
@@ -59,6 +71,7 @@ pub struct Program {
 #[derive(Debug, PartialEq, Eq)]
 enum Arguments {
     Run { config: Option<PathBuf> },
+    Replay(Replay),
     Help,
     Invalid(String),
 }
@@ -82,12 +95,24 @@ pub enum ProgramError {
     /// The operating system refused threads or signal handlers.
     #[error("runtime can't be started")]
     Runtime(#[source] std::io::Error),
+    /// The command `replay` can't read the cluster's instances.
+    #[error("workflows can't be replayed")]
+    Replay(#[source] AppError),
+    /// The command `replay` found instances that this program's code would make stuck. These are their ids.
+    #[error("the code doesn't match {} of the running workflows; hint: guard the change with wf.patched", .0.len())]
+    WouldGetStuck(Vec<String>),
 }
 
 impl Program {
-    /// Makes a program whose command line is `[--config FILE]`.
+    /// Makes a program whose command line is `[--config FILE]`, or `replay --to ADDRESS` to check its workflow code
+    /// against a cluster before it is deployed.
     pub fn from_args() -> Self {
-        Self::new(parse(std::env::args_os().skip(1)))
+        Self::with_args(std::env::args_os().skip(1))
+    }
+
+    /// As [`Program::from_args`], with these arguments after the name of the program.
+    pub fn with_args(arguments: impl IntoIterator<Item: Into<OsString>>) -> Self {
+        Self::new(parse(arguments.into_iter().map(Into::into)))
     }
 
     /// Makes a program that reads its command line by itself. `config` means the same as `--config`.
@@ -119,7 +144,7 @@ impl Program {
     }
 
     /// Runs the node until it is told to stop. Prints an error to standard error in the format of the log, and returns
-    /// the exit status: 0, 1 if the node can't start, or 2 for a wrong command line.
+    /// the exit status: 0, 1 if the node can't start or `replay` fails, or 2 for a wrong command line.
     ///
     /// # Panics
     /// If it is called within a runtime of tokio. Use [`Node::start`] there.
@@ -142,6 +167,7 @@ impl Program {
         let Self { arguments, apps, always, parent_ended } = self;
         let path = match arguments {
             Arguments::Run { config } => config_file(config),
+            Arguments::Replay(replay) => return run_replay(&replay, &apps),
             Arguments::Invalid(reason) => return Err(ProgramError::Arguments(reason)),
             Arguments::Help => {
                 let _ = writeln!(std::io::stdout(), "{USAGE}");
@@ -177,6 +203,16 @@ impl fmt::Debug for Program {
         let apps: Vec<&str> = self.apps.iter().map(|app| app.name()).collect();
         f.debug_struct("Program").field("arguments", &self.arguments).field("apps", &apps).finish_non_exhaustive()
     }
+}
+
+fn run_replay(replay: &Replay, apps: &[Arc<dyn Application>]) -> Result<(), ProgramError> {
+    let runtime = tokio::runtime::Builder::new_multi_thread().enable_all().build().map_err(ProgramError::Runtime)?;
+    let report = runtime.block_on(replay.run(apps));
+    runtime.shutdown_background();
+    let report = report.map_err(ProgramError::Replay)?;
+    let _ = std::io::stdout().write_all(replay::describe(&report).as_bytes());
+    let ids: Vec<String> = report.would_get_stuck.into_iter().map(|mismatch| mismatch.id).collect();
+    if ids.is_empty() { Ok(()) } else { Err(ProgramError::WouldGetStuck(ids)) }
 }
 
 async fn serve(
@@ -223,11 +259,18 @@ fn config_file(given: Option<PathBuf>) -> Result<Option<PathBuf>, LocalError> {
     Ok(nodes.into_iter().next().map(|node| node.config))
 }
 
-fn parse(mut arguments: impl Iterator<Item = OsString>) -> Arguments {
+fn parse(arguments: impl Iterator<Item = OsString>) -> Arguments {
+    let arguments: Vec<OsString> = arguments.collect();
+    if arguments.iter().any(|argument| argument == "-h" || argument == "--help") {
+        return Arguments::Help;
+    }
+    let mut arguments = arguments.into_iter().peekable();
+    if arguments.next_if(|first| first == "replay").is_some() {
+        return Replay::parse(arguments).map_or_else(Arguments::Invalid, Arguments::Replay);
+    }
     let mut config = None;
     while let Some(argument) = arguments.next() {
         let path = match argument.to_str() {
-            Some("-h" | "--help") => return Arguments::Help,
             Some("--config") => arguments.next(),
             Some(text) if let Some(path) = text.strip_prefix("--config=") => Some(path.into()),
             _ => return Arguments::Invalid(format!("unexpected argument {argument:?}")),

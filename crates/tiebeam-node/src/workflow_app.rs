@@ -1,3 +1,5 @@
+//! Applications that consist of one workflow.
+
 use std::fmt;
 use std::future::Future;
 use std::sync::Arc;
@@ -5,6 +7,9 @@ use std::sync::Arc;
 use bytes::Bytes;
 use futures::FutureExt;
 use futures::future::BoxFuture;
+use serde::Serialize;
+use serde::de::DeserializeOwned;
+use tiebeam_workflow::typed::{Workflow, WorkflowCode, WorkflowFn};
 use tiebeam_workflow::{Registry, Wf, WorkflowError};
 
 use crate::app::{AppError, Application};
@@ -45,6 +50,50 @@ impl Application for WorkflowApp {
     fn workflows(&self, handle: &Handle, registry: &mut Registry) {
         let (node, code) = (handle.clone(), Arc::clone(&self.code));
         registry.register(self.name, move |wf, input| code(node.clone(), wf, input));
+    }
+
+    fn start(&self, _: Handle, _: toml::Table) -> BoxFuture<'static, Result<(), AppError>> {
+        futures::future::ready(Ok(())).boxed()
+    }
+}
+
+impl Application for WorkflowCode {
+    fn name(&self) -> &'static str {
+        Self::name(self)
+    }
+
+    fn workflows(&self, _: &Handle, registry: &mut Registry) {
+        registry.add(self.clone());
+    }
+
+    fn start(&self, _: Handle, _: toml::Table) -> BoxFuture<'static, Result<(), AppError>> {
+        futures::future::ready(Ok(())).boxed()
+    }
+}
+
+/// A function without a context is an application by itself.
+impl<I: DeserializeOwned + Send + 'static, O: Serialize + Send + 'static> Application for WorkflowFn<I, O> {
+    fn name(&self) -> &'static str {
+        Workflow::name(self)
+    }
+
+    fn workflows(&self, _: &Handle, registry: &mut Registry) {
+        registry.add(self.with_context(()));
+    }
+
+    fn start(&self, _: Handle, _: toml::Table) -> BoxFuture<'static, Result<(), AppError>> {
+        futures::future::ready(Ok(())).boxed()
+    }
+}
+
+/// A function whose context is a [`Handle`] gets that of the node which runs it.
+impl<I: DeserializeOwned + Send + 'static, O: Serialize + Send + 'static> Application for WorkflowFn<I, O, Handle> {
+    fn name(&self) -> &'static str {
+        Workflow::name(self)
+    }
+
+    fn workflows(&self, handle: &Handle, registry: &mut Registry) {
+        registry.add(self.with_context(handle.clone()));
     }
 
     fn start(&self, _: Handle, _: toml::Table) -> BoxFuture<'static, Result<(), AppError>> {

@@ -9,8 +9,8 @@ use crate::command::Refusal;
 use crate::failure::Failure;
 use crate::query::{InstanceDetails, Status};
 
-/// How long one request waits for the end of a child, before it is repeated.
-const WAIT_TIMEOUT: Duration = Duration::from_secs(60);
+/// How long one request waits for the end of an instance, before it is repeated. The end itself is noticed at once.
+pub(crate) const WAIT_TIMEOUT: Duration = Duration::from_secs(60 * 60);
 
 /// The pause after a partition didn't answer, and before the status of a stuck child is read again.
 const RETRY_DELAY: Duration = Duration::from_secs(1);

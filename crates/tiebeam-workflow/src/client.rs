@@ -11,6 +11,7 @@ mod tasks;
 mod transfer;
 
 use std::collections::BTreeMap;
+use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
@@ -31,6 +32,7 @@ pub use self::transfer::{PartitionExport, PartitionRestore, TransferError};
 use crate::command::{Command, Refusal, Reply, StartInstance};
 use crate::event::Event;
 use crate::limits::{BATCH_BYTES_MAX, BATCH_COMMANDS_MAX, PARTITIONS};
+use crate::log_client::LogClient;
 use crate::query::{Answer, Counts, InstanceView, Query, Status};
 
 /// Returns the partition of an instance: the CRC-32C of its id modulo [`PARTITIONS`]. This must never change.
@@ -80,6 +82,14 @@ pub enum StartError {
         /// The error of the partition's client.
         reason: String,
     },
+    /// The input can't be written as JSON, or the definition isn't deployed. Nothing was changed.
+    #[error("instance {id} can't be started: {reason}")]
+    Invalid {
+        /// Which instance.
+        id: String,
+        /// What is wrong.
+        reason: String,
+    },
 }
 
 impl StartError {
@@ -89,6 +99,7 @@ impl StartError {
         match self {
             Self::Refused { refusal, .. } => refusal.is_retryable(),
             Self::Unknown { .. } => true,
+            Self::Invalid { .. } => false,
         }
     }
 
@@ -155,7 +166,7 @@ impl WorkflowsError {
 /// A client of all workflow partitions. Cheap to clone; works on every member of the cluster.
 #[derive(Clone, Debug)]
 pub struct Workflows {
-    client: Client,
+    client: Arc<dyn LogClient>,
     routes: Vec<Route>,
     timeout: Duration,
 }
@@ -169,19 +180,12 @@ impl Workflows {
     #[must_use]
     #[doc(hidden)]
     pub fn new(client: Client, routes: Vec<Route>, timeout: Duration) -> Self {
-        assert_eq!(routes.len(), PARTITIONS as usize, "one route per workflow partition");
-        Self { client, routes, timeout }
+        Self::with_log_client(Arc::new(client), routes, timeout)
     }
 
-    /// Starts an instance and waits until that is durable.
-    ///
-    /// This is idempotent: an instance with this id is started at most once, however often this is called.
-    ///
-    /// # Errors
-    /// [`StartError`]; [`StartError::is_retryable`] says whether another try can help.
-    pub async fn start(&self, id: &str, definition: &str, input: impl Into<Bytes>) -> Result<Started, StartError> {
-        let new = NewInstance { id: id.to_owned(), definition: definition.to_owned(), input: input.into() };
-        self.start_many(vec![new]).await.pop().expect("one result for each")
+    pub(crate) fn with_log_client(client: Arc<dyn LogClient>, routes: Vec<Route>, timeout: Duration) -> Self {
+        assert_eq!(routes.len(), PARTITIONS as usize, "one route per workflow partition");
+        Self { client, routes, timeout }
     }
 
     /// Starts many instances, those of one partition together in few log entries. The results are in the order of

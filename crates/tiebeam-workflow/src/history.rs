@@ -296,8 +296,9 @@ fn of_event(recorded: &RecordedEvent) -> HistoryEntry {
             step.to_string(),
             vec![("attempt", number(*attempt)), ("error", text(error)), ("last", Value::from(*last))],
         ),
-        Event::StepCompleted { step, attempt, .. } => {
-            ("StepCompleted", step.to_string(), vec![("attempt", number(*attempt))])
+        Event::StepCompleted { step, attempt, result } => {
+            let result = crate::wf::shown_result(step, result).map(|result| ("result", result));
+            ("StepCompleted", step.to_string(), [("attempt", number(*attempt))].into_iter().chain(result).collect())
         }
         Event::CompensationStarted { step, .. } => ("CompensationStarted", step.to_string(), Vec::new()),
         Event::CompensationCompleted { step } => ("CompensationCompleted", step.to_string(), Vec::new()),

@@ -28,19 +28,23 @@ mod execution;
 mod failure;
 mod history;
 pub mod limits;
+mod log_client;
 mod operation;
 mod pacer;
 mod partition;
 mod proposer;
 mod query;
 mod registry;
+mod replay;
 mod replica;
 mod retention;
 mod retry;
 mod search;
 mod statistics;
 mod task;
+mod testkit;
 mod timer;
+pub mod typed;
 mod waiting_parents;
 mod wf;
 
@@ -62,13 +66,15 @@ pub use query::{
     Answer, Counts, DefinitionSummary, InstanceDetails, InstanceFilter, InstanceView, OpenTask, Query, Status,
 };
 pub use registry::Registry;
+pub use replay::{ReplayMismatch, ReplayReport};
 pub use retention::{Retention, RetentionRules, RetentionSource};
-pub use retry::{Retry, StepError, WorkflowError};
+pub use retry::{AttemptError, Permanent, Retry, StepError, WorkflowError};
 pub use search::{Attributes, Found, JOURNAL_ATTRIBUTE, Search};
 pub use statistics::{DefinitionStatistics, Durations, HourStatistics, Statistics};
 pub use task::{AWS_ARN_PREFIX, HTTP_INVOKE, HTTP_INVOKE_WITH_TOKEN, TaskCall, TaskError, TaskRunner};
+pub use testkit::TestKit;
 pub use tiebeam_resilience::Backoff;
-pub use wf::{Step, StepCall, Wf};
+pub use wf::{Step, StepCall, TypedStep, Undo, Wf};
 
 #[doc(hidden)]
 pub use deprecated::root::*;

@@ -9,6 +9,7 @@ use crate::pacer::SlowThreads;
 use crate::retention::RetentionSource;
 use crate::retry::WorkflowError;
 use crate::task::TaskRunner;
+use crate::typed::WorkflowCode;
 use crate::wf::{RunFuture, Wf};
 
 type Definition = Arc<dyn Fn(Wf, Bytes) -> RunFuture + Send + Sync>;
@@ -48,6 +49,20 @@ impl Registry {
         F: Future<Output = Result<Bytes, WorkflowError>> + Send + 'static,
     {
         self.definitions.insert(name.into(), Arc::new(move |wf, input| Box::pin(code(wf, input))));
+    }
+
+    /// Registers a function with the attribute `#[workflow]`, in place of earlier code of that name: `add(PAYMENT)`, or
+    /// `add(ORDER.with_context(shop))`.
+    pub fn add(&mut self, workflow: impl Into<WorkflowCode>) {
+        let workflow = workflow.into();
+        self.definitions.insert(workflow.name().to_owned(), workflow.code);
+    }
+
+    /// As [`Registry::add`], but returns the registry.
+    #[must_use]
+    pub fn with(mut self, workflow: impl Into<WorkflowCode>) -> Self {
+        self.add(workflow);
+        self
     }
 
     /// Makes `runner` run the tasks of deployed definitions, in place of an earlier one.

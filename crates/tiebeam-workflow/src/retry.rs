@@ -1,6 +1,9 @@
+use std::error::Error;
+use std::fmt;
 use std::time::Duration;
 
 use tiebeam_resilience::Backoff;
+use tiebeam_world::error_chain;
 
 /// How an attempt of a step, or of a compensation, failed.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
@@ -12,6 +15,52 @@ pub enum StepError {
     /// The attempt had no effect, and another one would fail as well. The step isn't retried.
     #[error("{0}")]
     Permanent(String),
+}
+
+/// A [`StepError`] into which `?` converts any error, for the work of [`Wf::call`](crate::Wf::call).
+///
+/// An ordinary error is transient: the step is retried, and may have had an effect. Use [`AttemptError::permanent`] or
+/// [`Permanent::permanent`] if another attempt is pointless. The history shows the error and its sources as text.
+// This type can't implement `Error`, because the conversion would then overlap with that of each type into itself.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct AttemptError(StepError);
+
+impl AttemptError {
+    /// Makes the error of an attempt that had no effect and isn't repeated.
+    pub fn permanent(error: impl Into<Box<dyn Error + Send + Sync>>) -> Self {
+        Self(StepError::Permanent(error_chain(&*error.into())))
+    }
+
+    pub(crate) fn into_inner(self) -> StepError {
+        self.0
+    }
+}
+
+impl<E: Into<Box<dyn Error + Send + Sync>>> From<E> for AttemptError {
+    fn from(error: E) -> Self {
+        Self(error.into().downcast().map_or_else(|other| StepError::Transient(error_chain(&*other)), |error| *error))
+    }
+}
+
+impl fmt::Display for AttemptError {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        self.0.fmt(f)
+    }
+}
+
+/// Marks the error of a result as permanent within a step: `text.parse::<u32>().permanent()?`.
+pub trait Permanent<T> {
+    /// Converts the error with [`AttemptError::permanent`].
+    ///
+    /// # Errors
+    /// If `self` is an error.
+    fn permanent(self) -> Result<T, AttemptError>;
+}
+
+impl<T, E: Into<Box<dyn Error + Send + Sync>>> Permanent<T> for Result<T, E> {
+    fn permanent(self) -> Result<T, AttemptError> {
+        self.map_err(AttemptError::permanent)
+    }
 }
 
 /// When a failed step is tried again.
@@ -83,5 +132,10 @@ impl WorkflowError {
     /// Makes an error that aborts the workflow with `reason`.
     pub fn abort(reason: impl Into<String>) -> Self {
         Self::Abort(reason.into())
+    }
+
+    /// Converts any error that a workflow function returned.
+    pub(crate) fn from_boxed(error: &(dyn Error + 'static)) -> Self {
+        error.downcast_ref().cloned().unwrap_or_else(|| Self::Abort(error_chain(error)))
     }
 }

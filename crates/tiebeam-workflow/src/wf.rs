@@ -1,9 +1,14 @@
 //! The context of workflow code, and the recording of its steps.
 
+mod call;
 mod child;
+mod code;
 mod drive;
+mod order;
+mod patch;
 mod result;
 mod run;
+mod shown;
 mod state;
 mod step;
 mod wait;
@@ -14,9 +19,12 @@ use std::sync::Arc;
 use serde::Serialize;
 use serde::de::DeserializeOwned;
 
-pub(crate) use self::drive::{Exit, RunFuture, drive};
+pub use self::call::{TypedStep, Undo};
+pub(crate) use self::code::{RunFuture, replay};
+pub(crate) use self::drive::{Exit, drive};
 pub(crate) use self::result::RESULT_VERSION;
 pub(crate) use self::run::{Record, Run, VersionSource};
+pub(crate) use self::shown::shown_result;
 pub use self::step::{Step, StepCall};
 pub(crate) use self::wait::query_result_step;
 use crate::retry::{Retry, StepError, WorkflowError};
@@ -64,5 +72,20 @@ impl Wf {
     /// Describes a step; nothing happens before [`Step::run`].
     pub fn step(&self, name: &str) -> Step {
         Step::new(Arc::clone(&self.run), name.to_owned())
+    }
+
+    /// Returns the value, or makes the instance stuck with the error as its reason.
+    pub(crate) async fn or_halt<T>(&self, result: Result<T, String>) -> T {
+        match result {
+            Ok(value) => value,
+            Err(reason) => self.run.halt(reason).await,
+        }
+    }
+
+    /// Fails an instance whose input the code can't read. If it has steps, other code could read it, and those steps may
+    /// need compensations that only this other code has. So it is stuck instead.
+    pub(crate) async fn refuse_input<T>(&self, reason: String) -> Result<T, WorkflowError> {
+        let has_steps = !self.run.state().steps.is_empty();
+        if has_steps { self.run.halt(reason).await } else { Err(WorkflowError::Abort(reason)) }
     }
 }

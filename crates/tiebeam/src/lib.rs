@@ -312,6 +312,28 @@ pub use tiebeam_macros::actor;
 /// Tags belong to the trait. They must differ from all other tags in the tables of the actors that serve the protocol,
 /// so reserve a range for each protocol, for example from 1000. An actor adds them with `#[actor(protocols(Ledger))]`.
 pub use tiebeam_macros::protocol;
+/// Makes an async function a workflow with a typed input and result.
+///
+/// ```
+/// use tiebeam::workflow::{Wf, WorkflowError};
+///
+/// #[tiebeam::workflow]
+/// async fn greet(wf: Wf, name: String) -> Result<String, WorkflowError> {
+///     wf.call("format", async |_| Ok(format!("Hello, {name}"))).await
+/// }
+///
+/// assert_eq!(GREET.name(), "greet");
+/// ```
+///
+/// The function takes a [`Wf`](workflow::Wf), then optionally its input, then optionally a context. Input and result
+/// are JSON, so they need serde's traits. The context is anything that its steps need and that can be cloned, see
+/// [`WorkflowFn::with_context`](workflow::WorkflowFn::with_context). The error may be any type that converts into a
+/// `Box<dyn Error + Send + Sync>`.
+///
+/// The function stays as it is. The macro adds a [`WorkflowFn`](workflow::WorkflowFn) with the function's name in upper
+/// case and its visibility. The workflow has the function's name too, unless you write `#[workflow(name = "other")]`.
+#[cfg(feature = "node")]
+pub use tiebeam_macros::workflow;
 // The former path of everything that the feature `node` adds. It also leads to internals that releases exposed.
 #[cfg(feature = "node")]
 #[doc(hidden)]
@@ -359,6 +381,8 @@ pub mod resources {
 #[doc(hidden)]
 pub mod __private {
     pub use serde;
+    #[cfg(feature = "node")]
+    pub use tiebeam_node::workflow::typed::box_workflow;
 
     pub use crate::protocol::{Entries, MessageOf, Serves, try_now};
 }
@@ -396,6 +420,9 @@ mod pages {
 
     #[doc = include_str!("../../../docs/guides/workflows.md")]
     mod workflows {}
+
+    #[doc = include_str!("../../../docs/guides/workflows-in-rust.md")]
+    mod workflows_in_rust {}
 
     #[doc = include_str!("../../../docs/guides/watching.md")]
     mod watching {}

@@ -7,32 +7,45 @@
 //! ```no_run
 //! use std::sync::Arc;
 //! use std::time::Duration;
-//! use tiebeam::workflow::{Retry, Wf, WorkflowApp, WorkflowError};
-//! use tiebeam::{Bytes, Handle, Node};
+//! use tiebeam::Node;
+//! use tiebeam::workflow::{Wf, WorkflowError};
 //!
-//! async fn order(_: Handle, wf: Wf, customer: Bytes) -> Result<Bytes, WorkflowError> {
-//!     let invoice: u64 = wf.run("bill", Retry::default(), |_| async { Ok(7) }).await?;
+//! #[tiebeam::workflow]
+//! async fn order(wf: Wf, customer: String) -> Result<String, WorkflowError> {
+//!     let invoice: u64 = wf.call("bill", async |_| Ok(7)).await?;
 //!     wf.sleep(Duration::from_secs(1)).await;
-//!     Ok(format!("invoice {invoice}").into())
+//!     Ok(format!("invoice {invoice} for {customer}"))
 //! }
 //!
 //! # async fn example() -> Result<(), Box<dyn std::error::Error>> {
-//! let node = Node::in_memory_with(vec![Arc::new(WorkflowApp::new("order", order))]).await?;
+//! let node = Node::in_memory_with(vec![Arc::new(ORDER)]).await?;
 //! let workflows = node.handle().workflows();
-//! workflows.start("order-1", "order", "ada").await?;
-//! println!("{:?}", workflows.wait("order-1", Duration::from_secs(10)).await?);
+//! println!("{}", workflows.start(&ORDER, "order-1", &"Ada".to_owned()).await?.result().await?);
 //! # Ok(())
 //! # }
 //! ```
 //!
-//! `docs/guides/workflows.md` shows definitions, compensations, signals and activities.
+//! `docs/guides/workflows-in-rust.md` shows signals, compensations, changes of code and tests, and
+//! `docs/guides/workflows.md` definitions and activities.
 
 // Writing workflows.
 #[doc(inline)]
 pub use tiebeam_node::{
     WorkflowApp,
-    workflow::{Backoff, ChildWorkflow, Registry, Retry, Step, StepCall, StepError, Wf, WorkflowError},
+    workflow::typed::{Query, Signal, Workflow, WorkflowCode, WorkflowFn},
+    workflow::{
+        AttemptError, Backoff, ChildWorkflow, Permanent, Registry, Retry, Step, StepCall, StepError, TypedStep, Undo,
+        Wf, WorkflowError,
+    },
 };
+
+// Testing them, and checking changes.
+#[doc(inline)]
+pub use tiebeam_node::workflow::{ReplayMismatch, ReplayReport, TaskError, TestKit};
+
+// Using typed instances.
+#[doc(inline)]
+pub use tiebeam_node::workflow::typed::{ResultError, StartTarget, WorkflowHandle};
 
 // Starting, inspecting and operating them.
 #[doc(inline)]

@@ -131,6 +131,8 @@ fn actions(details: &InstanceDetails, pending: &[Step<'_>]) -> Markup {
                     label { "Payload, JSON or text" textarea name="payload" {} }
                     button.main { "Send signal" }
                 } }
+            }
+            @if matches!(status, Status::Running | Status::Stuck) {
                 details data-key="cancel" { summary { "Cancel…" } form method="post" action=(to("cancel")) {
                     p { "Ends the workflow. One that is written in Rust runs its compensations first." }
                     label { "Reason" input name="reason"; }
@@ -348,6 +350,7 @@ mod tests {
             ["signal", "cancel", "retry", "resolve"].map(|action| page.contains(&format!("do={action}")))
         };
         assert_eq!(offered(Status::Running), [true, true, false, false]);
+        assert_eq!(offered(Status::Stuck), [false, true, true, true]);
         assert_eq!(offered(Status::Failed), [false, false, true, true]);
         assert_eq!(offered(Status::Completed), [false; 4]);
     }

@@ -21,15 +21,15 @@ impl Workflows {
     /// example because its compensations run, the request is durable.
     ///
     /// # Errors
-    /// [`OperateError::Status`] if the instance is stuck and has something to compensate: an operator must retry or
-    /// resolve it. Otherwise as [`Workflows::cancel`].
+    /// [`OperateError::Status`] if the instance is stuck and has something to compensate: an operator must cancel, retry
+    /// or resolve it. Otherwise as [`Workflows::cancel`].
     pub fn stop<'a>(&'a self, id: &'a str, why: &'a Failure) -> BoxFuture<'a, Result<(), OperateError>> {
         Box::pin(async move {
             let mut reason = why.to_reason(REASON_BYTES_MAX);
             if reason.len() > ERROR_BYTES_MAX && !self.is_upgraded(partition_of(id)).await? {
                 reason = why.to_reason(ERROR_BYTES_MAX);
             }
-            let status = match self.cancel(id, &reason).await {
+            let status = match self.cancel_unless_stuck(id, &reason).await {
                 // The instance may become stuck before it handles the request.
                 Ok(()) => self.wait_existing(id, STOP_WAIT).await?.map(|details| details.view.status),
                 Err(OperateError::Status { status, .. }) => Some(status),
@@ -39,7 +39,7 @@ impl Workflows {
                 return Ok(());
             }
             if self.may_need_compensation(id).await? {
-                let what = "stopped without leaving its compensations undone; retry or resolve it";
+                let what = "stopped without leaving its compensations undone; cancel, retry or resolve it";
                 return Err(OperateError::Status { id: id.to_owned(), status: Status::Stuck, what });
             }
             match self.resolve(id, &reason).await {

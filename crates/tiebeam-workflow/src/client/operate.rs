@@ -40,6 +40,14 @@ pub enum OperateError {
     /// The instance doesn't wait for the task any more: it timed out, was reported before, or its workflow has ended.
     #[error("no workflow waits for task {0:?}: it timed out, was reported before, or its workflow has ended")]
     NoTask(String),
+    /// The payload of a signal can't be written as JSON. Nothing was changed.
+    #[error("workflow {id:?} can't be signalled: payload can't be written as JSON: {reason}")]
+    Payload {
+        /// Which instance.
+        id: String,
+        /// What is wrong with the payload.
+        reason: String,
+    },
     /// The outcome is unknown: the operation may have been applied. Trying again is safe.
     #[error(transparent)]
     Workflows(#[from] WorkflowsError),
@@ -79,9 +87,28 @@ impl Workflows {
     /// Asks an instance to end and waits until that is durable. Running steps and tasks are dropped; code runs its
     /// compensations.
     ///
+    /// A stuck instance runs again for that. It becomes stuck again if a compensation fails for good, or if its code
+    /// doesn't reach a step that has to be compensated. A retry then continues with the compensations.
+    ///
     /// # Errors
-    /// [`OperateError`]; a stuck instance can't be cancelled, since nothing runs that could compensate.
+    /// [`OperateError`]
     pub async fn cancel(&self, id: &str, reason: &str) -> Result<(), OperateError> {
+        match self.cancel_unless_stuck(id, reason).await {
+            Err(OperateError::Status { status: Status::Stuck, .. }) => {}
+            sent => return sent,
+        }
+        // Both commands are in one entry of the log, so that the instance can't do anything between them.
+        let message = Message::Cancel { reason: reason.to_owned() };
+        let cancel = Command::Send { id: id.to_owned(), message_id: tiebeam_world::random(), message };
+        let both = Command::Batch(vec![Command::Resume { id: id.to_owned() }, cancel]);
+        let reply = match self.propose(partition_of(id), &both).await? {
+            Reply::Batch(mut replies) if replies.len() == 2 => replies.remove(1),
+            other => other,
+        };
+        if reply == Reply::Sent { Ok(()) } else { Err(reply_error(id, "cancelled", reply)) }
+    }
+
+    pub(super) async fn cancel_unless_stuck(&self, id: &str, reason: &str) -> Result<(), OperateError> {
         self.send(id, Message::Cancel { reason: reason.to_owned() }, "cancelled").await
     }
 

@@ -20,7 +20,12 @@ const CHECK_INTERVAL: Duration = Duration::from_secs(5);
 pub(super) async fn resume_overdue<R: Replica>(replica: R, proposer: Proposer) {
     // By id and length of the journal, so that the definition is parsed once for each time that an instance is stuck.
     let mut deadlines_ms: BTreeMap<(String, u32), Option<i64>> = BTreeMap::new();
+    let mut applied = 0;
     loop {
+        if deadlines_ms.values().all(Option::is_none) {
+            // Only a new entry can bring a deadline, so an idle partition needs no timer.
+            applied = replica.applied_past(applied).await;
+        }
         tiebeam_world::sleep(CHECK_INTERVAL).await;
         let mut known = std::mem::take(&mut deadlines_ms);
         for stuck in replica.read(Partition::stuck) {

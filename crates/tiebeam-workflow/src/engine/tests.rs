@@ -430,8 +430,7 @@ async fn code_may_gain_steps_that_were_not_reached() {
     assert_eq!(log.read(Partition::counts).reexecutions, 1);
 }
 
-/// In the first run the steps start in the order `a`, `c`, `b`; a replay asks for `a`, `b`, `c`. Undoing follows the
-/// journal, not the replay.
+/// The steps start in the order `a`, `c`, `b`. Undoing follows the journal, not the order in the code.
 #[tokio::test(start_paused = true)]
 async fn concurrent_steps_are_undone_in_reverse_journal_order_after_a_takeover() {
     let log = MemoryLog::new();

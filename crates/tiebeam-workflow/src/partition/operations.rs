@@ -23,7 +23,7 @@ impl Partition {
             return self.status(id).map_or(Reply::Unknown, |status| Reply::Ended { status });
         };
         if instance.status == Status::Stuck && matches!(message, Message::Cancel { .. }) {
-            // No leader runs a stuck instance, so its compensations couldn't run.
+            // No leader runs a stuck instance, so clients resume it in the same batch.
             return Reply::Ended { status: Status::Stuck };
         }
         let (taken, is_awaited) = match &message {

@@ -3,6 +3,8 @@
 use std::time::Duration;
 
 use bytes::Bytes;
+use serde::Serialize;
+use serde::de::DeserializeOwned;
 use tiebeam_world::CLOCK_SKEW_MAX;
 
 use super::Wf;
@@ -11,11 +13,29 @@ use crate::client::Started;
 use crate::query::Status;
 use crate::retry::{Retry, StepError, WorkflowError};
 use crate::timer::time_between;
+use crate::typed::{Workflow, json};
 
 /// The maximum duration of a child: 136 years, which means no limit.
 const CHILD_TIMEOUT: Duration = Duration::from_secs(u32::MAX as u64);
 
 impl Wf {
+    /// Runs `workflow` as a child and returns its result, as [`Wf::child`] does. The step has the name of the workflow.
+    ///
+    /// # Errors
+    /// As [`Wf::child`]. A result that isn't an `O` makes this instance stuck.
+    pub async fn run_child<I, O>(&self, workflow: &Workflow<I, O>, input: &I) -> Result<O, WorkflowError>
+    where
+        I: Serialize,
+        O: DeserializeOwned,
+    {
+        let name = workflow.name();
+        let input = json::encode(input).map_err(|why| format!("input of child {name} can't be written as JSON: {why}"));
+        let child = if workflow.is_deployed() { ChildWorkflow::deployed } else { ChildWorkflow::registered };
+        let result = self.child(name, child(name, self.or_halt(input).await)).await?;
+        let result = json::decode(&result).map_err(|why| format!("result of child {name} doesn't fit the code: {why}"));
+        Ok(self.or_halt(result).await)
+    }
+
     /// Runs another workflow and returns its result.
     ///
     /// This is a step called `name`. The child's id is the step's key, `<instance>/<name>/<occurrence>`, so that the

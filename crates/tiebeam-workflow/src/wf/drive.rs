@@ -5,33 +5,27 @@
 //! the last completion.
 
 use std::future::poll_fn;
-use std::panic::{AssertUnwindSafe, catch_unwind};
-use std::pin::Pin;
 use std::sync::Arc;
 use std::task::{Context, Poll};
 
-use bytes::Bytes;
 use futures::future::BoxFuture;
 
+use super::code::{Code, RunFuture};
 use super::run::{Record, Run};
 use crate::command::Reply;
 use crate::proposer::OutcomeUnknown;
 use crate::query::Status;
-use crate::retry::WorkflowError;
 
 /// The size of the events after which a record is complete, in bytes. The other events go into the next record.
 const RECORD_BYTES_MAX: usize = 1024 * 1024;
-
-/// The running code of an instance, which returns the result of the workflow.
-pub(crate) type RunFuture = Pin<Box<dyn Future<Output = Result<Bytes, WorkflowError>> + Send>>;
 
 /// The result of a run.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) enum Exit {
     /// The instance has finished or is stuck, because of this run or another one.
     Ended,
-    /// Another run has written to the journal, or the journal can't be written. If this node still leads, the instance
-    /// must be loaded again.
+    /// Another run has written to the journal, the journal can't be written, or it has a patch that this node's code
+    /// lacks. If this node still leads, the instance must be loaded again.
     MustReload(String),
 }
 
@@ -43,21 +37,13 @@ pub(crate) type Write = Box<dyn Fn(Record) -> BoxFuture<'static, Result<Reply, O
 /// A panic of the code makes the instance stuck. Dropping the future stops the code immediately, and the journal keeps
 /// all written events.
 pub(crate) async fn drive(run: Arc<Run>, code: RunFuture, write: Write) -> Exit {
-    let running = Arc::clone(&run);
-    let whole = Box::pin(async move {
-        let outcome = code.await;
-        running.finish(outcome).await;
-    });
-    let mut driver = Driver { run, code: Some(whole), is_cancelled: false, write, pending_write: None };
+    let mut driver = Driver { code: Code::new(Arc::clone(&run), code), run, write, pending_write: None };
     poll_fn(|cx| driver.poll(cx)).await
 }
 
 struct Driver {
     run: Arc<Run>,
-    /// None after the code has ended or was abandoned.
-    code: Option<Pin<Box<dyn Future<Output = ()> + Send>>>,
-    /// Whether the code was replaced by its compensations.
-    is_cancelled: bool,
+    code: Code,
     write: Write,
     pending_write: Option<PendingWrite>,
 }
@@ -79,10 +65,17 @@ struct SentRecord {
 impl Driver {
     fn poll(&mut self, cx: &mut Context<'_>) -> Poll<Exit> {
         loop {
-            self.poll_code(cx);
+            if let Some(reason) = self.code.poll(cx) {
+                if self.run.state().lacks_patch {
+                    // During a rolling deployment, newer code has run the instance and will get it again.
+                    return Poll::Ready(Exit::MustReload(reason));
+                }
+                tracing::warn!(instance = self.run.id(), reason, "workflow is stuck");
+                self.run.set_stuck(reason);
+            }
             if self.pending_write.is_none() {
                 let Some(record) = self.run.next_record(RECORD_BYTES_MAX) else {
-                    return if self.code.is_none() { Poll::Ready(Exit::Ended) } else { Poll::Pending };
+                    return if self.code.is_running() { Poll::Pending } else { Poll::Ready(Exit::Ended) };
                 };
                 let count =
                     u32::try_from(record.events.len()).expect("a record has far fewer than four billion events");
@@ -95,40 +88,6 @@ impl Driver {
             self.pending_write = None;
             if let Some(exit) = self.handle_reply(sent, reply) {
                 return Poll::Ready(exit);
-            }
-        }
-    }
-
-    /// Polls the code until it has to wait, and handles its end, a panic and a cancellation.
-    fn poll_code(&mut self, cx: &mut Context<'_>) {
-        if let Some(reason) = self.poll_once(cx) {
-            tracing::warn!(instance = self.run.id(), reason, "workflow is stuck");
-            self.code = None;
-            self.run.set_stuck(reason);
-        } else if self.code.is_some() && !self.is_cancelled && self.run.is_cancelled() {
-            // The code can't continue without waiting, so it has asked for all steps that the journal has.
-            let run = Arc::clone(&self.run);
-            self.code = Some(Box::pin(async move { run.finish_cancelled().await }));
-            self.is_cancelled = true;
-            self.poll_code(cx);
-        }
-    }
-
-    /// Polls the code unless it has ended. Returns the reason if the instance is stuck.
-    fn poll_once(&mut self, cx: &mut Context<'_>) -> Option<String> {
-        let code = self.code.as_mut()?;
-        // Unwind safety: the code is dropped after a panic, and the state that it shares with this driver is
-        // consistent.
-        let polled = catch_unwind(AssertUnwindSafe(|| code.as_mut().poll(cx)));
-        match polled {
-            Err(panic) => Some(format!("code panicked: {}", tiebeam_world::panic_message(&*panic))),
-            Ok(Poll::Ready(())) => {
-                self.code = None;
-                self.run.halted()
-            }
-            Ok(Poll::Pending) => {
-                self.run.check_all_steps_claimed();
-                self.run.halted()
             }
         }
     }
@@ -150,8 +109,8 @@ impl Driver {
                 Some(Exit::Ended)
             }
             // The record broke a limit, so the instance becomes stuck with that reason.
-            Ok(Reply::Refused(refusal)) if count > 1 || self.code.is_some() => {
-                self.code = None;
+            Ok(Reply::Refused(refusal)) if count > 1 || self.code.is_running() => {
+                self.code.abandon();
                 self.run.set_stuck_at(position, refusal.to_string());
                 None
             }

@@ -12,7 +12,7 @@ use tiebeam_world::{ClusterClock, lock};
 use super::state::{Claim, Compensate, Outcome, State, StepDeclaration};
 use crate::client::Workflows;
 use crate::command::Sleep;
-use crate::event::{Event, StepId};
+use crate::event::{Event, RecordedEvent, StepId, effective};
 use crate::limits::{RESULT_BYTES_MAX, truncate_error};
 use crate::partition::{Inbox, LoadedInstance};
 use crate::retry::{StepError, WorkflowError};
@@ -73,6 +73,15 @@ impl Drop for WaitingForChild<'_> {
     }
 }
 
+/// Marks the code as waiting for a recorded outcome until it is dropped.
+struct WaitingForTurn<'a>(&'a Run, usize);
+
+impl Drop for WaitingForTurn<'_> {
+    fn drop(&mut self) {
+        self.0.state().order.remove(self.1);
+    }
+}
+
 impl fmt::Debug for Run {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.debug_struct("Run").field("id", &self.id).field("term", &self.term).finish_non_exhaustive()
@@ -99,6 +108,23 @@ impl Run {
         state.handle_cancel_request();
         let (instance_started_ms, clock) = (load.start.at_ms, InstanceClock::new(clock, load.woken_ms));
         Self { id, term, instance_started_ms, clock, version, workflows, waiting, state: Mutex::new(state) }
+    }
+
+    /// Makes a run that only returns the outcomes in `journal`. Steps and waits without one never begin.
+    pub(crate) fn for_replay(id: String, journal: &[RecordedEvent]) -> Self {
+        let mut state = State { is_dry: true, ..State::default() };
+        effective(journal).into_iter().for_each(|recorded| state.replay(recorded));
+        state.unclaimed = state.steps.len();
+        Self {
+            id,
+            term: 0,
+            instance_started_ms: 0,
+            clock: InstanceClock::new(ClusterClock::default(), 0),
+            version: Arc::new(|| ClusterVersion::NEWEST),
+            workflows: None,
+            waiting: WaitingParents::default(),
+            state: Mutex::new(state),
+        }
     }
 
     /// Returns the client that starts other workflows, if this node has one.
@@ -135,12 +161,19 @@ impl Run {
         let step = StepId { name, occurrence: *occurrence };
         let claim = match state.mismatch(&step, &declared) {
             Some(reason) => {
-                state.halt(reason);
+                state.halt_changed(reason);
                 Claim::Halted
             }
             None => state.claim(&step, declared, self.term),
         };
         (step, claim)
+    }
+
+    /// Waits until the code may have the recorded outcome of `step`. Returns at once if there is none.
+    pub(super) async fn wait_for_turn(&self, step: &StepId) {
+        let Some(turn) = self.state().order.enqueue(step) else { return };
+        let _waiting = WaitingForTurn(self, turn);
+        poll_fn(|cx| self.state().order.poll(turn, cx.waker())).await;
     }
 
     /// Marks a step or compensation as being attempted until the returned value is dropped.
@@ -201,16 +234,18 @@ impl Run {
     pub(super) fn record_completion(&self, step: StepId, attempt: u32, result: Bytes) {
         let mut state = self.state();
         if let Some(step_state) = state.steps.get_mut(&step) {
-            step_state.outcome = Some(Outcome::Completed(Bytes::new()));
+            // Only a compensation needs the result again.
+            let kept = if step_state.compensation.is_some() { result.clone() } else { Bytes::new() };
+            step_state.outcome = Some(Outcome::Completed(kept));
         }
         state.push(Event::StepCompleted { step, attempt, result });
     }
 
-    /// Waits until the first `ticket` events are in the journal.
+    /// Waits until the first `ticket` events are in the journal. Each step, wait and compensation begins with this.
     pub(super) async fn wait_until_durable(&self, ticket: u32) {
         poll_fn(|cx| {
             let mut state = self.state();
-            if state.durable >= ticket {
+            if state.durable >= ticket && !state.is_dry {
                 return Poll::Ready(());
             }
             state.register_waker(cx.waker());
@@ -242,6 +277,8 @@ impl Run {
 
     /// Ends the instance with the outcome of its code. If it failed, runs the compensations first.
     pub(super) async fn finish(&self, outcome: Result<Bytes, WorkflowError>) {
+        let cancelled = self.state().cancelled.clone();
+        let outcome = outcome.and_then(|result| cancelled.map_or(Ok(result), |why| Err(WorkflowError::Cancelled(why))));
         let end = match outcome {
             Ok(result) if result.len() > RESULT_BYTES_MAX => {
                 let size = result.len();
@@ -288,9 +325,14 @@ impl Run {
     /// Repeats a compensation until it succeeds. Returns the reason if it never will.
     async fn undo(&self, step: &StepId, Compensate { undo, retry }: &Compensate) -> Result<(), String> {
         let (is_endless, retry) = (retry.is_none(), retry.unwrap_or_default());
+        let result = match self.state().steps.get(step).and_then(|step_state| step_state.outcome.as_ref()) {
+            Some(Outcome::Completed(result)) => Some(result.clone()),
+            _ => None,
+        };
         let mut failed = 0_u32;
         loop {
-            let error = match tiebeam_world::timeout(retry.attempt_timeout, undo(self.key(step))).await {
+            let attempt = undo(self.key(step), result.as_deref());
+            let error = match tiebeam_world::timeout(retry.attempt_timeout, attempt).await {
                 Ok(Ok(())) => return Ok(()),
                 Ok(Err(error)) => error,
                 Err(_) => StepError::Transient(format!("no outcome within {:?}", retry.attempt_timeout)),
@@ -337,24 +379,6 @@ impl Run {
         let mut state = self.state();
         state.durable = position;
         state.wake();
-    }
-
-    /// Checks, while the code waits, that it has asked for all recorded steps before any new one. Otherwise the code
-    /// has changed.
-    pub(super) fn check_all_steps_claimed(&self) {
-        let mut state = self.state();
-        if !state.is_caught_up {
-            state.is_caught_up = true;
-            state.wake();
-        }
-        if let (Some(new), true) = (state.first_new_step.clone(), state.unclaimed > 0) {
-            let recorded = state.first_unclaimed();
-            state.halt(format!("code changed: recorded {recorded}, code asks {new}"));
-        }
-    }
-
-    pub(super) fn halted(&self) -> Option<String> {
-        self.state().halted.clone()
     }
 
     /// Records that the instance is stuck, after the events that have certainly happened.

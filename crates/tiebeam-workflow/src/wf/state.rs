@@ -7,6 +7,7 @@ use std::task::Waker;
 
 use bytes::Bytes;
 
+use super::order::ReplayOrder;
 use crate::command::Message;
 use crate::event::{Event, RecordedEvent, StepId};
 use crate::limits::truncate_error;
@@ -14,6 +15,12 @@ use crate::limits::{NAME_BYTES_MAX, STEP_BYTES_MAX};
 use crate::partition::{Inbox, Received};
 use crate::retry::{Retry, StepError};
 use crate::waiting_parents;
+
+/// How the name of the step begins that records a patch.
+pub(super) const PATCH_PREFIX: &str = "tiebeam.patch ";
+
+/// The same for a deprecated patch, which the code doesn't have to ask for.
+pub(super) const DEPRECATED_PATCH_PREFIX: &str = "tiebeam.deprecated-patch ";
 
 /// The state of a run.
 #[derive(Default)]
@@ -24,6 +31,13 @@ pub(super) struct State {
     pub(super) unclaimed: usize,
     /// The first step of this run that isn't in the journal.
     pub(super) first_new_step: Option<StepId>,
+    pub(super) order: ReplayOrder,
+    /// Whether the instance takes the new path of a patch, by its name.
+    pub(super) patches: BTreeMap<String, bool>,
+    /// Whether the run halted because newer code has recorded a patch.
+    pub(super) lacks_patch: bool,
+    /// Whether the run only checks the code, so that no step or wait may begin.
+    pub(super) is_dry: bool,
     /// Events that are not yet in the journal.
     pub(super) buffer: Vec<Event>,
     /// The number of events in the journal.
@@ -83,12 +97,15 @@ pub(super) enum Outcome {
     Failed { attempts: u32, error: StepError },
 }
 
-pub(super) type Undo = Pin<Box<dyn Future<Output = Result<(), StepError>> + Send>>;
+pub(super) type Undoing = Pin<Box<dyn Future<Output = Result<(), StepError>> + Send>>;
+
+/// Makes one attempt of a compensation, from the key of its step and the recorded result.
+type UndoFn = dyn Fn(String, Option<&[u8]>) -> Undoing + Send + Sync;
 
 /// How to undo a step.
 #[derive(Clone)]
 pub(super) struct Compensate {
-    pub(super) undo: Arc<dyn Fn(String) -> Undo + Send + Sync>,
+    pub(super) undo: Arc<UndoFn>,
     /// None to try again forever, whatever the error is.
     pub(super) retry: Option<Retry>,
 }
@@ -153,6 +170,13 @@ impl State {
         self.halted.get_or_insert(reason);
     }
 
+    /// As [`State::halt`], for code that doesn't match the journal.
+    pub(super) fn halt_changed(&mut self, reason: String) {
+        let patch = self.first_unclaimed_patch().filter(|_| self.halted.is_none());
+        self.lacks_patch |= patch.is_some();
+        self.halt(patch.map_or(reason, |name| format!("code changed: recorded patch {name}, code doesn't know it")));
+    }
+
     pub(super) fn push(&mut self, event: Event) -> u32 {
         self.pushed += 1;
         if !matches!(event, Event::StepStarted { compensable: false, .. }) {
@@ -165,7 +189,13 @@ impl State {
     pub(super) fn replay(&mut self, recorded: &RecordedEvent) {
         let rank = self.steps.len();
         match &recorded.event {
+            Event::StepStarted { step, .. } if let Some(name) = step.name.strip_prefix(DEPRECATED_PATCH_PREFIX) => {
+                self.patches.insert(name.to_owned(), true);
+            }
             Event::StepStarted { step, compensable, args, .. } => {
+                if !self.steps.contains_key(step) {
+                    self.order.started(step);
+                }
                 let step_state = || StepState {
                     recorded: true,
                     started_ms: recorded.at_ms,
@@ -181,11 +211,13 @@ impl State {
                     let error = error.clone();
                     let error = if *transient { StepError::Transient(error) } else { StepError::Permanent(error) };
                     step_state.outcome = Some(Outcome::Failed { attempts: *attempt, error });
+                    self.order.ended(step);
                 }
             }
             Event::StepCompleted { step, result, .. } => {
                 let Some(step_state) = self.steps.get_mut(step) else { return };
                 step_state.outcome = Some(Outcome::Completed(result.clone()));
+                self.order.ended(step);
             }
             Event::CompensationCompleted { step } => {
                 let Some(step_state) = self.steps.get_mut(step) else { return };
@@ -236,8 +268,8 @@ impl State {
     }
 
     pub(super) fn claim(&mut self, step: &StepId, declared: StepDeclaration, term: u64) -> Claim {
-        if self.cancelled.is_some() && !self.steps.contains_key(step) {
-            // No new step begins after a cancellation.
+        if (self.cancelled.is_some() || self.halted.is_some()) && !self.steps.contains_key(step) {
+            // No new step begins after a cancellation, or beside one that made the instance stuck.
             return Claim::Halted;
         }
         let compensable = declared.compensation.is_some();
@@ -252,6 +284,7 @@ impl State {
         step_state.claimed = true;
         step_state.compensation = declared.compensation;
         match &mut step_state.outcome {
+            Some(Outcome::Completed(result)) if compensable => Claim::Completed(result.clone()),
             // The result is moved out, because a run asks for each step only once.
             Some(Outcome::Completed(result)) => Claim::Completed(std::mem::take(result)),
             Some(Outcome::Failed { attempts, error }) => Claim::Failed { attempts: *attempts, error: error.clone() },
@@ -281,14 +314,47 @@ impl State {
     pub(super) fn end_code(&mut self, failing: bool) {
         self.has_code_ended = true;
         self.drop_unstarted();
-        if self.unclaimed > 0 {
+        if self.cancelled.is_some() {
+            // Steps that the code doesn't know any more matter only if they have to be undone.
+            let is_due = |of: &StepState| !of.claimed && of.compensable && !of.compensated && of.may_have_had_effect();
+            if let Some((step, _)) = self.steps.iter().find(|(_, step_state)| is_due(step_state)) {
+                self.halt_changed(format!("cancelled, but the code doesn't reach the compensation of {step}"));
+            }
+        } else if self.unclaimed > 0 {
             let recorded = self.first_unclaimed();
             let did = if failing { "fails" } else { "returns" };
-            self.halt(format!("code changed: recorded {recorded}, code {did} without asking for it"));
+            self.halt_changed(format!("code changed: recorded {recorded}, code {did} without asking for it"));
         }
         if self.compensating && !failing {
             self.halt("code changed: recorded a failure, code returns".to_owned());
         }
+    }
+
+    /// Checks, while the code waits, that it has asked for all recorded steps before any new one. Otherwise the code
+    /// has changed.
+    pub(super) fn check_all_steps_claimed(&mut self) {
+        if !self.is_caught_up {
+            self.is_caught_up = true;
+            self.wake();
+        }
+        if self.unclaimed == 0 || self.cancelled.is_some() {
+            return;
+        }
+        if let Some(new) = &self.first_new_step {
+            self.halt_changed(format!("code changed: recorded {}, code asks {new}", self.first_unclaimed()));
+        } else if self.is_in_step() && self.first_unclaimed_patch().is_some() {
+            self.halt_changed(format!("code changed: recorded {}", self.first_unclaimed()));
+        }
+    }
+
+    /// Returns whether the code is within a step or a wait that has no outcome.
+    pub(super) fn is_in_step(&self) -> bool {
+        self.active_attempts > 0 || !self.waits.is_empty()
+    }
+
+    /// Returns whether the code has come further than any run before it.
+    pub(super) const fn is_past_journal(&self) -> bool {
+        self.unclaimed == 0 && !self.compensating && self.cancelled.is_none()
     }
 
     /// Wakes `waker` when more events are durable or more messages have arrived.
@@ -376,25 +442,33 @@ impl State {
         unclaimed.min_by_key(|(_, step_state)| step_state.rank).map_or_else(String::new, |(step, _)| step.to_string())
     }
 
+    /// Returns the name of the patch if that is the first recorded step for which the code hasn't asked.
+    fn first_unclaimed_patch(&self) -> Option<String> {
+        Some(self.first_unclaimed().strip_prefix(PATCH_PREFIX)?.strip_suffix("#1")?.to_owned())
+    }
+
     /// Returns the steps to compensate, the last one first: those with a compensation that had or may have had an
     /// effect. The compensation is `None` if it has already run. Returns no steps if the instance is stuck.
     pub(super) fn to_compensate(&self) -> Vec<(StepId, Option<Compensate>)> {
         if self.halted.is_some() {
             return Vec::new();
         }
-        let had_effect = |step_state: &&(&StepId, &StepState)| match step_state.1.outcome {
-            Some(Outcome::Failed { .. }) => step_state.1.has_unknown_attempt,
-            Some(Outcome::Completed(_)) | None => true,
-        };
-        let all: Vec<(&StepId, &StepState)> = self.steps.iter().collect();
-        let mut due: Vec<_> = all.iter().filter(had_effect).filter(|(_, k)| k.compensation.is_some()).collect();
+        let is_due = |step_state: &StepState| step_state.may_have_had_effect() && step_state.compensation.is_some();
+        let mut due: Vec<_> = self.steps.iter().filter(|(_, step_state)| is_due(step_state)).collect();
         due.sort_by_key(|(_, step_state)| std::cmp::Reverse(step_state.rank));
         let undo = |step_state: &StepState| step_state.compensation.clone().filter(|_| !step_state.compensated);
-        due.into_iter().map(|(step, step_state)| ((*step).clone(), undo(step_state))).collect()
+        due.into_iter().map(|(step, step_state)| (step.clone(), undo(step_state))).collect()
     }
 }
 
 impl StepState {
+    const fn may_have_had_effect(&self) -> bool {
+        match self.outcome {
+            Some(Outcome::Failed { .. }) => self.has_unknown_attempt,
+            Some(Outcome::Completed(_)) | None => true,
+        }
+    }
+
     pub(super) const fn new(rank: usize, compensable: bool, args: Bytes) -> Self {
         Self {
             rank,

@@ -7,7 +7,7 @@ use serde::de::DeserializeOwned;
 
 use super::result;
 use super::run::Run;
-use super::state::{Claim, Compensate, StepDeclaration, StepKind, Undo};
+use super::state::{Claim, Compensate, StepDeclaration, StepKind, Undoing};
 use crate::event::StepId;
 use crate::limits::STEP_BYTES_MAX;
 use crate::retry::{Retry, StepError, WorkflowError};
@@ -66,7 +66,7 @@ impl Step {
         C: Fn(String) -> F + Send + Sync + 'static,
         F: Future<Output = Result<(), StepError>> + Send + 'static,
     {
-        self.compensated_by(None, undo)
+        self.compensated_by(None, move |key, _| Box::pin(undo(key)))
     }
 
     /// As [`Step::compensate`], but limits the attempts by `retry`.
@@ -78,16 +78,16 @@ impl Step {
         C: Fn(String) -> F + Send + Sync + 'static,
         F: Future<Output = Result<(), StepError>> + Send + 'static,
     {
-        self.compensated_by(Some(retry), undo)
+        self.compensated_by(Some(retry), move |key, _| Box::pin(undo(key)))
     }
 
-    fn compensated_by<C, F>(mut self, retry: Option<Retry>, undo: C) -> Self
-    where
-        C: Fn(String) -> F + Send + Sync + 'static,
-        F: Future<Output = Result<(), StepError>> + Send + 'static,
-    {
-        let undo = Arc::new(move |key| -> Undo { Box::pin(undo(key)) });
-        self.compensation = Some(Compensate { undo, retry });
+    /// Declares a compensation that gets the key and the recorded result.
+    pub(super) fn compensated_by(
+        mut self,
+        retry: Option<Retry>,
+        undo: impl Fn(String, Option<&[u8]>) -> Undoing + Send + Sync + 'static,
+    ) -> Self {
+        self.compensation = Some(Compensate { undo: Arc::new(undo), retry });
         self
     }
 
@@ -108,6 +108,7 @@ impl Step {
     {
         let declared = StepDeclaration { kind: StepKind::Work, compensation: self.compensation, args: self.args };
         let (step, claim) = self.run.claim(self.name, declared);
+        self.run.wait_for_turn(&step).await;
         match claim {
             Claim::Completed(recorded) => match result::decode(&recorded) {
                 Ok(value) => Ok(value),

@@ -1,10 +1,14 @@
 //! Waits for a time or a signal. While the code only waits, no node keeps its instance in memory.
 
 use std::future::poll_fn;
+use std::pin::pin;
 use std::task::Poll;
 use std::time::Duration;
 
 use bytes::Bytes;
+use futures::future::{Either, select};
+use serde::Serialize;
+use serde::de::DeserializeOwned;
 use tiebeam_wire::codec;
 
 use super::Wf;
@@ -12,6 +16,14 @@ use super::result::RESULT_VERSION;
 use super::run::Run;
 use super::state::{Claim, StepDeclaration, StepKind, Wait};
 use crate::event::StepId;
+use crate::retry::StepError;
+use crate::typed::{Query, Signal, json};
+
+/// How the name of a step begins that waits for a signal.
+pub(super) const SIGNAL_PREFIX: &str = "signal ";
+
+/// How the name of a step begins that sets the result of a query.
+pub(super) const QUERY_PREFIX: &str = "answer ";
 
 /// Registers a wait until it is dropped.
 struct Waiting<'a> {
@@ -34,7 +46,7 @@ impl Drop for Waiting<'_> {
 
 /// Returns the name of the step that sets the result of a query.
 pub(crate) fn query_result_step(name: &str) -> String {
-    format!("answer {name}")
+    format!("{QUERY_PREFIX}{name}")
 }
 
 impl Wf {
@@ -46,6 +58,13 @@ impl Wf {
         if let Ok((step, _)) = self.wait(query_result_step(name), Bytes::new()).await {
             self.run.record_completion(step, 1, codec::encode(RESULT_VERSION, &value.into()).into());
         }
+    }
+
+    /// Sets the answer to `query`, as [`Wf::set_query_result`] does.
+    pub async fn answer<T: Serialize>(&self, query: &Query<T>, value: &T) {
+        let name = query.name();
+        let value = json::encode(value).map_err(|why| format!("answer to {name} can't be written as JSON: {why}"));
+        self.set_query_result(name, self.or_halt(value).await).await;
     }
 
     /// Waits for `duration`, on whichever node the workflow is then.
@@ -71,28 +90,60 @@ impl Wf {
     /// This is a step called `signal <name>`. To add a timeout, race it with [`Wf::sleep`] in
     /// `futures::select_biased!`: a race that isn't biased could end in another way when the code runs again.
     pub async fn signal(&self, name: &str) -> Bytes {
+        self.read_signal(name, |payload| Ok(payload.clone())).await
+    }
+
+    /// Waits for `signal` as [`Wf::signal`] does, and returns its payload.
+    ///
+    /// A payload that isn't the JSON of a `T` is dropped, and the wait goes on. The history shows it as a failed attempt.
+    pub async fn receive<T: DeserializeOwned>(&self, signal: &Signal<T>) -> T {
+        self.read_signal(signal.name(), |payload| json::decode(payload)).await
+    }
+
+    /// As [`Wf::receive`], but returns `None` after `timeout`.
+    pub async fn receive_within<T: DeserializeOwned>(&self, signal: &Signal<T>, timeout: Duration) -> Option<T> {
+        match select(pin!(self.receive(signal)), pin!(self.sleep(timeout))).await {
+            Either::Left((payload, _)) => Some(payload),
+            Either::Right(_) => None,
+        }
+    }
+
+    /// Waits for the first signal called `name` whose payload `read` accepts.
+    async fn read_signal<T>(&self, name: &str, read: fn(&Bytes) -> Result<T, String>) -> T {
         let run = &*self.run;
-        let (step, ticket) = match self.wait(format!("signal {name}"), Bytes::new()).await {
+        let (step, ticket) = match self.wait(format!("{SIGNAL_PREFIX}{name}"), Bytes::new()).await {
             Ok(open) => open,
-            Err(payload) => return payload,
+            Err(payload) => {
+                let read = read(&payload).map_err(|why| format!("recorded signal {name} doesn't fit the code: {why}"));
+                return self.or_halt(read).await;
+            }
         };
-        let waiting = Waiting::new(run, step.clone(), Wait::Signal(name.to_owned()));
+        let _waiting = Waiting::new(run, step.clone(), Wait::Signal(name.to_owned()));
         run.wait_until_caught_up(ticket).await;
-        let (number, payload) = poll_fn(|cx| {
-            let mut state = run.state();
-            match state.find_signal(name) {
-                Some(found) => Poll::Ready(found),
-                None => {
-                    state.register_waker(cx.waker());
-                    Poll::Pending
+        loop {
+            let (number, payload) = poll_fn(|cx| {
+                let mut state = run.state();
+                if let Some(found) = state.find_signal(name) {
+                    return Poll::Ready(found);
+                }
+                state.register_waker(cx.waker());
+                Poll::Pending
+            })
+            .await;
+            let attempt = run.state().steps.get(&step).map_or(0, |of| of.failed).saturating_add(1);
+            let value = read(&payload);
+            match &value {
+                Ok(_) => run.record_completion(step.clone(), attempt, codec::encode(RESULT_VERSION, &payload).into()),
+                Err(why) => {
+                    let error = StepError::Permanent(format!("signal is dropped, its payload doesn't fit: {why}"));
+                    run.record_failure(&step, attempt, &error, false);
                 }
             }
-        })
-        .await;
-        drop(waiting);
-        run.record_completion(step, 1, codec::encode(RESULT_VERSION, &payload).into());
-        run.state().take_message(number);
-        payload
+            run.state().take_message(number);
+            if let Ok(value) = value {
+                return value;
+            }
+        }
     }
 
     /// Begins a wait, which is recorded as a step. Returns the step and the event to wait for, or the recorded result
@@ -101,13 +152,13 @@ impl Wf {
         let (step, claim) = self.run.claim(name, StepDeclaration { kind: StepKind::Wait, compensation: None, args });
         match claim {
             Claim::Started { ticket, .. } => Ok((step, ticket)),
-            Claim::Completed(result) => match codec::decode(RESULT_VERSION, &result) {
-                Ok(payload) => Err(payload),
-                Err(error) => {
-                    let reason = format!("recorded result of {step} doesn't fit the code: {error}");
-                    self.run.halt(reason).await
-                }
-            },
+            Claim::Completed(result) => {
+                self.run.wait_for_turn(&step).await;
+                let payload = codec::decode(RESULT_VERSION, &result);
+                Err(self
+                    .or_halt(payload.map_err(|why| format!("recorded result of {step} doesn't fit the code: {why}")))
+                    .await)
+            }
             Claim::Failed { error, .. } => {
                 let reason = format!("code changed: {step} was recorded as a step that failed ({error}), code waits");
                 self.run.halt(reason).await

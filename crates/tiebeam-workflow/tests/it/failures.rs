@@ -5,6 +5,7 @@ use std::time::Duration;
 use bytes::Bytes;
 use tiebeam_states::history::HistoryKind;
 use tiebeam_wire::ClusterVersion;
+use tiebeam_workflow::typed::Workflow;
 use tiebeam_workflow::{Failure, OperateError, Registry, Status};
 
 use crate::cluster::Cluster;
@@ -52,6 +53,9 @@ async fn stop_ends_a_stuck_instance_unless_it_has_compensations() {
 
     let refused = workflows.stop("undo", &why).await;
     assert!(matches!(refused, Err(OperateError::Status { status: Status::Stuck, .. })), "{refused:?}");
+    workflows.cancel("undo", "given up").await.unwrap();
+    let cancelled = workflows.handle(&Workflow::<(), ()>::registered("large"), "undo").result().await.unwrap_err();
+    assert_eq!(cancelled.to_string(), r#"workflow "undo" is compensated: cancelled: given up"#);
 }
 
 const SLEEP: &str = r#"{"StartAt":"W","States":{"W":{"Type":"Wait","Seconds":3600,"End":true}}}"#;

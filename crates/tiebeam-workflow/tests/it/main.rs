@@ -2,7 +2,10 @@
 
 #![expect(clippy::unwrap_used, reason = "a failed unwrap is a failed test")]
 
+mod changes;
 mod children;
 mod cluster;
 mod failures;
+mod races;
 mod takeover;
+mod testkit;

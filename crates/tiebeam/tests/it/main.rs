@@ -13,6 +13,8 @@ mod release_3d7c3b7;
 mod release_51780a2;
 mod released_programs;
 mod shapes;
+#[cfg(feature = "node")]
+mod workflows;
 
 use tiebeam::{Incarnation, NodeId, System};
 

@@ -1,0 +1,182 @@
+//! The logs of all partitions in memory. Each command is applied at once, and takes no time.
+
+use std::fmt;
+use std::future::{pending, ready};
+use std::sync::{Arc, Mutex};
+use std::time::Duration;
+
+use bytes::Bytes;
+use futures::future::BoxFuture;
+use tiebeam_log::{ClientError, Route, StateMachine, TransportError};
+use tiebeam_wire::{ClusterVersion, GroupId, Instant};
+use tiebeam_world::{ClusterClock, lock};
+use tokio::sync::watch;
+
+use crate::client::Workflows;
+use crate::limits::PARTITIONS;
+use crate::log_client::{Answered, LogClient};
+use crate::partition::Partition;
+use crate::proposer::{OutcomeUnknown, Proposer};
+use crate::replica::Replica;
+
+/// How long the test may wait while nothing happens and no instance sleeps.
+const IDLE_MAX: Duration = Duration::from_secs(365 * 24 * 60 * 60);
+
+/// One log for each partition.
+#[derive(Clone)]
+pub(super) struct MemoryLogs {
+    logs: Arc<[Arc<Log>]>,
+    clock: ClusterClock,
+    /// How long a client waits for idle partitions.
+    idle_max: Duration,
+}
+
+struct Log {
+    partition: Mutex<Partition>,
+    /// The number of applied commands, and when the last one was applied.
+    applied: watch::Sender<(u64, Instant)>,
+}
+
+/// The replica of an engine, which leads from the beginning and until it is killed.
+#[derive(Clone)]
+pub(super) struct MemoryReplica {
+    log: Arc<Log>,
+    term: u64,
+    clock: ClusterClock,
+}
+
+impl MemoryLogs {
+    pub(super) fn new(clock: ClusterClock) -> Self {
+        let log = |_| {
+            let applied = watch::Sender::new((0, tiebeam_world::now()));
+            Arc::new(Log { partition: Mutex::new(Partition::new()), applied })
+        };
+        Self { logs: (0..PARTITIONS).map(log).collect(), clock, idle_max: Duration::MAX }
+    }
+
+    pub(super) fn now_ms(&self) -> i64 {
+        self.clock.now_ms()
+    }
+
+    pub(super) fn replicas(&self, term: u64) -> Vec<MemoryReplica> {
+        self.logs.iter().map(|log| MemoryReplica { log: Arc::clone(log), term, clock: self.clock.clone() }).collect()
+    }
+
+    pub(super) fn client_of_test(&self) -> Workflows {
+        Self { idle_max: IDLE_MAX, ..self.clone() }.client_of_engines()
+    }
+
+    pub(super) fn client_of_engines(&self) -> Workflows {
+        let route = |partition| Route { group: GroupId(u64::from(partition)), replicas: Vec::new() };
+        Workflows::with_log_client(Arc::new(self.clone()), (0..PARTITIONS).map(route).collect(), Duration::MAX)
+    }
+
+    fn log(&self, route: &Route) -> &Log {
+        &self.logs[route.group.0 as usize]
+    }
+
+    fn is_idle_for_too_long(&self) -> bool {
+        self.logs.iter().all(|log| {
+            tiebeam_world::now().since(log.applied.borrow().1) > self.idle_max
+                && lock(&log.partition).next_wake_ms().is_none_or(|at_ms| at_ms == i64::MAX)
+        })
+    }
+}
+
+impl Log {
+    async fn apply(&self, command: Bytes) -> Bytes {
+        // A caller that proposes in a loop must let the engines run.
+        tokio::task::yield_now().await;
+        let mut partition = lock(&self.partition);
+        if let Err(refusal) = partition.admit(&command, ClusterVersion::NEWEST) {
+            return refusal;
+        }
+        let index = self.applied.borrow().0 + 1;
+        let reply = partition.apply(index, &command);
+        self.applied.send_replace((index, tiebeam_world::now()));
+        reply
+    }
+
+    async fn peek(&self, query: &[u8]) -> Bytes {
+        let mut applied = self.applied.subscribe();
+        loop {
+            if let Some(answer) = lock(&self.partition).peek(query) {
+                return answer;
+            }
+            applied.changed().await.expect("the log holds the sender");
+        }
+    }
+}
+
+impl LogClient for MemoryLogs {
+    fn propose<'a>(&'a self, route: &'a Route, command: Bytes, _: Duration) -> Answered<'a, Bytes> {
+        Box::pin(async move { Ok(self.log(route).apply(command).await) })
+    }
+
+    fn query<'a>(&'a self, route: &'a Route, query: &'a [u8], _: Duration) -> Answered<'a, Bytes> {
+        Box::pin(async move {
+            tokio::task::yield_now().await;
+            Ok(lock(&self.log(route).partition).query(query))
+        })
+    }
+
+    fn query_stale<'a>(&'a self, route: &'a Route, query: &'a [u8], timeout: Duration) -> Answered<'a, Option<Bytes>> {
+        Box::pin(async move {
+            let answer = tiebeam_world::timeout(timeout, self.log(route).peek(query)).await.ok();
+            if answer.is_none() && self.is_idle_for_too_long() {
+                let last = "nothing has happened for a year; hint: does the workflow wait for a signal?".to_owned();
+                return Err(ClientError { group: route.group, waited: self.idle_max, last });
+            }
+            Ok(answer)
+        })
+    }
+
+    fn cluster_version(&self, _: Duration) -> BoxFuture<'_, Result<ClusterVersion, TransportError>> {
+        Box::pin(ready(Ok(ClusterVersion::NEWEST)))
+    }
+
+    fn clock(&self) -> ClusterClock {
+        self.clock.clone()
+    }
+}
+
+impl fmt::Debug for MemoryLogs {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_struct("MemoryLogs").finish_non_exhaustive()
+    }
+}
+
+impl Replica for MemoryReplica {
+    type BatchingGuard = ();
+
+    async fn propose(&self, command: Bytes) -> Result<Bytes, OutcomeUnknown> {
+        Ok(self.log.apply(command).await)
+    }
+
+    fn read<T>(&self, read: impl FnOnce(&Partition) -> T) -> T {
+        read(&lock(&self.log.partition))
+    }
+
+    async fn wait_until_leader(&self) -> u64 {
+        self.term
+    }
+
+    async fn wait_until_deposed(&self, _: u64) {
+        pending().await
+    }
+
+    fn batch_proposals(&self, _: Proposer) {}
+
+    fn clock(&self) -> ClusterClock {
+        self.clock.clone()
+    }
+
+    fn cluster_version(&self) -> ClusterVersion {
+        ClusterVersion::NEWEST
+    }
+
+    async fn applied_past(&self, count: u64) -> u64 {
+        let mut applied = self.log.applied.subscribe();
+        applied.wait_for(|(applied, _)| *applied > count).await.expect("the log holds the sender").0
+    }
+}

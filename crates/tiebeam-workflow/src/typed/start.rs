@@ -1,0 +1,135 @@
+//! Starts an instance, with types or with bytes.
+
+use std::marker::PhantomData;
+use std::ops::Deref;
+
+use bytes::Bytes;
+use futures::future::BoxFuture;
+use serde::Serialize;
+use tiebeam_world::error_chain;
+
+use super::handle::WorkflowHandle;
+use super::json;
+use super::names::Workflow;
+use crate::client::{NewInstance, StartDeployedError, StartError, Started, Workflows};
+
+impl Workflows {
+    /// Starts an instance and waits until that is durable. There are two forms:
+    ///
+    /// | Call | Returns |
+    /// |---|---|
+    /// | `start(&ORDER, id, &order)`, with a [`Workflow`] and its input | a [`WorkflowHandle`] |
+    /// | `start(id, "order", bytes)`, with the name of registered code | [`Started`] |
+    ///
+    /// This is idempotent: an instance with this id is started at most once, however often this is called.
+    ///
+    /// # Errors
+    /// [`StartError`]; [`StartError::is_retryable`] says whether another try can help.
+    pub fn start<'a, T, I, P>(
+        &'a self,
+        workflow_or_id: &T,
+        id_or_name: &str,
+        input: I,
+    ) -> BoxFuture<'a, Result<T::Output, StartError>>
+    where
+        T: StartTarget<I, P> + ?Sized,
+    {
+        workflow_or_id.start_with(self, id_or_name, input)
+    }
+
+    async fn start_one(&self, new: NewInstance) -> Result<Started, StartError> {
+        self.start_many(vec![new]).await.pop().expect("one result for each")
+    }
+}
+
+/// The first argument of [`Workflows::start`]: a [`Workflow`], the id as text, or a type that dereferences to either.
+///
+/// The compiler infers `Path`, which only keeps the implementations from overlapping.
+#[diagnostic::on_unimplemented(
+    message = "`{Self}` can't start a workflow with the input `{Input}`",
+    note = "call `start(&WORKFLOW, id, &input)` with the input type of the workflow, or `start(id, name, bytes)`"
+)]
+pub trait StartTarget<Input, Path> {
+    /// The value that a successful start returns.
+    type Output;
+
+    #[doc(hidden)]
+    fn start_with<'a>(
+        &self,
+        workflows: &'a Workflows,
+        id_or_name: &str,
+        input: Input,
+    ) -> BoxFuture<'a, Result<Self::Output, StartError>>;
+}
+
+#[doc(hidden)]
+#[derive(Debug)]
+pub enum Direct {}
+
+#[doc(hidden)]
+#[derive(Debug)]
+pub struct ThroughDeref<Path>(PhantomData<Path>);
+
+impl<I: Into<Bytes>> StartTarget<I, Direct> for str {
+    type Output = Started;
+
+    fn start_with<'a>(
+        &self,
+        workflows: &'a Workflows,
+        name: &str,
+        input: I,
+    ) -> BoxFuture<'a, Result<Started, StartError>> {
+        Box::pin(workflows.start_one(NewInstance {
+            id: self.to_owned(),
+            definition: name.to_owned(),
+            input: input.into(),
+        }))
+    }
+}
+
+impl<I: Serialize, O: 'static> StartTarget<&I, Direct> for Workflow<I, O> {
+    type Output = WorkflowHandle<O>;
+
+    fn start_with<'a>(
+        &self,
+        workflows: &'a Workflows,
+        id: &str,
+        input: &I,
+    ) -> BoxFuture<'a, Result<WorkflowHandle<O>, StartError>> {
+        let (mut handle, input) = (workflows.handle(self, id), json::encode(input));
+        let (id, name, is_deployed) = (id.to_owned(), self.name(), self.is_deployed());
+        Box::pin(async move {
+            let invalid =
+                |why| StartError::Invalid { id: id.clone(), reason: format!("input can't be written as JSON: {why}") };
+            let input = input.map_err(invalid)?;
+            handle.started = Some(if is_deployed {
+                workflows.start_deployed(&id, name, None, input).await.map_err(|error| start_error(id, error))?.0
+            } else {
+                workflows.start_one(NewInstance { id, definition: name.to_owned(), input }).await?
+            });
+            Ok(handle)
+        })
+    }
+}
+
+// A generic parameter gets no deref coercion, which turns a `&String` into a `&str`.
+impl<T: Deref<Target: StartTarget<I, P>> + ?Sized, I, P> StartTarget<I, ThroughDeref<P>> for T {
+    type Output = <T::Target as StartTarget<I, P>>::Output;
+
+    fn start_with<'a>(
+        &self,
+        workflows: &'a Workflows,
+        id_or_name: &str,
+        input: I,
+    ) -> BoxFuture<'a, Result<Self::Output, StartError>> {
+        <T::Target as StartTarget<I, P>>::start_with(self, workflows, id_or_name, input)
+    }
+}
+
+fn start_error(id: String, error: StartDeployedError) -> StartError {
+    match error {
+        StartDeployedError::Refused { id, refusal } => StartError::Refused { id, refusal },
+        error if error.may_have_been_done() => StartError::Unknown { id, reason: error_chain(&error) },
+        error => StartError::Invalid { id, reason: error.to_string() },
+    }
+}

@@ -1,0 +1,127 @@
+//! Steps whose work returns ordinary errors, and whose compensations get their results.
+
+use std::fmt;
+use std::pin::Pin;
+use std::task::{Context, Poll};
+
+use futures::future::BoxFuture;
+use futures::{FutureExt, TryFutureExt};
+use serde::Serialize;
+use serde::de::DeserializeOwned;
+
+use super::step::{Step, StepCall};
+use super::{Wf, result};
+use crate::retry::{AttemptError, Retry, StepError, WorkflowError};
+
+type Running<'a, T> = BoxFuture<'a, Result<T, WorkflowError>>;
+type Start<'a, T> = Box<dyn FnOnce(Step) -> Running<'a, T> + Send + 'a>;
+
+/// A step with its work: the future that [`Wf::call`] returns. Its methods panic once it has been polled.
+#[must_use = "a step does nothing until it is awaited"]
+pub struct TypedStep<'a, T> {
+    planned: Option<(Step, Start<'a, T>)>,
+    running: Option<Running<'a, T>>,
+}
+
+/// The argument of a compensation.
+#[derive(Clone, Debug, PartialEq, Eq)]
+#[non_exhaustive]
+pub struct Undo<T> {
+    /// The idempotency key of the step.
+    pub key: String,
+    /// The result of the step. It is `None` if the step may have had an effect without returning one, or if the
+    /// recorded result no longer fits its type. Then only `key` identifies the effect.
+    pub result: Option<T>,
+}
+
+impl Wf {
+    /// Runs `work` as the step `name` and records its result, as [`Step::run`] does. Each attempt calls a clone of
+    /// `work`.
+    ///
+    /// Within `work`, `?` takes any error, and the step is then retried. See [`AttemptError`] for errors that are final.
+    ///
+    /// ```
+    /// # use tiebeam_workflow::{Retry, Wf, WorkflowError};
+    /// # async fn hold(key: &str) -> std::io::Result<u32> { Ok(7) }
+    /// # async fn release(key: &str, seat: Option<u32>) -> std::io::Result<()> { Ok(()) }
+    /// # async fn order(wf: Wf) -> Result<(), WorkflowError> {
+    /// let seat = wf
+    ///     .call("hold", async |call| Ok(hold(&call.key).await?))
+    ///     .retry(Retry::attempts(3))
+    ///     .compensate(async |undo| Ok(release(&undo.key, undo.result).await?))
+    ///     .await?;
+    /// # Ok(())
+    /// # }
+    /// ```
+    pub fn call<'a, T, W, F>(&self, name: &str, work: W) -> TypedStep<'a, T>
+    where
+        T: Serialize + DeserializeOwned + Send + 'a,
+        W: FnOnce(StepCall) -> F + Clone + Send + 'a,
+        F: Future<Output = Result<T, AttemptError>> + Send + 'a,
+    {
+        let start = |step: Step| step.run(move |call| work.clone()(call).map_err(AttemptError::into_inner)).boxed();
+        TypedStep { planned: Some((self.step(name), Box::new(start))), running: None }
+    }
+}
+
+impl<T: DeserializeOwned> TypedStep<'_, T> {
+    /// Sets when the step is retried.
+    pub fn retry(self, retry: Retry) -> Self {
+        self.change(|step| step.retry(retry))
+    }
+
+    /// Declares a compensation as [`Step::compensate`] does. `undo` also gets the result of the step.
+    ///
+    /// It runs after the workflow function has ended, so it must own what it uses.
+    pub fn compensate<C, F>(self, undo: C) -> Self
+    where
+        C: FnOnce(Undo<T>) -> F + Clone + Send + Sync + 'static,
+        F: Future<Output = Result<(), AttemptError>> + Send + 'static,
+    {
+        self.compensated_by(None, undo)
+    }
+
+    /// As [`TypedStep::compensate`], but limits the attempts as [`Step::compensate_with`] does.
+    pub fn compensate_with<C, F>(self, retry: Retry, undo: C) -> Self
+    where
+        C: FnOnce(Undo<T>) -> F + Clone + Send + Sync + 'static,
+        F: Future<Output = Result<(), AttemptError>> + Send + 'static,
+    {
+        self.compensated_by(Some(retry), undo)
+    }
+
+    fn compensated_by<C, F>(self, retry: Option<Retry>, undo: C) -> Self
+    where
+        C: FnOnce(Undo<T>) -> F + Clone + Send + Sync + 'static,
+        F: Future<Output = Result<(), AttemptError>> + Send + 'static,
+    {
+        let undo = move |key, recorded: Option<&[u8]>| -> BoxFuture<'static, Result<(), StepError>> {
+            let result = recorded.and_then(|recorded| result::decode(recorded).ok());
+            undo.clone()(Undo { key, result }).map_err(AttemptError::into_inner).boxed()
+        };
+        self.change(|step| step.compensated_by(retry, undo))
+    }
+
+    fn change(self, change: impl FnOnce(Step) -> Step) -> Self {
+        let (step, start) = self.planned.expect("a step is configured before it is polled");
+        Self { planned: Some((change(step), start)), running: None }
+    }
+}
+
+impl<T> Future for TypedStep<'_, T> {
+    type Output = Result<T, WorkflowError>;
+
+    fn poll(mut self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<Self::Output> {
+        if let Some((step, start)) = self.planned.take() {
+            self.running = Some(start(step));
+        }
+        self.running.as_mut().expect("the first poll starts the step").poll_unpin(cx)
+    }
+}
+
+impl<T> fmt::Debug for TypedStep<'_, T> {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        let step = self.planned.as_ref().map(|(step, _)| step);
+        f.debug_struct("TypedStep").field("step", &step).finish_non_exhaustive()
+    }
+}

@@ -1,0 +1,96 @@
+//! Polls workflow code, and replaces it by its compensations if the instance is cancelled.
+
+use std::future::poll_fn;
+use std::panic::{AssertUnwindSafe, catch_unwind};
+use std::pin::Pin;
+use std::sync::Arc;
+use std::task::{Context, Poll};
+use std::time::Duration;
+
+use bytes::Bytes;
+use futures::future::BoxFuture;
+
+use super::run::Run;
+use crate::retry::WorkflowError;
+
+/// How long a replay waits for code that awaits something else than a step.
+const REPLAY_TIMEOUT: Duration = Duration::from_secs(10);
+
+/// The running code of an instance, which returns the result of the workflow.
+pub(crate) type RunFuture = Pin<Box<dyn Future<Output = Result<Bytes, WorkflowError>> + Send>>;
+
+/// The code of one run, followed by the end of its instance.
+pub(super) struct Code {
+    run: Arc<Run>,
+    /// None after the code has ended or was abandoned.
+    future: Option<BoxFuture<'static, ()>>,
+}
+
+impl Code {
+    pub(super) fn new(run: Arc<Run>, code: RunFuture) -> Self {
+        let running = Arc::clone(&run);
+        let future = Box::pin(async move {
+            let outcome = code.await;
+            running.finish(outcome).await;
+        });
+        Self { run, future: Some(future) }
+    }
+
+    pub(super) const fn is_running(&self) -> bool {
+        self.future.is_some()
+    }
+
+    pub(super) fn abandon(&mut self) {
+        self.future = None;
+    }
+
+    /// Polls the code until it has to wait or has ended. If it can't go on, abandons it and returns the reason.
+    pub(super) fn poll(&mut self, cx: &mut Context<'_>) -> Option<String> {
+        let was_running = self.is_running();
+        let mut stuck = self.poll_once(cx);
+        if was_running && self.run.is_cancelled() {
+            // The code has asked for all recorded steps that it knows. Even if it is stuck, those can be compensated.
+            let run = Arc::clone(&self.run);
+            run.state().halted = None;
+            self.future = Some(Box::pin(async move { run.finish_cancelled().await }));
+            stuck = self.poll_once(cx);
+        }
+        stuck.inspect(|_| self.abandon())
+    }
+
+    fn poll_once(&mut self, cx: &mut Context<'_>) -> Option<String> {
+        let future = self.future.as_mut()?;
+        loop {
+            // Unwind safety: the code is dropped after a panic, and the state that it shares with its run is consistent.
+            match catch_unwind(AssertUnwindSafe(|| future.as_mut().poll(cx))) {
+                Err(panic) => return Some(format!("code panicked: {}", tiebeam_world::panic_message(&*panic))),
+                Ok(Poll::Ready(())) => break self.abandon(),
+                Ok(Poll::Pending) if self.run.state().order.release_next() => {}
+                Ok(Poll::Pending) => break self.run.state().check_all_steps_claimed(),
+            }
+        }
+        self.run.state().halted.clone()
+    }
+}
+
+/// Runs `code` through the journal of a [`Run::for_replay`]. Returns why they don't match, if they don't.
+pub(crate) async fn replay(run: Arc<Run>, code: RunFuture) -> Option<String> {
+    let mut code = Code::new(Arc::clone(&run), code);
+    let replayed = poll_fn(|cx| {
+        if let Some(reason) = code.poll(cx) {
+            return Poll::Ready(Some(reason));
+        }
+        let state = run.state();
+        if state.unclaimed == 0 || state.has_code_ended || state.is_in_step() {
+            Poll::Ready(None)
+        } else {
+            Poll::Pending
+        }
+    });
+    let stuck = tiebeam_world::timeout(REPLAY_TIMEOUT, replayed).await.ok().flatten();
+    let state = run.state();
+    // Such an instance would become stuck only at its next step.
+    let skips_a_step = state.unclaimed > 0 && !state.has_code_ended;
+    let skipped = || format!("code changed: recorded {}, code waits without asking for it", state.first_unclaimed());
+    stuck.or_else(|| skips_a_step.then(skipped))
+}

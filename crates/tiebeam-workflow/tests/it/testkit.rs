@@ -1,0 +1,95 @@
+//! Tests the test kit with definitions, and its help with mistakes in tests.
+
+use std::panic::AssertUnwindSafe;
+use std::sync::mpsc;
+use std::time::Duration;
+
+use futures::FutureExt;
+use serde_json::{Value, json};
+use tiebeam_workflow::typed::{Signal, Workflow};
+use tiebeam_workflow::{Registry, TaskError, TestKit};
+use tiebeam_world::{error_chain, panic_message};
+
+const DAY: Duration = Duration::from_secs(24 * 60 * 60);
+const TRIAL: Workflow<Value, Value> = Workflow::deployed("trial");
+const DECIDE: Signal<bool> = Signal::new("decide");
+
+const SOURCE: &str = "
+StartAt: Reserve
+States:
+  Reserve:
+    Type: Task
+    Resource: https://seats.example/reserve
+    Retry: [{ErrorEquals: [Busy], IntervalSeconds: 86400}]
+    Compensate: https://seats.example/release
+    Next: Month
+  Month: {Type: Wait, Seconds: 2592000, Next: Decide}
+  Decide: {Type: Task, Resource: 'signal:decide', ResultPath: $.stays, Next: Stays}
+  Stays: {Type: Choice, Choices: [{Variable: $.stays, BooleanEquals: true, Next: Done}], Default: Left}
+  Left: {Type: Fail, Error: Left}
+  Done: {Type: Succeed}
+";
+
+async fn kit_with_trial() -> TestKit {
+    let kit = TestKit::start(Registry::new()).await;
+    kit.workflows().deploy("trial", SOURCE).await.unwrap();
+    kit
+}
+
+#[tokio::test(start_paused = true)]
+async fn definition_runs_with_mocks_through_a_month_and_a_restart() {
+    let mut kit = kit_with_trial().await;
+    let mut is_busy = true;
+    kit.mock_task("Reserve", move |input: Value| match std::mem::take(&mut is_busy) {
+        true => Err(TaskError::new("Busy", "try tomorrow")),
+        false => Ok(json!({"seat": input["wish"]})),
+    });
+    let trial = kit.workflows().start(&TRIAL, "t", &json!({"wish": 7})).await.unwrap();
+    kit.skip(15 * DAY).await;
+    kit.restart().await;
+    trial.signal(&DECIDE, &true).await.unwrap();
+    assert_eq!(trial.result().await.unwrap(), json!({"seat": 7, "stays": true}));
+    assert_eq!(kit.elapsed().as_secs(), 31 * DAY.as_secs());
+}
+
+#[tokio::test(start_paused = true)]
+async fn compensation_of_a_definition_has_its_own_mock() {
+    let kit = kit_with_trial().await;
+    let (undone, inputs) = mpsc::channel();
+    kit.mock_task("Reserve", |_: Value| Ok(json!({"seat": 7})));
+    kit.mock_compensation("Reserve", move |input: Value| Ok(undone.send(input["Output"].clone()).is_ok()));
+    let trial = kit.workflows().start(&TRIAL, "t", &json!({})).await.unwrap();
+    trial.signal(&DECIDE, &false).await.unwrap();
+    assert_eq!(trial.result().await.unwrap_err().to_string(), r#"workflow "t" is compensated: Left"#);
+    assert_eq!(Vec::from_iter(inputs.try_iter()), [json!({"seat": 7})]);
+}
+
+#[tokio::test(start_paused = true)]
+async fn missing_and_broken_mocks_are_named() {
+    let kit = kit_with_trial().await;
+    kit.mock_compensation("Reserve", |_: Value| Ok(()));
+    let error = async |id| {
+        let trial = kit.workflows().start(&TRIAL, id, &json!({"wish": 7})).await.unwrap();
+        trial.result().await.unwrap_err().to_string().split_once("States.Runtime: ").unwrap().1.to_owned()
+    };
+    assert_eq!(error("a").await, "state Reserve has no mock; hint: call mock_task");
+    kit.mock_task("Reserve", |_: Value| -> Result<(), _> { panic!("wrong seat") });
+    assert_eq!(error("b").await, "mock of Reserve panicked: wrong seat");
+    kit.mock_task("Reserve", |seat: u8| Ok(seat));
+    assert!(error("c").await.starts_with("mock of Reserve can't read its input: invalid type: map"));
+}
+
+#[tokio::test(start_paused = true)]
+async fn wait_for_a_workflow_that_lacks_a_signal_ends_with_an_error() {
+    let kit = kit_with_trial().await;
+    kit.mock_task("Reserve", |input: Value| Ok(input));
+    let trial = kit.workflows().start(&TRIAL, "t", &json!({})).await.unwrap();
+    let error = error_chain(&trial.result().await.unwrap_err());
+    assert!(error.ends_with("hint: does the workflow wait for a signal?"), "{error}");
+}
+
+#[tokio::test]
+async fn kit_refuses_a_clock_that_runs() {
+    let panic = AssertUnwindSafe(TestKit::start(Registry::new())).catch_unwind().await.unwrap_err();
+    assert!(panic_message(&*panic).contains("#[tokio::test(start_paused = true)]"));
+}
