@@ -318,7 +318,7 @@ impl State {
             // Steps that the code doesn't know any more matter only if they have to be undone.
             let is_due = |of: &StepState| !of.claimed && of.compensable && !of.compensated && of.may_have_had_effect();
             if let Some((step, _)) = self.steps.iter().find(|(_, step_state)| is_due(step_state)) {
-                self.halt_changed(format!("cancelled, but the code doesn't reach the compensation of {step}"));
+                self.halt_changed(format!("code changed: {step} has to be compensated, code doesn't reach it"));
             }
         } else if self.unclaimed > 0 {
             let recorded = self.first_unclaimed();

@@ -200,7 +200,7 @@ async fn cancelled_instance_stays_stuck_rather_than_skip_a_compensation() {
     kit.restart_with(effects.code("A new B wait")).await;
     assert_eq!(signal(&kit, "i").await, Status::Stuck);
     kit.workflows().cancel("i", "given up").await.unwrap();
-    let reason = "cancelled, but the code doesn't reach the compensation of B#1".to_owned();
+    let reason = "code changed: B#1 has to be compensated, code doesn't reach it".to_owned();
     assert_eq!(status(&kit, "i").await, (Status::Stuck, reason));
     assert_eq!(effects.take(), ["i/A/1", "i/B/1"]);
 
