@@ -193,6 +193,14 @@ impl Event {
         )
     }
 
+    /// Whether the event belongs to a cancellation or a compensation.
+    pub(crate) const fn is_undoing(&self) -> bool {
+        matches!(
+            self,
+            Self::CancelRequested { .. } | Self::CompensationStarted { .. } | Self::CompensationCompleted { .. }
+        )
+    }
+
     /// The task whose wait for a report begins, changes or ends with the event.
     pub(crate) const fn awaited_task(&self) -> Option<u64> {
         match self {

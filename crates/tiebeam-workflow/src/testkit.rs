@@ -65,8 +65,8 @@ impl TestKit {
 
     /// Returns the client that deploys, starts, signals and reads workflows, as on a node.
     ///
-    /// Its waits fail after a year in which nothing has happened and no instance sleeps, so that a test which forgot a
-    /// signal doesn't hang.
+    /// So that no test hangs, its waits fail if no instance sleeps and nothing has happened for a year, or for an hour
+    /// while an instance is stuck.
     #[must_use]
     pub const fn workflows(&self) -> &Workflows {
         &self.workflows

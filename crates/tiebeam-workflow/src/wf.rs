@@ -1,5 +1,6 @@
 //! The context of workflow code, and the recording of its steps.
 
+mod attribute;
 mod call;
 mod child;
 mod code;
@@ -86,6 +87,10 @@ impl Wf {
     /// need compensations that only this other code has. So it is stuck instead.
     pub(crate) async fn refuse_input<T>(&self, reason: String) -> Result<T, WorkflowError> {
         let has_steps = !self.run.state().steps.is_empty();
-        if has_steps { self.run.halt(format!("code changed: {reason}")).await } else { Err(WorkflowError::Abort(reason)) }
+        if has_steps {
+            self.run.halt(format!("code changed: {reason}")).await
+        } else {
+            Err(WorkflowError::Abort(reason))
+        }
     }
 }

@@ -50,10 +50,10 @@ pub use tiebeam_node::workflow::typed::{ResultError, StartTarget, WorkflowHandle
 // Starting, inspecting and operating them.
 #[doc(inline)]
 pub use tiebeam_node::workflow::{
-    BulkAction, BulkOutcome, Counts, Definition, DefinitionProblem, DefinitionSummary, DeployError, Deployed, DryRun,
-    DryRunError, Failure, ForkError, HistoryEntry, HistoryError, InstanceDetails, InstanceFilter, InstanceView,
-    NewInstance, OperateError, Refusal, StartDeployedError, StartError, Started, Status, TakenTask, TaskOutcome,
-    TaskReport, Workflows, WorkflowsError,
+    Attributes, BulkAction, BulkOutcome, Counts, Definition, DefinitionProblem, DefinitionSummary, DeployError,
+    Deployed, DryRun, DryRunError, Failure, ForkError, Found, HistoryEntry, HistoryError, InstanceDetails,
+    InstanceFilter, InstanceView, NewInstance, OperateError, Refusal, Search, StartDeployedError, StartError, Started,
+    Status, TakenTask, TaskOutcome, TaskReport, Workflows, WorkflowsError,
 };
 
 /// The JSON values in histories, and the places in a definition that a [`DefinitionProblem`] names.

@@ -22,13 +22,16 @@ use crate::replica::Replica;
 /// How long the test may wait while nothing happens and no instance sleeps.
 const IDLE_MAX: Duration = Duration::from_secs(365 * 24 * 60 * 60);
 
+/// The same while an instance is stuck. Its parent asks for it every second, so a year would take long.
+const STUCK_IDLE_MAX: Duration = Duration::from_secs(60 * 60);
+
 /// One log for each partition.
 #[derive(Clone)]
 pub(super) struct MemoryLogs {
     logs: Arc<[Arc<Log>]>,
     clock: ClusterClock,
-    /// How long a client waits for idle partitions.
-    idle_max: Duration,
+    /// Whether a wait fails if it seems to be in vain.
+    gives_up: bool,
 }
 
 struct Log {
@@ -51,7 +54,7 @@ impl MemoryLogs {
             let applied = watch::Sender::new((0, tiebeam_world::now()));
             Arc::new(Log { partition: Mutex::new(Partition::new()), applied })
         };
-        Self { logs: (0..PARTITIONS).map(log).collect(), clock, idle_max: Duration::MAX }
+        Self { logs: (0..PARTITIONS).map(log).collect(), clock, gives_up: false }
     }
 
     pub(super) fn now_ms(&self) -> i64 {
@@ -63,7 +66,7 @@ impl MemoryLogs {
     }
 
     pub(super) fn client_of_test(&self) -> Workflows {
-        Self { idle_max: IDLE_MAX, ..self.clone() }.client_of_engines()
+        Self { gives_up: true, ..self.clone() }.client_of_engines()
     }
 
     pub(super) fn client_of_engines(&self) -> Workflows {
@@ -75,11 +78,23 @@ impl MemoryLogs {
         &self.logs[route.group.0 as usize]
     }
 
-    fn is_idle_for_too_long(&self) -> bool {
-        self.logs.iter().all(|log| {
-            tiebeam_world::now().since(log.applied.borrow().1) > self.idle_max
-                && lock(&log.partition).next_wake_ms().is_none_or(|at_ms| at_ms == i64::MAX)
-        })
+    /// Returns for how long nothing has happened and the likely cause, if a further wait seems to be in vain.
+    fn standstill(&self) -> Option<(Duration, String)> {
+        let idle = tiebeam_world::now().since(self.logs.iter().map(|log| log.applied.borrow().1).max()?);
+        let has_timer = |log: &Arc<Log>| lock(&log.partition).next_wake_ms().is_some_and(|at_ms| at_ms < i64::MAX);
+        if idle < STUCK_IDLE_MAX || self.logs.iter().any(has_timer) {
+            return None;
+        }
+        let stuck = self.logs.iter().find_map(|log| {
+            let partition = lock(&log.partition);
+            partition.view(&partition.stuck().first()?.0)
+        });
+        let cause = match stuck {
+            Some(view) => format!("workflow {:?} is stuck: {}", view.id, view.error),
+            None if idle < IDLE_MAX => return None,
+            None => "nothing has happened for a year; hint: does the workflow wait for a signal?".to_owned(),
+        };
+        Some((idle, cause))
     }
 }
 
@@ -123,11 +138,10 @@ impl LogClient for MemoryLogs {
     fn query_stale<'a>(&'a self, route: &'a Route, query: &'a [u8], timeout: Duration) -> Answered<'a, Option<Bytes>> {
         Box::pin(async move {
             let answer = tiebeam_world::timeout(timeout, self.log(route).peek(query)).await.ok();
-            if answer.is_none() && self.is_idle_for_too_long() {
-                let last = "nothing has happened for a year; hint: does the workflow wait for a signal?".to_owned();
-                return Err(ClientError { group: route.group, waited: self.idle_max, last });
+            match (answer.is_none() && self.gives_up).then(|| self.standstill()).flatten() {
+                Some((waited, last)) => Err(ClientError { group: route.group, waited, last }),
+                None => Ok(answer),
             }
-            Ok(answer)
         })
     }
 

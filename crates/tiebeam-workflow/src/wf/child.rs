@@ -32,7 +32,8 @@ impl Wf {
         let input = json::encode(input).map_err(|why| format!("input of child {name} can't be written as JSON: {why}"));
         let child = if workflow.is_deployed() { ChildWorkflow::deployed } else { ChildWorkflow::registered };
         let result = self.child(name, child(name, self.or_halt(input).await)).await?;
-        let result = json::decode(&result).map_err(|why| format!("recorded result of child {name} doesn't fit the code: {why}"));
+        let result =
+            json::decode(&result).map_err(|why| format!("recorded result of child {name} doesn't fit the code: {why}"));
         Ok(self.or_halt(result).await)
     }
 

@@ -114,7 +114,8 @@ impl Wf {
         let (step, ticket) = match self.wait(format!("{SIGNAL_PREFIX}{name}"), Bytes::new()).await {
             Ok(open) => open,
             Err(payload) => {
-                let read = read(&payload).map_err(|why| format!("recorded result of signal {name} doesn't fit the code: {why}"));
+                let read = read(&payload)
+                    .map_err(|why| format!("recorded result of signal {name} doesn't fit the code: {why}"));
                 return self.or_halt(read).await;
             }
         };

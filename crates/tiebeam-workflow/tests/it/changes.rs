@@ -4,6 +4,7 @@ use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
 use bytes::Bytes;
+use tiebeam_workflow::limits::JOURNAL_BYTES_MAX;
 use tiebeam_workflow::{AttemptError, Registry, Retry, Status, TestKit, Undo};
 
 /// The effects of steps and compensations, in order.
@@ -231,4 +232,24 @@ async fn failed_compensation_is_tried_once_more_when_the_instance_is_cancelled()
     kit.workflows().cancel("i", "given up").await.unwrap();
     assert_eq!(status(&kit, "i").await, (Status::Stuck, "compensation of a#1 failed at attempt 1: closed".to_owned()));
     assert_eq!(effects.take(), ["None", "None"]);
+}
+
+/// Fails if the limit of a journal keeps the events of compensations out.
+#[tokio::test(start_paused = true)]
+async fn instance_with_a_full_journal_is_cancelled_and_compensated() {
+    let mut registry = Registry::new();
+    registry.register("w", |wf, _| async move {
+        wf.call("a", async |_| Ok(())).compensate(async |_| Ok(())).await?;
+        // Arguments are cheaper to record than results. The small steps fill the last bytes.
+        let sizes = std::iter::repeat_n(JOURNAL_BYTES_MAX / 32 - 100, 32).chain(std::iter::repeat(0));
+        for size in sizes {
+            wf.step("b").args(vec![0; size]).run(|_| async { Ok(()) }).await?;
+        }
+        Ok(Bytes::new())
+    });
+    let kit = TestKit::start(registry).await;
+    start(&kit, "i").await;
+    assert_eq!(status(&kit, "i").await, (Status::Stuck, "journal would have more than 8388608 bytes".to_owned()));
+    kit.workflows().cancel("i", &"long ".repeat(100)).await.unwrap();
+    assert_eq!(status(&kit, "i").await.0, Status::Compensated);
 }

@@ -7,7 +7,7 @@ use std::time::Duration;
 use futures::FutureExt;
 use serde_json::{Value, json};
 use tiebeam_workflow::typed::{Signal, Workflow};
-use tiebeam_workflow::{Registry, TaskError, TestKit};
+use tiebeam_workflow::{ChildWorkflow, Registry, TaskError, TestKit};
 use tiebeam_world::{error_chain, panic_message};
 
 const DAY: Duration = Duration::from_secs(24 * 60 * 60);
@@ -86,6 +86,18 @@ async fn wait_for_a_workflow_that_lacks_a_signal_ends_with_an_error() {
     let trial = kit.workflows().start(&TRIAL, "t", &json!({})).await.unwrap();
     let error = error_chain(&trial.result().await.unwrap_err());
     assert!(error.ends_with("hint: does the workflow wait for a signal?"), "{error}");
+}
+
+#[tokio::test(start_paused = true)]
+async fn wait_for_a_parent_names_its_stuck_child() {
+    const PARENT: Workflow<(), ()> = Workflow::registered("parent");
+    let mut registry = Registry::new();
+    registry
+        .register("parent", |wf, input| async move { wf.child("c", ChildWorkflow::registered("child", input)).await });
+    registry.register("child", |_, _| async { panic!("boom") });
+    let kit = TestKit::start(registry).await;
+    let error = error_chain(&kit.workflows().start(&PARENT, "p", &()).await.unwrap().result().await.unwrap_err());
+    assert!(error.ends_with(r#"workflow "p/c/1" is stuck: code panicked: boom"#), "{error}");
 }
 
 #[tokio::test]

@@ -12,8 +12,8 @@ use tiebeam::node::ca::Authority;
 use tiebeam::node::wire::Role;
 use tiebeam::node::{Config, Identity};
 use tiebeam::workflow::{
-    Permanent, Query, Registry, ResultError, Signal, StartError, Started, Status, StepError, TestKit, Wf, Workflow,
-    WorkflowError,
+    Permanent, Query, Registry, ResultError, Search, Signal, StartError, Started, Status, StepError, TestKit, Wf,
+    Workflow, WorkflowError,
 };
 use tiebeam::{Handle, Node, NodeId, Program, ProgramError, workflow};
 
@@ -159,6 +159,31 @@ async fn function_may_lack_an_input_and_return_any_error() {
     let kit = TestKit::start(Registry::new().with(INPUT)).await;
     let error = kit.workflows().start(&INPUT, "i", &()).await.unwrap().result().await.unwrap_err();
     assert_eq!(error.to_string(), r#"workflow "i" is failed: number too large to fit in target type"#);
+}
+
+#[tokio::test(start_paused = true)]
+async fn code_sets_attributes_by_which_it_is_found() {
+    #[workflow]
+    async fn tag(wf: Wf, attributes: Vec<(String, String)>) -> Result<(), WorkflowError> {
+        for (name, value) in attributes {
+            wf.set_attribute(&name, value).await?;
+            wf.sleep(DAY).await;
+        }
+        Ok(())
+    }
+    let kit = TestKit::start(Registry::new().with(TAG)).await;
+    let run = async |id, attributes: &[(&str, &str)]| {
+        let input = attributes.iter().map(|&(name, value)| (name.to_owned(), value.to_owned())).collect::<Vec<_>>();
+        kit.workflows().start(&TAG, id, &input).await.unwrap().result().await.map_err(|error| error.to_string())
+    };
+    run("a", &[("stage", "new"), ("customer", "ada"), ("stage", "paid"), ("customer", "")]).await.unwrap();
+    run("b", &[("stage", "new")]).await.unwrap();
+    let found = kit.workflows().search(&Search::default().attribute("stage", "paid")).await.unwrap();
+    let found: Vec<_> = found.into_iter().map(|of| (of.details.view.id, of.attributes)).collect();
+    assert_eq!(found, [("a".to_owned(), [("stage".to_owned(), "paid".to_owned())].into())]);
+
+    assert!(run("c", &[("aws.tag", "x")]).await.unwrap_err().ends_with("aws.* is reserved"));
+    assert!(run("d", &[("note", &"x".repeat(2_000))]).await.unwrap_err().contains("attribute note"));
 }
 
 #[tokio::test(start_paused = true)]
