@@ -221,7 +221,7 @@ bench-foundation: ## measure settings, events and metrics; table, and target/ben
 	$(TARGET)/release/bench-foundation $(ARGS)
 
 ##@ Tests at scale
-.PHONY: backup-scale crowd large-store many-partitions planner-scale deployments-scale port-round-trip grow-and-shrink zone-failures route-faults events-after-chaos service-scaling restart retention workflow-scale
+.PHONY: backup-scale crowd large-store many-partitions planner-scale deployments-scale port-round-trip grow-and-shrink zone-failures route-faults events-after-chaos service-scaling restart retention workflow-scale workflow-store
 
 backup-scale: ## back up 5 GB and 100,000 workflows under load to a real S3 server, restore and compare; ARGS="--gb 1"
 	scripts/setup-s3.sh
@@ -286,3 +286,7 @@ retention: ## write GB gigabytes to a topic that keeps little, kill its node on 
 workflow-scale: ## have 10,000 workflows run and 1,000,000 wait on three nodes; ARGS="--waiting 100000 --start-within 90"
 	cargo build --release --locked --manifest-path testbed/bench-workflow/Cargo.toml --target-dir $(TARGET)
 	$(TARGET)/release/bench-workflow scale $(ARGS)
+
+workflow-store: ## keep 3 million workflows on three nodes; memory, restarts, old histories and searches; ARGS="--finished 200000"
+	cargo build --release --locked --manifest-path testbed/bench-workflow/Cargo.toml --target-dir $(TARGET)
+	$(TARGET)/release/bench-workflow store $(ARGS)

@@ -164,6 +164,11 @@ groups:
         annotations:
           summary: "Actors on {{ $labels.instance }} get more messages than they can handle"
           todo: Find the process whose mailbox is full, and give it help or less to do.
+      - alert: TiebeamWorkflowJournalsLarge
+        expr: sum(tiebeam_workflow_large_journals) > 0
+        annotations:
+          summary: "{{ $value }} workflow instances have filled half of their journal, and are stuck when it is full"
+          todo: tiebeam workflow list --attribute tiebeam.journal=large names them; let each continue as a new instance.
       - alert: TiebeamWorkflowsStuck
         expr: sum(tiebeam_workflow_instances{state="stuck"}) > 0
         annotations:

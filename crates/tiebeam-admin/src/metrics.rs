@@ -77,10 +77,13 @@ fn workflows(scrape: &mut Scrape, status: &NodeStatus) {
         ("completed", w.completed),
         ("compensated", w.compensated),
         ("failed", w.failed),
+        ("cancelled", w.cancelled),
         ("stuck", w.stuck),
     ];
     let help = "Workflow instances in groups led by this node.";
     scrape.gauges("tiebeam_workflow_instances", help, ["state"], states.map(|(state, count)| ([state], count)));
     let retries = "Attempts of steps that were tried again, in groups led by this node.";
     scrape.gauge("tiebeam_workflow_retries", retries, w.retries);
+    let large = "Unfinished instances whose journal is more than half full, in groups led by this node.";
+    scrape.gauge("tiebeam_workflow_large_journals", large, w.large_journals);
 }

@@ -9,10 +9,10 @@ use std::time::Duration;
 use tiebeam_api::operations::{
     DryRunWorkflow, GetWorkflow, GetWorkflowAnswer, GetWorkflowHistory, ListDeadLetters, ListWorkflows, StartWorkflow,
 };
-use tiebeam_api::{AnswerView, DryRunView, Role, StartedView, WorkflowEvent, WorkflowView};
+use tiebeam_api::{AnswerView, AttributeFilter, DryRunView, Role, StartedView, WorkflowEvent, WorkflowView};
 use tiebeam_workflow::{
-    DryRunError, HistoryEntry, HistoryError, InstanceDetails, InstanceFilter, StartDeployedError, StartError, Started,
-    Status, TaskOutcome,
+    Attributes, DryRunError, HistoryEntry, HistoryError, InstanceDetails, InstanceFilter, Search, StartDeployedError,
+    StartError, Started, Status, TaskOutcome,
 };
 
 use crate::call::Call;
@@ -38,8 +38,10 @@ pub fn operations() -> Operations {
 }
 
 async fn show(call: Call, GetWorkflow { id, wait_ms, .. }: GetWorkflow) -> Result<WorkflowView, Problem> {
-    let instance = call.source().workflows().wait(&id, wait(wait_ms)).await.map_err(Problem::unavailable)?;
-    instance.map(view).ok_or_else(|| Problem::not_found(format!("there is no workflow {id:?}")))
+    let workflows = call.source().workflows();
+    let instance = workflows.wait(&id, wait(wait_ms)).await.map_err(Problem::unavailable)?;
+    let instance = instance.ok_or_else(|| Problem::not_found(format!("there is no workflow {id:?}")))?;
+    Ok(view(instance, workflows.attributes(&id).await.map_err(Problem::unavailable)?.unwrap_or_default()))
 }
 
 /// Returns what the code of an instance has set with `Wf::set_query_result`.
@@ -52,19 +54,28 @@ async fn answer(call: Call, GetWorkflowAnswer { id, name, .. }: GetWorkflowAnswe
 }
 
 async fn list(call: Call, request: ListWorkflows) -> Result<Vec<WorkflowView>, Problem> {
-    let ListWorkflows { definition, status, before_ms, before, limit, .. } = request;
-    list_instances(&call, filter(definition, status, before_ms, before)?, limit).await
+    let ListWorkflows { definition, status, before_ms, before, limit, since_ms, until_ms, attributes, .. } = request;
+    search(&call, filter(definition, status, before_ms, before)?, (since_ms, until_ms), attributes, limit).await
 }
 
 async fn dead_letters(call: Call, request: ListDeadLetters) -> Result<Vec<WorkflowView>, Problem> {
-    let ListDeadLetters { definition, status, before_ms, before, limit, .. } = request;
+    let ListDeadLetters { definition, status, before_ms, before, limit, since_ms, until_ms, attributes, .. } = request;
     let filter = InstanceFilter { dead_letters: true, ..filter(definition, status, before_ms, before)? };
-    list_instances(&call, filter, limit).await
+    search(&call, filter, (since_ms, until_ms), attributes, limit).await
 }
 
-async fn list_instances(call: &Call, filter: InstanceFilter, limit: Option<u32>) -> Result<Vec<WorkflowView>, Problem> {
-    let instances = call.source().workflows().list(&filter, limit.unwrap_or(PAGE)).await;
-    Ok(instances.map_err(Problem::unavailable)?.into_iter().map(view).collect())
+async fn search(
+    call: &Call,
+    filter: InstanceFilter,
+    started_ms: (Option<i64>, Option<i64>),
+    attributes: Option<AttributeFilter>,
+    limit: Option<u32>,
+) -> Result<Vec<WorkflowView>, Problem> {
+    let mut search = Search::from(filter);
+    (search.started_from_ms, search.started_until_ms) = started_ms;
+    (search.attributes, search.limit) = (attributes.unwrap_or_default().0, limit.unwrap_or(PAGE));
+    let found = call.source().workflows().search(&search).await.map_err(Problem::unavailable)?;
+    Ok(found.into_iter().map(|found| view(found.details, found.attributes)).collect())
 }
 
 async fn start(call: Call, request: StartWorkflow) -> Result<StartedView, Problem> {
@@ -161,7 +172,7 @@ fn parse_status(text: &str) -> Result<Status, String> {
         .ok_or_else(|| format!("there is no status {text:?}; there are {}", Status::ALL.map(Status::as_str).join(", ")))
 }
 
-fn view(instance: InstanceDetails) -> WorkflowView {
+fn view(instance: InstanceDetails, attributes: Attributes) -> WorkflowView {
     let InstanceDetails { view, version, input, started_ms, finished_ms, sleeps_until_ms, resolution, .. } = instance;
     WorkflowView {
         id: view.id,
@@ -176,6 +187,7 @@ fn view(instance: InstanceDetails) -> WorkflowView {
         finished_ms,
         sleeps_until_ms,
         resolution: resolution.unwrap_or_default(),
+        attributes,
     }
 }
 

@@ -16,11 +16,14 @@ pub struct WorkflowSummary {
     pub compensated: u64,
     /// Instances that failed without anything to compensate.
     pub failed: u64,
+    /// Instances that were cancelled without anything to compensate.
+    #[serde(default)]
+    pub cancelled: u64,
     /// Failed attempts of steps that were retried.
     pub retries: u64,
-    /// The share of ended instances that completed, in percent; none if none has ended.
+    /// The share of ended instances that completed, in percent, without cancelled ones; none if none has ended.
     pub success_rate: Option<f64>,
-    /// How long the newest completed instances took.
+    /// How long completed instances took. Durations above 128 ms are rounded by less than 1 %.
     pub duration_ms: DurationPercentiles,
 }
 
@@ -59,8 +62,11 @@ pub struct TrendBucket {
     pub started: u64,
     /// Instances that completed in this period.
     pub completed: u64,
-    /// Instances that ended with any other status in this period.
+    /// Instances that failed in this period, with or without compensations.
     pub failed: u64,
+    /// Instances that were cancelled in this period.
+    #[serde(default)]
+    pub cancelled: u64,
 }
 
 /// A workflow instance in an export.

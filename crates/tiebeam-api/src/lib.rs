@@ -86,8 +86,8 @@ pub use self::topic::{
 pub use self::topic_settings::{TopicOptions, TopicPreset, TopicSettingView, TopicUpdate};
 pub use self::upgrade::{NodeVersionView, StateChecksum, UpgradeView};
 pub use self::workflow::{
-    AnswerView, BulkAction, BulkView, DefinitionView, DeployedView, DryRunView, PlaceView, RefusedInstanceView,
-    StartedView, WorkflowEvent, WorkflowView,
+    AnswerView, AttributeFilter, BulkAction, BulkView, DefinitionView, DeployedView, DryRunView, PlaceView,
+    RefusedInstanceView, StartedView, WorkflowEvent, WorkflowView,
 };
 
 /// One replica of a group, as its node sees it.
@@ -166,6 +166,12 @@ pub struct WorkflowCounts {
     pub compensated: u64,
     /// Instances that failed without anything to compensate.
     pub failed: u64,
+    /// Instances that were cancelled without anything to compensate.
+    #[serde(default)]
+    pub cancelled: u64,
+    /// Unfinished instances whose journal is more than half full.
+    #[serde(default)]
+    pub large_journals: u64,
     /// Instances that a bug in their code has stopped. They need manual intervention.
     pub stuck: u64,
     /// Failed attempts of steps that were retried.
@@ -184,6 +190,8 @@ impl WorkflowCounts {
             completed: self.completed + other.completed,
             compensated: self.compensated + other.compensated,
             failed: self.failed + other.failed,
+            cancelled: self.cancelled + other.cancelled,
+            large_journals: self.large_journals + other.large_journals,
             stuck: self.stuck + other.stuck,
             retries: self.retries + other.retries,
             duplicates: self.duplicates + other.duplicates,

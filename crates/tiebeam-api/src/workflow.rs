@@ -1,3 +1,7 @@
+use std::collections::BTreeMap;
+use std::fmt;
+use std::str::FromStr;
+
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
@@ -35,6 +39,52 @@ pub struct WorkflowView {
     /// The note with which an operator resolved it after a failure; empty if there is none.
     #[serde(default)]
     pub resolution: String,
+    /// The texts by which it can be found, by name.
+    #[serde(default)]
+    pub attributes: BTreeMap<String, String>,
+}
+
+/// Attributes that workflow instances must have: `customer=7,shop=north`. A backslash escapes the next character.
+#[derive(Clone, Debug, Default, PartialEq, Eq, JsonSchema)]
+#[schemars(with = "String")]
+pub struct AttributeFilter(pub BTreeMap<String, String>);
+
+impl FromStr for AttributeFilter {
+    type Err = String;
+
+    fn from_str(text: &str) -> Result<Self, String> {
+        let (mut all, mut name, mut part) = (BTreeMap::new(), None, String::new());
+        let mut chars = text.chars();
+        loop {
+            match chars.next() {
+                Some('\\') => part.push(chars.next().unwrap_or('\\')),
+                Some('=') if name.is_none() => name = Some(std::mem::take(&mut part)),
+                end @ (Some(',') | None) => {
+                    let name = name
+                        .take()
+                        .map(|name| name.trim().to_owned())
+                        .filter(|name| !name.is_empty() && !part.is_empty());
+                    let name = name.ok_or("expected NAME=VALUE, several separated by commas")?;
+                    if all.insert(name, std::mem::take(&mut part)).is_some() {
+                        return Err("an attribute has only one value".to_owned());
+                    }
+                    if end.is_none() {
+                        return Ok(Self(all));
+                    }
+                }
+                Some(other) => part.push(other),
+            }
+        }
+    }
+}
+
+impl fmt::Display for AttributeFilter {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        let escaped = |text: &str| text.replace('\\', "\\\\").replace(',', "\\,").replace('=', "\\=");
+        let pairs: Vec<_> =
+            self.0.iter().map(|(name, value)| format!("{}={}", escaped(name), escaped(value))).collect();
+        f.write_str(&pairs.join(","))
+    }
 }
 
 /// An event in the history of an instance.
@@ -158,5 +208,20 @@ crate::operation::choices! {
         Cancel = "cancel",
         /// Marks them as resolved.
         Resolve = "resolve",
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn attribute_filter_is_read_as_it_is_written() {
+        let filter: AttributeFilter = r"who=Lovelace\, Ada, key=a=b\\".parse().unwrap();
+        assert_eq!(format!("{:?}", filter.0), r#"{"key": "a=b\\", "who": "Lovelace, Ada"}"#);
+        assert_eq!(filter.to_string().parse(), Ok(filter));
+        for text in ["", "a", "a=", "=b", "a=b,", "a=1,a=2"] {
+            assert!(text.parse::<AttributeFilter>().is_err(), "{text}");
+        }
     }
 }

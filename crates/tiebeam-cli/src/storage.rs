@@ -13,6 +13,7 @@ use tiebeam_node::storage::{Config, Recovered, SnapshotStore, Wal};
 use tiebeam_node::topics::hosting::{TOPICS_DIR, open_all};
 use tiebeam_node::wire::GroupId;
 use tiebeam_node::{StartError, data_dir};
+use tiebeam_state_store::Files;
 
 #[derive(Debug, Subcommand)]
 pub(crate) enum StorageCommand {
@@ -100,7 +101,9 @@ fn check(dir: &Path, topics_dirs: &[PathBuf]) -> Result<String> {
     let mut table = Table::new();
     table.load_preset(presets::ASCII_MARKDOWN).set_header(["group", "first entry", "last entry", "snapshot bytes"]);
     for group in wal.groups() {
-        let snapshot = snapshots.verify(group)?.map_or_else(String::new, |bytes| bytes.to_string());
+        let snapshot = snapshots.verify(group)?;
+        let rows = Files::verify_newest(&snapshots, group)?;
+        let snapshot = snapshot.map_or_else(String::new, |bytes| (bytes + rows).to_string());
         let log = wal.group(group);
         // Opening the log has verified everything but the blobs.
         for index in (log.first_index()..=log.last_index()).filter(|index| log.blob(*index).is_some()) {

@@ -64,7 +64,8 @@ enum WorkflowCommand {
     #[command(after_help = "Example: tiebeam workflow start order --id order-17 --input '{\"seats\": 2}' --wait")]
     Start(instance::StartArgs),
     /// Print instances, newest first.
-    #[command(after_help = "Example: tiebeam workflow list --definition order --status failed")]
+    #[command(after_help = "Example: tiebeam workflow list --definition order --status failed --since 2h\n         \
+                            tiebeam workflow list --attribute customer=7")]
     List(instance::ListArgs),
     /// Print one instance: its status, and its result or error.
     #[command(after_help = "Example: tiebeam workflow show order-17")]

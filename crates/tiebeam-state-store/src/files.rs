@@ -11,7 +11,7 @@ use tiebeam_storage::disk::{Disk, DiskFile};
 use tiebeam_wire::{GroupId, checksum};
 use tiebeam_world::lock;
 
-use crate::manifest::FileInfo;
+use crate::manifest::{FileInfo, Manifest};
 
 /// How many bytes are read or written at once. Each part is synced, because the log's next sync waits for all bytes
 /// that the disk hasn't written yet.
@@ -98,11 +98,19 @@ impl Files {
         Ok(Download { draft, wanted })
     }
 
-    /// Reads a whole file, and compares it with its size and checksum.
+    /// Verifies all files that the newest snapshot of `group` names, and returns their size.
     ///
     /// # Errors
     /// The error of the disk, or [`io::ErrorKind::InvalidData`]. Both name the file.
-    pub fn verify(&self, info: FileInfo) -> io::Result<()> {
+    pub fn verify_newest(snapshots: &SnapshotStore, group: GroupId) -> io::Result<u64> {
+        let Some(snapshot) = snapshots.latest(group).map_err(io::Error::other)? else { return Ok(0) };
+        let (Manifest(all), _) = Manifest::split(&snapshot.data).map_err(io::Error::other)?.unwrap_or_default();
+        let files = Self::new(snapshots, group);
+        all.into_iter().map(|info| files.verify(info).map(|()| info.bytes)).sum()
+    }
+
+    /// Reads a whole file, and compares it with its size and checksum.
+    pub(crate) fn verify(&self, info: FileInfo) -> io::Result<()> {
         self.open(info.id)?.verify(info)
     }
 

@@ -26,7 +26,7 @@ pub struct FileInfo {
 
 impl Manifest {
     /// The first bytes of a snapshot that has a manifest.
-    pub const MAGIC: [u8; 8] = *b"\xffTBROWS\x01";
+    const MAGIC: [u8; 8] = *b"\xffTBROWS\x01";
 
     /// Returns a snapshot of these files and of `head`, the rest of the state.
     #[must_use]

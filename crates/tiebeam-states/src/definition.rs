@@ -1,5 +1,6 @@
 //! Parsed definitions of state machines.
 
+mod attributes;
 mod choice;
 mod fields;
 mod links;
@@ -13,6 +14,7 @@ use std::sync::Arc;
 
 use indexmap::IndexMap;
 
+pub use self::attributes::{SEARCH_ATTRIBUTES, search_attributes};
 pub use self::choice::{Comparison, Condition, Rule, Test};
 pub use self::map::{Batcher, Map, Reader, ReaderConfig, Writer};
 pub use self::problem::{Location, Problem, ProblemCode, Severity, Step};

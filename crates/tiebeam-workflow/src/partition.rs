@@ -57,7 +57,7 @@ use crate::limits::{
 };
 use crate::operation::Operation;
 use crate::query::{Counts, Status};
-use crate::search::{Attributes, JOURNAL_ATTRIBUTE};
+use crate::search::{Attributes, JOURNAL_ATTRIBUTE, LARGE};
 
 /// The maximum number of instances that one command wakes from cluster version 3 on, so that it takes little time.
 const WOKEN_MAX: usize = 1_024;
@@ -243,7 +243,7 @@ impl Partition {
             self.open_tasks.record(&id, instance, event, &mut self.counts);
         }
         if is_stored && instance.bytes > JOURNAL_BYTES_MAX / 2 {
-            instance.attributes.insert(JOURNAL_ATTRIBUTE.to_owned(), "large".to_owned());
+            instance.attributes.insert(JOURNAL_ATTRIBUTE.to_owned(), LARGE.to_owned());
         }
         instance.inbox.remove(&received);
         let position = instance.position();
@@ -362,6 +362,12 @@ impl Partition {
     #[must_use]
     pub const fn counts(&self) -> Counts {
         self.counts
+    }
+
+    /// Returns how many of the [failed](Counts::failed) instances were cancelled.
+    #[must_use]
+    pub const fn cancelled(&self) -> u64 {
+        self.instances.indexes.statistics.cancelled
     }
 
     /// Returns at most `limit` instances of the run queue, from the queue number `from` on.

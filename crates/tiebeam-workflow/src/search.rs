@@ -16,8 +16,9 @@ const VERSION: u8 = 4;
 /// set by the cluster.
 pub type Attributes = BTreeMap<String, String>;
 
-/// The attribute that an instance has from the moment at which its journal is half full. Its value is `large`.
+/// The attribute that an unfinished instance has once its journal is half full. Its value is `large`.
 pub const JOURNAL_ATTRIBUTE: &str = "tiebeam.journal";
+pub(crate) const LARGE: &str = "large";
 
 /// The conditions of [`Workflows::search`](crate::Workflows::search). An instance must meet all of them.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]

@@ -54,7 +54,7 @@ pub struct HourStatistics {
     pub cancelled: u64,
 }
 
-/// A histogram of durations in milliseconds. Those below 128 are exact; longer ones are rounded down by less than 2 %.
+/// A histogram of durations in milliseconds. Those below 128 are exact; longer ones are rounded by less than 1 %.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[doc(hidden)]
 pub struct Durations(BTreeMap<i64, u64>);
@@ -190,7 +190,8 @@ impl Durations {
     fn add(&mut self, duration_ms: i64) {
         let duration_ms = duration_ms.max(0);
         let dropped_bits = (i64::BITS - duration_ms.leading_zeros()).saturating_sub(DURATION_BITS);
-        *self.0.entry(duration_ms >> dropped_bits << dropped_bits).or_default() += 1;
+        let rounded = duration_ms.saturating_add(1 << dropped_bits >> 1) >> dropped_bits << dropped_bits;
+        *self.0.entry(rounded).or_default() += 1;
     }
 
     fn add_all(&mut self, other: &Self) {
@@ -203,7 +204,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn percentiles_use_the_nearest_rank_and_are_within_two_percent() {
+    fn percentiles_use_the_nearest_rank_and_are_within_one_percent() {
         let durations = |all: &mut dyn Iterator<Item = i64>| {
             let mut durations = Durations::default();
             all.for_each(|duration| durations.add(duration));
@@ -213,6 +214,6 @@ mod tests {
         assert_eq!([50, 99, 100].map(|percent| short.percentile(percent)), [Some(60), Some(119), Some(120)]);
         assert_eq!((durations(&mut (1..=1)).percentile(50), Durations::default().percentile(50)), (Some(1), None));
         let long = durations(&mut (1..=100_000).map(|seconds| seconds * 1_000));
-        assert!((49_000_000..=50_000_000).contains(&long.percentile(50).unwrap()) && long.0.len() < 1_000);
+        assert!((49_500_000..=50_500_000).contains(&long.percentile(50).unwrap()) && long.0.len() < 1_000);
     }
 }

@@ -4,7 +4,7 @@
 //! request starts a workflow and is answered when it has ended, so every result covers whole workflows. Each round
 //! starts the node anew.
 //!
-//! `kills` and `scale` show what three nodes do when one of them is killed, and with very many workflows.
+//! `kills`, `scale` and `store` show what three nodes do when one of them is killed, and with very many workflows.
 
 mod http;
 mod kills;
@@ -12,6 +12,7 @@ mod load;
 mod receiver;
 mod scale;
 mod steps;
+mod store;
 
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
@@ -65,6 +66,15 @@ enum Show {
         #[arg(long, default_value_t = 600, value_name = "SECONDS")]
         start_within: u64,
     },
+    /// Keep very many finished and waiting workflows, restart the nodes, and read the oldest.
+    Store {
+        /// Workflows that finish.
+        #[arg(long, default_value_t = 2_000_000, value_parser = clap::value_parser!(u64).range(100..))]
+        finished: u64,
+        /// Workflows that wait for a signal.
+        #[arg(long, default_value_t = 1_000_000)]
+        waiting: u64,
+    },
 }
 
 /// How many callers there are at once. The names of rows are fixed, so that results can be tracked over time.
@@ -97,6 +107,7 @@ fn main() -> anyhow::Result<()> {
         Some(Show::Scale { running, waiting, start_within }) => {
             return runtime.block_on(scale::show(&folder, running, waiting, Duration::from_secs(start_within)));
         }
+        Some(Show::Store { finished, waiting }) => return runtime.block_on(store::show(&folder, finished, waiting)),
         None => {}
     }
     let row = |callers: u32, (suffix, unit, better): (&str, _, _)| Row {

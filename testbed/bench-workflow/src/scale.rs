@@ -115,7 +115,7 @@ fn table(phases: &[Phase]) -> Table {
 }
 
 /// Resident memory of a process in megabytes.
-fn resident(process: u32) -> anyhow::Result<u64> {
+pub(crate) fn resident(process: u32) -> anyhow::Result<u64> {
     let status = fs::read_to_string(format!("/proc/{process}/status"))?;
     let line =
         status.lines().find_map(|line| line.strip_prefix("VmRSS:")).context("the process status has no VmRSS")?;

@@ -1,13 +1,13 @@
-//! Reads and caches the instances from which statistics are computed.
+//! Reads and caches the statistics of all partitions.
 
 use std::sync::Arc;
 use std::time::Duration;
 
 use tiebeam_wire::Instant;
-use tiebeam_workflow::{Counts, InstanceDetails, InstanceFilter, Workflows, WorkflowsError};
+use tiebeam_workflow::{Counts, InstanceDetails, InstanceFilter, Statistics, Workflows, WorkflowsError};
 use tokio::sync::Mutex;
 
-/// The maximum number of instances that statistics look at, the newest ones.
+/// The maximum number of instances that statistics look at before cluster version 3, the newest ones.
 const INSTANCES_MAX: usize = 10_000;
 
 /// How many instances are read at a time.
@@ -19,31 +19,39 @@ const CACHE_TIME_MIN: Duration = Duration::from_secs(5);
 /// A sample is used this many times longer than reading it took, so that statistics can't keep the cluster busy.
 const CACHE_FACTOR: u32 = 20;
 
-/// The newest instances, and the totals of all partitions.
+/// The statistics of all partitions at one time.
 #[derive(Debug)]
 pub struct Sample {
     /// The totals.
     pub counts: Counts,
-    /// Newest first, without input and result.
-    pub instances: Vec<InstanceDetails>,
+    /// Counts by definition and by hour, and durations.
+    pub statistics: Statistics,
+    /// The start of the oldest instance that `statistics` cover, if there are older ones.
+    pub complete_since_ms: Option<i64>,
     /// When the sample was read, in milliseconds since 1970.
     pub read_ms: i64,
 }
 
 impl Sample {
-    /// Returns the share of finished instances that completed, in percent; none if none has finished.
+    /// Returns the sample of a cluster whose newest instances are these, the newest first.
+    pub fn of(counts: Counts, newest: &[InstanceDetails], read_ms: i64) -> Self {
+        let complete_since_ms = newest.last().filter(|_| newest.len() >= INSTANCES_MAX).map(|oldest| oldest.started_ms);
+        Self { counts, statistics: Statistics::of(newest), complete_since_ms, read_ms }
+    }
+
+    /// Returns the number of instances that failed without anything to compensate, and weren't cancelled.
+    pub const fn failed(&self) -> u64 {
+        self.counts.failed.saturating_sub(self.statistics.cancelled)
+    }
+
+    /// Returns the share of finished instances that completed, in percent, without cancelled ones; none if none has
+    /// finished.
     pub fn success_rate(&self) -> Option<f64> {
-        let finished = self.counts.completed + self.counts.failed + self.counts.compensated;
+        let finished = self.counts.completed + self.failed() + self.counts.compensated;
         #[expect(clippy::cast_precision_loss, reason = "two decimals are shown")]
         let rate = self.counts.completed as f64 * 100.0 / finished.max(1) as f64;
         // Rounded down, so that 100 means all.
         (finished > 0).then(|| (rate * 100.0).floor() / 100.0)
-    }
-
-    /// Returns the time from which on trends are complete: the start of the oldest instance that was read, if there are
-    /// older ones.
-    pub fn complete_since_ms(&self) -> Option<i64> {
-        self.instances.last().filter(|_| self.instances.len() >= INSTANCES_MAX).map(|oldest| oldest.started_ms)
     }
 }
 
@@ -72,7 +80,10 @@ impl Analytics {
 }
 
 async fn read(workflows: &Workflows) -> Result<Sample, WorkflowsError> {
-    let counts = workflows.counts().await?;
+    let (counts, read_ms) = (workflows.counts().await?, tiebeam_world::wall_clock_ms());
+    if let Some(statistics) = workflows.statistics().await? {
+        return Ok(Sample { counts, statistics, complete_since_ms: None, read_ms });
+    }
     let mut instances: Vec<InstanceDetails> = Vec::new();
     let mut filter = InstanceFilter::default();
     while instances.len() < INSTANCES_MAX {
@@ -84,5 +95,5 @@ async fn read(workflows: &Workflows) -> Result<Sample, WorkflowsError> {
         }
         filter.before = instances.last().map(|last| (last.started_ms, last.view.id.clone()));
     }
-    Ok(Sample { counts, instances, read_ms: tiebeam_world::wall_clock_ms() })
+    Ok(Sample::of(counts, &instances, read_ms))
 }

@@ -2,8 +2,8 @@ use bytes::Bytes;
 
 use crate::operation::format::{Json, NoContent};
 use crate::{
-    AnswerView, BulkAction, BulkView, DefinitionView, DeployedView, DryRunView, StartedView, WorkflowEvent,
-    WorkflowView,
+    AnswerView, AttributeFilter, BulkAction, BulkView, DefinitionView, DeployedView, DryRunView, StartedView,
+    WorkflowEvent, WorkflowView,
 };
 
 crate::operations! {
@@ -63,6 +63,12 @@ crate::operations! {
             before: String,
             /// The largest number of instances, at most 1,000. Default: 100.
             limit: u32,
+            /// Only instances that were started at this time or later, in milliseconds since 1970.
+            since_ms: i64,
+            /// Only instances that were started before this time.
+            until_ms: i64,
+            /// Only instances with these attributes: `customer=7,shop=north`. A backslash escapes the next character.
+            attributes: AttributeFilter,
         }
     }
 
@@ -105,6 +111,12 @@ crate::operations! {
             before: String,
             /// The largest number of instances, at most 1,000. Default: 100.
             limit: u32,
+            /// Only instances that were started at this time or later, in milliseconds since 1970.
+            since_ms: i64,
+            /// Only instances that were started before this time.
+            until_ms: i64,
+            /// Only instances with these attributes: `customer=7,shop=north`. A backslash escapes the next character.
+            attributes: AttributeFilter,
         }
     }
 

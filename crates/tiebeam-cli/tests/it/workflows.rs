@@ -1,6 +1,7 @@
 //! Workflows that users write as files, from a terminal to HTTP endpoints and back.
 
 pub(crate) mod endpoint;
+mod search;
 mod step_functions;
 
 use std::sync::Arc;

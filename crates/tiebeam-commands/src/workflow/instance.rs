@@ -5,10 +5,11 @@ use std::io::Write;
 use std::process::ExitCode;
 use std::time::Duration;
 
-use anyhow::Result;
+use anyhow::{Result, ensure};
 use clap::Args;
 use tiebeam_api::operations::{DryRunWorkflow, GetWorkflow, GetWorkflowHistory, ListWorkflows, StartWorkflow};
-use tiebeam_api::{StartedView, WorkflowEvent, WorkflowView};
+use tiebeam_api::{AttributeFilter, StartedView, WorkflowEvent, WorkflowView};
+use tiebeam_states::Moment;
 
 use crate::arguments::{text_or_file, workflow_input};
 use crate::http::{self, Node};
@@ -22,6 +23,9 @@ const POLL_INTERVAL: Duration = Duration::from_millis(200);
 
 /// Longest details of an event in a table, in characters. JSON has them whole.
 const DETAILS_CHARS_MAX: usize = 120;
+
+/// The most instances of one request.
+const LIST_PAGE: u32 = 1_000;
 
 /// The most events of one request.
 const HISTORY_PAGE: usize = 1_000;
@@ -55,9 +59,27 @@ pub(super) struct ListArgs {
     /// Only instances with this status: running, compensating, stuck, completed, compensated, failed or cancelled.
     #[arg(long)]
     status: Option<String>,
-    /// How many, at most 1,000.
+    /// Only instances that were started from this time on: 15m, 2h or 7d ago, 03:00, or 2026-01-31T03:00:00+01:00. UTC
+    /// unless it has an offset.
+    #[arg(long, value_name = "TIME")]
+    since: Option<Moment>,
+    /// Only instances that were started before this time.
+    #[arg(long, value_name = "TIME")]
+    until: Option<Moment>,
+    /// Only instances with this attribute. May be repeated.
+    #[arg(long, value_name = "NAME=VALUE", value_parser = attribute)]
+    attribute: Vec<(String, String)>,
+    /// How many, the newest ones.
     #[arg(long, default_value_t = 50)]
     limit: u32,
+}
+
+fn attribute(text: &str) -> Result<(String, String), &'static str> {
+    let (name, value) = text
+        .split_once('=')
+        .filter(|(name, value)| !name.is_empty() && !value.is_empty())
+        .ok_or("expected NAME=VALUE")?;
+    Ok((name.to_owned(), value.to_owned()))
 }
 
 pub(super) fn start(node: &Node, output: Output, args: StartArgs) -> Result<ExitCode> {
@@ -101,8 +123,25 @@ fn until_ended(node: &Node, id: &str) -> Result<WorkflowView> {
 }
 
 pub(super) fn list(node: &Node, output: Output, args: &ListArgs) -> Result<()> {
+    let (since_ms, until_ms) = Moment::range(args.since, args.until, tiebeam_world::wall_clock_ms())?;
+    let attributes = AttributeFilter(args.attribute.iter().cloned().collect());
+    ensure!(
+        attributes.0.len() == args.attribute.len(),
+        "an attribute has only one value, but --attribute names one twice"
+    );
     let list = ListWorkflows::new().definition(args.definition.as_deref()).status(args.status.as_deref());
-    print_instances(output, &node.send(list.limit(args.limit))?)
+    let list = list.since_ms(since_ms).until_ms(until_ms).attributes(Some(attributes).filter(|of| !of.0.is_empty()));
+    let mut instances: Vec<WorkflowView> = Vec::new();
+    loop {
+        let (last, limit) = (instances.last(), (args.limit - instances.len() as u32).min(LIST_PAGE));
+        let next = list.clone().before_ms(last.map(|of| of.started_ms)).before(last.map(|of| of.id.clone()));
+        let page = node.send(next.limit(limit))?;
+        let is_last = page.len() < LIST_PAGE as usize;
+        instances.extend(page);
+        if is_last {
+            return print_instances(output, &instances);
+        }
+    }
 }
 
 pub(super) fn print_instances(output: Output, instances: &[WorkflowView]) -> Result<()> {
@@ -129,6 +168,7 @@ fn show_instance(output: Output, instance: WorkflowView) -> Result<()> {
         "waits until",
         "result",
         "error",
+        "attributes",
     ];
     output::show(output, &head, &[instance], |of| {
         [
@@ -142,6 +182,7 @@ fn show_instance(output: Output, instance: WorkflowView) -> Result<()> {
             of.sleeps_until_ms.map(time).unwrap_or_default(),
             of.result.clone(),
             of.error.clone(),
+            AttributeFilter(of.attributes.clone()).to_string(),
         ]
     })
 }

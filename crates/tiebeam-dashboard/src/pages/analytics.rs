@@ -1,7 +1,8 @@
 //! Statistics of workflows: totals, success rate, durations, and trends as charts.
 
 use maud::{Markup, html};
-use tiebeam_admin::analytics::{Bucket, DAY_MS, DAYS, Durations, HOUR_MS, HOURS, Sample, by_definition, trend};
+use tiebeam_admin::analytics::{Bucket, DAY_MS, DAYS, HOUR_MS, HOURS, Sample, trend};
+use tiebeam_workflow::Status;
 
 use crate::address::link;
 use crate::context::Context;
@@ -33,12 +34,12 @@ fn render(sample: &Sample) -> View {
             ),
         );
     }
-    let hours = trend(&sample.instances, sample.read_ms, HOUR_MS, HOURS);
-    let days = trend(&sample.instances, sample.read_ms, DAY_MS, DAYS);
+    let hours = trend(&sample.statistics, sample.read_ms, HOUR_MS, HOURS);
+    let days = trend(&sample.statistics, sample.read_ms, DAY_MS, DAYS);
     let trends = html! {
         (chart("Last 24 hours", &hours, 11..16))
         (chart("Last 30 days", &days, 5..10))
-        @if let Some(since) = sample.complete_since_ms() { p.soft { "Trends are complete from " (time(since)) " on." } }
+        @if let Some(since) = sample.complete_since_ms { p.soft { "Trends are complete from " (time(since)) " on." } }
     };
     let export = html! {
         p { "Export the newest instances as " a href="api/analytics/export?format=csv" { "CSV" } " or "
@@ -51,7 +52,7 @@ fn render(sample: &Sample) -> View {
 }
 
 fn totals(sample: &Sample) -> Markup {
-    let durations = Durations::of(&sample.instances);
+    let durations = sample.statistics.durations();
     let took = |percent| durations.percentile(percent).map_or_else(|| "–".to_owned(), duration);
     let rate = sample.success_rate().map_or_else(|| "–".to_owned(), |rate| format!("{rate} %"));
     let counts = &sample.counts;
@@ -61,7 +62,8 @@ fn totals(sample: &Sample) -> Markup {
             (tile("success rate", rate, Tone::Neutral, "workflows?status=completed"))
             (tile("started", grouped(counts.started), Tone::Neutral, "workflows"))
             (tile("completed", grouped(counts.completed), Tone::Neutral, "workflows?status=completed"))
-            (tile("failed or compensated", grouped(counts.failed + counts.compensated), if counts.failed > 0 { Tone::Bad } else { Tone::Neutral }, &failed))
+            (tile("failed or compensated", grouped(sample.failed() + counts.compensated), if sample.failed() > 0 { Tone::Bad } else { Tone::Neutral }, &failed))
+            (tile("cancelled", grouped(sample.statistics.cancelled), Tone::Neutral, "workflows?status=cancelled"))
             (tile("median duration", took(50), Tone::Neutral, "#definitions"))
             (tile("95th percentile", took(95), Tone::Neutral, "#definitions"))
             (tile("99th percentile", took(99), Tone::Neutral, "#definitions"))
@@ -72,7 +74,7 @@ fn totals(sample: &Sample) -> Markup {
 /// Draws the ended workflows of each bucket as a stacked bar. `label` is the part of the formatted start time that
 /// names a bucket.
 fn chart(title: &str, buckets: &[Bucket], label: std::ops::Range<usize>) -> Markup {
-    let top = buckets.iter().map(|bucket| bucket.completed + bucket.failed).max().unwrap_or(0).max(1);
+    let top = buckets.iter().map(|bucket| bucket.counts.completed + bucket.counts.failed).max().unwrap_or(0).max(1);
     let name = |bucket: &Bucket| tiebeam_states::format_timestamp(bucket.start_ms)[label.clone()].to_owned();
     #[expect(clippy::cast_precision_loss, reason = "a pixel is precise enough")]
     let height = |value: u64| ((value as f64 / top as f64 * HEIGHT) * 10.0).round() / 10.0;
@@ -86,9 +88,9 @@ fn chart(title: &str, buckets: &[Bucket], label: std::ops::Range<usize>) -> Mark
             text.soft x=(LEFT_MARGIN - 8.0) y="12" text-anchor="end" { (grouped(top)) } text.soft x=(LEFT_MARGIN - 8.0) y=(HEIGHT + 6.0) text-anchor="end" { "0" }
             @for (number, bucket) in (0_u32..).zip(buckets) {
                 @let x = LEFT_MARGIN + f64::from(number) * step;
-                @let (done, failed) = (height(bucket.completed), height(bucket.failed));
+                @let (done, failed) = (height(bucket.counts.completed), height(bucket.counts.failed));
                 g {
-                    title { (name(bucket)) ": " (bucket.completed) " completed, " (bucket.failed) " failed" }
+                    title { (name(bucket)) ": " (bucket.counts.completed) " completed, " (bucket.counts.failed) " failed" }
                     rect.bar-done x=(round(x + 2.0)) width=(round(step - 4.0)) y=(round(HEIGHT + 6.0 - done)) height=(done) {}
                     rect.bar-failed x=(round(x + 2.0)) width=(round(step - 4.0)) y=(round(HEIGHT + 6.0 - done - failed)) height=(failed) {}
                 }
@@ -98,9 +100,10 @@ fn chart(title: &str, buckets: &[Bucket], label: std::ops::Range<usize>) -> Mark
         details.fold data-key=(title) {
             summary { "As a table" }
             table {
-                thead { tr { th { "From" } th.n { "Started" } th.n { "Completed" } th.n { "Failed" } } }
-                tbody { @for bucket in buckets.iter().rev() { tr { td { (time(bucket.start_ms)) } td.n { (grouped(bucket.started)) }
-                    td.n { (grouped(bucket.completed)) } td.n { (grouped(bucket.failed)) } } } }
+                thead { tr { th { "From" } th.n { "Started" } th.n { "Completed" } th.n { "Failed" } th.n { "Cancelled" } } }
+                tbody { @for bucket in buckets.iter().rev() { tr { td { (time(bucket.start_ms)) } td.n { (grouped(bucket.counts.started)) }
+                    td.n { (grouped(bucket.counts.completed)) } td.n { (grouped(bucket.counts.failed)) }
+                    td.n { (grouped(bucket.counts.cancelled)) } } } }
             }
         }
     }
@@ -111,22 +114,20 @@ fn round(value: f64) -> f64 {
 }
 
 fn definitions(sample: &Sample) -> Markup {
-    let definitions = by_definition(&sample.instances);
+    let mut definitions: Vec<_> = sample.statistics.definitions.iter().collect();
+    definitions.sort_by_key(|(_, of)| std::cmp::Reverse(of.total()));
     html! {
         h2 { "By definition" }
-        p.soft { "Of the newest " (grouped(sample.instances.len() as u64)) " instances." }
+        p.soft { "Of the " (grouped(definitions.iter().map(|(_, of)| of.total()).sum())) @if sample.complete_since_ms.is_some() { " newest" } " instances that are kept." }
         div.scroll { table {
-            thead { tr { th { "Definition" } th.n { "Instances" } th.n { "Completed" } th.n { "Failed" } th.n { "Median duration" }
-                         th.n { "95th percentile" } th.n { "Step attempts" } } }
-            tbody { @for (name, instances) in definitions.iter().take(DEFINITIONS_MAX) {
-                @let durations = Durations::of(instances.iter().copied());
-                @let finished = instances.iter().filter(|one| one.view.status.is_finished()).count();
-                @let completed = instances.iter().filter(|one| one.view.status == tiebeam_workflow::Status::Completed).count();
+            thead { tr { th { "Definition" } th.n { "Instances" } th.n { "Completed" } th.n { "Failed" } th.n { "Cancelled" }
+                         th.n { "Median duration" } th.n { "95th percentile" } } }
+            tbody { @for (name, of) in definitions.into_iter().take(DEFINITIONS_MAX) {
+                @let failed = of.count(Status::Failed) + of.count(Status::Compensated);
                 tr data-key=(name) {
                     td { a href=(link("workflows", &[("definition", name)])) { @if name.is_empty() { "unknown" } @else { (name) } } }
-                    td.n { (grouped(instances.len() as u64)) } td.n { (grouped(completed as u64)) } td.n { (grouped((finished - completed) as u64)) }
-                    @for percent in [50, 95] { td.n { @if let Some(ms) = durations.percentile(percent) { (duration(ms)) } @else { (unknown()) } } }
-                    td.n { (grouped(instances.iter().map(|one| u64::from(one.view.attempts)).sum())) }
+                    @for count in [of.total(), of.count(Status::Completed), failed, of.count(Status::Cancelled)] { td.n { (grouped(count)) } }
+                    @for percent in [50, 95] { td.n { @if let Some(ms) = of.durations.percentile(percent) { (duration(ms)) } @else { (unknown()) } } }
                 }
             } }
         } }
@@ -135,7 +136,7 @@ fn definitions(sample: &Sample) -> Markup {
 
 #[cfg(test)]
 mod tests {
-    use tiebeam_workflow::{Counts, Status};
+    use tiebeam_workflow::Counts;
 
     use super::*;
     use crate::pages::workflows::tests::instance;
@@ -143,9 +144,9 @@ mod tests {
     #[test]
     fn charts_have_a_bar_for_each_hour_and_each_day() {
         let now = 1_766_320_265_123;
-        let instances = vec![instance("a", Status::Completed, now - 5_000), instance("b", Status::Failed, now - 5_000)];
+        let instances = [instance("a", Status::Completed, now - 5_000), instance("b", Status::Failed, now - 5_000)];
         let counts = Counts { started: 2, completed: 1, failed: 1, ..Counts::default() };
-        let page = render(&Sample { counts, instances, read_ms: now });
+        let page = render(&Sample::of(counts, &instances, now));
         let (totals, trends) = (&page.parts[0].html, &page.parts[1].html);
         assert!(totals.contains("50 %") && totals.contains("1.5 s"), "{totals}");
         assert!(
@@ -158,7 +159,7 @@ mod tests {
 
     #[test]
     fn page_without_workflows_has_no_charts() {
-        let page = render(&Sample { counts: Counts::default(), instances: Vec::new(), read_ms: 0 });
+        let page = render(&Sample::of(Counts::default(), &[], 0));
         assert!(page.parts[0].html.contains("No workflows yet"));
     }
 }

@@ -16,7 +16,7 @@ const VIEWS_MAX: usize = 50;
 const NAME_CHARS_MAX: usize = 60;
 
 /// The parameters that a view keeps.
-const FILTERS: [&str; 4] = ["search", "status", "definition", "started"];
+const FILTERS: [&str; 5] = ["search", "status", "definition", "started", "attributes"];
 
 /// A view. Stored as JSON, so fields may be added with a default.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -31,6 +31,8 @@ pub(super) struct SavedView {
     #[serde(default)]
     started: String,
     #[serde(default)]
+    attributes: String,
+    #[serde(default)]
     by: String,
 }
 
@@ -44,14 +46,14 @@ impl Row for SavedView {
 
 impl SavedView {
     fn new(name: &str, address: &Address, by: &str) -> Self {
-        let [search, status, definition, started] =
+        let [search, status, definition, started, attributes] =
             FILTERS.map(|filter| address.get(filter).unwrap_or_default().to_owned());
-        Self { name: name.to_owned(), search, status, definition, started, by: by.to_owned() }
+        Self { name: name.to_owned(), search, status, definition, started, attributes, by: by.to_owned() }
     }
 
-    fn filters(&self) -> [(&'static str, &str); 4] {
-        let [search, status, definition, started] = FILTERS;
-        [(search, &self.search), (status, &self.status), (definition, &self.definition), (started, &self.started)]
+    fn filters(&self) -> [(&'static str, &str); 5] {
+        let values = [&self.search, &self.status, &self.definition, &self.started, &self.attributes];
+        std::array::from_fn(|at| (FILTERS[at], &**values[at]))
     }
 
     fn is_shown(&self, address: &Address) -> bool {

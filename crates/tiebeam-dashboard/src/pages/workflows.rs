@@ -1,8 +1,8 @@
 //! The list of workflow instances.
 
 use maud::{Markup, html};
-use tiebeam_api::{ClusterView, WorkflowCounts};
-use tiebeam_workflow::{DefinitionSummary, InstanceDetails, InstanceFilter, Status};
+use tiebeam_api::{AttributeFilter, ClusterView, WorkflowCounts};
+use tiebeam_workflow::{DefinitionSummary, InstanceDetails, InstanceFilter, Search, Status, Workflows, WorkflowsError};
 
 use super::saved_views::{self, SavedView};
 use super::workflow;
@@ -32,18 +32,26 @@ const PERIODS: [(&str, &str, i64); 4] = [
 
 pub(super) async fn list(context: &Context, address: &Address) -> Result<View, PageError> {
     let workflows = context.source().workflows();
-    let filter = filter(address)?;
+    let conditions = conditions(address, tiebeam_world::wall_clock_ms())?;
     let found = match address.get("search") {
-        Some(text) => search(&workflows, filter, text).await,
-        None => workflows.list(&filter, ROWS_MAX + 1).await.map(|found| Found { found, searched_to: None }),
+        Some(text) => search(&workflows, conditions, text).await,
+        None => page(&workflows, conditions, ROWS_MAX + 1).await.map(|found| Found { found, searched_to: None }),
     };
-    let mut found = found.map_err(|error| PageError::unavailable(&error))?;
-    if let Some(hours) = period(address)? {
-        found.remove_before(tiebeam_world::wall_clock_ms() - hours * 3_600_000);
-    }
+    let found = found.map_err(|error| PageError::unavailable(&error))?;
     let definitions = workflows.definitions().await.map_err(|error| PageError::unavailable(&error))?;
     let views = saved_views::list(context).await.map_err(|error| PageError::unavailable(&error))?;
     Ok(render(address, &found, &definitions, &views, &context.source().cluster().await))
+}
+
+/// Reads from an address all conditions that the indexes know.
+fn conditions(address: &Address, now_ms: i64) -> Result<Search, PageError> {
+    let mut search = Search::from(filter(address)?);
+    search.started_from_ms = period(address)?.map(|hours| now_ms - hours * 3_600_000);
+    if let Some(text) = address.get("attributes") {
+        let invalid = |error| PageError::Invalid(format!("attributes is {text:?}: {error}"));
+        search.attributes = text.parse::<AttributeFilter>().map_err(invalid)?.0;
+    }
+    Ok(search)
 }
 
 /// Reads the filter of a list from its address.
@@ -80,35 +88,33 @@ struct Found {
     searched_to: Option<(i64, String)>,
 }
 
-impl Found {
-    /// Removes instances that started earlier. The list is sorted by start, so no later page has others.
-    fn remove_before(&mut self, earliest_ms: i64) {
-        self.found.retain(|instance| instance.started_ms >= earliest_ms);
-        self.searched_to.take_if(|(at_ms, _)| *at_ms < earliest_ms);
-    }
+async fn page(
+    workflows: &Workflows,
+    mut conditions: Search,
+    limit: u32,
+) -> Result<Vec<InstanceDetails>, WorkflowsError> {
+    conditions.limit = limit;
+    Ok(workflows.search(&conditions).await?.into_iter().map(|found| found.details).collect())
 }
 
 /// Finds instances by a part of their id or their error, newest first.
-async fn search(
-    workflows: &tiebeam_workflow::Workflows,
-    mut filter: InstanceFilter,
-    text: &str,
-) -> Result<Found, tiebeam_workflow::WorkflowsError> {
+async fn search(workflows: &Workflows, mut conditions: Search, text: &str) -> Result<Found, WorkflowsError> {
     let mut result = Found::default();
     // An instance whose whole id is searched for is found at any age.
-    if filter.before.is_none() {
+    let is_first_page = conditions.filter.before.is_none();
+    if is_first_page {
         result.found.extend(workflows.details(text).await?);
     }
     for _ in 0..SEARCHES_MAX {
-        let page = workflows.list(&filter, SEARCH_STEP).await?;
+        let page = page(workflows, conditions.clone(), SEARCH_STEP).await?;
         let is_last = page.len() < SEARCH_STEP as usize;
         result.searched_to = page.last().map(sort_key).filter(|_| !is_last);
-        let matching = page.into_iter().filter(|found| found.view.id != text || filter.before.is_some());
+        let matching = page.into_iter().filter(|found| found.view.id != text || !is_first_page);
         result.found.extend(matching.filter(|found| found.view.id.contains(text) || found.view.error.contains(text)));
         if is_last || result.found.len() > ROWS_MAX as usize {
             break;
         }
-        filter.before.clone_from(&result.searched_to);
+        conditions.filter.before.clone_from(&result.searched_to);
     }
     Ok(result)
 }
@@ -124,8 +130,9 @@ fn render(
     views: &[SavedView],
     view: &ClusterView,
 ) -> View {
-    let is_filtered =
-        ["search", "status", "definition", "started", "before_ms"].iter().any(|name| address.get(name).is_some());
+    let is_filtered = ["search", "status", "definition", "started", "attributes", "before_ms"]
+        .iter()
+        .any(|name| address.get(name).is_some());
     let content = html! {
         @if !found.found.is_empty() && address.get("status") == Some(Status::Running.as_str()) {
             form method="post" { (cancel_selected(address)) (table(address, &found.found, true)) }
@@ -182,6 +189,7 @@ fn counts(address: &Address, counts: &WorkflowCounts) -> Markup {
             (tile("completed", counts.completed, Tone::Neutral))
             (tile("compensated", counts.compensated, Tone::Neutral))
             (tile("failed", counts.failed, tone(counts.failed)))
+            (tile("cancelled", counts.cancelled, Tone::Neutral))
             (tile("stuck", counts.stuck, tone(counts.stuck)))
         }
     }
@@ -207,6 +215,7 @@ fn filter_form(address: &Address, definitions: &[DefinitionSummary]) -> Markup {
                 option value="" { "at any time" }
                 @for (value, name, _) in PERIODS { option value=(value) selected[address.get("started") == Some(value)] { (name) } }
             } }
+            label { "Attributes" input type="search" name="attributes" placeholder="customer=7" value=(address.get("attributes").unwrap_or_default()); }
             button { "Show" }
             @if let Some(name) = definition.filter(|_| is_known) { a href=(definition_link(name, 0)) { "Graph and source" } }
         }
@@ -339,7 +348,7 @@ pub(super) mod tests {
     }
 
     #[test]
-    fn instances_can_be_limited_to_a_period() {
+    fn instances_can_be_limited_to_a_period_and_to_attributes() {
         let address = |query: &str| {
             Address::new("workflows", &format!("/workflows?{query}").parse().expect("the address is valid"))
         };
@@ -348,12 +357,10 @@ pub(super) mod tests {
         let error = period(&address("started=2w")).expect_err("the period is unknown").to_string();
         assert!(error.contains("\"2w\"") && error.contains("7d"), "{error}");
 
-        let all = [9, 5, 3].map(|started_ms| instance("a", Status::Failed, started_ms)).to_vec();
-        let mut found = Found { found: all, searched_to: Some((3, "a".to_owned())) };
-        found.remove_before(3);
-        assert_eq!((found.found.len(), found.searched_to.is_some()), (3, true));
-        found.remove_before(5);
-        assert_eq!((found.found.len(), found.searched_to), (2, None));
+        let search = conditions(&address("started=1h&attributes=customer%3D7"), 3_600_005).expect("they are valid");
+        assert_eq!((search.started_from_ms, &*search.attributes["customer"]), (Some(5), "7"));
+        let error = conditions(&address("attributes=7"), 0).expect_err("the name is missing").to_string();
+        assert!(error.contains("NAME=VALUE"), "{error}");
     }
 
     #[test]

@@ -149,7 +149,7 @@ impl Subsystem for WorkflowHost {
         let led = |partition| {
             let group: Group<Partition> = replicas.get(workflow_group(partition))?;
             let is_leader = group.leader() == Some(context.cluster.node());
-            is_leader.then(|| WorkflowPartition { partition, counts: api_counts(group.read(Partition::counts)) })
+            is_leader.then(|| WorkflowPartition { partition, counts: group.read(counts_of) })
         };
         status.workflows = (0..PARTITIONS).filter_map(led).collect();
     }
@@ -234,7 +234,13 @@ impl Partitions {
     }
 }
 
-/// Converts workflow counts to those of the admin API.
+fn counts_of(partition: &Partition) -> WorkflowCounts {
+    let (counts, cancelled) = (api_counts(partition.counts()), partition.cancelled());
+    let (failed, large_journals) = (counts.failed.saturating_sub(cancelled), partition.large_journals());
+    WorkflowCounts { failed, cancelled, large_journals, ..counts }
+}
+
+/// Converts workflow counts to those of the admin API. Cancelled instances are among the failed ones, as in `c`.
 #[must_use]
 pub const fn api_counts(c: tiebeam_workflow::Counts) -> WorkflowCounts {
     WorkflowCounts {
@@ -243,6 +249,8 @@ pub const fn api_counts(c: tiebeam_workflow::Counts) -> WorkflowCounts {
         completed: c.completed,
         compensated: c.compensated,
         failed: c.failed,
+        cancelled: 0,
+        large_journals: 0,
         stuck: c.stuck,
         retries: c.retries,
         duplicates: c.duplicate_starts,

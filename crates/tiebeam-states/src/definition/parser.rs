@@ -4,6 +4,7 @@ mod compensation;
 
 use std::sync::Arc;
 
+use super::attributes::{self, SEARCH_ATTRIBUTES};
 use super::choice::Rule;
 use super::fields::{Fields, Problems};
 use super::links;
@@ -40,8 +41,9 @@ fn machine(definition: &Value, problems: &mut Problems) -> Option<StateMachine> 
         return None;
     }
     let fields = Fields::new(definition, &Location::default(), problems)?;
-    let known = ["States", "StartAt", "QueryLanguage", "TimeoutSeconds", "Version", "Comment"];
+    let known = ["States", "StartAt", "QueryLanguage", "TimeoutSeconds", "Version", "Comment", SEARCH_ATTRIBUTES];
     fields.refuse_others(&known, "a state machine", problems);
+    attributes::parse(&fields, problems);
     if let Some(version) = fields.text("Version", problems)
         && &*version != "1.0"
     {

@@ -5,6 +5,8 @@ use std::fmt::Write as _;
 use bytes::Bytes;
 use futures::future::BoxFuture;
 use futures::future::try_join_all;
+use tiebeam_states::definition::{SEARCH_ATTRIBUTES, search_attributes};
+use tiebeam_states::source::Document;
 
 use super::{Started, Workflows, WorkflowsError, partition_of, unexpected};
 use crate::command::{Command, Definition, Refusal, Reply, StartInstance};
@@ -150,6 +152,9 @@ impl Workflows {
         }
         let invalid = |problems| DeployError::Invalid { name: name.to_owned(), problems };
         parse_definition(source).map_err(invalid)?;
+        if with_attributes(source).is_some() && !self.is_upgraded(partition_of(name)).await? {
+            return Err(DeployError::Refused { name: name.to_owned(), refusal: Refusal::NeedsUpgrade });
+        }
         let at_ms = self.client.clock().now_ms();
         let command = Command::Deploy { name: name.to_owned(), source: source.to_owned(), at_ms };
         match self.propose(partition_of(name), &command).await? {
@@ -265,15 +270,18 @@ impl Workflows {
         version: Option<u32>,
         input: Bytes,
         earliest_ms: i64,
-        attributes: Attributes,
+        mut attributes: Attributes,
     ) -> BoxFuture<'a, Result<(Started, u32), StartDeployedError>> {
         Box::pin(async move {
             let bad_input = |reason| StartDeployedError::Input { id: id.to_owned(), reason };
-            crate::execution::parse(&input).map_err(bad_input)?;
+            let parsed = crate::execution::parse(&input).map_err(bad_input)?;
             let not_deployed = || StartDeployedError::NotDeployed { name: name.to_owned(), version };
             let mut definition = self.definition(name, None).await?.ok_or_else(not_deployed)?;
             if let Some(older) = version.filter(|version| *version != definition.version) {
                 definition = self.definition(name, Some(older)).await?.ok_or_else(not_deployed)?;
+            }
+            if let Some(document) = with_attributes(&definition.source) {
+                attributes.extend(search_attributes(&document.value, &parsed).map_err(bad_input)?);
             }
             let (partition, version) = (partition_of(id), definition.version);
             let at_ms = self.client.clock().now_ms().max(earliest_ms);
@@ -304,6 +312,12 @@ impl Workflows {
             }
         })
     }
+}
+
+/// Reads a definition if it declares attributes. Most don't, and aren't parsed.
+fn with_attributes(source: &str) -> Option<Document> {
+    let document = source.contains(SEARCH_ATTRIBUTES).then(|| Document::parse(source).ok())??;
+    document.value.get(SEARCH_ATTRIBUTES).is_some().then_some(document)
 }
 
 pub(super) fn unexpected_reply(partition: u32, reply: &Reply) -> WorkflowsError {

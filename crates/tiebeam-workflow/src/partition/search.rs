@@ -7,7 +7,7 @@ use super::keys::{self, Key, State};
 use super::listing::Listing;
 use crate::limits::PAGE_MAX;
 use crate::query::Status;
-use crate::search::{Found, IndexAnswer, IndexQuery, Rank, Search};
+use crate::search::{Found, IndexAnswer, IndexQuery, JOURNAL_ATTRIBUTE, LARGE, Rank, Search};
 use crate::statistics::Statistics;
 
 /// The maximum number of instances that one answer looks at, because no command is applied meanwhile.
@@ -47,6 +47,13 @@ impl Partition {
             }
         }
         (found, None)
+    }
+
+    /// Counts the unfinished instances whose journal is more than half full.
+    #[must_use]
+    pub fn large_journals(&self) -> u64 {
+        let active = self.instances.active().filter(|(_, of, _)| of.attributes.contains_key(JOURNAL_ATTRIBUTE));
+        (active.count() + self.ranks(Key::by_attribute(JOURNAL_ATTRIBUTE, LARGE), None).count()) as u64
     }
 
     /// Returns the ids of the instances that aren't active and have `status`.

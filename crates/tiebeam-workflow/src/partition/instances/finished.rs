@@ -13,7 +13,7 @@ use crate::partition::listing::{Listing, ROW_VERSION};
 use crate::partition::memory_limits::Excess;
 use crate::partition::rows::{self, History};
 use crate::query::Status;
-use crate::search::Attributes;
+use crate::search::{Attributes, JOURNAL_ATTRIBUTE};
 
 impl Instances {
     pub(in crate::partition) const fn finished_count(&self) -> u64 {
@@ -48,6 +48,7 @@ impl Instances {
         let Some(Active { mut instance, listed }) = self.active.remove(id) else { return };
         let outcome = Outcome::of(&instance);
         write_tail(&mut self.store, id, &mut instance);
+        instance.attributes.remove(JOURNAL_ATTRIBUTE);
         if listed.is_some() {
             self.store.delete(Key::of(keys::UNFINISHED, id).0);
         }

@@ -204,8 +204,10 @@ fn late_task_writes_as_little_as_an_early_one_and_a_large_journal_can_be_found()
         written.push(partition.store().buffered_bytes() - before);
     }
     assert!(written[9_999] <= written[100] + 16, "{} and {}", written[100], written[9_999]);
-    assert_eq!(search(&partition, large).0, ["i"]);
+    assert_eq!((search(&partition, large).0, partition.large_journals()), (vec!["i".to_owned()], 1));
     assert_eq!(partition.load("i").unwrap().journal.position(), 10_000);
+    partition.execute(record_at("i", 10_000, 1, failure()));
+    assert_eq!(partition.large_journals(), 0);
 }
 
 #[test]
