@@ -11,14 +11,14 @@ use crate::handle::Handle;
 /// Why an application can't start. The node tries again, with growing pauses.
 pub type AppError = Box<dyn Error + Send + Sync>;
 
-/// An application that runs on nodes, as in OTP. All nodes of a cluster are built with the same applications. A node
-/// runs those for which its configuration has a section.
+/// An application that runs on nodes, as in OTP. A node runs those for which its configuration has a section.
 pub trait Application: Send + Sync + 'static {
     /// Returns the application's name. The section `[apps.NAME]` configures it, and `/api/apps/NAME` returns its
     /// report.
     fn name(&self) -> &'static str;
 
-    /// Registers the application's workflows, before any instance runs on this node. Default: none.
+    /// Registers the application's workflows, before any instance runs on this node. The node also runs them for cores
+    /// that lack them. Default: none.
     fn workflows(&self, handle: &Handle, registry: &mut Registry) {
         let _ = (handle, registry);
     }

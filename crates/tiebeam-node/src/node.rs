@@ -306,6 +306,7 @@ impl Node {
         if let Some(agent) = &self.status.subsystems().agent {
             agent.hand_over().await;
         }
+        self.status.subsystems().dispatcher.hand_back().await;
         Foundation::prepare_to_drain(&self.tree.0).await;
         self.handle.cluster().drain();
         tiebeam_world::sleep(drain).await;

@@ -30,7 +30,7 @@ use tiebeam_router::Router;
 use tiebeam_subsystem::{Replicas, Subsystem, Tree};
 use tiebeam_telemetry::{Export, MetricService};
 use tiebeam_topic_host::{Directories, EventBackup, TopicHost};
-use tiebeam_workflow::Registry;
+use tiebeam_workflow::{Dispatcher, Registry};
 
 use self::apps::Apps;
 use self::background::Background;
@@ -60,6 +60,7 @@ pub(crate) struct Subsystems {
     /// `None` on an edge.
     pub(crate) replicas: Option<Replicas>,
     pub(crate) apps: Apps,
+    pub(crate) dispatcher: Dispatcher,
     /// `None` if the node runs no instances of deployments.
     pub(crate) agent: Option<Agent>,
     pub(crate) events: EventStore,
@@ -93,6 +94,9 @@ impl Subsystems {
             apps.register_workflows(registry);
             workflow_code.extend(registry.names().map(str::to_owned));
         };
+        let workflows =
+            WorkflowHost::new(&config.tasks, context, replicas.clone(), handle.workflows().clone(), register)?;
+        let dispatcher = workflows.dispatcher();
         let replace_after = Duration::from_millis(config.cluster.replace_after_ms);
         let kafka = kafka.map(|listener| Kafka::new(listener, context, handle.topics().clone()));
         let address = kafka.as_ref().map(Kafka::address);
@@ -104,13 +108,7 @@ impl Subsystems {
             Box::new(KeyStore::new(context, replicas.clone(), handle.events().clone())),
             Box::new(CacheHost::new(&context.cluster, &handle.caches)),
             Box::new(TopicHost::new(context, storage, handle.topics.clone())),
-            Box::new(WorkflowHost::new(
-                &config.tasks,
-                context,
-                replicas.clone(),
-                handle.workflows().clone(),
-                register,
-            )?),
+            Box::new(workflows),
             Box::new(events.clone()),
             Box::new(ClusterEvents::new(context, replicas.clone())),
             Box::new(LayoutController::new(context, replicas.clone(), replace_after)),
@@ -139,7 +137,7 @@ impl Subsystems {
         if replicas.is_some() {
             apps.run_consumers().await?;
         }
-        Ok(Self { all, tree, replicas, apps, agent, events, recovery, export, kafka: address })
+        Ok(Self { all, tree, replicas, apps, dispatcher, agent, events, recovery, export, kafka: address })
     }
 
     pub(crate) fn iter(&self) -> impl Iterator<Item = &dyn Subsystem> {

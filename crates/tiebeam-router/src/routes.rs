@@ -101,7 +101,9 @@ impl Routes {
                     return Err(Problem::not_found(format!("no definition {name:?} is deployed; hint: {hint}")));
                 }
             }
-            // Any core may have to run an instance.
+            RouteTarget::WorkflowCode(name)
+                if tiebeam_workflow::Dispatcher::is_offered(&self.context.cluster, name) => {}
+            // Cores with an older program offer no code to others.
             RouteTarget::WorkflowCode(name) => {
                 let (reports, _) = activity::gather(&self.context.cluster).await;
                 if let Some((core, report)) = reports.iter().find(|(_, of)| !of.workflow_code.contains(name)) {

@@ -1,14 +1,14 @@
 //! Runs the instances of a partition while this node leads its group.
 //!
 //! There is one [`Engine`] for each local replica. When this node becomes leader, the engine starts an
-//! `InstanceSupervisor`, which lasts as long as the term. It runs each unfinished instance as an actor, in the order in
-//! which they were started, at most [`Config::running_max`] at once. When leadership is lost, all of them are stopped
-//! at once, and only the events in their journals count. A change of leader, a lost proposal and a crashed instance
-//! actor are handled in the same way: load the journal, run the code from its beginning with the recorded results, and
-//! continue after them.
+//! `InstanceSupervisor`, which lasts as long as the term. It runs each unfinished instance as an actor. Each definition
+//! has a queue (`backlog`), and runs at most [`Config::running_max`] instances at once. Code that this node lacks runs on
+//! another one (`remote`). When leadership is lost, all instances are stopped at once, and only the events in their
+//! journals count. A change of leader, a lost proposal and a crashed instance actor are handled in the same way: load
+//! the journal, run the code from its beginning with the recorded results, and continue after them.
 //!
 //! ```text
-//! Engine ── link ── InstanceSupervisor (one term) ── links ── InstanceActor*
+//! Engine ── link ── InstanceSupervisor (one term) ── links ── InstanceActor* and Relay*
 //!                     └ task: Proposer
 //! ```
 //!
@@ -16,8 +16,12 @@
 //! sleeps while it waits for a time: the partition remembers when to wake it, and the supervisor has a timer for the
 //! first one.
 
+mod backlog;
+mod code;
 mod execution;
 mod instance;
+mod recorder;
+mod remote;
 mod stuck;
 mod supervisor;
 
@@ -28,6 +32,7 @@ use tiebeam_actor::{Actor, Addr, ChildSpec, Ctx, ExitReason, Handler, Info};
 use tiebeam_log::Group;
 use tiebeam_resilience::Backoff;
 
+pub use self::remote::code_host;
 use self::supervisor::{InstanceSupervisor, InstanceSupervisorArgs};
 use crate::partition::Partition;
 use crate::registry::Registry;
@@ -36,8 +41,9 @@ use crate::replica::Replica;
 /// The limits of an engine.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Config {
-    /// The maximum number of instances of one partition that run at once, at least 1. Default: 1,024. Further ones wait
-    /// in order of their start.
+    /// The maximum number of instances of one definition that a partition runs at once, at least 1. Default: 1,024.
+    /// Further ones wait in order of their start. While the partition runs four times as many in all, a definition may
+    /// run only a sixteenth of this.
     pub running_max: usize,
     /// How long to wait before an instance is loaded again after it crashed or could not write its journal. Default:
     /// from 20 ms, doubling up to 2 s.
@@ -57,7 +63,7 @@ impl Default for Config {
 pub struct EngineArgs {
     /// This node's replica of the partition.
     pub group: Group<Partition>,
-    /// The code of workflows, which must be the same on every node.
+    /// The code of workflows that this node has.
     pub registry: Arc<Registry>,
     /// The limits of the engine.
     pub config: Config,

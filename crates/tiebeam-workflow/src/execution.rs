@@ -281,6 +281,21 @@ impl ExecutionState {
         self.first_attempts_ms.get(&(task.entry, task.is_compensation)).copied().unwrap_or(0)
     }
 
+    /// The name of the definition.
+    pub(crate) fn definition(&self) -> Arc<str> {
+        Arc::clone(&self.identity.state_machine_id)
+    }
+
+    /// All timers, with their times in milliseconds since 1970.
+    pub(crate) const fn timers(&self) -> &BTreeMap<TimerId, i64> {
+        &self.timers
+    }
+
+    /// The timer of a task's `TimeoutSeconds`.
+    pub(crate) fn timeout_of(&self, task: TaskId) -> Option<TimerId> {
+        self.execution.as_ref()?.timeout_of(task)
+    }
+
     /// The timer that is due first, with its time in milliseconds since 1970.
     pub(crate) fn next_timer(&self) -> Option<(i64, TimerId)> {
         self.timers.iter().map(|(timer, at_ms)| (*at_ms, *timer)).min()

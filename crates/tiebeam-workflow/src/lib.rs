@@ -21,6 +21,7 @@ mod client;
 mod command;
 mod definition;
 mod deprecated;
+mod dispatcher;
 mod dry_run;
 mod engine;
 mod event;
@@ -32,6 +33,7 @@ mod log_client;
 mod operation;
 mod pacer;
 mod partition;
+mod permits;
 mod proposer;
 mod query;
 mod registry;
@@ -56,12 +58,18 @@ pub use client::{
 pub use client::{PartitionExport, PartitionRestore, TransferError};
 pub use command::{Append, Command, Definition, Fork, Message, Refusal, Reply, Sleep, StartInstance, TaskReport};
 pub use definition::{DefinitionProblem, parse_definition};
+#[doc(hidden)]
+pub use dispatcher::{Backlogs, Dispatcher, WaitReason};
 pub use dry_run::{DryRun, DryRunError, TaskOutcome};
+#[doc(hidden)]
+pub use engine::code_host;
 pub use engine::{Config, Engine, EngineArgs};
 pub use event::{Event, RecordedEvent, StepId};
 pub use failure::Failure;
 pub use history::{HistoryEntry, HistoryError};
 pub use partition::{Contents, Partition};
+#[doc(hidden)]
+pub use permits::{EndpointLoad, Limit, LimitRules, Limits};
 pub use query::{
     Answer, Counts, DefinitionSummary, InstanceDetails, InstanceFilter, InstanceView, OpenTask, Query, Status,
 };

@@ -91,7 +91,11 @@ pub const TASK_TOKEN_BYTES_MAX: usize = ID_BYTES_MAX + 64;
 /// Maximum number of tasks of an activity that a worker is shown at once; it takes one of them.
 pub(crate) const OPEN_TASKS_PAGE_MAX: usize = 16;
 
-/// Maximum number of instances of a partition that wait for workflows that they started, without counting towards the
+/// Maximum number of requests of one definition to one endpoint that a node has open, unless the endpoint has a limit on
+/// concurrency. If exceeded: further ones wait.
+pub const ENDPOINT_REQUESTS_MAX: usize = 1_024;
+
+/// Maximum number of instances of a definition in a partition that wait for their children, without counting towards the
 /// limit of running instances. If exceeded: further ones count.
 pub const WAITING_PARENTS_MAX: usize = 16_384;
 

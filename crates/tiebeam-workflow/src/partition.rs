@@ -42,7 +42,7 @@ use self::export::ExportSlot;
 pub(crate) use self::export::{ExportAnswer, ExportQuery};
 pub(crate) use self::inbox::{Inbox, Received};
 use self::instance::Instance;
-pub(crate) use self::instance::{LoadedInstance, Start};
+pub(crate) use self::instance::{Journal, LoadedInstance, Start};
 use self::instances::Instances;
 use self::open_tasks::OpenTasks;
 use self::overload::OverloadCheck;
@@ -84,6 +84,14 @@ pub struct Partition {
     ended: u64,
     export: ExportSlot,
     overload: OverloadCheck,
+}
+
+/// The facts that decide in which queue of the engine an instance waits.
+pub(crate) struct QueuedInstance {
+    pub(crate) definition: String,
+    pub(crate) is_code: bool,
+    /// Whether its journal has events.
+    pub(crate) has_begun: bool,
 }
 
 impl Partition {
@@ -374,6 +382,13 @@ impl Partition {
     pub(crate) fn queued(&self, from: u64, limit: usize) -> Vec<(u64, String)> {
         let limit = if self.is_paused() { 0 } else { limit };
         self.run_queue.range(from..).take(limit).map(|(queue_number, id)| (*queue_number, id.clone())).collect()
+    }
+
+    /// Describes an unfinished instance. The engine asks this for each entry of the run queue.
+    pub(crate) fn queued_instance(&self, id: &str) -> Option<QueuedInstance> {
+        let instance = self.unfinished.get(id)?;
+        let (definition, is_code) = (instance.start.definition.clone(), instance.start.version == 0);
+        Some(QueuedInstance { definition, is_code, has_begun: instance.position() > 0 })
     }
 
     /// Returns whether the run queue has an instance with this number.

@@ -5,6 +5,7 @@ use std::sync::Arc;
 use bytes::Bytes;
 
 use crate::client::Workflows;
+use crate::dispatcher::Dispatcher;
 use crate::pacer::SlowThreads;
 use crate::retention::RetentionSource;
 use crate::retry::WorkflowError;
@@ -14,12 +15,13 @@ use crate::wf::{RunFuture, Wf};
 
 type Definition = Arc<dyn Fn(Wf, Bytes) -> RunFuture + Send + Sync>;
 
-/// The workflows that this node can run, by name. Every node of a cluster registers the same ones.
+/// The workflows that this node can run, by name.
 #[derive(Clone, Default)]
 pub struct Registry {
     definitions: BTreeMap<String, Definition>,
     task_runner: Option<Arc<dyn TaskRunner>>,
     workflows: Option<Workflows>,
+    dispatcher: Dispatcher,
     retention: Option<Arc<dyn RetentionSource>>,
     /// This is here because all engines of a node share its registry.
     slow_threads: SlowThreads,
@@ -93,6 +95,16 @@ impl Registry {
 
     pub(crate) const fn retention(&self) -> Option<&Arc<dyn RetentionSource>> {
         self.retention.as_ref()
+    }
+
+    /// Sets what connects the engines with the other nodes.
+    #[doc(hidden)]
+    pub fn set_dispatcher(&mut self, dispatcher: Dispatcher) {
+        self.dispatcher = dispatcher;
+    }
+
+    pub(crate) const fn dispatcher(&self) -> &Dispatcher {
+        &self.dispatcher
     }
 
     pub(crate) const fn slow_threads(&self) -> &SlowThreads {

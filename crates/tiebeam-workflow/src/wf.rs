@@ -1,5 +1,6 @@
 //! The context of workflow code, and the recording of its steps.
 
+mod attempts;
 mod attribute;
 mod call;
 mod child;
@@ -22,7 +23,7 @@ use serde::de::DeserializeOwned;
 
 pub use self::call::{TypedStep, Undo};
 pub(crate) use self::code::{RunFuture, replay};
-pub(crate) use self::drive::{Exit, drive};
+pub(crate) use self::drive::{Exit, Write, drive};
 pub(crate) use self::result::RESULT_VERSION;
 pub(crate) use self::run::{Record, Run, VersionSource};
 pub(crate) use self::shown::shown_result;

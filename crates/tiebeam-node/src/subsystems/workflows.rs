@@ -1,6 +1,7 @@
 //! Opens workflow partitions, each with the engine that runs its instances.
 
 mod backup;
+mod limits;
 mod retention;
 
 use std::sync::Arc;
@@ -17,13 +18,14 @@ use tiebeam_http::{AllowedHosts, HttpTasks, InvalidHost};
 use tiebeam_kv::KvState;
 use tiebeam_layout::{GroupSource, GroupSpec, Layout, LayoutManager, workflow_group};
 use tiebeam_log::{Group, GroupConfig};
+use tiebeam_metrics::Scrape;
 use tiebeam_subsystem::backup::BackupSource;
 use tiebeam_subsystem::{
     Branch, Context, InvalidValue, ReplicaError, Replicas, Section, Subsystem, Subtree, Tree, try_task,
 };
 use tiebeam_wire::GroupId;
 use tiebeam_workflow::limits::PARTITIONS;
-use tiebeam_workflow::{EngineArgs, Partition, Registry, Workflows};
+use tiebeam_workflow::{Dispatcher, EngineArgs, Partition, Registry, Workflows};
 
 pub(super) use self::backup::WorkflowBackup;
 use self::retention::RetentionSettings;
@@ -49,10 +51,13 @@ impl Section for TasksSection {
     }
 }
 
-/// The subsystem of workflows. Every node serves their operations and pages; a core also runs them.
+/// The subsystem of workflows. Every node serves their operations and pages, and runs the code that it has. A core also
+/// stores them, and runs deployed definitions.
 pub(crate) struct WorkflowHost {
     layout: LayoutManager,
     workflows: Workflows,
+    registry: Arc<Registry>,
+    dispatcher: Dispatcher,
     /// `None` on an edge.
     partitions: Option<Partitions>,
 }
@@ -88,7 +93,7 @@ impl WorkflowHost {
     /// The path of the supervisor of the engines.
     pub(crate) const ENGINES: &str = "workflows/engines";
 
-    /// Makes the subsystem. On a core, `register` adds the workflows of the applications.
+    /// Makes the subsystem. `register` adds the workflows of the applications.
     pub(crate) fn new(
         section: &TasksSection,
         context: &Context,
@@ -96,21 +101,27 @@ impl WorkflowHost {
         workflows: Workflows,
         register: impl FnOnce(&mut Registry),
     ) -> Result<Self, InvalidHost> {
-        let layout = context.layout.clone();
-        let Some(replicas) = replicas else { return Ok(Self { layout, workflows, partitions: None }) };
+        let (layout, dispatcher) = (context.layout.clone(), Dispatcher::new(context.cluster.clone()));
+        limits::add_checks(&context.settings);
         let mut registry = Registry::new();
-        registry.set_task_runner(Arc::new(HttpTasks::new(AllowedHosts::new(&section.hosts)?)));
+        let http = Arc::new(HttpTasks::new(AllowedHosts::new(&section.hosts)?));
+        registry.set_task_runner(dispatcher.limit_endpoints(http));
+        registry.set_dispatcher(dispatcher.clone());
         registry.set_workflows(workflows.clone());
         registry.set_retention(Arc::new(RetentionSettings { kv: context.kv.clone() }));
         register(&mut registry);
+        let registry = Arc::new(registry);
+        let host = Self { layout, workflows, registry: Arc::clone(&registry), dispatcher, partitions: None };
+        let Some(replicas) = replicas else { return Ok(host) };
         let source: Arc<dyn GroupSource> = Arc::new(WorkflowGroups);
         context.layout.add_source(&source);
-        let (registry, engines) = (Arc::new(registry), Subtree::new("engines", Strategy::OneForOne));
-        Ok(Self {
-            layout,
-            workflows,
-            partitions: Some(Partitions { context: context.clone(), replicas, registry, engines, _source: source }),
-        })
+        let engines = Subtree::new("engines", Strategy::OneForOne);
+        let partitions = Partitions { context: context.clone(), replicas, registry, engines, _source: source };
+        Ok(Self { partitions: Some(partitions), ..host })
+    }
+
+    pub(crate) fn dispatcher(&self) -> Dispatcher {
+        self.dispatcher.clone()
     }
 }
 
@@ -134,7 +145,11 @@ impl Subsystem for WorkflowHost {
     }
 
     fn supervise(&mut self, tree: &Tree) {
+        if let Some(host) = tiebeam_workflow::code_host("code", Arc::clone(&self.registry)) {
+            tree.branch(Branch::Workflows).child(host);
+        }
         let Some(partitions) = self.partitions.clone() else { return };
+        limits::supervise(tree, &partitions.context.settings, &self.dispatcher);
         for number in 0..PARTITIONS {
             if let Some(group) = partitions.replicas.get(workflow_group(number)) {
                 partitions.engines.child(partitions.engine(number, group));
@@ -142,6 +157,10 @@ impl Subsystem for WorkflowHost {
         }
         let branch = tree.branch(Branch::Workflows).subtree(&partitions.engines);
         branch.child(try_task("partitions", move || partitions.clone().follow()));
+    }
+
+    fn measure(&self, scrape: &mut Scrape) {
+        limits::measure(&self.dispatcher, scrape);
     }
 
     fn describe(&self, status: &mut NodeStatus) {

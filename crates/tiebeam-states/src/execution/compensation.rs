@@ -200,6 +200,19 @@ impl Execution {
         })));
     }
 
+    /// Returns the timer of the `TimeoutSeconds` of a running task or compensation.
+    #[must_use]
+    #[doc(hidden)]
+    pub fn timeout_of(&self, task: TaskId) -> Option<TimerId> {
+        if let Some(Step::Task(current, timer)) = self.undoing.as_ref().map(|undoing| &undoing.step) {
+            return timer.filter(|_| *current == task);
+        }
+        match &self.branches.get(self.tasks.get(&task)?)?.pending {
+            super::branch::Pending::Task(running) => running.timeout,
+            _ => None,
+        }
+    }
+
     /// Appends a compensation event to the history.
     fn record_compensation_event(&mut self, state: &Arc<str>, event: CompensationEvent) {
         let previous_event = self.undoing.as_ref().map_or(0, |undoing| undoing.previous_event);

@@ -6,6 +6,7 @@
 
 mod calls;
 mod children;
+mod deadlines;
 mod reports;
 
 use std::collections::BTreeMap;
@@ -233,7 +234,7 @@ impl Runner {
     async fn catch_up(&mut self) -> Result<(), Halt> {
         self.seen = self.inbox.borrow().last_number();
         while self.execution.outcome().is_none() {
-            let due = self.execution.next_timer().filter(|(at_ms, _)| self.clock.is_due(*at_ms));
+            let due = self.next_timer().filter(|(at_ms, _)| self.clock.is_due(*at_ms));
             if let Some(event) = self.next_report(due.map(|(at_ms, _)| at_ms)) {
                 self.apply_event(0, event).await?;
             } else if let Some((at_ms, timer)) = due {
@@ -391,7 +392,7 @@ impl Runner {
 
     /// Waits for the next outcome, timer or message, and passes all that have arrived to the execution.
     async fn wait(&mut self) -> Result<(), Halt> {
-        let timer = self.execution.next_timer();
+        let timer = self.next_timer();
         let due = async {
             match timer {
                 Some((at_ms, _)) => self.clock.sleep_until(at_ms).await,

@@ -6,13 +6,14 @@ use tiebeam_actor::{Actor, Ctx, ExitReason, Handler};
 use tiebeam_world::ClusterClock;
 use tokio::sync::watch;
 
+use super::code::run_code;
 use super::execution;
-use crate::command::{Append, Command};
+use super::recorder::{Mismatch, Recorder};
 use crate::partition::{Inbox, LoadedInstance};
 use crate::proposer::Proposer;
 use crate::registry::Registry;
 use crate::waiting_parents::WaitingParents;
-use crate::wf::{Exit, Record, Run, RunFuture, VersionSource, Wf, drive};
+use crate::wf::{Exit, Run, VersionSource};
 
 pub(super) struct InstanceArgs {
     pub(super) id: String,
@@ -29,6 +30,7 @@ pub(super) struct InstanceArgs {
     pub(super) version: VersionSource,
     /// Whether an earlier run in this term stopped before the instance ended or slept.
     pub(super) is_reload: bool,
+    pub(super) mismatch: Arc<Mismatch>,
 }
 
 /// Runs one instance in a separate task, so that exit signals reach this actor while the code waits.
@@ -61,46 +63,26 @@ impl Handler<Ended> for InstanceActor {
     }
 }
 
+impl InstanceArgs {
+    pub(super) fn recorder(&self) -> Recorder {
+        Recorder {
+            id: self.id.clone(),
+            term: self.term,
+            node: self.node,
+            clock: self.clock.clone(),
+            proposer: self.proposer.clone(),
+            mismatch: Arc::clone(&self.mismatch),
+        }
+    }
+}
+
 /// Runs an instance from its journal until it ends or sleeps.
 pub(super) async fn run(mut args: InstanceArgs) -> Exit {
-    match args.load.source.take() {
-        Some(source) => Box::pin(execution::run(args, source)).await,
-        None => run_code(args).await,
+    if let Some(source) = args.load.source.take() {
+        return Box::pin(execution::run(args, source)).await;
     }
-}
-
-async fn run_code(args: InstanceArgs) -> Exit {
-    let InstanceArgs { id, term, node, load, mut inbox, registry, proposer, waiting, clock, version, .. } = args;
-    let run =
-        Arc::new(Run::new(id.clone(), term, &load, registry.workflows().cloned(), waiting, clock.clone(), version));
-    let wf = Wf::new(Arc::clone(&run));
-    let code = code(&registry, &load, wf, &run);
-    let write = move |Record { position, events, received, sleep }| {
-        let at_ms = clock.now_ms();
-        let append = Append { id: id.clone(), position, term, node, at_ms, events, received, sleep };
-        proposer.propose(Command::Append(append))
-    };
-    let listen = async {
-        while inbox.changed().await.is_ok() {
-            run.replace_inbox(inbox.borrow_and_update().clone());
-        }
-        std::future::pending::<Exit>().await
-    };
-    tokio::select! {
-        // Update the inbox first, so that the code finds the new messages.
-        biased;
-        exit = listen => exit,
-        exit = drive(Arc::clone(&run), code, Box::new(write)) => exit,
-    }
-}
-
-fn code(registry: &Registry, load: &LoadedInstance, wf: Wf, run: &Arc<Run>) -> RunFuture {
-    let (name, input) = (load.start.definition.clone(), load.start.input.clone());
-    if let Some(definition) = registry.find(&name) {
-        let definition = Arc::clone(definition);
-        // Called within the future, so that a panic of the call itself is caught as one of the code.
-        return Box::pin(async move { definition(wf, input).await });
-    }
-    let run = Arc::clone(run);
-    Box::pin(async move { run.halt(format!("definition {name} is not registered on this node")).await })
+    let recorder = args.recorder();
+    let InstanceArgs { id, term, load, inbox, registry, waiting, clock, version, .. } = args;
+    let run = Arc::new(Run::new(id, term, &load, registry.workflows().cloned(), waiting, clock, version));
+    run_code(&registry, &load, &run, inbox, Box::new(move |record| recorder.write(record))).await
 }

@@ -1,23 +1,29 @@
 //! Runs the instances of a partition during one term of leadership.
 
+mod launch;
+mod sweep;
+
 use std::collections::BTreeMap;
 use std::fmt;
 use std::sync::Arc;
 use std::time::Duration;
 
 use tiebeam_actor::{Actor, Ctx, ExitReason, Handler, Info, Pid, TimerId};
-use tokio::sync::watch;
+use tokio::sync::{Notify, watch};
 
+use self::launch::HostsChanged;
+use self::sweep::Sweep;
 use super::Shared;
-use super::instance::{InstanceActor, InstanceArgs};
+use super::backlog::{Backlog, QueueKey};
+use super::recorder::Mismatch;
 use super::stuck::resume_overdue;
 use crate::command::Command;
 use crate::limits::BATCH_COMMANDS_MAX;
 use crate::partition::{Inbox, Partition};
+use crate::permits::{Permit, Turn};
 use crate::proposer::Proposer;
 use crate::replica::Replica;
 use crate::timer::{UNVERIFIED_PAUSE, time_between};
-use crate::waiting_parents::WaitingParents;
 
 pub(super) struct InstanceSupervisorArgs<R> {
     pub(super) shared: Shared<R>,
@@ -30,10 +36,13 @@ pub(super) struct InstanceSupervisor<R: Replica> {
     shared: Shared<R>,
     term: u64,
     proposer: Proposer,
-    /// The first number in the run queue whose instance hasn't been started.
+    /// The first number in the run queue that isn't in the backlog yet.
     next_queue_number: u64,
     running: BTreeMap<Pid, Running>,
-    waiting: WaitingParents,
+    backlog: Backlog,
+    sweep: Sweep,
+    /// Makes this actor look for instances to start, as an applied entry does.
+    recheck: Arc<Notify>,
     /// Instances that wait to be loaded again, by the tag of their timer, which is their queue
     /// number. They count towards the limit of running instances.
     reloading: BTreeMap<u64, Slot>,
@@ -50,6 +59,9 @@ const ALARM: u64 = u64::MAX;
 /// The tag of the timer that removes finished instances. No instance has this queue number either.
 const RETENTION: u64 = u64::MAX - 1;
 
+/// The tag of the timer that looks after the backlog.
+const SWEEP: u64 = u64::MAX - 2;
+
 /// How often finished instances are removed.
 const RETENTION_INTERVAL: Duration = Duration::from_secs(5 * 60);
 
@@ -57,18 +69,25 @@ const RETENTION_INTERVAL: Duration = Duration::from_secs(5 * 60);
 const ALARM_PAUSE_MAX: Duration = Duration::from_secs(60 * 60);
 
 /// An instance that runs or will be loaded again.
-#[derive(Clone, Debug)]
 struct Slot {
     queue_number: u64,
-    id: String,
+    key: QueueKey,
+    turn: Turn,
+    _permit: Permit,
     /// How often the instance was loaded again in succession.
     reloads: u32,
+    /// The hosts whose code doesn't fit its journal.
+    unfit: Vec<Pid>,
 }
 
 /// A running instance, and the channel on which it receives its inbox.
 struct Running {
     slot: Slot,
+    id: String,
     inbox: watch::Sender<Inbox>,
+    /// The host of its code, or this supervisor.
+    host: Pid,
+    mismatch: Arc<Mismatch>,
 }
 
 /// Signals that more entries were applied, which may have started instances.
@@ -101,32 +120,24 @@ impl<R: Replica> Actor for InstanceSupervisor<R> {
             work.await;
         });
         ctx.spawn_task(resume_overdue(shared.replica.clone(), proposer.clone()));
-        let (replica, addr) = (shared.replica.clone(), ctx.addr());
-        ctx.spawn_task(async move {
-            let mut seen = 0;
-            loop {
-                seen = replica.applied_past(seen).await;
-                // This is a call and not a cast, so that all entries that are applied while this actor is busy lead to
-                // a single message.
-                if addr.call(EntriesApplied).await.is_err() {
-                    tracing::debug!(term, "instance supervisor was too busy to be woken, trying again");
-                }
-            }
-        });
         tracing::info!(term, "this node leads a partition of workflows and runs its instances");
         let (running, reloading) = (BTreeMap::new(), BTreeMap::new());
+        let recheck = Arc::new(Notify::new());
         let mut supervisor = Self {
+            backlog: Backlog::new(shared.config.running_max, Arc::clone(&recheck)),
+            sweep: Sweep::new(shared.registry.dispatcher().add_partition()),
+            recheck,
             shared,
             term,
             proposer,
             next_queue_number: 0,
             running,
-            waiting: WaitingParents::default(),
             reloading,
             alarm_ms: None,
             alarm: None,
             messages: 0,
         };
+        supervisor.watch(ctx);
         supervisor.start_queued(ctx).await;
         supervisor.remove_expired(ctx);
         Ok(supervisor)
@@ -135,13 +146,11 @@ impl<R: Replica> Actor for InstanceSupervisor<R> {
     async fn info(&mut self, info: Info, ctx: &mut Ctx<Self>) {
         match info {
             Info::Exit { from, reason } => {
-                let Some(Running { slot, .. }) = self.running.remove(&from) else { return };
-                if reason == ExitReason::Normal {
-                    self.start_queued(ctx).await;
-                } else {
-                    self.reload_later(slot, &reason, ctx);
+                if let Some(running) = self.running.remove(&from) {
+                    self.instance_stopped(running, &reason, ctx).await;
                 }
             }
+            Info::Timer(SWEEP) => self.sweep(ctx),
             Info::Timer(ALARM) => self.wake_sleeping(ctx),
             Info::Timer(RETENTION) => self.remove_expired(ctx),
             Info::Timer(queue_number) => {
@@ -174,32 +183,13 @@ impl<R: Replica> Handler<InstancesWoken> for InstanceSupervisor<R> {
 }
 
 impl<R: Replica> InstanceSupervisor<R> {
-    /// Starts waiting instances up to the limit.
-    async fn start_queued(&mut self, ctx: &mut Ctx<Self>) {
-        self.set_alarm(ctx);
-        loop {
-            let occupied = self.running.len() + self.reloading.len();
-            let running_max = self.shared.config.running_max.max(1) + self.waiting.extra_instances();
-            let free = running_max.saturating_sub(occupied);
-            if free == 0 {
-                return;
-            }
-            let due = self.shared.replica.read(|partition| partition.queued(self.next_queue_number, free));
-            let Some((last, _)) = due.last() else { return };
-            self.next_queue_number = last + 1;
-            for (queue_number, id) in due {
-                self.launch(Slot { queue_number, id, reloads: 0 }, ctx).await;
-            }
-        }
-    }
-
     /// Passes new messages to the running instances.
     fn deliver_messages(&mut self) {
         let (known, running) = (self.messages, &self.running);
         self.messages = self.shared.replica.read(|partition| {
             let changed = running.values().filter(|_| partition.messages_received() != known);
-            for Running { slot, inbox } in changed {
-                let Some(now) = partition.inbox(&slot.id) else { continue };
+            for Running { id, inbox, .. } in changed {
+                let Some(now) = partition.inbox(id) else { continue };
                 inbox.send_if_modified(|before| {
                     let is_new = now.last_number() > before.last_number();
                     if is_new {
@@ -282,38 +272,58 @@ impl<R: Replica> InstanceSupervisor<R> {
         });
     }
 
-    async fn launch(&mut self, slot: Slot, ctx: &Ctx<Self>) {
-        // The instance may be asleep by now, or have another queue number.
-        let load = |partition: &Partition| partition.load(&slot.id).filter(|_| partition.is_queued(slot.queue_number));
-        let Some(load) = self.shared.replica.read(load) else { return };
-        let (sender, inbox) = watch::channel(load.inbox.clone());
-        let replica = self.shared.replica.clone();
-        let args = InstanceArgs {
-            id: slot.id.clone(),
-            term: self.term,
-            node: ctx.pid().node.0,
-            load,
-            inbox,
-            registry: self.shared.registry.clone(),
-            proposer: self.proposer.clone(),
-            waiting: self.waiting.clone(),
-            clock: replica.clock(),
-            version: Arc::new(move || replica.cluster_version()),
-            is_reload: slot.reloads > 0,
-        };
-        match ctx.spawn_link::<InstanceActor>(args).await {
-            Ok(addr) => drop(self.running.insert(addr.pid(), Running { slot, inbox: sender })),
-            // The actor's init never fails, so an error means that this node is stopping.
-            Err(reason) => tracing::debug!(instance = slot.id, %reason, "instance not started"),
+    /// Frees the place of an instance whose actor has ended, or loads the instance again.
+    async fn instance_stopped(&mut self, running: Running, reason: &ExitReason, ctx: &mut Ctx<Self>) {
+        let Running { mut slot, id, host, mismatch, .. } = running;
+        if mismatch.is_declined() {
+            tracing::info!(instance = id, node = %host.node, "code of a node doesn't fit the journal, trying others");
+            slot.unfit.push(host);
+        } else if *reason == ExitReason::Normal {
+            self.backlog.release(&slot.key);
+            drop(slot);
+            return self.start_queued(ctx).await;
         }
-    }
-
-    fn reload_later(&mut self, mut slot: Slot, reason: &ExitReason, ctx: &mut Ctx<Self>) {
         let delay = self.shared.config.reload.delay(slot.reloads, tiebeam_world::random());
-        tracing::debug!(instance = slot.id, %reason, ?delay, "instance stopped, loading it again");
+        tracing::debug!(instance = id, %reason, ?delay, "instance stopped, loading it again");
         slot.reloads = slot.reloads.saturating_add(1);
         // The timer's tag is the queue number: no two instances have the same one.
         ctx.send_after(delay, slot.queue_number);
         self.reloading.insert(slot.queue_number, slot);
     }
+
+    /// Makes the supervisor look for instances to start whenever more may have become possible.
+    fn watch(&self, ctx: &mut Ctx<Self>) {
+        let (replica, recheck, addr) = (self.shared.replica.clone(), Arc::clone(&self.recheck), ctx.addr());
+        ctx.spawn_task(async move {
+            let mut seen = 0;
+            loop {
+                tokio::select! {
+                    biased;
+                    applied = replica.applied_past(seen) => seen = applied,
+                    () = recheck.notified() => {}
+                }
+                // This is a call and not a cast, so that all entries that are applied while this actor is busy lead to
+                // a single message.
+                if addr.call(EntriesApplied).await.is_err() {
+                    tracing::debug!("instance supervisor was too busy to be woken, trying again");
+                    recheck.notify_one();
+                }
+            }
+        });
+        let (hosts, addr) = (self.shared.registry.dispatcher().hosts(), ctx.addr());
+        match hosts.map(|scope| scope.events()) {
+            Some(Ok(mut events)) => ctx.spawn_task(async move {
+                while events.next().await.is_some() {
+                    addr.cast(HostsChanged).await;
+                }
+            }),
+            Some(Err(error)) => ctx.stop(ExitReason::other(error)),
+            None => {}
+        }
+    }
+}
+
+/// Returns the id of the instance with this number in the run queue.
+fn queued_id(partition: &Partition, queue_number: u64) -> Option<String> {
+    partition.is_queued(queue_number).then(|| partition.queued(queue_number, 1).pop())?.map(|(_, id)| id)
 }

@@ -3,6 +3,7 @@
 mod clocks;
 mod compensations;
 mod executions;
+mod fairness;
 mod faults;
 mod long_work;
 mod memory;
@@ -285,22 +286,6 @@ async fn oversized_results_make_the_instance_stuck() {
     assert_eq!(error, "result of a#1 has 300006 bytes, more than the limit of 262144");
     let (log, _) = run(registry(|_| async { Ok(vec![0; 300_000].into()) })).await;
     assert_eq!(log.read(|p| p.view("i")).unwrap().error, "result has 300000 bytes, more than the limit of 262144");
-}
-
-#[tokio::test(start_paused = true)]
-async fn unknown_definition_is_stuck_until_it_is_registered_and_resumed() {
-    let log = MemoryLog::new();
-    log.start("i", "new", b"");
-    log.lead(1);
-    let old = engine(&log, Registry::new(), Config::default()).await;
-    log.until(|p| p.status("i") == Some(Status::Stuck)).await;
-    assert_eq!(log.read(|p| p.view("i")).unwrap().error, "definition new is not registered on this node");
-    old.1.stop(ExitReason::Shutdown).await.unwrap();
-    let mut registry = Registry::new();
-    registry.register("new", |_, input| async move { Ok(input) });
-    let _engine = engine(&log, registry, Config::default()).await;
-    log.resume("i");
-    log.until(|p| p.status("i") == Some(Status::Completed)).await;
 }
 
 /// More instances than the limit could exhaust the memory. In another order, old instances could starve.

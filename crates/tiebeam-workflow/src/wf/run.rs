@@ -331,8 +331,8 @@ impl Run {
         };
         let mut failed = 0_u32;
         loop {
-            let attempt = undo(self.key(step), result.as_deref());
-            let error = match tiebeam_world::timeout(retry.attempt_timeout, attempt).await {
+            let attempt = || tiebeam_world::timeout(retry.attempt_timeout, undo(self.key(step), result.as_deref()));
+            let error = match self.attempt(attempt).await {
                 Ok(Ok(())) => return Ok(()),
                 Ok(Err(error)) => error,
                 Err(_) => StepError::Transient(format!("no outcome within {:?}", retry.attempt_timeout)),

@@ -64,6 +64,9 @@ pub(super) struct State {
     pub(super) received: Vec<(u32, u64)>,
     /// Steps and compensations that are being attempted.
     pub(super) active_attempts: usize,
+    /// The attempts whose work has begun, and whether no further one may.
+    pub(super) attempts_in_progress: usize,
+    pub(super) is_finishing: bool,
     pub(super) waits: Waits,
     /// The number of child workflows that the code waits for. While there are any, `waiting_guard` lets another
     /// instance run in place of this one.

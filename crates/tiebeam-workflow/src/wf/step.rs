@@ -147,7 +147,7 @@ where
     loop {
         let attempt = failed.saturating_add(1);
         let call = StepCall { key: run.key(&step), attempt };
-        let error = match tiebeam_world::timeout(retry.attempt_timeout, work(call)).await {
+        let error = match run.attempt(|| tiebeam_world::timeout(retry.attempt_timeout, work(call))).await {
             Ok(Ok(value)) => return complete(run, step, attempt, value).await,
             Ok(Err(error)) => error,
             Err(_) => StepError::Transient(format!("no outcome within {:?}", retry.attempt_timeout)),

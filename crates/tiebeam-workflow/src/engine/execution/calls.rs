@@ -1,6 +1,7 @@
 //! Starts the tasks of an execution, and stops those that it no longer needs.
 
 use std::future::ready;
+use std::sync::Arc;
 
 use futures::FutureExt;
 use futures::future::BoxFuture;
@@ -12,6 +13,7 @@ use tiebeam_world::TaskGuard;
 use super::children::Child;
 use super::{Halt, Runner, TaskOutcome, task_outcome_event};
 use crate::event::Event;
+use crate::permits::RequestContext;
 use crate::task::{TaskCall, TaskError, activity_name, signal_name};
 
 type Work = BoxFuture<'static, Result<Value, TaskError>>;
@@ -19,6 +21,7 @@ type Work = BoxFuture<'static, Result<Value, TaskError>>;
 /// A running task. Dropping it stops the task.
 pub(super) struct RunningTask {
     _guard: TaskGuard,
+    pub(super) context: Arc<RequestContext>,
     /// The workflow that the task waits for.
     child: Option<String>,
 }
@@ -73,11 +76,13 @@ impl Runner {
             Some(child) => self.start_child(child, self.execution.first_attempt_ms(request)),
             None => self.call(request),
         };
+        let context = RequestContext::new(self.execution.definition());
+        let work = context.scope(work);
         let task = async move {
             // An error means that the instance has stopped.
             let _ = outcomes.send((id, work.await)).await;
         };
-        RunningTask { _guard: tiebeam_world::spawn("workflow.task", task).into_guard(), child: waits_for }
+        RunningTask { _guard: tiebeam_world::spawn("workflow.task", task).into_guard(), context, child: waits_for }
     }
 
     fn start_child(&self, child: Result<Child, TaskError>, first_attempt_ms: i64) -> Work {

@@ -1,0 +1,64 @@
+//! Writes the records of workflow code at the leader, wherever the code runs.
+
+use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
+
+use futures::future::BoxFuture;
+use tiebeam_world::ClusterClock;
+
+use crate::command::{Append, Command, Reply};
+use crate::event::Event;
+use crate::proposer::{OutcomeUnknown, Proposer};
+use crate::wf::Record;
+
+/// Proposes the records of one run, with the term and the time of the leader.
+pub(super) struct Recorder {
+    pub(super) id: String,
+    pub(super) term: u64,
+    /// The node that runs the code.
+    pub(super) node: u64,
+    pub(super) clock: ClusterClock,
+    pub(super) proposer: Proposer,
+    pub(super) mismatch: Arc<Mismatch>,
+}
+
+/// Keeps an instance from getting stuck on one node while another one may have the code that fits its journal, as in a
+/// rolling deployment.
+#[derive(Debug, Default)]
+pub(super) struct Mismatch {
+    /// Whether a further node offers the workflow and hasn't tried this instance.
+    pub(super) has_alternative: bool,
+    is_declined: AtomicBool,
+}
+
+impl Recorder {
+    pub(super) fn write(&self, record: Record) -> BoxFuture<'static, Result<Reply, OutcomeUnknown>> {
+        let Record { position, events, received, sleep } = record;
+        if let Some(Event::Stuck { reason }) = events.last()
+            && self.mismatch.declines(reason)
+        {
+            return Box::pin(std::future::ready(Err(OutcomeUnknown(reason.clone()))));
+        }
+        let Self { term, node, .. } = *self;
+        let (id, at_ms) = (self.id.clone(), self.clock.now_ms());
+        self.proposer.propose(Command::Append(Append { id, position, term, node, at_ms, events, received, sleep }))
+    }
+}
+
+impl Mismatch {
+    pub(super) const fn new(has_alternative: bool) -> Self {
+        Self { has_alternative, is_declined: AtomicBool::new(false) }
+    }
+
+    /// Returns whether the run has ended because its code doesn't fit the journal, without a record of that.
+    pub(super) fn is_declined(&self) -> bool {
+        self.is_declined.load(Ordering::Relaxed)
+    }
+
+    fn declines(&self, reason: &str) -> bool {
+        let is_mismatch = reason.starts_with("code changed: ") || reason.starts_with("recorded result of ");
+        let declines = is_mismatch && self.has_alternative;
+        self.is_declined.fetch_or(declines, Ordering::Relaxed);
+        declines
+    }
+}

@@ -1,0 +1,62 @@
+//! Offers the workflow code of a node to the leaders of all partitions.
+
+use std::sync::Arc;
+
+use tiebeam_actor::{Actor, ChildSpec, Ctx, ExitReason, Handler, MessageTable, Pid};
+use tiebeam_cluster::Cluster;
+
+use super::hosted::HostedInstance;
+use super::message::RunInstance;
+use crate::registry::Registry;
+
+/// Describes the actor that runs the workflows of `registry` for other nodes, as the child `id` of a supervisor. Returns
+/// `None` if the registry has no code, or its dispatcher no cluster.
+#[must_use]
+pub fn code_host(id: &str, registry: Arc<Registry>) -> Option<ChildSpec> {
+    registry.names().next()?;
+    let cluster = registry.dispatcher().cluster()?.clone();
+    Some(ChildSpec::actor::<CodeHost>(id, (cluster, registry)))
+}
+
+#[derive(Debug)]
+pub(in crate::engine) struct CodeHost {
+    cluster: Cluster,
+    registry: Arc<Registry>,
+}
+
+impl Actor for CodeHost {
+    type Args = (Cluster, Arc<Registry>);
+
+    async fn init((cluster, registry): Self::Args, ctx: &mut Ctx<Self>) -> Result<Self, ExitReason> {
+        // The end of one instance must not end the others.
+        ctx.trap_exit();
+        let (addr, mut stopping) = (ctx.addr(), registry.dispatcher().watch_stopping());
+        let scope = registry.dispatcher().hosts().ok_or(ExitReason::Ignore)?;
+        let groups: Vec<_> = registry.names().map(|name| scope.group::<Self>(name)).collect();
+        for group in &groups {
+            if let Err(error) = group.join(&addr) {
+                tracing::error!(workflow = group.name(), %error, "workflow can't be offered to other nodes");
+            }
+        }
+        ctx.spawn_task(async move {
+            // The sender lives as long as the registry.
+            let _ = stopping.wait_for(|is_stopping| *is_stopping).await;
+            // A leader that still hands over an instance is refused.
+            groups.iter().for_each(|group| _ = group.leave(&addr));
+        });
+        Ok(Self { cluster, registry })
+    }
+
+    fn table() -> MessageTable<Self> {
+        MessageTable::new().call::<RunInstance>(1).unchecked()
+    }
+}
+
+impl Handler<RunInstance> for CodeHost {
+    type Reply = Option<Pid>;
+
+    async fn handle(&mut self, instance: RunInstance, ctx: &mut Ctx<Self>) -> Option<Pid> {
+        let args = (instance, self.cluster.clone(), Arc::clone(&self.registry));
+        ctx.spawn_link::<HostedInstance>(args).await.ok().map(|addr| addr.pid())
+    }
+}

@@ -1,0 +1,102 @@
+//! One instance that runs on a host.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use tiebeam_actor::{Actor, Addr, Ctx, ExitReason, Handler, Info, MessageTable};
+use tiebeam_cluster::Cluster;
+use tokio::sync::{Notify, watch};
+
+use super::message::{InboxChanged, Progress, RunInstance, WriteRecord};
+use super::relay::Relay;
+use crate::engine::code::run_code;
+use crate::partition::{AwaitedTasks, Inbox, LoadedInstance};
+use crate::proposer::OutcomeUnknown;
+use crate::registry::Registry;
+use crate::waiting_parents::WaitingParents;
+use crate::wf::{Exit, Record, Run, Write};
+
+/// How long a record may take. The leader proposes it until its term is over, and its loss ends this actor.
+const WRITE_TIMEOUT: Duration = Duration::from_secs(24 * 60 * 60);
+
+#[derive(Debug)]
+pub(super) struct HostedInstance {
+    inbox: watch::Sender<Inbox>,
+}
+
+impl Actor for HostedInstance {
+    type Args = (RunInstance, Cluster, Arc<Registry>);
+
+    async fn init((instance, cluster, registry): Self::Args, ctx: &mut Ctx<Self>) -> Result<Self, ExitReason> {
+        let mut stopping = registry.dispatcher().watch_stopping();
+        if *stopping.borrow() {
+            return Err(ExitReason::Ignore);
+        }
+        let RunInstance { relay, id, term, start, journal, inbox, woken_ms } = instance;
+        ctx.monitor(relay);
+        let relay = ctx.system().addr::<Relay>(relay);
+        let (sender, messages) = watch::channel(inbox.clone());
+        let load = LoadedInstance { start, journal, inbox, awaited: AwaitedTasks::default(), woken_ms, source: None };
+        ctx.spawn_task(async move {
+            let parents_changed = Arc::new(Notify::new());
+            let (parents, workflows) =
+                (WaitingParents::new(Arc::clone(&parents_changed)), registry.workflows().cloned());
+            let (clock, version) = (cluster.clock(), Arc::new(move || cluster.version()));
+            let run = Arc::new(Run::new(id, term, &load, workflows, parents.clone(), clock, version));
+            let handed_back = async {
+                let _ = stopping.wait_for(|is_stopping| *is_stopping).await;
+                run.finish_attempts().await;
+                Exit::MustReload("its node stops".to_owned())
+            };
+            let exit = tokio::select! {
+                biased;
+                exit = handed_back => exit,
+                exit = run_code(&registry, &load, &run, messages, write_through(relay.clone())) => exit,
+                exit = report_waits(&relay, &parents, &parents_changed) => exit,
+            };
+            // The relay ends with this message, and so this actor does.
+            let end = match exit {
+                Exit::Ended => Progress::Ended,
+                Exit::MustReload(why) => Progress::MustReload(why),
+            };
+            relay.cast(end).await;
+        });
+        Ok(Self { inbox: sender })
+    }
+
+    async fn info(&mut self, info: Info, ctx: &mut Ctx<Self>) {
+        if matches!(info, Info::Down { .. }) {
+            ctx.stop(ExitReason::Normal);
+        }
+    }
+
+    fn table() -> MessageTable<Self> {
+        MessageTable::new().cast::<InboxChanged>(1).unchecked()
+    }
+}
+
+impl Handler<InboxChanged> for HostedInstance {
+    type Reply = ();
+
+    async fn handle(&mut self, InboxChanged(inbox): InboxChanged, _: &mut Ctx<Self>) {
+        self.inbox.send_replace(inbox);
+    }
+}
+
+fn write_through(relay: Addr<Relay>) -> Write {
+    Box::new(move |Record { position, events, received, sleep }| {
+        let relay = relay.clone();
+        Box::pin(async move {
+            let written = relay.call(WriteRecord { position, events, received, sleep }).timeout(WRITE_TIMEOUT).await;
+            written.unwrap_or_else(|error| Err(error.to_string())).map_err(OutcomeUnknown)
+        })
+    })
+}
+
+/// Tells the relay whether the code waits for children. Never returns.
+async fn report_waits(relay: &Addr<Relay>, parents: &WaitingParents, changed: &Notify) -> Exit {
+    loop {
+        changed.notified().await;
+        relay.cast(if parents.extra_instances() > 0 { Progress::WaitsForChildren } else { Progress::Continues }).await;
+    }
+}

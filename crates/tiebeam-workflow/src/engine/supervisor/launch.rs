@@ -1,0 +1,190 @@
+//! Decides which queued instances run next, and on which node.
+
+use std::sync::Arc;
+
+use tiebeam_actor::{Addr, Ctx, ExitReason, Handler, Pid};
+use tokio::sync::watch;
+
+use super::{InstanceSupervisor, Running, Slot};
+use crate::engine::backlog::QueueKey;
+use crate::engine::instance::{InstanceActor, InstanceArgs};
+use crate::engine::recorder::Mismatch;
+use crate::engine::remote::{CodeHost, Relay};
+use crate::partition::{Partition, QueuedInstance};
+use crate::permits::{Permit, Subject, Turn};
+use crate::replica::Replica;
+
+/// The number of new entries of the run queue that are read at once. The partition applies nothing meanwhile.
+const READ_MAX: usize = 1_024;
+
+/// Signals that a node has begun or ceased to offer workflow code.
+pub(super) struct HostsChanged;
+
+/// Brings a permit that the limiter has granted.
+struct Granted {
+    key: QueueKey,
+    turn: Turn,
+    permit: Permit,
+}
+
+/// The node that runs an instance.
+enum Placement {
+    Here,
+    Host(Addr<CodeHost>),
+}
+
+impl<R: Replica> Handler<HostsChanged> for InstanceSupervisor<R> {
+    type Reply = ();
+
+    async fn handle(&mut self, _: HostsChanged, ctx: &mut Ctx<Self>) {
+        self.backlog.hosts_changed();
+        self.start_queued(ctx).await;
+    }
+}
+
+impl<R: Replica> Handler<Granted> for InstanceSupervisor<R> {
+    type Reply = ();
+
+    async fn handle(&mut self, Granted { key, turn, permit }: Granted, ctx: &mut Ctx<Self>) {
+        self.backlog.queue(&key).requests[turn as usize] = None;
+        self.start_next(key, turn, permit, ctx).await;
+        self.start_queued(ctx).await;
+    }
+}
+
+impl<R: Replica> InstanceSupervisor<R> {
+    /// Starts queued instances as far as the limits allow, one of each definition in turn.
+    pub(super) async fn start_queued(&mut self, ctx: &mut Ctx<Self>) {
+        self.set_alarm(ctx);
+        self.read_run_queue();
+        while let startable @ [_, ..] = &self.backlog.startable()[..] {
+            for (key, turn) in startable.iter().cloned() {
+                self.request_permit(key, turn, ctx).await;
+            }
+        }
+        if self.backlog.trim() {
+            self.schedule_sweep(ctx);
+        }
+    }
+
+    /// Sorts the new entries of the partition's run queue into the queues of their definitions.
+    fn read_run_queue(&mut self) {
+        let new: Vec<(u64, Option<QueuedInstance>)> = self.shared.replica.read(|partition| {
+            let queued = partition.queued(self.next_queue_number, READ_MAX).into_iter();
+            queued.map(|(queue_number, id)| (queue_number, partition.queued_instance(&id))).collect()
+        });
+        if new.len() == READ_MAX {
+            self.recheck.notify_one();
+        }
+        for (queue_number, instance) in new {
+            self.next_queue_number = queue_number + 1;
+            let Some(QueuedInstance { definition, is_code, has_begun }) = instance else { continue };
+            // It may have been cancelled before it got here.
+            self.sweep.repeat();
+            let turn = if has_begun { Turn::Resume } else { Turn::Begin };
+            self.backlog.push(&QueueKey { definition: definition.into(), is_code }, turn, queue_number);
+        }
+    }
+
+    async fn request_permit(&mut self, key: QueueKey, turn: Turn, ctx: &Ctx<Self>) {
+        if self.placements(&key).is_empty() {
+            self.backlog.queue(&key).lacks_code = true;
+            return;
+        }
+        let permits = self.shared.registry.dispatcher().permits();
+        let mut permit = permits.request(Subject::definition(&key.definition), turn, "");
+        if permit.is_granted() {
+            return self.start_next(key, turn, permit, ctx).await;
+        }
+        let (addr, request) = (ctx.addr(), &mut self.backlog.queue(&key).requests[turn as usize]);
+        let wait = async move { addr.cast(Granted { key, turn, permit: permit.granted().await }).await };
+        *request = Some(tiebeam_world::spawn("workflow.permit", wait).into_guard());
+    }
+
+    async fn start_next(&mut self, key: QueueKey, turn: Turn, permit: Permit, ctx: &Ctx<Self>) {
+        if let Some(queue_number) = self.backlog.pop(&key, turn) {
+            self.launch(Slot { queue_number, key, turn, _permit: permit, reloads: 0, unfit: Vec::new() }, ctx).await;
+        }
+    }
+
+    /// Returns the nodes that have the code of a definition, this one first.
+    fn placements(&self, key: &QueueKey) -> Vec<Placement> {
+        if !key.is_code {
+            return vec![Placement::Here];
+        }
+        let registry = &self.shared.registry;
+        let hosts = registry.dispatcher().hosts().map(|scope| scope.group::<CodeHost>(&*key.definition).members());
+        let others = hosts.into_iter().flatten().filter(|host| !host.is_local()).map(Placement::Host);
+        registry.find(&key.definition).map(|_| Placement::Here).into_iter().chain(others).collect()
+    }
+
+    /// Runs an instance, or returns it to the backlog if no node can.
+    pub(super) async fn launch(&mut self, slot: Slot, ctx: &Ctx<Self>) {
+        // The instance may be asleep by now, or have another queue number.
+        let load = |partition: &Partition| {
+            let id = super::queued_id(partition, slot.queue_number)?;
+            partition.load(&id).map(|load| (id, load))
+        };
+        let Some((id, load)) = self.shared.replica.read(load) else { return self.backlog.release(&slot.key) };
+        let mut placements = self.placements(&slot.key);
+        placements.retain(|placement| !slot.unfit.contains(&placement.id(ctx.pid())));
+        let mismatch = Arc::new(Mismatch::new(placements.len() > 1));
+        let Some(placement) = choose(placements) else { return self.wait_for_code(&slot, &id) };
+        let (sender, inbox) = watch::channel(load.inbox.clone());
+        let replica = self.shared.replica.clone();
+        let args = InstanceArgs {
+            id: id.clone(),
+            term: self.term,
+            node: ctx.pid().node.0,
+            load,
+            inbox,
+            registry: self.shared.registry.clone(),
+            proposer: self.proposer.clone(),
+            waiting: self.backlog.queue(&slot.key).parents.clone(),
+            clock: replica.clock(),
+            version: Arc::new(move || replica.cluster_version()),
+            is_reload: slot.reloads > 0,
+            mismatch: Arc::clone(&mismatch),
+        };
+        let host = placement.id(ctx.pid());
+        let started: Result<Pid, ExitReason> = match placement {
+            Placement::Here => ctx.spawn_link::<InstanceActor>(args).await.map(|addr| addr.pid()),
+            Placement::Host(host) => ctx.spawn_link::<Relay>((args, host)).await.map(|addr| addr.pid()),
+        };
+        match started {
+            Ok(pid) => drop(self.running.insert(pid, Running { slot, id, inbox: sender, host, mismatch })),
+            // The actor's init never fails, so an error means that this node is stopping.
+            Err(reason) => tracing::debug!(instance = id, %reason, "instance not started"),
+        }
+    }
+
+    fn wait_for_code(&mut self, slot: &Slot, id: &str) {
+        self.backlog.release(&slot.key);
+        self.sweep.repeat();
+        if slot.unfit.is_empty() {
+            self.backlog.push(&slot.key, slot.turn, slot.queue_number);
+        } else {
+            tracing::debug!(instance = id, "no node has code that fits the instance's journal");
+            self.backlog.push_ahead_of_code(&slot.key, slot.queue_number);
+        }
+    }
+}
+
+impl Placement {
+    /// Identifies the code: a node that starts again has another host.
+    fn id(&self, supervisor: Pid) -> Pid {
+        match self {
+            Self::Here => supervisor,
+            Self::Host(host) => host.pid(),
+        }
+    }
+}
+
+/// Chooses this node if it has the code, and else any other.
+fn choose(mut placements: Vec<Placement>) -> Option<Placement> {
+    let index = match placements.first()? {
+        Placement::Here => 0,
+        Placement::Host(_) => (tiebeam_world::random() % placements.len() as u64) as usize,
+    };
+    Some(placements.swap_remove(index))
+}

@@ -1,0 +1,107 @@
+//! Looks after the instances that can't run yet: reports them, and ends those that were cancelled.
+
+use std::collections::BTreeSet;
+use std::sync::{Arc, Mutex};
+use std::time::Duration;
+
+use tiebeam_actor::Ctx;
+use tiebeam_world::lock;
+
+use super::{InstanceSupervisor, SWEEP, queued_id};
+use crate::command::{Append, Command, Message};
+use crate::dispatcher::{Backlogs, WaitReason};
+use crate::event::Event;
+use crate::partition::{Inbox, Partition};
+use crate::replica::Replica;
+
+/// The pause between two sweeps, while any instance is queued.
+const INTERVAL: Duration = Duration::from_millis(250);
+
+/// The number of instances that one sweep looks at.
+const PAGE_MAX: usize = 1_024;
+
+pub(super) struct Sweep {
+    is_scheduled: bool,
+    /// The queue number at which the next sweep continues; 0 between two passes.
+    from: u64,
+    /// The count of the partition's messages when the last pass began.
+    messages: u64,
+    published: Arc<Mutex<Backlogs>>,
+    /// The definitions whose lack of code is in the log.
+    logged: BTreeSet<String>,
+}
+
+impl Sweep {
+    pub(super) const fn new(published: Arc<Mutex<Backlogs>>) -> Self {
+        Self { is_scheduled: false, from: 0, messages: 0, published, logged: BTreeSet::new() }
+    }
+
+    /// Makes the next pass happen without a new message, for an instance that has returned to the backlog.
+    pub(super) const fn repeat(&mut self) {
+        self.messages = 0;
+    }
+
+    fn publish(&mut self, counts: Backlogs) {
+        let without_code = counts.keys().filter(|(_, reason)| *reason == WaitReason::Code);
+        let without_code: BTreeSet<String> = without_code.map(|(definition, _)| definition.clone()).collect();
+        for workflow in without_code.difference(&self.logged) {
+            tracing::warn!(workflow, "instances wait for a node with their code; start one, or cancel them");
+        }
+        self.logged = without_code;
+        *lock(&self.published) = counts;
+    }
+}
+
+impl<R: Replica> InstanceSupervisor<R> {
+    pub(super) fn schedule_sweep(&mut self, ctx: &mut Ctx<Self>) {
+        if !std::mem::replace(&mut self.sweep.is_scheduled, true) {
+            ctx.send_after(INTERVAL, SWEEP);
+        }
+    }
+
+    pub(super) fn sweep(&mut self, ctx: &mut Ctx<Self>) {
+        self.sweep.is_scheduled = false;
+        self.sweep.publish(self.backlog.counts());
+        if self.backlog.trim() {
+            self.schedule_sweep(ctx);
+        }
+        if self.sweep.from == 0 && std::mem::replace(&mut self.sweep.messages, self.messages) == self.messages {
+            return;
+        }
+        let page = self.backlog.page(self.sweep.from, PAGE_MAX);
+        self.sweep.from = page.get(PAGE_MAX - 1).map_or(0, |last| last + 1);
+        let (term, node, at_ms) = (self.term, ctx.pid().node.0, self.shared.replica.clock().now_ms());
+        let cancelled: Vec<_> = self.shared.replica.read(|partition| {
+            page.into_iter().filter_map(|number| Some((number, cancellation(partition, number)?))).collect()
+        });
+        let mut proposals = Vec::new();
+        for (queue_number, append) in cancelled {
+            self.backlog.remove(queue_number);
+            proposals.push(self.proposer.propose(Command::Append(Append { term, node, at_ms, ..append })));
+        }
+        if !proposals.is_empty() {
+            // Nothing else writes the journal of a queued instance, so a proposal fails only with the term.
+            ctx.spawn_task(async move { drop(futures::future::join_all(proposals).await) });
+        }
+    }
+}
+
+/// Returns the record that ends a queued instance, if it was cancelled and needn't run for that.
+fn cancellation(partition: &Partition, queue_number: u64) -> Option<Append> {
+    let id = queued_id(partition, queue_number)?;
+    let (number, reason) = cancel_request(partition.inbox(&id)?)?;
+    let load = partition.load(&id)?;
+    let position = load.journal.position();
+    let is_compensable = |event: &Event| matches!(event, Event::StepStarted { compensable: true, .. });
+    // Only the interpreter knows what a deployed definition has to undo.
+    let must_run = if load.source.is_some() { position > 0 } else { load.journal.events().iter().any(is_compensable) };
+    let (events, received) = (vec![Event::Cancelled { reason }], vec![number]);
+    (!must_run).then_some(Append { id, position, term: 0, node: 0, at_ms: 0, events, received, sleep: None })
+}
+
+fn cancel_request(inbox: &Inbox) -> Option<(u64, String)> {
+    inbox.messages().iter().find_map(|received| match &received.message {
+        Message::Cancel { reason } => Some((received.number, reason.clone())),
+        _ => None,
+    })
+}

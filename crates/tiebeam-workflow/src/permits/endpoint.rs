@@ -1,0 +1,100 @@
+//! Holds HTTP requests back until their endpoint's limits allow them.
+
+use std::sync::{Arc, Mutex};
+use std::time::Duration;
+
+use futures::future::BoxFuture;
+use tiebeam_states::value::Value;
+use tiebeam_wire::Instant;
+use tiebeam_world::lock;
+
+use super::limit::{Subject, Turn, path_segment};
+use super::table::Permits;
+use crate::task::{HTTP_INVOKE, TaskCall, TaskError, TaskRunner};
+
+tokio::task_local! {
+    /// Other runners may stand between the engine and [`LimitedEndpoints`], so this isn't an argument.
+    static CONTEXT: Arc<RequestContext>;
+}
+
+/// Runs tasks with `http` once they have their permits.
+pub(crate) struct LimitedEndpoints {
+    pub(crate) permits: Permits,
+    pub(crate) http: Arc<dyn TaskRunner>,
+}
+
+/// Tells the limits which definition a task belongs to, and the engine when its request was sent.
+#[derive(Debug)]
+pub(crate) struct RequestContext {
+    definition: Arc<str>,
+    /// `None` while the request waits for a limit.
+    sent: Mutex<Option<Instant>>,
+}
+
+impl RequestContext {
+    pub(crate) fn new(definition: Arc<str>) -> Arc<Self> {
+        Arc::new(Self { definition, sent: Mutex::new(Some(tiebeam_world::now())) })
+    }
+
+    /// Runs the work of a task in this context.
+    pub(crate) fn scope<F: Future>(self: &Arc<Self>, work: F) -> impl Future<Output = F::Output> + use<F> {
+        CONTEXT.scope(Arc::clone(self), work)
+    }
+
+    /// Returns the time since the request was sent; zero while it waits.
+    pub(crate) fn elapsed(&self) -> Duration {
+        lock(&self.sent).map_or(Duration::ZERO, |sent| tiebeam_world::now().since(sent))
+    }
+}
+
+impl TaskRunner for LimitedEndpoints {
+    fn run(&self, task: TaskCall) -> BoxFuture<'static, Result<Value, TaskError>> {
+        let is_invoke = task.resource.name().starts_with(HTTP_INVOKE);
+        let url = if is_invoke { task.input.get("ApiEndpoint").and_then(Value::as_str) } else { None };
+        // Without a valid URL the task fails before it sends anything.
+        let Some(endpoint) = endpoint(url.unwrap_or_else(|| task.resource.name())) else { return self.http.run(task) };
+        let (permits, http) = (self.permits.clone(), Arc::clone(&self.http));
+        Box::pin(async move {
+            let context = CONTEXT.try_with(Arc::clone).unwrap_or_else(|_| RequestContext::new("".into()));
+            *lock(&context.sent) = None;
+            let own = Subject::Requests { endpoint: endpoint.clone(), definition: context.definition.to_string() };
+            let _own = permits.request(own, Turn::Begin, &context.definition).granted().await;
+            let _shared =
+                permits.request(Subject::Endpoint(endpoint), Turn::Begin, &context.definition).granted().await;
+            *lock(&context.sent) = Some(tiebeam_world::now());
+            http.run(task).await
+        })
+    }
+}
+
+/// Returns the endpoint of a URL: `HOST` for the ports 80 and 443, else `HOST/PORT`.
+fn endpoint(url: &str) -> Option<String> {
+    let authority = url.split_once("://")?.1.split(['/', '?', '#']).next()?.rsplit('@').next()?;
+    let (host, port) = match authority.rsplit_once(':') {
+        Some((host, "")) => (host, 80),
+        Some((host, port)) if !port.ends_with(']') => (host, port.parse::<u16>().ok()?),
+        _ => (authority, 80),
+    };
+    let host = path_segment(&host.trim_matches(['[', ']', '.']).to_ascii_lowercase());
+    Some(if matches!(port, 80 | 443) { host } else { format!("{host}/{port}") })
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn endpoint_has_the_host_and_the_port_and_no_secret() {
+        for (url, expected) in [
+            ("https://API.example.com/v1?key=a:b@c", Some("api.example.com")),
+            ("https://ada:secret@example.com.:443", Some("example.com")),
+            ("http://127.0.0.1:8080/a", Some("127.0.0.1/8080")),
+            ("http://[::1]:8080", Some("__1/8080")),
+            ("http://[::1]/", Some("__1")),
+            ("http://ada:secret/", None),
+            ("signal:go", None),
+        ] {
+            assert_eq!(endpoint(url).as_deref(), expected, "{url}");
+        }
+    }
+}
