@@ -174,6 +174,12 @@ groups:
         annotations:
           summary: "{{ $value }} workflow instances are stuck by a fault of their code"
           todo: They say where; fix the code and retry them.
+      - alert: TiebeamWorkflowsWithoutCode
+        expr: sum by (definition) (tiebeam_workflow_backlog_instances{reason="code"}) > 0
+        for: 5m
+        annotations:
+          summary: "{{ $value }} instances of {{ $labels.definition }} wait for a node with their code"
+          todo: Start a node with the newest code, or cancel them; see docs/operations/workflows.md.
       - alert: TiebeamCommitsSlow
         expr: histogram_quantile(0.99, rate(tiebeam_log_commit_seconds_bucket[5m])) > 1
         for: 5m

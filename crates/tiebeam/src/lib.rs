@@ -424,6 +424,9 @@ mod pages {
     #[doc = include_str!("../../../docs/guides/workflows-in-rust.md")]
     mod workflows_in_rust {}
 
+    #[doc = include_str!("../../../docs/operations/workflows.md")]
+    mod running_workflows {}
+
     #[doc = include_str!("../../../docs/guides/watching.md")]
     mod watching {}
 

@@ -27,3 +27,4 @@ mod site;
 mod storage_choices;
 mod supervision;
 mod telemetry;
+mod workflows;

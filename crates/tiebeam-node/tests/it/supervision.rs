@@ -144,7 +144,7 @@ async fn each_process_of_a_core_and_an_edge_is_restarted_under_load_and_nothing_
     until("the consumer runs", async || paths(core.system()).contains(&consumer)).await;
     let branches = |handle: &Handle| paths(handle.system()).into_iter().filter(|path| path.rfind('/') == Some(0));
     assert!(branches(core).eq(["/storage", "/foundation", "/messaging", "/workflows", "/orchestration", "/apps"]));
-    assert!(branches(edge).eq(["/storage", "/foundation", "/messaging", "/orchestration", "/apps", "/services"]));
+    assert!(branches(edge).eq(branches(core).chain(["/services".to_owned()])));
     assert!(paths(edge.system()).contains(&"/apps/shop/stock".to_owned()));
 
     let is_over = Arc::new(AtomicBool::new(false));

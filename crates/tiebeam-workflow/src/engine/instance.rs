@@ -82,7 +82,12 @@ pub(super) async fn run(mut args: InstanceArgs) -> Exit {
         return Box::pin(execution::run(args, source)).await;
     }
     let recorder = args.recorder();
-    let InstanceArgs { id, term, load, inbox, registry, waiting, clock, version, .. } = args;
+    let InstanceArgs { id, term, load, inbox, registry, waiting, clock, version, mismatch, .. } = args;
     let run = Arc::new(Run::new(id, term, &load, registry.workflows().cloned(), waiting, clock, version));
-    run_code(&registry, &load, &run, inbox, Box::new(move |record| recorder.write(record))).await
+    let exit = run_code(&registry, &load, &run, inbox, Box::new(move |record| recorder.write(record))).await;
+    if let Exit::MustReload(why) = &exit {
+        mismatch.run_stopped(why);
+    }
+    // A declined run is no crash. The supervisor learns of it from `mismatch`.
+    if mismatch.is_declined() { Exit::Ended } else { exit }
 }

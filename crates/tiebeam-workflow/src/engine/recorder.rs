@@ -55,10 +55,19 @@ impl Mismatch {
         self.is_declined.load(Ordering::Relaxed)
     }
 
+    /// Takes note of why a run has stopped. A mismatch stops it without a record if newer code has recorded a patch; then
+    /// the instance waits for that code however long it takes.
+    pub(super) fn run_stopped(&self, why: &str) {
+        self.is_declined.fetch_or(is_mismatch(why), Ordering::Relaxed);
+    }
+
     fn declines(&self, reason: &str) -> bool {
-        let is_mismatch = reason.starts_with("code changed: ") || reason.starts_with("recorded result of ");
-        let declines = is_mismatch && self.has_alternative;
+        let declines = is_mismatch(reason) && self.has_alternative;
         self.is_declined.fetch_or(declines, Ordering::Relaxed);
         declines
     }
+}
+
+fn is_mismatch(reason: &str) -> bool {
+    reason.starts_with("code changed: ") || reason.starts_with("recorded result of ")
 }

@@ -97,7 +97,10 @@ impl Handler<Progress> for Relay {
             Progress::WaitsForChildren => self.waiting_guard = Some(self.parents.begin()),
             Progress::Continues => self.waiting_guard = None,
             Progress::Ended => ctx.stop(ExitReason::Normal),
-            Progress::MustReload(why) => self.reload(&why, ctx),
+            Progress::MustReload(why) => {
+                self.recorder.mismatch.run_stopped(&why);
+                self.reload(&why, ctx);
+            }
         }
     }
 }

@@ -78,12 +78,18 @@ impl<R: Replica> InstanceSupervisor<R> {
         }
         for (queue_number, instance) in new {
             self.next_queue_number = queue_number + 1;
-            let Some(QueuedInstance { definition, is_code, has_begun }) = instance else { continue };
-            // It may have been cancelled before it got here.
-            self.sweep.repeat();
-            let turn = if has_begun { Turn::Resume } else { Turn::Begin };
-            self.backlog.push(&QueueKey { definition: definition.into(), is_code }, turn, queue_number);
+            if let Some(instance) = instance {
+                self.enqueue(queue_number, instance);
+            }
         }
+    }
+
+    pub(super) fn enqueue(&mut self, queue_number: u64, instance: QueuedInstance) {
+        let QueuedInstance { definition, is_code, has_begun } = instance;
+        let turn = if has_begun { Turn::Resume } else { Turn::Begin };
+        self.backlog.push(&QueueKey { definition: definition.into(), is_code }, turn, queue_number);
+        // It may have been cancelled before it got here.
+        self.sweep.repeat();
     }
 
     async fn request_permit(&mut self, key: QueueKey, turn: Turn, ctx: &Ctx<Self>) {

@@ -4,11 +4,11 @@ use std::collections::BTreeSet;
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
-use tiebeam_actor::Ctx;
+use tiebeam_actor::{Ctx, Handler};
 use tiebeam_world::lock;
 
 use super::{InstanceSupervisor, SWEEP, queued_id};
-use crate::command::{Append, Command, Message};
+use crate::command::{Append, Command, Message, Reply};
 use crate::dispatcher::{Backlogs, WaitReason};
 use crate::event::Event;
 use crate::partition::{Inbox, Partition};
@@ -31,6 +31,11 @@ pub(super) struct Sweep {
     logged: BTreeSet<String>,
 }
 
+/// Signals that a late record of an earlier run has come before the one that was to end an instance.
+struct NotCancelled {
+    queue_number: u64,
+}
+
 impl Sweep {
     pub(super) const fn new(published: Arc<Mutex<Backlogs>>) -> Self {
         Self { is_scheduled: false, from: 0, messages: 0, published, logged: BTreeSet::new() }
@@ -49,6 +54,18 @@ impl Sweep {
         }
         self.logged = without_code;
         *lock(&self.published) = counts;
+    }
+}
+
+impl<R: Replica> Handler<NotCancelled> for InstanceSupervisor<R> {
+    type Reply = ();
+
+    async fn handle(&mut self, NotCancelled { queue_number }: NotCancelled, ctx: &mut Ctx<Self>) {
+        let describe = |partition: &Partition| partition.queued_instance(&queued_id(partition, queue_number)?);
+        if let Some(instance) = self.shared.replica.read(describe) {
+            self.enqueue(queue_number, instance);
+            self.start_queued(ctx).await;
+        }
     }
 }
 
@@ -77,10 +94,16 @@ impl<R: Replica> InstanceSupervisor<R> {
         let mut proposals = Vec::new();
         for (queue_number, append) in cancelled {
             self.backlog.remove(queue_number);
-            proposals.push(self.proposer.propose(Command::Append(Append { term, node, at_ms, ..append })));
+            let reply = self.proposer.propose(Command::Append(Append { term, node, at_ms, ..append }));
+            let addr = ctx.addr();
+            proposals.push(async move {
+                // An error means that the term is over.
+                if let Ok(Reply::Conflict { .. }) = reply.await {
+                    addr.cast(NotCancelled { queue_number }).await;
+                }
+            });
         }
         if !proposals.is_empty() {
-            // Nothing else writes the journal of a queued instance, so a proposal fails only with the term.
             ctx.spawn_task(async move { drop(futures::future::join_all(proposals).await) });
         }
     }

@@ -1,0 +1,5 @@
+//! Tests workflows on several nodes: their limits, and code that only edges have.
+
+mod cluster;
+mod edges;
+mod limits;
