@@ -212,7 +212,7 @@ bench-pipeline: ## measure pipelines beside tokio tasks and a stream of futures;
 	cargo build --release --locked --manifest-path testbed/bench-pipeline/Cargo.toml --target-dir $(TARGET)
 	$(TARGET)/release/bench-pipeline --rounds 15
 
-bench-workflow: ## measure workflows of five steps, started over HTTP; table, and target/bench/workflow.json
+bench-workflow: ## measure workflows of five steps, on a core and on an edge, beside Temporal's development server; table, and target/bench/workflow.json
 	cargo build --release --locked --manifest-path testbed/bench-workflow/Cargo.toml --target-dir $(TARGET)
 	$(TARGET)/release/bench-workflow
 

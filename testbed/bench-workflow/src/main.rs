@@ -2,7 +2,7 @@
 //!
 //! One process is a node with a disk log; callers are tasks of this process, each with a connection of its own. A
 //! request starts a workflow and is answered when it has ended, so every result covers whole workflows. Each round
-//! starts the node anew.
+//! starts the node anew, then a core and an edge that runs the code, and then Temporal's development server.
 //!
 //! `kills`, `scale` and `store` show what three nodes do when one of them is killed, and with very many workflows.
 
@@ -13,6 +13,7 @@ mod receiver;
 mod scale;
 mod steps;
 mod store;
+mod temporal;
 
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
@@ -24,6 +25,8 @@ use clap::{Parser, Subcommand};
 use comfy_table::{CellAlignment, Table, presets};
 use nodes::{Nodes, Signal};
 use tokio::runtime::Builder;
+
+use self::temporal::Temporal;
 
 /// The same allocator as in the `tiebeam` binary.
 #[global_allocator]
@@ -77,6 +80,13 @@ enum Show {
     },
 }
 
+/// The node that has the code of the workflow.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+enum CodeOn {
+    Core,
+    Edge,
+}
+
 /// How many callers there are at once. The names of rows are fixed, so that results can be tracked over time.
 const CALLERS: [u32; 3] = [1, 32, 256];
 
@@ -110,22 +120,24 @@ fn main() -> anyhow::Result<()> {
         Some(Show::Store { finished, waiting }) => return runtime.block_on(store::show(&folder, finished, waiting)),
         None => {}
     }
-    let row = |callers: u32, (suffix, unit, better): (&str, _, _)| Row {
-        name: format!("steps5_{callers}{suffix}"),
-        unit,
-        better,
-        condition: None,
-        columns: vec![("tiebeam".to_owned(), Samples::default())],
-    };
-    let mut rows: Vec<Row> =
-        CALLERS.into_iter().flat_map(|callers| METRICS.into_iter().map(move |metric| row(callers, metric))).collect();
+    let (temporal, lasts) = (Temporal::find(), Duration::from_millis(options.lasts));
+    let names = if temporal.is_some() { &["tiebeam", "temporal"][..] } else { &["tiebeam"] };
+    let (mut rows, mut edge_rows) = (empty_rows(CodeOn::Core, names), empty_rows(CodeOn::Edge, names));
     for round in 1..=options.rounds {
         eprintln!("round {round}/{}", options.rounds);
-        runtime.block_on(measure(&folder, Duration::from_millis(options.lasts), &mut rows))?;
+        add_round(&mut rows, 0, &runtime.block_on(measure(&folder, CodeOn::Core, lasts))?);
+        add_round(&mut edge_rows, 0, &runtime.block_on(measure(&folder, CodeOn::Edge, lasts))?);
+        if let Some(temporal) = &temporal {
+            let results = temporal.measure(&folder, &CALLERS, lasts)?;
+            add_round(&mut rows, 1, &results);
+            add_round(&mut edge_rows, 1, &results);
+        }
     }
+    rows.append(&mut edge_rows);
+    let peer = temporal.map_or("temporal is not installed (make bench-peers)", |_| temporal::CONDITIONS);
     let common = format!(
-        "one node on loopback with {WORKERS} worker, every record synced before the next step; a request over HTTP starts a workflow \
-         and is answered when it has ended; {} ms each, median of {} rounds",
+        "one core on loopback with {WORKERS} worker, every record synced before the next step; a request over HTTP starts a workflow \
+         and is answered when it has ended; {} ms each, median of {} rounds; {peer}",
         options.lasts, options.rounds
     );
     println!("{}\n{}\n\n{}", bench::table(&rows), bench::notes(&rows, &common), targets(&rows));
@@ -154,19 +166,46 @@ fn targets(rows: &[Row]) -> Table {
     table
 }
 
-/// Starts a node, takes all measurements of it, and ends it.
-async fn measure(folder: &Path, lasts: Duration, rows: &mut [Row]) -> anyhow::Result<()> {
-    let mut nodes = Nodes::lay_out(folder, 1, 0, steps::SECTION)?;
-    nodes.start_all()?;
-    let node = nodes.page(0);
-    http::until_ready(node).await?;
-    for (callers, rows) in CALLERS.into_iter().zip(rows.chunks_mut(METRICS.len())) {
-        load::run(node, callers, lasts / 5).await?;
-        let results = load::run(node, callers, lasts).await?;
-        for (row, metric) in rows.iter_mut().zip(results) {
-            eprintln!("  {} {metric:.2} {}", row.name, row.unit);
-            row.columns.iter_mut().for_each(|(_, samples)| samples.push(metric));
-        }
+/// Returns a row for each number of callers and each metric, with a column for each of `names`.
+fn empty_rows(code_on: CodeOn, names: &[&str]) -> Vec<Row> {
+    let (prefix, condition) = match code_on {
+        CodeOn::Core => ("steps5", None),
+        CodeOn::Edge => ("steps5_edge", Some("the code runs on an edge, in another process")),
+    };
+    let row = |callers: u32, (suffix, unit, better): (&str, _, _)| Row {
+        name: format!("{prefix}_{callers}{suffix}"),
+        unit,
+        better,
+        condition,
+        columns: names.iter().map(|name| ((*name).to_owned(), Samples::default())).collect(),
+    };
+    CALLERS.into_iter().flat_map(|callers| METRICS.into_iter().map(move |metric| row(callers, metric))).collect()
+}
+
+fn add_round(rows: &mut [Row], column: usize, results: &[f64]) {
+    for (row, result) in rows.iter_mut().zip(results) {
+        let (name, samples) = &mut row.columns[column];
+        eprintln!("  {} {name} {result:.2} {}", row.name, row.unit);
+        samples.push(*result);
     }
-    nodes.end(0, Signal::SIGTERM).await.map(drop)
+}
+
+/// Starts the nodes, and returns all their results in the order of the rows.
+async fn measure(folder: &Path, code_on: CodeOn, lasts: Duration) -> anyhow::Result<Vec<f64>> {
+    let mut nodes = Nodes::lay_out(folder, 1, usize::from(code_on == CodeOn::Edge), "")?;
+    let with_code = nodes.config(nodes.count() - 1);
+    std::fs::write(&with_code, std::fs::read_to_string(&with_code)? + steps::SECTION)?;
+    nodes.start_all()?;
+    for node in 0..nodes.count() {
+        http::until_ready(nodes.page(node)).await?;
+    }
+    let mut results = Vec::new();
+    for callers in CALLERS {
+        load::run(nodes.page(0), callers, lasts / 5).await?;
+        results.extend(load::run(nodes.page(0), callers, lasts).await?);
+    }
+    for node in (0..nodes.count()).rev() {
+        nodes.end(node, Signal::SIGTERM).await?;
+    }
+    Ok(results)
 }
