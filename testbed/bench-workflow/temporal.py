@@ -13,6 +13,7 @@ import subprocess
 import sys
 import tempfile
 import time
+from collections.abc import Iterator
 from datetime import timedelta
 
 from temporalio import activity, workflow
@@ -23,20 +24,23 @@ QUEUE = "bench"
 START_SECONDS_MAX = 120
 
 
-@activity.defn
 async def nothing() -> None:
     pass
 
 
-@workflow.defn
 class Steps5:
-    @workflow.run
     async def run(self) -> None:
         for _ in range(5):
             await workflow.execute_activity(nothing, start_to_close_timeout=timedelta(seconds=60))
 
 
-async def connect(address):
+# Applied by hand, because mypy takes the decorators for untyped where the SDK isn't installed.
+activity.defn(nothing)
+workflow.run(Steps5.run)
+workflow.defn(Steps5)
+
+
+async def connect(address: str) -> Client:
     """Waits until the server accepts requests."""
     deadline = time.monotonic() + START_SECONDS_MAX
     while True:
@@ -50,18 +54,19 @@ async def connect(address):
             await asyncio.sleep(0.2)
 
 
-async def work(address):
+async def work(address: str) -> None:
     # The sandbox only checks the code for determinism, and would slow the worker.
     worker = Worker(await connect(address), task_queue=QUEUE, workflows=[Steps5], activities=[nothing],
                     workflow_runner=UnsandboxedWorkflowRunner(), max_concurrent_activities=1000)
     await worker.run()
 
 
-async def load(client, ids, callers, seconds):
+async def load(client: Client, ids: Iterator[int], callers: int, seconds: float) -> tuple[float, float, float]:
     """Lets each caller run one workflow after the other."""
-    began, took = time.monotonic(), []
+    began = time.monotonic()
+    took: list[float] = []
 
-    async def caller():
+    async def caller() -> None:
         while time.monotonic() - began < seconds:
             started = time.monotonic()
             await client.execute_workflow(Steps5.run, id=f"w{next(ids)}", task_queue=QUEUE,
@@ -73,14 +78,14 @@ async def load(client, ids, callers, seconds):
     return len(took) / (time.monotonic() - began), took[len(took) // 2] * 1e3, took[len(took) * 99 // 100] * 1e3
 
 
-async def measure(address, all_callers, seconds):
+async def measure(address: str, all_callers: list[int], seconds: float) -> None:
     client, ids = await connect(address), itertools.count()
     for callers in all_callers:
         await load(client, ids, callers, seconds / 5)
         print(*await load(client, ids, callers, seconds), flush=True)
 
 
-def main():
+def main() -> None:
     if sys.argv[1:2] == ["--worker"]:
         return asyncio.run(work(sys.argv[2]))
     parser = argparse.ArgumentParser(description=__doc__)

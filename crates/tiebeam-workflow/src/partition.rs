@@ -42,8 +42,9 @@ use self::export::ExportSlot;
 pub(crate) use self::export::{ExportAnswer, ExportQuery};
 pub(crate) use self::inbox::{Inbox, Received};
 use self::instance::Instance;
-pub(crate) use self::instance::{Journal, LoadedInstance, Start};
+pub(crate) use self::instance::{LoadedInstance, Start};
 use self::instances::Instances;
+pub(crate) use self::journal::Journal;
 use self::open_tasks::OpenTasks;
 use self::overload::OverloadCheck;
 use self::restoration::Restoration;
@@ -92,6 +93,7 @@ pub(crate) struct QueuedInstance {
     pub(crate) is_code: bool,
     /// Whether its journal has events.
     pub(crate) has_begun: bool,
+    pub(crate) has_messages: bool,
 }
 
 impl Partition {
@@ -386,9 +388,10 @@ impl Partition {
 
     /// Describes an unfinished instance. The engine asks this for each entry of the run queue.
     pub(crate) fn queued_instance(&self, id: &str) -> Option<QueuedInstance> {
-        let instance = self.unfinished.get(id)?;
+        let instance = self.instances.get(id)?;
+        let has_messages = !instance.inbox.messages().is_empty();
         let (definition, is_code) = (instance.start.definition.clone(), instance.start.version == 0);
-        Some(QueuedInstance { definition, is_code, has_begun: instance.position() > 0 })
+        Some(QueuedInstance { definition, is_code, has_begun: instance.position() > 0, has_messages })
     }
 
     /// Returns whether the run queue has an instance with this number.

@@ -15,7 +15,7 @@ use crate::permits::{Permit, Subject, Turn};
 use crate::replica::Replica;
 
 /// The number of new entries of the run queue that are read at once. The partition applies nothing meanwhile.
-const READ_MAX: usize = 1_024;
+const READ_MAX: usize = 256;
 
 /// Signals that a node has begun or ceased to offer workflow code.
 pub(super) struct HostsChanged;
@@ -85,11 +85,13 @@ impl<R: Replica> InstanceSupervisor<R> {
     }
 
     pub(super) fn enqueue(&mut self, queue_number: u64, instance: QueuedInstance) {
-        let QueuedInstance { definition, is_code, has_begun } = instance;
+        let QueuedInstance { definition, is_code, has_begun, has_messages } = instance;
         let turn = if has_begun { Turn::Resume } else { Turn::Begin };
         self.backlog.push(&QueueKey { definition: definition.into(), is_code }, turn, queue_number);
-        // It may have been cancelled before it got here.
-        self.sweep.repeat();
+        if has_messages {
+            // It may have been cancelled before it got here.
+            self.sweep.repeat();
+        }
     }
 
     async fn request_permit(&mut self, key: QueueKey, turn: Turn, ctx: &Ctx<Self>) {

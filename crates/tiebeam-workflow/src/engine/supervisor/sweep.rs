@@ -112,7 +112,7 @@ impl<R: Replica> InstanceSupervisor<R> {
 /// Returns the record that ends a queued instance, if it was cancelled and needn't run for that.
 fn cancellation(partition: &Partition, queue_number: u64) -> Option<Append> {
     let id = queued_id(partition, queue_number)?;
-    let (number, reason) = cancel_request(partition.inbox(&id)?)?;
+    let (number, reason) = cancel_request(&*partition.inbox(&id)?)?;
     let load = partition.load(&id)?;
     let position = load.journal.position();
     let is_compensable = |event: &Event| matches!(event, Event::StepStarted { compensable: true, .. });

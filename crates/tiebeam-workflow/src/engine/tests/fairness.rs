@@ -30,15 +30,15 @@ async fn backlog_of_one_definition_delays_no_other() {
     registry.register("mail", |_, _| std::future::pending());
     registry.register("login", |_, input| async { Ok(input) });
     // More than the supervisor reads at once.
-    (0..1_100).for_each(|n| log.start(&format!("m{n}"), "mail", b""));
+    (0..300).for_each(|n| log.start(&format!("m{n}"), "mail", b""));
     log.start("l", "login", b"");
     log.lead(1);
     let _engine = engine(&log, registry, Config { running_max: 4, ..Config::default() }).await;
     log.until(|p| p.status("l") == Some(Status::Completed)).await;
     tiebeam_world::sleep(MINUTE).await;
-    assert_eq!(backlogs(&dispatcher), [("mail".to_owned(), WaitReason::Capacity, 1_096)]);
-    log.cancel("m1099");
-    log.until(|p| p.status("m1099") == Some(Status::Cancelled)).await;
+    assert_eq!(backlogs(&dispatcher), [("mail".to_owned(), WaitReason::Capacity, 296)]);
+    log.cancel("m299");
+    log.until(|p| p.status("m299") == Some(Status::Cancelled)).await;
 }
 
 #[tokio::test(start_paused = true)]
