@@ -73,9 +73,8 @@ impl Cluster {
     /// Starts the instances `NAME-0` and so on of the code `name`.
     pub(super) async fn start_instances(&self, name: &str, count: usize) {
         let new = |n| NewInstance { id: format!("{name}-{n}"), definition: name.to_owned(), input: "".into() };
-        for started in self.workflows().start_many((0..count).map(new).collect()).await {
-            started.unwrap();
-        }
+        let start = async || self.workflows().start_many((0..count).map(new).collect()).await;
+        until("all are started", async || start().await.iter().all(Result::is_ok)).await;
     }
 
     /// Waits until the first core knows of `count` nodes with the workflow `name`.

@@ -39,7 +39,9 @@ impl Service {
 #[derive(Clone, Copy, PartialEq)]
 enum Version {
     Old,
-    /// Checks an order before it charges, without a patch.
+    /// Checks an order before it charges.
+    New,
+    /// The same without a patch.
     Incompatible,
 }
 
@@ -50,7 +52,7 @@ fn order(service: &Service, version: Version) -> Vec<WorkflowApp> {
         async move {
             service.step(&wf, "reserve").await?;
             wf.signal("pay").await;
-            if version == Version::Incompatible {
+            if version == Version::Incompatible || version == Version::New && wf.patched("check") {
                 service.step(&wf, "check").await?;
             }
             service.step(&wf, "charge").await?;
@@ -62,7 +64,11 @@ fn order(service: &Service, version: Version) -> Vec<WorkflowApp> {
 }
 
 async fn signal(cluster: &Cluster, name: &str, orders: std::ops::Range<usize>) {
-    let send = async |n| cluster.workflows().signal(&format!("order-{n}"), name, "").await.unwrap();
+    let send = async |n| {
+        let (workflows, id) = (cluster.workflows(), format!("order-{n}"));
+        until("it is sent", async || !workflows.signal(&id, name, "").await.is_err_and(|error| error.is_retryable()))
+            .await;
+    };
     futures::stream::iter(orders).for_each_concurrent(64, send).await;
 }
 
@@ -135,4 +141,42 @@ async fn instance_finds_the_edge_whose_code_fits_and_is_stuck_if_none_does() {
     cluster.until_offered("order", 1).await;
     signal(&cluster, "ship", 39..40).await;
     assert_eq!((cluster.finished().await.stuck, service.effects("check")), (1, 0));
+}
+
+/// Two edges with old code are replaced by edges with new code, while instances wake on both kinds, and edges and a core
+/// are killed.
+#[tokio::test]
+async fn rolling_deployment_with_kills_leaves_none_stuck_and_each_step_has_one_effect() {
+    const ORDERS: usize = 1_000;
+    let (service, mut cluster) = (Service::default(), Cluster::start(3, 5).await);
+    for edge in ["edge-1", "edge-2"] {
+        cluster.start_node(edge, order(&service, Version::Old)).await;
+    }
+    cluster.start_instances("order", ORDERS).await;
+    until("all are reserved", async || service.effects("reserve") == ORDERS).await;
+
+    cluster.start_node("edge-3", order(&service, Version::New)).await;
+    cluster.until_offered("order", 3).await;
+    signal(&cluster, "pay", 0..400).await;
+    until("old code has charged", async || service.effects("charge") > service.effects("check")).await;
+    cluster.kill("edge-1");
+    signal(&cluster, "pay", 400..700).await;
+    cluster.kill("core-3");
+    signal(&cluster, "ship", 0..300).await;
+    // Only old code is left, which must leave the instances with the patch alone.
+    cluster.kill("edge-3");
+    signal(&cluster, "ship", 300..700).await;
+    until("instances wait for new code", async || cluster.metric(WITHOUT_CODE) > 0).await;
+    cluster.start_node("edge-4", order(&service, Version::New)).await;
+    cluster.start_node("edge-5", order(&service, Version::New)).await;
+    cluster.stop_node("edge-2").await;
+    signal(&cluster, "pay", 700..ORDERS).await;
+    signal(&cluster, "ship", 700..ORDERS).await;
+
+    let counts = cluster.finished().await;
+    assert_eq!((counts.completed, counts.stuck), (ORDERS as u64, 0));
+    assert_eq!(["reserve", "charge", "ship"].map(|step| service.effects(step)), [ORDERS; 3]);
+    let checked = service.effects("check");
+    assert!((300..ORDERS).contains(&checked), "both versions must have charged orders, but {checked} were checked");
+    assert_eq!(service.0.lock().unwrap().len(), 3 * ORDERS + checked, "a step that is repeated keeps its key");
 }
