@@ -80,7 +80,7 @@ pub struct Starts {
     start: u64,
     record: Mutex<Record>,
     /// Whether it is known which replicas are outdated.
-    is_verified: watch::Sender<bool>,
+    pub(crate) is_verified: watch::Sender<bool>,
     /// Whether [`SECOND_FOUNDING_FILE`] exists.
     has_founded_again: AtomicBool,
 }

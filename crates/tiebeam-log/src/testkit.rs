@@ -17,6 +17,7 @@ use tiebeam_storage::disk::{Disk, RealDisk};
 use tiebeam_storage::{Config, OpenError, SnapshotStore, Wal};
 use tiebeam_wire::{ClusterVersion, GroupId, Incarnation, NodeId, Role};
 use tiebeam_world::{ClusterClock, TaskGuard};
+use tokio::sync::watch;
 
 use crate::{
     Asker, Channel, Client, Group, GroupConfig, Groups, Handler, LossHandler, Route, Starts, StateMachine, Transport,
@@ -166,6 +167,7 @@ pub struct Node<S: StateMachine> {
     pub groups: Groups,
     /// The replica of [`GROUP`].
     pub group: Group<S>,
+    is_verified: watch::Receiver<bool>,
     _membership_task: TaskGuard,
 }
 
@@ -222,11 +224,12 @@ impl<S: StateMachine + Default> Cluster<S> {
         let snapshots = SnapshotStore::open(dir, disk.clone()).unwrap();
         self.starts += 1;
         let starts = Starts::load(dir, disk, Incarnation(self.starts)).unwrap();
+        let is_verified = starts.is_verified.subscribe();
         let groups = Groups::start_verified(id, Arc::new(wal), snapshots, self.mesh.of(id, Role::Core), starts);
         self.mesh.heal(id);
         let group = groups.open(GROUP, &NODES, self.config.clone(), S::default).await.unwrap();
         let membership_task = spawn_membership_task(groups.clone());
-        self.nodes.insert(id, Node { groups, group, _membership_task: membership_task });
+        self.nodes.insert(id, Node { groups, group, is_verified, _membership_task: membership_task });
     }
 
     /// Stops a node without notifying the others.
@@ -295,6 +298,14 @@ impl<S: StateMachine + Default> Cluster<S> {
             while node.groups.status()[0].members != NODES {
                 tiebeam_world::sleep(Duration::from_millis(5)).await;
             }
+        }
+    }
+
+    /// Waits until the start of each node is [verified](Starts). A node that is cut off earlier can't tell whether its
+    /// disk is an older copy, so no replica that it opens with a log takes part.
+    pub async fn everyone_is_verified(&self) {
+        for node in self.nodes.values() {
+            node.is_verified.clone().wait_for(|is_verified| *is_verified).await.unwrap();
         }
     }
 
