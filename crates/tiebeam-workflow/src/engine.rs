@@ -20,6 +20,7 @@ mod backlog;
 mod code;
 mod execution;
 mod instance;
+mod parked;
 mod recorder;
 mod remote;
 mod stuck;

@@ -49,6 +49,7 @@ use self::open_tasks::OpenTasks;
 use self::overload::OverloadCheck;
 use self::restoration::Restoration;
 pub(crate) use self::restoration::{RestoreCommand, RestoreReply, RestoreStep};
+use self::rows::History;
 pub(crate) use self::snapshot::first_value_bytes;
 use crate::command::{Append, Command, Definition, Refusal, Reply, Sleep, StartInstance};
 use crate::event::Event;
@@ -424,6 +425,16 @@ impl Partition {
         self.instances.get(id).filter(|i| i.status != Status::Stuck).and_then(|instance| self.loaded(id, &instance))
     }
 
+    /// As [`Partition::load`], with an empty input and an empty journal.
+    pub(crate) fn load_without_history(&self, id: &str) -> Option<LoadedInstance> {
+        self.instances.get(id).map(|instance| self.loaded_with(&instance, History::default()))
+    }
+
+    /// Returns the length of an unfinished instance's journal, and its size in bytes.
+    pub(crate) fn journal_size(&self, id: &str) -> Option<(u32, usize)> {
+        self.instances.get(id).map(|instance| (instance.position(), instance.bytes))
+    }
+
     /// Returns the ids of the stuck instances, each with the length of its journal.
     pub(crate) fn stuck(&self) -> Vec<(String, u32)> {
         if self.is_paused() || self.counts.stuck == 0 {
@@ -440,16 +451,20 @@ impl Partition {
 
     /// Returns `None` if the journal can't be read, because an instance would repeat the steps that are missing.
     fn loaded(&self, id: &str, instance: &Instance) -> Option<LoadedInstance> {
-        let source = self.definitions.source(&instance.start.definition, instance.start.version);
         let history = self.instances.history(id, instance);
-        self.instances.store.failure().is_none().then(|| LoadedInstance {
+        self.instances.store.failure().is_none().then(|| self.loaded_with(instance, history))
+    }
+
+    fn loaded_with(&self, instance: &Instance, history: History) -> LoadedInstance {
+        let source = self.definitions.source(&instance.start.definition, instance.start.version);
+        LoadedInstance {
             start: Start { input: history.input, ..instance.start.clone() },
             journal: history.journal,
             inbox: instance.inbox.clone(),
             awaited: instance.awaited.clone(),
             woken_ms: instance.woken_ms,
             source: source.map(str::to_owned),
-        })
+        }
     }
 }
 

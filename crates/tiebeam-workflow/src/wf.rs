@@ -22,7 +22,7 @@ use serde::Serialize;
 use serde::de::DeserializeOwned;
 
 pub use self::call::{TypedStep, Undo};
-pub(crate) use self::code::{RunFuture, replay};
+pub(crate) use self::code::{Code, RunFuture, replay};
 pub(crate) use self::drive::{Exit, Write, drive};
 pub(crate) use self::result::RESULT_VERSION;
 pub(crate) use self::run::{Record, Run, VersionSource};

@@ -6,17 +6,11 @@ use tokio::sync::watch;
 
 use crate::partition::{Inbox, LoadedInstance};
 use crate::registry::Registry;
-use crate::wf::{Exit, Run, RunFuture, Wf, Write, drive};
+use crate::wf::{Code, Exit, Run, RunFuture, Wf, Write, drive};
 
 /// Runs the code until the instance ends or sleeps.
-pub(super) async fn run_code(
-    registry: &Registry,
-    load: &LoadedInstance,
-    run: &Arc<Run>,
-    mut inbox: watch::Receiver<Inbox>,
-    write: Write,
-) -> Exit {
-    let code = code(registry, load, Wf::new(Arc::clone(run)), run);
+pub(super) async fn run_code(code: &mut Code, mut inbox: watch::Receiver<Inbox>, write: Write) -> Exit {
+    let run = Arc::clone(code.run());
     let listen = async {
         while inbox.changed().await.is_ok() {
             run.replace_inbox(inbox.borrow_and_update().clone());
@@ -27,11 +21,16 @@ pub(super) async fn run_code(
         // Update the inbox first, so that the code finds the new messages.
         biased;
         exit = listen => exit,
-        exit = drive(Arc::clone(run), code, write) => exit,
+        exit = drive(code, write) => exit,
     }
 }
 
-fn code(registry: &Registry, load: &LoadedInstance, wf: Wf, run: &Arc<Run>) -> RunFuture {
+/// Returns the code of an instance, at its beginning.
+pub(super) fn begin_code(registry: &Registry, load: &LoadedInstance, run: &Arc<Run>) -> Code {
+    Code::new(Arc::clone(run), function(registry, load, Wf::new(Arc::clone(run)), run))
+}
+
+fn function(registry: &Registry, load: &LoadedInstance, wf: Wf, run: &Arc<Run>) -> RunFuture {
     let (name, input) = (load.start.definition.clone(), load.start.input.clone());
     if let Some(definition) = registry.find(&name) {
         let definition = Arc::clone(definition);

@@ -12,6 +12,7 @@ mod reports;
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
+use tiebeam_states::definition::StateMachine;
 use tiebeam_states::execution::{Outcome, TaskId, TimerId};
 use tiebeam_states::failure::names;
 use tiebeam_states::value::Value;
@@ -19,6 +20,7 @@ use tokio::sync::{mpsc, watch};
 
 use self::calls::RunningTask;
 use super::instance::InstanceArgs;
+use super::parked::{Parked, ParkedRun};
 use crate::command::{Append, Command, Message, Refusal, Reply, Sleep};
 use crate::definition::parse_definition;
 use crate::event::{Event, StepId};
@@ -55,6 +57,8 @@ struct Runner {
     pacer: Pacer,
     /// The length of the journal.
     position: u32,
+    /// Whether the last record has put the instance to sleep.
+    is_asleep: bool,
     /// The events that the execution has handled but the journal doesn't have yet, and when they happened.
     unwritten: Vec<Event>,
     at_ms: i64,
@@ -88,11 +92,22 @@ enum Halt {
 }
 
 /// Runs an instance from its journal until it ends or sleeps. `source` is the text of its definition.
-pub(super) async fn run(args: InstanceArgs, source: String) -> Exit {
+pub(super) async fn run(mut args: InstanceArgs, source: String) -> Exit {
     let (id, term, node, proposer) = (args.id.clone(), args.term, args.node, args.proposer.clone());
-    let (position, clock) = (args.load.journal.position(), args.clock.clone());
+    let (position, clock) = (position(&args), args.clock.clone());
+    let parking = args.parking.take();
     match Runner::load(args, source).await {
-        Ok(runner) => runner.run().await,
+        Ok(mut runner) => {
+            let exit = runner.run().await;
+            if let Some(parking) = parking.filter(|_| runner.is_asleep) {
+                parking.park(
+                    Parked::Execution(Box::new(runner.execution), runner.compensating_step),
+                    runner.position,
+                    &clock,
+                );
+            }
+            exit
+        }
         Err(Halt::Interrupted) => interrupted(),
         Err(Halt::Stuck(reason)) => {
             tracing::warn!(instance = id, reason, "workflow is stuck");
@@ -108,29 +123,45 @@ pub(super) async fn run(args: InstanceArgs, source: String) -> Exit {
     }
 }
 
+/// Returns the length of the instance's journal.
+fn position(args: &InstanceArgs) -> u32 {
+    args.parked.as_ref().map_or_else(|| args.load.journal.position(), |parked| parked.position)
+}
+
+async fn parse_source(name: &str, source: String) -> Result<StateMachine, Halt> {
+    let parsed = if source.len() <= PARSED_INLINE_BYTES_MAX {
+        parse_definition(&source)
+    } else {
+        let parsed = tiebeam_world::blocking(move || parse_definition(&source)).await;
+        parsed.map_err(|error| Halt::Stuck(error.to_string()))?
+    };
+    parsed.map_err(|problems| {
+        let first = problems.first().map_or_else(String::new, ToString::to_string);
+        Halt::Stuck(format!("definition {name} can't be run by this version of Tiebeam: {first}"))
+    })
+}
+
 fn interrupted() -> Exit {
     Exit::MustReload("cancelled or timed out during long work".to_owned())
 }
 
 impl Runner {
-    /// Restores the execution from its journal.
+    /// Restores the execution from its journal, unless it was parked.
     async fn load(args: InstanceArgs, source: String) -> Result<Self, Halt> {
-        let InstanceArgs { id, term, node, load, inbox, registry, proposer, waiting, clock, is_reload, .. } = args;
-        let parsed = if source.len() <= PARSED_INLINE_BYTES_MAX {
-            parse_definition(&source)
-        } else {
-            let parsed = tiebeam_world::blocking(move || parse_definition(&source)).await;
-            parsed.map_err(|error| Halt::Stuck(error.to_string()))?
-        };
-        let machine = parsed.map_err(|problems| {
-            let first = problems.first().map_or_else(String::new, ToString::to_string);
-            let name = &load.start.definition;
-            Halt::Stuck(format!("definition {name} can't be run by this version of Tiebeam: {first}"))
-        })?;
+        let position = position(&args);
+        let InstanceArgs { id, term, node, load, inbox, registry, proposer, waiting, clock, is_reload, parked, .. } =
+            args;
         // Any event but its end could lead into the work again at which the last run was interrupted or got stuck.
         let ends_first = is_reload || matches!(load.journal.events().last(), Some(Event::Resumed));
-        let deadline_ms = ends_first.then(|| latest_deadline_ms(&machine, &load)).flatten();
-        let execution = ExecutionState::new(Arc::new(machine), &id, &load.start).map_err(Halt::Stuck)?;
+        let (execution, compensating_step, deadline_ms) = match parked {
+            Some(ParkedRun { run: Parked::Execution(execution, step), .. }) => (*execution, step, None),
+            _ => {
+                let machine = parse_source(&load.start.definition, source).await?;
+                let deadline_ms = ends_first.then(|| latest_deadline_ms(&machine, &load)).flatten();
+                let execution = ExecutionState::new(Arc::new(machine), &id, &load.start).map_err(Halt::Stuck)?;
+                (execution, compensating_step(load.journal.events()), deadline_ms)
+            }
+        };
         let mut runner = Self {
             id,
             term,
@@ -139,14 +170,15 @@ impl Runner {
             registry,
             proposer,
             execution,
-            position: load.journal.position(),
+            position,
+            is_asleep: false,
             unwritten: Vec::new(),
             at_ms: 0,
             clock: InstanceClock::new(clock, load.woken_ms),
             inbox,
             seen: 0,
             awaited: load.awaited,
-            compensating_step: compensating_step(load.journal.events()),
+            compensating_step,
             handled_messages: Vec::new(),
             received: Vec::new(),
             running: BTreeMap::new(),
@@ -196,7 +228,7 @@ impl Runner {
         self.execution.timeout().filter(|(at_ms, _)| self.clock.is_due(*at_ms))
     }
 
-    async fn run(mut self) -> Exit {
+    async fn run(&mut self) -> Exit {
         loop {
             while !self.unwritten.is_empty() || self.is_idle() {
                 if let Some(exit) = self.write().await {
@@ -366,7 +398,7 @@ impl Runner {
         };
         match self.proposer.propose(Command::Append(append)).await {
             Ok(Reply::Recorded { position }) if position == after => {
-                self.position = position;
+                (self.position, self.is_asleep) = (position, sleep.is_some());
                 self.cancel_unneeded_children();
                 (ends || sleep.is_some()).then_some(Exit::Ended)
             }

@@ -6,8 +6,9 @@ use tiebeam_actor::{Actor, Ctx, ExitReason, Handler};
 use tiebeam_world::ClusterClock;
 use tokio::sync::watch;
 
-use super::code::run_code;
+use super::code::{begin_code, run_code};
 use super::execution;
+use super::parked::{Parked, ParkedRun, Parking};
 use super::recorder::{Mismatch, Recorder};
 use crate::partition::{Inbox, LoadedInstance};
 use crate::proposer::Proposer;
@@ -20,7 +21,11 @@ pub(super) struct InstanceArgs {
     pub(super) term: u64,
     /// This node.
     pub(super) node: u64,
+    /// Without input and journal if there is a parked run.
     pub(super) load: LoadedInstance,
+    pub(super) parked: Option<ParkedRun>,
+    /// Takes this run when it sleeps.
+    pub(super) parking: Option<Parking>,
     /// The inbox of the instance, updated with each new message.
     pub(super) inbox: watch::Receiver<Inbox>,
     pub(super) registry: Arc<Registry>,
@@ -82,11 +87,19 @@ pub(super) async fn run(mut args: InstanceArgs) -> Exit {
         return Box::pin(execution::run(args, source)).await;
     }
     let recorder = args.recorder();
-    let InstanceArgs { id, term, load, inbox, registry, waiting, clock, version, mismatch, .. } = args;
-    let run = Arc::new(Run::new(id, term, &load, registry.workflows().cloned(), waiting, clock, version));
-    let exit = run_code(&registry, &load, &run, inbox, Box::new(move |record| recorder.write(record))).await;
+    let InstanceArgs { id, term, load, inbox, registry, waiting, clock, version, mismatch, parked, parking, .. } = args;
+    let mut code = if let Some(ParkedRun { run: Parked::Code(code), .. }) = parked {
+        code.run().wake(load.inbox, waiting);
+        code
+    } else {
+        let run = Run::new(id, term, &load, registry.workflows().cloned(), waiting, clock.clone(), version);
+        begin_code(&registry, &load, &Arc::new(run))
+    };
+    let exit = run_code(&mut code, inbox, Box::new(move |record| recorder.write(record))).await;
     if let Exit::MustReload(why) = &exit {
         mismatch.run_stopped(why);
+    } else if let Some((parking, position)) = parking.zip(code.paused_at()) {
+        parking.park(Parked::Code(code), position, &clock);
     }
     // A declined run is no crash. The supervisor learns of it from `mismatch`.
     if mismatch.is_declined() { Exit::Ended } else { exit }

@@ -15,6 +15,7 @@ use self::launch::HostsChanged;
 use self::sweep::Sweep;
 use super::Shared;
 use super::backlog::{Backlog, QueueKey};
+use super::parked::ParkedRuns;
 use super::recorder::Mismatch;
 use super::stuck::resume_overdue;
 use crate::command::Command;
@@ -40,6 +41,7 @@ pub(super) struct InstanceSupervisor<R: Replica> {
     next_queue_number: u64,
     running: BTreeMap<Pid, Running>,
     backlog: Backlog,
+    parked: ParkedRuns,
     sweep: Sweep,
     /// Makes this actor look for instances to start, as an applied entry does.
     recheck: Arc<Notify>,
@@ -127,6 +129,7 @@ impl<R: Replica> Actor for InstanceSupervisor<R> {
             backlog: Backlog::new(shared.config.running_max, Arc::clone(&recheck)),
             sweep: Sweep::new(shared.registry.dispatcher().add_partition()),
             recheck,
+            parked: ParkedRuns::default(),
             shared,
             term,
             proposer,

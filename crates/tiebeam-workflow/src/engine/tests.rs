@@ -7,6 +7,7 @@ mod fairness;
 mod faults;
 mod long_work;
 mod memory;
+mod parked;
 mod reports;
 mod results;
 mod waits;

@@ -20,20 +20,29 @@ const REPLAY_TIMEOUT: Duration = Duration::from_secs(10);
 pub(crate) type RunFuture = Pin<Box<dyn Future<Output = Result<Bytes, WorkflowError>> + Send>>;
 
 /// The code of one run, followed by the end of its instance.
-pub(super) struct Code {
+pub(crate) struct Code {
     run: Arc<Run>,
     /// None after the code has ended or was abandoned.
     future: Option<BoxFuture<'static, ()>>,
 }
 
 impl Code {
-    pub(super) fn new(run: Arc<Run>, code: RunFuture) -> Self {
+    pub(crate) fn new(run: Arc<Run>, code: RunFuture) -> Self {
         let running = Arc::clone(&run);
         let future = Box::pin(async move {
             let outcome = code.await;
             running.finish(outcome).await;
         });
         Self { run, future: Some(future) }
+    }
+
+    pub(crate) const fn run(&self) -> &Arc<Run> {
+        &self.run
+    }
+
+    /// Returns the length of the journal if the code can go on after a sleep.
+    pub(crate) fn paused_at(&self) -> Option<u32> {
+        self.is_running().then(|| self.run.state().durable)
     }
 
     pub(super) const fn is_running(&self) -> bool {

@@ -10,7 +10,7 @@ use std::task::{Context, Poll};
 
 use futures::future::BoxFuture;
 
-use super::code::{Code, RunFuture};
+use super::code::Code;
 use super::run::{Record, Run};
 use crate::command::Reply;
 use crate::proposer::OutcomeUnknown;
@@ -32,18 +32,18 @@ pub(crate) enum Exit {
 /// Writes a record. The future is `'static`, because it is polled beside the run that it belongs to.
 pub(crate) type Write = Box<dyn Fn(Record) -> BoxFuture<'static, Result<Reply, OutcomeUnknown>> + Send>;
 
-/// Runs `code` until its instance has ended and all events are written.
+/// Runs `code` until its instance has ended or sleeps, and all events are written.
 ///
-/// A panic of the code makes the instance stuck. Dropping the future stops the code immediately, and the journal keeps
+/// A panic of the code makes the instance stuck. The code runs only while the future is polled, and the journal keeps
 /// all written events.
-pub(crate) async fn drive(run: Arc<Run>, code: RunFuture, write: Write) -> Exit {
-    let mut driver = Driver { code: Code::new(Arc::clone(&run), code), run, write, pending_write: None };
+pub(crate) async fn drive(code: &mut Code, write: Write) -> Exit {
+    let mut driver = Driver { run: Arc::clone(code.run()), code, write, pending_write: None };
     poll_fn(|cx| driver.poll(cx)).await
 }
 
-struct Driver {
+struct Driver<'a> {
     run: Arc<Run>,
-    code: Code,
+    code: &'a mut Code,
     write: Write,
     pending_write: Option<PendingWrite>,
 }
@@ -62,7 +62,7 @@ struct SentRecord {
     sleeps: bool,
 }
 
-impl Driver {
+impl Driver<'_> {
     fn poll(&mut self, cx: &mut Context<'_>) -> Poll<Exit> {
         loop {
             if let Some(reason) = self.code.poll(cx) {

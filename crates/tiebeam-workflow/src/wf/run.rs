@@ -47,7 +47,7 @@ pub(crate) struct Run {
     pub(super) clock: InstanceClock,
     pub(super) version: VersionSource,
     workflows: Option<Workflows>,
-    waiting: WaitingParents,
+    waiting: Mutex<WaitingParents>,
     state: Mutex<State>,
 }
 
@@ -107,7 +107,16 @@ impl Run {
         state.pushed = state.durable;
         state.handle_cancel_request();
         let (instance_started_ms, clock) = (load.start.at_ms, InstanceClock::new(clock, load.woken_ms));
-        Self { id, term, instance_started_ms, clock, version, workflows, waiting, state: Mutex::new(state) }
+        Self {
+            id,
+            term,
+            instance_started_ms,
+            clock,
+            version,
+            workflows,
+            waiting: Mutex::new(waiting),
+            state: Mutex::new(state),
+        }
     }
 
     /// Makes a run that only returns the outcomes in `journal`. Steps and waits without one never begin.
@@ -122,7 +131,7 @@ impl Run {
             clock: InstanceClock::new(ClusterClock::default(), 0),
             version: Arc::new(|| ClusterVersion::NEWEST),
             workflows: None,
-            waiting: WaitingParents::default(),
+            waiting: Mutex::default(),
             state: Mutex::new(state),
         }
     }
@@ -132,11 +141,17 @@ impl Run {
         self.workflows.as_ref()
     }
 
+    /// Prepares a run that has slept to continue.
+    pub(crate) fn wake(&self, inbox: Inbox, waiting: WaitingParents) {
+        *lock(&self.waiting) = waiting;
+        self.replace_inbox(inbox);
+    }
+
     /// Marks the code as waiting for a child workflow until the returned value is dropped.
     pub(super) fn begin_waiting_for_child(&self) -> WaitingForChild<'_> {
         let mut state = self.state();
         state.awaited_children += 1;
-        state.waiting_guard.get_or_insert_with(|| self.waiting.begin());
+        state.waiting_guard.get_or_insert_with(|| lock(&self.waiting).begin());
         WaitingForChild(self)
     }
 

@@ -9,7 +9,7 @@ use tokio::sync::{Notify, watch};
 
 use super::message::{InboxChanged, Progress, RunInstance, WriteRecord};
 use super::relay::Relay;
-use crate::engine::code::run_code;
+use crate::engine::code::{begin_code, run_code};
 use crate::partition::{AwaitedTasks, Inbox, LoadedInstance};
 use crate::proposer::OutcomeUnknown;
 use crate::registry::Registry;
@@ -48,10 +48,11 @@ impl Actor for HostedInstance {
                 run.finish_attempts().await;
                 Exit::MustReload("its node stops".to_owned())
             };
+            let mut code = begin_code(&registry, &load, &run);
             let exit = tokio::select! {
                 biased;
                 exit = handed_back => exit,
-                exit = run_code(&registry, &load, &run, messages, write_through(relay.clone())) => exit,
+                exit = run_code(&mut code, messages, write_through(relay.clone())) => exit,
                 exit = report_waits(&relay, &parents, &parents_changed) => exit,
             };
             // The relay ends with this message, and so this actor does.

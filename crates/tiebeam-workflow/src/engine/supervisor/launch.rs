@@ -8,9 +8,10 @@ use tokio::sync::watch;
 use super::{InstanceSupervisor, Running, Slot};
 use crate::engine::backlog::QueueKey;
 use crate::engine::instance::{InstanceActor, InstanceArgs};
+use crate::engine::parked::ParkedRun;
 use crate::engine::recorder::Mismatch;
 use crate::engine::remote::{CodeHost, Relay};
-use crate::partition::{Partition, QueuedInstance};
+use crate::partition::{LoadedInstance, QueuedInstance};
 use crate::permits::{Permit, Subject, Turn};
 use crate::replica::Replica;
 
@@ -25,6 +26,16 @@ struct Granted {
     key: QueueKey,
     turn: Turn,
     permit: Permit,
+}
+
+/// An instance that is about to run.
+struct Loaded {
+    id: String,
+    load: LoadedInstance,
+    /// Only runs beside the leader are parked, and the next one is there too.
+    parked: Option<ParkedRun>,
+    /// The length of its journal, and its size in bytes.
+    size: (u32, usize),
 }
 
 /// The node that runs an instance.
@@ -128,23 +139,22 @@ impl<R: Replica> InstanceSupervisor<R> {
 
     /// Runs an instance, or returns it to the backlog if no node can.
     pub(super) async fn launch(&mut self, slot: Slot, ctx: &Ctx<Self>) {
-        // The instance may be asleep by now, or have another queue number.
-        let load = |partition: &Partition| {
-            let id = super::queued_id(partition, slot.queue_number)?;
-            partition.load(&id).map(|load| (id, load))
+        let Some(Loaded { id, load, parked, size }) = self.load(slot.queue_number).await else {
+            return self.backlog.release(&slot.key);
         };
-        let Some((id, load)) = self.shared.replica.read(load) else { return self.backlog.release(&slot.key) };
         let mut placements = self.placements(&slot.key);
         placements.retain(|placement| !slot.unfit.contains(&placement.id(ctx.pid())));
         let mismatch = Arc::new(Mismatch::new(placements.len() > 1));
         let Some(placement) = choose(placements) else { return self.wait_for_code(&slot, &id) };
         let (sender, inbox) = watch::channel(load.inbox.clone());
-        let replica = self.shared.replica.clone();
+        let (replica, is_here) = (self.shared.replica.clone(), matches!(placement, Placement::Here));
         let args = InstanceArgs {
             id: id.clone(),
             term: self.term,
             node: ctx.pid().node.0,
             load,
+            parked,
+            parking: is_here.then(|| self.parked.reserve(&id, slot.queue_number, size)).flatten(),
             inbox,
             registry: self.shared.registry.clone(),
             proposer: self.proposer.clone(),
@@ -164,6 +174,19 @@ impl<R: Replica> InstanceSupervisor<R> {
             // The actor's init never fails, so an error means that this node is stopping.
             Err(reason) => tracing::debug!(instance = id, %reason, "instance not started"),
         }
+    }
+
+    /// Reads the instance with this queue number. Returns `None` if it is asleep by now, or has another number.
+    async fn load(&mut self, queue_number: u64) -> Option<Loaded> {
+        let replica = &self.shared.replica;
+        let id = replica.read(|partition| super::queued_id(partition, queue_number))?;
+        let parked = self.parked.take(&id, &replica.clock()).await;
+        replica.read(|partition| {
+            let size = partition.journal_size(&id).filter(|_| partition.is_queued(queue_number))?;
+            let parked = parked.filter(|parked| parked.position == size.0);
+            let load = if parked.is_some() { partition.load_without_history(&id) } else { partition.load(&id) }?;
+            Some(Loaded { id, load, parked, size })
+        })
     }
 
     fn wait_for_code(&mut self, slot: &Slot, id: &str) {
