@@ -22,8 +22,8 @@ const WAKING_MAX: usize = 16;
 /// The maximum number of replicas that campaign at the same time.
 const CAMPAIGNS_MAX: usize = 16;
 
-/// The maximum number of stores that are merged at the same time. The others wait for their next step, so that merges
-/// take at most one processor.
+/// The maximum number of steps of merges at the same time, so that they take one processor; and of large merges, each
+/// of which needs room on the disk for its files.
 const MERGES_MAX: usize = 1;
 
 /// Counts the replicas of a node that could quiesce, but haven't, and gives them their turns.
@@ -33,7 +33,8 @@ pub(crate) struct ActiveReplicas {
     starting: Arc<Semaphore>,
     waking: Semaphore,
     campaigns: Semaphore,
-    merges: Semaphore,
+    merge_steps: Semaphore,
+    large_merges: Semaphore,
 }
 
 /// A replica counts as active until this is dropped.
@@ -46,7 +47,8 @@ impl Default for ActiveReplicas {
             starting: Arc::new(Semaphore::new(STARTING_MAX)),
             waking: Semaphore::new(WAKING_MAX),
             campaigns: Semaphore::new(CAMPAIGNS_MAX),
-            merges: Semaphore::new(MERGES_MAX),
+            merge_steps: Semaphore::new(MERGES_MAX),
+            large_merges: Semaphore::new(MERGES_MAX),
         }
     }
 }
@@ -61,8 +63,12 @@ impl ActiveReplicas {
         self.count.load(Ordering::Relaxed) > ACTIVE_MAX
     }
 
-    pub(crate) async fn turn_to_merge(&self) -> SemaphorePermit<'_> {
-        self.merges.acquire().await.expect("the semaphore is never closed")
+    pub(crate) async fn turn_for_large_merge(&self) -> SemaphorePermit<'_> {
+        self.large_merges.acquire().await.expect("the semaphore is never closed")
+    }
+
+    pub(crate) async fn turn_for_merge_step(&self) -> SemaphorePermit<'_> {
+        self.merge_steps.acquire().await.expect("the semaphore is never closed")
     }
 
     pub(crate) async fn turn_to_wake(&self) -> SemaphorePermit<'_> {

@@ -8,10 +8,12 @@ use std::collections::BTreeMap;
 use std::io;
 use std::sync::Mutex;
 
-use tiebeam_state_store::{Download, Files, Manifest, Store};
+use tiebeam_state_store::{Download, Files, Manifest, Rewrite, Store};
 use tiebeam_world::lock;
 
+use crate::snapshot::{GroupSnapshots, Meta};
 use crate::state_machine::RestoreError;
+use crate::store::from_disk;
 
 /// A [`StateMachine`](crate::StateMachine) that keeps rows in a [`Store`].
 ///
@@ -65,6 +67,27 @@ impl StoreFiles {
     /// Keeps the files of a snapshot that is about to be written. A write that fails may still have taken effect.
     pub(crate) fn keep(&self, applied: u64, store: Store) {
         lock(&self.snapshots).push((applied, store));
+    }
+
+    /// Writes the newest snapshot again with the file of a merge. The files that it replaces would otherwise stay until
+    /// the next snapshot, which an idle group never writes. Blocks.
+    pub(crate) fn rewrite_snapshot(&self, stored: &GroupSnapshots, merged: &Rewrite) -> io::Result<()> {
+        let Some(newest) = stored.snapshots.latest(stored.group).map_err(io::Error::other)? else { return Ok(()) };
+        let Some((manifest, head)) = Manifest::split(&newest.data).map_err(io::Error::other)? else { return Ok(()) };
+        let kept = lock(&self.snapshots).iter().find(|(_, store)| store.manifest() == manifest).cloned();
+        let Some((_, mut store)) = kept else { return Ok(()) };
+        store.adopt(merged);
+        let (rewritten, applied) = (store.manifest(), from_disk::<Meta>(&newest.meta)?.applied());
+        if rewritten == manifest {
+            return Ok(());
+        }
+        self.keep(applied, store);
+        let mut draft = stored.snapshots.begin(stored.group, &newest.meta).map_err(io::Error::other)?;
+        let written = draft.write(&rewritten.with_head(head)).and_then(|()| draft.commit(|meta| *meta == newest.meta));
+        if written.map_err(io::Error::other)? {
+            lock(&self.snapshots).retain(|(covered, store)| *covered != applied || store.manifest() != manifest);
+        }
+        Ok(())
     }
 
     /// Removes the files that nothing needs, now that the disk has a snapshot of `applied` entries. Blocks.

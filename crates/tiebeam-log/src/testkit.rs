@@ -239,6 +239,12 @@ impl<S: StateMachine + Default> Cluster<S> {
         node.groups.stop().await;
     }
 
+    /// Returns the data directory of a node.
+    #[must_use]
+    pub fn dir(&self, id: NodeId) -> &Path {
+        self.dirs[&id].path()
+    }
+
     /// Gives a node that is stopped an empty disk.
     pub fn lose_disk(&mut self, id: NodeId) {
         assert!(!self.nodes.contains_key(&id), "node {id} runs");

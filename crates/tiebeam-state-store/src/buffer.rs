@@ -15,6 +15,8 @@ pub(crate) type Row = (Bytes, Option<Bytes>);
 pub(crate) struct Buffer {
     rows: BTreeMap<Bytes, Option<Bytes>>,
     bytes: usize,
+    /// The size of the older rows that its deletions make garbage.
+    pub(crate) garbage_bytes: u64,
 }
 
 impl Buffer {

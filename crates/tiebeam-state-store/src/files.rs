@@ -90,10 +90,14 @@ impl Files {
     pub fn download(&self, wanted: FileInfo) -> io::Result<Download> {
         let in_use = lock(&self.open).get(&wanted.id).and_then(Weak::upgrade);
         let draft = match in_use {
-            Some(file) if file.verify(wanted).is_ok() => Draft { file, written: wanted },
-            // A store may be reading this file, so the same bytes are written again without a truncation.
+            // A download writes the last part only if the checksum is right.
+            Some(file) if file.len()? == wanted.bytes => {
+                file.file.sync_data().map_err(at(&file.path))?;
+                Draft { file, written: wanted }
+            }
+            // An earlier download may still be writing this file, so the same bytes are written without a truncation.
             Some(file) => Draft::new(file),
-            None => self.create(wanted.id)?,
+            None => self.check_room(wanted.bytes).and_then(|()| self.create(wanted.id))?,
         };
         Ok(Download { draft, wanted })
     }
@@ -112,6 +116,18 @@ impl Files {
     /// Reads a whole file, and compares it with its size and checksum.
     pub(crate) fn verify(&self, info: FileInfo) -> io::Result<()> {
         self.open(info.id)?.verify(info)
+    }
+
+    /// Refuses a file of `bytes` if it would take more than half of the free space, which the log needs too.
+    pub(crate) fn check_room(&self, bytes: u64) -> io::Result<()> {
+        match self.dir.parent().and_then(|dir| self.disk.space(dir).ok()) {
+            Some(space) if space.free_bytes / 2 < bytes => {
+                let why =
+                    format!("a file of {bytes} bytes would take more than half of the {} free bytes", space.free_bytes);
+                Err(io::Error::new(io::ErrorKind::StorageFull, format!("{why}; hint: free space on this node's disk")))
+            }
+            _ => Ok(()),
+        }
     }
 
     /// Creates an empty file whose name is durable.

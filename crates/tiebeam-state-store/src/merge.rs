@@ -26,7 +26,7 @@ pub struct Merge {
 impl Merge {
     /// Returns the merge that is due, if any. It takes each run that is no larger than all newer ones together. So a
     /// row is written again only when its file at least doubles, and the number of files grows with the logarithm of
-    /// the size.
+    /// the size. It takes all runs if half of their rows are garbage.
     #[must_use]
     pub fn due(store: &Store) -> Option<Self> {
         let (mut newer_bytes, mut count) = (0, 0);
@@ -36,21 +36,38 @@ impl Merge {
             }
             newer_bytes += run.info.bytes;
         }
-        let inputs = store.runs.get(..count).filter(|inputs| inputs.len() >= RUNS_MIN)?.to_vec();
+        let garbage_bytes = garbage_bytes(&store.runs);
+        if garbage_bytes > 0 && 2 * garbage_bytes >= store.runs.iter().map(|run| run.index.row_bytes).sum() {
+            count = store.runs.len();
+        } else if count < RUNS_MIN {
+            return None;
+        }
+        let inputs = store.runs[..count].to_vec();
         let rows = Merged::new(inputs.iter().map(|run| Box::new(run.from(&[])) as Layer<'_>));
         Some(Self { inputs, rows, keeps_deletions: count < store.runs.len(), writer: None })
+    }
+
+    /// Returns the size of the files that it replaces, which is about the most that it writes.
+    #[must_use]
+    pub fn bytes(&self) -> u64 {
+        self.inputs.iter().map(|run| run.info.bytes).sum()
     }
 
     /// Merges about a megabyte. Blocks. The result of the last step is for [`Store::adopt`].
     ///
     /// # Errors
-    /// The error of the disk, or [`io::ErrorKind::InvalidData`] if an input is corrupt. The store is unchanged.
+    /// The error of the disk, also if it has too little room, or [`io::ErrorKind::InvalidData`] if an input is corrupt.
+    /// The store is unchanged.
     pub fn step(mut self, files: &Files) -> io::Result<ControlFlow<Rewrite, Self>> {
-        let mut writer = self.writer.take().map_or_else(|| RunWriter::new(files), Ok)?;
+        let mut writer = self
+            .writer
+            .take()
+            .map_or_else(|| files.check_room(self.bytes()).and_then(|()| RunWriter::new(files)), Ok)?;
         let mut bytes = 0;
         while bytes < PART_BYTES {
             let Some(row) = self.rows.next_row()? else {
-                let run = writer.finish()?.map(Arc::new);
+                let run =
+                    writer.finish(if self.keeps_deletions { garbage_bytes(&self.inputs) } else { 0 })?.map(Arc::new);
                 return Ok(ControlFlow::Break(Rewrite { buffers: Vec::new(), runs: self.inputs, run }));
             };
             bytes += row.0.len() + row.1.as_ref().map_or(0, |value| value.len());
@@ -60,4 +77,8 @@ impl Merge {
         }
         Ok(ControlFlow::Continue(Self { writer: Some(writer), ..self }))
     }
+}
+
+fn garbage_bytes(runs: &[Arc<Run>]) -> u64 {
+    runs.iter().map(|run| run.index.garbage_bytes).sum()
 }

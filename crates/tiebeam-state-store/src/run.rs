@@ -34,6 +34,10 @@ pub(crate) struct Index {
     pub(crate) last_keys: Bytes,
     pub(crate) blocks: Vec<BlockRef>,
     pub(crate) filter: Filter,
+    /// The size of its rows before compression.
+    pub(crate) row_bytes: u64,
+    /// The size of the rows in older runs that its deletions make garbage.
+    pub(crate) garbage_bytes: u64,
 }
 
 #[derive(Clone, Copy, Debug, Serialize, Deserialize)]

@@ -24,13 +24,14 @@ pub(crate) struct RunWriter {
     last_keys: Vec<u8>,
     blocks: Vec<BlockRef>,
     hashes: Vec<u32>,
+    row_bytes: u64,
 }
 
 impl RunWriter {
     pub(crate) fn new(files: &Files) -> io::Result<Self> {
-        let (rows, last_key, unwritten, last_keys, blocks, hashes) = Default::default();
+        let (rows, last_key, unwritten, last_keys, blocks, hashes, row_bytes) = Default::default();
         let draft = files.create(tiebeam_world::random())?;
-        Ok(Self { draft, rows, last_key, unwritten, last_keys, blocks, hashes })
+        Ok(Self { draft, rows, last_key, unwritten, last_keys, blocks, hashes, row_bytes })
     }
 
     /// Adds a row whose key follows those of all earlier ones.
@@ -46,7 +47,7 @@ impl RunWriter {
     }
 
     /// Completes the file and makes it durable. Returns `None` if it has no rows.
-    pub(crate) fn finish(mut self) -> io::Result<Option<Run>> {
+    pub(crate) fn finish(mut self, garbage_bytes: u64) -> io::Result<Option<Run>> {
         self.end_block()?;
         if self.blocks.is_empty() {
             return Ok(None);
@@ -54,7 +55,8 @@ impl RunWriter {
         let offset = self.offset();
         self.blocks.shrink_to_fit();
         let last_keys = self.last_keys.into_boxed_slice().into();
-        let index = Index { last_keys, blocks: self.blocks, filter: Filter::new(&self.hashes) };
+        let (filter, row_bytes) = (Filter::new(&self.hashes), self.row_bytes);
+        let index = Index { last_keys, blocks: self.blocks, filter, row_bytes, garbage_bytes };
         block::seal(&codec::encode(INDEX_VERSION, &index), &mut self.unwritten)?;
         self.unwritten.extend_from_slice(&offset.to_le_bytes());
         self.draft.append(&self.unwritten)?;
@@ -67,6 +69,7 @@ impl RunWriter {
         }
         let (offset, key_from) = (self.offset(), self.last_keys.len() as u32);
         block::seal(&self.rows, &mut self.unwritten)?;
+        self.row_bytes += self.rows.len() as u64;
         self.rows.clear();
         self.last_keys.extend_from_slice(&self.last_key);
         let bytes = (self.offset() - offset) as u32;

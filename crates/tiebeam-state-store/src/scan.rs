@@ -47,22 +47,29 @@ fn key_of(row: &Option<Row>) -> Option<&Bytes> {
     row.as_ref().map(|(key, _)| key)
 }
 
+impl<'a> Scan<'a> {
+    /// Returns the keys, each with whether it has a row. Those of deleted rows depend on when files were merged, so
+    /// they differ between replicas; a reader can stop at one to bound its work.
+    pub fn keys_with_deleted(mut self) -> impl Iterator<Item = (Bytes, bool)> + use<'a> {
+        std::iter::from_fn(move || self.next_row().map(|(key, value)| (key, value.is_some())))
+    }
+
+    fn next_row(&mut self) -> Option<Row> {
+        match self.rows.next_row() {
+            Ok(Some(row)) if row.0.starts_with(&self.prefix) => return Some(row),
+            Ok(_) => {}
+            Err(error) => drop(self.failure.set(error.to_string())),
+        }
+        self.rows.layers.clear();
+        None
+    }
+}
+
 impl Iterator for Scan<'_> {
     type Item = (Bytes, Bytes);
 
     fn next(&mut self) -> Option<(Bytes, Bytes)> {
-        loop {
-            match self.rows.next_row() {
-                Ok(Some((key, value))) if key.starts_with(&self.prefix) => match value {
-                    Some(value) => return Some((key, value)),
-                    None => continue,
-                },
-                Ok(_) => {}
-                Err(error) => drop(self.failure.set(error.to_string())),
-            }
-            self.rows.layers.clear();
-            return None;
-        }
+        std::iter::from_fn(|| self.next_row()).find_map(|(key, value)| Some((key, value?)))
     }
 }
 

@@ -11,6 +11,8 @@ use crate::run::Run;
 use crate::run_writer::RunWriter;
 use crate::scan::{Layer, Merged, Scan};
 
+const GARBAGE_PER_BUFFERED_BYTE: u64 = 4;
+
 /// Rows in order of their keys. One that is never flushed is a map in memory.
 #[derive(Clone, Debug, Default)]
 pub struct Store {
@@ -85,6 +87,14 @@ impl Store {
         }
     }
 
+    /// Records that rows of about this size were deleted. Files are merged to free their space once half of all rows
+    /// are garbage.
+    pub fn count_garbage(&mut self, bytes: u64) {
+        if !self.sealed.is_empty() || !self.runs.is_empty() {
+            self.buffer.garbage_bytes += bytes;
+        }
+    }
+
     /// Removes all rows.
     pub fn clear(&mut self) {
         *self = Self { failure: Arc::clone(&self.failure), ..Self::default() };
@@ -101,10 +111,11 @@ impl Store {
         self.failure.get().map(String::as_str)
     }
 
-    /// Returns the memory of the rows that were written since the last [`Store::seal`].
+    /// Returns the memory of the rows that were written since the last [`Store::seal`]. Garbage counts a little, because
+    /// only a flush leads to the merge that frees it.
     #[must_use]
     pub const fn buffered_bytes(&self) -> usize {
-        self.buffer.bytes()
+        self.buffer.bytes() + (self.buffer.garbage_bytes / GARBAGE_PER_BUFFERED_BYTE) as usize
     }
 
     /// Returns a clone without copying the buffer, whose rows now wait for [`Store::flush`].
@@ -128,7 +139,7 @@ impl Store {
             while let Some(row) = rows.next_row()? {
                 writer.add(&row)?;
             }
-            rewrite.run = writer.finish()?.map(Arc::new);
+            rewrite.run = writer.finish(self.sealed.iter().map(|buffer| buffer.garbage_bytes).sum())?.map(Arc::new);
         }
         Ok(rewrite)
     }

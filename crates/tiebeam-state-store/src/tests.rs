@@ -150,6 +150,22 @@ fn merges_bound_the_files_and_free_the_space_of_deleted_rows() {
     }
 }
 
+/// Fails if the space of deleted rows is freed only when as many new ones have arrived.
+#[test]
+fn garbage_is_freed_without_further_writes() {
+    let files = files(&MemDisk::new());
+    let mut store = filled(&files, 1_000);
+    let full = store.manifest().0[0].bytes;
+    for (deleted, files_left) in [(0..300_u32, 2), (300..900, 1)] {
+        deleted.clone().for_each(|number| store.delete(number.to_be_bytes().to_vec()));
+        store.count_garbage(200 * deleted.len() as u64);
+        flush(&mut store, &files);
+        merge(&mut store, &files);
+        assert_eq!(store.manifest().0.len(), files_left);
+    }
+    assert!(store.manifest().0[0].bytes < full / 9 && store.scan(&[]).keys_with_deleted().count() == 100);
+}
+
 #[test]
 fn flipped_bit_fails_the_store_and_names_the_file() {
     let disk = MemDisk::new();
@@ -217,7 +233,7 @@ fn file_and_manifest_are_golden() {
     store.delete(b"gone".to_vec());
     flush(&mut store, &files);
     let golden = "bc29f34d1c0000002204000100f005676f6e6503000000060000006b657976616c7565\
-                  ff488cff0e000000e001036b65790100230003034db2a92300000000000000";
+                  f5194b3e10000000f00101036b65790100230003034db2a91c002300000000000000";
     assert_eq!(hex::encode(files.read_part(store.manifest().0[0].id, 0).unwrap()), golden);
     let manifest = Manifest(vec![FileInfo { id: 5, bytes: 6, checksum: 7 }]);
     assert_eq!(manifest.with_head(b"head"), b"\xffTBROWS\x01\x05\0\0\0\x01\x01\x05\x06\x07head");

@@ -65,12 +65,12 @@ pub const DEFINITION_NAME_BYTES_MAX: usize = 80;
 /// Largest deployed definition, in bytes of its source text. If exceeded: it is refused.
 pub const DEFINITION_BYTES_MAX: usize = tiebeam_states::limits::DEFINITION_BYTES_MAX;
 
-/// Maximum number of versions of one definition that are kept. If exceeded: the oldest version of which no instance
-/// is kept is removed.
+/// Maximum number of versions of one definition that are in memory. If exceeded: the oldest version that no unfinished
+/// instance runs leaves the memory; before cluster version 3 it is lost.
 pub const VERSIONS_MAX: usize = 100;
 
-/// Largest size of all definitions in one partition, in bytes. If exceeded: versions of which no instance is kept
-/// are removed, the oldest ones first but never the newest of a name; if that is not enough, the definition is refused.
+/// Largest size of all definitions in one partition, in bytes. If exceeded: versions that no unfinished instance runs
+/// leave the memory, the oldest ones first but never the newest of a name; if that is not enough, the definition is refused.
 pub const DEFINITIONS_BYTES_MAX: usize = 64 * 1024 * 1024;
 
 /// Maximum number of messages that wait for one instance. If exceeded: another one is refused.

@@ -30,12 +30,14 @@ mod rows;
 mod search;
 mod snapshot;
 mod state_machine;
+mod timers;
+mod versions;
 
 use std::borrow::Cow;
 use std::collections::BTreeMap;
 
 pub(crate) use self::awaited::AwaitedTasks;
-use self::checks::{check_attributes, check_definition, check_events, check_size};
+use self::checks::{check_attributes, check_events, check_size};
 use self::definitions::Definitions;
 pub use self::export::Contents;
 use self::export::ExportSlot;
@@ -51,7 +53,7 @@ use self::restoration::Restoration;
 pub(crate) use self::restoration::{RestoreCommand, RestoreReply, RestoreStep};
 use self::rows::History;
 pub(crate) use self::snapshot::first_value_bytes;
-use crate::command::{Append, Command, Definition, Refusal, Reply, Sleep, StartInstance};
+use crate::command::{Append, Command, Refusal, Reply, Sleep, StartInstance};
 use crate::event::Event;
 use crate::limits::{
     BATCH_COMMANDS_MAX, ID_BYTES_MAX, INPUT_BYTES_MAX, JOURNAL_BYTES_MAX, NAME_BYTES_MAX, REASON_BYTES_MAX,
@@ -138,6 +140,7 @@ impl Partition {
             // the same on all.
             let stored = snapshot::read(&snapshot::write(self), Instances::stored());
             self.instances = stored.expect("the snapshot was written just now").instances;
+            self.store_versions();
         }
         let each = operations.into_iter().map(|operation| match operation {
             Operation::Command(Command::Batch(_)) => Reply::Refused(Refusal::Nested),
@@ -180,10 +183,7 @@ impl Partition {
             Command::Append(append) => self.append(append),
             Command::Resume { id } => self.resume(&id),
             Command::Wake { until_ms } => self.wake(until_ms),
-            Command::Deploy { name, source, at_ms } => match check_definition(&name, &source) {
-                Ok(()) => self.definitions.deploy(name, source, at_ms, self.instances.in_use()),
-                Err(refusal) => Reply::Refused(refusal),
-            },
+            Command::Deploy { name, source, at_ms } => self.deploy(&name, source, at_ms),
             Command::CopyDefinition(definition) => self.copy_definition(definition),
             Command::Send { id, message_id, message } => self.send(&id, message_id, message),
             Command::Retry { id, at_ms } => self.retry(&id, at_ms),
@@ -194,13 +194,6 @@ impl Partition {
                 self.definitions.undeploy(&name, at_ms, self.instances.in_use())
             }
             Command::Batch(_) => Reply::Refused(Refusal::Nested),
-        }
-    }
-
-    fn copy_definition(&mut self, definition: Definition) -> Reply {
-        match check_definition(&definition.name, &definition.source) {
-            Ok(()) => self.definitions.add_copy(definition, self.instances.in_use()),
-            Err(refusal) => Reply::Refused(refusal),
         }
     }
 
@@ -336,14 +329,13 @@ impl Partition {
 
     fn wake(&mut self, until_ms: i64) -> Reply {
         let limit = if self.instances.is_stored() { WOKEN_MAX } else { usize::MAX };
-        let timers = self.instances.indexes.timers(&self.instances.store);
-        let due: Vec<_> = timers.take_while(|(due_ms, _)| *due_ms <= until_ms).take(limit).collect();
+        let due: Vec<_> = self.instances.indexes.timers.due(&self.instances.store, until_ms).take(limit).collect();
         for (due_ms, id) in &due {
             self.instances.wake(id);
             self.requeue(id);
             self.instances.get_mut(id).into_iter().for_each(|instance| instance.woken_ms = *due_ms);
         }
-        self.instances.indexes.skip_deleted_timers(&self.instances.store);
+        self.instances.indexes.timers.advance(&self.instances.store, until_ms);
         Reply::Woken { count: due.len() as u32 }
     }
 
@@ -400,10 +392,10 @@ impl Partition {
         self.run_queue.contains_key(&queue_number)
     }
 
-    /// Returns when the next sleeping instance wakes, in milliseconds since 1970. It is an earlier time if a message has
-    /// woken that instance since the last [`Command::Wake`].
+    /// Returns when the next sleeping instance wakes, in milliseconds since 1970. It may be an earlier time, if many
+    /// instances sleep and a message has woken the next one.
     pub(crate) fn next_wake_ms(&self) -> Option<i64> {
-        self.instances.indexes.next_wake_ms.filter(|_| !self.is_paused())
+        self.instances.indexes.timers.next_ms().filter(|_| !self.is_paused())
     }
 
     /// Returns the number of messages received for all instances. The engine compares it with an earlier value to

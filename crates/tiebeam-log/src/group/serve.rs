@@ -8,6 +8,7 @@ use openraft::errors::{Fatal, RaftError};
 use openraft::raft::{AppendEntriesRequest, AppendEntriesResponse, SnapshotResponse};
 use serde::Serialize;
 use serde::de::DeserializeOwned;
+use tiebeam_state_store::Download;
 use tiebeam_storage::SnapshotDraft;
 use tiebeam_wire::{NodeId, Role, codec};
 use tiebeam_world::{blocking_io, error_chain};
@@ -207,28 +208,31 @@ impl Replica {
             *incoming = Some(IncomingSnapshot { vote, draft });
             return Ok(Ok(SnapshotResponse::new(chunk.vote)));
         }
-        let draft = self.fetch_external(draft, NodeId(vote.leader_id().node_id)).await?;
+        let (draft, _files) = self.fetch_external(draft, NodeId(vote.leader_id().node_id)).await?;
         drop(incoming);
         let snapshot = openraft_snapshot(&chunk.meta, SnapshotData::Received(draft));
         let raft = self.raft().await.map_err(|error| error.to_string())?;
         Ok(filtered(raft.install_full_snapshot(chunk.vote, snapshot)).await.map_err(RaftError::Fatal))
     }
 
-    /// Copies the files that a received snapshot refers to, and returns the snapshot once they are complete.
-    async fn fetch_external(&self, draft: SnapshotDraft, leader: NodeId) -> Result<SnapshotDraft, String> {
-        let (external, files) = (self.shared.read().external(), self.shared.files.get());
-        if external.is_none() && files.is_none() {
-            return Ok(draft);
+    /// Copies the files that a received snapshot refers to, and returns the snapshot once they are complete. Those of a
+    /// store must be kept until it is installed.
+    async fn fetch_external(
+        &self,
+        draft: SnapshotDraft,
+        leader: NodeId,
+    ) -> Result<(SnapshotDraft, Vec<Download>), String> {
+        let external = self.shared.read().external();
+        if external.is_none() && self.shared.files.get().is_none() {
+            return Ok((draft, Vec::new()));
         }
         let fetched = async {
             let (state, draft) = blocking_io(move || Ok((draft.data().map_err(io::Error::other)?, draft))).await?;
-            if let Some(files) = files {
-                self.download_store(files, &state, leader).await?;
-            }
+            let files = self.download_store(&state, leader).await?;
             if let Some(external) = external {
                 external.fetch(state.into(), leader).await?;
             }
-            io::Result::Ok(draft)
+            io::Result::Ok((draft, files))
         };
         let fetched = tiebeam_world::timeout(FETCH_TIMEOUT, fetched).await;
         let fetched = fetched.map_err(|_| "data of the snapshot is still being copied".to_owned())?;

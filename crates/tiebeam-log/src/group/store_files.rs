@@ -6,29 +6,38 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
-use tiebeam_state_store::{Download, Files, Manifest, Merge};
+use tiebeam_state_store::{Download, FileInfo, Files, Manifest, Merge, Rewrite};
+use tiebeam_storage::disk::is_shortage;
 use tiebeam_wire::{NodeId, codec};
 use tiebeam_world::{blocking_io, error_chain, lock};
 
 use super::replica::Replica;
 use crate::message::{Kind, WIRE_VERSION, envelope};
+use crate::snapshot::GroupSnapshots;
 use crate::stored::StoreFiles;
 use crate::transport::Channel;
 
 /// How long the leader may take to send a part of a file.
 const PART_TIMEOUT: Duration = Duration::from_secs(15);
 
+/// The size from which on a node runs one merge after the other. Smaller ones go on meanwhile.
+const LARGE_MERGE_BYTES: u64 = 64 * 1024 * 1024;
+
 impl Replica {
-    /// After each snapshot, removes the files that it has made unnecessary, and merges others.
+    /// After each snapshot, merges files, and removes those that have become unnecessary.
     pub(super) async fn maintain_store(self: Arc<Self>, files: Arc<StoreFiles>) {
         let mut attempts = self.shared.snapshots.watch_attempts();
         loop {
-            let (applied, of) = (attempts.borrow_and_update().applied(), Arc::clone(&files));
-            let removed = blocking_io(move || of.remove_unused(applied)).await;
-            let merged = self.merge_due(&files.files).await;
-            if let Err(error) = removed.and(merged) {
+            attempts.mark_unchanged();
+            if let Err(error) = self.compact_store(&files).await {
+                if let Some(state) = self.shared.read().stored().filter(|_| error.kind() == io::ErrorKind::InvalidData)
+                {
+                    state.store().fail(error.to_string());
+                }
                 let error = error_chain(&error);
                 tracing::error!(group = %self.id, error, "state store not compacted: the next snapshot tries again");
+                // A part of a merged file may have filled the disk. Another error has no other remedy.
+                drop(self.remove_unused(&files).await);
             }
             if attempts.changed().await.is_err() {
                 return;
@@ -36,19 +45,35 @@ impl Replica {
         }
     }
 
-    /// Carries out the merge that is due, if any.
-    async fn merge_due(&self, files: &Files) -> io::Result<()> {
-        let Some(mut merge) = self.shared.read().stored().and_then(|of| Merge::due(of.store())) else { return Ok(()) };
+    async fn compact_store(&self, files: &Arc<StoreFiles>) -> io::Result<()> {
+        self.remove_unused(files).await?;
         loop {
-            let (_turn, files) = (self.parts.active.turn_to_merge().await, files.clone());
+            let due = self.shared.read().stored().and_then(|state| Merge::due(state.store()));
+            let Some(merge) = due else { return Ok(()) };
+            let is_large = merge.bytes() >= LARGE_MERGE_BYTES;
+            let _turn = if is_large { Some(self.parts.active.turn_for_large_merge().await) } else { None };
+            let merged = self.merge(merge, &files.files).await?;
+            self.shared.adopt(&merged);
+            let stored = GroupSnapshots { group: self.id, snapshots: self.parts.snapshots.clone() };
+            let of = Arc::clone(files);
+            blocking_io(move || of.rewrite_snapshot(&stored, &merged)).await?;
+            self.remove_unused(files).await?;
+        }
+    }
+
+    async fn merge(&self, mut merge: Merge, files: &Files) -> io::Result<Rewrite> {
+        loop {
+            let (_turn, files) = (self.parts.active.turn_for_merge_step().await, files.clone());
             match blocking_io(move || merge.step(&files)).await? {
                 ControlFlow::Continue(rest) => merge = rest,
-                ControlFlow::Break(rewrite) => {
-                    self.shared.adopt(&rewrite);
-                    return Ok(());
-                }
+                ControlFlow::Break(merged) => return Ok(merged),
             }
         }
+    }
+
+    async fn remove_unused(&self, files: &Arc<StoreFiles>) -> io::Result<()> {
+        let (applied, files) = (self.shared.snapshots.newest().applied(), Arc::clone(files));
+        blocking_io(move || files.remove_unused(applied)).await
     }
 
     /// Answers [`Kind::StoreFile`].
@@ -57,31 +82,42 @@ impl Replica {
         blocking_io(move || files.read_part(id, offset)).await.map_err(|error| error.to_string())
     }
 
-    /// Copies the files that `snapshot` names from `leader`. If the future is dropped, the next call continues with the
-    /// files that its snapshot still names.
-    pub(super) async fn download_store(&self, files: &StoreFiles, snapshot: &[u8], leader: NodeId) -> io::Result<()> {
+    /// Copies the files that `snapshot` names from `leader`. They stay for as long as the result does. If the future is
+    /// dropped, the next call continues with the files that its snapshot still names.
+    pub(super) async fn download_store(&self, snapshot: &[u8], leader: NodeId) -> io::Result<Vec<Download>> {
+        let Some(files) = self.shared.files.get() else { return Ok(Vec::new()) };
         let (Manifest(wanted), _) = Manifest::split(snapshot).map_err(io::Error::other)?.unwrap_or_default();
         lock(&files.downloads).retain(|id, _| wanted.iter().any(|info| info.id == *id));
+        self.remove_unused(files).await?;
+        let mut complete = Vec::new();
         // The oldest files are the largest, and the least likely to be replaced by a merge meanwhile.
         for info in wanted.into_iter().rev() {
-            let (begun, of) = (lock(&files.downloads).get(&info.id).cloned(), files.files.clone());
-            let mut download = blocking_io(move || begun.map_or_else(|| of.download(info), Ok)).await?;
-            loop {
-                lock(&files.downloads).insert(info.id, download.clone());
-                let Some(offset) = download.next_offset() else { break };
-                let request = envelope(self.id, Kind::StoreFile, &codec::encode(WIRE_VERSION, &(info.id, offset)));
-                let part = self.parts.transport.request(leader, Channel::Raft, request, PART_TIMEOUT).await;
-                download = append(download, part.map_err(io::Error::other)?).await.inspect_err(|error| {
-                    if error.kind() == io::ErrorKind::InvalidData {
-                        lock(&files.downloads).remove(&info.id);
-                    }
-                })?;
+            match self.download(files, info, leader).await {
+                Ok(download) => complete.push(download),
+                Err(error) => {
+                    // A file that is corrupt begins again. On a full disk, other groups need the space to finish.
+                    let keeps = |id: &u64| {
+                        !is_shortage(&error) && (*id != info.id || error.kind() != io::ErrorKind::InvalidData)
+                    };
+                    lock(&files.downloads).retain(|id, _| keeps(id));
+                    drop(complete);
+                    return self.remove_unused(files).await.and(Err(error));
+                }
             }
         }
-        Ok(())
+        Ok(complete)
     }
-}
 
-async fn append(mut download: Download, part: Bytes) -> io::Result<Download> {
-    blocking_io(move || download.append(&part).map(|()| download)).await
+    async fn download(&self, files: &StoreFiles, info: FileInfo, leader: NodeId) -> io::Result<Download> {
+        let (begun, of) = (lock(&files.downloads).get(&info.id).cloned(), files.files.clone());
+        let mut download = blocking_io(move || begun.map_or_else(|| of.download(info), Ok)).await?;
+        loop {
+            lock(&files.downloads).insert(info.id, download.clone());
+            let Some(offset) = download.next_offset() else { return Ok(download) };
+            let request = envelope(self.id, Kind::StoreFile, &codec::encode(WIRE_VERSION, &(info.id, offset)));
+            let part = self.parts.transport.request(leader, Channel::Raft, request, PART_TIMEOUT).await;
+            let part = part.map_err(io::Error::other)?;
+            download = blocking_io(move || download.append(&part).map(|()| download)).await?;
+        }
+    }
 }

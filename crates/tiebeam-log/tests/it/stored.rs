@@ -1,7 +1,7 @@
 //! State machines whose rows are in files.
 
 use std::fs;
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 use std::time::Duration;
 
 use bytes::Bytes;
@@ -12,7 +12,7 @@ use tiebeam_wire::NodeId;
 
 const TIMEOUT: Duration = Duration::from_secs(60);
 
-/// Each command names a row, which it creates. The reply says whether the row was there before.
+/// Each command names a row, which it creates. The reply says whether the row was there before. `clear` deletes all.
 #[derive(Default)]
 struct Rows {
     store: Store,
@@ -21,6 +21,14 @@ struct Rows {
 
 impl StateMachine for Rows {
     fn apply(&mut self, _: u64, key: &Bytes) -> Bytes {
+        if key == "clear" {
+            for (key, value) in self.store.scan(b"row").collect::<Vec<_>>() {
+                self.store.delete(key.into());
+                self.store.count_garbage(value.len() as u64);
+            }
+            self.count = 0;
+            return Bytes::new();
+        }
         if self.store.get(key).is_some() {
             return "old".into();
         }
@@ -104,8 +112,8 @@ async fn assert_all_have(cluster: &Cluster<Rows>, count: u64) {
     }
 }
 
-fn files(dir: &tempfile::TempDir) -> Vec<PathBuf> {
-    fs::read_dir(dir.path().join("snapshots/rows")).unwrap().map(|entry| entry.unwrap().path()).collect()
+fn files(dir: &Path) -> Vec<PathBuf> {
+    fs::read_dir(dir.join("snapshots/rows")).unwrap().map(|entry| entry.unwrap().path()).collect()
 }
 
 async fn follower(cluster: &Cluster<Rows>) -> NodeId {
@@ -121,7 +129,7 @@ async fn rows_survive_restarts_and_reach_a_replica_that_has_lost_its_disk() {
     let lost = follower(&cluster).await;
     until(|| cluster.nodes[&lost].group.read(|rows| rows.store.buffered_bytes()) <= 4_096).await;
     cluster.stop_node(lost).await;
-    let kept = files(&cluster.copy_disk(lost)).len();
+    let kept = files(cluster.dir(lost)).len();
     assert!((1..20).contains(&kept), "{kept} files are left of about 30 flushes");
     cluster.lose_disk(lost);
     write(&cluster, 300..350).await;
@@ -144,6 +152,22 @@ async fn rows_survive_restarts_and_reach_a_replica_that_has_lost_its_disk() {
     assert_eq!(checksums, [checksums[0]; 3]);
 }
 
+/// Fails if the files that a merge has replaced stay until further entries lead to a snapshot.
+#[tokio::test(flavor = "multi_thread")]
+async fn idle_replica_frees_the_files_of_deleted_rows() {
+    let mut cluster = start().await;
+    write(&cluster, 0..100).await;
+    let (client, route) = cluster.client();
+    client.propose(&route, "clear".into(), TIMEOUT).await.unwrap();
+    assert_all_have(&cluster, 0).await;
+    let node = follower(&cluster).await;
+    until(|| files(cluster.dir(node)).is_empty()).await;
+    cluster.stop_node(node).await;
+    cluster.start_node(node).await;
+    write(&cluster, 0..1).await;
+    assert_all_have(&cluster, 1).await;
+}
+
 /// Fails if a replica takes a row that it can't read for a missing one, and goes on with another state than the others.
 #[tokio::test(flavor = "multi_thread")]
 async fn replica_stops_at_a_damaged_row() {
@@ -155,7 +179,7 @@ async fn replica_stops_at_a_damaged_row() {
     assert_all_have(&cluster, 150).await;
     cluster.stop_node(damaged).await;
     let disk = cluster.copy_disk(damaged);
-    for file in files(&disk) {
+    for file in files(disk.path()) {
         let mut bytes = fs::read(&file).unwrap();
         bytes.iter_mut().take(1).for_each(|byte| *byte ^= 1);
         fs::write(file, bytes).unwrap();

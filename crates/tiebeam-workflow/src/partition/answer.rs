@@ -30,11 +30,10 @@ impl Partition {
             }
             Query::Details { id } => Answer::Details(self.details(&id).map(Box::new)),
             Query::List { filter, limit } => {
-                let (found, _) = self.search(&Search { limit, ..filter.into() });
-                Answer::List(found.into_iter().map(|found| found.details).collect())
+                Answer::List(self.list(Search { limit: limit.min(PAGE_MAX), ..filter.into() }))
             }
             Query::History { id, from, limit } => Answer::History(self.history(&id, from, page(limit))),
-            Query::Definition { name, version } => Answer::Definition(self.definitions.find(&name, version)),
+            Query::Definition { name, version } => Answer::Definition(self.definition(&name, version)),
             Query::Definitions { after, limit } => {
                 let owned = self.definitions.owned(after.as_deref()).take(page(limit));
                 let summary = |(name, version, deployed_ms): (&str, u32, i64)| DefinitionSummary {
@@ -47,6 +46,20 @@ impl Partition {
             Query::Outcome { id } => Answer::Details(self.details(&id).map(Box::new)),
             Query::StepResult { id, step } => Answer::StepResult(self.step_result(&id, &step)),
             Query::OpenTasks { activity } => Answer::OpenTasks(self.open_tasks(&activity)),
+        }
+    }
+
+    /// Returns a whole page, since this query can't say where to continue.
+    fn list(&self, mut search: Search) -> Vec<InstanceDetails> {
+        let mut all = Vec::new();
+        loop {
+            let (found, resume) = self.search(&search);
+            search.limit -= found.len() as u32;
+            all.extend(found.into_iter().map(|found| found.details));
+            if resume.is_none() {
+                return all;
+            }
+            search.filter.before = resume;
         }
     }
 

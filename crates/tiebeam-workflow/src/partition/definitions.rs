@@ -30,8 +30,7 @@ struct Source {
     deployed_ms: i64,
 }
 
-/// Counts the instances that need each version of a definition: the unfinished ones, and from cluster version 3 on also
-/// the finished ones. Code has no version.
+/// Counts the unfinished instances that run each version of a definition. Code has no version.
 #[derive(Clone, Debug, Default, Serialize, Deserialize)]
 pub(super) struct InUse(BTreeMap<String, BTreeMap<u32, u32>>);
 
@@ -207,6 +206,11 @@ impl Definitions {
             let (version, source) = versions.sources.last_key_value().filter(|(_, source)| !source.text.is_empty())?;
             Some((&**name, *version, source.deployed_ms))
         })
+    }
+
+    /// Returns the name and the number of each version.
+    pub(super) fn versions(&self) -> impl Iterator<Item = (&str, u32)> {
+        self.names.iter().flat_map(|(name, versions)| versions.sources.keys().map(|version| (&**name, *version)))
     }
 
     /// Returns all definitions with their versions, for snapshots.

@@ -19,6 +19,8 @@ pub(super) struct Finished {
     pub(super) number: u64,
     /// The number of rows of its history; 0 if that was removed.
     pub(super) chunks: u32,
+    /// The approximate size of those rows.
+    pub(super) bytes: u64,
 }
 
 /// How an instance has ended. Snapshots of version 2 have these fields in this order, too.

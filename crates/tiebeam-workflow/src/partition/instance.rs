@@ -21,6 +21,7 @@ pub(super) struct Instance {
     pub(super) queue_number: u64,
     /// Without the input, once the first chunk has it.
     pub(super) start: Start,
+    pub(super) input_bytes: usize,
     /// The number of rows that have the beginning of its journal, and the events and their size in them.
     pub(super) chunks: u32,
     chunk_events: u32,
@@ -84,6 +85,7 @@ impl Instance {
     pub(super) fn new(queue_number: u64, start: Start) -> Self {
         Self {
             queue_number,
+            input_bytes: start.input.len(),
             start,
             chunks: 0,
             chunk_events: 0,

@@ -85,7 +85,7 @@ impl Instances {
         self.unfinished_count
     }
 
-    /// The definitions that instances need.
+    /// The definitions that unfinished instances run.
     pub(super) const fn in_use(&self) -> &InUse {
         &self.in_use
     }
@@ -157,7 +157,7 @@ impl Instances {
         }
         if !self.is_stored() {
             // Without files there are no deleted rows, so this is cheap.
-            self.indexes.skip_deleted_timers(&self.store);
+            self.indexes.timers.advance(&self.store, i64::MAX);
         }
     }
 
@@ -169,7 +169,7 @@ impl Instances {
         // Unlike the other indexes, that of timers is exact for active instances, too.
         let listed = self.active.get_mut(id).and_then(|active| active.listed.as_mut());
         if let Some(due_ms) = listed.and_then(|listed| listed.sleeps_until_ms.take()) {
-            self.store.delete(Key::timer(due_ms, id).0);
+            self.indexes.timers.remove(&mut self.store, due_ms, id);
         }
         true
     }

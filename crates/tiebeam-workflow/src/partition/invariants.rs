@@ -72,7 +72,10 @@ impl Partition {
         );
         let indexed = store.scan_from(&[], &[tiebeam_state_store::FIRST_SCANNED_TABLE]);
         assert!(indexed.eq(rebuilt.scan(&[])), "the indexes have other rows than the instances");
-        assert!(instances.indexes.timers(store).eq(indexes.timers(&rebuilt)), "a timer is before the next wake");
+        assert!(
+            instances.indexes.timers.due(store, i64::MAX).eq(indexes.timers.due(&rebuilt, i64::MAX)),
+            "a timer is lost"
+        );
         let definitions: BTreeSet<_> = indexes.removable.keys().chain(instances.indexes.removable.keys()).collect();
         for name in definitions {
             assert!(

@@ -5,6 +5,7 @@
 //! | 1, unfinished | id | `Instance` |
 //! | 2, finished | id | `Finished` |
 //! | 3, histories | text of the id, number of the chunk | `History` |
+//! | 4, versions | text of the definition's name, number of the version | `Definition` |
 //! | 128, by state | state, rank | |
 //! | 129, by definition | text of its name, state, rank | |
 //! | 130, by attribute | text of its name, text of its value, rank | |
@@ -20,6 +21,7 @@ use crate::search::Rank;
 pub(super) const UNFINISHED: u8 = 1;
 pub(super) const FINISHED: u8 = 2;
 pub(super) const HISTORIES: u8 = 3;
+const VERSIONS: u8 = 4;
 const BY_STATE: u8 = 128;
 const BY_DEFINITION: u8 = 129;
 const BY_ATTRIBUTE: u8 = 130;
@@ -64,6 +66,10 @@ impl Key {
 
     pub(super) fn history(id: &str) -> Self {
         Self::table(HISTORIES).text(id)
+    }
+
+    pub(super) fn version(name: &str, version: u32) -> Self {
+        Self::table(VERSIONS).text(name).number(version.into())
     }
 
     pub(super) fn by_state(definition: Option<&str>, state: State) -> Self {

@@ -6,7 +6,8 @@ use serde::{Deserialize, Serialize};
 use tiebeam_state_store::Store;
 use tiebeam_wire::codec;
 
-use super::keys::{self, Key, State};
+use super::keys::{Key, State};
+use super::timers::Timers;
 use crate::query::Status;
 use crate::search::Attributes;
 use crate::statistics::Statistics;
@@ -28,15 +29,11 @@ pub(super) struct Listing {
 }
 
 /// The part of the indexes that is in memory.
-///
-/// Timers and removable instances are deleted at the front of their tables, and a scan is slow at deleted rows until
-/// files are merged. So scans of them begin at a place that is known to precede the first row.
 #[derive(Clone, Debug, Default, Serialize, Deserialize)]
 pub(super) struct Indexes {
     /// Counts the listed instances.
     pub(super) statistics: Statistics,
-    /// No timer is due earlier. `None` if there is no timer.
-    pub(super) next_wake_ms: Option<i64>,
+    pub(super) timers: Timers,
     /// By definition.
     pub(super) removable: BTreeMap<String, Removable>,
 }
@@ -45,7 +42,7 @@ pub(super) struct Indexes {
 #[derive(Clone, Copy, Debug, Serialize, Deserialize)]
 pub(super) struct Removable {
     pub(super) count: u64,
-    /// None of their ends has a lower number.
+    /// None of their ends has a lower number. Scans begin here, because they are slow at the deleted rows before it.
     pub(super) first: u64,
 }
 
@@ -66,11 +63,10 @@ impl Listing {
         let by_state = [None, Some(&*self.definition)].map(|definition| Key::by_state(definition, self.state()));
         let by_attribute = self.attributes.iter().map(|(name, value)| Key::by_attribute(name, value));
         let ranked = by_state.into_iter().chain(by_attribute).map(|key| key.rank(self.started_ms, id));
-        let timer = self.sleeps_until_ms.map(|due_ms| Key::timer(due_ms, id));
         let removable = self.removable().map(|(number, finished_ms)| {
             (Key::removable(&self.definition).number(number).0, codec::encode(ROW_VERSION, &(finished_ms, id)))
         });
-        ranked.chain(timer).map(|key| (key.0, Vec::new())).chain(removable).collect()
+        ranked.map(|key| (key.0, Vec::new())).chain(removable).collect()
     }
 }
 
@@ -88,15 +84,14 @@ impl Indexes {
             }
         }
         old_rows.into_iter().for_each(|(key, _)| store.delete(key));
+        let [old_ms, new_ms] = [old, new].map(|listing| listing.and_then(|of| of.sleeps_until_ms));
+        if old_ms != new_ms {
+            old_ms.into_iter().for_each(|due_ms| self.timers.remove(store, due_ms, id));
+            new_ms.into_iter().for_each(|due_ms| self.timers.add(store, due_ms, id));
+        }
         // The new one first, because a definition without instances loses its statistics.
         new.into_iter().for_each(|listing| self.count(listing));
         old.into_iter().for_each(|listing| self.discount(listing));
-    }
-
-    /// Returns the sleeping instances with the times at which they wake, the earliest first.
-    pub(super) fn timers<'a>(&self, store: &'a Store) -> impl Iterator<Item = (i64, String)> + use<'a> {
-        let rows = self.next_wake_ms.map(|due_ms| store.scan_from(&[keys::TIMERS], &Key::timer(due_ms, "").0));
-        rows.into_iter().flatten().filter_map(|(key, _)| keys::timer(&key))
     }
 
     /// Returns the instances of `definition` that may be removed, in the order in which they finished: the number of
@@ -115,11 +110,6 @@ impl Indexes {
         })
     }
 
-    /// Makes [`Indexes::next_wake_ms`] exact.
-    pub(super) fn skip_deleted_timers(&mut self, store: &Store) {
-        self.next_wake_ms = self.timers(store).next().map(|(due_ms, _)| due_ms);
-    }
-
     /// Makes [`Removable::first`] exact.
     pub(super) fn skip_removed(&mut self, store: &Store, definition: &str) {
         let first = self.removable(store, definition).next();
@@ -130,7 +120,6 @@ impl Indexes {
 
     fn count(&mut self, listing: &Listing) {
         self.statistics.add(&listing.definition, listing.status);
-        self.next_wake_ms = self.next_wake_ms.into_iter().chain(listing.sleeps_until_ms).min();
         let Some((number, _)) = listing.removable() else { return };
         match self.removable.get_mut(&listing.definition) {
             Some(of) => *of = Removable { count: of.count + 1, first: of.first.min(number) },

@@ -92,7 +92,10 @@ impl Partition {
         };
         let Finished { outcome: Outcome { definition, version, status, started_ms, .. }, attributes, .. } = finished;
         if version > 0 && !self.definitions.has(&definition, version) {
-            return Reply::NotDeployed;
+            match self.definition(&definition, Some(version)).map(|stored| self.copy_definition(stored)) {
+                Some(Reply::Copied) => {}
+                refused => return refused.unwrap_or(Reply::NotDeployed),
+            }
         }
         if let Err(refusal) = self.check_room() {
             return Reply::Refused(refusal);

@@ -190,6 +190,7 @@ impl Partition {
             overload: self.overload.clone(),
             ..restored
         };
+        self.store_versions();
         for instance in std::mem::take(&mut self.run_queue).into_values() {
             self.requeue(&instance);
             self.instances.settle();

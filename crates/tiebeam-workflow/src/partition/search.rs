@@ -13,8 +13,11 @@ use crate::statistics::Statistics;
 /// The maximum number of instances that one answer looks at, because no command is applied meanwhile.
 const EXAMINED_MAX: usize = 2 * PAGE_MAX as usize;
 
-/// Instances that may be results, the newest first.
-type Candidates<'a> = Peekable<Box<dyn Iterator<Item = Rank> + 'a>>;
+/// This many deleted rows of an index count as one instance.
+const DELETED_PER_EXAMINED: usize = 16;
+
+/// Instances that may be results, the newest first, each with whether it is one or only a deleted row of an index.
+type Candidates<'a> = Peekable<Box<dyn Iterator<Item = (Rank, bool)> + 'a>>;
 
 impl Partition {
     pub(super) fn answer_index(&self, query: IndexQuery) -> IndexAnswer {
@@ -29,20 +32,24 @@ impl Partition {
     }
 
     /// Returns the newest instances that match. If it gives up before the page is full, it also returns the rank after
-    /// which to continue. That needs a search by an attribute and by something else.
+    /// which to continue.
     pub(super) fn search(&self, search: &Search) -> (Vec<Found>, Option<Rank>) {
         let (mut sources, mut found) = (self.candidates(search), Vec::new());
         let newest = std::iter::from_fn(|| {
+            // Of equal ranks the listed one comes first, since a search that gives up continues below its last rank.
             let newest = sources.iter_mut().filter_map(|source| Some((source.peek()?.clone(), source)));
             newest.max_by(|(a, _), (b, _)| a.cmp(b))?.1.next()
         });
-        let recent = newest.take_while(|(started_ms, _)| search.started_from_ms.is_none_or(|from| *started_ms >= from));
-        for (examined, rank) in (1..).zip(recent) {
+        let mut work = 0;
+        for (rank, is_listed) in newest.take_while(|((ms, _), _)| search.started_from_ms.is_none_or(|from| *ms >= from))
+        {
             if found.len() >= search.limit.min(PAGE_MAX) as usize {
                 break;
             }
-            found.extend(self.find(&rank.1).filter(|(_, listing)| matches(search, listing)).map(|(found, _)| found));
-            if examined == EXAMINED_MAX {
+            let candidate = is_listed.then(|| self.find(&rank.1)).flatten();
+            found.extend(candidate.filter(|(_, listing)| matches(search, listing)).map(|(found, _)| found));
+            work += if is_listed { DELETED_PER_EXAMINED } else { 1 };
+            if work >= EXAMINED_MAX * DELETED_PER_EXAMINED {
                 return (found, Some(rank));
             }
         }
@@ -53,12 +60,15 @@ impl Partition {
     #[must_use]
     pub fn large_journals(&self) -> u64 {
         let active = self.instances.active().filter(|(_, of, _)| of.attributes.contains_key(JOURNAL_ATTRIBUTE));
-        (active.count() + self.ranks(Key::by_attribute(JOURNAL_ATTRIBUTE, LARGE), None).count()) as u64
+        (active.count()
+            + self.ranks(Key::by_attribute(JOURNAL_ATTRIBUTE, LARGE), None).filter(|(_, is_listed)| *is_listed).count())
+            as u64
     }
 
     /// Returns the ids of the instances that aren't active and have `status`.
     pub(super) fn listed_as(&self, status: Status) -> impl Iterator<Item = String> {
-        self.ranks(Key::by_state(None, State::Plain(status)), None).map(|(_, id)| id)
+        self.ranks(Key::by_state(None, State::Plain(status)), None)
+            .filter_map(|((_, id), is_listed)| is_listed.then_some(id))
     }
 
     fn candidates(&self, search: &Search) -> Vec<Candidates<'_>> {
@@ -71,7 +81,7 @@ impl Partition {
         active.sort_unstable();
         let indexed =
             self.indexes(search).into_iter().map(|prefix| Box::new(self.ranks(prefix, bound.as_ref())) as Box<_>);
-        let active: Box<dyn Iterator<Item = Rank>> = Box::new(active.into_iter().rev());
+        let active: Box<dyn Iterator<Item = _>> = Box::new(active.into_iter().rev().map(|rank| (rank, true)));
         indexed.chain([active]).map(Iterator::peekable).collect()
     }
 
@@ -94,12 +104,16 @@ impl Partition {
         states.map(|state| Key::by_state(definition, state)).collect()
     }
 
-    /// Returns the instances in the index rows with `prefix` whose rank is below `bound`, without the active ones.
-    fn ranks<'a>(&'a self, prefix: Key, bound: Option<&Rank>) -> impl Iterator<Item = Rank> + use<'a> {
+    /// Returns the instances in the index rows with `prefix` whose rank is below `bound`. The rows of active ones count
+    /// as deleted.
+    fn ranks<'a>(&'a self, prefix: Key, bound: Option<&Rank>) -> impl Iterator<Item = (Rank, bool)> + use<'a> {
         let first = bound.map_or_else(|| prefix.clone(), |(ms, id)| prefix.clone().rank(*ms, id).next());
-        let rows = self.instances.store.scan_from(&prefix.0, &first.0);
-        rows.filter_map(move |(key, _)| keys::rank(&key[prefix.0.len()..]))
-            .filter(|(_, id)| !self.instances.is_active(id))
+        let keys = self.instances.store.scan_from(&prefix.0, &first.0).keys_with_deleted();
+        keys.filter_map(move |(key, has_row)| {
+            let rank = keys::rank(&key[prefix.0.len()..])?;
+            let is_listed = has_row && !self.instances.is_active(&rank.1);
+            Some((rank, is_listed))
+        })
     }
 
     pub(super) fn find(&self, id: &str) -> Option<(Found, Listing)> {

@@ -15,6 +15,10 @@ use crate::partition::rows::{self, History};
 use crate::query::Status;
 use crate::search::{Attributes, JOURNAL_ATTRIBUTE};
 
+/// The rows of a finished instance without attributes, and the approximate size of each beside the id and the history.
+const ROWS_MIN: usize = 5;
+const ROW_BYTES: usize = 48;
+
 impl Instances {
     pub(in crate::partition) const fn finished_count(&self) -> u64 {
         self.finished_count
@@ -46,14 +50,15 @@ impl Instances {
     /// Finishes an active instance whose last event is its end.
     pub(in crate::partition) fn finish(&mut self, id: &str) {
         let Some(Active { mut instance, listed }) = self.active.remove(id) else { return };
-        let outcome = Outcome::of(&instance);
+        let (outcome, bytes) = (Outcome::of(&instance), (instance.input_bytes + instance.bytes) as u64);
         write_tail(&mut self.store, id, &mut instance);
         instance.attributes.remove(JOURNAL_ATTRIBUTE);
         if listed.is_some() {
             self.store.delete(Key::of(keys::UNFINISHED, id).0);
         }
         self.unfinished_count -= 1;
-        self.add_finished(id, outcome, instance.attributes, instance.chunks, listed.as_ref());
+        let (attributes, chunks) = (instance.attributes, instance.chunks);
+        self.add_finished(id, Finished { outcome, attributes, number: self.next_end, chunks, bytes }, listed.as_ref());
         self.in_use.remove(&instance.start.definition, instance.start.version);
     }
 
@@ -61,7 +66,9 @@ impl Instances {
     pub(in crate::partition) fn restore_finished(&mut self, id: &str, outcome: Outcome, history: Option<History>) {
         history.iter().for_each(|history| rows::put(&mut self.store, rows::chunk_key(id, 0), history));
         self.indexes.statistics.count_start(outcome.started_ms);
-        self.add_finished(id, outcome, Attributes::new(), history.is_some().into(), None);
+        let bytes = history.as_ref().map_or(0, |history| codec::encode(ROW_VERSION, history).len() as u64);
+        let (attributes, chunks) = (Attributes::new(), history.is_some().into());
+        self.add_finished(id, Finished { outcome, attributes, number: self.next_end, chunks, bytes }, None);
     }
 
     /// Changes the row of a finished instance, and returns whether there is one.
@@ -88,22 +95,13 @@ impl Instances {
         removed.len() as u32
     }
 
-    fn add_finished(
-        &mut self,
-        id: &str,
-        outcome: Outcome,
-        attributes: Attributes,
-        chunks: u32,
-        listed: Option<&Listing>,
-    ) {
-        let finished = Finished { outcome, attributes, number: self.next_end, chunks };
+    fn add_finished(&mut self, id: &str, finished: Finished, listed: Option<&Listing>) {
         self.put_finished(id, &finished, listed);
         (self.next_end, self.finished_count) = (self.next_end + 1, self.finished_count + 1);
-        let Outcome { definition, version, status, started_ms, finished_ms, .. } = &finished.outcome;
+        let Outcome { definition, status, started_ms, finished_ms, .. } = &finished.outcome;
         self.indexes.statistics.count_end(definition, *status, *started_ms, *finished_ms);
         if self.is_stored() {
-            // The history can't be shown without the definition.
-            return self.in_use.add(definition, *version);
+            return;
         }
         let history_bytes = self.finished_history(id, &finished).map_or(0, |of| codec::encode(ROW_VERSION, &of).len());
         self.memory_limits.iter_mut().for_each(|limits| limits.add(id.to_owned(), history_bytes));
@@ -129,8 +127,8 @@ impl Instances {
         rows::delete_history(&mut self.store, id, finished.chunks);
         self.store.delete(Key::of(keys::FINISHED, id).0);
         self.finished_count -= 1;
-        if self.is_stored() {
-            self.in_use.remove(&finished.outcome.definition, finished.outcome.version);
-        }
+        let rows = ROWS_MIN + finished.attributes.len();
+        self.store
+            .count_garbage(finished.bytes + (finished.outcome.result.len() + rows * (id.len() + ROW_BYTES)) as u64);
     }
 }

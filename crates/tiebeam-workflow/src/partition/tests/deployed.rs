@@ -1,7 +1,7 @@
 //! Definitions, times, sleep and histories.
 
 use super::*;
-use crate::command::{Fork, TaskReport};
+use crate::command::{Definition, Fork, TaskReport};
 use crate::limits::{INBOX_MESSAGES_MAX, RESULT_KEPT_BYTES_MAX, VERSIONS_MAX};
 use crate::query::{DefinitionSummary, InstanceDetails, InstanceFilter};
 use crate::retention::{Retention, RetentionRules};

@@ -259,6 +259,39 @@ fn search_finds_running_sleeping_and_finished_instances_and_statistics_count_the
     partition.check();
 }
 
+/// Fails if one answer reads any number of deleted rows, or if a plain list reads those of older instances.
+#[test]
+fn search_gives_up_and_continues_among_deleted_rows() {
+    let (mut partition, files) = (stored(), files());
+    for command in [start_version("old", "d", 0, 1), sleep_after("old", 0, Vec::new(), 0)] {
+        partition.execute(command);
+    }
+    restart(&mut partition, &files);
+    for number in 0..40_000 {
+        let running = keys::Key::by_state(None, keys::State::Plain(Status::Running));
+        partition.store_mut().delete(running.rank(2, &number.to_string()).0);
+    }
+    partition.execute(start_version("new", "d", 0, 3));
+    assert_eq!(search(&partition, Search::default()), (vec!["new".to_owned(), "old".to_owned()], 2));
+    let list = partition.answer(Query::List { filter: InstanceFilter::default(), limit: 9 });
+    assert!(matches!(list, Answer::List(page) if page.len() == 2));
+}
+
+/// Fails if finished instances keep versions in memory, until there is no room for another one.
+#[test]
+fn versions_of_finished_instances_leave_the_memory_and_can_still_be_read() {
+    let mut partition = stored();
+    for version in 1..=VERSIONS_MAX as u32 + 9 {
+        let id = version.to_string();
+        for command in [copy("d", version, &id), start_version(&id, "d", version, 1), record_at(&id, 0, 2, failure())] {
+            partition.execute(command);
+        }
+    }
+    assert_eq!(partition.definitions.versions().count(), VERSIONS_MAX);
+    let first = partition.answer(Query::Definition { name: "d".to_owned(), version: Some(1) });
+    assert!(matches!(first, Answer::Definition(Some(first)) if first.source == "1"));
+}
+
 /// Fails if a backlog is in memory, or if one command wakes any number of instances.
 #[test]
 fn backlog_is_in_rows_and_wakes_in_portions() {
@@ -418,11 +451,12 @@ fn operations_queries_rows_and_head_are_golden() {
         0404010166016400027b7d0201016b017602016601016c01770301660174040005016600010306010501720000
         0400010164000000000001016b017664
         0400010166016403010000000000020600010002016b0176016c017700
-        040301000302000100000000000000000001016401000001000000010401010003010000000164010164010001016102067265626f6f6b0002696e000000000000000000000000000000000000000000000201010101640101010102016101016400010101780a01010177010201730100
-        0173 01010164010008010123000002000000000000000164002300010101740177013102000000
-        0266 0101640003010001720002060002016b0176016c01770001
+        040301000302000100000000000000000001016401000001000000010401010003010000000164017300010164010001016102067265626f6f6b0002696e00020000000000000000000000000000000000000000000201010101640101010102016101016400010101780a01010177010201730100
+        0173 0101016401000802010123000002000000000000000164002300010101740177013102000000
+        0266 0101640003010001720002060002016b0176016c0177000123
         030001660000000000000000 01027b7d010501720100060301
         030001730000000000000000 01027b7d0112010174017701310100020301
+        040001640000000000000001 0101640101780a
         80007ffffffffffffffb8bff 
         80037ffffffffffffffe98ff 
         81000164007ffffffffffffffb8bff 
