@@ -139,6 +139,8 @@ workflow-cases: ## run the recorded executions of AWS Step Functions in the fold
 	@test -n "$$ASL_CASES" || { echo "ASL_CASES must name the folder with the recorded cases"; exit 1; }
 	@cargo test --locked -q -p tiebeam-states --test it -- --nocapture --test-threads 1 recorded reference > $(TARGET)/workflow-cases.txt \
 		|| { cat $(TARGET)/workflow-cases.txt; exit 1; }
+	@cargo test --locked -q -p tiebeam-cli --test it -- --nocapture --test-threads 1 workflows::samples >> $(TARGET)/workflow-cases.txt \
+		|| { cat $(TARGET)/workflow-cases.txt; exit 1; }
 	@echo '| file                   | total | passed | the others, by reason |'
 	@grep '^|' $(TARGET)/workflow-cases.txt
 

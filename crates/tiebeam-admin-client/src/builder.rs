@@ -7,7 +7,8 @@ use rustls::pki_types::ServerName;
 
 use crate::address::NodeAddress;
 use crate::client::Client;
-use crate::http_transport::{ForwardProxy, HttpTransport};
+use crate::http_transport::HttpTransport;
+use crate::proxy::ForwardProxy;
 use crate::trust::Trust;
 
 /// The options of a [`Client`] that uses HTTP or HTTPS.

@@ -5,7 +5,6 @@ use std::io;
 use std::task::{Context, Poll};
 use std::time::Duration;
 
-use base64::Engine as _;
 use bytes::Bytes;
 use futures::future::BoxFuture;
 use futures::{StreamExt as _, TryStreamExt as _};
@@ -18,12 +17,12 @@ use hyper_util::client::legacy::connect::HttpConnector;
 use hyper_util::client::legacy::connect::proxy::Tunnel;
 use hyper_util::client::legacy::{self, Client};
 use hyper_util::rt::{TokioExecutor, TokioIo, TokioTimer};
-use percent_encoding::percent_decode_str;
 use tokio::net::TcpStream;
 use tower::{Service, ServiceExt as _};
 
 use crate::address::NodeAddress;
 use crate::error::{Cause, Error, ErrorKind};
+use crate::proxy::ForwardProxy;
 use crate::transport::{Body, Transport};
 
 /// How long a node may take to accept a connection.
@@ -101,31 +100,6 @@ fn causes<'a>(error: &'a (dyn StdError + 'static)) -> impl Iterator<Item = &'a (
         Some(wrapped) => Some(wrapped),
         None => (*error).source(),
     })
-}
-
-/// An HTTP proxy.
-#[derive(Clone)]
-pub(crate) struct ForwardProxy {
-    /// Its host and port.
-    name: String,
-    url: Uri,
-    authorization: Option<HeaderValue>,
-}
-
-impl ForwardProxy {
-    pub(crate) fn parse(url: &str) -> Option<Self> {
-        let url: Uri = url.parse().ok().filter(|url: &Uri| matches!(url.scheme_str(), None | Some("http")))?;
-        let name = format!("{}:{}", url.host()?, url.port_u16().unwrap_or(80));
-        let authorization = match url.authority()?.as_str().rsplit_once('@') {
-            Some((credentials, _)) => {
-                let credentials: Vec<u8> = percent_decode_str(credentials).collect();
-                let encoded = base64::engine::general_purpose::STANDARD.encode(credentials);
-                Some(format!("Basic {encoded}").try_into().ok()?)
-            }
-            None => None,
-        };
-        Some(Self { url: format!("http://{name}").parse().ok()?, name, authorization })
-    }
 }
 
 /// Opens TCP connections to the node.

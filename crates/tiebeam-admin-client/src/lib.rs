@@ -29,6 +29,8 @@ mod client;
 mod error;
 mod events;
 mod http_transport;
+#[doc(hidden)]
+pub mod proxy;
 mod transport;
 mod trust;
 

@@ -11,6 +11,7 @@ pub const RESERVED_PREFIXES: &[&str] = &[
     "kafka/transactions/",
     "layout",
     "tiebeam/backup/",
+    "tiebeam/bindings/",
     "tiebeam/caches/",
     "tiebeam/deployments/",
     "tiebeam/routes/",

@@ -12,6 +12,7 @@ mod alert;
 mod analytics;
 mod audit;
 mod backup;
+pub mod binding;
 mod cache;
 mod chaos;
 pub mod deployment;

@@ -1,8 +1,6 @@
 //! The storage below a repository.
 
 #[cfg(feature = "object-store")]
-mod connector;
-#[cfg(feature = "object-store")]
 mod objects;
 
 use std::ops::Range;

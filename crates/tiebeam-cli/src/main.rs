@@ -127,7 +127,8 @@ impl Command {
             Self::Node(command) => command.asks_node(),
             #[cfg(feature = "demo")]
             Self::Demo(_) => false,
-            Self::Dev(_) | Self::Ca(_) | Self::Audit(_) | Self::Completions { .. } => false,
+            Self::Dev(_) | Self::Ca(_) | Self::Completions { .. } => false,
+            Self::Audit(args) => args.asks_node(),
             Self::Proxy(_) | Self::Storage(_) | Self::Access(_) => false,
             Self::Cluster(args) => args.asks_node(),
             _ => true,

@@ -7,13 +7,19 @@ use std::process::ExitCode;
 use clap::{ArgGroup, ValueEnum};
 use percent_encoding::{AsciiSet, NON_ALPHANUMERIC, utf8_percent_encode};
 use serde_json::{Value as Json, json};
+use tiebeam_admin_client::NodeAddress;
+use tiebeam_api::binding::Bindings;
 use tiebeam_net::input;
 use tiebeam_states::audit::{Finding, RULES, Strictness, audit};
-use tiebeam_states::definition::{Location, Severity};
+use tiebeam_states::definition::{Location, Severity, StateMachine};
 use tiebeam_states::source::{Document, Position};
+use tiebeam_workflow::binding::substitute;
+use tiebeam_workflow::{check_definition, placeholder_warnings, uses_bindings};
 
 use crate::arguments::read_file;
+use crate::http::{Address, exit_code};
 use crate::output::{printable, stdout};
+use crate::workflow::binding::{self, Substitutions, bindings_of};
 
 /// Exit status if an error was found.
 const FOUND: u8 = 1;
@@ -42,6 +48,23 @@ pub struct Args {
     /// Exit with 1 for warnings and notes too, not only for errors.
     #[arg(long)]
     fail_on_warnings: bool,
+    /// Check tasks against the bindings in this file, as `tiebeam workflow bind` takes it.
+    #[arg(long, value_name = "FILE")]
+    bindings: Option<PathBuf>,
+    /// Check tasks against the bindings of this node's cluster, and then those of --bindings. It is asked only if a
+    /// definition needs bindings.
+    #[arg(long, env = "TIEBEAM_NODE")]
+    node: Option<NodeAddress>,
+    #[command(flatten)]
+    substitutions: Substitutions,
+}
+
+impl Args {
+    /// Returns whether the audit may ask a running node.
+    #[must_use]
+    pub const fn asks_node(&self) -> bool {
+        self.node.is_some()
+    }
 }
 
 #[derive(Clone, Copy, Debug, Default, ValueEnum)]
@@ -73,16 +96,23 @@ pub fn run(args: &Args) -> anyhow::Result<ExitCode> {
         (true, ..) => Strictness::Strict,
         _ => Strictness::Normal,
     };
-    let mut reports = Vec::with_capacity(args.files.len());
-    for path in &args.files {
-        match read_file(path) {
-            Ok(bytes) => reports.push(report(path, &bytes, strictness)),
-            Err(error) => {
-                writeln!(std::io::stderr(), "error: {error:#}")?;
-                return Ok(ExitCode::from(USAGE));
-            }
+    let (files, own) = match read_files(args) {
+        Ok(read) => read,
+        Err(error) => {
+            writeln!(std::io::stderr(), "error: {error:#}")?;
+            return Ok(ExitCode::from(USAGE));
         }
-    }
+    };
+    let mut bindings = match args.node.clone().filter(|_| files.iter().flatten().any(|text| uses_bindings(text))) {
+        Some(node) => match Address::new(node).node().and_then(|node| bindings_of(&node)) {
+            Ok(bindings) => bindings,
+            Err(error) => return exit_code(Err(error)),
+        },
+        None => Bindings::default(),
+    };
+    bindings.merge(own);
+    let reports: Vec<Report> =
+        args.files.iter().zip(files).map(|(path, text)| report(path, text, &bindings, strictness)).collect();
     let mut output = stdout();
     match args.format {
         Format::Text => output.write_all(printable(&text(&reports)).as_bytes())?,
@@ -94,18 +124,42 @@ pub fn run(args: &Args) -> anyhow::Result<ExitCode> {
     Ok(if fails { ExitCode::from(FOUND) } else { ExitCode::SUCCESS })
 }
 
-fn report(path: &Path, bytes: &[u8], strictness: Strictness) -> Report {
+/// The text of a definition, or why the file is no text.
+type Text = Result<String, String>;
+
+/// Returns the definitions with the values of `--set`, and the bindings of `--bindings`.
+fn read_files(args: &Args) -> anyhow::Result<(Vec<Text>, Bindings)> {
+    let values = args.substitutions.values();
+    let text = |bytes: Vec<u8>| input::text(&bytes).map(|text| substitute(&text, &values)).map_err(|of| of.to_string());
+    let files = args.files.iter().map(|path| read_file(path).map(text)).collect::<anyhow::Result<_>>()?;
+    Ok((files, args.bindings.as_deref().map(binding::read).transpose()?.unwrap_or_default()))
+}
+
+/// Returns the reasons for which a deployment refuses a definition that is valid in itself, or else its warnings.
+fn deployment_findings(source: &str, bindings: &Bindings) -> impl Iterator<Item = Finding> {
+    let (rule, severity, problems) = match check_definition(source, bindings) {
+        Ok(_) => ("placeholder", Severity::Warning, placeholder_warnings(source)),
+        Err(problems) => ("resource", Severity::Error, problems),
+    };
+    problems.into_iter().map(move |of| Finding { rule, severity, location: of.location, message: of.message })
+}
+
+fn report(path: &Path, text: Text, bindings: &Bindings, strictness: Strictness) -> Report {
     let file = if path == Path::new("-") { "stdin".to_owned() } else { path.display().to_string() };
     let unreadable = |position, message| {
         vec![(position, Finding { rule: "syntax", severity: Severity::Error, location: Location::default(), message })]
     };
-    let findings = match input::text(bytes).map(|text| Document::parse(&text)) {
-        Ok(Ok(document)) => {
-            let findings = audit(&document.value, strictness).into_iter();
-            findings.map(|finding| (Some(document.position(&finding.location)), finding)).collect()
+    let source = text.map(|text| substitute(&text, &bindings.substitutions));
+    let findings = match source.map(|source| (Document::parse(&source), source)) {
+        Ok((Ok(document), source)) => {
+            let mut findings = audit(&document.value, strictness);
+            if StateMachine::new(&document.value).is_ok() {
+                findings.extend(deployment_findings(&source, bindings));
+            }
+            findings.into_iter().map(|finding| (Some(document.position(&finding.location)), finding)).collect()
         }
-        Ok(Err(error)) => unreadable(error.position, error.message),
-        Err(error) => unreadable(None, error.to_string()),
+        Ok((Err(error), _)) => unreadable(error.position, error.message),
+        Err(error) => unreadable(None, error),
     };
     Report { file, findings }
 }

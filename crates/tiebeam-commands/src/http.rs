@@ -61,6 +61,10 @@ pub(crate) struct Address {
 }
 
 impl Address {
+    pub(crate) const fn new(node: NodeAddress) -> Self {
+        Self { node }
+    }
+
     pub(crate) fn node(self) -> Result<Node> {
         let (client, route) = match CONNECTION.get_or_init(|| Connection::Http(HttpOptions::default())) {
             Connection::Remote(client) => (client.clone(), Route::Remote),

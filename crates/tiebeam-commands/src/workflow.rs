@@ -1,5 +1,6 @@
 //! `tiebeam workflow` and `tiebeam dead-letter`: deploy definitions, and manage instances.
 
+pub(crate) mod binding;
 mod definition;
 mod instance;
 mod operation;
@@ -47,6 +48,20 @@ enum WorkflowCommand {
         /// Its name; without it the file's name up to the first dot.
         #[arg(long)]
         name: Option<String>,
+        #[command(flatten)]
+        substitutions: binding::Substitutions,
+    },
+    /// Say who does the tasks that definitions address to services of AWS, and with which credentials.
+    #[command(after_help = "Example: tiebeam workflow bind bindings.toml")]
+    Bind(binding::BindArgs),
+    /// Print the bindings, connections and substitutions.
+    #[command(after_help = "Example: tiebeam workflow bindings --output json")]
+    Bindings,
+    /// Remove a binding, a connection or a substitution.
+    #[command(after_help = "Example: tiebeam workflow unbind lambda:invoke:resize")]
+    Unbind {
+        /// The pattern of a binding, or the name of a connection or a substitution.
+        name: String,
     },
     /// Print the deployed definitions, or the text of one.
     #[command(after_help = "Example: tiebeam workflow definitions order --version 2")]
@@ -140,7 +155,12 @@ pub fn run(command: WorkflowCommands) -> Result<ExitCode> {
     };
     let node = node.node()?;
     http::exit_code(match command {
-        WorkflowCommand::Deploy { file, name } => definition::deploy(&node, output, &file, name),
+        WorkflowCommand::Deploy { file, name, substitutions } => {
+            definition::deploy(&node, output, &file, name, &substitutions)
+        }
+        WorkflowCommand::Bind(args) => binding::bind(&node, output, &args),
+        WorkflowCommand::Bindings => binding::list(&node, output),
+        WorkflowCommand::Unbind { name } => node.send(tiebeam_api::operations::DeleteBinding::new(name)),
         WorkflowCommand::Definitions { name: None, .. } => definition::list(&node, output),
         WorkflowCommand::Definitions { name: Some(name), version } => definition::print(&node, output, &name, version),
         WorkflowCommand::Undeploy { name } => definition::remove(&node, &name),

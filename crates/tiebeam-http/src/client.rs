@@ -19,17 +19,21 @@ pub type HttpClient<R = GaiResolver> = Client<HttpsConnector<HttpConnector<R>>, 
 /// Makes a client that trusts this machine's certificate authorities, and follows no redirects.
 #[must_use]
 pub fn client() -> HttpClient {
-    client_with_resolver(GaiResolver::new())
+    client_over(tcp_connector(GaiResolver::new()))
 }
 
-pub(crate) fn client_with_resolver<R>(resolver: R) -> HttpClient<R>
-where
-    HttpsConnector<HttpConnector<R>>: Connect + Clone,
-{
+pub(crate) fn tcp_connector<R>(resolver: R) -> HttpConnector<R> {
     let mut connector = HttpConnector::new_with_resolver(resolver);
     connector.enforce_http(false);
     connector.set_nodelay(true);
     connector.set_connect_timeout(Some(CONNECT_TIMEOUT));
+    connector
+}
+
+pub(crate) fn client_over<C>(connector: C) -> Client<HttpsConnector<C>, Full<Bytes>>
+where
+    HttpsConnector<C>: Connect + Clone,
+{
     let provider = tiebeam_net::crypto_provider();
     let builder = HttpsConnectorBuilder::new();
     let builder = match builder.with_provider_and_native_roots(Arc::clone(&provider)) {

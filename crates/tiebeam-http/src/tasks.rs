@@ -3,21 +3,24 @@
 //! | Resource | Request | Result |
 //! |---|---|---|
 //! | `http://..`, `https://..` | POST with the task's input as JSON | the body of the response |
-//! | `arn:aws:states:::http:invoke`, also with `.waitForTaskToken` | defined by the input's fields `ApiEndpoint`, `Method`, `Headers`, `QueryParameters` and `RequestBody` | an object with `ResponseBody`, `Headers`, `StatusCode` and `StatusText` |
+//! | `arn:aws:states:::http:invoke`, also with `.waitForTaskToken` | defined by the input's fields `ApiEndpoint`, `Method`, `Headers`, `QueryParameters`, `RequestBody` and `Transform` | an object with `ResponseBody`, `Headers`, `StatusCode` and `StatusText` |
 //!
 //! If the status isn't 2xx, the task fails with the `Error` and `Cause` in the response's body, or else with an error
-//! such as `States.Http.StatusCode.404`. Redirects aren't followed.
+//! such as `States.Http.StatusCode.404`. Redirects aren't followed. Requests go through the proxy that `http_proxy`,
+//! `https_proxy` or `all_proxy` names, unless their host is in `no_proxy` or is this machine.
 //!
 //! Every request has the header `Via`. Nodes and `tiebeam proxy` never give such a request the rights of their machine.
 
 mod content;
 mod endpoint;
+mod form;
 mod hosts;
 mod request;
 mod resolver;
 mod response;
 #[cfg(test)]
 mod tests;
+mod transport;
 mod webhook;
 
 use std::sync::OnceLock;
@@ -27,15 +30,19 @@ use futures::FutureExt;
 use futures::future::BoxFuture;
 use hyper::body::Bytes;
 use hyper::{HeaderMap, Response, Uri};
+use tiebeam_admin_client::proxy::ProxyVariables;
 use tiebeam_states::failure::names;
 use tiebeam_states::value::Value;
 use tiebeam_workflow::{TaskCall, TaskError, TaskRunner};
 
 use self::endpoint::Endpoint;
+pub use self::form::encoded as percent_encoded;
 pub use self::hosts::{AllowedHosts, InvalidHost};
-use self::resolver::Resolver;
+#[cfg(feature = "object-store")]
+pub(crate) use self::request::identify_node;
+pub use self::response::task_result;
+pub(crate) use self::transport::Transport;
 pub use self::webhook::WebhookError;
-use crate::client::{HttpClient, client_with_resolver};
 
 /// How long a request may take if its task has no `TimeoutSeconds`.
 const DEFAULT_TIMEOUT: Duration = Duration::from_secs(60);
@@ -44,7 +51,7 @@ const DEFAULT_TIMEOUT: Duration = Duration::from_secs(60);
 #[derive(Debug, Default)]
 pub struct HttpTasks {
     /// Created for the first task, since it reads the machine's certificate authorities.
-    client: OnceLock<HttpClient<Resolver>>,
+    client: OnceLock<Transport>,
     hosts: AllowedHosts,
 }
 
@@ -81,8 +88,8 @@ impl HttpTasks {
         .boxed()
     }
 
-    fn client(&self) -> &HttpClient<Resolver> {
-        self.client.get_or_init(|| client_with_resolver(Resolver))
+    pub(crate) fn client(&self) -> &Transport {
+        self.client.get_or_init(|| Transport::new(ProxyVariables::from_environment()))
     }
 }
 
@@ -104,7 +111,7 @@ impl TaskRunner for HttpTasks {
     }
 }
 
-async fn send(client: HttpClient<Resolver>, hosts: &AllowedHosts, task: TaskCall) -> Result<Value, TaskError> {
+async fn send(client: Transport, hosts: &AllowedHosts, task: TaskCall) -> Result<Value, TaskError> {
     let request = request::build(&task)?;
     let endpoint = Endpoint(request.uri().clone());
     let refused = |reason| TaskError::new(names::PERMISSIONS, format!("tasks may not call {endpoint}: {reason}"));

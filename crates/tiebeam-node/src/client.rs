@@ -53,8 +53,8 @@ impl Client {
         // The node that forwards a request chooses the replica, since a client doesn't know the layout. 0 is no node's
         // id.
         let replicas = vec![NodeId(0)];
-        let workflows = handle::workflows(client.clone(), &replicas);
-        let kv = Kv::new(client.clone(), Route { group: GroupId::META, replicas });
+        let kv = Kv::new(client.clone(), Route { group: GroupId::META, replicas: replicas.clone() });
+        let workflows = handle::workflows(client.clone(), &replicas, kv.clone());
         let topics = tiebeam_topic_host::topics_of_client(&name, kv.clone(), client, connector);
         Ok(Self { name, kv, workflows, topics })
     }

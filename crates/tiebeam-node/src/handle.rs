@@ -54,9 +54,10 @@ pub struct Handle {
 }
 
 /// Makes a client of the cluster's workflows. It asks `replicas` unless it knows the current ones.
-pub(crate) fn workflows(client: Client, replicas: &[NodeId]) -> Workflows {
+pub(crate) fn workflows(client: Client, replicas: &[NodeId], kv: Kv) -> Workflows {
     let route = |partition| Route { group: tiebeam_layout::workflow_group(partition), replicas: replicas.to_vec() };
     Workflows::new(client, (0..PARTITIONS).map(route).collect(), WORKFLOW_TIMEOUT)
+        .with_bindings(Arc::new(tiebeam_bindings::BindingStore::new(kv)))
 }
 
 impl Handle {
@@ -68,7 +69,7 @@ impl Handle {
             topics,
             caches: Caches::new(context.kv.clone(), context.cluster.clone()),
             // The client finds the replicas through the layout.
-            workflows: workflows(context.client.clone(), &[]),
+            workflows: workflows(context.client.clone(), &[], context.kv.clone()),
             gateway: Gateway::new(
                 context.cluster.clone(),
                 context.system.clone(),

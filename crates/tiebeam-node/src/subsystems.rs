@@ -22,6 +22,7 @@ use std::time::Duration;
 
 use tiebeam_agent::Agent;
 use tiebeam_backup::Backups;
+use tiebeam_bindings::BindingHost;
 use tiebeam_event_store::EventStore;
 use tiebeam_http::AllowedHosts;
 use tiebeam_http::otlp::{MetricsClient, Signal, SpanExport};
@@ -89,8 +90,9 @@ impl Subsystems {
     ) -> Result<Self, StartError> {
         let replicas = storage.as_ref().map(|(replicas, _)| replicas.clone());
         let (context, apps) = (&handle.context, Apps::new(apps, &config.apps, handle));
-        let mut workflow_code = BTreeSet::new();
+        let (mut workflow_code, bindings) = (BTreeSet::new(), bindings(config, handle)?);
         let register = |registry: &mut Registry| {
+            registry.set_bound_runner(Arc::new(bindings.clone()));
             apps.register_workflows(registry);
             workflow_code.extend(registry.names().map(str::to_owned));
         };
@@ -117,6 +119,7 @@ impl Subsystems {
             Box::new(handle.alerts().clone()),
             Box::new(export.clone()),
             Box::new(router(config, handle, workflow_code)?),
+            Box::new(bindings),
             Box::new(GatewayRoutes(handle.deployments().clone())),
             Box::new(Logs::new(context)),
             Box::new(Background::new(&context.cluster, handle.tasks())),
@@ -153,6 +156,11 @@ fn export(config: &Config, handle: &Handle) -> Export {
     let metrics = collector(Signal::Metrics).map(|to| MetricsClient::new(to, cluster, node, now_ms));
     let spans = collector(Signal::Traces).map(|to| SpanExport::install(to, config.traces.one_in, cluster, node));
     Export::new(&config.metrics, handle.telemetry(), metrics, spans)
+}
+
+fn bindings(config: &Config, handle: &Handle) -> Result<BindingHost, StartError> {
+    let hosts = AllowedHosts::new(&config.tasks.hosts)?;
+    Ok(BindingHost::new(&handle.context, handle.topics().clone(), handle.deployments().clone(), hosts))
 }
 
 fn router(config: &Config, handle: &Handle, workflow_code: BTreeSet<String>) -> Result<Router, StartError> {

@@ -47,7 +47,7 @@ pub struct Finding {
 }
 
 /// The names of all rules, with their descriptions.
-pub const RULES: [(&str, &str); 14] = [
+pub const RULES: [(&str, &str); 16] = [
     ("syntax", "The file is neither JSON nor YAML."),
     ("schema", "A field is missing, unknown or has a wrong value."),
     ("missing-target", "A state is named that doesn't exist, or nothing leads to a state."),
@@ -62,6 +62,8 @@ pub const RULES: [(&str, &str); 14] = [
     ("task-without-catch", "No error of a task is handled."),
     ("machine-without-timeout", "An execution can run forever."),
     ("catch-misses-errors", "Errors that no catcher names end the execution."),
+    ("resource", "A task names a resource that can't be called, or lacks a binding or a connection."),
+    ("placeholder", "A placeholder has no value, and stays in the definition as it is."),
 ];
 
 /// Audits a definition.

@@ -5,6 +5,7 @@ mod choice;
 mod fields;
 mod links;
 mod map;
+mod newer;
 mod parser;
 mod problem;
 mod resource;
@@ -16,7 +17,8 @@ use indexmap::IndexMap;
 
 pub use self::attributes::{SEARCH_ATTRIBUTES, search_attributes};
 pub use self::choice::{Comparison, Condition, Rule, Test};
-pub use self::map::{Batcher, Map, Reader, ReaderConfig, Writer};
+pub use self::map::{Batcher, Map, Reader, ReaderConfig, ResultForm, Writer};
+pub use self::newer::find_newer_syntax;
 pub use self::problem::{Location, Problem, ProblemCode, Severity, Step};
 pub use self::resource::{Resource, redacted_url};
 pub use self::template::{Operand, OperandValue, QueryLanguage, Source, Template};

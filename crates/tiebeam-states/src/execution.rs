@@ -8,6 +8,7 @@ mod branch;
 mod children;
 mod compensation;
 mod event;
+mod files;
 mod outcome;
 mod states;
 mod tasks;

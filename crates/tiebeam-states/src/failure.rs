@@ -31,6 +31,8 @@ pub mod names {
     pub const QUERY_EVALUATION_ERROR: &str = "States.QueryEvaluationError";
     /// A result can't be inserted at the `ResultPath`.
     pub const RESULT_PATH_MATCH_FAILURE: &str = "States.ResultPathMatchFailure";
+    /// The results of a map can't be written.
+    pub const RESULT_WRITER_FAILED: &str = "States.ResultWriterFailed";
     /// The definition doesn't fit the data. Can't be caught.
     pub const RUNTIME: &str = "States.Runtime";
     /// Matches any error of a task but a timeout.

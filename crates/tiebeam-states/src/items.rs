@@ -1,5 +1,7 @@
 //! Items of a map that come from a file, and batches of items.
 
+pub(crate) mod parts;
+
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
@@ -10,12 +12,38 @@ use crate::value::{FIELD_BYTES, Fields, Value};
 /// An item, with its key if it comes from an object.
 pub(crate) type Item = (Option<Arc<str>>, Value);
 
+/// Returns the items of a file. `ItemsPath` doesn't apply to it.
+pub(crate) fn of_file(content: Value, config: &ReaderConfig) -> Result<Vec<Item>, String> {
+    let mut items = read(content, config)?;
+    for step in config.items_pointer.iter().flat_map(|pointer| pointer.split('/').skip(1)) {
+        let step = step.replace("~1", "/").replace("~0", "~");
+        let found = items.get(&step).or_else(|| items.as_array()?.get(step.parse::<usize>().ok()?));
+        items = found.ok_or_else(|| format!("The file has no '{step}' where ItemsPointer expects it."))?.clone();
+    }
+    match items {
+        Value::Array(items) => Ok(items.into_items().into_iter().map(|item| (None, item)).collect()),
+        Value::Object(fields) if config.items_pointer.is_some() => {
+            Ok(fields.into_fields().into_iter().map(|(key, item)| (Some(key), item)).collect())
+        }
+        _ => Err("Attempting to map over non-iterable node.".to_owned()),
+    }
+}
+
+/// Returns the keys of the files in a list of objects, the first one last. Empty objects, such as those that stand for
+/// folders, have no items.
+pub(crate) fn listed_keys(list: &Value) -> Result<Vec<Value>, String> {
+    let files = list.as_array().ok_or("The list of files is no array.")?.iter().rev();
+    let files = files.filter(|file| file.get("Size").and_then(Value::as_i64) != Some(0));
+    files.map(|file| file.get("Key").cloned().ok_or_else(|| "A listed file has no Key.".to_owned())).collect()
+}
+
 /// Parses the content of a file by its input type. Content that isn't a string is already parsed and is returned
 /// unchanged.
-pub(crate) fn read(content: Value, config: &ReaderConfig) -> Result<Value, String> {
+fn read(content: Value, config: &ReaderConfig) -> Result<Value, String> {
     let Value::String(text) = content else { return Ok(content) };
+    let text = text.strip_prefix('\u{feff}').unwrap_or(&text);
     match config.input_type.as_deref() {
-        Some("CSV") => rows(&text, config),
+        Some("CSV") => rows(text, config),
         Some("JSONL") => {
             let lines = text.lines().filter(|line| !line.trim().is_empty()).map(Value::parse);
             Ok(lines
@@ -23,13 +51,15 @@ pub(crate) fn read(content: Value, config: &ReaderConfig) -> Result<Value, Strin
                 .map_err(|error| format!("The file is no JSON Lines: {error}"))?
                 .into())
         }
-        None | Some("JSON") => Value::parse(&text).map_err(|error| format!("The file is no JSON: {error}")),
+        None | Some("JSON") => Value::parse(text).map_err(|error| format!("The file is no JSON: {error}")),
         Some(other) => Err(format!("The input type {other} is not supported.")),
     }
 }
 
 fn rows(text: &str, config: &ReaderConfig) -> Result<Value, String> {
-    let mut reader = csv::ReaderBuilder::new().has_headers(false).flexible(true).from_reader(text.as_bytes());
+    let delimiter = config.csv_delimiter.unwrap_or(b',');
+    let mut reader =
+        csv::ReaderBuilder::new().delimiter(delimiter).has_headers(false).flexible(true).from_reader(text.as_bytes());
     let mut rows = reader.records();
     let mut headers = config.csv_headers.clone();
     if config.csv_first_row {

@@ -58,5 +58,6 @@ pub mod value;
 mod work;
 
 pub use self::cursor::SyntaxError;
+pub use self::items::parts::split_items;
 pub use self::moment::{Moment, MomentError};
 pub use self::timestamp::{format as format_timestamp, parse_partial as parse_timestamp};

@@ -20,6 +20,10 @@ pub const VARIABLES_BYTES_MAX: usize = 10 * 1024 * 1024;
 /// which also ends loops without a task or a wait.
 pub const EVENTS_MAX: u64 = 25_000;
 
+/// The number of events of each iteration of a distributed map with an `ItemReader` that don't count towards
+/// [`EVENTS_MAX`]. If exceeded: its further events count.
+pub const ITERATION_FREE_EVENTS: u32 = 100;
+
 /// Maximum number of problems of one definition that are reported. If exceeded: only the first ones are reported.
 pub const PROBLEMS_MAX: usize = 1_000;
 

@@ -21,6 +21,7 @@ pub struct Path {
     text: Arc<str>,
     root: Root,
     segments: Vec<Segment>,
+    has_newer_syntax: bool,
 }
 
 /// Where a path begins.
@@ -90,6 +91,11 @@ pub struct Scope<'a> {
 }
 
 impl Path {
+    /// Returns whether interpreters before cluster version 3 refuse the path.
+    pub(crate) const fn has_newer_syntax(&self) -> bool {
+        self.has_newer_syntax
+    }
+
     /// Parses a path.
     ///
     /// # Errors
@@ -401,6 +407,12 @@ mod tests {
             ("$.book[?(@.t in ['x','z'])].p", "[5]"),
             ("$.book[?(@.t =~ /Y/i)].p", "[15]"),
             ("$.no[*]", "[]"),
+            ("$.book.[0].['t'] ", r#""x""#),
+            ("$.book.[*].p", "[5,15]"),
+            ("$.book[?(@.t==y)].p", "[15]"),
+            ("$.book[?(@.t !== 'y' && @.t size 1 && @.t empty false)].p", "[5]"),
+            ("$.a[?(@.b contains 2 && @.b subsetof [0,1,2,3] && @.b anyof [3] && @.b noneof [4])].b[0]", "[1]"),
+            ("$.a[?(@.b contains 4 || @.b subsetof [1,2] || @.b anyof [4] || @.b noneof [3])].b[0]", "[]"),
         ] {
             assert_eq!(find(path, store).as_deref(), Ok(expected), "{path}");
         }

@@ -1,6 +1,7 @@
 //! Deploys definitions, starts instances and reads them, from any node.
 
 mod bulk;
+mod check;
 mod deploy;
 mod failure;
 mod fork;
@@ -29,6 +30,7 @@ pub use self::fork::ForkError;
 pub use self::operate::OperateError;
 pub use self::tasks::TakenTask;
 pub use self::transfer::{PartitionExport, PartitionRestore, TransferError};
+use crate::binding::BindingSource;
 use crate::command::{Command, Refusal, Reply, StartInstance};
 use crate::event::Event;
 use crate::limits::{BATCH_BYTES_MAX, BATCH_COMMANDS_MAX, PARTITIONS};
@@ -169,6 +171,7 @@ pub struct Workflows {
     client: Arc<dyn LogClient>,
     routes: Vec<Route>,
     timeout: Duration,
+    bindings: Option<Arc<dyn BindingSource>>,
 }
 
 impl Workflows {
@@ -185,7 +188,7 @@ impl Workflows {
 
     pub(crate) fn with_log_client(client: Arc<dyn LogClient>, routes: Vec<Route>, timeout: Duration) -> Self {
         assert_eq!(routes.len(), PARTITIONS as usize, "one route per workflow partition");
-        Self { client, routes, timeout }
+        Self { client, routes, timeout, bindings: None }
     }
 
     /// Starts many instances, those of one partition together in few log entries. The results are in the order of

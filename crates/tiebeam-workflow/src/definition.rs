@@ -2,9 +2,12 @@
 
 use std::fmt;
 
-use tiebeam_states::definition::{Location, Severity, StateMachine};
+use tiebeam_api::binding::Bindings;
+use tiebeam_states::definition::{Location, Severity, StateMachine, find_newer_syntax};
+use tiebeam_states::limits::PROBLEMS_MAX;
 use tiebeam_states::source::{Document, Position};
 
+use crate::binding::{binding_problems, needs_bindings, placeholders, unfilled_placeholders};
 use crate::limits::DEFINITION_NAME_BYTES_MAX;
 use crate::task::unsupported_resources;
 
@@ -31,25 +34,70 @@ impl fmt::Display for DefinitionProblem {
     }
 }
 
-/// Reads a definition, JSON or YAML, that is to run on a cluster.
+/// Reads a definition, JSON or YAML, that is to run on a cluster. [`check_definition`] also checks its bindings.
 ///
 /// # Errors
 /// All problems of the definition, at least one.
 pub fn parse_definition(source: &str) -> Result<StateMachine, Vec<DefinitionProblem>> {
+    read(source, |_| Vec::new())
+}
+
+/// Reads a definition as [`parse_definition`] does, and checks that a cluster with `bindings` can run all its tasks.
+///
+/// # Errors
+/// All problems of the definition, at least one.
+pub fn check_definition(source: &str, bindings: &Bindings) -> Result<StateMachine, Vec<DefinitionProblem>> {
+    read(source, |machine| binding_problems(machine, bindings))
+}
+
+/// Returns whether the bindings or the substitutions of a cluster can change the outcome of [`check_definition`].
+#[must_use]
+pub fn uses_bindings(source: &str) -> bool {
+    let machine = || StateMachine::new(&Document::parse(source).ok()?.value).ok();
+    placeholders(source).next().is_some() || machine().is_some_and(|machine| needs_bindings(&machine))
+}
+
+/// Returns the placeholders that a valid definition still has. They are no errors, since a text may contain `${HOME}`
+/// on purpose.
+#[must_use]
+pub fn placeholder_warnings(source: &str) -> Vec<DefinitionProblem> {
+    let (Ok(document), mut found) = (Document::parse(source), Vec::new()) else { return Vec::new() };
+    unfilled_placeholders(&document.value, &Location::default(), &mut found);
+    let warning = |(location, name)| {
+        let message = format!("${{{name}}} has no value, and stays as it is; hint: --set {name}=VALUE");
+        problem_at(&document, location, message)
+    };
+    found.into_iter().take(PROBLEMS_MAX).map(warning).collect()
+}
+
+/// Returns the first part of a definition that needs cluster version 3, without a message. Bindings need no such check,
+/// since a cluster has none before that version.
+pub(crate) fn find_newer_part(source: &str) -> Option<DefinitionProblem> {
+    let document = Document::parse(source).ok()?;
+    Some(problem_at(&document, find_newer_syntax(&document.value)?, String::new()))
+}
+
+fn problem_at(document: &Document, location: Location, message: String) -> DefinitionProblem {
+    DefinitionProblem { position: Some(document.position(&location)), location, message }
+}
+
+fn read(
+    source: &str,
+    check: impl FnOnce(&StateMachine) -> Vec<(Location, String)>,
+) -> Result<StateMachine, Vec<DefinitionProblem>> {
     let document = Document::parse(source).map_err(|error| {
         vec![DefinitionProblem { position: error.position, location: Location::default(), message: error.message }]
     })?;
-    let at = |location: Location, message: String| DefinitionProblem {
-        position: Some(document.position(&location)),
-        location,
-        message,
-    };
     let machine = StateMachine::new(&document.value).map_err(|problems| {
         let errors = problems.into_iter().filter(|problem| problem.severity == Severity::Error);
-        errors.map(|problem| at(problem.location, problem.message)).collect::<Vec<_>>()
+        errors.map(|problem| problem_at(&document, problem.location, problem.message)).collect::<Vec<_>>()
     })?;
+    let mut found = unsupported_resources(&machine);
+    let mut more = check(&machine);
+    more.retain(|(location, _)| found.iter().all(|(other, _)| other != location));
+    found.append(&mut more);
     let problems: Vec<_> =
-        unsupported_resources(&machine).into_iter().map(|(location, why)| at(location, why)).collect();
+        found.into_iter().take(PROBLEMS_MAX).map(|(location, why)| problem_at(&document, location, why)).collect();
     if problems.is_empty() { Ok(machine) } else { Err(problems) }
 }
 

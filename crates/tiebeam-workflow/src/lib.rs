@@ -16,6 +16,8 @@
 //! - An instance that only waits for a time or a signal is kept only in the state of its partition, not by an engine.
 #![doc = include_str!("journal.md")]
 
+#[doc(hidden)]
+pub mod binding;
 mod child;
 mod client;
 mod command;
@@ -57,7 +59,7 @@ pub use client::{
 };
 pub use client::{PartitionExport, PartitionRestore, TransferError};
 pub use command::{Append, Command, Definition, Fork, Message, Refusal, Reply, Sleep, StartInstance, TaskReport};
-pub use definition::{DefinitionProblem, parse_definition};
+pub use definition::{DefinitionProblem, check_definition, parse_definition, placeholder_warnings, uses_bindings};
 #[doc(hidden)]
 pub use dispatcher::{Backlogs, Dispatcher, WaitReason};
 pub use dry_run::{DryRun, DryRunError, TaskOutcome};

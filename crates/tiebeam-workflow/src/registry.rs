@@ -4,6 +4,7 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 
+use crate::binding::BoundRunner;
 use crate::client::Workflows;
 use crate::dispatcher::Dispatcher;
 use crate::pacer::SlowThreads;
@@ -20,6 +21,7 @@ type Definition = Arc<dyn Fn(Wf, Bytes) -> RunFuture + Send + Sync>;
 pub struct Registry {
     definitions: BTreeMap<String, Definition>,
     task_runner: Option<Arc<dyn TaskRunner>>,
+    bound_runner: Option<Arc<dyn BoundRunner>>,
     workflows: Option<Workflows>,
     dispatcher: Dispatcher,
     retention: Option<Arc<dyn RetentionSource>>,
@@ -75,6 +77,16 @@ impl Registry {
 
     pub(crate) const fn task_runner(&self) -> Option<&Arc<dyn TaskRunner>> {
         self.task_runner.as_ref()
+    }
+
+    /// Makes `runner` run the tasks that need a binding or a connection.
+    #[doc(hidden)]
+    pub fn set_bound_runner(&mut self, runner: Arc<dyn BoundRunner>) {
+        self.bound_runner = Some(runner);
+    }
+
+    pub(crate) const fn bound_runner(&self) -> Option<&Arc<dyn BoundRunner>> {
+        self.bound_runner.as_ref()
     }
 
     /// Sets the client through which instances start other workflows.

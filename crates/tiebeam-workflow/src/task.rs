@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use futures::future::BoxFuture;
-use tiebeam_states::definition::{Resource, StateKind, StateMachine};
+use tiebeam_states::definition::{Location, Map, Reader, Resource, State, StateKind, StateMachine, Template, Writer};
 use tiebeam_states::value::Value;
 
 use crate::limits::{ACTIVITY_NAME_BYTES_MAX, NAME_BYTES_MAX};
@@ -16,6 +16,12 @@ pub const HTTP_INVOKE_WITH_TOKEN: &str = "arn:aws:states:::http:invoke.waitForTa
 
 /// The resource prefix of tasks that start another execution.
 pub(crate) const START_EXECUTION_PREFIX: &str = "arn:aws:states:::states:startExecution";
+
+/// The resource prefix of tasks that read the items of a map, or write its results.
+const FILE_PREFIX: &str = "arn:aws:states:::s3:";
+
+/// The endings of service integrations whose tasks outlast their request.
+const PATTERNS: [&str; 3] = [".sync", ".sync:2", ".waitForTaskToken"];
 
 /// The prefix of the Amazon resource names of executions, state machines and activities. Region and account are fixed,
 /// because Tiebeam has neither.
@@ -85,47 +91,133 @@ fn unsupported(resource: &Resource) -> Option<String> {
         return (!is_valid)
             .then(|| format!("the name of an activity has 1 to {ACTIVITY_NAME_BYTES_MAX} bytes, not {}", name.len()));
     }
-    let resource = resource.name();
+    let (parsed, resource) = (resource, resource.name());
     if let Some(name) = signal_name(resource) {
         let is_valid = (1..=NAME_BYTES_MAX).contains(&name.len());
         return (!is_valid)
             .then(|| format!("the name of a signal has 1 to {NAME_BYTES_MAX} bytes, not {}", name.len()));
     }
     let is_url = resource.starts_with("http://") || resource.starts_with("https://");
-    let pattern = resource.strip_prefix(START_EXECUTION_PREFIX);
-    let starts = pattern.is_some_and(|pattern| ["", ".sync", ".sync:2", ".waitForTaskToken"].contains(&pattern));
-    (!is_url && !starts && ![HTTP_INVOKE, HTTP_INVOKE_WITH_TOKEN].contains(&resource)).then(|| {
-        let resource = tiebeam_states::definition::redacted_url(resource);
-        format!(
-            "resource {resource:?} can't be called; use the URL of an HTTP endpoint, {HTTP_INVOKE}, \
-             {START_EXECUTION_PREFIX}.sync:2, an activity, or {SIGNAL_PREFIX}NAME"
-        )
+    let shown = tiebeam_states::definition::redacted_url(resource);
+    match parsed {
+        _ if is_url || is_built_in(parsed) => None,
+        _ if resource.contains("${") => {
+            let name = shown.split("${").nth(1).and_then(|rest| rest.split('}').next()).unwrap_or_default();
+            Some(format!("${{{name}}} has no value; hint: --set {name}=VALUE"))
+        }
+        _ if is_file_task(parsed) => {
+            Some(format!("only an ItemReader or a ResultWriter has the resource {shown:?}; use aws-sdk:s3 in a task"))
+        }
+        Resource::Lambda(_) => None,
+        Resource::Service { service, action, .. }
+            if !["states", "http"].contains(&&**service)
+                && action.find('.').is_none_or(|at| PATTERNS.contains(&&action[at..])) =>
+        {
+            None
+        }
+        _ => Some(format!(
+            "resource {shown:?} can't be called; use the URL of an HTTP endpoint, {HTTP_INVOKE}, \
+             {START_EXECUTION_PREFIX}.sync:2, an activity, {SIGNAL_PREFIX}NAME, or a service of AWS with a binding"
+        )),
+    }
+}
+
+/// Returns whether the input of a task describes an HTTP request.
+pub(crate) fn is_http_invoke(resource: &Resource) -> bool {
+    [HTTP_INVOKE, HTTP_INVOKE_WITH_TOKEN].contains(&resource.name())
+}
+
+/// Returns whether a resource is a service integration that needs no binding.
+pub(crate) fn is_built_in(resource: &Resource) -> bool {
+    let pattern = resource.name().strip_prefix(START_EXECUTION_PREFIX);
+    is_http_invoke(resource) || pattern.is_some_and(|pattern| pattern.is_empty() || PATTERNS.contains(&pattern))
+}
+
+/// Returns whether a task reads the items of a map or writes its results. No other task may have such a resource.
+pub(crate) fn is_file_task(resource: &Resource) -> bool {
+    matches!(resource, Resource::Service { service, .. } if &**service == "s3")
+}
+
+/// A place in a definition that names a resource.
+pub(crate) struct TaskSite<'a> {
+    pub(crate) location: Location,
+    pub(crate) resource: Resource,
+    pub(crate) parameters: Option<&'a Template>,
+}
+
+/// Returns the tasks, compensations, readers and writers of a definition.
+pub(crate) fn task_sites(machine: &StateMachine) -> Vec<TaskSite<'_>> {
+    let mut sites = Vec::new();
+    for (location, state) in states(machine) {
+        let mut add = |field: &str, resource: Resource, parameters| {
+            sites.push(TaskSite { location: location.field(field), resource, parameters });
+        };
+        match &state.kind {
+            StateKind::Task(task) => {
+                add("Resource", task.resource.clone(), state.parameters.as_ref());
+                if let Some(undo) = &task.compensation {
+                    add("Compensate", undo.resource.clone(), undo.parameters.as_ref());
+                }
+            }
+            StateKind::Map(map) => {
+                if let Some(reader) = &map.reader {
+                    add("ItemReader", Resource::new(&reader.resource), reader.parameters.as_ref());
+                }
+                if let Some(Writer { resource: Some(resource), parameters, .. }) = &map.writer {
+                    add("ResultWriter", Resource::new(resource), parameters.as_ref());
+                }
+            }
+            _ => {}
+        }
+    }
+    sites
+}
+
+fn states(machine: &StateMachine) -> impl Iterator<Item = (Location, &State)> {
+    machine.flows().into_iter().flat_map(|(location, flow)| {
+        flow.states.iter().map(move |(name, state)| (location.field("States").field(name), &**state))
     })
 }
 
-/// Returns the location of each resource of a definition that can't be called, with the reason.
-pub(crate) fn unsupported_resources(machine: &StateMachine) -> Vec<(tiebeam_states::definition::Location, String)> {
+/// Returns the location of each resource of a definition that no cluster can call, with the reason.
+pub(crate) fn unsupported_resources(machine: &StateMachine) -> Vec<(Location, String)> {
     let mut found = Vec::new();
-    for (location, flow) in machine.flows() {
-        for (name, state) in &flow.states {
-            let location = location.field("States").field(name);
-            match &state.kind {
-                StateKind::Task(task) => {
-                    found.extend(unsupported(&task.resource).map(|why| (location.field("Resource"), why)));
-                    let undone_by = task.compensation.as_ref().and_then(|of| unsupported(&of.resource));
-                    found.extend(undone_by.map(|why| (location.field("Compensate"), why)));
-                }
-                StateKind::Map(map) if map.reader.is_some() => {
-                    let why = "items can't be read from a file; give them in the input of the state".to_owned();
-                    found.push((location.field("ItemReader"), why));
-                }
-                StateKind::Map(map) if map.writer.is_some() => {
-                    let why = "results can't be written to a file; take them from the output of the state".to_owned();
-                    found.push((location.field("ResultWriter"), why));
-                }
-                _ => {}
-            }
-        }
+    for (location, state) in states(machine) {
+        let problems = match &state.kind {
+            StateKind::Task(task) => [
+                ("Resource", unsupported(&task.resource)),
+                ("Compensate", task.compensation.as_ref().and_then(|of| unsupported(&of.resource))),
+            ],
+            StateKind::Map(map) => [
+                ("ItemReader", map.reader.as_ref().and_then(unsupported_reader)),
+                ("ResultWriter", map.writer.as_ref().and_then(|writer| unsupported_writer(map, writer))),
+            ],
+            _ => continue,
+        };
+        found.extend(problems.into_iter().filter_map(|(field, why)| Some((location.field(field), why?))));
     }
     found
+}
+
+fn unsupported_reader(reader: &Reader) -> Option<String> {
+    let resource = Resource::new(&reader.resource);
+    let action = resource.name().strip_prefix(FILE_PREFIX);
+    match reader.config.input_type.as_deref() {
+        _ if !matches!(action, Some("getObject" | "listObjectsV2")) => {
+            Some(format!("items are read with {FILE_PREFIX}getObject or {FILE_PREFIX}listObjectsV2"))
+        }
+        _ if reader.config.loads_listed_files && action == Some("getObject") => {
+            Some(format!("LOAD_AND_FLATTEN needs the resource {FILE_PREFIX}listObjectsV2"))
+        }
+        None | Some("JSON" | "JSONL" | "CSV") => None,
+        Some(other) => Some(format!("items can't be read from {other}; use JSON, JSONL or CSV")),
+    }
+}
+
+fn unsupported_writer(map: &Map, writer: &Writer) -> Option<String> {
+    let is_put = |resource: &Arc<str>| Resource::new(resource).name().strip_prefix(FILE_PREFIX) == Some("putObject");
+    if !map.distributed {
+        return Some("only a map with the mode DISTRIBUTED has a ResultWriter".to_owned());
+    }
+    (!writer.resource.as_ref().is_none_or(is_put)).then(|| format!("results are written with {FILE_PREFIX}putObject"))
 }

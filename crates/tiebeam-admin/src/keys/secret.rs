@@ -1,6 +1,7 @@
 //! Decides which keys hold secrets. The rules are about stored keys, since a setting can also be reached as a key.
 
 use tiebeam_api::SECRETS_PREFIX;
+use tiebeam_api::binding::BINDINGS_PREFIX;
 use tiebeam_api::route::ROUTES_PREFIX;
 use tiebeam_kv_client::settings::Setting;
 
@@ -20,6 +21,7 @@ pub(super) fn is_secret_key(key: &str) -> bool {
     let row = |table| key.strip_prefix(table).map(|row: &str| row.replace("%2F", "/"));
     key.starts_with(DEPLOYMENTS)
         || key.starts_with(ROUTES_PREFIX)
+        || key.starts_with(BINDINGS_PREFIX)
         || row(CURRENT_SETTINGS).or_else(|| row(FORMER_SETTINGS)).is_some_and(|row| is_secret_row(&row))
         || row(SCHEMAS).is_some_and(|path| is_schema_of_secrets(&path))
 }

@@ -47,6 +47,7 @@ async fn deploy(call: Call, DeployDefinition { name, source, .. }: DeployDefinit
     match call.source().workflows().deploy(&name, source).await {
         Ok(deployed) => Ok(DeployedView { name, version: deployed.version, is_new: deployed.is_new }),
         Err(DeployError::Workflows(error)) => Err(Problem::unavailable(error)),
+        Err(error @ DeployError::Unchecked(_)) => Err(Problem::unavailable(error)),
         Err(error) => Err(Problem::invalid(error)),
     }
 }

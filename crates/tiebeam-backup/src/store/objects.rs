@@ -12,9 +12,9 @@ use object_store::aws::{AmazonS3, AmazonS3Builder};
 use object_store::local::LocalFileSystem;
 use object_store::path::Path;
 use object_store::{BackoffConfig, Error, GetOptions, ObjectStore, ObjectStoreExt as _, RetryConfig};
+use tiebeam_http::ObjectConnector;
 use tiebeam_subsystem::backup::BackupError;
 
-use super::connector::Connector;
 use super::{OBJECT_BYTES_MAX, Object, Store};
 use crate::section::BackupSection;
 
@@ -63,7 +63,7 @@ impl Objects {
 fn s3(section: &BackupSection, bucket: &str) -> Result<AmazonS3, Error> {
     let backoff = BackoffConfig { max_backoff: Duration::from_secs(5), ..BackoffConfig::default() };
     let mut builder = AmazonS3Builder::new()
-        .with_http_connector(Connector::new())
+        .with_http_connector(ObjectConnector::new(OBJECT_BYTES_MAX))
         .with_bucket_name(bucket)
         .with_retry(RetryConfig { backoff, max_retries: 10, retry_timeout: Duration::from_secs(120) })
         // Not every server that speaks S3 has that request.

@@ -7,6 +7,7 @@ use std::process::Command;
 use tiebeam_admin::operations;
 use tiebeam_api::Declaration;
 use tiebeam_api::Operation as _;
+use tiebeam_api::operations::{ApplyBindings, DeleteBinding, GetBindings};
 use tiebeam_api::operations::{
     ApplyDeployment, CancelDrain, CancelHostDrain, CancelTask, CreateBackup, DeleteDeployment, DrainCore, DrainHost,
     FollowLogs, GetDeployment, GetDeploymentLogs, GetDeploymentSpec, GetRebalance, InvalidateCache, ListBackupJobs,
@@ -201,7 +202,8 @@ fn http_has_every_route_with_its_methods() {
     {
         routes.entry(operation.path.to_owned()).or_default().insert(operation.method.to_string());
     }
-    for operation in DEPLOYMENTS {
+    let bindings = [GetBindings::DECLARATION, ApplyBindings::DECLARATION, DeleteBinding::DECLARATION];
+    for operation in DEPLOYMENTS.into_iter().chain(bindings) {
         routes.entry(operation.path.to_owned()).or_default().insert(operation.method.to_string());
     }
     routes.extend(["/deployments", "/deployment"].map(|page| (page.to_owned(), BTreeSet::from(["GET".to_owned()]))));

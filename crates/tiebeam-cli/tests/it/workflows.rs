@@ -1,6 +1,10 @@
 //! Workflows that users write as files, from a terminal to HTTP endpoints and back.
 
+mod bindings;
+mod bound_node;
+mod bucket;
 pub(crate) mod endpoint;
+mod samples;
 mod search;
 mod step_functions;
 
@@ -136,7 +140,10 @@ fn bad_input_is_refused_with_the_reason() {
     let lambda = r#"{"StartAt":"A","States":{"A":{"Type":"Task","End":true,
         "Resource":"arn:aws:lambda:us-east-1:123456789012:function:f"}}}"#;
     let lambda = file(&site, "lambda.json", lambda, &endpoint);
-    refused(&["workflow", "deploy", &lambda], "can't be called; use the URL of an HTTP endpoint");
+    refused(&["workflow", "deploy", &lambda], "lambda:invoke:f has no binding");
+    let ftp = r#"{"StartAt":"A","States":{"A":{"Type":"Task","End":true,"Resource":"ftp://x"}}}"#;
+    let ftp = file(&site, "ftp.json", ftp, &endpoint);
+    refused(&["workflow", "deploy", &ftp], "can't be called; use the URL of an HTTP endpoint");
     let good = file(&site, "good.json", r#"{"StartAt":"S","States":{"S":{"Type":"Succeed"}}}"#, &endpoint);
     refused(&["workflow", "deploy", &good, "--name", "a b"], "name \"a b\" is not valid");
     refused(&["workflow", "deploy", "missing.json"], "missing.json");

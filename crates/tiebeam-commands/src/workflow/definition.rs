@@ -4,27 +4,40 @@ use std::io::Write as _;
 use std::path::Path;
 
 use anyhow::{Context as _, Result, bail};
+use tiebeam_api::binding::Bindings;
 use tiebeam_api::operations::{DeployDefinition, GetDefinition, ListDefinitions, RemoveDefinition};
 use tiebeam_net::input;
-use tiebeam_workflow::parse_definition;
+use tiebeam_workflow::binding::substitute;
+use tiebeam_workflow::{check_definition, placeholder_warnings, uses_bindings};
 
+use super::binding::{Substitutions, bindings_of};
 use crate::arguments::read_file;
 use crate::http::Node;
-use crate::output::{Output, show, stdout, time};
+use crate::output::{Output, show, stdout, time, warn};
 
 /// Validates a definition and deploys it. The check is local, so that errors can name the file.
-pub(super) fn deploy(node: &Node, output: Output, file: &Path, name: Option<String>) -> Result<()> {
+pub(super) fn deploy(
+    node: &Node,
+    output: Output,
+    file: &Path,
+    name: Option<String>,
+    set: &Substitutions,
+) -> Result<()> {
     let shown = if file == Path::new("-") { "standard input".to_owned() } else { file.display().to_string() };
     let name = match name {
         Some(name) => name,
         None => name_of(file).with_context(|| format!("{shown} has no name for the definition; hint: use --name"))?,
     };
     let source = input::text(&read_file(file)?).with_context(|| format!("{shown} can't be read"))?;
-    if let Err(problems) = parse_definition(&source) {
+    let source = substitute(&source, &set.values());
+    let bindings = if uses_bindings(&source) { bindings_of(node)? } else { Bindings::default() };
+    let filled = substitute(&source, &bindings.substitutions);
+    if let Err(problems) = check_definition(&filled, &bindings) {
         let lines: Vec<String> = problems.iter().map(|problem| format!("  {shown}:{problem}")).collect();
         bail!("definition {name:?} is refused:\n{}", lines.join("\n"));
     }
     let deployed = node.send(DeployDefinition::new(name, source))?;
+    placeholder_warnings(&filled).iter().for_each(|warning| warn(&format!("{shown}:{warning}")));
     show(output, &["definition", "version", "new"], &[deployed], |of| {
         [of.name.clone(), of.version.to_string(), if of.is_new { "yes" } else { "no, the text is the same" }.to_owned()]
     })

@@ -50,14 +50,18 @@ impl AllowedHosts {
         entries.iter().map(parse).collect::<Result<_, _>>().map(Self)
     }
 
-    /// Returns why tasks may not call `url`. The addresses of a name are checked when it is resolved.
-    pub(super) fn check(&self, url: &Uri) -> Result<(), &'static str> {
+    /// Returns whether an entry of the list allows `url`. An empty list has none.
+    #[must_use]
+    pub fn lists(&self, url: &Uri) -> bool {
         let host = Host::parse(url.host().unwrap_or_default());
         let port = url.port_u16().unwrap_or_else(|| if url.scheme_str() == Some("https") { 443 } else { 80 });
-        if self.0.iter().any(|entry| entry.allows(&host, port)) {
-            return Ok(());
-        }
-        match host {
+        self.0.iter().any(|entry| entry.allows(&host, port))
+    }
+
+    /// Returns why tasks may not call `url`. The addresses of a name are checked when it is resolved.
+    pub(super) fn check(&self, url: &Uri) -> Result<(), &'static str> {
+        match Host::parse(url.host().unwrap_or_default()) {
+            _ if self.lists(url) => Ok(()),
             _ if !self.0.is_empty() => Err("it isn't in tasks.hosts of the node's configuration"),
             Host::Address(address) if is_link_local(address) => {
                 Err("the address is link-local; hint: tasks.hosts of the node's configuration can allow it")

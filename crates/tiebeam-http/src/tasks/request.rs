@@ -4,13 +4,15 @@ use http_body_util::Full;
 use hyper::body::Bytes;
 use hyper::header::{ACCEPT, CONTENT_TYPE, HeaderMap, HeaderName, HeaderValue, USER_AGENT, VIA};
 use hyper::{Method, Request, Uri};
-use percent_encoding::{AsciiSet, CONTROLS, NON_ALPHANUMERIC, utf8_percent_encode};
+use percent_encoding::{AsciiSet, CONTROLS, utf8_percent_encode};
 use tiebeam_states::definition::Resource;
 use tiebeam_states::failure::names;
 use tiebeam_states::value::Value;
+use tiebeam_workflow::binding::HTTP_INVOKE_FIELDS as FIELDS;
 use tiebeam_workflow::{HTTP_INVOKE, HTTP_INVOKE_WITH_TOKEN, TaskCall, TaskError};
 
 use super::content;
+use super::form::{self, ArrayFormat, plain_text};
 
 /// Headers that belong to the connection, and that a task therefore can't set. With a wrong length, the body would be
 /// read as a second request, which has no `Via`.
@@ -18,12 +20,6 @@ const CONNECTION_HEADERS: [&str; 5] = ["connection", "content-length", "te", "tr
 
 /// Maximum number of headers that a task sets.
 const HEADERS_MAX: usize = 1_000;
-
-/// Longest query or form, in bytes. An array repeats its name, so the input of a task doesn't bound it.
-const FORM_BYTES_MAX: usize = 1024 * 1024;
-
-/// Fields that an `http:invoke` may have.
-const FIELDS: [&str; 5] = ["ApiEndpoint", "Method", "Headers", "QueryParameters", "RequestBody"];
 
 /// Returns whether the resource is `http:invoke`, whose input defines the request.
 pub(super) fn is_http_invoke(resource: &Resource) -> bool {
@@ -49,7 +45,7 @@ pub(super) fn build(task: &TaskCall) -> Result<Request<Full<Bytes>>, TaskError> 
 }
 
 /// Marks a request as one that the node sends for a user, so that no node takes it for a request of its own machine.
-pub(super) fn identify_node(headers: &mut HeaderMap) {
+pub(crate) fn identify_node(headers: &mut HeaderMap) {
     headers.append(VIA, HeaderValue::from_static("1.1 tiebeam"));
     headers.entry(USER_AGENT).or_insert(HeaderValue::from_static(concat!("tiebeam/", env!("CARGO_PKG_VERSION"))));
 }
@@ -80,7 +76,8 @@ fn http_invoke(input: &Value) -> Result<Request<Full<Bytes>>, String> {
         return Err("http:invoke can't open a tunnel with CONNECT".to_owned());
     }
     let mut headers = headers(input.get("Headers"))?;
-    let body = input.get("RequestBody").map(|value| body(value, &mut headers)).transpose()?;
+    let format = input.get("Transform").map(ArrayFormat::of_transform).transpose()?.flatten();
+    let body = input.get("RequestBody").map(|value| body(value, format, &mut headers)).transpose()?;
     let mut request = Request::new(Full::new(body.unwrap_or_default()));
     *request.method_mut() = method;
     *request.uri_mut() = with_query(endpoint, input.get("QueryParameters"))?;
@@ -105,13 +102,17 @@ fn headers(given: Option<&Value>) -> Result<HeaderMap, String> {
 }
 
 /// Returns the bytes of `RequestBody` as `headers` describe them, and adds a `Content-Type` if there is none.
-fn body(value: &Value, headers: &mut HeaderMap) -> Result<Bytes, String> {
+fn body(value: &Value, format: Option<ArrayFormat>, headers: &mut HeaderMap) -> Result<Bytes, String> {
+    if format.is_some() {
+        headers.entry(CONTENT_TYPE).or_insert(HeaderValue::from_static("application/x-www-form-urlencoded"));
+    }
     let is_plain = value.as_str().is_some_and(|text| Value::parse(text).is_err());
     let default = if is_plain { "text/plain; charset=utf-8" } else { "application/json" };
     headers.entry(CONTENT_TYPE).or_insert(HeaderValue::from_static(default));
     let media_type = content::media_type(headers).unwrap_or_default();
-    let text = match value {
-        Value::Object(_) if media_type == "application/x-www-form-urlencoded" => form(value)?,
+    let text = match (value, format) {
+        (Value::Object(_), Some(format)) => form::nested(value, format)?,
+        (Value::Object(_), None) if media_type == "application/x-www-form-urlencoded" => form::flat(value)?,
         // Only with its quotation marks is this text the JSON that the header announces.
         _ if is_plain && (media_type == "application/json" || media_type.ends_with("+json")) => value.to_string(),
         _ => plain_text(value),
@@ -119,26 +120,10 @@ fn body(value: &Value, headers: &mut HeaderMap) -> Result<Bytes, String> {
     content::encode(headers, &text).map(Bytes::from).map_err(|error| format!("RequestBody {error}"))
 }
 
-/// Writes the fields of an object as `name=value&..`.
-fn form(parameters: &Value) -> Result<String, String> {
-    let mut text = String::new();
-    for (name, value) in parameters.as_object().into_iter().flatten() {
-        // An array repeats the parameter for each of its values.
-        for value in value.as_array().unwrap_or_else(|| std::slice::from_ref(value)) {
-            let separator = if text.is_empty() { "" } else { "&" };
-            text.push_str(&format!("{separator}{}={}", encoded(name), encoded(&plain_text(value))));
-            if text.len() > FORM_BYTES_MAX {
-                return Err(format!("the parameters of http:invoke have more than {FORM_BYTES_MAX} bytes"));
-            }
-        }
-    }
-    Ok(text)
-}
-
 /// The messages don't quote the endpoint: in a malformed URL, nobody can tell which part is secret.
 fn with_query(endpoint: &str, parameters: Option<&Value>) -> Result<Uri, String> {
     let mut url = endpoint.split('#').next().unwrap_or_default().to_owned();
-    let query = parameters.map(form).transpose()?.unwrap_or_default();
+    let query = parameters.map(form::flat).transpose()?.unwrap_or_default();
     if !query.is_empty() {
         url.push(if url.contains('?') { '&' } else { '?' });
         url.push_str(&query);
@@ -148,17 +133,6 @@ fn with_query(endpoint: &str, parameters: Option<&Value>) -> Result<Uri, String>
         Some("http" | "https") => Ok(uri),
         _ => Err("ApiEndpoint doesn't begin with http:// or https://".to_owned()),
     }
-}
-
-/// Returns a text without quotation marks, and any other value as JSON.
-fn plain_text(value: &Value) -> String {
-    value.as_str().map_or_else(|| value.to_string(), str::to_owned)
-}
-
-/// Percent-encodes a text for a URL's query (RFC 3986, 2.1).
-fn encoded(text: &str) -> String {
-    const ENCODED: &AsciiSet = &NON_ALPHANUMERIC.remove(b'-').remove(b'.').remove(b'_').remove(b'~');
-    utf8_percent_encode(text, ENCODED).to_string()
 }
 
 /// Percent-encodes characters that a header's value can't contain.

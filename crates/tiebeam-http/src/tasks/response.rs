@@ -1,10 +1,12 @@
 //! Converts an HTTP response to the result or the error of a task.
 
 use std::error::Error;
+use std::fmt::Display;
 
 use http_body_util::{BodyExt, LengthLimitError, Limited};
 use hyper::body::Incoming;
 use hyper::header::HeaderMap;
+use hyper::http::response::Parts;
 use hyper::{Response, StatusCode};
 use tiebeam_states::definition::Resource;
 use tiebeam_states::failure::names;
@@ -42,7 +44,26 @@ pub(super) async fn read(
         }
         no_response_error(&format!("{endpoint} broke off its response"), &*error)
     })?;
-    let text = match content::decode(&head.headers, &body.to_bytes()) {
+    let body = convert(&head, &body.to_bytes(), resource, endpoint, |text| endpoint.redact(text))?;
+    Ok(if is_http_invoke(resource) { http_invoke_result(head.status, &head.headers, body) } else { body })
+}
+
+/// Returns the body of a response that `sender` gave to a task.
+///
+/// # Errors
+/// The error that the task would have after this response from a URL.
+pub fn task_result(sender: &str, head: &Parts, body: &[u8], resource: &Resource) -> Result<Value, TaskError> {
+    convert(head, body, resource, &sender, str::to_owned)
+}
+
+fn convert(
+    head: &Parts,
+    body: &[u8],
+    resource: &Resource,
+    endpoint: &dyn Display,
+    redact: impl Fn(&str) -> String,
+) -> Result<Value, TaskError> {
+    let text = match content::decode(&head.headers, body) {
         Ok(text) => text,
         // The status decides about retries, so it counts more than a body that can't be read.
         Err(error) if !head.status.is_success() => format!("(the body {error})"),
@@ -57,17 +78,17 @@ pub(super) async fn read(
     // A body that isn't JSON becomes a text, and an empty one becomes null.
     let body = if text.is_empty() { Value::Null } else { Value::parse(&text).unwrap_or_else(|_| Value::from(&*text)) };
     if !head.status.is_success() {
-        return Err(failure(head.status, endpoint, &body, &text));
+        return Err(failure(head.status, endpoint, &body, &redact(&text)));
     }
-    Ok(if is_http_invoke(resource) { http_invoke_result(head.status, &head.headers, body) } else { body })
+    Ok(body)
 }
 
-fn failure(status: StatusCode, endpoint: &Endpoint, body: &Value, text: &str) -> TaskError {
+fn failure(status: StatusCode, endpoint: &dyn Display, body: &Value, text: &str) -> TaskError {
     if let Some(error) = body.get("Error").and_then(Value::as_str) {
         let cause = body.get("Cause").and_then(Value::as_str).unwrap_or_default();
         return TaskError::new(error, cause);
     }
-    let quoted: String = endpoint.redact(text).chars().take(QUOTED_CHARS_MAX).collect();
+    let quoted: String = text.chars().take(QUOTED_CHARS_MAX).collect();
     let cause =
         format!("{endpoint} answered {status}{}{}", if quoted.is_empty() { "" } else { ": " }, quoted.trim_end());
     TaskError::new(format!("{}{}", names::HTTP_STATUS_PREFIX, status.as_u16()), cause)

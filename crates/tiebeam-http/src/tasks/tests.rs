@@ -150,3 +150,30 @@ async fn status_of_a_webhook_counts_though_its_body_never_ends() {
     let posted = tasks.post_webhook(url, HeaderMap::new(), Bytes::new(), DEFAULT_TIMEOUT);
     assert_eq!(tiebeam_world::timeout(DEFAULT_TIMEOUT / 2, posted).await.unwrap().unwrap().status(), 200);
 }
+
+/// Returns a runner whose proxy for both schemes is at `address`.
+fn behind_proxy(address: &str) -> HttpTasks {
+    let variables = ProxyVariables::new(|name| (name == "all_proxy").then(|| format!("http://ada:a%20b@{address}")));
+    HttpTasks { client: Transport::new(variables).into(), hosts: AllowedHosts::default() }
+}
+
+#[tokio::test]
+async fn requests_go_through_the_proxy_unless_they_are_for_this_machine() {
+    let (address, proxy) = serve("200 OK", b"7");
+    let result = invoke(&behind_proxy(&address), "http://shop.invalid/pay?a=1", "").await.unwrap();
+    assert_eq!(result.get("ResponseBody"), Some(&7_i64.into()));
+    let (head, _) = proxy.join().unwrap();
+    assert!(head.starts_with("POST http://shop.invalid/pay?a=1 ") && head.contains("Basic YWRhOmEgYg=="), "{head}");
+
+    let (address, proxy) = serve("403 Forbidden", b"");
+    let tasks = behind_proxy(&address);
+    let error = invoke(&tasks, "https://shop.invalid/pay", "").await.unwrap_err();
+    assert!(error.cause.contains(&format!("through the proxy {address}")) && !error.cause.contains("ada"), "{error}");
+    let (head, _) = proxy.join().unwrap();
+    assert!(head.starts_with("CONNECT shop.invalid:443 ") && head.contains("Basic YWRhOmEgYg=="), "{head}");
+
+    let (address, server) = serve("200 OK", b"");
+    invoke(&tasks, &format!("http://{address}/pay"), "").await.unwrap();
+    let (head, _) = server.join().unwrap();
+    assert!(head.starts_with("POST /pay ") && !head.contains("proxy"), "{head}");
+}

@@ -10,8 +10,7 @@ use tiebeam_world::error_chain;
 use super::endpoint::Endpoint;
 use super::hosts::AllowedHosts;
 use super::request::identify_node;
-use super::resolver::Resolver;
-use crate::client::HttpClient;
+use super::transport::Transport;
 
 /// The size of a response that is read so that its connection can be used again, in bytes.
 const DISCARDED_BYTES_MAX: usize = 64 * 1024;
@@ -30,7 +29,7 @@ pub(super) fn check(hosts: &AllowedHosts, url: &Uri) -> Result<(), WebhookError>
 
 /// The body of the response is dropped, since it may quote the credentials of the request.
 pub(super) async fn post(
-    client: &HttpClient<Resolver>,
+    client: &Transport,
     url: Uri,
     mut headers: HeaderMap,
     body: Bytes,

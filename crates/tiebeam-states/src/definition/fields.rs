@@ -136,6 +136,17 @@ impl<'v> Fields<'v> {
         self.read(name, "a string", problems, |value| value.as_str().map(Arc::from))
     }
 
+    /// Reads a field whose text is one of `choices`, and returns the value of that choice.
+    pub(super) fn one_of<T: Copy>(&self, name: &str, choices: &[(&str, T)], problems: &mut Problems) -> Option<T> {
+        let text = self.text(name, problems)?;
+        let found = choices.iter().find(|(choice, _)| *choice == &*text).map(|(_, value)| *value);
+        if found.is_none() {
+            let known = choices.iter().map(|(choice, _)| *choice).collect::<Vec<_>>().join(", ");
+            problems.schema(&self.at(name), format!("The field '{name}' should have one of these values: [{known}]"));
+        }
+        found
+    }
+
     pub(super) fn boolean(&self, name: &str, problems: &mut Problems) -> Option<bool> {
         self.read(name, "a boolean", problems, Value::as_bool)
     }

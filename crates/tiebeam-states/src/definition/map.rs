@@ -12,6 +12,8 @@ use crate::value::Value;
 pub struct Map {
     /// `ItemsPath` or `Items`; the input itself without one.
     pub items: Option<Operand>,
+    /// `Items`, if it is an array or an object with expressions in it.
+    pub items_template: Option<Template>,
     /// `ItemSelector`, or `Parameters` in older definitions: the input of the flow for each item.
     pub item_selector: Option<Template>,
     /// `ItemProcessor`, or `Iterator` in older definitions.
@@ -56,6 +58,12 @@ pub struct ReaderConfig {
     pub csv_first_row: bool,
     /// Names of the columns.
     pub csv_headers: Vec<Arc<str>>,
+    /// The character between the columns; a comma without one.
+    pub csv_delimiter: Option<u8>,
+    /// The JSON Pointer (RFC 6901) to the items within a JSON file.
+    pub items_pointer: Option<Arc<str>>,
+    /// Whether the items are those in the listed files, instead of the files themselves.
+    pub loads_listed_files: bool,
     /// Maximum number of items that are taken.
     pub max_items: Option<Operand>,
 }
@@ -78,6 +86,21 @@ pub struct Writer {
     pub resource: Option<Arc<str>>,
     /// Its input.
     pub parameters: Option<Template>,
+    /// The entry that it writes for an iteration that succeeded.
+    pub form: ResultForm,
+    /// Whether it writes JSON Lines instead of an array.
+    pub writes_lines: bool,
+}
+
+/// The `Transformation` of a [`Writer`].
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum ResultForm {
+    /// The iteration with its input, output, status and times.
+    Described,
+    /// Its output.
+    Compact,
+    /// Its output, or the items of an output that is an array.
+    Flatten,
 }
 
 /// Checks a literal of a field that takes an integer of at least 0.
@@ -113,8 +136,11 @@ impl Map {
         let processor_fields = ["ItemProcessor", "Iterator"]
             .into_iter()
             .find_map(|name| Some(fields.get(name)?.get("ProcessorConfig")?.get("Mode")?.as_str()? == "DISTRIBUTED"));
+        let has_parts = fields.get("Items").is_some_and(|items| items.as_str().is_none());
+        let items_template = has_parts.then(|| Template::field(fields, "Items", language, problems)).flatten();
         Self {
             items,
+            items_template: items_template.filter(|template| !matches!(template, Template::Literal(_))),
             item_selector: Template::field(fields, selector, language, problems),
             processor,
             processor_field: if fields.has("Iterator") { "Iterator" } else { "ItemProcessor" },
@@ -157,11 +183,31 @@ impl Reader {
 
 impl ReaderConfig {
     fn parse(fields: &Fields<'_>, language: QueryLanguage, problems: &mut Problems) -> Self {
-        let location = fields.text("CSVHeaderLocation", problems);
+        #[rustfmt::skip]
+        let known = [
+            "InputType", "CSVHeaderLocation", "CSVHeaders", "CSVDelimiter", "ItemsPointer", "Transformation",
+            "ManifestType", "MaxItems", "MaxItemsPath",
+        ];
+        fields.refuse_others(&known, "a ReaderConfig", problems);
+        let delimiters = [("COMMA", b','), ("PIPE", b'|'), ("SEMICOLON", b';'), ("SPACE", b' '), ("TAB", b'\t')];
+        let transformations = [("NONE", false), ("LOAD_AND_FLATTEN", true)];
+        let items_pointer = fields.text("ItemsPointer", problems);
+        if items_pointer.as_ref().is_some_and(|pointer| !pointer.is_empty() && !pointer.starts_with('/')) {
+            problems
+                .schema(&fields.at("ItemsPointer"), "The field 'ItemsPointer' must be a pointer such as /data/items");
+        }
+        let first_row = fields.one_of("CSVHeaderLocation", &[("FIRST_ROW", true), ("GIVEN", false)], problems);
         let headers = fields.array("CSVHeaders", problems).unwrap_or_default();
         Self {
-            input_type: fields.text("InputType", problems),
-            csv_first_row: location.as_deref() == Some("FIRST_ROW"),
+            input_type: if fields.has("ManifestType") {
+                Some("MANIFEST".into())
+            } else {
+                fields.text("InputType", problems)
+            },
+            csv_first_row: first_row.unwrap_or(false),
+            csv_delimiter: fields.one_of("CSVDelimiter", &delimiters, problems),
+            items_pointer,
+            loads_listed_files: fields.one_of("Transformation", &transformations, problems).unwrap_or(false),
             csv_headers: headers.iter().filter_map(Value::as_str).map(Arc::from).collect(),
             max_items: Operand::parse(fields, ("MaxItems", "MaxItemsPath"), language, problems, check_non_negative),
         }
@@ -181,9 +227,25 @@ impl Batcher {
 
 impl Writer {
     fn parse(fields: &Fields<'_>, language: QueryLanguage, problems: &mut Problems) -> Self {
+        fields.refuse_others(&["Resource", "WriterConfig", arguments(language)], "a ResultWriter", problems);
+        let config = inner(fields, "WriterConfig", problems);
+        if config.is_none() || fields.has("Resource") || fields.has(arguments(language)) {
+            fields.require(&["Resource", arguments(language)], problems);
+        }
+        let default_form = if fields.has("Resource") { ResultForm::Described } else { ResultForm::Compact };
+        let (mut form, mut writes_lines) = (None, None);
+        if let Some(config) = config {
+            let forms =
+                [("NONE", ResultForm::Described), ("COMPACT", ResultForm::Compact), ("FLATTEN", ResultForm::Flatten)];
+            config.refuse_others(&["Transformation", "OutputType"], "a WriterConfig", problems);
+            form = config.one_of("Transformation", &forms, problems);
+            writes_lines = config.one_of("OutputType", &[("JSON", false), ("JSONL", true)], problems);
+        }
         Self {
             resource: fields.text("Resource", problems),
             parameters: Template::field(fields, arguments(language), language, problems),
+            form: form.unwrap_or(default_form),
+            writes_lines: writes_lines.unwrap_or(false),
         }
     }
 }

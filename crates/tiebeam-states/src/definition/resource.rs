@@ -27,11 +27,16 @@ pub enum Resource {
 }
 
 impl Resource {
-    pub(crate) fn new(name: &str) -> Self {
+    /// Reads the name of a resource. Service integrations of all partitions of AWS get the name that they have in `aws`.
+    #[must_use]
+    pub fn new(name: &str) -> Self {
         let parts: Vec<&str> = name.splitn(6, ':').collect();
         match *parts {
             ["arn", _, "lambda", _, _, rest] if rest.starts_with("function:") => Self::Lambda(name.into()),
             ["arn", _, "states", _, _, rest] if rest.starts_with("activity:") => Self::Activity(name.into()),
+            ["arn", partition, "states", "", "", rest] if partition.starts_with("aws-") => {
+                Self::new(&format!("arn:aws:states:::{rest}"))
+            }
             ["arn", _, "states", _, _, rest] => match rest[..rest.len() - pattern_version(rest)].rsplit_once(':') {
                 Some((service, _)) => Self::Service {
                     arn: name.into(),

@@ -136,6 +136,28 @@ impl Template {
         matches!(self, Self::Literal(_))
     }
 
+    /// Returns the template of the field `name` of the resulting object, or `None` if it has no such field. If the
+    /// object is the result of one expression, its fields aren't known, and this returns that expression.
+    #[must_use]
+    pub fn part(&self, name: &str) -> Option<Self> {
+        match self {
+            Self::Literal(value) => value.get(name).cloned().map(Self::Literal),
+            Self::Object(parts) => parts.iter().find(|(field, _)| **field == *name).map(|(_, part)| part.clone()),
+            Self::Array(_) => None,
+            Self::Source { .. } | Self::Jsonata(_) => Some(self.clone()),
+        }
+    }
+
+    /// Returns the names of the fields of the resulting object, as far as they are known before the state runs.
+    #[must_use]
+    pub fn field_names(&self) -> Vec<&str> {
+        match self {
+            Self::Literal(Value::Object(fields)) => fields.keys().map(|name| &**name).collect(),
+            Self::Object(parts) => parts.iter().map(|(name, _)| &**name).collect(),
+            _ => Vec::new(),
+        }
+    }
+
     /// The template of a field.
     pub(super) fn field(
         fields: &Fields<'_>,

@@ -5,6 +5,7 @@ use std::sync::Arc;
 
 use super::event::{TaskId, TimerId};
 use crate::definition::{Flow, Map, State};
+use crate::failure::Failure;
 use crate::items::Item;
 use crate::value::{Fields, Value};
 
@@ -33,6 +34,8 @@ pub(super) struct Branch {
     pub(super) map: Option<Value>,
     /// Whether its events are left out of the history, as those of a distributed map are.
     pub(super) hidden: bool,
+    /// The number of its further hidden events that don't count towards the limit of the execution.
+    pub(super) free_events: u32,
     /// The predecessor of the next event in the history.
     pub(super) previous_event: u64,
     /// The previous event when the state was entered.
@@ -56,6 +59,8 @@ pub(super) enum Pending {
     Children(Box<Children>),
     /// A map waits for the file that its items are in.
     Reading(TaskId, Box<Children>),
+    /// A map waits until a file of its results is written.
+    Writing(TaskId, Box<Writing>),
 }
 
 #[derive(Debug)]
@@ -86,6 +91,42 @@ pub(super) struct MapRun {
     pub(super) tolerated: Option<Tolerance>,
     /// Maximum number of iterations at once.
     pub(super) concurrency_max: usize,
+    /// The name of the run of a distributed map.
+    pub(super) arn: Arc<str>,
+    pub(super) reading: Reading,
+    /// The iterations that have begun, if the map has a `ResultWriter`.
+    pub(super) iterations: Vec<Iteration>,
+}
+
+/// The progress of an `ItemReader`.
+#[derive(Clone, Debug, Default)]
+pub(super) struct Reading {
+    pub(super) bucket: Value,
+    /// The parts of a large file that have arrived.
+    pub(super) parts: String,
+    /// The keys of the listed files that are still to be read, the next one last.
+    pub(super) unread: Option<Vec<Value>>,
+    pub(super) items: Vec<Item>,
+}
+
+/// The facts about an iteration that a `ResultWriter` reports.
+#[derive(Clone, Debug, Default)]
+pub(super) struct Iteration {
+    pub(super) input: Value,
+    pub(super) started_ms: i64,
+    pub(super) stopped_ms: i64,
+    pub(super) failure: Failure,
+}
+
+/// The progress of a `ResultWriter`.
+#[derive(Clone, Debug)]
+pub(super) struct Writing {
+    pub(super) state: Arc<str>,
+    pub(super) resource: Arc<str>,
+    /// The inputs of the tasks that write the remaining files, the next one last.
+    pub(super) files: Vec<Value>,
+    /// The result of the map.
+    pub(super) output: Value,
 }
 
 #[derive(Clone, Copy, Debug)]
@@ -111,6 +152,7 @@ impl Branch {
             variables,
             map: None,
             hidden: false,
+            free_events: 0,
             previous_event: 0,
             event_before_state: 0,
             entered_event: 0,

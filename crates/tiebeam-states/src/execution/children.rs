@@ -3,15 +3,15 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use super::branch::{Branch, BranchId, Children, MapRun, Pending, Tolerance};
+use super::Execution;
+use super::branch::{Branch, BranchId, Children, Iteration, MapRun, Pending, Reading, Tolerance};
 use super::states::AttemptValues;
-use super::{Execution, Output, TaskId, TaskRequest};
-use crate::definition::{Flow, Map, Operand, OperandValue, QueryLanguage, Reader, Resource, State};
+use crate::definition::{Flow, Map, Operand, OperandValue, QueryLanguage, State};
 use crate::evaluation::{quoted, unexpected};
 use crate::failure::{Failure, names};
 use crate::history::HistoryKind;
 use crate::items::{self, Item};
-use crate::limits::{BRANCH_INPUT_BYTES_MAX, PAYLOAD_BYTES_MAX, WORK_BYTES_MAX};
+use crate::limits::{BRANCH_INPUT_BYTES_MAX, ITERATION_FREE_EVENTS, PAYLOAD_BYTES_MAX, WORK_BYTES_MAX};
 use crate::value::{FIELD_BYTES, Fields, Value};
 
 /// Maximum number of iterations at once if the definition sets no limit.
@@ -85,10 +85,12 @@ impl Execution {
         let items = if map.reader.is_some() { Vec::new() } else { self.items(id, state, map, &input)? };
         self.record_next_event(id, HistoryKind::MapStateStarted { length: items.len() });
         let tolerated = self.tolerance(id, map, &input)?.filter(|_| map.distributed);
+        let mut arn = Arc::from("");
         if map.distributed {
             let machine = self.identity.state_machine_id.replacen(":stateMachine:", ":mapRun:", 1);
             let label: Arc<str> = map.label.clone().unwrap_or_else(|| self.random.uuid().into());
             let map_run_arn = format!("{machine}/{label}:{}", self.random.uuid());
+            arn = map_run_arn.as_str().into();
             self.record_next_event(id, HistoryKind::MapRunStarted { map_run_arn });
         }
         let concurrency_limit = if map.distributed { DISTRIBUTED_CONCURRENCY_MAX } else { INLINE_CONCURRENCY_MAX };
@@ -99,85 +101,31 @@ impl Execution {
             waiting: Vec::new(),
             tolerated,
             concurrency_max: concurrency.filter(|limit| *limit > 0).unwrap_or(concurrency_limit).min(concurrency_limit),
+            arn,
+            reading: Reading::default(),
+            iterations: Vec::new(),
         };
         let children = Box::new(Children { running: BTreeMap::new(), results: Vec::new(), failed: 0, map: Some(run) });
         match &map.reader {
-            Some(reader) => self.start_reading(id, state, reader, children),
+            Some(reader) => self.start_reading(id, reader, children),
             None => self.start_items(id, children, items),
         }
     }
 
-    /// Starts the task that reads the file of items.
-    fn start_reading(
-        &mut self,
-        id: BranchId,
-        state: &State,
-        reader: &Reader,
-        children: Box<Children>,
-    ) -> Result<(), Failure> {
-        let input = self.evaluate(id, AttemptValues::default(), |scope| match &reader.parameters {
-            Some(parameters) => scope.template(parameters, scope.input, "ItemReader"),
-            None => Ok(Value::empty_object()),
-        })?;
-        let (entry, attempt) = self.entry_and_attempt(id);
-        let request = TaskRequest {
-            id: TaskId(self.next_id()),
-            state: Arc::clone(&state.name),
-            entry,
-            attempt,
-            resource: Resource::new(&reader.resource),
-            input,
-            token: self.random.uuid().into(),
-            credentials: None,
-            timeout_seconds: None,
-            is_compensation: false,
-        };
-        self.tasks.insert(request.id, id);
-        self.set_pending(id, Pending::Reading(request.id, children));
-        self.outputs.push(Output::StartTask(Box::new(request)));
-        Ok(())
-    }
-
-    /// Handles the outcome of reading the file of a map's items.
-    pub(super) fn items_read(&mut self, id: BranchId, content: Result<Value, Arc<str>>) {
-        let Some(branch) = self.branches.get_mut(&id) else { return };
-        let Pending::Reading(_, children) = std::mem::take(&mut branch.pending) else { return };
-        let Some(run) = &children.map else { return };
-        let (map, input) = (Arc::clone(&run.map), run.input.clone());
-        let config = map.reader.as_ref().map(|reader| reader.config.clone()).unwrap_or_default();
-        let read = content.and_then(|content| items::read(content, &config).map_err(Arc::from));
-        // `ItemsPath` doesn't apply to a file, whose content is the list of items.
-        let read = read.and_then(|read| match read {
-            Value::Array(items) => Ok(items.into_items().into_iter().map(|item| (None, item)).collect::<Vec<Item>>()),
-            _ => Err("Attempting to map over non-iterable node.".into()),
-        });
-        let mut items = match read {
-            Ok(items) => items,
-            Err(cause) => {
-                let failure = Failure::reported(Some(names::ITEM_READER_FAILED.into()), Some(cause));
-                let (error, cause) = (failure.error.clone(), failure.cause.clone());
-                self.record_next_event(id, HistoryKind::MapRunFailed { error, cause });
-                return self.fail(id, failure);
-            }
-        };
-        let started = self.limit(id, config.max_items.as_ref(), &input).and_then(|items_max| {
-            items.truncate(items_max);
-            self.start_items(id, children, items)
-        });
-        if let Err(failure) = started {
-            self.fail(id, failure);
-        }
-    }
-
     /// A limit that a field sets; none or 0 is no limit.
-    fn limit(&mut self, id: BranchId, operand: Option<&Operand>, input: &Value) -> Result<usize, Failure> {
+    pub(super) fn limit(&mut self, id: BranchId, operand: Option<&Operand>, input: &Value) -> Result<usize, Failure> {
         let Some(operand) = operand else { return Ok(usize::MAX) };
         let limit = self.evaluate(id, AttemptValues::default(), |scope| scope.integer(operand, input))?;
         Ok(usize::try_from(limit).ok().filter(|limit| *limit > 0).unwrap_or(usize::MAX))
     }
 
     /// Starts as many iterations as may run at once.
-    fn start_items(&mut self, id: BranchId, mut children: Box<Children>, mut items: Vec<Item>) -> Result<(), Failure> {
+    pub(super) fn start_items(
+        &mut self,
+        id: BranchId,
+        mut children: Box<Children>,
+        mut items: Vec<Item>,
+    ) -> Result<(), Failure> {
         let Some(run) = &mut children.map else { return Ok(()) };
         if let Some(batcher) = run.map.batcher.clone() {
             // Making batches reads all items.
@@ -243,12 +191,15 @@ impl Execution {
         map: &Map,
         input: &Value,
     ) -> Result<Vec<Item>, Failure> {
-        let items = match &map.items {
+        let items = match (&map.items, &map.items_template) {
+            (_, Some(template)) => {
+                self.evaluate(id, AttemptValues::default(), |scope| scope.template(template, input, "Items"))?
+            }
             // The items may share a large part. Each is checked when its iteration starts.
-            Some(operand) => {
+            (Some(operand), None) => {
                 self.evaluate(id, AttemptValues::default(), |scope| scope.operand_of_any_size(operand, input))?
             }
-            None => input.clone(),
+            (None, None) => input.clone(),
         };
         match (items, &map.items) {
             (Value::Array(items), _) => Ok(items.into_items().into_iter().map(|item| (None, item)).collect()),
@@ -307,15 +258,19 @@ impl Execution {
         } else {
             self.record_branch_event(id, previous_event, HistoryKind::MapIterationStarted { name, index })
         };
-        let child = self.spawn_child(id, index, &map.processor, item, Some(map_context));
+        let child = self.spawn_child(id, index, &map.processor, item.clone(), Some(map_context));
         let Some(child) = child else { return Ok(()) };
         if let Some(branch) = self.branches.get_mut(&child) {
             branch.previous_event = started;
+            branch.free_events = if map.reader.is_some() { ITERATION_FREE_EVENTS } else { 0 };
         }
         if let Some(branch) = self.branches.get_mut(&id)
             && let Pending::Children(children) = &mut branch.pending
         {
             children.running.insert(index, child);
+            if let Some(run) = children.map.as_mut().filter(|_| map.writer.is_some()) {
+                run.iterations.push(Iteration { input: item, started_ms: self.now_ms, ..Iteration::default() });
+            }
         }
         Ok(())
     }
@@ -330,6 +285,9 @@ impl Execution {
         let Pending::Children(children) = &mut branch.pending else { return };
         children.running.remove(&index);
         children.results[index] = output;
+        if let Some(iteration) = children.map.as_mut().and_then(|run| run.iterations.get_mut(index)) {
+            iteration.stopped_ms = self.now_ms;
+        }
         let idle = children.running.is_empty();
         let mut last = previous_event;
         if let Some(run) = &children.map {
@@ -361,6 +319,9 @@ impl Execution {
         let Pending::Children(children) = std::mem::take(&mut branch.pending) else { return };
         match &children.map {
             Some(run) => {
+                if let Some(writer) = &run.map.writer {
+                    return self.write_results(id, run, writer, children.results);
+                }
                 let mut last = last;
                 if run.map.distributed {
                     self.record_next_event(id, HistoryKind::MapRunSucceeded);
@@ -380,6 +341,9 @@ impl Execution {
         let Pending::Children(children) = &mut branch.pending else { return };
         children.running.remove(&index);
         children.failed += 1;
+        if let Some(iteration) = children.map.as_mut().and_then(|run| run.iterations.get_mut(index)) {
+            iteration.failure = failure.clone();
+        }
         let (failed, total) = (children.failed, children.results.len());
         let Some(run) = &children.map else {
             branch.previous_event = previous_event;

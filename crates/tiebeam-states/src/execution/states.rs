@@ -30,11 +30,12 @@ impl Execution {
 
     /// Adds an event of a branch to the history, unless that is hidden, and returns its number.
     pub(super) fn record_branch_event(&mut self, id: BranchId, previous: u64, kind: HistoryKind) -> u64 {
-        if self.branches.get(&id).is_none_or(|branch| branch.hidden) {
-            self.event_count += 1;
-            return previous;
+        match self.branches.get_mut(&id) {
+            Some(branch) if !branch.hidden => return self.record(previous, kind),
+            Some(branch) if branch.free_events > 0 => branch.free_events -= 1,
+            _ => self.event_count += 1,
         }
-        self.record(previous, kind)
+        previous
     }
 
     /// Adds an event to the history and makes it the predecessor of the branch's next event.
@@ -266,7 +267,7 @@ impl Execution {
                 }
             }
             Pending::Children(children) => self.cancel_children(&children),
-            Pending::Reading(task, _) => {
+            Pending::Reading(task, _) | Pending::Writing(task, _) => {
                 if self.tasks.remove(&task).is_some() {
                     self.outputs.push(super::Output::CancelTask(task));
                 }

@@ -136,6 +136,7 @@ impl Execution {
     }
 
     pub(super) fn task_submitted(&mut self, task: TaskId, output: Value) {
+        self.part_read(task, &output);
         if let Some((id, target @ TaskTarget::Service { .. })) = self.task(task) {
             self.record_next_event(id, HistoryKind::Task { target, event: TaskEvent::Submitted { output } });
         }
@@ -155,16 +156,9 @@ impl Execution {
         }
     }
 
-    /// If `task` reads the items of a map, removes it and returns the map's branch.
-    fn end_reading(&mut self, task: TaskId) -> Option<BranchId> {
-        let id = *self.tasks.get(&task)?;
-        let reads = matches!(self.branches.get(&id)?.pending, Pending::Reading(..));
-        reads.then(|| self.tasks.remove(&task))?
-    }
-
     pub(super) fn task_succeeded(&mut self, task: TaskId, output: Value) {
-        if let Some(id) = self.end_reading(task) {
-            return self.items_read(id, Ok(output));
+        if let Some(id) = self.file_task(task) {
+            return self.end_file_task(id, task, Ok(output));
         }
         let Some((id, target)) = self.end_task(task) else { return };
         self.track_success(id, &output);
@@ -190,8 +184,8 @@ impl Execution {
     }
 
     pub(super) fn task_failed(&mut self, task: TaskId, error: Option<Arc<str>>, cause: Option<Arc<str>>) {
-        if let Some(id) = self.end_reading(task) {
-            return self.items_read(id, Err(cause.or(error).unwrap_or_default()));
+        if let Some(id) = self.file_task(task) {
+            return self.end_file_task(id, task, Err(cause.or(error).unwrap_or_default()));
         }
         if let Some((id, target)) = self.end_task(task) {
             self.track_failure(id, &Failure::reported(error.clone(), cause.clone()));

@@ -4,6 +4,7 @@ mod arguments;
 mod dates;
 mod integers;
 mod lists;
+mod matchers;
 mod numbers;
 mod pictures;
 mod texts;

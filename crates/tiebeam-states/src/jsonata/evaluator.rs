@@ -55,6 +55,9 @@ pub(super) struct Evaluator<'e> {
     frames: Vec<Frame>,
     /// Functions may refer to the frames before this index, so they aren't removed.
     pinned: usize,
+    /// The functions within arrays and objects, by the address of the text that stands for each. The map holds that
+    /// text, so that no other one gets its address.
+    stored: BTreeMap<usize, (Arc<str>, Arc<Function>)>,
     depth: usize,
     tail_depth: usize,
     steps: u64,
@@ -71,7 +74,20 @@ impl<'e> Evaluator<'e> {
     ) -> Self {
         let bindings = variables.iter().map(|(name, value)| (Arc::clone(name), Data::Json(value.clone()))).collect();
         let frames = vec![Frame { parent: None, bindings }];
-        Self { environment, work, labels, find_native, frames, pinned: 1, depth: 0, tail_depth: 0, steps: 0, bytes: 0 }
+        let stored = BTreeMap::new();
+        Self {
+            environment,
+            work,
+            labels,
+            find_native,
+            frames,
+            stored,
+            pinned: 1,
+            depth: 0,
+            tail_depth: 0,
+            steps: 0,
+            bytes: 0,
+        }
     }
 
     /// Counts `steps` of work.
@@ -98,7 +114,24 @@ impl<'e> Evaluator<'e> {
         if result.levels() > LEVELS_MAX {
             return Err(Error::new("U1001", format!("Result has more than {LEVELS_MAX} levels")));
         }
-        Ok(result)
+        Ok(self.restore(result))
+    }
+
+    /// Prepares a value for an array or an object, which hold only JSON. A function becomes an empty text, as JSONata
+    /// prints it, and [`Evaluator::restore`] recognises that very text.
+    pub(super) fn store(&mut self, data: Data) -> Result<Data, Error> {
+        let Data::Function(function) = data else { return Ok(data) };
+        self.count_bytes(size_of::<Function>())?;
+        let text = Arc::<str>::from(String::new());
+        self.stored.insert(text.as_ptr().addr(), (Arc::clone(&text), function));
+        Ok(Data::Json(text.into()))
+    }
+
+    /// Returns the function that `data` stands for, or else `data` itself.
+    pub(super) fn restore(&self, data: Data) -> Data {
+        let stored =
+            data.as_text().filter(|text| text.is_empty()).and_then(|text| self.stored.get(&text.as_ptr().addr()));
+        stored.map_or(data, |(_, function)| Data::Function(Arc::clone(function)))
     }
 
     /// Returns whether a value counts as true, or `None` if it is undefined.

@@ -152,6 +152,7 @@ impl Evaluator<'_> {
         let mut items = Vec::new();
         for node in nodes {
             let value = self.evaluate(node, input, frame)?;
+            let value = self.store(value)?;
             match node.kind {
                 NodeKind::Array(_) => items.extend(value.into_json()?),
                 _ => items.extend(self.values(value)?),

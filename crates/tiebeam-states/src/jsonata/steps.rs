@@ -314,7 +314,7 @@ impl Evaluator<'_> {
                     self.evaluate(&pairs[at].1, &items, frame)?
                 }
             };
-            if let Some(value) = value.into_json()? {
+            if let Some(value) = self.store(value)?.into_json()? {
                 self.count_bytes(key.len())?;
                 fields.insert(key, value);
             }

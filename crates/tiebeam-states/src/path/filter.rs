@@ -26,6 +26,12 @@ pub(super) enum Operator {
     Matches,
     In,
     NotIn,
+    SubsetOf,
+    AnyOf,
+    NoneOf,
+    Contains,
+    Size,
+    Empty,
 }
 
 #[derive(Clone, Debug, PartialEq)]
@@ -119,6 +125,12 @@ impl Operator {
         match self {
             Self::Equal | Self::NotEqual => left.comparison_bytes(right),
             Self::In | Self::NotIn => left.search_bytes(right.as_array().unwrap_or_default()),
+            Self::SubsetOf | Self::AnyOf | Self::NoneOf => {
+                let (left, right) = (left.as_array().unwrap_or_default(), right.as_array().unwrap_or_default());
+                let all: usize = left.iter().map(Value::expanded_bytes).fold(0, usize::saturating_add);
+                all.saturating_mul(right.len().max(1))
+            }
+            Self::Contains | Self::Size => left.expanded_bytes(),
             _ => left.as_str().zip(right.as_str()).map_or(0, |(left, right)| left.len().min(right.len())),
         }
     }
@@ -130,7 +142,27 @@ impl Operator {
             _ => None,
         };
         let within = || right.and_then(Value::as_array).zip(left).is_some_and(|(items, left)| items.contains(left));
+        // For each item of the left array, whether the right one has it.
+        let shared = || {
+            let (left, right) = (left?.as_array()?, right?.as_array()?);
+            Some(left.iter().map(|item| right.contains(item)))
+        };
+        let size = || match left? {
+            Value::String(text) if self == Self::Empty => Some(text.len()),
+            Value::String(text) => Some(text.chars().count()),
+            other => other.as_array().map(<[Value]>::len),
+        };
         match self {
+            Self::SubsetOf => shared().is_some_and(|mut shared| shared.all(|is| is)),
+            Self::AnyOf => shared().is_some_and(|mut shared| shared.any(|is| is)),
+            Self::NoneOf => shared().is_some_and(|mut shared| !shared.any(|is| is)),
+            Self::Contains => match (left, right) {
+                (Some(Value::String(text)), Some(Value::String(part))) => text.contains(&**part),
+                (Some(Value::Array(items)), Some(item)) => items.contains(item),
+                _ => false,
+            },
+            Self::Size => size().is_some_and(|size| right == Some(&size.into())),
+            Self::Empty => size().is_some_and(|size| right == Some(&(size == 0).into())),
             Self::Equal => left == right,
             Self::NotEqual => left != right,
             Self::Less => order() == Some(Ordering::Less),

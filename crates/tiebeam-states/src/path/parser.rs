@@ -17,15 +17,16 @@ const MEMORY_BYTES_PER_BYTE: usize = 48;
 
 /// Parses a path, and adds its memory to `bytes`.
 pub(super) fn parse(text: &str, bytes: &mut usize) -> Result<Path, SyntaxError> {
-    let mut parser = Parser { cursor: Cursor::new(text), nesting: 0, bytes };
+    let mut parser = Parser { cursor: Cursor::new(text), nesting: 0, bytes, has_newer_syntax: false };
     if text.len() > EXPRESSION_BYTES_MAX {
         return Err(parser.cursor.error(format!("path has more than {EXPRESSION_BYTES_MAX} bytes")));
     }
     *parser.bytes += text.len() * MEMORY_BYTES_PER_BYTE;
     let root = parser.root()?;
     let segments = parser.segments()?;
+    let has_newer_syntax = !parser.cursor.take_while(char::is_whitespace).is_empty() || parser.has_newer_syntax;
     match parser.cursor.peek() {
-        None => Ok(Path { text: text.into(), root, segments }),
+        None => Ok(Path { text: text.into(), root, segments, has_newer_syntax }),
         Some(next) => Err(parser.cursor.error(format!("unexpected `{next}`"))),
     }
 }
@@ -34,6 +35,7 @@ struct Parser<'a> {
     cursor: Cursor<'a>,
     nesting: usize,
     bytes: &'a mut usize,
+    has_newer_syntax: bool,
 }
 
 impl Parser<'_> {
@@ -57,6 +59,9 @@ impl Parser<'_> {
                 if self.cursor.peek() != Some('[') {
                     segments.push(self.name()?);
                 }
+            } else if self.cursor.eat(".[") {
+                self.has_newer_syntax = true;
+                segments.push(self.bracket()?);
             } else if self.cursor.eat(".") {
                 segments.push(self.name()?);
             } else if self.cursor.eat("[") {
@@ -194,6 +199,11 @@ impl Parser<'_> {
             return Ok(inner);
         }
         let left = self.operand()?;
+        let is_word =
+            matches!(left, Operand::Literal(Value::String(_))) && !self.cursor.since(0).ends_with(['\'', '"']);
+        if is_word {
+            return Err(self.cursor.error("a condition begins with `@`, `$` or a value"));
+        }
         let operators = [
             ("==", Operator::Equal),
             ("!=", Operator::NotEqual),
@@ -205,9 +215,20 @@ impl Parser<'_> {
             ("in ", Operator::In),
             ("nin ", Operator::NotIn),
         ];
-        let Some((_, operator)) = operators.into_iter().find(|(spelled, _)| self.eat_operator(spelled)) else {
-            return Ok(Filter::Exists(left));
-        };
+        let newer_operators = [
+            ("===", Operator::Equal),
+            ("!==", Operator::NotEqual),
+            ("subsetof ", Operator::SubsetOf),
+            ("anyof ", Operator::AnyOf),
+            ("noneof ", Operator::NoneOf),
+            ("contains ", Operator::Contains),
+            ("size ", Operator::Size),
+            ("empty ", Operator::Empty),
+        ];
+        let newer = newer_operators.into_iter().find(|(spelled, _)| self.eat_operator(spelled));
+        self.has_newer_syntax |= newer.is_some();
+        let found = newer.or_else(|| operators.into_iter().find(|(spelled, _)| self.eat_operator(spelled)));
+        let Some((_, operator)) = found else { return Ok(Filter::Exists(left)) };
         Ok(Filter::Compare(left, operator, self.operand()?))
     }
 
@@ -223,7 +244,8 @@ impl Parser<'_> {
             Some(root @ ('@' | '$')) => {
                 self.cursor.next();
                 let segments = self.segments()?;
-                let path = Path { text: self.cursor.since(start).into(), root: Root::Input, segments };
+                let (text, has_newer_syntax) = (self.cursor.since(start).into(), self.has_newer_syntax);
+                let path = Path { text, root: Root::Input, segments, has_newer_syntax };
                 Ok(if root == '@' { Operand::Item(path) } else { Operand::Root(path) })
             }
             Some('/') => {
@@ -281,9 +303,16 @@ impl Parser<'_> {
                 }
             }
             _ => {
-                let word = self.cursor.take_while(|next| next.is_alphanumeric() || "+-.".contains(next));
-                Value::parse(word)
-                    .map_err(|_| self.cursor.error(format!("`{word}` is not a valid value to compare with")))
+                let word = self.cursor.take_while(|next| next.is_alphanumeric() || "+-._".contains(next));
+                match Value::parse(word) {
+                    Ok(value) => Ok(value),
+                    // AWS Step Functions takes a word without quotes for a text.
+                    Err(_) if word.starts_with(char::is_alphabetic) => {
+                        self.has_newer_syntax = true;
+                        Ok(word.into())
+                    }
+                    Err(_) => Err(self.cursor.error(format!("`{word}` is not a valid value to compare with"))),
+                }
             }
         }
     }

@@ -81,3 +81,16 @@ fn built_in_functions_return_their_documented_results() {
         ("$parse('{\"a\":1}').a", "1"),
     ]);
 }
+
+#[test]
+fn functions_are_kept_in_arrays_and_objects_and_serve_as_matchers() {
+    let once = "function($text) { {'start': 1, 'end': 3, 'groups': [], 'next': function() { nothing } } }";
+    check(&[
+        ("($all := {'twice': function($n) { $n * 2 }}; $all.twice(4))", "8"),
+        ("$map([$sum, $max], function($f) { $f([1, 2]) })", "[3,2]"),
+        ("($kept := [$sum]; [''][0](1))", "T1006"),
+        (&format!("$split('aüöb', {once})"), r#"["a","b"]"#),
+        (&format!("$split('a', {once})"), "T1010"),
+        ("$parseInteger($formatInteger(1e24, 'w'), 'w') = 1e24", "true"),
+    ]);
+}

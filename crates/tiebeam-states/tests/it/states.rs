@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use tiebeam_states::definition::{StateMachine, redacted_url};
-use tiebeam_states::execution::{Execution, Outcome};
+use tiebeam_states::execution::{Execution, Outcome, Output};
 use tiebeam_states::value::Value;
 
 use crate::stub::{self, Run, identity};
@@ -144,4 +144,49 @@ fn histories_have_no_secrets_of_a_resource() {
     ] {
         assert_eq!(redacted_url(url), expected);
     }
+}
+
+#[test]
+fn expressions_within_the_items_of_a_map_are_evaluated() {
+    let states = r#"{"A":{"Type":"Map","End":true,"Items":["{% $states.input.a %}",{"b":"{% 1 + 1 %}"},3],
+        "ItemProcessor":{"StartAt":"B","States":{"B":{"Type":"Succeed"}}}}}"#;
+    assert_eq!(result(&run("JSONata", states, r#"{"a":[1]}"#, "[]")), r#"[[1],{"b":2},3]"#);
+}
+
+/// Returns a distributed map with these further fields. It fails for the item `0`, and passes all others on.
+fn map_with(fields: &str) -> String {
+    format!(
+        r#"{{"A":{{"Type":"Map","End":true,"ToleratedFailureCount":1,{fields},"ItemProcessor":{{
+        "ProcessorConfig":{{"Mode":"DISTRIBUTED"}},"StartAt":"B","States":{{"C":{{"Type":"Fail","Error":"Zero"}},
+        "B":{{"Type":"Choice","Choices":[{{"Variable":"$","NumericEquals":0,"Next":"C"}}],"Default":"D"}},
+        "D":{{"Type":"Succeed"}}}}}}}}}}"#
+    )
+}
+
+#[test]
+fn result_writer_writes_a_file_for_each_status_and_then_the_manifest() {
+    let writer = r#""ResultWriter":{"Resource":"arn:aws:states:::s3:putObject","Parameters":{"Bucket":"b"}}"#;
+    let written = r#"{"outcome":"Succeeded"}"#;
+    let done = run("JSONPath", &map_with(writer), "[7,0]", &format!("[{written},{written},{written}]"));
+    let files = done.outputs.iter().flatten().filter_map(|output| match output {
+        Output::StartTask(task) => Some((task.input.get("Key")?.as_str()?, task.input.get("Body")?.as_str()?)),
+        _ => None,
+    });
+    let [succeeded, failed, manifest] = files.collect::<Vec<_>>()[..] else { panic!("{:?}", done.outputs) };
+    assert!(succeeded.0.ends_with("/SUCCEEDED_0.json") && succeeded.1.contains(r#""Output":"7""#), "{succeeded:?}");
+    assert!(failed.1.contains(r#""Input":"0""#) && failed.1.contains(r#""Error":"Zero""#), "{failed:?}");
+    assert!(manifest.1.contains(succeeded.0) && manifest.1.contains(failed.0) && result(&done).contains(manifest.0));
+    let refused = run("JSONPath", &map_with(writer), "[7]", r#"[{"outcome":"Failed","error":"S3.S3Exception"}]"#);
+    assert_eq!(result(&refused), "States.ResultWriterFailed");
+}
+
+#[test]
+fn items_are_found_by_a_pointer_and_results_are_flattened() {
+    let fields = r#""ResultWriter":{"WriterConfig":{"Transformation":"FLATTEN"}},"ItemReader":{
+        "Resource":"arn:aws:states:::s3:getObject","ReaderConfig":{"InputType":"JSON","ItemsPointer":"/a~1b/0"}}"#;
+    let read = |file: &str| {
+        result(&run("JSONPath", &map_with(fields), "{}", &format!(r#"[{{"outcome":"Succeeded","output":{file}}}]"#)))
+    };
+    assert_eq!(read(r#"{"a/b":[[[1,2],3]]}"#), "[1,2,3]");
+    assert_eq!(read("{}"), "States.ItemReaderFailed");
 }

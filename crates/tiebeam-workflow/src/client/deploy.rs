@@ -10,7 +10,7 @@ use tiebeam_states::source::Document;
 
 use super::{Started, Workflows, WorkflowsError, partition_of, unexpected};
 use crate::command::{Command, Definition, Refusal, Reply, StartInstance};
-use crate::definition::{DefinitionProblem, name_problem, parse_definition};
+use crate::definition::{DefinitionProblem, name_problem};
 use crate::limits::PARTITIONS;
 use crate::operation::Operation;
 use crate::query::{Answer, DefinitionSummary, Query};
@@ -48,6 +48,9 @@ pub enum DeployError {
         /// The rule that the request violates.
         refusal: Refusal,
     },
+    /// The bindings or the version of the cluster can't be read, for this reason. Nothing was changed.
+    #[error("the definition can't be checked against the cluster: {0}")]
+    Unchecked(String),
     /// The outcome is unknown: the definition may have been deployed. Trying again is safe.
     #[error(transparent)]
     Workflows(#[from] WorkflowsError),
@@ -58,6 +61,7 @@ impl DeployError {
     #[must_use]
     pub const fn is_retryable(&self) -> bool {
         match self {
+            Self::Unchecked(_) => true,
             Self::Workflows(error) => error.is_retryable(),
             _ => false,
         }
@@ -142,21 +146,21 @@ fn join_problems(problems: &[DefinitionProblem]) -> String {
 impl Workflows {
     /// Deploys a definition in Amazon States Language, JSON or YAML, as the next version of `name`.
     ///
-    /// Running instances keep their version. Idempotent: the text of the newest version is not deployed again.
+    /// `${NAME}` is replaced by the cluster's substitution of that name. Each task that names a service of AWS needs a
+    /// binding. Running instances keep their version. Idempotent: the text of the newest version is not deployed again.
     ///
     /// # Errors
-    /// [`DeployError`]; only [`DeployError::Workflows`] is worth another try.
+    /// [`DeployError`]; [`DeployError::is_retryable`] says whether another try can help.
     pub async fn deploy(&self, name: &str, source: &str) -> Result<Deployed, DeployError> {
         if let Some(problem) = name_problem(name) {
             return Err(DeployError::Name(problem));
         }
-        let invalid = |problems| DeployError::Invalid { name: name.to_owned(), problems };
-        parse_definition(source).map_err(invalid)?;
-        if with_attributes(source).is_some() && !self.is_upgraded(partition_of(name)).await? {
+        let source = self.check_definition(name, source).await?;
+        if with_attributes(&source).is_some() && !self.is_upgraded(partition_of(name)).await? {
             return Err(DeployError::Refused { name: name.to_owned(), refusal: Refusal::NeedsUpgrade });
         }
         let at_ms = self.client.clock().now_ms();
-        let command = Command::Deploy { name: name.to_owned(), source: source.to_owned(), at_ms };
+        let command = Command::Deploy { name: name.to_owned(), source, at_ms };
         match self.propose(partition_of(name), &command).await? {
             Reply::Deployed { version, is_new } => Ok(Deployed { version, is_new }),
             Reply::Refused(refusal) => Err(DeployError::Refused { name: name.to_owned(), refusal }),

@@ -45,7 +45,7 @@ const PARSED_INLINE_BYTES_MAX: usize = 64 * 1024;
 /// forever, ahead of the records of all other instances.
 const RECORD_BYTES_MAX: usize = JOURNAL_BYTES_MAX + JOURNAL_BYTES_MAX / 2;
 
-type TaskOutcome = (TaskId, Result<Value, TaskError>);
+type TaskOutcome = (TaskId, Result<crate::binding::Dispatched, TaskError>);
 
 struct Runner {
     id: String,

@@ -83,3 +83,16 @@ async fn stop_keeps_the_longest_error_and_cause() {
     let refused = workflows.stop("old", &Failure::new(None, Some(&"x ".repeat(600)))).await.unwrap_err();
     assert!(refused.to_string().contains("tiebeam upgrade finalize"), "{refused}");
 }
+
+/// Fails if a core of an older release could get an instance whose definition it can't read.
+#[tokio::test]
+async fn newer_syntax_is_deployed_only_after_the_upgrade() {
+    let cluster = Cluster::start(Registry::new()).await;
+    let newer = r#"{"StartAt":"P","States":{"P":{"Type":"Pass","OutputPath":"$.a.[0]","End":true}}}"#;
+    cluster.mesh.set_cluster_version(ClusterVersion::V2);
+    let refused = cluster.workflows().deploy("newer", newer).await.unwrap_err().to_string();
+    assert!(refused.contains("/States/P/OutputPath") && refused.contains("tiebeam upgrade finalize"), "{refused}");
+    cluster.workflows().deploy("older", &newer.replace(".[", "[")).await.unwrap();
+    cluster.mesh.set_cluster_version(ClusterVersion::V3);
+    cluster.workflows().deploy("newer", newer).await.unwrap();
+}

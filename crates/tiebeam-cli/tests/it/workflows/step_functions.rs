@@ -9,7 +9,7 @@ use tiebeam_node::wire::Role;
 use crate::site::{NodeFile, Site};
 
 /// Sends a request as the SDKs do; returns the answer, or the name of the error.
-fn call(node: &NodeFile, action: &str, parameters: &Value) -> Result<Value, String> {
+pub(super) fn call(node: &NodeFile, action: &str, parameters: &Value) -> Result<Value, String> {
     let agent = ureq::Agent::config_builder().proxy(None).http_status_as_error(false).build();
     let request = ureq::Agent::from(agent)
         .post(format!("http://{}/step-functions", node.http))

@@ -227,7 +227,7 @@ impl IntegerPicture {
                 number.checked_mul(26)?.checked_add(letter.into())
             }),
             Form::Roman => read_roman(&text.to_lowercase()),
-            Form::Words => read_words(&text.to_lowercase()),
+            Form::Words => read_words(&text.to_lowercase()).and_then(whole),
             Form::Decimal => {
                 let text = if self.ordinal { text.get(..text.len().checked_sub(2)?)? } else { text };
                 let digits =
@@ -327,6 +327,16 @@ fn words(value: u64, ordinal: bool) -> String {
     }
 }
 
+/// Writes a number of any size in words, by trillions.
+fn large_words(value: f64, ordinal: bool) -> String {
+    const TRILLION: f64 = 1e12;
+    if let Some(small) = whole(value) {
+        return words(small.unsigned_abs(), ordinal);
+    }
+    // The digits below the trillions of such a number are lost to rounding.
+    format!("{} Trillion{}", large_words((value / TRILLION).round(), false), if ordinal { "th" } else { "" })
+}
+
 /// All words that numbers are made of, longer ones before those that they begin with.
 pub(super) fn all_words() -> Vec<String> {
     let plain = CARDINALS.into_iter().chain(ORDINALS).chain(DECADES).chain(MAGNITUDES).chain(["Hundred", "and"]);
@@ -337,43 +347,51 @@ pub(super) fn all_words() -> Vec<String> {
     words
 }
 
-fn read_words(text: &str) -> Option<i64> {
+/// Computes with floating point, as all numbers of JSONata do.
+fn read_words(text: &str) -> Option<f64> {
     let value = |word: &str| {
         let position = |words: &[&str]| words.iter().position(|known| known.eq_ignore_ascii_case(word));
         if let Some(at) = position(&CARDINALS).or_else(|| position(&ORDINALS)) {
-            return i64::try_from(at).ok();
+            return u32::try_from(at).ok().map(f64::from);
         }
         let plain = word.strip_suffix("th").unwrap_or(word);
         let plain = plain.strip_suffix("ie").map_or_else(|| plain.to_owned(), |stem| format!("{stem}y"));
         let position = |words: &[&str]| words.iter().position(|known| known.eq_ignore_ascii_case(&plain));
         if let Some(at) = position(&DECADES) {
-            return i64::try_from((at + 2) * 10).ok();
+            return u32::try_from((at + 2) * 10).ok().map(f64::from);
         }
         if plain == "hundred" {
-            return Some(100);
+            return Some(100.0);
         }
-        position(&MAGNITUDES).and_then(|at| 1000_i64.checked_pow(u32::try_from(at).ok()? + 1))
+        position(&MAGNITUDES).map(|at| [1e3, 1e6, 1e9, 1e12][at])
     };
-    let mut segments = vec![0_i64];
+    let mut segments = vec![0.0];
     for word in text.split([' ', ',', '-']).filter(|word| !word.is_empty() && *word != "and") {
         let (value, top) = (value(word)?, segments.pop()?);
-        if value >= 100 {
-            segments.push(top.checked_mul(value)?);
-        } else if top >= 1000 {
+        if value >= 100.0 {
+            segments.push(top * value);
+        } else if top >= 1000.0 {
             segments.extend([top, value]);
         } else {
             segments.push(top + value);
         }
     }
-    segments.into_iter().try_fold(0_i64, i64::checked_add)
+    Some(segments.into_iter().sum::<f64>()).filter(|sum| sum.is_finite())
 }
 
 pub(super) fn format_integer(evaluator: &mut Evaluator<'_>, arguments: Vec<Data>) -> Result<Data, Error> {
     let mut arguments = Arguments::new(arguments);
     let (Some(number), Some(picture)) = (arguments.number(), arguments.text()) else { return Ok(Data::Undefined) };
-    let number = whole(number.floor()).ok_or_else(|| Error::new("D1001", "Number out of range"))?;
     count_picture(evaluator, &picture)?;
-    IntegerPicture::parse(&picture)?.format(number).map(Data::from)
+    let picture = IntegerPicture::parse(&picture)?;
+    match whole(number.floor()) {
+        Some(number) => picture.format(number).map(Data::from),
+        None if picture.form == Form::Words => {
+            let words = picture.case.apply(&large_words(number.abs(), picture.ordinal));
+            Ok(format!("{}{words}", if number < 0.0 { "-" } else { "" }).into())
+        }
+        None => Err(Error::new("D1001", "Number out of range")),
+    }
 }
 
 pub(super) fn parse_integer(evaluator: &mut Evaluator<'_>, arguments: Vec<Data>) -> Result<Data, Error> {
@@ -381,5 +399,7 @@ pub(super) fn parse_integer(evaluator: &mut Evaluator<'_>, arguments: Vec<Data>)
     let (Some(text), Some(picture)) = (arguments.text(), arguments.text()) else { return Ok(Data::Undefined) };
     count_picture(evaluator, &picture)?;
     evaluator.count_work(text.len().saturating_mul(picture.len().max(64)))?;
-    Ok(IntegerPicture::parse(&picture)?.read(&text).map_or(Data::Undefined, Data::from))
+    let picture = IntegerPicture::parse(&picture)?;
+    let large = || read_words(&text.to_lowercase()).filter(|_| picture.form == Form::Words).map(Data::from);
+    Ok(picture.read(&text).map(Data::from).or_else(large).unwrap_or_default())
 }

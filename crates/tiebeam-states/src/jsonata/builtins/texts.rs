@@ -98,7 +98,7 @@ pub(super) fn pad(evaluator: &mut Evaluator<'_>, arguments: Vec<Data>) -> Result
     Ok(if width > 0.0 { [&*text, &*padding].concat() } else { [&*padding, &*text].concat() }.into())
 }
 
-/// A pattern, or a literal string to search for.
+/// A pattern or a matcher, or a literal string to search for.
 enum Needle {
     Text(Arc<str>),
     Pattern(Arc<Function>),
@@ -107,19 +107,21 @@ enum Needle {
 fn needle(argument: Data) -> Result<Needle, Error> {
     match argument {
         Data::Json(Value::String(text)) => Ok(Needle::Text(text)),
-        Data::Function(function) if matches!(&*function, Function::Pattern(_)) => Ok(Needle::Pattern(function)),
-        _ => Err(Error::new("T1010", "The matcher function argument must be a regular expression")),
+        Data::Function(function) => Ok(Needle::Pattern(function)),
+        _ => Err(Error::new("T1010", "The matcher function argument must be a regular expression or a function")),
     }
 }
 
 /// Returns up to `limit` matches. An empty match is refused, because the search would not advance.
 fn found<'t>(
     evaluator: &mut Evaluator<'_>,
-    function: &'t Function,
+    function: &'t Arc<Function>,
     text: &'t str,
     limit: usize,
 ) -> Result<Vec<Match<'t>>, Error> {
-    let Function::Pattern(pattern) = function else { return Ok(Vec::new()) };
+    let Function::Pattern(pattern) = &**function else {
+        return super::matchers::find(evaluator, function, text, limit);
+    };
     let mut found = Vec::new();
     evaluator.count_steps(text.len())?;
     evaluator.count_work(pattern.search_work(text))?;
@@ -158,7 +160,7 @@ pub(super) fn contains(evaluator: &mut Evaluator<'_>, arguments: Vec<Data>) -> R
                 evaluator.count_work(pattern.search_work(&text))?;
                 pattern.is_match(&text)
             }
-            _ => false,
+            _ => !found(evaluator, &function, &text, 1)?.is_empty(),
         },
     }
     .into())

@@ -3,20 +3,22 @@
 use std::future::ready;
 use std::sync::Arc;
 
-use futures::FutureExt;
 use futures::future::BoxFuture;
+use futures::{FutureExt, TryFutureExt};
 use tiebeam_states::execution::{TaskId, TaskRequest};
 use tiebeam_states::failure::names;
+use tiebeam_states::split_items;
 use tiebeam_states::value::Value;
 use tiebeam_world::TaskGuard;
 
 use super::children::Child;
 use super::{Halt, Runner, TaskOutcome, task_outcome_event};
+use crate::binding::{Dispatched, is_bound};
 use crate::event::Event;
 use crate::permits::RequestContext;
-use crate::task::{TaskCall, TaskError, activity_name, signal_name};
+use crate::task::{TaskCall, TaskError, activity_name, is_file_task, signal_name};
 
-type Work = BoxFuture<'static, Result<Value, TaskError>>;
+type Work = BoxFuture<'static, Result<Dispatched, TaskError>>;
 
 /// A running task. Dropping it stops the task.
 pub(super) struct RunningTask {
@@ -31,7 +33,7 @@ impl Runner {
     pub(super) fn calls(&self) -> impl Iterator<Item = (&TaskId, &TaskRequest)> {
         self.execution.tasks().iter().filter(|(id, task)| {
             let waits = signal_name(task.resource.name()).is_some() || activity_name(&task.resource).is_some();
-            !waits && !self.awaited.get(id.0).is_some_and(|awaited| awaited.is_started)
+            !waits && !self.awaited.get(id.0).is_some_and(|awaited| awaited.is_started || awaited.is_open())
         })
     }
 
@@ -88,17 +90,27 @@ impl Runner {
     fn start_child(&self, child: Result<Child, TaskError>, first_attempt_ms: i64) -> Work {
         let none = || TaskError::new(names::TASK_FAILED, "this node has nothing that starts workflows");
         match child.and_then(|child| Ok((child, self.registry.workflows().cloned().ok_or_else(none)?))) {
-            Ok((child, workflows)) => child.run(workflows, first_attempt_ms).boxed(),
+            Ok((child, workflows)) => child.run(workflows, first_attempt_ms).map_ok(Dispatched::Done).boxed(),
             Err(error) => ready(Err(error)).boxed(),
         }
     }
 
     fn call(&self, request: &TaskRequest) -> Work {
         let TaskRequest { state, entry, attempt, resource, input, timeout_seconds, .. } = request.clone();
-        let key = format!("{}/{entry}{}", self.id, if request.is_compensation { "/undo" } else { "" });
+        let mut key = format!("{}/{entry}{}", self.id, if request.is_compensation { "/undo" } else { "" });
+        if is_file_task(&resource) {
+            // A map reads and writes several files in one entry into its state.
+            key = format!("{key}/{}", request.id.0);
+        }
         let call = TaskCall { key, state, attempt, resource, input, timeout_seconds };
-        let none = || TaskError::new(names::TASK_FAILED, "this node has nothing that runs tasks");
-        self.registry.task_runner().map_or_else(|| ready(Err(none())).boxed(), |runner| runner.run(call))
+        let role = request.credentials.as_ref().and_then(|of| of.get("RoleArn")?.as_str()).map(str::to_owned);
+        match (self.registry.task_runner(), self.registry.bound_runner()) {
+            (Some(http), Some(bound)) if is_bound(&call) => bound.run(call, role, Arc::clone(http)),
+            (Some(runner), _) => runner.run(call).map_ok(Dispatched::Done).boxed(),
+            (None, _) => {
+                ready(Err(TaskError::new(names::TASK_FAILED, "this node has nothing that runs tasks"))).boxed()
+            }
+        }
     }
 
     pub(super) async fn task_ended(&mut self, outcome: Option<TaskOutcome>) -> Result<(), Halt> {
@@ -106,6 +118,15 @@ impl Runner {
         self.running.remove(&id);
         // The execution may have ended in the meantime, or may no longer wait for the task.
         let Some(request) = self.execution.tasks().get(&id) else { return Ok(()) };
+        let outcome = match outcome {
+            Ok(Dispatched::Offered { activity, input }) => {
+                let (token, input) = (request.token.to_string(), input.to_string().into());
+                return self.apply_event(0, Event::TaskAwaited { task: id.0, token, activity, input }).await;
+            }
+            Ok(Dispatched::Done(output)) if is_file_task(&request.resource) => return self.file_read(id, output).await,
+            Ok(Dispatched::Done(output)) => Ok(output),
+            Err(error) => Err(error),
+        };
         let event = match task_outcome_event(id, outcome) {
             Event::TaskSucceeded { task, output } if request.resource.waits_for_token() => {
                 Event::TaskSubmitted { task, output }
@@ -113,5 +134,14 @@ impl Runner {
             event => event,
         };
         self.apply_event(0, event).await
+    }
+
+    /// Records the content of a file of items, in parts if it is too large for one event.
+    async fn file_read(&mut self, id: TaskId, content: Value) -> Result<(), Halt> {
+        let (parts, end) = split_items(content);
+        for part in parts {
+            self.apply_event(0, Event::TaskSubmitted { task: id.0, output: part.to_string().into() }).await?;
+        }
+        self.apply_event(0, task_outcome_event(id, Ok(end))).await
     }
 }

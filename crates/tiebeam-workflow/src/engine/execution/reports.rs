@@ -1,11 +1,15 @@
 //! Tasks that end when their outcome is reported: by a worker that took the task of an activity, or by the service that
 //! was called with the task's token.
 
+use bytes::Bytes;
+use tiebeam_states::definition::Resource;
 use tiebeam_states::execution::{TaskId, TaskRequest};
 
-use super::Runner;
+use super::{Runner, task_outcome_event};
+use crate::binding;
 use crate::command::{Message, TaskReport};
 use crate::event::Event;
+use crate::execution::parse;
 use crate::partition::Received;
 use crate::task::activity_name;
 
@@ -99,9 +103,7 @@ impl Runner {
                         // fill the journal.
                         TaskReport::Alive if due_ms.is_none() && task.is_some() => return Some(ReportAction::Defer),
                         TaskReport::Alive => Event::TaskHeartbeat { task: number, at_ms: *at_ms },
-                        TaskReport::Succeeded { output } => {
-                            Event::TaskSucceeded { task: number, output: output.clone() }
-                        }
+                        TaskReport::Succeeded { output } => self.reported_success(TaskId(number), output),
                         TaskReport::Failed { error, cause } => {
                             Event::TaskFailed { task: number, error: error.clone(), cause: cause.clone() }
                         }
@@ -112,6 +114,17 @@ impl Runner {
         // A task that the execution has abandoned stays in the journal until the next record.
         let is_awaited = task.is_some_and(|task| self.execution.tasks().contains_key(&TaskId(task)));
         Some(if is_awaited { ReportAction::Record(event) } else { ReportAction::Discard })
+    }
+
+    /// Returns the event for the output of a worker. A task that a binding has offered to an activity gets the result
+    /// that its resource has in AWS.
+    fn reported_success(&self, id: TaskId, output: &Bytes) -> Event {
+        let is_bound =
+            |task: &&TaskRequest| matches!(task.resource, Resource::Service { .. }) && !task.resource.waits_for_token();
+        match self.execution.tasks().get(&id).filter(is_bound).and_then(|task| Some((task, parse(output).ok()?))) {
+            Some((task, output)) => task_outcome_event(id, Ok(binding::result(&task.resource, &task.input, output))),
+            None => Event::TaskSucceeded { task: id.0, output: output.clone() },
+        }
     }
 }
 

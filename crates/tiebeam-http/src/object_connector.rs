@@ -5,51 +5,92 @@ use std::time::Duration;
 
 use async_trait::async_trait;
 use http_body_util::{BodyExt as _, Full};
+use hyper::Request;
+use hyper::body::Bytes;
+use hyper_util::client::legacy::ResponseFuture;
 use object_store::ClientOptions;
 use object_store::client::{
     HttpClient, HttpConnector, HttpError, HttpErrorKind, HttpRequest, HttpResponse, HttpService,
 };
+use tiebeam_states::failure::names;
+use tiebeam_workflow::TaskError;
 
-use super::OBJECT_BYTES_MAX;
+use crate::tasks::{HttpTasks, Transport, identify_node};
 
 /// How long a server may be silent.
 const SILENCE_MAX: Duration = Duration::from_secs(30);
 /// The slowest upload that doesn't time out.
 const UPLOAD_BYTES_PER_SECOND_MIN: u64 = 64 * 1024;
 
+/// Sends the requests of `object_store`, and fails for an answer that is too large. Cheap to clone.
 #[derive(Clone, Debug)]
-pub(super) struct Connector(tiebeam_http::HttpClient);
+pub struct ObjectConnector {
+    sender: Sender,
+    bytes_max: usize,
+}
 
-impl Connector {
-    pub(super) fn new() -> Self {
-        Self(tiebeam_http::client())
+#[derive(Clone, Debug)]
+enum Sender {
+    Node(crate::HttpClient),
+    Task(Transport),
+}
+
+impl ObjectConnector {
+    /// Makes a connector for the node's own requests, which takes answers of at most `bytes_max` bytes.
+    #[must_use]
+    pub fn new(bytes_max: usize) -> Self {
+        Self { sender: Sender::Node(crate::client()), bytes_max }
+    }
+
+    fn send(&self, mut request: Request<Full<Bytes>>) -> ResponseFuture {
+        match &self.sender {
+            Sender::Node(client) => client.request(request),
+            Sender::Task(transport) => {
+                identify_node(request.headers_mut());
+                transport.request(request)
+            }
+        }
     }
 }
 
-impl HttpConnector for Connector {
+impl HttpTasks {
+    /// Returns a connector for the requests of a task to the storage at `endpoint`, under the rules for all its
+    /// requests.
+    ///
+    /// # Errors
+    /// `States.Permissions` if tasks may not call `endpoint`.
+    pub fn object_connector(&self, endpoint: &str, bytes_max: usize) -> Result<ObjectConnector, TaskError> {
+        let refused = |reason: String| TaskError::new(names::PERMISSIONS, reason);
+        let url = endpoint.parse().map_err(|error| refused(format!("the endpoint is not a URL: {error}")))?;
+        self.check_webhook(&url).map_err(|error| refused(error.to_string()))?;
+        Ok(ObjectConnector { sender: Sender::Task(self.client().clone()), bytes_max })
+    }
+}
+
+impl HttpConnector for ObjectConnector {
     fn connect(&self, _: &ClientOptions) -> object_store::Result<HttpClient> {
         Ok(HttpClient::new(self.clone()))
     }
 }
 
 #[async_trait]
-impl HttpService for Connector {
+impl HttpService for ObjectConnector {
     /// Reads the whole answer, so that one that breaks off is retried like any other failure.
     async fn call(&self, request: HttpRequest) -> Result<HttpResponse, HttpError> {
         let timed_out = |error| HttpError::new(HttpErrorKind::Timeout, error);
         let (head, body) = request.into_parts();
         let body = body.collect().await?.to_bytes();
         let timeout = SILENCE_MAX + Duration::from_secs(body.len() as u64 / UPLOAD_BYTES_PER_SECOND_MIN);
-        let sent = self.0.request(http::Request::from_parts(head, Full::new(body)));
-        // A repository sends only requests that may be repeated.
+        let sent = self.send(Request::from_parts(head, Full::new(body)));
+        // Backups and tasks send only requests that may be repeated.
         let answer = tiebeam_world::timeout(timeout, sent).await.map_err(timed_out)?;
         let (head, mut body) = answer.map_err(|error| HttpError::new(HttpErrorKind::Request, error))?.into_parts();
         let mut bytes = Vec::new();
         while let Some(frame) = tiebeam_world::timeout(SILENCE_MAX, body.frame()).await.map_err(timed_out)? {
             let frame = frame.map_err(|error| HttpError::new(HttpErrorKind::Request, error))?;
             let Some(data) = frame.data_ref() else { continue };
-            if bytes.len() + data.len() > OBJECT_BYTES_MAX {
-                let error = io::Error::other(format!("answer has more than {OBJECT_BYTES_MAX} bytes"));
+            if bytes.len() + data.len() > self.bytes_max {
+                let error = io::Error::other(format!("answer has more than {} bytes", self.bytes_max));
                 return Err(HttpError::new(HttpErrorKind::Decode, error));
             }
             bytes.extend_from_slice(data);

@@ -1,0 +1,123 @@
+//! Keeps the items of DynamoDB tasks in keys, in the JSON of DynamoDB.
+
+mod expressions;
+
+use tiebeam_api::RESERVED_PREFIXES;
+use tiebeam_kv::{Compare, Keys, Kv, Op, Txn, TxnReply};
+use tiebeam_states::definition::Resource;
+use tiebeam_states::value::{Fields, Value};
+use tiebeam_workflow::TaskError;
+
+use self::expressions::Expressions;
+use crate::task::{BoundTask, binding_failed, failed, plain_text};
+
+/// Replaces each `{Key.ATTRIBUTE}` in the key of a binding.
+pub(crate) fn fill(key: &str, attribute: impl Fn(&str) -> Result<String, String>) -> Result<String, String> {
+    let mut pieces = key.split("{Key.");
+    let first = pieces.next().unwrap_or_default().to_owned();
+    if first.len() == key.len() {
+        return Err("its key has no {Key.ATTRIBUTE}, so all items would be one".to_owned());
+    }
+    pieces.try_fold(first, |filled, piece| {
+        let (name, rest) = piece.split_once('}').ok_or("its key has a { without a }")?;
+        Ok(format!("{filled}{}{rest}", attribute(name)?))
+    })
+}
+
+/// Refuses the keys of the cluster itself, and those of settings, which include secrets.
+pub(crate) fn check_writable(key: &str) -> Result<(), String> {
+    match RESERVED_PREFIXES.iter().chain(&["tiebeam/", "tables/"]).find(|prefix| key.starts_with(**prefix)) {
+        Some(prefix) => Err(format!("a key that begins with {prefix} belongs to the cluster")),
+        None => Ok(()),
+    }
+}
+
+/// Returns an error as the integration of the task names it.
+fn dynamo_error(task: &BoundTask, name: Option<&str>, cause: String) -> TaskError {
+    let is_sdk = matches!(&task.call.resource, Resource::Service { service, .. } if service.starts_with("aws-sdk:"));
+    let (service, general) = if is_sdk { ("DynamoDb", "DynamoDb") } else { ("DynamoDB", "AmazonDynamoDB") };
+    TaskError::new(format!("{service}.{}Exception", name.unwrap_or(general)), cause)
+}
+
+/// Reads or changes an item. `key` still has its placeholders for attributes.
+pub(crate) async fn run(task: &BoundTask, kv: &Kv, key: &str) -> Result<Value, TaskError> {
+    let invalid = |cause| dynamo_error(task, None, cause);
+    let given = task.parameter(if task.name.action == "putItem" { "Item" } else { "Key" }).and_then(Value::as_object);
+    let given = given.ok_or_else(|| invalid("the task needs the object Item or Key".to_owned()))?;
+    let key = fill(key, |name| key_part(given, name)).map_err(invalid)?;
+    check_writable(&key).map_err(binding_failed)?;
+    loop {
+        let pair = kv.get(&key).await.map_err(|error| failed(&error))?;
+        let parse = |value: &[u8]| Value::parse(std::str::from_utf8(value).ok()?).ok()?.as_object().cloned();
+        let before = pair.as_ref().map(|pair| parse(&pair.value).ok_or_else(|| format!("key {key:?} holds no item")));
+        let before = before.transpose().map_err(invalid)?;
+        if task.name.action == "getItem" {
+            return Ok(result("Item", before));
+        }
+        let (after, returned) = change(task, given, before.as_ref())?;
+        let op = match after {
+            Some(item) => Op::put(&key, Value::from(item).to_string()),
+            None => Op::Delete(Keys::One(key.clone())),
+        };
+        let compare = vec![Compare::changed(&key, pair.map(|pair| pair.revision).unwrap_or_default())];
+        match kv.txn(&Txn { compare, ..Txn::of(vec![op]) }).await.map_err(|error| failed(&error))? {
+            TxnReply::Done(_) => return Ok(result("Attributes", returned)),
+            TxnReply::Conflict(_) => {}
+            TxnReply::Invalid(reason) => return Err(invalid(reason)),
+        }
+    }
+}
+
+/// Returns the value of an attribute as one part of a key, so that different items never share a key.
+fn key_part(item: &Fields, name: &str) -> Result<String, String> {
+    let value = item.get(name).ok_or_else(|| format!("the key of the item has no attribute {name}"))?;
+    let value = ["S", "N", "B"].iter().find_map(|kind| value.get(kind)).unwrap_or(value);
+    Ok(plain_text(value).replace('%', "%25").replace('/', "%2F"))
+}
+
+/// Returns the item after the task, and the attributes that the task asks for.
+fn change(
+    task: &BoundTask,
+    given: &Fields,
+    before: Option<&Fields>,
+) -> Result<(Option<Fields>, Option<Fields>), TaskError> {
+    let (invalid, expressions) = (|cause| dynamo_error(task, None, cause), Expressions(&task.call.input));
+    if let Some(condition) = task.text("ConditionExpression")
+        && !expressions.holds(condition, &before.cloned().unwrap_or_default()).map_err(invalid)?
+    {
+        return Err(dynamo_error(task, Some("ConditionalCheckFailed"), "The conditional request failed".to_owned()));
+    }
+    let mut updated = Vec::new();
+    let after = match &*task.name.action {
+        "putItem" => Some(typed(given)),
+        "updateItem" => {
+            let mut item = before.cloned().unwrap_or_else(|| typed(given));
+            updated =
+                expressions.update(task.text("UpdateExpression").unwrap_or_default(), &mut item).map_err(invalid)?;
+            Some(item)
+        }
+        _ => None,
+    };
+    let only_updated = |mut item: Fields| {
+        item.retain(|name, _| updated.contains(name));
+        item
+    };
+    let returned = match task.text("ReturnValues").unwrap_or("NONE") {
+        "NONE" => None,
+        "ALL_OLD" => before.cloned(),
+        "ALL_NEW" => after.clone(),
+        "UPDATED_OLD" => before.cloned().map(only_updated),
+        "UPDATED_NEW" => after.clone().map(only_updated),
+        other => return Err(invalid(format!("ReturnValues can't be {other:?}"))),
+    };
+    Ok((after, returned))
+}
+
+fn typed(item: &Fields) -> Fields {
+    item.iter().map(|(name, value)| (name.clone(), expressions::typed(value))).collect()
+}
+
+fn result(field: &str, item: Option<Fields>) -> Value {
+    let metadata = ("SdkHttpMetadata", Value::object([("HttpStatusCode", Value::from(200_i64))]));
+    Value::object(item.map(|item| (field, item.into())).into_iter().chain([metadata]))
+}

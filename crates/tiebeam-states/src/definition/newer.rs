@@ -1,0 +1,67 @@
+//! Finds the parts of a definition that interpreters before cluster version 3 refuse or misread.
+
+use super::{Location, QueryLanguage, Resource, Template};
+use crate::definition::fields::Problems;
+use crate::intrinsic::Call;
+use crate::path::Path;
+use crate::value::Value;
+
+/// Returns the first part of a definition that the interpreters of cluster versions 1 and 2 can't run, apart from the
+/// resources that they can't call.
+#[must_use]
+pub fn find_newer_syntax(definition: &Value) -> Option<Location> {
+    find(definition, "", &Location::default())
+}
+
+fn find(value: &Value, field: &str, location: &Location) -> Option<Location> {
+    if is_newer(value, field) {
+        return Some(location.clone());
+    }
+    match value {
+        Value::Object(fields) => fields.iter().find_map(|(name, value)| find(value, name, &location.field(name))),
+        Value::Array(items) => items.iter().enumerate().find_map(|(at, item)| find(item, "", &location.index(at))),
+        _ => None,
+    }
+}
+
+fn is_newer(value: &Value, field: &str) -> bool {
+    match value {
+        Value::String(text) if field == "Resource" => Resource::new(text).name() != &**text,
+        Value::String(text) if field.ends_with(".$") || field.ends_with("Path") || field == "Variable" => {
+            match Call::is_call(text) {
+                true => Call::parse(text).is_ok_and(|call| call.paths().into_iter().any(Path::has_newer_syntax)),
+                false => Path::parse(text).is_ok_and(|path| path.has_newer_syntax()),
+            }
+        }
+        Value::Object(_) if value.get("Type").and_then(Value::as_str) == Some("Map") => {
+            let parse =
+                |items| Template::parse(items, QueryLanguage::Jsonata, &Location::default(), &mut Problems::default());
+            let items = value.get("Items").map(parse);
+            value.get("ResultWriter").is_some() || matches!(items, Some(Template::Array(_) | Template::Object(_)))
+        }
+        Value::Object(_) if field == "Parameters" || field == "Arguments" => {
+            value.get("ApiEndpoint").or_else(|| value.get("ApiEndpoint.$")).is_some()
+                && value.get("Transform").is_some()
+        }
+        _ => false,
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn only_syntax_that_older_interpreters_lack_is_found() {
+        let found = |state: &str| find_newer_syntax(&Value::parse(state).unwrap()).map(|at| at.to_string());
+        for (state, location) in [
+            (r#"{"A":{"OutputPath":"$.a.[0]"}}"#, "/A/OutputPath"),
+            (r#"{"a.$":"States.Array(States.ArrayLength($.a[?(@.b==c)]))"}"#, "/a.$"),
+            (r#"[{"Resource":"arn:aws-cn:states:::states:startExecution"}]"#, "[0]/Resource"),
+            (r#"{"A":{"Type":"Map","Items":["{% 1 %}"]}}"#, "/A"),
+        ] {
+            assert_eq!(found(state).as_deref(), Some(location));
+        }
+        assert_eq!(found(r#"{"Type":"Map","Items":[1],"OutputPath":"$..[?(@.b=='c')]","Comment":"$.a.[0]"}"#), None);
+    }
+}

@@ -1,0 +1,235 @@
+//! The files of a map: reads its items from them, and writes its results to them.
+//!
+//! Each read and each write is a task that isn't part of the history.
+
+use std::sync::Arc;
+
+use super::branch::{BranchId, Children, Iteration, MapRun, Pending, Writing};
+use super::states::AttemptValues;
+use super::{Execution, Output, TaskId, TaskRequest};
+use crate::definition::{Reader, Resource, ResultForm, Template, Writer};
+use crate::failure::{Failure, names};
+use crate::history::HistoryKind;
+use crate::items::{self, parts};
+use crate::timestamp;
+use crate::value::{Fields, Value};
+
+const GET_OBJECT: &str = "arn:aws:states:::s3:getObject";
+
+impl Execution {
+    /// Starts the task that reads the file of items, or lists the files.
+    pub(super) fn start_reading(
+        &mut self,
+        id: BranchId,
+        reader: &Reader,
+        mut children: Box<Children>,
+    ) -> Result<(), Failure> {
+        let Some(run) = &mut children.map else { return Ok(()) };
+        let input = self.file_parameters(id, reader.parameters.as_ref(), &run.input, "ItemReader")?;
+        run.reading.bucket = input.get("Bucket").cloned().unwrap_or_default();
+        let task = self.start_file_task(id, &run.name, &reader.resource, input);
+        self.set_pending(id, Pending::Reading(task, children));
+        Ok(())
+    }
+
+    fn file_parameters(
+        &mut self,
+        id: BranchId,
+        parameters: Option<&Template>,
+        input: &Value,
+        field: &str,
+    ) -> Result<Value, Failure> {
+        let Some(parameters) = parameters else { return Ok(Value::empty_object()) };
+        self.evaluate(id, AttemptValues::default(), |scope| scope.template(parameters, input, field))
+    }
+
+    fn start_file_task(&mut self, id: BranchId, state: &Arc<str>, resource: &str, input: Value) -> TaskId {
+        let (entry, attempt) = self.entry_and_attempt(id);
+        let task = TaskId(self.next_id());
+        let request = TaskRequest {
+            id: task,
+            state: Arc::clone(state),
+            entry,
+            attempt,
+            resource: Resource::new(resource),
+            input,
+            token: format!("{}/{}", self.identity.id, self.random.uuid()).into(),
+            credentials: None,
+            timeout_seconds: None,
+            is_compensation: false,
+        };
+        self.tasks.insert(task, id);
+        self.outputs.push(Output::StartTask(Box::new(request)));
+        task
+    }
+
+    /// Keeps a part of a large file, if `task` reads one.
+    pub(super) fn part_read(&mut self, task: TaskId, part: &Value) {
+        if let Some(branch) = self.tasks.get(&task).and_then(|id| self.branches.get_mut(id))
+            && let Pending::Reading(_, children) = &mut branch.pending
+            && let Some(run) = &mut children.map
+        {
+            parts::append(&mut run.reading.parts, part);
+        }
+    }
+
+    /// Returns the branch of the map for which `task` reads or writes a file.
+    pub(super) fn file_task(&self, task: TaskId) -> Option<BranchId> {
+        let id = *self.tasks.get(&task)?;
+        matches!(self.branches.get(&id)?.pending, Pending::Reading(..) | Pending::Writing(..)).then_some(id)
+    }
+
+    /// Handles the outcome of a task for which [`Execution::file_task`] has returned `id`.
+    pub(super) fn end_file_task(&mut self, id: BranchId, task: TaskId, outcome: Result<Value, Arc<str>>) {
+        self.tasks.remove(&task);
+        let Some(branch) = self.branches.get_mut(&id) else { return };
+        match (std::mem::take(&mut branch.pending), outcome) {
+            (Pending::Reading(_, children), Ok(content)) => self.file_read(id, children, content),
+            (Pending::Writing(_, writing), Ok(_)) => self.write_next(id, writing),
+            (Pending::Writing(..), Err(cause)) => self.fail_file_task(id, names::RESULT_WRITER_FAILED, cause),
+            (_, outcome) => self.fail_file_task(id, names::ITEM_READER_FAILED, outcome.err().unwrap_or_default()),
+        }
+    }
+
+    fn fail_file_task(&mut self, id: BranchId, error: &str, cause: Arc<str>) {
+        let (error, cause) = (Some(Arc::from(error)), Some(cause));
+        self.record_next_event(id, HistoryKind::MapRunFailed { error: error.clone(), cause: cause.clone() });
+        self.fail(id, Failure::reported(error, cause));
+    }
+
+    /// Takes the items of a file. Then reads the next file, or starts the iterations.
+    fn file_read(&mut self, id: BranchId, mut children: Box<Children>, content: Value) {
+        let Some(run) = &mut children.map else { return };
+        let (map, reading) = (Arc::clone(&run.map), &mut run.reading);
+        let Some(Reader { config, .. }) = &map.reader else { return };
+        let taken = parts::join(std::mem::take(&mut reading.parts), content).and_then(|content| {
+            if config.loads_listed_files && reading.unread.is_none() {
+                reading.unread = Some(items::listed_keys(&content)?);
+            } else {
+                reading.items.extend(items::of_file(content, config)?);
+            }
+            Ok(())
+        });
+        if let Err(cause) = taken {
+            return self.fail_file_task(id, names::ITEM_READER_FAILED, cause.into());
+        }
+        let items_max = match self.limit(id, config.max_items.as_ref(), &run.input) {
+            Ok(items_max) => items_max,
+            Err(failure) => return self.fail(id, failure),
+        };
+        if let Some(key) = reading.unread.as_mut().and_then(Vec::pop).filter(|_| reading.items.len() < items_max) {
+            let input = Value::object([("Bucket", reading.bucket.clone()), ("Key", key)]);
+            let task = self.start_file_task(id, &run.name, GET_OBJECT, input);
+            return self.set_pending(id, Pending::Reading(task, children));
+        }
+        let mut items = std::mem::take(&mut reading.items);
+        items.truncate(items_max);
+        if let Err(failure) = self.start_items(id, children, items) {
+            self.fail(id, failure);
+        }
+    }
+
+    /// Ends a map with a `ResultWriter`, after all its iterations have ended.
+    pub(super) fn write_results(&mut self, id: BranchId, run: &MapRun, writer: &Writer, results: Vec<Option<Value>>) {
+        let (mut all, mut succeeded, mut failed) = (Vec::new(), Vec::new(), Vec::new());
+        for (index, (iteration, output)) in run.iterations.iter().zip(results).enumerate() {
+            let of_status = if output.is_some() { &mut succeeded } else { &mut failed };
+            let entries = match (writer.form, output) {
+                (ResultForm::Flatten, Some(Value::Array(items))) => items.into_items(),
+                (ResultForm::Flatten | ResultForm::Compact, Some(output)) => vec![output],
+                (_, output) => vec![self.describe_iteration(run, index, iteration, output)],
+            };
+            of_status.extend(entries.iter().cloned());
+            all.extend(entries);
+        }
+        let Some(resource) = &writer.resource else {
+            let output = if writer.writes_lines { file_text(&all, writer).into() } else { all.into() };
+            return self.end_map_run(id, output);
+        };
+        let texts = [("FAILED", failed), ("PENDING", Vec::new()), ("SUCCEEDED", succeeded)];
+        let writing = self.file_parameters(id, writer.parameters.as_ref(), &run.input, "ResultWriter");
+        match writing.map(|parameters| plan_files(run, (resource, writer), &parameters, texts)) {
+            Ok(writing) => self.write_next(id, Box::new(writing)),
+            Err(failure) => self.fail(id, failure),
+        }
+    }
+
+    /// Describes an iteration as AWS Step Functions describes the child execution that runs it.
+    fn describe_iteration(&self, run: &MapRun, index: usize, iteration: &Iteration, output: Option<Value>) -> Value {
+        let machine = &self.identity.state_machine_id;
+        let included = || Value::object([("Included", Value::from(true))]);
+        let mut fields = Fields::new();
+        let mut add = |name: &str, value: Value| drop(fields.insert(name.into(), value));
+        add("ExecutionArn", format!("{}:{index}", run.arn.replacen(":mapRun:", ":execution:", 1)).into());
+        add("Input", iteration.input.to_string().into());
+        add("InputDetails", included());
+        add("Name", index.to_string().into());
+        add("StartDate", timestamp::format(iteration.started_ms).into());
+        add("StateMachineArn", Arc::clone(machine).into());
+        add("Status", if output.is_some() { "SUCCEEDED" } else { "FAILED" }.into());
+        add("StopDate", timestamp::format(iteration.stopped_ms).into());
+        if let Some(output) = output {
+            add("Output", output.to_string().into());
+            add("OutputDetails", included());
+        }
+        for (name, text) in [("Error", &iteration.failure.error), ("Cause", &iteration.failure.cause)] {
+            if let Some(text) = text {
+                add(name, Arc::clone(text).into());
+            }
+        }
+        fields.into()
+    }
+
+    /// Writes one file at a time, so that the manifest exists only when all the files that it names do.
+    fn write_next(&mut self, id: BranchId, mut writing: Box<Writing>) {
+        let Some(input) = writing.files.pop() else { return self.end_map_run(id, writing.output) };
+        let task = self.start_file_task(id, &writing.state, &writing.resource, input);
+        self.set_pending(id, Pending::Writing(task, writing));
+    }
+
+    fn end_map_run(&mut self, id: BranchId, output: Value) {
+        self.record_next_event(id, HistoryKind::MapRunSucceeded);
+        self.record_next_event(id, HistoryKind::MapStateSucceeded);
+        self.complete(id, Some(output));
+    }
+}
+
+fn file_text(entries: &[Value], writer: &Writer) -> String {
+    match writer.writes_lines {
+        true => entries.iter().map(|entry| format!("{entry}\n")).collect(),
+        false => Value::from(entries.to_vec()).to_string(),
+    }
+}
+
+/// Returns the files for the results of each status, and their manifest.
+fn plan_files(
+    run: &MapRun,
+    (resource, writer): (&Arc<str>, &Writer),
+    parameters: &Value,
+    results: [(&str, Vec<Value>); 3],
+) -> Writing {
+    let bucket = parameters.get("Bucket").cloned().unwrap_or_default();
+    let prefix = parameters.get("Prefix").and_then(Value::as_str).unwrap_or_default().trim_end_matches('/');
+    let separator = if prefix.is_empty() { "" } else { "/" };
+    let folder = format!("{prefix}{separator}{}", run.arn.rsplit(':').next().unwrap_or_default());
+    let file = |key: &str, body: String| {
+        Value::object([("Bucket", bucket.clone()), ("Key", key.into()), ("Body", body.into())])
+    };
+    let (mut files, mut listed) = (Vec::new(), Fields::new());
+    for (status, entries) in results {
+        let mut of_status = Vec::new();
+        if !entries.is_empty() {
+            let extension = if writer.writes_lines { "jsonl" } else { "json" };
+            let (key, text) = (format!("{folder}/{status}_0.{extension}"), file_text(&entries, writer));
+            of_status.push(Value::object([("Key", Value::from(&*key)), ("Size", text.len().into())]));
+            files.push(file(&key, text));
+        }
+        listed.insert(status.into(), of_status.into());
+    }
+    let (arn, key) = (Value::from(Arc::clone(&run.arn)), format!("{folder}/manifest.json"));
+    let manifest = [("DestinationBucket", bucket.clone()), ("MapRunArn", arn.clone()), ("ResultFiles", listed.into())];
+    files.insert(0, file(&key, Value::object(manifest).to_string()));
+    let details = Value::object([("Bucket", bucket), ("Key", key.into())]);
+    let output = Value::object([("MapRunArn", arn), ("ResultWriterDetails", details)]);
+    Writing { state: Arc::clone(&run.name), resource: Arc::clone(resource), files, output }
+}

@@ -1,0 +1,154 @@
+//! Finds the bindings and connections that a definition needs and the cluster lacks.
+
+use tiebeam_api::binding::{BindingTarget, Bindings, ConnectionAuth};
+use tiebeam_states::definition::{Location, Resource, StateMachine, Template};
+use tiebeam_states::value::Value;
+
+use super::name::TaskName;
+use super::substitution::placeholders;
+use crate::task::{TaskSite, is_http_invoke, task_sites};
+
+/// The fields of the input of `http:invoke`, apart from those that name its connection.
+pub const HTTP_INVOKE_FIELDS: [&str; 6] =
+    ["ApiEndpoint", "Method", "Headers", "QueryParameters", "RequestBody", "Transform"];
+
+/// The fields of the input of `http:invoke` that have a `ConnectionArn`.
+pub const CONNECTION_FIELDS: [&str; 2] = ["Authentication", "InvocationConfig"];
+
+const KEY_CONDITION: [&str; 2] = ["ConditionExpression", "ExpressionAttributeNames"];
+
+/// A service, an action, and groups of its parameters.
+type Action = (&'static str, &'static str, &'static [&'static [&'static str]]);
+
+/// The actions that a key serves.
+const KEY_ACTIONS: [Action; 4] = [
+    ("dynamodb", "getItem", &[&["TableName", "Key", "ConsistentRead"]]),
+    ("dynamodb", "putItem", &[&["TableName", "Item", "ReturnValues"], &KEY_CONDITION]),
+    ("dynamodb", "deleteItem", &[&["TableName", "Key", "ReturnValues"], &KEY_CONDITION]),
+    (
+        "dynamodb",
+        "updateItem",
+        &[&["TableName", "Key", "ReturnValues", "UpdateExpression", "ExpressionAttributeValues"], &KEY_CONDITION],
+    ),
+];
+
+/// The actions that a storage serves.
+const STORAGE_ACTIONS: [Action; 4] = [
+    ("s3", "getObject", &[&["Bucket", "Key", "VersionId"]]),
+    ("s3", "putObject", &[&["Bucket", "Key", "Prefix", "Body", "ContentType"]]),
+    ("s3", "deleteObject", &[&["Bucket", "Key"]]),
+    ("s3", "listObjectsV2", &[&["Bucket", "Prefix", "Delimiter", "MaxKeys", "StartAfter", "ContinuationToken"]]),
+];
+
+/// Returns why a target can't do a task that has these parameters, if that is so.
+#[must_use]
+pub fn unserved(target: &BindingTarget, task: &TaskName, parameters: &[&str]) -> Option<String> {
+    let actions: &[Action] = match target {
+        BindingTarget::Key(_) => &KEY_ACTIONS,
+        BindingTarget::Storage(_) => &STORAGE_ACTIONS,
+        _ => return None,
+    };
+    let hint = "bind the task to a URL, a service or an activity";
+    let Some((.., known)) =
+        actions.iter().find(|(service, action, _)| task.service == *service && task.action == *action)
+    else {
+        let served: Vec<String> = actions.iter().map(|(service, action, _)| format!("{service}:{action}")).collect();
+        return Some(format!("{task} is bound to {target}, which serves only {}; {hint}", served.join(", ")));
+    };
+    let unknown = parameters.iter().find(|name| !known.iter().any(|group| group.contains(name)))?;
+    Some(format!("{task} is bound to {target}, which has no parameter {unknown}; {hint}"))
+}
+
+/// Returns the name in `arn:aws:events:REGION:ACCOUNT:connection/NAME/ID`. Any other text is a name itself.
+#[must_use]
+pub fn connection_name(arn: &str) -> &str {
+    arn.split_once(":connection/").map_or(arn, |(_, rest)| rest.split('/').next().unwrap_or_default())
+}
+
+/// Returns whether the bindings of a cluster matter for a definition.
+pub(crate) fn needs_bindings(machine: &StateMachine) -> bool {
+    task_sites(machine).iter().any(|site| {
+        TaskName::of(&site.resource, &Value::Null).is_some()
+            || is_http_invoke(&site.resource) && connection(site).is_some()
+    })
+}
+
+/// Returns each task that can't run with `bindings`, with the reason.
+pub(crate) fn binding_problems(machine: &StateMachine, bindings: &Bindings) -> Vec<(Location, String)> {
+    let problem = |site: TaskSite<'_>| {
+        let found = match is_http_invoke(&site.resource) {
+            true => http_problem(&site, bindings),
+            false => task_problem(&site, bindings),
+        };
+        Some((site.location, found?))
+    };
+    task_sites(machine).into_iter().filter_map(problem).collect()
+}
+
+fn task_problem(site: &TaskSite<'_>, bindings: &Bindings) -> Option<String> {
+    let mut task = TaskName::of(&site.resource, &Value::Null)?;
+    let fields = if matches!(site.resource, Resource::Lambda(_)) { &[] } else { task.name_fields() };
+    let is_computed = match site.parameters.map(|all| fields.iter().find_map(|field| all.part(field))) {
+        Some(Some(Template::Literal(Value::String(name)))) => {
+            if let Some(problem) = unfilled(&name) {
+                return Some(problem);
+            }
+            task.set_name(&name);
+            false
+        }
+        Some(None) => false,
+        _ => !fields.is_empty(),
+    };
+    let parameters = site.parameters.map(Template::field_names).unwrap_or_default();
+    let problem = |target| unserved(target, &task, &parameters);
+    // A name that only the running task knows may match any binding of the action.
+    let found = match is_computed {
+        true => task.matching(bindings, 2).map(|(_, binding)| problem(&binding.to)).min(),
+        false => task.find(bindings).map(|(_, binding)| problem(&binding.to)),
+    };
+    found.unwrap_or_else(|| {
+        let entry = format!("[bindings.\"{task}\"] to.url = \"..\"");
+        Some(format!("{task} has no binding; hint: tiebeam workflow bind FILE, with {entry}"))
+    })
+}
+
+fn unfilled(text: &str) -> Option<String> {
+    placeholders(text).next().map(|name| format!("${{{name}}} has no value; hint: --set {name}=VALUE"))
+}
+
+/// Returns the `ConnectionArn` of an `http:invoke`, or null if it is missing in its place.
+fn connection(site: &TaskSite<'_>) -> Option<Template> {
+    let parameters = site.parameters?;
+    let field = parameters.field_names().into_iter().find(|name| CONNECTION_FIELDS.contains(name))?;
+    Some(parameters.part(field)?.part("ConnectionArn").unwrap_or(Template::Literal(Value::Null)))
+}
+
+fn http_problem(site: &TaskSite<'_>, bindings: &Bindings) -> Option<String> {
+    let is_known = |name: &&str| HTTP_INVOKE_FIELDS.contains(name) || CONNECTION_FIELDS.contains(name);
+    if let Some(unknown) = site.parameters?.field_names().into_iter().find(|name| !is_known(name)) {
+        return Some(format!("http:invoke has no field {unknown:?}; it has {}", HTTP_INVOKE_FIELDS.join(", ")));
+    }
+    let arn = match connection(site)? {
+        Template::Literal(Value::String(arn)) => arn,
+        Template::Literal(_) => return Some("the connection of http:invoke needs the text ConnectionArn".to_owned()),
+        _ if bindings.connections.is_empty() => {
+            return Some(
+                "there is no connection; hint: tiebeam workflow bind FILE, with [connections.NAME]".to_owned(),
+            );
+        }
+        _ => return None,
+    };
+    let name = connection_name(&arn);
+    unfilled(&arn).or_else(|| match bindings.connections.get(name) {
+        None => Some(format!(
+            "there is no connection {name:?}; hint: tiebeam workflow bind FILE, with [connections.{name}] hosts = [..]"
+        )),
+        Some(found) if matches!(found.auth, Some(ConnectionAuth::AccessKey { .. })) => {
+            Some(format!("connection {name:?} has an access key, which only a storage takes"))
+        }
+        Some(found) if found.hosts.is_empty() => {
+            Some(format!("connection {name:?} lists no hosts to which http:invoke may send its credentials"))
+        }
+        Some(_) => None,
+    })
+}

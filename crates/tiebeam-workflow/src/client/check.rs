@@ -1,0 +1,47 @@
+//! Checks a definition against the cluster that is to run it.
+
+use std::sync::Arc;
+
+use tiebeam_api::binding::Bindings;
+use tiebeam_wire::ClusterVersion;
+use tiebeam_world::error_chain;
+
+use super::Workflows;
+use super::deploy::DeployError;
+use crate::binding::{BindingSource, substitute};
+use crate::definition::{check_definition, find_newer_part, uses_bindings};
+
+impl Workflows {
+    /// Lets the client check definitions against the bindings of `source`. Without one, the cluster has no bindings.
+    #[must_use]
+    #[doc(hidden)]
+    pub fn with_bindings(self, source: Arc<dyn BindingSource>) -> Self {
+        Self { bindings: Some(source), ..self }
+    }
+
+    /// Checks a definition as [`Workflows::deploy`] does, without deploying it. Returns its text with the cluster's
+    /// substitutions filled in.
+    ///
+    /// # Errors
+    /// [`DeployError::Invalid`] with all problems, among them each binding that is missing; or an error that is worth
+    /// another try.
+    pub async fn check_definition(&self, name: &str, source: &str) -> Result<String, DeployError> {
+        let bindings = match self.bindings.as_ref().filter(|_| uses_bindings(source)) {
+            Some(store) => store.bindings().await.map_err(DeployError::Unchecked)?,
+            None => Arc::<Bindings>::default(),
+        };
+        let source = substitute(source, &bindings.substitutions);
+        let invalid = |problems| DeployError::Invalid { name: name.to_owned(), problems };
+        check_definition(&source, &bindings).map_err(invalid)?;
+        // Any core may have to run an instance, and those of an older release would leave it stuck.
+        if let Some(mut problem) = find_newer_part(&source) {
+            let version = self.client.cluster_version(self.timeout).await;
+            let version = version.map_err(|error| DeployError::Unchecked(error_chain(&error)))?;
+            if let Err(error) = version.require(ClusterVersion::V3, "this part of the definition") {
+                problem.message = error.to_string();
+                return Err(invalid(vec![problem]));
+            }
+        }
+        Ok(source)
+    }
+}
