@@ -93,6 +93,18 @@ impl Operations {
         self.insert(Handled { declaration: O::DECLARATION, handler, limits: None })
     }
 
+    /// As [`Operations::with`], for a handler that gets its own clone of `state` for each request.
+    #[must_use]
+    pub fn with_state<S, O, F>(self, state: &S, handler: impl Fn(S, Call, O) -> F + Send + Sync + 'static) -> Self
+    where
+        S: Clone + Send + Sync + 'static,
+        O: Operation<Answer: Respond>,
+        F: Future<Output = Result<<O::Answer as Respond>::Value, Problem>> + Send + 'static,
+    {
+        let state = state.clone();
+        self.with(move |call, request| handler(state.clone(), call, request))
+    }
+
     /// Adds all operations of another set.
     ///
     /// # Panics

@@ -30,6 +30,7 @@ mod queue;
 mod rebalance;
 mod recovery;
 pub mod route;
+pub mod schedule;
 mod service;
 mod setting;
 mod supervision;

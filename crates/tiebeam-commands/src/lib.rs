@@ -29,6 +29,7 @@ pub mod pipeline;
 pub mod qa;
 pub mod rebalance;
 pub mod route;
+pub mod schedule;
 pub mod service;
 mod spec_file;
 pub mod task;

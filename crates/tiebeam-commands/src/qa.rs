@@ -150,7 +150,7 @@ fn severity_label(severity: Severity) -> String {
     if is_coloured { format!("\x1b[{colour}m{word}\x1b[0m") } else { word.to_owned() }
 }
 
-/// Returns an empty list if the node runs the previous release, which has neither routes nor queues.
+/// Returns an empty list if the node runs the previous release, which has no routes, queues or schedules.
 fn or_none<T>(listed: Result<Vec<T>, (ErrorKind, anyhow::Error)>) -> Result<Vec<T>> {
     match listed {
         Err((ErrorKind::NotFound, _)) => Ok(Vec::new()),
@@ -200,7 +200,12 @@ impl Node {
                 findings.extend(others.unwrap_or_else(|error| vec![Finding::unchecked(&error)]));
                 checks::or_good(findings, "no partition is offline, and no group falls behind")
             }
-            Section::Workflows => checks::workflows(&self.send(ListDeadLetters::new().limit(1_000))?),
+            Section::Workflows => {
+                let mut findings = checks::workflows(&self.send(ListDeadLetters::new().limit(1_000))?);
+                let schedules = crate::schedule::all(|page| or_none(self.try_send(page)))?;
+                findings.extend(schedules.iter().filter_map(checks::schedule));
+                findings
+            }
             Section::Backups => match self.try_send(ListBackupJobs::new()) {
                 Ok(jobs) => checks::backups(&jobs, &self.cluster_health()?),
                 // The node's program, or the cluster's version, has no backups.

@@ -1,4 +1,4 @@
-//! Reads the files of deployments and routes, in TOML or JSON.
+//! Reads the files of deployments, routes and schedules, in TOML or JSON.
 
 use std::path::Path;
 

@@ -25,6 +25,7 @@ pub const RESERVED_KINDS: &[&str] = &[
     "node",
     "quorum",
     "route",
+    "schedule",
     "setting",
     "supervisor",
     "tiebeam",

@@ -11,6 +11,7 @@ use tiebeam_kv::settings::{LiveSettings, Settings};
 use tiebeam_layout::LayoutManager;
 use tiebeam_log::{Client, Route};
 use tiebeam_resources::ResourceMonitor;
+use tiebeam_scheduler::Schedules;
 use tiebeam_shared_data::SharedData;
 use tiebeam_subsystem::{Branch, Context, Subtree, Tree};
 use tiebeam_telemetry::Telemetry;
@@ -41,6 +42,7 @@ pub struct Handle {
     pub(crate) topics: NodeTopics,
     pub(crate) caches: Caches,
     workflows: Workflows,
+    schedules: Schedules,
     gateway: Gateway,
     events: Events,
     tasks: Tasks,
@@ -70,6 +72,7 @@ impl Handle {
             caches: Caches::new(context.kv.clone(), context.cluster.clone()),
             // The client finds the replicas through the layout.
             workflows: workflows(context.client.clone(), &[], context.kv.clone()),
+            schedules: Schedules::new(&context, workflows(context.client.clone(), &[], context.kv.clone())),
             gateway: Gateway::new(
                 context.cluster.clone(),
                 context.system.clone(),
@@ -112,6 +115,12 @@ impl Handle {
     #[must_use]
     pub const fn cluster(&self) -> &Cluster {
         &self.context.cluster
+    }
+
+    /// Returns the cluster's schedules, which start workflows by cron expressions and at intervals.
+    #[must_use]
+    pub const fn schedules(&self) -> &Schedules {
+        &self.schedules
     }
 
     /// Returns the gateway, through which deployed services are called.

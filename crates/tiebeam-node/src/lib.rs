@@ -105,6 +105,7 @@ pub use tiebeam_net::{AdminConnector, AdminConnectorError, Cookie, Credentials, 
 pub use tiebeam_net::{Entrance, EntranceError};
 pub use tiebeam_pipeline as pipeline;
 pub use tiebeam_resources as resources;
+pub use tiebeam_scheduler as schedule;
 pub use tiebeam_shared_data as shared_data;
 pub use tiebeam_storage as storage;
 #[doc(hidden)]

@@ -28,6 +28,7 @@ use tiebeam_http::AllowedHosts;
 use tiebeam_http::otlp::{MetricsClient, Signal, SpanExport};
 use tiebeam_orchestrator::Orchestrator;
 use tiebeam_router::Router;
+use tiebeam_scheduler::Scheduler;
 use tiebeam_subsystem::{Replicas, Subsystem, Tree};
 use tiebeam_telemetry::{Export, MetricService};
 use tiebeam_topic_host::{Directories, EventBackup, TopicHost};
@@ -111,6 +112,7 @@ impl Subsystems {
             Box::new(CacheHost::new(&context.cluster, &handle.caches)),
             Box::new(TopicHost::new(context, storage, handle.topics.clone())),
             Box::new(workflows),
+            Box::new(Scheduler::new(handle.schedules().clone(), replicas.clone())),
             Box::new(events.clone()),
             Box::new(ClusterEvents::new(context, replicas.clone())),
             Box::new(LayoutController::new(context, replicas.clone(), replace_after)),

@@ -17,23 +17,17 @@ use crate::records::not_found;
 
 pub(crate) fn operations(client: &Client) -> Operations {
     Operations::default()
-        .with(with(client, list))
-        .with(with(client, apply))
-        .with(with(client, details))
-        .with(with(client, spec))
-        .with(with(client, scale))
-        .with(with(client, roll_back))
-        .with(with(client, delete))
-        .with(with(client, logs))
-        .with(with(client, hosts))
-        .with(with(client, drain))
-        .with(with(client, cancel_drain))
-}
-
-/// Gives a handler its own clone of `client` for each request.
-fn with<O, F, H: Fn(Client, Call, O) -> F>(client: &Client, handler: H) -> impl Fn(Call, O) -> F + use<O, F, H> {
-    let client = client.clone();
-    move |call, request| handler(client.clone(), call, request)
+        .with_state(client, list)
+        .with_state(client, apply)
+        .with_state(client, details)
+        .with_state(client, spec)
+        .with_state(client, scale)
+        .with_state(client, roll_back)
+        .with_state(client, delete)
+        .with_state(client, logs)
+        .with_state(client, hosts)
+        .with_state(client, drain)
+        .with_state(client, cancel_drain)
 }
 
 async fn list(client: Client, _: Call, _: ListDeployments) -> Result<Vec<DeploymentView>, Problem> {

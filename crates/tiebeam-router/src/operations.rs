@@ -10,19 +10,13 @@ use crate::{dry_run, status, stored};
 
 pub(crate) fn operations(routes: &Routes) -> Operations {
     Operations::default()
-        .with(with(routes, list))
-        .with(with(routes, apply))
-        .with(with(routes, get))
-        .with(with(routes, spec))
-        .with(with(routes, redrive))
-        .with(with(routes, delete))
-        .with(with(routes, test))
-}
-
-/// Gives a handler its own clone of `routes` for each request.
-fn with<O, F, H: Fn(Routes, Call, O) -> F>(routes: &Routes, handler: H) -> impl Fn(Call, O) -> F + use<O, F, H> {
-    let routes = routes.clone();
-    move |call, request| handler(routes.clone(), call, request)
+        .with_state(routes, list)
+        .with_state(routes, apply)
+        .with_state(routes, get)
+        .with_state(routes, spec)
+        .with_state(routes, redrive)
+        .with_state(routes, delete)
+        .with_state(routes, test)
 }
 
 async fn list(routes: Routes, _: Call, _: ListRoutes) -> Result<Vec<RouteView>, Problem> {

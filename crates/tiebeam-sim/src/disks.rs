@@ -37,6 +37,18 @@ impl Disks {
     /// Opens the storage of a node that has just started.
     pub(crate) fn open(&self, node_ctx: &NodeContext) -> anyhow::Result<Storage> {
         let (disk, will_fail) = self.after_crash(node_ctx);
+        Self::open_disk(node_ctx, disk, will_fail)
+    }
+
+    /// As [`Disks::open`], but the disk loses only what wasn't synced.
+    pub(crate) fn open_reliable(&self, node_ctx: &NodeContext) -> anyhow::Result<Storage> {
+        let mut disks = lock(&self.0);
+        let disk = disks.entry(node_ctx.node()).or_default();
+        *disk = disk.crash(tiebeam_world::random());
+        Self::open_disk(node_ctx, disk.clone(), false)
+    }
+
+    fn open_disk(node_ctx: &NodeContext, disk: MemDisk, will_fail: bool) -> anyhow::Result<Storage> {
         let (due, disk) = (Arc::new(Notify::new()), Arc::new(disk));
         let notify = Arc::clone(&due);
         // With a small cache, readers that are behind read from the disk.

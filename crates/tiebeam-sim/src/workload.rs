@@ -6,6 +6,7 @@
 //! or in [`Nodes`] if it needs a whole node.
 
 mod calls;
+mod cores;
 mod groups;
 mod keys;
 mod links;
@@ -29,6 +30,7 @@ use crate::environment::Environment;
 use crate::node_context::NodeContext;
 
 pub use calls::Calls;
+pub use cores::Cores;
 pub use groups::Groups;
 pub use keys::Keys;
 pub use links::Links;

@@ -46,6 +46,10 @@ pub mod operations {
         ApplyRoute, DeleteRoute, GetRoute, GetRouteSpec, ListRoutes, RedriveRoute, TestRoute,
     };
     #[doc(inline)]
+    pub use tiebeam_admin_client::api::operations::{
+        ApplySchedule, DeleteSchedule, GetSchedule, ListSchedules, PauseSchedule, ResumeSchedule, TriggerSchedule,
+    };
+    #[doc(inline)]
     pub use tiebeam_admin_client::api::operations::{FollowEvents, ListEvents, RecordEvent};
 }
 
@@ -55,6 +59,8 @@ pub mod api {
     pub use tiebeam_admin_client::api::deployment;
     #[doc(inline)]
     pub use tiebeam_admin_client::api::route;
+    #[doc(inline)]
+    pub use tiebeam_admin_client::api::schedule;
     #[doc(inline)]
     pub use tiebeam_admin_client::api::{
         ActorControl, ActorDetail, ActorEvent, ActorRank, ActorState, ActorTies, ActorView, Aggregation, AlertList,

@@ -75,6 +75,7 @@
 //! | `kv` | replicated keys |
 //! | `topics` | durable streams of records |
 //! | `workflow` | functions and state machines that survive crashes |
+//! | `schedule` | workflows that start by cron expressions and at intervals |
 //!
 //! An error of a request says with `is_retryable` whether a retry can help, and with `may_have_been_done` whether it
 //! could repeat an effect; `docs/guides/errors.md` explains both.
@@ -99,6 +100,8 @@ pub mod kv;
 pub mod pipeline;
 pub mod port;
 mod protocol;
+#[cfg(feature = "node")]
+pub mod schedule;
 #[cfg(feature = "node")]
 pub mod topics;
 #[cfg(feature = "node")]
@@ -414,6 +417,9 @@ mod pages {
 
     #[doc = include_str!("../../../docs/guides/ports.md")]
     mod ports {}
+
+    #[doc = include_str!("../../../docs/guides/schedules.md")]
+    mod schedules {}
 
     #[doc = include_str!("../../../docs/guides/topics.md")]
     mod topics {}

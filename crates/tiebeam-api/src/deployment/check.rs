@@ -24,7 +24,7 @@ const SPAN_MAX: TimeSpan = TimeSpan::from_secs(3_600);
 const CONTAINER_CPU_MIN: Cpu = Cpu { millicores: 10 };
 const CONTAINER_MEMORY_MIN: Memory = Memory { bytes: 6 * 1024 * 1024 };
 
-/// Says which key of the file of a deployment or a route is wrong, and why.
+/// Says which key of the file of a deployment, a route or a schedule is wrong, and why.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 #[error("{key}: {reason}")]
 #[non_exhaustive]

@@ -41,6 +41,7 @@ mod remote;
 mod repair;
 mod rotation;
 mod routes;
+mod schedules;
 mod secrets;
 mod segments;
 mod service;

@@ -16,6 +16,9 @@ use tiebeam_api::operations::{
 };
 use tiebeam_api::operations::{ApplyRoute, DeleteRoute, GetRoute, GetRouteSpec, ListRoutes, RedriveRoute, TestRoute};
 use tiebeam_api::operations::{
+    ApplySchedule, DeleteSchedule, GetSchedule, ListSchedules, PauseSchedule, ResumeSchedule, TriggerSchedule,
+};
+use tiebeam_api::operations::{
     DeleteAlertRule, DisableAlertRule, EnableAlertRule, ListAlertRules, ListAlerts, SetAlertRule,
 };
 use tiebeam_api::operations::{FollowEvents, ListEvents, RecordEvent};
@@ -62,6 +65,17 @@ const ROUTES: [&Declaration; 7] = [
     RedriveRoute::DECLARATION,
     DeleteRoute::DECLARATION,
     TestRoute::DECLARATION,
+];
+
+/// The operations of the scheduler.
+const SCHEDULES: [&Declaration; 7] = [
+    ListSchedules::DECLARATION,
+    ApplySchedule::DECLARATION,
+    GetSchedule::DECLARATION,
+    PauseSchedule::DECLARATION,
+    ResumeSchedule::DECLARATION,
+    TriggerSchedule::DECLARATION,
+    DeleteSchedule::DECLARATION,
 ];
 
 fn repository() -> PathBuf {
@@ -209,10 +223,12 @@ fn http_has_every_route_with_its_methods() {
     routes.extend(["/deployments", "/deployment"].map(|page| (page.to_owned(), BTreeSet::from(["GET".to_owned()]))));
     routes.extend(["/telemetry", "/metric"].map(|page| (page.to_owned(), BTreeSet::from(["GET".to_owned()]))));
     routes.insert("/timeline".to_owned(), BTreeSet::from(["GET".to_owned()]));
-    for operation in ROUTES.into_iter().chain(ALERTS) {
+    for operation in ROUTES.into_iter().chain(SCHEDULES).chain(ALERTS) {
         routes.entry(operation.path.to_owned()).or_default().insert(operation.method.to_string());
     }
     routes.insert("/alerts".to_owned(), BTreeSet::from(["GET".to_owned()]));
+    routes.insert("/schedules".to_owned(), BTreeSet::from(["GET".to_owned()]));
+    routes.insert("/schedule".to_owned(), ["GET", "POST"].map(str::to_owned).into());
     routes.insert("/routes".to_owned(), BTreeSet::from(["GET".to_owned()]));
     for (method, path, _) in Dashboard::new(tiebeam_dashboard::pages::all()).routes().declared() {
         routes.entry(path.clone()).or_default().insert(method.to_string());

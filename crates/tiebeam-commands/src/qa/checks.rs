@@ -5,6 +5,7 @@ use std::time::Duration;
 
 use serde::Serialize;
 use tiebeam_api::route::{RouteState, RouteView};
+use tiebeam_api::schedule::ScheduleView;
 use tiebeam_api::{
     AlertList, AlertView, BackupJobKind, BackupJobStatus, BackupJobView, ChaosView, ClusterHealth, ClusterView,
     GroupView, HealthProblem, PipelineView, ProblemKind, QueueView, ServiceView, TopicDetails, UpgradeView,
@@ -298,6 +299,11 @@ pub(super) fn route(route: &RouteView) -> Vec<Finding> {
         findings.push(Finding::warning(format!("route {name} has dead letters: {letters}"), hint));
     }
     findings
+}
+
+pub(super) fn schedule(schedule: &ScheduleView) -> Option<Finding> {
+    let (name, problem) = (&schedule.spec.name, schedule.problem.as_ref().filter(|_| schedule.pause.is_none())?);
+    Some(Finding::problem(format!("schedule {name} is failing: {problem}"), format!("tiebeam schedule show {name}")))
 }
 
 pub(super) fn workflows(dead_letters: &[WorkflowView]) -> Vec<Finding> {

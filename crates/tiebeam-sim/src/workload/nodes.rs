@@ -127,7 +127,7 @@ impl Nodes {
     }
 }
 
-fn config(node_ctx: &NodeContext) -> Config {
+pub(super) fn config(node_ctx: &NodeContext) -> Config {
     let mut config = Config::default();
     config.node.id = node_ctx.node().0;
     config.node.name = format!("node-{}", config.node.id);

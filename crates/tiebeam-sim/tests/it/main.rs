@@ -4,4 +4,5 @@
 mod interpose;
 mod nodes;
 mod quorum;
+mod schedules;
 mod seeds;

@@ -1,0 +1,278 @@
+use std::fmt;
+use std::time::Duration;
+
+use schemars::JsonSchema;
+use serde::{Deserialize, Serialize};
+use serde_json::Value;
+
+use crate::deployment::TimeSpan;
+use crate::deployment::check::{InvalidSpec, check_name, check_size, read, require};
+
+/// The longest interval: ten years.
+const EVERY_MAX: TimeSpan = TimeSpan::from_secs(87_660 * 3_600);
+
+/// The longest name of a workflow.
+const WORKFLOW_BYTES_MAX: usize = 128;
+
+/// The deepest nesting of an input. Readers of JSON refuse more than 128 levels, and records and answers add a few.
+const INPUT_DEPTH_MAX: usize = 100;
+
+/// Describes a schedule: which workflow it starts, and when.
+///
+/// It has either `workflow` or `workflow_code`, and either `cron` or `every`.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+#[serde(deny_unknown_fields)]
+#[non_exhaustive]
+pub struct ScheduleSpec {
+    /// Its name.
+    pub name: String,
+    /// The deployed definition that each run starts.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub workflow: Option<String>,
+    /// The version of that definition. Default: the newest one at the time of each run.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub version: Option<u32>,
+    /// The workflow in Rust that each run starts.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub workflow_code: Option<String>,
+    /// The input of each run. In its strings, `{{scheduled_time}}` is replaced by the time at which the run is due.
+    /// Default: an empty object.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub input: Option<Value>,
+    /// A cron expression: minute, hour, day of the month, month and day of the week.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub cron: Option<String>,
+    /// The time zone of `cron`, such as `Europe/Vienna`. Default: UTC.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub time_zone: Option<String>,
+    /// An interval of whole seconds. It counts from `starts_at`, or else from the beginning of 1970 in UTC.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub every: Option<TimeSpan>,
+    /// The earliest time of a run, as in RFC 3339. Without an offset it is a time in `time_zone`.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub starts_at: Option<String>,
+    /// The latest time of a run, in the same form.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub ends_at: Option<String>,
+    /// The policy for a run that is due while the one before hasn't finished. Default: skip it.
+    #[serde(default)]
+    pub overlap: Overlap,
+    /// The policy for runs that were due while the cluster was down. Default: start the latest one.
+    #[serde(default)]
+    pub missed: MissedRuns,
+    /// The age beyond which a missed run is skipped in any case. Default: none.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub missed_within: Option<TimeSpan>,
+    /// Pauses or resumes the schedule. Default: a new one is active, and an existing one stays as it is.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub paused: Option<bool>,
+}
+
+/// The policy for a run that is due while the one before hasn't finished.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+#[serde(rename_all = "snake_case")]
+#[non_exhaustive]
+pub enum Overlap {
+    /// The run is skipped.
+    #[default]
+    Skip,
+    /// The run waits, unless another one waits already.
+    QueueOne,
+    /// All runs wait, and start one after the other.
+    QueueAll,
+    /// The former run is cancelled, and the new one starts when that has ended.
+    Cancel,
+    /// The run starts at once.
+    Allow,
+}
+
+/// The policy for runs that the cluster notices more than a minute after they were due.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+#[serde(rename_all = "snake_case")]
+#[non_exhaustive]
+pub enum MissedRuns {
+    /// They are skipped.
+    Skip,
+    /// A missed run starts unless a later one is due too.
+    #[default]
+    Latest,
+    /// They all start, the oldest one first. This needs the overlap policy `queue_all` or `allow`.
+    All,
+}
+
+impl ScheduleSpec {
+    /// Describes a schedule with a cron expression. It still needs a workflow.
+    #[must_use]
+    pub fn cron(name: impl Into<String>, expression: impl Into<String>, time_zone: impl Into<String>) -> Self {
+        Self { name: name.into(), cron: Some(expression.into()), time_zone: Some(time_zone.into()), ..Self::default() }
+    }
+
+    /// Describes a schedule with an interval. It still needs a workflow.
+    #[must_use]
+    pub fn every(name: impl Into<String>, interval: Duration) -> Self {
+        let ms = interval.as_millis().try_into().unwrap_or(u64::MAX);
+        Self { name: name.into(), every: Some(TimeSpan { ms }), ..Self::default() }
+    }
+
+    /// Lets it start a deployed definition.
+    #[must_use]
+    pub fn workflow(self, definition: impl Into<String>) -> Self {
+        Self { workflow: Some(definition.into()), ..self }
+    }
+
+    /// Lets it start the workflow that is registered under `name`.
+    #[must_use]
+    pub fn workflow_code(self, name: impl Into<String>) -> Self {
+        Self { workflow_code: Some(name.into()), ..self }
+    }
+
+    /// Sets the input of each run.
+    #[must_use]
+    pub fn input(self, input: impl Into<Value>) -> Self {
+        Self { input: Some(input.into()), ..self }
+    }
+
+    /// Sets the policy for overlapping runs.
+    #[must_use]
+    pub fn overlap(self, overlap: Overlap) -> Self {
+        Self { overlap, ..self }
+    }
+
+    /// Sets the policy for missed runs.
+    #[must_use]
+    pub fn missed(self, missed: MissedRuns) -> Self {
+        Self { missed, ..self }
+    }
+
+    /// Returns the name of the workflow that it starts.
+    #[must_use]
+    pub fn target(&self) -> &str {
+        self.workflow.as_deref().or(self.workflow_code.as_deref()).unwrap_or_default()
+    }
+
+    /// Describes its times, as in `0 2 * * * in Europe/Vienna` or `every 15m`.
+    #[must_use]
+    pub fn timing(&self) -> String {
+        let (cron, zone) = (self.cron.as_deref().unwrap_or_default(), self.time_zone.as_deref().unwrap_or("UTC"));
+        let mut text = self.every.map_or_else(|| format!("{cron} in {zone}"), |every| format!("every {every}"));
+        text.extend(self.starts_at.iter().map(|at| format!(", from {at}")));
+        text.extend(self.ends_at.iter().map(|at| format!(", until {at}")));
+        text
+    }
+
+    /// Reads and [checks](Self::check) a spec.
+    ///
+    /// # Errors
+    /// Names the first key that is unknown, missing or invalid.
+    pub fn from_json(json: &Value) -> Result<Self, InvalidSpec> {
+        let spec: Self = read(json)?;
+        spec.check().map(|()| spec)
+    }
+
+    /// Checks that each key is within its limits, and takes effect together with the others. The node also checks the
+    /// cron expression, the time zone, the times and the definition.
+    ///
+    /// # Errors
+    /// Names the first key that doesn't.
+    pub fn check(&self) -> Result<(), InvalidSpec> {
+        let is_shallow = self.input.as_ref().is_none_or(|input| has_depth_within(input, INPUT_DEPTH_MAX));
+        require!(is_shallow, "input", "it is nested more than {INPUT_DEPTH_MAX} levels deep");
+        check_size(self)?;
+        check_name(&self.name)?;
+        let has_target = self.workflow.is_some() != self.workflow_code.is_some();
+        require!(
+            has_target,
+            "workflow",
+            "expected either workflow, a definition, or workflow_code, a workflow in Rust"
+        );
+        let key = if self.workflow.is_some() { "workflow" } else { "workflow_code" };
+        let is_name = (1..=WORKFLOW_BYTES_MAX).contains(&self.target().len());
+        require!(is_name, key, "expected a name of 1 to {WORKFLOW_BYTES_MAX} bytes");
+        require!(self.version.is_none() || self.workflow.is_some(), "version", "only definitions have versions");
+
+        let has_timing = self.cron.is_some() != self.every.is_some();
+        require!(has_timing, "cron", "expected either cron, such as \"0 2 * * *\", or every, such as \"15m\"");
+        if let Some(every) = self.every {
+            let is_valid = every.ms > 0 && every.ms.is_multiple_of(1_000) && every <= EVERY_MAX;
+            require!(is_valid, "every", "{every} is not a whole number of seconds between 1s and {EVERY_MAX}");
+            require!(self.time_zone.is_none(), "time_zone", "an interval ignores local time; hint: use cron");
+        }
+
+        let keeps_all = matches!(self.overlap, Overlap::QueueAll | Overlap::Allow);
+        let hint = "set overlap to \"queue_all\" or \"allow\"";
+        require!(self.missed != MissedRuns::All || keeps_all, "missed", "missed runs overlap each other; hint: {hint}");
+        if let Some(within) = self.missed_within {
+            require!(self.missed != MissedRuns::Skip, "missed_within", "it has no effect, since missed is \"skip\"");
+            require!(within > TimeSpan::from_secs(60), "missed_within", "runs count as missed only after 1m");
+        }
+        Ok(())
+    }
+}
+
+fn has_depth_within(value: &Value, levels: usize) -> bool {
+    match value {
+        Value::Array(items) => levels > 0 && items.iter().all(|item| has_depth_within(item, levels - 1)),
+        Value::Object(fields) => levels > 0 && fields.values().all(|field| has_depth_within(field, levels - 1)),
+        _ => true,
+    }
+}
+
+impl fmt::Display for Overlap {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        self.serialize(f)
+    }
+}
+
+impl fmt::Display for MissedRuns {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        self.serialize(f)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use serde_json::json;
+
+    use super::*;
+
+    fn with(changes: Value) -> Result<ScheduleSpec, String> {
+        let mut spec = json!({ "name": "a", "workflow": "report", "cron": "0 2 * * *" });
+        changes.as_object().unwrap().iter().for_each(|(key, value)| spec[key] = value.clone());
+        ScheduleSpec::from_json(&spec).map_err(|error| error.to_string())
+    }
+
+    fn nested(levels: usize) -> Value {
+        (0..levels).fold(Value::Null, |inner, _| json!([inner]))
+    }
+
+    #[test]
+    fn values_at_the_limits_are_accepted() {
+        let spec = with(json!({ "cron": null, "every": "87660h", "input": nested(INPUT_DEPTH_MAX) })).unwrap();
+        assert_eq!(serde_json::from_str::<[[ScheduleSpec; 1]; 1]>(&json!([[spec]]).to_string()).unwrap(), [[spec]]);
+    }
+
+    #[test]
+    fn keys_that_would_have_no_effect_are_refused_by_name() {
+        for (changes, expected) in [
+            (json!({ "timezone": "UTC" }), "timezone: unknown key; did you mean time_zone?"),
+            (json!({ "name": "A b" }), "name: \"A b\" is not a name"),
+            (json!({ "workflow_code": "b" }), "workflow: expected either workflow"),
+            (json!({ "workflow": null }), "workflow: expected either workflow"),
+            (json!({ "workflow": null, "workflow_code": "" }), "workflow_code: expected a name of 1 to 128 bytes"),
+            (json!({ "workflow": null, "workflow_code": "b", "version": 2 }), "version: only definitions"),
+            (json!({ "every": "1h" }), "cron: expected either cron"),
+            (json!({ "cron": null, "every": "0s" }), "every: 0ms is not a whole number of seconds"),
+            (json!({ "cron": null, "every": "1500ms" }), "every: 1500ms is not a whole number of seconds"),
+            (json!({ "cron": null, "every": "87661h" }), "every: 87661h is not a whole number of seconds"),
+            (json!({ "cron": null, "every": "24h", "time_zone": "Europe/Vienna" }), "time_zone: an interval ignores"),
+            (json!({ "missed": "all" }), "missed: missed runs overlap each other"),
+            (json!({ "missed": "skip", "missed_within": "1h" }), "missed_within: it has no effect"),
+            (json!({ "missed_within": "30s" }), "missed_within: runs count as missed only after 1m"),
+            (json!({ "input": nested(INPUT_DEPTH_MAX + 1) }), "input: it is nested more than 100 levels deep"),
+            (json!({ "input": "a".repeat(40_000) }), "the file: it has 40"),
+        ] {
+            let error = with(changes).unwrap_err();
+            assert!(error.starts_with(expected), "{error}");
+        }
+    }
+}

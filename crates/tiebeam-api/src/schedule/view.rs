@@ -1,0 +1,137 @@
+use std::fmt;
+
+use schemars::JsonSchema;
+use serde::{Deserialize, Serialize};
+
+use super::spec::ScheduleSpec;
+
+/// A schedule with its next and its recent runs. Times are in milliseconds since 1970.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+#[non_exhaustive]
+pub struct ScheduleView {
+    /// Its spec, without `paused`.
+    pub spec: ScheduleSpec,
+    /// Its state.
+    pub state: ScheduleState,
+    /// The version of its spec, from 1.
+    pub version: u64,
+    /// The user who applied that version.
+    pub by: String,
+    /// The time of that.
+    pub at_ms: i64,
+    /// Its pause, if it is paused.
+    pub pause: Option<SchedulePause>,
+    /// The reason why it is failing.
+    pub problem: Option<String>,
+    /// The times of its next runs; a list has only the first. A paused schedule has those that follow if it is resumed
+    /// now.
+    pub next_runs: Vec<ScheduleTime>,
+    /// The number of runs that are due and haven't started yet.
+    pub waiting: u64,
+    /// Its recent runs, the latest outcome first; a list has only that one.
+    pub recent_runs: Vec<ScheduleRun>,
+}
+
+/// The state of a schedule.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+#[serde(rename_all = "snake_case")]
+#[non_exhaustive]
+pub enum ScheduleState {
+    /// It starts its runs.
+    #[default]
+    Active,
+    /// It starts only the runs that are triggered.
+    Paused,
+    /// A run is overdue, or its last run couldn't be started.
+    Failing,
+    /// It has no further run.
+    Ended,
+    /// It waits for the end of a restore.
+    Restoring,
+}
+
+/// The pause of a schedule.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+#[non_exhaustive]
+pub struct SchedulePause {
+    /// The user who paused it.
+    pub by: String,
+    /// The time of that, in milliseconds since 1970.
+    pub at_ms: i64,
+    /// The user's note.
+    pub note: String,
+}
+
+/// The time of a run.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+#[non_exhaustive]
+pub struct ScheduleTime {
+    /// In milliseconds since 1970.
+    pub at_ms: i64,
+    /// In the schedule's time zone, as in RFC 3339.
+    pub local: String,
+}
+
+/// A run of a schedule, or consecutive runs that weren't started for the same reason. Times are in milliseconds since
+/// 1970.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+#[non_exhaustive]
+pub struct ScheduleRun {
+    /// The time at which it was due, or the last of them.
+    pub due_ms: i64,
+    /// The time of its outcome.
+    pub at_ms: i64,
+    /// Its outcome.
+    pub outcome: RunOutcome,
+    /// The number of runs.
+    pub count: u64,
+    /// The id of its workflow instance, which exists only if the run has started.
+    pub id: String,
+    /// The user who triggered it.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub triggered_by: Option<String>,
+    /// The reason why it hasn't started.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub reason: Option<String>,
+    /// The status of its instance, if that is known. Lists leave it out.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub status: Option<String>,
+}
+
+/// The outcome of a run.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize, JsonSchema)]
+#[serde(rename_all = "snake_case")]
+#[non_exhaustive]
+pub enum RunOutcome {
+    /// It is stored, and hasn't started yet.
+    #[default]
+    Waiting,
+    /// Its workflow instance has started.
+    Started,
+    /// A policy or a pause has left it out.
+    Skipped,
+    /// Its start was refused.
+    Failed,
+}
+
+/// The result of applying a schedule.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+#[non_exhaustive]
+pub struct AppliedSchedule {
+    /// Whether the schedule is new or has changed.
+    pub changed: bool,
+    /// The schedule.
+    pub schedule: ScheduleView,
+}
+
+impl fmt::Display for ScheduleState {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        self.serialize(f)
+    }
+}
+
+impl fmt::Display for RunOutcome {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        self.serialize(f)
+    }
+}

@@ -1,0 +1,51 @@
+//! The admin operations of schedules.
+
+use tiebeam_admin::{Call, Operations, Problem};
+use tiebeam_api::operations::{
+    ApplySchedule, DeleteSchedule, GetSchedule, ListSchedules, PauseSchedule, ResumeSchedule, TriggerSchedule,
+};
+use tiebeam_api::schedule::{AppliedSchedule, ScheduleRun, ScheduleView};
+
+use crate::schedules::Schedules;
+
+/// The number of schedules in a page whose request has no limit.
+pub(crate) const PAGE_SCHEDULES: u32 = 100;
+
+pub(crate) fn operations(schedules: &Schedules) -> Operations {
+    Operations::default()
+        .with_state(schedules, list)
+        .with_state(schedules, apply)
+        .with_state(schedules, get)
+        .with_state(schedules, pause)
+        .with_state(schedules, resume)
+        .with_state(schedules, trigger)
+        .with_state(schedules, delete)
+}
+
+async fn list(schedules: Schedules, _: Call, request: ListSchedules) -> Result<Vec<ScheduleView>, Problem> {
+    Ok(schedules.list(&request.after.unwrap_or_default(), request.limit.unwrap_or(PAGE_SCHEDULES)).await?)
+}
+
+async fn apply(schedules: Schedules, call: Call, request: ApplySchedule) -> Result<AppliedSchedule, Problem> {
+    Ok(schedules.by(call.caller().name()).apply(request.spec).await?)
+}
+
+async fn get(schedules: Schedules, _: Call, request: GetSchedule) -> Result<ScheduleView, Problem> {
+    Ok(schedules.get(&request.name).await?)
+}
+
+async fn pause(schedules: Schedules, call: Call, request: PauseSchedule) -> Result<ScheduleView, Problem> {
+    Ok(schedules.by(call.caller().name()).pause(&request.name, &request.note.unwrap_or_default()).await?)
+}
+
+async fn resume(schedules: Schedules, call: Call, request: ResumeSchedule) -> Result<ScheduleView, Problem> {
+    Ok(schedules.by(call.caller().name()).resume(&request.name).await?)
+}
+
+async fn trigger(schedules: Schedules, call: Call, request: TriggerSchedule) -> Result<ScheduleRun, Problem> {
+    Ok(schedules.by(call.caller().name()).trigger(&request.name).await?)
+}
+
+async fn delete(schedules: Schedules, call: Call, request: DeleteSchedule) -> Result<(), Problem> {
+    Ok(schedules.by(call.caller().name()).delete(&request.name).await?)
+}

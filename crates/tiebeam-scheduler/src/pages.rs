@@ -1,0 +1,213 @@
+//! The dashboard's pages of schedules.
+
+use futures::FutureExt as _;
+use maud::{Markup, html};
+use tiebeam_admin::{Access, AccessRole, Problem};
+use tiebeam_api::schedule::{RunOutcome, ScheduleRun, ScheduleSpec, ScheduleState, ScheduleView};
+use tiebeam_dashboard::elements::{Tone, data, empty, grouped, pager, state, time, unknown};
+use tiebeam_dashboard::{Address, Done, Fields, Group, Page, PageError, Pages, View, link};
+
+use crate::error::ScheduleError;
+use crate::operations::PAGE_SCHEDULES;
+use crate::schedules::Schedules;
+
+const VIEWER: Access = Access::Role(AccessRole::Viewer);
+
+const NOTICES: &[(&str, &str)] = &[
+    ("schedule-applied", "The schedule is stored."),
+    ("schedule-paused", "The schedule is paused."),
+    ("schedule-resumed", "The schedule is resumed."),
+    ("schedule-triggered", "The run is added."),
+    ("schedule-deleted", "The schedule is deleted."),
+];
+
+/// The text with which the form for a new schedule begins.
+const EXAMPLE: &str =
+    "{\n  \"name\": \"nightly\",\n  \"workflow\": \"\",\n  \"cron\": \"0 2 * * *\",\n  \"time_zone\": \"UTC\"\n}";
+
+pub(crate) fn pages(schedules: &Schedules) -> Pages {
+    let (for_list, for_detail, for_form) = (schedules.clone(), schedules.clone(), schedules.clone());
+    let list = Page::new("schedules", VIEWER, move |_, at| list(for_list.clone(), at).boxed());
+    let detail = Page::new("schedule", VIEWER, move |_, at| detail(for_detail.clone(), at).boxed())
+        .on_submit(Access::Role(AccessRole::Operator), move |_, at, fields| {
+            change(for_form.by(fields.by()), at, fields).boxed()
+        });
+    Pages::from_iter([list.in_navigation(Group::Workflows, "Schedules", None), detail]).with_notices(NOTICES)
+}
+
+async fn list(schedules: Schedules, address: &Address) -> Result<View, PageError> {
+    let after = address.get("after");
+    let page = schedules.list(after.unwrap_or_default(), PAGE_SCHEDULES).await?;
+    let last = page.last().filter(|_| page.len() == PAGE_SCHEDULES as usize);
+    let next = last.map(|last| link("schedules", &[("after", &last.spec.name)]));
+    let pager = pager(after.map(|_| link("schedules", &[])), next);
+    let form = html! { div.actions { (spec_form("New schedule…", EXAMPLE)) } };
+    Ok(View::new("schedules", "Schedules").part("actions", form).part("schedules", html! { (table(&page)) (pager) }))
+}
+
+async fn detail(schedules: Schedules, address: &Address) -> Result<View, PageError> {
+    let schedule = schedules.get(address.require("name")?).await?;
+    Ok(View::of("schedules", &schedule.spec.name)
+        .part("facts", facts(&schedule))
+        .part("actions", actions(&schedule))
+        .part("runs", recent_runs(&schedule.recent_runs)))
+}
+
+async fn change(schedules: Schedules, address: &Address, fields: &Fields) -> Result<Done, PageError> {
+    let action = address.require("do")?;
+    if action == "apply" {
+        let json = serde_json::from_str(fields.get("spec"));
+        let json = json.map_err(|error| PageError::Invalid(format!("the spec is not JSON: {error}")))?;
+        let applied = schedules.apply(ScheduleSpec::from_json(&json).map_err(ScheduleError::from)?).await?;
+        return Ok(Done::new(schedule_link(&applied.schedule.spec.name), "schedule-applied"));
+    }
+    let name = address.require("name")?;
+    let notice = match action {
+        "pause" => schedules.pause(name, fields.get("note")).await.map(|_| "schedule-paused")?,
+        "resume" => schedules.resume(name).await.map(|_| "schedule-resumed")?,
+        "trigger" => schedules.trigger(name).await.map(|_| "schedule-triggered")?,
+        "delete" => {
+            return Ok(schedules.delete(name).await.map(|()| Done::new(link("schedules", &[]), "schedule-deleted"))?);
+        }
+        other => {
+            let expected = "expected apply, pause, resume, trigger or delete";
+            return Err(PageError::Invalid(format!("{other:?} is not an action on a schedule, {expected}")));
+        }
+    };
+    Ok(Done::new(schedule_link(name), notice))
+}
+
+impl From<ScheduleError> for PageError {
+    fn from(error: ScheduleError) -> Self {
+        Problem::from(error).into()
+    }
+}
+
+fn schedule_link(name: &str) -> String {
+    link("schedule", &[("name", name)])
+}
+
+fn table(schedules: &[ScheduleView]) -> Markup {
+    if schedules.is_empty() {
+        let hint = " starts a workflow by a cron expression or at an interval.";
+        return empty("No schedules", html! { code { "tiebeam schedule apply FILE" } (hint) });
+    }
+    html! {
+        div.scroll { table {
+            thead { tr { th { "Name" } th { "State" } th { "Workflow" } th { "When" } th { "Next run" } th { "Last run" } } }
+            tbody { @for of in schedules { tr data-key=(of.spec.name) {
+                td { a href=(schedule_link(&of.spec.name)) { (of.spec.name) } }
+                td { (condition(of)) }
+                td { (of.spec.target()) }
+                td.mono { (of.spec.timing()) }
+                td { (of.next_runs.first().filter(|_| of.pause.is_none()).map_or_else(unknown, |next| time(next.at_ms))) }
+                td { (of.recent_runs.first().map_or_else(unknown, |run| html! { (outcome(run)) " " (time(run.due_ms)) })) }
+            } } }
+        } }
+    }
+}
+
+fn condition(schedule: &ScheduleView) -> Markup {
+    let tone = match schedule.state {
+        ScheduleState::Active => Tone::Good,
+        ScheduleState::Failing => Tone::Bad,
+        ScheduleState::Ended => Tone::Neutral,
+        _ => Tone::Warning,
+    };
+    html! {
+        (state(tone, &schedule.state.to_string()))
+        @if let Some(problem) = &schedule.problem { div.soft { (problem) } }
+    }
+}
+
+fn outcome(run: &ScheduleRun) -> Markup {
+    let tone = match run.outcome {
+        RunOutcome::Started => Tone::Good,
+        RunOutcome::Failed => Tone::Bad,
+        _ => Tone::Warning,
+    };
+    let count = if run.count > 1 { format!("{} ", grouped(run.count)) } else { String::new() };
+    state(tone, &format!("{count}{}", run.outcome))
+}
+
+fn facts(schedule: &ScheduleView) -> Markup {
+    let spec = &schedule.spec;
+    html! {
+        dl.facts {
+            dt { "State" } dd { (condition(schedule)) }
+            @if let Some(pause) = &schedule.pause {
+                dt { "Paused" } dd { (time(pause.at_ms)) " by " (pause.by) div.soft { (pause.note) } }
+            }
+            dt { "Workflow" } dd { (spec.target()) @if let Some(version) = spec.version { ", version " (version) } }
+            dt { "When" } dd.mono { (spec.timing()) }
+            dt { "Overlapping runs" } dd { (spec.overlap) @if schedule.waiting > 0 { ", " (schedule.waiting) " waiting" } }
+            dt { "Missed runs" } dd { (spec.missed) @if let Some(within) = spec.missed_within { ", within " (within) } }
+            dt { "Version" } dd { (schedule.version) ", applied " (time(schedule.at_ms)) " by " (schedule.by) }
+            dt { "Next runs" @if schedule.pause.is_some() { " if resumed" } } dd.mono {
+                @if schedule.next_runs.is_empty() { (unknown()) }
+                @for next in &schedule.next_runs { div { (next.local) } }
+            }
+            @if let Some(input) = &spec.input { dt { "Input" } dd { (data(input.to_string().as_bytes())) } }
+        }
+    }
+}
+
+fn actions(schedule: &ScheduleView) -> Markup {
+    let form = |action: &str, title: &str, content: Markup| {
+        let to = link("schedule", &[("name", &schedule.spec.name), ("do", action)]);
+        html! { details data-key=(action) { summary { (title) } form method="post" action=(to) { (content) } } }
+    };
+    html! {
+        div.actions {
+            (form("trigger", "Trigger…", html! {
+                p { "Adds a run that is due now. The overlap policy applies to it." }
+                button.main { "Trigger a run" }
+            }))
+            @if schedule.pause.is_some() {
+                (form("resume", "Resume…", html! {
+                    p { "The runs of the pause aren't made up for." }
+                    button.main { "Resume this schedule" }
+                }))
+            } @else {
+                (form("pause", "Pause…", html! {
+                    label { "Note" input name="note"; }
+                    button.main { "Pause this schedule" }
+                }))
+            }
+            (spec_form("Change…", &serde_json::to_string_pretty(&schedule.spec).unwrap_or_default()))
+            (form("delete", "Delete…", html! {
+                p { "Workflows that it has started continue." }
+                button.danger { "Delete this schedule" }
+            }))
+        }
+    }
+}
+
+fn spec_form(title: &str, spec: &str) -> Markup {
+    html! {
+        details data-key="apply" { summary { (title) } form method="post" action=(link("schedule", &[("do", "apply")])) {
+            label { "Spec in JSON" textarea name="spec" rows="12" required { (spec) } }
+            button.main { "Apply" }
+        } }
+    }
+}
+
+fn recent_runs(runs: &[ScheduleRun]) -> Markup {
+    html! {
+        h2 { "Recent runs" }
+        @if runs.is_empty() { p.soft { "No run has been due." } } @else {
+            div.scroll { table {
+                thead { tr { th { "Due" } th { "Outcome" } th { "Workflow or reason" } th { "Status" } } }
+                tbody { @for run in runs { tr data-key=(run.id) {
+                    td { (time(run.due_ms)) @if let Some(by) = &run.triggered_by { div.soft { "triggered by " (by) } } }
+                    td { (outcome(run)) }
+                    td { @match &run.reason {
+                        Some(reason) => (reason),
+                        None => a href=(link("workflow", &[("id", &run.id)])) { (run.id) },
+                    } }
+                    td { @match &run.status { Some(status) => (status), None => (unknown()) } }
+                } } }
+            } }
+        }
+    }
+}
