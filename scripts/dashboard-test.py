@@ -412,6 +412,73 @@ def replay(cluster, browser):
     assert browser.find("#graph [data-step=Send]").get_attribute("data-mark") == "done"
 
 
+def follow_the_graph(cluster, browser):
+    """The graph shows the path and the branch that failed, and follows a replay through more states than fit its box."""
+    def wait(seconds):
+        return {"Type": "Task", "Resource": "signal:never", "TimeoutSeconds": seconds, "End": True}
+
+    def marks():
+        return [browser.find(f"#graph [data-step={name}]").get_attribute("data-mark") for name in ["Guilty", "Innocent", "Both", "Sorry"]]
+
+    def taken():
+        return {edge.get_attribute("data-to") for edge in browser.driver.find_elements(By.CSS_SELECTOR, "#graph .taken")}
+
+    def is_in_view(name):
+        script = """const { x, y } = arguments[0].querySelector('.kind').getBoundingClientRect();
+                    return document.elementFromPoint(x, y)?.closest('.step') === arguments[0]"""
+        return browser.driver.execute_script(script, browser.find(f"#graph [data-step={name}]"))
+
+    states = {f"S{n}": {"Type": "Pass", "Next": f"S{n + 1}" if n < 14 else "Both"} for n in range(15)}
+    branches = [{"StartAt": name, "States": {name: wait(seconds)}} for name, seconds in [("Guilty", 1), ("Innocent", 600)]]
+    states["Both"] = {"Type": "Parallel", "Branches": branches, "Next": "Ship", "Catch": [{"ErrorEquals": ["States.ALL"], "Next": "Sorry"}]}
+    states |= {"Ship": {"Type": "Succeed"}, "Sorry": {"Type": "Succeed"}}
+    cluster.ask("PUT", "/api/definitions/long", {"StartAt": "S0", "States": states})
+    cluster.ask("PUT", "/api/workflows/long-1?definition=long", {})
+    browser.open("workflow?id=long-1")
+    browser.until("completed", "#facts")
+    browser.find("[data-act=first]").click()
+    assert marks() == ["waits"] * 4 and not taken()
+    for event in json.loads(cluster.ask("GET", "/api/workflows/long-1/history")):
+        browser.find("[data-act=next]").click()
+        assert not event["event"].endswith("Entered") or is_in_view(event["name"]), event
+    assert marks() == ["failed", "aborted", "caught", "done"], marks()
+    assert taken() == {f"S{n}" for n in range(1, 15)} | {"Both", "Sorry"}, taken()
+    browser.shot("failed-branch")
+    browser.shot("dark-failed-branch", is_dark=True)
+
+
+def use_a_schedule(browser):
+    """Creates a schedule, and does everything that its page offers."""
+    browser.open("schedules")
+    browser.click("New schedule…")
+    spec = {"name": "nightly", "workflow": "order", "cron": "30 2 * * *", "time_zone": "Europe/Vienna", "input": {"seats": 1, "names": ["<b>"]}}
+    browser.type("textarea[name=spec]", json.dumps(spec))
+    browser.click("Apply")
+    browser.until("T02:30:00+0", "#facts")
+    browser.click("Trigger…")
+    browser.click("Trigger a run")
+    browser.until("completed", "#runs")
+    browser.click("Pause…")
+    browser.find("input[name=note]").send_keys("the theatre is closed")
+    browser.click("Pause this schedule")
+    browser.until("the theatre is closed", "#facts")
+    browser.click("Change…")
+    browser.type("textarea[name=spec]", json.dumps(spec | {"cron": "15 4 * * *"}))
+    browser.click("Apply")
+    browser.until("T04:15:00+0", "#facts")
+    browser.shot("schedule")
+    browser.narrow_shot("schedule")
+    browser.click("Resume…")
+    browser.click("Resume this schedule")
+    browser.until("active", "#facts")
+    browser.open("schedules")
+    browser.shot("schedules")
+    browser.click("nightly")
+    browser.click("Delete…")
+    browser.click("Delete this schedule")
+    browser.until("No schedules")
+
+
 def imagine(browser):
     """Asks what another outcome of a task would have led to."""
     browser.open("workflow?id=order-2")
@@ -535,6 +602,8 @@ def main():
             use_api(browsers[0])
             use_keys(browsers[0])
             act(cluster, browsers[0])
+            follow_the_graph(cluster, browsers[0])
+            use_a_schedule(browsers[0])
             browsers.append(Browser(cluster.host, arguments.screenshots, has_script=False))
             go_without_script(browsers[1])
             sign_in(cluster, browsers[0])

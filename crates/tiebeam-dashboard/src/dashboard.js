@@ -76,16 +76,13 @@ class Replay {
     this.show(wasAtEnd && !this.isPlaying ? this.events.length : this.at);
   }
   show(at) {
+    const before = this.at;
     this.at = Math.max(0, Math.min(at, this.events.length));
     this.range.value = this.at;
-    const marks = new Map();
-    for (const [, , name, mark] of this.events.slice(0, this.at)) {
-      if (name && mark) marks.set(name, mark);
-      if (!name && mark) for (const [step, old] of marks) if (old === 'running') marks.set(step, mark);
-    }
-    for (const step of document.querySelectorAll('#graph .step')) {
-      const mark = marks.get(step.dataset.step) ?? 'waits';
-      if (step.dataset.mark !== mark) { step.dataset.mark = mark; step.querySelector('.mark').textContent = mark === 'waits' ? '' : ' · ' + mark; }
+    // A replay has only the beginning of a long history, and the page shows its end.
+    if (this.isUsed || $('replay-data').dataset.cut === undefined) {
+      const active = this.paint(this.events.slice(0, this.at));
+      if (active && this.at !== before) this.reveal(active);
     }
     const event = this.events[this.at - 1];
     document.querySelector('tr.now')?.classList.remove('now');
@@ -99,6 +96,26 @@ class Replay {
     const said = event ? `${new Date(event[0]).toISOString().slice(11, 23)} ${event[1]} ${event[2]}` : 'before the first event';
     this.output.textContent = `${this.at} of ${this.events.length}: ${said}`;
     this.showState(this.at);
+  }
+  // Colours the states and the edges after these events, and returns the state that has changed last.
+  paint(events) {
+    const marks = new Map(events.flatMap(([, , , marks]) => marks)), edges = new Set(events.map(([, , , , edge]) => JSON.stringify(edge)));
+    for (const edge of document.querySelectorAll('#graph .edge')) edge.classList.toggle('taken', edges.has(JSON.stringify([edge.dataset.from, edge.dataset.to])));
+    const steps = [...document.querySelectorAll('#graph .step')];
+    for (const step of steps) {
+      const mark = marks.get(step.dataset.step) ?? 'waits';
+      if (step.dataset.mark !== mark) { step.dataset.mark = mark; step.querySelector('.mark').textContent = mark === 'waits' ? '' : ' · ' + mark; }
+    }
+    const hasMarks = ([, , , marks]) => marks.length, [name] = (events.findLast(hasMarks) ?? this.events.find(hasMarks))?.[3][0] ?? [];
+    return steps.find(step => step.dataset.step === name);
+  }
+  // Scrolls a state into view by its label, since a state that contains others may be larger than the box.
+  reveal(step) {
+    const box = step.closest('.graph'), margin = 40, label = () => step.querySelector('.kind').getBoundingClientRect();
+    const [at, frame] = [label(), box.getBoundingClientRect()];
+    if (at.top < frame.top + margin || at.bottom > frame.bottom - margin) box.scrollTop += (at.top + at.bottom - frame.top - frame.bottom) / 2;
+    if (at.left < frame.left + margin || at.right > frame.right - margin) box.scrollLeft += (at.left + at.right - frame.left - frame.right) / 2;
+    if (this.isUsed && label().bottom > innerHeight - margin) box.scrollIntoView({ block: 'nearest' });
   }
   // Shows the data of the event's step before and after it, with the lines marked that changed.
   async showState(at) {

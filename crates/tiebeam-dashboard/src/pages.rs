@@ -26,6 +26,7 @@ mod steps;
 mod timeline;
 mod topic;
 mod topics;
+mod trace;
 mod workflow;
 mod workflows;
 

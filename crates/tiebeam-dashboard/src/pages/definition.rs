@@ -1,11 +1,10 @@
 //! A deployed definition: its graph, its source, and its versions.
 
-use std::collections::HashMap;
-
 use maud::{Markup, html};
 use tiebeam_workflow::{Definition, StartDeployedError, parse_definition};
 
 use super::graph;
+use super::trace::Progress;
 use super::workflows::{definition_link, instance_link};
 use crate::address::{Address, link};
 use crate::context::Context;
@@ -27,7 +26,7 @@ pub(super) async fn detail(context: &Context, address: &Address) -> Result<View,
 
 fn render(definition: &Definition) -> View {
     let Definition { name, version, source, deployed_ms } = definition;
-    let graph = parse_definition(source).ok().and_then(|machine| graph::draw(&machine, &HashMap::new()));
+    let graph = parse_definition(source).ok().and_then(|machine| graph::draw(&machine, &Progress::default()));
     let facts = html! {
         dl.facts {
             dt { "Version" } dd { (version) " " (versions(name, *version)) }

@@ -4,7 +4,7 @@ use maud::{Markup, html};
 use tiebeam_states::definition::StateMachine;
 use tiebeam_workflow::{DryRun, DryRunError, HistoryEntry, TaskOutcome, Workflows};
 
-use super::steps::marks;
+use super::trace::{Progress, effects};
 use super::{graph, workflows};
 use crate::address::Address;
 use crate::elements::excerpt;
@@ -80,7 +80,7 @@ fn outcome(machine: &StateMachine, run: &DryRun) -> Markup {
         p { "The workflow would be " (workflows::status(run.status))
             @if !run.unknown.is_empty() { ", because nobody knows how these tasks would end: " (run.unknown.join(", ")) } "." }
         @if !run.assumed.is_empty() { p.soft { "These tasks would have another input, and their recorded outcome was used: " (run.assumed.join(", ")) "." } }
-        @if let Some(svg) = graph::draw(machine, &marks(&run.history)) { div.graph tabindex="0" { (svg) } }
+        @if let Some(svg) = graph::draw(machine, &Progress::after(&effects(Some(machine), &run.history))) { div.graph tabindex="0" { (svg) } }
         div.scroll { table {
             thead { tr { th.n { "#" } th { "Event" } th { "Step" } th.line { "Details" } } }
             tbody { @for (number, entry) in (run.recorded + 1..).zip(added).take(ROWS_MAX) { tr data-key={ "d" (number) } {

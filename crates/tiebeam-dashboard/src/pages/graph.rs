@@ -4,13 +4,11 @@
 mod layers;
 pub(super) mod stages;
 
-use std::collections::HashMap;
-
 use maud::{Markup, html};
 use tiebeam_states::definition::{Flow, State, StateKind, StateMachine};
 
 use self::layers::{Edge, Size, compute_layout};
-use super::steps::Mark;
+use super::trace::Progress;
 
 /// The maximum number of states that are drawn. More of them can't be read, and would take long to arrange.
 pub(super) const STATES_MAX: usize = 400;
@@ -26,7 +24,8 @@ const GAP: f64 = 18.0;
 struct Drawing<'a> {
     size: Size,
     steps: Vec<Step<'a>>,
-    edges: Vec<Edge>,
+    /// Each edge with the names of its states.
+    edges: Vec<(Edge, (&'a str, &'a str))>,
 }
 
 struct Step<'a> {
@@ -37,8 +36,8 @@ struct Step<'a> {
     flows: Vec<Drawing<'a>>,
 }
 
-/// Draws a definition with the marks of its steps; none if it has too many states.
-pub(super) fn draw(machine: &StateMachine, marks: &HashMap<&str, Mark>) -> Option<Markup> {
+/// Draws a definition with the marks of its steps and the path that was taken; none if it has too many states.
+pub(super) fn draw(machine: &StateMachine, progress: &Progress<'_>) -> Option<Markup> {
     let states: usize = machine.flows().iter().map(|(_, flow)| flow.states.len()).sum();
     if states > STATES_MAX {
         return None;
@@ -47,7 +46,7 @@ pub(super) fn draw(machine: &StateMachine, marks: &HashMap<&str, Mark>) -> Optio
     let (width, height) = (drawing.size.width.ceil() + 2.0, drawing.size.height.ceil() + 2.0);
     Some(html! {
         svg width=(width) height=(height) viewBox={ "-1 -1 " (width) " " (height) } role="img" aria-label="Graph of the definition" {
-            (flow(&drawing, marks))
+            (flow(&drawing, progress))
         }
     })
 }
@@ -65,11 +64,13 @@ fn arrange(flow: &Flow) -> Drawing<'_> {
         edges.dedup_by_key(|edge| edge.1);
         edges
     });
+    let edges: Vec<_> = edges.collect();
     let sizes: Vec<Size> = boxes.iter().map(|(size, _)| *size).collect();
-    let layout = compute_layout(&sizes, &edges.collect::<Vec<_>>(), number(&flow.start_at).unwrap_or(0));
+    let layout = compute_layout(&sizes, &edges, number(&flow.start_at).unwrap_or(0));
     let steps = flow.states.values().zip(boxes).zip(&layout.positions);
     let steps = steps.map(|((state, (size, flows)), (x, y))| Step { state, x: *x, y: *y, size, flows }).collect();
-    Drawing { size: layout.size, steps, edges: layout.edges }
+    let ends = edges.iter().map(|(from, to, _)| (&*flow.states[*from].name, &*flow.states[*to].name));
+    Drawing { size: layout.size, steps, edges: layout.edges.into_iter().zip(ends).collect() }
 }
 
 /// Returns the size of a state's box, and the flows inside of it.
@@ -96,19 +97,21 @@ fn name(state: &State) -> String {
     }
 }
 
-fn flow(drawing: &Drawing<'_>, marks: &HashMap<&str, Mark>) -> Markup {
+fn flow(drawing: &Drawing<'_>, progress: &Progress<'_>) -> Markup {
     html! {
-        @for edge in &drawing.edges {
-            path.catch[edge.is_catch] d=(edge.line) {}
-            path.arrow d=(edge.arrow) {}
+        @for (edge, ends) in &drawing.edges {
+            g.edge.taken[progress.edges.contains(ends)] data-from=(ends.0) data-to=(ends.1) {
+                path.catch[edge.is_catch] d=(edge.line) {}
+                path.arrow d=(edge.arrow) {}
+            }
         }
-        @for step in &drawing.steps { (self::step(step, marks)) }
+        @for step in &drawing.steps { (self::step(step, progress)) }
     }
 }
 
-fn step(step: &Step<'_>, marks: &HashMap<&str, Mark>) -> Markup {
+fn step(step: &Step<'_>, progress: &Progress<'_>) -> Markup {
     let Step { state, x, y, size, flows } = step;
-    let mark = marks.get(&*state.name).map_or("waits", |mark| mark.as_str());
+    let mark = progress.marks.get(&*state.name).map_or("waits", |mark| mark.as_str());
     let text_x = if flows.is_empty() { size.width / 2.0 } else { PADDING };
     let mut inner_x = PADDING;
     let positions = flows.iter().map(|flow| {
@@ -125,7 +128,7 @@ fn step(step: &Step<'_>, marks: &HashMap<&str, Mark>) -> Markup {
             @for (at, inner) in positions {
                 g transform={ "translate(" (round(at)) " " (HEADER_HEIGHT) ")" } {
                     rect.flow width=(round(inner.size.width + 2.0 * PADDING)) height=(round(inner.size.height + 2.0 * PADDING)) rx="4" {}
-                    g transform={ "translate(" (PADDING) " " (PADDING) ")" } { (flow(inner, marks)) }
+                    g transform={ "translate(" (PADDING) " " (PADDING) ")" } { (flow(inner, progress)) }
                 }
             }
         }
@@ -140,10 +143,12 @@ fn round(value: f64) -> f64 {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::pages::trace::Mark;
 
     fn svg(definition: &str, marks: &[(&str, Mark)]) -> Option<String> {
         let machine = tiebeam_workflow::parse_definition(definition).expect("it is a definition");
-        draw(&machine, &marks.iter().copied().collect()).map(maud::PreEscaped::into_string)
+        let progress = Progress { marks: marks.iter().copied().collect(), edges: [("Check", "Each")].into() };
+        draw(&machine, &progress).map(maud::PreEscaped::into_string)
     }
 
     /// Fails if a state is missing in the graph, wherever it is nested, or if its mark is only a colour.
@@ -174,6 +179,7 @@ States:
         }
         assert!(svg.contains(" · done") && svg.contains(" · running") && !svg.contains("NaN"), "{svg}");
         assert_eq!(svg.matches("class=\"arrow\"").count(), 3);
+        assert!(svg.contains(r#"taken" data-from="Check" data-to="Each""#) && svg.matches("taken").count() == 1);
     }
 
     #[test]

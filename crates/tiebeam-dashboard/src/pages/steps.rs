@@ -1,67 +1,11 @@
-//! Derives from the history of an instance the state of each step after an event, and when each attempt ran.
+//! Derives from the history of an instance when each attempt of each step ran, and how it ended.
 
 use std::collections::HashMap;
 
 use tiebeam_states::value::Value;
 use tiebeam_workflow::HistoryEntry;
 
-/// The state of a step.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum Mark {
-    Running,
-    Done,
-    Failed,
-    Stopped,
-    /// Its compensation has run.
-    Undone,
-}
-
-impl Mark {
-    pub(super) const fn as_str(self) -> &'static str {
-        match self {
-            Self::Running => "running",
-            Self::Done => "done",
-            Self::Failed => "failed",
-            Self::Stopped => "stopped",
-            Self::Undone => "undone",
-        }
-    }
-
-    /// Returns the state that an event gives its step, or all steps if it names none.
-    pub(super) fn of(entry: &HistoryEntry) -> Option<Self> {
-        match entry.event.as_str() {
-            "ExecutionFailed" | "ExecutionTimedOut" | "Failed" => Some(Self::Failed),
-            "ExecutionAborted" | "Cancelled" | "Stuck" => Some(Self::Stopped),
-            "Retried" | "Resumed" => Some(Self::Running),
-            _ if entry.name.is_empty() => None,
-            "CompensationCompleted" => Some(Self::Undone),
-            "StepCompleted" => Some(Self::Done),
-            event if event.ends_with("Exited") => Some(Self::Done),
-            event if event.ends_with("Failed") || event.ends_with("TimedOut") => Some(Self::Failed),
-            event if ["Entered", "Scheduled", "Started"].iter().any(|end| event.ends_with(end)) => Some(Self::Running),
-            _ => None,
-        }
-    }
-}
-
-/// Returns the state of each step after `events`. The script of the page does the same for a replay.
-pub(super) fn marks(events: &[HistoryEntry]) -> HashMap<&str, Mark> {
-    let mut marks: HashMap<&str, Mark> = HashMap::new();
-    for event in events {
-        let Some(mark) = Mark::of(event) else { continue };
-        if !event.name.is_empty() {
-            marks.insert(&event.name, mark);
-            continue;
-        }
-        // When an instance ends, its running steps end too. A retry continues the failed ones.
-        let is_affected = |old: Mark| match mark {
-            Mark::Running => matches!(old, Mark::Failed | Mark::Stopped),
-            _ => old == Mark::Running,
-        };
-        marks.values_mut().filter(|old| is_affected(**old)).for_each(|old| *old = mark);
-    }
-    marks
-}
+use super::trace::{Effect, Mark, Progress};
 
 /// An attempt of a step.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -73,18 +17,18 @@ pub(super) struct Attempt {
 }
 
 /// Returns the attempts of each step, in the order in which the steps began.
-pub(super) fn attempts(events: &[HistoryEntry]) -> Vec<(&str, Vec<Attempt>)> {
+pub(super) fn attempts<'a>(events: &'a [HistoryEntry], effects: &[Effect<'_>]) -> Vec<(&'a str, Vec<Attempt>)> {
     let mut steps: Vec<(&str, Vec<Attempt>)> = Vec::new();
     let mut indexes: HashMap<&str, usize> = HashMap::new();
-    for event in events {
-        let Some(mark) = Mark::of(event) else { continue };
-        if event.name.is_empty() {
-            if mark != Mark::Running {
-                let running = steps.iter_mut().flat_map(|(_, attempts)| attempts).filter(|one| one.end_ms.is_none());
-                running.for_each(|one| (one.end_ms, one.mark) = (Some(event.at_ms), mark));
+    for (event, effect) in events.iter().zip(effects) {
+        let Some(mark) = Mark::of(event) else {
+            for (name, mark) in effect.marks.iter().filter(|(_, mark)| *mark != Mark::Running) {
+                let Some(index) = indexes.get(name) else { continue };
+                let running = steps[*index].1.iter_mut().filter(|one| one.end_ms.is_none());
+                running.for_each(|one| (one.end_ms, one.mark) = (Some(event.at_ms), *mark));
             }
             continue;
-        }
+        };
         let index = *indexes.entry(&event.name).or_insert_with(|| {
             steps.push((&event.name, Vec::new()));
             steps.len() - 1
@@ -130,8 +74,8 @@ impl Step<'_> {
 }
 
 /// Returns a summary of each step, in the order in which the steps began.
-pub(super) fn steps(events: &[HistoryEntry]) -> Vec<Step<'_>> {
-    let marks = marks(events);
+pub(super) fn steps<'a>(events: &'a [HistoryEntry], effects: &[Effect<'_>]) -> Vec<Step<'a>> {
+    let marks = Progress::after(effects).marks;
     let (mut resources, mut errors) = (HashMap::new(), HashMap::new());
     for event in events {
         let text = |field| event.details.get(field).and_then(Value::as_str).filter(|text| !text.is_empty());
@@ -148,12 +92,25 @@ pub(super) fn steps(events: &[HistoryEntry]) -> Vec<Step<'_>> {
         let mark = marks.get(name).copied().unwrap_or(Mark::Running);
         Step { name, mark, attempts, resource: resources.get(name).copied(), error: errors.remove(name) }
     };
-    attempts(events).into_iter().map(step).collect()
+    attempts(events, effects).into_iter().map(step).collect()
 }
 
 #[cfg(test)]
 pub(super) mod tests {
     use super::*;
+    use crate::pages::trace::effects;
+
+    fn attempts(events: &[HistoryEntry]) -> Vec<(&str, Vec<Attempt>)> {
+        super::attempts(events, &effects(None, events))
+    }
+
+    fn steps(events: &[HistoryEntry]) -> Vec<Step<'_>> {
+        super::steps(events, &effects(None, events))
+    }
+
+    fn marks(events: &[HistoryEntry]) -> HashMap<&str, Mark> {
+        Progress::after(&effects(None, events)).marks
+    }
 
     pub(in crate::pages) fn entry(at_ms: i64, event: &str, name: &str) -> HistoryEntry {
         let details = Value::empty_object();
@@ -177,7 +134,7 @@ pub(super) mod tests {
         let failed = |start_ms, end_ms| Attempt { start_ms, end_ms: Some(end_ms), mark: Mark::Failed };
         assert_eq!(attempts(&events), [("Pay", vec![failed(1, 5), failed(9, 12)]), ("Sorry", vec![failed(12, 13)])]);
         assert_eq!(marks(&events[..4])["Pay"], Mark::Failed);
-        assert_eq!(marks(&events)["Pay"], Mark::Done);
+        assert_eq!(marks(&events)["Pay"], Mark::Caught);
         assert_eq!(marks(&events)["Sorry"], Mark::Failed);
     }
 

@@ -4,6 +4,7 @@ use maud::{Markup, html};
 use tiebeam_workflow::HistoryEntry;
 
 use super::steps::attempts;
+use super::trace::Effect;
 use crate::elements::duration;
 
 /// The maximum number of steps that are drawn; the table below has all events.
@@ -20,8 +21,8 @@ const HEADER_HEIGHT: f64 = 22.0;
 /// The maximum number of characters of a step's name beside its bars; the tooltip shows the full name.
 const NAME_MAX: usize = 26;
 
-pub(super) fn draw(events: &[HistoryEntry]) -> Markup {
-    let steps = attempts(events);
+pub(super) fn draw(events: &[HistoryEntry], effects: &[Effect<'_>]) -> Markup {
+    let steps = attempts(events, effects);
     let times = || events.iter().map(|event| event.at_ms).filter(|at| *at > 0);
     let (Some(start), Some(end)) = (times().min(), times().max()) else { return html! {} };
     if steps.is_empty() {
@@ -86,6 +87,7 @@ fn round(value: f64) -> f64 {
 mod tests {
     use super::*;
     use crate::pages::steps::tests::entry;
+    use crate::pages::trace::effects;
 
     #[test]
     fn attempts_are_bars_and_takeovers_are_lines() {
@@ -96,9 +98,9 @@ mod tests {
             entry(5_000, "TaskStateExited", "<Pay>"),
         ];
         (events[2].node, events[3].node) = (2, 2);
-        let svg = draw(&events).into_string();
+        let svg = draw(&events, &effects(None, &events)).into_string();
         assert!(svg.contains("bar-failed") && svg.contains("bar-done") && svg.contains("Node 2 took over"), "{svg}");
         assert!(svg.contains("&lt;Pay&gt; ×2") && !svg.contains("<Pay>"), "{svg}");
-        assert_eq!(draw(&[]).into_string(), "");
+        assert_eq!(draw(&[], &[]).into_string(), "");
     }
 }

@@ -8,7 +8,8 @@ use tiebeam_workflow::{
     HistoryEntry, HistoryError, InstanceDetails, OperateError, Status, Workflows, parse_definition,
 };
 
-use super::steps::{Mark, Step, marks, steps};
+use super::steps::{Step, steps};
+use super::trace::{Effect, Mark, Progress, effects};
 use super::workflows::{definition, instance_link, status};
 use super::{dry_run, graph, timeline};
 use crate::address::{Address, link};
@@ -72,7 +73,8 @@ fn render(
     let events = history.as_ref().unwrap_or(&nothing);
     // Without the script, the address says how many events a replay has shown.
     let at = address.number("at")?.unwrap_or(events.len()).min(events.len());
-    let graph = machine.as_ref().map(|machine| graph::draw(machine, &marks(&events[..at])));
+    let effects = effects(machine.as_ref(), events);
+    let graph = machine.as_ref().map(|machine| graph::draw(machine, &Progress::after(&effects[..at])));
     let graph = html! {
         @match graph {
             Some(Some(svg)) => { h2 { "Graph" } div.graph tabindex="0" { (svg) } }
@@ -82,22 +84,23 @@ fn render(
     };
     // Only a running instance has steps that wait. Its failed steps will be retried.
     let is_running = details.view.status == Status::Running;
-    let mut pending = if is_running { steps(events) } else { Vec::new() };
+    let mut pending = if is_running { steps(events, &effects) } else { Vec::new() };
     pending.retain(|step| matches!(step.mark, Mark::Running | Mark::Failed));
     Ok(View::of("workflows", &details.view.id)
         .part("facts", facts(details))
         .part("pending", html! { @if !pending.is_empty() { h2 { "Pending steps" } (steps_table(&pending)) } })
         .part("actions", actions(details, &pending))
-        .part("replay-events", replay_events(events))
-        .part("replay-controls", replay(address, &details.view.id, events.len(), at))
+        .part("replay-events", replay_events(events, &effects))
+        .part("replay-controls", replay(address, events.len(), at))
         .part("graph", graph)
-        .part("steps", html! { h2 { "Attempts" } (timeline::draw(events)) })
+        .part("replay-details", replay_state(&details.view.id))
+        .part("steps", html! { h2 { "Attempts" } (timeline::draw(events, &effects)) })
         .part("data", payloads(details))
         .part(
             "dry-run",
             html! { @if let Some(machine) = machine { (dry_run::render(address, machine, events, dry_run)) } },
         )
-        .part("events", events_table(address, history, at, members)?))
+        .part("events", events_table(address, history, &effects, at, members)?))
 }
 
 fn facts(details: &InstanceDetails) -> Markup {
@@ -157,13 +160,26 @@ fn actions(details: &InstanceDetails, pending: &[Step<'_>]) -> Markup {
 }
 
 /// Renders the events that the script needs for a replay.
-fn replay_events(events: &[HistoryEntry]) -> Markup {
-    let event = |event: &HistoryEntry| json!([event.at_ms, event.event, event.name, Mark::of(event).map(Mark::as_str)]);
-    let events: Vec<_> = events.iter().take(REPLAYED_MAX).map(event).collect();
-    html! { div #replay-data data-events=(json!(events)) {} }
+fn replay_events(events: &[HistoryEntry], effects: &[Effect<'_>]) -> Markup {
+    let event = |(event, effect): (&HistoryEntry, &Effect<'_>)| {
+        let marks: Vec<_> = effect.marks.iter().map(|(name, mark)| (name, mark.as_str())).collect();
+        json!([event.at_ms, event.event, event.name, marks, effect.edge])
+    };
+    let replayed: Vec<_> = events.iter().zip(effects).take(REPLAYED_MAX).map(event).collect();
+    html! { div #replay-data data-events=(json!(replayed)) data-cut[events.len() > REPLAYED_MAX] {} }
 }
 
-fn replay(address: &Address, id: &str, count: usize, at: usize) -> Markup {
+/// Renders the boxes for the data of a replayed event. They follow the graph, so that it stays beside the controls.
+fn replay_state(id: &str) -> Markup {
+    html! {
+        div.columns #replay-state hidden data-id=(id) {
+            section { h3 { "Before this event" } pre data-keep tabindex="0" {} }
+            section { h3 { "After this event" } pre data-keep tabindex="0" {} }
+        }
+    }
+}
+
+fn replay(address: &Address, count: usize, at: usize) -> Markup {
     let to = |at: usize| address.with(&[("at", &at.to_string())]);
     html! {
         @if count > 0 {
@@ -178,10 +194,6 @@ fn replay(address: &Address, id: &str, count: usize, at: usize) -> Markup {
                     option value=(speed) selected[speed == "1"] { (speed) "×" }
                 } } }
                 output data-keep {}
-            }
-            div.columns #replay-state hidden data-id=(id) {
-                section { h3 { "Before this event" } pre data-keep tabindex="0" {} }
-                section { h3 { "After this event" } pre data-keep tabindex="0" {} }
             }
             noscript { nav.pager aria-label="Replay" {
                 "Event " (at) " of " (count)
@@ -204,6 +216,7 @@ fn payloads(details: &InstanceDetails) -> Markup {
 fn events_table(
     address: &Address,
     history: &Result<Vec<HistoryEntry>, String>,
+    effects: &[Effect<'_>],
     at: usize,
     members: &ClusterView,
 ) -> Result<Markup, PageError> {
@@ -225,7 +238,7 @@ fn events_table(
         }
     };
     if is_compact {
-        return Ok(html! { (tabs) (steps_table(&steps(events))) });
+        return Ok(html! { (tabs) (steps_table(&steps(events, effects))) });
     }
     let after = address.number("after")?.unwrap_or(0);
     let start_ms = events.first().map_or(0, |event| event.at_ms);
@@ -259,7 +272,8 @@ fn steps_table(steps: &[Step<'_>]) -> Markup {
         Mark::Running => Tone::Busy,
         Mark::Done => Tone::Good,
         Mark::Failed => Tone::Bad,
-        Mark::Stopped | Mark::Undone => Tone::Warning,
+        Mark::Caught | Mark::Stopped | Mark::Undone => Tone::Warning,
+        Mark::Aborted => Tone::Neutral,
     };
     let took = |step: &Step<'_>| {
         let (first, last) = (step.attempts.first()?, step.attempts.last()?);
@@ -283,7 +297,7 @@ fn steps_table(steps: &[Step<'_>]) -> Markup {
 }
 
 fn tone(event: &HistoryEntry) -> &'static str {
-    if Mark::of(event) == Some(Mark::Failed) { "bad" } else { "" }
+    if event.event.ends_with("Failed") || event.event.ends_with("TimedOut") { "bad" } else { "" }
 }
 
 fn event_details(event: &HistoryEntry) -> Markup {
