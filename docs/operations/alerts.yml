@@ -204,6 +204,11 @@ groups:
         annotations:
           summary: "{{ $value | humanizePercentage }} of the HTTP requests to {{ $labels.instance }} fail with a status of 500 or above"
           todo: tiebeam qa shows which part of the cluster is unavailable.
+      - alert: TiebeamScheduleFailing
+        expr: increase(tiebeam_scheduler_runs_total{outcome="failed"}[15m]) > 0
+        annotations:
+          summary: "A run of schedule {{ $labels.schedule }} couldn't be started"
+          todo: tiebeam schedule show has the reason. Fix it, then make up for the run with tiebeam schedule trigger.
       - alert: TiebeamDeadLetters
         expr: increase(tiebeam_topics_dead_letters_total[5m]) > 0
         annotations:

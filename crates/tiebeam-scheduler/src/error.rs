@@ -46,6 +46,9 @@ pub enum ScheduleError {
     /// The cluster's version is too low.
     #[error(transparent)]
     Upgrade(#[from] UpgradeNeeded),
+    /// This node has reached no core that tells the cluster's version.
+    #[error("no core has told this node the cluster's version; hint: tiebeam cluster status, and try again")]
+    NoVersion,
     /// This node doesn't know the time on which a majority of the cores agree.
     #[error("no majority of the cores has agreed on the time; hint: see their clocks with tiebeam qa, and try again")]
     NoTime,
@@ -72,7 +75,7 @@ impl ScheduleError {
     #[must_use]
     pub const fn is_retryable(&self) -> bool {
         match self {
-            Self::NoTime | Self::Contended(_) | Self::Overlap { .. } => true,
+            Self::NoVersion | Self::NoTime | Self::Contended(_) | Self::Overlap { .. } => true,
             Self::Keys(error) => error.is_retryable(),
             Self::Workflows(error) => error.is_retryable(),
             _ => false,

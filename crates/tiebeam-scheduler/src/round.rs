@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use tiebeam_api::schedule::{Overlap, ScheduleSpec};
-use tiebeam_workflow::{OperateError, StartDeployedError, Workflows, WorkflowsError};
+use tiebeam_workflow::{Attributes, OperateError, StartDeployedError, Workflows, WorkflowsError};
 use tiebeam_world::error_chain;
 
 use crate::error::ScheduleError;
@@ -16,6 +16,9 @@ pub(crate) const POLL_INTERVAL: Duration = Duration::from_secs(1);
 
 /// The text in an input that stands for the time at which the run is due.
 const TIME_PLACEHOLDER: &str = "{{scheduled_time}}";
+
+/// The attribute of an instance that names its schedule.
+const ATTRIBUTE: &str = "tiebeam.schedule";
 
 /// Describes why a run hasn't started.
 enum StartFailure {
@@ -111,16 +114,20 @@ async fn start(
 ) -> Result<(), StartFailure> {
     let input = spec.input.as_ref().map_or_else(|| "{}".to_owned(), ToString::to_string);
     let (id, input) = (run.id(spec), input.replace(TIME_PLACEHOLDER, &timetable.format(run.due_ms)));
+    let attributes = Attributes::from([(ATTRIBUTE.to_owned(), spec.name.clone())]);
     let failure = match &spec.workflow {
         Some(definition) => {
-            let error = workflows.start_deployed(&id, definition, spec.version, input).await.err();
+            let error = workflows.start_deployed_with(&id, definition, spec.version, input, attributes).await.err();
             let is_open = |error: &StartDeployedError| error.is_retryable() || error.may_have_been_done();
             error.map(|error| (is_open(&error), error_chain(&error)))
         }
-        None => {
-            let error = workflows.start(&id, spec.target(), input).await.err();
-            error.map(|error| (error.is_retryable(), error_chain(&error)))
-        }
+        None => match workflows.start(&id, spec.target(), input).await {
+            Ok(_) => {
+                let error = workflows.set_attributes(&id, attributes).await.err().filter(OperateError::is_retryable);
+                error.map(|error| (true, error_chain(&error)))
+            }
+            Err(error) => Some((error.is_retryable(), error_chain(&error))),
+        },
     };
     match failure {
         None => Ok(()),

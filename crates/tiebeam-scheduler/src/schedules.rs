@@ -63,7 +63,9 @@ impl Schedules {
     /// [`ScheduleError`], for instance if the spec is invalid, or its definition isn't deployed.
     pub fn apply(&self, mut spec: ScheduleSpec) -> Outcome<'_, AppliedSchedule> {
         Box::pin(async move {
-            self.context.cluster.version().require(ClusterVersion::V3, "schedules")?;
+            // An edge that has just started doesn't know the version yet.
+            let version = self.context.client.cluster_version(CHANGE_TIMEOUT).await;
+            version.map_err(|_| ScheduleError::NoVersion)?.require(ClusterVersion::V3, "a schedule")?;
             spec.check()?;
             let (timetable, paused) = (Timetable::new(&spec)?, spec.paused.take());
             timetable.check_not_empty()?;
@@ -212,11 +214,14 @@ impl Schedules {
         };
         let mut schedule = former.clone().unwrap_or_else(|| StoredSchedule::new(spec.clone(), now_ms));
         if schedule.spec != *spec || former.is_none() {
-            // The runs that are due belong to the former spec.
-            if let Ok(former) = Timetable::new(&schedule.spec) {
-                while !round::decide(&self.workflows, &mut schedule, &former, now_ms).await? {}
+            // The runs that are due belong to the former spec. After a long outage, the scheduler catches up first.
+            let former_times = Timetable::new(&schedule.spec).ok();
+            if let Some(times) = &former_times
+                && !round::decide(&self.workflows, &mut schedule, times, now_ms).await?
+            {
+                return Ok(None);
             }
-            if !Timetable::new(&schedule.spec).is_ok_and(|former| former == *timetable) {
+            if former_times.as_ref() != Some(timetable) {
                 schedule.runs.continue_from(now_ms);
             }
             (schedule.version, schedule.by, schedule.at_ms) = (schedule.version + 1, self.by.to_string(), now_ms);

@@ -6,6 +6,7 @@ use std::time::Duration;
 use tiebeam_node::cache::CacheOptions;
 use tiebeam_node::events::{Event, ListEvents, QueryError, StoreError};
 use tiebeam_node::local::{self, LocalNode, Ports};
+use tiebeam_node::schedule::{ScheduleError, ScheduleSpec};
 use tiebeam_node::topics::queue::{QueueError, QueueOptions};
 use tiebeam_node::wire::{ClusterVersion, NodeId};
 use tiebeam_node::{Config, Node};
@@ -58,6 +59,10 @@ async fn ask(node: &Node, request: &str) -> String {
     answer
 }
 
+fn daily() -> ScheduleSpec {
+    ScheduleSpec::cron("daily", "@daily", "UTC").workflow_code("report")
+}
+
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn only_an_embedded_node_raises_the_version_of_old_data_at_once() {
     let dir = tempfile::tempdir().unwrap();
@@ -75,6 +80,8 @@ async fn only_an_embedded_node_raises_the_version_of_old_data_at_once() {
     assert_eq!((stored, found), (Err(StoreError::Version), Err(QueryError::Version)));
     let refused = node.handle().topics().queue("jobs", "work").create(QueueOptions::default()).await;
     assert!(matches!(refused, Err(QueueError::Upgrade(_))), "{refused:?}");
+    let refused = node.handle().schedules().apply(daily()).await;
+    assert!(matches!(refused, Err(ScheduleError::Upgrade(_))), "{refused:?}");
     node.stop().await;
 
     let node = Node::embedded(dir.path()).await.unwrap();
@@ -159,9 +166,12 @@ async fn edge_that_has_just_started_waits_for_the_version_instead_of_refusing_re
     let edge = start(&laid_out[1..]).await.remove(0);
     let queue = edge.handle().topics().queue("jobs", "work");
     let cache = edge.handle().cache::<u32, String>("items", CacheOptions::new(1 << 20, String::len)).unwrap();
-    let (created, invalidated, mut core) =
-        tokio::join!(biased; queue.create(QueueOptions::default()), cache.invalidate(&1), start(&laid_out[..1]));
+    let applied = edge.handle().schedules().apply(daily());
+    let (applied, created, invalidated, mut core) = tokio::join!(
+        biased; applied, queue.create(QueueOptions::default()), cache.invalidate(&1), start(&laid_out[..1])
+    );
     // A slow start of the core may outlast the requests.
+    assert!(applied.as_ref().err().is_none_or(|error| error.is_retryable()), "{applied:?}");
     assert!(created.as_ref().err().is_none_or(|error| error.is_retryable()), "{created:?}");
     assert!(invalidated.as_ref().err().is_none_or(|error| error.is_retryable()), "{invalidated:?}");
     queue.create(QueueOptions::default()).await.unwrap();

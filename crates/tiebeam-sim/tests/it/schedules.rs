@@ -10,7 +10,7 @@ use tiebeam_node::{Bytes, Handle, Node, WorkflowApp};
 use tiebeam_sim::workload::Cores;
 use tiebeam_sim::{NodeContext, SECOND, Simulation, run_simulated};
 use tiebeam_wire::NodeId;
-use tiebeam_workflow::Wf;
+use tiebeam_workflow::{Search, Wf};
 use tiebeam_world::lock;
 use tracing::Level;
 
@@ -24,6 +24,8 @@ struct Observed {
     epoch_ms: i64,
     /// The number of instances that the cluster has started.
     started: u64,
+    /// The number of instances that name the schedule `all`.
+    found: usize,
     schedules: Vec<ScheduleView>,
 }
 
@@ -48,6 +50,12 @@ async fn run_core(node_ctx: NodeContext, cores: Cores, specs: Vec<ScheduleSpec>,
     }
     loop {
         tiebeam_world::sleep(Duration::from_secs(1)).await;
+        if node_ctx.node() == NodeId(1) && node_ctx.env.now() > 3_600 * SECOND {
+            let mut search = Search::default();
+            search.attributes.insert("tiebeam.schedule".to_owned(), "all".to_owned());
+            let found = node.handle().workflows().search(&search).await.map_or(0, |found| found.len());
+            lock(&observed).found = found;
+        }
         let (counts, schedules) =
             (node.handle().workflows().counts().await, node.handle().schedules().list("", 9).await);
         if let (Ok(counts), Ok(schedules)) = (counts, schedules) {
@@ -124,5 +132,5 @@ fn runs_of_an_outage_of_all_cores_follow_the_policy_for_missed_runs() {
     let last =
         observed.schedules.iter().map(|of| &of.recent_runs[0]).map(|run| format!("{} {}", run.count, run.outcome));
     assert_eq!(last.collect::<Vec<_>>(), ["1 started", "1 started", "3 skipped"]);
-    assert_eq!((observed.started, observed.runs.len()), (3 + 1, 3));
+    assert_eq!((observed.started, observed.runs.len(), observed.found), (3 + 1, 3, 3));
 }
