@@ -38,7 +38,7 @@ async fn run_core(node_ctx: NodeContext, cores: Cores, specs: Vec<ScheduleSpec>,
     let tick = WorkflowApp::new("tick", move |_: Handle, _: Wf, input: Bytes| {
         let due_ms = tiebeam_states::parse_timestamp(str::from_utf8(&input).unwrap().trim_matches('"')).unwrap();
         let seen = &mut *lock(&seen);
-        seen.runs.entry(due_ms).or_insert(seen.epoch_ms + (env.now() / 1_000_000) as i64);
+        seen.runs.entry(due_ms).or_insert_with(|| seen.epoch_ms + (env.now() / 1_000_000) as i64);
         async { Ok(Bytes::new()) }
     });
     let node: Node = cores.start(&node_ctx, Arc::new(tick)).await.unwrap();
