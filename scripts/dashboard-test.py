@@ -451,7 +451,8 @@ def use_a_schedule(browser):
     """Creates a schedule, and does everything that its page offers."""
     browser.open("schedules")
     browser.click("New schedule…")
-    spec = {"name": "nightly", "workflow": "order", "cron": "30 2 * * *", "time_zone": "Europe/Vienna", "input": {"seats": 1, "names": ["<b>"]}}
+    spec = {"name": "nightly", "workflow": "order", "cron": "30 2 * * *", "time_zone": "Europe/Vienna"}
+    spec["input"] = {"seats": 1, "names": ["<b>"]}
     browser.type("textarea[name=spec]", json.dumps(spec))
     browser.click("Apply")
     browser.until("T02:30:00+0", "#facts")
