@@ -167,7 +167,7 @@ groups:
       - alert: TiebeamWorkflowJournalsLarge
         expr: sum(tiebeam_workflow_large_journals) > 0
         annotations:
-          summary: "{{ $value }} workflow instances have filled half of their journal, and are stuck when it is full"
+          summary: "{{ $value }} workflow instances have filled half of their journal, and stop when it is full"
           todo: tiebeam workflow list --attribute tiebeam.journal=large names them; let each continue as a new instance.
       - alert: TiebeamWorkflowsStuck
         expr: sum(tiebeam_workflow_instances{state="stuck"}) > 0

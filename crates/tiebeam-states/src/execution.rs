@@ -241,6 +241,12 @@ impl Execution {
         self.last_event
     }
 
+    /// Returns whether the history has half of the events at which the execution fails.
+    #[must_use]
+    pub const fn is_half_full(&self) -> bool {
+        self.event_count >= EVENTS_MAX / 2
+    }
+
     /// Returns whether the history is full. One slot is reserved for the event that reports this.
     const fn is_full(&self) -> bool {
         self.event_count >= EVENTS_MAX - 1

@@ -265,6 +265,11 @@ impl ExecutionState {
         None
     }
 
+    /// See [`Execution::is_half_full`].
+    pub(crate) fn is_half_full(&self) -> bool {
+        self.execution.as_ref().is_some_and(Execution::is_half_full)
+    }
+
     /// Whether there was an [`Event::ExecutionStarted`].
     pub(crate) const fn has_started(&self) -> bool {
         self.execution.is_some()

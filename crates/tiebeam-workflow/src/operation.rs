@@ -4,7 +4,7 @@ use bytes::Bytes;
 use serde::{Deserialize, Serialize};
 use tiebeam_wire::codec::{self, DecodeError};
 
-use crate::command::{Command, StartInstance};
+use crate::command::{Command, Fork, StartInstance};
 use crate::search::Attributes;
 
 /// First byte of a list of operations in the log.
@@ -31,6 +31,10 @@ pub(crate) enum Operation {
         token: String,
         at_ms: i64,
     },
+    Fork {
+        fork: Fork,
+        attributes: Attributes,
+    },
 }
 
 impl Operation {
@@ -47,7 +51,7 @@ impl Operation {
     pub(crate) fn started_id(&self) -> Option<&str> {
         match self {
             Self::Command(command) => command.started_id(),
-            Self::Start { start, .. } => Some(&start.id),
+            Self::Start { start, .. } | Self::Fork { fork: Fork { start, .. }, .. } => Some(&start.id),
             Self::SetAttributes { .. } | Self::Redrive { .. } => None,
         }
     }
@@ -60,6 +64,9 @@ impl Operation {
             Self::Command(command) => command.approximate_bytes(),
             Self::Start { start, attributes } => start.id.len() + start.input.len() + of(attributes),
             Self::SetAttributes { id, attributes } => id.len() + of(attributes),
+            Self::Fork { fork: Fork { start, events }, attributes } => {
+                start.input.len() + events.iter().map(|of| of.event.approximate_bytes()).sum::<usize>() + of(attributes)
+            }
             Self::Redrive { id, token, .. } => id.len() + token.len(),
         }
     }

@@ -163,6 +163,7 @@ impl Partition {
         let reply = match operation {
             Operation::Command(command) => self.execute_one(command),
             Operation::Start { start, attributes } => self.start(start, attributes),
+            Operation::Fork { fork, attributes } => self.fork(fork, attributes),
             Operation::SetAttributes { id, attributes } => self.set_attributes(&id, attributes),
             Operation::Redrive { id, token, at_ms } => self.redrive(&id, token, at_ms),
         };
@@ -188,7 +189,7 @@ impl Partition {
             Command::Send { id, message_id, message } => self.send(&id, message_id, message),
             Command::Retry { id, at_ms } => self.retry(&id, at_ms),
             Command::Resolve { id, note } => self.resolve(&id, note),
-            Command::Fork(fork) => self.fork(fork),
+            Command::Fork(fork) => self.fork(fork, Attributes::new()),
             Command::Forget { ids } => self.forget(&ids),
             Command::RemoveDefinition { name, at_ms } => {
                 self.definitions.undeploy(&name, at_ms, self.instances.in_use())

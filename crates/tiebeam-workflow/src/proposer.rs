@@ -52,7 +52,8 @@ impl Proposer {
         self.propose_operation(Operation::Command(command))
     }
 
-    fn propose_operation(&self, operation: Operation) -> BoxFuture<'static, Result<Reply, OutcomeUnknown>> {
+    /// As [`Proposer::propose`]. The cluster must have version 3.
+    pub(crate) fn propose_operation(&self, operation: Operation) -> BoxFuture<'static, Result<Reply, OutcomeUnknown>> {
         let queue = self.queue.clone();
         Box::pin(async move {
             let (tx, rx) = oneshot::channel();

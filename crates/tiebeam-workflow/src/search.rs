@@ -16,7 +16,8 @@ const VERSION: u8 = 4;
 /// set by the cluster.
 pub type Attributes = BTreeMap<String, String>;
 
-/// The attribute that an unfinished instance has once its journal is half full. Its value is `large`.
+/// The attribute that an unfinished instance has once its journal is half full, or its definition has used half of the
+/// events that it may. Its value is `large`.
 pub const JOURNAL_ATTRIBUTE: &str = "tiebeam.journal";
 pub(crate) const LARGE: &str = "large";
 

@@ -319,7 +319,7 @@ impl Workflows {
 }
 
 /// Reads a definition if it declares attributes. Most don't, and aren't parsed.
-fn with_attributes(source: &str) -> Option<Document> {
+pub(super) fn with_attributes(source: &str) -> Option<Document> {
     let document = source.contains(SEARCH_ATTRIBUTES).then(|| Document::parse(source).ok())??;
     document.value.get(SEARCH_ATTRIBUTES).is_some().then_some(document)
 }

@@ -2,13 +2,16 @@
 
 use bytes::Bytes;
 use futures::future::BoxFuture;
+use tiebeam_states::definition::search_attributes;
 
-use super::deploy::unexpected_reply;
+use super::deploy::{unexpected_reply, with_attributes};
 use super::{Started, Workflows, WorkflowsError, partition_of};
 use crate::command::{Command, Fork, Refusal, Reply, StartInstance};
 use crate::event::{Event, RecordedEvent, effective};
 use crate::history::{self, HistoryError};
+use crate::operation::Operation;
 use crate::query::InstanceDetails;
+use crate::search::Attributes;
 
 /// Describes why an instance was not started from the history of another one, or why the outcome is unknown.
 #[derive(Debug, thiserror::Error)]
@@ -31,6 +34,9 @@ pub enum ForkError {
     /// different history.
     #[error("an instance gets another input only if it begins at the first event")]
     Input,
+    /// The new input has an array or an object where the definition declares an attribute.
+    #[error("input is not valid: {0}")]
+    Attribute(String),
     /// Before the event, a task ran that the first instance undoes if it fails, or has undone.
     #[error("before event {event}, workflow {id:?} did something that it can undo; begin at an earlier event")]
     Effects {
@@ -108,18 +114,20 @@ impl Workflows {
                 input: input.unwrap_or(details.input),
                 at_ms: self.client.clock().now_ms(),
             };
-            let command = if kept.is_empty() {
-                Command::StartInstance(start)
-            } else {
-                Command::Fork(Fork { start, events: kept })
+            let attributes = self.attributes_of_fork(id, &start, kept.is_empty()).await?;
+            let operation = match (kept.is_empty(), attributes.is_empty()) {
+                (true, true) => Operation::Command(Command::StartInstance(start)),
+                (true, false) => Operation::Start { start, attributes },
+                (false, true) => Operation::Command(Command::Fork(Fork { start, events: kept })),
+                (false, false) => Operation::Fork { fork: Fork { start, events: kept }, attributes },
             };
             let partition = partition_of(new_id);
-            let mut reply = self.propose(partition, &command).await?;
+            let mut reply = self.operate(partition, operation.clone()).await?;
             if reply == Reply::NotDeployed {
                 let definition = self.definition(&details.view.definition, Some(details.version)).await?;
                 let definition = definition.ok_or_else(|| ForkError::NoDefinition(id.to_owned()))?;
                 self.propose(partition, &Command::CopyDefinition(definition)).await?;
-                reply = self.propose(partition, &command).await?;
+                reply = self.operate(partition, operation).await?;
             }
             match reply {
                 Reply::Started => Ok(Started::Now),
@@ -128,6 +136,22 @@ impl Workflows {
                 other => Err(unexpected_reply(partition, &other).into()),
             }
         })
+    }
+
+    /// Returns the attributes of a fork of `id`: those of its input if it begins anew, or else those of `id`.
+    async fn attributes_of_fork(&self, id: &str, start: &StartInstance, is_new: bool) -> Result<Attributes, ForkError> {
+        if !is_new {
+            let mut attributes = self.attributes(id).await?.unwrap_or_default();
+            attributes.retain(|name, _| !name.starts_with("aws.") && !name.starts_with("tiebeam."));
+            return Ok(attributes);
+        }
+        let definition = self.definition(&start.definition, Some(start.version)).await?;
+        let document = definition.and_then(|definition| with_attributes(&definition.source));
+        // An input that isn't JSON makes the instance stuck, with the reason.
+        let Some((document, input)) = document.zip(crate::execution::parse(&start.input).ok()) else {
+            return Ok(Attributes::new());
+        };
+        search_attributes(&document.value, &input).map_err(ForkError::Attribute)
     }
 
     /// Returns the events of a journal that led to the history before `event`.

@@ -16,6 +16,7 @@ use tiebeam_states::definition::StateMachine;
 use tiebeam_states::execution::{Outcome, TaskId, TimerId};
 use tiebeam_states::failure::names;
 use tiebeam_states::value::Value;
+use tiebeam_wire::ClusterVersion;
 use tokio::sync::{mpsc, watch};
 
 use self::calls::RunningTask;
@@ -26,10 +27,12 @@ use crate::definition::parse_definition;
 use crate::event::{Event, StepId};
 use crate::execution::{ExecutionState, TIMED_OUT, latest_deadline_ms, parse};
 use crate::limits::{CAUSE_BYTES_MAX, ERROR_BYTES_MAX, JOURNAL_BYTES_MAX, STEP_BYTES_MAX, truncate_error, truncate_to};
+use crate::operation::Operation;
 use crate::pacer::Pacer;
 use crate::partition::{AwaitedTasks, Inbox, Received};
 use crate::proposer::Proposer;
 use crate::registry::Registry;
+use crate::search::{JOURNAL_ATTRIBUTE, LARGE};
 use crate::task::{TaskError, signal_name};
 use crate::timer::InstanceClock;
 use crate::waiting_parents::{WaitingParentGuard, WaitingParents};
@@ -59,6 +62,8 @@ struct Runner {
     position: u32,
     /// Whether the last record has put the instance to sleep.
     is_asleep: bool,
+    /// Whether the instance is to get [`JOURNAL_ATTRIBUTE`] when its history is half full.
+    must_warn: bool,
     /// The events that the execution has handled but the journal doesn't have yet, and when they happened.
     unwritten: Vec<Event>,
     at_ms: i64,
@@ -148,7 +153,7 @@ fn interrupted() -> Exit {
 impl Runner {
     /// Restores the execution from its journal, unless it was parked.
     async fn load(args: InstanceArgs, source: String) -> Result<Self, Halt> {
-        let position = position(&args);
+        let (position, is_upgraded) = (position(&args), (args.version)() >= ClusterVersion::V3);
         let InstanceArgs { id, term, node, load, inbox, registry, proposer, waiting, clock, is_reload, parked, .. } =
             args;
         // Any event but its end could lead into the work again at which the last run was interrupted or got stuck.
@@ -172,6 +177,7 @@ impl Runner {
             execution,
             position,
             is_asleep: false,
+            must_warn: false,
             unwritten: Vec::new(),
             at_ms: 0,
             clock: InstanceClock::new(clock, load.woken_ms),
@@ -189,6 +195,7 @@ impl Runner {
         for recorded in load.journal.effective() {
             runner.interpret(recorded.at_ms, &recorded.event, |_| false).await?;
         }
+        runner.must_warn = is_upgraded && !runner.execution.is_half_full();
         if ends_first {
             runner.cancel_or_time_out(deadline_ms).await?;
             if runner.unwritten.last().is_some_and(Event::is_end) {
@@ -366,6 +373,12 @@ impl Runner {
 
     /// Writes the new events to the journal. Returns the result of the run if it ends with them.
     async fn write(&mut self) -> Option<Exit> {
+        if self.must_warn && self.execution.is_half_full() {
+            let (id, attributes) = (self.id.clone(), [(JOURNAL_ATTRIBUTE.to_owned(), LARGE.to_owned())].into());
+            // After an error the record fails too.
+            self.must_warn =
+                self.proposer.propose_operation(Operation::SetAttributes { id, attributes }).await.is_err();
+        }
         if !self.unwritten.last().is_some_and(Event::is_end) {
             self.record_status_events();
         }

@@ -11,7 +11,7 @@ use crate::query::Counts;
 use crate::search::Attributes;
 
 impl Partition {
-    pub(super) fn fork(&mut self, Fork { start, events }: Fork) -> Reply {
+    pub(super) fn fork(&mut self, Fork { start, events }: Fork, attributes: Attributes) -> Reply {
         let events_only: Vec<Event> = events.iter().map(|recorded| recorded.event.clone()).collect();
         let cost: usize = events_only.iter().map(Event::approximate_bytes).sum();
         let refusal = match check_events(&events_only) {
@@ -26,7 +26,7 @@ impl Partition {
             return Reply::Refused(refusal);
         }
         let (id, at_ms) = (start.id.clone(), start.at_ms);
-        match self.start(start, Attributes::new()) {
+        match self.start(start, attributes.clone()) {
             Reply::Started => {}
             other => return other,
         }
@@ -34,6 +34,7 @@ impl Partition {
         let journal = Journal::new(events);
         let from = journal.position();
         *instance = Instance::restore(instance.queue_number, instance.start.clone(), journal);
+        instance.attributes = attributes;
         instance.stamp(at_ms, 0, self.term);
         // This event undoes nothing here. It gives the timeouts of the instance the time that they had left.
         instance.push(Event::Retried { from }, &mut Counts::default());

@@ -45,6 +45,9 @@ fn instances_are_found_by_attribute_status_and_time_also_after_a_kill() {
     assert_eq!(list(&node, &["--attribute", ada, "--status", "cancelled"]), ["a"]);
     assert_eq!(list(&node, &["--until", "1h"]), [""; 0]);
     assert!(node.run_ok(&["workflow", "show", "b"]).contains("customer=Hopper,seats=2"));
+    node.run_ok(&["workflow", "fork", "b", "b2", "--event", "3"]);
+    node.run_ok(&["workflow", "fork", "a", "a2", "--input", r#"{"customer": {"name": "Hopper"}}"#]);
+    assert_eq!(list(&node, &["--attribute", "customer=Hopper"]), ["a2", "b2", "b"]);
     for (arguments, error) in [
         (&["list", "--attribute", "customer"][..], "expected NAME=VALUE"),
         (&["list", "--attribute", "a=1", "--attribute", "a=2"], "only one value"),

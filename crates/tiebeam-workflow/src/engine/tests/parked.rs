@@ -78,3 +78,19 @@ async fn long_execution_continues_without_its_journal() {
     .await;
     assert_eq!(log.result("i"), format!("Completed {}", (0..ROUNDS).sum::<u64>()));
 }
+
+/// The limit of events comes long before that of bytes.
+#[tokio::test(start_paused = true)]
+async fn execution_that_has_used_half_of_its_events_counts_as_large() {
+    let source = r#"{"StartAt":"Count","States":{
+        "Count":{"Type":"Pass","Parameters":{"left.$":"States.MathAdd($.left, -1)"},"Next":"More"},
+        "More":{"Type":"Choice","Choices":[{"Variable":"$.left","NumericGreaterThan":0,"Next":"Count"}],"Default":"Wait"},
+        "Wait":{"Type":"Task","Resource":"signal:go","End":true}}}"#;
+    let log = MemoryLog::new();
+    log.start_definition("short", source, r#"{"left":3000}"#);
+    log.start_definition("long", source, r#"{"left":3200}"#);
+    log.lead(1);
+    let _engine = engine(&log, tasks(&Endpoint::default()), Config::default()).await;
+    log.until(|partition| partition.queued(0, 1).is_empty()).await;
+    assert_eq!(log.read(Partition::large_journals), 1);
+}
