@@ -13,7 +13,7 @@ use tiebeam_actor::{Addr, ExitReason, System};
 use tiebeam_wire::{Incarnation, NodeId};
 use tiebeam_world::ClusterClock;
 
-use self::memory::{MemoryLogs, MemoryReplica};
+use self::memory::{MemoryLogs, MemoryReplica, STUCK_IDLE_MAX};
 use self::tasks::{MockedTasks, Purpose};
 use crate::client::Workflows;
 use crate::engine::{Config, LeadershipWatcher, Shared};
@@ -66,15 +66,26 @@ impl TestKit {
     /// Returns the client that deploys, starts, signals and reads workflows, as on a node.
     ///
     /// So that no test hangs, its waits fail if no instance sleeps and nothing has happened for a year, or for an hour
-    /// while an instance is stuck.
+    /// while an instance is stuck. They also fail if an instance lacks its code for an hour.
     #[must_use]
     pub const fn workflows(&self) -> &Workflows {
         &self.workflows
     }
 
     /// Lets `duration` pass, and then 10 ms in which the workflows do what is due.
+    ///
+    /// # Panics
+    /// If an instance lacks its code for an hour of that time.
     pub async fn skip(&self, duration: Duration) {
-        tiebeam_world::sleep(duration.saturating_add(SETTLE)).await;
+        let (end, mut missing) = (tiebeam_world::now() + duration, None);
+        while end.since(tiebeam_world::now()) > STUCK_IDLE_MAX {
+            tiebeam_world::sleep(STUCK_IDLE_MAX).await;
+            let before = std::mem::replace(&mut missing, self.logs.missing_code());
+            if let Some(cause) = before.filter(|_| missing.is_some()) {
+                panic!("{cause}");
+            }
+        }
+        tiebeam_world::sleep_until(end + SETTLE).await;
     }
 
     /// Returns the time that has passed for the workflows since the kit started.
@@ -124,6 +135,7 @@ impl TestKit {
         self.term += 1;
         let mut registry = self.registry.clone();
         registry.set_workflows(self.logs.client_of_engines());
+        registry.set_dispatcher(self.logs.dispatcher.clone());
         registry.set_task_runner(self.tasks.clone());
         let registry = Arc::new(registry);
         for replica in self.logs.replicas(self.term) {

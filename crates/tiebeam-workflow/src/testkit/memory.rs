@@ -13,6 +13,7 @@ use tiebeam_world::{ClusterClock, lock};
 use tokio::sync::watch;
 
 use crate::client::Workflows;
+use crate::dispatcher::{Dispatcher, WaitReason};
 use crate::limits::PARTITIONS;
 use crate::log_client::{Answered, LogClient};
 use crate::partition::Partition;
@@ -22,14 +23,15 @@ use crate::replica::Replica;
 /// How long the test may wait while nothing happens and no instance sleeps.
 const IDLE_MAX: Duration = Duration::from_secs(365 * 24 * 60 * 60);
 
-/// The same while an instance is stuck. Its parent asks for it every second, so a year would take long.
-const STUCK_IDLE_MAX: Duration = Duration::from_secs(60 * 60);
+/// The same while an instance is stuck or lacks its code. Timers tick then, so a year would take long.
+pub(super) const STUCK_IDLE_MAX: Duration = Duration::from_secs(60 * 60);
 
 /// One log for each partition.
 #[derive(Clone)]
 pub(super) struct MemoryLogs {
     logs: Arc<[Arc<Log>]>,
     clock: ClusterClock,
+    pub(super) dispatcher: Dispatcher,
     /// Whether a wait fails if it seems to be in vain.
     gives_up: bool,
 }
@@ -54,7 +56,7 @@ impl MemoryLogs {
             let applied = watch::Sender::new((0, tiebeam_world::now()));
             Arc::new(Log { partition: Mutex::new(Partition::new()), applied })
         };
-        Self { logs: (0..PARTITIONS).map(log).collect(), clock, gives_up: false }
+        Self { logs: (0..PARTITIONS).map(log).collect(), clock, dispatcher: Dispatcher::default(), gives_up: false }
     }
 
     pub(super) fn now_ms(&self) -> i64 {
@@ -78,11 +80,23 @@ impl MemoryLogs {
         &self.logs[route.group.0 as usize]
     }
 
+    /// Describes a workflow whose instances wait for code, if there is one.
+    pub(super) fn missing_code(&self) -> Option<String> {
+        let (name, _) = self.dispatcher.backlogs().into_keys().find(|(_, reason)| *reason == WaitReason::Code)?;
+        Some(format!("the kit has no code for an instance of {name}; hint: is it in the registry, with all its patches?"))
+    }
+
     /// Returns for how long nothing has happened and the likely cause, if a further wait seems to be in vain.
     fn standstill(&self) -> Option<(Duration, String)> {
         let idle = tiebeam_world::now().since(self.logs.iter().map(|log| log.applied.borrow().1).max()?);
         let has_timer = |log: &Arc<Log>| lock(&log.partition).next_wake_ms().is_some_and(|at_ms| at_ms < i64::MAX);
-        if idle < STUCK_IDLE_MAX || self.logs.iter().any(has_timer) {
+        if idle < STUCK_IDLE_MAX {
+            return None;
+        }
+        if let Some(cause) = self.missing_code() {
+            return Some((idle, cause));
+        }
+        if self.logs.iter().any(has_timer) {
             return None;
         }
         let stuck = self.logs.iter().find_map(|log| {

@@ -100,6 +100,16 @@ async fn wait_for_a_parent_names_its_stuck_child() {
     assert!(error.ends_with(r#"workflow "p/c/1" is stuck: code panicked: boom"#), "{error}");
 }
 
+#[tokio::test(start_paused = true)]
+async fn waits_name_a_workflow_that_is_not_registered() {
+    let kit = TestKit::start(Registry::new()).await;
+    let forgotten = kit.workflows().start(&Workflow::<(), ()>::registered("forgotten"), "f", &()).await.unwrap();
+    let expected = "the kit has no code for an instance of forgotten";
+    assert!(error_chain(&forgotten.result().await.unwrap_err()).contains(expected));
+    let panic = AssertUnwindSafe(kit.skip(30 * DAY)).catch_unwind().await.unwrap_err();
+    assert!(panic_message(&*panic).contains(expected));
+}
+
 #[tokio::test]
 async fn kit_refuses_a_clock_that_runs() {
     let panic = AssertUnwindSafe(TestKit::start(Registry::new())).catch_unwind().await.unwrap_err();
