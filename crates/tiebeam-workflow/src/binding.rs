@@ -28,6 +28,11 @@ use crate::task::{TaskCall, TaskError, TaskRunner, is_http_invoke};
 pub trait BindingSource: fmt::Debug + Send + Sync + 'static {
     /// Returns the bindings with every change that was acknowledged before, or why they can't be read now.
     fn bindings(&self) -> BoxFuture<'_, Result<Arc<Bindings>, String>>;
+
+    /// Returns whether mocks do the tasks, so that none needs a binding.
+    fn is_mocked(&self) -> bool {
+        false
+    }
 }
 
 /// Does the tasks that need a binding or a connection. A node has one.

@@ -14,7 +14,7 @@ use tiebeam_wire::{Incarnation, NodeId};
 use tiebeam_world::ClusterClock;
 
 use self::memory::{MemoryLogs, MemoryReplica, STUCK_IDLE_MAX};
-use self::tasks::{MockedTasks, Purpose};
+use self::tasks::{MockedBindings, MockedTasks, Purpose};
 use crate::client::Workflows;
 use crate::engine::{Config, LeadershipWatcher, Shared};
 use crate::registry::Registry;
@@ -57,7 +57,8 @@ impl TestKit {
         let clock = ClusterClock::default();
         clock.set_agreed(BEGIN_MS);
         let logs = MemoryLogs::new(clock);
-        let (workflows, system) = (logs.client_of_test(), System::new(NodeId(1), Incarnation(1)));
+        let workflows = logs.client_of_test().with_bindings(Arc::new(MockedBindings));
+        let system = System::new(NodeId(1), Incarnation(1));
         let mut kit = Self { logs, workflows, tasks: Arc::default(), registry, term: 0, system, engines: Vec::new() };
         kit.start_engines().await;
         kit
@@ -110,7 +111,7 @@ impl TestKit {
     }
 
     /// Makes `mock` do each attempt of the tasks in states called `state`, in place of an earlier mock. It gets the
-    /// input of the task and returns its result.
+    /// input of the task and returns its result. Tasks that name a service of AWS need no binding.
     ///
     /// A task without a mock fails its workflow with `States.Runtime`. Tasks that wait for a signal, a child or the
     /// worker of an activity work as on a node, and need none.

@@ -83,7 +83,9 @@ impl MemoryLogs {
     /// Describes a workflow whose instances wait for code, if there is one.
     pub(super) fn missing_code(&self) -> Option<String> {
         let (name, _) = self.dispatcher.backlogs().into_keys().find(|(_, reason)| *reason == WaitReason::Code)?;
-        Some(format!("the kit has no code for an instance of {name}; hint: is it in the registry, with all its patches?"))
+        Some(format!(
+            "the kit has no code for an instance of {name}; hint: is it in the registry, with all its patches?"
+        ))
     }
 
     /// Returns for how long nothing has happened and the likely cause, if a further wait seems to be in vain.

@@ -3,15 +3,17 @@
 use std::collections::BTreeMap;
 use std::future::ready;
 use std::panic::{AssertUnwindSafe, catch_unwind};
-use std::sync::Mutex;
+use std::sync::{Arc, Mutex};
 
 use futures::future::BoxFuture;
 use serde::Serialize;
 use serde::de::DeserializeOwned;
+use tiebeam_api::binding::Bindings;
 use tiebeam_states::failure::names;
 use tiebeam_states::value::Value;
 use tiebeam_world::{lock, panic_message};
 
+use crate::binding::BindingSource;
 use crate::task::{TaskCall, TaskError, TaskRunner};
 use crate::typed::json;
 
@@ -27,6 +29,20 @@ pub(super) enum Purpose {
 /// The mocks, by the name of their state.
 #[derive(Default)]
 pub(super) struct MockedTasks(Mutex<BTreeMap<(String, Purpose), Mock>>);
+
+/// Lets a definition be deployed without bindings and connections.
+#[derive(Debug)]
+pub(super) struct MockedBindings;
+
+impl BindingSource for MockedBindings {
+    fn bindings(&self) -> BoxFuture<'_, Result<Arc<Bindings>, String>> {
+        Box::pin(ready(Ok(Arc::default())))
+    }
+
+    fn is_mocked(&self) -> bool {
+        true
+    }
+}
 
 impl MockedTasks {
     pub(super) fn set<I: DeserializeOwned, O: Serialize>(

@@ -65,6 +65,26 @@ async fn compensation_of_a_definition_has_its_own_mock() {
 }
 
 #[tokio::test(start_paused = true)]
+async fn tasks_of_aws_are_mocked_without_bindings() {
+    let source = "
+StartAt: Price
+States:
+  Price:
+    Type: Task
+    Resource: arn:aws:states:::lambda:invoke
+    Parameters: {FunctionName: price, Payload.$: $}
+    OutputPath: $.Payload
+    End: true
+";
+    let kit = TestKit::start(Registry::new()).await;
+    kit.workflows().deploy("price", source).await.unwrap();
+    kit.mock_task("Price", |call: Value| Ok(json!({"Payload": call["Payload"].as_u64().unwrap() * 2})));
+    let price = kit.workflows().start(&Workflow::<u64, u64>::deployed("price"), "p", &21).await.unwrap();
+    assert_eq!(price.result().await.unwrap(), 42);
+    assert!(kit.workflows().deploy("broken", &source.replace("End: true", "Next: Nowhere")).await.is_err());
+}
+
+#[tokio::test(start_paused = true)]
 async fn missing_and_broken_mocks_are_named() {
     let kit = kit_with_trial().await;
     kit.mock_compensation("Reserve", |_: Value| Ok(()));
