@@ -8,6 +8,8 @@ mod faults;
 mod long_work;
 mod memory;
 mod parked;
+mod random_code;
+mod replays;
 mod reports;
 mod results;
 mod waits;

@@ -61,6 +61,7 @@ impl Code {
             // The code has asked for all recorded steps that it knows. Even if it is stuck, those can be compensated.
             let run = Arc::clone(&self.run);
             run.state().halted = None;
+            run.state().lacks_patch = false;
             self.future = Some(Box::pin(async move { run.finish_cancelled().await }));
             stuck = self.poll_once(cx);
         }
@@ -72,7 +73,9 @@ impl Code {
         loop {
             // Unwind safety: the code is dropped after a panic, and the state that it shares with its run is consistent.
             match catch_unwind(AssertUnwindSafe(|| future.as_mut().poll(cx))) {
-                Err(panic) => return Some(format!("code panicked: {}", tiebeam_world::panic_message(&*panic))),
+                Err(panic) => {
+                    break self.run.state().halt(format!("code panicked: {}", tiebeam_world::panic_message(&*panic)));
+                }
                 Ok(Poll::Ready(())) => break self.abandon(),
                 Ok(Poll::Pending) if self.run.state().order.release_next() => {}
                 Ok(Poll::Pending) => break self.run.state().check_all_steps_claimed(),

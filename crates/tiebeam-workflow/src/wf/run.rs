@@ -9,6 +9,7 @@ use bytes::Bytes;
 use tiebeam_wire::ClusterVersion;
 use tiebeam_world::{ClusterClock, lock};
 
+use super::order::Origin;
 use super::state::{Claim, Compensate, Outcome, State, StepDeclaration};
 use crate::client::Workflows;
 use crate::command::Sleep;
@@ -73,7 +74,7 @@ impl Drop for WaitingForChild<'_> {
     }
 }
 
-/// Marks the code as waiting for a recorded outcome until it is dropped.
+/// Marks the code as waiting for the turn of an outcome until it is dropped.
 struct WaitingForTurn<'a>(&'a Run, usize);
 
 impl Drop for WaitingForTurn<'_> {
@@ -184,9 +185,18 @@ impl Run {
         (step, claim)
     }
 
-    /// Waits until the code may have the recorded outcome of `step`. Returns at once if there is none.
-    pub(super) async fn wait_for_turn(&self, step: &StepId) {
-        let Some(turn) = self.state().order.enqueue(step) else { return };
+    /// Records a further start of a step that an earlier run has left unfinished, and returns its ticket. That counts the
+    /// possible re-execution, and makes the journal refuse any late record of the previous leader.
+    ///
+    /// This waits for the end of the replay, in which the code drops the steps that have lost a race.
+    pub(super) async fn restart(&self, start: Event) -> u32 {
+        self.wait_until_caught_up(0).await;
+        self.state().push(start)
+    }
+
+    /// Waits until the code may have the outcome of `step`. Returns at once if there is none.
+    pub(super) async fn wait_for_turn(&self, step: &StepId, origin: Origin) {
+        let Some(turn) = self.state().order.enqueue(step, origin) else { return };
         let _waiting = WaitingForTurn(self, turn);
         poll_fn(|cx| self.state().order.poll(turn, cx.waker())).await;
     }

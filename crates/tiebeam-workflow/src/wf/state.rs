@@ -162,6 +162,8 @@ pub(super) enum Claim {
     Started {
         failed: u32,
         ticket: u32,
+        /// The start to record first, if an earlier run has begun the work.
+        restart: Option<Box<Event>>,
     },
     /// The instance is stuck or cancelled, so the code must not continue.
     Halted,
@@ -170,14 +172,20 @@ pub(super) enum Claim {
 impl State {
     /// Records why the instance is stuck. The first reason counts.
     pub(super) fn halt(&mut self, reason: String) {
-        self.halted.get_or_insert(reason);
+        if self.has_code_ended || !self.has_skipped_a_step() {
+            self.halted.get_or_insert(reason);
+        } else {
+            // If that step is a patch, the code has got results that are meant for newer code.
+            self.halt_changed(reason);
+        }
     }
 
     /// As [`State::halt`], for code that doesn't match the journal.
     pub(super) fn halt_changed(&mut self, reason: String) {
         let patch = self.first_unclaimed_patch().filter(|_| self.halted.is_none());
         self.lacks_patch |= patch.is_some();
-        self.halt(patch.map_or(reason, |name| format!("code changed: recorded patch {name}, code doesn't know it")));
+        let unknown = |name| format!("code changed: recorded patch {name}, code doesn't know it");
+        self.halted.get_or_insert_with(|| patch.map_or(reason, unknown));
     }
 
     pub(super) fn push(&mut self, event: Event) -> u32 {
@@ -257,10 +265,7 @@ impl State {
         if args > STEP_BYTES_MAX {
             return Some(format!("arguments of {step} have {args} bytes, more than the limit of {STEP_BYTES_MAX}"));
         }
-        let Some(step_state) = self.steps.get(step) else {
-            return (self.compensating && self.cancelled.is_none())
-                .then(|| format!("code changed: recorded a failure, code asks {step}"));
-        };
+        let step_state = self.steps.get(step)?;
         if step_state.args != declared.args {
             return Some(format!("code changed: {step} was recorded with other arguments than the code binds"));
         }
@@ -271,18 +276,19 @@ impl State {
     }
 
     pub(super) fn claim(&mut self, step: &StepId, declared: StepDeclaration, term: u64) -> Claim {
-        if (self.cancelled.is_some() || self.halted.is_some()) && !self.steps.contains_key(step) {
-            // No new step begins after a cancellation, or beside one that made the instance stuck.
-            return Claim::Halted;
-        }
         let compensable = declared.compensation.is_some();
-        let rank = self.steps.len();
-        if !self.steps.contains_key(step) {
-            self.first_new_step.get_or_insert_with(|| step.clone());
-            self.steps.insert(step.clone(), StepState::new(rank, compensable, declared.args.clone()));
-        } else {
+        if self.steps.contains_key(step) {
             self.unclaimed -= 1;
+        } else {
+            self.first_new_step.get_or_insert_with(|| step.clone());
+            if self.cancelled.is_some() || self.compensating || self.halted.is_some() {
+                // No new step begins after a cancellation or a failure, or beside one that made the instance stuck.
+                return Claim::Halted;
+            }
+            self.order.started(step);
+            self.steps.insert(step.clone(), StepState::new(self.steps.len(), compensable, declared.args.clone()));
         }
+        let start = Event::StepStarted { step: step.clone(), term, compensable, args: declared.args };
         let step_state = self.steps.get_mut(step).expect("the step was inserted above if it was missing");
         step_state.claimed = true;
         step_state.compensation = declared.compensation;
@@ -291,24 +297,20 @@ impl State {
             // The result is moved out, because a run asks for each step only once.
             Some(Outcome::Completed(result)) => Claim::Completed(std::mem::take(result)),
             Some(Outcome::Failed { attempts, error }) => Claim::Failed { attempts: *attempts, error: error.clone() },
-            None if step_state.recorded && declared.kind == StepKind::Wait => {
-                Claim::Started { failed: 0, ticket: self.durable }
+            None if step_state.recorded => {
+                let restart = (declared.kind == StepKind::Work).then(|| Box::new(start));
+                Claim::Started { failed: step_state.failed, ticket: self.durable, restart }
             }
             None => {
-                let failed = step_state.failed;
                 // Without a compensation, a takeover needs no record of the start: the code asks for the step again,
                 // since all results that led to it are recorded. This saves the first step of an instance a write of
                 // its own. While the journal has steps that the code hasn't asked for, the code may have changed, and
                 // must not begin anything new.
-                let can_begin_early =
-                    declared.kind == StepKind::Work && !compensable && !step_state.recorded && self.unclaimed == 0;
+                let can_begin_early = declared.kind == StepKind::Work && !compensable && self.unclaimed == 0;
                 step_state.begins_after = can_begin_early.then_some(self.settled);
                 let begins_after = step_state.begins_after;
-                // The start is recorded again even if the journal has it. That counts the possible re-execution, and
-                // makes the journal refuse any late record of the previous leader.
-                let event = Event::StepStarted { step: step.clone(), term, compensable, args: declared.args };
-                let recorded = self.push(event);
-                Claim::Started { failed, ticket: begins_after.unwrap_or(recorded) }
+                let recorded = self.push(start);
+                Claim::Started { failed: 0, ticket: begins_after.unwrap_or(recorded), restart: None }
             }
         }
     }
@@ -340,13 +342,22 @@ impl State {
             self.is_caught_up = true;
             self.wake();
         }
-        if self.unclaimed == 0 || self.cancelled.is_some() {
+        if self.cancelled.is_some() || self.has_code_ended {
             return;
         }
-        if let Some(new) = &self.first_new_step {
-            self.halt_changed(format!("code changed: recorded {}, code asks {new}", self.first_unclaimed()));
-        } else if self.is_in_step() && self.first_unclaimed_patch().is_some() {
-            self.halt_changed(format!("code changed: recorded {}", self.first_unclaimed()));
+        match &self.first_new_step {
+            // A step that the code asked for as it failed isn't in the journal, but then the code has ended by now.
+            Some(new) if self.compensating => {
+                self.halt_changed(format!("code changed: recorded a failure, code asks {new}"));
+            }
+            _ if self.unclaimed == 0 => {}
+            Some(new) => {
+                self.halt_changed(format!("code changed: recorded {}, code asks {new}", self.first_unclaimed()))
+            }
+            None if self.is_in_step() && self.first_unclaimed_patch().is_some() => {
+                self.halt_changed(format!("code changed: recorded {}", self.first_unclaimed()));
+            }
+            None => {}
         }
     }
 
@@ -438,6 +449,13 @@ impl State {
         self.pushed -=
             u32::try_from(before - self.buffer.len()).expect("a buffer is no larger than the count of pushes");
         self.settled = self.settled.min(self.pushed);
+        self.received.iter_mut().for_each(|(events, _)| *events = self.pushed.min(*events));
+    }
+
+    /// Returns whether the code has asked for a recorded step, but not for an earlier one.
+    fn has_skipped_a_step(&self) -> bool {
+        let ranks = |claimed| self.steps.values().filter(move |of| of.claimed == claimed).map(|of| of.rank);
+        ranks(false).min().zip(ranks(true).max()).is_some_and(|(unclaimed, claimed)| unclaimed < claimed)
     }
 
     pub(super) fn first_unclaimed(&self) -> String {

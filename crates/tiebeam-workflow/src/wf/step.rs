@@ -5,6 +5,7 @@ use bytes::Bytes;
 use serde::Serialize;
 use serde::de::DeserializeOwned;
 
+use super::order::Origin;
 use super::result;
 use super::run::Run;
 use super::state::{Claim, Compensate, StepDeclaration, StepKind, Undoing};
@@ -108,7 +109,7 @@ impl Step {
     {
         let declared = StepDeclaration { kind: StepKind::Work, compensation: self.compensation, args: self.args };
         let (step, claim) = self.run.claim(self.name, declared);
-        self.run.wait_for_turn(&step).await;
+        self.run.wait_for_turn(&step, Origin::Journal).await;
         match claim {
             Claim::Completed(recorded) => match result::decode(&recorded) {
                 Ok(value) => Ok(value),
@@ -119,8 +120,11 @@ impl Step {
             },
             Claim::Failed { attempts, error } => Err(WorkflowError::Step { step: step.to_string(), attempts, error }),
             Claim::Halted => std::future::pending().await,
-            Claim::Started { failed, ticket } => {
+            Claim::Started { failed, mut ticket, restart } => {
                 let _working = self.run.begin_attempt();
+                if let Some(start) = restart {
+                    ticket = self.run.restart(*start).await;
+                }
                 self.run.wait_until_durable(ticket).await;
                 if failed > 0 {
                     self.retry.pause(failed).await;
@@ -153,6 +157,9 @@ where
             Err(_) => StepError::Transient(format!("no outcome within {:?}", retry.attempt_timeout)),
         };
         let last = matches!(error, StepError::Permanent(_)) || attempt >= retry.attempts;
+        if last {
+            run.wait_for_turn(&step, Origin::ThisRun).await;
+        }
         let ticket = run.record_failure(&step, attempt, &error, last);
         if last {
             return Err(WorkflowError::Step { step: step.to_string(), attempts: attempt, error });
@@ -179,6 +186,7 @@ async fn complete<T: Serialize + DeserializeOwned>(
         let size = result.len();
         return run.halt(format!("result of {step} has {size} bytes, more than the limit of {STEP_BYTES_MAX}")).await;
     }
+    run.wait_for_turn(&step, Origin::ThisRun).await;
     run.record_completion(step, attempt, result.into());
     Ok(value)
 }

@@ -12,6 +12,7 @@ use serde::de::DeserializeOwned;
 use tiebeam_wire::codec;
 
 use super::Wf;
+use super::order::Origin;
 use super::result::RESULT_VERSION;
 use super::run::Run;
 use super::state::{Claim, StepDeclaration, StepKind, Wait};
@@ -80,6 +81,7 @@ impl Wf {
         let waiting = Waiting::new(run, step.clone(), Wait::Until(until_ms));
         run.wait_until_caught_up(ticket).await;
         run.clock.sleep_until(until_ms).await;
+        run.wait_for_turn(&step, Origin::ThisRun).await;
         drop(waiting);
         run.record_completion(step, 1, codec::encode(RESULT_VERSION, &Bytes::new()).into());
     }
@@ -122,15 +124,18 @@ impl Wf {
         let _waiting = Waiting::new(run, step.clone(), Wait::Signal(name.to_owned()));
         run.wait_until_caught_up(ticket).await;
         loop {
-            let (number, payload) = poll_fn(|cx| {
+            poll_fn(|cx| {
                 let mut state = run.state();
-                if let Some(found) = state.find_signal(name) {
-                    return Poll::Ready(found);
+                if state.find_signal(name).is_some() {
+                    return Poll::Ready(());
                 }
                 state.register_waker(cx.waker());
                 Poll::Pending
             })
             .await;
+            run.wait_for_turn(&step, Origin::ThisRun).await;
+            // Another wait for this name may have had its turn first.
+            let Some((number, payload)) = run.state().find_signal(name) else { continue };
             let attempt = run.state().steps.get(&step).map_or(0, |of| of.failed).saturating_add(1);
             let value = read(&payload);
             match &value {
@@ -154,7 +159,7 @@ impl Wf {
         match claim {
             Claim::Started { ticket, .. } => Ok((step, ticket)),
             Claim::Completed(result) => {
-                self.run.wait_for_turn(&step).await;
+                self.run.wait_for_turn(&step, Origin::Journal).await;
                 let payload = codec::decode(RESULT_VERSION, &result);
                 Err(self
                     .or_halt(payload.map_err(|why| format!("recorded result of {step} doesn't fit the code: {why}")))
