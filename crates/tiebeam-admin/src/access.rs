@@ -16,6 +16,8 @@ mod audit;
 mod caller;
 mod origin;
 mod rules;
+mod sdk;
+mod signature;
 
 use std::net::IpAddr;
 use std::sync::Arc;
@@ -33,7 +35,12 @@ pub(crate) use self::origin::HostNames;
 use self::origin::{
     check_local, forwarding_header, header_text, is_cross_origin, is_from_loopback, is_top_level_link, without_port,
 };
-pub use self::rules::{AccessControl, AccessRole, AccessRuleError, AccessRules, Account, token_entry};
+pub use self::rules::{
+    AccessControl, AccessRole, AccessRuleError, AccessRules, Account, signing_token_entry, token_entry,
+};
+use self::sdk::ReadOnly;
+pub(crate) use self::sdk::{TARGET_PREFIX, adapt as adapt_to_sdks};
+use self::signature::Signature;
 use crate::problem::refused;
 use crate::rate_limit::{self, RateLimits};
 
@@ -44,9 +51,16 @@ pub const COOKIE: &str = "tiebeam-token";
 /// be guessed by brute force.
 const WRONG_TOKENS_MAX: u32 = 20;
 
+const UNKNOWN_KEY: &str = "the key id is no account with a signing key; hint: make one with tiebeam access token \
+                           --signing, or send a token as the session token";
+
 /// Marks a request from an administrator with a certificate. Holds the name in the certificate.
 #[derive(Clone, Debug)]
 pub(crate) struct Admin(pub(crate) Arc<str>);
+
+/// Marks a request whose signature was verified. Holds the account that signed it.
+#[derive(Clone, Debug)]
+struct Signer(Arc<Account>);
 
 /// What a route states about its callers.
 #[derive(Clone, Copy, Debug)]
@@ -98,12 +112,18 @@ impl Gate {
         self.control.rules().has_accounts()
     }
 
-    /// Returns the account of a token, or the status and the reason of the refusal.
-    pub(crate) fn account(&self, token: &str, from: Option<IpAddr>) -> Result<Arc<Account>, (StatusCode, String)> {
+    /// Refuses an address that has sent too many wrong tokens.
+    fn check_attempts(&self, from: Option<IpAddr>) -> Result<(), (StatusCode, String)> {
         if self.wrong_tokens.is_exhausted(from, WRONG_TOKENS_MAX) {
             let reason = "too many wrong tokens came from this address; hint: try again in a minute";
             return Err((StatusCode::TOO_MANY_REQUESTS, reason.to_owned()));
         }
+        Ok(())
+    }
+
+    /// Returns the account of a token, or the status and the reason of the refusal.
+    pub(crate) fn account(&self, token: &str, from: Option<IpAddr>) -> Result<Arc<Account>, (StatusCode, String)> {
+        self.check_attempts(from)?;
         self.control.rules().account(token).ok_or_else(|| {
             self.wrong_tokens.add(from);
             (
@@ -116,6 +136,9 @@ impl Gate {
     fn caller(&self, request: &Request) -> Result<Caller, Refusal> {
         if let Some(Admin(name)) = request.extensions().get() {
             return Ok(Caller::Certificate(Arc::clone(name)));
+        }
+        if let Some(Signer(account)) = request.extensions().get() {
+            return Ok(Caller::Account(Arc::clone(account)));
         }
         if !self.control.rules().has_accounts() {
             return Ok(local_or_unknown(request));
@@ -143,7 +166,8 @@ impl Gate {
         authorize(&self.names, route, &caller, request).map_err(|refusal| {
             let may_sign_in = caller.role().is_none() && rules.has_accounts() && !is_cross_origin(request);
             let status = if may_sign_in { StatusCode::UNAUTHORIZED } else { refusal.status };
-            Refusal { status, ..refusal }
+            let is_signed = may_sign_in && Signature::read(request.headers()).is_some();
+            Refusal { status, reason: if is_signed { UNKNOWN_KEY.to_owned() } else { refusal.reason } }
         })?;
         Ok(caller)
     }
@@ -155,11 +179,13 @@ pub(crate) async fn check(
     mut request: Request,
     next: Next,
 ) -> Response {
+    let is_read_only = request.extensions().get::<ReadOnly>().is_some();
+    let route = if is_read_only { RouteAccess { role: Role::Viewer, ..route } } else { route };
     let caller = match gate.check(route, &request) {
         Ok(caller) => caller,
         Err(refusal) => return refusal.to_response(),
     };
-    let change = gate.audit.begin(&caller, route.audit, &request);
+    let change = if is_read_only { None } else { gate.audit.begin(&caller, route.audit, &request) };
     request.extensions_mut().insert(caller.clone());
     let answer = match gate.control.rules().requests_per_minute {
         max if max > 0 && !matches!(caller, Caller::Local) => {
@@ -188,8 +214,9 @@ fn local_or_unknown(request: &Request) -> Caller {
 }
 
 fn bearer_token(headers: &HeaderMap) -> Option<&str> {
-    // Other schemes don't carry a token of a node. The SDKs of AWS, for example, sign their requests.
-    header_text(headers, "authorization")?.strip_prefix("Bearer ").map(str::trim)
+    // The SDKs of AWS can only send it as their session token. That of a session with AWS is not meant for the node.
+    let session_token = || header_text(headers, "x-amz-security-token").filter(|token| token.starts_with("tiebeam-"));
+    header_text(headers, "authorization")?.strip_prefix("Bearer ").map(str::trim).or_else(session_token)
 }
 
 fn cookie(headers: &HeaderMap) -> Option<&str> {

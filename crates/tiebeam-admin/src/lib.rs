@@ -40,7 +40,9 @@ mod tls;
 mod topics;
 mod workflows;
 
-pub use access::{AccessControl, AccessRole, AccessRuleError, AccessRules, Account, COOKIE, Caller, token_entry};
+pub use access::{
+    AccessControl, AccessRole, AccessRuleError, AccessRules, Account, COOKIE, Caller, signing_token_entry, token_entry,
+};
 pub use call::Call;
 pub use connections::CONNECTIONS_MAX;
 pub use keys::guarded::GuardedKeys;
@@ -54,3 +56,5 @@ pub use server::{Bound, ServeError, Server};
 pub use server_state::ServerState;
 pub use source::{KeyAccess, Source};
 pub use tls::{Tls, is_https};
+#[doc(hidden)]
+pub use workflows::StoredVersions;

@@ -16,7 +16,7 @@ use crate::routes::Routes;
 use crate::server_state::ServerState;
 use crate::source::Source;
 use crate::tls::Tls;
-use crate::{Remote, operations, problem, response_counts, spans};
+use crate::{Remote, access, operations, problem, response_counts, spans};
 
 /// An HTTP address can't be used.
 #[derive(Debug, thiserror::Error)]
@@ -116,6 +116,7 @@ fn router(shared: ServerState, operations: Operations, routes: Routes) -> Router
         .merge(routes.into_router(shared.gate.clone()))
         .layer(DefaultBodyLimit::max(BODY_BYTES_MAX))
         .route_layer(middleware::from_fn(spans::record))
+        .layer(middleware::from_fn_with_state(shared.gate.clone(), access::adapt_to_sdks))
         .layer(middleware::from_fn(problem::describe))
         .layer(middleware::from_fn_with_state(shared.connections.responses(), response_counts::count))
         .with_state(shared)

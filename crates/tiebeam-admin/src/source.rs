@@ -14,7 +14,7 @@ use tiebeam_kv_client::Kv;
 use tiebeam_metrics::Scrape;
 use tiebeam_topics::Topics;
 use tiebeam_wire::NodeId;
-use tiebeam_workflow::Workflows;
+use tiebeam_workflow::{Registry, Workflows};
 
 use crate::access::{AccessControl, Caller};
 use crate::problem::Problem;
@@ -68,6 +68,10 @@ pub trait Source: Send + Sync + 'static {
     fn topics(&self) -> Topics;
     /// Returns the workflows of the cluster.
     fn workflows(&self) -> Workflows;
+    /// Returns the registry whose runners do the tasks of tested states. Default: none, and such tasks need a mock.
+    fn workflow_registry(&self) -> Option<Arc<Registry>> {
+        None
+    }
     /// Finds a node by its name or id. With none, returns this node.
     fn member(&self, of: Option<&str>) -> Option<NodeId>;
     /// Transfers the leadership of this node's groups to other nodes.

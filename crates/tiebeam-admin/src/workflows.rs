@@ -15,6 +15,7 @@ use tiebeam_workflow::{
     StartError, Started, Status, TaskOutcome,
 };
 
+pub use self::step_functions::StoredVersions;
 use crate::call::Call;
 use crate::operation_set::Operations;
 use crate::problem::Problem;

@@ -5,7 +5,7 @@ use std::io::{Read as _, Write};
 
 use anyhow::{Context, Result, ensure};
 use clap::Subcommand;
-use tiebeam_node::{AccessRole, token_entry};
+use tiebeam_node::{AccessRole, signing_token_entry, token_entry};
 
 /// The longest name of an account.
 const NAME_CHARS_MAX: usize = 64;
@@ -21,11 +21,15 @@ pub(crate) enum AccessCommand {
         /// changes the cluster.
         #[arg(long, default_value_t = AccessRole::Viewer)]
         role: AccessRole,
+        /// Let the SDKs of AWS sign requests with the token, so that they don't send it. The configuration line is then
+        /// a secret: it is enough to use the Step Functions API.
+        #[arg(long)]
+        signing: bool,
     },
 }
 
 pub(crate) fn run(command: &AccessCommand) -> Result<()> {
-    let AccessCommand::Token { name, role } = command;
+    let AccessCommand::Token { name, role, signing } = command;
     let is_valid = |letter: char| letter.is_ascii_alphanumeric() || matches!(letter, '-' | '_');
     ensure!(
         !name.is_empty() && name.len() <= NAME_CHARS_MAX && name.chars().all(is_valid),
@@ -35,7 +39,7 @@ pub(crate) fn run(command: &AccessCommand) -> Result<()> {
     File::open("/dev/urandom").and_then(|mut file| file.read_exact(&mut secret)).context("no entropy")?;
     let secret = hex::encode(secret);
     let token = format!("tiebeam-{secret}");
-    let entry = token_entry(*role, &token);
+    let entry = if *signing { signing_token_entry(*role, &token) } else { token_entry(*role, &token) };
     Ok(writeln!(
         std::io::stdout(),
         "Give this token to {name}. It can't be shown again:\n\n  {token}\n\n\

@@ -26,7 +26,7 @@ use tiebeam_storage::disk::{Disk, RealDisk};
 use tiebeam_subsystem::{Replicas, Unready};
 use tiebeam_topics::{HealthSource, ReplicaSets, Topics};
 use tiebeam_wire::{GroupId, Instant, NodeId, Role};
-use tiebeam_workflow::Workflows;
+use tiebeam_workflow::{Registry, Workflows};
 
 use crate::chaos::Faults;
 use crate::config::Config;
@@ -491,6 +491,10 @@ impl Source for AdminBackend {
 
     fn workflows(&self) -> Workflows {
         self.handle.workflows().clone()
+    }
+
+    fn workflow_registry(&self) -> Option<Arc<Registry>> {
+        self.subsystems.workflow_registry.clone()
     }
 
     fn member(&self, of: Option<&str>) -> Option<NodeId> {

@@ -90,7 +90,7 @@ pub use futures::future::BoxFuture;
 pub use https::HttpsError;
 pub use metrics;
 pub use tiebeam_actor as actor;
-pub use tiebeam_admin::{AccessRole, AdminClient, AnswerBody, Proxy, ProxyError, token_entry};
+pub use tiebeam_admin::{AccessRole, AdminClient, AnswerBody, Proxy, ProxyError, signing_token_entry, token_entry};
 pub use tiebeam_cache as cache;
 pub use tiebeam_cluster as cluster;
 pub use tiebeam_event_store as events;

@@ -9,7 +9,9 @@ mod children;
 mod compensation;
 mod event;
 mod files;
+mod map_run;
 mod outcome;
+mod redrive;
 mod states;
 mod tasks;
 mod test_state;
@@ -20,7 +22,10 @@ use std::sync::Arc;
 use self::branch::{Branch, BranchId, Purpose};
 use self::compensation::{CompensableTask, Undoing};
 pub use self::event::{Event, Outcome, Output, TaskId, TaskRequest, TimerId};
-pub use self::test_state::{TestStateError, test_state};
+use self::map_run::MapRuns;
+pub use self::map_run::{IterationReport, MapRunReport, MapRunUpdate, RunState, RunStatus};
+use self::redrive::Redrive;
+pub use self::test_state::{StateTest, TestStateError, test_state};
 use crate::definition::StateMachine;
 #[doc(hidden)]
 pub use crate::deprecated::execution::*;
@@ -79,6 +84,8 @@ pub struct Execution {
     undoing: Option<Box<Undoing>>,
     /// The context object, if [`test_state()`] sets it.
     given_context: Option<Value>,
+    map_runs: MapRuns,
+    redrive: Redrive,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -115,6 +122,8 @@ impl Execution {
             compensable_tasks: BTreeMap::new(),
             undoing: None,
             given_context: None,
+            map_runs: MapRuns::default(),
+            redrive: Redrive::default(),
         }
     }
 
@@ -164,7 +173,11 @@ impl Execution {
         if self.phase == Phase::Running
             && let Some(id) = self.ready.pop_front()
         {
-            self.enter(id);
+            if self.redrive.resuming.remove(&id) {
+                self.resume(id);
+            } else {
+                self.enter(id);
+            }
             return true;
         }
         false
@@ -184,13 +197,17 @@ impl Execution {
         if input.is_longer_than(PAYLOAD_BYTES_MAX) {
             return self.end_failed(0, Failure::too_large("input", "execution"));
         }
+        self.start_timeout();
+        let flow = Arc::clone(&self.machine.flow);
+        self.spawn(Branch::new(flow, input, Fields::new()));
+    }
+
+    fn start_timeout(&mut self) {
         if let Some(seconds) = self.machine.timeout_seconds {
             let timer = TimerId(self.next_id());
             self.timeout = Some(timer);
             self.outputs.push(Output::SetTimer { timer, at_ms: self.after_seconds(seconds) });
         }
-        let flow = Arc::clone(&self.machine.flow);
-        self.spawn(Branch::new(flow, input, Fields::new()));
     }
 
     fn handle_while_running(&mut self, event: Event) {
@@ -286,11 +303,15 @@ impl Execution {
         self.outputs.extend(std::mem::take(&mut self.tasks).into_keys().map(Output::CancelTask));
         let timers = std::mem::take(&mut self.timers).into_keys().chain(self.timeout.take());
         self.outputs.extend(timers.map(Output::CancelTimer));
+        if let Some((&root, _)) = self.branches.iter().find(|(_, branch)| branch.parent.is_none()) {
+            self.redrive.root = self.suspend(root);
+        }
         self.branches.clear();
         self.ready.clear();
         if matches!(outcome, Outcome::Succeeded(_)) {
             self.compensable_tasks.clear();
         } else if self.needs_compensation() {
+            self.redrive.root = None;
             return self.begin_undoing(previous, kind, outcome);
         }
         self.finish(previous, kind, outcome);

@@ -39,6 +39,9 @@ pub enum HistoryKind {
         error: Option<Arc<str>>,
         cause: Option<Arc<str>>,
     },
+    ExecutionRedriven {
+        redrive_count: u64,
+    },
     /// A state of the given type was entered.
     StateEntered {
         state_type: &'static str,
@@ -81,6 +84,10 @@ pub enum HistoryKind {
     },
     MapRunStarted {
         map_run_arn: String,
+    },
+    MapRunRedriven {
+        map_run_arn: String,
+        redrive_count: u64,
     },
     MapRunSucceeded,
     MapRunFailed {
@@ -207,19 +214,24 @@ impl Details {
     }
 }
 
+/// The type of an event, and its details with their key.
+type Description = (String, Option<(String, Fields)>);
+
+fn named(name: &str, details: Option<Details>) -> Description {
+    let key = name[..1].to_lowercase() + &name[1..] + "EventDetails";
+    (name.to_owned(), details.map(|details| (key, details.0)))
+}
+
+fn state(suffix: &str, state_type: &str, details: Details) -> Description {
+    (format!("{state_type}State{suffix}"), Some((format!("state{suffix}EventDetails"), details.0)))
+}
+
 impl HistoryKind {
-    /// The type of the event, and its details with their key.
-    fn describe(&self) -> (String, Option<(String, Fields)>) {
-        let named = |name: &str, details: Option<Details>| {
-            let key = name[..1].to_lowercase() + &name[1..] + "EventDetails";
-            (name.to_owned(), details.map(|details| (key, details.0)))
-        };
-        let state = |suffix: &str, state_type: &str, details: Details| {
-            let key = format!("state{suffix}EventDetails");
-            (format!("{state_type}State{suffix}"), Some((key, details.0)))
-        };
+    fn describe(&self) -> Description {
         let iteration =
             |name: &Arc<str>, index: usize| Some(Details::new().with("name", Arc::clone(name)).with("index", index));
+        let redrive =
+            |arn: Option<&str>, count| Some(Details::new().with_some("mapRunArn", arn).with("redriveCount", count));
         match self {
             Self::ExecutionStarted { input, role_arn } => named(
                 "ExecutionStarted",
@@ -234,6 +246,10 @@ impl HistoryKind {
             Self::ExecutionTimedOut => named("ExecutionTimedOut", Some(Details::new())),
             Self::ExecutionAborted { error, cause } => {
                 named("ExecutionAborted", Some(Details::new().with_failure(error.as_ref(), cause.as_ref())))
+            }
+            Self::ExecutionRedriven { redrive_count } => named("ExecutionRedriven", redrive(None, *redrive_count)),
+            Self::MapRunRedriven { map_run_arn: arn, redrive_count: count } => {
+                named("MapRunRedriven", redrive(Some(arn), *count))
             }
             Self::StateEntered { state_type, name, input } => {
                 state("Entered", state_type, Details::new().with("name", Arc::clone(name)).with_payload("input", input))

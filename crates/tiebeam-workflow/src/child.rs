@@ -7,7 +7,9 @@ use bytes::Bytes;
 use crate::client::{OperateError, StartDeployedError, StartError, Started, Workflows, WorkflowsError};
 use crate::command::Refusal;
 use crate::failure::Failure;
+use crate::published::Selection;
 use crate::query::{InstanceDetails, Status};
+use crate::search::Attributes;
 
 /// How long one request waits for the end of an instance, before it is repeated. The end itself is noticed at once.
 pub(crate) const WAIT_TIMEOUT: Duration = Duration::from_secs(60 * 60);
@@ -21,6 +23,7 @@ pub struct ChildWorkflow {
     name: String,
     origin: Origin,
     input: Bytes,
+    attributes: Attributes,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -32,17 +35,17 @@ enum Origin {
 impl ChildWorkflow {
     /// Selects workflow code that every node has registered.
     pub fn registered(name: impl Into<String>, input: impl Into<Bytes>) -> Self {
-        Self { name: name.into(), origin: Origin::Code, input: input.into() }
+        Self { name: name.into(), origin: Origin::Code, input: input.into(), attributes: Attributes::new() }
     }
 
     /// Selects a deployed definition, whose newest version runs. `input` is JSON text.
     pub fn deployed(name: impl Into<String>, input: impl Into<Bytes>) -> Self {
-        Self { name: name.into(), origin: Origin::Deployed { version: None }, input: input.into() }
+        Self { origin: Origin::Deployed { version: None }, ..Self::registered(name, input) }
     }
 
-    /// Runs `version` of a deployed definition instead.
-    pub(crate) fn version(self, version: Option<u32>) -> Self {
-        Self { origin: Origin::Deployed { version }, ..self }
+    /// Runs the selected version of a deployed definition instead.
+    pub(crate) fn select(self, Selection { version, attributes }: Selection) -> Self {
+        Self { origin: Origin::Deployed { version }, attributes, ..self }
     }
 
     pub(crate) const fn input(&self) -> &Bytes {
@@ -62,7 +65,8 @@ impl ChildWorkflow {
                     Err(error) => error.to_string(),
                 },
                 Origin::Deployed { version } => {
-                    match workflows.start_version(id, &self.name, version, self.input.clone(), earliest_ms).await {
+                    let (input, attributes) = (self.input.clone(), self.attributes.clone());
+                    match workflows.start_with(id, &self.name, version, input, earliest_ms, attributes).await {
                         Ok((started, _)) => return Ok(started),
                         Err(StartDeployedError::Workflows(error)) => error.to_string(),
                         Err(StartDeployedError::Refused { refusal: Refusal::Overloaded(why), .. }) => why,

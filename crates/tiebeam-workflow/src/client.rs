@@ -3,6 +3,7 @@
 mod bulk;
 mod check;
 mod deploy;
+mod executions;
 mod failure;
 mod fork;
 mod inspect;

@@ -260,6 +260,13 @@ pub(crate) fn effective(journal: &[RecordedEvent]) -> Vec<&RecordedEvent> {
     effective_positions(journal).into_iter().map(|position| &journal[position]).collect()
 }
 
+/// Returns the redrives in a journal: the retries that follow its end and undo nothing.
+pub(crate) fn redrives(journal: &[RecordedEvent]) -> impl Iterator<Item = &RecordedEvent> {
+    journal.windows(2).zip(1..).filter_map(|(pair, from)| {
+        (pair[0].event.is_end() && pair[1].event == Event::Retried { from }).then_some(&pair[1])
+    })
+}
+
 /// Returns the positions of the effective events, in order.
 pub(crate) fn effective_positions(journal: &[RecordedEvent]) -> Vec<usize> {
     let mut effective: Vec<usize> = Vec::with_capacity(journal.len());

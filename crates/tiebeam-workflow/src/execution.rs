@@ -6,18 +6,23 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
+use bytes::Bytes;
 use tiebeam_states::definition::StateMachine;
 use tiebeam_states::execution::{Event as Input, Execution, Identity, Outcome, Output, TaskId, TaskRequest, TimerId};
 use tiebeam_states::history::HistoryEvent;
 use tiebeam_states::value::Value;
+use tiebeam_wire::checksum::crc32c;
 
 use crate::event::{Event, StepId};
 use crate::failure::Failure;
 use crate::partition::{LoadedInstance, Start};
-use crate::task::START_EXECUTION_PREFIX;
+use crate::task::{AWS_ARN_PREFIX, START_EXECUTION_PREFIX};
 
 /// The error of an instance that took longer than its state machine allows.
 pub(crate) const TIMED_OUT: &str = "States.Timeout: the workflow took longer than its TimeoutSeconds";
+
+/// The name of the signal that changes the limits of a map run, and of the step that records it in the journal.
+pub(crate) const UPDATE_MAP_RUN: &str = "tiebeam.update-map-run";
 
 /// An execution and the tasks and timers that it waits for.
 #[derive(Debug)]
@@ -42,6 +47,9 @@ pub(crate) struct ExecutionState {
     cancelled: Option<String>,
     /// When tasks that start a child were first attempted, by the entry into their state and whether they compensate.
     first_attempts_ms: BTreeMap<(u64, bool), i64>,
+    /// Whether the last event was a failure or a cancellation. A retry that leaves this event in place is a redrive.
+    has_failed: bool,
+    records_iterations: bool,
 }
 
 /// The interpreter's work for one event. It owns the interpreter meanwhile, so that any thread can run it.
@@ -124,7 +132,23 @@ impl ExecutionState {
             last_ms: 0,
             cancelled: None,
             first_attempts_ms: BTreeMap::new(),
+            has_failed: false,
+            records_iterations: false,
         })
+    }
+
+    /// Makes the interpreter keep the iterations of its map runs. Must be called before the first event.
+    pub(crate) const fn record_iterations(&mut self) {
+        self.records_iterations = true;
+    }
+
+    fn new_execution(&self, seed: [u64; 2]) -> Execution {
+        let identity = Identity { seed, ..self.identity.clone() };
+        let mut execution = Execution::new(Arc::clone(&self.machine), identity).with_map_run_prefix(AWS_ARN_PREFIX);
+        if self.records_iterations {
+            execution.record_iterations();
+        }
+        execution
     }
 
     /// Passes an event of the journal to the execution. Returns the resulting events of its history.
@@ -146,10 +170,11 @@ impl ExecutionState {
     /// # Errors
     /// As [`ExecutionState::apply`].
     pub(crate) fn begin(&mut self, at_ms: i64, event: &Event) -> Result<Option<Work>, Mismatch> {
+        let had_failed = self.has_failed;
+        self.has_failed = matches!(event, Event::Failed { .. } | Event::Cancelled { .. });
         let input = match event {
             Event::ExecutionStarted { seed } => {
-                let identity = Identity { seed: *seed, ..self.identity.clone() };
-                self.execution = Some(Execution::new(Arc::clone(&self.machine), identity));
+                self.execution = Some(self.new_execution(*seed));
                 Input::Started { input: self.input.clone() }
             }
             Event::TaskSucceeded { task, output } => {
@@ -191,6 +216,10 @@ impl ExecutionState {
                 let Some(timer) = self.ensure_started().timeout_timer() else { return Ok(None) };
                 Input::TimerFired { timer }
             }
+            Event::StepCompleted { step, result, .. } if step.name == UPDATE_MAP_RUN => {
+                return Ok(self.update_map_run(at_ms, result));
+            }
+            Event::Retried { .. } if had_failed => return Ok(self.redrive(at_ms)),
             Event::Retried { .. } => {
                 self.postpone_deadlines(at_ms);
                 return Ok(None);
@@ -206,14 +235,34 @@ impl ExecutionState {
         Ok(Some(Work { execution, input: Some((at_ms, input)), is_done: false }))
     }
 
+    fn redrive(&mut self, at_ms: i64) -> Option<Work> {
+        let mut execution = self.execution.take()?;
+        if execution.redrive(at_ms) {
+            (self.outcome, self.cancelled, self.last_ms) = (None, None, self.last_ms.max(at_ms));
+        }
+        Some(Work { execution, input: None, is_done: false })
+    }
+
+    /// Anybody can send the signal, so a payload that isn't an update is ignored.
+    fn update_map_run(&mut self, at_ms: i64, payload: &[u8]) -> Option<Work> {
+        let update = serde_json::from_slice(payload).ok()?;
+        let mut execution = self.execution.take()?;
+        self.last_ms = self.last_ms.max(at_ms);
+        execution.update_map_run(at_ms, &update);
+        Some(Work { execution, input: None, is_done: false })
+    }
+
     /// Starts the execution, without entering a state, if the instance ends before its start was recorded. This gives it
     /// a history.
     fn ensure_started(&mut self) -> &Execution {
-        self.execution.get_or_insert_with(|| {
-            let mut execution = Execution::new(Arc::clone(&self.machine), self.identity.clone());
+        let execution = self.execution.take().unwrap_or_else(|| {
+            // No seed was recorded. After a redrive, the ids of this execution must still differ from those of others.
+            let seed = [crc32c(self.identity.id.as_bytes()).into(), self.started_ms.cast_unsigned()];
+            let mut execution = self.new_execution(seed);
             execution.receive(self.started_ms, Input::Started { input: self.input.clone() });
             execution
-        })
+        });
+        self.execution.insert(execution)
     }
 
     /// Takes over what `work` has produced so far. Returns the resulting events of the history.
@@ -273,6 +322,11 @@ impl ExecutionState {
     /// Whether there was an [`Event::ExecutionStarted`].
     pub(crate) const fn has_started(&self) -> bool {
         self.execution.is_some()
+    }
+
+    /// Returns the interpreter, once the execution has started.
+    pub(crate) const fn interpreter(&self) -> Option<&Execution> {
+        self.execution.as_ref()
     }
 
     /// Tasks without an outcome.
@@ -354,6 +408,12 @@ pub(crate) fn latest_deadline_ms(machine: &StateMachine, load: &LoadedInstance) 
     Some(starts.last().map_or(load.start.at_ms, |start| start.at_ms).saturating_add(timeout_ms))
 }
 
+/// Returns the event that records the signal [`UPDATE_MAP_RUN`].
+pub(crate) fn map_run_updated(payload: &Bytes) -> Event {
+    let step = StepId { name: UPDATE_MAP_RUN.to_owned(), occurrence: 1 };
+    Event::StepCompleted { step, attempt: 1, result: payload.clone() }
+}
+
 /// Returns the interpreter's event for a request to cancel.
 fn stopped(reason: &str) -> Input {
     let Failure { error, cause } = Failure::from_reason(reason);
@@ -367,4 +427,44 @@ pub(crate) fn parse(bytes: &[u8]) -> Result<Value, String> {
     }
     let text = std::str::from_utf8(bytes).map_err(|error| error.to_string())?;
     Value::parse(text).map_err(|error| error.to_string())
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::definition::parse_definition;
+
+    fn execution(state: &str, input: &'static str) -> ExecutionState {
+        let machine = parse_definition(&format!(r#"{{"StartAt":"A","States":{{"A":{state}}}}}"#)).unwrap();
+        let start = Start { definition: "m".to_owned(), version: 1, input: input.into(), at_ms: 0 };
+        ExecutionState::new(Arc::new(machine), "m:e", &start).unwrap()
+    }
+
+    const TASK: &str = r#"{"Type":"Task","Resource":"signal:go","End":true}"#;
+
+    #[test]
+    fn instance_that_was_cancelled_before_its_start_begins_with_a_redrive() {
+        let mut execution = execution(TASK, "{}");
+        execution.apply(1, &Event::Cancelled { reason: "early".to_owned() }).unwrap();
+        assert_eq!(execution.outcome(), Some(&Outcome::Aborted));
+        execution.apply(2, &Event::Retried { from: 1 }).unwrap();
+        assert_eq!((execution.outcome(), execution.tasks().len()), (None, 1));
+    }
+
+    /// Fails if the name of a map run or the form of its update changes, since journals have both.
+    #[test]
+    fn recorded_update_of_a_map_run_is_replayed() {
+        let map = format!(
+            r#"{{"Type":"Map","Label":"L","MaxConcurrency":1,"End":true,"ItemProcessor":{{"StartAt":"T",
+                "ProcessorConfig":{{"Mode":"DISTRIBUTED","ExecutionType":"STANDARD"}},"States":{{"T":{TASK}}}}}}}"#
+        );
+        let mut execution = execution(&map, "[1,2,3]");
+        execution.apply(0, &Event::ExecutionStarted { seed: [1, 2] }).unwrap();
+        let update = r#"{"arn":"arn:aws:states:local:000000000000:mapRun:m/L:m:e:081a5c13-7785-4b73-8a70-373ecc0c009d",
+            "concurrency_max":2,"tolerated_failure_count":null,"tolerated_failure_percentage":null}"#;
+        for (payload, running) in [("no update", 1), (update, 2)] {
+            execution.apply(1, &map_run_updated(&payload.into())).unwrap();
+            assert_eq!(execution.tasks().len(), running, "{:?}", execution.interpreter().map(Execution::map_runs));
+        }
+    }
 }

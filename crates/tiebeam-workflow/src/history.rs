@@ -4,7 +4,7 @@ use std::collections::HashMap;
 use std::sync::Arc;
 use std::time::Duration;
 
-use tiebeam_states::execution::Outcome;
+use tiebeam_states::execution::{MapRunReport, Outcome};
 use tiebeam_states::history::HistoryEvent;
 use tiebeam_states::value::{Fields, Value};
 
@@ -35,6 +35,16 @@ pub struct HistoryEntry {
     pub name: String,
     /// The details, as a JSON object.
     pub details: Value,
+}
+
+/// The facts about an execution that only a replay gives.
+#[derive(Clone, Debug, Default)]
+#[non_exhaustive]
+pub struct ExecutionReport {
+    /// Its map runs, in the order of their starts.
+    pub map_runs: Vec<MapRunReport>,
+    /// Whether a redrive would continue it.
+    pub can_redrive: bool,
 }
 
 /// Describes why a history can't be read.
@@ -112,6 +122,20 @@ pub(crate) fn events_of_execution(
     Ok(events)
 }
 
+pub(crate) fn report(
+    source: &str,
+    details: &InstanceDetails,
+    journal: &[RecordedEvent],
+) -> Result<ExecutionReport, String> {
+    let mut replay = execution(source, details)?;
+    replay.record_iterations();
+    for recorded in effective(journal) {
+        replay.apply(recorded.at_ms, &recorded.event).map_err(|mismatch| mismatch.to_string())?;
+    }
+    let Some(execution) = replay.interpreter() else { return Ok(ExecutionReport::default()) };
+    Ok(ExecutionReport { map_runs: execution.map_runs().to_vec(), can_redrive: execution.can_redrive() })
+}
+
 /// Returns the history of an instance of a definition, by replaying its journal.
 pub(crate) fn of_execution(
     source: &str,
@@ -141,7 +165,7 @@ pub(crate) fn entries_with_positions(
     let mut replay = execution(source, details)?;
     let (mut history, mut states) = (Vec::new(), HashMap::new());
     for (position, recorded) in journal.iter().enumerate() {
-        if let Event::Retried { .. } = recorded.event {
+        if matches!(recorded.event, Event::Retried { from } if (from as usize) < position) {
             (replay, states) = (execution(source, details)?, HashMap::new());
             for earlier in effective(&journal[..=position]) {
                 // This event is in the history already. It is replayed only to restore the states.
@@ -204,11 +228,12 @@ pub(crate) fn entries(
 ) -> Result<Vec<HistoryEntry>, String> {
     let events = replay.apply(recorded.at_ms, &recorded.event).map_err(|mismatch| mismatch.to_string())?;
     let mut entries: Vec<HistoryEntry> = events.iter().map(|event| of_history_event(recorded, event, states)).collect();
-    // The interpreter doesn't know these events.
+    // The interpreter doesn't know these events, except for a retry that is a redrive.
     if matches!(
         recorded.event,
         Event::TasksRestarted { .. } | Event::Stuck { .. } | Event::Resumed | Event::Retried { .. }
-    ) {
+    ) && events.is_empty()
+    {
         entries.push(of_event(recorded));
     }
     Ok(entries)

@@ -37,6 +37,7 @@ mod pacer;
 mod partition;
 mod permits;
 mod proposer;
+mod published;
 mod query;
 mod registry;
 mod replay;
@@ -44,6 +45,7 @@ mod replica;
 mod retention;
 mod retry;
 mod search;
+mod single_task;
 mod statistics;
 mod task;
 mod testkit;
@@ -68,10 +70,14 @@ pub use engine::code_host;
 pub use engine::{Config, Engine, EngineArgs};
 pub use event::{Event, RecordedEvent, StepId};
 pub use failure::Failure;
+#[doc(hidden)]
+pub use history::ExecutionReport;
 pub use history::{HistoryEntry, HistoryError};
 pub use partition::{Contents, Partition};
 #[doc(hidden)]
 pub use permits::{EndpointLoad, Limit, LimitRules, Limits};
+#[doc(hidden)]
+pub use published::{PublishedVersions, Selection};
 pub use query::{
     Answer, Counts, DefinitionSummary, InstanceDetails, InstanceFilter, InstanceView, OpenTask, Query, Status,
 };

@@ -8,6 +8,7 @@ use crate::binding::BoundRunner;
 use crate::client::Workflows;
 use crate::dispatcher::Dispatcher;
 use crate::pacer::SlowThreads;
+use crate::published::PublishedVersions;
 use crate::retention::RetentionSource;
 use crate::retry::WorkflowError;
 use crate::task::TaskRunner;
@@ -24,6 +25,7 @@ pub struct Registry {
     bound_runner: Option<Arc<dyn BoundRunner>>,
     workflows: Option<Workflows>,
     dispatcher: Dispatcher,
+    published_versions: Option<Arc<dyn PublishedVersions>>,
     retention: Option<Arc<dyn RetentionSource>>,
     /// This is here because all engines of a node share its registry.
     slow_threads: SlowThreads,
@@ -97,6 +99,16 @@ impl Registry {
 
     pub(crate) const fn workflows(&self) -> Option<&Workflows> {
         self.workflows.as_ref()
+    }
+
+    /// Lets tasks name the published versions and the aliases that `source` knows.
+    #[doc(hidden)]
+    pub fn set_published_versions(&mut self, source: Arc<dyn PublishedVersions>) {
+        self.published_versions = Some(source);
+    }
+
+    pub(crate) fn published_versions(&self) -> Option<Arc<dyn PublishedVersions>> {
+        self.published_versions.clone()
     }
 
     /// Makes `source` decide how long finished instances are kept. Without one, only the limits of partitions apply.

@@ -21,6 +21,9 @@ pub type Attributes = BTreeMap<String, String>;
 pub const JOURNAL_ATTRIBUTE: &str = "tiebeam.journal";
 pub(crate) const LARGE: &str = "large";
 
+/// The attribute that has the token of an instance's last redrive.
+pub(crate) const REDRIVE_ATTRIBUTE: &str = "tiebeam.redrive";
+
 /// The conditions of [`Workflows::search`](crate::Workflows::search). An instance must meet all of them.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[non_exhaustive]

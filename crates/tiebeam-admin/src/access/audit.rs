@@ -22,6 +22,10 @@ const CHANGES_MAX: usize = 1_000;
 /// The maximum number of characters of a path with its parameters.
 const PATH_CHARS_MAX: usize = 500;
 
+/// Marks a request whose path doesn't say what it does. Holds the name of its action.
+#[derive(Clone, Debug)]
+pub(super) struct AuditedAction(pub(super) String);
+
 /// The newest changes. Cheap to clone.
 #[derive(Clone, Default)]
 pub(crate) struct AuditLog {
@@ -77,13 +81,16 @@ impl AuditLog {
 
     fn describe(caller: &Caller, audit: Audit, request: &Request) -> Option<AuditEntry> {
         let (method, uri) = (request.method(), request.uri());
-        let path = || without_values(uri).chars().take(PATH_CHARS_MAX).collect();
+        let path = || match request.extensions().get() {
+            Some(AuditedAction(action)) => format!("{}?action={action}", uri.path()),
+            None => without_values(uri),
+        };
         let is_local_data = audit == Audit::Remote && matches!(caller, Caller::Local);
         (!method.is_safe() && !is_local_data).then(|| AuditEntry {
             at_ms: 0,
             by: caller.name().to_owned(),
             method: method.to_string(),
-            path: path(),
+            path: path().chars().take(PATH_CHARS_MAX).collect(),
             status: 0,
         })
     }

@@ -10,6 +10,8 @@ use sha2::{Digest, Sha256};
 use tiebeam_api::Role;
 use tiebeam_world::lock;
 
+use super::signature::SigningKey;
+
 /// The maximum number of tokens, and of networks.
 const RULES_MAX: usize = 1_000;
 
@@ -97,6 +99,13 @@ pub fn token_entry(role: AccessRole, token: &str) -> String {
     format!("{role}:{hash}")
 }
 
+/// Returns the configuration entry for a token that also signs requests to the Step Functions API. The token must have
+/// more than 60 bytes. It can't be computed from the entry, but the entry is enough to sign such requests.
+#[must_use]
+pub fn signing_token_entry(role: AccessRole, token: &str) -> String {
+    format!("{}:{}", token_entry(role, token), hex::encode(SigningKey::of_token(token).0))
+}
+
 /// A signed-in user.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Account {
@@ -112,6 +121,8 @@ pub struct Account {
 pub struct AccessRules {
     /// The accounts by the hash of their token.
     accounts: HashMap<String, Arc<Account>>,
+    /// The accounts that sign requests, by their name.
+    signers: HashMap<String, (SigningKey, Arc<Account>)>,
     networks: Vec<Network>,
     pub(super) requests_per_minute: u32,
 }
@@ -129,17 +140,22 @@ impl AccessRules {
         if tokens.len().max(networks.len()) > RULES_MAX {
             return Err(AccessRuleError::TooMany);
         }
-        let account = |(name, entry): (&String, &String)| {
+        let (mut accounts, mut signers) = (HashMap::new(), HashMap::new());
+        for (name, entry) in tokens {
             let error = || AccessRuleError::Token { name: name.clone() };
             let (role, hash) = entry.split_once(':').ok_or_else(error)?;
             let role = role.parse().map_err(|_| error())?;
+            let (hash, key) = hash.split_once(':').map_or((hash, None), |(hash, key)| (hash, Some(key)));
             let is_hash = hash.len() == 64 && hash.bytes().all(|byte| matches!(byte, b'0'..=b'9' | b'a'..=b'f'));
             let account = Arc::new(Account { name: name.clone(), role });
-            if is_hash { Ok((hash.to_owned(), account)) } else { Err(error()) }
-        };
-        let accounts = tokens.iter().map(account).collect::<Result<_, _>>()?;
+            if let Some(key) = key {
+                let key = hex::FromHex::from_hex(key).map_err(|_| error())?;
+                signers.insert(name.clone(), (SigningKey(key), Arc::clone(&account)));
+            }
+            accounts.insert(is_hash.then(|| hash.to_owned()).ok_or_else(error)?, account);
+        }
         let networks = networks.iter().map(|network| network.parse()).collect::<Result<_, _>>()?;
-        Ok(Self { accounts, networks, requests_per_minute })
+        Ok(Self { accounts, signers, networks, requests_per_minute })
     }
 
     /// Returns whether anybody can sign in.
@@ -151,6 +167,10 @@ impl AccessRules {
     pub(super) fn account(&self, token: &str) -> Option<Arc<Account>> {
         let hash = hex::encode(Sha256::digest(token));
         self.accounts.get(&hash).cloned()
+    }
+
+    pub(super) fn signer(&self, name: &str) -> Option<&(SigningKey, Arc<Account>)> {
+        self.signers.get(name)
     }
 
     pub(super) fn allows_address(&self, address: IpAddr) -> bool {

@@ -4,6 +4,7 @@ use tiebeam_api::operations::{DeployDefinition, GetDefinition, ListDefinitions, 
 use tiebeam_api::{DefinitionView, DeployedView};
 use tiebeam_workflow::{Definition, DefinitionSummary, DeployError};
 
+use super::step_functions::Api;
 use crate::call::Call;
 use crate::operation_set::Operations;
 use crate::problem::Problem;
@@ -36,7 +37,7 @@ async fn show(call: Call, GetDefinition { name, version, .. }: GetDefinition) ->
 
 async fn undeploy(call: Call, RemoveDefinition { name, .. }: RemoveDefinition) -> Result<(), Problem> {
     match call.source().workflows().undeploy(&name).await.map_err(Problem::unavailable)? {
-        true => Ok(()),
+        true => Ok(Api::new(call.source()).forget_machine(&name).await?),
         false => Err(Problem::not_found(format!("no definition {name:?} is deployed"))),
     }
 }

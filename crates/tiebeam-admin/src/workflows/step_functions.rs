@@ -1,156 +1,107 @@
 //! The JSON API of AWS Step Functions, so that its command line and SDKs work by changing the endpoint.
 //!
-//! Requests are as the SDKs send them: the header `X-Amz-Target` names the action, the body has its parameters.
-//! Signatures are ignored: the access rules of the admin API apply. An execution is an instance whose id is the name of
-//! its state machine, a colon, and its own name.
+//! Requests are as the SDKs send them: the header `X-Amz-Target` names the action, the body has its parameters. Each
+//! action reads them into a struct that refuses unknown members, and the compiler reports a member that isn't used. So
+//! no parameter is ignored.
+//!
+//! A state machine is a deployed definition, and a [`catalog`] in the key store has its settings, tags, versions and
+//! aliases. An execution is an instance whose id is the name of its state machine, a colon, and its own name.
 
 mod activity;
+mod alias;
+mod api;
+mod arn;
+mod catalog;
+mod definition;
 mod execution;
+mod fault;
+mod history;
+mod list;
 mod machine;
+mod map_run;
+mod parameters;
+mod published;
+mod settings;
+mod start;
+mod tags;
+mod test_state;
+mod version;
 
 use axum::Router;
 use axum::body::Bytes;
 use axum::extract::State;
 use axum::extract::rejection::BytesRejection;
-use axum::http::{HeaderMap, HeaderValue, StatusCode, header};
+use axum::http::{HeaderMap, header};
 use axum::response::{IntoResponse, Response};
 use axum::routing::post;
-use serde_json::{Value, json};
-use tiebeam_workflow::AWS_ARN_PREFIX as ARN;
 
+pub(super) use self::api::Api;
+use self::fault::{Answer, CONTENT_TYPE, Fault};
+use self::parameters::read;
+pub use self::published::StoredVersions;
+use crate::access::TARGET_PREFIX;
 use crate::server_state::ServerState;
-
-/// An error with a name that the SDKs know.
-#[derive(Debug)]
-struct Fault {
-    name: &'static str,
-    message: String,
-    status: StatusCode,
-}
-
-impl Fault {
-    fn new(name: &'static str, message: impl ToString) -> Self {
-        Self { name, message: message.to_string(), status: StatusCode::BAD_REQUEST }
-    }
-
-    /// The cluster gave no answer; SDKs try again.
-    fn unavailable(error: impl ToString) -> Self {
-        Self { name: "ServiceUnavailable", message: error.to_string(), status: StatusCode::SERVICE_UNAVAILABLE }
-    }
-}
+use crate::source::Source;
 
 pub(super) fn routes() -> Router<ServerState> {
-    Router::new().route("/step-functions", post(handle)).route("/step-functions/", post(handle))
+    Router::new()
+        .route("/", post(handle))
+        .route("/step-functions", post(handle))
+        .route("/step-functions/", post(handle))
 }
 
 async fn handle(
     State(shared): State<ServerState>,
     headers: HeaderMap,
     body: Result<Bytes, BytesRejection>,
-) -> Response {
+) -> Result<Response, Fault> {
     let target = headers.get("x-amz-target").and_then(|target| target.to_str().ok()).unwrap_or_default();
-    let action = target.strip_prefix("AWSStepFunctions.").unwrap_or(target);
-    let answer = match body {
-        Ok(body) => match serde_json::from_slice(&body) {
-            Ok(parameters) => dispatch(&shared, action, &parameters).await,
-            Err(error) => Err(Fault::new("SerializationException", error)),
-        },
-        Err(error) => Err(Fault::new("RequestEntityTooLarge", error.body_text())),
-    };
-    let (status, name, body) = match answer {
-        Ok(body) => (StatusCode::OK, None, body),
-        Err(Fault { name, message, status }) => (status, Some(name), json!({ "__type": name, "message": message })),
-    };
-    let mut response = (status, body.to_string()).into_response();
-    response.headers_mut().insert(header::CONTENT_TYPE, HeaderValue::from_static("application/x-amz-json-1.0"));
-    if let Some(name) = name {
-        response.headers_mut().insert("x-amzn-errortype", HeaderValue::from_static(name));
-    }
-    response
+    let action = target.strip_prefix(TARGET_PREFIX).unwrap_or(target);
+    let body = body.map_err(|error| Fault::new("RequestEntityTooLarge", error.body_text()))?;
+    let answer = Box::pin(dispatch(shared.source(), action, &body)).await?;
+    Ok(([(header::CONTENT_TYPE, CONTENT_TYPE)], answer.to_string()).into_response())
 }
 
-async fn dispatch(shared: &ServerState, action: &str, parameters: &Value) -> Result<Value, Fault> {
-    let (workflows, kv) = (shared.source.workflows(), shared.source.keys().kv);
+async fn dispatch(source: &dyn Source, action: &str, body: &[u8]) -> Answer {
+    let api = &Api::new(source);
     match action {
-        "CreateActivity" => activity::create(&kv, parameters).await,
-        "DescribeActivity" => activity::describe(&kv, parameters).await,
-        "ListActivities" => activity::list(&kv, parameters).await,
-        "DeleteActivity" => activity::delete(&kv, parameters).await,
-        "GetActivityTask" => activity::task(&kv, &workflows, parameters).await,
-        "SendTaskSuccess" => activity::succeeded(&workflows, parameters).await,
-        "SendTaskFailure" => activity::failed(&workflows, parameters).await,
-        "SendTaskHeartbeat" => activity::alive(&workflows, parameters).await,
-        "CreateStateMachine" => machine::create(&workflows, parameters).await,
-        "UpdateStateMachine" => machine::update(&workflows, parameters).await,
-        "DeleteStateMachine" => machine::delete(&workflows, parameters).await,
-        "DescribeStateMachine" => machine::describe(&workflows, parameters).await,
-        "DescribeStateMachineForExecution" => execution::machine(&workflows, parameters).await,
-        "ListStateMachines" => machine::list(&workflows, parameters).await,
-        "ValidateStateMachineDefinition" => machine::validate(parameters),
-        "ListTagsForResource" => Ok(json!({ "tags": [] })),
-        "StartExecution" => execution::start(&workflows, parameters).await,
-        "DescribeExecution" => execution::describe(&workflows, parameters).await,
-        "ListExecutions" => execution::list(&workflows, parameters).await,
-        "GetExecutionHistory" => execution::history(&workflows, parameters).await,
-        "StopExecution" => execution::stop(&workflows, parameters).await,
-        "RedriveExecution" => execution::redrive(&workflows, parameters).await,
+        "CreateActivity" => activity::create(api, read(body)?).await,
+        "DescribeActivity" => activity::describe(api, read(body)?).await,
+        "ListActivities" => activity::list(api, read(body)?).await,
+        "DeleteActivity" => activity::delete(api, read(body)?).await,
+        "GetActivityTask" => activity::task(api, read(body)?).await,
+        "SendTaskSuccess" => activity::succeeded(api, read(body)?).await,
+        "SendTaskFailure" => activity::failed(api, read(body)?).await,
+        "SendTaskHeartbeat" => activity::alive(api, read(body)?).await,
+        "CreateStateMachine" => machine::create(api, read(body)?).await,
+        "UpdateStateMachine" => machine::update(api, read(body)?).await,
+        "DeleteStateMachine" => machine::delete(api, read(body)?).await,
+        "DescribeStateMachine" => machine::describe(api, read(body)?).await,
+        "ListStateMachines" => machine::list(api, read(body)?).await,
+        "ValidateStateMachineDefinition" => definition::validate(api, read(body)?).await,
+        "TestState" => test_state::test(source, read(body)?).await,
+        "PublishStateMachineVersion" => version::publish(api, read(body)?).await,
+        "ListStateMachineVersions" => version::list(api, read(body)?).await,
+        "DeleteStateMachineVersion" => version::delete(api, read(body)?).await,
+        "CreateStateMachineAlias" => alias::create(api, read(body)?).await,
+        "UpdateStateMachineAlias" => alias::update(api, read(body)?).await,
+        "DescribeStateMachineAlias" => alias::describe(api, read(body)?).await,
+        "ListStateMachineAliases" => alias::list(api, read(body)?).await,
+        "DeleteStateMachineAlias" => alias::delete(api, read(body)?).await,
+        "TagResource" => tags::add(api, read(body)?).await,
+        "UntagResource" => tags::remove(api, read(body)?).await,
+        "ListTagsForResource" => tags::list(api, read(body)?).await,
+        "StartExecution" => start::start(api, read(body)?).await,
+        "StartSyncExecution" => start::start_and_wait(api, read(body)?).await,
+        "DescribeExecution" => execution::describe(api, read(body)?).await,
+        "DescribeStateMachineForExecution" => execution::describe_machine(api, read(body)?).await,
+        "StopExecution" => execution::stop(api, read(body)?).await,
+        "RedriveExecution" => execution::redrive(api, read(body)?).await,
+        "ListExecutions" => list::executions(api, read(body)?).await,
+        "GetExecutionHistory" => history::get(api, read(body)?).await,
+        "ListMapRuns" => map_run::list(api, read(body)?).await,
+        "DescribeMapRun" => map_run::describe(api, read(body)?).await,
+        "UpdateMapRun" => map_run::update(api, read(body)?).await,
         _ => Err(Fault::new("UnknownOperationException", format!("action {action:?} is not supported"))),
     }
-}
-
-/// Returns a required parameter.
-fn text<'a>(parameters: &'a Value, name: &str) -> Result<&'a str, Fault> {
-    let missing = || Fault::new("ValidationException", format!("parameter {name} is missing or not a string"));
-    parameters[name].as_str().ok_or_else(missing)
-}
-
-/// Refuses names that AWS refuses.
-fn check_name(name: &str, bytes_max: usize) -> Result<(), Fault> {
-    let is_legal =
-        |next: char| !next.is_control() && !next.is_whitespace() && !"<>{}[]?*\"#%\\^|~`$&,;:/".contains(next);
-    if (1..=bytes_max).contains(&name.len()) && name.chars().all(is_legal) {
-        return Ok(());
-    }
-    let message = format!(
-        "Invalid Name: '{name}' needs 1 to {bytes_max} characters, without blanks and <>{{}}[]?*\"#%\\^|~`$&,;:/"
-    );
-    Err(Fault::new("InvalidName", message))
-}
-
-/// The maximum number of results in one answer.
-const PAGE_MAX: u64 = 1_000;
-
-fn limit(parameters: &Value) -> usize {
-    let limit = parameters["maxResults"].as_u64().filter(|limit| *limit > 0).unwrap_or(PAGE_MAX).min(PAGE_MAX);
-    usize::try_from(limit).unwrap_or(usize::MAX)
-}
-
-fn bad_token() -> Fault {
-    Fault::new("InvalidToken", "Invalid Token: 'the token is not one of this API'")
-}
-
-/// Returns the requested page of `items` in the field `name`. The token is the index of the next page's first item.
-fn page(parameters: &Value, name: &str, items: Vec<Value>) -> Result<Value, Fault> {
-    let begin = match parameters["nextToken"].as_str() {
-        Some(token) => token.parse().map_err(|_| bad_token())?,
-        None => 0_usize,
-    };
-    let end = begin.saturating_add(limit(parameters));
-    let is_last = end >= items.len();
-    let mut answer = json!({ name: items.into_iter().take(end).skip(begin).collect::<Vec<_>>() });
-    if !is_last {
-        answer["nextToken"] = end.to_string().into();
-    }
-    Ok(answer)
-}
-
-/// Converts milliseconds since 1970 to seconds, the API's unit of times.
-fn time(at_ms: i64) -> Value {
-    #[expect(clippy::cast_precision_loss, reason = "milliseconds of this age fit into 53 bits")]
-    let seconds = at_ms as f64 / 1000.0;
-    json!(seconds)
-}
-
-fn now() -> Value {
-    time(tiebeam_world::wall_clock_ms())
 }

@@ -109,6 +109,7 @@ impl WorkflowHost {
         registry.set_dispatcher(dispatcher.clone());
         registry.set_workflows(workflows.clone());
         registry.set_retention(Arc::new(RetentionSettings { kv: context.kv.clone() }));
+        registry.set_published_versions(Arc::new(tiebeam_admin::StoredVersions(context.kv.clone())));
         register(&mut registry);
         let registry = Arc::new(registry);
         let host = Self { layout, workflows, registry: Arc::clone(&registry), dispatcher, partitions: None };

@@ -20,7 +20,7 @@ pub(super) enum Purpose {
     TaskHeartbeat,
 }
 
-#[derive(Debug)]
+#[derive(Clone, Debug)]
 pub(super) struct Branch {
     pub(super) flow: Arc<Flow>,
     /// The branch whose state started this one, and the index among its branches.
@@ -50,7 +50,7 @@ pub(super) struct Branch {
 }
 
 /// What a branch waits for.
-#[derive(Debug, Default)]
+#[derive(Clone, Debug, Default)]
 pub(super) enum Pending {
     #[default]
     None,
@@ -63,7 +63,7 @@ pub(super) enum Pending {
     Writing(TaskId, Box<Writing>),
 }
 
-#[derive(Debug)]
+#[derive(Clone, Debug)]
 pub(super) struct RunningTask {
     pub(super) id: TaskId,
     pub(super) timeout: Option<TimerId>,
@@ -72,7 +72,7 @@ pub(super) struct RunningTask {
 }
 
 /// Flows that run within a state.
-#[derive(Debug)]
+#[derive(Clone, Debug)]
 pub(super) struct Children {
     pub(super) running: BTreeMap<usize, BranchId>,
     pub(super) results: Vec<Option<Value>>,
@@ -80,7 +80,7 @@ pub(super) struct Children {
     pub(super) map: Option<MapRun>,
 }
 
-#[derive(Debug)]
+#[derive(Clone, Debug)]
 pub(super) struct MapRun {
     pub(super) name: Arc<str>,
     pub(super) map: Arc<Map>,

@@ -5,10 +5,11 @@ use std::sync::Arc;
 
 use super::Execution;
 use super::branch::{Branch, BranchId, Children, Iteration, MapRun, Pending, Reading, Tolerance};
+use super::map_run::DISTRIBUTED_CONCURRENCY_MAX;
 use super::states::AttemptValues;
 use crate::definition::{Flow, Map, Operand, OperandValue, QueryLanguage, State};
 use crate::evaluation::{quoted, unexpected};
-use crate::failure::{Failure, names};
+use crate::failure::Failure;
 use crate::history::HistoryKind;
 use crate::items::{self, Item};
 use crate::limits::{BRANCH_INPUT_BYTES_MAX, ITERATION_FREE_EVENTS, PAYLOAD_BYTES_MAX, WORK_BYTES_MAX};
@@ -16,8 +17,6 @@ use crate::value::{FIELD_BYTES, Fields, Value};
 
 /// Maximum number of iterations at once if the definition sets no limit.
 const INLINE_CONCURRENCY_MAX: usize = 40;
-/// The same for a distributed map.
-const DISTRIBUTED_CONCURRENCY_MAX: usize = 1_000;
 
 /// The memory of a branch without its variables, in bytes.
 const BRANCH_BYTES: usize = 2048;
@@ -87,9 +86,7 @@ impl Execution {
         let tolerated = self.tolerance(id, map, &input)?.filter(|_| map.distributed);
         let mut arn = Arc::from("");
         if map.distributed {
-            let machine = self.identity.state_machine_id.replacen(":stateMachine:", ":mapRun:", 1);
-            let label: Arc<str> = map.label.clone().unwrap_or_else(|| self.random.uuid().into());
-            let map_run_arn = format!("{machine}/{label}:{}", self.random.uuid());
+            let map_run_arn = self.new_map_run_arn(map);
             arn = map_run_arn.as_str().into();
             self.record_next_event(id, HistoryKind::MapRunStarted { map_run_arn });
         }
@@ -148,6 +145,7 @@ impl Execution {
         run.waiting = items.into_iter().rev().collect();
         children.results = vec![None; total];
         self.set_pending(id, Pending::Children(children));
+        self.report_map_run(id);
         let previous_event = self.branches.get(&id).map_or(0, |branch| branch.previous_event);
         for _ in 0..limit.min(total) {
             self.start_iteration(id, previous_event)?;
@@ -226,14 +224,16 @@ impl Execution {
     }
 
     /// Starts the next waiting iteration, if there is one. `previous_event` is the event that led to it.
-    fn start_iteration(&mut self, id: BranchId, previous_event: u64) -> Result<(), Failure> {
+    pub(super) fn start_iteration(&mut self, id: BranchId, previous_event: u64) -> Result<(), Failure> {
         let Some(branch) = self.branches.get_mut(&id) else { return Ok(()) };
         branch.previous_event = previous_event;
         let Pending::Children(children) = &mut branch.pending else { return Ok(()) };
         let total = children.results.len();
         let Some(run) = &mut children.map else { return Ok(()) };
-        let Some((key, item)) = run.waiting.pop() else { return Ok(()) };
-        let index = total - run.waiting.len() - 1;
+        // The item waits until its iteration has started, so that a redrive finds it if the start fails.
+        let next = run.waiting.last().filter(|_| children.running.len() < run.concurrency_max);
+        let Some((key, item)) = next.cloned() else { return Ok(()) };
+        let index = total - run.waiting.len();
         let (name, map, input) = (Arc::clone(&run.name), Arc::clone(&run.map), run.input.clone());
         let mut map_context = Fields::new();
         map_context.insert("Index".into(), index.into());
@@ -268,6 +268,7 @@ impl Execution {
             && let Pending::Children(children) = &mut branch.pending
         {
             children.running.insert(index, child);
+            children.map.as_mut().and_then(|run| run.waiting.pop());
             if let Some(run) = children.map.as_mut().filter(|_| map.writer.is_some()) {
                 run.iterations.push(Iteration { input: item, started_ms: self.now_ms, ..Iteration::default() });
             }
@@ -353,11 +354,7 @@ impl Execution {
             if !tolerance.is_exceeded(failed, total) {
                 return self.end_child(id, index, None, previous_event);
             }
-            let cause = "The specified tolerated failure threshold was exceeded";
-            let failure = Failure::reported(Some(names::EXCEED_TOLERATED_FAILURE_THRESHOLD.into()), Some(cause.into()));
-            let (error, cause) = (failure.error.clone(), failure.cause.clone());
-            self.record_next_event(id, HistoryKind::MapRunFailed { error, cause });
-            return self.fail(id, failure);
+            return self.fail_map_run(id);
         }
         branch.previous_event = previous_event;
         let name = Arc::clone(&run.name);

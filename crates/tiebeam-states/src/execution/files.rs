@@ -85,8 +85,15 @@ impl Execution {
         let Some(branch) = self.branches.get_mut(&id) else { return };
         match (std::mem::take(&mut branch.pending), outcome) {
             (Pending::Reading(_, children), Ok(content)) => self.file_read(id, children, content),
-            (Pending::Writing(_, writing), Ok(_)) => self.write_next(id, writing),
-            (Pending::Writing(..), Err(cause)) => self.fail_file_task(id, names::RESULT_WRITER_FAILED, cause),
+            (Pending::Writing(_, mut writing), Ok(_)) => {
+                writing.files.pop();
+                self.write_next(id, writing);
+            }
+            (writing @ Pending::Writing(..), Err(cause)) => {
+                // A redrive continues with this file.
+                self.set_pending(id, writing);
+                self.fail_file_task(id, names::RESULT_WRITER_FAILED, cause);
+            }
             (_, outcome) => self.fail_file_task(id, names::ITEM_READER_FAILED, outcome.err().unwrap_or_default()),
         }
     }
@@ -181,8 +188,8 @@ impl Execution {
     }
 
     /// Writes one file at a time, so that the manifest exists only when all the files that it names do.
-    fn write_next(&mut self, id: BranchId, mut writing: Box<Writing>) {
-        let Some(input) = writing.files.pop() else { return self.end_map_run(id, writing.output) };
+    pub(super) fn write_next(&mut self, id: BranchId, writing: Box<Writing>) {
+        let Some(input) = writing.files.last().cloned() else { return self.end_map_run(id, writing.output) };
         let task = self.start_file_task(id, &writing.state, &writing.resource, input);
         self.set_pending(id, Pending::Writing(task, writing));
     }

@@ -3,6 +3,7 @@
 use std::sync::Arc;
 
 use super::branch::{BranchId, Pending, Purpose};
+use super::map_run::RunStatus;
 use super::states::AttemptValues;
 use super::{Execution, Outcome};
 use crate::definition::{Catcher, QueryLanguage, Retrier, Source, State, StateKind, Template};
@@ -20,6 +21,8 @@ impl Execution {
         let Some(branch) = self.branches.get_mut(&id) else { return };
         branch.pending = Pending::None;
         let state = branch.state();
+        self.leave_map_run(id, RunStatus::Succeeded);
+        self.forget_failed(id);
         let values = AttemptValues { result: result.as_ref(), ..AttemptValues::default() };
         let templates = (state.output.as_ref(), state.assign.as_ref());
         if let Err(failure) = self.leave(id, result.as_ref(), values, templates, state.next.as_ref()) {
@@ -106,7 +109,11 @@ impl Execution {
                 let kind = HistoryKind::ExecutionSucceeded { output: output.clone() };
                 self.end(branch.previous_event, kind, Outcome::Succeeded(output));
             }
-            Some((parent, index)) => self.child_succeeded(parent, index, output, branch.previous_event),
+            Some((parent, index)) => {
+                self.end_iteration(parent, index, &Outcome::Succeeded(output.clone()));
+                self.child_succeeded(parent, index, output, branch.previous_event);
+                self.wake_queued(parent);
+            }
         }
     }
 
@@ -129,6 +136,7 @@ impl Execution {
                 HistoryKind::EvaluationFailed { state: Arc::clone(&state.name), error, cause, location },
             );
         }
+        let progress = self.interrupt(id, &pending, RunStatus::Failed);
         self.cancel(pending);
         let fatal = own && failure.is_fatal();
         if !fatal {
@@ -156,10 +164,13 @@ impl Execution {
             }
         }
         let Some(branch) = self.branches.remove(&id) else { return };
-        match branch.parent {
-            None => self.end_failed(branch.previous_event, failure),
-            Some((parent, index)) => self.child_failed(parent, index, failure, branch.previous_event),
-        }
+        let (parent, previous_event) = (branch.parent, branch.previous_event);
+        self.keep_failed(id, branch, progress);
+        let Some((parent, index)) = parent else { return self.end_failed(previous_event, failure) };
+        let outcome = Outcome::Failed { error: failure.error.clone(), cause: failure.cause.clone() };
+        self.end_iteration(parent, index, &outcome);
+        self.child_failed(parent, index, failure, previous_event);
+        self.wake_queued(parent);
     }
 
     /// Sets a timer for the next attempt; returns false if the attempts are exhausted.

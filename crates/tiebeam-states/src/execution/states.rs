@@ -30,6 +30,7 @@ impl Execution {
 
     /// Adds an event of a branch to the history, unless that is hidden, and returns its number.
     pub(super) fn record_branch_event(&mut self, id: BranchId, previous: u64, kind: HistoryKind) -> u64 {
+        self.observe(id, &kind);
         match self.branches.get_mut(&id) {
             Some(branch) if !branch.hidden => return self.record(previous, kind),
             Some(branch) if branch.free_events > 0 => branch.free_events -= 1,
@@ -230,6 +231,7 @@ impl Execution {
             ("Input", Some(self.input.clone())),
             ("Name", Some(name(&identity.id))),
             ("RedriveCount", identity.redrive_count.map(Value::from)),
+            ("RedriveTime", self.redrive.last_ms.map(|at_ms| timestamp::format(at_ms).into())),
             ("RoleArn", Some(Arc::clone(&identity.role_arn).into())),
             ("StartTime", Some(timestamp::format(self.started_ms).into())),
         ];

@@ -1,37 +1,18 @@
 //! Tests a single state with mocked replies, as the TestState call of AWS Step Functions does.
 
+mod request;
+
 use std::sync::Arc;
 
-use super::branch::{Branch, BranchId, Pending, Purpose};
+pub use self::request::TestStateError;
+use self::request::{Mock, check_context, check_error_origin, find, invalid, machine, mock};
+use super::branch::{Branch, BranchId, Purpose};
 use super::states::AttemptValues;
-use super::{Execution, Identity, Outcome, Output, Phase};
-use crate::definition::{Map, Operand, OperandValue, QueryLanguage, State, StateKind, StateMachine};
+use super::{Execution, Identity, Outcome, Output, Phase, TaskRequest};
+use crate::definition::{Map, Operand, OperandValue, QueryLanguage, State, StateKind};
 use crate::failure::{Failure, names};
-use crate::history::HistoryKind;
+use crate::history::{HistoryEvent, HistoryKind};
 use crate::value::{Fields, Value};
-
-/// The name of the state if the request doesn't name one.
-const DEFAULT_STATE_NAME: &str = "StateName";
-
-/// Why a request is refused.
-#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
-#[error("{code}: {message}")]
-pub struct TestStateError {
-    /// `ValidationException` or `InvalidDefinition`.
-    pub code: &'static str,
-    /// What is wrong with the request.
-    pub message: String,
-}
-
-fn invalid(message: impl Into<String>) -> TestStateError {
-    TestStateError { code: "ValidationException", message: message.into() }
-}
-
-/// The mocked outcome of a state's work.
-enum Mock {
-    Result(Value),
-    Error(Failure),
-}
 
 /// Tests the state of `request` at `now_ms` and returns the result: `status`, `output`, `error`, `cause`, `nextState`
 /// and, unless the inspection level is `INFO`, `inspectionData`.
@@ -42,167 +23,106 @@ enum Mock {
 /// # Errors
 /// [`TestStateError`] if the request is invalid.
 pub fn test_state(request: &Value, identity: Identity, now_ms: i64) -> Result<Value, TestStateError> {
-    let definition = request.get("definition").ok_or_else(|| invalid("The definition is missing"))?;
-    let (name, machine) = machine(definition, request.get("stateName"))?;
-    let Some(state) = machine.flow.states.get(&*name).cloned() else {
-        return Err(invalid("State not found in definition"));
-    };
-    let mock = mock(request, &state)?;
-    if let Some(context) = request.get("context") {
-        check_context(context, &state)?;
-    }
-    let mut execution = Execution::new(Arc::new(machine), identity);
-    (execution.phase, execution.now_ms, execution.started_ms) = (Phase::Running, now_ms, now_ms);
-    let input = request.get("input").cloned().unwrap_or_else(Value::empty_object);
-    execution.input = input.clone();
-    execution.given_context = request.get("context").cloned();
-    let variables = request.get("variables").and_then(Value::as_object).cloned().unwrap_or_default();
-    let setting = |name: &str| request.get("stateConfiguration").and_then(|settings| settings.get(name));
-    let count = |name: &str| setting(name).and_then(Value::as_i64).and_then(|count| u64::try_from(count).ok());
-    let mut branch = Branch::new(Arc::clone(&execution.machine.flow), input.clone(), variables.clone());
-    branch.retries = vec![count("retrierRetryCount").unwrap_or(0); state.retry.len()];
-    branch.entered_ms = now_ms;
-    let id = execution.spawn(branch);
-    execution.ready.clear();
-    let mut inspected = Fields::new();
-    inspected.insert("input".into(), input);
-    if !variables.is_empty() {
-        inspected.insert("variables".into(), variables.into());
-    }
-    let failures = count("mapIterationFailureCount").unwrap_or(0);
-    let failure = execution.run_with_mock(id, &state, mock, failures, &mut inspected);
-    let mut answer = execution.answer(id, &state, failure, &mut inspected);
-    if request.get("inspectionLevel").and_then(Value::as_str).is_some_and(|level| level != "INFO") {
-        answer.insert("inspectionData".into(), inspected.into());
-    }
-    Ok(answer.into())
+    let test = StateTest::new(request, identity, now_ms)?;
+    if test.task().is_some() { Err(invalid("A task needs a mock: no service is called")) } else { Ok(test.answer()) }
 }
 
-/// Builds a machine from the tested state and a `Succeed` state for each of its targets.
-fn machine(definition: &Value, name: Option<&Value>) -> Result<(Arc<str>, StateMachine), TestStateError> {
-    let (name, state) = match (name.and_then(Value::as_str), definition.get("States")) {
-        (Some(name), Some(_)) => {
-            (name, find(definition, name).ok_or_else(|| invalid("State not found in definition"))?)
+/// A test of a state as [`test_state()`] makes it, in which the caller runs a task that has no mock.
+#[derive(Debug)]
+pub struct StateTest {
+    execution: Execution,
+    id: BranchId,
+    state: Arc<State>,
+    variables: Fields,
+    inspected: Fields,
+    /// Whether the answer has `inspectionData`.
+    is_inspected: bool,
+    /// The failure of the mock or of the task.
+    failure: Option<Failure>,
+}
+
+impl StateTest {
+    /// Runs the state of `request` until it ends, or until it waits for its [task](StateTest::task).
+    ///
+    /// # Errors
+    /// [`TestStateError`] if the request is invalid.
+    pub fn new(request: &Value, identity: Identity, now_ms: i64) -> Result<Self, TestStateError> {
+        let definition = request.get("definition").ok_or_else(|| invalid("The definition is missing"))?;
+        let (name, machine) = machine(definition, request.get("stateName"))?;
+        let Some(state) = machine.flow.states.get(&*name).cloned() else {
+            return Err(invalid("State not found in definition"));
+        };
+        let mock = mock(request, &state)?;
+        check_error_origin(request, find(definition, &name).unwrap_or(definition))?;
+        if let Some(context) = request.get("context") {
+            check_context(context, &state)?;
         }
-        _ => (DEFAULT_STATE_NAME, definition),
-    };
-    let mut states = Fields::new();
-    states.insert(name.into(), state.clone());
-    let rules = ["Choices", "Catch"].into_iter().filter_map(|field| state.get(field)?.as_array()).flatten();
-    let targets = rules.filter_map(|rule| rule.get("Next")).chain(state.get("Next")).chain(state.get("Default"));
-    for target in targets.filter_map(Value::as_str) {
-        states.entry(target.into()).or_insert_with(|| Value::object([("Type", Value::from("Succeed"))]));
+        let mut execution = Execution::new(Arc::new(machine), identity);
+        (execution.phase, execution.now_ms, execution.started_ms) = (Phase::Running, now_ms, now_ms);
+        let input = request.get("input").cloned().unwrap_or_else(Value::empty_object);
+        execution.input = input.clone();
+        execution.given_context = request.get("context").cloned();
+        let variables = request.get("variables").and_then(Value::as_object).cloned().unwrap_or_default();
+        let setting = |name: &str| request.get("stateConfiguration").and_then(|settings| settings.get(name));
+        let count = |name: &str| setting(name).and_then(Value::as_i64).and_then(|count| u64::try_from(count).ok());
+        let mut branch = Branch::new(Arc::clone(&execution.machine.flow), input.clone(), variables.clone());
+        branch.retries = vec![count("retrierRetryCount").unwrap_or(0); state.retry.len()];
+        branch.entered_ms = now_ms;
+        let id = execution.spawn(branch);
+        execution.ready.clear();
+        let mut inspected = Fields::new();
+        inspected.insert("input".into(), input);
+        let failures = count("mapIterationFailureCount").unwrap_or(0);
+        let failure = execution.run_with_mock(id, &state, mock, failures, &mut inspected);
+        let is_inspected = request.get("inspectionLevel").and_then(Value::as_str).is_some_and(|level| level != "INFO");
+        Ok(Self { execution, id, state, variables, inspected, is_inspected, failure })
     }
-    let mut machine = Fields::new();
-    machine.insert("StartAt".into(), name.into());
-    machine.extend(
-        definition
-            .get("QueryLanguage")
-            .filter(|_| name != DEFAULT_STATE_NAME)
-            .map(|l| ("QueryLanguage".into(), l.clone())),
-    );
-    machine.insert("States".into(), states.into());
-    StateMachine::new(&machine.into()).map(|machine| (name.into(), machine)).map_err(|problems| {
-        let first = problems.first().map(ToString::to_string).unwrap_or_default();
-        TestStateError { code: "InvalidDefinition", message: format!("Invalid State Machine Definition: '{first}'") }
-    })
-}
 
-/// The state called `name` in `flow` or within its maps and parallel states.
-fn find<'a>(flow: &'a Value, name: &str) -> Option<&'a Value> {
-    let states = flow.get("States")?;
-    states.get(name).or_else(|| {
-        states.as_object()?.values().find_map(|state| {
-            let branches = state.get("Branches").and_then(Value::as_array).into_iter().flatten();
-            let flows = ["ItemProcessor", "Iterator"].into_iter().filter_map(|field| state.get(field));
-            flows.chain(branches).find_map(|flow| find(flow, name))
+    /// Returns the task that the state has started. Pass its outcome to [`StateTest::end_task`].
+    #[must_use]
+    pub fn task(&self) -> Option<&TaskRequest> {
+        self.execution.outputs.iter().find_map(|output| match output {
+            Output::StartTask(task) => Some(&**task),
+            _ => None,
         })
-    })
-}
+    }
 
-/// Refuses a context object that no execution could have.
-fn check_context(context: &Value, state: &State) -> Result<(), TestStateError> {
-    let refuse = |what: String| Err(invalid(format!("Invalid Context object provided: {what}")));
-    let has_token = matches!(
-        &state.kind,
-        StateKind::Task(task) if task.resource.waits_for_token() || task.resource.waits_for_job()
-    );
-    for (group, fields) in context.as_object().into_iter().flatten() {
-        let known: &[&str] = match &**group {
-            "Execution" => &["Id", "Input", "Name", "RoleArn", "StartTime", "RedriveCount", "RedriveTime"],
-            "State" => &["EnteredTime", "Name", "RetryCount"],
-            "StateMachine" => &["Id", "Name"],
-            "Task" if has_token => &["Token"],
-            "Task" => {
-                return refuse(
-                    "Context object contains 'Task' when state is not a Task state with a '.sync' or \
-                     '.waitForTaskToken' service integration pattern"
-                        .into(),
-                );
+    /// Ends the task with its result, or with the name and the cause of its error.
+    pub fn end_task(&mut self, outcome: Result<Value, (&str, &str)>) {
+        let Some(TaskRequest { id: task, input, .. }) = self.task().cloned() else { return };
+        // The input was evaluated twice, and random values differ.
+        for name in ["afterParameters", "afterArguments"] {
+            self.inspected.entry(name.into()).and_modify(|inspected| *inspected = input.clone());
+        }
+        match outcome {
+            Ok(result) => {
+                self.execution.inspect_result(self.id, &self.state, &result, &mut self.inspected);
+                self.execution.task_succeeded(task, result);
             }
-            "Map" => return refuse("'Map' field is not supported when mocking a Context object".into()),
-            _ => return refuse(format!("Field '{group}' is not allowed")),
-        };
-        for (field, value) in fields.as_object().into_iter().flatten() {
-            if !known.contains(&&**field) {
-                return refuse(format!("Field '{field}' is not allowed"));
-            }
-            if !matches!(&**field, "Input" | "RetryCount" | "RedriveCount") && value.as_str().is_none() {
-                return refuse(format!("{group}.{field} must be a string"));
+            Err((error, cause)) => {
+                self.failure = Some(Failure::reported(Some(error.into()), Some(cause.into())));
+                self.execution.task_failed(task, Some(error.into()), Some(cause.into()));
             }
         }
     }
-    Ok(())
-}
 
-fn mock(request: &Value, state: &State) -> Result<Option<Mock>, TestStateError> {
-    let takes_mock = matches!(state.kind, StateKind::Task(_) | StateKind::Parallel { .. } | StateKind::Map(_));
-    let Some(mock) = request.get("mock") else {
-        if request.get("stateConfiguration").is_some_and(|settings| settings.get("mapIterationFailureCount").is_some())
-        {
-            return Err(invalid("TestState does not support MapIterationFailureCount when a mock is not specified."));
+    /// Returns the result, as [`test_state()`] does.
+    #[must_use]
+    pub fn answer(self) -> Value {
+        let Self { mut execution, id, state, mut variables, mut inspected, is_inspected, failure } = self;
+        for output in &execution.outputs {
+            if let Output::History(HistoryEvent { kind: HistoryKind::StateExited { assigned, .. }, .. }) = output {
+                variables.extend(assigned.clone());
+            }
         }
-        return match state.kind {
-            StateKind::Task(_) => Err(invalid("A task needs a mock: no service is called")),
-            StateKind::Parallel { .. } | StateKind::Map(_) => Err(TestStateError {
-                code: "InvalidDefinition",
-                message: "TestState API does not support Map or Parallel states. Supported state types include: \
-                          [Task, Wait, Pass, Succeed, Fail, Choice]"
-                    .into(),
-            }),
-            _ => Ok(None),
-        };
-    };
-    if !takes_mock {
-        let kind = state.kind.name();
-        return Err(invalid(format!("State type '{kind}' is not supported when a mock is specified")));
-    }
-    if request.get("revealSecrets").and_then(Value::as_bool) == Some(true) {
-        return Err(invalid("TestState does not support RevealSecrets when a mock is specified."));
-    }
-    let text = |value: &Value, name: &str| value.get(name).and_then(Value::as_str).map(Arc::from);
-    let result = match (mock.get("result"), mock.get("errorOutput")) {
-        (Some(_), Some(_)) => {
-            return Err(invalid("A test mock should have only one of the following fields: [result, errorOutput]."));
+        if !variables.is_empty() {
+            inspected.insert("variables".into(), variables.into());
         }
-        (None, error) => {
-            let error = error.unwrap_or(&Value::Null);
-            return Ok(Some(Mock::Error(Failure::reported(text(error, "error"), text(error, "cause")))));
+        let mut answer = execution.answer(id, &state, failure, &mut inspected);
+        if is_inspected {
+            answer.insert("inspectionData".into(), inspected.into());
         }
-        (Some(result), None) => result,
-    };
-    let parsed = result.as_str().map_or_else(|| Ok(result.clone()), Value::parse);
-    let result = parsed.map_err(|_| invalid("Mocked result must be valid JSON"))?;
-    match (&state.kind, result.as_array()) {
-        (StateKind::Map(map), _) if map.writer.is_some() && result.as_object().is_none() => {
-            Err(invalid("Mocked result must be a JSON object."))
-        }
-        (StateKind::Map(map), None) if map.writer.is_none() => Err(invalid("Mocked result must be an array.")),
-        (StateKind::Parallel { .. }, None) => Err(invalid("Mocked result must be an array.")),
-        (StateKind::Parallel { branches }, Some(items)) if items.len() != branches.len() => {
-            Err(invalid("Mocked result must contain the same number of items as number of Parallel branches."))
-        }
-        _ => Ok(Some(Mock::Result(result))),
+        answer.into()
     }
 }
 
@@ -243,7 +163,7 @@ impl Execution {
                     self.inspect_result(id, state, &effective.unwrap_or_default(), inspected);
                 }
                 self.run_state(id);
-                if self.branches.get(&id).is_some_and(|branch| matches!(branch.pending, Pending::Timer(_))) {
+                if self.timers.values().any(|timer| *timer == (id, Purpose::Wait)) {
                     self.complete(id, None);
                 }
                 return None;

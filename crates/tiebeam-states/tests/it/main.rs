@@ -11,6 +11,7 @@ mod histories;
 mod jsonata;
 mod limits;
 mod masks;
+mod redrive;
 mod states;
 mod stub;
 mod test_state;

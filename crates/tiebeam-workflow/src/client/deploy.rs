@@ -237,7 +237,7 @@ impl Workflows {
         version: Option<u32>,
         input: impl Into<Bytes>,
     ) -> Result<(Started, u32), StartDeployedError> {
-        self.start_version(id, name, version, input.into(), 0).await
+        self.start_with(id, name, version, input.into(), 0, Attributes::new()).await
     }
 
     /// As [`Workflows::start_deployed`]; the instance has `attributes` beside those that its definition declares.
@@ -255,19 +255,8 @@ impl Workflows {
         self.start_with(id, name, version, input.into(), 0, attributes).await
     }
 
-    /// As [`Workflows::start_deployed`]; the recorded time of the start is at least `earliest_ms`.
-    pub(crate) fn start_version<'a>(
-        &'a self,
-        id: &'a str,
-        name: &'a str,
-        version: Option<u32>,
-        input: Bytes,
-        earliest_ms: i64,
-    ) -> BoxFuture<'a, Result<(Started, u32), StartDeployedError>> {
-        self.start_with(id, name, version, input, earliest_ms, Attributes::new())
-    }
-
-    fn start_with<'a>(
+    /// As [`Workflows::start_deployed_with`]; the recorded time of the start is at least `earliest_ms`.
+    pub(crate) fn start_with<'a>(
         &'a self,
         id: &'a str,
         name: &'a str,

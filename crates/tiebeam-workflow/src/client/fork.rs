@@ -7,7 +7,7 @@ use tiebeam_states::definition::search_attributes;
 use super::deploy::{unexpected_reply, with_attributes};
 use super::{Started, Workflows, WorkflowsError, partition_of};
 use crate::command::{Command, Fork, Refusal, Reply, StartInstance};
-use crate::event::{Event, RecordedEvent, effective};
+use crate::event::{Event, RecordedEvent, effective, redrives};
 use crate::history::{self, HistoryError};
 use crate::operation::Operation;
 use crate::query::InstanceDetails;
@@ -45,6 +45,9 @@ pub enum ForkError {
         /// The event that was asked for.
         event: u64,
     },
+    /// The first instance was redriven before the event, and a new instance can't take over its earlier end.
+    #[error("workflow {0:?} was redriven before that event; begin at an event before its first end")]
+    Redriven(String),
     /// The partition refused the request. Nothing was changed.
     #[error("start of instance {id} is refused: {refusal}")]
     Refused {
@@ -170,6 +173,9 @@ impl Workflows {
         let count = positions.len() as u64;
         let at = usize::try_from(event - 1).ok().and_then(|at| positions.get(at).copied());
         let position = at.ok_or_else(|| ForkError::NoEvent { id: id.clone(), event, count })?;
+        if details.version > 0 && redrives(&journal[..=position]).next().is_some() {
+            return Err(ForkError::Redriven(id.clone()));
+        }
         let before = effective(&journal[..position]).into_iter();
         let is_kept = |recorded: &&RecordedEvent| {
             !recorded.event.is_end() && !matches!(recorded.event, Event::Resumed | Event::Retried { .. })

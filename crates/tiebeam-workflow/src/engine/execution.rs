@@ -25,7 +25,7 @@ use super::parked::{Parked, ParkedRun};
 use crate::command::{Append, Command, Message, Refusal, Reply, Sleep};
 use crate::definition::parse_definition;
 use crate::event::{Event, StepId};
-use crate::execution::{ExecutionState, TIMED_OUT, latest_deadline_ms, parse};
+use crate::execution::{ExecutionState, TIMED_OUT, UPDATE_MAP_RUN, latest_deadline_ms, map_run_updated, parse};
 use crate::limits::{CAUSE_BYTES_MAX, ERROR_BYTES_MAX, JOURNAL_BYTES_MAX, STEP_BYTES_MAX, truncate_error, truncate_to};
 use crate::operation::Operation;
 use crate::pacer::Pacer;
@@ -237,7 +237,8 @@ impl Runner {
 
     async fn run(&mut self) -> Exit {
         loop {
-            while !self.unwritten.is_empty() || self.is_idle() {
+            // A redrive can end the execution without a further event.
+            while !self.unwritten.is_empty() || self.is_idle() || self.execution.outcome().is_some() {
                 if let Some(exit) = self.write().await {
                     return exit;
                 }
@@ -292,6 +293,7 @@ impl Runner {
     fn next_message(&self) -> Option<(u64, Event)> {
         self.find_message(|message| match message {
             Message::Cancel { reason } => self.cancel_event(reason),
+            Message::Signal { name, payload } if name == UPDATE_MAP_RUN => Some(map_run_updated(payload)),
             Message::Signal { name, payload } => {
                 let mut tasks = self.execution.tasks().values();
                 let task = tasks.find(|task| signal_name(task.resource.name()) == Some(name))?;

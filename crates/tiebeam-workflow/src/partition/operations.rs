@@ -10,9 +10,7 @@ use crate::event::Event;
 use crate::limits::{ATTRIBUTE_VALUE_BYTES_MAX, truncate_error};
 use crate::query::Status;
 use crate::search::Attributes;
-
-/// The attribute that has the token of an instance's last redrive.
-const REDRIVE_ATTRIBUTE: &str = "tiebeam.redrive";
+use crate::search::REDRIVE_ATTRIBUTE;
 
 impl Partition {
     pub(super) fn send(&mut self, id: &str, message_id: u64, message: Message) -> Reply {

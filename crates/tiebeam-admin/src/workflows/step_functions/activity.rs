@@ -2,118 +2,144 @@
 
 use std::time::Duration;
 
+use serde::Deserialize;
 use serde_json::{Value, json};
-use tiebeam_kv_client::{Keys, Kv, Pair};
+use tiebeam_kv_client::{Compare, Keys, Op, Pair, Revision, Txn};
 use tiebeam_workflow::limits::ACTIVITY_NAME_BYTES_MAX;
-use tiebeam_workflow::{OperateError, TakenTask, TaskReport, Workflows};
+use tiebeam_workflow::{TakenTask, TaskReport};
 
-use super::{ARN, Fault, check_name, page, text, time};
-
-const KIND: &str = "activity:";
-
-/// The prefix of the keys that store activities.
-const KEYS: &str = "step-functions/activities/";
+use super::api::{Api, encode};
+use super::arn;
+use super::catalog::Tags;
+use super::fault::{Answer, Fault, time};
+use super::parameters::{Cause, ErrorName, Page, Payload, Text, check_name};
+use super::settings::{self, Encryption};
+use super::tags::{self, ACTIVITIES, ACTIVITY_TAGS, Tag};
 
 /// How long a worker waits for a task. AWS has 60 s, after which the SDKs give up by default.
 const TASK_WAIT: Duration = Duration::from_secs(55);
 
-fn arn(name: &str) -> String {
-    format!("{ARN}{KIND}{name}")
-}
-
-fn parse(parameters: &Value) -> Result<&str, Fault> {
-    let arn = text(parameters, "activityArn")?;
-    let name = arn.split_once(KIND).map(|(_, name)| name);
-    name.ok_or_else(|| Fault::new("InvalidArn", format!("Invalid Arn: '{arn}' is not the ARN of an activity")))
-}
-
 fn view(pair: &Pair) -> Value {
-    let name = pair.key.strip_prefix(KEYS).unwrap_or_default();
+    let name = pair.key.strip_prefix(ACTIVITIES).unwrap_or_default();
     let created_ms = serde_json::from_slice(&pair.value).unwrap_or_default();
-    json!({ "activityArn": arn(name), "name": name, "creationDate": time(created_ms) })
+    json!({ "activityArn": arn::activity(name), "name": name, "creationDate": time(created_ms) })
 }
 
-async fn look_up(kv: &Kv, name: &str) -> Result<Option<Value>, Fault> {
-    let pair = kv.get(&format!("{KEYS}{name}")).await.map_err(Fault::unavailable)?;
-    Ok(pair.as_ref().map(view))
+async fn find(api: &Api, name: &str) -> Answer {
+    let missing = || Fault::new("ActivityDoesNotExist", format!("Activity Does Not Exist: '{}'", arn::activity(name)));
+    api.kv.get(&format!("{ACTIVITIES}{name}")).await?.as_ref().map(view).ok_or_else(missing)
 }
 
-async fn find(kv: &Kv, name: &str) -> Result<Value, Fault> {
-    let missing = || Fault::new("ActivityDoesNotExist", format!("Activity Does Not Exist: '{}'", arn(name)));
-    look_up(kv, name).await?.ok_or_else(missing)
+#[derive(Debug, Deserialize)]
+#[serde(rename_all = "camelCase", deny_unknown_fields)]
+pub(super) struct Create {
+    name: String,
+    #[serde(default)]
+    tags: Vec<Tag>,
+    encryption_configuration: Option<Encryption>,
 }
 
-/// Creates an activity. Changes nothing if it exists.
-pub(super) async fn create(kv: &Kv, parameters: &Value) -> Result<Value, Fault> {
-    let name = text(parameters, "name")?;
-    check_name(name, ACTIVITY_NAME_BYTES_MAX)?;
-    if let Some(existing) = look_up(kv, name).await? {
-        return Ok(json!({ "activityArn": existing["activityArn"], "creationDate": existing["creationDate"] }));
+/// Creates an activity. If it exists, nothing changes, not even its tags.
+pub(super) async fn create(api: &Api, Create { name, tags, encryption_configuration }: Create) -> Answer {
+    check_name(&name)?;
+    if name.len() > ACTIVITY_NAME_BYTES_MAX {
+        let message = format!("Invalid Name: '{name}' has more than {ACTIVITY_NAME_BYTES_MAX} bytes");
+        return Err(Fault::new("InvalidName", message));
     }
-    let created_ms = tiebeam_world::wall_clock_ms();
-    kv.put(&format!("{KEYS}{name}"), created_ms.to_string()).await.map_err(Fault::unavailable)?;
-    Ok(json!({ "activityArn": arn(name), "creationDate": time(created_ms) }))
+    settings::check(None, None, encryption_configuration.as_ref())?;
+    let (key, mut stored) = (format!("{ACTIVITIES}{name}"), Tags::new());
+    tags::extend(&mut stored, &tags)?;
+    let then = vec![
+        Op::put(&key, tiebeam_world::wall_clock_ms().to_string()),
+        Op::put(format!("{ACTIVITY_TAGS}{name}"), encode(&stored)),
+    ];
+    api.kv.txn(&Txn { compare: vec![Compare::changed(key, Revision(0))], then, or_else: Vec::new() }).await?;
+    let activity = find(api, &name).await?;
+    Ok(json!({ "activityArn": activity["activityArn"], "creationDate": activity["creationDate"] }))
 }
 
-pub(super) async fn describe(kv: &Kv, parameters: &Value) -> Result<Value, Fault> {
-    find(kv, parse(parameters)?).await
+#[derive(Debug, Deserialize)]
+#[serde(rename_all = "camelCase", deny_unknown_fields)]
+pub(super) struct Activity {
+    activity_arn: String,
 }
 
-pub(super) async fn list(kv: &Kv, parameters: &Value) -> Result<Value, Fault> {
-    let all = kv.list(KEYS).await.map_err(Fault::unavailable)?;
-    page(parameters, "activities", all.iter().map(view).collect())
+pub(super) async fn describe(api: &Api, request: Activity) -> Answer {
+    let mut activity = find(api, arn::parse_activity(&request.activity_arn)?).await?;
+    activity["encryptionConfiguration"] = settings::encryption();
+    Ok(activity)
+}
+
+pub(super) async fn list(api: &Api, page: Page) -> Answer {
+    let all = api.kv.list(ACTIVITIES).await?;
+    page.of("activities", all.iter().map(|pair| (pair.key.clone(), pair)), view)
 }
 
 /// Deletes an activity. Its tasks continue to wait for a worker.
-pub(super) async fn delete(kv: &Kv, parameters: &Value) -> Result<Value, Fault> {
-    let key = format!("{KEYS}{}", parse(parameters)?);
-    kv.delete(Keys::One(key)).await.map_err(Fault::unavailable)?;
+pub(super) async fn delete(api: &Api, request: Activity) -> Answer {
+    let name = arn::parse_activity(&request.activity_arn)?;
+    let deletes = [ACTIVITIES, ACTIVITY_TAGS].map(|prefix| Op::Delete(Keys::One(format!("{prefix}{name}"))));
+    api.kv.txn(&Txn::of(deletes.into())).await?;
     Ok(json!({}))
 }
 
-pub(super) async fn task(kv: &Kv, workflows: &Workflows, parameters: &Value) -> Result<Value, Fault> {
-    let name = parse(parameters)?;
-    find(kv, name).await?;
-    let worker = parameters["workerName"].as_str().unwrap_or_default();
-    match workflows.take_task(name, worker, TASK_WAIT).await {
-        Ok(Some(TakenTask { token, input })) => {
-            Ok(json!({ "taskToken": token, "input": String::from_utf8_lossy(&input) }))
-        }
-        Ok(None) => Ok(json!({})),
-        Err(error) => Err(fault(error)),
-    }
+#[derive(Debug, Deserialize)]
+#[serde(rename_all = "camelCase", deny_unknown_fields)]
+pub(super) struct GetTask {
+    activity_arn: String,
+    worker_name: Option<Text<0, 80>>,
 }
 
-async fn report(workflows: &Workflows, parameters: &Value, report: TaskReport) -> Result<Value, Fault> {
-    let token = text(parameters, "taskToken")?;
+pub(super) async fn task(api: &Api, request: GetTask) -> Answer {
+    let name = arn::parse_activity(&request.activity_arn)?;
+    find(api, name).await?;
+    Ok(match api.workflows.take_task(name, request.worker_name.as_deref().unwrap_or_default(), TASK_WAIT).await? {
+        Some(TakenTask { token, input }) => json!({ "taskToken": token, "input": String::from_utf8_lossy(&input) }),
+        None => json!({}),
+    })
+}
+
+async fn report(api: &Api, token: &str, report: TaskReport) -> Answer {
     if !token.contains('/') {
         return Err(Fault::new("InvalidToken", "Invalid Token: 'Invalid token'"));
     }
-    workflows.report_task(token, report).await.map_err(fault)?;
+    api.workflows.report_task(token, report).await?;
     Ok(json!({}))
 }
 
-pub(super) async fn succeeded(workflows: &Workflows, parameters: &Value) -> Result<Value, Fault> {
-    let output = text(parameters, "output")?;
-    if let Err(error) = serde_json::from_str::<serde::de::IgnoredAny>(output) {
+#[derive(Debug, Deserialize)]
+#[serde(rename_all = "camelCase", deny_unknown_fields)]
+pub(super) struct Success {
+    task_token: String,
+    output: Payload,
+}
+
+pub(super) async fn succeeded(api: &Api, Success { task_token, output }: Success) -> Answer {
+    if let Err(error) = tiebeam_states::value::Value::parse(&output) {
         return Err(Fault::new("InvalidOutput", format!("Invalid Output: '{error}'")));
     }
-    report(workflows, parameters, TaskReport::Succeeded { output: output.to_owned().into() }).await
+    report(api, &task_token, TaskReport::Succeeded { output: output.0.into() }).await
 }
 
-pub(super) async fn failed(workflows: &Workflows, parameters: &Value) -> Result<Value, Fault> {
-    let given = |name: &str| parameters[name].as_str().unwrap_or_default().to_owned();
-    report(workflows, parameters, TaskReport::Failed { error: given("error"), cause: given("cause") }).await
+#[derive(Debug, Deserialize)]
+#[serde(rename_all = "camelCase", deny_unknown_fields)]
+pub(super) struct Failure {
+    task_token: String,
+    error: Option<ErrorName>,
+    cause: Option<Cause>,
 }
 
-pub(super) async fn alive(workflows: &Workflows, parameters: &Value) -> Result<Value, Fault> {
-    report(workflows, parameters, TaskReport::Alive).await
+pub(super) async fn failed(api: &Api, Failure { task_token, error, cause }: Failure) -> Answer {
+    let (error, cause) = (error.map(|text| text.0).unwrap_or_default(), cause.map(|text| text.0).unwrap_or_default());
+    report(api, &task_token, TaskReport::Failed { error, cause }).await
 }
 
-fn fault(error: OperateError) -> Fault {
-    match error {
-        OperateError::NoTask(_) => Fault::new("TaskTimedOut", "Task Timed Out: 'Provided task does not exist anymore'"),
-        OperateError::Workflows(error) => Fault::unavailable(error),
-        error => Fault::new("ValidationException", error),
-    }
+#[derive(Debug, Deserialize)]
+#[serde(rename_all = "camelCase", deny_unknown_fields)]
+pub(super) struct Heartbeat {
+    task_token: String,
+}
+
+pub(super) async fn alive(api: &Api, request: Heartbeat) -> Answer {
+    report(api, &request.task_token, TaskReport::Alive).await
 }

@@ -1,68 +1,28 @@
-//! Executions: instances of deployed definitions.
+//! Describes, stops and redrives executions: instances of deployed definitions.
 
+use serde::Deserialize;
 use serde_json::{Value, json};
-use tiebeam_workflow::{
-    Failure, HistoryError, InstanceDetails, InstanceFilter, InstanceView, OperateError, StartDeployedError, Started,
-    Status, Workflows,
-};
+use tiebeam_states::execution::RunStatus;
+use tiebeam_workflow::{Attributes, Failure, HistoryError, InstanceDetails, InstanceView, OperateError, Status};
+use tiebeam_world::wall_clock_ms;
 
-use super::machine::{self, missing};
-use super::{ARN, Fault, bad_token, check_name, limit, now, page, text, time};
+use super::api::Api;
+use super::catalog::{ALIAS, Machine, VERSION, Version};
+use super::fault::{Answer, Fault, compact, time};
+use super::machine::included_source;
+use super::parameters::{Cause, ErrorName, Included, Text};
+use super::settings::with_settings;
+use super::{arn, map_run};
 
-const KIND: &str = "execution:";
+/// The attribute of an instance with its `traceHeader`.
+pub(super) const TRACE_HEADER: &str = "aws.trace-header";
 
 /// The beginning of the error of an execution that took longer than its definition allows.
 const TIMED_OUT: &str = "States.Timeout: the workflow took longer";
 
-/// Longest name of an execution, in bytes.
-const NAME_BYTES_MAX: usize = 80;
-
-fn arn(id: &str) -> String {
-    format!("{ARN}{KIND}{id}")
-}
-
-/// The id of the instance that a request names.
-fn id(parameters: &Value) -> Result<&str, Fault> {
-    let arn = text(parameters, "executionArn")?;
-    let id = arn.split_once(KIND).map(|(_, id)| id);
-    id.ok_or_else(|| Fault::new("InvalidArn", format!("{arn:?} is not the ARN of an execution")))
-}
-
-fn unknown(id: &str) -> Fault {
-    Fault::new("ExecutionDoesNotExist", format!("Execution Does Not Exist: '{}'", arn(id)))
-}
-
-async fn find(workflows: &Workflows, id: &str) -> Result<InstanceDetails, Fault> {
-    workflows.details(id).await.map_err(Fault::unavailable)?.ok_or_else(|| unknown(id))
-}
-
-pub(super) async fn start(workflows: &Workflows, parameters: &Value) -> Result<Value, Fault> {
-    let machine_arn = text(parameters, "stateMachineArn")?;
-    let (machine, version) = machine::parse(machine_arn)?;
-    let random_name = || format!("{:016x}{:016x}", tiebeam_world::random(), tiebeam_world::random());
-    let name = parameters["name"].as_str().map_or_else(random_name, str::to_owned);
-    check_name(&name, NAME_BYTES_MAX)?;
-    let input = parameters["input"].as_str().unwrap_or("{}").to_owned();
-    let id = format!("{machine}:{name}");
-    let (started, _) = match workflows.start_deployed(&id, machine, version, input.clone()).await {
-        Ok(started) => started,
-        Err(StartDeployedError::NotDeployed { .. }) => return Err(missing(machine_arn)),
-        Err(StartDeployedError::Workflows(error)) => return Err(Fault::unavailable(error)),
-        Err(error) if error.is_retryable() => return Err(Fault::unavailable(tiebeam_world::error_chain(&error))),
-        Err(error @ StartDeployedError::Input { .. }) => return Err(Fault::new("InvalidExecutionInput", error)),
-        Err(error) => return Err(Fault::new("ValidationException", error)),
-    };
-    let details = find(workflows, &id).await?;
-    let is_same = details.input == input && !details.view.status.is_finished();
-    if matches!(started, Started::Before(_)) && !is_same {
-        return Err(Fault::new("ExecutionAlreadyExists", format!("Execution Already Exists: '{}'", arn(&id))));
-    }
-    Ok(json!({ "executionArn": arn(&id), "startDate": time(details.started_ms) }))
-}
-
-fn status(view: &InstanceView) -> &'static str {
+pub(super) fn status(view: &InstanceView) -> &'static str {
     match view.status {
-        Status::Failed if view.error.starts_with(TIMED_OUT) => "TIMED_OUT",
+        Status::Failed | Status::Compensated if view.error.starts_with(TIMED_OUT) => "TIMED_OUT",
         // A stuck instance can continue once its problem is solved.
         Status::Running | Status::Compensating | Status::Stuck => "RUNNING",
         Status::Completed => "SUCCEEDED",
@@ -71,138 +31,181 @@ fn status(view: &InstanceView) -> &'static str {
     }
 }
 
+/// Returns the members with the version and the alias through which an execution was started.
+pub(super) fn qualifiers(view: &InstanceView, attributes: &Attributes) -> Value {
+    let qualified = |attribute| attributes.get(attribute).map(|qualifier| arn::qualified(&view.definition, qualifier));
+    compact(json!({ "stateMachineVersionArn": qualified(VERSION), "stateMachineAliasArn": qualified(ALIAS) }))
+}
+
+/// Returns the published version through which an execution was started, unless it was deleted.
+pub(super) fn published<'a>(machine: &'a Machine, attributes: &Attributes) -> Option<&'a Version> {
+    machine.versions.get(&attributes.get(VERSION)?.parse().ok()?)
+}
+
+pub(super) async fn attributes(api: &Api, id: &str) -> Result<Attributes, Fault> {
+    Ok(api.workflows.attributes(id).await?.unwrap_or_default())
+}
+
+/// Returns the members of two objects.
+pub(super) fn merged(mut first: Value, second: Value) -> Value {
+    if let (Some(first), Value::Object(second)) = (first.as_object_mut(), second) {
+        first.extend(second);
+    }
+    first
+}
+
 /// Describes an execution in a list.
-fn summary(details: &InstanceDetails) -> Value {
+pub(super) async fn summary(api: &Api, details: &InstanceDetails, attributes: &Attributes) -> Answer {
     let view = &details.view;
-    let mut shown = json!({
-        "executionArn": arn(&view.id),
-        "stateMachineArn": machine::arn(&view.definition),
+    let redrives = api.workflows.redrive_times(&view.id, attributes).await?;
+    let summary = json!({
+        "executionArn": arn::execution(&view.id),
+        "stateMachineArn": arn::machine(&view.definition),
         "name": view.id.rsplit(':').next().unwrap_or_default(),
         "status": status(view),
         "startDate": time(details.started_ms),
+        "stopDate": view.status.is_finished().then(|| time(details.finished_ms)),
+        "redriveCount": redrives.len(),
+        "redriveDate": redrives.last().copied().map(time),
     });
-    if view.status.is_finished() {
-        shown["stopDate"] = time(details.finished_ms);
-    }
-    shown
+    Ok(merged(compact(summary), qualifiers(view, attributes)))
 }
 
-pub(super) async fn describe(workflows: &Workflows, parameters: &Value) -> Result<Value, Fault> {
-    let details = find(workflows, id(parameters)?).await?;
-    let mut shown = summary(&details);
-    let text = |bytes: &[u8]| String::from_utf8_lossy(bytes).into_owned();
-    shown["input"] = text(&details.input).into();
-    if details.view.status == Status::Completed {
-        shown["output"] = text(&details.view.result).into();
-    }
-    if let Some(Failure { error, cause }) = workflows.failure(&details).await.map_err(Fault::unavailable)? {
-        (shown["error"], shown["cause"]) = (error.into(), cause.into());
-    }
-    Ok(shown)
+/// Describes an execution with its input and its outcome.
+pub(super) async fn with_outcome(api: &Api, details: &InstanceDetails, included: Included) -> Answer {
+    let (view, attributes) = (&details.view, attributes(api, &details.view.id).await?);
+    let Failure { error, cause } = api.workflows.failure(details).await?.unwrap_or_default();
+    let data = json!({
+        "input": String::from_utf8_lossy(&details.input),
+        "output": (view.status == Status::Completed).then(|| String::from_utf8_lossy(&view.result)),
+        "error": error,
+        "cause": cause,
+        "traceHeader": attributes.get(TRACE_HEADER),
+    });
+    Ok(merged(summary(api, details, &attributes).await?, select_data(compact(data), included)))
 }
 
-/// The definition that an execution runs.
-pub(super) async fn machine(workflows: &Workflows, parameters: &Value) -> Result<Value, Fault> {
-    let details = find(workflows, id(parameters)?).await?;
-    let arn = format!("{}:{}", machine::arn(&details.view.definition), details.version);
-    let definition = machine::find(workflows, &arn).await?;
-    Ok(json!({
-        "stateMachineArn": machine::arn(&definition.name),
-        "name": definition.name,
-        "definition": definition.source,
-        "roleArn": "",
-        "updateDate": time(definition.deployed_ms),
-    }))
-}
-
-/// Values of `statusFilter`.
-const STATUSES: [&str; 6] = ["RUNNING", "SUCCEEDED", "FAILED", "TIMED_OUT", "ABORTED", "PENDING_REDRIVE"];
-
-/// The maximum number of executions that are scanned for one page with a status filter. At the limit, the page is
-/// shorter than requested and has a token.
-const SCANNED_MAX: usize = 10_000;
-
-pub(super) async fn list(workflows: &Workflows, parameters: &Value) -> Result<Value, Fault> {
-    let name = machine::find(workflows, text(parameters, "stateMachineArn")?).await?.name;
-    if let Some(parameter) = ["redriveFilter", "mapRunArn"].into_iter().find(|name| !parameters[name].is_null()) {
-        return Err(Fault::new("ValidationException", format!("{parameter} is not supported")));
-    }
-    let wanted = parameters["statusFilter"].as_str();
-    if let Some(unknown) = wanted.filter(|wanted| !STATUSES.contains(wanted)) {
-        let message = format!("statusFilter is {unknown:?}, but must be one of {}", STATUSES.join(", "));
-        return Err(Fault::new("ValidationException", message));
-    }
-    let limit = limit(parameters);
-    // If only one of Tiebeam's statuses corresponds to the wanted one, the partitions filter by it.
-    let native_status = match wanted {
-        Some("SUCCEEDED") => Some(Status::Completed),
-        Some("ABORTED") => Some(Status::Cancelled),
-        _ => None,
-    };
-    let mut filter = InstanceFilter { definition: Some(name), status: native_status, ..InstanceFilter::default() };
-    // The token has the start time and the id of the last execution on the page before.
-    if let Some(token) = parameters["nextToken"].as_str() {
-        let position = token.split_once(' ').and_then(|(at_ms, id)| Some((at_ms.parse().ok()?, id.to_owned())));
-        filter.before = Some(position.ok_or_else(bad_token)?);
-    }
-    let (mut shown, mut scanned) = (Vec::new(), 0);
-    loop {
-        let size = limit - shown.len();
-        let page =
-            workflows.list(&filter, u32::try_from(size).unwrap_or(u32::MAX)).await.map_err(Fault::unavailable)?;
-        scanned += page.len();
-        shown.extend(page.iter().filter(|of| wanted.is_none_or(|wanted| wanted == status(&of.view))).map(summary));
-        let Some(last) = page.last().filter(|_| page.len() == size) else { return Ok(json!({ "executions": shown })) };
-        let position = (last.started_ms, last.view.id.clone());
-        if shown.len() == limit || scanned >= SCANNED_MAX {
-            return Ok(json!({ "executions": shown, "nextToken": format!("{} {}", position.0, position.1) }));
+/// Says whether the input and the output are included, and removes the data that isn't.
+fn select_data(mut data: Value, included: Included) -> Value {
+    for name in ["input", "output"] {
+        if data.get(name).is_some() {
+            data[format!("{name}Details")] = json!({ "included": included == Included::AllData });
         }
-        filter.before = Some(position);
     }
+    if let Some(members) = data.as_object_mut().filter(|_| included == Included::MetadataOnly) {
+        members.retain(|name, _| !["input", "output", "error", "cause"].contains(&name.as_str()));
+    }
+    data
 }
 
-pub(super) async fn history(workflows: &Workflows, parameters: &Value) -> Result<Value, Fault> {
-    let id = id(parameters)?;
-    let events = workflows.execution_history(id).await.map_err(|error| match error {
-        HistoryError::Unknown(_) | HistoryError::Removed(_) => unknown(id),
-        error => Fault::unavailable(error),
-    })?;
-    let mut shown: Vec<Value> = Vec::with_capacity(events.len());
-    for event in &events {
-        let mut value = serde_json::to_value(event.to_value()).map_err(Fault::unavailable)?;
-        value["timestamp"] = time(event.at_ms);
-        shown.push(value);
-    }
-    if parameters["reverseOrder"] == true {
-        shown.reverse();
-    }
-    page(parameters, "events", shown)
+/// Returns why an execution can't be redriven, or `None` if it can.
+async fn redrive_obstacle(api: &Api, details: &InstanceDetails) -> Result<Option<String>, Fault> {
+    let view = &details.view;
+    Ok(match view.status {
+        Status::Stuck => None,
+        Status::Failed if details.version == 0 && details.has_history => None,
+        Status::Compensated => Some("Execution was compensated and cannot be redriven.".to_owned()),
+        Status::Failed | Status::Cancelled => match api.workflows.execution_report(&view.id).await {
+            Ok(report) if report.can_redrive => None,
+            Ok(_) => Some("Execution has no state to continue, or its history event limit is exceeded.".to_owned()),
+            Err(HistoryError::Workflows(error)) => return Err(error.into()),
+            Err(error) => Some(error.to_string()),
+        },
+        _ => Some(format!("Execution is {} and cannot be redriven.", status(view))),
+    })
 }
 
-pub(super) async fn stop(workflows: &Workflows, parameters: &Value) -> Result<Value, Fault> {
-    let id = id(parameters)?;
-    let why = Failure::new(parameters["error"].as_str(), parameters["cause"].as_str());
-    match workflows.stop(id, &why).await {
-        Ok(()) => Ok(json!({ "stopDate": now() })),
-        Err(OperateError::Status { status, .. }) if status.is_finished() => Ok(json!({ "stopDate": now() })),
-        Err(error @ OperateError::Status { .. }) => Err(Fault::new("ValidationException", error)),
-        Err(error) => Err(fault(id, error)),
-    }
+#[derive(Debug, Deserialize)]
+#[serde(rename_all = "camelCase", deny_unknown_fields)]
+pub(super) struct Describe {
+    execution_arn: String,
+    #[serde(default)]
+    included_data: Included,
 }
 
-pub(super) async fn redrive(workflows: &Workflows, parameters: &Value) -> Result<Value, Fault> {
-    let id = id(parameters)?;
-    match workflows.retry(id).await {
-        Ok(()) => Ok(json!({ "redriveDate": now() })),
-        Err(error) => Err(fault(id, error)),
+pub(super) async fn describe(api: &Api, Describe { execution_arn, included_data }: Describe) -> Answer {
+    if let Some((run, index)) = arn::parse_iteration(&execution_arn) {
+        let iteration = map_run::find_iteration(api, run, index).await?;
+        let mut shown = map_run::iteration_summary(run, index, &iteration);
+        let has_failed = matches!(iteration.state.status, RunStatus::Failed | RunStatus::Aborted);
+        shown["redriveStatus"] = if has_failed { "REDRIVABLE_BY_MAP_RUN" } else { "NOT_REDRIVABLE" }.into();
+        return Ok(merged(shown, select_data(map_run::iteration_data(&iteration), included_data)));
     }
+    let details = api.instance(arn::parse_execution(&execution_arn)?).await?;
+    let obstacle = redrive_obstacle(api, &details).await?;
+    let redrive = json!({
+        "redriveStatus": if obstacle.is_some() { "NOT_REDRIVABLE" } else { "REDRIVABLE" },
+        "redriveStatusReason": obstacle,
+    });
+    Ok(merged(with_outcome(api, &details, included_data).await?, compact(redrive)))
 }
 
-fn fault(id: &str, error: OperateError) -> Fault {
-    match error {
-        OperateError::Unknown(_) => unknown(id),
-        OperateError::Workflows(error) => Fault::unavailable(error),
-        error @ OperateError::Status { .. } => Fault::new("ExecutionNotRedrivable", error),
-        error => Fault::new("ValidationException", error),
+/// Describes the definition that an execution runs.
+pub(super) async fn describe_machine(api: &Api, Describe { execution_arn, included_data }: Describe) -> Answer {
+    let run = arn::parse_iteration(&execution_arn).map(|(run, _)| run);
+    let id = run.map_or_else(|| arn::parse_execution(&execution_arn), |run| Ok(run.id))?;
+    let InstanceDetails { view: InstanceView { definition: name, .. }, version, .. } = api.instance(id).await?;
+    let definition = api.workflows.definition(&name, Some(version)).await?;
+    let definition = definition.ok_or_else(|| Fault::no_machine(&arn::machine(&name)))?;
+    let machine = api.machine(&name).await?;
+    let published = published(&machine, &attributes(api, id).await?);
+    Ok(with_settings(compact(json!({
+        "stateMachineArn": arn::machine(&name),
+        "name": name,
+        "definition": included_source(&definition, included_data),
+        "roleArn": published.map_or(&machine.role_arn, |version| &version.role_arn),
+        "revisionId": published.map_or_else(|| machine.revision(version), |version| version.revision.clone()),
+        "updateDate": time(definition.deployed_ms),
+        "mapRunArn": run.map(|run| run.to_string()),
+        "label": run.and_then(|run| run.map.split_once('/')).map(|(_, label)| label),
+    }))))
+}
+
+#[derive(Debug, Deserialize)]
+#[serde(rename_all = "camelCase", deny_unknown_fields)]
+pub(super) struct Stop {
+    execution_arn: String,
+    error: Option<ErrorName>,
+    cause: Option<Cause>,
+}
+
+pub(super) async fn stop(api: &Api, request: Stop) -> Answer {
+    let id = arn::parse_execution(&request.execution_arn)?;
+    match api.workflows.stop(id, &Failure::new(request.error.as_deref(), request.cause.as_deref())).await {
+        Err(OperateError::Status { status, .. }) if status.is_finished() => {}
+        stopped => stopped?,
     }
+    Ok(json!({ "stopDate": time(wall_clock_ms()) }))
+}
+
+#[derive(Debug, Deserialize)]
+#[serde(rename_all = "camelCase", deny_unknown_fields)]
+pub(super) struct Redrive {
+    execution_arn: String,
+    client_token: Option<Text<1, 64>>,
+}
+
+pub(super) async fn redrive(api: &Api, request: Redrive) -> Answer {
+    let id = arn::parse_execution(&request.execution_arn)?;
+    let details = api.instance(id).await?;
+    let refused = |reason| Fault::new("ExecutionNotRedrivable", reason);
+    // With any other status the request may be a repetition, which only the partition can tell by its token.
+    if matches!(details.view.status, Status::Failed | Status::Cancelled)
+        && let Some(obstacle) = redrive_obstacle(api, &details).await?
+    {
+        return Err(refused(obstacle));
+    }
+    let done =
+        if details.version == 0 || details.view.status == Status::Stuck || !api.workflows.is_finalized(id).await? {
+            api.workflows.retry(id).await
+        } else {
+            let token = request.client_token.map_or_else(|| tiebeam_world::random().to_string(), |token| token.0);
+            api.workflows.redrive(id, &token).await
+        };
+    match done {
+        Err(error @ OperateError::Status { .. }) => return Err(refused(error.to_string())),
+        done => done?,
+    }
+    let redriven_ms = api.workflows.redrive_times(id, &attributes(api, id).await?).await?.pop();
+    Ok(json!({ "redriveDate": time(redriven_ms.unwrap_or_else(wall_clock_ms)) }))
 }

@@ -5,6 +5,8 @@ use std::process::Command;
 
 use serde_json::{Value, json};
 use tiebeam_node::wire::Role;
+use tiebeam_node::workflow::limits::VERSIONS_MAX;
+use tiebeam_node::{AccessRole, signing_token_entry, token_entry};
 
 use crate::site::{NodeFile, Site};
 
@@ -62,16 +64,17 @@ fn state_machine_is_created_run_and_read_through_the_api_of_aws() {
 
     let again = json!({ "stateMachineArn": machine, "name": "one" });
     assert_eq!(call("StartExecution", again), Err("ExecutionAlreadyExists".to_owned()));
+    let unknown = json!({ "stateMachineArn": machine, "priority": 1 });
+    assert_eq!(call("StartExecution", unknown), Err("ValidationException".to_owned()));
     let nobody = json!({ "executionArn": "arn:aws:states:local:000000000000:execution:greet:nobody" });
     assert_eq!(call("DescribeExecution", nobody), Err("ExecutionDoesNotExist".to_owned()));
 }
 
 const SKIPPED: &str = "SKIPPED: no SDK of AWS, so only our own requests are tested (scripts/setup-tests.sh fetches it)";
 
-/// Fails if the SDK or the command line of AWS can't create, run, page through and stop executions, or be a worker of
-/// activities.
-#[test]
-fn sdk_and_command_line_of_aws_work_with_a_node() {
+/// Runs a part of the script with the SDK of AWS against a node with the further configuration `config`.
+#[expect(clippy::print_stderr, reason = "a skipped test says so")]
+fn run_with_sdk(config: &str, path: &str, arguments: &[&str]) {
     let here = Path::new(env!("CARGO_MANIFEST_DIR"));
     let python = here.join("../../target/tools/aws/bin/python3");
     if !python.exists() {
@@ -79,9 +82,58 @@ fn sdk_and_command_line_of_aws_work_with_a_node() {
     }
     let site = Site::new();
     let node = site.node(1, Role::Core);
-    let _running = site.start(&node.text());
+    let _running = site.start(&format!("{}\n{config}", node.text()));
     let script = here.join("tests/it/workflows/step_functions.py");
-    let output = Command::new(python).arg(script).arg(format!("http://{}/step-functions", node.http)).output().unwrap();
+    let output = Command::new(python).arg(script).arg(format!("http://{}{path}", node.http)).args(arguments).output();
+    let output = output.unwrap();
     let printed = [output.stdout, output.stderr].map(|bytes| String::from_utf8(bytes).unwrap()).concat();
     assert!(output.status.success() && printed.contains("all done"), "{printed}");
+}
+
+/// Fails if the SDK or the command line of AWS can't create, run, page through and stop executions, or be a worker of
+/// activities.
+#[test]
+fn sdk_and_command_line_of_aws_work_with_a_node() {
+    run_with_sdk("", "/step-functions", &["executions"]);
+}
+
+#[test]
+fn sdk_of_aws_uses_tags_versions_aliases_and_synchronous_executions() {
+    run_with_sdk("", "", &["versions"]);
+}
+
+#[test]
+fn sdk_of_aws_redrives_executions_and_controls_map_runs() {
+    run_with_sdk("", "", &["redrives"]);
+}
+
+/// Fails if an SDK on another machine can't use a token, gets more than its role, or passes with a wrong signature.
+#[test]
+fn sdk_of_aws_has_the_role_of_its_token() {
+    let [packer, reader] = ["a", "b"].map(|digit| format!("tiebeam-{}", digit.repeat(64)));
+    let entries = [signing_token_entry(AccessRole::Operator, &packer), token_entry(AccessRole::Viewer, &reader)];
+    let config = format!("[access.tokens]\npacker = {:?}\nreader = {:?}\n", entries[0], entries[1]);
+    run_with_sdk(&config, "", &["credentials", &packer, &reader]);
+}
+
+/// Fails if the limit of versions removes the definition of a published one.
+#[test]
+fn published_version_runs_after_many_deployments() {
+    let site = Site::new();
+    let node = site.node(1, Role::Core);
+    let _running = site.start(&node.text());
+    let call = |action: &str, parameters: Value| call(&node, action, &parameters).unwrap();
+    let says = |result: usize| {
+        json!({ "StartAt": "A", "States": { "A": { "Type": "Pass", "Result": result, "End": true } } }).to_string()
+    };
+    let created =
+        call("CreateStateMachine", json!({ "name": "m", "definition": says(0), "type": "EXPRESS", "publish": true }));
+    for result in 1..=VERSIONS_MAX + 1 {
+        call(
+            "UpdateStateMachine",
+            json!({ "stateMachineArn": created["stateMachineArn"], "definition": says(result) }),
+        );
+    }
+    let version = json!({ "stateMachineArn": created["stateMachineVersionArn"] });
+    assert_eq!(call("StartSyncExecution", version)["output"], "0");
 }

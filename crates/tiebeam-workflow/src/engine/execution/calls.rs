@@ -13,7 +13,7 @@ use tiebeam_world::TaskGuard;
 
 use super::children::Child;
 use super::{Halt, Runner, TaskOutcome, task_outcome_event};
-use crate::binding::{Dispatched, is_bound};
+use crate::binding::Dispatched;
 use crate::event::Event;
 use crate::permits::RequestContext;
 use crate::task::{TaskCall, TaskError, activity_name, is_file_task, signal_name};
@@ -90,7 +90,10 @@ impl Runner {
     fn start_child(&self, child: Result<Child, TaskError>, first_attempt_ms: i64) -> Work {
         let none = || TaskError::new(names::TASK_FAILED, "this node has nothing that starts workflows");
         match child.and_then(|child| Ok((child, self.registry.workflows().cloned().ok_or_else(none)?))) {
-            Ok((child, workflows)) => child.run(workflows, first_attempt_ms).map_ok(Dispatched::Done).boxed(),
+            Ok((child, workflows)) => child
+                .run(workflows, self.registry.published_versions(), first_attempt_ms)
+                .map_ok(Dispatched::Done)
+                .boxed(),
             Err(error) => ready(Err(error)).boxed(),
         }
     }
@@ -103,14 +106,7 @@ impl Runner {
             key = format!("{key}/{}", request.id.0);
         }
         let call = TaskCall { key, state, attempt, resource, input, timeout_seconds };
-        let role = request.credentials.as_ref().and_then(|of| of.get("RoleArn")?.as_str()).map(str::to_owned);
-        match (self.registry.task_runner(), self.registry.bound_runner()) {
-            (Some(http), Some(bound)) if is_bound(&call) => bound.run(call, role, Arc::clone(http)),
-            (Some(runner), _) => runner.run(call).map_ok(Dispatched::Done).boxed(),
-            (None, _) => {
-                ready(Err(TaskError::new(names::TASK_FAILED, "this node has nothing that runs tasks"))).boxed()
-            }
-        }
+        self.registry.dispatch(call, request.credentials.as_ref())
     }
 
     pub(super) async fn task_ended(&mut self, outcome: Option<TaskOutcome>) -> Result<(), Halt> {

@@ -1,5 +1,7 @@
 //! Tasks that start other workflows, as `arn:aws:states:::states:startExecution` does.
 
+use std::sync::Arc;
+
 use tiebeam_states::execution::TaskRequest;
 use tiebeam_states::failure::names;
 use tiebeam_states::format_timestamp;
@@ -10,6 +12,7 @@ use crate::client::{Started, Workflows};
 use crate::execution::parse;
 use crate::failure::Failure;
 use crate::limits::CAUSE_BYTES_MAX;
+use crate::published::{PublishedVersions, Selection};
 use crate::query::{InstanceDetails, Status};
 use crate::task::{AWS_ARN_PREFIX, START_EXECUTION_PREFIX, TaskError};
 
@@ -17,6 +20,8 @@ use crate::task::{AWS_ARN_PREFIX, START_EXECUTION_PREFIX, TaskError};
 pub(super) struct Child {
     pub(super) id: String,
     workflow: ChildWorkflow,
+    /// The state machine with its version or alias, if the task names one.
+    qualified: Option<(String, String)>,
     /// Whether the definition chose the name.
     is_named: bool,
     end: Completion,
@@ -52,13 +57,8 @@ impl Child {
         let machine = field("StateMachineArn").and_then(Value::as_str);
         let machine = machine.ok_or_else(|| aws_error("Validation", "StateMachineArn is missing or no text"))?;
         let machine = machine.split_once(":stateMachine:").map_or(machine, |(_, machine)| machine);
-        let (machine, version) = match machine.split_once(':') {
-            Some((machine, version)) => {
-                let invalid = |_| aws_error("InvalidArn", format!("{version:?} is no version of a state machine"));
-                (machine, Some(version.parse().map_err(invalid)?))
-            }
-            None => (machine, None),
-        };
+        let qualified = machine.split_once(':');
+        let machine = qualified.map_or(machine, |(machine, _)| machine);
         let input = match field("Input") {
             Some(Value::String(text)) => text.to_string(),
             Some(value) => value.to_string(),
@@ -69,7 +69,8 @@ impl Child {
         let generated_name = || request.token.rsplit('/').next().unwrap_or_default();
         Ok(Self {
             id: format!("{machine}:{}", name.unwrap_or_else(generated_name)),
-            workflow: ChildWorkflow::deployed(machine, input).version(version),
+            workflow: ChildWorkflow::deployed(machine, input),
+            qualified: qualified.map(|(machine, qualifier)| (machine.to_owned(), qualifier.to_owned())),
             is_named: name.is_some(),
             end,
         })
@@ -80,10 +81,31 @@ impl Child {
         self.end != Completion::Start
     }
 
+    /// Finds the version that the task names. Without `published`, a number is that of a deployment.
+    async fn select(&self, published: Option<Arc<dyn PublishedVersions>>) -> Result<Selection, String> {
+        let Some((machine, qualifier)) = &self.qualified else { return Ok(Selection::default()) };
+        let Some(published) = published else {
+            let version = qualifier.parse().map_err(|_| format!("{qualifier:?} is no version of {machine}"))?;
+            return Ok(Selection { version: Some(version), ..Selection::default() });
+        };
+        published.select(machine, qualifier, tiebeam_world::random()).await
+    }
+
     /// Starts the child and, if the task requires it, waits for its end. `first_attempt_ms` is when the task was first
     /// scheduled.
-    pub(super) async fn run(self, workflows: Workflows, first_attempt_ms: i64) -> Result<Value, TaskError> {
-        let started = self.workflow.start(&workflows, &self.id, first_attempt_ms).await;
+    pub(super) async fn run(
+        self,
+        workflows: Workflows,
+        published: Option<Arc<dyn PublishedVersions>>,
+        first_attempt_ms: i64,
+    ) -> Result<Value, TaskError> {
+        let selection = match self.select(published).await {
+            Ok(selection) => selection,
+            // The version or the alias was deleted after an earlier attempt had started the child.
+            Err(_) if child::details(&workflows, &self.id).await.is_some() => Selection::default(),
+            Err(why) => return Err(aws_error("StateMachineDoesNotExist", why)),
+        };
+        let started = self.workflow.clone().select(selection).start(&workflows, &self.id, first_attempt_ms).await;
         let started = started.map_err(|error| match error {
             ChildError::NotDeployed(why) => aws_error("StateMachineDoesNotExist", why),
             ChildError::Refused(why) => aws_error("Validation", why),

@@ -1,0 +1,68 @@
+//! The events of an execution.
+
+use serde::Deserialize;
+use serde_json::{Value, json};
+use tiebeam_states::history::{HistoryEvent, HistoryKind};
+
+use super::api::Api;
+use super::execution::{attributes, merged, published, qualifiers};
+use super::fault::{Answer, time};
+use super::parameters::Page;
+use super::{arn, map_run};
+
+/// The members of the details of an event that hold data. Each may have a member with the suffix `Details` beside it.
+const DATA: [&str; 4] = ["input", "output", "parameters", "assignedVariables"];
+
+#[derive(Debug, Deserialize)]
+#[serde(rename_all = "camelCase", deny_unknown_fields)]
+pub(super) struct Get {
+    execution_arn: String,
+    #[serde(default)]
+    reverse_order: bool,
+    include_execution_data: Option<bool>,
+    max_results: Option<usize>,
+    next_token: Option<String>,
+}
+
+pub(super) async fn get(api: &Api, request: Get) -> Answer {
+    let (mut events, start) = if let Some((run, index)) = arn::parse_iteration(&request.execution_arn) {
+        (map_run::find_iteration(api, run, index).await?.history, json!({}))
+    } else {
+        let id = arn::parse_execution(&request.execution_arn)?;
+        (api.workflows.execution_history(id).await?, start_details(api, id).await?)
+    };
+    if request.reverse_order {
+        events.reverse();
+    }
+    let show = |event: &HistoryEvent| {
+        let mut shown = json!(event.to_value());
+        shown["timestamp"] = time(event.at_ms).into();
+        if let HistoryKind::ExecutionStarted { .. } = event.kind {
+            let details = &mut shown["executionStartedEventDetails"];
+            *details = merged(details.take(), start.clone());
+        }
+        if request.include_execution_data == Some(false) {
+            remove_data(&mut shown);
+        }
+        shown
+    };
+    let key = |event: &HistoryEvent| event.id.cast_signed() * if request.reverse_order { -1 } else { 1 };
+    let page = Page { max_results: request.max_results, next_token: request.next_token.clone() };
+    page.of("events", events.iter().map(|event| (key(event), event)), show)
+}
+
+/// Returns the details of an execution's start that the interpreter doesn't know.
+async fn start_details(api: &Api, id: &str) -> Answer {
+    let (view, attributes) = (api.instance(id).await?.view, attributes(api, id).await?);
+    let machine = api.machine(&view.definition).await?;
+    let role_arn = published(&machine, &attributes).map_or(&machine.role_arn, |version| &version.role_arn);
+    Ok(merged(json!({ "roleArn": role_arn }), qualifiers(&view, &attributes)))
+}
+
+fn remove_data(event: &mut Value) {
+    for details in
+        event.as_object_mut().into_iter().flat_map(|event| event.values_mut()).filter_map(Value::as_object_mut)
+    {
+        details.retain(|name, _| !DATA.contains(&name.strip_suffix("Details").unwrap_or(name)));
+    }
+}

@@ -1,0 +1,117 @@
+//! Lists the executions of a state machine, a version, an alias or a map run.
+
+use std::cmp::Reverse;
+
+use serde::Deserialize;
+use serde_json::json;
+use tiebeam_states::execution::{IterationReport, RunStatus};
+use tiebeam_workflow::{Found, Search, Status};
+
+use super::api::Api;
+use super::arn::{self, MapRunArn, Qualifier};
+use super::catalog::{ALIAS, Selected, VERSION};
+use super::execution::{merged, status, summary};
+use super::fault::{Answer, Fault};
+use super::map_run;
+use super::parameters::{Page, bad_token};
+
+/// Values of `statusFilter`.
+const STATUSES: [&str; 6] = ["RUNNING", "SUCCEEDED", "FAILED", "TIMED_OUT", "ABORTED", "PENDING_REDRIVE"];
+
+/// The maximum number of executions that are scanned for one page with a status filter. At the limit, the page is
+/// shorter than requested and has a token.
+const SCANNED_MAX: usize = 10_000;
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Deserialize)]
+#[serde(rename_all = "SCREAMING_SNAKE_CASE")]
+enum RedriveFilter {
+    Redriven,
+    NotRedriven,
+}
+
+#[derive(Debug, Deserialize)]
+#[serde(rename_all = "camelCase", deny_unknown_fields)]
+pub(super) struct List {
+    state_machine_arn: Option<String>,
+    map_run_arn: Option<String>,
+    status_filter: Option<String>,
+    redrive_filter: Option<RedriveFilter>,
+    max_results: Option<usize>,
+    next_token: Option<String>,
+}
+
+pub(super) async fn executions(api: &Api, request: List) -> Answer {
+    let List { state_machine_arn, map_run_arn, status_filter, redrive_filter, max_results, next_token } = request;
+    let (wanted, page) = (status_filter.as_deref(), Page { max_results, next_token });
+    if let Some(unknown) = wanted.filter(|wanted| !STATUSES.contains(wanted)) {
+        return Err(Fault::invalid(format!("statusFilter is {unknown:?}, but must be one of {}", STATUSES.join(", "))));
+    }
+    match (state_machine_arn, map_run_arn) {
+        (Some(_), None) if redrive_filter.is_some() || wanted == Some("PENDING_REDRIVE") => {
+            Err(Fault::invalid("redriveFilter and the status PENDING_REDRIVE need a mapRunArn"))
+        }
+        (Some(machine), None) => of_machine(api, &machine, wanted, &page).await,
+        (None, Some(run)) => {
+            let name = MapRunArn::parse(&run)?;
+            let run = map_run::find(api, name).await?;
+            let is_listed = |(_, IterationReport { state, .. }): &(usize, &IterationReport)| {
+                state.status != RunStatus::Pending
+                    && wanted.is_none_or(|wanted| wanted == map_run::status(state.status))
+                    && redrive_filter.is_none_or(|of| (of == RedriveFilter::Redriven) == (state.redrive_count > 0))
+            };
+            let listed = run.iterations.iter().enumerate().rev().filter(is_listed).map(|of| (Reverse(of.0), of));
+            page.of("executions", listed, |(index, iteration)| {
+                merged(map_run::iteration_summary(name, index, iteration), json!({ "itemCount": iteration.item_count }))
+            })
+        }
+        _ => Err(Fault::invalid("either stateMachineArn or mapRunArn must be specified, but not both")),
+    }
+}
+
+async fn of_machine(api: &Api, machine: &str, wanted: Option<&str>, page: &Page) -> Answer {
+    let (name, qualifier) = arn::parse_machine(machine)?;
+    api.definition(name).await?;
+    let mut search = Search::default().definition(name);
+    // Without a published version, a number is that of a deployment, which is no attribute.
+    let mut deployed = None;
+    if qualifier != Qualifier::None {
+        match (qualifier, api.machine(name).await?.select(name, qualifier, 0)?) {
+            (Qualifier::Alias(alias), _) => search = search.attribute(ALIAS, alias),
+            (_, Selected { published: Some(number), .. }) => search = search.attribute(VERSION, number.to_string()),
+            (_, selected) => deployed = selected.deployed,
+        }
+    }
+    // If only one of Tiebeam's statuses corresponds to the wanted one, the partitions filter by it.
+    search.filter.status = match wanted {
+        Some("SUCCEEDED") => Some(Status::Completed),
+        Some("ABORTED") => Some(Status::Cancelled),
+        _ => None,
+    };
+    // The token has the start time and the id of the last execution on the page before.
+    if let Some(token) = &page.next_token {
+        let position = token.split_once(' ').and_then(|(at_ms, id)| Some((at_ms.parse().ok()?, id.to_owned())));
+        search.filter.before = Some(position.ok_or_else(bad_token)?);
+    }
+    let is_wanted = |Found { details, .. }: &&Found| {
+        wanted.is_none_or(|wanted| wanted == status(&details.view))
+            && deployed.is_none_or(|version| version == details.version)
+    };
+    let (limit, mut shown, mut scanned) = (page.limit()?, Vec::new(), 0);
+    loop {
+        let size = limit - shown.len();
+        search.limit = u32::try_from(size).unwrap_or(u32::MAX);
+        let found = api.workflows.search(&search).await?;
+        scanned += found.len();
+        for Found { details, attributes, .. } in found.iter().filter(is_wanted) {
+            shown.push(summary(api, details, attributes).await?);
+        }
+        let Some(last) = found.last().filter(|_| found.len() == size) else {
+            return Ok(json!({ "executions": shown }));
+        };
+        if shown.len() == limit || scanned >= SCANNED_MAX {
+            let token = format!("{} {}", last.details.started_ms, last.details.view.id);
+            return Ok(json!({ "executions": shown, "nextToken": token }));
+        }
+        search = search.after(last);
+    }
+}

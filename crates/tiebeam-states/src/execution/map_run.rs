@@ -1,0 +1,313 @@
+//! Map runs: the progress and the limits of distributed maps, as AWS Step Functions reports and changes them.
+//!
+//! The iterations of a distributed map are branches of the same execution, whose events its history leaves out.
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+
+use serde::{Deserialize, Serialize};
+
+use super::branch::{BranchId, Pending};
+use super::{Execution, Outcome};
+use crate::definition::Map;
+use crate::failure::{Failure, names};
+use crate::history::{HistoryEvent, HistoryKind};
+use crate::value::Value;
+
+/// Maximum number of iterations of a distributed map at once, whatever its definition allows.
+pub(super) const DISTRIBUTED_CONCURRENCY_MAX: usize = 1_000;
+
+/// The status of a map run or of one of its iterations.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub enum RunStatus {
+    /// The iteration hasn't started.
+    #[default]
+    Pending,
+    /// The iteration was redriven, and waits for room below the limit of concurrency.
+    PendingRedrive,
+    /// It runs.
+    Running,
+    /// It succeeded.
+    Succeeded,
+    /// It failed.
+    Failed,
+    /// It was ended from outside.
+    Aborted,
+}
+
+/// The status and the times of a map run or of one of its iterations. Times are milliseconds since 1970.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+#[non_exhaustive]
+pub struct RunState {
+    /// The status.
+    pub status: RunStatus,
+    /// When it first started.
+    pub started_ms: i64,
+    /// When it ended, if it has.
+    pub stopped_ms: Option<i64>,
+    /// How often it was redriven.
+    pub redrive_count: u64,
+    /// When it was last redriven.
+    pub redriven_ms: Option<i64>,
+}
+
+/// One run of a distributed map.
+#[derive(Clone, Debug, Default, PartialEq)]
+#[non_exhaustive]
+pub struct MapRunReport {
+    /// Its Amazon resource name.
+    pub arn: String,
+    /// Its status and times.
+    pub state: RunState,
+    /// Maximum number of iterations at once.
+    pub concurrency_max: usize,
+    /// The number of failed iterations that it tolerates.
+    pub tolerated_failure_count: usize,
+    /// The share of failed iterations that it tolerates, in percent.
+    pub tolerated_failure_percentage: f64,
+    /// Whether it writes the results of its iterations to files before it succeeds.
+    pub writes_results: bool,
+    /// Its iterations, if the execution [records them](Execution::record_iterations).
+    pub iterations: Vec<IterationReport>,
+}
+
+/// One iteration of a map run. AWS Step Functions calls it a child execution.
+#[derive(Clone, Debug, Default, PartialEq)]
+#[non_exhaustive]
+pub struct IterationReport {
+    /// Its status and times.
+    pub state: RunState,
+    /// The number of its items: 1, unless the map makes batches.
+    pub item_count: usize,
+    /// Its history, as that of an execution. Each event follows the one before it.
+    pub history: Vec<HistoryEvent>,
+}
+
+/// New limits of a map run. A limit that isn't given stays as it is.
+#[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
+pub struct MapRunUpdate {
+    /// Which run.
+    pub arn: String,
+    /// Maximum number of iterations at once; 0 for as many as possible. Running iterations are never stopped for it.
+    pub concurrency_max: Option<usize>,
+    /// The number of failed iterations to tolerate.
+    pub tolerated_failure_count: Option<usize>,
+    /// The share of failed iterations to tolerate, in percent.
+    pub tolerated_failure_percentage: Option<f64>,
+}
+
+/// The map runs of an execution.
+#[derive(Debug, Default)]
+pub(super) struct MapRuns {
+    runs: Vec<MapRunReport>,
+    /// The index of the run in whose state a branch is.
+    current: BTreeMap<BranchId, usize>,
+    arn_prefix: Option<&'static str>,
+    records_iterations: bool,
+}
+
+impl MapRuns {
+    fn of_branch(&mut self, id: BranchId) -> Option<&mut MapRunReport> {
+        self.runs.get_mut(*self.current.get(&id)?)
+    }
+}
+
+impl RunState {
+    fn stop(&mut self, status: RunStatus, now_ms: i64) {
+        (self.status, self.stopped_ms) = (status, Some(now_ms));
+    }
+
+    fn redrive(&mut self, now_ms: i64) {
+        (self.status, self.stopped_ms, self.redriven_ms) = (RunStatus::Running, None, Some(now_ms));
+        self.redrive_count += 1;
+    }
+}
+
+impl MapRunReport {
+    /// Ends the run if it still runs, and aborts its iterations.
+    fn stop(&mut self, status: RunStatus, now_ms: i64) {
+        if self.state.status != RunStatus::Running {
+            return;
+        }
+        self.state.stop(status, now_ms);
+        for iteration in &mut self.iterations {
+            match iteration.state.status {
+                RunStatus::Running => iteration.end(&Outcome::Aborted, now_ms),
+                RunStatus::PendingRedrive => iteration.state.status = RunStatus::Aborted,
+                _ => {}
+            }
+        }
+    }
+}
+
+impl IterationReport {
+    fn record(&mut self, at_ms: i64, kind: HistoryKind) {
+        let previous = self.history.len() as u64;
+        self.history.push(HistoryEvent { id: previous + 1, previous, at_ms, kind });
+    }
+
+    fn end(&mut self, outcome: &Outcome, now_ms: i64) {
+        let (status, kind) = match outcome.clone() {
+            Outcome::Succeeded(output) => (RunStatus::Succeeded, HistoryKind::ExecutionSucceeded { output }),
+            Outcome::Failed { error, cause } => (RunStatus::Failed, HistoryKind::ExecutionFailed { error, cause }),
+            _ => (RunStatus::Aborted, HistoryKind::ExecutionAborted { error: None, cause: None }),
+        };
+        self.state.stop(status, now_ms);
+        self.record(now_ms, kind);
+    }
+}
+
+impl Execution {
+    /// Names map runs `{prefix}mapRun:{state machine}/{label}:{id of the execution}:{uuid}`, so that the name of a run
+    /// leads to its execution.
+    #[must_use]
+    pub fn with_map_run_prefix(mut self, prefix: &'static str) -> Self {
+        self.map_runs.arn_prefix = Some(prefix);
+        self
+    }
+
+    /// Keeps the status and the history of each iteration of the map runs that begin from now on.
+    pub const fn record_iterations(&mut self) {
+        self.map_runs.records_iterations = true;
+    }
+
+    /// Returns the map runs in the order of their starts.
+    #[must_use]
+    pub fn map_runs(&self) -> &[MapRunReport] {
+        &self.map_runs.runs
+    }
+
+    /// Changes the limits of a map run at `now_ms`. Does nothing if it doesn't run. Call [`Execution::step`] afterwards,
+    /// as after [`Execution::receive`].
+    pub fn update_map_run(&mut self, now_ms: i64, update: &MapRunUpdate) {
+        self.now_ms = self.now_ms.max(now_ms);
+        let MapRuns { runs, current, .. } = &self.map_runs;
+        let Some((&id, _)) = current.iter().find(|(_, run)| runs[**run].arn == update.arn) else { return };
+        let pending = self.branches.get_mut(&id).map(|branch| &mut branch.pending);
+        let Some(Pending::Children(children) | Pending::Reading(_, children)) = pending else { return };
+        let Some(run) = &mut children.map else { return };
+        let Some(tolerance) = &mut run.tolerated else { return };
+        run.concurrency_max = match update.concurrency_max {
+            Some(0) => DISTRIBUTED_CONCURRENCY_MAX,
+            limit => limit.unwrap_or(run.concurrency_max).min(DISTRIBUTED_CONCURRENCY_MAX),
+        };
+        tolerance.count = update.tolerated_failure_count.unwrap_or(tolerance.count);
+        tolerance.percentage = update.tolerated_failure_percentage.unwrap_or(tolerance.percentage);
+        let is_exceeded = tolerance.is_exceeded(children.failed, children.results.len());
+        self.report_map_run(id);
+        if is_exceeded { self.fail_map_run(id) } else { self.fill(id) }
+    }
+
+    /// Fails a map because it has more failures than it tolerates.
+    pub(super) fn fail_map_run(&mut self, id: BranchId) {
+        let cause = "The specified tolerated failure threshold was exceeded";
+        let failure = Failure::reported(Some(names::EXCEED_TOLERATED_FAILURE_THRESHOLD.into()), Some(cause.into()));
+        let (error, cause) = (failure.error.clone(), failure.cause.clone());
+        self.record_next_event(id, HistoryKind::MapRunFailed { error, cause });
+        self.fail(id, failure);
+    }
+
+    /// Returns the name of a run that begins.
+    pub(super) fn new_map_run_arn(&mut self, map: &Map) -> String {
+        let label: Arc<str> = map.label.clone().unwrap_or_else(|| self.random.uuid().into());
+        let (machine, uuid) = (&self.identity.state_machine_id, self.random.uuid());
+        match self.map_runs.arn_prefix {
+            Some(prefix) => {
+                let machine = machine.rsplit(':').next().unwrap_or_default();
+                format!("{prefix}mapRun:{machine}/{}:{}:{uuid}", label.replace(':', "-"), self.identity.id)
+            }
+            None => format!("{}/{label}:{uuid}", machine.replacen(":stateMachine:", ":mapRun:", 1)),
+        }
+    }
+
+    /// Copies the limits of a branch's map run into its report, and adds its iterations once its items are known.
+    pub(super) fn report_map_run(&mut self, id: BranchId) {
+        let records_iterations = self.map_runs.records_iterations;
+        let pending = self.branches.get(&id).map(|branch| &branch.pending);
+        let Some(Pending::Children(children) | Pending::Reading(_, children)) = pending else { return };
+        let (Some(run), Some(report)) = (&children.map, self.map_runs.of_branch(id)) else { return };
+        report.concurrency_max = run.concurrency_max;
+        report.writes_results = run.map.writer.as_ref().is_some_and(|writer| writer.resource.is_some());
+        report.tolerated_failure_count = run.tolerated.map_or(0, |tolerance| tolerance.count);
+        report.tolerated_failure_percentage = run.tolerated.map_or(0.0, |tolerance| tolerance.percentage);
+        if records_iterations && report.iterations.is_empty() {
+            let batch_len =
+                |item: &Value| Some(item.get("Items").filter(|_| run.map.batcher.is_some())?.as_array()?.len());
+            let counts = run.waiting.iter().rev().map(|(_, item)| batch_len(item).unwrap_or(1));
+            report.iterations = counts.map(|item_count| IterationReport { item_count, ..Default::default() }).collect();
+        }
+    }
+
+    /// Follows map runs and their iterations by an event of a branch.
+    pub(super) fn observe(&mut self, id: BranchId, kind: &HistoryKind) {
+        let (now_ms, runs) = (self.now_ms, &mut self.map_runs);
+        match (kind, runs.of_branch(id)) {
+            (HistoryKind::MapRunSucceeded, Some(run)) => run.stop(RunStatus::Succeeded, now_ms),
+            (HistoryKind::MapRunFailed { .. }, Some(run)) => run.stop(RunStatus::Failed, now_ms),
+            (HistoryKind::MapRunStarted { map_run_arn }, _) => {
+                let state = RunState { status: RunStatus::Running, started_ms: now_ms, ..RunState::default() };
+                runs.current.insert(id, runs.runs.len());
+                runs.runs.push(MapRunReport { arn: map_run_arn.clone(), state, ..MapRunReport::default() });
+            }
+            _ => {}
+        }
+        if !runs.records_iterations {
+            return;
+        }
+        let parent_of = |id: &BranchId| self.branches.get(id)?.parent;
+        let mut parents = std::iter::successors(parent_of(&id), |(parent, _)| parent_of(parent));
+        let Some((parent, index)) = parents.find(|(parent, _)| runs.current.contains_key(parent)) else { return };
+        let Some(iteration) = runs.of_branch(parent).and_then(|run| run.iterations.get_mut(index)) else { return };
+        if let (RunStatus::Pending, HistoryKind::StateEntered { input, .. }) = (iteration.state.status, kind) {
+            iteration.state = RunState { status: RunStatus::Running, started_ms: now_ms, ..RunState::default() };
+            let role_arn = Arc::clone(&self.identity.role_arn);
+            iteration.record(now_ms, HistoryKind::ExecutionStarted { input: input.clone(), role_arn });
+        }
+        if iteration.state.status == RunStatus::Running {
+            iteration.record(now_ms, kind.clone());
+        }
+    }
+
+    /// Reports the end of the flow at `index` of a branch's state, if that is a distributed map.
+    pub(super) fn end_iteration(&mut self, id: BranchId, index: usize, outcome: &Outcome) {
+        if let Some(iteration) = self.map_runs.of_branch(id).and_then(|run| run.iterations.get_mut(index)) {
+            iteration.end(outcome, self.now_ms);
+        }
+    }
+
+    /// Returns the index of the map run whose state a branch leaves. If the run hasn't ended, it ends with `status`.
+    pub(super) fn leave_map_run(&mut self, id: BranchId, status: RunStatus) -> Option<usize> {
+        let run = self.map_runs.current.remove(&id)?;
+        self.map_runs.runs[run].stop(status, self.now_ms);
+        Some(run)
+    }
+
+    pub(super) fn redrive_map_run(&mut self, id: BranchId, run: usize) {
+        self.map_runs.current.insert(id, run);
+        let report = &mut self.map_runs.runs[run];
+        report.state.redrive(self.now_ms);
+        if let Some(Pending::Children(_)) = self.branches.get(&id).map(|branch| &branch.pending) {
+            let states = report.iterations.iter_mut().map(|iteration| &mut iteration.state);
+            for state in states.filter(|state| matches!(state.status, RunStatus::Failed | RunStatus::Aborted)) {
+                state.status = RunStatus::PendingRedrive;
+            }
+        }
+        let (map_run_arn, redrive_count) = (report.arn.clone(), report.state.redrive_count);
+        self.record_next_event(id, HistoryKind::MapRunRedriven { map_run_arn, redrive_count });
+    }
+
+    pub(super) fn redrive_iteration(&mut self, id: BranchId, index: usize) {
+        // A `ResultWriter` must not report the earlier failure.
+        if let Some(Pending::Children(children)) = self.branches.get_mut(&id).map(|branch| &mut branch.pending)
+            && let Some(written) = children.map.as_mut().and_then(|run| run.iterations.get_mut(index))
+        {
+            written.failure = Failure::default();
+        }
+        let iteration = self.map_runs.of_branch(id).and_then(|run| run.iterations.get_mut(index));
+        if let Some(iteration) = iteration.filter(|iteration| iteration.state.status == RunStatus::PendingRedrive) {
+            iteration.state.redrive(self.now_ms);
+            let redrive_count = iteration.state.redrive_count;
+            iteration.record(self.now_ms, HistoryKind::ExecutionRedriven { redrive_count });
+        }
+    }
+}
