@@ -3,7 +3,7 @@
 mod expressions;
 
 use tiebeam_api::RESERVED_PREFIXES;
-use tiebeam_kv::{Compare, Keys, Kv, Op, Txn, TxnReply};
+use tiebeam_kv::{Compare, Keys, Kv, Op, Txn, TxnReply, VALUE_BYTES_MAX};
 use tiebeam_states::definition::Resource;
 use tiebeam_states::value::{Fields, Value};
 use tiebeam_workflow::TaskError;
@@ -55,8 +55,12 @@ pub(crate) async fn run(task: &BoundTask, kv: &Kv, key: &str) -> Result<Value, T
             return Ok(result("Item", before));
         }
         let (after, returned) = change(task, given, before.as_ref())?;
-        let op = match after {
-            Some(item) => Op::put(&key, Value::from(item).to_string()),
+        let op = match after.map(Value::from) {
+            // Attributes share their values, so an update can make an item whose text is far larger than its memory.
+            Some(item) if item.encoded_len() > VALUE_BYTES_MAX => {
+                return Err(invalid(format!("the item would have more than {VALUE_BYTES_MAX} bytes")));
+            }
+            Some(item) => Op::put(&key, item.to_string()),
             None => Op::Delete(Keys::One(key.clone())),
         };
         let compare = vec![Compare::changed(&key, pair.map(|pair| pair.revision).unwrap_or_default())];

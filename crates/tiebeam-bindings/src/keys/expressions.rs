@@ -7,6 +7,15 @@ use tiebeam_states::value::{Fields, Value};
 
 use crate::task::plain_text;
 
+/// Most words and other characters of an expression. If exceeded: the task fails.
+const TOKENS_MAX: usize = 1_000;
+
+/// Most `NOT`s and opening parentheses of an expression; each takes stack. If exceeded: the task fails.
+const GROUPS_MAX: usize = 100;
+
+/// Most items that `list_append` returns; more wouldn't fit into a key. If exceeded: the task fails.
+const LIST_ITEMS_MAX: usize = 100_000;
+
 /// Evaluates expressions with the `ExpressionAttributeNames` and `ExpressionAttributeValues` of these parameters.
 pub(super) struct Expressions<'a>(pub(super) &'a Value);
 
@@ -16,7 +25,7 @@ pub(super) fn typed(value: &Value) -> Value {
 }
 
 /// Splits an expression into words and single other characters.
-fn tokens(mut text: &str) -> Vec<&str> {
+fn tokens(mut text: &str) -> Result<Vec<&str>, String> {
     let mut tokens = Vec::new();
     while let Some(first) = text.trim_start().chars().next() {
         text = text.trim_start();
@@ -25,7 +34,11 @@ fn tokens(mut text: &str) -> Vec<&str> {
         tokens.push(token);
         text = rest;
     }
-    tokens
+    let groups = tokens.iter().filter(|token| **token == "(" || token.eq_ignore_ascii_case("not")).count();
+    if tokens.len() > TOKENS_MAX || groups > GROUPS_MAX {
+        return Err(format!("an expression has at most {TOKENS_MAX} words and {GROUPS_MAX} parentheses"));
+    }
+    Ok(tokens)
 }
 
 fn unsupported(tokens: &[&str]) -> String {
@@ -43,6 +56,17 @@ fn split<'t, 's>(tokens: &'t [&'s str], is_separator: impl Fn(&str) -> bool) -> 
 
 fn number(value: &Value) -> Option<String> {
     value.get("N").map(plain_text)
+}
+
+/// Returns the bytes of a text, or the number of the items of a list, a set or a map.
+fn size(attribute: &Value) -> Option<Value> {
+    let size = match attribute.as_object()?.first()? {
+        (kind, Value::String(text)) if &**kind == "S" => text.len(),
+        (_, Value::Array(items)) => items.len(),
+        (_, Value::Object(fields)) => fields.len(),
+        _ => return None,
+    };
+    Some(Value::object([("N", size.to_string().into())]))
 }
 
 fn order(left: &Value, right: &Value) -> Option<Ordering> {
@@ -83,14 +107,32 @@ impl Expressions<'_> {
             ["if_not_exists", "(", name, ",", default, ")"] => {
                 Ok(self.operand(&[name], item)?.or(self.operand(&[default], item)?))
             }
+            ["size", "(", name, ")"] => Ok(self.operand(&[name], item)?.as_ref().and_then(size)),
+            ["list_append", "(", ref lists @ .., ")"] => {
+                let mut all = Vec::new();
+                for list in split(lists, |token| token == ",") {
+                    let list = self.operand(list, item)?;
+                    all.extend_from_slice(
+                        list.as_ref().and_then(|list| list.get("L")?.as_array()).ok_or("list_append takes lists")?,
+                    );
+                    if all.len() > LIST_ITEMS_MAX {
+                        return Err(format!("a list has at most {LIST_ITEMS_MAX} items"));
+                    }
+                }
+                Ok(Some(Value::object([("L", all.into())])))
+            }
             _ => Err(unsupported(tokens)),
         }
     }
 
-    /// Returns whether an item meets a condition: tests that are joined by `AND` and `OR`.
+    /// Returns whether an item meets a condition: tests that are combined by `AND`, `OR`, `NOT` and parentheses.
     pub(super) fn holds(&self, condition: &str, item: &Fields) -> Result<bool, String> {
-        let (tokens, mut any) = (tokens(condition), false);
-        for alternative in split(&tokens, |token| token.eq_ignore_ascii_case("or")) {
+        self.condition(&tokens(condition)?, item)
+    }
+
+    fn condition(&self, tokens: &[&str], item: &Fields) -> Result<bool, String> {
+        let mut any = false;
+        for alternative in split(tokens, |token| token.eq_ignore_ascii_case("or")) {
             let mut tests = split(alternative, |token| token.eq_ignore_ascii_case("and"));
             any |= tests.try_fold(true, |all, test| self.test(test, item).map(|holds| all && holds))?;
         }
@@ -99,9 +141,12 @@ impl Expressions<'_> {
 
     fn test(&self, test: &[&str], item: &Fields) -> Result<bool, String> {
         let (left, operator, right) = match *test {
+            [not, ref inner @ ..] if not.eq_ignore_ascii_case("not") => return Ok(!self.test(inner, item)?),
+            ["(", ref inner @ .., ")"] => return self.condition(inner, item),
             ["attribute_exists", "(", name, ")"] => return Ok(item.contains_key(&self.name(name)?)),
             ["attribute_not_exists", "(", name, ")"] => return Ok(!item.contains_key(&self.name(name)?)),
-            [left, ref operator @ .., right] => (left, operator.concat(), right),
+            ["size", "(", _, ")", ref operator @ .., right] => (&test[..4], operator.concat(), right),
+            [_, ref operator @ .., right] => (&test[..1], operator.concat(), right),
             _ => return Err(unsupported(test)),
         };
         let holds: fn(Ordering) -> bool = match &*operator {
@@ -113,7 +158,7 @@ impl Expressions<'_> {
             ">=" => Ordering::is_ge,
             _ => return Err(unsupported(test)),
         };
-        let both = self.operand(&[left], item)?.zip(self.operand(&[right], item)?);
+        let both = self.operand(left, item)?.zip(self.operand(&[right], item)?);
         Ok(both.and_then(|(left, right)| order(&left, &right)).map_or(operator == "<>", holds))
     }
 
@@ -121,7 +166,7 @@ impl Expressions<'_> {
     pub(super) fn update(&self, expression: &str, item: &mut Fields) -> Result<Vec<Arc<str>>, String> {
         let is_keyword =
             |token: &str| ["SET", "REMOVE", "ADD", "DELETE"].iter().any(|of| token.eq_ignore_ascii_case(of));
-        let (tokens, before, mut changed) = (tokens(expression), item.clone(), Vec::new());
+        let (tokens, before, mut changed) = (tokens(expression)?, item.clone(), Vec::new());
         for clause in tokens.chunk_by(|_, next| !is_keyword(next)) {
             for action in split(&clause[1..], |token| token == ",") {
                 let (name, value) = match (&*clause[0].to_ascii_uppercase(), action) {
@@ -158,7 +203,7 @@ mod tests {
     use super::*;
 
     const PARAMETERS: &str = r##"{"ExpressionAttributeNames":{"#s":"state"},
-        "ExpressionAttributeValues":{":one":{"N":"1"},":ten":{"N":"10"},":paid":"paid"}}"##;
+        "ExpressionAttributeValues":{":one":{"N":"1"},":ten":{"N":"10"},":paid":"paid",":list":{"L":[1]}}}"##;
 
     fn item() -> Fields {
         Value::parse(r#"{"count":{"N":"9"},"state":{"S":"new"}}"#).unwrap().as_object().unwrap().clone()
@@ -167,11 +212,17 @@ mod tests {
     #[test]
     fn conditions_compare_numbers_as_numbers_and_refuse_other_functions() {
         let parameters = Value::parse(PARAMETERS).unwrap();
-        let holds = |condition| Expressions(&parameters).holds(condition, &item()).ok();
+        let holds = |condition: &str| Expressions(&parameters).holds(condition, &item()).ok();
         let cases = ["count<:ten AND #s <> :paid", "count >= :ten or attribute_not_exists(lock)", "lock <> :one"];
         assert_eq!(cases.map(holds), [Some(true); 3]);
         assert_eq!(["attribute_exists(#s) and #s = :paid", "lock < :ten"].map(holds), [Some(false); 2]);
-        assert_eq!(["begins_with(#s, :paid)", "a.b = :one", "count = :none", "", "NOT a = :one"].map(holds), [None; 5]);
+        assert_eq!(
+            ["begins_with(#s, :paid)", "a.b = :one", "count = :none", "", &"not ".repeat(500)].map(holds),
+            [None; 5]
+        );
+        let grouped =
+            ["(count = :one OR size(#s) > :one) and NOT (#s = :paid)", "not count < :ten or size(lock) = :one"];
+        assert_eq!(grouped.map(holds), [Some(true), Some(false)]);
     }
 
     #[test]
@@ -186,6 +237,8 @@ mod tests {
                 .as_deref(),
             Some(r#"{"count":{"N":"8"},"old":{"N":"9"},"n":{"N":"11"},"hits":{"N":"1"}}"#)
         );
+        let appended = updated("SET l = list_append(if_not_exists(l, :list), :list) REMOVE count, #s");
+        assert_eq!(appended.as_deref(), Some(r#"{"l":{"L":[1,1]}}"#));
         let refused =
             ["SET a.b = :one", "SET a = list_append(a, :one)", "DELETE a :one", "ADD #s :one", "SET", "a = :one"];
         assert_eq!(refused.map(updated), [const { None }; 6]);

@@ -2,6 +2,7 @@
 
 use serde_json::{Value, json};
 use tiebeam_node::wire::Role;
+use tiebeam_node::{AccessRole, token_entry};
 
 use super::bound_node::BoundNode;
 use super::endpoint::Endpoint;
@@ -120,6 +121,18 @@ fn credentials_reach_the_hosts_of_their_connection_and_no_history() {
     let other = Endpoint::start(|_, _| (200, String::new()));
     let error = node.run("call:other", &json!({ "url": format!("http://{}/", other.address()), "by": "key" }));
     assert!(error.unwrap_err().starts_with("States.Permissions") && other.requests().is_empty());
+}
+
+#[test]
+fn only_administrators_see_the_keys_in_urls_and_headers() {
+    let node = BoundNode::start(&format!("[access.tokens]\nada = '{}'\n", token_entry(AccessRole::Operator, "ada")));
+    node.bind("bindings.sns.to.url = 'http://127.0.0.1:1/sesame?key=sesame'\nconnections.c.headers.A = 'sesame'");
+    let list = ["workflow", "bindings", "--output", "json"];
+    assert_eq!(node.node.run_ok(&list).matches("sesame").count(), 3);
+    let as_operator = |command: &[&str]| node.node.tiebeam(&[command, &["--token", "ada"]].concat()).1;
+    let listed = as_operator(&list);
+    assert!(listed.contains("http://127.0.0.1:1") && !listed.contains("sesame"), "{listed}");
+    assert!(as_operator(&["kv", "get", "tiebeam/bindings/entries"]).contains("needs the role administrator"));
 }
 
 #[test]
