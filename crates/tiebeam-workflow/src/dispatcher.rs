@@ -8,7 +8,7 @@ use tiebeam_actor::ChildSpec;
 use tiebeam_cluster::Cluster;
 use tiebeam_cluster::groups::Scope;
 use tiebeam_world::lock;
-use tokio::sync::watch;
+use tokio::sync::{Semaphore, SemaphorePermit, watch};
 
 use crate::permits::{EndpointLoad, LimitAgent, LimitedEndpoints, Limits, Permits};
 use crate::task::TaskRunner;
@@ -18,6 +18,10 @@ const HOSTS_SCOPE: &str = "tiebeam.workflows";
 
 /// How long a node that stops waits for the steps that it runs for others.
 const HAND_BACK_TIME_MAX: Duration = Duration::from_secs(10);
+
+/// The size of the instances that are on their way to other nodes at once. A connection ends if too many bytes wait in
+/// it, and all its instances would then be handed over again.
+const HAND_OVER_BYTES_MAX: u32 = 8 * 1024 * 1024;
 
 /// Connects the engines of a node with the limits of its cluster, and with the nodes that have workflow code. Cheap to
 /// clone. The default has no cluster, so it knows neither.
@@ -32,6 +36,17 @@ struct Shared {
     backlogs: Mutex<Vec<Weak<Mutex<Backlogs>>>>,
     /// Whether this node stops. Its host and each instance that it runs for another node have a receiver.
     is_stopping: watch::Sender<bool>,
+    hand_overs: HandOvers,
+}
+
+/// Has a permit for each of [`HAND_OVER_BYTES_MAX`].
+#[derive(Debug)]
+struct HandOvers(Semaphore);
+
+impl Default for HandOvers {
+    fn default() -> Self {
+        Self(Semaphore::new(HAND_OVER_BYTES_MAX as usize))
+    }
 }
 
 /// The numbers of queued instances, by their definition and the reason why they don't run.
@@ -132,6 +147,12 @@ impl Dispatcher {
 
     pub(crate) fn hosts(&self) -> Option<Scope> {
         Some(self.cluster()?.groups().scope(HOSTS_SCOPE))
+    }
+
+    /// Waits until an instance of `bytes` may be sent to another node. It counts until the result is dropped.
+    pub(crate) async fn turn_to_hand_over(&self, bytes: usize) -> SemaphorePermit<'_> {
+        let bytes = u32::try_from(bytes).unwrap_or(u32::MAX).min(HAND_OVER_BYTES_MAX);
+        self.0.hand_overs.0.acquire_many(bytes).await.expect("the semaphore is never closed")
     }
 
     /// [`Dispatcher::hand_back`] waits until the receiver is dropped.

@@ -92,6 +92,18 @@ async fn instances_wait_for_an_edge_and_one_that_stops_repeats_no_step() {
     until("none waits", async || cluster.metric(WITHOUT_CODE) == 0).await;
 }
 
+/// Fails if a backlog is sent to an edge all at once, which is more than a connection holds.
+#[tokio::test]
+async fn backlog_of_large_instances_reaches_an_edge_without_repetitions() {
+    let (service, mut cluster) = (Service::default(), Cluster::start(1, 1).await);
+    for number in 0..200 {
+        cluster.workflows().start(&format!("order-{number}"), "order", vec![7; 250_000]).await.unwrap();
+    }
+    cluster.start_node("edge-1", order(&service, Version::Old)).await;
+    until("each has reserved", async || cluster.workflows().counts().await.unwrap().attempts == 200).await;
+    assert_eq!((service.effects("reserve"), service.repetitions()), (200, 0));
+}
+
 #[tokio::test]
 async fn code_on_an_edge_sleeps_runs_children_and_compensates_when_it_is_cancelled() {
     let (service, mut cluster) = (Service::default(), Cluster::start(1, 1).await);

@@ -9,8 +9,10 @@ use super::host::CodeHost;
 use super::hosted::HostedInstance;
 use super::message::{InboxChanged, Progress, RunInstance, WriteRecord};
 use crate::command::Reply;
+use crate::dispatcher::Dispatcher;
 use crate::engine::instance::InstanceArgs;
 use crate::engine::recorder::Recorder;
+use crate::event::Event;
 use crate::partition::{Inbox, LoadedInstance};
 use crate::waiting_parents::{WaitingParentGuard, WaitingParents};
 use crate::wf::Record;
@@ -27,6 +29,7 @@ pub(in crate::engine) struct Relay {
 
 struct HandOver {
     host: Addr<CodeHost>,
+    dispatcher: Dispatcher,
     load: LoadedInstance,
     inbox: watch::Receiver<Inbox>,
 }
@@ -37,7 +40,8 @@ impl Actor for Relay {
     async fn init((args, host): Self::Args, ctx: &mut Ctx<Self>) -> Result<Self, ExitReason> {
         let recorder = Recorder { node: host.pid().node.0, ..args.recorder() };
         // The supervisor waits for `init`, and must not wait for the host.
-        ctx.continue_with(HandOver { host, load: args.load, inbox: args.inbox });
+        let dispatcher = args.registry.dispatcher().clone();
+        ctx.continue_with(HandOver { host, dispatcher, load: args.load, inbox: args.inbox });
         Ok(Self { recorder, parents: args.waiting, waiting_guard: None })
     }
 
@@ -55,9 +59,12 @@ impl Actor for Relay {
 impl Handler<HandOver> for Relay {
     type Reply = ();
 
-    async fn handle(&mut self, HandOver { host, load, mut inbox }: HandOver, ctx: &mut Ctx<Self>) {
+    async fn handle(&mut self, HandOver { host, dispatcher, load, mut inbox }: HandOver, ctx: &mut Ctx<Self>) {
         let (id, term) = (self.recorder.id.clone(), self.recorder.term);
         let LoadedInstance { start, journal, woken_ms, .. } = load;
+        let events = journal.events().iter().map(Event::approximate_bytes);
+        let messages = load.inbox.messages().iter().map(|received| received.message.approximate_bytes());
+        let _turn = dispatcher.turn_to_hand_over(start.input.len() + events.chain(messages).sum::<usize>()).await;
         let instance = RunInstance { relay: ctx.pid(), id, term, start, journal, inbox: load.inbox, woken_ms };
         let hosted = match host.call(instance).timeout(HAND_OVER_TIMEOUT).await {
             Ok(Some(hosted)) => ctx.system().addr::<HostedInstance>(hosted),
