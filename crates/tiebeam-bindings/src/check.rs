@@ -7,7 +7,7 @@ use tiebeam_http::AllowedHosts;
 use tiebeam_workflow::binding::{TaskName, is_placeholder_name, pattern_problem};
 use tiebeam_workflow::limits::ACTIVITY_NAME_BYTES_MAX;
 
-use crate::keys;
+use crate::{keys, topics};
 
 /// Returns the first problem of all entries of a cluster.
 pub(crate) fn check(all: &Bindings) -> Result<(), String> {
@@ -46,7 +46,10 @@ fn check_binding(binding: &Binding, all: &Bindings) -> Result<(), String> {
         }
         _ if connection.is_some() => Err("only a URL, a service and a storage take a connection".to_owned()),
         BindingTarget::Activity(name) => check_name("activity", &example(name)?, ACTIVITY_NAME_BYTES_MAX),
-        BindingTarget::Topic(name) => check_name("topic", &example(name)?, 249),
+        BindingTarget::Topic(name) => {
+            let name = example(name)?;
+            check_name("topic", &name, 249).and_then(|()| topics::check_writable(&name))
+        }
         BindingTarget::Key(key) => {
             let key = keys::fill(key, |_| Ok("a".to_owned()))?;
             keys::check_writable(&example(&key)?)
@@ -122,6 +125,8 @@ mod tests {
             (binding("*", r#"{"to":{"url":"http://a.example/{function}"}}"#), "unknown placeholder"),
             (binding("*", r#"{"to":{"url":"http://a.example"},"connection":"c"}"#), "would be missing"),
             (binding("*", r#"{"to":{"topic":"a b"}}"#), "name of the topic"),
+            (binding("*", r#"{"to":{"topic":"kafka.transactions"}}"#), "belongs to the cluster"),
+            (binding("*", r#"{"to":{"topic":"tiebeam.delayed.{name}"}}"#), "belongs to the cluster"),
             (binding("*", r#"{"to":{"key":"tiebeam/{Key.id}"}}"#), "belongs to the cluster"),
             (binding("*", r#"{"to":{"storage":{"endpoint":"http://a.example"}}}"#), "auth.access_key"),
             (connection(r#"{"secrets":{"Authorization":"hunter2"}}"#), "not the secret itself"),

@@ -10,6 +10,7 @@ use tiebeam_api::binding::{BindingTarget, Bindings, Connection};
 use tiebeam_gateway::Gateway;
 use tiebeam_http::{AllowedHosts, HttpTasks};
 use tiebeam_kv::settings::Settings;
+use tiebeam_states::definition::Resource;
 use tiebeam_states::failure::names;
 use tiebeam_states::value::Value;
 use tiebeam_subsystem::Context;
@@ -53,16 +54,22 @@ impl BindingHost {
         let parameters = call.input.as_object().into_iter().flat_map(|fields| fields.keys());
         let parameters: Vec<&str> = parameters.map(|name| &**name).collect();
         binding::unserved(&found.to, name, &parameters).map_or(Ok(()), |reason| Err(binding_failed(reason)))?;
+        let is_function = name.service == "lambda" && name.action == "invoke";
+        let is_dry_run = task.text("InvocationType") == Some("DryRun");
+        if is_function && is_dry_run && matches!(call.resource, Resource::Service { .. }) {
+            return Err(binding_failed("InvocationType can't be DryRun, since the target would do the task"));
+        }
         let connection = found.connection.as_ref().and_then(|name| all.connections.get(name));
-        let output = match &found.to {
+        let outcome = match &found.to {
             BindingTarget::Activity(activity) => {
                 let activity = task.fill(activity)?;
                 check_name("activity", &activity, ACTIVITY_NAME_BYTES_MAX).map_err(binding_failed)?;
                 return Ok(Dispatched::Offered { activity, input: activity_input(call)? });
             }
-            BindingTarget::Url(url) => requests::post(task, &task.fill(url)?, (&self.credentials, connection)).await?,
-            target => within(task.timeout(), self.call(task, target, connection)).await?,
+            BindingTarget::Url(url) => requests::post(task, &task.fill(url)?, (&self.credentials, connection)).await,
+            target => within(task.timeout(), self.call(task, target, connection)).await,
         };
+        let output = outcome.map_err(|error| if is_function { requests::lambda_error(error) } else { error })?;
         Ok(Dispatched::Done(binding::result(&call.resource, &call.input, output)))
     }
 

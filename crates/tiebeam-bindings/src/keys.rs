@@ -44,6 +44,9 @@ pub(crate) async fn run(task: &BoundTask, kv: &Kv, key: &str) -> Result<Value, T
     let invalid = |cause| dynamo_error(task, None, cause);
     let given = task.parameter(if task.name.action == "putItem" { "Item" } else { "Key" }).and_then(Value::as_object);
     let given = given.ok_or_else(|| invalid("the task needs the object Item or Key".to_owned()))?;
+    if task.name.action != "putItem" {
+        check_complete(key, given).map_err(binding_failed)?;
+    }
     let key = fill(key, |name| key_part(given, name)).map_err(invalid)?;
     check_writable(&key).map_err(binding_failed)?;
     loop {
@@ -69,6 +72,14 @@ pub(crate) async fn run(task: &BoundTask, kv: &Kv, key: &str) -> Result<Value, T
             TxnReply::Conflict(_) => {}
             TxnReply::Invalid(reason) => return Err(invalid(reason)),
         }
+    }
+}
+
+/// Refuses the key of a binding that leaves out a part of an item's key, since other items would share it.
+fn check_complete(key: &str, item_key: &Fields) -> Result<(), String> {
+    match item_key.keys().find(|name| !key.contains(&format!("{{Key.{name}}}"))) {
+        Some(name) => Err(format!("the key of the binding lacks {{Key.{name}}}, so different items would be one")),
+        None => Ok(()),
     }
 }
 
@@ -124,4 +135,17 @@ fn typed(item: &Fields) -> Fields {
 fn result(field: &str, item: Option<Fields>) -> Value {
     let metadata = ("SdkHttpMetadata", Value::object([("HttpStatusCode", Value::from(200_i64))]));
     Value::object(item.map(|item| (field, item.into())).into_iter().chain([metadata]))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn key_of_a_binding_needs_the_sort_key_too() {
+        let item_key = Value::parse(r#"{"user":{"S":"ada"},"order":{"N":"7"}}"#).unwrap();
+        let check = |key| check_complete(key, item_key.as_object().unwrap());
+        assert_eq!(check("orders/{Key.user}/{Key.order}"), Ok(()));
+        assert!(check("orders/{Key.user}").unwrap_err().contains("{Key.order}"));
+    }
 }

@@ -11,13 +11,16 @@ use tiebeam_workflow::binding::{CONNECTION_FIELDS, connection_name, payload};
 use tiebeam_workflow::{HTTP_INVOKE, HTTP_INVOKE_WITH_TOKEN, TaskCall, TaskError, TaskRunner};
 
 use crate::credentials::{CredentialSource, Credentials};
-use crate::task::{BoundTask, binding_failed, failed};
+use crate::task::{BoundTask, binding_failed};
 
 /// The connection of a binding, if it has one, and the source of its secrets.
 pub(crate) type Access<'a> = (&'a CredentialSource, Option<&'a Connection>);
 
 /// The header with which Lambda and its emulators say that a function has raised an error.
 const FUNCTION_ERROR: &str = "x-amz-function-error";
+
+/// The error of a request without a complete response.
+const NO_RESPONSE: &str = "States.Http.Socket";
 
 /// Runs an `http:invoke` that names a connection.
 pub(crate) async fn invoke(
@@ -37,11 +40,9 @@ pub(crate) async fn invoke(
     let url = if url.contains("://") { url.to_owned() } else { format!("https://{url}") };
     // Whoever deploys a definition, or starts it, could otherwise send the credentials to a host of their own.
     let hosts = AllowedHosts::new(&connection.hosts).unwrap_or_default();
-    if !url.parse().is_ok_and(|url| hosts.lists(&url)) {
-        return Err(TaskError::new(
-            names::PERMISSIONS,
-            format!("ApiEndpoint isn't among the hosts of connection {name:?}"),
-        ));
+    if !url.parse().is_ok_and(|url| hosts.lists_for_credentials(&url)) {
+        let cause = format!("ApiEndpoint isn't among the hosts of connection {name:?}; http:// needs HOST:PORT there");
+        return Err(TaskError::new(names::PERMISSIONS, cause));
     }
     input.insert("ApiEndpoint".into(), url.into());
     call.input = input.into();
@@ -98,6 +99,17 @@ fn function_error(body: &Value) -> TaskError {
     TaskError::new(body.get("errorType").and_then(Value::as_str).unwrap_or("Lambda.Unknown"), body.to_string())
 }
 
+/// Gives a passing failure of a function's target the name that it has in Lambda, which definitions retry.
+pub(crate) fn lambda_error(failure: TaskError) -> TaskError {
+    let name = match failure.error.strip_prefix(names::HTTP_STATUS_PREFIX) {
+        Some("429") => "Lambda.TooManyRequestsException",
+        Some(status) if status.starts_with('5') => "Lambda.ServiceException",
+        None if failure.error == NO_RESPONSE => "Lambda.SdkClientException",
+        _ => return failure,
+    };
+    TaskError::new(name, failure.cause)
+}
+
 /// Posts a task to a deployment, and returns the body of the response.
 pub(crate) async fn call_service(
     task: &BoundTask,
@@ -131,7 +143,26 @@ async fn request_service(
         request.headers_mut().insert(HeaderName::try_from(name).map_err(binding_failed)?, value);
     }
     let response = gateway.client(name).timeout(task.timeout()).request(request).await;
-    let (head, body) = response.map_err(|error| failed(&error))?.into_parts();
+    let response = response.map_err(|error| TaskError::new(NO_RESPONSE, tiebeam_world::error_chain(&error)))?;
+    let (head, body) = response.into_parts();
     let body = tiebeam_http::task_result(&format!("service {name}"), &head, &body, resource)?;
     if head.headers.contains_key(FUNCTION_ERROR) { Err(function_error(&body)) } else { Ok(body) }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn passing_failures_of_a_function_have_the_names_that_definitions_retry() {
+        for (error, expected) in [
+            ("States.Http.StatusCode.503", "Lambda.ServiceException"),
+            ("States.Http.StatusCode.429", "Lambda.TooManyRequestsException"),
+            ("States.Http.Socket", "Lambda.SdkClientException"),
+            ("States.Http.StatusCode.400", "States.Http.StatusCode.400"),
+            ("SoldOut", "SoldOut"),
+        ] {
+            assert_eq!(lambda_error(TaskError::new(error, "why")), TaskError::new(expected, "why"));
+        }
+    }
 }

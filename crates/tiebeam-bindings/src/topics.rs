@@ -19,8 +19,20 @@ const KEY_FIELDS: [&str; 2] = ["MessageGroupId", "PartitionKey"];
 /// The header by which consumers recognise a repeated message.
 const KEY_HEADER: &str = "idempotency-key";
 
+/// The topic in which the transactions of Kafka's clients wait for their end.
+const TRANSACTIONS_TOPIC: &str = "kafka.transactions";
+
+/// Refuses the topics whose records the cluster itself acts on.
+pub(crate) fn check_writable(topic: &str) -> Result<(), String> {
+    if topic == TRANSACTIONS_TOPIC || tiebeam_topics::delay::target_of(topic).is_some() {
+        return Err(format!("the topic {topic} belongs to the cluster"));
+    }
+    Ok(())
+}
+
 /// Publishes the messages of a task, and returns the result that its service gives.
 pub(crate) async fn publish(task: &BoundTask, topics: &Topics, topic: &str) -> Result<Value, TaskError> {
+    check_writable(topic).map_err(binding_failed)?;
     let (input, id) = (&task.call.input, &task.call.key);
     let entries = |field: &str| {
         let entries = task.parameter(field).and_then(Value::as_array);

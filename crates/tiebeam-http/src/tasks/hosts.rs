@@ -51,11 +51,22 @@ impl AllowedHosts {
     }
 
     /// Returns whether an entry of the list allows `url`. An empty list has none.
+    fn lists(&self, url: &Uri) -> bool {
+        self.entries_for(url).next().is_some()
+    }
+
+    /// Returns whether an entry of the list allows credentials to be sent to `url`. Without TLS, the entry must name
+    /// the port, and that mustn't be the one of HTTPS.
     #[must_use]
-    pub fn lists(&self, url: &Uri) -> bool {
+    pub fn lists_for_credentials(&self, url: &Uri) -> bool {
+        let is_https = url.scheme_str() == Some("https");
+        self.entries_for(url).any(|entry| is_https || entry.port.is_some_and(|port| port != 443))
+    }
+
+    fn entries_for(&self, url: &Uri) -> impl Iterator<Item = &Entry> {
         let host = Host::parse(url.host().unwrap_or_default());
         let port = url.port_u16().unwrap_or_else(|| if url.scheme_str() == Some("https") { 443 } else { 80 });
-        self.0.iter().any(|entry| entry.allows(&host, port))
+        self.0.iter().filter(move |entry| entry.allows(&host, port))
     }
 
     /// Returns why tasks may not call `url`. The addresses of a name are checked when it is resolved.
@@ -188,5 +199,13 @@ mod tests {
         for entry in ["", "*", "https://shop.example", "shop.example/pay", "shop.example:port", "10.0.0.0/8", "a.*.b"] {
             assert_eq!(hosts(&[entry]).unwrap_err().entry, entry);
         }
+    }
+
+    #[test]
+    fn credentials_travel_without_tls_only_to_a_port_that_is_listed_for_it() {
+        let listed = hosts(&["a.example", "b.example:443", "c.example:80"]).unwrap();
+        let lists = |url: &str| listed.lists_for_credentials(&url.parse().unwrap());
+        assert_eq!(["https://a.example/", "https://b.example/", "http://c.example/"].map(lists), [true; 3]);
+        assert_eq!(["http://a.example/", "http://b.example:443/", "https://d.example/"].map(lists), [false; 3]);
     }
 }

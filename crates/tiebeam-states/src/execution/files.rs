@@ -109,6 +109,7 @@ impl Execution {
         let Some(run) = &mut children.map else { return };
         let (map, reading) = (Arc::clone(&run.map), &mut run.reading);
         let Some(Reader { config, .. }) = &map.reader else { return };
+        let known = reading.items.len();
         let taken = parts::join(std::mem::take(&mut reading.parts), content).and_then(|content| {
             if config.loads_listed_files && reading.unread.is_none() {
                 reading.unread = Some(items::listed_keys(&content)?);
@@ -124,13 +125,18 @@ impl Execution {
             Ok(items_max) => items_max,
             Err(failure) => return self.fail(id, failure),
         };
+        reading.items.truncate(items_max);
+        // The rows of a small file can take much memory, and a list can name many files.
+        let added = reading.items.iter().skip(known).map(|(_, item)| item.expanded_bytes());
+        if let Err(failure) = self.count_created(added.fold(0, usize::saturating_add)) {
+            return self.fail(id, failure);
+        }
         if let Some(key) = reading.unread.as_mut().and_then(Vec::pop).filter(|_| reading.items.len() < items_max) {
             let input = Value::object([("Bucket", reading.bucket.clone()), ("Key", key)]);
             let task = self.start_file_task(id, &run.name, GET_OBJECT, input);
             return self.set_pending(id, Pending::Reading(task, children));
         }
-        let mut items = std::mem::take(&mut reading.items);
-        items.truncate(items_max);
+        let items = std::mem::take(&mut reading.items);
         if let Err(failure) = self.start_items(id, children, items) {
             self.fail(id, failure);
         }
@@ -239,4 +245,33 @@ fn plan_files(
     let details = Value::object([("Bucket", bucket), ("Key", key.into())]);
     let output = Value::object([("MapRunArn", arn), ("ResultWriterDetails", details)]);
     Writing { state: Arc::clone(&run.name), resource: Arc::clone(resource), files, output }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::definition::StateMachine;
+    use crate::execution::{Event, Identity, Outcome};
+
+    /// Each file has 100 kB, and its rows count 300 MB, since each of them has the long header.
+    #[test]
+    fn items_of_listed_files_count_towards_the_memory_of_the_execution() {
+        let definition = r#"{"StartAt":"A","States":{"A":{"Type":"Map","End":true,
+            "ItemProcessor":{"ProcessorConfig":{"Mode":"DISTRIBUTED"},"StartAt":"B","States":{"B":{"Type":"Succeed"}}},
+            "ItemReader":{"Resource":"arn:aws:states:::s3:listObjectsV2",
+            "ReaderConfig":{"InputType":"CSV","CSVHeaderLocation":"FIRST_ROW","Transformation":"LOAD_AND_FLATTEN"}}}}}"#;
+        let machine = StateMachine::new(&Value::parse(definition).unwrap()).unwrap();
+        let [id, state_machine_id, role_arn, region] = ["e", "m", "r", "local"].map(Arc::from);
+        let identity = Identity { id, state_machine_id, role_arn, region, redrive_count: None, seed: [1, 2] };
+        let mut execution = Execution::new(Arc::new(machine), identity);
+        let list = Value::parse(r#"[{"Key":"a"},{"Key":"b"},{"Key":"c"}]"#).unwrap();
+        let file = Value::from("h".repeat(100_000) + &"\n1".repeat(3_000));
+        let mut outputs = execution.handle(0, Event::Started { input: Value::empty_object() });
+        for output in [list, file.clone(), file] {
+            let Some(Output::StartTask(task)) = outputs.last() else { panic!("no file is read") };
+            outputs = execution.handle(0, Event::TaskSucceeded { task: task.id, output });
+        }
+        let Some(Output::Ended(Outcome::Failed { cause, .. })) = outputs.last() else { panic!("it reads on") };
+        assert!(cause.as_deref().unwrap().contains("created more than"), "{cause:?}");
+    }
 }

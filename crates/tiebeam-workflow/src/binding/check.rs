@@ -15,7 +15,7 @@ pub const HTTP_INVOKE_FIELDS: [&str; 6] =
 /// The fields of the input of `http:invoke` that have a `ConnectionArn`.
 pub const CONNECTION_FIELDS: [&str; 2] = ["Authentication", "InvocationConfig"];
 
-const KEY_CONDITION: [&str; 2] = ["ConditionExpression", "ExpressionAttributeNames"];
+const KEY_CONDITION: [&str; 3] = ["ConditionExpression", "ExpressionAttributeNames", "ExpressionAttributeValues"];
 
 /// A service, an action, and groups of its parameters.
 type Action = (&'static str, &'static str, &'static [&'static [&'static str]]);
@@ -25,11 +25,7 @@ const KEY_ACTIONS: [Action; 4] = [
     ("dynamodb", "getItem", &[&["TableName", "Key", "ConsistentRead"]]),
     ("dynamodb", "putItem", &[&["TableName", "Item", "ReturnValues"], &KEY_CONDITION]),
     ("dynamodb", "deleteItem", &[&["TableName", "Key", "ReturnValues"], &KEY_CONDITION]),
-    (
-        "dynamodb",
-        "updateItem",
-        &[&["TableName", "Key", "ReturnValues", "UpdateExpression", "ExpressionAttributeValues"], &KEY_CONDITION],
-    ),
+    ("dynamodb", "updateItem", &[&["TableName", "Key", "ReturnValues", "UpdateExpression"], &KEY_CONDITION]),
 ];
 
 /// The actions that a storage serves.
@@ -88,7 +84,7 @@ pub(crate) fn binding_problems(machine: &StateMachine, bindings: &Bindings) -> V
 fn task_problem(site: &TaskSite<'_>, bindings: &Bindings) -> Option<String> {
     let mut task = TaskName::of(&site.resource, &Value::Null)?;
     let fields = if matches!(site.resource, Resource::Lambda(_)) { &[] } else { task.name_fields() };
-    let is_computed = match site.parameters.map(|all| fields.iter().find_map(|field| all.part(field))) {
+    let mut is_computed = match site.parameters.map(|all| fields.iter().find_map(|field| all.part(field))) {
         Some(Some(Template::Literal(Value::String(name)))) => {
             if let Some(problem) = unfilled(&name) {
                 return Some(problem);
@@ -99,6 +95,10 @@ fn task_problem(site: &TaskSite<'_>, bindings: &Bindings) -> Option<String> {
         Some(None) => false,
         _ => !fields.is_empty(),
     };
+    match task.qualifier_field(&site.resource).and_then(|field| site.parameters?.part(field)) {
+        Some(Template::Literal(Value::String(qualifier))) => task.qualify(&qualifier),
+        computed => is_computed |= computed.is_some(),
+    }
     let parameters = site.parameters.map(Template::field_names).unwrap_or_default();
     let problem = |target| unserved(target, &task, &parameters);
     // A name that only the running task knows may match any binding of the action.
@@ -151,4 +151,34 @@ fn http_problem(site: &TaskSite<'_>, bindings: &Bindings) -> Option<String> {
         }
         Some(_) => None,
     })
+}
+
+#[cfg(test)]
+mod tests {
+    use crate::definition::check_definition;
+
+    fn deploys(resource: &str, parameters: &str, binding: &str) -> bool {
+        let task = format!(r#""Type":"Task","Resource":"arn:aws:states:::{resource}","Parameters":{parameters}"#);
+        let definition = format!(r#"{{"StartAt":"A","States":{{"A":{{{task},"End":true}}}}}}"#);
+        check_definition(&definition, &serde_json::from_str(&format!(r#"{{"bindings":{binding}}}"#)).unwrap()).is_ok()
+    }
+
+    #[test]
+    fn every_change_of_an_item_may_compare_with_values() {
+        let parameters = r#"{"TableName":"t","ConditionExpression":"n = :n","ExpressionAttributeValues":{":n":"1"}}"#;
+        for action in ["putItem", "updateItem", "deleteItem"] {
+            let binding = r#"{"dynamodb":{"to":{"key":"t/{Key.id}"}}}"#;
+            assert!(deploys(&format!("dynamodb:{action}"), parameters, binding), "{action}");
+        }
+    }
+
+    #[test]
+    fn qualifier_selects_the_binding_of_an_alias() {
+        let deploys_with = |qualifier: &str| {
+            let parameters = format!(r#"{{"FunctionName":"f",{qualifier}}}"#);
+            deploys("lambda:invoke", &parameters, r#"{"lambda:invoke:f:prod":{"to":{"activity":"a"}}}"#)
+        };
+        let qualifiers = [r#""Qualifier":"prod""#, r#""Qualifier.$":"$.stage""#, r#""Qualifier":"dev""#];
+        assert_eq!(qualifiers.map(deploys_with), [true, true, false]);
+    }
 }

@@ -55,6 +55,9 @@ impl TaskName {
             _ => task.name_fields().iter().find_map(|field| input.get(field)?.as_str()),
         };
         task.set_name(named.unwrap_or_default());
+        if let Some(qualifier) = task.qualifier_field(resource).and_then(|field| input.get(field)?.as_str()) {
+            task.qualify(qualifier);
+        }
         Some(task)
     }
 
@@ -71,6 +74,18 @@ impl TaskName {
         };
         let name = text.trim_end_matches('/').rsplit('/').next().unwrap_or_default();
         name.strip_suffix(":$LATEST").unwrap_or(name).clone_into(&mut self.name);
+    }
+
+    /// Returns the parameter that may give the alias or the version of a function apart from its name.
+    pub(super) fn qualifier_field(&self, resource: &Resource) -> Option<&'static str> {
+        (self.service == "lambda" && !matches!(resource, Resource::Lambda(_))).then_some("Qualifier")
+    }
+
+    /// Adds an alias or a version to a name that has none.
+    pub(super) fn qualify(&mut self, qualifier: &str) {
+        if !self.name.contains(':') && !["", "$LATEST"].contains(&qualifier) {
+            self.name = format!("{}:{qualifier}", self.name);
+        }
     }
 
     fn parts(&self) -> [&str; 4] {
@@ -105,16 +120,20 @@ impl TaskName {
     /// Replaces `{service}`, `{action}` and `{name}` in the text of a target. The name is without its version.
     ///
     /// # Errors
-    /// If the target needs a name, and the task has none that is safe in a URL or a key.
+    /// If the target needs a part of the task's name that isn't safe in a URL or a key.
     pub fn fill(&self, target: &str) -> Result<String, String> {
         let [service, action, name, _] = self.parts();
-        let is_plain = name.bytes().all(|byte| byte.is_ascii_alphanumeric() || b"-_.".contains(&byte));
-        if target.contains("{name}") && (!is_plain || name.trim_matches('.').is_empty()) {
-            return Err(format!(
-                "{name:?} can't replace {{name}}: it must have letters, digits, '-', '_' and '.' only"
-            ));
+        let mut filled = target.to_owned();
+        for (placeholder, part) in [("{service}", service), ("{action}", action), ("{name}", name)] {
+            let is_plain = part.bytes().all(|byte| byte.is_ascii_alphanumeric() || b"-_.".contains(&byte));
+            if target.contains(placeholder) && (!is_plain || part.trim_matches('.').is_empty()) {
+                return Err(format!(
+                    "{part:?} can't replace {placeholder}: it must have letters, digits, '-', '_' and '.' only"
+                ));
+            }
+            filled = filled.replace(placeholder, part);
         }
-        Ok(target.replace("{service}", service).replace("{action}", action).replace("{name}", name))
+        Ok(filled)
     }
 }
 
@@ -167,6 +186,8 @@ mod tests {
             ("arn:aws:lambda:eu-west-1:1:function:f:$LATEST", "{}", "lambda:invoke:f"),
             (invoke, r#"{"FunctionName":"f"}"#, "lambda:invoke:f"),
             (invoke, r#"{"FunctionName":"1:function:f:prod"}"#, "lambda:invoke:f:prod"),
+            (invoke, r#"{"FunctionName":"f","Qualifier":"prod"}"#, "lambda:invoke:f:prod"),
+            ("arn:aws:lambda:r:1:function:f", r#"{"Qualifier":"prod"}"#, "lambda:invoke:f"),
             ("arn:aws-cn:states:::aws-sdk:sns:publish", r#"{"TopicArn":"arn:aws:sns:r:1:t"}"#, "sns:publish:t"),
             (
                 "arn:aws:states:::sqs:sendMessage.waitForTaskToken",
@@ -207,5 +228,17 @@ mod tests {
         };
         assert_eq!(fill("a-1:prod").as_deref(), Some("http://a-1.fn/invoke"));
         assert_eq!(["", "..", "a@b", "a?b", "a#"].map(fill), [const { None }; 5]);
+    }
+
+    /// Fails if a definition could send the credentials of a binding to a host or a path of its choice.
+    #[test]
+    fn only_plain_services_and_actions_are_put_into_targets() {
+        let fill = |resource: &str| {
+            let task = name(&format!("arn:aws:states:::{resource}"), "{}").unwrap();
+            task.fill("https://{service}.fn.example/{action}").ok()
+        };
+        assert_eq!(fill("aws-sdk:glue:getJob").as_deref(), Some("https://glue.fn.example/getJob"));
+        let refused = ["other.example/:a", "other.example#:a", "aws-sdk:a@b:c", "glue:a/b", "glue:a?b"];
+        assert_eq!(refused.map(fill), [const { None }; 5]);
     }
 }

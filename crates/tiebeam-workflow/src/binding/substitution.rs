@@ -3,6 +3,7 @@
 use std::collections::BTreeMap;
 
 use tiebeam_states::definition::Location;
+use tiebeam_states::limits::DEFINITION_BYTES_MAX;
 use tiebeam_states::source::Document;
 use tiebeam_states::value::Value;
 
@@ -36,12 +37,14 @@ pub fn substitute(source: &str, values: &BTreeMap<String, String>) -> String {
     }
 }
 
-/// Replaces placeholders by their values, with the escapes of JSON.
+/// Replaces placeholders by their values, with the escapes of JSON. A text that has become too long for a definition
+/// gets no further values, since it will be refused.
 fn fill<'a>(source: &str, value_of: impl Fn(&str) -> Option<&'a String>) -> String {
     let mut pieces = source.split("${");
     let mut filled = pieces.next().unwrap_or_default().to_owned();
     for piece in pieces {
-        match piece.split_once('}').and_then(|(name, rest)| Some((value_of(name)?, rest))) {
+        let placeholder = piece.split_once('}').filter(|_| filled.len() <= DEFINITION_BYTES_MAX);
+        match placeholder.and_then(|(name, rest)| Some((value_of(name)?, rest))) {
             Some((value, rest)) => {
                 let quoted = Value::from(&**value).to_string();
                 filled.extend([&quoted[1..quoted.len() - 1], rest]);
@@ -102,5 +105,11 @@ mod tests {
             placeholders("${AWS::Region} ${a.b} ${'k': v} ${k:v} ${}").collect::<Vec<_>>(),
             ["AWS::Region", "a.b"]
         );
+    }
+
+    #[test]
+    fn text_stops_growing_at_the_limit_of_a_definition() {
+        let filled = with(&format!(r#"{{"k":"{}"}}"#, "${a}".repeat(1_000)), &"v".repeat(100_000));
+        assert!((DEFINITION_BYTES_MAX + 1..2 * DEFINITION_BYTES_MAX).contains(&filled.len()), "{}", filled.len());
     }
 }
