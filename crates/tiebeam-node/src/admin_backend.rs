@@ -494,7 +494,8 @@ impl Source for AdminBackend {
     }
 
     fn workflow_registry(&self) -> Option<Arc<Registry>> {
-        self.subsystems.workflow_registry.clone()
+        // Operators set `tasks.hosts` on the cores, so a task on an edge could call any host.
+        self.subsystems.workflow_registry.clone().filter(|_| self.subsystems.replicas.is_some())
     }
 
     fn member(&self, of: Option<&str>) -> Option<NodeId> {

@@ -29,7 +29,8 @@ pub(super) struct ReadOnly;
 fn action(request: &Request) -> Option<&str> {
     let is_api = request.method() == Method::POST
         && matches!(request.uri().path(), "/" | "/step-functions" | "/step-functions/");
-    header_text(request.headers(), "x-amz-target").filter(|_| is_api)?.strip_prefix(TARGET_PREFIX)
+    let target = header_text(request.headers(), "x-amz-target").filter(|_| is_api)?;
+    Some(target.strip_prefix(TARGET_PREFIX).unwrap_or(target))
 }
 
 pub(crate) async fn adapt(State(gate): State<Gate>, mut request: Request, next: Next) -> Response {
@@ -80,4 +81,18 @@ async fn identify(gate: &Gate, request: Request) -> Result<Request, (StatusCode,
     }
     head.extensions.insert(Signer(Arc::clone(account)));
     Ok(Request::from_parts(head, Body::from(body)))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    /// Fails if a caller could keep the name of an action out of the audit log.
+    #[test]
+    fn action_is_found_with_and_without_its_prefix() {
+        for target in ["AWSStepFunctions.StopExecution", "StopExecution"] {
+            let request = |path| Request::post(path).header("x-amz-target", target).body(Body::empty()).unwrap();
+            assert_eq!((action(&request("/")), action(&request("/api/keys"))), (Some("StopExecution"), None));
+        }
+    }
 }

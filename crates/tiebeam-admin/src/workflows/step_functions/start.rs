@@ -42,6 +42,8 @@ fn random_name() -> String {
 async fn begin(api: &Api, machine: &Machine, request: Start) -> Result<InstanceDetails, Fault> {
     let (name, qualifier) = arn::parse_machine(&request.state_machine_arn)?;
     request.name.as_deref().map(check_name).transpose()?;
+    // An id with a random part can only have been started by an earlier attempt of this request.
+    let may_be_taken = request.name.is_some() && machine.r#type == MachineType::Standard;
     let id = match (request.name, machine.r#type) {
         (None, _) => format!("{name}:{}", random_name()),
         (Some(own), MachineType::Standard) => format!("{name}:{own}"),
@@ -64,7 +66,7 @@ async fn begin(api: &Api, machine: &Machine, request: Start) -> Result<InstanceD
     };
     let details = api.instance(&id).await?;
     let is_same = details.input == input && !details.view.status.is_finished();
-    if matches!(started, Started::Before(_)) && !is_same {
+    if may_be_taken && matches!(started, Started::Before(_)) && !is_same {
         let message = format!("Execution Already Exists: '{}'", arn::execution(&id));
         return Err(Fault::new("ExecutionAlreadyExists", message));
     }

@@ -139,7 +139,8 @@ async fn run_task(source: &dyn Source, test: &mut StateTest, id: &str, is_traced
         return Err(Fault::invalid("a task without a mock can't be tested with the level TRACE or with revealSecrets"));
     }
     let needs_mock = || Fault::invalid("this task needs a mock: a test can only wait for the answer to a request");
-    let registry = source.workflow_registry().ok_or_else(needs_mock)?;
+    let needs_core = || Fault::invalid("this task needs a mock: only a core node sends the requests of tasks");
+    let registry = source.workflow_registry().ok_or_else(needs_core)?;
     let seconds = task.timeout_seconds.unwrap_or(u64::MAX).min(TASK_SECONDS_MAX);
     let late = |_| Some(Err(TaskError::new(names::TIMEOUT, format!("the task took longer than {seconds} s"))));
     let outcome = tiebeam_world::timeout(Duration::from_secs(seconds), registry.run_once(id, task)).await;
