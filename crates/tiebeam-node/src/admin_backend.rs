@@ -495,7 +495,7 @@ impl Source for AdminBackend {
 
     fn workflow_registry(&self) -> Option<Arc<Registry>> {
         // Operators set `tasks.hosts` on the cores, so a task on an edge could call any host.
-        self.subsystems.workflow_registry.clone().filter(|_| self.subsystems.replicas.is_some())
+        self.subsystems.replicas.as_ref().map(|_| Arc::clone(&self.subsystems.registry))
     }
 
     fn member(&self, of: Option<&str>) -> Option<NodeId> {

@@ -69,7 +69,7 @@ pub(crate) struct Subsystems {
     pub(crate) recovery: Recovery,
     pub(crate) export: Export,
     /// The runners of tasks, for tests of states.
-    pub(crate) workflow_registry: Option<Arc<Registry>>,
+    pub(crate) registry: Arc<Registry>,
     /// The address for Kafka's clients, if they can connect.
     pub(crate) kafka: Option<SocketAddr>,
 }
@@ -94,16 +94,14 @@ impl Subsystems {
         let replicas = storage.as_ref().map(|(replicas, _)| replicas.clone());
         let (context, apps) = (&handle.context, Apps::new(apps, &config.apps, handle));
         let (mut workflow_code, bindings) = (BTreeSet::new(), bindings(config, handle)?);
-        let mut workflow_registry = None;
         let register = |registry: &mut Registry| {
             registry.set_bound_runner(Arc::new(bindings.clone()));
             apps.register_workflows(registry);
             workflow_code.extend(registry.names().map(str::to_owned));
-            workflow_registry = Some(Arc::new(registry.clone()));
         };
         let workflows =
             WorkflowHost::new(&config.tasks, context, replicas.clone(), handle.workflows().clone(), register)?;
-        let dispatcher = workflows.dispatcher();
+        let (dispatcher, registry) = (workflows.dispatcher(), workflows.registry());
         let replace_after = Duration::from_millis(config.cluster.replace_after_ms);
         let kafka = kafka.map(|listener| Kafka::new(listener, context, handle.topics().clone()));
         let address = kafka.as_ref().map(Kafka::address);
@@ -146,19 +144,7 @@ impl Subsystems {
         if replicas.is_some() {
             apps.run_consumers().await?;
         }
-        Ok(Self {
-            all,
-            tree,
-            replicas,
-            apps,
-            dispatcher,
-            agent,
-            events,
-            recovery,
-            export,
-            workflow_registry,
-            kafka: address,
-        })
+        Ok(Self { all, tree, replicas, apps, dispatcher, agent, events, recovery, export, registry, kafka: address })
     }
 
     pub(crate) fn iter(&self) -> impl Iterator<Item = &dyn Subsystem> {

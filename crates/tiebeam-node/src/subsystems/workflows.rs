@@ -121,6 +121,10 @@ impl WorkflowHost {
         Ok(Self { partitions: Some(partitions), ..host })
     }
 
+    pub(crate) fn registry(&self) -> Arc<Registry> {
+        Arc::clone(&self.registry)
+    }
+
     pub(crate) fn dispatcher(&self) -> Dispatcher {
         self.dispatcher.clone()
     }
