@@ -178,13 +178,21 @@ impl Credentials {
 
     /// Replaces each secret, also without the scheme that a header puts before it.
     fn redact_text(&self, text: &str) -> String {
+        self.hidden().fold(text.to_owned(), |text, secret| text.replace(secret, "***"))
+    }
+
+    fn hidden(&self) -> impl Iterator<Item = &str> {
         let secrets = self.secrets.iter().flat_map(|secret| [Some(&**secret), secret.split_once(' ').map(|of| of.1)]);
-        let secrets = secrets.flatten().filter(|secret| secret.len() >= SECRET_BYTES_MIN);
-        secrets.fold(text.to_owned(), |text, secret| text.replace(secret, "***"))
+        secrets.flatten().filter(|secret| secret.len() >= SECRET_BYTES_MIN)
     }
 
     fn redact_error(&self, TaskError { error, cause }: TaskError) -> TaskError {
-        TaskError::new(self.redact_text(&error), self.redact_text(&cause))
+        // A cause quotes only the beginning of a response, so it may end within a secret.
+        let cause = self.redact_text(&cause);
+        let beginnings =
+            self.hidden().flat_map(|secret| (SECRET_BYTES_MIN..secret.len()).filter_map(|end| secret.get(..end)));
+        let before = beginnings.filter_map(|beginning| cause.strip_suffix(beginning)).min_by_key(|before| before.len());
+        TaskError::new(self.redact_text(&error), before.map_or_else(|| cause.clone(), |before| format!("{before}***")))
     }
 
     fn redact(&self, value: &Value) -> Value {
@@ -197,5 +205,17 @@ impl Credentials {
             }
             other => other.clone(),
         }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn cause_that_is_cut_within_a_secret_does_not_show_its_beginning() {
+        let credentials = Credentials { secrets: vec!["Bearer 0123456789".to_owned()], ..Credentials::default() };
+        let cause = |text: &str| credentials.redact_error(TaskError::new("E", text)).cause;
+        assert_eq!([cause("bad 0123456789, 01234567"), cause("bad 012")], ["bad ***, ***", "bad 012"]);
     }
 }

@@ -36,10 +36,10 @@ async fn show(call: Call, GetDefinition { name, version, .. }: GetDefinition) ->
 }
 
 async fn undeploy(call: Call, RemoveDefinition { name, .. }: RemoveDefinition) -> Result<(), Problem> {
-    match call.source().workflows().undeploy(&name).await.map_err(Problem::unavailable)? {
-        true => Ok(Api::new(call.source()).forget_machine(&name).await?),
-        false => Err(Problem::not_found(format!("no definition {name:?} is deployed"))),
-    }
+    let was_deployed = call.source().workflows().undeploy(&name).await.map_err(Problem::unavailable)?;
+    // An earlier request may have failed here, and the next deployment must not inherit aliases.
+    Api::new(call.source()).forget_machine(&name).await?;
+    if was_deployed { Ok(()) } else { Err(Problem::not_found(format!("no definition {name:?} is deployed"))) }
 }
 
 async fn deploy(call: Call, DeployDefinition { name, source, .. }: DeployDefinition) -> Result<DeployedView, Problem> {

@@ -5,7 +5,7 @@ use std::time::Duration;
 use serde::Deserialize;
 use serde_json::json;
 use tiebeam_states::failure::names;
-use tiebeam_workflow::{Failure, InstanceDetails, StartDeployedError, Started, Status};
+use tiebeam_workflow::{Failure, InstanceDetails, InstanceView, StartDeployedError, Started, Status};
 
 use super::api::Api;
 use super::arn::{self, Qualifier};
@@ -55,22 +55,42 @@ async fn begin(api: &Api, machine: &Machine, request: Start) -> Result<InstanceD
     let trace_header = request.trace_header.filter(|header| !header.is_empty());
     attributes.extend(trace_header.map(|header| (TRACE_HEADER.to_owned(), header.0)));
     let input = request.input.unwrap_or_else(|| "{}".to_owned());
-    let started = match api.workflows.start_deployed_with(&id, name, selected.deployed, input.clone(), attributes).await
-    {
-        Ok((started, _)) => started,
-        Err(StartDeployedError::NotDeployed { .. }) => return Err(Fault::no_machine(&request.state_machine_arn)),
-        Err(StartDeployedError::Workflows(error)) => return Err(error.into()),
-        Err(error) if error.is_retryable() => return Err(Fault::unavailable(tiebeam_world::error_chain(&error))),
-        Err(error @ StartDeployedError::Input { .. }) => return Err(Fault::new("InvalidExecutionInput", error)),
-        Err(error) => return Err(Fault::invalid(error)),
+    let (started, version) =
+        match api.workflows.start_deployed_with(&id, name, selected.deployed, input.clone(), attributes).await {
+            Ok(started) => started,
+            Err(StartDeployedError::NotDeployed { .. }) => return Err(Fault::no_machine(&request.state_machine_arn)),
+            Err(StartDeployedError::Workflows(error)) => return Err(error.into()),
+            Err(error) if error.is_retryable() => return Err(Fault::unavailable(tiebeam_world::error_chain(&error))),
+            Err(error @ StartDeployedError::Input { .. }) => return Err(Fault::new("InvalidExecutionInput", error)),
+            Err(error) => return Err(Fault::invalid(error)),
+        };
+    let details = match api.instance(&id).await {
+        // After an error the SDK would start a second execution.
+        Err(_) if !may_be_taken => return Ok(just_started(id, name, version, input)),
+        details => details?,
     };
-    let details = api.instance(&id).await?;
     let is_same = details.input == input && !details.view.status.is_finished();
     if may_be_taken && matches!(started, Started::Before(_)) && !is_same {
         let message = format!("Execution Already Exists: '{}'", arn::execution(&id));
         return Err(Fault::new("ExecutionAlreadyExists", message));
     }
     Ok(details)
+}
+
+/// Describes an execution that has been started, but can't be read now.
+fn just_started(id: String, definition: &str, version: u32, input: String) -> InstanceDetails {
+    let (position, attempts, result, error, finished_ms, sleeps_until_ms, resolution) = Default::default();
+    let view = InstanceView {
+        id,
+        definition: definition.to_owned(),
+        status: Status::Running,
+        position,
+        attempts,
+        result,
+        error,
+    };
+    let (input, started_ms) = (input.into(), tiebeam_world::wall_clock_ms());
+    InstanceDetails { view, version, input, started_ms, finished_ms, sleeps_until_ms, has_history: true, resolution }
 }
 
 pub(super) async fn start(api: &Api, request: Start) -> Answer {
