@@ -113,6 +113,8 @@ fn partitions_are_recovered_while_the_keys_work_and_begin_empty_only_on_request(
     assert!(left.contains("topic scratch (2 partitions)") && !left.contains("| core "), "{left}");
 
     files[3].run_ok(&["cluster", "recover", "--accept-empty", "--confirm"]);
+    // This node learns of the new groups a moment after the one that was asked.
+    node.until_cluster_status(|groups| groups.len() == 34 && node.tiebeam(&["topic", "consume", "scratch"]).0 == 0);
     until_all_lead(node, 34);
     assert_eq!(records(node, "scratch"), 0);
     refused(node, &[], "no recovery is needed");

@@ -92,7 +92,7 @@ fn errors_name_what_is_missing() {
     assert!(code == 3 && error.contains(&format!("node {to} can't be asked with --to")), "{code} {error}");
     let (code, _, error) = run_remote(&site, "no-such-host.invalid", &["kv", "get", "a"]);
     assert!(code == 3 && error.contains("no-such-host.invalid"), "{code} {error}");
-    let (code, _, error) = run_remote(&site, &to, &["audit", "file"]);
+    let (code, _, error) = run_remote(&site, &to, &["completions", "bash"]);
     assert!(code == 2 && error.contains("--to is for commands that ask a running node"), "{code} {error}");
 
     std::fs::remove_file(site.path("ca/cookie")).unwrap();

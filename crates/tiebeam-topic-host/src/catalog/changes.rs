@@ -8,6 +8,7 @@ mod update;
 use std::cmp::Reverse;
 use std::collections::BTreeSet;
 use std::sync::Arc;
+use std::time::Duration;
 
 use futures::future::BoxFuture;
 use tiebeam_kv::{Compare, Op, Revision, Txn, TxnReply};
@@ -25,6 +26,10 @@ use super::cache::Cached;
 use super::counts::ReplicaCounts;
 use super::replication::{self, REPLICAS_DEFAULT, VERSION_TIMEOUT, founders, wanted_for};
 use super::{Catalog, CreateTopicError, DIRECTORIES, PARTITIONS_MAX, VERSION, decode, key};
+
+/// How often the names of a core's directories are read before it counts as having none, and the pause in between.
+const DIRECTORY_READS_MAX: u32 = 20;
+const DIRECTORY_READ_PAUSE: Duration = Duration::from_millis(100);
 
 /// The key of the next unused group id.
 const NEXT_GROUP: &str = "groups/next";
@@ -144,11 +149,23 @@ impl Catalog {
         Ok((entry, Txn { compare: vec![Compare::changed(NEXT_GROUP, revision)], ..take_ids }, counts))
     }
 
+    /// Returns the names of a core's directories. A core that has just started may not have written them yet, and one
+    /// without directories never does.
+    async fn directories_of(&self, node: u64) -> Result<Vec<u8>, CreateTopicError> {
+        for _ in 0..DIRECTORY_READS_MAX {
+            if let Some(pair) = self.kv.get(&format!("{DIRECTORIES}{node}")).await? {
+                return Ok(pair.value.into());
+            }
+            tiebeam_world::sleep(DIRECTORY_READ_PAUSE).await;
+        }
+        Ok(Vec::new())
+    }
+
     /// Checks that each core with a replica of `partitions` has `directory`.
     async fn check_directory(&self, directory: &str, partitions: &[PartitionMeta]) -> Result<(), CreateTopicError> {
         let nodes: BTreeSet<NodeId> = partitions.iter().flat_map(|partition| partition.replicas.clone()).collect();
         for NodeId(node) in nodes {
-            let names = self.kv.get(&format!("{DIRECTORIES}{node}")).await?.map(|pair| pair.value).unwrap_or_default();
+            let names = self.directories_of(node).await?;
             if !String::from_utf8_lossy(&names).lines().any(|name| name == directory) {
                 let reason = format!(
                     "node {node} has no directory {directory:?}; hint: add it to [topics.directories] in the \
