@@ -151,6 +151,10 @@ fn bad_input_is_refused_with_the_reason() {
     node.run_ok(&["workflow", "deploy", &good]);
     refused(&["workflow", "start", "good", "--version", "2"], "no definition \"good\" of version 2 is deployed");
     refused(&["workflow", "start", "good", "--input", "{"], "is not JSON");
+    refused(&["config", "set", "workflows/retention/good", r#"{"days": 7}"#], "unknown field `days`");
+    let tagged = r#"{"SearchAttributes":{"customer":"$.c"},"StartAt":"S","States":{"S":{"Type":"Succeed"}}}"#;
+    node.run_ok(&["workflow", "deploy", &file(&site, "tagged.json", tagged, &endpoint)]);
+    refused(&["workflow", "start", "tagged", "--input", r#"{"c":[1]}"#], "gives no search attribute: $.c must be");
     refused(&["workflow", "show", "nobody"], "there is no workflow \"nobody\"");
     refused(&["workflow", "history", "nobody"], "there is no workflow \"nobody\"");
     refused(&["workflow", "list", "--status", "done"], "there is no status \"done\"; there are running, ");

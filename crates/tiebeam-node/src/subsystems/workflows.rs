@@ -103,6 +103,7 @@ impl WorkflowHost {
     ) -> Result<Self, InvalidHost> {
         let (layout, dispatcher) = (context.layout.clone(), Dispatcher::new(context.cluster.clone()));
         limits::add_checks(&context.settings);
+        retention::add_check(&context.settings);
         let mut registry = Registry::new();
         let http = Arc::new(HttpTasks::new(AllowedHosts::new(&section.hosts)?));
         registry.set_task_runner(dispatcher.limit_endpoints(http));

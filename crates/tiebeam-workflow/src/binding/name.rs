@@ -113,7 +113,11 @@ impl TaskName {
     ) -> impl Iterator<Item = (&'a str, &'a Binding)> {
         let all = bindings.bindings.iter().map(|(pattern, binding)| (&**pattern, binding));
         all.filter(move |(pattern, _)| {
-            pattern_parts(pattern).into_iter().zip(self.parts()).take(parts).all(|(part, text)| matches(part, text))
+            let mut pairs = pattern_parts(pattern).into_iter().zip(self.parts()).take(parts).enumerate();
+            // AWS spells services and actions in several ways, but names that differ in case are different names.
+            pairs.all(|(index, (part, text))| {
+                matches(part, text) || (index < 2 && matches(&part.to_ascii_lowercase(), &text.to_ascii_lowercase()))
+            })
         })
     }
 
@@ -217,6 +221,17 @@ mod tests {
             bindings.bindings.insert(pattern.to_owned(), binding.clone());
             assert_eq!((task.find(&bindings).unwrap().0, pattern_problem(pattern)), (pattern, None));
         }
+    }
+
+    #[test]
+    fn case_counts_in_the_name_only() {
+        let task = name("arn:aws:states:::sqs:sendMessage", r#"{"QueueUrl":"https://q/1/a"}"#).unwrap();
+        let applies = |pattern: &str| {
+            let mut bindings = Bindings::default();
+            bindings.bindings.insert(pattern.to_owned(), serde_json::from_str(r#"{"to":{"topic":"a"}}"#).unwrap());
+            task.find(&bindings).is_some()
+        };
+        assert_eq!(["SQS:SendMessage:a", "sqs:sendm*", "sqs:sendMessage:A"].map(applies), [true, true, false]);
     }
 
     /// Fails if the input of a workflow could choose another host or path than the binding allows.

@@ -100,6 +100,14 @@ pub enum StartDeployedError {
         /// What is wrong with it.
         reason: String,
     },
+    /// The input has something other than a simple value where the definition takes a search attribute from.
+    #[error("input of instance {id} gives no search attribute: {reason}")]
+    Attribute {
+        /// Which instance.
+        id: String,
+        /// What is wrong with it.
+        reason: String,
+    },
     /// The partition refused the request. Nothing was changed.
     #[error("start of instance {id} is refused: {refusal}")]
     Refused {
@@ -274,7 +282,8 @@ impl Workflows {
                 definition = self.definition(name, Some(older)).await?.ok_or_else(not_deployed)?;
             }
             if let Some(document) = with_attributes(&definition.source) {
-                attributes.extend(search_attributes(&document.value, &parsed).map_err(bad_input)?);
+                let bad_attribute = |reason| StartDeployedError::Attribute { id: id.to_owned(), reason };
+                attributes.extend(search_attributes(&document.value, &parsed).map_err(bad_attribute)?);
             }
             let (partition, version) = (partition_of(id), definition.version);
             let at_ms = self.client.clock().now_ms().max(earliest_ms);

@@ -17,6 +17,9 @@ use super::{arn, map_run};
 /// The attribute of an instance with its `traceHeader`.
 pub(super) const TRACE_HEADER: &str = "aws.trace-header";
 
+/// The beginning of the error of an execution whose journal has no room for the next result.
+const JOURNAL_FULL: &str = "journal would have more than";
+
 /// The beginning of the error of an execution that took longer than its definition allows.
 const TIMED_OUT: &str = "States.Timeout: the workflow took longer";
 
@@ -102,6 +105,8 @@ fn select_data(mut data: Value, included: Included) -> Value {
 async fn redrive_obstacle(api: &Api, details: &InstanceDetails) -> Result<Option<String>, Fault> {
     let view = &details.view;
     Ok(match view.status {
+        // A redrive would call the last task again, and fail to record its result again.
+        Status::Stuck if view.error.starts_with(JOURNAL_FULL) => Some(format!("Execution is full: {}.", view.error)),
         Status::Stuck => None,
         Status::Failed if details.version == 0 && details.has_history => None,
         Status::Compensated => Some("Execution was compensated and cannot be redriven.".to_owned()),

@@ -61,7 +61,9 @@ async fn begin(api: &Api, machine: &Machine, request: Start) -> Result<InstanceD
             Err(StartDeployedError::NotDeployed { .. }) => return Err(Fault::no_machine(&request.state_machine_arn)),
             Err(StartDeployedError::Workflows(error)) => return Err(error.into()),
             Err(error) if error.is_retryable() => return Err(Fault::unavailable(tiebeam_world::error_chain(&error))),
-            Err(error @ StartDeployedError::Input { .. }) => return Err(Fault::new("InvalidExecutionInput", error)),
+            Err(error @ (StartDeployedError::Input { .. } | StartDeployedError::Attribute { .. })) => {
+                return Err(Fault::new("InvalidExecutionInput", error));
+            }
             Err(error) => return Err(Fault::invalid(error)),
         };
     let details = match api.instance(&id).await {

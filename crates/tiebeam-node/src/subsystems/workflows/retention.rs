@@ -9,7 +9,7 @@ use futures::FutureExt;
 use futures::future::BoxFuture;
 use serde::Deserialize;
 use tiebeam_kv::Kv;
-use tiebeam_kv::settings::Setting;
+use tiebeam_kv::settings::{LiveSettings, Setting};
 use tiebeam_workflow::{Retention, RetentionRules, RetentionSource};
 
 const PATH: &str = "workflows/retention";
@@ -20,6 +20,11 @@ const PATH: &str = "workflows/retention";
 struct Rule {
     max_age_ms: Option<u64>,
     max_count: Option<u64>,
+}
+
+/// Refuses settings that aren't rules.
+pub(super) fn add_check(settings: &LiveSettings) {
+    settings.add_check(PATH, |_: Rule| Ok(()));
 }
 
 /// The rules in the cluster's settings.
