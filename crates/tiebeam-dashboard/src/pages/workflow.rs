@@ -5,7 +5,7 @@ use serde_json::json;
 use tiebeam_api::ClusterView;
 use tiebeam_states::definition::StateMachine;
 use tiebeam_workflow::{
-    HistoryEntry, HistoryError, InstanceDetails, OperateError, Status, Workflows, parse_definition,
+    Attributes, HistoryEntry, HistoryError, InstanceDetails, OperateError, Status, Workflows, parse_definition,
 };
 
 use super::steps::{Step, steps};
@@ -32,6 +32,7 @@ const REPLAYED_MAX: usize = 10_000;
 #[derive(Debug)]
 struct Instance {
     details: InstanceDetails,
+    attributes: Attributes,
     /// Events, or why there are none.
     history: Result<Vec<HistoryEntry>, String>,
     /// None for a workflow that is defined in code.
@@ -59,7 +60,8 @@ async fn read(workflows: &Workflows, id: &str) -> Result<Instance, PageError> {
         let found = found.map_err(|error| PageError::unavailable(&error))?;
         machine = found.and_then(|found| parse_definition(&found.source).ok());
     }
-    Ok(Instance { details, history, machine })
+    let attributes = workflows.attributes(id).await.map_err(|error| PageError::unavailable(&error))?;
+    Ok(Instance { details, attributes: attributes.unwrap_or_default(), history, machine })
 }
 
 fn render(
@@ -68,7 +70,7 @@ fn render(
     dry_run: &dry_run::DryRunResult,
     members: &ClusterView,
 ) -> Result<View, PageError> {
-    let Instance { details, history, machine } = instance;
+    let Instance { details, attributes, history, machine } = instance;
     let nothing = Vec::new();
     let events = history.as_ref().unwrap_or(&nothing);
     // Without the script, the address says how many events a replay has shown.
@@ -87,7 +89,7 @@ fn render(
     let mut pending = if is_running { steps(events, &effects) } else { Vec::new() };
     pending.retain(|step| matches!(step.mark, Mark::Running | Mark::Failed));
     Ok(View::of("workflows", &details.view.id)
-        .part("facts", facts(details))
+        .part("facts", facts(details, attributes))
         .part("pending", html! { @if !pending.is_empty() { h2 { "Pending steps" } (steps_table(&pending)) } })
         .part("actions", actions(details, &pending))
         .part("replay-events", replay_events(events, &effects))
@@ -103,7 +105,7 @@ fn render(
         .part("events", events_table(address, history, &effects, at, members)?))
 }
 
-fn facts(details: &InstanceDetails) -> Markup {
+fn facts(details: &InstanceDetails, attributes: &Attributes) -> Markup {
     let view = &details.view;
     html! {
         @if !view.error.is_empty() { p.problem { (view.error) } }
@@ -115,6 +117,7 @@ fn facts(details: &InstanceDetails) -> Markup {
             dt { "Ended" } dd { @if details.finished_ms > 0 { (time(details.finished_ms)) ", after " (duration(details.finished_ms - details.started_ms)) }
                                 @else { (unknown()) } }
             dt { "Step attempts" } dd { (view.attempts) }
+            @for (name, value) in attributes { dt { (name) } dd { (value) } }
         }
     }
 }
@@ -349,11 +352,17 @@ mod tests {
     fn page(status: Status, events: Vec<HistoryEntry>, query: &str) -> String {
         let source = "{\"StartAt\": \"Pay\", \"States\": {\"Pay\": {\"Type\": \"Pass\", \"End\": true}}}";
         let machine = parse_definition(source).ok();
-        let instance = Instance { details: instance("order-1", status, 1), history: Ok(events), machine };
+        let attributes = [("customer".to_owned(), "<7>".to_owned())].into();
+        let instance = Instance { details: instance("order-1", status, 1), attributes, history: Ok(events), machine };
         let address =
             Address::new("workflow", &format!("/workflow?id=order-1&{query}").parse().expect("the address is valid"));
         let view = render(&address, &instance, &None, &ClusterView::default()).expect("the page renders");
         view.parts.iter().map(|part| &*part.html).collect()
+    }
+
+    #[test]
+    fn attributes_are_shown_as_text() {
+        assert!(page(Status::Running, Vec::new(), "").contains("<dt>customer</dt><dd>&lt;7&gt;</dd>"));
     }
 
     /// Fails if a form offers what the cluster refuses in this status.

@@ -178,16 +178,17 @@ async fn node_is_ready_only_when_its_replicas_have_caught_up() {
     let mut nodes = start_all(&configs).await;
     until("all are ready", async || nodes.iter().all(|node| node.health().ready)).await;
     let topics = nodes[0].handle().topics().clone();
-    create(&topics, 1, SettingChanges::new()).await;
+    let group = create(&topics, 1, SettingChanges::new()).await.partitions[0].group;
+    let applied = |node: &Node| node.groups().unwrap().status_of(group).map_or(0, |replica| replica.applied);
     topics.publish(TOPIC, Record::new("first")).await.unwrap();
     nodes.pop().unwrap().stop().await;
     for _ in 0..80 {
         topics.publish(TOPIC, Record::new(vec![7; 1_000_000])).await.unwrap();
     }
+    let written = nodes.iter().map(applied).max().unwrap();
     nodes.push(start(&configs[2]).await);
     until("the node is ready", async || nodes[2].health().ready).await;
-    let text = metrics::get(nodes[2].http());
-    let bytes = text.lines().find_map(|line| line.strip_prefix("tiebeam_topics_segment_bytes ")).unwrap();
-    assert!(bytes.parse::<u64>().unwrap() > 40_000_000, "{bytes} bytes are copied");
+    let copied = applied(&nodes[2]);
+    assert!(written > 80 && copied >= written, "{copied} of {written} entries are applied");
     stop_all(nodes).await;
 }
