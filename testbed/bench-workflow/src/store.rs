@@ -44,9 +44,12 @@ pub(crate) async fn show(folder: &Path, finished: u64, waiting: u64) -> anyhow::
     let customers = count.div_ceil(ORDERS_PER_CUSTOMER);
     let starts = stream::iter(0..count).map(|number| start(&workflows, number, number % customers, number >= finished));
     let mut starts = starts.buffer_unordered(CALLERS).try_chunks(100_000);
-    while starts.try_next().await.map_err(|error| error.1)?.is_some() {
+    let mut started = 0;
+    // This loop must send no request: while it isn't polling the starts, they may hold all slots of a connection.
+    while let Some(chunk) = starts.try_next().await.map_err(|error| error.1)? {
+        started += chunk.len();
         let megabytes = memory(&nodes)?;
-        eprintln!("{} started after {:.0?}: {megabytes:?} MB", workflows.counts().await?.started, began.elapsed());
+        eprintln!("{started} started after {:.0?}: {megabytes:?} MB", began.elapsed());
         peak = megabytes.into_iter().fold(peak, u64::max);
     }
     while workflows.counts().await?.completed < finished {
