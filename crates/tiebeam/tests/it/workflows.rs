@@ -41,9 +41,9 @@ struct Receipt {
 
 /// A service that records its calls, and fails the first one.
 #[derive(Clone, Default)]
-struct Seats(Arc<Mutex<Vec<String>>>);
+struct Inventory(Arc<Mutex<Vec<String>>>);
 
-impl Seats {
+impl Inventory {
     fn request(&self, call: String) -> std::io::Result<()> {
         let mut calls = self.0.lock().unwrap();
         calls.push(call);
@@ -56,12 +56,12 @@ impl Seats {
 }
 
 #[workflow]
-async fn order(wf: Wf, order: Order, seats: Seats) -> Result<Receipt, WorkflowError> {
-    let undo_with = seats.clone();
+async fn order(wf: Wf, order: Order, inventory: Inventory) -> Result<Receipt, WorkflowError> {
+    let undo_with = inventory.clone();
     let seat = wf
         .call("hold", async |call| {
             let seat: u32 = order.wish.parse().permanent()?;
-            seats.request(format!("hold {}", call.key))?;
+            inventory.request(format!("hold {}", call.key))?;
             Ok(seat)
         })
         .compensate(async move |undo| Ok(undo_with.request(format!("release {:?}", undo.result))?))
@@ -77,8 +77,8 @@ async fn payment(wf: Wf, cents: u64) -> Result<u64, WorkflowError> {
     Ok(cents + 5)
 }
 
-async fn kit(seats: &Seats) -> TestKit {
-    TestKit::start(Registry::new().with(ORDER.with_context(seats.clone())).with(PAYMENT)).await
+async fn kit(inventory: &Inventory) -> TestKit {
+    TestKit::start(Registry::new().with(ORDER.with_context(inventory.clone())).with(PAYMENT)).await
 }
 
 fn wish(wish: &str) -> Order {
@@ -87,8 +87,8 @@ fn wish(wish: &str) -> Order {
 
 #[tokio::test(start_paused = true)]
 async fn order_waits_a_month_for_its_child_through_a_restart() {
-    let seats = Seats::default();
-    let mut kit = kit(&seats).await;
+    let inventory = Inventory::default();
+    let mut kit = kit(&inventory).await;
     let order = kit.workflows().start(&ORDER, "o", &wish("12")).await.unwrap();
     kit.skip(DAY).await;
     assert_eq!(order.query(&SEAT).await.unwrap(), Some(12));
@@ -100,7 +100,7 @@ async fn order_waits_a_month_for_its_child_through_a_restart() {
 
     assert_eq!(order.result().await.unwrap(), Receipt { seat: 12, paid: 105, by: "Grace".to_owned() });
     assert_eq!(kit.elapsed().as_secs(), 31 * DAY.as_secs());
-    assert_eq!(seats.calls(), ["hold o/hold/1", "hold o/hold/1"]);
+    assert_eq!(inventory.calls(), ["hold o/hold/1", "hold o/hold/1"]);
     let history = kit.workflows().history("o").await.unwrap();
     let outcomes = history.iter().filter(|entry| entry.event != "StepStarted");
     assert_eq!(
@@ -119,15 +119,15 @@ async fn order_waits_a_month_for_its_child_through_a_restart() {
 
 #[tokio::test(start_paused = true)]
 async fn compensation_gets_the_result_and_a_permanent_error_needs_none() {
-    let seats = Seats::default();
-    let kit = kit(&seats).await;
+    let inventory = Inventory::default();
+    let kit = kit(&inventory).await;
     let error = async |id, order| {
         kit.workflows().start(&ORDER, id, &wish(order)).await.unwrap().result().await.unwrap_err().to_string()
     };
     assert_eq!(error("a", "12").await, r#"workflow "a" is compensated: too late"#);
     let expected = r#"workflow "b" is failed: step hold#1 failed at attempt 1: invalid digit found in string"#;
     assert_eq!(error("b", "aisle").await, expected);
-    assert_eq!(seats.calls(), ["hold a/hold/1", "hold a/hold/1", "release Some(12)"]);
+    assert_eq!(inventory.calls(), ["hold a/hold/1", "hold a/hold/1", "release Some(12)"]);
 }
 
 #[tokio::test(start_paused = true)]
@@ -136,7 +136,7 @@ async fn input_that_does_not_fit_fails_a_new_instance_and_holds_an_old_one() {
     async fn changed(_: Wf, _: Vec<u8>) -> Result<(), WorkflowError> {
         Ok(())
     }
-    let mut kit = kit(&Seats::default()).await;
+    let mut kit = kit(&Inventory::default()).await;
     let workflows = kit.workflows().clone();
     workflows.start("new", "order", r#"{"wish": "1", "cents": -1}"#).await.unwrap();
     let error = workflows.handle(&ORDER, "new").result().await.unwrap_err().to_string();
@@ -188,7 +188,7 @@ async fn code_sets_attributes_by_which_it_is_found() {
 
 #[tokio::test(start_paused = true)]
 async fn mistakes_of_callers_are_errors() {
-    let kit = kit(&Seats::default()).await;
+    let kit = kit(&Inventory::default()).await;
     let workflows = kit.workflows();
     assert_eq!(workflows.start(&PAYMENT, "p", &1).await.unwrap().started(), Some(Started::Now));
     let other = workflows.start(&ORDER, "p", &wish("1")).await.unwrap();
@@ -205,7 +205,7 @@ async fn mistakes_of_callers_are_errors() {
 
 #[tokio::test(start_paused = true)]
 async fn untyped_start_takes_each_id_that_coerces_to_text() {
-    let kit = kit(&Seats::default()).await;
+    let kit = kit(&Inventory::default()).await;
     let workflows = kit.workflows().clone();
     // A spawned task must be `Send` for all lifetimes.
     let starts = tiebeam_world::spawn("test.start", async move {
