@@ -23,7 +23,7 @@ fn lost_core_is_replaced_and_then_another_one_can_be_lost() {
     assert!(code == 1 && refused.contains("hint: ask another node"), "{refused}");
     files[1].run_ok(&["cluster", "replace", "3", "4", "--wait"]);
     // Checked without a further wait, since --wait has waited for the change.
-    let groups = files[1].run_ok(&["cluster", "status"]);
+    let groups = files[1].cluster_status();
     assert!(groups.lines().skip(2).all(|group| group.contains("| 1 2 4 ")), "{groups}");
     drop((first, fourth));
     let _fourth = site.start(&files[3].text());

@@ -221,6 +221,7 @@ fn commands_exit_quietly_on_a_broken_pipe() {
         let mut command = Command::new(EXE);
         let output =
             command.args(arguments).env("TIEBEAM_NODE", file.http.to_string()).stdout(writer).output().unwrap();
-        assert_eq!((output.status.code(), &*String::from_utf8_lossy(&output.stderr)), (Some(0), ""), "{arguments:?}");
+        let errors = crate::site::without_resource_warnings(&String::from_utf8_lossy(&output.stderr));
+        assert_eq!((output.status.code(), &*errors), (Some(0), ""), "{arguments:?}");
     }
 }

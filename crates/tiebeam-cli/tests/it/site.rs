@@ -130,12 +130,17 @@ impl NodeFile {
         (status.code().unwrap(), String::from_utf8(stdout).unwrap() + &String::from_utf8(stderr).unwrap())
     }
 
+    /// Returns the table of `cluster status`. The machine of the tests may be low on disk, which adds warnings.
+    pub(crate) fn cluster_status(&self) -> String {
+        without_resource_warnings(&self.run_ok(&["cluster", "status"]))
+    }
+
     /// Waits until the rows of `cluster status` satisfy `condition`.
     #[expect(clippy::disallowed_methods, reason = "the test waits for real processes")]
     pub(crate) fn until_cluster_status(&self, condition: impl Fn(&[&str]) -> bool) {
         let began = std::time::Instant::now();
         loop {
-            let printed = self.run_ok(&["cluster", "status"]);
+            let printed = self.cluster_status();
             let groups: Vec<&str> = printed.lines().skip(2).collect();
             if !groups.is_empty() && condition(&groups) {
                 return;
@@ -157,6 +162,12 @@ impl NodeFile {
         }
         panic!("{arguments:?} failed: {printed}");
     }
+}
+
+/// Removes the warnings that depend on the machine of the tests.
+pub(crate) fn without_resource_warnings(printed: &str) -> String {
+    let is_warning = |line: &&str| line.starts_with("warning: ") && line.contains(" is low on resources: ");
+    printed.split_inclusive('\n').filter(|line| !is_warning(line)).collect()
 }
 
 /// A loopback address that no other node of this process has, nor one of another that runs at the same time.
