@@ -23,6 +23,8 @@ pub(super) struct InstanceArgs {
     pub(super) node: u64,
     /// Without input and journal if there is a parked run.
     pub(super) load: LoadedInstance,
+    /// The length of the journal, and its size in bytes.
+    pub(super) size: (u32, usize),
     pub(super) parked: Option<ParkedRun>,
     /// Takes this run when it sleeps.
     pub(super) parking: Option<Parking>,

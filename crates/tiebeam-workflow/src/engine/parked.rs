@@ -2,10 +2,13 @@
 //!
 //! An instance that wakes replays its journal, so each of its tasks would cost more than the one before. A parked run
 //! continues where it stopped. It is only a cache of the leader's term: without it, the instance replays.
+//!
+//! If the code runs on another node, the host parks it, and the leader parks the name of that host.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
 
+use tiebeam_actor::Pid;
 use tiebeam_wire::Instant;
 use tiebeam_world::ClusterClock;
 use tokio::sync::oneshot;
@@ -18,7 +21,7 @@ use crate::wf::Code;
 const EVENTS_MIN: u32 = 32;
 
 /// The largest size of the journals of all parked runs of a partition. Beyond it, the least recently woken are dropped.
-const BYTES_MAX: usize = 16 * 1024 * 1024;
+pub(super) const PARTITION_BYTES_MAX: usize = 16 * 1024 * 1024;
 
 /// How long an instance that is woken waits for its previous run, which may not have got the reply to its sleep yet.
 const HANDOVER_TIMEOUT: Duration = Duration::from_millis(100);
@@ -30,6 +33,8 @@ pub(super) enum Parked {
     /// With the state whose task is being undone.
     Execution(Box<ExecutionState>, Option<StepId>),
     Code(Code),
+    /// The code is parked by this host, unless it has run out of room.
+    Host(Pid),
 }
 
 /// A parked run, and the length of the journal that it has reached.
@@ -42,13 +47,13 @@ pub(super) struct ParkedRun {
 /// Takes a run when it falls asleep.
 pub(super) struct Parking(oneshot::Sender<ParkedRun>);
 
-#[derive(Default)]
 pub(super) struct ParkedRuns {
     /// By id: the queue number of its last run, the size of its journal, and the run.
     runs: BTreeMap<String, (u64, usize, oneshot::Receiver<ParkedRun>)>,
     /// The ids by those queue numbers.
     order: BTreeMap<u64, String>,
     bytes: usize,
+    bytes_max: usize,
 }
 
 impl Parking {
@@ -59,13 +64,17 @@ impl Parking {
 }
 
 impl ParkedRuns {
+    pub(super) const fn new(bytes_max: usize) -> Self {
+        Self { runs: BTreeMap::new(), order: BTreeMap::new(), bytes: 0, bytes_max }
+    }
+
     /// Makes room for the run with this queue number, if its journal of `position` events and `bytes` is long.
     pub(super) fn reserve(&mut self, id: &str, queue_number: u64, (position, bytes): (u32, usize)) -> Option<Parking> {
         if position < EVENTS_MIN {
             return None;
         }
         self.remove(id);
-        while self.bytes + bytes > BYTES_MAX
+        while self.bytes + bytes > self.bytes_max
             && let Some((_, oldest)) = self.order.pop_first()
         {
             self.remove(&oldest);
@@ -83,7 +92,7 @@ impl ParkedRuns {
         let (since, since_ms) = parked.since;
         let elapsed_ms = i64::try_from(tiebeam_world::now().since(since).as_millis()).ok()?;
         let has_drifted = clock.now_ms().abs_diff(since_ms.saturating_add(elapsed_ms)) > DRIFT_MS_MAX;
-        (!has_drifted || matches!(parked.run, Parked::Execution(..))).then_some(parked)
+        (!has_drifted || !matches!(parked.run, Parked::Code(_))).then_some(parked)
     }
 
     fn remove(&mut self, id: &str) -> Option<oneshot::Receiver<ParkedRun>> {

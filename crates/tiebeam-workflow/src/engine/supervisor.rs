@@ -15,7 +15,7 @@ use self::launch::HostsChanged;
 use self::sweep::Sweep;
 use super::Shared;
 use super::backlog::{Backlog, QueueKey};
-use super::parked::ParkedRuns;
+use super::parked::{PARTITION_BYTES_MAX, ParkedRuns};
 use super::recorder::Mismatch;
 use super::stuck::resume_overdue;
 use crate::command::Command;
@@ -129,7 +129,7 @@ impl<R: Replica> Actor for InstanceSupervisor<R> {
             backlog: Backlog::new(shared.config.running_max, Arc::clone(&recheck)),
             sweep: Sweep::new(shared.registry.dispatcher().add_partition()),
             recheck,
-            parked: ParkedRuns::default(),
+            parked: ParkedRuns::new(PARTITION_BYTES_MAX),
             shared,
             term,
             proposer,

@@ -192,3 +192,40 @@ async fn rolling_deployment_with_kills_leaves_none_stuck_and_each_step_has_one_e
     assert!((300..ORDERS).contains(&checked), "both versions must have charged orders, but {checked} were checked");
     assert_eq!(service.0.lock().unwrap().len(), 3 * ORDERS + checked, "a step that is repeated keeps its key");
 }
+
+/// Fails if each signal runs the code from its beginning, or if the instance can't leave the edge that has parked it.
+#[tokio::test]
+async fn long_instance_continues_on_its_edge_without_a_replay_and_outlives_it() {
+    const ROUNDS: usize = 150;
+    let (begun, mut cluster) = (Arc::new(Mutex::new(0)), Cluster::start(1, 2).await);
+    for edge in ["edge-1", "edge-2"] {
+        let begun = Arc::clone(&begun);
+        let counter = WorkflowApp::new("order", move |_, wf: Wf, _| {
+            *begun.lock().unwrap() += 1;
+            async move {
+                for round in 0..ROUNDS {
+                    wf.signal("next").await;
+                    wf.set_query_result("round", round.to_string()).await;
+                }
+                Ok(Bytes::new())
+            }
+        });
+        cluster.start_node(edge, vec![counter]).await;
+    }
+    cluster.until_offered("order", 2).await;
+    cluster.start_instances("order", 1).await;
+    let mut when_long = 0;
+    for round in 0..ROUNDS {
+        match round {
+            40 => when_long = *begun.lock().unwrap(),
+            100 => cluster.stop_node("edge-1").await,
+            _ => {}
+        }
+        signal(&cluster, "next", 0..1).await;
+        let seen = Some(Bytes::from(round.to_string()));
+        until("it is seen", async || cluster.workflows().query("order-0", "round").await.unwrap() == seen).await;
+    }
+    assert_eq!(cluster.finished().await.completed, 1);
+    let replays = *begun.lock().unwrap() - when_long;
+    assert!(when_long > 5 && replays < 10, "{when_long} runs for the first 40 signals, and {replays} for the others");
+}

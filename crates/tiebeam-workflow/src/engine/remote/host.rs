@@ -5,8 +5,10 @@ use std::sync::Arc;
 use tiebeam_actor::{Actor, ChildSpec, Ctx, ExitReason, Handler, MessageTable, Pid};
 use tiebeam_cluster::Cluster;
 
-use super::hosted::HostedInstance;
+use super::hosted::{HostedInstance, HostedInstanceArgs};
 use super::message::RunInstance;
+use crate::engine::parked::{PARTITION_BYTES_MAX, Parked, ParkedRuns};
+use crate::limits::PARTITIONS;
 use crate::registry::Registry;
 
 /// Describes the actor that runs the workflows of `registry` for other nodes, as the child `id` of a supervisor. Returns
@@ -18,10 +20,12 @@ pub fn code_host(id: &str, registry: Arc<Registry>) -> Option<ChildSpec> {
     Some(ChildSpec::actor::<CodeHost>(id, (cluster, registry)))
 }
 
-#[derive(Debug)]
 pub(in crate::engine) struct CodeHost {
     cluster: Cluster,
     registry: Arc<Registry>,
+    /// By term and id, since a run belongs to the term in which it began.
+    parked: ParkedRuns,
+    run_count: u64,
 }
 
 impl Actor for CodeHost {
@@ -44,7 +48,7 @@ impl Actor for CodeHost {
             // A leader that still hands over an instance is refused.
             groups.iter().for_each(|group| _ = group.leave(&addr));
         });
-        Ok(Self { cluster, registry })
+        Ok(Self { cluster, registry, parked: ParkedRuns::new(PARTITIONS as usize * PARTITION_BYTES_MAX), run_count: 0 })
     }
 
     fn table() -> MessageTable<Self> {
@@ -56,7 +60,20 @@ impl Handler<RunInstance> for CodeHost {
     type Reply = Option<Pid>;
 
     async fn handle(&mut self, instance: RunInstance, ctx: &mut Ctx<Self>) -> Option<Pid> {
-        let args = (instance, self.cluster.clone(), Arc::clone(&self.registry));
+        let (key, (position, bytes)) = (format!("{}/{}", instance.term, instance.id), instance.size);
+        let code = if instance.journal.is_some() {
+            None
+        } else {
+            let parked = self.parked.take(&key, &self.cluster.clock()).await?;
+            match parked.run {
+                Parked::Code(code) if parked.position == position => Some(code),
+                _ => return None,
+            }
+        };
+        self.run_count += 1;
+        let parking = self.parked.reserve(&key, self.run_count, (position, usize::try_from(bytes).ok()?));
+        let (cluster, registry) = (self.cluster.clone(), Arc::clone(&self.registry));
+        let args = HostedInstanceArgs { instance, code, parking, cluster, registry };
         ctx.spawn_link::<HostedInstance>(args).await.ok().map(|addr| addr.pid())
     }
 }

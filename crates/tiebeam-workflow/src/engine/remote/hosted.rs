@@ -10,14 +10,25 @@ use tokio::sync::{Notify, watch};
 use super::message::{InboxChanged, Progress, RunInstance, WriteRecord};
 use super::relay::Relay;
 use crate::engine::code::{begin_code, run_code};
+use crate::engine::parked::{Parked, Parking};
 use crate::partition::{AwaitedTasks, Inbox, LoadedInstance};
 use crate::proposer::OutcomeUnknown;
 use crate::registry::Registry;
 use crate::waiting_parents::WaitingParents;
-use crate::wf::{Exit, Record, Run, Write};
+use crate::wf::{Code, Exit, Record, Run, Write};
 
 /// How long a record may take. The leader proposes it until its term is over, and its loss ends this actor.
 const WRITE_TIMEOUT: Duration = Duration::from_secs(24 * 60 * 60);
+
+pub(super) struct HostedInstanceArgs {
+    pub(super) instance: RunInstance,
+    /// The parked run that continues, if any.
+    pub(super) code: Option<Code>,
+    /// Takes this run when it sleeps.
+    pub(super) parking: Option<Parking>,
+    pub(super) cluster: Cluster,
+    pub(super) registry: Arc<Registry>,
+}
 
 #[derive(Debug)]
 pub(super) struct HostedInstance {
@@ -25,14 +36,16 @@ pub(super) struct HostedInstance {
 }
 
 impl Actor for HostedInstance {
-    type Args = (RunInstance, Cluster, Arc<Registry>);
+    type Args = HostedInstanceArgs;
 
-    async fn init((instance, cluster, registry): Self::Args, ctx: &mut Ctx<Self>) -> Result<Self, ExitReason> {
+    async fn init(args: Self::Args, ctx: &mut Ctx<Self>) -> Result<Self, ExitReason> {
+        let HostedInstanceArgs { instance, code, parking, cluster, registry } = args;
         let mut stopping = registry.dispatcher().watch_stopping();
         if *stopping.borrow() {
             return Err(ExitReason::Ignore);
         }
-        let RunInstance { relay, id, term, start, journal, inbox, woken_ms } = instance;
+        let RunInstance { relay, id, term, start, journal, inbox, woken_ms, .. } = instance;
+        let journal = journal.unwrap_or_default();
         ctx.monitor(relay);
         let relay = ctx.system().addr::<Relay>(relay);
         let (sender, messages) = watch::channel(inbox.clone());
@@ -42,19 +55,28 @@ impl Actor for HostedInstance {
             let (parents, workflows) =
                 (WaitingParents::new(Arc::clone(&parents_changed)), registry.workflows().cloned());
             let (clock, version) = (cluster.clock(), Arc::new(move || cluster.version()));
-            let run = Arc::new(Run::new(id, term, &load, workflows, parents.clone(), clock, version));
+            let mut code = if let Some(code) = code {
+                code.run().wake(load.inbox, parents.clone());
+                code
+            } else {
+                let run = Run::new(id, term, &load, workflows, parents.clone(), clock.clone(), version);
+                begin_code(&registry, &load, &Arc::new(run))
+            };
+            let run = Arc::clone(code.run());
             let handed_back = async {
                 let _ = stopping.wait_for(|is_stopping| *is_stopping).await;
                 run.finish_attempts().await;
                 Exit::MustReload("its node stops".to_owned())
             };
-            let mut code = begin_code(&registry, &load, &run);
             let exit = tokio::select! {
                 biased;
                 exit = handed_back => exit,
                 exit = run_code(&mut code, messages, write_through(relay.clone())) => exit,
                 exit = report_waits(&relay, &parents, &parents_changed) => exit,
             };
+            if let (Exit::Ended, Some((parking, position))) = (&exit, parking.zip(code.paused_at())) {
+                parking.park(Parked::Code(code), position, &clock);
+            }
             // The relay ends with this message, and so this actor does.
             let end = match exit {
                 Exit::Ended => Progress::Ended,

@@ -7,14 +7,18 @@ use crate::command::Sleep;
 use crate::event::Event;
 use crate::partition::{Inbox, Journal, Start};
 
-/// Asks a host to run an instance. The reply is the instance's actor, or `None` if the host stops.
+/// Asks a host to run an instance. The reply is the instance's actor, or `None` if the host stops or lacks the
+/// parked run.
 #[derive(Debug, Serialize, Deserialize)]
 pub(super) struct RunInstance {
     pub(super) relay: Pid,
     pub(super) id: String,
     pub(super) term: u64,
     pub(super) start: Start,
-    pub(super) journal: Journal,
+    /// `None` if the host has parked the run. The start has no input then.
+    pub(super) journal: Option<Journal>,
+    /// The length of the journal, and its size in bytes.
+    pub(super) size: (u32, u64),
     pub(super) inbox: Inbox,
     pub(super) woken_ms: i64,
 }
@@ -55,9 +59,10 @@ mod tests {
     fn messages_match_golden_bytes() {
         let relay = Pid { node: NodeId(2), incarnation: Incarnation(3), serial: 4 };
         let start = Start { definition: "w".to_owned(), version: 0, input: "x".into(), at_ms: 1 };
-        let (journal, inbox) = (Journal::default(), Inbox::default());
-        let run = RunInstance { relay, id: "i".to_owned(), term: 5, start, journal, inbox, woken_ms: 3 };
-        assert_eq!(codec::encode(1, &run), [1, 2, 3, 4, 1, b'i', 5, 1, b'w', 0, 1, b'x', 2, 0, 0, 0, 0, 0, 6]);
+        let (journal, inbox) = (Some(Journal::default()), Inbox::default());
+        let run = RunInstance { relay, id: "i".to_owned(), term: 5, start, journal, size: (7, 8), inbox, woken_ms: 3 };
+        let golden = [1, 2, 3, 4, 1, b'i', 5, 1, b'w', 0, 1, b'x', 2, 1, 0, 0, 7, 8, 0, 0, 0, 6];
+        assert_eq!(codec::encode(1, &run), golden);
         assert_eq!(codec::encode(1, &InboxChanged(Inbox::default())), [1, 0, 0, 0]);
         let sleep = Some(Sleep { until_ms: 1, seen: 9 });
         let write = WriteRecord { position: 7, events: Vec::new(), received: vec![8], sleep };

@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use tiebeam_actor::{Actor, Addr, CallError, Ctx, ExitReason, Handler, Info, MessageTable};
+use tiebeam_actor::{Actor, Addr, CallError, Ctx, ExitReason, Handler, Info, MessageTable, Pid};
 use tokio::sync::watch;
 
 use super::host::CodeHost;
@@ -11,6 +11,7 @@ use super::message::{InboxChanged, Progress, RunInstance, WriteRecord};
 use crate::command::Reply;
 use crate::dispatcher::Dispatcher;
 use crate::engine::instance::InstanceArgs;
+use crate::engine::parked::{Parked, Parking};
 use crate::engine::recorder::Recorder;
 use crate::event::Event;
 use crate::partition::{Inbox, LoadedInstance};
@@ -23,6 +24,8 @@ const HAND_OVER_TIMEOUT: Duration = Duration::from_secs(30);
 /// Ends as the actor of a local instance does: normally unless the instance must be loaded again.
 pub(in crate::engine) struct Relay {
     recorder: Recorder,
+    host: Pid,
+    parking: Option<Parking>,
     parents: WaitingParents,
     waiting_guard: Option<WaitingParentGuard>,
 }
@@ -31,6 +34,8 @@ struct HandOver {
     host: Addr<CodeHost>,
     dispatcher: Dispatcher,
     load: LoadedInstance,
+    size: (u32, usize),
+    is_parked: bool,
     inbox: watch::Receiver<Inbox>,
 }
 
@@ -41,8 +46,10 @@ impl Actor for Relay {
         let recorder = Recorder { node: host.pid().node.0, ..args.recorder() };
         // The supervisor waits for `init`, and must not wait for the host.
         let dispatcher = args.registry.dispatcher().clone();
-        ctx.continue_with(HandOver { host, dispatcher, load: args.load, inbox: args.inbox });
-        Ok(Self { recorder, parents: args.waiting, waiting_guard: None })
+        let InstanceArgs { load, size, parked, parking, inbox, waiting, .. } = args;
+        let relay = Self { recorder, host: host.pid(), parking, parents: waiting, waiting_guard: None };
+        ctx.continue_with(HandOver { host, dispatcher, load, size, is_parked: parked.is_some(), inbox });
+        Ok(relay)
     }
 
     async fn info(&mut self, info: Info, ctx: &mut Ctx<Self>) {
@@ -59,16 +66,18 @@ impl Actor for Relay {
 impl Handler<HandOver> for Relay {
     type Reply = ();
 
-    async fn handle(&mut self, HandOver { host, dispatcher, load, mut inbox }: HandOver, ctx: &mut Ctx<Self>) {
+    async fn handle(&mut self, hand_over: HandOver, ctx: &mut Ctx<Self>) {
+        let HandOver { host, dispatcher, load, size, is_parked, mut inbox } = hand_over;
         let (id, term) = (self.recorder.id.clone(), self.recorder.term);
         let LoadedInstance { start, journal, woken_ms, .. } = load;
         let events = journal.events().iter().map(Event::approximate_bytes);
         let messages = load.inbox.messages().iter().map(|received| received.message.approximate_bytes());
         let _turn = dispatcher.turn_to_hand_over(start.input.len() + events.chain(messages).sum::<usize>()).await;
-        let instance = RunInstance { relay: ctx.pid(), id, term, start, journal, inbox: load.inbox, woken_ms };
+        let (journal, size) = ((!is_parked).then_some(journal), (size.0, size.1 as u64));
+        let instance = RunInstance { relay: ctx.pid(), id, term, start, journal, size, inbox: load.inbox, woken_ms };
         let hosted = match host.call(instance).timeout(HAND_OVER_TIMEOUT).await {
             Ok(Some(hosted)) => ctx.system().addr::<HostedInstance>(hosted),
-            Ok(None) => return self.reload("the node stops", ctx),
+            Ok(None) => return self.reload("the node stops, or has dropped the parked run", ctx),
             Err(error) => {
                 if matches!(error, CallError::TooLarge | CallError::Incompatible) {
                     tracing::warn!(instance = self.recorder.id, node = self.recorder.node, %error, "workflow can't be handed to a node with its code");
@@ -92,7 +101,13 @@ impl Handler<WriteRecord> for Relay {
     /// Waits for the outcome, so that no record is in flight when the loss of the host leads to the next run.
     async fn handle(&mut self, record: WriteRecord, _: &mut Ctx<Self>) -> Self::Reply {
         let WriteRecord { position, events, received, sleep } = record;
-        self.recorder.write(Record { position, events, received, sleep }).await.map_err(|unknown| unknown.0)
+        let reply = self.recorder.write(Record { position, events, received, sleep }).await;
+        if let (Ok(Reply::Recorded { position }), Some(_)) = (&reply, sleep)
+            && let Some(parking) = self.parking.take()
+        {
+            parking.park(Parked::Host(self.host), *position, &self.recorder.clock);
+        }
+        reply.map_err(|unknown| unknown.0)
     }
 }
 

@@ -8,7 +8,7 @@ use tokio::sync::watch;
 use super::{InstanceSupervisor, Running, Slot};
 use crate::engine::backlog::QueueKey;
 use crate::engine::instance::{InstanceActor, InstanceArgs};
-use crate::engine::parked::ParkedRun;
+use crate::engine::parked::{Parked, ParkedRun};
 use crate::engine::recorder::Mismatch;
 use crate::engine::remote::{CodeHost, Relay};
 use crate::partition::{LoadedInstance, QueuedInstance};
@@ -32,7 +32,6 @@ struct Granted {
 struct Loaded {
     id: String,
     load: LoadedInstance,
-    /// Only runs beside the leader are parked, and the next one is there too.
     parked: Option<ParkedRun>,
     /// The length of its journal, and its size in bytes.
     size: (u32, usize),
@@ -139,22 +138,23 @@ impl<R: Replica> InstanceSupervisor<R> {
 
     /// Runs an instance, or returns it to the backlog if no node can.
     pub(super) async fn launch(&mut self, slot: Slot, ctx: &Ctx<Self>) {
-        let Some(Loaded { id, load, parked, size }) = self.load(slot.queue_number).await else {
-            return self.backlog.release(&slot.key);
-        };
         let mut placements = self.placements(&slot.key);
         placements.retain(|placement| !slot.unfit.contains(&placement.id(ctx.pid())));
+        let Some(Loaded { id, load, parked, size }) = self.load(slot.queue_number, &placements).await else {
+            return self.backlog.release(&slot.key);
+        };
         let mismatch = Arc::new(Mismatch::new(placements.len() > 1));
-        let Some(placement) = choose(placements) else { return self.wait_for_code(&slot, &id) };
+        let Some(placement) = choose(placements, parked.as_ref()) else { return self.wait_for_code(&slot, &id) };
         let (sender, inbox) = watch::channel(load.inbox.clone());
-        let (replica, is_here) = (self.shared.replica.clone(), matches!(placement, Placement::Here));
+        let replica = self.shared.replica.clone();
         let args = InstanceArgs {
             id: id.clone(),
             term: self.term,
             node: ctx.pid().node.0,
             load,
+            size,
             parked,
-            parking: is_here.then(|| self.parked.reserve(&id, slot.queue_number, size)).flatten(),
+            parking: self.parked.reserve(&id, slot.queue_number, size),
             inbox,
             registry: self.shared.registry.clone(),
             proposer: self.proposer.clone(),
@@ -177,10 +177,11 @@ impl<R: Replica> InstanceSupervisor<R> {
     }
 
     /// Reads the instance with this queue number. Returns `None` if it is asleep by now, or has another number.
-    async fn load(&mut self, queue_number: u64) -> Option<Loaded> {
+    async fn load(&mut self, queue_number: u64, placements: &[Placement]) -> Option<Loaded> {
         let replica = &self.shared.replica;
         let id = replica.read(|partition| super::queued_id(partition, queue_number))?;
         let parked = self.parked.take(&id, &replica.clock()).await;
+        let parked = parked.filter(|parked| placements.iter().any(|placement| placement.has(parked)));
         replica.read(|partition| {
             let size = partition.journal_size(&id).filter(|_| partition.is_queued(queue_number))?;
             let parked = parked.filter(|parked| parked.position == size.0);
@@ -209,10 +210,20 @@ impl Placement {
             Self::Host(host) => host.pid(),
         }
     }
+
+    /// Returns whether the run is parked on this node.
+    fn has(&self, parked: &ParkedRun) -> bool {
+        match (self, &parked.run) {
+            (Self::Host(host), Parked::Host(pid)) => host.pid() == *pid,
+            (Self::Here, Parked::Execution(..) | Parked::Code(_)) => true,
+            _ => false,
+        }
+    }
 }
 
-/// Chooses this node if it has the code, and else any other.
-fn choose(mut placements: Vec<Placement>) -> Option<Placement> {
+/// Chooses the node of a parked run, else this node if it has the code, and else any other.
+fn choose(mut placements: Vec<Placement>, parked: Option<&ParkedRun>) -> Option<Placement> {
+    placements.retain(|placement| parked.is_none_or(|parked| placement.has(parked)));
     let index = match placements.first()? {
         Placement::Here => 0,
         Placement::Host(_) => (tiebeam_world::random() % placements.len() as u64) as usize,
