@@ -105,6 +105,8 @@ const DURATION_MS: u64 = 3_000;
 const WORKERS: usize = 1;
 
 fn main() -> anyhow::Result<()> {
+    // As `tiebeam node run` does.
+    tiebeam_node::disable_huge_pages();
     let options = Options::parse();
     let runtime = Builder::new_multi_thread().worker_threads(WORKERS).enable_all().build()?;
     if let Some(config) = &options.node {
