@@ -64,6 +64,7 @@ pub struct Execution {
     /// The number of the last event in the history, followed by the number of all events, including hidden ones.
     last_event: u64,
     event_count: u64,
+    events_max: u64,
     /// The last id given to a branch, task or timer.
     last_id: u64,
     /// How many states were entered.
@@ -84,6 +85,8 @@ pub struct Execution {
     undoing: Option<Box<Undoing>>,
     /// The context object, if [`test_state()`] sets it.
     given_context: Option<Value>,
+    /// Whether [`test_state()`] runs it.
+    is_test: bool,
     map_runs: MapRuns,
     redrive: Redrive,
 }
@@ -109,6 +112,7 @@ impl Execution {
             input: Value::Null,
             last_event: 0,
             event_count: 0,
+            events_max: EVENTS_MAX,
             last_id: 0,
             entries: 0,
             created_bytes: 0,
@@ -122,9 +126,17 @@ impl Execution {
             compensable_tasks: BTreeMap::new(),
             undoing: None,
             given_context: None,
+            is_test: false,
             map_runs: MapRuns::default(),
             redrive: Redrive::default(),
         }
+    }
+
+    /// Sets the number of events at which the execution fails. Default: [`EVENTS_MAX`].
+    #[must_use]
+    pub const fn with_events_max(mut self, events_max: u64) -> Self {
+        self.events_max = events_max;
+        self
     }
 
     /// Whether the execution is over.
@@ -261,12 +273,12 @@ impl Execution {
     /// Returns whether the history has half of the events at which the execution fails.
     #[must_use]
     pub const fn is_half_full(&self) -> bool {
-        self.event_count >= EVENTS_MAX / 2
+        self.event_count >= self.events_max / 2
     }
 
     /// Returns whether the history is full. One slot is reserved for the event that reports this.
     const fn is_full(&self) -> bool {
-        self.event_count >= EVENTS_MAX - 1
+        self.event_count + 1 >= self.events_max
     }
 
     /// Counts memory that a state has taken or is about to take.

@@ -16,9 +16,12 @@ pub const PAYLOAD_BYTES_MAX: usize = 256 * 1024;
 /// Largest size of all variables of one scope, in bytes of JSON text. If exceeded: `States.DataLimitExceeded`.
 pub const VARIABLES_BYTES_MAX: usize = 10 * 1024 * 1024;
 
-/// Maximum number of events in the history of an execution. If exceeded: the execution fails with `States.Runtime`,
-/// which also ends loops without a task or a wait.
+/// Maximum number of events in the history of an execution whose definition has no `MaxEvents`; the limit of AWS Step
+/// Functions. If exceeded: the execution fails with `States.Runtime`, which also ends loops without a task or a wait.
 pub const EVENTS_MAX: u64 = 25_000;
+
+/// Largest `MaxEvents` of a definition. If exceeded: the definition is refused.
+pub const DECLARED_EVENTS_MAX: u64 = 250_000;
 
 /// The number of events of each iteration of a distributed map with an `ItemReader` that don't count towards
 /// [`EVENTS_MAX`]. If exceeded: its further events count.

@@ -3,7 +3,7 @@
 use std::fmt;
 
 use tiebeam_api::binding::Bindings;
-use tiebeam_states::definition::{Location, Severity, StateMachine, find_newer_syntax};
+use tiebeam_states::definition::{Location, MAX_EVENTS, Severity, StateMachine, events_max, find_newer_syntax};
 use tiebeam_states::limits::PROBLEMS_MAX;
 use tiebeam_states::source::{Document, Position};
 
@@ -75,6 +75,13 @@ pub fn placeholder_warnings(source: &str) -> Vec<DefinitionProblem> {
 pub(crate) fn find_newer_part(source: &str) -> Option<DefinitionProblem> {
     let document = Document::parse(source).ok()?;
     Some(problem_at(&document, find_newer_syntax(&document.value)?, String::new()))
+}
+
+/// Returns the limit of events of a valid definition. Most declare none, and aren't parsed.
+pub(crate) fn declared_events_max(source: &str) -> u64 {
+    // An escape may spell the name of the field.
+    let document = (source.contains(MAX_EVENTS) || source.contains("\\u")).then(|| Document::parse(source).ok());
+    document.flatten().map_or(tiebeam_states::limits::EVENTS_MAX, |document| events_max(&document.value))
 }
 
 fn problem_at(document: &Document, location: Location, message: String) -> DefinitionProblem {

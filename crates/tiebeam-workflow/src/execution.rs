@@ -10,6 +10,7 @@ use bytes::Bytes;
 use tiebeam_states::definition::StateMachine;
 use tiebeam_states::execution::{Event as Input, Execution, Identity, Outcome, Output, TaskId, TaskRequest, TimerId};
 use tiebeam_states::history::HistoryEvent;
+use tiebeam_states::limits::EVENTS_MAX;
 use tiebeam_states::value::Value;
 use tiebeam_wire::checksum::crc32c;
 
@@ -50,6 +51,7 @@ pub(crate) struct ExecutionState {
     /// Whether the last event was a failure or a cancellation. A retry that leaves this event in place is a redrive.
     has_failed: bool,
     records_iterations: bool,
+    events_max: u64,
 }
 
 /// The interpreter's work for one event. It owns the interpreter meanwhile, so that any thread can run it.
@@ -134,7 +136,14 @@ impl ExecutionState {
             first_attempts_ms: BTreeMap::new(),
             has_failed: false,
             records_iterations: false,
+            events_max: EVENTS_MAX,
         })
+    }
+
+    /// Sets the number of events at which the execution fails.
+    pub(crate) const fn with_events_max(mut self, events_max: u64) -> Self {
+        self.events_max = events_max;
+        self
     }
 
     /// Makes the interpreter keep the iterations of its map runs. Must be called before the first event.
@@ -144,7 +153,9 @@ impl ExecutionState {
 
     fn new_execution(&self, seed: [u64; 2]) -> Execution {
         let identity = Identity { seed, ..self.identity.clone() };
-        let mut execution = Execution::new(Arc::clone(&self.machine), identity).with_map_run_prefix(AWS_ARN_PREFIX);
+        let mut execution = Execution::new(Arc::clone(&self.machine), identity)
+            .with_map_run_prefix(AWS_ARN_PREFIX)
+            .with_events_max(self.events_max);
         if self.records_iterations {
             execution.record_iterations();
         }

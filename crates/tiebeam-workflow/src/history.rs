@@ -9,7 +9,7 @@ use tiebeam_states::history::HistoryEvent;
 use tiebeam_states::value::{Fields, Value};
 
 use crate::client::WorkflowsError;
-use crate::definition::parse_definition;
+use crate::definition::{declared_events_max, parse_definition};
 use crate::event::{Event, RecordedEvent, effective};
 use crate::execution::{Budget, ExecutionState};
 use crate::failure::Failure;
@@ -105,7 +105,7 @@ pub(crate) fn execution(source: &str, details: &InstanceDetails) -> Result<Execu
         input: details.input.clone(),
         at_ms: details.started_ms,
     };
-    ExecutionState::new(Arc::new(machine), &details.view.id, &start)
+    Ok(ExecutionState::new(Arc::new(machine), &details.view.id, &start)?.with_events_max(declared_events_max(source)))
 }
 
 /// Returns the events that AWS Step Functions would have recorded, without those that a retry has undone.

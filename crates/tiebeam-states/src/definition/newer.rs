@@ -1,6 +1,6 @@
 //! Finds the parts of a definition that interpreters before cluster version 3 refuse or misread.
 
-use super::{Location, QueryLanguage, Resource, Template};
+use super::{Location, MAX_EVENTS, QueryLanguage, Resource, Template};
 use crate::definition::fields::Problems;
 use crate::intrinsic::Call;
 use crate::path::Path;
@@ -10,7 +10,8 @@ use crate::value::Value;
 /// resources that they can't call.
 #[must_use]
 pub fn find_newer_syntax(definition: &Value) -> Option<Location> {
-    find(definition, "", &Location::default())
+    let root = Location::default();
+    definition.get(MAX_EVENTS).map(|_| root.field(MAX_EVENTS)).or_else(|| find(definition, "", &root))
 }
 
 fn find(value: &Value, field: &str, location: &Location) -> Option<Location> {
@@ -55,6 +56,7 @@ mod tests {
     fn only_syntax_that_older_interpreters_lack_is_found() {
         let found = |state: &str| find_newer_syntax(&Value::parse(state).unwrap()).map(|at| at.to_string());
         for (state, location) in [
+            (r#"{"MaxEvents":50000}"#, "/MaxEvents"),
             (r#"{"A":{"OutputPath":"$.a.[0]"}}"#, "/A/OutputPath"),
             (r#"{"a.$":"States.Array(States.ArrayLength($.a[?(@.b==c)]))"}"#, "/a.$"),
             (r#"[{"Resource":"arn:aws-cn:states:::states:startExecution"}]"#, "[0]/Resource"),

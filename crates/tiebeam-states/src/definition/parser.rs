@@ -9,6 +9,7 @@ use super::choice::Rule;
 use super::fields::{Fields, Problems};
 use super::links;
 use super::map::Map;
+use super::max_events::{self, MAX_EVENTS};
 use super::problem::{Location, Problem, ProblemCode, Severity};
 use super::resource::Resource;
 use super::template::{Operand, QueryLanguage, Source, Template};
@@ -41,9 +42,11 @@ fn machine(definition: &Value, problems: &mut Problems) -> Option<StateMachine> 
         return None;
     }
     let fields = Fields::new(definition, &Location::default(), problems)?;
-    let known = ["States", "StartAt", "QueryLanguage", "TimeoutSeconds", "Version", "Comment", SEARCH_ATTRIBUTES];
+    let known =
+        ["States", "StartAt", "QueryLanguage", "TimeoutSeconds", "Version", "Comment", SEARCH_ATTRIBUTES, MAX_EVENTS];
     fields.refuse_others(&known, "a state machine", problems);
     attributes::parse(&fields, problems);
+    max_events::parse(&fields, problems);
     if let Some(version) = fields.text("Version", problems)
         && &*version != "1.0"
     {

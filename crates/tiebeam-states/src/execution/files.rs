@@ -169,7 +169,9 @@ impl Execution {
 
     /// Describes an iteration as AWS Step Functions describes the child execution that runs it.
     fn describe_iteration(&self, run: &MapRun, index: usize, iteration: &Iteration, output: Option<Value>) -> Value {
-        let machine = &self.identity.state_machine_id;
+        // The name of a run continues that of its map, as in `arn:aws:states:REGION:ACCOUNT:mapRun:MACHINE/LABEL:ID`.
+        let label_at = run.arn.find('/').unwrap_or_default();
+        let machine = run.arn[label_at..].find(':').map_or(&*run.arn, |length| &run.arn[..label_at + length]);
         let included = || Value::object([("Included", Value::from(true))]);
         let mut fields = Fields::new();
         let mut add = |name: &str, value: Value| drop(fields.insert(name.into(), value));
@@ -178,7 +180,7 @@ impl Execution {
         add("InputDetails", included());
         add("Name", index.to_string().into());
         add("StartDate", timestamp::format(iteration.started_ms).into());
-        add("StateMachineArn", Arc::clone(machine).into());
+        add("StateMachineArn", machine.replacen(":mapRun:", ":stateMachine:", 1).into());
         add("Status", if output.is_some() { "SUCCEEDED" } else { "FAILED" }.into());
         add("StopDate", timestamp::format(iteration.stopped_ms).into());
         if let Some(output) = output {

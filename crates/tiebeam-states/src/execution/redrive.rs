@@ -11,7 +11,6 @@ use super::map_run::RunStatus;
 use super::{Execution, Phase};
 use crate::definition::StateKind;
 use crate::history::HistoryKind;
-use crate::limits::EVENTS_MAX;
 
 /// The branches that a redrive continues.
 #[derive(Debug, Default)]
@@ -62,7 +61,7 @@ impl Execution {
     /// states, nothing was compensated, and its history has room.
     #[must_use]
     pub fn can_redrive(&self) -> bool {
-        self.phase == Phase::Ended && self.redrive.root.is_some() && self.event_count < EVENTS_MAX - 2
+        self.phase == Phase::Ended && self.redrive.root.is_some() && self.event_count + 2 < self.events_max
     }
 
     /// Continues the execution at `now_ms`, or returns false if it [can't](Execution::can_redrive). Call

@@ -3,6 +3,7 @@
 use std::sync::Arc;
 
 use super::branch::{Branch, BranchId, Pending, Purpose};
+use super::test_state::DEFAULT_STATE_NAME;
 use super::{Execution, TimerId};
 use crate::definition::{QueryLanguage, State, StateKind, Wait};
 use crate::evaluation::{ExpressionScope, wait_seconds, wait_timestamp};
@@ -51,8 +52,7 @@ impl Execution {
     /// Fails the execution, since its history has no room for the next state or attempt of a branch.
     pub(super) fn end_full(&mut self, id: BranchId) {
         let previous_event = self.branches.get(&id).map_or(0, |branch| branch.previous_event);
-        let cause =
-            format!("The execution reached the maximum number of history events ({}).", crate::limits::EVENTS_MAX);
+        let cause = format!("The execution reached the maximum number of history events ({}).", self.events_max);
         self.end_failed(previous_event, Failure::runtime(cause));
     }
 
@@ -226,13 +226,15 @@ impl Execution {
         }
         let name = |id: &str| Value::from(id.rsplit(':').next().unwrap_or_default());
         let identity = &self.identity;
+        let lacks_role = self.is_test && identity.role_arn.is_empty();
+        let role = if lacks_role { Value::Null } else { Arc::clone(&identity.role_arn).into() };
         let execution = [
             ("Id", Some(Value::from(Arc::clone(&identity.id)))),
             ("Input", Some(self.input.clone())),
             ("Name", Some(name(&identity.id))),
             ("RedriveCount", identity.redrive_count.map(Value::from)),
             ("RedriveTime", self.redrive.last_ms.map(|at_ms| timestamp::format(at_ms).into())),
-            ("RoleArn", Some(Arc::clone(&identity.role_arn).into())),
+            ("RoleArn", Some(role)),
             ("StartTime", Some(timestamp::format(self.started_ms).into())),
         ];
         let execution = Value::object(execution.into_iter().filter_map(|(name, value)| Some((name, value?))));
@@ -241,7 +243,9 @@ impl Execution {
             ("Name", name(&identity.state_machine_id)),
         ]);
         let mut state = Fields::new();
-        state.insert("Name".into(), Arc::clone(&branch.state_name).into());
+        // AWS Step Functions tests each state under this name.
+        let name = if self.is_test { DEFAULT_STATE_NAME.into() } else { Arc::clone(&branch.state_name).into() };
+        state.insert("Name".into(), name);
         state.insert("EnteredTime".into(), timestamp::format(branch.entered_ms).into());
         if matches!(branch.state().kind, StateKind::Task(_) | StateKind::Parallel { .. } | StateKind::Map(_)) {
             state.insert("RetryCount".into(), branch.retries.iter().sum::<u64>().into());

@@ -4,6 +4,7 @@ mod request;
 
 use std::sync::Arc;
 
+pub(super) use self::request::DEFAULT_STATE_NAME;
 pub use self::request::TestStateError;
 use self::request::{Mock, check_context, check_error_origin, find, invalid, machine, mock};
 use super::branch::{Branch, BranchId, Purpose};
@@ -61,7 +62,7 @@ impl StateTest {
         (execution.phase, execution.now_ms, execution.started_ms) = (Phase::Running, now_ms, now_ms);
         let input = request.get("input").cloned().unwrap_or_else(Value::empty_object);
         execution.input = input.clone();
-        execution.given_context = request.get("context").cloned();
+        (execution.given_context, execution.is_test) = (request.get("context").cloned(), true);
         let variables = request.get("variables").and_then(Value::as_object).cloned().unwrap_or_default();
         let setting = |name: &str| request.get("stateConfiguration").and_then(|settings| settings.get(name));
         let count = |name: &str| setting(name).and_then(Value::as_i64).and_then(|count| u64::try_from(count).ok());

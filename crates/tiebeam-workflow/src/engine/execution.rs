@@ -23,7 +23,7 @@ use self::calls::RunningTask;
 use super::instance::InstanceArgs;
 use super::parked::{Parked, ParkedRun};
 use crate::command::{Append, Command, Message, Refusal, Reply, Sleep};
-use crate::definition::parse_definition;
+use crate::definition::{declared_events_max, parse_definition};
 use crate::event::{Event, StepId};
 use crate::execution::{ExecutionState, TIMED_OUT, UPDATE_MAP_RUN, latest_deadline_ms, map_run_updated, parse};
 use crate::limits::{CAUSE_BYTES_MAX, ERROR_BYTES_MAX, JOURNAL_BYTES_MAX, STEP_BYTES_MAX, truncate_error, truncate_to};
@@ -133,12 +133,14 @@ fn position(args: &InstanceArgs) -> u32 {
     args.parked.as_ref().map_or_else(|| args.load.journal.position(), |parked| parked.position)
 }
 
-async fn parse_source(name: &str, source: String) -> Result<StateMachine, Halt> {
-    let parsed = if source.len() <= PARSED_INLINE_BYTES_MAX {
-        parse_definition(&source)
+/// Returns a state machine with its limit of events.
+async fn parse_source(name: &str, source: String) -> Result<(StateMachine, u64), Halt> {
+    let is_small = source.len() <= PARSED_INLINE_BYTES_MAX;
+    let parse = move || parse_definition(&source).map(|machine| (machine, declared_events_max(&source)));
+    let parsed = if is_small {
+        parse()
     } else {
-        let parsed = tiebeam_world::blocking(move || parse_definition(&source)).await;
-        parsed.map_err(|error| Halt::Stuck(error.to_string()))?
+        tiebeam_world::blocking(parse).await.map_err(|error| Halt::Stuck(error.to_string()))?
     };
     parsed.map_err(|problems| {
         let first = problems.first().map_or_else(String::new, ToString::to_string);
@@ -161,10 +163,10 @@ impl Runner {
         let (execution, compensating_step, deadline_ms) = match parked {
             Some(ParkedRun { run: Parked::Execution(execution, step), .. }) => (*execution, step, None),
             _ => {
-                let machine = parse_source(&load.start.definition, source).await?;
+                let (machine, events_max) = parse_source(&load.start.definition, source).await?;
                 let deadline_ms = ends_first.then(|| latest_deadline_ms(&machine, &load)).flatten();
                 let execution = ExecutionState::new(Arc::new(machine), &id, &load.start).map_err(Halt::Stuck)?;
-                (execution, compensating_step(load.journal.events()), deadline_ms)
+                (execution.with_events_max(events_max), compensating_step(load.journal.events()), deadline_ms)
             }
         };
         let mut runner = Self {

@@ -7,7 +7,7 @@ use crate::failure::Failure;
 use crate::value::{Fields, Value};
 
 /// The name of the state if the request doesn't name one.
-const DEFAULT_STATE_NAME: &str = "StateName";
+pub(in crate::execution) const DEFAULT_STATE_NAME: &str = "StateName";
 
 /// Why a request is refused.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]

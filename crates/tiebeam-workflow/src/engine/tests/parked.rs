@@ -94,3 +94,30 @@ async fn execution_that_has_used_half_of_its_events_counts_as_large() {
     log.until(|partition| partition.queued(0, 1).is_empty()).await;
     assert_eq!(log.read(Partition::large_journals), 1);
 }
+
+/// Fails if the engine kept to the default limit, or if a lower limit were ignored.
+#[tokio::test(start_paused = true)]
+async fn definition_declares_its_limit_of_events() {
+    let source = |limit: u64| {
+        format!(
+            r#"{{"MaxEvents":{limit},"StartAt":"Count","States":{{
+            "Count":{{"Type":"Pass","Parameters":{{"left.$":"States.MathAdd($.left, -1)"}},"Next":"More"}},
+            "More":{{"Type":"Choice","Choices":[{{"Variable":"$.left","NumericGreaterThan":0,"Next":"Count"}}],
+                "Default":"Done"}},
+            "Done":{{"Type":"Succeed"}}}}}}"#
+        )
+    };
+    for (limit, result) in [
+        (250_000, r#"Completed {"left":0}"#),
+        (100, "Failed States.Runtime: The execution reached the maximum number of history events (100)."),
+    ] {
+        let log = MemoryLog::new();
+        log.start_definition("i", &source(limit), r#"{"left":10000}"#);
+        log.lead(1);
+        let _engine = engine(&log, tasks(&Endpoint::default()), Config::default()).await;
+        log.until(|partition| partition.counts().running == 0).await;
+        assert_eq!(log.result("i"), result);
+    }
+    let problems = crate::parse_definition(&source(250_001)).unwrap_err();
+    assert!(problems[0].to_string().contains("/MaxEvents"), "{problems:?}");
+}
