@@ -2,6 +2,7 @@ mod change_feed;
 mod lease;
 mod lock;
 mod poll;
+mod put;
 mod recipes;
 mod session;
 mod snapshot;
@@ -12,7 +13,6 @@ use std::pin::pin;
 use std::sync::Arc;
 use std::time::Duration;
 
-use bytes::Bytes;
 use futures::future::BoxFuture;
 use tiebeam_log::{COMMAND_BYTES_MAX, Client, ClientError, Route};
 use tiebeam_metrics::Scrape;
@@ -21,6 +21,7 @@ use tiebeam_wire::codec::DecodeError;
 use self::change_feed::ChangeFeed;
 pub use self::lease::Lease;
 pub use self::lock::HeldLock;
+pub use self::put::{Put, PutValue};
 use self::session::{NoRequestId, PendingRequest, Session};
 pub use self::watch::Watch;
 use crate::message::{Command, CommandReply, Query, QueryReply, decode, encode};
@@ -189,20 +190,12 @@ impl Kv {
         })
     }
 
-    /// Sets `key`, whether or not it exists, and returns the revision of the change.
+    /// Deletes one key, or the [`Keys`] with a prefix or in a range. Returns the revision at which that was done.
     ///
     /// # Errors
     /// Fails as [`Kv::txn`] does.
-    pub async fn put(&self, key: &str, value: impl Into<Bytes> + Send) -> Result<Revision, KvError> {
-        self.commit_op(Op::put(key, value)).await
-    }
-
-    /// Deletes `keys` and returns the revision at which that was done.
-    ///
-    /// # Errors
-    /// Fails as [`Kv::txn`] does.
-    pub async fn delete(&self, keys: Keys) -> Result<Revision, KvError> {
-        self.commit_op(Op::Delete(keys)).await
+    pub async fn delete(&self, keys: impl Into<Keys>) -> Result<Revision, KvError> {
+        self.commit_op(Op::Delete(keys.into())).await
     }
 
     async fn commit_op(&self, op: Op) -> Result<Revision, KvError> {

@@ -32,7 +32,7 @@ pub mod testkit;
 mod txn;
 
 pub use change::{Change, Changes};
-pub use client::{HeldLock, Kv, KvError, Lease, Page, Watch};
+pub use client::{HeldLock, Kv, KvError, Lease, Page, Put, PutValue, Watch};
 #[allow(deprecated, reason = "programs written against a release use this name")]
 pub use deprecated::Seat;
 pub use lease_id::{LEASE_MAX, LEASE_MIN, LEASES_MAX, LeaseId};

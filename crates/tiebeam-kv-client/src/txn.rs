@@ -43,6 +43,24 @@ pub enum Keys {
     Range(String, String),
 }
 
+impl From<String> for Keys {
+    fn from(key: String) -> Self {
+        Self::One(key)
+    }
+}
+
+impl From<&String> for Keys {
+    fn from(key: &String) -> Self {
+        Self::One(key.clone())
+    }
+}
+
+impl From<&str> for Keys {
+    fn from(key: &str) -> Self {
+        Self::One(key.to_owned())
+    }
+}
+
 impl Keys {
     /// Returns whether `key` is selected.
     #[must_use]

@@ -21,5 +21,6 @@
 #[doc(inline)]
 pub use tiebeam_node::kv::{
     Change, Changes, Compare, HeldLock, InvalidTxn, KEY_BYTES_MAX, Keys, Kv, KvError, LEASE_MAX, LEASE_MIN, Lease,
-    LeaseId, OPS_MAX, Op, Page, Pair, Revision, Test, Txn, TxnReply, VALUE_BYTES_MAX, Watch, settings, table,
+    LeaseId, OPS_MAX, Op, Page, Pair, Put, PutValue, Revision, Test, Txn, TxnReply, VALUE_BYTES_MAX, Watch, settings,
+    table,
 };

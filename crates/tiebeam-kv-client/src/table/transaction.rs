@@ -36,16 +36,27 @@ impl Kv {
         Ok(self.transaction_with_revision(act).await?.0)
     }
 
-    /// As [`Kv::transaction`], and also returns the revision at which the writes were applied.
-    pub(crate) async fn transaction_with_revision<T: Send>(
+    /// As [`Kv::transaction`], for an `act` that fails with an error of the caller's.
+    ///
+    /// # Errors
+    /// As [`Kv::transaction`].
+    pub async fn try_transaction<T: Send, E: From<TableError>>(
         &self,
-        act: impl for<'a> Fn(&'a mut Transaction) -> BoxFuture<'a, Result<T, TableError>> + Send + Sync,
-    ) -> Result<(T, Revision), TableError> {
+        act: impl for<'a> Fn(&'a mut Transaction) -> BoxFuture<'a, Result<T, E>> + Send + Sync,
+    ) -> Result<T, E> {
+        Ok(self.transaction_with_revision(act).await?.0)
+    }
+
+    /// As [`Kv::try_transaction`], and also returns the revision at which the writes were applied.
+    pub(crate) async fn transaction_with_revision<T: Send, E: From<TableError>>(
+        &self,
+        act: impl for<'a> Fn(&'a mut Transaction) -> BoxFuture<'a, Result<T, E>> + Send + Sync,
+    ) -> Result<(T, Revision), E> {
         let mut retries = RetryBackoff::default();
         loop {
             let mut rows = self.begin_transaction();
             let result = act(&mut rows).await?;
-            if let Some(revision) = rows.commit().await? {
+            if let Some(revision) = rows.commit().await.map_err(TableError::from)? {
                 return Ok((result, revision));
             }
             retries.wait().await?;
