@@ -66,7 +66,7 @@ demo: ## build, start five nodes, stream the flights, kill nodes on the way, pri
 ##@ Deeper checks of the code
 .PHONY: sim power oracle loom sanitize mutations fuzz advisories
 
-sim: ## run SEEDS seeds of clusters with actors, keys, topics and workflows on virtual time, under faults, or one SEED again
+sim: ## run SEEDS seeds of clusters with actors, keys, topics, workflows and durable actors on virtual time, under faults, or one SEED again
 	cargo build --release -q --locked -p tiebeam-sim
 	$(TARGET)/release/tiebeam-sim $(if $(SEED),--seed $(SEED),--seeds $(SEEDS) --from $(FROM)) $(ARGS)
 
@@ -189,7 +189,7 @@ chaos: ## inject faults into the testbed under load, and check what clients saw;
 	$(TARGET)/release/chaos $(ARGS)
 
 ##@ Benchmarks
-.PHONY: bench-peers bench-actor bench-net bench-kv bench-topics bench-pipeline bench-workflow bench-foundation
+.PHONY: bench-peers bench-actor bench-net bench-kv bench-topics bench-pipeline bench-workflow bench-durable bench-foundation
 
 bench-peers: ## install what the benchmarks compare with, where that is allowed
 	scripts/bench-peers.sh
@@ -217,6 +217,10 @@ bench-pipeline: ## measure pipelines beside tokio tasks and a stream of futures;
 bench-workflow: ## measure workflows of five steps, on a core and on an edge, beside Temporal's development server; table, and target/bench/workflow.json
 	cargo build --release --locked --manifest-path testbed/bench-workflow/Cargo.toml --target-dir $(TARGET)
 	$(TARGET)/release/bench-workflow
+
+bench-durable: ## measure durable actors beside keys and PostgreSQL; table, and target/bench/durable.json; 10 million actors with ARGS=scale
+	cargo build --release --locked --manifest-path testbed/bench-durable/Cargo.toml --target-dir $(TARGET)
+	$(TARGET)/release/bench-durable $(ARGS)
 
 bench-foundation: ## measure settings, events and metrics; table, and target/bench/foundation.json; memory with ARGS="--soak 10" or ARGS="--idle OLD NEW"
 	cargo build --release --locked --manifest-path testbed/bench-foundation/Cargo.toml --target-dir $(TARGET)

@@ -6,7 +6,7 @@ set -euo pipefail
 
 # Each peer has a command or file pattern that shows whether it is installed, and a package name.
 peers=("erlc erlang-base" "/usr/lib/erlang/lib/ssl-*/ebin/ssl.app erlang-ssl" "openssl openssl" "etcd etcd-server"
-  "redis-server redis-server")
+  "redis-server redis-server" "/usr/lib/postgresql/*/bin/pgbench postgresql")
 
 as_root=()
 if [ "$(id -u)" != 0 ]; then

@@ -164,6 +164,17 @@ groups:
         annotations:
           summary: "Actors on {{ $labels.instance }} get more messages than they can handle"
           todo: Find the process whose mailbox is full, and give it help or less to do.
+      - alert: TiebeamDurableDeadLetters
+        expr: sum by (kind) (tiebeam_durable_dead_letters) > 0
+        annotations:
+          summary: "{{ $value }} messages of the durable actors {{ $labels.kind }} have failed too often"
+          todo: tiebeam durable dead-letters has the errors. Fix the cause, then retry or discard them.
+      - alert: TiebeamDurableEffectsWait
+        expr: max by (to) (tiebeam_durable_outbox_blocked) == 1
+        for: 5m
+        annotations:
+          summary: "Effects of durable actors wait for {{ $labels.to }}"
+          todo: tiebeam durable list says why. Create the topic or deploy the workflow, and they arrive.
       - alert: TiebeamWorkflowJournalsLarge
         expr: sum(tiebeam_workflow_large_journals) > 0
         annotations:

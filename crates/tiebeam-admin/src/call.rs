@@ -1,3 +1,4 @@
+use axum::http::HeaderValue;
 use tokio::sync::OwnedSemaphorePermit;
 
 use crate::access::Caller;
@@ -11,11 +12,22 @@ use crate::source::Source;
 pub struct Call {
     server: ServerState,
     caller: Caller,
+    idempotency_key: Option<HeaderValue>,
 }
 
 impl Call {
-    pub(crate) const fn new(server: ServerState, caller: Caller) -> Self {
-        Self { server, caller }
+    pub(crate) const fn new(server: ServerState, caller: Caller, idempotency_key: Option<HeaderValue>) -> Self {
+        Self { server, caller, idempotency_key }
+    }
+
+    /// Returns the header `Idempotency-Key`, without the quotation marks that its specification asks for.
+    ///
+    /// # Errors
+    /// Returns a [`Problem`] if it isn't UTF-8.
+    pub fn idempotency_key(&self) -> Result<Option<&str>, Problem> {
+        let Some(header) = &self.idempotency_key else { return Ok(None) };
+        let text = str::from_utf8(header.as_bytes()).map_err(|_| Problem::invalid("Idempotency-Key is not UTF-8"))?;
+        Ok(Some(text.strip_prefix('"').and_then(|rest| rest.strip_suffix('"')).unwrap_or(text)))
     }
 
     /// Returns the node.

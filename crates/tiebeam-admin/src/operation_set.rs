@@ -156,8 +156,9 @@ impl Operations {
         for Handled { declaration, handler, limits } in self.handled {
             let method = MethodFilter::try_from(declaration.method.clone()).expect("it is a standard method");
             let mut route =
-                on(method, async move |State(server), Extension(caller): Extension<Caller>, path, request| {
-                    handle(declaration, &*handler, Call::new(server, caller), path, request).await
+                on(method, async move |State(server), Extension(caller): Extension<Caller>, path, request: Request| {
+                    let call = Call::new(server, caller, request.headers().get("idempotency-key").cloned());
+                    handle(declaration, &*handler, call, path, request).await
                 });
             if let Some(limits) = limits {
                 route = route.route_layer(middleware::from_fn_with_state(limits, rate_limit::limit));

@@ -22,12 +22,19 @@ const ERROR_BYTES_MAX: usize = 64 * 1024;
 pub struct Problem {
     status: StatusCode,
     reason: String,
+    data: Option<Box<serde_json::Value>>,
 }
 
 impl Problem {
     /// Creates a problem with any status.
     pub fn new(status: StatusCode, reason: impl Display) -> Self {
-        Self { status, reason: reason.to_string() }
+        Self { status, reason: reason.to_string(), data: None }
+    }
+
+    /// Adds the member `data` to the answer, for programs.
+    #[must_use]
+    pub fn with_data(self, data: serde_json::Value) -> Self {
+        Self { data: Some(Box::new(data)), ..self }
     }
 
     /// Status 400: the request is invalid.
@@ -81,7 +88,7 @@ impl Display for Problem {
 
 impl IntoResponse for Problem {
     fn into_response(self) -> Response {
-        let Self { status, reason } = self;
+        let Self { status, reason, data } = self;
         let details = ProblemDetails {
             kind: "about:blank".to_owned(),
             title: status.canonical_reason().unwrap_or("Error").to_owned(),
@@ -89,8 +96,16 @@ impl IntoResponse for Problem {
             detail: reason.clone(),
             error: reason,
         };
-        (status, [(header::CONTENT_TYPE, PROBLEM_JSON)], axum::Json(details)).into_response()
+        (status, [(header::CONTENT_TYPE, PROBLEM_JSON)], axum::Json(Extended { details, data })).into_response()
     }
+}
+
+#[derive(serde::Serialize)]
+struct Extended {
+    #[serde(flatten)]
+    details: ProblemDetails,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    data: Option<Box<serde_json::Value>>,
 }
 
 /// Answers with the reason why a request failed.

@@ -16,6 +16,7 @@ pub mod binding;
 mod cache;
 mod chaos;
 pub mod deployment;
+pub mod durable;
 mod event;
 mod health;
 mod key;

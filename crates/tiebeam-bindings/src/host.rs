@@ -7,6 +7,7 @@ use std::time::Duration;
 use futures::FutureExt;
 use futures::future::BoxFuture;
 use tiebeam_api::binding::{BindingTarget, Bindings, Connection};
+use tiebeam_durable::DurableActors;
 use tiebeam_gateway::Gateway;
 use tiebeam_http::{AllowedHosts, HttpTasks};
 use tiebeam_kv::settings::Settings;
@@ -17,13 +18,13 @@ use tiebeam_subsystem::Context;
 use tiebeam_topics::Topics;
 use tiebeam_workflow::binding::{self, BoundRunner, Dispatched, TaskName};
 use tiebeam_workflow::limits::ACTIVITY_NAME_BYTES_MAX;
-use tiebeam_workflow::{TaskCall, TaskError, TaskRunner};
+use tiebeam_workflow::{TaskCall, TaskError, TaskRunner, durable_method};
 
 use crate::check::check_name;
 use crate::credentials::{CredentialSource, until_available};
 use crate::store::BindingStore;
 use crate::task::{BoundTask, binding_failed};
-use crate::{keys, requests, topics};
+use crate::{actors, keys, requests, topics};
 
 /// The subsystem of bindings. Every node serves their operations, and the cores run their tasks. Cheap to clone.
 #[derive(Clone)]
@@ -33,6 +34,7 @@ pub struct BindingHost {
     pub(crate) credentials: CredentialSource,
     topics: Topics,
     gateway: Gateway,
+    actors: DurableActors,
     /// Sends the requests to storages.
     #[cfg_attr(not(feature = "object-store"), allow(dead_code, reason = "only storages need it"))]
     http: Arc<HttpTasks>,
@@ -41,10 +43,16 @@ pub struct BindingHost {
 impl BindingHost {
     /// Makes the subsystem. Storages must be among `hosts`.
     #[must_use]
-    pub fn new(context: &Context, topics: Topics, gateway: Gateway, hosts: AllowedHosts) -> Self {
+    pub fn new(
+        context: &Context,
+        topics: Topics,
+        gateway: Gateway,
+        actors: DurableActors,
+        hosts: AllowedHosts,
+    ) -> Self {
         let credentials = CredentialSource::new(Settings::new(context.kv.clone(), &*context.name));
         let (store, http) = (BindingStore::new(context.kv.clone()), Arc::new(HttpTasks::new(hosts)));
-        Self { context: context.clone(), store, credentials, topics, gateway, http }
+        Self { context: context.clone(), store, credentials, topics, gateway, actors, http }
     }
 
     async fn dispatch(&self, task: &BoundTask, all: &Bindings) -> Result<Dispatched, TaskError> {
@@ -121,6 +129,9 @@ impl BoundRunner for BindingHost {
     ) -> BoxFuture<'static, Result<Dispatched, TaskError>> {
         let host = self.clone();
         async move {
+            if let Some(method) = durable_method(&call.resource) {
+                return actors::call(&host.actors, method, &call).await.map(Dispatched::Done);
+            }
             let all = until_available(|| host.store.read()).await?;
             match TaskName::of(&call.resource, &call.input) {
                 Some(name) => host.dispatch(&BoundTask { call, name, role, http }, &all).await,

@@ -11,6 +11,7 @@
 //! - Secrets are added to a request after the journal has its task, and are removed from its result and its error.
 //! - As all tasks, these are done at least once.
 
+mod actors;
 mod check;
 mod credentials;
 mod host;

@@ -17,8 +17,8 @@ use clap::{CommandFactory, FromArgMatches, Parser, Subcommand};
 use tiebeam_commands::exit::{FAILED, print_error};
 use tiebeam_commands::global::GlobalArgs;
 use tiebeam_commands::{
-    actor, alerts, audit, backup, ca, cache, chaos, cluster, config, deploy, events, http, kv, logs, metrics, pipeline,
-    qa, route, schedule, service, task, topic, upgrade, workflow,
+    actor, alerts, audit, backup, ca, cache, chaos, cluster, config, deploy, durable, events, http, kv, logs, metrics,
+    pipeline, qa, route, schedule, service, task, topic, upgrade, workflow,
 };
 use tiebeam_node::StartError;
 
@@ -105,6 +105,8 @@ enum Command {
     Qa(qa::QaArgs),
     /// Send records and events to topics, workflows, services and webhooks by stored rules.
     Route(route::RouteArgs),
+    /// Call, show and delete durable actors.
+    Durable(durable::DurableArgs),
     /// Start workflows by cron expressions and at intervals.
     Schedule(schedule::ScheduleArgs),
     /// See the cluster's services, and register some of your own.
@@ -201,6 +203,7 @@ fn run(command: Command) -> Result<ExitCode> {
         Command::Proxy(args) => proxy::run(&args)?,
         Command::Pipeline(args) => return pipeline::run(args),
         Command::Route(args) => return route::run(args),
+        Command::Durable(args) => return durable::run(args),
         Command::Schedule(args) => return schedule::run(args),
         Command::Service(args) => return service::run(args),
         Command::Topics(command) => return topic::run(command),

@@ -65,19 +65,7 @@ fn applications() -> Vec<Arc<dyn Application>> {
 fn run_node(config: Option<PathBuf>, exit_with_stdin: bool) -> ExitCode {
     let mut program = Program::with_config(config).optional_apps(applications());
     if exit_with_stdin {
-        program = program.stop_with_parent(Box::pin(end_of_stdin()));
+        program = program.stop_with_stdin();
     }
     program.run()
-}
-
-/// Waits on a separate thread, since a read of standard input can't be cancelled and would delay the end of the
-/// runtime.
-async fn end_of_stdin() {
-    let (tx, rx) = tokio::sync::oneshot::channel::<()>();
-    std::thread::spawn(move || {
-        let _ = std::io::copy(&mut std::io::stdin(), &mut std::io::sink());
-        drop(tx);
-    });
-    // The thread never sends a value. Dropping the sender signals its end.
-    let _ = rx.await;
 }

@@ -16,6 +16,7 @@ pub mod cluster;
 mod cluster_health;
 pub mod config;
 pub mod deploy;
+pub mod durable;
 pub mod events;
 pub mod exit;
 pub mod global;

@@ -8,6 +8,8 @@
 //! - Independent parts, such as keys, are checked one by one: a history is linearizable if and only if each
 //!   part is, and the search grows quickly with the number of concurrent operations.
 //!
+//! [`transfers`] checks another kind of history: that of money which moves between accounts.
+//!
 //! This crate is only for tests. It doesn't check other guarantees, such as the serializability of transactions over
 //! several keys.
 //!
@@ -17,6 +19,7 @@
 
 mod order;
 mod register;
+pub mod transfers;
 
 use std::collections::HashSet;
 use std::fmt::Debug;

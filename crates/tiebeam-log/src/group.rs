@@ -125,6 +125,16 @@ impl<S: StateMachine> Group<S> {
         self.replica.proposal_batcher.set(batch)
     }
 
+    /// Passes proposals of other nodes and clients to `serve` before [`StateMachine::prepare`] sees them. Those that it
+    /// takes never enter the log, so a service beside the leader gets its requests by the routing and the retries of
+    /// proposals. Ends when the guard is dropped.
+    pub fn intercept_proposals(
+        &self,
+        serve: impl Fn(Bytes) -> Result<BatchedReply, Bytes> + Send + Sync + 'static,
+    ) -> BatchingGuard {
+        self.replica.interceptor.set(serve)
+    }
+
     /// Reads the applied state of this replica, which may lag behind the leader's. Keep `read` short: it holds up
     /// apply.
     pub fn read<R>(&self, read: impl FnOnce(&S) -> R) -> R {

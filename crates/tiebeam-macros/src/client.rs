@@ -94,6 +94,7 @@ pub(crate) fn client(owner: &Owner<'_>, methods: &[Method]) -> TokenStream {
             }
         }
     });
+    let of_virtual_actors = virtual_client(owner, methods);
     quote! {
         #[doc = #docs]
         #lint_allowances
@@ -101,7 +102,47 @@ pub(crate) fn client(owner: &Owner<'_>, methods: &[Method]) -> TokenStream {
             #(#declared)*
         }
         #(#implemented)*
+        #of_virtual_actors
     }
+}
+
+/// Generates the trait for the references of virtual actors and singletons. Only messages with a tag reach those.
+fn virtual_client(owner: &Owner<'_>, methods: &[Method]) -> Option<TokenStream> {
+    let (actor, path) = (owner.ty, quote!(::tiebeam::cluster::virtual_actors));
+    let generate = |method: &Method| {
+        let (Method { name, cfgs, docs, .. }, (names, types)) = (method, method.fields());
+        let (message_type, message, mode) =
+            (owner.message_type(method), owner.message(method, &names), mode(method.reply_mode()));
+        let (future, send) = match method.kind {
+            Kind::Call { .. } => (quote!(VirtualCall), quote!(call)),
+            Kind::Cast => (quote!(VirtualCast), quote!(cast)),
+        };
+        let signature =
+            quote!(fn #name(&self, #(#names: #types),*) -> #path::#future<'_, #actor, #message_type, #mode>);
+        let summary = format!(" Sends `{name}`.\n");
+        let unused = quote!(#[must_use = "nothing is sent until it is awaited"]);
+        (
+            quote!(#(#cfgs)* #[doc = #summary] #(#docs)* #unused #signature;),
+            quote!(#(#cfgs)* #signature { self.#send(#message) }),
+        )
+    };
+    let (declared, defined): (Vec<_>, Vec<_>) =
+        methods.iter().filter(|method| method.tag.is_some()).map(generate).unzip();
+    let (name, vis, lint_allowances) = (format_ident!("{}VirtualClient", owner.name), owner.vis, lint_allowances());
+    let (generics, (parameters, arguments, clause)) = (owner.generics, owner.generics.split_for_impl());
+    let docs = format!(" The messages of `{}` as methods of a virtual actor or a singleton.", owner.name);
+    (!declared.is_empty()).then(|| {
+        quote! {
+            ::tiebeam::__private::with_node! {
+                #[doc = #docs]
+                #lint_allowances
+                #vis trait #name #generics #clause { #(#declared)* }
+
+                #[automatically_derived]
+                impl #parameters #name #arguments for #path::VirtualRef<#actor> #clause { #(#defined)* }
+            }
+        }
+    })
 }
 
 /// Generates the signature of a client method.

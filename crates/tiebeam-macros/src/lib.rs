@@ -1,4 +1,4 @@
-//! The attributes `actor`, `protocol` and `workflow` of the crate [`tiebeam`](https://docs.rs/tiebeam). They generate
+//! The attributes `actor`, `durable`, `protocol` and `workflow` of the crate [`tiebeam`](https://docs.rs/tiebeam). They generate
 //! message types, handlers and clients from plain methods, and typed names from workflow functions.
 //!
 //! The generated code could be written by hand. Nothing is registered or looked up at run time. The names of generated
@@ -9,6 +9,7 @@
 
 mod actor;
 mod client;
+mod durable;
 mod message;
 mod method;
 mod protocol;
@@ -24,6 +25,12 @@ use proc_macro::TokenStream;
 #[proc_macro_attribute]
 pub fn actor(options: TokenStream, item: TokenStream) -> TokenStream {
     actor::expand(options.into(), item.into()).into()
+}
+
+/// Makes a type a durable actor. Documented as `tiebeam::durable`.
+#[proc_macro_attribute]
+pub fn durable(options: TokenStream, item: TokenStream) -> TokenStream {
+    durable::expand(options.into(), item.into()).into()
 }
 
 /// Makes a trait a protocol, or lets an actor serve one. Documented as `tiebeam::protocol`.

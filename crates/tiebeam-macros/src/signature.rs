@@ -158,7 +158,7 @@ fn name(pattern: &Pat, index: usize) -> Ident {
 }
 
 /// Replaces `Self`, which would refer to another type in the generated code.
-fn resolve_self(ty: &Type, owner: &Type) -> Type {
+pub(crate) fn resolve_self(ty: &Type, owner: &Type) -> Type {
     syn::parse2(replaced(ty.to_token_stream(), owner)).unwrap_or_else(|_| ty.clone())
 }
 

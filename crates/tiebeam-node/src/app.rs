@@ -3,6 +3,7 @@
 use std::error::Error;
 
 use futures::future::BoxFuture;
+use tiebeam_durable::DurableCode;
 use tiebeam_topics::consumer::ConsumerSpec;
 use tiebeam_workflow::Registry;
 
@@ -23,6 +24,12 @@ pub trait Application: Send + Sync + 'static {
         let _ = (handle, registry);
     }
 
+    /// Returns the application's durable actors, such as `Account::APP`. The node also runs them for cores that lack
+    /// them. Default: none.
+    fn durable_actors(&self) -> Vec<DurableCode> {
+        Vec::new()
+    }
+
     /// Returns the application's consumers. Each runs beside the leader of every partition of its topic. Default: none.
     fn consumers(&self, handle: &Handle) -> Vec<ConsumerSpec> {
         let _ = handle;
@@ -38,5 +45,20 @@ pub trait Application: Send + Sync + 'static {
     fn report(&self, handle: &Handle) -> Option<String> {
         let _ = handle;
         None
+    }
+}
+
+/// A kind of durable actors is an application by itself.
+impl Application for DurableCode {
+    fn name(&self) -> &'static str {
+        self.kind()
+    }
+
+    fn durable_actors(&self) -> Vec<DurableCode> {
+        vec![*self]
+    }
+
+    fn start(&self, _: Handle, _: toml::Table) -> BoxFuture<'static, Result<(), AppError>> {
+        Box::pin(std::future::ready(Ok(())))
     }
 }

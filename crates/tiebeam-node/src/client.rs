@@ -1,6 +1,7 @@
 use std::net::SocketAddr;
 use std::sync::Arc;
 
+use tiebeam_durable::{Actors, Durable, DurableActors};
 use tiebeam_kv::Kv;
 use tiebeam_kv::settings::Settings;
 use tiebeam_log::{ExternalTransport, Route};
@@ -36,6 +37,7 @@ pub struct Client {
     kv: Kv,
     workflows: Workflows,
     topics: Topics,
+    durable_actors: DurableActors,
 }
 
 impl Client {
@@ -55,8 +57,9 @@ impl Client {
         let replicas = vec![NodeId(0)];
         let kv = Kv::new(client.clone(), Route { group: GroupId::META, replicas: replicas.clone() });
         let workflows = handle::workflows(client.clone(), &replicas, kv.clone());
+        let durable_actors = DurableActors::new(client.clone(), handle::partition_routes(&replicas));
         let topics = tiebeam_topic_host::topics_of_client(&name, kv.clone(), client, connector);
-        Ok(Self { name, kv, workflows, topics })
+        Ok(Self { name, kv, workflows, topics, durable_actors })
     }
 
     /// Returns the cluster's keys.
@@ -75,6 +78,18 @@ impl Client {
     #[must_use]
     pub const fn topics(&self) -> &Topics {
         &self.topics
+    }
+
+    /// Returns the durable actors of the type `A`.
+    #[must_use]
+    pub fn durable<A: Durable>(&self) -> Actors<A> {
+        self.durable_actors.of()
+    }
+
+    /// Returns the durable actors of all kinds, to inspect them or to call them with JSON.
+    #[must_use]
+    pub const fn durable_actors(&self) -> &DurableActors {
+        &self.durable_actors
     }
 
     /// Returns the cluster's workflows.

@@ -47,6 +47,9 @@ pub enum ReloadError {
 #[derive(Debug, thiserror::Error)]
 #[non_exhaustive]
 pub enum StartError {
+    /// Two applications have durable actors of this kind.
+    #[error("two applications have durable actors of the kind {0}; hint: #[durable(kind = \"other\")]")]
+    DuplicateKind(&'static str),
     /// The certificate belongs to another node.
     #[error("certificate is for {named}, but the configuration is for {configured}")]
     Identity {

@@ -4,6 +4,7 @@ use std::time::Duration;
 use tiebeam_actor::{ChildError, ChildSpec, Strategy, System};
 use tiebeam_cache::{Cache, CacheOptions, Caches, OpenCacheError};
 use tiebeam_cluster::Cluster;
+use tiebeam_durable::{Actors, Durable, DurableActors};
 use tiebeam_event_store::Events;
 use tiebeam_gateway::Gateway;
 use tiebeam_kv::Kv;
@@ -42,6 +43,7 @@ pub struct Handle {
     pub(crate) topics: NodeTopics,
     pub(crate) caches: Caches,
     workflows: Workflows,
+    durable_actors: DurableActors,
     schedules: Schedules,
     gateway: Gateway,
     events: Events,
@@ -57,9 +59,14 @@ pub struct Handle {
 
 /// Makes a client of the cluster's workflows. It asks `replicas` unless it knows the current ones.
 pub(crate) fn workflows(client: Client, replicas: &[NodeId], kv: Kv) -> Workflows {
-    let route = |partition| Route { group: tiebeam_layout::workflow_group(partition), replicas: replicas.to_vec() };
-    Workflows::new(client, (0..PARTITIONS).map(route).collect(), WORKFLOW_TIMEOUT)
+    Workflows::new(client, partition_routes(replicas), WORKFLOW_TIMEOUT)
         .with_bindings(Arc::new(tiebeam_bindings::BindingStore::new(kv)))
+}
+
+/// Returns the routes of the partitions that workflows and durable actors share.
+pub(crate) fn partition_routes(replicas: &[NodeId]) -> Vec<Route> {
+    let route = |partition| Route { group: tiebeam_layout::workflow_group(partition), replicas: replicas.to_vec() };
+    (0..PARTITIONS).map(route).collect()
 }
 
 impl Handle {
@@ -72,6 +79,7 @@ impl Handle {
             caches: Caches::new(context.kv.clone(), context.cluster.clone()),
             // The client finds the replicas through the layout.
             workflows: workflows(context.client.clone(), &[], context.kv.clone()),
+            durable_actors: DurableActors::new(context.client.clone(), partition_routes(&[])),
             schedules: Schedules::new(&context, workflows(context.client.clone(), &[], context.kv.clone())),
             gateway: Gateway::new(
                 context.cluster.clone(),
@@ -115,6 +123,18 @@ impl Handle {
     #[must_use]
     pub const fn cluster(&self) -> &Cluster {
         &self.context.cluster
+    }
+
+    /// Returns the durable actors of the type `A`. This node needn't run their code.
+    #[must_use]
+    pub fn durable<A: Durable>(&self) -> Actors<A> {
+        self.durable_actors.of()
+    }
+
+    /// Returns the durable actors of all kinds, to inspect them or to call them with JSON.
+    #[must_use]
+    pub const fn durable_actors(&self) -> &DurableActors {
+        &self.durable_actors
     }
 
     /// Returns the cluster's schedules, which start workflows by cron expressions and at intervals.

@@ -28,6 +28,10 @@
 // - `node`: starts and stops all of that
 // - `embedded`, `hangup`, `program`: more ways to start and to reload a node
 
+// The code that macros generate in tests names the public crate, which has the same items.
+#[cfg(test)]
+extern crate self as tiebeam;
+
 mod admin_backend;
 mod app;
 mod ballast;
@@ -93,6 +97,7 @@ pub use tiebeam_actor as actor;
 pub use tiebeam_admin::{AccessRole, AdminClient, AnswerBody, Proxy, ProxyError, signing_token_entry, token_entry};
 pub use tiebeam_cache as cache;
 pub use tiebeam_cluster as cluster;
+pub use tiebeam_durable as durable;
 pub use tiebeam_event_store as events;
 pub use tiebeam_gateway as gateway;
 pub use tiebeam_guard as guard;

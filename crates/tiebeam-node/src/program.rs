@@ -28,6 +28,9 @@ const SINGLE_DIR: &str = ".tiebeam/single";
 /// The longest time for stopping a node whose parent has ended, and so can't kill it any more.
 const ORPHAN_STOP_TIMEOUT: Duration = Duration::from_secs(30);
 
+/// The first arguments with which a [`LocalCluster`](local::LocalCluster) starts a node.
+const AS_CHILD: [&str; 3] = ["node", "run", "--exit-with-stdin"];
+
 const USAGE: &str = "\
 Runs a node until SIGTERM or Ctrl-C. SIGHUP reloads its configuration.
 
@@ -112,7 +115,11 @@ impl Program {
 
     /// As [`Program::from_args`], with these arguments after the name of the program.
     pub fn with_args(arguments: impl IntoIterator<Item: Into<OsString>>) -> Self {
-        Self::new(parse(arguments.into_iter().map(Into::into)))
+        let arguments: Vec<OsString> = arguments.into_iter().map(Into::into).collect();
+        match arguments.strip_prefix(&AS_CHILD.map(OsString::from)) {
+            Some(rest) => Self::new(parse(rest.iter().cloned())).stop_with_stdin(),
+            None => Self::new(parse(arguments.into_iter())),
+        }
     }
 
     /// Makes a program that reads its command line by itself. `config` means the same as `--config`.
@@ -141,6 +148,12 @@ impl Program {
     #[doc(hidden)]
     pub fn stop_with_parent(self, parent_ended: BoxFuture<'static, ()>) -> Self {
         Self { parent_ended: Some(parent_ended), ..self }
+    }
+
+    /// Also stops the node when its standard input ends.
+    #[doc(hidden)]
+    pub fn stop_with_stdin(self) -> Self {
+        self.stop_with_parent(Box::pin(end_of_stdin()))
     }
 
     /// Runs the node until it is told to stop. Prints an error to standard error in the format of the log, and returns
@@ -247,6 +260,18 @@ async fn serve(
     Ok(())
 }
 
+/// Waits on a separate thread, since a read of standard input can't be cancelled and would delay the end of the
+/// runtime.
+async fn end_of_stdin() {
+    let (tx, rx) = tokio::sync::oneshot::channel::<()>();
+    std::thread::spawn(move || {
+        let _ = std::io::copy(&mut std::io::stdin(), &mut std::io::sink());
+        drop(tx);
+    });
+    // The thread never sends a value. Dropping the sender signals its end.
+    let _ = rx.await;
+}
+
 /// Returns the file to read; `None` if the environment has the whole configuration.
 fn config_file(given: Option<PathBuf>) -> Result<Option<PathBuf>, LocalError> {
     if given.is_some()
@@ -288,6 +313,14 @@ fn parse(arguments: impl Iterator<Item = OsString>) -> Arguments {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn program_can_be_a_node_of_a_local_cluster() {
+        let program = Program::with_args(AS_CHILD.into_iter().chain(["--config", "a.toml"]));
+        assert!(
+            program.arguments == Arguments::Run { config: Some("a.toml".into()) } && program.parent_ended.is_some()
+        );
+    }
 
     #[test]
     fn command_line_has_at_most_one_configuration_and_nothing_else() {

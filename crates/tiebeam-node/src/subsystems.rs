@@ -23,6 +23,8 @@ use std::time::Duration;
 use tiebeam_agent::Agent;
 use tiebeam_backup::Backups;
 use tiebeam_bindings::BindingHost;
+use tiebeam_durable::OpenProducer;
+use tiebeam_durable_host::DurableHost;
 use tiebeam_event_store::EventStore;
 use tiebeam_http::AllowedHosts;
 use tiebeam_http::otlp::{MetricsClient, Signal, SpanExport};
@@ -32,6 +34,7 @@ use tiebeam_scheduler::Scheduler;
 use tiebeam_subsystem::{Replicas, Subsystem, Tree};
 use tiebeam_telemetry::{Export, MetricService};
 use tiebeam_topic_host::{Directories, EventBackup, TopicHost};
+use tiebeam_topics::producer::ProducerConfig;
 use tiebeam_workflow::{Dispatcher, Registry};
 
 use self::apps::Apps;
@@ -114,6 +117,7 @@ impl Subsystems {
             Box::new(CacheHost::new(&context.cluster, &handle.caches)),
             Box::new(TopicHost::new(context, storage, handle.topics.clone())),
             Box::new(workflows),
+            Box::new(durable_host(handle, replicas.clone(), &apps)?),
             Box::new(Scheduler::new(handle.schedules().clone(), replicas.clone())),
             Box::new(events.clone()),
             Box::new(ClusterEvents::new(context, replicas.clone())),
@@ -162,13 +166,25 @@ fn export(config: &Config, handle: &Handle) -> Export {
     Export::new(&config.metrics, handle.telemetry(), metrics, spans)
 }
 
+fn durable_host(handle: &Handle, replicas: Option<Replicas>, apps: &Apps) -> Result<DurableHost, StartError> {
+    let (codes, topics) = (apps.durable_actors().map_err(StartError::DuplicateKind)?, handle.topics.clone());
+    let open: OpenProducer = Box::new(move |topic, name| {
+        // The topic's limit is the only one.
+        let (topics, config) = (topics.clone(), ProducerConfig { batch_bytes_max: usize::MAX, ..Default::default() });
+        Box::pin(async move { topics.producer(&topic, &name, config).await })
+    });
+    let clients = (handle.durable_actors().clone(), handle.workflows().clone(), open);
+    Ok(DurableHost::new(&handle.context, replicas, codes, clients))
+}
+
 fn bindings(config: &Config, handle: &Handle) -> Result<BindingHost, StartError> {
     let hosts = AllowedHosts::new(&config.tasks.hosts)?;
-    Ok(BindingHost::new(&handle.context, handle.topics().clone(), handle.deployments().clone(), hosts))
+    let (topics, actors) = (handle.topics().clone(), handle.durable_actors().clone());
+    Ok(BindingHost::new(&handle.context, topics, handle.deployments().clone(), actors, hosts))
 }
 
 fn router(config: &Config, handle: &Handle, workflow_code: BTreeSet<String>) -> Result<Router, StartError> {
-    let (topics, workflows) = (handle.topics().clone(), handle.workflows().clone());
+    let (topics, workflows) = (handle.topics().clone(), (handle.workflows().clone(), handle.durable_actors().clone()));
     let hosts = AllowedHosts::new(&config.tasks.hosts)?;
     Ok(Router::new(&handle.context, topics, workflows, workflow_code, handle.deployments().clone(), hosts))
 }

@@ -4,6 +4,7 @@ use std::sync::Arc;
 
 use tiebeam_admin::Operations;
 use tiebeam_dashboard::Pages;
+use tiebeam_durable::DurableActors;
 use tiebeam_gateway::Gateway;
 use tiebeam_http::{AllowedHosts, HttpTasks};
 use tiebeam_kv::settings::Settings;
@@ -27,7 +28,7 @@ impl Router {
     pub fn new(
         context: &Context,
         topics: Topics,
-        workflows: Workflows,
+        (workflows, actors): (Workflows, DurableActors),
         workflow_code: BTreeSet<String>,
         gateway: Gateway,
         hosts: AllowedHosts,
@@ -35,7 +36,7 @@ impl Router {
         let (http, settings) = (Arc::new(HttpTasks::new(hosts)), Settings::new(context.kv.clone(), &*context.name));
         let activities = Activities::new(workflow_code);
         activities.serve_on(&context.cluster);
-        let targets = Targets { topics, workflows, gateway, http, settings };
+        let targets = Targets { topics, workflows, actors, gateway, http, settings };
         Self(Runner { context: context.clone(), targets, activities })
     }
 }

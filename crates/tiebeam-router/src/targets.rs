@@ -1,4 +1,4 @@
-//! Sends messages to topics, workflows, services and webhooks, and decides which failures are worth another attempt.
+//! Sends messages to topics, workflows, actors, services and webhooks, and decides which failures are worth another attempt.
 
 use std::error::Error;
 use std::sync::Arc;
@@ -9,6 +9,7 @@ use http::{HeaderMap, HeaderName, HeaderValue, Request, Response};
 use serde::de::IgnoredAny;
 use tiebeam_admin::Problem;
 use tiebeam_api::route::{RouteSpec, RouteTarget};
+use tiebeam_durable::{DurableActors, DurableError};
 use tiebeam_gateway::{DeploymentCallError, Gateway};
 use tiebeam_http::{HttpTasks, retry_after};
 use tiebeam_kv::settings::Settings;
@@ -27,6 +28,7 @@ const KEY_HEADER: &str = "idempotency-key";
 pub(crate) struct Targets {
     pub(crate) topics: Topics,
     pub(crate) workflows: Workflows,
+    pub(crate) actors: DurableActors,
     pub(crate) gateway: Gateway,
     pub(crate) http: Arc<HttpTasks>,
     pub(crate) settings: Settings,
@@ -58,12 +60,37 @@ impl Targets {
                     Err(error) => Err(retryable(&error)),
                 }
             }
+            RouteTarget::Actor(method) => {
+                for message in messages {
+                    self.call_actor(method, message).await?;
+                }
+                Ok(())
+            }
             _ => {
                 for Message { idempotency_key, record } in messages {
                     self.call(spec, idempotency_key, record.value.unwrap_or_default()).await?;
                 }
                 Ok(())
             }
+        }
+    }
+
+    async fn call_actor(&self, target: &str, Message { idempotency_key, record }: Message) -> Result<(), SendError> {
+        let (kind, rest) = target.split_once('/').unwrap_or_default();
+        let own_key = record.key.as_deref().and_then(|key| str::from_utf8(key).ok()).map(|key| (key, rest));
+        let no_key =
+            || SendError::Permanent("the record has no text as its key, which would name the actor".to_owned());
+        let (key, method) = rest.rsplit_once('/').or(own_key).ok_or_else(no_key)?;
+        let call = self.actors.call(kind, key, method, record.value.as_deref().unwrap_or_default());
+        match call.idempotency_key(idempotency_key).await {
+            Ok(_) => Ok(()),
+            Err(DurableError::Refused(error)) => {
+                Err(SendError::Permanent(format!("{method} returned the error {error}")))
+            }
+            Err(error @ (DurableError::Failed(_) | DurableError::Invalid(_) | DurableError::KeyReused(_))) => {
+                Err(permanent(&error))
+            }
+            Err(error) => Err(retryable(&error)),
         }
     }
 

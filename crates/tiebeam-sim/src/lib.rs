@@ -15,6 +15,9 @@
 //!
 //! Further reading: ADR 0027.
 
+// Generated code names the public crate, which has the same items.
+extern crate tiebeam_node as tiebeam;
+
 pub mod interpose;
 
 mod clock;

@@ -51,8 +51,8 @@ struct Cli {
     /// Time of the last fault, in virtual seconds. A time without faults follows.
     #[arg(long)]
     faults: Option<u64>,
-    /// The workloads to run. By default `--seed` runs `cluster`, and `--seeds` runs each seed with `cluster` and with
-    /// `nodes`.
+    /// The workloads to run. By default `--seed` runs `cluster`, and `--seeds` runs each seed with `cluster`,
+    /// `nodes` and `durable`.
     #[arg(long)]
     workloads: Option<WorkloadSet>,
     /// Short for `--workloads keys`.
@@ -134,7 +134,7 @@ fn run_seed(cli: &Cli, seed: u64) -> anyhow::Result<ExitCode> {
     };
     let Outcome { failure, log, joined_after } = run(plan);
     // The supervisors of a whole node would hide a panic.
-    let failure = failure.or_else(|| PANIC.get().filter(|_| set == WorkloadSet::Nodes).cloned());
+    let failure = failure.or_else(|| PANIC.get().filter(|_| set.has_whole_nodes()).cloned());
     let mut out = std::io::stdout().lock();
     if let Some(path) = &cli.log {
         write_log(&log, path)?;
@@ -165,6 +165,7 @@ const fn plan(set: WorkloadSet, seed: u64) -> Plan {
         WorkloadSet::Cluster => Plan::new(seed),
         WorkloadSet::Keys => Plan::keys(seed),
         WorkloadSet::Nodes => Plan::nodes(seed),
+        WorkloadSet::Durable => Plan { workload_set: set, ..Plan::nodes(seed) },
     }
 }
 
@@ -196,7 +197,9 @@ fn start_watchdog(repro_command: String) {
 fn run_seeds(cli: &Cli, count: u64) -> anyhow::Result<ExitCode> {
     let executable = std::env::current_exe().context("can't determine the path of this program")?;
     let (next, failed) = (AtomicU64::new(0), AtomicU64::new(0));
-    let sets = cli.workloads().map_or_else(|| vec![WorkloadSet::Cluster, WorkloadSet::Nodes], |set| vec![set]);
+    let sets = cli
+        .workloads()
+        .map_or_else(|| vec![WorkloadSet::Cluster, WorkloadSet::Nodes, WorkloadSet::Durable], |set| vec![set]);
     let work = || loop {
         let at = next.fetch_add(1, Ordering::Relaxed);
         if at >= count {

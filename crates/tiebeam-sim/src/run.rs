@@ -95,7 +95,7 @@ pub fn run(plan: Plan) -> Outcome {
 }
 
 fn simulate(plan: Plan) -> Outcome {
-    if plan.workload_set == WorkloadSet::Nodes {
+    if plan.workload_set.has_whole_nodes() {
         tiebeam_world::run_blocking_inline_with(blocking_duration);
     }
     let workloads = workload::of(plan.workload_set);
@@ -142,7 +142,7 @@ fn run_phases(plan: Plan, simulation: &mut Simulation, workloads: &[Arc<dyn Work
         }
         let fault = match (plan.workload_set, fault) {
             // Timers and retention tolerate wrong wall clocks on a minority of the cores.
-            (WorkloadSet::Nodes, Fault::Wall(node, seconds)) => {
+            (WorkloadSet::Nodes | WorkloadSet::Durable, Fault::Wall(node, seconds)) => {
                 Fault::Wall(if node.0 <= plan.cores { NodeId(1) } else { node }, seconds / 20)
             }
             (_, fault) => fault,

@@ -7,6 +7,7 @@
 
 mod calls;
 mod cores;
+mod durable;
 mod groups;
 mod keys;
 mod links;

@@ -5,6 +5,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::{fmt, io};
 
+use futures::FutureExt;
 use futures::future::BoxFuture;
 use tiebeam_layout::Layout;
 use tiebeam_log::{Founding, Group, GroupConfig, Groups, OpenError, StateMachine};
@@ -49,6 +50,8 @@ struct Open {
     name: String,
     /// The `Group<S>`.
     group: Box<dyn Any + Send + Sync>,
+    /// Is dropped when the replica is closed.
+    closing: watch::Sender<()>,
 }
 
 /// A replica can't be opened or removed.
@@ -179,7 +182,7 @@ impl Replicas {
             }
             match replicas.groups().open(id, &members, config, new_state).await {
                 Ok(group) => {
-                    let open = Open { name, group: Box::new(group.clone()) };
+                    let open = Open { name, group: Box::new(group.clone()), closing: watch::Sender::default() };
                     replicas.inner.open.send_modify(|all| drop(all.insert(id, open)));
                     if replicas.inner.open.borrow().len() == HUGE_PAGES_REPLICAS_MAX {
                         disable_huge_pages();
@@ -206,6 +209,18 @@ impl Replicas {
             }
             // `self` owns the sender, so this can't fail.
             let _ = changes.changed().await;
+        }
+    }
+
+    /// Runs `work` with this node's replica of `id` whenever that is open, and drops it when the replica is closed. Never
+    /// returns.
+    pub async fn while_open<S: StateMachine, F: Future>(&self, id: GroupId, work: impl Fn(Group<S>) -> F) {
+        loop {
+            self.wait_for::<S>(id).await;
+            let open = |of: &Open| Some((of.group.downcast_ref::<Group<S>>()?.clone(), of.closing.subscribe()));
+            let Some((group, mut closing)) = self.inner.open.borrow().get(&id).and_then(open) else { continue };
+            let work = work(group).then(|_| std::future::pending::<()>());
+            futures::future::select(std::pin::pin!(closing.changed()), std::pin::pin!(work)).await;
         }
     }
 

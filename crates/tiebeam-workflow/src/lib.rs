@@ -73,7 +73,7 @@ pub use failure::Failure;
 #[doc(hidden)]
 pub use history::ExecutionReport;
 pub use history::{HistoryEntry, HistoryError};
-pub use partition::{Contents, Partition};
+pub use partition::{ActorBatch, Contents, Partition};
 #[doc(hidden)]
 pub use permits::{EndpointLoad, Limit, LimitRules, Limits};
 #[doc(hidden)]
@@ -87,7 +87,7 @@ pub use retention::{Retention, RetentionRules, RetentionSource};
 pub use retry::{AttemptError, Permanent, Retry, StepError, WorkflowError};
 pub use search::{Attributes, Found, JOURNAL_ATTRIBUTE, Search};
 pub use statistics::{DefinitionStatistics, Durations, HourStatistics, Statistics};
-pub use task::{AWS_ARN_PREFIX, HTTP_INVOKE, HTTP_INVOKE_WITH_TOKEN, TaskCall, TaskError, TaskRunner};
+pub use task::{AWS_ARN_PREFIX, HTTP_INVOKE, HTTP_INVOKE_WITH_TOKEN, TaskCall, TaskError, TaskRunner, durable_method};
 pub use testkit::TestKit;
 pub use tiebeam_resilience::Backoff;
 pub use wf::{Step, StepCall, TypedStep, Undo, Wf};

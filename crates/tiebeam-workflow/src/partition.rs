@@ -5,6 +5,7 @@
 //! never changes; counts add up. The partition reads no clock, because commands contain the time at which they were
 //! proposed.
 
+mod actor_rows;
 mod answer;
 mod awaited;
 mod checks;
@@ -36,6 +37,7 @@ mod versions;
 use std::borrow::Cow;
 use std::collections::BTreeMap;
 
+pub use self::actor_rows::ActorBatch;
 pub(crate) use self::awaited::AwaitedTasks;
 use self::checks::{check_attributes, check_events, check_size};
 use self::definitions::Definitions;

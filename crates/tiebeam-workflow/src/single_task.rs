@@ -11,7 +11,7 @@ use tiebeam_states::value::Value;
 
 use crate::binding::{Dispatched, is_bound};
 use crate::registry::Registry;
-use crate::task::{START_EXECUTION_PREFIX, TaskCall, TaskError, activity_name, signal_name};
+use crate::task::{START_EXECUTION_PREFIX, TaskCall, TaskError, activity_name, durable_method, signal_name};
 
 impl Registry {
     /// Makes one attempt of a task with the idempotency key `key`, and records nothing. Returns `None` if only an
@@ -39,7 +39,9 @@ impl Registry {
     ) -> BoxFuture<'static, Result<Dispatched, TaskError>> {
         let role = credentials.and_then(|of| of.get("RoleArn")?.as_str()).map(str::to_owned);
         match (self.task_runner(), self.bound_runner()) {
-            (Some(http), Some(bound)) if is_bound(&call) => bound.run(call, role, Arc::clone(http)),
+            (Some(http), Some(bound)) if is_bound(&call) || durable_method(&call.resource).is_some() => {
+                bound.run(call, role, Arc::clone(http))
+            }
             (Some(runner), _) => runner.run(call).map_ok(Dispatched::Done).boxed(),
             (None, _) => {
                 ready(Err(TaskError::new(names::TASK_FAILED, "this node has nothing that runs tasks"))).boxed()

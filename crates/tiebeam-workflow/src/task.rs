@@ -73,6 +73,18 @@ impl TaskError {
 /// The resource prefix of tasks that wait for a signal. The name of the signal follows.
 const SIGNAL_PREFIX: &str = "signal:";
 
+/// The resource prefix of tasks that call a durable actor. `KIND/METHOD` follows.
+const DURABLE_PREFIX: &str = "durable:";
+
+/// Returns the kind of the durable actor that a task calls, and the method.
+#[must_use]
+#[doc(hidden)]
+pub fn durable_method(resource: &Resource) -> Option<(&str, &str)> {
+    let (kind, method) = resource.name().strip_prefix(DURABLE_PREFIX)?.split_once('/')?;
+    let is_name = |name: &str| !name.is_empty() && name.chars().all(|c| c.is_alphanumeric() || "-_".contains(c));
+    (is_name(kind) && is_name(method)).then_some((kind, method))
+}
+
 /// The name of the signal that a task waits for; none if it calls something.
 pub(crate) fn signal_name(resource: &str) -> Option<&str> {
     resource.strip_prefix(SIGNAL_PREFIX)
@@ -100,7 +112,7 @@ fn unsupported(resource: &Resource) -> Option<String> {
     let is_url = resource.starts_with("http://") || resource.starts_with("https://");
     let shown = tiebeam_states::definition::redacted_url(resource);
     match parsed {
-        _ if is_url || is_built_in(parsed) => None,
+        _ if is_url || is_built_in(parsed) || durable_method(parsed).is_some() => None,
         _ if resource.contains("${") => {
             let name = shown.split("${").nth(1).and_then(|rest| rest.split('}').next()).unwrap_or_default();
             Some(format!("${{{name}}} has no value; hint: --set {name}=VALUE"))
@@ -117,7 +129,8 @@ fn unsupported(resource: &Resource) -> Option<String> {
         }
         _ => Some(format!(
             "resource {shown:?} can't be called; use the URL of an HTTP endpoint, {HTTP_INVOKE}, \
-             {START_EXECUTION_PREFIX}.sync:2, an activity, {SIGNAL_PREFIX}NAME, or a service of AWS with a binding"
+             {START_EXECUTION_PREFIX}.sync:2, an activity, {SIGNAL_PREFIX}NAME, {DURABLE_PREFIX}KIND/METHOD, \
+             or a service of AWS with a binding"
         )),
     }
 }

@@ -27,8 +27,22 @@ impl Stock {
     }
 }
 
+#[derive(Default, serde::Serialize, serde::Deserialize)]
+struct Customer {
+    visits: u64,
+}
+
+#[tiebeam::durable]
+impl Customer {
+    #[call]
+    fn visit(&mut self) -> u64 {
+        self.visits += 1;
+        self.visits
+    }
+}
+
 async fn shop() -> Result<(), Box<dyn Error>> {
-    let node = Node::embedded("data").await?;
+    let node = Node::embedded_with("data", vec![std::sync::Arc::new(Customer::APP)]).await?;
     let stock = ChildSpec::new("stock", |starter| starter.named("stock").spawn::<Stock>(10));
     node.handle().supervise(stock).await?;
 
@@ -43,8 +57,8 @@ async fn buy() -> Result<(), Box<dyn Error>> {
     let stock = node.handle().system().named::<Stock>(tiebeam::NodeId(1), "stock");
     println!("pears left: {:?}", stock.take(4).await);
 
-    let customers = node.handle().kv().add("customers", 1).await?;
-    println!("customers so far: {customers}");
+    let visits = node.handle().durable::<Customer>().get("ada").visit().await?;
+    println!("visits so far: {visits}");
     node.stop().await;
     Ok(())
 }

@@ -58,6 +58,13 @@ pub mod api {
     #[doc(inline)]
     pub use tiebeam_admin_client::api::deployment;
     #[doc(inline)]
+    pub use tiebeam_admin_client::api::durable;
+    #[doc(inline)]
+    pub use tiebeam_admin_client::api::operations::{
+        CallDurableActor, DeleteDurableActor, DiscardDurableDeadLetter, GetDurableActor, GetDurableOverview,
+        ListDurableActors, ListDurableDeadLetters, RetryDurableDeadLetter,
+    };
+    #[doc(inline)]
     pub use tiebeam_admin_client::api::route;
     #[doc(inline)]
     pub use tiebeam_admin_client::api::schedule;

@@ -72,6 +72,7 @@
 //! | `Handle` | gives an `Application` on a node access to everything below |
 //! | `Client` | uses keys, topics and workflows from a program that is no node |
 //! | `cluster` | members, names, groups, services, singletons and virtual actors |
+//! | `durable` | actors whose state, messages and timers survive their node |
 //! | `kv` | replicated keys |
 //! | `topics` | durable streams of records |
 //! | `workflow` | functions and state machines that survive crashes |
@@ -94,7 +95,10 @@ pub mod config;
 #[cfg(feature = "node")]
 pub mod deployments;
 #[cfg(feature = "node")]
+pub mod durable;
+#[cfg(feature = "node")]
 pub mod events;
+mod init;
 #[cfg(feature = "node")]
 pub mod kv;
 pub mod pipeline;
@@ -194,7 +198,7 @@ pub use tiebeam_guard as guard;
 /// # Methods
 ///
 /// - `init` is required. It is sync or async, takes at most one argument besides `ctx: &mut Ctx<Self>`, and returns
-///   `Result<Self, ExitReason>`, or `Self` if it can't fail.
+///   `Self`, or a `Result` with an [`ExitReason`] or any other error, such as `anyhow::Result<Self>`.
 /// - `#[call]` and `#[cast]` methods are sync or async, and take `&mut self` or `&self`, any number of owned arguments,
 ///   and optionally `ctx`. An async method on `&self` requires a state that is `Sync`.
 /// - `#[call(deferred)]` methods take a `ReplyTo<R>` and send an `R` at any time.
@@ -218,7 +222,9 @@ pub use tiebeam_guard as guard;
 /// - a tuple struct for each message, named after the actor and the method, as in `HelplineNext(pub String)`;
 /// - `impl Actor for Helpline`, and [`Handler`] or [`Deferred`] for each message;
 /// - the trait `HelplineClient`, implemented for [`Addr<Helpline>`](Addr) and [`NamedAddr<Helpline>`](NamedAddr).
-///   Import it where you call the actor from another module. Its methods return [`Call`] and [`Cast`] without boxing.
+///   Import it where you call the actor from another module. Its methods return [`Call`] and [`Cast`] without boxing;
+/// - with the feature `node`, the trait `HelplineVirtualClient`, which gives the methods that have a tag to the references
+///   of virtual actors and singletons.
 ///
 /// The structs and the trait are `pub`, and so as visible as their module. `#[actor(vis = pub(crate))]` restricts them,
 /// which is necessary if a `pub` actor takes private types.
@@ -226,6 +232,63 @@ pub use tiebeam_guard as guard;
 /// An actor has only one such block. Implement further messages by hand or through protocols.
 /// `#[actor(protocols(A, B))]` adds the tags of protocols to the actor's table.
 pub use tiebeam_macros::actor;
+/// Makes a type a durable actor, whose state is stored in the cluster.
+///
+/// ```
+/// use serde::{Deserialize, Serialize};
+/// use tiebeam::durable::Tx;
+///
+/// #[derive(Default, Serialize, Deserialize)]
+/// struct Account {
+///     cents: u64,
+/// }
+///
+/// #[tiebeam::durable]
+/// impl Account {
+///     #[call(http)]
+///     fn credit(&mut self, cents: u64) {
+///         self.cents += cents;
+///     }
+///
+///     #[call]
+///     fn pay(&mut self, tx: &mut Tx<Self>, to: String, cents: u64) -> Result<u64, String> {
+///         self.cents = self.cents.checked_sub(cents).ok_or("not enough money")?;
+///         tx.actor::<Self>(to).credit(cents);
+///         Ok(self.cents)
+///     }
+/// }
+///
+/// let (mut account, mut tx) = (Account { cents: 9 }, Tx::test("ada"));
+/// assert_eq!(account.pay(&mut tx, "bob".into(), 5), Ok(4));
+/// assert_eq!(tx.effects().messages[0].arguments, r#"{"cents":5}"#);
+/// ```
+///
+/// # Options
+///
+/// | Option | Meaning | Default |
+/// |---|---|---|
+/// | `kind = "account"` | the name under which the actors are stored | the type's name in snake case |
+/// | `version = 2` | the version of the state | 1 |
+/// | `events = "account-events"` | the topic that gets all events | none |
+/// | `vis = pub(crate)` | the visibility of the generated types | `pub` |
+///
+/// # Methods
+///
+/// - A `#[call]` method takes `&mut self` or `&self`, optionally `&mut Tx<Self>` or `&Tx<Self>`, and owned arguments. It
+///   isn't async. Arguments, reply and error are JSON, and arguments are stored by their names. One that takes nothing
+///   mutable only reads, and writes nothing to the log.
+/// - `#[call(http)]` also lets HTTP, the command line, routes and the tasks of workflows call it.
+/// - `#[fold] fn name(&mut self, event: Event)` makes the state follow from events. The other methods then take `&self`.
+/// - `fn migrate(version: u32, state: serde_json::Value) -> Result<Self, E>` reads the states of lower versions.
+///
+/// # Generated items
+///
+/// - `AccountRef`, which [`Actors::get`](durable::Actors::get) returns, has a method for each call.
+/// - `AccountSender`, which [`Tx::actor`](durable::Tx::actor) and [`Tx::timer`](durable::Tx::timer) return, has one for
+///   each call that may change something.
+/// - `Account::APP` is the [`Application`] that runs the actors.
+#[cfg(feature = "node")]
+pub use tiebeam_macros::durable;
 /// Makes a trait a protocol: a set of messages that code can send without knowing the type of the actor.
 ///
 /// Use it to decouple parts of a program, to break cycles between the types of actors, and to replace actors by mocks
@@ -387,7 +450,25 @@ pub mod __private {
     #[cfg(feature = "node")]
     pub use tiebeam_node::workflow::typed::box_workflow;
 
+    pub use crate::__with_node as with_node;
+    pub use crate::init::InitError;
     pub use crate::protocol::{Entries, MessageOf, Serves, try_now};
+}
+
+/// Keeps generated items that need the feature `node`.
+#[cfg(feature = "node")]
+#[doc(hidden)]
+#[macro_export]
+macro_rules! __with_node {
+    ($($item:tt)*) => { $($item)* };
+}
+
+/// Drops generated items that need the feature `node`.
+#[cfg(not(feature = "node"))]
+#[doc(hidden)]
+#[macro_export]
+macro_rules! __with_node {
+    ($($item:tt)*) => {};
 }
 
 /// Pages whose code is compiled and run as documentation tests.
@@ -417,6 +498,9 @@ mod pages {
 
     #[doc = include_str!("../../../docs/guides/ports.md")]
     mod ports {}
+
+    #[doc = include_str!("../../../docs/guides/durable-actors.md")]
+    mod durable_actors {}
 
     #[doc = include_str!("../../../docs/guides/schedules.md")]
     mod schedules {}

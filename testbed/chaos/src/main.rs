@@ -9,6 +9,9 @@
 
 #![expect(clippy::disallowed_methods, reason = "a test of real processes runs on real time")]
 
+// Generated code names the public crate, which has the same items.
+extern crate tiebeam_node as tiebeam;
+
 mod clock;
 mod history;
 mod report;
@@ -97,6 +100,9 @@ async fn run(options: &Options, dir: &Path) -> anyhow::Result<()> {
     }
     let mut loads = Vec::new();
     let workloads = if options.load.is_empty() { RatedWorkload::all() } else { options.load.clone() };
+    let position = |workload| workloads.iter().position(|of| of.workload == workload);
+    let has_hosts = position(Workload::Durable) < position(Workload::Actors) || position(Workload::Durable).is_none();
+    ensure!(has_hosts, "the workload durable runs on the edges of the workload actors, which must follow it");
     for RatedWorkload { workload, rate } in workloads {
         let (testbed, history) = (Arc::clone(&testbed), history(dir, workload));
         loads.push((workload, workload.start(Setup { testbed, seed: options.seed, rate, history }).await?));

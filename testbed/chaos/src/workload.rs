@@ -5,6 +5,7 @@
 
 mod actors;
 mod cleanup;
+mod durable;
 mod keys;
 mod topics;
 mod workflows;
@@ -29,6 +30,7 @@ pub(crate) enum Workload {
     Topics,
     Cleanup,
     Workflows,
+    Durable,
     Actors,
 }
 
@@ -74,6 +76,7 @@ impl Workload {
             Self::Topics => "topics",
             Self::Cleanup => "cleanup",
             Self::Workflows => "workflows",
+            Self::Durable => "durable",
             Self::Actors => "actors",
         }
     }
@@ -83,7 +86,7 @@ impl Workload {
         match self {
             Self::Keys => 100.0,
             Self::Topics | Self::Actors => 50.0,
-            Self::Cleanup => 20.0,
+            Self::Cleanup | Self::Durable => 20.0,
             Self::Workflows => 3.0,
         }
     }
@@ -94,6 +97,7 @@ impl Workload {
             Self::Topics => topics::start(&setup).await,
             Self::Cleanup => cleanup::start(&setup).await,
             Self::Workflows => workflows::start(&setup).await,
+            Self::Durable => durable::start(&setup).await,
             Self::Actors => actors::start(&setup).await,
         };
         started.with_context(|| format!("the workload {} can't begin", self.name()))
@@ -105,6 +109,7 @@ impl Workload {
             Self::Topics => topics::check(&read(history)?),
             Self::Cleanup => cleanup::check(&read(history)?),
             Self::Workflows => workflows::check(&read(history)?),
+            Self::Durable => durable::check(read(history)?),
             Self::Actors => actors::check(&read(history)?),
         })
     }

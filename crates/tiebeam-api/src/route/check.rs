@@ -74,6 +74,12 @@ impl RouteSpec {
                 require!(self.concurrency == 1, "concurrency", "it has no effect, since a topic gets batches in order");
             }
             RouteTarget::Workflow(_) => {}
+            RouteTarget::Actor(method) => {
+                let is_name = |name: &str| (1..=WORKFLOW_BYTES_MAX).contains(&name.len());
+                let ends = method.split_once('/').zip(method.rsplit_once('/'));
+                let is_valid = ends.is_some_and(|((kind, _), (_, name))| is_name(kind) && is_name(name));
+                require!(is_valid && !method.contains("//"), "to.actor", "expected KIND/METHOD or KIND/KEY/METHOD");
+            }
             RouteTarget::WorkflowCode(name) => {
                 let is_valid = (1..=WORKFLOW_BYTES_MAX).contains(&name.len());
                 require!(is_valid, "to.workflow_code", "expected a name of 1 to {WORKFLOW_BYTES_MAX} bytes");

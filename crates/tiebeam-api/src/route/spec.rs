@@ -73,6 +73,9 @@ pub enum RouteTarget {
     Service(String),
     /// Each record is posted to this URL.
     Webhook(String),
+    /// Each record is the arguments of a call of a durable actor: `KIND/METHOD` for the actor with the record's key, or
+    /// `KIND/KEY/METHOD`.
+    Actor(String),
 }
 
 /// The first record of a new route.
@@ -124,6 +127,7 @@ impl fmt::Display for RouteTarget {
             Self::Topic(topic) => write!(f, "topic {topic}"),
             Self::Workflow(name) | Self::WorkflowCode(name) => write!(f, "workflow {name}"),
             Self::Service(service) => write!(f, "service {}", service.split('/').next().unwrap_or_default()),
+            Self::Actor(method) => write!(f, "actor {method}"),
             Self::Webhook(url) => {
                 let url: http::Uri = url.parse().unwrap_or_default();
                 write!(f, "webhook {}://{}", url.scheme_str().unwrap_or_default(), url.host().unwrap_or_default())?;

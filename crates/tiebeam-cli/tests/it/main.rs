@@ -1,6 +1,9 @@
 //! Runs the binary as users do: real processes on loopback, with their answers and their log output.
 #![allow(clippy::unwrap_used, reason = "a test should panic at its first failure")]
 
+// Generated code names the public crate, which has the same items.
+extern crate tiebeam_node as tiebeam;
+
 mod access;
 mod actor;
 mod alerts;
@@ -18,6 +21,7 @@ mod dashboard;
 mod dashboard_topics;
 mod deployments;
 mod dev;
+mod durable;
 mod events_command;
 mod flights;
 mod health;

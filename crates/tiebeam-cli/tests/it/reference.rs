@@ -67,6 +67,18 @@ const ROUTES: [&Declaration; 7] = [
     TestRoute::DECLARATION,
 ];
 
+/// The operations of durable actors.
+const DURABLE: [&Declaration; 8] = [
+    tiebeam_api::operations::CallDurableActor::DECLARATION,
+    tiebeam_api::operations::DeleteDurableActor::DECLARATION,
+    tiebeam_api::operations::DiscardDurableDeadLetter::DECLARATION,
+    tiebeam_api::operations::GetDurableActor::DECLARATION,
+    tiebeam_api::operations::GetDurableOverview::DECLARATION,
+    tiebeam_api::operations::ListDurableActors::DECLARATION,
+    tiebeam_api::operations::ListDurableDeadLetters::DECLARATION,
+    tiebeam_api::operations::RetryDurableDeadLetter::DECLARATION,
+];
+
 /// The operations of the scheduler.
 const SCHEDULES: [&Declaration; 7] = [
     ListSchedules::DECLARATION,
@@ -223,10 +235,12 @@ fn http_has_every_route_with_its_methods() {
     routes.extend(["/deployments", "/deployment"].map(|page| (page.to_owned(), BTreeSet::from(["GET".to_owned()]))));
     routes.extend(["/telemetry", "/metric"].map(|page| (page.to_owned(), BTreeSet::from(["GET".to_owned()]))));
     routes.insert("/timeline".to_owned(), BTreeSet::from(["GET".to_owned()]));
-    for operation in ROUTES.into_iter().chain(SCHEDULES).chain(ALERTS) {
+    for operation in ROUTES.into_iter().chain(SCHEDULES).chain(DURABLE).chain(ALERTS) {
         routes.entry(operation.path.to_owned()).or_default().insert(operation.method.to_string());
     }
     routes.insert("/alerts".to_owned(), BTreeSet::from(["GET".to_owned()]));
+    routes.extend(["/durable", "/durable-actor"].map(|page| (page.to_owned(), BTreeSet::from(["GET".to_owned()]))));
+    routes.insert("/durable-kind".to_owned(), ["GET", "POST"].map(str::to_owned).into());
     routes.insert("/schedules".to_owned(), BTreeSet::from(["GET".to_owned()]));
     routes.insert("/schedule".to_owned(), ["GET", "POST"].map(str::to_owned).into());
     routes.insert("/routes".to_owned(), BTreeSet::from(["GET".to_owned()]));

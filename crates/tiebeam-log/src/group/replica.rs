@@ -97,6 +97,8 @@ pub(crate) struct Replica {
     /// The last term in which it began to transfer its leadership. It takes no more commands in that term.
     pub(super) transferred_term: AtomicU64,
     pub(super) proposal_batcher: ProposalBatcher,
+    /// Takes proposals before the state machine sees them.
+    pub(super) interceptor: ProposalBatcher,
     /// Whether it has caught up with its group since it was opened.
     pub(super) has_caught_up: AtomicBool,
 }
@@ -132,6 +134,7 @@ impl Replica {
             election_timer: ElectionTimer::new(),
             transferred_term: AtomicU64::new(0),
             proposal_batcher: ProposalBatcher::default(),
+            interceptor: ProposalBatcher::default(),
             has_caught_up: AtomicBool::new(false),
         });
         let mut tasks = vec![

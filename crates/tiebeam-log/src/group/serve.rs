@@ -136,6 +136,10 @@ impl Replica {
     }
 
     async fn propose_or_batch(&self, command: Bytes) -> GroupReply {
+        let command = match self.interceptor.try_batch(command) {
+            Ok(reply) => return reply.await.map_or_else(GroupReply::Unavailable, GroupReply::Done),
+            Err(command) => command,
+        };
         let transport = &self.parts.transport;
         let prepared = self.shared.read().prepare(command, transport.cluster_version(), &transport.clock());
         let command = match prepared {

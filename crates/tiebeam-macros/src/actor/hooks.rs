@@ -168,7 +168,7 @@ impl Hooks {
             let span = hook.span();
             let call = hook.call(None, &Ident::new("args", span));
             let generated = match outcome {
-                Outcome::Result => call,
+                Outcome::Result => quote_spanned!(span=> #call.map_err(::tiebeam::__private::InitError::into_reason)),
                 Outcome::State => quote_spanned!(span=> ::core::result::Result::Ok(#call)),
             };
             quote_spanned! {span=>

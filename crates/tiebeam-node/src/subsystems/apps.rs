@@ -4,6 +4,7 @@ use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex};
 
 use tiebeam_actor::ChildError;
+use tiebeam_durable::Codes;
 use tiebeam_subsystem::{Branch, Subsystem, Subtree, Tree, Unready, task};
 use tiebeam_workflow::Registry;
 use tiebeam_world::{error_chain, lock};
@@ -63,6 +64,11 @@ impl Apps {
 
     pub(crate) fn register_workflows(&self, registry: &mut Registry) {
         self.running.iter().for_each(|app| app.application.workflows(&app.handle, registry));
+    }
+
+    /// Returns the code of all durable actors, or a kind that two applications have.
+    pub(crate) fn durable_actors(&self) -> Result<Codes, &'static str> {
+        Codes::new(self.running.iter().flat_map(|app| app.application.durable_actors()))
     }
 
     pub(crate) async fn run_consumers(&self) -> Result<(), ChildError> {

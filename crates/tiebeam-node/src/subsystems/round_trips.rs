@@ -2,6 +2,7 @@
 
 mod dead_letters;
 mod delays;
+mod durable_actors;
 mod events;
 mod keys;
 mod topics;

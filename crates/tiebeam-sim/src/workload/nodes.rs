@@ -1,9 +1,10 @@
-//! Whole nodes, as `tiebeam-node` composes them, on simulated disks. All nodes use keys, topics and workflows.
+//! Whole nodes, as `tiebeam-node` composes them, on simulated disks. All nodes use keys, topics and workflows, or
+//! else durable actors.
 //!
 //! Nodes also stop gracefully now and then, and a node whose disk has failed is restarted, as by a service manager. If
 //! there are spares, cores are added, replaced, drained and removed, and the controller moves replicas.
 //!
-//! Invariants: those of [`Keys`], [`Topics`] and [`Workflows`]. Replicas that have applied equally many entries have
+//! Invariants: those of [`Keys`], [`Topics`] and [`Workflows`], or of [`Bank`]. Replicas that have applied equally many entries have
 //! equal states. At the end all nodes are ready, all moves have ended, no group counts on a removed node, and all
 //! replicas have caught up.
 
@@ -15,12 +16,14 @@ use std::time::Duration;
 
 use futures::FutureExt;
 use futures::future::BoxFuture;
+use tiebeam_node::durable::DurableCode;
 use tiebeam_node::{AppError, Application, Config, ConsumerSpec, Handle, Node, Simulated, toml};
 use tiebeam_wire::{ClusterVersion, Incarnation, NodeId};
 use tiebeam_workflow::Registry;
 use tiebeam_world::lock;
 
 use self::replicas::Replicas;
+use super::durable::Bank;
 use super::keys::Keys;
 use super::topics::Topics;
 use super::workflows::Workflows;
@@ -41,6 +44,8 @@ pub struct Nodes {
     keys: Keys,
     topics: Topics,
     workflows: Workflows,
+    /// Replaces those three.
+    bank: Option<Bank>,
     replicas: Arc<Mutex<Replicas>>,
     /// The cluster version of each core. A real one keeps it in `node.toml`.
     versions: Arc<Mutex<BTreeMap<NodeId, ClusterVersion>>>,
@@ -68,23 +73,32 @@ impl Workload for Nodes {
                 None => Some(format!("{node} hasn't started or doesn't stop")),
                 Some(reasons) => (!reasons.is_empty()).then(|| format!("{node} isn't ready: {}", reasons.join("; "))),
             });
+        let of_services = || {
+            self.keys.unanswered(end).or_else(|| self.topics.unfinished(end)).or_else(|| self.workflows.unfinished())
+        };
         unready
-            .or_else(|| self.keys.unanswered(end))
-            .or_else(|| self.topics.unfinished(end))
-            .or_else(|| self.workflows.unfinished())
+            .or_else(|| self.bank.as_ref().map_or_else(of_services, Bank::unfinished))
             .or_else(|| lock(&self.replicas).misplaced(end))
             .or_else(|| lock(&self.replicas).lagging(end))
     }
 
     fn check(&self, end: &FinalState) {
-        self.keys.check(end);
-        self.topics.check(end);
-        self.workflows.check(end);
+        if let Some(bank) = &self.bank {
+            bank.check(end);
+        } else {
+            self.keys.check(end);
+            self.topics.check(end);
+            self.workflows.check(end);
+        }
         end.env.log(NodeId(0), lock(&self.replicas).to_string());
     }
 }
 
 impl Nodes {
+    pub(super) fn with_bank() -> Self {
+        Self { bank: Some(Bank::default()), ..Self::default() }
+    }
+
     /// Runs a node until it is to be restarted.
     async fn run(&self, node_ctx: &NodeContext) -> anyhow::Result<()> {
         let Storage { disk, wal, snapshots, starts, will_fail } = self.disks.open(node_ctx)?;
@@ -100,9 +114,13 @@ impl Nodes {
             Err(error) => return Err(error.into()),
         };
         let handle = node.handle();
-        self.keys.begin_on_node(node_ctx, handle);
-        self.topics.begin(node_ctx, handle);
-        self.workflows.begin(node_ctx, handle);
+        if let Some(bank) = &self.bank {
+            bank.begin(node_ctx, handle);
+        } else {
+            self.keys.begin_on_node(node_ctx, handle);
+            self.topics.begin(node_ctx, handle);
+            self.workflows.begin(node_ctx, handle);
+        }
 
         let (env, key) = (&node_ctx.env, (node_ctx.node(), node_ctx.incarnation()));
         let stop_at = env.now() + random_in(5..200) * SECOND;
@@ -152,6 +170,10 @@ impl Application for App {
 
     fn workflows(&self, _: &Handle, registry: &mut Registry) {
         self.nodes.workflows.register(&self.node_ctx, registry);
+    }
+
+    fn durable_actors(&self) -> Vec<DurableCode> {
+        self.nodes.bank.iter().flat_map(|_| Bank::code(self.node_ctx.node())).collect()
     }
 
     fn consumers(&self, _: &Handle) -> Vec<ConsumerSpec> {

@@ -21,6 +21,16 @@ pub enum WorkloadSet {
     Keys,
     /// Whole nodes with keys, topics and workflows, on simulated disks.
     Nodes,
+    /// Whole nodes with durable actors.
+    Durable,
+}
+
+impl WorkloadSet {
+    /// Returns whether the nodes are those that `tiebeam-node` composes.
+    #[must_use]
+    pub const fn has_whole_nodes(self) -> bool {
+        matches!(self, Self::Nodes | Self::Durable)
+    }
 }
 
 /// Returns the workloads of a set.
@@ -39,5 +49,6 @@ pub fn of(workload_set: WorkloadSet) -> Vec<Arc<dyn Workload>> {
         ],
         WorkloadSet::Keys => vec![Arc::new(Keys::default())],
         WorkloadSet::Nodes => vec![Arc::new(Nodes::default())],
+        WorkloadSet::Durable => vec![Arc::new(Nodes::with_bank())],
     }
 }

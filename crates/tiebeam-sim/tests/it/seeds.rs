@@ -46,6 +46,12 @@ fn whole_nodes_keep_their_records_and_end_their_workflows() {
     assert!(output.status.success());
 }
 
+#[test]
+fn transfers_among_durable_actors_happen_once() {
+    let output = sim(&["--seeds", "1", "--from", "1", "--faults", "20", "--workloads", "durable"]);
+    assert_eq!(output_text(&output), "1 of 1 seeds hold, from 1\n");
+}
+
 /// Fails if a thread, a real file or an address influences the key store, topics or workflows.
 #[test]
 fn same_seed_gives_the_same_run_of_whole_nodes() {

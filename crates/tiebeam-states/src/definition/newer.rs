@@ -27,7 +27,9 @@ fn find(value: &Value, field: &str, location: &Location) -> Option<Location> {
 
 fn is_newer(value: &Value, field: &str) -> bool {
     match value {
-        Value::String(text) if field == "Resource" => Resource::new(text).name() != &**text,
+        Value::String(text) if field == "Resource" => {
+            text.starts_with("durable:") || Resource::new(text).name() != &**text
+        }
         Value::String(text) if field.ends_with(".$") || field.ends_with("Path") || field == "Variable" => {
             match Call::is_call(text) {
                 true => Call::parse(text).is_ok_and(|call| call.paths().into_iter().any(Path::has_newer_syntax)),

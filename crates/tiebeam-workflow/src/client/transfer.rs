@@ -40,7 +40,7 @@ pub enum TransferError {
     #[error("workflow partition {0} has more than {DUMP_BYTES_MAX} bytes; hint: delete finished workflows")]
     TooLarge(u32),
     /// The partition has data of its own.
-    #[error("workflow partition {0} has instances or definitions of its own")]
+    #[error("workflow partition {0} has instances, definitions or durable actors of its own")]
     NotEmpty(u32),
 }
 
@@ -84,7 +84,9 @@ impl Workflows {
             let each =
                 try_join_all((0..PARTITIONS).map(|partition| self.count(partition, ExportQuery::Contents))).await?;
             let instances = each.iter().map(|of| of.instances).sum();
-            Ok(Contents { instances, definitions: each.iter().map(|of| of.definitions).sum() })
+            let (definitions, has_actors) =
+                (each.iter().map(|of| of.definitions).sum(), each.iter().any(|of| of.has_actors));
+            Ok(Contents { instances, definitions, has_actors })
         })
     }
 

@@ -69,6 +69,8 @@ pub struct Contents {
     pub instances: u64,
     /// Definitions that are deployed in it.
     pub definitions: u64,
+    /// Whether durable actors have stored anything in it.
+    pub has_actors: bool,
 }
 
 /// The export that this replica takes part in. Copies of the state ignore it.
@@ -127,14 +129,20 @@ impl Clone for ExportSlot {
 
 impl Partition {
     /// Returns whether the engine must wait before it proposes anything.
-    pub(crate) fn is_held(&self) -> bool {
+    #[must_use]
+    #[doc(hidden)]
+    pub fn is_held(&self) -> bool {
         self.export.expire();
         matches!(*lock(&self.export.0), Some(Export { stage: Stage::Held { .. }, .. }))
     }
 
     pub(super) fn contents(&self) -> Contents {
         let instances = self.instances.unfinished_count() + self.instances.finished_count();
-        Contents { instances, definitions: self.definitions.owned(None).count() as u64 }
+        Contents {
+            instances,
+            definitions: self.definitions.owned(None).count() as u64,
+            has_actors: self.has_actor_rows(),
+        }
     }
 
     /// Answers an [`ExportQuery`]; `None` if `request` is another query.

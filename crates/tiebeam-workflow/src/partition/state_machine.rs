@@ -9,7 +9,7 @@ use tiebeam_wire::codec::DecodeError;
 use super::checks::size_refusal;
 use super::dump::{self, Dump, DumpReader};
 use super::instances::Instances;
-use super::{Partition, RestoreCommand, snapshot};
+use super::{Partition, RestoreCommand, actor_rows, snapshot};
 use crate::command::{Command, LONG_REASON_VERSION, Refusal, Reply};
 use crate::limits::{ERROR_BYTES_MAX, REASON_BYTES_MAX};
 use crate::operation::{OPERATIONS_VERSION, Operation};
@@ -27,6 +27,7 @@ impl StateMachine for Partition {
             return Ok(self.apply_restore(command).encode());
         }
         let reply = match command.first() {
+            Some(&actor_rows::VERSION) => return Ok(self.apply_actor_batch(command).map(|()| Bytes::new())?),
             Some(&OPERATIONS_VERSION) => self.operate_all(Operation::decode_all(command)?),
             Some(&LONG_REASON_VERSION) => self.execute_within(Command::decode(command)?, REASON_BYTES_MAX),
             _ => self.execute_within(Command::decode(command)?, ERROR_BYTES_MAX),

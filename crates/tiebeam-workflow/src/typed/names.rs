@@ -50,7 +50,9 @@ impl<I, O> Workflow<I, O> {
         self.name
     }
 
-    pub(crate) const fn is_deployed(&self) -> bool {
+    /// Returns whether it is a deployed definition, and not code.
+    #[must_use]
+    pub const fn is_deployed(&self) -> bool {
         self.is_deployed
     }
 }

@@ -12,6 +12,8 @@ const PROGRAM: &str = include_str!("../../examples/getting_started.rs");
 fn page_shows_the_program() {
     let mut blocks = PAGE.split("```rust\n").skip(1).map(|rest| rest.split("```").next().unwrap_or_default());
     let shows_program = |block: &str| {
+        // The third step adds this application.
+        let block = block.replace("vec![]", "vec![std::sync::Arc::new(Customer::APP)]");
         let mut program = PROGRAM.lines().map(str::trim);
         block.lines().map(str::trim).filter(|line| !line.is_empty()).all(|line| program.any(|other| other == line))
     };
@@ -26,16 +28,16 @@ fn program_does_what_the_page_says() {
     std::fs::create_dir(&dir).unwrap();
     let shop = Shop::open(&dir);
     for expected in [
-        "pears left: Ok(6)\ncustomers so far: 1\n",
-        "pears left: Ok(2)\ncustomers so far: 2\n",
-        "pears left: Err(Exit(Panic(\"only 2 left\")))\ncustomers so far: 3\n",
-        "pears left: Ok(6)\ncustomers so far: 4\n",
+        "pears left: Ok(6)\nvisits so far: 1\n",
+        "pears left: Ok(2)\nvisits so far: 2\n",
+        "pears left: Err(Exit(Panic(\"only 2 left\")))\nvisits so far: 3\n",
+        "pears left: Ok(6)\nvisits so far: 4\n",
     ] {
         assert_eq!(buy(&dir), expected);
     }
     shop.close();
     let shop = Shop::open(&dir);
-    assert_eq!(buy(&dir), "pears left: Ok(6)\ncustomers so far: 5\n");
+    assert_eq!(buy(&dir), "pears left: Ok(6)\nvisits so far: 5\n");
     shop.close();
     std::fs::remove_dir_all(dir).unwrap();
 }

@@ -4,6 +4,10 @@
 mod actors;
 mod between_nodes;
 #[cfg(feature = "node")]
+mod conveniences;
+#[cfg(feature = "node")]
+mod durable;
+#[cfg(feature = "node")]
 mod errors;
 mod examples;
 #[cfg(feature = "node")]

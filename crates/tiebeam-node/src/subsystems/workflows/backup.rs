@@ -1,4 +1,4 @@
-//! Workflows and their definitions in backups: the snapshots of all partitions, from one consistent cut.
+//! Workflows, their definitions and durable actors in backups: the snapshots of all partitions, from one consistent cut.
 //!
 //! ```text
 //! PARTITION/N        the parts of a partition's snapshot, in order
@@ -107,7 +107,11 @@ impl BackupSource for WorkflowBackup {
     fn check_restore<'a>(&'a self, _: &'a dyn BackupReader, _: &'a Restore) -> BoxFuture<'a, Result<(), BackupError>> {
         Box::pin(async move {
             match self.0.contents().await.map_err(failed)? {
-                Contents { instances: 0, definitions: 0, .. } => Ok(()),
+                Contents { instances: 0, definitions: 0, has_actors: false, .. } => Ok(()),
+                Contents { instances: 0, definitions: 0, .. } => Err(BackupError::Refused(
+                    "cluster isn't empty: it has durable actors; hint: restore into a new cluster before applications start"
+                        .to_owned(),
+                )),
                 Contents { instances, definitions, .. } => Err(BackupError::Refused(format!(
                     "cluster isn't empty: it has {instances} workflows and {definitions} definitions; hint: restore \
                      into a new cluster before applications start"

@@ -16,6 +16,7 @@ use tiebeam_node::cluster::virtual_actors::{Activation, HostingConfig, Kind};
 use tiebeam_node::{Config, Handle, Node, telemetry};
 use tokio::signal::unix::{SignalKind, signal};
 
+use crate::workload::durable::bank::CODE;
 use super::{FILE, RATE_KEY, Run};
 use crate::clock;
 
@@ -29,9 +30,10 @@ const CALL_INTERVAL: Duration = Duration::from_secs(1);
 pub(crate) async fn host(config: &Path) -> anyhow::Result<()> {
     let mut terminate = signal(SignalKind::terminate())?;
     telemetry::install();
-    let config = Config::read(Some(config))?;
+    let mut config = Config::read(Some(config))?;
+    config.apps.entry(CODE.kind().to_owned()).or_default();
     let file = config.node.dir.join(FILE);
-    let node = Node::start(config, Vec::new()).await?;
+    let node = Node::start(config, vec![std::sync::Arc::new(CODE)]).await?;
     let file = File::options().create(true).append(true).open(&file)?;
     let hosting = async {
         offer(node.handle(), file).await?;

@@ -1,0 +1,174 @@
+//! Durable actors, as operators see them. Times are in milliseconds since 1970.
+
+use schemars::JsonSchema;
+use serde::{Deserialize, Serialize};
+use serde_json::Value;
+
+/// The durable actors of a cluster.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+pub struct Overview {
+    /// The kinds that have stored anything or that a node offers, in order.
+    pub kinds: Vec<KindView>,
+    /// The destinations for which committed effects wait, in order.
+    pub outboxes: Vec<OutboxView>,
+}
+
+/// The actors of one kind.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+pub struct KindView {
+    /// The name of the kind.
+    pub kind: String,
+    /// The number of actors that have stored something.
+    pub actors: u64,
+    /// The number of messages that wait in their mailboxes.
+    pub messages: u64,
+    /// The number of their timers.
+    pub timers: u64,
+    /// The number of their dead letters.
+    pub dead_letters: u64,
+    /// The ids of the nodes that have their code.
+    pub nodes: Vec<u64>,
+}
+
+/// The effects that are committed, and wait to be sent to one destination.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+pub struct OutboxView {
+    /// The destination: `actors`, `topic NAME` or `workflow NAME`.
+    pub to: String,
+    /// The number of messages, records or starts.
+    pub waiting: u64,
+    /// Why the last attempt has failed.
+    pub problem: Option<String>,
+}
+
+/// An actor in a list.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+pub struct ActorSummary {
+    /// Its key.
+    pub key: String,
+    /// The version of its state.
+    pub version: u32,
+    /// The size of its state.
+    pub bytes: u64,
+    /// The number of its events.
+    pub event_count: u64,
+    /// When it was last changed.
+    pub changed_ms: i64,
+}
+
+/// An actor with up to 100 of each of its messages, timers, rows and events.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+pub struct ActorView {
+    /// Its kind.
+    pub kind: String,
+    /// Its key.
+    pub key: String,
+    /// Its stored state; null if it only has messages.
+    pub state: Value,
+    /// The version of that state.
+    pub version: Option<u32>,
+    /// When that state was stored.
+    pub changed_ms: Option<i64>,
+    /// The number of messages that wait for it.
+    pub message_count: u64,
+    /// The first of them.
+    pub messages: Vec<MessageView>,
+    /// Its timers, in the order of their names.
+    pub timers: Vec<TimerView>,
+    /// Its rows, in the order of their keys.
+    pub rows: Vec<RowView>,
+    /// Whether further rows follow.
+    pub has_more_rows: bool,
+    /// The number of its events.
+    pub event_count: u64,
+    /// Its events, the latest first.
+    pub events: Vec<EventView>,
+}
+
+/// A message that waits, or the one that a timer will send.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+pub struct MessageView {
+    /// The method that handles it.
+    pub method: String,
+    /// The arguments by name.
+    pub arguments: Value,
+    /// How often it has failed.
+    pub attempts: u32,
+    /// Why it has failed the last time.
+    pub error: Option<String>,
+}
+
+/// A timer of an actor.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+pub struct TimerView {
+    /// Its name.
+    pub name: String,
+    /// When it is due next.
+    pub due_ms: i64,
+    /// The time between two ticks, if it repeats.
+    pub period_ms: Option<i64>,
+    /// Its message.
+    pub message: MessageView,
+}
+
+/// A row of an actor.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+pub struct RowView {
+    /// Its key.
+    pub key: String,
+    /// Its value.
+    pub value: Value,
+}
+
+/// An event of an actor.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+pub struct EventView {
+    /// Its number in the history of the actor, from 1.
+    pub number: u64,
+    /// When it was emitted.
+    pub at_ms: i64,
+    /// The event.
+    pub event: Value,
+}
+
+/// A message or a timer that has failed too often, or a workflow whose start was refused.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+pub struct DeadLetter {
+    /// Its id.
+    pub id: u64,
+    /// The key of its actor.
+    pub key: String,
+    /// Its method, or what else it is.
+    pub what: String,
+    /// Its arguments or its input.
+    pub data: Value,
+    /// Why it has failed the last time.
+    pub error: String,
+    /// When it became a dead letter.
+    pub at_ms: i64,
+}
+
+impl Overview {
+    /// Adds the numbers of another part of the cluster.
+    #[doc(hidden)]
+    pub fn add(&mut self, other: Self) {
+        for mut new in other.kinds {
+            if let Ok(at) = self.kinds.binary_search_by(|of| of.kind.cmp(&new.kind)) {
+                let old = self.kinds.remove(at);
+                (new.actors, new.messages) = (new.actors + old.actors, new.messages + old.messages);
+                (new.timers, new.dead_letters) = (new.timers + old.timers, new.dead_letters + old.dead_letters);
+                new.nodes.extend(old.nodes);
+            }
+            new.nodes.sort_unstable();
+            new.nodes.dedup();
+            self.kinds.insert(self.kinds.partition_point(|of| of.kind < new.kind), new);
+        }
+        for mut new in other.outboxes {
+            if let Ok(at) = self.outboxes.binary_search_by(|of| of.to.cmp(&new.to)) {
+                let old = self.outboxes.remove(at);
+                (new.waiting, new.problem) = (new.waiting + old.waiting, new.problem.or(old.problem));
+            }
+            self.outboxes.insert(self.outboxes.partition_point(|of| of.to < new.to), new);
+        }
+    }
+}

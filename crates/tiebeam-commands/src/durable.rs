@@ -1,0 +1,219 @@
+//! `tiebeam durable`: calls, shows, lists and deletes durable actors, and resolves their dead letters.
+
+use std::io::Write as _;
+use std::process::ExitCode;
+
+use anyhow::Result;
+use clap::{Args, Subcommand};
+use tiebeam_api::durable::{ActorView, MessageView};
+use tiebeam_api::operations::{
+    CallDurableActor, DeleteDurableActor, DiscardDurableDeadLetter, GetDurableActor, GetDurableOverview,
+    ListDurableActors, ListDurableDeadLetters, RetryDurableDeadLetter,
+};
+
+use crate::http::{self, Node};
+use crate::output::{Output, cells, printable, show, stdout, table, time, warn};
+
+/// The length of the pages in which lists are read.
+const PAGE: u32 = 1_000;
+
+/// The arguments of `tiebeam durable`.
+#[derive(Debug, Args)]
+pub struct DurableArgs {
+    #[command(flatten)]
+    node: http::Address,
+    /// A table for people, or JSON, one object a line.
+    #[arg(long, global = true, value_enum, default_value_t = Output::Table)]
+    output: Output,
+    #[command(subcommand)]
+    command: DurableCommand,
+}
+
+#[derive(Debug, Args)]
+struct Actor {
+    /// The kind of the actor.
+    kind: String,
+    /// Its key.
+    key: String,
+}
+
+#[derive(Debug, Args)]
+struct DeadLetter {
+    /// The kind of its actor.
+    kind: String,
+    /// Its id, as `dead-letters` prints it.
+    id: u64,
+}
+
+#[derive(Debug, Subcommand)]
+enum DurableCommand {
+    /// Call a method that has #[call(http)], and print its reply. Status 1 if it returns an error.
+    #[command(after_help = r#"Example: tiebeam durable call account ada credit '{"cents": 500}'"#)]
+    Call {
+        #[command(flatten)]
+        actor: Actor,
+        /// The method.
+        method: String,
+        /// A JSON object with its arguments by name.
+        arguments: Option<String>,
+        /// Calls with the same key take effect once, for 24 hours.
+        #[arg(long, value_name = "KEY")]
+        idempotency_key: Option<String>,
+    },
+    /// Print an actor's state, waiting messages, timers, first rows and latest events.
+    #[command(after_help = "Example: tiebeam durable show account ada")]
+    Show {
+        #[command(flatten)]
+        actor: Actor,
+        /// Print the events before this number.
+        #[arg(long, value_name = "NUMBER")]
+        events_before: Option<u64>,
+        /// Print the rows after this key.
+        #[arg(long, value_name = "KEY")]
+        rows_after: Option<String>,
+    },
+    /// Print the kinds with their numbers, or the actors of one kind.
+    #[command(after_help = "Example: tiebeam durable list account")]
+    List {
+        /// The kind.
+        kind: Option<String>,
+        /// Begin after this key.
+        #[arg(long, value_name = "KEY", requires = "kind")]
+        after: Option<String>,
+        /// Print at most this many actors. Default: 1000.
+        #[arg(long, requires = "kind", value_parser = clap::value_parser!(u32).range(1..))]
+        limit: Option<u32>,
+    },
+    /// Delete an actor with its state, waiting messages, timers, rows and events.
+    #[command(after_help = "Example: tiebeam durable delete account ada")]
+    Delete(Actor),
+    /// Print the messages and timers of a kind that have failed too often.
+    #[command(after_help = "Example: tiebeam durable dead-letters account")]
+    DeadLetters {
+        /// The kind.
+        kind: String,
+    },
+    /// Send a dead letter again.
+    #[command(after_help = "Example: tiebeam durable retry account 35")]
+    Retry(DeadLetter),
+    /// Remove a dead letter.
+    #[command(after_help = "Example: tiebeam durable discard account 35")]
+    Discard(DeadLetter),
+}
+
+/// Runs `tiebeam durable`.
+pub fn run(args: DurableArgs) -> Result<ExitCode> {
+    http::exit_code(execute(&args.node.node()?, args.command, args.output))
+}
+
+fn execute(node: &Node, command: DurableCommand, output: Output) -> Result<()> {
+    let (json, text) = match command {
+        DurableCommand::List { kind: None, .. } => return kinds(node, output),
+        DurableCommand::List { kind: Some(kind), after, limit } => return actors(node, &kind, after, limit, output),
+        DurableCommand::DeadLetters { kind } => return dead_letters(node, &kind, output),
+        DurableCommand::Call { actor: Actor { kind, key }, method, arguments, idempotency_key } => {
+            let call = CallDurableActor::new(kind, key, method, arguments.unwrap_or_default());
+            let reply = node.send(call.idempotency_key(idempotency_key))?.to_string();
+            (reply.clone(), printable(&reply))
+        }
+        DurableCommand::Show { actor: Actor { kind, key }, events_before, rows_after } => {
+            let actor =
+                node.send(GetDurableActor::new(kind, key).events_before(events_before).rows_after(rows_after))?;
+            (serde_json::to_string(&actor)?, describe(&actor))
+        }
+        DurableCommand::Delete(Actor { kind, key }) => {
+            node.send(DeleteDurableActor::new(&kind, &key))?;
+            (serde_json::json!({ "deleted": key }).to_string(), format!("{kind} {key:?} is deleted"))
+        }
+        DurableCommand::Retry(DeadLetter { kind, id }) => {
+            node.send(RetryDurableDeadLetter::new(kind, id))?;
+            (serde_json::json!({ "retried": id }).to_string(), format!("dead letter {id} is sent again"))
+        }
+        DurableCommand::Discard(DeadLetter { kind, id }) => {
+            node.send(DiscardDurableDeadLetter::new(kind, id))?;
+            (serde_json::json!({ "discarded": id }).to_string(), format!("dead letter {id} is removed"))
+        }
+    };
+    Ok(writeln!(stdout(), "{}", if output == Output::Json { json } else { text })?)
+}
+
+fn kinds(node: &Node, output: Output) -> Result<()> {
+    let overview = node.send(GetDurableOverview::new())?;
+    for outbox in &overview.outboxes {
+        if let Some(problem) = &outbox.problem {
+            warn(&format!("{} effects wait for {}: {problem}", outbox.waiting, outbox.to));
+        }
+    }
+    show(output, &["kind", "actors", "messages", "timers", "dead letters", "code on nodes"], &overview.kinds, |of| {
+        let [actors, messages, timers, dead] =
+            [of.actors, of.messages, of.timers, of.dead_letters].map(|n| n.to_string());
+        let nodes = of.nodes.iter().map(u64::to_string).collect::<Vec<_>>().join(" ");
+        [of.kind.clone(), actors, messages, timers, dead, if nodes.is_empty() { "none".to_owned() } else { nodes }]
+    })
+}
+
+fn actors(node: &Node, kind: &str, mut after: Option<String>, limit: Option<u32>, output: Output) -> Result<()> {
+    let (mut all, limit) = (Vec::new(), limit.unwrap_or(PAGE) as usize);
+    while all.len() <= limit {
+        let page = node.send(ListDurableActors::new(kind).after(after).limit(PAGE))?;
+        let Some(last) = page.last() else { break };
+        after = Some(last.key.clone());
+        all.extend(page);
+    }
+    if all.len() > limit {
+        all.truncate(limit);
+        warn(&format!("there are more than {limit} actors; hint: --after {:?}, or --limit", all[limit - 1].key));
+    }
+    show(output, &["key", "version", "bytes", "events", "changed"], &all, |of| {
+        [of.key.clone(), of.version.to_string(), of.bytes.to_string(), of.event_count.to_string(), time(of.changed_ms)]
+    })
+}
+
+fn dead_letters(node: &Node, kind: &str, output: Output) -> Result<()> {
+    let mut all: Vec<tiebeam_api::durable::DeadLetter> = Vec::new();
+    loop {
+        let page = node.send(ListDurableDeadLetters::new(kind).after(all.last().map(|last| last.id)).limit(PAGE))?;
+        if page.is_empty() {
+            break;
+        }
+        all.extend(page);
+    }
+    show(output, &["id", "key", "message", "data", "error", "since"], &all, |of| {
+        [of.id.to_string(), of.key.clone(), of.what.clone(), of.data.to_string(), of.error.clone(), time(of.at_ms)]
+    })
+}
+
+fn describe(actor: &ActorView) -> String {
+    let ActorView { kind, key, state, .. } = actor;
+    let mut parts = match actor.version.zip(actor.changed_ms) {
+        Some((version, at_ms)) => {
+            vec![format!("{kind} {key:?}, version {version}, stored at {}", time(at_ms)), printable(&state.to_string())]
+        }
+        None => vec![format!("{kind} {key:?} has stored no state yet")],
+    };
+    let mut add = |title: String, head: &[&str], rows: Vec<Vec<String>>| {
+        if !rows.is_empty() {
+            parts.push(format!("\n{title}\n{}", table(head).add_rows(rows)));
+        }
+    };
+    let message = |of: &MessageView| {
+        let failure = of.error.as_ref().map(|error| format!("{} failed: {error}", of.attempts));
+        [format!("{} {}", of.method, of.arguments), failure.unwrap_or_default()]
+    };
+    let messages = actor.messages.iter().map(|of| cells(message(of))).collect();
+    add(format!("waiting messages: {}", actor.message_count), &["message", "attempts"], messages);
+    let timers = actor.timers.iter().map(|of| {
+        let period = of.period_ms.map(|period_ms| format!("{period_ms} ms")).unwrap_or_default();
+        cells([of.name.clone(), time(of.due_ms), period].into_iter().chain(message(&of.message)))
+    });
+    add("timers:".to_owned(), &["name", "due", "every", "message", "attempts"], timers.collect());
+    let rows = actor.rows.iter().map(|of| cells([of.key.clone(), of.value.to_string()])).collect();
+    add(
+        format!("rows{}:", if actor.has_more_rows { ", continued by --rows-after" } else { "" }),
+        &["key", "value"],
+        rows,
+    );
+    let events = actor.events.iter().map(|of| cells([of.number.to_string(), time(of.at_ms), of.event.to_string()]));
+    add(format!("events: {}", actor.event_count), &["number", "time", "event"], events.collect());
+    parts.join("\n")
+}

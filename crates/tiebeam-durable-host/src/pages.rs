@@ -1,0 +1,209 @@
+//! The dashboard's pages of durable actors.
+
+use futures::FutureExt as _;
+use maud::{Markup, html};
+use serde_json::Value;
+use tiebeam_admin::{Access, AccessRole};
+use tiebeam_api::durable::{ActorSummary, ActorView, DeadLetter, MessageView, Overview};
+use tiebeam_dashboard::elements::{Tone, count, data, duration, empty, finding, grouped, pager, size, state, time};
+use tiebeam_dashboard::{Address, Done, Group, Page, PageError, Pages, View, link};
+use tiebeam_durable::DurableActors;
+
+use crate::operations::{self, PAGE, problem};
+
+const VIEWER: Access = Access::Role(AccessRole::Viewer);
+
+const NOTICES: &[(&str, &str)] =
+    &[("durable-retried", "The message is sent again."), ("durable-discarded", "The dead letter is removed.")];
+
+pub(crate) fn pages(actors: &DurableActors) -> Pages {
+    let [for_kinds, for_kind, for_form, for_actor] = [(); 4].map(|()| actors.clone());
+    let kinds = Page::new("durable", VIEWER, move |_, _| kinds(for_kinds.clone()).boxed());
+    let kind = Page::new("durable-kind", VIEWER, move |_, at| kind(for_kind.clone(), at).boxed())
+        .on_submit(Access::Role(AccessRole::Operator), move |_, at, _| resolve(for_form.clone(), at).boxed());
+    let actor = Page::new("durable-actor", VIEWER, move |_, at| actor(for_actor.clone(), at).boxed());
+    Pages::from_iter([kinds.in_navigation(Group::Workflows, "Durable actors", None), kind, actor]).with_notices(NOTICES)
+}
+
+async fn kinds(actors: DurableActors) -> Result<View, PageError> {
+    let overview = actors.overview().await.map_err(problem)?;
+    Ok(View::new("durable", "Durable actors")
+        .part("outboxes", outboxes(&overview))
+        .part("kinds", kind_table(&overview)))
+}
+
+async fn kind(actors: DurableActors, address: &Address) -> Result<View, PageError> {
+    let (kind, after) = (address.require("kind")?, address.get("after"));
+    let page = actors.list(kind, after.unwrap_or_default(), PAGE).await.map_err(problem)?;
+    let letters = actors.dead_letters(kind, 0, PAGE).await.map_err(problem)?;
+    let next = page.last().filter(|_| page.len() == PAGE as usize);
+    let next = next.map(|last| link("durable-kind", &[("kind", kind), ("after", &last.key)]));
+    let pager = pager(after.map(|_| kind_link(kind)), next);
+    let view = View::of("durable", kind).part("dead-letters", dead_letters(kind, &letters));
+    Ok(view.part("actors", html! { (actor_table(kind, &page)) (pager) }))
+}
+
+async fn actor(actors: DurableActors, address: &Address) -> Result<View, PageError> {
+    let (kind, key) = (address.require("kind")?, address.require("key")?);
+    let before = address.get("before").map(|text| number("before", text)).transpose()?;
+    let found = actors.show(kind, key, before, address.get("after")).await.map_err(problem)?;
+    let actor = found.ok_or_else(|| operations::empty(kind, key))?;
+    Ok(View::of("durable", format!("{kind} {key}"))
+        .part("state", stored_state(&actor))
+        .part("work", html! { (messages(&actor)) (timers(&actor)) })
+        .part("rows", rows(&actor))
+        .part("history", history(&actor)))
+}
+
+async fn resolve(actors: DurableActors, address: &Address) -> Result<Done, PageError> {
+    let (kind, id) = (address.require("kind")?, number("id", address.require("id")?)?);
+    let (done, notice) = match address.require("do")? {
+        "retry" => (actors.retry_dead_letter(kind, id).await, "durable-retried"),
+        "discard" => (actors.discard_dead_letter(kind, id).await, "durable-discarded"),
+        other => return Err(PageError::Invalid(format!("{other:?} is not an action, expected retry or discard"))),
+    };
+    Ok(done.map(|()| Done::new(kind_link(kind), notice)).map_err(problem)?)
+}
+
+fn number(name: &str, text: &str) -> Result<u64, PageError> {
+    text.parse().map_err(|_| PageError::Invalid(format!("{name} must be a number")))
+}
+
+fn kind_link(kind: &str) -> String {
+    link("durable-kind", &[("kind", kind)])
+}
+
+fn actor_link(kind: &str, key: &str, more: Option<(&str, &str)>) -> String {
+    link("durable-actor", &[("kind", kind), ("key", key)].into_iter().chain(more).collect::<Vec<_>>())
+}
+
+fn json(value: &Value) -> Markup {
+    data(value.to_string().as_bytes())
+}
+
+fn outboxes(overview: &Overview) -> Markup {
+    html! { @for of in &overview.outboxes { @if let Some(problem) = &of.problem {
+        (finding(Tone::Warning, "waiting", &format!("{} effects wait for {}", grouped(of.waiting), of.to), problem))
+    } } }
+}
+
+fn kind_table(overview: &Overview) -> Markup {
+    if overview.kinds.is_empty() {
+        return empty(
+            "No durable actors",
+            html! { "A program declares them with " code { "#[tiebeam::durable]" } "." },
+        );
+    }
+    html! { div.scroll { table {
+        thead { tr { th { "Kind" } th.n { "Actors" } th.n { "Messages" } th.n { "Timers" } th.n { "Dead letters" } th { "Code" } } }
+        tbody { @for of in &overview.kinds { tr data-key=(of.kind) {
+            td { a href=(kind_link(&of.kind)) { (of.kind) } }
+            @for number in [of.actors, of.messages, of.timers, of.dead_letters] { td.n { (count(number)) } }
+            td { @match of.nodes.len() { 0 => (state(Tone::Warning, "on no node")), 1 => "on 1 node", nodes => { "on " (nodes) " nodes" } } }
+        } } }
+    } } }
+}
+
+fn actor_table(kind: &str, actors: &[ActorSummary]) -> Markup {
+    if actors.is_empty() {
+        return empty("No actors", "An actor is listed once it has stored something.");
+    }
+    html! { div.scroll { table {
+        thead { tr { th { "Key" } th.n { "Version" } th.n { "State" } th.n { "Events" } th { "Changed" } } }
+        tbody { @for of in actors { tr data-key=(of.key) {
+            td { a href=(actor_link(kind, &of.key, None)) { (of.key) } }
+            td.n { (of.version) } td.n { (size(of.bytes)) } td.n { (count(of.event_count)) } td { (time(of.changed_ms)) }
+        } } }
+    } } }
+}
+
+fn dead_letters(kind: &str, letters: &[DeadLetter]) -> Markup {
+    let action = |id: u64, action| link("durable-kind", &[("kind", kind), ("id", &id.to_string()), ("do", action)]);
+    html! { @if !letters.is_empty() {
+        h2 { "Dead letters" }
+        div.scroll { table {
+            thead { tr { th { "Actor" } th { "Message" } th { "Error" } th { "Since" } th { "Actions" } } }
+            tbody { @for of in letters { tr data-key=(of.id) {
+                td { a href=(actor_link(kind, &of.key, None)) { (of.key) } }
+                td { (of.what) (json(&of.data)) } td { (of.error) } td { (time(of.at_ms)) }
+                td { div.actions {
+                    details data-key="retry" { summary { "Retry…" } form method="post" action=(action(of.id, "retry")) {
+                        p { "The actor gets it after the messages that wait." } button.main { "Retry" }
+                    } }
+                    details data-key="discard" { summary { "Discard…" } form method="post" action=(action(of.id, "discard")) {
+                        p { "The actor will never get this message." } button.danger { "Discard" }
+                    } }
+                } }
+            } } }
+        } }
+        h2 { "Actors" }
+    } }
+}
+
+fn stored_state(actor: &ActorView) -> Markup {
+    html! {
+        h2 { "State" }
+        @match actor.version.zip(actor.changed_ms) {
+            Some((version, at_ms)) => { p.soft { "Version " (version) ", stored " (time(at_ms)) } (json(&actor.state)) }
+            None => p.soft { "It has stored none yet." },
+        }
+    }
+}
+
+fn message_cells(message: &MessageView) -> Markup {
+    html! {
+        td { (message.method) (json(&message.arguments)) }
+        td { @if let Some(error) = &message.error { (state(Tone::Warning, &format!("{} failed", message.attempts))) " " (error) } }
+    }
+}
+
+fn messages(actor: &ActorView) -> Markup {
+    html! { @if actor.message_count > 0 {
+        h2 { "Waiting messages " span.soft { "(" (grouped(actor.message_count)) ")" } }
+        div.scroll { table {
+            thead { tr { th { "Message" } th { "Attempts" } } }
+            tbody { @for of in &actor.messages { tr { (message_cells(of)) } } }
+        } }
+    } }
+}
+
+fn timers(actor: &ActorView) -> Markup {
+    html! { @if !actor.timers.is_empty() {
+        h2 { "Timers" }
+        div.scroll { table {
+            thead { tr { th { "Name" } th { "Due" } th { "Every" } th { "Message" } th { "Attempts" } } }
+            tbody { @for of in &actor.timers { tr data-key=(of.name) {
+                td { (of.name) } td { (time(of.due_ms)) } td { (of.period_ms.map(duration).unwrap_or_default()) }
+                (message_cells(&of.message))
+            } } }
+        } }
+    } }
+}
+
+fn rows(actor: &ActorView) -> Markup {
+    let next = actor.rows.last().filter(|_| actor.has_more_rows);
+    let next = next.map(|last| actor_link(&actor.kind, &actor.key, Some(("after", &last.key))));
+    html! { @if !actor.rows.is_empty() {
+        h2 { "Rows" }
+        div.scroll { table {
+            thead { tr { th { "Key" } th { "Value" } } }
+            tbody { @for of in &actor.rows { tr data-key=(of.key) { td { (of.key) } td { (json(&of.value)) } } } }
+        } }
+        (pager(None, next))
+    } }
+}
+
+fn history(actor: &ActorView) -> Markup {
+    let older = actor.events.last().filter(|last| last.number > 1);
+    let older = older.map(|last| actor_link(&actor.kind, &actor.key, Some(("before", &last.number.to_string()))));
+    html! { @if !actor.events.is_empty() {
+        h2 { "History " span.soft { "(" (grouped(actor.event_count)) ")" } }
+        div.scroll { table {
+            thead { tr { th.n { "Number" } th { "Time" } th { "Event" } } }
+            tbody { @for of in &actor.events { tr data-key=(of.number) {
+                td.n { (grouped(of.number)) } td { (time(of.at_ms)) } td { (json(&of.event)) }
+            } } }
+        } }
+        (pager(None, older))
+    } }
+}

@@ -1,0 +1,122 @@
+//! Sends requests to the engines, and repeats them until they are answered.
+
+mod call;
+mod inspect;
+
+use std::fmt;
+use std::sync::{Arc, Mutex};
+use std::time::Duration;
+
+use tiebeam_log::{Answer, Client, Route};
+use tiebeam_resilience::Backoff;
+use tiebeam_wire::{ClusterVersion, codec};
+use tiebeam_world::lock;
+
+pub use self::call::{ActorRef, Actors, Call, JsonCall};
+use crate::actor::Durable;
+use crate::effects::ActorId;
+use crate::error::DurableError;
+use crate::limits::CALL_TIMEOUT;
+use crate::protocol::{self, Action, Request, RequestId, Response};
+
+/// The pauses between the attempts of a request that an engine can't serve yet.
+const RETRY: Backoff = Backoff { first: Duration::from_millis(10), max: Duration::from_millis(250) };
+
+/// The durable actors of a cluster, of all kinds. Cheap to clone.
+#[derive(Clone)]
+pub struct DurableActors(Arc<Inner>);
+
+struct Inner {
+    client: Client,
+    /// The route of each partition.
+    routes: Vec<Route>,
+    /// The sessions that no request uses, each with its last sequence.
+    sessions: Mutex<Vec<([u64; 2], u64)>>,
+}
+
+impl DurableActors {
+    /// Makes a client. `routes` lead to the partitions of workflows.
+    #[must_use]
+    #[doc(hidden)]
+    pub fn new(client: Client, routes: Vec<Route>) -> Self {
+        Self(Arc::new(Inner { client, routes, sessions: Mutex::default() }))
+    }
+
+    /// Returns the actors of the type `A`.
+    #[must_use]
+    pub fn of<A: Durable>(&self) -> Actors<A> {
+        Actors::new(self.clone())
+    }
+
+    pub(crate) async fn deliver(&self, partition: u32, request: &Request) -> Response {
+        self.request(partition, request, CALL_TIMEOUT).await.0
+    }
+
+    /// Sends a request to an actor, under an idempotency key or else in a session.
+    async fn request_actor(&self, actor: ActorId, action: Action, key: Option<String>, timeout: Duration) -> Response {
+        actor.check().map_err(DurableError::Invalid)?;
+        let partition = actor.partition();
+        if let Some(key) = key {
+            return self
+                .request(partition, &Request::Actor { actor, id: RequestId::Key(key), action }, timeout)
+                .await
+                .0;
+        }
+        let unused = lock(&self.0.sessions).pop();
+        let (session, last) = unused.unwrap_or_else(|| ([tiebeam_world::random(), tiebeam_world::random()], 0));
+        let request = Request::Actor { actor, id: RequestId::Session { session, sequence: last + 1 }, action };
+        let (response, was_repeated) = self.request(partition, &request, timeout).await;
+        // An attempt that may still run would replace the reply to the next request.
+        if !was_repeated || matches!(response, Ok(_) | Err(DurableError::Refused(_))) {
+            lock(&self.0.sessions).push((session, last + 1));
+        }
+        response
+    }
+
+    /// Returns the response, and whether an attempt had no outcome.
+    async fn request(&self, partition: u32, request: &Request, timeout: Duration) -> (Response, bool) {
+        let (Inner { client, routes, .. }, began) = (&*self.0, tiebeam_world::now());
+        let (route, command) = (&routes[partition as usize], protocol::encode(request));
+        let (mut was_repeated, mut attempt) = (false, 0);
+        let no_answer = |reason| DurableError::NoAnswer(format!("partition {partition} of durable actors {reason}"));
+        loop {
+            let left = timeout.saturating_sub(tiebeam_world::now().since(began));
+            let reply = match client.propose_reporting_retries(route, command.clone(), left).await {
+                Ok(Answer { reply, was_tried_before }) => {
+                    was_repeated |= was_tried_before;
+                    reply
+                }
+                Err(error) => return (Err(no_answer(format!("gave no answer: {error}"))), true),
+            };
+            let reason = match codec::decode::<Response>(protocol::VERSION, &reply) {
+                Ok(Err(DurableError::Unavailable(reason))) => reason,
+                // A node that has just started may not know the cluster's version yet.
+                Ok(Err(DurableError::NeedsUpgrade(_))) | Err(_) => match self.lacks_version(left, began).await {
+                    Some(reason) => return (Err(DurableError::NeedsUpgrade(reason)), was_repeated),
+                    None => format!("partition {partition} of durable actors is starting, or is being restored"),
+                },
+                Ok(response) => return (response, was_repeated),
+            };
+            let pause = RETRY.delay(attempt, tiebeam_world::random());
+            if tiebeam_world::now().since(began) + pause + RETRY.max >= timeout {
+                let unknown = || no_answer(format!("left an attempt unanswered, and now: {reason}"));
+                return (Err(if was_repeated { unknown() } else { DurableError::Unavailable(reason) }), was_repeated);
+            }
+            tiebeam_world::sleep(pause).await;
+            attempt += 1;
+        }
+    }
+
+    /// Returns why the cluster can't have durable actors, once a new cluster would have told its version.
+    async fn lacks_version(&self, timeout: Duration, since: tiebeam_wire::Instant) -> Option<String> {
+        let version = self.0.client.cluster_version(timeout).await.ok()?;
+        let error = version.require(ClusterVersion::V3, "a durable actor").err()?;
+        (tiebeam_world::now().since(since) > Duration::from_secs(3)).then(|| error.to_string())
+    }
+}
+
+impl fmt::Debug for DurableActors {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_struct("DurableActors").finish_non_exhaustive()
+    }
+}

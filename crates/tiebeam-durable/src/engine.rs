@@ -1,0 +1,307 @@
+//! Runs the actors of a partition while this node leads it.
+//!
+//! One task does all of it, in rounds: it takes requests and due work, runs jobs, and collects their changes. One batch is
+//! committed at a time, and meanwhile the next one grows. Any failure of a commit ends the run, and the next one begins
+//! with the committed rows, as after a change of the leader.
+
+mod commit;
+mod jobs;
+mod outcomes;
+mod requests;
+mod status;
+
+use std::collections::{BTreeMap, VecDeque};
+use std::fmt;
+use std::sync::{Arc, Mutex};
+use std::time::Duration;
+
+use bytes::Bytes;
+use futures::future::{BoxFuture, OptionFuture};
+use futures::stream::FuturesUnordered;
+use futures::{FutureExt, StreamExt};
+use tiebeam_cluster::Cluster;
+use tiebeam_log::{Group, Term};
+use tiebeam_wire::codec;
+use tiebeam_workflow::{Partition, Workflows};
+use tiebeam_world::lock;
+use tokio::sync::{mpsc, oneshot};
+
+use self::commit::{Committed, Waiting};
+use self::jobs::{Activation, Returned};
+use self::requests::{Command, OpenRequests};
+use self::status::Counters;
+use crate::client::DurableActors;
+use crate::database::{Cleaner, Database, Stored};
+use crate::effects::{ActorId, Destination};
+use crate::host::{Codes, SCOPE};
+use crate::outbox::{OpenProducer, Progress, Sender};
+use crate::overlay::Overlay;
+use crate::protocol::{self, Response};
+
+/// The size of the next batch from which on nothing is added to it.
+const BATCH_BYTES: usize = 1024 * 1024;
+
+/// The same for timers, stored messages and cleaning, so that they leave room for calls.
+const BACKGROUND_BYTES: usize = 128 * 1024;
+
+/// The number of requests, and of jobs, in one round.
+const ROUND_MAX: usize = 256;
+
+/// The number of actors with queued work from which on due work stays on the disk.
+const ACTIVE_MAX: usize = 512;
+
+/// The pause before a run begins again, and before the engine looks again for what it lacks.
+const PAUSE: Duration = Duration::from_millis(100);
+
+/// The maximum time between reads of the cluster's clock, which may be set in the meantime.
+const SLEEP_MAX: Duration = Duration::from_secs(60);
+
+/// The parts that the engines of a node share. Cheap to clone.
+#[derive(Clone)]
+pub struct Engines(Arc<Shared>);
+
+pub(crate) struct Shared {
+    pub(crate) cluster: Cluster,
+    pub(crate) codes: Codes,
+    pub(crate) client: DurableActors,
+    pub(crate) workflows: Workflows,
+    pub(crate) open_producer: OpenProducer,
+    /// Returns why the node takes no new work.
+    overload: Box<dyn Fn() -> Option<String> + Send + Sync>,
+    counters: Counters,
+    /// The partitions that this node leads, for metrics.
+    led: Mutex<BTreeMap<u32, Group<Partition>>>,
+    /// Why the last attempt to empty an outbox of those partitions has failed.
+    pub(crate) problems: Mutex<BTreeMap<(u32, Destination), String>>,
+}
+
+/// One run of the engine of a partition.
+struct Engine {
+    shared: Arc<Shared>,
+    group: Group<Partition>,
+    term: Term,
+    /// The id of the last batch that this run has proposed or found.
+    last_batch: u64,
+    database: Database,
+    cleaner: Cleaner,
+    /// The actors with queued work.
+    active: BTreeMap<ActorId, Activation>,
+    /// Those of them that have no job at the moment, in turn.
+    ready: VecDeque<ActorId>,
+    remote: FuturesUnordered<BoxFuture<'static, Returned>>,
+    open_requests: OpenRequests,
+    /// The answers that wait for the next batch.
+    waiting: Vec<Waiting>,
+    senders: BTreeMap<Destination, Sender>,
+    progress: mpsc::UnboundedSender<Progress>,
+}
+
+impl Engines {
+    /// Prepares the engines of a node that has `codes`. `overload` returns why it takes no new work, and must not block.
+    pub fn new(
+        cluster: Cluster,
+        codes: Codes,
+        (client, workflows, open_producer): (DurableActors, Workflows, OpenProducer),
+        overload: impl Fn() -> Option<String> + Send + Sync + 'static,
+    ) -> Self {
+        let (overload, counters, led) = (Box::new(overload), Counters::default(), Mutex::default());
+        let problems = Mutex::default();
+        Self(Arc::new(Shared { cluster, codes, client, workflows, open_producer, overload, counters, led, problems }))
+    }
+
+    /// Runs the actors of a partition whenever this node leads its `group`. Never returns.
+    #[must_use]
+    pub fn run(&self, partition: u32, group: Group<Partition>) -> BoxFuture<'static, ()> {
+        let shared = Arc::clone(&self.0);
+        Box::pin(async move {
+            loop {
+                let term = group.wait_until_leader().await;
+                let _led = Led::new(&shared, partition, &group);
+                tokio::select! {
+                    () = group.deposed(term) => {}
+                    reason = Engine::run(&shared, partition, &group, term) => {
+                        tracing::debug!(partition, reason, "engine of durable actors begins again");
+                        tiebeam_world::sleep(PAUSE).await;
+                    }
+                }
+            }
+        })
+    }
+}
+
+impl fmt::Debug for Engines {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_struct("Engines").field("codes", &self.0.codes).finish_non_exhaustive()
+    }
+}
+
+/// Lists a partition among those that this node leads, until it is dropped.
+struct Led<'a>(&'a Shared, u32);
+
+impl<'a> Led<'a> {
+    fn new(shared: &'a Shared, partition: u32, group: &Group<Partition>) -> Self {
+        lock(&shared.led).insert(partition, group.clone());
+        Self(shared, partition)
+    }
+}
+
+impl Drop for Led<'_> {
+    fn drop(&mut self) {
+        lock(&self.0.led).remove(&self.1);
+        lock(&self.0.problems).retain(|(partition, _), _| *partition != self.1);
+    }
+}
+
+impl Engine {
+    /// Runs until a commit fails, and returns why.
+    async fn run(shared: &Arc<Shared>, partition: u32, group: &Group<Partition>, term: Term) -> String {
+        let Some(last_batch) = group.read(Partition::last_actor_batch) else { return "a restore runs".to_owned() };
+        let (progress, reports) = mpsc::unbounded_channel();
+        let mut engine = Self {
+            shared: Arc::clone(shared),
+            group: group.clone(),
+            term,
+            last_batch,
+            database: Database::open(Overlay::new(group.clone()), partition),
+            cleaner: Cleaner::default(),
+            active: BTreeMap::new(),
+            ready: VecDeque::new(),
+            remote: FuturesUnordered::new(),
+            open_requests: OpenRequests::new(),
+            waiting: Vec::new(),
+            senders: BTreeMap::new(),
+            progress,
+        };
+        engine.start_senders();
+        engine.serve(reports).await
+    }
+
+    async fn serve(&mut self, mut reports: mpsc::UnboundedReceiver<Progress>) -> String {
+        let group = &self.group.clone();
+        let (_intercepting, mut requests) = intercept(group);
+        let mut hosts = match self.shared.cluster.groups().scope(SCOPE).events() {
+            Ok(hosts) => hosts,
+            Err(error) => return error.to_string(),
+        };
+        let mut committing: Option<BoxFuture<'static, Result<Committed, String>>> = None;
+        let mut woke = None;
+        loop {
+            let Some(now_ms) = group.clock().verified_now_ms() else {
+                // No timer is set or fired by this node's clock alone.
+                tiebeam_world::sleep(PAUSE).await;
+                continue;
+            };
+            self.database.now_ms = now_ms;
+            for _ in 0..ROUND_MAX {
+                let next = woke.take().or_else(|| self.has_room(BATCH_BYTES).then(|| requests.try_recv().ok())?);
+                let Some(request) = next else { break };
+                self.accept(request);
+            }
+            let pause = self.round();
+            if committing.is_none() {
+                committing = self.commit();
+            }
+            let has_room = self.has_room(BATCH_BYTES);
+            tokio::select! {
+                biased;
+                Some(committed) = OptionFuture::from(committing.as_mut()) => match committed {
+                    Ok(committed) => {
+                        committing = None;
+                        self.committed(committed);
+                    }
+                    Err(reason) => return reason,
+                },
+                Some(progress) = reports.recv() => self.sent(progress),
+                Some(returned) = self.remote.next(), if has_room => self.returned(returned),
+                request = requests.recv(), if has_room => woke = request,
+                Some(_) = hosts.next() => {}
+                () = restored(group), if self.last_batch == 0 => return "a restore has begun".to_owned(),
+                () = tiebeam_world::sleep(pause), if !pause.is_zero() => {}
+                () = std::future::ready(()), if pause.is_zero() => {}
+            }
+            // Other tasks run first, so that the requests which arrive together share a batch.
+            tokio::task::yield_now().await;
+        }
+    }
+
+    /// Does a bounded amount of work. Returns the time until there is more, unless something arrives.
+    fn round(&mut self) -> Duration {
+        let mut due_ms = i64::MAX;
+        self.queue_woken();
+        if self.has_room(BACKGROUND_BYTES) {
+            self.queue_due();
+        }
+        self.start_jobs();
+        if self.has_room(BACKGROUND_BYTES) && self.last_batch != 0 {
+            due_ms = self.cleaner.step(&mut self.database);
+        }
+        if !self.ready.is_empty() && self.can_start_job() || !self.database.woken.is_empty() {
+            return Duration::ZERO;
+        }
+        // Without room, the end of a commit or of a job leads to the next round.
+        if self.has_room(BACKGROUND_BYTES) && self.active.len() < ACTIVE_MAX {
+            let kinds = self.database.kinds.iter().filter(|(name, kind)| kind.due_ms < i64::MAX && self.has_code(name));
+            due_ms = kinds.map(|(_, kind)| kind.due_ms).fold(due_ms, i64::min);
+        }
+        Duration::from_millis(due_ms.saturating_sub(self.database.now_ms).try_into().unwrap_or(0)).min(SLEEP_MAX)
+    }
+
+    /// Queues the mailboxes that have just got a message, which saves a scan for them.
+    fn queue_woken(&mut self) {
+        for (actor, due) in std::mem::take(&mut self.database.woken) {
+            if self.active.len() < ACTIVE_MAX && self.has_code(&actor.kind) {
+                self.queue_stored(actor, Stored::Mailbox);
+            } else {
+                self.database.rescan(&actor.kind, due, 0);
+            }
+        }
+    }
+
+    /// Queues timers and mailboxes that are due.
+    fn queue_due(&mut self) {
+        let now_ms = self.database.now_ms;
+        let due = self.database.kinds.iter().filter(|(name, kind)| kind.due_ms <= now_ms && self.has_code(name));
+        let due: Vec<String> = due.map(|(name, _)| name.clone()).collect();
+        // Each kind gets a share, so that a backlog of one delays no other.
+        let share = ACTIVE_MAX.saturating_sub(self.active.len()).min(ROUND_MAX / 2).div_ceil(due.len().max(1));
+        for kind in due.iter().filter(|_| share > 0) {
+            self.database.take_due(kind, share).into_iter().for_each(|(actor, what)| self.queue_stored(actor, what));
+        }
+    }
+
+    fn has_room(&self, bytes: usize) -> bool {
+        self.database.rows.pending_bytes() < bytes
+    }
+}
+
+/// Makes the requests of clients come here, until the guard is dropped.
+fn intercept(group: &Group<Partition>) -> (tiebeam_log::BatchingGuard, mpsc::Receiver<Command>) {
+    let (sender, requests) = mpsc::channel(4 * ROUND_MAX);
+    let guard = group.intercept_proposals(move |command: Bytes| {
+        if command.first() != Some(&protocol::VERSION) {
+            return Err(command);
+        }
+        let (sender, (reply, response)) = (sender.clone(), oneshot::channel::<Response>());
+        let stopped = || "engine of durable actors has stopped".to_owned();
+        let answer = async move {
+            let request = codec::decode(protocol::VERSION, &command).map_err(|error| error.to_string())?;
+            sender.send(Command { request, reply }).await.map_err(|_| stopped())?;
+            response.await.map(|response| protocol::encode(&response)).map_err(|_| stopped())
+        };
+        Ok(answer.boxed())
+    });
+    (guard, requests)
+}
+
+/// Waits until a partition without actors gets those of a backup.
+async fn restored(group: &Group<Partition>) {
+    loop {
+        let applied = group.applied();
+        if group.read(Partition::last_actor_batch) != Some(0) {
+            return;
+        }
+        group.applied_past(applied).await;
+        // Workflows may apply thousands of entries a second.
+        tiebeam_world::sleep(PAUSE).await;
+    }
+}

@@ -1,0 +1,102 @@
+//! Commits a batch, and then lets out the answers and the outboxes that depend on it.
+
+use std::time::Duration;
+
+use futures::future::BoxFuture;
+use tiebeam_log::Group;
+use tiebeam_workflow::{ActorBatch, Partition};
+use tokio::sync::oneshot;
+
+use super::Engine;
+use crate::effects::Destination;
+use crate::outbox::{Progress, Sender};
+use crate::protocol::Response;
+
+/// How often the engine looks whether a backup still holds the partition.
+const HOLD_PAUSE: Duration = Duration::from_millis(2);
+
+/// An answer that may be sent when the rows that it was decided on are committed.
+pub(super) struct Waiting(pub(super) oneshot::Sender<Response>, pub(super) Response);
+
+/// The consequences of a batch.
+pub(super) struct Committed {
+    answers: Vec<Waiting>,
+    /// The outboxes that have changed, each with the end of its rows.
+    outboxes: Vec<(Destination, u64)>,
+}
+
+impl Engine {
+    /// Begins to commit the changes, if there are any or an answer waits.
+    pub(super) fn commit(&mut self) -> Option<BoxFuture<'static, Result<Committed, String>>> {
+        let changed = self.database.flush();
+        if self.waiting.is_empty() && self.database.rows.pending_bytes() == 0 {
+            return None;
+        }
+        let outboxes = changed.into_iter().map(|to| (self.database.outboxes[&to].end, to)).map(|(end, to)| (to, end));
+        let mut committed = Committed { outboxes: outboxes.collect(), answers: std::mem::take(&mut self.waiting) };
+        if tiebeam_world::mutation("reply-before-commit") {
+            committed.answers.drain(..).for_each(|Waiting(to, response)| drop(to.send(response)));
+        }
+        let (rows, garbage_bytes) = (self.database.rows.take_batch(), std::mem::take(&mut self.database.garbage_bytes));
+        let after = self.last_batch;
+        if !rows.is_empty() {
+            self.last_batch = tiebeam_world::random().max(1);
+        }
+        let batch = ActorBatch { term: self.term.0, after, id: self.last_batch, garbage_bytes, rows };
+        let group = self.group.clone();
+        Some(Box::pin(async move { commit(&group, batch).await.map(|()| committed) }))
+    }
+
+    pub(super) fn committed(&mut self, Committed { answers, outboxes }: Committed) {
+        self.database.rows.batch_committed();
+        // An error means that the caller has stopped waiting.
+        answers.into_iter().for_each(|Waiting(to, response)| drop(to.send(response)));
+        for (to, end) in outboxes {
+            match self.senders.get(&to) {
+                Some(sender) => sender.send_until(end),
+                None => self.start_sender(to, 0..end),
+            }
+        }
+    }
+
+    /// Starts the senders of the outboxes in which an earlier run has left rows.
+    pub(super) fn start_senders(&mut self) {
+        let left = self.database.outboxes.iter().filter(|(_, outbox)| outbox.first < outbox.end);
+        for (to, end) in left.map(|(to, outbox)| (to.clone(), outbox.end)).collect::<Vec<_>>() {
+            self.start_sender(to, end..end);
+        }
+    }
+
+    /// `new` are the committed rows that no earlier sender can have had.
+    fn start_sender(&mut self, to: Destination, new: std::ops::Range<u64>) {
+        let outbox = self.database.outboxes[&to].clone();
+        let source = (self.database.partition, self.group.clone(), self.progress.clone());
+        self.senders.insert(to.clone(), Sender::start(&self.shared, source, to, outbox, new));
+    }
+
+    pub(super) fn sent(&mut self, Progress { to, first, written, rejected, committed }: Progress) {
+        self.database.sent(to, first, written, rejected);
+        self.waiting.push(Waiting(committed, Ok(String::new())));
+    }
+}
+
+/// Commits a batch. If it has no rows, only makes sure that the engine has seen all committed ones.
+async fn commit(group: &Group<Partition>, mut batch: ActorBatch) -> Result<(), String> {
+    if let Some(failure) = group.read(|partition| Some(partition.actor_rows()?.failure()?.to_owned())) {
+        // Rows may have seemed to be missing. The replica stops at the next entry, and another one takes over.
+        (batch.rows, batch.id) = (Vec::new(), batch.after);
+        drop(group.propose(batch.encode()).await);
+        return Err(failure);
+    }
+    if batch.rows.is_empty() {
+        group.linearize().await.map_err(|error| error.to_string())?;
+    } else {
+        // The batch is complete, so a backup has nothing that was decided during its hold.
+        while group.read(Partition::is_held) {
+            tiebeam_world::sleep(HOLD_PAUSE).await;
+        }
+        group.propose(batch.encode()).await.map_err(|error| error.to_string())?;
+    }
+    let is_last = group.read(Partition::last_actor_batch) == Some(batch.id);
+    is_last.then_some(()).ok_or_else(|| "the partition has rows of another run".to_owned())
+}

@@ -1,0 +1,167 @@
+//! Turns the outcomes of jobs into changes and answers.
+
+use std::sync::atomic::Ordering;
+
+use super::jobs::{Returned, Started, Work};
+use super::requests::response;
+use super::{Engine, PAUSE};
+use crate::database::{Failure, Stored, page};
+use crate::effects::ActorId;
+use crate::error::DurableError;
+use crate::job::{JOB_BYTES, Mismatch, Obstacle, Outcome, Page, Reply, RowRange, Step};
+use crate::json::shortened;
+use crate::limits::{ATTEMPTS_MAX, MISMATCH_ATTEMPTS_MAX, OUTBOX_MAX, READ_BYTES_MAX, millis};
+use crate::tables::{DUE, Key};
+
+/// A host that asks for one row gets this many, or this many bytes of them, since methods often read neighbours.
+const PREFETCHED: (u32, usize) = (32, 16 * 1024);
+
+impl Engine {
+    pub(super) fn returned(&mut self, Returned(jobs, outcomes): Returned) {
+        // A host that runs no job at all would be asked for ever.
+        let is_down = outcomes.as_ref().is_none_or(Vec::is_empty);
+        let mut outcomes = outcomes.into_iter().flatten();
+        for started in jobs {
+            match outcomes.next() {
+                Some(outcome) => self.integrate(started, outcome),
+                None => {
+                    if let Some(activation) = self.active.get_mut(&started.actor).filter(|_| is_down) {
+                        activation.attempt.tried.push(started.host);
+                    }
+                    self.release(started.actor);
+                }
+            }
+        }
+    }
+
+    pub(super) fn integrate(&mut self, started: Started, Outcome { steps, snapshot, obstacle }: Outcome) {
+        let Started { actor, host, at_ms, number, mut event_count } = started;
+        let number = number.or_else(|| snapshot.as_ref().map(|_| self.database.create(&actor)));
+        let stored = match self.active[&actor].queue.front() {
+            Some(Work::Stored(what)) => Some(what.clone()),
+            _ => None,
+        };
+        let (has_steps, mut handled, mut failure, mut deletes) = (!steps.is_empty(), 0, None, false);
+        for step in steps {
+            let is_read = matches!(step, Step::Read(_));
+            let (reply, effects) = match step {
+                Step::Done { reply, effects } => (Reply::Value(reply), Some(effects)),
+                Step::Read(reply) | Step::Rejected(reply) => (reply, None),
+            };
+            self.shared.counters.of(&reply).fetch_add(1, Ordering::Relaxed);
+            if let (Some(Stored::Timer(name)), Some(number), Reply::Value(_)) = (&stored, number, &reply) {
+                // This comes first, since the method may replace its timer.
+                self.database.tick(&actor, number, name, at_ms);
+            }
+            if let Some((effects, number)) = effects.zip(number) {
+                let events = effects.events.len() as u64;
+                deletes = effects.deletes;
+                self.database.apply(&actor, (number, event_count), *effects);
+                event_count += events;
+            }
+            match (&stored, reply) {
+                (None, reply) => self.answer_call(&actor, reply, is_read),
+                (Some(_), Reply::Value(_)) => handled += 1,
+                (Some(_), Reply::Refused(error)) => failure = Some(shortened(format!("it returned the error {error}"))),
+                (Some(_), Reply::Failed(error)) => failure = Some(error),
+            }
+        }
+        match (number, snapshot) {
+            (Some(number), _) if deletes => self.database.delete(&actor, number),
+            (Some(number), Some(snapshot)) => self.database.store(&actor, number, event_count, snapshot),
+            _ => {}
+        }
+        if let Some(what) = stored.filter(|_| has_steps) {
+            // The rest of a mailbox is due again, and so waits behind the calls that have come meanwhile.
+            self.pop(&actor);
+            self.database.consume(&actor, if what == Stored::Mailbox { handled } else { 0 });
+            if let Some(error) = failure {
+                self.fail_stored(&actor, &what, Failure { error, attempts_max: Some(ATTEMPTS_MAX) });
+            }
+        } else if let Some(obstacle) = obstacle.filter(|_| !has_steps) {
+            self.meet(&actor, (host, number), obstacle);
+        }
+        self.release(actor);
+    }
+
+    fn answer_call(&mut self, actor: &ActorId, reply: Reply, is_read: bool) {
+        let Some(Work::Call(ticket, input)) = self.pop(actor) else { return };
+        let reply = match reply {
+            Reply::Failed(reason) => Reply::Failed(format!("{} of {actor} has failed: {reason}", input.method)),
+            reply => reply,
+        };
+        if is_read { self.answer(&ticket, response(reply)) } else { self.answer_for_good(ticket, reply) }
+    }
+
+    /// Prepares the next job for the first work of an actor, or fails that work.
+    fn meet(&mut self, actor: &ActorId, (host, number): (Option<tiebeam_actor::Pid>, Option<u64>), obstacle: Obstacle) {
+        let Some(attempt) = self.active.get_mut(actor).map(|activation| &mut activation.attempt) else { return };
+        match obstacle {
+            Obstacle::Mismatch(mismatch) => {
+                attempt.tried.push(host);
+                attempt.mismatch = attempt.mismatch.take().max(Some(mismatch));
+            }
+            Obstacle::NeedsRows(RowRange { from, count }) => {
+                let sent: usize = attempt.pages.iter().map(Page::bytes).sum();
+                if sent > 2 * READ_BYTES_MAX {
+                    let error = format!("a method of {actor} needs more than {READ_BYTES_MAX} bytes of rows");
+                    return self.fail_first(actor, DurableError::Failed(error), Some(ATTEMPTS_MAX));
+                }
+                let is_single = count == 1 && sent < READ_BYTES_MAX / 2;
+                let (count, bytes) = if is_single { PREFETCHED } else { (count, JOB_BYTES) };
+                attempt.pages.push(page(&self.database.rows, number.unwrap_or(0), &RowRange { from, count }, bytes));
+            }
+            Obstacle::OutboxFull(to) => {
+                let error = format!("{actor} must wait, since {OUTBOX_MAX} rows wait in the outbox for {to}");
+                self.fail_first(actor, DurableError::Unavailable(error), None);
+            }
+        }
+    }
+
+    /// Fails the first work of an actor, since no host is left that could do it.
+    pub(super) fn give_up(&mut self, actor: ActorId) {
+        let Some(activation) = self.active.get_mut(&actor) else { return };
+        let method = match activation.queue.front() {
+            Some(Work::Call(_, input)) => &input.method,
+            _ => "the message",
+        };
+        let mismatched = Some(MISMATCH_ATTEMPTS_MAX);
+        let (error, attempts_max) = match activation.attempt.mismatch.take() {
+            Some(Mismatch::Data(why)) => (DurableError::Unreadable(format!("{actor} can't be used: {why}")), None),
+            Some(Mismatch::Arguments(why)) => {
+                (DurableError::Invalid(format!("{actor} can't take {method}: {why}")), mismatched)
+            }
+            Some(Mismatch::Method(why)) => {
+                (DurableError::NotFound(format!("{actor} has no method for {method}: {why}")), mismatched)
+            }
+            Some(Mismatch::Newer(why)) => {
+                (DurableError::Unavailable(format!("{actor} waits for a node with newer code: {why}")), None)
+            }
+            None if matches!(activation.queue.front(), Some(Work::Stored(_))) => {
+                // This isn't an attempt. The work is found again when a host answers.
+                self.pop(&actor);
+                let due_ms = self.database.now_ms.saturating_add(millis(PAUSE));
+                self.database.rescan(&actor.kind, Key::of(DUE).text(&actor.kind), due_ms);
+                return self.release(actor);
+            }
+            None => (DurableError::Unavailable(format!("no node that answers has the code of {actor}")), None),
+        };
+        self.fail_first(&actor, error, attempts_max);
+        self.release(actor);
+    }
+
+    fn fail_first(&mut self, actor: &ActorId, error: DurableError<String>, attempts_max: Option<u32>) {
+        match self.pop(actor) {
+            Some(Work::Call(ticket, _) | Work::Delete(ticket)) => self.answer(&ticket, Err(error)),
+            Some(Work::Stored(what)) => {
+                self.fail_stored(actor, &what, Failure { error: error.to_string(), attempts_max })
+            }
+            None => {}
+        }
+    }
+
+    fn fail_stored(&mut self, actor: &ActorId, what: &Stored, failure: Failure) {
+        tracing::debug!(%actor, ?what, error = failure.error, "message of a durable actor has failed");
+        self.database.fail(actor, what, failure);
+    }
+}

@@ -1,0 +1,131 @@
+//! Accepts requests, and recognises those that are repeated.
+
+use std::collections::BTreeMap;
+use std::time::Duration;
+
+use serde::Serialize;
+use tiebeam_wire::{ClusterVersion, checksum};
+use tokio::sync::oneshot;
+
+use super::Engine;
+use super::commit::Waiting;
+use super::jobs::Work;
+use crate::effects::ActorId;
+use crate::error::DurableError;
+use crate::job::Reply;
+use crate::limits::{CALL_TIMEOUT_MAX, KEY_RETENTION, WAITING_CALLS_MAX};
+use crate::protocol::{Action, Query, Request, RequestId, Response};
+use crate::tables::{Key, ReplyRow};
+
+/// How long the last reply of a session is kept. No client repeats a request for that long.
+const SESSION_RETENTION: Duration = CALL_TIMEOUT_MAX.saturating_mul(2);
+
+pub(super) struct Command {
+    pub(super) request: Request,
+    pub(super) reply: oneshot::Sender<Response>,
+}
+
+/// Identifies a request: the key of its [`ReplyRow`], and its sequence in a session.
+#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub(super) struct Ticket(Key, Option<u64>);
+
+/// The requests that are queued, each with its [tag](ReplyRow::tag) and the attempts that wait for it.
+pub(super) type OpenRequests = BTreeMap<Ticket, (u64, Vec<oneshot::Sender<Response>>)>;
+
+impl Engine {
+    pub(super) fn accept(&mut self, Command { request, reply }: Command) {
+        if let Err(error) = self.group.cluster_version().require(ClusterVersion::V3, "a durable actor") {
+            return drop(reply.send(Err(DurableError::NeedsUpgrade(error.to_string()))));
+        }
+        let response = match request {
+            Request::Actor { actor, id, action } => return self.queue_request(actor, &id, action, reply),
+            Request::Deliver { source, first, messages } => {
+                self.database.deliver(source, first, messages);
+                Ok(String::new())
+            }
+            Request::Resolve { kind, number, retries } => Ok(self.database.resolve(&kind, number, retries).to_string()),
+            Request::Query(Query::Overview) => json(&self.overview()),
+            Request::Query(Query::List { kind, after, limit }) => json(&self.database.list(&kind, &after, limit)),
+            Request::Query(Query::Show { actor, events_before, rows_after }) => {
+                json(&self.database.show(&actor, events_before, rows_after.as_deref()))
+            }
+            Request::Query(Query::DeadLetters { kind, first, limit }) => {
+                json(&self.database.dead_letters(&kind, first, limit))
+            }
+        };
+        self.waiting.push(Waiting(reply, response));
+    }
+
+    fn queue_request(&mut self, actor: ActorId, id: &RequestId, action: Action, reply: oneshot::Sender<Response>) {
+        let (sequence, tag) = match id {
+            RequestId::Session { sequence, .. } => (Some(*sequence), *sequence),
+            RequestId::Key(_) => (None, fingerprint(&action)),
+        };
+        let ticket = Ticket(Key::reply(&actor, id), sequence);
+        let reused = || DurableError::KeyReused(format!("{actor} has had another call with this idempotency key"));
+        if let Some((open, attempts)) = self.open_requests.get_mut(&ticket) {
+            attempts.retain(|attempt| !attempt.is_closed());
+            return if *open == tag { attempts.push(reply) } else { drop(reply.send(Err(reused()))) };
+        }
+        let recorded =
+            self.database.rows.get::<ReplyRow>(&ticket.0).filter(|_| !tiebeam_world::mutation("forget-reply"));
+        match recorded {
+            Some(row) if row.tag == tag => return self.waiting.push(Waiting(reply, response(row.reply))),
+            Some(_) if sequence.is_none() => return self.waiting.push(Waiting(reply, Err(reused()))),
+            // The client has got its answer and gone on. This is an attempt that was delayed.
+            Some(row) if row.tag > tag => return,
+            _ => {}
+        }
+        let is_full = self.open_requests.len() >= WAITING_CALLS_MAX;
+        let overload = is_full.then(|| format!("{WAITING_CALLS_MAX} calls wait in the partition of {actor}"));
+        // A deletion may be what ends an overload.
+        if let Some(reason) = overload.or_else(|| (self.shared.overload)().filter(|_| action != Action::Delete)) {
+            return drop(reply.send(Err(DurableError::Unavailable(reason))));
+        }
+        self.open_requests.insert(ticket.clone(), (tag, vec![reply]));
+        match action {
+            Action::Call(input) => self.queue(actor, Work::Call(ticket, input)),
+            Action::Delete => self.queue(actor, Work::Delete(ticket)),
+        }
+    }
+
+    /// Answers a request that has changed something or was refused, and records the reply for its repetitions.
+    pub(super) fn answer_for_good(&mut self, ticket: Ticket, reply: Reply) {
+        if let Some((tag, _)) = self.open_requests.get(&ticket) {
+            let retention = if ticket.1.is_some() { SESSION_RETENTION } else { KEY_RETENTION };
+            self.database.record_reply(ticket.0.clone(), *tag, retention, reply.clone());
+        }
+        self.answer(&ticket, response(reply));
+    }
+
+    /// Answers a request that has changed nothing, so that a repetition may run again.
+    pub(super) fn answer(&mut self, ticket: &Ticket, response: Response) {
+        let Some((_, mut attempts)) = self.open_requests.remove(ticket) else { return };
+        let last = attempts.pop();
+        self.waiting.extend(attempts.into_iter().map(|attempt| Waiting(attempt, response.clone())));
+        self.waiting.extend(last.map(|attempt| Waiting(attempt, response)));
+    }
+}
+
+pub(super) fn response(reply: Reply) -> Response {
+    match reply {
+        Reply::Value(json) => Ok(json),
+        Reply::Refused(json) => Err(DurableError::Refused(json)),
+        Reply::Failed(reason) => Err(DurableError::Failed(reason)),
+    }
+}
+
+/// Returns a checksum of a call that doesn't depend on blanks, or on the order of fields.
+fn fingerprint(action: &Action) -> u64 {
+    let Action::Call(input) = action else { return 0 };
+    let canonical = serde_json::from_str::<serde_json::Value>(&input.arguments).map(|mut arguments| {
+        arguments.sort_all_objects();
+        arguments.to_string()
+    });
+    let arguments = canonical.as_deref().unwrap_or(&input.arguments);
+    u64::from(checksum::crc32c(input.method.as_bytes())) << 32 | u64::from(checksum::crc32c(arguments.as_bytes()))
+}
+
+fn json(view: &impl Serialize) -> Response {
+    serde_json::to_string(view).map_err(|error| DurableError::Failed(error.to_string()))
+}

@@ -1,0 +1,95 @@
+//! The numbers of a partition, for operators and for metrics.
+
+use std::collections::BTreeMap;
+use std::sync::atomic::{AtomicU64, Ordering};
+
+use tiebeam_api::durable::{KindView, OutboxView, Overview};
+use tiebeam_metrics::Scrape;
+use tiebeam_world::lock;
+
+use super::{Engine, Engines, Shared};
+use crate::database::Database;
+use crate::effects::Destination;
+use crate::host::{SCOPE, hosts_of};
+use crate::job::Reply;
+use crate::overlay::Overlay;
+use crate::tables::Counts;
+
+/// The methods that have run for the partitions of this node, by [`OUTCOMES`].
+#[derive(Debug, Default)]
+pub(super) struct Counters([AtomicU64; 3]);
+
+const OUTCOMES: [&str; 3] = ["ok", "refused", "failed"];
+
+impl Counters {
+    pub(super) const fn of(&self, reply: &Reply) -> &AtomicU64 {
+        match reply {
+            Reply::Value(_) => &self.0[0],
+            Reply::Refused(_) => &self.0[1],
+            Reply::Failed(_) => &self.0[2],
+        }
+    }
+}
+
+impl Engine {
+    pub(super) fn overview(&self) -> Overview {
+        let cluster = &self.shared.cluster;
+        let mut overview = overview(&self.database, &self.shared);
+        let offered = cluster.groups().scope(SCOPE).groups().into_iter().map(|kind| {
+            let nodes = hosts_of(cluster, &kind).iter().map(|host| host.pid().node.0).collect();
+            KindView { kind, nodes, ..KindView::default() }
+        });
+        overview.add(Overview { kinds: offered.collect(), outboxes: Vec::new() });
+        overview
+    }
+}
+
+impl Engines {
+    /// Writes the metrics of the partitions that this node leads.
+    pub fn measure(&self, scrape: &mut Scrape) {
+        let (led, mut sum) = (BTreeMap::clone(&lock(&self.0.led)), Overview::default());
+        for (partition, group) in led {
+            sum.add(overview(&Database::open(Overlay::new(group), partition), &self.0));
+        }
+        let mut by_kind = |name, help, count: fn(&KindView) -> u64| {
+            scrape.gauges(name, help, ["kind"], sum.kinds.iter().map(|of| ([&*of.kind], count(of))));
+        };
+        by_kind("tiebeam_durable_actors", "Durable actors that have stored something.", |of| of.actors);
+        by_kind("tiebeam_durable_messages", "Messages that wait in the mailboxes of durable actors.", |of| of.messages);
+        by_kind("tiebeam_durable_timers", "Timers of durable actors.", |of| of.timers);
+        by_kind("tiebeam_durable_dead_letters", "Messages of durable actors that wait for an operator.", |of| {
+            of.dead_letters
+        });
+        let (help, outboxes) = ("Committed effects of durable actors that wait to be sent.", sum.outboxes.iter());
+        scrape.gauges("tiebeam_durable_outbox_rows", help, ["to"], outboxes.map(|of| ([&*of.to], of.waiting)));
+        let blocked = sum.outboxes.iter().map(|of| ([&*of.to], u64::from(of.problem.is_some())));
+        scrape.gauges(
+            "tiebeam_durable_outbox_blocked",
+            "1 if the last attempt to send them has failed.",
+            ["to"],
+            blocked,
+        );
+        let counted =
+            OUTCOMES.into_iter().zip(&self.0.counters.0).map(|(of, count)| ([of], count.load(Ordering::Relaxed)));
+        scrape.counters(
+            "tiebeam_durable_calls_total",
+            "Methods of durable actors that have run.",
+            ["outcome"],
+            counted,
+        );
+    }
+}
+
+fn overview(database: &Database, shared: &Shared) -> Overview {
+    let problem = |to: &Destination| lock(&shared.problems).get(&(database.partition, to.clone())).cloned();
+    let kinds = database.kinds.iter().map(|(kind, of)| {
+        let Counts { actors, messages, timers, dead_letters } = of.counts;
+        KindView { kind: kind.clone(), actors, messages, timers, dead_letters, nodes: Vec::new() }
+    });
+    let outboxes = database.outboxes.iter().filter(|(_, outbox)| outbox.first < outbox.end);
+    let outboxes =
+        outboxes.map(|(to, of)| OutboxView { to: to.to_string(), waiting: of.end - of.first, problem: problem(to) });
+    let mut overview = Overview::default();
+    overview.add(Overview { kinds: kinds.collect(), outboxes: outboxes.collect() });
+    overview
+}

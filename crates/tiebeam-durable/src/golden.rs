@@ -1,0 +1,122 @@
+//! The bytes of all formats. A change of them needs a new cluster version.
+
+use expect_test::expect;
+use serde::Serialize;
+use tiebeam_wire::codec;
+
+use crate::effects::{ActorId, Destination, Effects, Message, Publication, Timer, WorkflowStart};
+use crate::error::DurableError;
+use crate::job::{Input, Job, Mismatch, Obstacle, Origin, Outcome, Page, Reply, RowRange, Snapshot, Step};
+use crate::protocol::{self, Action, Query, Request, RequestId, Response};
+use crate::tables::{
+    ACTORS, ActorRow, Attempts, Counts, DeadLetterRow, EventRow, Invocation, Key, Mailbox, OUTGOING, Outbox, Outgoing,
+    ROW_VERSION, ReplyRow, TimerRow,
+};
+
+fn text(bytes: &[u8]) -> String {
+    bytes
+        .iter()
+        .map(|byte| if byte.is_ascii_lowercase() { char::from(*byte).into() } else { format!(" {byte} ") })
+        .collect::<String>()
+        .split_whitespace()
+        .collect::<Vec<_>>()
+        .join(" ")
+}
+
+fn row(value: &impl Serialize) -> String {
+    text(&codec::encode(ROW_VERSION, value))
+}
+
+fn actor() -> ActorId {
+    ActorId::new("kind", "key")
+}
+
+fn message() -> Message {
+    Message { to: actor(), method: "m".into(), arguments: "a".into() }
+}
+
+fn snapshot() -> Snapshot {
+    Snapshot { version: 2, json: "s".into(), event_count: 3, is_folded: true }
+}
+
+fn timer() -> Timer {
+    Timer { due_ms: 2, period_ms: Some(3), method: "m".into(), arguments: "a".into() }
+}
+
+#[test]
+fn rows_match_golden_bytes() {
+    let attempts = Attempts { due_ms: 4, failed: 5, error: Some("e".into()) };
+    let record = Publication { topic: "t".into(), key: "k".into(), value: "v".into(), event: Some(2) };
+    let start = WorkflowStart { name: "w".into(), is_deployed: true, id: "i".into(), input: "x".into() };
+    let lines = [
+        text(&Key::actor(ACTORS, &actor()).0),
+        text(&Key::due("kind", 2, 3, "name").0),
+        text(&Key::reply(&actor(), &RequestId::Session { session: [2, 3], sequence: 4 }).0),
+        text(&Key::reply(&actor(), &RequestId::Key("id".into())).0),
+        text(&Key::destination(OUTGOING, &Destination::Topic("t".into())).0),
+        row(&Counts { actors: 2, messages: 3, timers: 4, dead_letters: 5 }),
+        row(&ActorRow { number: 4, changed_ms: 5, event_count: 6, snapshot: snapshot() }),
+        row(&Mailbox { number: 2, first: 3, end: 4, attempts: attempts.clone() }),
+        row(&Invocation { method: "m".into(), arguments: "a".into() }),
+        row(&TimerRow { timer: timer(), attempts }),
+        row(&ReplyRow { tag: 2, expires_ms: 3, reply: Reply::Refused("r".into()) }),
+        row(&Outbox { first: 2, end: 3, written: vec![4] }),
+        row(&Outgoing::Record { kind: "kind".into(), record }),
+        row(&Outgoing::Workflow { from: actor(), start }),
+        row(&DeadLetterRow { at_ms: 2, error: "e".into(), timer: None, content: Outgoing::Message(message()) }),
+        row(&EventRow { at_ms: 2, json: "e".into() }),
+    ];
+    expect![[r#"
+        35 0 4 kindkey
+        160 0 4 kind 0 0 0 0 0 0 0 2 0 0 0 0 0 0 0 3 name
+        39 0 0 0 0 0 0 0 0 2 0 0 0 0 0 0 0 3
+        39 1 0 4 kind 0 3 keyid
+        41 1 1 1 t
+        1 2 3 4 5
+        1 4 10 6 2 1 s 3 1
+        1 2 3 4 8 5 1 1 e
+        1 1 m 1 a
+        1 4 1 6 1 m 1 a 8 5 1 1 e
+        1 2 6 1 1 r
+        1 2 3 1 4
+        1 1 4 kind 1 t 1 k 1 v 1 2
+        1 2 4 kind 3 key 1 w 1 1 i 1 x
+        1 4 1 e 0 0 4 kind 3 key 1 m 1 a
+        1 4 1 e"#]]
+    .assert_eq(&lines.join("\n"));
+}
+
+#[test]
+fn messages_match_golden_bytes() {
+    let input = Input { method: "m".into(), arguments: "a".into(), origin: Origin::Timer { missed_ticks: 4 } };
+    let pages = vec![Page { from: "f".into(), rows: vec![("k".into(), "v".into())], is_last: true }];
+    let (events, inputs, full) = (vec!["e".into()], vec![input.clone()], vec![Destination::Partition(5)]);
+    let job =
+        Job { actor: actor(), now_ms: 2, snapshot: Some(snapshot()), event_count: 4, events, inputs, pages, full };
+    let effects =
+        Effects { messages: vec![message()], timers: [("t".into(), Some(timer()))].into(), ..Effects::default() };
+    let steps =
+        vec![Step::Done { reply: "r".into(), effects: effects.into() }, Step::Rejected(Reply::Failed("f".into()))];
+    let obstacles =
+        [Obstacle::NeedsRows(RowRange { from: "f".into(), count: 2 }), Obstacle::Mismatch(Mismatch::Data("d".into()))];
+    let requests = [
+        Request::Actor { actor: actor(), id: RequestId::Key("id".into()), action: Action::Call(input) },
+        Request::Deliver { source: 2, first: 3, messages: vec![message()] },
+        Request::Resolve { kind: "kind".into(), number: 2, retries: true },
+        Request::Query(Query::DeadLetters { kind: "kind".into(), first: 2, limit: 3 }),
+    ];
+    let response: Response = Err(DurableError::Unavailable("u".into()));
+    let mut lines = vec![row(&job), row(&Outcome { steps, snapshot: None, obstacle: None }), row(&obstacles)];
+    lines.extend(requests.iter().map(|request| text(&protocol::encode(request))));
+    lines.push(text(&protocol::encode(&response)));
+    expect![[r#"
+        1 4 kind 3 key 4 1 2 1 s 3 1 4 1 1 e 1 1 m 1 a 2 4 1 1 f 1 1 k 1 v 1 1 0 5
+        1 2 1 1 r 1 4 kind 3 key 1 m 1 a 0 0 1 1 t 1 4 1 6 1 m 1 a 0 0 0 2 2 1 f 0 0
+        1 0 1 f 2 1 3 1 d
+        6 0 4 kind 3 key 1 2 id 0 1 m 1 a 2 4
+        6 1 2 3 1 4 kind 3 key 1 m 1 a
+        6 2 4 kind 2 1
+        6 3 3 4 kind 2 3
+        6 1 7 1 u"#]]
+    .assert_eq(&lines.join("\n"));
+}

@@ -1,0 +1,90 @@
+//! Offers the code of a node to the engines of all partitions, and finds the nodes that offer a kind.
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+
+use serde::{Deserialize, Serialize};
+use tiebeam_actor::{Actor, Addr, ChildSpec, Ctx, Deferred, ExitReason, MessageTable, ReplyTo};
+use tiebeam_cluster::Cluster;
+
+use crate::job::{JOB_BYTES, Job, Outcome};
+use crate::runner::DurableCode;
+
+/// The scope in which each kind has a process group of its hosts.
+pub(crate) const SCOPE: &str = "tiebeam.durable";
+
+/// The code that a node has, by kind. Cheap to clone.
+#[derive(Clone, Debug, Default)]
+pub struct Codes(Arc<BTreeMap<&'static str, DurableCode>>);
+
+impl Codes {
+    /// Collects the code of a node.
+    ///
+    /// # Errors
+    /// A kind that is there twice.
+    pub fn new(codes: impl IntoIterator<Item = DurableCode>) -> Result<Self, &'static str> {
+        let mut by_kind = BTreeMap::new();
+        for code in codes {
+            if by_kind.insert(code.kind(), code).is_some() {
+                return Err(code.kind());
+            }
+        }
+        Ok(Self(Arc::new(by_kind)))
+    }
+
+    pub(crate) fn get(&self, kind: &str) -> Option<&DurableCode> {
+        self.0.get(kind)
+    }
+}
+
+/// Describes the actor that runs `codes` for other nodes, as the child `id` of a supervisor. Returns `None` if there is
+/// no code.
+#[must_use]
+pub fn code_host(id: &str, cluster: &Cluster, codes: &Codes) -> Option<ChildSpec> {
+    (!codes.0.is_empty()).then(|| ChildSpec::actor::<DurableHost>(id, (cluster.clone(), codes.clone())))
+}
+
+/// Returns the hosts of `kind`, in the order of their pids.
+pub(crate) fn hosts_of(cluster: &Cluster, kind: &str) -> Vec<Addr<DurableHost>> {
+    cluster.groups().scope(SCOPE).group(kind).members()
+}
+
+#[derive(Debug)]
+pub(crate) struct DurableHost(Codes);
+
+/// Asks a host to run jobs. The reply has the outcomes of the first ones; it ends when it gets large.
+#[derive(Debug, Serialize, Deserialize)]
+pub(crate) struct RunJobs(pub(crate) Vec<Job>);
+
+impl Actor for DurableHost {
+    type Args = (Cluster, Codes);
+
+    async fn init((cluster, codes): Self::Args, ctx: &mut Ctx<Self>) -> Result<Self, ExitReason> {
+        for kind in codes.0.keys() {
+            cluster.groups().scope(SCOPE).group::<Self>(*kind).join(&ctx.addr()).map_err(ExitReason::other)?;
+        }
+        Ok(Self(codes))
+    }
+
+    fn table() -> MessageTable<Self> {
+        MessageTable::new().call_deferred::<RunJobs>(1).unchecked()
+    }
+}
+
+impl Deferred<RunJobs> for DurableHost {
+    type Reply = Vec<Outcome>;
+
+    /// Runs the jobs in a task, so that the partitions use all processors of the host.
+    async fn handle_call(&mut self, RunJobs(jobs): RunJobs, reply_to: ReplyTo<Self::Reply>, ctx: &mut Ctx<Self>) {
+        let codes = self.0.clone();
+        ctx.spawn_task(async move {
+            let mut bytes = 0;
+            let run = |job: Job| {
+                let (outcome, more) = codes.get(&job.actor.kind).filter(|_| bytes <= JOB_BYTES)?.run(job, None);
+                bytes += more;
+                Some(outcome)
+            };
+            reply_to.send(jobs.into_iter().map_while(run).collect());
+        });
+    }
+}

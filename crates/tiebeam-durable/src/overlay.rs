@@ -1,0 +1,179 @@
+//! The rows of a partition as its engine sees them: those of the store, and over them the changes that aren't committed.
+
+use std::collections::BTreeMap;
+use std::collections::btree_map::Entry;
+use std::ops::{Bound, ControlFlow};
+use std::sync::{Arc, Mutex};
+
+use bytes::Bytes;
+use serde::Serialize;
+use serde::de::DeserializeOwned;
+use tiebeam_log::Group;
+use tiebeam_state_store::Store;
+use tiebeam_wire::codec;
+use tiebeam_workflow::Partition;
+use tiebeam_world::lock;
+
+use crate::tables::{Key, ROW_VERSION};
+
+/// Clones share their changes. If a row can't be read, it seems to be missing, and the store has a failure. The engine
+/// looks for that before anything leaves it.
+#[derive(Clone)]
+pub(crate) struct Overlay {
+    group: Group<Partition>,
+    changes: Arc<Mutex<Changes>>,
+}
+
+#[derive(Default)]
+struct Changes {
+    /// The next batch.
+    pending: BTreeMap<Vec<u8>, Change>,
+    pending_bytes: usize,
+    /// The batch that is being committed.
+    committing: BTreeMap<Vec<u8>, Change>,
+}
+
+struct Change {
+    value: Option<Bytes>,
+    /// Whether the row didn't exist before this batch, so that a deletion needs no tombstone.
+    is_new: bool,
+}
+
+impl Overlay {
+    /// Makes a view without changes.
+    pub(crate) fn new(group: Group<Partition>) -> Self {
+        Self { group, changes: Arc::default() }
+    }
+
+    pub(crate) fn get<T: DeserializeOwned>(&self, key: &Key) -> Option<T> {
+        self.get_sized(key).map(|(value, _)| value)
+    }
+
+    /// Returns a row with its size in bytes.
+    pub(crate) fn get_sized<T: DeserializeOwned>(&self, key: &Key) -> Option<(T, usize)> {
+        let changes = lock(&self.changes);
+        self.group.read(|partition| {
+            let store = partition.actor_rows()?;
+            let change = changes.pending.get(&key.0).or_else(|| changes.committing.get(&key.0));
+            let bytes = change.map_or_else(|| store.get(&key.0), |change| change.value.clone())?;
+            Some((decode(store, &bytes)?, bytes.len()))
+        })
+    }
+
+    /// Returns rows whose keys begin with `prefix`, from the key `from` on, until there are `count` or they exceed
+    /// `bytes`. Also returns whether no further row follows.
+    pub(crate) fn scan<T>(&self, prefix: &Key, from: &Key, (count, bytes): (usize, usize)) -> (Vec<(Key, T)>, bool)
+    where
+        T: DeserializeOwned,
+    {
+        let (mut rows, mut total) = (Vec::new(), 0);
+        let flow = self.visit(prefix, from, &mut |store, key, value| {
+            if rows.len() >= count || total > bytes {
+                return ControlFlow::Break(());
+            }
+            total += key.len() + value.len();
+            rows.extend(decode(store, value).map(|value| (Key(key.to_vec()), value)));
+            ControlFlow::Continue(())
+        });
+        (rows, flow.is_continue())
+    }
+
+    /// Returns all rows of a small table.
+    pub(crate) fn all<T: DeserializeOwned>(&self, table: u8) -> Vec<(Key, T)> {
+        self.scan(&Key::of(table), &Key::of(table), (usize::MAX, usize::MAX)).0
+    }
+
+    /// Returns up to `count` keys that begin with `prefix`, from `from` on, each with the size of its row.
+    pub(crate) fn keys(&self, prefix: &Key, from: &Key, count: usize) -> Vec<(Key, usize)> {
+        let mut keys = Vec::new();
+        let _ = self.visit(prefix, from, &mut |_, key, value| {
+            keys.push((Key(key.to_vec()), key.len() + value.len()));
+            if keys.len() < count { ControlFlow::Continue(()) } else { ControlFlow::Break(()) }
+        });
+        keys
+    }
+
+    fn visit(&self, prefix: &Key, from: &Key, visit: &mut Visitor<'_>) -> ControlFlow<()> {
+        let (changes, from) = (lock(&self.changes), &*from.max(prefix).0);
+        self.group.read(|partition| {
+            let Some(store) = partition.actor_rows() else { return ControlFlow::Continue(()) };
+            let mut changed = [&changes.pending, &changes.committing].map(|changes| {
+                let rows = changes.range::<[u8], _>((Bound::Included(from), Bound::Unbounded));
+                rows.take_while(|(key, _)| key.starts_with(&prefix.0)).peekable()
+            });
+            let mut stored = store.scan_from(&prefix.0, from).peekable();
+            loop {
+                // Of equal keys, `min_by_key` returns the first, which is the newest.
+                let first_change =
+                    changed.iter_mut().filter_map(|rows| rows.peek().copied()).min_by_key(|(key, _)| *key);
+                if let Some((key, value)) = stored.next_if(|(key, _)| first_change.is_none_or(|of| **key < **of.0)) {
+                    visit(store, &key, &value)?;
+                    continue;
+                }
+                let Some((key, change)) = first_change else { return ControlFlow::Continue(()) };
+                stored.next_if(|(other, _)| **other == **key);
+                changed.iter_mut().for_each(|rows| _ = rows.next_if(|(other, _)| *other == key));
+                if let Some(value) = &change.value {
+                    visit(store, key, value)?;
+                }
+            }
+        })
+    }
+
+    pub(crate) fn put(&self, key: Key, value: &impl Serialize) {
+        self.change(key, Change { value: Some(codec::encode(ROW_VERSION, value).into()), is_new: false });
+    }
+
+    /// As [`Overlay::put`], for a row that doesn't exist.
+    pub(crate) fn insert(&self, key: Key, value: &impl Serialize) {
+        self.change(key, Change { value: Some(codec::encode(ROW_VERSION, value).into()), is_new: true });
+    }
+
+    pub(crate) fn delete(&self, key: Key) {
+        self.change(key, Change { value: None, is_new: false });
+    }
+
+    fn change(&self, key: Key, change: Change) {
+        let size = |key: &[u8], change: &Change| key.len() + change.value.as_ref().map_or(0, Bytes::len);
+        let Changes { pending, pending_bytes, .. } = &mut *lock(&self.changes);
+        match pending.entry(key.0) {
+            Entry::Vacant(entry) => {
+                *pending_bytes += size(entry.key(), &change);
+                entry.insert(change);
+            }
+            Entry::Occupied(mut entry) => {
+                *pending_bytes -= size(entry.key(), entry.get());
+                if entry.get().is_new && change.value.is_none() {
+                    entry.remove();
+                } else {
+                    *pending_bytes += size(entry.key(), &change);
+                    entry.get_mut().value = change.value;
+                }
+            }
+        }
+    }
+
+    /// Returns the size of the next batch.
+    pub(crate) fn pending_bytes(&self) -> usize {
+        lock(&self.changes).pending_bytes
+    }
+
+    /// Returns the next batch. The store must have the one before.
+    pub(crate) fn take_batch(&self) -> Vec<(Bytes, Option<Bytes>)> {
+        let changes = &mut *lock(&self.changes);
+        (changes.committing, changes.pending_bytes) = (std::mem::take(&mut changes.pending), 0);
+        changes.committing.iter().map(|(key, change)| (Bytes::copy_from_slice(key), change.value.clone())).collect()
+    }
+
+    /// Forgets the batch that the store has now.
+    pub(crate) fn batch_committed(&self) {
+        lock(&self.changes).committing.clear();
+    }
+}
+
+type Visitor<'a> = dyn FnMut(&Store, &[u8], &Bytes) -> ControlFlow<()> + 'a;
+
+fn decode<T: DeserializeOwned>(store: &Store, value: &[u8]) -> Option<T> {
+    let decoded = codec::decode(ROW_VERSION, value);
+    decoded.map_err(|error| store.fail(format!("row of a durable actor can't be decoded: {error}"))).ok()
+}

@@ -1,0 +1,187 @@
+//! Parses a `#[call]` method of a durable actor, and generates the code that calls it.
+
+use proc_macro2::{Span, TokenStream};
+use quote::{quote, quote_spanned};
+use syn::ext::IdentExt;
+use syn::spanned::Spanned;
+use syn::{Attribute, Error, FnArg, Ident, ImplItemFn, Meta, Pat, Result, ReturnType, Type};
+
+use crate::signature::{check_plain, check_sendable, is_named, resolve_self};
+
+pub(super) struct Call {
+    pub(super) name: Ident,
+    pub(super) changes_self: bool,
+    changes_tx: bool,
+    is_public: bool,
+    /// The parameters after `self`; `None` is the transaction.
+    parameters: Vec<Option<(Ident, Type)>>,
+    output: Type,
+    cfgs: Vec<Attribute>,
+    docs: Vec<Attribute>,
+}
+
+/// Returns the parameters of `Durable::handle`. They are hygienic, so that arguments may have the same names.
+pub(super) fn variables() -> [Ident; 3] {
+    ["tx", "method", "arguments"].map(|name| Ident::new(name, Span::mixed_site()))
+}
+
+impl Call {
+    pub(super) fn read(marker: &Attribute, function: &ImplItemFn, owner: &Type) -> Result<Self> {
+        let (signature, is_public) = (&function.sig, !matches!(marker.meta, Meta::Path(_)));
+        if is_public && !marker.parse_args::<Ident>().is_ok_and(|option| option == "http") {
+            return Err(Error::new_spanned(marker, "the only option of a durable call is `#[call(http)]`"));
+        }
+        check_plain("call", signature)?;
+        if let Some(keyword) = signature.asyncness {
+            let message = "a durable call can't be async, since it is one commit; start a workflow for slow work";
+            return Err(Error::new_spanned(keyword, message));
+        }
+        let Some(receiver) = signature.receiver().filter(|receiver| receiver.reference.is_some()) else {
+            return Err(Error::new_spanned(&signature.ident, "a call takes `&mut self` or `&self`"));
+        };
+        let (mut parameters, mut changes_tx) = (Vec::new(), false);
+        for parameter in &signature.inputs {
+            let FnArg::Typed(parameter) = parameter else { continue };
+            match (&*parameter.pat, &*parameter.ty) {
+                (_, Type::Reference(tx)) if is_named(&tx.elem, "Tx") => {
+                    changes_tx |= tx.mutability.is_some();
+                    parameters.push(None);
+                }
+                (Pat::Ident(pattern), ty) => {
+                    check_sendable("an argument", ty)?;
+                    parameters.push(Some((pattern.ident.clone(), resolve_self(ty, owner))));
+                }
+                (pattern, _) => {
+                    return Err(Error::new_spanned(pattern, "an argument needs a name, by which it is stored"));
+                }
+            }
+        }
+        let output = match &signature.output {
+            ReturnType::Default => syn::parse_quote!(()),
+            ReturnType::Type(_, ty) => resolve_self(ty, owner),
+        };
+        check_sendable("a reply", &output)?;
+        let named = |name| function.attrs.iter().filter(|of| of.path().is_ident(name)).cloned().collect();
+        let (name, changes_self) = (signature.ident.clone(), receiver.mutability.is_some());
+        Ok(Self {
+            name,
+            changes_self,
+            changes_tx,
+            is_public,
+            parameters,
+            output,
+            cfgs: named("cfg"),
+            docs: named("doc"),
+        })
+    }
+
+    /// Generates its item of `Durable::METHODS`.
+    pub(super) fn entry(&self) -> TokenStream {
+        let (Self { cfgs, is_public, .. }, name, is_read) = (self, self.text(), self.is_read());
+        quote!(#(#cfgs)* ::tiebeam::durable::__private::Method { name: #name, is_read: #is_read, is_public: #is_public },)
+    }
+
+    /// Generates its arm of `Durable::handle`.
+    pub(super) fn arm(&self) -> TokenStream {
+        let (Self { name, cfgs, output, .. }, text, [tx, _, arguments]) = (self, self.text(), variables());
+        let private = quote!(::tiebeam::durable::__private);
+        let names = self.arguments().map(|(name, _)| stored_name(name));
+        let given = self.parameters.iter().map(|parameter| match parameter {
+            Some((name, ty)) => {
+                let name = stored_name(name);
+                quote_spanned!(ty.span()=> #arguments.get::<#ty>(#name)?)
+            }
+            None => quote!(#tx),
+        });
+        let call = quote!(Self::#name(self, #(#given),*));
+        let message =
+            format!("`{text}` returns a `Result` under another name, so its error would be committed; write `Result`");
+        let reply = match self.is_fallible() {
+            true => quote_spanned!(output.span()=> #private::try_reply(#call)),
+            false => quote_spanned! {output.span()=>
+                const {
+                    #[allow(unused_imports, reason = "a `Result` doesn't need it")]
+                    use #private::NotResult as _;
+                    ::core::assert!(!#private::IsResult::<#output>::VALUE, #message);
+                }
+                #private::reply(#call)
+            },
+        };
+        quote! {
+            #(#cfgs)*
+            #text => {
+                let #arguments = #private::ArgumentReader::new(#arguments, &[#(#names),*])?;
+                let _ = &#arguments;
+                #reply
+            }
+        }
+    }
+
+    /// Generates its method of the handle.
+    pub(super) fn call(&self) -> TokenStream {
+        let (Self { name, cfgs, docs, output, .. }, text, (parameters, arguments)) =
+            (self, self.text(), self.signature());
+        let fallible = quote!(<#output as ::tiebeam::durable::__private::Fallible>);
+        let (types, call) = match self.is_fallible() {
+            true => (quote!(#fallible::Value, #fallible::Error), quote!(try_call)),
+            false => (quote!(#output), quote!(call)),
+        };
+        let summary = format!(" Calls `{text}`.\n");
+        quote! {
+            #(#cfgs)* #[doc = #summary] #(#docs)*
+            pub fn #name(&self, #parameters) -> ::tiebeam::durable::Call<#types> {
+                self.0.#call(#text, #arguments)
+            }
+        }
+    }
+
+    /// Generates its method of the sender. A message that only reads would have no effect.
+    pub(super) fn send(&self) -> TokenStream {
+        let (Self { name, cfgs, docs, .. }, text, (parameters, arguments)) = (self, self.text(), self.signature());
+        let summary = format!(" Lets `{text}` handle it.\n");
+        let send = quote! {
+            #(#cfgs)* #[doc = #summary] #(#docs)*
+            pub fn #name(self, #parameters) {
+                self.0.send(#text, #arguments);
+            }
+        };
+        if self.is_read() { TokenStream::new() } else { send }
+    }
+
+    /// Returns the parameters of a generated method, and the expression that encodes them.
+    fn signature(&self) -> (TokenStream, TokenStream) {
+        let generate = |(name, ty): &(Ident, Type)| {
+            let text = stored_name(name);
+            match is_named(ty, "String") {
+                true => (quote!(#name: impl ::core::convert::Into<#ty>,), quote!(.with::<#ty>(#text, &#name.into()))),
+                false => (quote!(#name: #ty,), quote_spanned!(ty.span()=> .with(#text, &#name))),
+            }
+        };
+        let (parameters, writes): (TokenStream, TokenStream) = self.arguments().map(generate).unzip();
+        (
+            parameters,
+            quote!(<::tiebeam::durable::__private::ArgumentWriter as ::core::default::Default>::default() #writes),
+        )
+    }
+
+    fn arguments(&self) -> impl Iterator<Item = &(Ident, Type)> {
+        self.parameters.iter().flatten()
+    }
+
+    fn text(&self) -> String {
+        self.name.unraw().to_string()
+    }
+
+    const fn is_read(&self) -> bool {
+        !self.changes_self && !self.changes_tx
+    }
+
+    fn is_fallible(&self) -> bool {
+        is_named(&self.output, "Result")
+    }
+}
+
+/// An argument that is no longer used keeps its name in stored messages.
+fn stored_name(name: &Ident) -> String {
+    name.unraw().to_string().trim_start_matches('_').to_owned()
+}

@@ -1,0 +1,58 @@
+//! Tests durable actors while their nodes are killed.
+
+use std::io::{BufRead, BufReader};
+use std::process::{Command, Stdio};
+use std::sync::atomic::{AtomicU64, Ordering};
+use std::time::Duration;
+
+use futures::future::{join, join_all};
+
+use super::Account;
+use super::cluster::{Cluster, until};
+
+/// Fails if a call whose answer was lost runs again, or if a message or a record is lost or repeated.
+#[tokio::test]
+async fn transfers_happen_once_while_a_core_and_an_edge_are_killed() {
+    const ACCOUNTS: u64 = 20;
+    const EACH: u64 = 30;
+    let mut cluster = Cluster::start(3, &[]).await;
+    cluster.start_node("edge-1", &[Account::APP]).await;
+    cluster.start_node("edge-2", &[Account::APP]).await;
+    until("the topic is there", async || cluster.handle().topics().create("payments", 3).await.is_ok()).await;
+    let (accounts, paid, patience) = (cluster.of::<Account>(), AtomicU64::new(0), Duration::from_secs(170));
+    let payer = async |from: u64| {
+        let account = accounts.get(from.to_string());
+        account.credit(100).timeout(patience).await.unwrap();
+        for round in 1..=EACH {
+            account.pay(((from + round) % ACCOUNTS).to_string(), 1).timeout(patience).await.unwrap();
+            paid.fetch_add(1, Ordering::Relaxed);
+        }
+    };
+    let kills = async {
+        for (node, after) in [("core-2", 100), ("edge-1", 300)] {
+            until("transfers are under way", async || paid.load(Ordering::Relaxed) >= after).await;
+            cluster.kill(node);
+        }
+    };
+    join(join_all((0..ACCOUNTS).map(payer)), kills).await;
+    cluster.until_idle().await;
+    for key in 0..ACCOUNTS {
+        assert_eq!(accounts.get(key.to_string()).balance().await, Ok(100), "account {key}");
+    }
+    assert_eq!(cluster.records("payments").await.len() as u64, ACCOUNTS * EACH);
+}
+
+#[test]
+fn example_of_a_cart_is_short_and_survives_sigkill() {
+    assert!(include_str!("../../../examples/durable_cart.rs").lines().count() <= 40);
+    let (dir, tests) = (tempfile::tempdir().unwrap(), std::env::current_exe().unwrap());
+    let run = |item: &str| {
+        let mut command = Command::new(tests.ancestors().nth(2).unwrap().join("examples/durable_cart"));
+        let mut cart = command.arg(item).current_dir(&dir).stdout(Stdio::piped()).spawn().unwrap();
+        let line = BufReader::new(cart.stdout.take().unwrap()).lines().next();
+        cart.kill().unwrap();
+        cart.wait().unwrap();
+        line.unwrap().unwrap()
+    };
+    assert_eq!([run("pears"), run("figs")], [r#"["pears"]"#, r#"["pears", "figs"]"#]);
+}
