@@ -5,8 +5,8 @@ use std::marker::PhantomData;
 use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
 
-use crate::client::ActorRef;
-use crate::json;
+use crate::client::call::ActorRef;
+use crate::json::{self, Rejection};
 use crate::tx::{Envelope, Tx};
 
 /// The state of a durable actor. The attribute `#[tiebeam::durable]` implements this trait.
@@ -62,17 +62,6 @@ pub struct Method {
     pub is_read: bool,
     /// Whether callers without the Rust type may use it.
     pub is_public: bool,
-}
-
-/// Why a method has no reply to commit with its effects.
-#[derive(Debug, PartialEq, Eq)]
-pub enum Rejection {
-    /// The arguments don't fit, so it wasn't called.
-    Arguments(String),
-    /// It has returned this error, in JSON.
-    Refused(String),
-    /// Its reply can't be written.
-    Failed(String),
 }
 
 /// Encodes the reply of a method that can't fail.

@@ -1,6 +1,6 @@
 //! Sends requests to the engines, and repeats them until they are answered.
 
-mod call;
+pub(crate) mod call;
 mod inspect;
 
 use std::fmt;
@@ -12,8 +12,6 @@ use tiebeam_resilience::Backoff;
 use tiebeam_wire::{ClusterVersion, codec};
 use tiebeam_world::lock;
 
-pub use self::call::{ActorRef, Actors, Call, JsonCall};
-use crate::actor::Durable;
 use crate::effects::ActorId;
 use crate::error::DurableError;
 use crate::limits::CALL_TIMEOUT;
@@ -40,12 +38,6 @@ impl DurableActors {
     #[doc(hidden)]
     pub fn new(client: Client, routes: Vec<Route>) -> Self {
         Self(Arc::new(Inner { client, routes, sessions: Mutex::default() }))
-    }
-
-    /// Returns the actors of the type `A`.
-    #[must_use]
-    pub fn of<A: Durable>(&self) -> Actors<A> {
-        Actors::new(self.clone())
     }
 
     pub(crate) async fn deliver(&self, partition: u32, request: &Request) -> Response {

@@ -1,14 +1,15 @@
 //! The changes to the rows of one partition. They are seen at once, and committed with the next batch.
 
+mod attempts;
 mod cleaning;
 mod queries;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
-use tiebeam_resilience::Backoff;
 use tiebeam_wire::codec;
 
+pub(crate) use self::attempts::{Cause, Failure};
 pub(crate) use self::cleaning::Cleaner;
 pub(crate) use self::queries::page;
 use crate::effects::{ActorId, Destination, Effects, Message, Timer};
@@ -20,9 +21,6 @@ use crate::tables::{
     Invocation, KINDS, Key, MAILBOXES, MESSAGES, Mailbox, OUTBOXES, OUTGOING, Outbox, Outgoing, RECEIVED, ROW_VERSION,
     ROWS, ReplyRow, TIMERS, TimerRow,
 };
-
-/// The pauses between the attempts of a message or a timer.
-const RETRY: Backoff = Backoff { first: Duration::from_secs(1), max: Duration::from_secs(60) };
 
 /// The tables of one partition, with the small ones in memory.
 pub(crate) struct Database {
@@ -62,13 +60,6 @@ pub(crate) struct Kind {
 pub(crate) enum Stored {
     Mailbox,
     Timer(String),
-}
-
-/// Why a stored message wasn't handled.
-pub(crate) struct Failure {
-    pub(crate) error: String,
-    /// The attempts after which it becomes a dead letter; `None` if the message itself isn't the cause.
-    pub(crate) attempts_max: Option<u32>,
 }
 
 impl Database {
@@ -248,17 +239,11 @@ impl Database {
     }
 
     /// Records that the first message of a mailbox, or a timer, has failed.
-    pub(crate) fn fail(&mut self, actor: &ActorId, what: &Stored, Failure { error, attempts_max }: Failure) {
-        let next = |before: &Attempts, now_ms: i64| {
-            let pause = RETRY.delay(before.failed, tiebeam_world::random());
-            let failed = before.failed.saturating_add(1);
-            let next = Attempts { due_ms: now_ms.saturating_add(millis(pause)), failed, error: Some(error.clone()) };
-            attempts_max.is_none_or(|most| failed < most).then_some(next)
-        };
+    pub(crate) fn fail(&mut self, actor: &ActorId, what: &Stored, failure: Failure) {
         let (Invocation { method, arguments }, timer) = match what {
             Stored::Mailbox => {
                 let Some(mailbox) = self.mailbox(actor) else { return };
-                if let Some(next) = next(&mailbox.attempts, self.now_ms) {
+                if let Some(next) = mailbox.attempts.after(&failure, self.now_ms) {
                     return self.set_mailbox(actor, mailbox, next);
                 }
                 let key = Key::of(MESSAGES).number(mailbox.number).number(mailbox.first);
@@ -269,14 +254,14 @@ impl Database {
             Stored::Timer(name) => {
                 let Some(ActorRow { number, .. }) = self.actor(actor) else { return };
                 let Some(TimerRow { timer, attempts }) = self.timer(number, name) else { return };
-                if let Some(attempts) = next(&attempts, self.now_ms) {
+                if let Some(attempts) = attempts.after(&failure, self.now_ms) {
                     return self.set_timer(actor, number, name, Some(TimerRow { timer, attempts }));
                 }
                 self.tick(actor, number, name, self.now_ms);
                 (Invocation { method: timer.method, arguments: timer.arguments }, Some(name.clone()))
             }
         };
-        self.add_dead_letter(Outgoing::Message(Message { to: actor.clone(), method, arguments }), timer, error);
+        self.add_dead_letter(Outgoing::Message(Message { to: actor.clone(), method, arguments }), timer, failure.error);
     }
 
     /// Removes a timer that was handled at `at_ms`, or moves it to its first tick after that time.

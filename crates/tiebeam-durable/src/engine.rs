@@ -19,6 +19,7 @@ use bytes::Bytes;
 use futures::future::{BoxFuture, OptionFuture};
 use futures::stream::FuturesUnordered;
 use futures::{FutureExt, StreamExt};
+use tiebeam_actor::Pid;
 use tiebeam_cluster::Cluster;
 use tiebeam_log::{Group, Term};
 use tiebeam_wire::codec;
@@ -26,17 +27,17 @@ use tiebeam_workflow::{Partition, Workflows};
 use tiebeam_world::lock;
 use tokio::sync::{mpsc, oneshot};
 
-use self::commit::{Committed, Waiting};
-use self::jobs::{Activation, Returned};
+use self::commit::{Answers, Committed};
+use self::jobs::{Activation, BusyHost, Returned};
 use self::requests::{Command, OpenRequests};
-use self::status::Counters;
 use crate::client::DurableActors;
 use crate::database::{Cleaner, Database, Stored};
 use crate::effects::{ActorId, Destination};
 use crate::host::{Codes, SCOPE};
-use crate::outbox::{OpenProducer, Progress, Sender};
+use crate::outbox::{Progress, Sender};
 use crate::overlay::Overlay;
 use crate::protocol::{self, Response};
+use crate::services::{Counters, OpenProducer, Shared};
 
 /// The size of the next batch from which on nothing is added to it.
 const BATCH_BYTES: usize = 1024 * 1024;
@@ -56,24 +57,9 @@ const PAUSE: Duration = Duration::from_millis(100);
 /// The maximum time between reads of the cluster's clock, which may be set in the meantime.
 const SLEEP_MAX: Duration = Duration::from_secs(60);
 
-/// The parts that the engines of a node share. Cheap to clone.
+/// The engines of a node. Cheap to clone.
 #[derive(Clone)]
 pub struct Engines(Arc<Shared>);
-
-pub(crate) struct Shared {
-    pub(crate) cluster: Cluster,
-    pub(crate) codes: Codes,
-    pub(crate) client: DurableActors,
-    pub(crate) workflows: Workflows,
-    pub(crate) open_producer: OpenProducer,
-    /// Returns why the node takes no new work.
-    overload: Box<dyn Fn() -> Option<String> + Send + Sync>,
-    counters: Counters,
-    /// The partitions that this node leads, for metrics.
-    led: Mutex<BTreeMap<u32, Group<Partition>>>,
-    /// Why the last attempt to empty an outbox of those partitions has failed.
-    pub(crate) problems: Mutex<BTreeMap<(u32, Destination), String>>,
-}
 
 /// One run of the engine of a partition.
 struct Engine {
@@ -89,9 +75,10 @@ struct Engine {
     /// Those of them that have no job at the moment, in turn.
     ready: VecDeque<ActorId>,
     remote: FuturesUnordered<BoxFuture<'static, Returned>>,
+    busy_hosts: BTreeMap<Pid, BusyHost>,
     open_requests: OpenRequests,
     /// The answers that wait for the next batch.
-    waiting: Vec<Waiting>,
+    waiting: Answers,
     senders: BTreeMap<Destination, Sender>,
     progress: mpsc::UnboundedSender<Progress>,
 }
@@ -167,8 +154,9 @@ impl Engine {
             active: BTreeMap::new(),
             ready: VecDeque::new(),
             remote: FuturesUnordered::new(),
+            busy_hosts: BTreeMap::new(),
             open_requests: OpenRequests::new(),
-            waiting: Vec::new(),
+            waiting: Answers::default(),
             senders: BTreeMap::new(),
             progress,
         };
@@ -235,7 +223,7 @@ impl Engine {
         if self.has_room(BACKGROUND_BYTES) && self.last_batch != 0 {
             due_ms = self.cleaner.step(&mut self.database);
         }
-        if !self.ready.is_empty() && self.can_start_job() || !self.database.woken.is_empty() {
+        if !self.ready.is_empty() && self.has_room(BATCH_BYTES) || !self.database.woken.is_empty() {
             return Duration::ZERO;
         }
         // Without room, the end of a commit or of a job leads to the next round.
@@ -270,7 +258,7 @@ impl Engine {
     }
 
     fn has_room(&self, bytes: usize) -> bool {
-        self.database.rows.pending_bytes() < bytes
+        self.database.rows.pending_bytes() + self.waiting.bytes < bytes
     }
 }
 

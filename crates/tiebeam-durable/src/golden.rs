@@ -45,7 +45,7 @@ fn timer() -> Timer {
 
 #[test]
 fn rows_match_golden_bytes() {
-    let attempts = Attempts { due_ms: 4, failed: 5, error: Some("e".into()) };
+    let attempts = Attempts { due_ms: 4, failed: 5, errors: 2, mismatches: 3, error: Some("e".into()) };
     let record = Publication { topic: "t".into(), key: "k".into(), value: "v".into(), event: Some(2) };
     let start = WorkflowStart { name: "w".into(), is_deployed: true, id: "i".into(), input: "x".into() };
     let lines = [
@@ -74,9 +74,9 @@ fn rows_match_golden_bytes() {
         41 1 1 1 t
         1 2 3 4 5
         1 4 10 6 2 1 s 3 1
-        1 2 3 4 8 5 1 1 e
+        1 2 3 4 8 5 2 3 1 1 e
         1 1 m 1 a
-        1 4 1 6 1 m 1 a 8 5 1 1 e
+        1 4 1 6 1 m 1 a 8 5 2 3 1 1 e
         1 2 6 1 1 r
         1 2 3 1 4
         1 1 4 kind 1 t 1 k 1 v 1 2
@@ -89,7 +89,8 @@ fn rows_match_golden_bytes() {
 #[test]
 fn messages_match_golden_bytes() {
     let input = Input { method: "m".into(), arguments: "a".into(), origin: Origin::Timer { missed_ticks: 4 } };
-    let pages = vec![Page { from: "f".into(), rows: vec![("k".into(), "v".into())], is_last: true }];
+    let pages =
+        vec![Page { prefix: "p".into(), from: "f".into(), rows: vec![("k".into(), "v".into())], is_last: true }];
     let (events, inputs, full) = (vec!["e".into()], vec![input.clone()], vec![Destination::Partition(5)]);
     let job =
         Job { actor: actor(), now_ms: 2, snapshot: Some(snapshot()), event_count: 4, events, inputs, pages, full };
@@ -97,8 +98,10 @@ fn messages_match_golden_bytes() {
         Effects { messages: vec![message()], timers: [("t".into(), Some(timer()))].into(), ..Effects::default() };
     let steps =
         vec![Step::Done { reply: "r".into(), effects: effects.into() }, Step::Rejected(Reply::Failed("f".into()))];
-    let obstacles =
-        [Obstacle::NeedsRows(RowRange { from: "f".into(), count: 2 }), Obstacle::Mismatch(Mismatch::Data("d".into()))];
+    let obstacles = [
+        Obstacle::NeedsRows(RowRange { prefix: "p".into(), from: "f".into(), count: 2 }),
+        Obstacle::Mismatch(Mismatch::Data("d".into())),
+    ];
     let requests = [
         Request::Actor { actor: actor(), id: RequestId::Key("id".into()), action: Action::Call(input) },
         Request::Deliver { source: 2, first: 3, messages: vec![message()] },
@@ -110,9 +113,9 @@ fn messages_match_golden_bytes() {
     lines.extend(requests.iter().map(|request| text(&protocol::encode(request))));
     lines.push(text(&protocol::encode(&response)));
     expect![[r#"
-        1 4 kind 3 key 4 1 2 1 s 3 1 4 1 1 e 1 1 m 1 a 2 4 1 1 f 1 1 k 1 v 1 1 0 5
+        1 4 kind 3 key 4 1 2 1 s 3 1 4 1 1 e 1 1 m 1 a 2 4 1 1 p 1 f 1 1 k 1 v 1 1 0 5
         1 2 1 1 r 1 4 kind 3 key 1 m 1 a 0 0 1 1 t 1 4 1 6 1 m 1 a 0 0 0 2 2 1 f 0 0
-        1 0 1 f 2 1 3 1 d
+        1 0 1 p 1 f 2 1 3 1 d
         6 0 4 kind 3 key 1 2 id 0 1 m 1 a 2 4
         6 1 2 3 1 4 kind 3 key 1 m 1 a
         6 2 4 kind 2 1

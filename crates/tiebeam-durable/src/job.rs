@@ -55,19 +55,21 @@ pub(crate) enum Origin {
     },
 }
 
-/// Asks for up to `count` rows, from the key `from` on.
+/// Asks for up to `count` rows whose keys begin with `prefix`, from the key `from` on.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) struct RowRange {
+    pub(crate) prefix: String,
     pub(crate) from: String,
     pub(crate) count: u32,
 }
 
-/// All rows of an actor from the key `from` up to the last of `rows`.
+/// All rows of an actor with `prefix`, from the key `from` up to the last of `rows`.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) struct Page {
+    pub(crate) prefix: String,
     pub(crate) from: String,
     pub(crate) rows: Vec<(String, String)>,
-    /// Whether no row follows.
+    /// Whether no such row follows.
     pub(crate) is_last: bool,
 }
 
@@ -136,8 +138,9 @@ impl Page {
         self.from.len() + self.rows.iter().map(|(key, value)| key.len() + value.len()).sum::<usize>()
     }
 
-    /// Returns whether the page tells if there is a row with this key.
-    pub(crate) fn covers(&self, key: &str) -> bool {
-        *self.from <= *key && (self.is_last || self.rows.last().is_some_and(|(last, _)| key <= &**last))
+    /// Returns whether the page tells which row with `prefix` is the first from `key` on.
+    pub(crate) fn covers(&self, prefix: &str, key: &str) -> bool {
+        let reaches = self.is_last || self.rows.last().is_some_and(|(last, _)| key <= &**last);
+        prefix.starts_with(&self.prefix) && *self.from <= *key && reaches
     }
 }

@@ -6,11 +6,21 @@ use serde::Serialize;
 use serde::de::DeserializeOwned;
 use serde_json::value::RawValue;
 
-use crate::actor::Rejection;
 use crate::limits::VALUE_BYTES_MAX;
 
 /// The longest error that is kept, in bytes. Errors of serde quote their input.
 const ERROR_BYTES_MAX: usize = 1024;
+
+/// Why a method has no reply to commit with its effects.
+#[derive(Debug, PartialEq, Eq)]
+pub enum Rejection {
+    /// The arguments don't fit, so it wasn't called.
+    Arguments(String),
+    /// It has returned this error, in JSON.
+    Refused(String),
+    /// Its reply can't be written.
+    Failed(String),
+}
 
 pub(crate) fn encode<T: Serialize + ?Sized>(what: &str, value: &T) -> Result<String, String> {
     let json = serde_json::to_string(value).map_err(|error| format!("{what} can't be written as JSON: {error}"))?;

@@ -43,17 +43,19 @@ mod outbox;
 mod overlay;
 mod protocol;
 mod runner;
+mod services;
 mod tables;
 mod tx;
 
 pub use actor::{Durable, NoEvent};
-pub use client::{Actors, Call, DurableActors, JsonCall};
+pub use client::DurableActors;
+pub use client::call::{Actors, Call, JsonCall};
 pub use effects::{ActorId, Effects, Message, Publication, Timer, WorkflowStart};
 pub use engine::Engines;
 pub use error::DurableError;
 pub use host::{Codes, code_host};
-pub use outbox::OpenProducer;
 pub use runner::DurableCode;
+pub use services::OpenProducer;
 pub use tiebeam_api::durable::{
     ActorSummary, ActorView, DeadLetter, EventView, KindView, MessageView, OutboxView, Overview, RowView, TimerView,
 };
@@ -62,9 +64,9 @@ pub use tx::Tx;
 /// The items that generated code uses.
 #[doc(hidden)]
 pub mod __private {
-    pub use crate::actor::{Fallible, IsResult, Method, NotResult, Rejection, reply, try_reply};
-    pub use crate::client::ActorRef;
-    pub use crate::json::{ArgumentReader, ArgumentWriter};
+    pub use crate::actor::{Fallible, IsResult, Method, NotResult, reply, try_reply};
+    pub use crate::client::call::ActorRef;
+    pub use crate::json::{ArgumentReader, ArgumentWriter, Rejection};
     pub use crate::tx::Envelope;
     pub use serde_json::Value;
 }

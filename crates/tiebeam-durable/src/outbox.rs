@@ -12,20 +12,19 @@ use std::ops::Range;
 use std::sync::Arc;
 use std::time::Duration;
 
-use futures::future::{BoxFuture, join_all};
+use futures::future::join_all;
 use tiebeam_log::Group;
 use tiebeam_resilience::Backoff;
-use tiebeam_topics::producer::{OpenError, Producer};
 use tiebeam_workflow::{Partition, StartDeployedError};
 use tiebeam_world::{TaskGuard, error_chain, lock};
 use tokio::sync::{mpsc, oneshot, watch};
 
 use self::topic::TopicWriter;
 use crate::effects::{Destination, WorkflowStart};
-use crate::engine::Shared;
 use crate::job::JOB_BYTES;
 use crate::overlay::Overlay;
 use crate::protocol::{Request, Response};
+use crate::services::Shared;
 use crate::tables::{Key, OUTGOING, Outbox, Outgoing};
 
 /// The maximum number of rows that are sent at once.
@@ -35,9 +34,6 @@ const RETRY: Backoff = Backoff { first: Duration::from_millis(50), max: Duration
 
 /// How long one attempt may take. After that its problem is reported, and it begins again.
 const ATTEMPT_TIMEOUT: Duration = Duration::from_secs(40);
-
-/// Opens a producer, for the name of a topic and the name of the producer.
-pub type OpenProducer = Box<dyn Fn(String, String) -> BoxFuture<'static, Result<Producer, OpenError>> + Send + Sync>;
 
 /// The task that empties one outbox. Dropping this stops it.
 pub(crate) struct Sender {

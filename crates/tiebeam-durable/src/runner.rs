@@ -2,10 +2,10 @@
 
 use std::panic::{AssertUnwindSafe, catch_unwind};
 
-use crate::actor::{Durable, Method, Rejection};
+use crate::actor::{Durable, Method};
 use crate::effects::{Destination, Publication};
 use crate::job::{Input, JOB_BYTES, Job, Mismatch, Obstacle, Origin, Outcome, Reply, RowSource, Snapshot, Step};
-use crate::json;
+use crate::json::{self, Rejection};
 use crate::tx::{Interruption, StoredRows, Tx};
 
 /// The code of one kind of durable actor. `#[tiebeam::durable]` declares it as the constant `APP` of the actor's type.

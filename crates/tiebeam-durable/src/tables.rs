@@ -83,6 +83,10 @@ pub(crate) struct Attempts {
     /// When the next one is due.
     pub(crate) due_ms: i64,
     pub(crate) failed: u32,
+    /// Those of them in which the method has failed.
+    pub(crate) errors: u32,
+    /// Those of them in which no code took the message.
+    pub(crate) mismatches: u32,
     /// Why the last one has failed or was put off.
     pub(crate) error: Option<String>,
 }
@@ -201,7 +205,7 @@ impl Key {
 
 impl Attempts {
     pub(crate) const fn first_at(due_ms: i64) -> Self {
-        Self { due_ms, failed: 0, error: None }
+        Self { due_ms, failed: 0, errors: 0, mismatches: 0, error: None }
     }
 }
 

@@ -56,10 +56,6 @@ struct Untyped {
 }
 
 impl<A: Durable> Actors<A> {
-    pub(super) const fn new(client: DurableActors) -> Self {
-        Self { client, actor: PhantomData }
-    }
-
     /// Returns the handle of the actor with `key`. This sends nothing: every key has an actor.
     pub fn get(&self, key: impl Into<String>) -> A::Ref {
         ActorRef { client: self.client.clone(), actor: ActorId::new(A::KIND, key) }.into()
@@ -67,6 +63,12 @@ impl<A: Durable> Actors<A> {
 }
 
 impl DurableActors {
+    /// Returns the actors of the type `A`.
+    #[must_use]
+    pub fn of<A: Durable>(&self) -> Actors<A> {
+        Actors { client: self.clone(), actor: PhantomData }
+    }
+
     /// Calls a method that has opted in with `#[call(http)]`. `arguments` is a JSON object with its arguments by name, or
     /// empty.
     pub fn call(&self, kind: &str, key: &str, method: &str, arguments: &[u8]) -> JsonCall {

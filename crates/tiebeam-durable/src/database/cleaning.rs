@@ -12,6 +12,9 @@ const STEP_ROWS: usize = 256;
 /// The time between two searches for expired replies.
 const REPLIES_INTERVAL: Duration = Duration::from_secs(30 * 60);
 
+/// The time until the first such search, for each partition.
+const FIRST_PAUSE: Duration = Duration::from_secs(5);
+
 /// The tables whose keys begin with the number of an actor or a mailbox, in order.
 const OWNED: [u8; 4] = [MESSAGES, TIMERS, ROWS, EVENTS];
 
@@ -33,7 +36,9 @@ impl Cleaner {
             }
         }
         let next_ms = database.now_ms.saturating_add(millis(REPLIES_INTERVAL));
-        if *self.replies_due_ms.get_or_insert(next_ms) <= database.now_ms && self.remove_replies(database) {
+        // The first search comes early, since the leader may change more often than that. Partitions take turns.
+        let first_ms = database.now_ms.saturating_add(millis(FIRST_PAUSE * (database.partition + 1)));
+        if *self.replies_due_ms.get_or_insert(first_ms) <= database.now_ms && self.remove_replies(database) {
             self.replies_due_ms = Some(next_ms);
         }
         if database.has_garbage { 0 } else { self.replies_due_ms.unwrap_or(next_ms) }

@@ -17,11 +17,11 @@ use crate::tables::{
 const SHOWN: usize = 100;
 
 /// Reads rows of the actor with `number`, until they exceed `bytes`.
-pub(crate) fn page(rows: &Overlay, number: u64, RowRange { from, count }: &RowRange, bytes: usize) -> Page {
-    let prefix = Key::of(ROWS).number(number);
-    let (found, is_last) = rows.scan::<String>(&prefix, &prefix.clone().rest(from), (*count as usize, bytes));
-    let rows = found.into_iter().map(|(key, json)| (key.text_after(&prefix, 0), json)).collect();
-    Page { from: from.clone(), rows, is_last }
+pub(crate) fn page(rows: &Overlay, number: u64, RowRange { prefix, from, count }: &RowRange, bytes: usize) -> Page {
+    let key = |rest: &str| Key::of(ROWS).number(number).rest(rest);
+    let ((found, is_last), all) = (rows.scan::<String>(&key(prefix), &key(from), (*count as usize, bytes)), key(""));
+    let rows = found.into_iter().map(|(key, json)| (key.text_after(&all, 0), json)).collect();
+    Page { prefix: prefix.clone(), from: from.clone(), rows, is_last }
 }
 
 impl Database {
@@ -62,7 +62,8 @@ impl Database {
         view.timers = timers.into_iter().map(timer).collect();
 
         let from = rows_after.map_or_else(String::new, |after| format!("{after}\0"));
-        let Page { rows, is_last, .. } = page(&self.rows, number, &RowRange { from, count: SHOWN as u32 }, JOB_BYTES);
+        let range = RowRange { prefix: String::new(), from, count: SHOWN as u32 };
+        let Page { rows, is_last, .. } = page(&self.rows, number, &range, JOB_BYTES);
         view.rows = rows.into_iter().map(|(key, json)| RowView { key, value: value(&json) }).collect();
         (view.has_more_rows, view.event_count) = (!is_last, event_count);
 

@@ -12,15 +12,35 @@ use crate::effects::Destination;
 use crate::outbox::{Progress, Sender};
 use crate::protocol::Response;
 
+/// About the memory of an answer without its text.
+const ANSWER_BYTES: usize = 128;
+
 /// How often the engine looks whether a backup still holds the partition.
 const HOLD_PAUSE: Duration = Duration::from_millis(2);
 
-/// An answer that may be sent when the rows that it was decided on are committed.
-pub(super) struct Waiting(pub(super) oneshot::Sender<Response>, pub(super) Response);
+/// The answers that may be sent when the rows that they were decided on are committed.
+#[derive(Default)]
+pub(super) struct Answers {
+    all: Vec<(oneshot::Sender<Response>, Response)>,
+    /// About their size. It counts towards the next batch, so that reads don't pile up while a commit stalls.
+    pub(super) bytes: usize,
+}
+
+impl Answers {
+    pub(super) fn push(&mut self, to: oneshot::Sender<Response>, response: Response) {
+        self.bytes += ANSWER_BYTES + response.as_ref().map_or(0, String::len);
+        self.all.push((to, response));
+    }
+
+    fn send(&mut self) {
+        // An error means that the caller has stopped waiting.
+        self.all.drain(..).for_each(|(to, response)| drop(to.send(response)));
+    }
+}
 
 /// The consequences of a batch.
 pub(super) struct Committed {
-    answers: Vec<Waiting>,
+    answers: Answers,
     /// The outboxes that have changed, each with the end of its rows.
     outboxes: Vec<(Destination, u64)>,
 }
@@ -29,13 +49,13 @@ impl Engine {
     /// Begins to commit the changes, if there are any or an answer waits.
     pub(super) fn commit(&mut self) -> Option<BoxFuture<'static, Result<Committed, String>>> {
         let changed = self.database.flush();
-        if self.waiting.is_empty() && self.database.rows.pending_bytes() == 0 {
+        if self.waiting.all.is_empty() && self.database.rows.pending_bytes() == 0 {
             return None;
         }
         let outboxes = changed.into_iter().map(|to| (self.database.outboxes[&to].end, to)).map(|(end, to)| (to, end));
         let mut committed = Committed { outboxes: outboxes.collect(), answers: std::mem::take(&mut self.waiting) };
         if tiebeam_world::mutation("reply-before-commit") {
-            committed.answers.drain(..).for_each(|Waiting(to, response)| drop(to.send(response)));
+            committed.answers.send();
         }
         let (rows, garbage_bytes) = (self.database.rows.take_batch(), std::mem::take(&mut self.database.garbage_bytes));
         let after = self.last_batch;
@@ -47,10 +67,9 @@ impl Engine {
         Some(Box::pin(async move { commit(&group, batch).await.map(|()| committed) }))
     }
 
-    pub(super) fn committed(&mut self, Committed { answers, outboxes }: Committed) {
+    pub(super) fn committed(&mut self, Committed { mut answers, outboxes }: Committed) {
         self.database.rows.batch_committed();
-        // An error means that the caller has stopped waiting.
-        answers.into_iter().for_each(|Waiting(to, response)| drop(to.send(response)));
+        answers.send();
         for (to, end) in outboxes {
             match self.senders.get(&to) {
                 Some(sender) => sender.send_until(end),
@@ -76,7 +95,7 @@ impl Engine {
 
     pub(super) fn sent(&mut self, Progress { to, first, written, rejected, committed }: Progress) {
         self.database.sent(to, first, written, rejected);
-        self.waiting.push(Waiting(committed, Ok(String::new())));
+        self.waiting.push(committed, Ok(String::new()));
     }
 }
 

@@ -13,8 +13,8 @@ use super::{BATCH_BYTES, Engine, ROUND_MAX};
 use crate::database::{Stored, missed_ticks, page};
 use crate::effects::ActorId;
 use crate::host::{DurableHost, RunJobs, hosts_of};
-use crate::job::{Input, JOB_BYTES, Job, Mismatch, Origin, Outcome, Page, Reply, RowSource};
-use crate::tables::{ActorRow, EVENTS, EventRow, Invocation, Key, MESSAGES};
+use crate::job::{Input, JOB_BYTES, Job, Mismatch, Origin, Outcome, Page, Reply, RowSource, Snapshot};
+use crate::tables::{ActorRow, EVENTS, EventRow, Invocation, Key, MESSAGES, Mailbox, TimerRow};
 
 /// The maximum number of inputs of a job.
 const INPUTS_MAX: usize = 256;
@@ -22,7 +22,7 @@ const INPUTS_MAX: usize = 256;
 /// The maximum number of events that a job folds.
 const EVENTS_MAX: usize = 4_096;
 
-/// The maximum number of requests to hosts that are open at once. It bounds the memory of their jobs.
+/// The maximum number of requests to one host that are open at once. It bounds the memory of their jobs.
 const REMOTE_MAX: usize = 8;
 
 /// How long a host may take. Then the jobs go to another one.
@@ -42,7 +42,28 @@ pub(super) struct Attempt {
     /// The hosts that can't do it; `None` stands for this node.
     pub(super) tried: Vec<Option<Pid>>,
     pub(super) mismatch: Option<Mismatch>,
+    /// Whether one of those hosts gave no answer, so that its code may fit all the same.
+    pub(super) has_silent_host: bool,
     pub(super) pages: Vec<Page>,
+    /// A state that lacks events yet. The stored one stays until all events have proved to be readable.
+    pub(super) rebuilt: Option<Snapshot>,
+}
+
+impl Attempt {
+    /// Leaves the work to other hosts.
+    pub(super) fn skip(&mut self, host: Option<Pid>, mismatch: Option<Mismatch>) {
+        self.tried.push(host);
+        self.has_silent_host |= mismatch.is_none();
+        (self.mismatch, self.rebuilt) = (self.mismatch.take().max(mismatch), None);
+    }
+}
+
+/// A host that has open requests.
+#[derive(Default)]
+pub(super) struct BusyHost {
+    requests: usize,
+    /// The actors that wait until it has fewer. A slow host thus delays only its own actors.
+    waiting: Vec<ActorId>,
 }
 
 pub(super) enum Work {
@@ -61,8 +82,8 @@ pub(super) struct Started {
     pub(super) event_count: u64,
 }
 
-/// The jobs that a host got, and its answer.
-pub(super) struct Returned(pub(super) Vec<Started>, pub(super) Option<Vec<Outcome>>);
+/// A host, the jobs that it got, and its answer.
+pub(super) struct Returned(pub(super) Pid, pub(super) Vec<Started>, pub(super) Option<Vec<Outcome>>);
 
 /// The jobs for one host.
 struct Batch {
@@ -95,16 +116,19 @@ impl Engine {
         self.shared.codes.get(kind).is_some() || !hosts_of(&self.shared.cluster, kind).is_empty()
     }
 
-    pub(super) fn can_start_job(&self) -> bool {
-        self.has_room(BATCH_BYTES) && self.remote.len() < REMOTE_MAX
-    }
-
     pub(super) fn start_jobs(&mut self) {
         let mut batches: BTreeMap<Pid, Batch> = BTreeMap::new();
         for _ in 0..ROUND_MAX {
-            let Some(actor) = self.can_start_job().then(|| self.ready.pop_front()).flatten() else { break };
+            let Some(actor) = self.has_room(BATCH_BYTES).then(|| self.ready.pop_front()).flatten() else { break };
+            let placement = self.place(&actor);
+            if let Some(Placement::Host(host)) = &placement
+                && let Some(busy) = self.busy_hosts.get_mut(&host.pid()).filter(|busy| busy.requests >= REMOTE_MAX)
+            {
+                busy.waiting.push(actor);
+                continue;
+            }
             let Some((job, mut started)) = self.next_job(actor) else { continue };
-            match self.place(&job.actor) {
+            match placement {
                 None => self.give_up(started.actor),
                 Some(Placement::Here) => self.run_here(job, started),
                 Some(Placement::Host(host)) => {
@@ -121,12 +145,22 @@ impl Engine {
             }
         }
         for Batch { host, started, jobs, .. } in batches.into_values() {
+            self.busy_hosts.entry(host.pid()).or_default().requests += 1;
             let run = async move {
                 let outcomes = host.call(RunJobs(jobs)).timeout(HOST_TIMEOUT).await;
                 let report = |error: &_| tracing::debug!(node = %host.pid().node, %error, "host gave no outcomes");
-                Returned(started, outcomes.inspect_err(report).ok())
+                Returned(host.pid(), started, outcomes.inspect_err(report).ok())
             };
             self.remote.push(run.boxed());
+        }
+    }
+
+    /// Notes that a request to a host has ended.
+    pub(super) fn free(&mut self, host: Pid) {
+        let Some(BusyHost { requests, waiting }) = self.busy_hosts.remove(&host) else { return };
+        self.ready.extend(waiting);
+        if requests > 1 {
+            self.busy_hosts.entry(host).or_default().requests = requests - 1;
         }
     }
 
@@ -153,15 +187,21 @@ impl Engine {
 
     /// Returns a job for the first work of an actor. If that work needs none, it is done here.
     fn next_job(&mut self, actor: ActorId) -> Option<(Job, Started)> {
-        let row = self.database.actor(&actor);
-        let queue = &self.active[&actor].queue;
+        let mut row = self.database.actor(&actor);
+        let Activation { queue, attempt } = &self.active[&actor];
+        if let Some((row, rebuilt)) = row.as_mut().zip(attempt.rebuilt.clone()) {
+            row.snapshot = rebuilt;
+        }
         let inputs = match queue.front()? {
             Work::Call(..) => limited(queue.iter().map_while(|work| match work {
                 Work::Call(_, input) => Some(input.clone()),
                 _ => None,
             })),
             Work::Stored(Stored::Mailbox) => self.due_messages(&actor),
-            Work::Stored(Stored::Timer(name)) => self.due_timer(row.as_ref(), name).into_iter().collect(),
+            Work::Stored(Stored::Timer(name)) => {
+                let name = name.clone();
+                row.as_ref().and_then(|row| self.due_timer(&actor, row.number, &name)).into_iter().collect()
+            }
             Work::Delete(_) => Vec::new(),
         };
         if inputs.is_empty() {
@@ -187,22 +227,32 @@ impl Engine {
         Some((job, started))
     }
 
-    fn due_messages(&self, actor: &ActorId) -> Vec<Input> {
-        let is_due =
-            |attempts: &crate::tables::Attempts| attempts.failed == 0 || attempts.due_ms <= self.database.now_ms;
-        let Some(mailbox) = self.database.mailbox(actor).filter(|of| is_due(&of.attempts)) else { return Vec::new() };
-        limited((mailbox.first..mailbox.end).map_while(|number| {
-            let key = Key::of(MESSAGES).number(mailbox.number).number(number);
+    fn due_messages(&mut self, actor: &ActorId) -> Vec<Input> {
+        let Some(Mailbox { number, first, end, attempts }) = self.database.mailbox(actor) else { return Vec::new() };
+        if attempts.failed > 0 && !self.is_due(actor, attempts.due_ms, number, "") {
+            return Vec::new();
+        }
+        limited((first..end).map_while(|message| {
+            let key = Key::of(MESSAGES).number(number).number(message);
             let Invocation { method, arguments } = self.database.rows.get(&key)?;
             Some(Input { method, arguments, origin: Origin::Typed })
         }))
     }
 
-    fn due_timer(&self, row: Option<&ActorRow>, name: &str) -> Option<Input> {
-        let now_ms = self.database.now_ms;
-        let timer = self.database.timer(row?.number, name).filter(|row| row.attempts.due_ms <= now_ms)?.timer;
-        let origin = Origin::Timer { missed_ticks: missed_ticks(&timer, now_ms) };
-        Some(Input { method: timer.method, arguments: timer.arguments, origin })
+    fn due_timer(&mut self, actor: &ActorId, number: u64, name: &str) -> Option<Input> {
+        let TimerRow { timer, attempts } = self.database.timer(number, name)?;
+        let origin = Origin::Timer { missed_ticks: missed_ticks(&timer, self.database.now_ms) };
+        let input = Input { method: timer.method, arguments: timer.arguments, origin };
+        self.is_due(actor, attempts.due_ms, number, name).then_some(input)
+    }
+
+    /// Returns whether queued work is due. If the clock was set back since it was queued, it must be found again.
+    fn is_due(&mut self, actor: &ActorId, due_ms: i64, number: u64, name: &str) -> bool {
+        let is_due = due_ms <= self.database.now_ms;
+        if !is_due {
+            self.database.rescan(&actor.kind, Key::due(&actor.kind, due_ms, number, name), due_ms);
+        }
+        is_due
     }
 
     fn unfolded_events(&self, row: &ActorRow) -> Vec<String> {

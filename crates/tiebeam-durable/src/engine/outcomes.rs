@@ -5,19 +5,20 @@ use std::sync::atomic::Ordering;
 use super::jobs::{Returned, Started, Work};
 use super::requests::response;
 use super::{Engine, PAUSE};
-use crate::database::{Failure, Stored, page};
+use crate::database::{Cause, Failure, Stored, page};
 use crate::effects::ActorId;
 use crate::error::DurableError;
-use crate::job::{JOB_BYTES, Mismatch, Obstacle, Outcome, Page, Reply, RowRange, Step};
+use crate::job::{JOB_BYTES, Mismatch, Obstacle, Outcome, Page, Reply, Snapshot, Step};
 use crate::json::shortened;
-use crate::limits::{ATTEMPTS_MAX, MISMATCH_ATTEMPTS_MAX, OUTBOX_MAX, READ_BYTES_MAX, millis};
+use crate::limits::{OUTBOX_MAX, READ_BYTES_MAX, millis};
 use crate::tables::{DUE, Key};
 
 /// A host that asks for one row gets this many, or this many bytes of them, since methods often read neighbours.
 const PREFETCHED: (u32, usize) = (32, 16 * 1024);
 
 impl Engine {
-    pub(super) fn returned(&mut self, Returned(jobs, outcomes): Returned) {
+    pub(super) fn returned(&mut self, Returned(host, jobs, outcomes): Returned) {
+        self.free(host);
         // A host that runs no job at all would be asked for ever.
         let is_down = outcomes.as_ref().is_none_or(Vec::is_empty);
         let mut outcomes = outcomes.into_iter().flatten();
@@ -26,7 +27,7 @@ impl Engine {
                 Some(outcome) => self.integrate(started, outcome),
                 None => {
                     if let Some(activation) = self.active.get_mut(&started.actor).filter(|_| is_down) {
-                        activation.attempt.tried.push(started.host);
+                        activation.attempt.skip(started.host, None);
                     }
                     self.release(started.actor);
                 }
@@ -68,7 +69,7 @@ impl Engine {
         }
         match (number, snapshot) {
             (Some(number), _) if deletes => self.database.delete(&actor, number),
-            (Some(number), Some(snapshot)) => self.database.store(&actor, number, event_count, snapshot),
+            (Some(number), Some(snapshot)) => self.keep(&actor, number, event_count, snapshot),
             _ => {}
         }
         if let Some(what) = stored.filter(|_| has_steps) {
@@ -76,12 +77,23 @@ impl Engine {
             self.pop(&actor);
             self.database.consume(&actor, if what == Stored::Mailbox { handled } else { 0 });
             if let Some(error) = failure {
-                self.fail_stored(&actor, &what, Failure { error, attempts_max: Some(ATTEMPTS_MAX) });
+                self.fail_stored(&actor, &what, Failure { error, cause: Cause::Error });
             }
         } else if let Some(obstacle) = obstacle.filter(|_| !has_steps) {
             self.meet(&actor, (host, number), obstacle);
         }
         self.release(actor);
+    }
+
+    /// Stores a state, unless it is being rebuilt and lacks events.
+    fn keep(&mut self, actor: &ActorId, number: u64, event_count: u64, snapshot: Snapshot) {
+        let Some(activation) = self.active.get_mut(actor) else { return };
+        activation.attempt.rebuilt = None;
+        if snapshot.event_count < event_count {
+            activation.attempt.rebuilt = Some(snapshot);
+        } else {
+            self.database.store(actor, number, event_count, snapshot);
+        }
     }
 
     fn answer_call(&mut self, actor: &ActorId, reply: Reply, is_read: bool) {
@@ -97,23 +109,22 @@ impl Engine {
     fn meet(&mut self, actor: &ActorId, (host, number): (Option<tiebeam_actor::Pid>, Option<u64>), obstacle: Obstacle) {
         let Some(attempt) = self.active.get_mut(actor).map(|activation| &mut activation.attempt) else { return };
         match obstacle {
-            Obstacle::Mismatch(mismatch) => {
-                attempt.tried.push(host);
-                attempt.mismatch = attempt.mismatch.take().max(Some(mismatch));
-            }
-            Obstacle::NeedsRows(RowRange { from, count }) => {
+            Obstacle::Mismatch(mismatch) => attempt.skip(host, Some(mismatch)),
+            Obstacle::NeedsRows(mut range) => {
                 let sent: usize = attempt.pages.iter().map(Page::bytes).sum();
                 if sent > 2 * READ_BYTES_MAX {
                     let error = format!("a method of {actor} needs more than {READ_BYTES_MAX} bytes of rows");
-                    return self.fail_first(actor, DurableError::Failed(error), Some(ATTEMPTS_MAX));
+                    return self.fail_first(actor, DurableError::Failed(error), Cause::Error);
                 }
-                let is_single = count == 1 && sent < READ_BYTES_MAX / 2;
-                let (count, bytes) = if is_single { PREFETCHED } else { (count, JOB_BYTES) };
-                attempt.pages.push(page(&self.database.rows, number.unwrap_or(0), &RowRange { from, count }, bytes));
+                let mut bytes = JOB_BYTES;
+                if range.count == 1 && sent < READ_BYTES_MAX / 2 {
+                    ((range.count, bytes), range.prefix) = (PREFETCHED, String::new());
+                }
+                attempt.pages.push(page(&self.database.rows, number.unwrap_or(0), &range, bytes));
             }
             Obstacle::OutboxFull(to) => {
                 let error = format!("{actor} must wait, since {OUTBOX_MAX} rows wait in the outbox for {to}");
-                self.fail_first(actor, DurableError::Unavailable(error), None);
+                self.fail_first(actor, DurableError::Unavailable(error), Cause::Wait);
             }
         }
     }
@@ -125,17 +136,19 @@ impl Engine {
             Some(Work::Call(_, input)) => &input.method,
             _ => "the message",
         };
-        let mismatched = Some(MISMATCH_ATTEMPTS_MAX);
-        let (error, attempts_max) = match activation.attempt.mismatch.take() {
-            Some(Mismatch::Data(why)) => (DurableError::Unreadable(format!("{actor} can't be used: {why}")), None),
+        let mismatch = activation.attempt.mismatch.take().filter(|_| !activation.attempt.has_silent_host);
+        let (error, cause) = match mismatch {
+            Some(Mismatch::Data(why)) => {
+                (DurableError::Unreadable(format!("{actor} can't be used: {why}")), Cause::Wait)
+            }
             Some(Mismatch::Arguments(why)) => {
-                (DurableError::Invalid(format!("{actor} can't take {method}: {why}")), mismatched)
+                (DurableError::Invalid(format!("{actor} can't take {method}: {why}")), Cause::Mismatch)
             }
             Some(Mismatch::Method(why)) => {
-                (DurableError::NotFound(format!("{actor} has no method for {method}: {why}")), mismatched)
+                (DurableError::NotFound(format!("{actor} has no method for {method}: {why}")), Cause::Mismatch)
             }
             Some(Mismatch::Newer(why)) => {
-                (DurableError::Unavailable(format!("{actor} waits for a node with newer code: {why}")), None)
+                (DurableError::Unavailable(format!("{actor} waits for a node with newer code: {why}")), Cause::Wait)
             }
             None if matches!(activation.queue.front(), Some(Work::Stored(_))) => {
                 // This isn't an attempt. The work is found again when a host answers.
@@ -144,18 +157,16 @@ impl Engine {
                 self.database.rescan(&actor.kind, Key::of(DUE).text(&actor.kind), due_ms);
                 return self.release(actor);
             }
-            None => (DurableError::Unavailable(format!("no node that answers has the code of {actor}")), None),
+            None => (DurableError::Unavailable(format!("no node that answers has the code of {actor}")), Cause::Wait),
         };
-        self.fail_first(&actor, error, attempts_max);
+        self.fail_first(&actor, error, cause);
         self.release(actor);
     }
 
-    fn fail_first(&mut self, actor: &ActorId, error: DurableError<String>, attempts_max: Option<u32>) {
+    fn fail_first(&mut self, actor: &ActorId, error: DurableError<String>, cause: Cause) {
         match self.pop(actor) {
             Some(Work::Call(ticket, _) | Work::Delete(ticket)) => self.answer(&ticket, Err(error)),
-            Some(Work::Stored(what)) => {
-                self.fail_stored(actor, &what, Failure { error: error.to_string(), attempts_max })
-            }
+            Some(Work::Stored(what)) => self.fail_stored(actor, &what, Failure { error: error.to_string(), cause }),
             None => {}
         }
     }

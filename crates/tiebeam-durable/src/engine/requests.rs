@@ -8,7 +8,6 @@ use tiebeam_wire::{ClusterVersion, checksum};
 use tokio::sync::oneshot;
 
 use super::Engine;
-use super::commit::Waiting;
 use super::jobs::Work;
 use crate::effects::ActorId;
 use crate::error::DurableError;
@@ -53,7 +52,7 @@ impl Engine {
                 json(&self.database.dead_letters(&kind, first, limit))
             }
         };
-        self.waiting.push(Waiting(reply, response));
+        self.waiting.push(reply, response);
     }
 
     fn queue_request(&mut self, actor: ActorId, id: &RequestId, action: Action, reply: oneshot::Sender<Response>) {
@@ -70,8 +69,8 @@ impl Engine {
         let recorded =
             self.database.rows.get::<ReplyRow>(&ticket.0).filter(|_| !tiebeam_world::mutation("forget-reply"));
         match recorded {
-            Some(row) if row.tag == tag => return self.waiting.push(Waiting(reply, response(row.reply))),
-            Some(_) if sequence.is_none() => return self.waiting.push(Waiting(reply, Err(reused()))),
+            Some(row) if row.tag == tag => return self.waiting.push(reply, response(row.reply)),
+            Some(_) if sequence.is_none() => return self.waiting.push(reply, Err(reused())),
             // The client has got its answer and gone on. This is an attempt that was delayed.
             Some(row) if row.tag > tag => return,
             _ => {}
@@ -102,8 +101,10 @@ impl Engine {
     pub(super) fn answer(&mut self, ticket: &Ticket, response: Response) {
         let Some((_, mut attempts)) = self.open_requests.remove(ticket) else { return };
         let last = attempts.pop();
-        self.waiting.extend(attempts.into_iter().map(|attempt| Waiting(attempt, response.clone())));
-        self.waiting.extend(last.map(|attempt| Waiting(attempt, response)));
+        attempts.into_iter().for_each(|attempt| self.waiting.push(attempt, response.clone()));
+        if let Some(last) = last {
+            self.waiting.push(last, response);
+        }
     }
 }
 

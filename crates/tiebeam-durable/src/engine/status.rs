@@ -1,35 +1,19 @@
 //! The numbers of a partition, for operators and for metrics.
 
 use std::collections::BTreeMap;
-use std::sync::atomic::{AtomicU64, Ordering};
+use std::sync::atomic::Ordering;
 
 use tiebeam_api::durable::{KindView, OutboxView, Overview};
 use tiebeam_metrics::Scrape;
 use tiebeam_world::lock;
 
-use super::{Engine, Engines, Shared};
+use super::{Engine, Engines};
 use crate::database::Database;
 use crate::effects::Destination;
 use crate::host::{SCOPE, hosts_of};
-use crate::job::Reply;
 use crate::overlay::Overlay;
+use crate::services::{OUTCOMES, Shared};
 use crate::tables::Counts;
-
-/// The methods that have run for the partitions of this node, by [`OUTCOMES`].
-#[derive(Debug, Default)]
-pub(super) struct Counters([AtomicU64; 3]);
-
-const OUTCOMES: [&str; 3] = ["ok", "refused", "failed"];
-
-impl Counters {
-    pub(super) const fn of(&self, reply: &Reply) -> &AtomicU64 {
-        match reply {
-            Reply::Value(_) => &self.0[0],
-            Reply::Refused(_) => &self.0[1],
-            Reply::Failed(_) => &self.0[2],
-        }
-    }
-}
 
 impl Engine {
     pub(super) fn overview(&self) -> Overview {

@@ -70,19 +70,19 @@ impl Transaction {
         if let Some(written) = self.effects.rows.get(key).or_else(|| self.rows.written.get(key)) {
             return written.clone();
         }
-        let json = self.rows.first_from(key, 1).filter(|(found, _)| found == key)?.1;
+        let json = self.rows.first_from(key, key, 1).filter(|(found, _)| found == key)?.1;
         self.rows.count_read(key, &json);
         Some(json)
     }
 
     fn range(&self, prefix: &str, after: Option<&str>, limit: usize) -> Vec<(String, String)> {
         let (mut rows, mut from) = (Vec::new(), after.map(successor).unwrap_or_default().max(prefix.to_owned()));
-        while rows.len() < limit {
+        while rows.len() < limit && from.starts_with(prefix) {
             let first_written = |writes: &Writes| {
                 let (key, json) = writes.range::<str, _>((Bound::Included(&*from), Bound::Unbounded)).next()?;
                 Some((key.clone(), json.clone()))
             };
-            let stored = self.rows.first_from(&from, limit - rows.len()).map(|(key, json)| (key, Some(json)));
+            let stored = self.rows.first_from(prefix, &from, limit - rows.len()).map(|(key, json)| (key, Some(json)));
             // Of equal keys, `min_by` returns the first, which is the newest.
             let firsts = [first_written(&self.effects.rows), first_written(&self.rows.written), stored];
             let first = firsts.into_iter().flatten().min_by(|a, b| a.0.cmp(&b.0));
@@ -104,7 +104,7 @@ impl StoredRows {
 
     /// Returns the rows of an actor that has none.
     pub(crate) fn empty() -> Self {
-        Self::new(vec![Page { from: String::new(), rows: Vec::new(), is_last: true }], None)
+        Self::new(vec![Page { prefix: String::new(), from: String::new(), rows: Vec::new(), is_last: true }], None)
     }
 
     pub(crate) fn write(&mut self, writes: &Writes) {
@@ -115,18 +115,19 @@ impl StoredRows {
         self.read_bytes.set(0);
     }
 
-    /// Returns the first stored row from a key on. If that takes a page, it is to have `count` rows.
-    fn first_from(&self, from: &str, count: usize) -> Option<(String, String)> {
+    /// Returns the first stored row from a key on, if it has `prefix`. If that takes a page, it is to have `count` rows.
+    fn first_from(&self, prefix: &str, from: &str, count: usize) -> Option<(String, String)> {
         let mut pages = self.pages.borrow_mut();
-        let at = pages.iter().rposition(|page| page.covers(from)).unwrap_or_else(|| {
-            let range = RowRange { from: from.to_owned(), count: u32::try_from(count).unwrap_or(u32::MAX) };
+        let at = pages.iter().rposition(|page| page.covers(prefix, from)).unwrap_or_else(|| {
+            let count = u32::try_from(count).unwrap_or(u32::MAX);
+            let range = RowRange { prefix: prefix.to_owned(), from: from.to_owned(), count };
             let Some(source) = &self.source else { interrupt(Obstacle::NeedsRows(range)) };
             // A page that is needed again can be read again.
             *pages = vec![source(&range)];
             0
         });
         let rows = &pages[at].rows;
-        rows.get(rows.partition_point(|(key, _)| **key < *from)).cloned()
+        rows.get(rows.partition_point(|(key, _)| **key < *from)).filter(|(key, _)| key.starts_with(prefix)).cloned()
     }
 
     fn count_read(&self, key: &str, json: &str) {

@@ -58,10 +58,10 @@ async fn virtual_actors_and_singletons_have_the_methods_of_their_actor() {
 }
 
 #[derive(Serialize, Deserialize)]
-struct Seat(String);
+struct Ticket(String);
 
-impl Row for Seat {
-    const TABLE: &'static str = "seats";
+impl Row for Ticket {
+    const TABLE: &'static str = "tickets";
 
     fn key(&self) -> String {
         self.0.clone()
@@ -98,12 +98,12 @@ async fn keys_take_borrowed_values_and_leases_and_transactions_return_the_caller
 
     let booked = kv.try_transaction(|rows| {
         async move {
-            rows.write(&Seat("1A".into())).await?;
+            rows.write(&Ticket("1A".into())).await?;
             Err::<(), _>(BookingError::Taken)
         }
         .boxed()
     });
     assert!(matches!(booked.await, Err(BookingError::Taken)));
-    assert!(kv.table::<Seat>().read("1A").await.unwrap().is_none());
+    assert!(kv.table::<Ticket>().read("1A").await.unwrap().is_none());
     node.stop().await;
 }

@@ -2,7 +2,7 @@
 
 use serde::{Deserialize, Serialize};
 use serde_json::json;
-use tiebeam::durable::Tx;
+use tiebeam::durable::{DurableError, Tx};
 
 use super::cluster::Cluster;
 
@@ -44,6 +44,25 @@ impl PeakMeter {
     }
 }
 
+/// This version can't read the later events.
+#[derive(Default, Serialize, Deserialize)]
+struct NarrowMeter {
+    last: u8,
+}
+
+#[tiebeam::durable(kind = "meter", version = 2)]
+impl NarrowMeter {
+    #[call]
+    const fn last(&self) -> u8 {
+        self.last
+    }
+
+    #[fold]
+    const fn add(&mut self, reading: u8) {
+        self.last = reading;
+    }
+}
+
 #[test]
 fn test_commit_folds_the_events() {
     let (mut meter, mut tx) = (Meter::default(), Tx::test("hall"));
@@ -69,6 +88,13 @@ async fn events_are_a_history_and_a_topic_and_rebuild_the_state_of_a_new_version
     let shown = cluster.actors().show("meter", "hall", Some(3), None).await.unwrap().unwrap();
     assert_eq!((shown.state, shown.event_count), (json!({"sum": 12_502_500}), 5_000));
     assert!(shown.events.into_iter().map(|of| (of.number, of.event)).eq([(2, json!(2)), (1, json!(1))]));
+
+    cluster.stop_node("core-1").await;
+    cluster.start_node("core-1", &[NarrowMeter::APP]).await;
+    let error = cluster.of::<NarrowMeter>().get("hall").last().await.unwrap_err();
+    assert!(matches!(&error, DurableError::Unreadable(why) if why.contains("its event 256 can't be read")), "{error}");
+    let shown = cluster.show("meter", "hall").await.unwrap();
+    assert_eq!((shown.version, shown.state), (Some(1), json!({"sum": 12_502_500})));
 
     cluster.stop_node("core-1").await;
     cluster.start_node("core-1", &[PeakMeter::APP]).await;

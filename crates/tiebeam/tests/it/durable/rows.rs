@@ -46,6 +46,11 @@ impl Shelf {
     }
 
     #[call]
+    fn count_each(&self, tx: &Tx<Self>, prefixes: Vec<String>) -> usize {
+        prefixes.iter().map(|prefix| tx.rows::<String>(prefix, None, 50).len()).sum()
+    }
+
+    #[call]
     fn divide(&mut self, by: f64) {
         self.weight /= by;
     }
@@ -86,6 +91,9 @@ async fn limits_fail_the_method(cluster: &Cluster) {
         large.fill(first, 7, VALUE_BYTES_MAX - 2).await.unwrap();
     }
     assert!(reason(large.count().await.map(drop)).contains("more than 4194304 bytes of rows"));
+    // The large rows that follow a prefix don't count, also not on an edge.
+    let prefixes = (0..21).rev().map(|key| format!("{key:06}/")).collect();
+    assert_eq!(large.count_each(prefixes).await, Ok(0));
     assert!(reason(large.divide(0.0).await).contains("the state couldn't be read again"));
     assert_eq!((cluster.actors().delete("shelf", "many").await, many.count().await), (Ok(true), Ok(0)));
     many.fill(5, 1, 1).await.unwrap();
