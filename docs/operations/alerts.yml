@@ -175,6 +175,11 @@ groups:
         annotations:
           summary: "Effects of durable actors wait for {{ $labels.to }}"
           todo: tiebeam durable list says why. Create the topic or deploy the workflow, and they arrive.
+      - alert: TiebeamDurableUnreadable
+        expr: increase(tiebeam_durable_unreadable_total[5m]) > 0
+        annotations:
+          summary: "No code can read some durable actors, so their calls fail and their messages wait on {{ $labels.instance }}"
+          todo: The log and the errors of callers name the actors. Deploy the code that has written them.
       - alert: TiebeamWorkflowJournalsLarge
         expr: sum(tiebeam_workflow_large_journals) > 0
         annotations:

@@ -149,7 +149,9 @@ impl Database {
     pub(crate) fn apply(&mut self, actor: &ActorId, (number, event_count): (u64, u64), effects: Effects) {
         let Effects { messages, records, workflows, timers, rows, events, .. } = effects;
         messages.into_iter().for_each(|message| self.send(Outgoing::Message(message)));
-        records.into_iter().for_each(|record| self.send(Outgoing::Record { kind: actor.kind.clone(), record }));
+        for record in records {
+            self.send(Outgoing::Record { kind: actor.kind.clone(), at_ms: self.now_ms, record });
+        }
         workflows.into_iter().for_each(|start| self.send(Outgoing::Workflow { from: actor.clone(), start }));
         for (name, timer) in timers {
             let row = timer.map(|timer| TimerRow { attempts: Attempts::first_at(timer.due_ms), timer });

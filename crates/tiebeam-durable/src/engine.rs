@@ -92,8 +92,19 @@ impl Engines {
         overload: impl Fn() -> Option<String> + Send + Sync + 'static,
     ) -> Self {
         let (overload, counters, led) = (Box::new(overload), Counters::default(), Mutex::default());
-        let problems = Mutex::default();
-        Self(Arc::new(Shared { cluster, codes, client, workflows, open_producer, overload, counters, led, problems }))
+        let (problems, unreadable) = (Mutex::default(), 0.into());
+        Self(Arc::new(Shared {
+            cluster,
+            codes,
+            client,
+            workflows,
+            open_producer,
+            overload,
+            counters,
+            unreadable,
+            led,
+            problems,
+        }))
     }
 
     /// Runs the actors of a partition whenever this node leads its `group`. Never returns.

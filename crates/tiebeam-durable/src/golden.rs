@@ -61,7 +61,7 @@ fn rows_match_golden_bytes() {
         row(&TimerRow { timer: timer(), attempts }),
         row(&ReplyRow { tag: 2, expires_ms: 3, reply: Reply::Refused("r".into()) }),
         row(&Outbox { first: 2, end: 3, written: vec![4] }),
-        row(&Outgoing::Record { kind: "kind".into(), record }),
+        row(&Outgoing::Record { kind: "kind".into(), at_ms: 3, record }),
         row(&Outgoing::Workflow { from: actor(), start }),
         row(&DeadLetterRow { at_ms: 2, error: "e".into(), timer: None, content: Outgoing::Message(message()) }),
         row(&EventRow { at_ms: 2, json: "e".into() }),
@@ -79,7 +79,7 @@ fn rows_match_golden_bytes() {
         1 4 1 6 1 m 1 a 8 5 2 3 1 1 e
         1 2 6 1 1 r
         1 2 3 1 4
-        1 1 4 kind 1 t 1 k 1 v 1 2
+        1 1 4 kind 6 1 t 1 k 1 v 1 2
         1 2 4 kind 3 key 1 w 1 1 i 1 x
         1 4 1 e 0 0 4 kind 3 key 1 m 1 a
         1 4 1 e"#]]

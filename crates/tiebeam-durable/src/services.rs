@@ -27,6 +27,8 @@ pub(crate) struct Shared {
     /// Returns why the node takes no new work.
     pub(crate) overload: Box<dyn Fn() -> Option<String> + Send + Sync>,
     pub(crate) counters: Counters,
+    /// The calls, and the attempts of messages, for which no code could read the actor.
+    pub(crate) unreadable: AtomicU64,
     /// The partitions that this node leads, for metrics.
     pub(crate) led: Mutex<BTreeMap<u32, Group<Partition>>>,
     /// Why the last attempt to empty an outbox of those partitions has failed.

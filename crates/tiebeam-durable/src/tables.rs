@@ -124,7 +124,7 @@ pub(crate) struct Outbox {
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) enum Outgoing {
     Message(Message),
-    Record { kind: String, record: Publication },
+    Record { kind: String, at_ms: i64, record: Publication },
     Workflow { from: ActorId, start: WorkflowStart },
 }
 

@@ -161,6 +161,8 @@ impl<A: Durable> Tx<A> {
 
     /// Deletes this actor when the method has returned, with its state, rows, events and timers. Its messages, records
     /// and workflows are still sent. A later call finds the default state.
+    ///
+    /// Changes of the state are deleted too, also later ones. Writing a row or setting a timer afterwards fails the method.
     pub const fn delete(&mut self) {
         self.inner.effects.deletes = true;
     }
@@ -184,6 +186,7 @@ impl Transaction {
 
     fn timer(&mut self, name: String, delay_ms: i64, period_ms: Option<i64>) -> Envelope<'_> {
         valid(check_length("the name of a timer", &name, NAME_BYTES_MAX));
+        assert!(!self.effects.deletes, "the timer {name:?} is set after tx.delete(), and would be lost");
         let due_ms = self.now_ms.saturating_add(delay_ms);
         Envelope::new(self, Receiver::Timer { name, due_ms, period_ms })
     }

@@ -27,7 +27,7 @@ const DETAILS_CHARS_MAX: usize = 120;
 /// The most instances of one request.
 const LIST_PAGE: u32 = 1_000;
 
-/// The most events of one request.
+/// The most events of the first request.
 const HISTORY_PAGE: usize = 1_000;
 
 #[derive(Debug, Args)]
@@ -190,8 +190,10 @@ fn show_instance(output: Output, instance: WorkflowView) -> Result<()> {
 pub(super) fn history(node: &Node, output: Output, id: &str) -> Result<()> {
     let mut events: Vec<WorkflowEvent> = Vec::new();
     loop {
-        let page = node.send(GetWorkflowHistory::new(id).after(events.len()).limit(HISTORY_PAGE))?;
-        let is_last = page.len() < HISTORY_PAGE;
+        // The node replays the whole history for each page, so the pages grow.
+        let limit = HISTORY_PAGE.max(8 * events.len());
+        let page = node.send(GetWorkflowHistory::new(id).after(events.len()).limit(limit))?;
+        let is_last = page.len() < limit;
         events.extend(page);
         if is_last {
             break;

@@ -137,6 +137,13 @@ impl Engine {
             _ => "the message",
         };
         let mismatch = activation.attempt.mismatch.take().filter(|_| !activation.attempt.has_silent_host);
+        if let Some(Mismatch::Data(reason) | Mismatch::Newer(reason)) = &mismatch {
+            self.shared.unreadable.fetch_add(1, Ordering::Relaxed);
+            // A caller gets the reason as its answer.
+            if matches!(activation.queue.front(), Some(Work::Stored(_))) {
+                tracing::warn!(%actor, reason, "message waits, since no code can read its durable actor");
+            }
+        }
         let (error, cause) = match mismatch {
             Some(Mismatch::Data(why)) => {
                 (DurableError::Unreadable(format!("{actor} can't be used: {why}")), Cause::Wait)

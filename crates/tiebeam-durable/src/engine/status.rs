@@ -53,6 +53,8 @@ impl Engines {
             ["to"],
             blocked,
         );
+        let help = "Calls, and attempts of messages, for which no code could read the durable actor.";
+        scrape.counter("tiebeam_durable_unreadable_total", help, self.0.unreadable.load(Ordering::Relaxed));
         let counted =
             OUTCOMES.into_iter().zip(&self.0.counters.0).map(|(of, count)| ([of], count.load(Ordering::Relaxed)));
         scrape.counters(

@@ -33,13 +33,14 @@ impl Task {
         let mut written = self.outbox.written.clone();
         for row in rows {
             let to = partition(&row, written.len());
-            let Outgoing::Record { kind, record } = row else { continue };
+            let Outgoing::Record { kind, at_ms, record } = row else { continue };
             written[to] += 1;
             if writer.surplus[to] > 0 && !tiebeam_world::mutation("publish-twice") {
                 writer.surplus[to] -= 1;
                 continue;
             }
             let mut sent = Record::new(record.value).with_key(record.key).with_header("actor-kind", kind);
+            sent.timestamp_ms = at_ms;
             if let Some(number) = record.event {
                 sent = sent.with_header("event-number", number.to_string());
             }

@@ -62,6 +62,10 @@ impl<A: Durable> Tx<A> {
 impl Transaction {
     fn write_row(&mut self, key: String, json: Option<String>) {
         valid(check_length("the key of a row", &key, KEY_BYTES_MAX));
+        assert!(
+            json.is_none() || !self.effects.deletes,
+            "the row {key:?} is written after tx.delete(), and would be lost"
+        );
         self.count(&[&key], json.as_ref().map_or(0, String::len));
         self.effects.rows.insert(key, json);
     }

@@ -109,7 +109,7 @@ impl BackupSource for WorkflowBackup {
             match self.0.contents().await.map_err(failed)? {
                 Contents { instances: 0, definitions: 0, has_actors: false, .. } => Ok(()),
                 Contents { instances: 0, definitions: 0, .. } => Err(BackupError::Refused(
-                    "cluster isn't empty: it has durable actors; hint: restore into a new cluster before applications start"
+                    "cluster isn't empty: it has durable actors, or had some; hint: restore into a new cluster before applications start"
                         .to_owned(),
                 )),
                 Contents { instances, definitions, .. } => Err(BackupError::Refused(format!(

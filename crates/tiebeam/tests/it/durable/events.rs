@@ -87,6 +87,8 @@ async fn events_are_a_history_and_a_topic_and_rebuild_the_state_of_a_new_version
     assert!(numbers.eq((4..=5_000).map(|n| Some(n.to_string().into())).map(|n| (n.clone(), n))));
     let shown = cluster.actors().show("meter", "hall", Some(3), None).await.unwrap().unwrap();
     assert_eq!((shown.state, shown.event_count), (json!({"sum": 12_502_500}), 5_000));
+    let first = cluster.actors().show("meter", "hall", Some(5), None).await.unwrap().unwrap().events.remove(0);
+    assert_eq!(cluster.records("readings").await[0].timestamp_ms, first.at_ms);
     assert!(shown.events.into_iter().map(|of| (of.number, of.event)).eq([(2, json!(2)), (1, json!(1))]));
 
     cluster.stop_node("core-1").await;

@@ -51,6 +51,12 @@ impl Shelf {
     }
 
     #[call]
+    fn reset(&self, tx: &mut Tx<Self>) {
+        tx.delete();
+        tx.put_row("first", &1);
+    }
+
+    #[call]
     fn divide(&mut self, by: f64) {
         self.weight /= by;
     }
@@ -94,6 +100,7 @@ async fn limits_fail_the_method(cluster: &Cluster) {
     // The large rows that follow a prefix don't count, also not on an edge.
     let prefixes = (0..21).rev().map(|key| format!("{key:06}/")).collect();
     assert_eq!(large.count_each(prefixes).await, Ok(0));
+    assert!(reason(large.reset().await).contains("is written after tx.delete()"));
     assert!(reason(large.divide(0.0).await).contains("the state couldn't be read again"));
     assert_eq!((cluster.actors().delete("shelf", "many").await, many.count().await), (Ok(true), Ok(0)));
     many.fill(5, 1, 1).await.unwrap();
