@@ -24,7 +24,11 @@ impl Load {
 
 /// Lets each caller call with pseudo-random numbers until the time is over.
 #[expect(clippy::disallowed_methods, reason = "a benchmark runs on real time")]
-pub(crate) async fn run(callers: u64, lasts: Duration, call: &impl AsyncFn(u64) -> anyhow::Result<()>) -> anyhow::Result<Load> {
+pub(crate) async fn run(
+    callers: u64,
+    lasts: Duration,
+    call: &impl AsyncFn(u64) -> anyhow::Result<()>,
+) -> anyhow::Result<Load> {
     let began = Instant::now();
     let caller = async |mut number: u64| {
         let mut took = Vec::new();

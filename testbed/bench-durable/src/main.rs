@@ -83,10 +83,16 @@ fn main() -> anyhow::Result<()> {
         let mut results = runtime.block_on(measure(&folder))?;
         results.extend(postgres.as_ref().map(Postgres::measure).transpose()?);
         eprintln!("  {results:.2?}");
-        rows.iter_mut().flat_map(|row| &mut row.columns).zip(results).for_each(|((_, samples), result)| samples.push(result));
+        rows.iter_mut()
+            .flat_map(|row| &mut row.columns)
+            .zip(results)
+            .for_each(|((_, samples), result)| samples.push(result));
     }
     let peer = postgres.map_or("PostgreSQL is not installed (make bench-peers)", |_| postgres::CONDITIONS);
-    let common = format!("three cores on loopback with one worker each, called from an edge; {LASTS:?} each, median of {} rounds; {peer}", options.rounds);
+    let common = format!(
+        "three cores on loopback with one worker each, called from an edge; {LASTS:?} each, median of {} rounds; {peer}",
+        options.rounds
+    );
     println!("{}\n{}", bench::table(&rows), bench::notes(&rows, &common));
     println!("written to {}", bench::write("durable.json", &rows, &common)?.display());
     Ok(())
@@ -104,8 +110,11 @@ async fn measure(folder: &Path) -> anyhow::Result<Vec<f64>> {
     let (accounts, kv) = (cluster.handle().durable::<Account>(), cluster.handle().kv());
     cluster.handle().topics().create(TOPIC, 1).await?;
     let credit = async |number: u64| Ok(accounts.get((number % ACCOUNTS).to_string()).credit(1).await.map(drop)?);
-    let put = async |number: u64| Ok(kv.put(&(number % ACCOUNTS).to_string(), Bytes::from_static(b"{\"cents\":1}")).await.map(drop)?);
-    let publish = async |number: u64| Ok(accounts.get((number % ACCOUNTS).to_string()).credit_and_publish(1).await.map(drop)?);
+    let put = async |number: u64| {
+        Ok(kv.put(&(number % ACCOUNTS).to_string(), Bytes::from_static(b"{\"cents\":1}")).await.map(drop)?)
+    };
+    let publish =
+        async |number: u64| Ok(accounts.get((number % ACCOUNTS).to_string()).credit_and_publish(1).await.map(drop)?);
     load::run(CALLERS, LASTS / 3, &put).await?;
     load::run(CALLERS, LASTS / 3, &credit).await?;
     let results = vec![

@@ -28,7 +28,8 @@ struct Server<'a>(&'a Postgres, PathBuf);
 
 impl Postgres {
     pub(crate) fn find() -> Option<Self> {
-        let versions = fs::read_dir("/usr/lib/postgresql").ok()?.filter_map(|entry| Some(entry.ok()?.path().join("bin")));
+        let versions =
+            fs::read_dir("/usr/lib/postgresql").ok()?.filter_map(|entry| Some(entry.ok()?.path().join("bin")));
         versions.filter(|programs| programs.join("pgbench").exists()).max().map(Self)
     }
 

@@ -40,7 +40,10 @@ pub(crate) async fn show(folder: &Path, actors: u64) -> anyhow::Result<()> {
         slowest_ms = slowest_ms.max(load::run(8, Duration::from_secs(1), &credit).await?.slowest_ms());
         most_mb = most_mb.max(memory_mb(&cluster)?);
     }
-    println!("{timers} timers fired within {:.0?}: the slowest call took {slowest_ms:.0} ms, memory at most {most_mb} MB", began.elapsed());
+    println!(
+        "{timers} timers fired within {:.0?}: the slowest call took {slowest_ms:.0} ms, memory at most {most_mb} MB",
+        began.elapsed()
+    );
 
     for core in 0..cluster.cores.count() {
         let kill = async {
@@ -60,7 +63,10 @@ pub(crate) async fn show(folder: &Path, actors: u64) -> anyhow::Result<()> {
 async fn open(cluster: &Cluster, numbers: std::ops::Range<u64>, due_ms: Option<i64>) -> anyhow::Result<u64> {
     let (accounts, mut most_mb) = (cluster.handle().durable::<Account>(), 0);
     for first in numbers.clone().step_by(BATCH as usize) {
-        accounts.get(format!("opener-{}", first / BATCH % 64)).open_many(first, BATCH.min(numbers.end - first), due_ms).await?;
+        accounts
+            .get(format!("opener-{}", first / BATCH % 64))
+            .open_many(first, BATCH.min(numbers.end - first), due_ms)
+            .await?;
         let backlog_max = if first + BATCH >= numbers.end { 0 } else { STEP };
         while (backlog_max == 0 || first % STEP == 0) && backlog(cluster).await? > backlog_max {
             tokio::time::sleep(Duration::from_millis(50)).await;

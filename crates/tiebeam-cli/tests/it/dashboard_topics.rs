@@ -146,7 +146,9 @@ fn offline_partition_is_named_and_the_rest_of_its_topic_is_shown() {
     let mut files = [1, 2, 3].map(|id| site.node(id, Role::Core));
     let founders: BTreeMap<_, _> = files.iter().map(|file| (file.id, file.quic)).collect();
     files.iter_mut().for_each(|file| file.cores.clone_from(&founders));
-    let [_first, _second, third] = files.each_ref().map(|file| site.start(&file.text()));
+    // The machine of the tests may be low on disk, which would be a problem too.
+    let start = |file: &NodeFile| site.start(&format!("{}\n[resources]\ndisk_alarm_percent = 100\n", file.text()));
+    let [_first, _second, third] = files.each_ref().map(start);
     let node = &files[0];
     until_page_says(node, "", "3 of 3");
     until_page_says(node, "", "nodes are up, and all replicas are in sync");

@@ -63,7 +63,8 @@ async fn pay(
 ) -> anyhow::Result<()> {
     let (mut ticks, mut open, mut random) = (pace(rate), JoinSet::new(), fastrand::Rng::with_seed(seed));
     for (id, client) in (0..).zip(clients.iter().cycle()).take_while(|_| !is_over.load(Ordering::Relaxed)) {
-        let (actors, history, transfer) = (client.durable_actors().clone(), Arc::clone(&history), bank::draw(|| random.u64(..)));
+        let (actors, history, transfer) =
+            (client.durable_actors().clone(), Arc::clone(&history), bank::draw(|| random.u64(..)));
         open.spawn(async move {
             let is_done = bank::pay(&actors, id, &transfer).await?;
             let Transfer { from, to, cents, .. } = transfer;
@@ -90,7 +91,9 @@ impl Load for Running {
             for Booking { account, number, transfer, cents } in bookings {
                 self.history.add(&Event::Booking { account, number, transfer, cents })?;
             }
-            changes.into_iter().try_for_each(|(account, change)| self.history.add(&Event::Balance { account, change }))?;
+            changes
+                .into_iter()
+                .try_for_each(|(account, change)| self.history.add(&Event::Balance { account, change }))?;
             self.history.flush()
         }
         .boxed()
@@ -105,11 +108,19 @@ pub(super) fn check(history: Vec<Event>) -> Findings {
                 done.extend((is_done == Some(true)).then_some(at));
                 asked.insert(id, Transfer { from, to, cents, is_done });
             }
-            Event::Booking { account, number, transfer, cents } => bookings.push(Booking { account, number, transfer, cents }),
+            Event::Booking { account, number, transfer, cents } => {
+                bookings.push(Booking { account, number, transfer, cents })
+            }
             Event::Balance { account, change } => drop(changes.insert(account, change)),
         }
     }
     done.sort_unstable();
-    let summary = format!("{} of {} transfers done among {} accounts, {} events", done.len(), asked.len(), changes.len(), bookings.len());
+    let summary = format!(
+        "{} of {} transfers done among {} accounts, {} events",
+        done.len(),
+        asked.len(),
+        changes.len(),
+        bookings.len()
+    );
     Findings { summary, progress: vec![done], violations: transfers::check(&asked, &bookings, &changes) }
 }

@@ -16,9 +16,9 @@ use tiebeam_node::cluster::virtual_actors::{Activation, HostingConfig, Kind};
 use tiebeam_node::{Config, Handle, Node, telemetry};
 use tokio::signal::unix::{SignalKind, signal};
 
-use crate::workload::durable::bank::CODE;
 use super::{FILE, RATE_KEY, Run};
 use crate::clock;
+use crate::workload::durable::bank::CODE;
 
 const SINGLETON: Singleton<RecordingActor> = Singleton::new("singleton");
 const VIRTUAL: Kind<RecordingActor> = Kind::new("virtual");
@@ -33,7 +33,7 @@ pub(crate) async fn host(config: &Path) -> anyhow::Result<()> {
     let mut config = Config::read(Some(config))?;
     config.apps.entry(CODE.kind().to_owned()).or_default();
     let file = config.node.dir.join(FILE);
-    let node = Node::start(config, vec![std::sync::Arc::new(CODE)]).await?;
+    let node = Node::start(config, vec![Arc::new(CODE)]).await?;
     let file = File::options().create(true).append(true).open(&file)?;
     let hosting = async {
         offer(node.handle(), file).await?;
