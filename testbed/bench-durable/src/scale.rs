@@ -60,6 +60,7 @@ pub(crate) async fn show(folder: &Path, actors: u64) -> anyhow::Result<()> {
 }
 
 /// Opens the actors with these numbers. Returns the most memory that a core has taken meanwhile.
+#[expect(clippy::disallowed_methods, reason = "a benchmark runs on real time")]
 async fn open(cluster: &Cluster, numbers: std::ops::Range<u64>, due_ms: Option<i64>) -> anyhow::Result<u64> {
     let (accounts, mut most_mb) = (cluster.handle().durable::<Account>(), 0);
     for first in numbers.clone().step_by(BATCH as usize) {
