@@ -73,7 +73,7 @@ impl Postgres {
         if fs::metadata("/proc/self")?.uid() == 0 {
             command.uid(NOBODY).gid(NOBODY);
         }
-        let output = command.current_dir(dir).args(arguments).output()?;
+        let output = command.current_dir(dir).env("PGDATABASE", "postgres").args(arguments).output()?;
         ensure!(output.status.success(), "{program} has failed: {}", String::from_utf8_lossy(&output.stderr));
         Ok(String::from_utf8(output.stdout)?)
     }
