@@ -30,8 +30,9 @@ MUTATIONS = [
     ("start-twice", "a workflow is started again under the same id", "tiebeam-workflow", "outcome_is_exact_although_leaders_die"),
     ("sleep-on-report", "a workflow falls asleep with a worker's report unread", "tiebeam-sim", "whole_nodes_keep_their_records_and_end_their_workflows"),
     ("reply-before-commit", "a durable actor answers before its commit", "tiebeam-sim", "transfers_among_durable_actors_happen_once"),
-    ("forget-reply", "a repeated call of a durable actor runs again", "tiebeam-sim", "transfers_among_durable_actors_happen_once"),
-    ("deliver-twice", "a repeated message between durable actors arrives again", "tiebeam-sim", "transfers_among_durable_actors_happen_once"),
+    ("forget-reply", "a repeated call of a durable actor runs again", "tiebeam", "transfers_happen_once_while_a_core_and_an_edge_are_killed"),
+    ("deliver-twice", "a repeated message between durable actors arrives again", "tiebeam", "transfers_happen_once_while_a_core_and_an_edge_are_killed"),
+    ("publish-twice", "a new leader publishes a durable actor's records again", "tiebeam", "transfers_happen_once_while_a_core_and_an_edge_are_killed"),
     ("drop-unhandled-events", "a crashed worker of a pipeline loses its events", "tiebeam-pipeline", "crashed_worker_loses_and_repeats_nothing"),
     ("exceed-demand", "a worker of a pipeline asks for more than it may", "tiebeam-pipeline", "any_graph_matches_a_plain_computation"),
 ]
@@ -43,6 +44,8 @@ TIMEOUT_S = 90
 def test_binary(crate):
     """Builds the integration tests of a crate and returns their program."""
     command = ["cargo", "test", "--locked", "-p", crate, "--test", "it", "--no-run"]
+    if crate == "tiebeam":
+        command += ["--features", "node"]
     built = subprocess.run(command, capture_output=True, text=True, check=False)
     found = re.search(r"Executable tests/it/main.rs \((.+)\)", built.stderr)
     if built.returncode != 0 or not found:
