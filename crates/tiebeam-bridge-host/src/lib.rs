@@ -1,0 +1,1 @@
+//! The subsystem that runs declared bridges.

@@ -1,0 +1,1 @@
+//! Queries a graph database over Bolt.

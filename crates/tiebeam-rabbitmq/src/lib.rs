@@ -1,0 +1,1 @@
+//! Reads queues of RabbitMQ and publishes to its exchanges.

@@ -1,0 +1,1 @@
+//! Schemas of records in protobuf and JSON Schema: parsing, compatibility, validation and conversion to JSON.
