@@ -1,1 +1,29 @@
-//! The interface between topics and other systems, and the loops that copy records through it.
+//! The interface between topics and other systems, and the loop that copies a topic to one of them.
+//!
+//! ```text
+//! declaration ─▶ Connector::prepare ─▶ Bridge::run ─┬─ inbound:  the connector reads, and publishes to topics
+//!                                                   └─ outbound: export reads a topic, and writes to a Sink
+//! ```
+//!
+//! # Contract
+//!
+//! - A [`Connector`] checks a [`Declaration`] without any IO, and refuses every setting that it doesn't use.
+//! - A [`Bridge`] doesn't reconnect. It returns the error, and its supervisor runs it again after a pause.
+//! - A run may be dropped at any `await`, and may overlap with that of a node which was cut off. Neither loses a record.
+//! - A position is stored only after the records before it are durable on the other side, or are dead letters.
+
+mod connector;
+mod context;
+mod error;
+mod export;
+mod progress;
+mod secrets;
+mod sink;
+
+pub use self::connector::{Bridge, Connector, Declaration, Direction, Local};
+pub use self::context::{BridgeContext, dead_letter_topic, group};
+pub use self::error::{BridgeError, InvalidBridge};
+pub use self::export::export;
+pub use self::progress::{Counts, Progress};
+pub use self::secrets::Secrets;
+pub use self::sink::{Origin, Outbound, Rejection, Sink};

@@ -232,7 +232,8 @@ impl Topics {
 
     /// Publishes the records that their partitions take, and returns the outcome of each. It doesn't wait for room in a
     /// full partition. A record whose timestamp the topic refuses gets the present time.
-    pub(crate) async fn publish_each(
+    #[doc(hidden)]
+    pub async fn publish_each(
         &self,
         topic: &str,
         records: Vec<(Option<u32>, Record)>,

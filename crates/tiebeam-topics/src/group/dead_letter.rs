@@ -3,6 +3,7 @@
 
 use std::time::Duration;
 
+use futures::future::BoxFuture;
 use tiebeam_resilience::Backoff;
 
 use super::delivery::Delivery;
@@ -58,6 +59,22 @@ pub(crate) struct DeadLetters<'a> {
 pub fn dead_letter_topic(topic: &str, group: &str) -> String {
     // Only the topics of events may have colons in their names.
     format!("{}.{group}.dead-letter", topic.replace(':', "-"))
+}
+
+impl Topics {
+    /// Publishes a record that `group` can't move from or to `topic` to the topic `dead_letters`, as a group does. It
+    /// retries until that succeeds.
+    #[doc(hidden)]
+    pub fn publish_dead_letter<'a>(
+        &'a self,
+        (topic, group): (&'a str, &'a str),
+        dead_letters: &'a str,
+        failed: &'a Delivery,
+        error: &'a str,
+    ) -> BoxFuture<'a, ()> {
+        let letters = DeadLetters { topics: self, topic, group, name: dead_letters, has_default_name: true };
+        Box::pin(async move { publish(&letters, failed, error).await })
+    }
 }
 
 /// Publishes a failed record to the dead-letter topic, which is created if there is none. Retries until it succeeds,

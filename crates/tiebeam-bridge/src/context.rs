@@ -1,0 +1,75 @@
+//! What a bridge gets from its node for one run.
+
+use std::fmt;
+
+use tiebeam_kv_client::Kv;
+use tiebeam_topics::Topics;
+use tiebeam_topics::batch::Record;
+use tiebeam_topics::group::Delivery;
+use tokio::sync::watch;
+
+use crate::progress::Progress;
+use crate::secrets::Secrets;
+
+/// The node's side of a bridge. Cheap to clone.
+#[derive(Clone)]
+pub struct BridgeContext {
+    /// The name of the bridge.
+    pub name: String,
+    /// A random number that distinguishes the bridge from others with its name, earlier ones and those of other
+    /// clusters. It changes if the bridge gets another kind, direction or local side.
+    pub id: u64,
+    /// The name of this cluster.
+    pub cluster: String,
+    /// The topics of this cluster.
+    pub topics: Topics,
+    /// The keys of this cluster. A bridge writes only below [`BridgeContext::key_prefix`].
+    pub kv: Kv,
+    /// The credentials, as they were when the run began.
+    pub secrets: Secrets,
+    /// Where the bridge reports its counts.
+    pub progress: Progress,
+    /// Becomes true, or is closed, when the run is to end.
+    pub stop: watch::Receiver<bool>,
+}
+
+impl BridgeContext {
+    /// Completes when the bridge is to take no new records. It then has ten seconds for those in progress.
+    pub async fn stopped(&self) {
+        // An error means that the supervisor is gone.
+        let _ = self.stop.clone().wait_for(|is_stopped| *is_stopped).await;
+    }
+
+    /// Returns the prefix of the keys that the bridge may write. They are deleted with the bridge.
+    #[must_use]
+    pub fn key_prefix(&self) -> String {
+        format!("tiebeam/bridge-state/{}/{}/", self.name, self.id)
+    }
+
+    /// Stores a record that can't be copied from or to the local `topic` in the bridge's dead-letter topic. It retries
+    /// until that succeeds.
+    pub async fn dead_letter(&self, topic: &str, partition: u32, record: Record, reason: &str) {
+        let (failed, reason) = (Delivery { record, partition, attempt: 1 }, self.secrets.redact(reason));
+        let (group, dead_letters) = (group(&self.name), dead_letter_topic(&self.name));
+        self.topics.publish_dead_letter((topic, &group), &dead_letters, &failed, &reason).await;
+        self.progress.dead_letter();
+    }
+}
+
+impl fmt::Debug for BridgeContext {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_struct("BridgeContext").field("name", &self.name).finish_non_exhaustive()
+    }
+}
+
+/// Returns the group that holds the offsets of the bridge `name`. They are deleted with the bridge.
+#[must_use]
+pub fn group(name: &str) -> String {
+    format!("tiebeam.bridge.{name}")
+}
+
+/// Returns the topic with the records that the bridge `name` could not copy.
+#[must_use]
+pub fn dead_letter_topic(name: &str) -> String {
+    format!("bridge.{name}.dead-letter")
+}
