@@ -12,6 +12,8 @@ pub const RESERVED_PREFIXES: &[&str] = &[
     "layout",
     "tiebeam/backup/",
     "tiebeam/bindings/",
+    "tiebeam/bridge-state/",
+    "tiebeam/bridges/",
     "tiebeam/caches/",
     "tiebeam/deployments/",
     "tiebeam/kafka/groups/",

@@ -13,6 +13,7 @@ mod analytics;
 mod audit;
 mod backup;
 pub mod binding;
+pub mod bridge;
 mod cache;
 mod chaos;
 pub mod deployment;

@@ -17,7 +17,7 @@ pub struct BridgeContext {
     /// The name of the bridge.
     pub name: String,
     /// A random number that distinguishes the bridge from others with its name, earlier ones and those of other
-    /// clusters. It changes if the bridge gets another kind, direction or local side.
+    /// clusters. While it exists, the bridge keeps its kind, its direction, and its topic or template.
     pub id: u64,
     /// The name of this cluster.
     pub cluster: String,

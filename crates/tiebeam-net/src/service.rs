@@ -68,6 +68,8 @@ impl Service {
     pub const ROUTER: Self = Self(33);
     /// Requests for a node's alerts.
     pub const ALERTS: Self = Self(35);
+    /// Requests for the state of the bridges on a node. From cluster version 3 on.
+    pub const BRIDGES: Self = Self(36);
     /// The first number that applications may use for their own services.
     pub const APPLICATION: Self = Self(1024);
 
@@ -78,7 +80,7 @@ impl Service {
     /// | gossip, actor, share, rpc, certificate, lease, relay, layout, gateway, orchestrator, agent | yes | yes | no |
     /// | metrics, alerts, logs, tasks | yes | yes | no |
     /// | events, caches | yes | yes | no |
-    /// | router | yes | yes | no |
+    /// | router, bridges | yes | yes | no |
     /// | raft, recovery | yes | no | no |
     /// | inspect | yes | no | yes |
     /// | pass | no | no | yes |
@@ -93,7 +95,7 @@ impl Service {
             Self::LAYOUT | Self::GATEWAY | Self::ORCHESTRATOR | Self::AGENT => matches!(role, Role::Core | Role::Edge),
             Self::METRICS | Self::ALERTS | Self::LOGS | Self::TASKS => matches!(role, Role::Core | Role::Edge),
             Self::EVENTS | Self::CACHES => matches!(role, Role::Core | Role::Edge),
-            Self::ROUTER => matches!(role, Role::Core | Role::Edge),
+            Self::ROUTER | Self::BRIDGES => matches!(role, Role::Core | Role::Edge),
             Self::GOSSIP | Self::ACTOR | Self::SHARE | Self::RPC | Self::CERTIFICATE | Self::LEASE | Self::RELAY => {
                 matches!(role, Role::Core | Role::Edge)
             }
@@ -130,6 +132,7 @@ impl Service {
             Self::EVENTS => Some("events"),
             Self::CACHES => Some("caches"),
             Self::ROUTER => Some("router"),
+            Self::BRIDGES => Some("bridges"),
             Self::RECOVERY => Some("recovery"),
             Self::METRICS => Some("metrics"),
             Self::ALERTS => Some("alerts"),
@@ -170,6 +173,7 @@ mod tests {
         assert_eq!(row(Service::INSPECT), [true, false, true]);
         assert_eq!(row(Service::PASS), [false, false, true]);
         assert_eq!(row(Service::ROUTER), [true, true, false]);
+        assert_eq!(row(Service::BRIDGES), [true, true, false]);
         assert_eq!(row(Service::METRICS), [true, true, false]);
         assert_eq!(row(Service::LAYOUT), [true, true, false]);
         for service in [Service::GATEWAY, Service::ORCHESTRATOR, Service::AGENT, Service::LOGS, Service::TASKS] {

@@ -5,7 +5,6 @@ use std::time::Duration;
 use futures::future::try_join_all;
 use tiebeam_api::route::{RouteSpec, RouteStart};
 use tiebeam_topics::catalog::TopicError;
-use tiebeam_topics::partition::Extent;
 use tiebeam_topics::{GroupError, Offset, ReadError, Topics};
 use tiebeam_world::error_chain;
 
@@ -51,29 +50,13 @@ pub(crate) async fn count_dead_letters(topics: &Topics, spec: &RouteSpec) -> Res
     let mut count = 0;
     for source in source_topics(spec) {
         // The topics of events share the dead letters, so the larger count includes the other.
-        let waiting = backlog(topics, &dead_letter_topic(&spec.name), &redriven(spec, source)).await?;
+        let waiting = topics.backlog(&dead_letter_topic(&spec.name), &redriven(spec, source)).await?;
         // The offset of a source that doesn't exist never moves.
         if waiting > Some(count) && !matches!(topics.find(source).await, Err(TopicError::NotFound(_))) {
             count = waiting.unwrap_or(count);
         }
     }
     Ok(count)
-}
-
-/// Returns the number of records behind the offsets of `consumer`; none if the topic doesn't exist.
-pub(crate) async fn backlog(topics: &Topics, topic: &str, consumer: &str) -> Result<Option<u64>, String> {
-    let status = match topics.status(topic).await {
-        Err(TopicError::NotFound(_)) => return Ok(None),
-        status => status.map_err(|error| error_chain(&error))?,
-    };
-    let mut records = 0;
-    for (number, partition) in status.partitions.into_iter().enumerate() {
-        let unavailable = |reason| format!("partition {number} of {topic} doesn't answer: {reason}");
-        let Extent { start, end, consumers, .. } = partition.extent.map_err(unavailable)?;
-        let offset = consumers.into_iter().find_map(|(name, offset)| (name == consumer).then_some(offset));
-        records += end.since(offset.unwrap_or_default().max(start));
-    }
-    Ok(Some(records))
 }
 
 pub(crate) const fn is_missing(error: &GroupError) -> bool {

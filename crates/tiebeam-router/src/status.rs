@@ -10,7 +10,7 @@ use tiebeam_topics::Topics;
 use tiebeam_topics::catalog::TopicError;
 
 use crate::activity::{self, Activity, Report};
-use crate::offsets::{self, backlog};
+use crate::offsets;
 use crate::stored::{StoredRoute, dead_letter_topic, group, source_topics};
 
 /// The number of routes whose offsets are read at a time.
@@ -84,7 +84,7 @@ async fn lag(topics: &Topics, route: &StoredRoute) -> Result<u64, String> {
     let (group, is_of_events) = (group(&route.spec.name), matches!(route.spec.from, RouteSource::Events(_)));
     let mut lag = 0;
     for topic in source_topics(&route.spec) {
-        match backlog(topics, topic, &group).await? {
+        match topics.backlog(topic, &group).await? {
             None if !is_of_events => return Err(TopicError::NotFound(topic.to_owned()).to_string()),
             records => lag += records.unwrap_or(0),
         }

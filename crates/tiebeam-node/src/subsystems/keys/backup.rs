@@ -13,6 +13,7 @@ use futures::future::BoxFuture;
 use futures::{FutureExt, StreamExt, TryStreamExt, stream};
 use tiebeam_api::RESERVED_PREFIXES;
 use tiebeam_api::binding::BINDINGS_PREFIX;
+use tiebeam_api::bridge::{BRIDGES_PREFIX, DECLARED_PREFIX, STATE_PREFIX};
 use tiebeam_api::rights::RIGHTS_PREFIX;
 use tiebeam_api::route::ROUTES_PREFIX;
 use tiebeam_kv::{Keys, Kv, KvError, OPS_MAX, Op, Page, Txn};
@@ -83,7 +84,9 @@ fn is_saved(key: &str) -> bool {
     match RESERVED_PREFIXES.iter().find(|prefix| key.starts_with(**prefix)).copied() {
         Some("layout") => !is_below("layout"),
         Some("groups/") => !OWN_GROUP_KEYS.into_iter().any(is_below),
-        Some(ROUTES_PREFIX | BINDINGS_PREFIX | RIGHTS_PREFIX) => true,
+        // A restored bridge is paused, so that a copy of a cluster takes no messages from the queues of the original.
+        Some(BRIDGES_PREFIX) => key.starts_with(DECLARED_PREFIX),
+        Some(ROUTES_PREFIX | BINDINGS_PREFIX | RIGHTS_PREFIX | STATE_PREFIX) => true,
         reserved => reserved.is_none() || key.starts_with(tiebeam_kafka::GROUP_SETTINGS_PREFIX),
     }
 }

@@ -1,0 +1,18 @@
+//! Bridges: the declarations by which a cluster copies records between its topics and other systems.
+
+mod spec;
+mod view;
+
+pub use self::spec::{BridgeEnd, BridgeSpec};
+pub use self::view::{AppliedBridge, BridgeFailure, BridgeState, BridgeView};
+
+/// The prefix of the keys that say which bridges exist and where they run. Only administrators can read them.
+pub const BRIDGES_PREFIX: &str = "tiebeam/bridges/";
+
+/// The prefix of the keys that hold the declarations.
+#[doc(hidden)]
+pub const DECLARED_PREFIX: &str = "tiebeam/bridges/declared/";
+
+/// The prefix of the keys in which bridges keep their own state.
+#[doc(hidden)]
+pub const STATE_PREFIX: &str = "tiebeam/bridge-state/";
