@@ -180,6 +180,16 @@ impl Execution {
         }
     }
 
+    /// Fails a running execution at `now_ms` with `States.Runtime`, because it has reached a limit of the caller. No
+    /// state catches the error, compensations run, and the execution can't be redriven.
+    pub fn fail_at_limit(&mut self, now_ms: i64, cause: &str) {
+        if self.phase == Phase::Running {
+            self.now_ms = self.now_ms.max(now_ms);
+            self.end_failed(self.last_event, Failure::runtime(cause));
+            self.redrive.root = None;
+        }
+    }
+
     /// Enters the next state. Returns false if there is none until the next event.
     pub fn step(&mut self) -> bool {
         if self.phase == Phase::Running

@@ -16,6 +16,7 @@ use tiebeam_wire::checksum::crc32c;
 
 use crate::event::{Event, StepId};
 use crate::failure::Failure;
+use crate::limits::JOURNAL_FULL;
 use crate::partition::{LoadedInstance, Start};
 use crate::task::{AWS_ARN_PREFIX, START_EXECUTION_PREFIX};
 
@@ -212,6 +213,9 @@ impl ExecutionState {
                 Input::TaskSubmitted { task: self.find_task(*task)?, output }
             }
             Event::TaskHeartbeat { task, .. } => Input::TaskHeartbeat { task: self.find_task(*task)? },
+            Event::CancelRequested { reason: text } | Event::Failed { error: text } if text == JOURNAL_FULL => {
+                return Ok(self.fail_as_full(at_ms));
+            }
             Event::CancelRequested { reason } => {
                 self.cancelled = Some(reason.clone());
                 stopped(reason)
@@ -244,6 +248,14 @@ impl ExecutionState {
         // The heartbeat timeout starts when the worker sent the heartbeat, not when it was recorded.
         let at_ms = if let Event::TaskHeartbeat { at_ms, .. } = event { *at_ms } else { at_ms };
         Ok(Some(Work { execution, input: Some((at_ms, input)), is_done: false }))
+    }
+
+    fn fail_as_full(&mut self, at_ms: i64) -> Option<Work> {
+        self.ensure_started();
+        let mut execution = self.execution.take()?;
+        self.last_ms = self.last_ms.max(at_ms);
+        execution.fail_at_limit(at_ms, &Failure::from_text(JOURNAL_FULL).cause.unwrap_or_default());
+        Some(Work { execution, input: None, is_done: false })
     }
 
     fn redrive(&mut self, at_ms: i64) -> Option<Work> {

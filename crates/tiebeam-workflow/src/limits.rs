@@ -41,8 +41,16 @@ pub const ATTRIBUTES_MAX: usize = 64;
 pub const ATTRIBUTE_VALUE_BYTES_MAX: usize = 1024;
 
 /// Largest journal of one instance, in bytes. At half of it, the instance gets the attribute
-/// [`JOURNAL_ATTRIBUTE`](crate::JOURNAL_ATTRIBUTE). If exceeded: the instance is stuck.
+/// [`JOURNAL_ATTRIBUTE`](crate::JOURNAL_ATTRIBUTE). If exceeded: an instance of a definition fails, and one of code is
+/// stuck. From cluster version 3 on, compensations may add half as much again.
 pub const JOURNAL_BYTES_MAX: usize = 8 * 1024 * 1024;
+
+/// The error of a definition whose journal is full, and the reason of the request to cancel that leads to it. Replays
+/// recognise this text, so it is part of the journal's format.
+pub(crate) const JOURNAL_FULL: &str = "States.Runtime: The execution reached the maximum size of its journal (8 MiB), \
+    which keeps the results of all its tasks. Return smaller results, or continue in a new execution.";
+
+const _: () = assert!(JOURNAL_BYTES_MAX == 8 << 20, "JOURNAL_FULL names the limit");
 
 /// Maximum number of instances of a partition that have not finished, stuck ones included. If exceeded: starts are
 /// refused.

@@ -295,8 +295,8 @@ impl Partition {
         let cost: usize = events.iter().map(Event::approximate_bytes).sum();
         // An event that ends the instance is accepted even if the journal is full. Otherwise the instance could never
         // end.
-        // Code whose journal is full can still be cancelled and compensated.
-        let undoes = self.is_stored() && instance.start.version == 0 && events.iter().all(Event::is_undoing);
+        // An instance whose journal is full can still be cancelled and compensated.
+        let undoes = self.is_stored() && instance.is_undone_by(events);
         let bytes_max = JOURNAL_BYTES_MAX + if undoes { JOURNAL_BYTES_MAX / 2 } else { 0 };
         if !events.last().is_some_and(Event::is_end) && instance.bytes + cost > bytes_max {
             return Err(Reply::Refused(Refusal::JournalFull { limit: JOURNAL_BYTES_MAX as u64 }));

@@ -7,6 +7,7 @@
 mod calls;
 mod children;
 mod deadlines;
+mod full_journal;
 mod reports;
 
 use std::collections::BTreeMap;
@@ -26,7 +27,9 @@ use crate::command::{Append, Command, Message, Refusal, Reply, Sleep};
 use crate::definition::{declared_events_max, parse_definition};
 use crate::event::{Event, StepId};
 use crate::execution::{ExecutionState, TIMED_OUT, UPDATE_MAP_RUN, latest_deadline_ms, map_run_updated, parse};
-use crate::limits::{CAUSE_BYTES_MAX, ERROR_BYTES_MAX, JOURNAL_BYTES_MAX, STEP_BYTES_MAX, truncate_error, truncate_to};
+use crate::limits::{
+    CAUSE_BYTES_MAX, ERROR_BYTES_MAX, JOURNAL_BYTES_MAX, JOURNAL_FULL, STEP_BYTES_MAX, truncate_error, truncate_to,
+};
 use crate::operation::Operation;
 use crate::pacer::Pacer;
 use crate::partition::{AwaitedTasks, Inbox, Received};
@@ -159,7 +162,8 @@ impl Runner {
         let InstanceArgs { id, term, node, load, inbox, registry, proposer, waiting, clock, is_reload, parked, .. } =
             args;
         // Any event but its end could lead into the work again at which the last run was interrupted or got stuck.
-        let ends_first = is_reload || matches!(load.journal.events().last(), Some(Event::Resumed));
+        let is_resumed = matches!(load.journal.events().last(), Some(Event::Resumed));
+        let ends_first = is_reload || is_resumed || full_journal::is_reported(&load.inbox);
         let (execution, compensating_step, deadline_ms) = match parked {
             Some(ParkedRun { run: Parked::Execution(execution, step), .. }) => (*execution, step, None),
             _ => {
@@ -329,6 +333,8 @@ impl Runner {
             None
         } else if self.execution.needs_compensation() {
             Some(Event::CancelRequested { reason })
+        } else if reason == JOURNAL_FULL {
+            Some(Event::Failed { error: reason })
         } else {
             Some(Event::Cancelled { reason })
         }
@@ -383,11 +389,12 @@ impl Runner {
             self.must_warn =
                 self.proposer.propose_operation(Operation::SetAttributes { id, attributes }).await.is_err();
         }
+        let recorded_compensation = self.compensating_step.clone();
         if !self.unwritten.last().is_some_and(Event::is_end) {
             self.record_status_events();
         }
         if self.unwritten.iter().map(Event::approximate_bytes).sum::<usize>() > RECORD_BYTES_MAX {
-            self.set_stuck(Refusal::JournalFull { limit: JOURNAL_BYTES_MAX as u64 }.to_string());
+            return self.end_as_full(recorded_compensation).await;
         }
         let mut events = std::mem::take(&mut self.unwritten);
         if !events.last().is_some_and(Event::is_end) {
@@ -420,6 +427,7 @@ impl Runner {
                 (ends || sleep.is_some()).then_some(Exit::Ended)
             }
             Ok(Reply::Ended { .. }) => Some(Exit::Ended),
+            Ok(Reply::Refused(Refusal::JournalFull { .. })) => self.end_as_full(recorded_compensation).await,
             Ok(Reply::Refused(refusal)) if !is_stuck => {
                 // The events can't be recorded, so the execution must not continue.
                 self.set_stuck(refusal.to_string());

@@ -5,6 +5,7 @@ mod compensations;
 mod executions;
 mod fairness;
 mod faults;
+mod full_journals;
 mod long_work;
 mod memory;
 mod parked;

@@ -209,6 +209,15 @@ impl Instance {
         self.status = if self.has_compensated { Status::Compensating } else { Status::Running };
     }
 
+    /// Whether a record belongs to the cancellation or the compensations of the instance.
+    pub(super) fn is_undone_by(&self, events: &[Event]) -> bool {
+        if self.start.version == 0 {
+            return events.iter().all(Event::is_undoing);
+        }
+        // The compensations of a definition are tasks, with all their events.
+        self.has_compensated || events.iter().any(|event| matches!(event, Event::CompensationStarted { .. }))
+    }
+
     /// Tasks of activities that no worker has taken.
     pub(super) fn open_tasks(&self) -> impl Iterator<Item = (u64, &AwaitedTask)> {
         self.awaited.iter().filter(|(task, awaited)| awaited.is_open() && !self.inbox.has_take_request(*task))

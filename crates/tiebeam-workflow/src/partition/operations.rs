@@ -7,7 +7,7 @@ use super::journal::Journal;
 use super::{Partition, Start};
 use crate::command::{Message, Refusal, Reply, TaskReport};
 use crate::event::Event;
-use crate::limits::{ATTRIBUTE_VALUE_BYTES_MAX, truncate_error};
+use crate::limits::{ATTRIBUTE_VALUE_BYTES_MAX, JOURNAL_BYTES_MAX, JOURNAL_FULL, truncate_error};
 use crate::query::Status;
 use crate::search::Attributes;
 use crate::search::REDRIVE_ATTRIBUTE;
@@ -88,6 +88,11 @@ impl Partition {
         let Some(history) = self.instances.finished_history(id, &finished) else {
             return Reply::Refused(Refusal::HistoryRemoved);
         };
+        let is_full = matches!(history.journal.events().last(), Some(Event::Failed { error }) if error == JOURNAL_FULL);
+        if is_full && self.is_stored() {
+            // It would repeat a task, and fail to record the result again.
+            return Reply::Refused(Refusal::JournalFull { limit: JOURNAL_BYTES_MAX as u64 });
+        }
         let Finished { outcome: Outcome { definition, version, status, started_ms, .. }, attributes, .. } = finished;
         if version > 0 && !self.definitions.has(&definition, version) {
             match self.definition(&definition, Some(version)).map(|stored| self.copy_definition(stored)) {

@@ -6,6 +6,7 @@ mod changes;
 mod children;
 mod cluster;
 mod failures;
+mod full_journals;
 mod races;
 mod takeover;
 mod testkit;

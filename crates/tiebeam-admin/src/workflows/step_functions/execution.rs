@@ -17,8 +17,11 @@ use super::{arn, map_run};
 /// The attribute of an instance with its `traceHeader`.
 pub(super) const TRACE_HEADER: &str = "aws.trace-header";
 
-/// The beginning of the error of an execution whose journal has no room for the next result.
-const JOURNAL_FULL: &str = "journal would have more than";
+/// The beginning of the error of an execution that is stuck because its journal has no room for the next result.
+const STUCK_FULL: &str = "journal would have more than";
+
+/// The beginning of the error of an execution that has failed for that reason.
+const FAILED_FULL: &str = "States.Runtime: The execution reached the maximum size of its journal";
 
 /// The beginning of the error of an execution that took longer than its definition allows.
 const TIMED_OUT: &str = "States.Timeout: the workflow took longer";
@@ -106,7 +109,8 @@ async fn redrive_obstacle(api: &Api, details: &InstanceDetails) -> Result<Option
     let view = &details.view;
     Ok(match view.status {
         // A redrive would call the last task again, and fail to record its result again.
-        Status::Stuck if view.error.starts_with(JOURNAL_FULL) => Some(format!("Execution is full: {}.", view.error)),
+        Status::Stuck if view.error.starts_with(STUCK_FULL) => Some(format!("Execution is full: {}.", view.error)),
+        Status::Failed if view.error.starts_with(FAILED_FULL) => Some("Execution has filled its journal.".to_owned()),
         Status::Stuck => None,
         Status::Failed if details.version == 0 && details.has_history => None,
         Status::Compensated => Some("Execution was compensated and cannot be redriven.".to_owned()),
@@ -195,7 +199,7 @@ pub(super) async fn redrive(api: &Api, request: Redrive) -> Answer {
     let details = api.instance(id).await?;
     let refused = |reason| Fault::new("ExecutionNotRedrivable", reason);
     // With any other status the request may be a repetition, which only the partition can tell by its token.
-    if matches!(details.view.status, Status::Failed | Status::Cancelled)
+    if matches!(details.view.status, Status::Failed | Status::Cancelled | Status::Stuck)
         && let Some(obstacle) = redrive_obstacle(api, &details).await?
     {
         return Err(refused(obstacle));
