@@ -35,6 +35,26 @@ impl Topics {
         self.move_group(partition, group, expected, command, TIMEOUT).await
     }
 
+    /// Moves a group to `to` only if its offset is `expected`; `None` means that it has none. Returns whether the group
+    /// is at `to` now.
+    ///
+    /// # Errors
+    /// [`CommitError`]; the offset may be committed if there was no answer.
+    pub async fn commit_offset_if(
+        &self,
+        partition: &PartitionMeta,
+        group: &str,
+        expected: Option<Offset>,
+        to: Offset,
+    ) -> Result<bool, CommitError> {
+        let command = Command::MoveConsumer { consumer: group.to_owned(), expected, to }.encode();
+        match self.propose(partition, command, TIMEOUT).await.map_err(CommitError::Unavailable)? {
+            CommitReply::Committed => Ok(true),
+            CommitReply::Conflict { .. } => Ok(false),
+            CommitReply::Invalid { reason } => Err(CommitError::Refused(reason)),
+        }
+    }
+
     /// As [`Topics::committed_offset`], with the leader epoch that [`Topics::set_offset`] has stored.
     ///
     /// # Errors
