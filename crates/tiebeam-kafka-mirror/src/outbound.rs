@@ -1,0 +1,214 @@
+//! Copies topics of this cluster to other brokers.
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+use std::sync::atomic::{AtomicU32, Ordering};
+use std::time::Duration;
+
+use futures::StreamExt;
+use futures::future::BoxFuture;
+use futures::stream::FuturesUnordered;
+use rdkafka::admin::{AdminClient, AdminOptions, NewPartitions, NewTopic, TopicReplication};
+use rdkafka::error::{KafkaError, RDKafkaErrorCode};
+use rdkafka::producer::Producer as _;
+use tiebeam_bridge::{BridgeContext, BridgeError, Outbound, Rejection, Sink, export, group};
+use tiebeam_topics::catalog::TopicError;
+use tiebeam_world::TaskGuard;
+
+use crate::client::{Client, cluster_id, partition_counts};
+use crate::provenance::Provenance;
+use crate::reports::Reports;
+use crate::settings::Settings;
+use crate::sink::{Entry, Writer};
+
+/// The most topics that an outbound bridge copies.
+const TOPICS_MAX: usize = 500;
+
+/// The pause between two looks at a topic that was just created or has grown.
+const CREATION_PAUSE: Duration = Duration::from_millis(100);
+
+/// What the exports of all topics share.
+struct Run {
+    settings: Arc<Settings>,
+    context: BridgeContext,
+    writer: Writer,
+    /// The id of the other cluster.
+    cluster: String,
+}
+
+/// The topic at the other brokers to which one topic is copied.
+struct Target {
+    run: Arc<Run>,
+    topic: String,
+    /// How many partitions it is known to have.
+    partitions: AtomicU32,
+}
+
+pub(crate) async fn run(settings: Arc<Settings>, context: BridgeContext) -> Result<(), BridgeError> {
+    let writer = Writer::open(&settings.brokers(&context.secrets)?).await?;
+    let producer = writer.producer().await?;
+    let cluster = tokio::select! {
+        () = context.stopped() => return Ok(()),
+        cluster = producer.call("no broker answers", |native, left| cluster_id(native.client(), left)) => cluster?,
+    };
+    drop(producer);
+    let run = Arc::new(Run { settings, context, writer, cluster });
+    let (mut targets, mut exports) = (BTreeMap::<String, (Arc<Target>, TaskGuard)>::new(), FuturesUnordered::new());
+    let mut pause = Duration::ZERO;
+    loop {
+        let looked = async {
+            tiebeam_world::sleep(pause).await;
+            run.look(&targets).await
+        };
+        tokio::select! {
+            biased;
+            () = run.context.stopped() => break,
+            Some(ended) = exports.next() => {
+                let (topic, result): (String, Result<(), BridgeError>) = ended;
+                targets.remove(&topic);
+                result?;
+            }
+            new = looked => {
+                for (topic, target) in new? {
+                    let (ended, end) = tokio::sync::oneshot::channel();
+                    let (source, sink) = (topic.clone(), Arc::clone(&target));
+                    let task = async move { drop(ended.send(sink.export(&source).await)) };
+                    targets.insert(topic.clone(), (target, tiebeam_world::spawn("kafka.export", task).into_guard()));
+                    let panicked = BridgeError(format!("export of {topic} has panicked"));
+                    exports.push(async move { (topic, end.await.unwrap_or(Err(panicked))) });
+                }
+                run.context.progress.connected();
+                pause = run.settings.refresh;
+            }
+        }
+    }
+    // Each export finishes its records in progress.
+    exports.fold(Ok(()), async |all, (_, result)| all.and(result)).await
+}
+
+impl Run {
+    /// Checks that the brokers answer and have all topics and partitions, and reports the lags. Returns the topics that
+    /// are new.
+    async fn look(
+        self: &Arc<Self>,
+        known: &BTreeMap<String, (Arc<Target>, TaskGuard)>,
+    ) -> Result<Vec<(String, Arc<Target>)>, BridgeError> {
+        let Settings { selection, template, .. } = &*self.settings;
+        let local = match selection.name() {
+            Some(topic) => self.context.topics.find(topic).await.map(|topic| vec![topic]),
+            None => self.context.topics.list().await,
+        };
+        let local = local.map_err(|error| BridgeError::new("topics of this cluster can't be looked up", &error))?;
+        let mut local: BTreeMap<_, _> = local.into_iter().map(|of| (of.name, of.partitions.len() as u32)).collect();
+        selection.retain(&mut local, template);
+        if local.len() > TOPICS_MAX {
+            let count = local.len();
+            return Err(BridgeError(format!("{count} topics match, limit {TOPICS_MAX}; hint: use several bridges")));
+        }
+        let lags = self.context.progress.counts().lags.into_keys();
+        lags.filter(|topic| !local.contains_key(topic)).for_each(|topic| self.context.progress.set_lag(&topic, None));
+        let (producer, only) = (self.writer.producer().await?, selection.name().map(|topic| template.render(topic)));
+        let list = move |native: &rdkafka::producer::FutureProducer<Reports>, left| {
+            partition_counts(native.client(), only.as_deref(), left)
+        };
+        let (remote, mut new) = (producer.call("topics can't be listed", list).await?, Vec::new());
+        for (topic, partitions) in local {
+            let target = known.get(&topic).map(|(target, _)| Arc::clone(target)).unwrap_or_else(|| {
+                let target = Target { run: Arc::clone(self), topic: template.render(&topic), partitions: 0.into() };
+                new.push((topic.clone(), Arc::new(target)));
+                Arc::clone(&new[new.len() - 1].1)
+            });
+            target.partitions.store(remote.get(&target.topic).copied().unwrap_or(0), Ordering::Relaxed);
+            target.grow(partitions).await?;
+            if selection.name().is_none() {
+                self.report_lag(&topic).await;
+            }
+        }
+        Ok(new)
+    }
+
+    /// Partitions that don't answer are left out.
+    async fn report_lag(&self, topic: &str) {
+        let Ok(status) = self.context.topics.status(topic).await else { return };
+        let group = group(&self.context.name);
+        let lags = status.partitions.into_iter().filter_map(|partition| partition.extent.ok()).map(|extent| {
+            let offset = extent.consumers.iter().find_map(|(name, offset)| (*name == group).then_some(*offset));
+            extent.end.since(offset.unwrap_or_default().max(extent.start))
+        });
+        self.context.progress.set_lag(topic, Some(lags.sum()));
+    }
+}
+
+impl Target {
+    /// Copies `source` until the bridge is stopped, or until the topic of a pattern is deleted.
+    async fn export(&self, source: &str) -> Result<(), BridgeError> {
+        let Run { settings, context, .. } = &*self.run;
+        let Err(error) = export(context, source, self).await else { return Ok(()) };
+        match context.topics.find_latest(source).await {
+            Err(TopicError::NotFound(_)) if settings.selection.name().is_none() => Ok(()),
+            _ => Err(error),
+        }
+    }
+
+    /// Creates the topic, or adds partitions to it, unless it has `wanted` of them.
+    async fn grow(&self, wanted: u32) -> Result<(), BridgeError> {
+        let (topic, writer) = (&self.topic, &self.run.writer);
+        if self.partitions.load(Ordering::Relaxed) >= wanted {
+            return Ok(());
+        }
+        let what = format!("topic {topic} can't get {wanted} partitions");
+        let mut found = writer.partitions(topic).await?;
+        if found < wanted {
+            let admin = Client::<AdminClient<Reports>>::open(&writer.brokers, writer.brokers.config()).await?;
+            let options = AdminOptions::new().request_timeout(Some(writer.brokers.timeout));
+            // -1 selects the brokers' default.
+            let new = NewTopic::new(topic, wanted.cast_signed(), TopicReplication::Fixed(-1));
+            let results = match found {
+                0 => admin.create_topics([&new], &options).await,
+                _ => admin.create_partitions([&NewPartitions::new(topic, wanted as usize)], &options).await,
+            };
+            match results.map_err(|error| admin.failure(&what, &error))?.pop() {
+                // Somebody else was first.
+                Some(Err((_, RDKafkaErrorCode::TopicAlreadyExists | RDKafkaErrorCode::InvalidPartitions))) => {}
+                Some(Err((_, code))) => return Err(admin.failure(&what, &KafkaError::AdminOp(code))),
+                _ => tracing::info!(bridge = self.run.context.name, topic, wanted, "Kafka topic got its partitions"),
+            }
+        }
+        let deadline = tiebeam_world::now() + writer.brokers.timeout;
+        while found < wanted {
+            if tiebeam_world::now() > deadline {
+                return Err(BridgeError(format!("{what} at {}: it still has {found}", writer.brokers.addresses)));
+            }
+            tiebeam_world::sleep(CREATION_PAUSE).await;
+            found = writer.partitions(topic).await?;
+        }
+        self.partitions.store(found, Ordering::Relaxed);
+        Ok(())
+    }
+}
+
+impl Sink for Target {
+    fn write<'a>(&'a self, records: &'a [Outbound]) -> BoxFuture<'a, Result<Vec<Rejection>, BridgeError>> {
+        Box::pin(async move {
+            let Run { context, writer, cluster, .. } = &*self.run;
+            let mut entries = Vec::with_capacity(records.len());
+            for (index, Outbound { origin, record }) in records.iter().enumerate() {
+                if Provenance::within(record, cluster, &self.topic).is_some() {
+                    continue;
+                }
+                let mut record = record.clone();
+                if let Some(origin) = origin {
+                    let (partition, offset, generation) = (origin.partition, record.offset, origin.incarnation);
+                    let (cluster, topic) = (&context.cluster, &origin.topic);
+                    record.headers.push(Provenance { cluster, topic, partition, offset, generation }.to_header());
+                }
+                entries.push(Entry { index, partition: origin.as_ref().map(|origin| origin.partition), record });
+            }
+            let skipped = records.len() - entries.len();
+            self.grow(entries.iter().filter_map(|entry| entry.partition).max().map_or(0, |last| last + 1)).await?;
+            let rejections = writer.write(&self.topic, entries).await?;
+            context.progress.skipped(skipped as u64);
+            Ok(rejections)
+        })
+    }
+}
