@@ -35,6 +35,21 @@ pub trait PortClient {
             serde_json::from_slice(&reply).map_err(|error| PortError::InvalidReply(error.to_string()))
         }
     }
+
+    /// As [`request`](Self::request), for a request and a reply in protobuf. They are binary, so the port needs
+    /// [`Protocol::Frames`](crate::Protocol::Frames). Only with the feature `protobuf`.
+    ///
+    /// # Errors
+    /// [`PortError`]; [`PortError::InvalidReply`] if the reply is not an `R`.
+    #[cfg(feature = "protobuf")]
+    fn request_protobuf<R: prost::Message + Default>(
+        &self,
+        request: &impl prost::Message,
+        timeout: Duration,
+    ) -> impl Future<Output = Result<R, PortError>> + Send {
+        let call = self.request(request.encode_to_vec(), timeout);
+        async move { R::decode(call.await?).map_err(|error| PortError::InvalidReply(error.to_string())) }
+    }
 }
 
 impl PortClient for Addr<Port> {

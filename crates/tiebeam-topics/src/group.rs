@@ -55,7 +55,7 @@ pub use self::delivery::Delivery;
 use self::delivery::Handler;
 pub use self::options::{ConsumeOptions, GroupStart};
 pub use self::permanent_error::PermanentError;
-pub(crate) use self::permanent_error::{decode_value, is_permanent};
+pub(crate) use self::permanent_error::is_permanent;
 use crate::Topics;
 use crate::catalog::{TOPIC_NAME_BYTES_MAX, TopicError};
 use crate::consumer::ProcessError;

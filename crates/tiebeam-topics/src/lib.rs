@@ -65,4 +65,6 @@ pub use offset::{Offset, Position};
 pub use partitioner::partition_of;
 #[doc(hidden)]
 pub use timestamps::TimestampLimits;
-pub use typed::{Publication, TypedTopic};
+#[cfg(feature = "protobuf")]
+pub use typed::ProtobufFormat;
+pub use typed::{JsonFormat, Publication, TypedTopic, ValueDecoder, ValueEncoder};

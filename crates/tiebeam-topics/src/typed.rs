@@ -1,6 +1,9 @@
-//! Topics whose records are values of one type, as JSON.
+//! Topics whose records are values of one type, as JSON or in another format.
 
 mod finite;
+mod format;
+#[cfg(feature = "protobuf")]
+mod protobuf;
 
 use std::fmt;
 use std::future::{Future, IntoFuture};
@@ -9,16 +12,19 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use futures::future::BoxFuture;
-use serde::Serialize;
-use serde::de::DeserializeOwned;
 
+pub(crate) use self::format::decode_value;
+pub use self::format::{JsonFormat, ValueDecoder, ValueEncoder};
+#[cfg(feature = "protobuf")]
+pub use self::protobuf::ProtobufFormat;
 use crate::batch::Record;
 use crate::consumer::ProcessError;
-use crate::group::{ConsumeError, ConsumeOptions, Consumption, Delivery, decode_value};
+use crate::group::{ConsumeError, ConsumeOptions, Consumption, Delivery};
 use crate::queue::TypedQueue;
 use crate::{Position, PublishError, Topics};
 
 /// A topic of values of type `T`. Each record's value is the JSON of one, so any client can read and write them.
+/// [`TypedTopic::format`] selects another format.
 ///
 /// ```no_run
 /// # async fn example(topics: tiebeam_topics::Topics) -> Result<(), Box<dyn std::error::Error>> {
@@ -38,9 +44,10 @@ use crate::{Position, PublishError, Topics};
 /// # Ok(())
 /// # }
 /// ```
-pub struct TypedTopic<T> {
+pub struct TypedTopic<T, Format = JsonFormat> {
     topics: Topics,
     name: String,
+    format: Format,
     values: PhantomData<fn(T) -> T>,
 }
 
@@ -57,45 +64,52 @@ impl Topics {
     /// Returns `topic` as a topic of values of type `T`. This neither creates it nor checks that it exists.
     #[must_use]
     pub fn typed<T>(&self, topic: &str) -> TypedTopic<T> {
-        TypedTopic { topics: self.clone(), name: topic.to_owned(), values: PhantomData }
+        TypedTopic { topics: self.clone(), name: topic.to_owned(), format: JsonFormat, values: PhantomData }
     }
 }
 
-impl<T> Clone for TypedTopic<T> {
+impl<T, Format> TypedTopic<T, Format> {
+    /// Returns the topic with its values in another format, which is a [`ValueEncoder`], a [`ValueDecoder`] or both.
+    #[must_use]
+    pub fn format<Other>(self, format: Other) -> TypedTopic<T, Other> {
+        TypedTopic { topics: self.topics, name: self.name, format, values: PhantomData }
+    }
+}
+
+impl<T, Format: Clone> Clone for TypedTopic<T, Format> {
     fn clone(&self) -> Self {
-        self.topics.typed(&self.name)
+        self.topics.typed(&self.name).format(self.format.clone())
     }
 }
 
-impl<T> fmt::Debug for TypedTopic<T> {
+impl<T, Format> fmt::Debug for TypedTopic<T, Format> {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.debug_struct("TypedTopic").field("name", &self.name).finish_non_exhaustive()
     }
 }
 
-impl<T: Serialize + DeserializeOwned> TypedTopic<T> {
+impl<T, Format: ValueEncoder<T>> TypedTopic<T, Format> {
     /// Publishes a value as [`Topics::publish`] does, when the result is awaited.
     ///
-    /// A value is refused if consumers couldn't decode its JSON, or if it has a float that is infinite or not a number.
+    /// A value is refused if consumers couldn't decode it, or if it is JSON and has a float that is infinite or not a
+    /// number.
     pub fn publish(&self, value: &T) -> Publication<'_> {
-        let json = serde_json::to_vec(value).and_then(|json| serde_json::from_slice::<T>(&json).map(|_| json));
-        let json = json.and_then(|json| finite::check(value, &json).map(|()| json));
-        let refused =
-            |error: serde_json::Error| PublishError::Encode { topic: self.name.clone(), source: error.into() };
-        Publication { topics: &self.topics, topic: &self.name, record: json.map(Record::new).map_err(refused) }
+        let refused = |source| PublishError::Encode { topic: self.name.clone(), source };
+        let record = self.format.encode(value).map(Record::new).map_err(refused);
+        Publication { topics: &self.topics, topic: &self.name, record }
     }
 }
 
-impl<T: DeserializeOwned> TypedTopic<T> {
+impl<T, Format: ValueDecoder<T>> TypedTopic<T, Format> {
     /// Returns the queue `name` of this topic, as [`Topics::queue`] does for records.
     #[must_use]
-    pub fn queue(&self, name: &str) -> TypedQueue<T> {
-        self.topics.queue(&self.name, name).into()
+    pub fn queue(&self, name: &str) -> TypedQueue<T, Format> {
+        TypedQueue::new(self.topics.queue(&self.name, name))
     }
 
     /// Joins `group` and calls `handler` for each value, as [`Topics::consume`] does for records.
     ///
-    /// A record that isn't the JSON of a `T` goes to the dead letters at once. One without a value counts as `null`.
+    /// A record that isn't a `T` goes to the dead letters at once. In JSON, one without a value counts as `null`.
     ///
     /// # Errors
     /// As [`Topics::consume`].
@@ -122,7 +136,7 @@ impl<T: DeserializeOwned> TypedTopic<T> {
         F: Future<Output = Result<(), ProcessError>> + Send + 'static,
     {
         let decode_and_handle = move |delivery: Delivery| {
-            let handled = decode_value(&delivery).map(|value| handler(value, delivery));
+            let handled = decode_value::<T, Format>(&delivery).map(|value| handler(value, delivery));
             async move { handled?.await }
         };
         self.topics.consume_with(&self.name, group, options, decode_and_handle).await

@@ -62,6 +62,7 @@
 //!
 //! The feature `backup` includes `node`, and lets nodes write backups to a directory or to S3.
 //! The feature `docker` adds the module `docker`, which makes containers children of supervisors.
+//! The feature `protobuf` lets types of `prost` travel between nodes as `Protobuf`, to ports, and through topics.
 //!
 //! By default this crate runs the actors and [pipelines](pipeline) of one process. The feature `node` adds clusters, in
 //! which actors on different nodes are started, called, linked and monitored in the same way:
@@ -413,6 +414,9 @@ pub use tiebeam_node::{
 #[cfg(feature = "node")]
 #[doc(no_inline)]
 pub use tiebeam_node::{BoxFuture, Bytes};
+#[cfg(feature = "protobuf")]
+#[doc(inline)]
+pub use tiebeam_protobuf::Protobuf;
 #[doc(inline)]
 pub use tiebeam_wire::{Incarnation, Instant, NodeId};
 #[doc(inline)]
@@ -480,6 +484,7 @@ mod pages {
     #[doc = include_str!("../../../docs/guides/actors.md")]
     mod actors {}
 
+    #[cfg(feature = "protobuf")]
     #[doc = include_str!("../../../docs/guides/clusters.md")]
     mod clusters {}
 
@@ -496,6 +501,7 @@ mod pages {
     #[doc = include_str!("../../../docs/guides/pipelines.md")]
     mod pipelines {}
 
+    #[cfg(feature = "protobuf")]
     #[doc = include_str!("../../../docs/guides/ports.md")]
     mod ports {}
 
@@ -505,6 +511,7 @@ mod pages {
     #[doc = include_str!("../../../docs/guides/schedules.md")]
     mod schedules {}
 
+    #[cfg(feature = "protobuf")]
     #[doc = include_str!("../../../docs/guides/topics.md")]
     mod topics {}
 

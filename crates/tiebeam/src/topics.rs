@@ -58,3 +58,8 @@ pub use tiebeam_node::topics::{
     Cursor, GroupError, GroupOffset, GroupStatus, Offset, Page, PartitionStatus, Position, Publication, PublishError,
     ReadError, ReadOptions, Start, TopicStatus, Topics, TypedTopic, producer,
 };
+#[cfg(feature = "protobuf")]
+#[doc(inline)]
+pub use tiebeam_topics::ProtobufFormat;
+#[doc(inline)]
+pub use tiebeam_topics::{JsonFormat, ValueDecoder, ValueEncoder};

@@ -7,6 +7,8 @@ mod lifecycle;
 mod messages;
 #[cfg(target_os = "linux")]
 mod orphans;
+#[cfg(feature = "protobuf")]
+mod protobuf;
 
 use std::time::Duration;
 

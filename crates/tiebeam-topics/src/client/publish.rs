@@ -98,8 +98,8 @@ pub enum PublishError {
     /// The cluster's version doesn't allow delays yet. Nothing was published.
     #[error(transparent)]
     Upgrade(#[from] UpgradeNeeded),
-    /// A value has no JSON from which it can be decoded again. Nothing was published.
-    #[error("value for {topic} can't be written as JSON and read back")]
+    /// A value can't be encoded so that it can be decoded again. Nothing was published.
+    #[error("value for {topic} can't be encoded and read back")]
     Encode {
         /// The topic.
         topic: String,

@@ -1,8 +1,5 @@
 use std::error::Error;
 
-use serde::de::DeserializeOwned;
-
-use crate::batch::Record;
 use crate::consumer::ProcessError;
 
 /// An error of a handler that no further attempt can repair. The record goes to the dead letters at once, and doesn't
@@ -32,10 +29,4 @@ impl PermanentError {
 /// Returns whether `error` or one of its sources is a [`PermanentError`].
 pub(crate) fn is_permanent(error: &(dyn Error + 'static)) -> bool {
     std::iter::successors(Some(error), |&error| error.source()).any(<dyn Error>::is::<PermanentError>)
-}
-
-/// Decodes the JSON of a record's value. A record without one counts as `null`.
-pub(crate) fn decode_value<T: DeserializeOwned>(record: &Record) -> Result<T, PermanentError> {
-    serde_json::from_slice(record.value.as_deref().unwrap_or(b"null"))
-        .map_err(|error| PermanentError::new(format!("value can't be decoded: {error}")))
 }

@@ -9,6 +9,8 @@ mod fetch;
 mod mesh;
 mod power;
 mod producer;
+#[cfg(feature = "protobuf")]
+mod protobuf;
 mod read;
 mod retention;
 mod segments;
