@@ -87,7 +87,10 @@ pub use retention::{Retention, RetentionRules, RetentionSource};
 pub use retry::{AttemptError, Permanent, Retry, StepError, WorkflowError};
 pub use search::{Attributes, Found, JOURNAL_ATTRIBUTE, Search};
 pub use statistics::{DefinitionStatistics, Durations, HourStatistics, Statistics};
-pub use task::{AWS_ARN_PREFIX, HTTP_INVOKE, HTTP_INVOKE_WITH_TOKEN, TaskCall, TaskError, TaskRunner, durable_method};
+pub use task::{
+    AWS_ARN_PREFIX, HTTP_INVOKE, HTTP_INVOKE_WITH_TOKEN, TaskCall, TaskError, TaskRunner, durable_method,
+    graph_database,
+};
 pub use testkit::TestKit;
 pub use tiebeam_resilience::Backoff;
 pub use wf::{Step, StepCall, TypedStep, Undo, Wf};

@@ -23,6 +23,7 @@ pub struct Registry {
     definitions: BTreeMap<String, Definition>,
     task_runner: Option<Arc<dyn TaskRunner>>,
     bound_runner: Option<Arc<dyn BoundRunner>>,
+    graph_runner: Option<Arc<dyn TaskRunner>>,
     workflows: Option<Workflows>,
     dispatcher: Dispatcher,
     published_versions: Option<Arc<dyn PublishedVersions>>,
@@ -89,6 +90,16 @@ impl Registry {
 
     pub(crate) const fn bound_runner(&self) -> Option<&Arc<dyn BoundRunner>> {
         self.bound_runner.as_ref()
+    }
+
+    /// Makes `runner` run the tasks that query a graph database.
+    #[doc(hidden)]
+    pub fn set_graph_runner(&mut self, runner: Arc<dyn TaskRunner>) {
+        self.graph_runner = Some(runner);
+    }
+
+    pub(crate) const fn graph_runner(&self) -> Option<&Arc<dyn TaskRunner>> {
+        self.graph_runner.as_ref()
     }
 
     /// Sets the client through which instances start other workflows.

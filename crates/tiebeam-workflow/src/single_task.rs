@@ -11,7 +11,9 @@ use tiebeam_states::value::Value;
 
 use crate::binding::{Dispatched, is_bound};
 use crate::registry::Registry;
-use crate::task::{START_EXECUTION_PREFIX, TaskCall, TaskError, activity_name, durable_method, signal_name};
+use crate::task::{
+    START_EXECUTION_PREFIX, TaskCall, TaskError, activity_name, durable_method, graph_database, signal_name,
+};
 
 impl Registry {
     /// Makes one attempt of a task with the idempotency key `key`, and records nothing. Returns `None` if only an
@@ -38,7 +40,12 @@ impl Registry {
         credentials: Option<&Value>,
     ) -> BoxFuture<'static, Result<Dispatched, TaskError>> {
         let role = credentials.and_then(|of| of.get("RoleArn")?.as_str()).map(str::to_owned);
-        match (self.task_runner(), self.bound_runner()) {
+        let graphs = self.graph_runner().filter(|_| graph_database(&call.resource).is_some());
+        match (graphs.or_else(|| self.task_runner()), self.bound_runner()) {
+            // A test kit has no bound runner, and mocks these tasks too.
+            (_, Some(_)) if graphs.is_none() && graph_database(&call.resource).is_some() => {
+                ready(Err(TaskError::new(names::TASK_FAILED, "this node was built without the feature graph"))).boxed()
+            }
             (Some(http), Some(bound)) if is_bound(&call) || durable_method(&call.resource).is_some() => {
                 bound.run(call, role, Arc::clone(http))
             }

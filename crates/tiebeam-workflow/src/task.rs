@@ -85,6 +85,18 @@ pub fn durable_method(resource: &Resource) -> Option<(&str, &str)> {
     (is_name(kind) && is_name(method)).then_some((kind, method))
 }
 
+/// The resource prefix of tasks that query a graph database. Its name follows.
+const GRAPH_PREFIX: &str = "graph:";
+
+/// Returns the name of the graph database that a task queries.
+#[must_use]
+#[doc(hidden)]
+pub fn graph_database(resource: &Resource) -> Option<&str> {
+    let is_name =
+        |name: &&str| !name.is_empty() && name.chars().all(|c| c.is_ascii_alphanumeric() || "-_.".contains(c));
+    resource.name().strip_prefix(GRAPH_PREFIX).filter(is_name)
+}
+
 /// The name of the signal that a task waits for; none if it calls something.
 pub(crate) fn signal_name(resource: &str) -> Option<&str> {
     resource.strip_prefix(SIGNAL_PREFIX)
@@ -113,6 +125,7 @@ fn unsupported(resource: &Resource) -> Option<String> {
     let shown = tiebeam_states::definition::redacted_url(resource);
     match parsed {
         _ if is_url || is_built_in(parsed) || durable_method(parsed).is_some() => None,
+        _ if graph_database(parsed).is_some() => None,
         _ if resource.contains("${") => {
             let name = shown.split("${").nth(1).and_then(|rest| rest.split('}').next()).unwrap_or_default();
             Some(format!("${{{name}}} has no value; hint: --set {name}=VALUE"))
@@ -130,7 +143,7 @@ fn unsupported(resource: &Resource) -> Option<String> {
         _ => Some(format!(
             "resource {shown:?} can't be called; use the URL of an HTTP endpoint, {HTTP_INVOKE}, \
              {START_EXECUTION_PREFIX}.sync:2, an activity, {SIGNAL_PREFIX}NAME, {DURABLE_PREFIX}KIND/METHOD, \
-             or a service of AWS with a binding"
+             {GRAPH_PREFIX}NAME, or a service of AWS with a binding"
         )),
     }
 }
